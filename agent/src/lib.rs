@@ -1,8 +1,11 @@
 //! The node agent. It runs tasks in cgroups, measures each with the kernel's counters, and reclaims
 //! lent resources when their owner needs them.
 
+pub mod archive;
 mod beneath;
 pub mod boxed;
+mod bpf;
+mod caller;
 pub mod cgroup;
 pub mod checkpoint;
 mod clock;
@@ -29,6 +32,7 @@ pub mod order;
 pub mod order_journal;
 pub mod outputs;
 pub mod owners;
+pub mod peers;
 mod pidfd;
 pub mod probe;
 pub mod program;
@@ -40,4 +44,5 @@ mod shutdown;
 mod stranger;
 pub mod supervisor;
 pub mod tasks;
+mod visit;
 pub mod web;

@@ -9,9 +9,10 @@ use crate::{
     membership::{Closed, MemberFile, NoAllocators},
     meter,
     order_journal::OrderJournal,
+    peers,
     registration::Registration,
     stranger::{self, Stranger},
-    tasks, web,
+    tasks, visit, web,
 };
 use headroom_discovery::root_cause;
 use headroom_node::{
@@ -346,7 +347,18 @@ impl Link {
                 let message = meter::Message::ObserveOwners { time, pause_lent: order.pause_lent };
                 self.meter.try_send(message).map_err(|_| LinkError::Behind("the meter"))
             }
+            Down::OpenExec(order) if self.session.obeys(order.epoch) => {
+                let allocators = self.members.allocators().clone();
+                tokio::spawn(visit::answer(order, allocators, keep_alive, self.layout.clone()));
+                Ok(())
+            }
+            Down::Peers(told) if self.session.obeys(told.epoch) => {
+                let told = peers::seen_from_here(told, &self.members.allocators().place());
+                self.order(tasks::Message::Peers(told))
+            }
             Down::Launch(_)
+            | Down::OpenExec(_)
+            | Down::Peers(_)
             | Down::ObserveOwners(_)
             | Down::LaunchGroup(_)
             | Down::Kill(_)

@@ -185,7 +185,8 @@ impl Meter {
                     Some(Message::Add(task)) if task.class == Class::Revocable => self.add(&task),
                     Some(Message::Add(task)) => self.new.push(*task),
                     Some(Message::Remove(handle)) => self.remove(handle),
-                    Some(Message::Resize(handle, request)) => self.resize(handle, request),
+                    Some(Message::Resize(handle, request)) => self.resize(handle, request, true),
+                    Some(Message::Follow(handle, request)) => self.resize(handle, request, false),
                     Some(Message::Gpus(usage)) => self.note_gpus(&usage),
                     Some(Message::Step(step)) => steps = new_steps(step),
                     Some(Message::Lending(may_lend)) => self.switch_lending(may_lend),
@@ -248,10 +249,10 @@ impl Meter {
         }
     }
 
-    fn resize(&mut self, handle: u64, request: Amounts) {
+    fn resize(&mut self, handle: u64, request: Amounts, has_new_work: bool) {
         self.add_new();
         if let Some(task) = self.meters.iter_mut().find(|task| task.handle == handle) {
-            task.has_grown |= !request.fits_in(task.request);
+            task.has_grown |= has_new_work && !request.fits_in(task.request);
             task.request = request;
         }
     }

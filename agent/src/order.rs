@@ -1,5 +1,6 @@
 //! Converts launch orders from the wire, to tasks and their containers.
 
+mod container;
 mod duties;
 mod launch;
 
@@ -8,7 +9,7 @@ pub use launch::Launch;
 
 use crate::{
     cgroup::Class,
-    containers::{Command, ContainerSpec, Nesting, VolumeSpec, docker},
+    containers::{Command, ContainerSpec, Nesting, VolumeSpec},
     executors::LENT_ENDING,
     fetcher::Uri,
     reserved,
@@ -186,7 +187,10 @@ pub fn spec(
         })
     });
     let volumes = volumes.collect();
-    let docker = task.container.map(|container| docker_in(container, &command.user)).transpose()?;
+    let docker = task
+        .container
+        .map(|container| container::docker_in(container, &command.user))
+        .transpose()?;
     let user = [command.user, launch.framework_user].into_iter().find(|user| !user.is_empty());
     let duties = duties::duties(task.max_completion_ms, task.health_check, task.check)?;
     Ok(ContainerSpec {
@@ -208,7 +212,7 @@ pub fn spec(
         grace_ms: ordered.grace_ms.unwrap_or(DEFAULT_GRACE_MS),
         no_new_privs: task.confined,
         volumes,
-        mounts: task.volumes.into_iter().map(volume).collect(),
+        mounts: task.volumes.into_iter().map(container::volume).collect(),
         gpus: Vec::new(),
         gpu_minors: None,
         docker,
@@ -216,81 +220,6 @@ pub fn spec(
         nesting: Nesting::default(),
         payload: document(&ordered.order),
     })
-}
-
-/// `user`: the command's own, which the image knows; the framework's is one of the node.
-fn docker_in(container: wire::Container, user: &str) -> Result<docker::DockerSpec, OrderError> {
-    let Some(wire::container::Kind::Docker(given)) = container.kind else {
-        return Err(OrderError::Container);
-    };
-    let network = match given.network() {
-        wire::DockerNetwork::Unspecified | wire::DockerNetwork::Host => docker::Network::Host,
-        wire::DockerNetwork::None => docker::Network::None,
-        wire::DockerNetwork::Bridge => docker::Network::Bridge,
-        wire::DockerNetwork::User => docker::Network::User,
-    };
-    let port = |port: u32| {
-        u16::try_from(port).map_err(|_| OrderError::Docker(format!("{port} is no port")))
-    };
-    let some = |text: String| (!text.is_empty()).then_some(text);
-    let ports = given.port_mappings.iter().map(|mapping| {
-        Ok(docker::PortMapping {
-            host_port: port(mapping.host_port)?,
-            container_port: port(mapping.container_port)?,
-            protocol: match mapping.protocol.as_str() {
-                "" => "tcp".to_owned(),
-                other => other.to_ascii_lowercase(),
-            },
-            host_ip: some(mapping.host_ip.clone()),
-        })
-    });
-    let ports = ports.collect::<Result<_, OrderError>>()?;
-    // As Mesos has it, a framework's user is one of the node, which the image need not know.
-    let user = if given.runs_as_image_user { "" } else { user };
-    Ok(docker::DockerSpec {
-        image: given.image,
-        network,
-        network_name: some(given.network_name),
-        makes_network: given.makes_network,
-        more_networks: given
-            .more_networks
-            .into_iter()
-            .map(|joined| (joined.name, joined.makes_network))
-            .collect(),
-        ports,
-        volumes: given.volumes.into_iter().map(volume).collect(),
-        parameters: parameters(given.parameters),
-        privileged: given.privileged,
-        force_pull: given.force_pull,
-        hostname: some(given.hostname),
-        user: some(user.to_owned()),
-        grows: false,
-        is_unified: given.is_unified,
-    })
-}
-
-fn volume(given: wire::DockerVolume) -> docker::Volume {
-    let propagation = match given.propagation() {
-        wire::MountPropagation::Unspecified => docker::Propagation::Private,
-        wire::MountPropagation::HostToContainer => docker::Propagation::FromNode,
-        wire::MountPropagation::Bidirectional => docker::Propagation::Both,
-    };
-    let named = (!given.volume_name.is_empty()).then(|| docker::DockerVolume {
-        name: given.volume_name,
-        driver: given.driver,
-        options: parameters(given.driver_options),
-    });
-    docker::Volume {
-        host_path: given.host_path,
-        container_path: given.container_path,
-        read_only: given.read_only,
-        propagation,
-        named,
-    }
-}
-
-fn parameters(given: Vec<wire::DockerParameter>) -> Vec<(String, String)> {
-    given.into_iter().map(|parameter| (parameter.key, parameter.value)).collect()
 }
 
 /// Neither: what a Docker image runs by itself.

@@ -29,6 +29,7 @@ mod spawner;
 mod start;
 mod tally;
 mod user;
+pub(crate) mod visitor;
 mod watch;
 
 pub use error::SupervisorError;

@@ -11,8 +11,10 @@ mod gpu_usage;
 mod inventory;
 mod launching;
 pub(crate) mod message;
+mod peers;
 mod recovery;
 mod reporting;
+mod resizing;
 mod view;
 mod watching;
 mod weight;
@@ -186,6 +188,7 @@ impl TaskManager {
     fn handle(&mut self, message: Message) {
         match message {
             Message::DestroyVolume(order) => self.destroy_volume(order),
+            Message::Peers(told) => self.tell_peers(&told),
             Message::ToExecutor(said) => {
                 if let Some(session) = self.sessions.get_mut(&said.handle) {
                     session.message(said.data);

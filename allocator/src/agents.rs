@@ -3,6 +3,7 @@
 mod directory;
 mod files;
 mod open_stream;
+mod visits;
 
 pub use directory::Directory;
 pub use files::{FileError, MAX_READS, READ_TIMEOUT};
@@ -110,6 +111,14 @@ impl AgentService {
 #[tonic::async_trait]
 impl Service for AgentService {
     type ConnectStream = Outgoing;
+    type AttachStream = Streaming<v1::ExecInput>;
+
+    async fn attach(
+        &self,
+        request: Request<Streaming<v1::ExecOutput>>,
+    ) -> Result<Response<Self::AttachStream>, Status> {
+        self.directory.visits.attach(request.into_inner()).await.map(Response::new)
+    }
 
     async fn connect(
         &self,

@@ -28,7 +28,7 @@ pub(crate) const MAX_LABELS: usize = 128;
 /// A message has an invalid field.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 #[error("{field}: {problem}")]
-pub(crate) struct Wrong {
+pub struct Wrong {
     field: String,
     problem: String,
 }

@@ -6,9 +6,15 @@
 //! | the client, before a task has a place | the allocator asks for one |
 //! | the allocator | the tasks run on, and the next leader asks the core what became of them |
 //! | a task's agent, meanwhile | the core answers when it has returned or counts as lost, so no task runs twice |
-//! | the allocator, between storing an end and acknowledging it | a failure counts twice |
+//! | the allocator, between storing an end and acknowledging it | the next leader knows the launch, and does not count its end again |
 //! | the allocator, while it replaces a task | the next leader ends what runs by the earlier description |
 //! | a commit | the term ends, and the next one begins with what is durable |
+//! | the allocator, while a change has to prove itself | the earlier description is stored, and the time begins anew |
+//! | the allocator, while a service leaves a drained node | the next leader ends it there at once |
+//! | the allocator, after a resize | the size that the agent knows counts, and follows the use again |
+//! | the allocator, while it launches a gang | the next leader ends those that run, and starts all again |
+//!
+//! `sim/jobs` runs [`Keeper`] and the core under these faults.
 
 pub(crate) mod admission;
 mod array;
@@ -20,12 +26,18 @@ mod keeper;
 mod news;
 mod places;
 mod renewal;
+mod session;
+mod sight;
 mod times;
+pub(crate) mod why;
 
-use crate::driver::Driver;
+use crate::{agents::Directory, driver::Driver};
+pub use admission::describe;
 use headroom_core::{command::FrameworkInfo, ids::FrameworkId, machine::State, time::Time};
 use headroom_proto::v1;
-use keeper::Keeper;
+pub use keeper::{Call, Keeper, Now};
+use session::Session;
+pub use sight::{Question, Sight};
 use std::time::Duration;
 use tokio::{task::JoinSet, time::timeout};
 use tracing::warn;
@@ -37,34 +49,39 @@ const LEFT_FOR: Duration = Duration::from_secs(3);
 /// Maximum number of frameworks that a look finds. The next one finds the others.
 const MAX_FOUND: usize = 1_000;
 
-/// The tasks of a stored job, for operators.
-pub(crate) fn tasks_out(stored: &[u8]) -> Vec<v1::JobTaskState> {
+/// Adds a stored job to what operators see of its framework.
+pub(crate) fn show(stored: &[u8], framework: &mut v1::FrameworkState) {
     let job = description::decode(stored).map(|(_, job)| array::spread(&job)).unwrap_or_default();
     let earlier = job.earlier.iter().map(|one| v1::After {
         task_id: one.name.clone(),
         milestone: v1::Milestone::Succeeded.into(),
     });
     let earlier: Vec<_> = earlier.collect();
-    let state = |one: v1::JobTask| v1::JobTaskState {
-        task_id: news::name(&one).to_owned(),
-        service: one.service,
+    let state = |one: &v1::JobTask| v1::JobTaskState {
+        task_id: news::name(one).to_owned(),
+        service: one.service.clone(),
         after: [&earlier[..], &one.after].concat(),
         failures: one.failures,
         end: one.end,
         next_ms: one.next_ms,
         outdated: one.outdated,
+        cpus_follow_use: one.cpus_follow_use,
+        memory_follows_use: one.memory_follows_use,
+        is_on_trial: one.former.is_some(),
+        home: places::home(&job, one).unwrap_or_default().to_owned(),
     };
-    job.tasks.into_iter().map(state).collect()
+    framework.job_tasks = job.tasks.iter().map(state).collect();
+    (framework.job_is_spread, framework.job_undone) = (!job.on_one_node, job.undone);
 }
 
 /// Acts for all frameworks that have a job and are away, until the allocator stops.
-pub(crate) async fn keep(driver: Driver) {
+pub(crate) async fn keep(driver: Driver, directory: Directory) {
     // They end with this function.
     let mut keepers = JoinSet::new();
     while let Ok(away) = driver.peek(|machine, now| away(machine.state(), now)).await {
         for (id, info) in away {
-            match Keeper::subscribe(&driver, id, info).await {
-                Ok((keeper, feed)) => drop(keepers.spawn(keeper.run(feed))),
+            match Session::open(&driver, &directory, id, &info).await {
+                Ok(session) => drop(keepers.spawn(session.run())),
                 Err(error) => warn!(framework = %id, "cannot start its tasks: {error}"),
             }
         }

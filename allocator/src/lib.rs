@@ -15,7 +15,7 @@ pub mod driver;
 mod ensemble;
 pub mod frameworks;
 pub mod history;
-mod jobs;
+pub mod jobs;
 pub mod joining;
 mod lease;
 mod members;
@@ -38,6 +38,7 @@ pub mod web;
 
 pub use boxed::{Boxed, serve, start};
 pub use config::Config;
+pub use convert::Wrong;
 pub use headroom_daemon::log;
 pub use running::Running;
 pub use serve_error::ServeError;

@@ -1,6 +1,7 @@
 //! The gRPC service for operators: `headroom.v1.Operator`.
 
 mod cluster;
+mod exec;
 mod find;
 mod maintenance;
 pub mod mesos;
@@ -21,8 +22,7 @@ use crate::{
     },
     driver::{CallError, Driver},
     ensemble::keyless,
-    jobs::earlier,
-    past,
+    jobs, past,
     peers::Peers,
     rights::{
         Rights, RightsError,
@@ -47,7 +47,7 @@ use std::{
 };
 use subject::{Found, find_task};
 use tokio::time::{Instant, sleep};
-use tonic::{Request, Response, Status};
+use tonic::{Request, Response, Status, Streaming};
 use tracing::info;
 
 /// Maximum size of a message from an operator, in bytes.
@@ -111,6 +111,10 @@ impl OperatorService {
         if rights.are_all() {
             return Ok(());
         }
+        Ok(rights.own(thing, &self.owner(found).await?).await?)
+    }
+
+    async fn owner(&self, found: &Found) -> Result<Owned, Status> {
         let task = (found.handle, found.framework);
         let owner = self.driver.query_with_history(move |machine, history, _| {
             owners::of_task(machine.state(), history, task)
@@ -121,8 +125,7 @@ impl OperatorService {
                 principal: over.framework_principal.clone(),
             })
         };
-        let owner = owner.await?.or_else(remembered).unwrap_or_default();
-        Ok(rights.own(thing, &owner).await?)
+        Ok(owner.await?.or_else(remembered).unwrap_or_default())
     }
 
     /// The state of an agent. If the agent has been removed, only its ID is set.
@@ -164,6 +167,26 @@ impl From<FileError> for Status {
 
 #[tonic::async_trait]
 impl Operator for OperatorService {
+    type ExecStream = Streaming<v1::ExecOutput>;
+
+    async fn exec(
+        &self,
+        request: Request<Streaming<v1::ExecInput>>,
+    ) -> Result<Response<Self::ExecStream>, Status> {
+        let rights = Rights::of(&request)?;
+        self.visit(&rights, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn compare_job(
+        &self,
+        request: Request<v1::CompareJobRequest>,
+    ) -> Result<Response<v1::CompareJobResponse>, Status> {
+        let rights = Rights::of(&request)?;
+        jobs::admission::compare(&self.driver, &rights, request.into_inner())
+            .await
+            .map(Response::new)
+    }
+
     async fn get_cluster(
         &self,
         request: Request<v1::GetClusterRequest>,
@@ -384,7 +407,7 @@ impl Operator for OperatorService {
         let named = subject.clone();
         let why = self.driver.query(move |machine, now| {
             let state = machine.state();
-            (earlier::why(state, &named), state.why(now, &named))
+            (jobs::why::why(state, &named), state.why(now, &named))
         });
         let (earlier, why) = why.await?;
         let mut why = why.ok_or_else(|| {

@@ -14,6 +14,7 @@ mod refusals;
 pub(crate) mod rule_files;
 mod session_key;
 pub(crate) mod sight;
+mod visits;
 
 use crate::{
     driver::{CallError, Driver},
@@ -169,7 +170,12 @@ impl Rights {
                 self.own(Thing::Framework(&id.to_string()), &owner).await?;
             }
         }
-        Ok(self.settings.sessions.give((self.uid(), self.proved_name())))
+        Ok(self.session())
+    }
+
+    /// A new session, which says who the caller is.
+    pub(crate) fn session(&self) -> u64 {
+        self.settings.sessions.give((self.uid(), self.proved_name()))
     }
 
     fn has_rules(&self) -> bool {

@@ -126,7 +126,7 @@ pub(crate) async fn lead(
         services::routes(config, &driver, metrics, epoch, peers, socket, &directory).await?;
     tokio::spawn(members::part_with(driver.clone(), socket.table.clone()));
     let mut jobs = JoinSet::new();
-    jobs.spawn(jobs::keep(driver.clone()));
+    jobs.spawn(jobs::keep(driver.clone(), directory.clone()));
     let door = Door::open(socket, routes, lease, None)?;
     info!(%address, epoch, "listening");
     if socket.reaches_others() && !driver.access().is_closed() {

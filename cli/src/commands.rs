@@ -3,9 +3,9 @@
 use clap::Subcommand;
 
 use crate::{
-    agent, agents, allocator, completions, doctor, frameworks, gang, invite, job, join, kill,
-    lending, logs, maintenance, members, owners, proxy, ps, quota, registry, reserve, roles, run,
-    secure, simulate, top, up, wait, why, yarn,
+    agent, agents, allocator, completions, cp, doctor, exec, frameworks, gang, invite, job, join,
+    kill, lending, logs, maintenance, members, owners, proxy, ps, quota, registry, reserve, roles,
+    run, secure, simulate, top, up, wait, why, yarn,
 };
 
 #[derive(Debug, Subcommand)]
@@ -33,6 +33,8 @@ pub(crate) enum Command {
     Ps(ps::PsArgs),
     #[command(alias = "log")]
     Logs(logs::LogsArgs),
+    Exec(exec::ExecArgs),
+    Cp(cp::CpArgs),
     Wait(wait::WaitArgs),
     #[command(aliases = ["stop", "cancel"])]
     Kill(kill::KillArgs),
@@ -72,4 +74,10 @@ pub(crate) enum Command {
     Manual,
     /// Print the version
     Version,
+}
+
+impl Command {
+    pub(crate) const fn has_exit_code_of_task(&self) -> bool {
+        matches!(self, Self::Run(_) | Self::Gang(_) | Self::Wait(_) | Self::Exec(_))
+    }
 }

@@ -34,7 +34,7 @@ Exit codes:
   3    no allocator answers at the address
   4    no such task, framework or role
   5    why: it waits, or no node could ever satisfy it
-  run and wait return the task's own exit code, or
+  run, exec and wait return the task's own exit code, or
   124  the task ran for longer than it may (--max-time)
   125  headroom itself failed (refused, lost, not placed in time, output incomplete)
   126  the task's program cannot be executed
@@ -46,6 +46,7 @@ pub(crate) const RUN_HELP: &str = "\
 Examples:
   headroom run -- echo hello
   headroom run --cpus 4 --memory 2GiB -- make -j4
+  headroom run -it --gpus 1 -- bash
   headroom run --revocable --role batch -- ./train.sh
   headroom run --ports 1 -- sh -c 'exec ./serve --port $PORT0'
   zcat log.gz | headroom run --stdin --max-time 1h -- ./count
@@ -54,8 +55,8 @@ Examples:
 Ctrl-C asks the task to end and waits for it; a second Ctrl-C kills it at once. If this command is killed,
 its task is ended too. SIGUSR1 and SIGUSR2 reach the task. If this machine sleeps, or the allocator is
 away, the task goes on for --away.
-When it waits longer than three seconds for a place, it says why. Without --stdin, the task has no
-standard input. Unless set otherwise, its node keeps the last 320 MiB of its output. If you read more
+When it waits longer than three seconds for a place, it says why. Without --stdin or -i, the task has
+no standard input. Unless set otherwise, its node keeps the last 320 MiB of its output. If you read more
 slowly than that is written, some is lost: let it write large results into a file.
 
 Exit codes:

@@ -2,8 +2,8 @@
 //! whose tasks get their places together.
 
 pub(crate) mod args;
+mod detached;
 mod gang_run;
-mod layout;
 mod placing;
 mod pmi;
 mod progress;
@@ -15,11 +15,12 @@ use crate::failure::Failure;
 use crate::guard;
 use crate::output::Output;
 use crate::patience;
+use crate::run::attendance::Attendance;
 use crate::run::ending::Ending;
 use crate::run::event_writer::EventWriter;
-use crate::run::plan::Plan;
+use crate::run::plan::{GANG_PREFIX, Plan};
 use crate::signals::Signals;
-use headroom_framework::{Allocators, Framework};
+use headroom_framework::{Allocators, Framework, scheduler};
 
 pub(crate) async fn gang(
     args: &GangArgs,
@@ -27,24 +28,28 @@ pub(crate) async fn gang(
     output: Output,
 ) -> Result<u8, Failure> {
     args.check()?;
-    let mut plan = Plan::of_task(args.name.as_deref(), false, &args.task)?;
-    plan.framework.name = format!("gang-{}", plan.task_id);
+    let mut plan = Plan::of_task(args.name.as_deref(), args.detach, &args.task)?;
+    plan.framework.name = format!("{GANG_PREFIX}{}", plan.task_id);
     plan.ports = plan.ports.max(1);
     let client = patience::connect(address, args.task.timeout, output).await?;
-    plan.read_input(&args.task)?;
+    if args.detach {
+        return detached::run(plan, args, &client, output).await;
+    }
+    plan.read_input()?;
     if output.is_joined() {
         plan.join_outputs();
     }
-    let (mut signals, impatience) = Signals::listen()?;
+    let (signals, impatience) = Signals::listen()?;
     let events = EventWriter::new(output, args.task.verbose, &plan.task_id);
     let framework = Framework::new(&client, plan.framework.clone());
-    let mut gang_run = GangRun::new(args, &plan, framework, &events);
+    let attendance = Attendance::new(&plan, &events, signals, args.task.timeout);
+    let mut gang_run = GangRun::new(args, &plan, framework, &events, attendance);
     let ended = tokio::select! {
-        ended = gang_run.run(&mut signals) => ended,
+        ended = scheduler::run(&mut gang_run) => ended,
         // Even where a call hangs.
         Ok(signal) = impatience => Ok(Ending::left(signal)),
     };
-    if gang_run.framework().teardown().await {
+    if gang_run.framework.teardown().await {
         guard::dismiss();
     }
     let ending = ended?;

@@ -14,9 +14,11 @@ const GROUPS: &[(&str, &[(&str, &str)])] = &[
         &[
             ("run", "Run a command somewhere in the cluster, as if it ran here"),
             ("gang", "Run a command on several places at once, or not at all"),
-            ("job", "Show what a Docker Compose file would start"),
+            ("job", "Run Docker Compose files; see and change all jobs"),
             ("ps", "List tasks"),
             ("logs", "Print a task's output"),
+            ("exec", "Run a command in a task"),
+            ("cp", "Copy files to or from a task"),
             ("wait", "Wait for a task's end, and return its exit code"),
             ("kill", "End tasks"),
             ("why", "Say what a task waits for, or why a node gets no work"),

@@ -1,11 +1,18 @@
 //! `headroom job`: what somebody wants to run until they say otherwise, above all Docker Compose files.
 
+mod advice;
 mod build;
-mod change;
+pub(crate) mod change;
+mod changes;
 mod container;
+pub(crate) mod ends;
 mod history;
 pub(crate) mod listing;
+pub(crate) mod past;
 mod plan;
+mod process;
+mod proposal;
+mod spreading;
 pub(crate) mod start;
 mod tasks;
 
@@ -20,7 +27,7 @@ use headroom_jobs::compose::{self, Project, Request};
 use crate::client::Client;
 use crate::exit;
 use crate::failure::Failure;
-use crate::output::Output;
+use crate::output::{self, Output};
 
 /// The names that Docker Compose looks for. The first one wins.
 const FILES: [&str; 4] =
@@ -51,12 +58,13 @@ enum JobCommand {
     Status(listing::StatusArgs),
     Logs(change::LogsArgs),
     History(history::HistoryArgs),
+    Advise(advice::AdviseArgs),
     Restart(change::RestartArgs),
     #[command(visible_alias = "down")]
     Stop(change::StopArgs),
 }
 
-/// Show what a Docker Compose file would start, and what of it Headroom does not read
+/// Show what a Docker Compose file would start or change, and what of it Headroom does not read
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -84,6 +92,9 @@ struct SourceArgs {
     /// Refuse files with keys that Headroom does not read
     #[arg(long)]
     strict: bool,
+    /// Let the services run on several nodes [default: one node, if one is large enough]
+    #[arg(long)]
+    spread: bool,
 }
 
 pub(crate) async fn job(
@@ -92,8 +103,7 @@ pub(crate) async fn job(
     output: Output,
 ) -> Result<u8, Failure> {
     if let JobCommand::Plan(args) = &args.command {
-        let project = read(&args.source)?;
-        return output.either(&project, || plan::print(&project, output)).map(|()| exit::OK);
+        return show_plan(&args.source, address, output).await.map(|()| exit::OK);
     }
     // Before a wrong file is blamed on a missing allocator.
     let project = match &args.command {
@@ -109,11 +119,36 @@ pub(crate) async fn job(
         (JobCommand::Status(args), _) => listing::status(args, &client, output).await?,
         (JobCommand::Logs(args), _) => change::logs(args, &client, output).await?,
         (JobCommand::History(args), _) => history::history(args, &client, output).await?,
+        (JobCommand::Advise(args), _) => advice::advise(args, &client, output).await?,
         (JobCommand::Restart(args), _) => change::restart(args, &client, output).await?,
         (JobCommand::Stop(args), _) => change::stop(args, &client, output).await?,
         (JobCommand::Plan(_) | JobCommand::Run(_), _) => {}
     }
     Ok(exit::OK)
+}
+
+/// A file can be read without a cluster, so what a cluster says about it is only added.
+async fn show_plan(args: &SourceArgs, address: &Allocators, output: Output) -> Result<(), Failure> {
+    #[derive(serde::Serialize)]
+    struct Plan<'a> {
+        #[serde(flatten)]
+        project: &'a Project,
+        changes: Option<&'a changes::Changes>,
+    }
+    let project = &read(args)?;
+    let changes = match Client::connect(address).await {
+        Ok(client) => changes::of(project, args.spread, &client)
+            .await
+            .inspect_err(|failure| output::note(failure))
+            .ok(),
+        Err(_) => None,
+    };
+    output.either(&Plan { project, changes: changes.as_ref() }, || {
+        let parts = [plan::print(project, output)]
+            .into_iter()
+            .chain(changes.iter().map(changes::Changes::print));
+        parts.collect::<Vec<_>>().join("\n\n")
+    })
 }
 
 fn read(args: &SourceArgs) -> Result<Project, Failure> {

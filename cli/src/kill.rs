@@ -8,6 +8,7 @@ use serde::Serialize;
 
 use crate::client::{Client, Subject, Translate as _};
 use crate::failure::Failure;
+use crate::job::{change, listing};
 use crate::output::{self, Output};
 use crate::run::plan;
 use crate::{naming, span, state};
@@ -21,7 +22,7 @@ Examples:
 
 It returns when the allocator has taken the order; `headroom ps -a` shows the end.")]
 pub(crate) struct KillArgs {
-    /// The tasks' ids
+    /// The tasks' ids, or names of jobs with several tasks
     #[arg(value_name = "TASK", required = true)]
     tasks: Vec<String>,
     /// From SIGTERM to SIGKILL [default: what the task was started with]
@@ -81,7 +82,10 @@ async fn kill_one(task: &str, args: &KillArgs, client: &Client) -> Result<(), Fa
             let again = client.operator().kill_task(request).await;
             again.map(drop).map_err(|e| client.failure("cannot kill it", &e, Subject::Task(task)))
         }
-        None => Err(naming::unknown(client, "task", task).await),
+        None => match listing::one(client, task).await {
+            Ok(job) if framework.is_empty() => change::end(client, &job).await,
+            _ => Err(naming::unknown(client, "task", task).await),
+        },
     }
 }
 

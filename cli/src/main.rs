@@ -9,7 +9,9 @@ mod bar;
 mod client;
 mod commands;
 mod completions;
+mod cp;
 mod doctor;
+mod exec;
 mod exit;
 mod failure;
 mod frameworks;
@@ -54,6 +56,7 @@ mod top;
 mod trial;
 mod up;
 mod version;
+mod visit;
 mod wait;
 mod waiting;
 mod why;
@@ -121,7 +124,7 @@ fn main() -> ExitCode {
     }
     let has_task = match &cli.command {
         Command::Run(args) => !args.detach,
-        Command::Gang(_) => true,
+        Command::Gang(args) => !args.detach,
         _ => false,
     };
     // Before the async runtime and its threads, too.
@@ -132,7 +135,7 @@ fn main() -> ExitCode {
     if has_task && guard::start(&address) {
         return exit::OK.into();
     }
-    let is_run = matches!(cli.command, Command::Run(_) | Command::Gang(_) | Command::Wait(_));
+    let is_run = cli.command.has_exit_code_of_task();
     end(dispatch(cli.command, &address, output), is_run, output)
 }
 
@@ -223,6 +226,8 @@ async fn ask(command: Command, address: &Allocators, output: Output) -> Result<u
         Command::Ps(args) => ps::ps(args, &client, output).await?,
         Command::Logs(args) => logs::logs(args, &client, output).await?,
         Command::Wait(args) => return wait::wait(args, &client, output).await,
+        Command::Exec(args) => return exec::exec(args, &client).await,
+        Command::Cp(args) => cp::cp(args, &client).await?,
         Command::Kill(args) => kill::kill(args, &client, output).await?,
         Command::Why(args) => return why::why(args, &client, output).await,
         Command::Status => status::status(&client, output).await?,

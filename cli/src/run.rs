@@ -2,6 +2,7 @@
 //! with one task.
 
 pub(crate) mod args;
+pub(crate) mod attendance;
 pub(crate) mod constraint;
 mod docker;
 pub(crate) mod ending;
@@ -9,19 +10,24 @@ pub(crate) mod event_writer;
 mod folder;
 pub(crate) mod follow;
 mod here;
+mod interactive;
+mod learnt;
 mod meanwhile;
 mod missing;
-pub(crate) mod outage;
+mod name;
 mod passing;
 mod placement;
 pub(crate) mod plan;
-mod queued;
+pub(crate) mod queued;
 pub(crate) mod task_run;
 pub(crate) mod upload;
+mod values;
+mod variables;
 
 use serde_json::json;
 
 use self::args::RunArgs;
+use self::attendance::Attendance;
 use self::ending::Ending;
 use self::event_writer::EventWriter;
 use self::plan::Plan;
@@ -45,11 +51,12 @@ async fn complete(
     if args.task.here {
         here::stay(plan, client).await?;
     }
-    plan.read_input(&args.task)?;
+    plan.read_input()?;
     if !args.detach && output.is_joined() {
         plan.join_outputs();
     }
     if args.starts_again() {
+        learnt::size(plan, args, client).await;
         plan.start_again(args.restart, args.retries.unwrap_or_default());
     }
     Ok(())
@@ -61,18 +68,33 @@ pub(crate) async fn run(
     output: Output,
 ) -> Result<u8, Failure> {
     let mut plan = Plan::of(args)?;
+    interactive::check(args)?;
     let client = patience::connect(address, args.task.timeout, output).await?;
     complete(&mut plan, args, &client, output).await?;
     if args.is_queued() {
         return queued::run(plan, args, &client, output).await;
     }
-    let (mut signals, impatience) = Signals::listen()?;
+    attend(plan, args, &client, output).await
+}
+
+/// Runs the task, and stays until it has ended or is detached.
+async fn attend(
+    mut plan: Plan,
+    args: &RunArgs,
+    client: &Client,
+    output: Output,
+) -> Result<u8, Failure> {
+    let command = args.streams.are_wanted().then(|| plan.hold_place());
+    let (signals, impatience) = Signals::listen()?;
     let events = EventWriter::new(output, args.task.verbose, &plan.task_id);
-    passing::pass_on(&client, &plan.task_id, &plan.framework.name, &events);
-    let framework = Framework::new(&client, plan.framework.clone());
-    let mut task_run = TaskRun::new(&plan, framework, &events, args.task.timeout, args.detach);
+    passing::pass_on(client, &plan.task_id, &plan.framework.name, &events);
+    let framework = Framework::new(client, plan.framework.clone());
+    let attendance = Attendance::new(&plan, &events, signals, args.task.timeout);
+    let mut task_run = TaskRun::new(&plan, framework, &events, attendance, args.detach);
+    let running = task_run.running.subscribe();
     let ended = tokio::select! {
-        ended = task_run.run(&mut signals) => ended,
+        ended = task_run.run() => ended,
+        ended = interactive::attend(client, &plan, args.streams, command, running) => ended,
         // Even where a call hangs.
         Ok(signal) = impatience => Ok(Ending::left(signal)),
     };

@@ -6,6 +6,7 @@ use clap::Args;
 
 use crate::client::Client;
 use crate::failure::Failure;
+use crate::job::ends;
 use crate::naming;
 use crate::output::Output;
 use crate::patience::Patience;
@@ -24,7 +25,7 @@ Example:
 
 Exit codes are those of `headroom run`; 4: there is no such task.")]
 pub(crate) struct WaitArgs {
-    /// The task's id
+    /// The task's id, or the name of a job with several tasks
     #[arg(value_name = "TASK")]
     task: String,
     /// The framework's id, where several have a task of that name
@@ -50,7 +51,13 @@ pub(crate) async fn wait(args: &WaitArgs, client: &Client, output: Output) -> Re
             }
             // After a restart, the allocator knows the task again when its agent is back.
             Ok(None) if was_there && patience.bears(output) => {}
-            Ok(None) => return Err(naming::unknown(client, "task", &args.task).await),
+            Ok(None) => {
+                let Some(ending) = ends::wait(client, &args.task, output).await? else {
+                    return Err(naming::unknown(client, "task", &args.task).await);
+                };
+                EventWriter::new(output, false, &args.task).ending(&ending);
+                return Ok(ending.code);
+            }
             Err(failure) if failure.is_temporary() && patience.bears(output) => {}
             Err(failure) => return Err(failure),
         }

@@ -33,6 +33,7 @@ mod quotas;
 mod reading_ahead;
 mod reconciliation;
 pub mod reservations;
+mod resizing;
 pub mod restore;
 mod role_settings;
 mod seating;
@@ -267,6 +268,8 @@ impl Machine {
             Command::Promote { caller, offers, promotion, refusal } => {
                 self.promote(now, caller, &offers, promotion, refusal, effects)
             }
+            Command::Resize(caller, name, size) => self.resize(now, caller, &name, size, effects),
+            Command::HandOver(caller, name) => self.hand_over(caller, &name, effects),
             Command::Decline { caller, offers, refusal } => {
                 self.decline(now, caller, &offers, refusal)
             }

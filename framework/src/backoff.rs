@@ -8,7 +8,7 @@ const LAST_PAUSE: Duration = Duration::from_secs(1);
 
 /// The pause doubles with each attempt, and is short again after a session that lasted.
 #[derive(Debug)]
-pub struct Backoff {
+pub(crate) struct Backoff {
     pause: Duration,
 }
 
@@ -20,7 +20,7 @@ impl Default for Backoff {
 
 impl Backoff {
     /// The pause after a session that lasted this long.
-    pub fn after(&mut self, session: Duration) -> Duration {
+    pub(crate) fn after(&mut self, session: Duration) -> Duration {
         self.pause =
             if session > LAST_PAUSE { FIRST_PAUSE } else { LAST_PAUSE.min(self.pause * 2) };
         self.pause

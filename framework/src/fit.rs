@@ -1,9 +1,9 @@
 //! Whether a task fits into an offer, and what it finds there.
 
-use headroom_proto::v1::{Offer, PortRange, Resources, TaskInfo, container};
+use headroom_proto::v1::{DockerContainer, Offer, PortRange, Resources, TaskInfo, container};
 
 /// Half a thousandth. Amounts have three decimals, and floating-point numbers are inexact.
-const TOLERANCE: f64 = 0.0005;
+pub(crate) const TOLERANCE: f64 = 0.0005;
 
 /// The resources that a task takes from the offer, with this number of ports; none if it does not fit.
 #[must_use]
@@ -33,22 +33,28 @@ pub fn take_out(offer: &mut Offer, taken: &Resources) {
 /// The task with its resources. It finds its ports in PORT0, PORT1 ... and all in PORTS.
 #[must_use]
 pub fn with_resources(mut task: TaskInfo, resources: Resources) -> TaskInfo {
-    let held: Vec<u32> =
+    let mut held: Vec<u32> =
         resources.ports.iter().flat_map(|range| range.first..=range.last).collect();
+    if let Some(names) = docker(&mut task).and_then(|docker| docker.names.as_mut()) {
+        names.port = held.pop().unwrap_or_default();
+    }
     if let Some(command) = task.command.as_mut().filter(|_| !held.is_empty()) {
         let ports: Vec<_> = held.iter().map(ToString::to_string).collect();
         command.environment.insert("PORTS".into(), ports.join(","));
         let names = (0..).map(|n| format!("PORT{n}"));
         command.environment.extend(names.zip(ports));
     }
-    if let Some(container::Kind::Docker(docker)) =
-        task.container.as_mut().and_then(|container| container.kind.as_mut())
-    {
+    if let Some(docker) = docker(&mut task) {
         let open = docker.port_mappings.iter_mut().filter(|mapping| !mapping.is_extra);
         open.zip(held).for_each(|(mapping, port)| mapping.host_port = port);
     }
     task.resources = Some(resources);
     task
+}
+
+fn docker(task: &mut TaskInfo) -> Option<&mut DockerContainer> {
+    let container::Kind::Docker(docker) = task.container.as_mut()?.kind.as_mut()?;
+    Some(docker)
 }
 
 /// The first `wanted` ports of the offer.

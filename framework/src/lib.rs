@@ -6,9 +6,10 @@ mod backoff;
 mod client;
 mod error;
 mod fit;
+pub mod layout;
+pub mod scheduler;
 mod session;
 
-pub use backoff::Backoff;
 pub use client::Client;
 pub use error::{ClientError, is_transport};
 pub use fit::{take, take_out, with_resources};

@@ -15,6 +15,7 @@ mod merge;
 mod mounts;
 mod node;
 mod order;
+mod own;
 mod ports;
 mod project;
 mod quantity;
@@ -113,6 +114,7 @@ fn project(
     networks.entry(DEFAULT_NETWORK.to_owned()).or_insert_with(default);
     let volumes = shared::read(&mut file, "volumes", "volumes.", &name, &mut unread)?;
     let contents = shared::Contents::read(&mut file, &mut unread)?;
+    let spread = own::spread(&mut file, &mut unread)?;
     file.skip(&["version", "name"]);
     file.close(&mut unread);
     let places: BTreeMap<_, _> =
@@ -124,12 +126,8 @@ fn project(
         let place = names.first().and_then(|name| places.get(name)).unwrap_or(&place);
         place.error(Fault::Circle(names))
     })?;
-    let ignored = unread.into_list();
-    if let Some(first) = ignored.first().filter(|_| request.strict) {
-        let fault = Fault::Unread(ignored.iter().map(|ignored| ignored.key.clone()).collect());
-        return Err(Error { file: first.file.clone(), line: Some(first.line), fault });
-    }
-    Ok(Project { name, services, networks, volumes, ignored, blank: Vec::new() })
+    let ignored = unread.finish(request.strict)?;
+    Ok(Project { name, services, networks, volumes, ignored, blank: Vec::new(), spread })
 }
 
 /// The profiles that the caller named, on the command line or else in the environment.

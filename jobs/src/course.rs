@@ -1,74 +1,39 @@
 //! The course of a job: which of its tasks start now, which start again, and which have to end first because
 //! their description has changed. Times count from the course's beginning.
 
-use crate::restart::{End, Restarts, Rule};
+mod track;
+
+use crate::restart::{End, Restarts};
 use std::time::Duration;
+pub use track::{Milestone, Over, Task};
+use track::{Phase, Track};
 
-/// What a task waits for.
+/// A new instance without a check has to run for so long before the next one is replaced: most wrong ones end at once.
+const STEADY: Duration = Duration::from_secs(2);
+
+/// How far a task is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Milestone {
-    /// The other task runs, or has run to its end.
-    Started,
-    /// Its check has succeeded.
-    Healthy,
-    /// It has ended well.
-    Succeeded,
-}
-
-/// How a task ended that does not start again.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Over {
-    Succeeded,
-    Failed,
-    Stopped,
-}
-
-/// What is known of a task when the course begins.
-#[derive(Clone, Debug, Default)]
-pub struct Task {
-    pub rule: Rule,
-    /// By their index, the tasks that it waits for.
-    pub after: Vec<(usize, Milestone)>,
-    /// Tasks of one service have the same number. They are replaced one after the other.
-    pub service: usize,
-    pub has_check: bool,
-    /// How many failures the rule has counted.
-    pub failures: u32,
-    pub over: Option<Over>,
-    /// It runs by an earlier description.
-    pub is_outdated: bool,
-    /// It starts at certain times ([`Course::schedule`]).
-    pub is_scheduled: bool,
-    /// It waits for the next one.
-    pub awaits_time: bool,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Phase {
+pub enum Stage {
     /// Somebody has been asked what became of it.
     Unknown,
-    Waiting {
-        from: Duration,
-    },
-    /// `None`: nobody has said when.
-    Scheduled {
-        from: Option<Duration>,
-    },
-    Placed {
-        /// `None`: longer than this course.
-        since: Option<Duration>,
-        runs: bool,
-        is_healthy: bool,
-        is_ending: bool,
-    },
+    /// It waits for a time, or for other tasks.
+    Blocked,
+    /// It needs a place.
+    Due,
+    /// It has one, and does not run yet.
+    Starting,
+    /// It runs, and its check has not succeeded.
+    Unwell,
+    Well,
+    Ending,
     Over(Over),
 }
 
-#[derive(Debug)]
-struct Track {
-    task: Task,
-    restarts: Restarts,
-    phase: Phase,
+impl Stage {
+    #[must_use]
+    pub const fn has_place(self) -> bool {
+        matches!(self, Self::Starting | Self::Unwell | Self::Well | Self::Ending)
+    }
 }
 
 /// News of a task.
@@ -106,6 +71,36 @@ impl Course {
     #[must_use]
     pub fn task(&self, at: usize) -> Option<&Task> {
         self.0.get(at).map(|track| &track.task)
+    }
+
+    #[must_use]
+    pub fn stage(&self, now: Duration, at: usize) -> Stage {
+        let Some(track) = self.0.get(at) else { return Stage::Unknown };
+        match track.phase {
+            Phase::Unknown => Stage::Unknown,
+            Phase::Over(over) => Stage::Over(over),
+            Phase::Placed { is_ending: true, .. } => Stage::Ending,
+            Phase::Placed { runs: false, .. } => Stage::Starting,
+            Phase::Placed { .. } if track.is_well() => Stage::Well,
+            Phase::Placed { .. } => Stage::Unwell,
+            _ if self.starts_from(at).is_some_and(|from| from <= now) => Stage::Due,
+            Phase::Waiting { .. } | Phase::Scheduled { .. } => Stage::Blocked,
+        }
+    }
+
+    /// Forgets where a task is, until an answer says it again.
+    pub fn doubt(&mut self, at: usize) {
+        if let Some(track) = self.0.get_mut(at).filter(|track| track.task.over.is_none()) {
+            track.phase = Phase::Unknown;
+        }
+    }
+
+    /// Notes that a task is told to end. False: it has no place, or was told before.
+    pub fn end(&mut self, at: usize) -> bool {
+        match self.0.get_mut(at).map(|track| &mut track.phase) {
+            Some(Phase::Placed { is_ending, .. }) => !std::mem::replace(is_ending, true),
+            _ => false,
+        }
     }
 
     /// Takes news of a task. An answer to a question is older than what happened since. Returns whether
@@ -177,7 +172,11 @@ impl Course {
             Phase::Scheduled { from } => from?,
             _ => return None,
         };
-        track.task.after.iter().all(|(of, what)| self.has_reached(*of, *what)).then_some(from)
+        self.may_start(track).then_some(from)
+    }
+
+    fn may_start(&self, track: &Track) -> bool {
+        track.task.after.iter().all(|(of, what)| self.has_reached(*of, *what))
     }
 
     fn has_reached(&self, at: usize, milestone: Milestone) -> bool {
@@ -201,31 +200,29 @@ impl Course {
 
     /// A task that has to end, because its description has changed. Of a service, one at a time, and the next
     /// one only when the new one is well.
-    pub fn replace_next(&mut self) -> Option<usize> {
-        let at = (0..self.0.len()).find(|at| self.may_replace(*at))?;
-        if let Phase::Placed { is_ending, .. } = &mut self.0[at].phase {
-            *is_ending = true;
-        }
-        Some(at)
+    pub fn replace_next(&mut self, now: Duration) -> Option<usize> {
+        let at = (0..self.0.len()).find(|at| self.may_replace(now, *at))?;
+        self.end(at).then_some(at)
     }
 
-    fn may_replace(&self, at: usize) -> bool {
+    fn may_replace(&self, now: Duration, at: usize) -> bool {
         let track = &self.0[at];
         let is_up = matches!(track.phase, Phase::Placed { is_ending: false, .. });
         let is_same = |other: &&Track| other.task.service == track.task.service;
         let are_well = || {
             let mut others = self.0.iter().filter(is_same);
             others.all(|other| match other.phase {
-                Phase::Placed { is_ending, .. } => {
-                    !is_ending && (other.is_well() || other.task.is_outdated)
+                Phase::Placed { since, .. } => {
+                    let is_judged = other.task.has_check || other.task.is_outdated;
+                    other.is_well() && (is_judged || now >= since.unwrap_or_default() + STEADY)
                 }
                 Phase::Over(_) => true,
                 Phase::Scheduled { .. } => true,
                 Phase::Unknown | Phase::Waiting { .. } => false,
             })
         };
-        // One that is not well serves nobody.
-        track.task.is_outdated && is_up && (!track.is_well() || are_well())
+        // One that is not well serves nobody. One that is would leave a gap while its successor waits for others.
+        track.task.is_outdated && is_up && (!track.is_well() || are_well() && self.may_start(track))
     }
 
     /// Whether no task has a place.
@@ -241,54 +238,10 @@ impl Course {
     }
 }
 
-impl Track {
-    fn place(&mut self, since: Option<Duration>, now_runs: bool, healthy: Option<bool>) {
-        let (was_healthy, is_ending) = match self.phase {
-            Phase::Placed { is_healthy, is_ending, .. } => (is_healthy, is_ending),
-            _ => (false, false),
-        };
-        let is_healthy = healthy.unwrap_or(was_healthy);
-        self.phase = Phase::Placed { since, runs: now_runs, is_healthy, is_ending };
-    }
-
-    fn is_well(&self) -> bool {
-        matches!(self.phase, Phase::Placed { runs: true, is_healthy, is_ending: false, .. }
-            if is_healthy || !self.task.has_check)
-    }
-
-    fn end(&mut self, now: Duration, end: End, ran: Duration) -> bool {
-        if std::mem::take(&mut self.task.is_outdated) {
-            // Whatever its end: the new description counts from its own beginning.
-            (self.restarts, self.task.failures) = (Restarts::new(self.task.rule, 0), 0);
-            self.phase = match self.task.is_scheduled {
-                true => Phase::Scheduled { from: None },
-                false => Phase::Waiting { from: now },
-            };
-            self.task.awaits_time = self.task.is_scheduled;
-            return true;
-        }
-        if let Some(pause) = self.restarts.after(end, ran) {
-            self.phase = Phase::Waiting { from: now + pause };
-        } else if self.task.is_scheduled {
-            (self.restarts, self.task.failures) = (Restarts::new(self.task.rule, 0), 0);
-            (self.phase, self.task.awaits_time) = (Phase::Scheduled { from: None }, true);
-            return true;
-        } else {
-            let over = match end {
-                End::Succeeded => Over::Succeeded,
-                End::Failed | End::Displaced => Over::Failed,
-                End::Stopped => Over::Stopped,
-            };
-            (self.phase, self.task.over) = (Phase::Over(over), Some(over));
-        }
-        let failures = std::mem::replace(&mut self.task.failures, self.restarts.failures());
-        self.task.over.is_some() || failures != self.task.failures
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::restart::Rule;
     use proptest::prelude::*;
 
     const RUNS: News = News::Runs { is_healthy: None };
@@ -334,14 +287,14 @@ mod tests {
         let mut course = Course::new(vec![old.clone(), old]);
         let well = News::Runs { is_healthy: Some(true) };
         (0..2).for_each(|at| _ = course.note(now, at, well, true));
-        assert_eq!((course.replace_next(), course.replace_next()), (Some(0), None));
+        assert_eq!((course.replace_next(now), course.replace_next(now)), (Some(0), None));
         assert!(course.note(now, 0, News::Ended(End::Displaced), false));
-        assert_eq!((course.due(now), course.replace_next()), (vec![0], None));
+        assert_eq!((course.due(now), course.replace_next(now)), (vec![0], None));
         course.placed(now, 0);
         course.note(now, 0, RUNS, false);
-        assert_eq!(course.replace_next(), None, "the new one is not well yet");
+        assert_eq!(course.replace_next(now), None, "the new one is not well yet");
         course.note(now, 0, well, false);
-        assert_eq!(course.replace_next(), Some(1));
+        assert_eq!(course.replace_next(now), Some(1));
     }
 
     #[test]
@@ -362,6 +315,18 @@ mod tests {
         assert!(course.note(minute * 3, 0, News::Ended(End::Failed), false));
         assert_eq!(course.scheduled(), [0]);
         assert!(!course.is_over());
+    }
+
+    #[test]
+    fn a_service_runs_on_until_its_successor_could_start() {
+        let now = Duration::ZERO;
+        let web = Task { is_outdated: true, service: 1, ..service(&[(0, Milestone::Succeeded)]) };
+        let mut course = Course::new(vec![Task::default(), web]);
+        course.note(now, 0, RUNS, true);
+        course.note(now, 1, RUNS, true);
+        assert_eq!(course.replace_next(now), None, "the migration may still fail");
+        course.note(now, 0, News::Ended(End::Succeeded), false);
+        assert_eq!((course.replace_next(now), course.stage(now, 1)), (Some(1), Stage::Ending));
     }
 
     #[test]

@@ -7,5 +7,8 @@
 
 pub mod compose;
 pub mod course;
+pub mod gang;
+pub mod probation;
 pub mod restart;
 pub mod schedule;
+pub mod sizing;

@@ -8,8 +8,8 @@ use std::{
 };
 
 use headroom_proto::v1::{
-    AgentMessage, AllocatorMessage, FrameworkInfo, Hello, Launch, Report, TaskInfo, TaskReport,
-    Welcome,
+    AgentMessage, AllocatorMessage, ExecInput, ExecOutput, FrameworkInfo, Hello, Launch, Report,
+    TaskInfo, TaskReport, Welcome,
     agent_link_server::{AgentLink, AgentLinkServer},
     agent_message::Message as Said,
     allocator_message::Message as Order,
@@ -142,6 +142,14 @@ struct LinkService {
 #[tonic::async_trait]
 impl AgentLink for LinkService {
     type ConnectStream = Pin<Box<dyn Stream<Item = Result<AllocatorMessage, Status>> + Send>>;
+    type AttachStream = tokio_stream::Empty<Result<ExecInput, Status>>;
+
+    async fn attach(
+        &self,
+        _: Request<Streaming<ExecOutput>>,
+    ) -> Result<Response<Self::AttachStream>, Status> {
+        Err(Status::unimplemented("no command was ordered"))
+    }
 
     async fn connect(
         &self,

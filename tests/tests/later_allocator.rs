@@ -1,7 +1,7 @@
 //! An agent beside an allocator of a later release, which also sends what the agent does not know.
 
 use headroom_proto::v1::{
-    AgentMessage, AllocatorMessage, ReadFile, Welcome,
+    AgentMessage, AllocatorMessage, ExecInput, ExecOutput, ReadFile, Welcome,
     agent_link_server::{AgentLink, AgentLinkServer},
     agent_message::Message as Said,
     allocator_message::Message as Order,
@@ -17,6 +17,14 @@ struct Later(mpsc::Sender<Said>);
 #[tonic::async_trait]
 impl AgentLink for Later {
     type ConnectStream = ReceiverStream<Result<AllocatorMessage, Status>>;
+    type AttachStream = tokio_stream::Empty<Result<ExecInput, Status>>;
+
+    async fn attach(
+        &self,
+        _: Request<Streaming<ExecOutput>>,
+    ) -> Result<Response<Self::AttachStream>, Status> {
+        Err(Status::unimplemented("no command was ordered"))
+    }
 
     async fn connect(
         &self,

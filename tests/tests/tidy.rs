@@ -19,7 +19,7 @@ use std::{
 };
 
 /// What each crate may depend on among ours. `core`, `node`, `ensemble` and `jobs` do no I/O.
-const OURS: [(&str, &[&str]); 16] = [
+const OURS: [(&str, &[&str]); 17] = [
     ("core", &[]),
     ("proto", &[]),
     ("ensemble", &[]),
@@ -57,6 +57,10 @@ const OURS: [(&str, &[&str]); 16] = [
     ("framework", &["headroom-discovery", "headroom-proto"]),
     ("yarn", &["headroom-framework", "headroom-proto"]),
     ("sim", &["headroom-core", "headroom-ensemble", "headroom-node"]),
+    (
+        "sim/jobs",
+        &["headroom-allocator", "headroom-core", "headroom-node", "headroom-proto", "headroom-sim"],
+    ),
     ("libmesos", &[]),
     ("tests", &["headroom-proto"]),
 ];

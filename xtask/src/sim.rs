@@ -8,15 +8,18 @@ use crate::workspace;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
-    /// For the simulation: --seeds, --steps, --replay
+    /// For the simulation: --seeds, --steps, --replay; or `jobs` and what that one takes
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     options: Vec<OsString>,
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     let mut command = workspace::cargo();
-    command.args(["run", "--quiet", "--release", "--bin", "headroom-faults", "--"]);
-    command.args(&arguments.options);
+    let (program, options) = match arguments.options.split_first() {
+        Some((first, options)) if first == "jobs" => ("headroom-jobs-sim", options),
+        _ => ("headroom-faults", arguments.options.as_slice()),
+    };
+    command.args(["run", "--quiet", "--release", "--bin", program, "--"]).args(options);
     let status = command.status();
     let status = status.with_context(|| format!("cannot run {command:?}"))?;
     if !status.success() {

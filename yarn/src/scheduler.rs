@@ -1,12 +1,11 @@
-//! Keeps YARN running: looks at its state, starts the daemons that it needs on offers, and
-//! subscribes again after the allocator was away.
+//! Keeps YARN running: looks at its state, and starts the daemons that it needs on offers.
+
+mod events;
 
 use std::time::{Duration, Instant};
 
-use headroom_framework::{Backoff, Client, ClientError, Events, Framework};
-use headroom_proto::v1::event::Event;
+use headroom_framework::{Client, ClientError, Framework, scheduler};
 use headroom_proto::v1::{Cluster, FrameworkInfo, Offer, TaskStatus};
-use tokio::time::{MissedTickBehavior, interval, sleep};
 
 use crate::capacity::Resize;
 use crate::daemon::{Daemon, Environment};
@@ -20,8 +19,6 @@ use crate::settings::Settings;
 use crate::shortage;
 use crate::view::{self, View};
 
-/// Pause between two looks at YARN's state. The scheduler handles offers when they arrive.
-const LOOK: Duration = Duration::from_secs(2);
 /// Time that YARN survives without this process.
 const FAILOVER: Duration = Duration::from_secs(24 * 3600);
 /// After this many failures of the ResourceManager in a row, YARN gives up.
@@ -52,6 +49,7 @@ pub(crate) struct Scheduler<'a> {
     idle: Spell,
     /// The time from which on an unfulfilled wish is reported.
     report_at: Option<Instant>,
+    look_at: Instant,
 }
 
 impl<'a> Scheduler<'a> {
@@ -83,6 +81,7 @@ impl<'a> Scheduler<'a> {
             pending: Spell::default(),
             idle: Spell::default(),
             report_at: None,
+            look_at: Instant::now(),
         }
     }
 
@@ -96,21 +95,15 @@ impl<'a> Scheduler<'a> {
 
     /// Manages YARN until it is ended, across restarts of the allocator.
     pub(crate) async fn run(&mut self) -> Result<(), YarnError> {
-        let mut backoff = Backoff::default();
-        loop {
-            let began = Instant::now();
-            let why = match self.session().await {
-                Ok(()) => "its stream broke".to_owned(),
-                Err(error) if self.framework.id().is_empty() => return Err(error),
-                Err(YarnError::Client(error)) if error.is_temporary() => error.to_string(),
-                Err(YarnError::Client(_)) if self.is_removed().await => {
-                    (self.say)(Notice::Ended);
-                    return Ok(());
-                }
-                Err(error) => return Err(error),
-            };
-            (self.say)(Notice::Disconnected { why });
-            sleep(backoff.after(began.elapsed())).await;
+        match scheduler::run(self).await {
+            Ok(never) => match never {},
+            Err(YarnError::Client(_))
+                if !self.framework.id().is_empty() && self.is_removed().await =>
+            {
+                (self.say)(Notice::Ended);
+                Ok(())
+            }
+            Err(error) => Err(error),
         }
     }
 
@@ -118,50 +111,6 @@ impl<'a> Scheduler<'a> {
     async fn is_removed(&self) -> bool {
         let known = is_known(self.framework.client(), self.framework.id()).await;
         known.is_ok_and(|known| !known)
-    }
-
-    /// Handles one subscription, until its stream breaks.
-    async fn session(&mut self) -> Result<(), YarnError> {
-        let mut events: Events = self.framework.subscribe().await?;
-        (self.offers, self.is_offered) = (Vec::new(), true);
-        let framework_id = self.framework.id().to_owned();
-        if self.running.framework_id == framework_id {
-            (self.say)(Notice::Reconnected { framework_id });
-        } else {
-            self.running.framework_id = framework_id;
-            self.settings.directory.save(&self.running)?;
-        }
-        let mut looks = interval(LOOK);
-        looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        loop {
-            tokio::select! {
-                event = events.next() => match event {
-                    Some(event) => self.hear(event).await?,
-                    None => return Ok(()),
-                },
-                _ = looks.tick() => self.look().await?,
-            }
-        }
-    }
-
-    async fn hear(&mut self, event: Event) -> Result<(), YarnError> {
-        match event {
-            Event::Offers(offers) => {
-                self.offers.extend(offers.offers);
-                self.look().await
-            }
-            Event::Rescind(rescind) => {
-                self.offers.retain(|offer| offer.offer_id != rescind.offer_id);
-                Ok(())
-            }
-            Event::Update(status) => self.update(&status).await,
-            Event::Error(error) => Err(ClientError::Ended(error.message).into()),
-            Event::InverseOffers(_)
-            | Event::RescindInverseOffer(_)
-            | Event::Failure(_)
-            | Event::Subscribed(_)
-            | Event::Heartbeat(_) => Ok(()),
-        }
     }
 
     async fn update(&mut self, status: &TaskStatus) -> Result<(), YarnError> {

@@ -4,14 +4,15 @@
 //! program belongs to the cgroup, so it stays when the agent ends.
 
 use super::{CgroupError, Controller, Group, Tree};
+use crate::bpf::{self, instruction};
 use aya_obj::generated::{
     BPF_ALU64, BPF_AND, BPF_EXIT, BPF_F_ALLOW_MULTI, BPF_JEQ, BPF_JGE, BPF_JMP, BPF_JNE, BPF_K,
-    BPF_LDX, BPF_MEM, BPF_MOV, BPF_W, bpf_attach_type, bpf_attr, bpf_cmd, bpf_insn, bpf_prog_type,
+    BPF_LDX, BPF_MEM, BPF_MOV, BPF_W, bpf_attach_type, bpf_cmd, bpf_insn, bpf_prog_type,
 };
 use std::{
     fs::File,
     io,
-    os::fd::{AsRawFd as _, FromRawFd as _, OwnedFd},
+    os::fd::{AsRawFd as _, OwnedFd},
 };
 
 /// The major number of NVIDIA's device nodes (devices.txt of the kernel).
@@ -50,21 +51,11 @@ pub fn can_limit_gpus(tree: Option<&Tree>) -> io::Result<()> {
 }
 
 fn load(minors: &[u32]) -> io::Result<OwnedFd> {
-    let program = program(minors);
-    let mut attr = zeroed();
-    // SAFETY: all fields of the union are plain numbers.
-    let load = unsafe { &mut attr.__bindgen_anon_3 };
-    load.prog_type = bpf_prog_type::BPF_PROG_TYPE_CGROUP_DEVICE as u32;
-    load.insn_cnt = program.len() as u32;
-    load.insns = program.as_ptr() as u64;
-    load.license = c"GPL".as_ptr() as u64;
-    let fd = bpf(bpf_cmd::BPF_PROG_LOAD, &attr)?;
-    // SAFETY: the kernel has just opened this descriptor for us.
-    Ok(unsafe { OwnedFd::from_raw_fd(fd) })
+    bpf::load(bpf_prog_type::BPF_PROG_TYPE_CGROUP_DEVICE, None, &program(minors))
 }
 
 fn attach(program: &OwnedFd, cgroup: &File) -> io::Result<()> {
-    let mut attr = zeroed();
+    let mut attr = bpf::zeroed();
     // SAFETY: all fields of the union are plain numbers.
     let attach = unsafe { &mut attr.__bindgen_anon_5 };
     attach.__bindgen_anon_1.target_fd = cgroup.as_raw_fd() as u32;
@@ -72,22 +63,7 @@ fn attach(program: &OwnedFd, cgroup: &File) -> io::Result<()> {
     attach.attach_type = bpf_attach_type::BPF_CGROUP_DEVICE as u32;
     // The programs of the ancestors still run, for example those of a container around the agent.
     attach.attach_flags = BPF_F_ALLOW_MULTI;
-    bpf(bpf_cmd::BPF_PROG_ATTACH, &attr).map(drop)
-}
-
-fn zeroed() -> bpf_attr {
-    // SAFETY: the union has only plain numbers, and the kernel wants unused ones to be zero.
-    unsafe { std::mem::zeroed() }
-}
-
-fn bpf(command: bpf_cmd, attr: &bpf_attr) -> io::Result<i32> {
-    let size = size_of::<bpf_attr>();
-    // SAFETY: `attr` is initialised, and what it points to outlives the call.
-    let answer = unsafe { libc::syscall(libc::SYS_bpf, command as libc::c_long, attr, size) };
-    match answer {
-        -1 => Err(io::Error::last_os_error()),
-        answer => Ok(answer as i32),
-    }
+    bpf::call(bpf_cmd::BPF_PROG_ATTACH, &attr).map(drop)
 }
 
 /// Returns 1 to allow an access, and 0 to refuse it.
@@ -117,9 +93,4 @@ fn program(minors: &[u32]) -> Vec<bpf_insn> {
     program.extend(minors.iter().zip(7..).map(|(minor, at)| allow_if(at, BPF_JEQ, *minor as i32)));
     program.extend([set(0), exit, set(1), exit]);
     program
-}
-
-fn instruction(code: u32, to: u8, from: u8, off: i16, imm: i32) -> bpf_insn {
-    let registers = bpf_insn::new_bitfield_1(to, from);
-    bpf_insn { code: code as u8, _bitfield_align_1: [], _bitfield_1: registers, off, imm }
 }

@@ -15,6 +15,7 @@ mod image;
 mod life;
 mod main_process;
 mod mounts;
+mod names;
 mod network;
 mod output;
 mod own_network;
@@ -23,6 +24,7 @@ mod presence;
 mod spec;
 mod start;
 mod sweep;
+mod visit;
 
 pub use daemon::{DEFAULT_SOCKET, Daemon};
 pub use error::DockerError;

@@ -336,7 +336,7 @@ pub(super) fn limited_group(
     Ok(cgroup)
 }
 
-fn tolerate_absent(set: Result<(), CgroupError>) -> Result<(), CgroupError> {
+pub(super) fn tolerate_absent(set: Result<(), CgroupError>) -> Result<(), CgroupError> {
     match set {
         Err(CgroupError::NoController { .. }) => Ok(()),
         other => other,

@@ -14,6 +14,8 @@ pub enum Message {
     Remove(u64),
     /// Changes the request of a task: an executor grows and shrinks with the tasks inside it.
     Resize(u64, Amounts),
+    /// Changes the request of a task whose size follows its use. What is known of that use still holds.
+    Follow(u64, Amounts),
     /// What tasks use of the GPUs, by handle.
     Gpus(Vec<(u64, GpuUsage)>),
     /// Sets the length of a step, as received from the allocator.

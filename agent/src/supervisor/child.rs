@@ -66,7 +66,8 @@ pub(super) fn prepare(plan: &Plan<'_>) -> Result<(), String> {
     plan.confinement.as_ref().map_or(Ok(()), Confinement::enter)
 }
 
-fn exec(plan: &Plan<'_>) -> Vec<u8> {
+/// Returns only if it fails: a shell's exit code, and then the reason.
+pub(super) fn exec(plan: &Plan<'_>) -> Vec<u8> {
     let mut refused = Errno::ENOENT;
     for program in &plan.programs {
         let Err(errno) = execve(program, &plan.argv, &plan.env);

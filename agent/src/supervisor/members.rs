@@ -15,7 +15,8 @@ use nix::sys::signal::{Signal, kill};
 use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::Pid;
 
-use crate::cgroup::{CgroupError, ContainerCgroup};
+use crate::cgroup::{CgroupError, ContainerCgroup, Hierarchy, Tree};
+use crate::containers::Launch;
 use crate::pidfd;
 use headroom_node::{absence::Absence, exit::FinalUsage};
 
@@ -128,6 +129,28 @@ impl Members {
         usage.limit_ooms = of_outer.or(usage.limit_ooms);
         usage
     }
+}
+
+/// The container's group, which the agent made, and the one it would be promoted to, and the one that they
+/// are in.
+type Groups = (Vec<ContainerCgroup>, Option<ContainerCgroup>);
+
+pub(super) fn open_groups(
+    launch: &Launch,
+    hierarchy: Result<Hierarchy, CgroupError>,
+) -> Result<Groups, String> {
+    let Some(place) = &launch.cgroup else { return Ok(Groups::default()) };
+    let told = |e: CgroupError| e.to_string();
+    let hierarchy = hierarchy.map_err(told)?;
+    let tree = Tree::reopen(&hierarchy, &place.parent, &place.controllers).map_err(told)?;
+    let open = |class| launch.spec.group(&tree, class).map_err(told);
+    let (cgroup, other) = (open(launch.spec.class)?, open(launch.spec.class.other())?);
+    if !cgroup.exists() {
+        return Err(format!("the control group {} does not exist", cgroup.group().name()));
+    }
+    let outer = launch.spec.outer();
+    let outer = outer.map(|outer| tree.open_existing(launch.spec.class, &outer.container));
+    Ok((vec![cgroup, other], outer.transpose().map_err(told)?))
 }
 
 fn usage_of(cgroup: &ContainerCgroup) -> FinalUsage {

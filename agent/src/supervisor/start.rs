@@ -16,11 +16,11 @@ use nix::sys::signalfd::SignalFd;
 use nix::sys::socket::{ControlMessage, MsgFlags, recv, sendmsg};
 use nix::unistd::{ForkResult, Pid, dup2_stderr, dup2_stdin, fork, setsid};
 
-use super::members::{Members, reap};
+use super::members::{Members, open_groups, reap};
 use super::orphans::Orphans;
 use super::watch::Watch;
-use super::{Identity, LOG_FILE, SPEC_FILE, SUPERVISOR_FILE, inherited, signals};
-use crate::cgroup::{CgroupError, ContainerCgroup, Hierarchy, Tree};
+use super::{Identity, LOG_FILE, SPEC_FILE, SUPERVISOR_FILE, inherited, signals, visitor};
+use crate::cgroup::{CgroupError, Hierarchy};
 use crate::checkpoint::{self, CheckpointError};
 use crate::containers::Launch;
 use crate::pidfd;
@@ -35,6 +35,9 @@ const PATH_MAX: usize = 4096;
 #[must_use]
 pub fn run_spawner() -> ExitCode {
     inherited::close_all();
+    if let Some(code) = visitor::run() {
+        return code;
+    }
     match spawn_all() {
         Ok(()) => ExitCode::SUCCESS,
         Err(reason) => {
@@ -164,26 +167,4 @@ fn record(dir: &Path) -> Result<(), CheckpointError> {
     let own = Identity::of(std::process::id() as i32);
     let own = own.map_err(|fault| CheckpointError::io(&path, "find this process for", fault))?;
     checkpoint::save_volatile(&path, &own)
-}
-
-/// The container's group, which the agent made, and the one it would be promoted to, and the one that they
-/// are in.
-type Groups = (Vec<ContainerCgroup>, Option<ContainerCgroup>);
-
-fn open_groups(
-    launch: &Launch,
-    hierarchy: Result<Hierarchy, CgroupError>,
-) -> Result<Groups, String> {
-    let Some(place) = &launch.cgroup else { return Ok(Groups::default()) };
-    let told = |e: CgroupError| e.to_string();
-    let hierarchy = hierarchy.map_err(told)?;
-    let tree = Tree::reopen(&hierarchy, &place.parent, &place.controllers).map_err(told)?;
-    let open = |class| launch.spec.group(&tree, class).map_err(told);
-    let (cgroup, other) = (open(launch.spec.class)?, open(launch.spec.class.other())?);
-    if !cgroup.exists() {
-        return Err(format!("the control group {} does not exist", cgroup.group().name()));
-    }
-    let outer = launch.spec.outer();
-    let outer = outer.map(|outer| tree.open_existing(launch.spec.class, &outer.container));
-    Ok((vec![cgroup, other], outer.transpose().map_err(told)?))
 }

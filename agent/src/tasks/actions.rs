@@ -170,6 +170,11 @@ impl TaskManager {
         let task = self.tasks.get(handle)?;
         let container = self.containers.get_mut(&handle)?;
         let was_lent = container.spec().class == Class::Revocable;
+        if !was_lent
+            && task.promotion.as_ref().is_some_and(|size| size.amounts != task.order.amounts)
+        {
+            return self.resize_task(handle);
+        }
         let done = if was_lent {
             let spec = order::promoted(container.spec(), &task.order, task.promotion.as_ref()?);
             self.containerizer.promote(container, spec)

@@ -20,10 +20,12 @@ pub enum Message {
     Kill(wire::KillTask),
     /// A framework has acknowledged an update.
     Acknowledge(wire::AcknowledgeStatus),
-    /// A task on lent resources is guaranteed them from now on.
+    /// A task on lent resources is guaranteed them from now on, or a guaranteed one has another size.
     Promote(wire::PromoteTask),
     /// Delete a volume.
     DestroyVolume(wire::DestroyVolume),
+    /// Where the tasks of a job are.
+    Peers(wire::Peers),
     /// A message of a framework to its executor.
     ToExecutor(wire::ExecutorMessage),
     /// The proof that a caller must bring to speak for an executor, if there is such an executor.

@@ -98,11 +98,10 @@ impl Container {
     fn status(&self, node: Option<IpAddr>) -> wire::ContainerStatus {
         let spec = self.spec();
         let shares_node = spec.docker.as_ref().is_none_or(|docker| docker.network == Network::Host);
-        let ip_addresses = if shares_node {
-            node.iter().map(ToString::to_string).collect()
-        } else {
-            self.addresses().unwrap_or_default().ip_addresses
-        };
+        let own = if shares_node { None } else { self.addresses() }.unwrap_or_default();
+        let of_node = node.iter().map(ToString::to_string).collect();
+        let ip_addresses = if shares_node { of_node } else { own.ip_addresses };
+        let names = spec.docker.as_ref().and_then(|docker| docker.names.as_ref());
         let docker = spec.docker.as_ref().filter(|docker| docker.network == Network::User);
         let network_name = docker.and_then(|docker| docker.network_name.clone());
         wire::ContainerStatus {
@@ -112,6 +111,8 @@ impl Container {
             parent_id: spec.outer().map(|outer| outer.container.clone()).unwrap_or_default(),
             gpus: spec.gpus.clone(),
             network_name: network_name.unwrap_or_default(),
+            peer_key: own.peer_key,
+            peer_port: names.map_or(0, |names| names.port.into()),
             ..wire::ContainerStatus::default()
         }
     }

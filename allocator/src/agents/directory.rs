@@ -1,6 +1,9 @@
 //! Details of connected agents that the core does not need, and requests for their files.
 
-use super::files::{FileError, Reads};
+use super::{
+    files::{FileError, Reads},
+    visits::Visits,
+};
 use crate::{convert::agent::Introduction, driver::AgentLink};
 use headroom_core::ids::AgentId;
 use headroom_proto::v1::{self, allocator_message::Message as Out};
@@ -24,6 +27,7 @@ struct Known {
 pub struct Directory {
     agents: Arc<Mutex<BTreeMap<AgentId, Known>>>,
     reads: Reads,
+    pub(crate) visits: Visits,
 }
 
 impl Directory {

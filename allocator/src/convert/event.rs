@@ -72,7 +72,7 @@ fn inverse_offers_out(made: &[InverseOffer]) -> Vec<v1::Event> {
     events.collect()
 }
 
-fn offer_out(made: &OfferMade) -> v1::Offer {
+pub(crate) fn offer_out(made: &OfferMade) -> v1::Offer {
     v1::Offer {
         offer_id: made.offer.to_string(),
         agent_id: made.agent.to_string(),

@@ -3,14 +3,21 @@
 
 use super::{array, description, earlier, renewal, times};
 use crate::{
-    convert::{Wrong, at_most, scheduler::launch_in, wrong},
+    convert::{
+        Wrong, at_most,
+        scheduler::{framework_in, launch_in},
+        wrong,
+    },
     driver::Driver,
-    rights::Rights,
+    rights::{Rights, owners::Owned},
 };
 use headroom_core::{
     accept::{AcceptActions, Placed},
-    command::{Caller, Command, FrameworkInfo},
+    authorize::Thing,
+    command::{Caller, Command, FrameworkInfo, MAX_FRAMEWORK_INFO_BYTES},
     ids::FrameworkId,
+    machine::State,
+    tasks::TaskState,
 };
 use headroom_framework::with_resources;
 use headroom_proto::v1;
@@ -20,6 +27,8 @@ use tonic::Status;
 
 /// Maximum number of tasks in a job.
 pub(crate) const MAX_JOB_TASKS: usize = 100;
+/// Bytes of a stored description for what the allocator adds later: sizes, nodes and ends.
+const ROOM_TO_LEARN: usize = 8 << 10;
 
 /// Refuses a job that the caller may not run, and confines its tasks if a launch would. `id`: the framework
 /// may have had another job before.
@@ -33,32 +42,90 @@ pub(crate) async fn admit(
     if info.job.is_empty() {
         return Ok(());
     }
-    let (mut framework, mut job) = description::decode(&info.job)?;
-    // No framework has this id: the caller may be new, and its session says who it is.
-    let caller = Caller { framework: FrameworkId::from_number(0), session };
+    let (framework, mut job) = description::decode(&info.job)?;
     check(&job)?;
     earlier::check(driver, rights, &job).await?;
-    for (at, one) in job.tasks.iter_mut().enumerate() {
-        confine(rights, caller, at, one).await?;
+    confine_all(rights, session, &mut job).await?;
+    let before = driver.peek(move |machine, _| Before::of(machine.state(), id?)).await?;
+    Ok(renew(before, framework, &job, info)?)
+}
+
+/// A framework with a job, as the core gets it from an operator. `state` may have it already.
+///
+/// # Errors
+/// The description is wrong.
+pub fn describe(
+    state: &State,
+    framework: v1::FrameworkInfo,
+) -> Result<(Option<FrameworkId>, FrameworkInfo), Wrong> {
+    let (id, mut info) = framework_in(Some(framework))?;
+    let (framework, job) = description::decode(&info.job)?;
+    check(&job)?;
+    renew(id.and_then(|id| Before::of(state, id)), framework, &job, &mut info)?;
+    Ok((id, info))
+}
+
+/// What `CompareJob` answers.
+pub(crate) async fn compare(
+    driver: &Driver,
+    rights: &Rights,
+    request: v1::CompareJobRequest,
+) -> Result<v1::CompareJobResponse, Status> {
+    let (text, mut job) = (request.framework_id, request.job.unwrap_or_default());
+    let id = text.parse().map_err(|problem| wrong("framework_id", problem))?;
+    let known = move |state: &State| {
+        Some((Owned::of(&state.frameworks.get(&id)?.info), Before::of(state, id)))
+    };
+    let unknown = || Status::not_found(format!("there is no job {id}"));
+    let known = driver.query(move |machine, _| known(machine.state())).await?;
+    let (owned, before) = known.ok_or_else(unknown)?;
+    rights.own(Thing::Framework(&text), &owned).await?;
+    let before = before.ok_or_else(unknown)?;
+    check(&job)?;
+    confine_all(rights, rights.session(), &mut job).await?;
+    Ok(renewal::compare(&array::spread(&before.job), &array::spread(&job)))
+}
+
+/// The job that a framework has until now.
+struct Before {
+    info: FrameworkInfo,
+    framework: v1::FrameworkInfo,
+    job: v1::Job,
+    running: BTreeSet<String>,
+}
+
+impl Before {
+    fn of(state: &State, id: FrameworkId) -> Option<Self> {
+        let known = state.frameworks.get(&id)?;
+        let (framework, job) = description::decode(&known.info.job).ok()?;
+        let tasks = known.tasks.values().filter_map(|handle| state.tasks.by_handle.get(handle));
+        let running = tasks.filter(|task| task.state == TaskState::Running);
+        let running = running.map(|task| task.name.to_string()).collect();
+        Some(Self { info: known.info.clone(), framework, job, running })
     }
-    let before = driver.peek(move |machine, _| {
-        let known = &machine.state().frameworks.get(&id?)?.info;
-        Some((known.clone(), description::decode(&known.job).ok()?))
-    });
-    let mut former = None;
-    if let Some((known, (description, before))) = before.await? {
+}
+
+fn renew(
+    before: Option<Before>,
+    mut framework: v1::FrameworkInfo,
+    job: &v1::Job,
+    info: &mut FrameworkInfo,
+) -> Result<(), Wrong> {
+    let (mut descriptions, mut former, mut running) = (job.clone(), None, BTreeSet::new());
+    if let Some(before) = before {
+        (former, running) = (Some(array::spread(&before.job)), before.running);
         if job.tasks.is_empty() {
             // Whoever starts tasks again changes neither their owner nor their role.
-            (*info, framework) = (known, description);
+            (*info, framework, descriptions) = (before.info, before.framework, before.job);
         }
-        former = Some(before);
     }
-    let descriptions = match &former {
-        Some(former) if job.tasks.is_empty() => former.clone(),
-        _ => job.clone(),
-    };
-    let all = renewal::renew(former.as_ref().map(array::spread), array::spread(&job))?;
-    framework.job = Some(array::fold(&descriptions, &all));
+    let mut all = renewal::renew(former, array::spread(job), &running)?;
+    let mut stored = array::fold(&descriptions, &mut all);
+    // A large job has no room for two descriptions, and no way back.
+    if stored.encoded_len() + ROOM_TO_LEARN > MAX_FRAMEWORK_INFO_BYTES {
+        stored.tasks.iter_mut().for_each(|one| one.former = None);
+    }
+    framework.job = Some(stored);
     info.job = description::encode(&framework);
     Ok(())
 }
@@ -66,6 +133,9 @@ pub(crate) async fn admit(
 fn check(job: &v1::Job) -> Result<(), Wrong> {
     at_most("framework.job.tasks", job.tasks.len(), MAX_JOB_TASKS)?;
     at_most("framework.job.tasks", array::size(job), array::MAX_SPREAD_TASKS)?;
+    if job.gang.is_some() && (job.tasks.len() != 1 || job.on_one_node) {
+        return Err(wrong("framework.job.gang", "needs one description for all its tasks"));
+    }
     let mut known = BTreeSet::new();
     for (at, one) in job.tasks.iter().enumerate() {
         let name = one.task.as_ref().map_or("", |task| &task.task_id);
@@ -79,9 +149,31 @@ fn check(job: &v1::Job) -> Result<(), Wrong> {
             let field = format_args!("framework.job.tasks[{at}].schedule");
             times::of(one).map_err(|error| wrong(field, format_args!("is wrong: {error}")))?;
         }
+        check_one(at, one)?;
         if !known.insert(name) {
             return Err(wrong("framework.job.tasks", format_args!("{name:?} is there twice")));
         }
+    }
+    Ok(())
+}
+
+fn check_one(at: usize, one: &v1::JobTask) -> Result<(), Wrong> {
+    let field = |name: &str| format!("framework.job.tasks[{at}].{name}");
+    let is_limited = one.task.as_ref().is_some_and(|task| task.limit_memory_mib.is_some());
+    if one.memory_follows_use && !is_limited {
+        return Err(wrong(field("memory_follows_use"), "needs `limit_memory_mib`, which stays"));
+    }
+    if one.first_index.is_some() && one.apart() != v1::Apart::Unspecified {
+        return Err(wrong(field("apart"), "is not for arrays"));
+    }
+    Ok(())
+}
+
+async fn confine_all(rights: &Rights, session: u64, job: &mut v1::Job) -> Result<(), Status> {
+    // No framework has this id: the caller may be new, and its session says who it is.
+    let caller = Caller { framework: FrameworkId::from_number(0), session };
+    for (at, one) in job.tasks.iter_mut().enumerate() {
+        confine(rights, caller, at, one).await?;
     }
     Ok(())
 }

@@ -57,8 +57,10 @@ fn member(of: &JobTask, at: usize, first: u32) -> JobTask {
 }
 
 /// The descriptions with what became of the tasks.
-pub(super) fn fold(descriptions: &Job, spread: &Job) -> Job {
-    let mut tasks = spread.tasks.as_slice();
+pub(super) fn fold(descriptions: &Job, spread: &mut Job) -> Job {
+    // Thousands of them must not be copied with the rest.
+    let all = std::mem::take(&mut spread.tasks);
+    let mut tasks = all.as_slice();
     let fold = |one: &JobTask| {
         let (own, others) = tasks.split_at(count(one).min(tasks.len()));
         tasks = others;
@@ -69,9 +71,12 @@ pub(super) fn fold(descriptions: &Job, spread: &Job) -> Job {
             let end = u8::try_from(own.end).unwrap_or_default();
             if own.outdated { end | OUTDATED } else { end }
         };
-        JobTask { ends: own.iter().map(state).collect(), ..one.clone() }
+        let memory_mib = own.iter().filter_map(|own| own.memory_mib).reduce(f64::max);
+        JobTask { ends: own.iter().map(state).collect(), memory_mib, ..one.clone() }
     };
-    Job { tasks: descriptions.tasks.iter().map(fold).collect(), ..spread.clone() }
+    let folded = Job { tasks: descriptions.tasks.iter().map(fold).collect(), ..spread.clone() };
+    spread.tasks = all;
+    folded
 }
 
 #[cfg(test)]
@@ -93,12 +98,12 @@ mod tests {
         assert_eq!(size(&stored), 4);
         all.tasks[2].end = JobTaskEnd::Failed.into();
         all.tasks[3].outdated = true;
-        let folded = fold(&stored, &all);
+        let folded = fold(&stored, &mut all);
         assert_eq!((folded.tasks.len(), spread(&folded)), (2, all.clone()));
         assert!(!has_succeeded(&stored) && !has_succeeded(&folded));
         for one in &mut all.tasks {
             (one.end, one.outdated) = (JobTaskEnd::Succeeded.into(), false);
         }
-        assert!(has_succeeded(&fold(&stored, &all)));
+        assert!(has_succeeded(&fold(&stored, &mut all)));
     }
 }

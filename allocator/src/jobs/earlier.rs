@@ -6,14 +6,14 @@
 //! | the allocator, after the earlier job has ended | both jobs are stored, and the next leader compares them again |
 //! | somebody stops the earlier job | the later one waits for ever, and its status says for what |
 
-use super::{array, description, news};
+use super::{array, description};
 use crate::{
     convert::{at_most, wrong},
-    driver::{CallError, Driver},
+    driver::Driver,
     rights::{Rights, owners},
 };
 use headroom_core::{authorize::Thing, ids::FrameworkId, machine::State, tasks::TaskState};
-use headroom_proto::v1::{EarlierJob, Job, JobTask, JobTaskEnd};
+use headroom_proto::v1::{Job, JobTask, JobTaskEnd};
 use tonic::Status;
 
 /// Maximum number of jobs that one waits for.
@@ -51,24 +51,7 @@ fn never_ends(state: &State, id: FrameworkId) -> bool {
     job.is_some_and(|job| job.tasks.iter().any(|one| one.always || !one.schedule.is_empty()))
 }
 
-/// Those of the jobs that have not ended well yet.
-pub(super) async fn pending(
-    driver: &Driver,
-    earlier: &[EarlierJob],
-) -> Result<Vec<EarlierJob>, CallError> {
-    if earlier.is_empty() {
-        return Ok(Vec::new());
-    }
-    let mut earlier = earlier.to_vec();
-    driver
-        .peek(move |machine, _| {
-            earlier.retain(|one| !has_succeeded(machine.state(), &one.framework_id));
-            earlier
-        })
-        .await
-}
-
-fn has_succeeded(state: &State, id: &str) -> bool {
+pub(super) fn has_succeeded(state: &State, id: &str) -> bool {
     let Ok(id) = id.parse::<FrameworkId>() else { return false };
     if state.frameworks.contains_key(&id) {
         return job_of(state, id).is_some_and(|job| array::has_succeeded(&job));
@@ -78,39 +61,16 @@ fn has_succeeded(state: &State, id: &str) -> bool {
     last.is_some_and(|ended| ended.status.state == TaskState::Finished)
 }
 
-/// Why a job waits for others, and what to do. `subject`: its framework, or one of its tasks.
-pub(crate) fn why(state: &State, subject: &str) -> Option<(String, Vec<String>)> {
-    let named = state.frameworks.values().find_map(|framework| {
-        let (_, job) = description::decode(&framework.info.job).ok()?;
-        let is_it = framework.info.name == subject
-            || framework.id.to_string() == subject
-            || job.tasks.iter().any(|one| news::name(one) == subject);
-        (is_it && !job.earlier.is_empty()).then_some(job.earlier)
-    });
-    let earlier = named?;
-    let hint = |one: &EarlierJob| match has_failed(state, &one.framework_id) {
-        true => format!("a part of it has failed: `headroom job restart {} --failed`", one.name),
-        false => format!("`headroom job status {}` shows how far that is", one.name),
-    };
-    let names: Vec<_> = earlier.iter().map(|one| one.name.as_str()).collect();
-    let summary = format!("{subject} starts once {} has ended well", names.join(" and "));
-    Some((summary, earlier.iter().map(hint).collect()))
-}
-
-fn has_failed(state: &State, id: &str) -> bool {
+pub(super) fn has_failed(state: &State, id: &str) -> bool {
     let job = id.parse().ok().and_then(|id| job_of(state, id));
     let has_failed = |one: &JobTask| one.end() == JobTaskEnd::Failed;
     job.is_some_and(|job| array::spread(&job).tasks.iter().any(has_failed))
 }
 
 /// Whether a job waits for the end of this one.
-pub(super) async fn is_awaited(driver: &Driver, id: FrameworkId) -> Result<bool, CallError> {
+pub(super) fn is_awaited(state: &State, id: FrameworkId) -> bool {
     let id = id.to_string();
-    driver
-        .peek(move |machine, _| {
-            let frameworks = machine.state().frameworks.values();
-            let mut jobs = frameworks.filter_map(|one| description::decode(&one.info.job).ok());
-            jobs.any(|(_, job)| job.earlier.iter().any(|one| one.framework_id == id))
-        })
-        .await
+    let mut jobs =
+        state.frameworks.values().filter_map(|one| description::decode(&one.info.job).ok());
+    jobs.any(|(_, job)| job.earlier.iter().any(|one| one.framework_id == id))
 }

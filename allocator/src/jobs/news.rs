@@ -68,7 +68,24 @@ pub(super) const fn is_end(news: News) -> bool {
     matches!(news, News::Ended(_))
 }
 
-pub(super) fn of(status: &TaskStatus) -> News {
+/// Whether the task can never start as it is described.
+pub(super) fn is_refusal(status: &TaskStatus) -> bool {
+    status.state() == TaskState::Error && status.reason() != v1::Reason::InvalidOffers
+}
+
+/// Without the update's message, which only the task's owner may see.
+pub(super) fn failure(status: &TaskStatus) -> String {
+    let how = match (status.exit_code, status.reason()) {
+        (_, v1::Reason::MemoryLimit) => "ran out of memory".to_owned(),
+        (_, v1::Reason::LaunchFailed | v1::Reason::InvalidTask) => "could not start".to_owned(),
+        (Some(code), _) => format!("failed with exit code {code}"),
+        (None, _) => "failed".to_owned(),
+    };
+    format!("{} {how}", status.task_id)
+}
+
+/// `is_outdated`: it runs by an earlier description, which may have had no check.
+pub(super) fn of(status: &TaskStatus, is_outdated: bool) -> News {
     if let Some(end) = ending::of(status) {
         return News::Ended(end);
     }
@@ -81,7 +98,8 @@ pub(super) fn of(status: &TaskStatus) -> News {
         Kind::Http(result) => result.status_code.is_some_and(|code| (200..400).contains(&code)),
         Kind::Tcp(result) => result.succeeded == Some(true),
     });
-    // Answers have no results. Who ran before this allocator led was asked for them already.
+    // An agent with very many tasks returns without their last updates.
+    let is_unknown = is_outdated || status.container.is_none();
     let is_answer = status.reason() == v1::Reason::Reconciliation;
-    News::Runs { is_healthy: checked.or(is_answer.then_some(true)) }
+    News::Runs { is_healthy: checked.or((is_answer && is_unknown).then_some(true)) }
 }

@@ -1,25 +1,36 @@
 //! The places that the tasks of a job need, and how they share an offer.
 
 use headroom_framework::{take, take_out, with_resources};
+use headroom_jobs::sizing::GROWTH;
 use headroom_proto::v1::{Job, JobTask, JobTaskEnd, Offer, Resources, TaskInfo, Wanted};
 
-/// How much more memory a task gets after an end for memory.
-const GROWTH: f64 = 2.0;
 /// Above 1 TiB, more memory is not what it lacks.
 const MOST_MEMORY_MIB: f64 = 1_048_576.0;
 
 /// A place for each of these tasks.
-pub(super) fn of(job: &Job, tasks: &[usize]) -> Vec<Wanted> {
-    tasks.iter().filter_map(|at| wanted(job.tasks.get(*at)?)).collect()
+pub(super) fn of(job: &Job, tasks: impl Iterator<Item = usize>) -> Vec<Wanted> {
+    tasks.map(|at| job.tasks.get(at).and_then(wanted).unwrap_or_default()).collect()
 }
 
 /// What a task needs by now.
-fn wanted(one: &JobTask) -> Option<Wanted> {
-    let mut wanted = one.wanted.clone()?;
-    if let (Some(resources), Some(more)) = (&mut wanted.resources, one.memory_mib) {
-        resources.memory_mib = resources.memory_mib.max(more);
+pub(super) fn wanted(one: &JobTask) -> Option<Wanted> {
+    let (mut wanted, task) = (one.wanted.clone()?, one.task.as_ref()?);
+    let resources = wanted.resources.get_or_insert_default();
+    let within = |learnt: f64, limit: Option<f64>| learnt.min(limit.unwrap_or(learnt));
+    if let Some(cpus) = one.learnt_cpus.filter(|_| one.cpus_follow_use) {
+        resources.cpus = within(cpus, task.limit_cpus);
     }
+    if let Some(mib) = one.learnt_memory_mib.filter(|_| one.memory_follows_use) {
+        resources.memory_mib = within(mib, task.limit_memory_mib);
+    }
+    resources.memory_mib = resources.memory_mib.max(one.memory_mib.unwrap_or_default());
     Some(wanted)
+}
+
+/// The only node where a task can run, because its data is there.
+pub(super) fn home<'a>(job: &'a Job, one: &JobTask) -> Option<&'a str> {
+    let home = if job.stays { Some(&job.hostname) } else { job.homes.get(&one.data) };
+    home.map(String::as_str).filter(|home| !home.is_empty())
 }
 
 /// Gives a task more memory from its next start on, because it was ended for that. A limit that somebody chose
@@ -46,19 +57,12 @@ pub(super) fn sum(job: &Job, name: &str) -> Wanted {
     sum
 }
 
-/// As many of the tasks as fit into the offer, in this order, with their resources.
-pub(super) fn fill(job: &Job, tasks: &[usize], offer: &mut Offer) -> (Vec<usize>, Vec<TaskInfo>) {
-    let mut placed = (Vec::new(), Vec::new());
-    for at in tasks {
-        let Some(one) = job.tasks.get(*at) else { continue };
-        let (Some(task), Some(wanted)) = (&one.task, wanted(one)) else { continue };
-        let resources = wanted.resources.unwrap_or_default();
-        let Some(taken) = take(&resources, wanted.ports, offer) else { continue };
-        take_out(offer, &taken);
-        placed.0.push(*at);
-        placed.1.push(with_resources(task.clone(), taken));
-    }
-    placed
+/// The task with resources that it takes out of the offer. `None`: it does not fit.
+pub(super) fn launch(one: &JobTask, offer: &mut Offer) -> Option<TaskInfo> {
+    let wanted = wanted(one)?;
+    let taken = take(&wanted.resources.unwrap_or_default(), wanted.ports, offer)?;
+    take_out(offer, &taken);
+    Some(with_resources(one.task.clone()?, taken))
 }
 
 #[cfg(test)]

@@ -79,7 +79,7 @@ pub(super) fn add_owners(state: &State, cluster: &mut v1::Cluster) {
 /// Adds the tasks of jobs, whether they have a place or not.
 pub(super) fn add_jobs(state: &State, cluster: &mut v1::Cluster) {
     for (framework, known) in cluster.frameworks.iter_mut().zip(state.frameworks.values()) {
-        framework.job_tasks = jobs::tasks_out(&known.info.job);
+        jobs::show(&known.info.job, framework);
     }
 }
 
@@ -280,7 +280,7 @@ fn framework(state: &State, known: &Framework) -> v1::FrameworkState {
         accepts_revocable: known.info.accepts_revocable,
         principal: known.info.principal.clone(),
         has_job: !known.info.job.is_empty(),
-        job_tasks: Vec::new(),
+        ..Default::default()
     }
 }
 

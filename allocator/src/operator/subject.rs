@@ -87,7 +87,11 @@ fn named(state: &State, name: &str, framework: &str) -> Vec<Found> {
                 || named() == Some(framework))
     };
     let all = state.tasks.by_handle.values().map(|task| &**task).filter(meant);
-    let (executors, tasks): (Vec<_>, Vec<_>) = all.partition(|task| task.kind.is_executor());
+    let (executors, mut tasks): (Vec<_>, Vec<_>) = all.partition(|task| task.kind.is_executor());
+    // While a service leaves a drained node, its name means its successor.
+    let owned: Vec<_> =
+        tasks.iter().filter(|task| !task.is_orphan).map(|task| task.framework).collect();
+    tasks.retain(|task| !task.is_orphan || !owned.contains(&task.framework));
     let meant = if tasks.is_empty() { executors } else { tasks };
     meant.into_iter().map(Found::of).collect()
 }

@@ -68,11 +68,8 @@ fn confine(launch: &mut Launch) {
 fn is_allowed(launcher: &Launcher<'_>, payload: &[u8]) -> Result<(), Denied> {
     let info = v1::TaskInfo::decode(payload).map_err(|_| Denied::Unknown)?;
     if info.container.is_some() {
-        let user = launcher.principal.own_user();
-        let has_socket =
-            user.is_some_and(|user| users::may_write(user.uid, launcher.docker_socket));
         // The users in there are the image's.
-        return launcher.principal.may(Action::UseDocker { has_socket });
+        return use_docker(launcher.principal, launcher.docker_socket);
     }
     if !info.volumes.is_empty() {
         launcher.principal.may(Action::Mount)?;
@@ -90,6 +87,11 @@ fn is_allowed(launcher: &Launcher<'_>, payload: &[u8]) -> Result<(), Denied> {
         }
     }
     Ok(())
+}
+
+pub(super) fn use_docker(principal: &Principal, socket: &Path) -> Result<(), Denied> {
+    let has_socket = principal.own_user().is_some_and(|user| users::may_write(user.uid, socket));
+    principal.may(Action::UseDocker { has_socket })
 }
 
 /// Whether the caller may run something as this user. Mesos' rules name users, and `0` is also `root`.

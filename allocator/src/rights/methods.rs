@@ -62,8 +62,9 @@ const fn some(act: Act) -> Need {
 }
 
 /// All methods of `headroom.v1`.
-const METHODS: [(&str, Need); 45] = [
+const METHODS: [(&str, Need); 48] = [
     ("AgentLink/Connect", Need::Link),
+    ("AgentLink/Attach", Need::Link),
     ("Access/Join", Need::Invitation),
     ("Access/GetAuthority", Need::Nothing),
     ("Access/Invite", Need::Admission),
@@ -81,6 +82,8 @@ const METHODS: [(&str, Need); 45] = [
     ("Operator/SignalTask", Need::Ownership),
     ("Operator/TeardownFramework", Need::Ownership),
     ("Operator/ReadLog", Need::Ownership),
+    ("Operator/Exec", Need::Ownership),
+    ("Operator/CompareJob", Need::Ownership),
     ("Operator/SetRole", some(Act::UpdateWeights)),
     ("Operator/ResetRole", some(Act::UpdateWeights)),
     ("Operator/SetQuota", some(Act::UpdateQuotas)),

@@ -79,6 +79,14 @@ impl Doors {
             "Operator/ReadLog" => {
                 v1::ReadLogRequest { task_id, ..Default::default() }.encode_to_vec()
             }
+            "Operator/Exec" => {
+                let action = Some(v1::exec_start::Action::Pack(Default::default()));
+                let start = v1::ExecStart { task_id, action, ..Default::default() };
+                v1::ExecInput { input: Some(v1::exec_input::Input::Start(start)) }.encode_to_vec()
+            }
+            "Operator/CompareJob" => {
+                v1::CompareJobRequest { framework_id, job: None }.encode_to_vec()
+            }
             "Operator/FindTask" => {
                 v1::FindTaskRequest { task_id, ..Default::default() }.encode_to_vec()
             }

@@ -1,6 +1,7 @@
 //! The flags of `headroom gang`.
 
 use clap::Args;
+use headroom_proto::v1::Gang;
 
 use crate::exit;
 use crate::failure::Failure;
@@ -31,6 +32,9 @@ pub(crate) struct GangArgs {
     /// Put a file `hostfile` into each task's directory, for Open MPI and DeepSpeed
     #[arg(long)]
     pub(super) hostfile: bool,
+    /// Return at once; it starts when there is room, and is a job of `headroom job`. Not for MPI
+    #[arg(short, long, conflicts_with_all = ["min", "hostfile", "timeout", "stdin"])]
+    pub(crate) detach: bool,
     /// The gang's name; its tasks are NAME-0, NAME-1 ... [default: the program's name and a random number]
     #[arg(long, value_name = "NAME", value_parser = args::name)]
     pub(crate) name: Option<String>,
@@ -50,6 +54,16 @@ impl GangArgs {
                 Err(Failure::Usage(text))
             }
             _ => Ok(()),
+        }
+    }
+
+    /// How the allocator places it.
+    pub(super) fn terms(&self) -> Gang {
+        Gang {
+            at_least: self.least() as u32,
+            per_agent: self.per_node.unwrap_or(0),
+            within: self.within.clone().unwrap_or_default(),
+            ports: 0,
         }
     }
 

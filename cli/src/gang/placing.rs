@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::io;
 use std::time::{Duration, Instant};
 
+use headroom_framework::layout::{self, Layout};
 use headroom_proto::v1::{Gang, Offer, TaskInfo, Uri, Wanted};
 use serde_json::json;
 
 use super::gang_run::{GangRun, Phase};
-use super::layout::{self, Layout};
 use super::pmi::PmiServer;
 use super::progress::Progress;
 use crate::failure::Failure;
@@ -26,12 +26,7 @@ impl GangRun<'_> {
             let resources = Some(self.plan.wanted.clone());
             Wanted { name, resources, ..Wanted::default() }
         });
-        let gang = Gang {
-            at_least: self.args.least() as u32,
-            per_agent: self.args.per_node.unwrap_or(0),
-            within: self.args.within.clone().unwrap_or_default(),
-            ports: self.plan.ports,
-        };
+        let gang = Gang { ports: self.plan.ports, ..self.args.terms() };
         Ok(self.framework.request(wanted.collect(), Some(gang)).await?)
     }
 

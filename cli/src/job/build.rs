@@ -13,7 +13,7 @@ const DOCKER: &str = "docker";
 /// Builds the images that are missing, or all with `again`.
 pub(super) fn images(project: &Project, again: bool) -> Result<(), Failure> {
     for service in &project.services {
-        let Some(build) = &service.build else { continue };
+        let (Some(build), None) = (&service.build, &service.process) else { continue };
         let image = container::image(project, service);
         if again || !has(&image)? {
             output::note(format!("building {image}"));

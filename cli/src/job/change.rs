@@ -5,7 +5,7 @@ use headroom_proto::v1::{JobTaskEnd, TeardownFrameworkRequest};
 use serde_json::json;
 
 use super::listing::State;
-use super::{listing, start};
+use super::{ends, listing, past, start};
 use crate::client::{Client, Subject, Translate as _};
 use crate::failure::Failure;
 use crate::logs;
@@ -67,22 +67,39 @@ fn named(job: &listing::Known, name: &str) -> Result<Vec<String>, Failure> {
 }
 
 pub(super) async fn logs(args: &LogsArgs, client: &Client, output: Output) -> Result<(), Failure> {
-    let job = listing::one(client, &args.job).await?;
-    let tasks = match &args.service {
-        Some(service) => named(&job, service)?,
-        None => job.tasks.iter().map(|task| task.id.clone()).collect(),
+    let (framework_id, tasks) = match (listing::one(client, &args.job).await, &args.service) {
+        (Ok(job), Some(service)) => (job.framework_id.clone(), named(&job, service)?),
+        (Ok(job), None) => (job.framework_id, job.tasks.into_iter().map(|task| task.id).collect()),
+        (Err(unknown @ Failure::NotFound { .. }), _) => {
+            ended(args, client).await?.ok_or(unknown)?
+        }
+        (Err(failure), _) => return Err(failure),
     };
     for task in &tasks {
         if tasks.len() > 1 && !output.json {
             output.line(format!("==> {task} <=="))?;
         }
-        let one = logs::LogsArgs::of(task, &job.framework_id, args.stderr, args.tail);
+        let one = logs::LogsArgs::of(task, &framework_id, args.stderr, args.tail);
         // One that has not started has no output.
         if let Err(failure) = logs::logs(&one, client, output).await {
             output::note(failure);
         }
     }
     Ok(())
+}
+
+/// The framework and the tasks of a job's last run. The history knows no services, but a task's name has its service's.
+async fn ended(args: &LogsArgs, client: &Client) -> Result<Option<(String, Vec<String>)>, Failure> {
+    let ended = ends::of_name(client, &args.job, "").await?;
+    let is_meant = |task: &&str| {
+        let stem = task.rsplit_once('-').map_or(*task, |(stem, _)| stem);
+        args.service.as_ref().is_none_or(|it| it == task || stem == format!("{}-{it}", args.job))
+    };
+    let tasks = past::last_ends(&ended).map(|one| one.task_id.as_str()).filter(is_meant);
+    let mut tasks: Vec<_> = tasks.map(str::to_owned).collect();
+    // Index 9 comes before index 10.
+    tasks.sort_by(|one, other| (one.len(), one).cmp(&(other.len(), other)));
+    Ok(ended.first().filter(|_| !tasks.is_empty()).map(|one| (one.framework_id.clone(), tasks)))
 }
 
 pub(super) async fn restart(
@@ -112,13 +129,17 @@ pub(super) async fn restart(
     output.either(&record, || text)
 }
 
+pub(crate) async fn end(client: &Client, job: &listing::Known) -> Result<(), Failure> {
+    let request = TeardownFrameworkRequest { framework_id: job.framework_id.clone() };
+    let answer = client.operator().teardown_framework(request).await;
+    let subject = Subject::Framework(&job.framework_id);
+    answer.map(drop).map_err(|fault| client.failure("cannot stop it", &fault, subject))
+}
+
 pub(super) async fn stop(args: &StopArgs, client: &Client, output: Output) -> Result<(), Failure> {
     for name in &args.jobs {
         let job = listing::one(client, name).await?;
-        let request = TeardownFrameworkRequest { framework_id: job.framework_id.clone() };
-        let answer = client.operator().teardown_framework(request).await;
-        let subject = Subject::Framework(&job.framework_id);
-        answer.map_err(|fault| client.failure("cannot stop it", &fault, subject))?;
+        end(client, &job).await?;
         let record = json!({ "job": name, "stopped": true });
         output.either(&record, || match job.tasks.len() {
             1 => format!("{name} ends"),

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use clap::Args;
 use headroom_proto::v1::{
-    FrameworkState, JobTaskEnd, JobTaskState, Milestone, TaskInstance, TaskState, WhyRequest,
+    Cluster, FrameworkState, JobTaskEnd, JobTaskState, Milestone, TaskInstance, TaskState,
+    WhyRequest,
 };
 use jiff::{Timestamp, tz::TimeZone};
 use serde::Serialize;
@@ -51,6 +52,11 @@ pub(super) struct Task {
     next_ms: Option<u64>,
     /// It still runs by an earlier description.
     pub(super) outdated: bool,
+    /// Its new description has not proved to be well yet.
+    pub(super) on_trial: bool,
+    /// Whether its CPUs and its memory follow their use.
+    #[serde(skip)]
+    pub(super) follows_use: [bool; 2],
 }
 
 #[derive(Debug, Serialize)]
@@ -62,6 +68,11 @@ pub(crate) struct Known {
     pub(crate) framework_id: String,
     /// The role that its resources count for.
     pub(super) role: String,
+    #[serde(skip)]
+    pub(super) is_spread: bool,
+    /// Why it went back from its last change.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub(super) undone: String,
     pub(super) tasks: Vec<Task>,
 }
 
@@ -115,6 +126,8 @@ impl Known {
                 after: if state == State::Waits { after(one) } else { Vec::new() },
                 next_ms: one.next_ms.filter(|next_ms| *next_ms > 0),
                 outdated: one.outdated,
+                on_trial: one.is_on_trial,
+                follows_use: [one.cpus_follow_use, one.memory_follows_use],
             }
         };
         Self {
@@ -122,8 +135,15 @@ impl Known {
             is_project: framework.name.starts_with(PREFIX),
             framework_id: framework.framework_id.clone(),
             role: framework.role.clone(),
+            is_spread: framework.job_is_spread,
+            undone: framework.job_undone.clone(),
             tasks: framework.job_tasks.iter().map(task).collect(),
         }
+    }
+
+    /// Whether no task starts again.
+    pub(super) fn is_over(&self) -> bool {
+        self.tasks.iter().all(|task| matches!(task.state, State::Over(_)))
     }
 
     /// Whether each task runs or has ended.
@@ -139,17 +159,18 @@ fn after(one: &JobTaskState) -> Vec<String> {
         Milestone::Succeeded => format!("{} has ended", after.task_id),
         Milestone::Unspecified | Milestone::Started => after.task_id.clone(),
     };
-    one.after.iter().map(word).collect()
+    let home = (!one.home.is_empty()).then(|| format!("room on {}", one.home));
+    one.after.iter().map(word).chain(home).collect()
 }
 
 pub(super) fn framework_name(job: &str) -> String {
     format!("{PREFIX}{job}")
 }
 
-/// Frameworks of `headroom run` are named after their only task.
+/// Frameworks of `headroom run` and `gang` are named after their tasks.
 fn name(framework: &str) -> &str {
-    let own = framework.strip_prefix(PREFIX);
-    own.or_else(|| framework.strip_prefix(plan::PREFIX)).unwrap_or(framework)
+    let mut prefixes = [PREFIX, plan::PREFIX, plan::GANG_PREFIX].into_iter();
+    prefixes.find_map(|prefix| framework.strip_prefix(prefix)).unwrap_or(framework)
 }
 
 fn id_of(task: &TaskInstance) -> (&str, &str) {
@@ -158,19 +179,25 @@ fn id_of(task: &TaskInstance) -> (&str, &str) {
 
 /// All jobs, by name.
 pub(super) async fn all(client: &Client) -> Result<Vec<Known>, Failure> {
-    let cluster = client.cluster_and_jobs().await?;
+    Ok(all_in(&client.cluster_and_jobs().await?))
+}
+
+pub(super) fn all_in(cluster: &Cluster) -> Vec<Known> {
     let place = |task| (id_of(task), task);
     let places = cluster.tasks.iter().map(place).collect();
     let with_job = cluster.frameworks.iter().filter(|framework| framework.has_job);
     let mut jobs: Vec<_> = with_job.map(|framework| Known::of(framework, &places)).collect();
     jobs.sort_by(|a, b| a.name.cmp(&b.name));
-    Ok(jobs)
+    jobs
 }
 
 /// The project with this name.
 pub(super) async fn project(client: &Client, name: &str) -> Result<Option<Known>, Failure> {
-    let jobs = all(client).await?;
-    Ok(jobs.into_iter().find(|known| known.is_project && known.name == name))
+    Ok(project_in(&client.cluster_and_jobs().await?, name))
+}
+
+pub(super) fn project_in(cluster: &Cluster, name: &str) -> Option<Known> {
+    all_in(cluster).into_iter().find(|known| known.is_project && known.name == name)
 }
 
 /// The job with this name.
@@ -246,7 +273,12 @@ pub(super) async fn status(
         cells.to_vec()
     };
     output.either(&job, || {
-        table::print(&TASKS, job.tasks.iter().map(row).collect(), table::room(), output)
+        let table =
+            table::print(&TASKS, job.tasks.iter().map(row).collect(), table::room(), output);
+        match job.undone.as_str() {
+            "" => table,
+            why => format!("{table}\n\nThe last change was undone: {why}."),
+        }
     })
 }
 

@@ -59,7 +59,10 @@ fn row(service: &Service) -> [Item; COLUMNS.len()] {
         plain(scale),
         plain(cpus.map(|milli| amount::cpus(milli as f64 / 1e3)).unwrap_or_default()),
         plain(memory.map(|bytes| amount::memory(bytes as f64 / MIB)).unwrap_or_default()),
-        plain(service.image.clone().unwrap_or_else(|| "(built)".to_owned())),
+        plain(match (&service.process, &service.image) {
+            (Some(_), _) => "(a process)".to_owned(),
+            (None, image) => image.clone().unwrap_or_else(|| "(built)".to_owned()),
+        }),
     ]
 }
 
@@ -91,7 +94,7 @@ fn ports(ports: &[Port]) -> String {
 }
 
 /// The first texts of a list, and how many more there are.
-fn some(list: &[String], limit: usize) -> String {
+pub(super) fn some(list: &[String], limit: usize) -> String {
     let mut shown = list.iter().take(limit).cloned().collect::<Vec<_>>();
     if list.len() > limit {
         shown.push(format!("{} more", list.len() - limit));

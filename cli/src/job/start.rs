@@ -11,15 +11,18 @@ use serde_json::json;
 use tokio::time::sleep;
 
 use super::listing::{self, Known, State};
-use super::{SourceArgs, build, tasks};
+use super::proposal::{self, Proposal};
+use super::{SourceArgs, build, ends};
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::output::{self, Output};
-use crate::run::constraint::{group, on_node};
+use crate::run::constraint::group;
 use crate::run::plan::{AWAY_DETACHED, current_user};
-use crate::{exit, span, this_machine};
+use crate::{exit, span};
 
-const LOOK: Duration = Duration::from_millis(200);
+/// The pause between two looks doubles from the first to the last.
+const FIRST_LOOK: Duration = Duration::from_millis(10);
+const LAST_LOOK: Duration = Duration::from_millis(200);
 /// After this time it says what a task waits for.
 const EXPLAIN_AFTER: Duration = Duration::from_secs(5);
 
@@ -33,7 +36,8 @@ Examples:
   headroom job stop shop
 
 It returns when all services run. They go on, and start again as the file says, until `headroom job stop`.
-Run it again after a change of the file: only services that changed start again.")]
+Run it again after a change of the file: only services that changed start again. If a new version
+does not get well, the earlier one returns, and the exit code is 1.")]
 pub(crate) struct StartArgs {
     #[command(flatten)]
     pub(super) source: SourceArgs,
@@ -54,31 +58,22 @@ pub(super) async fn run(
     client: &Client,
     output: Output,
 ) -> Result<u8, Failure> {
-    let job = tasks::job(project).map_err(Failure::Usage)?;
-    let mut constraints = Vec::new();
-    if let Some(what) = tasks::of_this_machine(project) {
-        let here = this_machine::find(client).await.map_err(|failure| match failure {
-            Failure::NotFound { .. } => Failure::Usage(format!(
-                "{what} is on this machine, which is no node of the cluster; run this on a node, or bring the file \
-                 along in the image"
-            )),
-            other => other,
-        })?;
-        constraints.push(on_node(here.hostname));
-    }
+    let Proposal { job, known, constraints, misfits, .. } =
+        proposal::of(project, args.source.spread, client).await?;
+    misfits.into_iter().for_each(output::note);
     build::images(project, args.build)?;
-    let known = listing::project(client, &project.name).await?;
+    let has_images = project.services.iter().any(|service| service.process.is_none());
     let info = FrameworkInfo {
         framework_id: known.map(|known| known.framework_id).unwrap_or_default(),
         name: listing::framework_name(&project.name),
         role: args.role.clone(),
-        constraints: group(&constraints, true),
+        constraints: group(&constraints, has_images),
         ..info(job)
     };
     let framework_id = submit(client, info).await?;
     let record = json!({ "job": project.name, "framework_id": framework_id });
     if !args.detach {
-        return follow(&project.name, client, output).await;
+        return follow((&project.name, &framework_id), client, output).await;
     }
     output.either(&record, || project.name.clone())?;
     Ok(exit::OK)
@@ -121,31 +116,46 @@ pub(crate) async fn submit(client: &Client, info: FrameworkInfo) -> Result<Strin
 }
 
 /// Tells each change, until all tasks run or one has failed for good.
-async fn follow(name: &str, client: &Client, output: Output) -> Result<u8, Failure> {
-    let mut told = BTreeMap::new();
+async fn follow((name, id): (&str, &str), client: &Client, output: Output) -> Result<u8, Failure> {
+    let (mut told, mut pause) = (BTreeMap::new(), FIRST_LOOK);
     let mut explain_at = Some(Instant::now() + EXPLAIN_AFTER);
     loop {
         let Some(job) = listing::project(client, name).await? else {
             // All its tasks had an end.
             output::note(format!("{name} has ended; `headroom ps -a` lists its tasks"));
-            return Ok(exit::OK);
+            let has_failed =
+                ends::failed(client, &listing::framework_name(name), id).await?.is_some();
+            return Ok(if has_failed { exit::FAILURE } else { exit::OK });
         };
         tell(&job, &mut told, output)?;
-        if explain_at.is_some_and(|at| at <= Instant::now()) && !job.is_up() {
-            explain_at = None;
+        let waits = job.tasks.iter().any(|task| task.state == State::Waits);
+        if explain_at.take_if(|at| waits && *at <= Instant::now()).is_some() {
             listing::explain(&job, client).await;
         }
-        if let Some(failed) =
-            job.tasks.iter().find(|task| task.state == State::Over(JobTaskEnd::Failed))
-        {
-            output::note(format!("{} has failed; `headroom logs {0}` has its output", failed.id));
-            return Ok(exit::FAILURE);
+        if let Some(code) = outcome(&job) {
+            return Ok(code);
         }
-        if job.is_up() {
-            return Ok(exit::OK);
-        }
-        sleep(LOOK).await;
+        sleep(pause).await;
+        pause = LAST_LOOK.min(pause * 2);
     }
+}
+
+/// The exit code, once it is known.
+fn outcome(job: &Known) -> Option<u8> {
+    if job.tasks.iter().any(|task| task.on_trial) {
+        return None;
+    }
+    if let Some(failed) =
+        job.tasks.iter().find(|task| task.state == State::Over(JobTaskEnd::Failed))
+    {
+        output::note(format!("{} has failed; `headroom logs {0}` has its output", failed.id));
+        return Some(exit::FAILURE);
+    }
+    if job.is_up() && !job.undone.is_empty() {
+        output::note(format!("{}, so {} runs as before the change", job.undone, job.name));
+        return Some(exit::FAILURE);
+    }
+    job.is_up().then_some(exit::OK)
 }
 
 fn tell(job: &Known, told: &mut BTreeMap<String, State>, output: Output) -> Result<(), Failure> {

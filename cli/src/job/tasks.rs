@@ -1,17 +1,16 @@
 //! The tasks that a project's services become.
 
-use headroom_jobs::compose::{
-    Condition, Health, HealthTest, MountSource, Project, RestartWhen, Scale, Service,
-};
+use headroom_jobs::compose::{Condition, Health, HealthTest, Project, RestartWhen, Scale, Service};
 use headroom_proto::v1::{
-    After, Check, Command, Container, Job, JobTask, Milestone, Resources, TaskInfo, Wanted, check,
-    container::Kind,
+    After, Apart, Check, Command, Container, Job, JobTask, Milestone, Resources, TaskInfo, Wanted,
+    check, container::Kind,
 };
 
-use super::container;
+use super::spreading::{self, Spread};
+use super::{container, process};
 use crate::run::plan::NO_LIMIT_MIB;
 
-/// Reserved for a service that says no size. It may use more.
+/// The first guess for a service that says no size.
 const USUAL_CPUS: f64 = 0.1;
 const USUAL_MEMORY_MIB: f64 = 128.0;
 const MIB: f64 = 1024.0 * 1024.0;
@@ -22,90 +21,141 @@ const INTERVAL_MS: u64 = 30_000;
 const LONGEST_INTERVAL_MS: u64 = 5_000;
 const FIRST_CHECK_MS: u64 = 1_000;
 
-/// The job. An error is a sentence that names the service.
-pub(super) fn job(project: &Project) -> Result<Job, String> {
+/// As Docker has it: so many failed checks make a container unhealthy.
+const RETRIES: u32 = 3;
+/// The least time that a new version has to find a place and to get well.
+const LEAST_PATIENCE_MS: u64 = 10_000;
+
+/// The job. `spread`: it may use several nodes. An error is a sentence that names the service.
+pub(super) fn job(project: &Project, spread: Option<&Spread>) -> Result<Job, String> {
     let mut tasks = Vec::new();
     for service in &project.services {
-        let one = |at| task(project, service, at);
-        let made = (1..=count(service)).map(one).collect::<Result<Vec<_>, _>>();
+        let made = instances(project, service, spread, &tasks);
         tasks.extend(made.map_err(|problem| format!("service {}: {problem}", service.name))?);
     }
     if tasks.is_empty() {
         return Err("the file starts no service; `--profile` includes those of a profile".into());
     }
-    let mounts = || project.services.iter().flat_map(|service| &service.mounts);
-    let stays = mounts().any(|mount| matches!(mount.source, MountSource::Volume(_)));
-    Ok(Job { tasks, starts_at_once: true, on_one_node: true, stays, ..Job::default() })
-}
-
-/// What of the project only exists on this machine.
-pub(super) fn of_this_machine(project: &Project) -> Option<String> {
-    let service = |service: &Service| {
-        let mount = service.mounts.iter().find_map(|mount| match &mount.source {
-            MountSource::Path(path) => Some(path.display().to_string()),
-            _ => None,
-        });
-        let built = service.build.as_ref().map(|build| build.context.display().to_string());
-        mount.or(built).or_else(|| service.files.first().map(|file| file.target.clone()))
+    let is_bound = |service| {
+        spreading::volumes(service).next().is_some()
+            || spreading::of_this_machine(service).is_some()
     };
-    project.services.iter().find_map(service)
+    let on_one_node = spread.is_none();
+    let stays = on_one_node && project.services.iter().any(is_bound);
+    Ok(Job { tasks, starts_at_once: true, on_one_node, stays, ..Job::default() })
 }
 
-/// On one node, "one on each node" is one.
-fn count(service: &Service) -> u32 {
-    match service.scale {
-        Scale::Replicas(count) => count,
-        Scale::EachNode => 1,
+/// `earlier`: the tasks of the services before it.
+fn instances(
+    project: &Project,
+    service: &Service,
+    spread: Option<&Spread>,
+    earlier: &[JobTask],
+) -> Result<Vec<JobTask>, String> {
+    let count = match (service.scale, spread) {
+        (Scale::Replicas(count), _) => count,
+        (Scale::EachNode, Some(spread)) => spread.nodes_for(service)?.len().max(1) as u32,
+        (Scale::EachNode, None) => 1,
+    };
+    let mut one =
+        JobTask { after: after(service, earlier), ..task(project, service, spread.is_some())? };
+    let taken = service.ports.iter().find_map(|port| port.published).filter(|_| count > 1);
+    if let Some(spread) = spread {
+        (one.hostnames, one.data) = (spread.hostnames(service)?, spreading::data(project, service));
+        one.set_apart(match taken.is_some() || service.scale == Scale::EachNode {
+            true => Apart::Required,
+            false if count > 1 => Apart::Preferred,
+            false => Apart::Unspecified,
+        });
     }
+    if let Some(port) = taken.filter(|_| spread.is_none()) {
+        return Err(format!(
+            "its instances can't share port {} of the node; --spread gives each a node",
+            port.first
+        ));
+    }
+    if one.apart() == Apart::Required && count > 1 && !one.data.is_empty() {
+        return Err(format!(
+            "its instances need a node each, but the volume {} is on one",
+            one.data
+        ));
+    }
+    Ok((1..=count).map(|at| named(one.clone(), &id(project, &service.name, at))).collect())
+}
+
+fn named(mut one: JobTask, id: &str) -> JobTask {
+    one.task.iter_mut().for_each(|task| id.clone_into(&mut task.task_id));
+    one.wanted.iter_mut().for_each(|wanted| id.clone_into(&mut wanted.name));
+    one
 }
 
 fn id(project: &Project, service: &str, at: u32) -> String {
     format!("{}-{service}-{at}", project.name)
 }
 
-fn task(project: &Project, service: &Service, at: u32) -> Result<JobTask, String> {
-    let docker = container::of(project, service)?;
-    if let Some(taken) = docker.port_mappings.iter().find(|port| port.is_extra && at > 1) {
-        return Err(format!("its instances can't share port {} of the node", taken.host_port));
-    }
-    let ports = docker.port_mappings.iter().filter(|port| !port.is_extra).count();
-    let (resources, task_id) = (resources(service), id(project, &service.name, at));
-    let limit = |milli: u64| (milli as f64 / 1e3).max(resources.cpus);
+/// What all instances have in common.
+fn task(project: &Project, service: &Service, is_spread: bool) -> Result<JobTask, String> {
+    let resources = resources(service);
+    let (command, container, ports) = program(project, service, is_spread)?;
+    let limit_mib = |bytes| (bytes as f64 / MIB).max(resources.memory_mib);
     let task = TaskInfo {
-        task_id: task_id.clone(),
-        command: Some(command(service)),
-        limit_cpus: service.limits.cpus_milli.map(limit),
-        limit_memory_mib: Some(
-            service
-                .limits
-                .memory_bytes
-                .map_or(NO_LIMIT_MIB, |bytes| (bytes as f64 / MIB).max(resources.memory_mib)),
-        ),
+        command: Some(command),
+        limit_cpus: service.limits.cpus_milli.map(|milli| (milli as f64 / 1e3).max(resources.cpus)),
+        limit_memory_mib: Some(service.limits.memory_bytes.map_or(NO_LIMIT_MIB, limit_mib)),
         kill_grace_ms: Some(service.container.stop_grace_period_ms.unwrap_or(GRACE_MS)),
         check: service.health.as_ref().and_then(check),
-        container: Some(Container { kind: Some(Kind::Docker(docker)) }),
+        container,
         ..TaskInfo::default()
     };
     let ports = u32::try_from(ports).unwrap_or(u32::MAX);
-    let wanted = Wanted { name: task_id, resources: Some(resources), ports, ..Wanted::default() };
-    let restart = service.restart.map_or((false, 0), |restart| match restart.when {
+    let (always, retries) = service.restart.map_or((false, 0), |restart| match restart.when {
         RestartWhen::Never => (false, 0),
         RestartWhen::OnFailure => (false, restart.max_attempts.unwrap_or(u32::MAX)),
         RestartWhen::Always | RestartWhen::UnlessStopped => (true, 0),
     });
     Ok(JobTask {
         task: Some(task),
-        wanted: Some(wanted),
-        always: restart.0,
-        retries: restart.1,
-        after: after(project, service),
+        wanted: Some(Wanted { resources: Some(resources), ports, ..Wanted::default() }),
+        always,
+        retries,
         service: service.name.clone(),
+        cpus_follow_use: service.requests.cpus_milli.is_none(),
+        memory_follows_use: service.requests.memory_bytes.is_none(),
+        well_within_ms: Some(patience_ms(service.health.as_ref())),
         ..JobTask::default()
     })
 }
 
+/// What runs, and how many of its node's ports it needs.
+fn program(
+    project: &Project,
+    service: &Service,
+    is_spread: bool,
+) -> Result<(Command, Option<Container>, usize), String> {
+    if let Some(argv) = &service.process {
+        let ports = service.ports.iter().filter(|port| port.published.is_none());
+        return Ok((process::command(service, argv)?, None, ports.count()));
+    }
+    let mut docker = container::of(project, service)?;
+    match is_spread {
+        true => docker.names = spreading::names(project, service),
+        false => docker.parameters.extend(process::hosts(project, service)),
+    }
+    let ports = docker.port_mappings.iter().filter(|port| !port.is_extra).count();
+    let ports = ports + usize::from(docker.names.is_some());
+    Ok((command(service), Some(Container { kind: Some(Kind::Docker(docker)) }), ports))
+}
+
+/// The time after which Docker would call it unhealthy.
+fn patience_ms(health: Option<&Health>) -> u64 {
+    let of = |field: fn(&Health) -> Option<u64>| health.and_then(field);
+    let retries = of(|health| health.retries.map(u64::from)).unwrap_or(RETRIES.into());
+    let checks = of(|health| health.interval_ms).unwrap_or(INTERVAL_MS).saturating_mul(retries);
+    checks.saturating_add(of(|health| health.start_period_ms).unwrap_or(0)).max(LEAST_PATIENCE_MS)
+}
+
 /// All instances of what the service depends on.
-fn after(project: &Project, service: &Service) -> Vec<After> {
+fn after(service: &Service, earlier: &[JobTask]) -> Vec<After> {
     let mut after = Vec::new();
     for needed in &service.depends_on {
         let milestone = match needed.condition {
@@ -113,12 +163,9 @@ fn after(project: &Project, service: &Service) -> Vec<After> {
             Condition::Healthy => Milestone::Healthy,
             Condition::Completed => Milestone::Succeeded,
         };
-        let known = project.services.iter().find(|known| known.name == needed.service);
-        let instances = 1..=known.map_or(0, count);
-        after.extend(instances.map(|at| After {
-            task_id: id(project, &needed.service, at),
-            milestone: milestone.into(),
-        }));
+        let instances = earlier.iter().filter(|one| one.service == needed.service);
+        let ids = instances.filter_map(|one| Some(one.task.as_ref()?.task_id.clone()));
+        after.extend(ids.map(|task_id| After { task_id, milestone: milestone.into() }));
     }
     after
 }
@@ -168,12 +215,20 @@ mod tests {
     use crate::job::tests::project;
 
     #[test]
+    fn the_files_own_directory_can_be_built_and_mounted() {
+        let project = project("services:\n  web: {build: ., volumes: ['.:/app']}\n");
+        let context = project.services[0].build.as_ref().map(|build| build.context.as_os_str());
+        assert_eq!(context, Some(".".as_ref()));
+        assert_eq!(job(&project, None).map(drop), Ok(()));
+    }
+
+    #[test]
     fn services_become_tasks_of_one_node() {
         let text = "services:\n  web:\n    image: nginx\n    ports: ['8080:80', '9000']\n    restart: always\n    \
                     depends_on: {db: {condition: service_healthy}}\n    entrypoint: [a, b]\n    command: c d\n  \
                     db:\n    image: postgres\n    healthcheck: {test: pg_isready, interval: 1m}\n    \
                     volumes: ['data:/var/lib']\n    mem_limit: 64m\nvolumes: {data: }\n";
-        let job = job(&project(text)).expect("a job");
+        let job = job(&project(text), None).expect("a job");
         assert!(job.stays && job.on_one_node);
         let [db, web] = &job.tasks[..] else { panic!("{job:?}") };
         let after = After { task_id: "shop-db-1".into(), milestone: Milestone::Healthy.into() };
@@ -205,7 +260,7 @@ mod tests {
             ("{image: a, deploy: {replicas: 0}}", "starts no service"),
         ] {
             let text = format!("services:\n  web: {service}\n");
-            let error = job(&project(&text)).expect_err(service);
+            let error = job(&project(&text), None).expect_err(service);
             assert!(error.contains(named), "{error}");
         }
     }

@@ -9,7 +9,9 @@ use headroom_proto::v1::{Constraint, Resources};
 
 use super::constraint;
 use super::docker::DockerArgs;
+use super::values::{gpus, uri, variable};
 use crate::amount::{Cpus, Memory};
+use crate::exec::Streams;
 use crate::{exit, span};
 
 /// Maximum length of a task id on the wire.
@@ -21,8 +23,6 @@ const LEAST_LENT_CPUS: f64 = 0.1;
 const MAX_PORTS: u32 = 1000;
 /// Maximum number of tasks in an array.
 const MAX_ARRAY: u32 = 10_000;
-/// Maximum number of GPUs per task.
-const MAX_GPUS: u32 = 1024;
 
 /// Run a command somewhere in the cluster, as if it ran here
 #[derive(Debug, Args)]
@@ -55,6 +55,8 @@ pub(crate) struct RunArgs {
     /// Start it once this job has ended well; may be given several times. Returns at once
     #[arg(long, value_name = "JOB", conflicts_with = "timeout")]
     pub(super) after: Vec<String>,
+    #[command(flatten)]
+    pub(super) streams: Streams,
     #[command(flatten)]
     pub(crate) task: TaskArgs,
 }
@@ -125,6 +127,9 @@ pub(crate) struct TaskArgs {
     /// Set a variable, or pass on one of this shell's
     #[arg(short, long = "env", value_name = "NAME[=VALUE]", value_parser = variable)]
     pub(super) env: Vec<(String, String)>,
+    /// Pass on all variables of this shell
+    #[arg(long)]
+    pub(super) env_all: bool,
     /// A file of this machine that the task finds in its sandbox; may be given several times
     ///
     /// It keeps its mode, and its name unless you give another: FILE:NAME. The program of a command such as
@@ -210,41 +215,6 @@ pub(crate) fn name(text: &str) -> Result<String, String> {
     }
 }
 
-/// Whole GPUs, or a part of one.
-fn gpus(text: &str) -> Result<f64, String> {
-    let gpus: f64 = text.parse().map_err(|_| "not a number".to_owned())?;
-    if gpus > 1.0 && gpus.fract() != 0.0 {
-        return Err("a part is of one GPU; ask for whole ones, or for less than one".into());
-    }
-    if !(0.001..=f64::from(MAX_GPUS)).contains(&gpus) {
-        return Err(format!("must be between 0.001 and {MAX_GPUS}"));
-    }
-    Ok(gpus)
-}
-
-/// Only the node can check whether the path exists.
-fn uri(text: &str) -> Result<String, String> {
-    if text.contains("://") || text.starts_with('/') {
-        return Ok(text.into());
-    }
-    Err(format!("a node does not know this directory; --upload {text} sends the file along"))
-}
-
-/// Parses `NAME=VALUE`. `NAME` alone stands for this process's value.
-fn variable(text: &str) -> Result<(String, String), String> {
-    let (name, value) = match text.split_once('=') {
-        Some((name, value)) => (name, value.to_string()),
-        None => {
-            let value = std::env::var(text)
-                .map_err(|_| "not set here; write it as NAME=VALUE".to_string())?;
-            (text, value)
-        }
-    };
-    if name.is_empty() || name.contains('\0') || value.contains('\0') {
-        return Err("a variable needs a name, and no NUL bytes; write it as NAME=VALUE".into());
-    }
-    Ok((name.into(), value))
-}
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;

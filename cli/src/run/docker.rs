@@ -88,6 +88,7 @@ impl DockerArgs {
             is_unified: false,
             makes_network: false,
             more_networks: Vec::new(),
+            names: None,
         };
         Some(Container { kind: Some(container::Kind::Docker(docker)) })
     }

@@ -21,7 +21,7 @@ pub(crate) struct Ending {
 }
 
 impl Ending {
-    fn quiet(code: u8) -> Self {
+    pub(super) fn quiet(code: u8) -> Self {
         Ending { code, message: None, hint: None }
     }
 
@@ -32,6 +32,11 @@ impl Ending {
     /// All tasks have succeeded.
     pub(crate) fn finished() -> Self {
         Ending::quiet(exit::OK)
+    }
+
+    /// Somebody has ended a job before its tasks.
+    pub(crate) fn stopped() -> Self {
+        Ending::said(exit::RUN_FAILED, "was stopped".into())
     }
 
     /// A task of an MPI program has ended all of them.

@@ -8,7 +8,6 @@ use super::task_run::TaskRun;
 use crate::exit;
 use crate::failure::Failure;
 use crate::naming::{self, Found};
-use crate::signals::Signals;
 
 /// How long the task may take to end.
 const WAIT: Duration = Duration::from_secs(15);
@@ -16,27 +15,23 @@ const WAIT: Duration = Duration::from_secs(15);
 impl TaskRun<'_> {
     /// The allocator does not know this framework any more: returns how the task ended, with the rest of
     /// its output. `failure`: what it said, if it does not know the task either.
-    pub(super) async fn ended_meanwhile(
-        &mut self,
-        failure: Failure,
-        signals: &mut Signals,
-    ) -> Result<Ending, Failure> {
+    pub(super) async fn ended_meanwhile(&mut self, failure: Failure) -> Result<Ending, Failure> {
         if !self.launched {
             return Err(failure);
         }
         let (client, id) = (self.framework.client(), self.framework.id());
         let found = naming::find(client, &self.plan.task_id, id, WAIT).await;
         let Some(status) = found.ok().flatten().and_then(Found::end) else { return Err(failure) };
-        let mut ending = ending::of(&status, self.stops > 0);
+        let mut ending = ending::of(&status, self.attendance.stops > 0);
         if ending.code != exit::OK && ending.hint.is_none() {
             let text = "`--away 2h` lets a task go on while this command is away for so long";
             ending.hint = Some(text.into());
         }
-        self.finish(ending, signals).await
+        self.finish(ending).await
     }
 
     /// Whether the task itself has failed.
     pub(crate) fn has_failed(&self, ending: &Ending) -> bool {
-        self.launched && self.stops == 0 && ending.code != exit::OK
+        self.launched && self.attendance.stops == 0 && ending.code != exit::OK
     }
 }

@@ -7,12 +7,10 @@ use headroom_framework::{self as framework, ClientError};
 use headroom_proto::v1::{Offer, Reason, Resources, TaskStatus, Uri};
 use serde_json::json;
 
+use super::plan::MAX_PLACEMENTS;
 use super::task_run::TaskRun;
 use super::upload::Uploads;
 use crate::failure::Failure;
-
-/// Maximum number of attempts with offers that expire before they are used.
-const MAX_PLACEMENTS: u32 = 20;
 
 impl TaskRun<'_> {
     /// Requests the task's resources, or nothing once it has been launched.
@@ -26,7 +24,7 @@ impl TaskRun<'_> {
         let mut declined = Vec::new();
         let mut taken = None;
         for offer in offers {
-            let free = !self.launched && self.stops == 0 && taken.is_none();
+            let free = !self.launched && self.attendance.stops == 0 && taken.is_none();
             let is_right = offer.revocable || !self.plan.framework.only_revocable;
             let taken_here = framework::take(&self.plan.wanted, self.plan.ports, &offer);
             match taken_here.filter(|_| free && is_right) {
@@ -76,7 +74,10 @@ impl TaskRun<'_> {
         let reason = Reason::try_from(status.reason).unwrap_or_default();
         let never_ran = reason == Reason::InvalidOffers
             || (reason == Reason::Reconciliation && !self.launch_taken);
-        never_ran && self.followers.is_none() && self.stops == 0 && self.placements < MAX_PLACEMENTS
+        never_ran
+            && self.attendance.followers.is_none()
+            && self.attendance.stops == 0
+            && self.placements < MAX_PLACEMENTS
     }
 }
 

@@ -1,8 +1,7 @@
 //! Creates the task and its framework from the flags of `headroom run`.
 
-use std::hash::{BuildHasher, Hasher, RandomState};
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use headroom_framework::with_resources;
@@ -14,17 +13,23 @@ use headroom_proto::v1::{
 use super::args::{RunArgs, TaskArgs};
 use super::constraint;
 use super::folder;
+use super::name::{invent_name, named_after};
 use super::upload::{self, Upload};
+use super::variables;
 use crate::amount::{self, Cpus, Memory};
 use crate::failure::Failure;
 use crate::span;
 
 /// How long a detached task goes on without this command: 100 years, which means for ever.
 pub(crate) const AWAY_DETACHED: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
+/// Maximum number of attempts with offers that expire before they are used.
+pub(crate) const MAX_PLACEMENTS: u32 = 20;
 /// More than any node has.
 pub(crate) const NO_LIMIT_MIB: f64 = 1e9;
 /// Changes to a directory, then runs a command there.
 const IN_DIRECTORY: &str = "cd \"$0\" && exec \"$@\"";
+/// Waits, and ends on SIGTERM also as the first process of a container.
+const HOLD_PLACE: &str = "trap 'exit 0' TERM; while :; do sleep 86400 & wait $! || exit; done";
 /// The file with the task's standard input, beside its `stdout` and `stderr`.
 const STDIN: &str = "stdin";
 
@@ -38,6 +43,7 @@ pub(crate) struct Plan {
     pub(crate) uploads: Vec<Upload>,
     /// How long this command waits for an allocator that is away.
     pub(crate) away: Duration,
+    reads_input: bool,
     task: TaskInfo,
 }
 
@@ -52,12 +58,18 @@ impl Plan {
             let text = "--restart and --retries need --detach or --queue: nobody follows what starts again";
             return Err(Failure::Usage(text.to_owned()));
         }
-        if args.starts_again() && (args.task.stdin || !plan.uploads.is_empty()) {
-            let text = "a task that starts again can't get files from here, because this command is gone by then; \
-                name a file that the nodes have by its whole path, or use --uri or --docker";
-            return Err(Failure::Usage(text.to_owned()));
+        if args.starts_again() {
+            plan.check_without_files()?;
         }
         Ok(plan)
+    }
+
+    /// Refuses a task that needs this command after it has left.
+    pub(crate) fn check_without_files(&self) -> Result<(), Failure> {
+        let text = "a task that starts again can't get files from here, because this command is gone by then; \
+            name a file that the nodes have by its whole path, or use --uri or --docker";
+        let has_files = self.reads_input || !self.uploads.is_empty();
+        if has_files { Err(Failure::Usage(text.to_owned())) } else { Ok(()) }
     }
 
     /// The task's name is invented if it has none.
@@ -92,7 +104,7 @@ impl Plan {
         let command = Command {
             shell: String::new(),
             argv,
-            environment: args.env.iter().cloned().collect(),
+            environment: variables::of(args),
             // The user of this command does not exist in an image.
             user: if in_image { args.user.clone().unwrap_or_default() } else { user },
             uris: args.uris.iter().cloned().map(uri).collect(),
@@ -112,27 +124,25 @@ impl Plan {
             max_completion_ms: args.max_time.map(span::millis),
             ..TaskInfo::default()
         };
-        let (wanted, away) = (args.resources(), args.away);
-        Ok(Plan { task_id, wanted, ports, framework, uploads, away, task })
+        let (wanted, away, reads_input) = (args.resources(), args.away, args.stdin);
+        Ok(Plan { task_id, wanted, ports, framework, uploads, away, reads_input, task })
     }
 
-    /// Has the task run on one node only, in a directory there, and with more variables.
-    pub(super) fn stay(
-        &mut self,
-        node: Constraint,
-        directory: String,
-        variables: impl Iterator<Item = (String, String)>,
-    ) {
+    /// Has the task run on one node only, in a directory there.
+    pub(super) fn stay(&mut self, node: Constraint, directory: String) {
         match self.framework.constraints.first_mut() {
             Some(group) => group.constraints.push(node),
             None => self.framework.constraints = vec![ConstraintGroup { constraints: vec![node] }],
         }
         let Some(command) = &mut self.task.command else { return };
-        let shell = ["/bin/sh".to_owned(), "-c".to_owned(), IN_DIRECTORY.to_owned(), directory];
-        command.argv.splice(0..0, shell);
-        for (name, value) in variables {
-            command.environment.entry(name).or_insert(value);
-        }
+        command.argv.splice(0..0, in_directory(directory));
+    }
+
+    /// Has the task only hold its place. Returns the command, which somebody runs there.
+    pub(super) fn hold_place(&mut self) -> Vec<String> {
+        let command = self.task.command.get_or_insert_default();
+        command.shell = HOLD_PLACE.to_owned();
+        std::mem::take(&mut command.argv)
     }
 
     /// The task writes both outputs to one place, so its lines keep their order.
@@ -141,8 +151,8 @@ impl Plan {
     }
 
     /// Stores the standard input for the task. It can be read only once, so all else is checked before.
-    pub(crate) fn read_input(&mut self, args: &TaskArgs) -> Result<(), Failure> {
-        if args.stdin {
+    pub(crate) fn read_input(&mut self) -> Result<(), Failure> {
+        if self.reads_input {
             self.uploads.push(Upload::of_input(STDIN, io::stdin().lock()).map_err(|fault| {
                 let message = format!("{fault}; TMPDIR names the directory that it needs space in");
                 Failure::Call { action: "cannot store the standard input", message }
@@ -168,10 +178,10 @@ impl Plan {
     }
 
     /// Has the allocator start the task again.
-    pub(super) fn start_again(&mut self, always: bool, retries: u32) {
+    pub(crate) fn start_again(&mut self, always: bool, retries: u32) -> &mut Job {
         let (task, wanted) = (Some(self.task.clone()), Some(self.want()));
         let tasks = vec![JobTask { task, wanted, always, retries, ..JobTask::default() }];
-        self.framework.job = Some(Job { tasks, ..Job::default() });
+        self.framework.job.insert(Job { tasks, ..Job::default() })
     }
 }
 
@@ -205,8 +215,14 @@ fn uploads(args: &TaskArgs) -> Result<(Vec<Upload>, Vec<String>), Failure> {
     Ok((uploads, words))
 }
 
+/// The words before a command that runs in this directory.
+pub(crate) fn in_directory(directory: String) -> [String; 4] {
+    ["/bin/sh".to_owned(), "-c".to_owned(), IN_DIRECTORY.to_owned(), directory]
+}
+
 /// Before the names of frameworks of `headroom run`.
 pub(crate) const PREFIX: &str = "run-";
+pub(crate) const GANG_PREFIX: &str = "gang-";
 
 /// The framework of `headroom run` has one task, and is named after it.
 pub(crate) fn framework_name(task_id: &str) -> String {
@@ -229,31 +245,6 @@ fn check_limits(args: &TaskArgs) -> Result<(), Failure> {
         return Err(Failure::Usage(text));
     }
     Ok(())
-}
-
-/// The name of the command's program, or the last part of the image's name without its tag.
-fn named_after(args: &TaskArgs) -> &str {
-    let image = args.docker.image.as_deref().map(|image| {
-        let last = image.rsplit('/').next().unwrap_or(image);
-        last.split([':', '@']).next().unwrap_or(last)
-    });
-    image.or(args.command.first().map(String::as_str)).unwrap_or_default()
-}
-
-/// Creates a name from the program's name and a random number, such as `sleep-3f9a01`.
-fn invent_name(program: &str) -> String {
-    const LONGEST: usize = 40;
-    let stem = Path::new(program).file_name().map(|n| n.to_string_lossy().into_owned());
-    let stem: String = stem
-        .unwrap_or_default()
-        .chars()
-        .map(|c| if c.is_alphanumeric() || "._-".contains(c) { c } else { '-' })
-        .take(LONGEST)
-        .collect();
-    let stem = if stem.is_empty() { "task".into() } else { stem };
-    // The system seeds RandomState. This suffices for a name and needs no other dependency.
-    let random = RandomState::new().build_hasher().finish() & 0xff_ffff;
-    format!("{stem}-{random:06x}")
 }
 
 /// A task runs as the user of this command, not as the agent's.

@@ -28,7 +28,7 @@ pub(super) async fn run(
     }
     let job = plan.framework.job.iter_mut();
     for one in job.flat_map(|job| {
-        (job.starts_at_once, job.earlier) = (true, std::mem::take(&mut earlier));
+        job.earlier = std::mem::take(&mut earlier);
         &mut job.tasks
     }) {
         if let Some((first, last)) = args.array {
@@ -39,6 +39,17 @@ pub(super) async fn run(
             news = format!(" starts at {}", plan_times(one, line, args.time_zone.as_deref())?);
         }
     }
+    hand_over(plan, &news, client, output).await
+}
+
+/// Has the allocator start the plan's job. `news` follows its name.
+pub(crate) async fn hand_over(
+    mut plan: Plan,
+    news: &str,
+    client: &Client,
+    output: Output,
+) -> Result<u8, Failure> {
+    plan.framework.job.iter_mut().for_each(|job| job.starts_at_once = true);
     let framework_id = submit(client, plan.framework).await?;
     let record = json!({ "task_id": plan.task_id, "framework_id": framework_id });
     // Alone, the ID is what scripts want to read.

@@ -353,6 +353,22 @@ impl Scheduler for Pocket {
 
 #[tonic::async_trait]
 impl Operator for Pocket {
+    type ExecStream = tokio_stream::Empty<Result<ExecOutput, Status>>;
+
+    async fn exec(
+        &self,
+        _: Request<tonic::Streaming<ExecInput>>,
+    ) -> Result<Response<Self::ExecStream>, Status> {
+        Err(Status::unimplemented(""))
+    }
+
+    async fn compare_job(
+        &self,
+        _: Request<CompareJobRequest>,
+    ) -> Result<Response<CompareJobResponse>, Status> {
+        Err(Status::unimplemented(""))
+    }
+
     async fn get_cluster(
         &self,
         _: Request<GetClusterRequest>,

@@ -147,6 +147,8 @@ impl Subjects {
             Command::FrameworkGone(caller)
             | Command::Unregister(caller)
             | Command::Want(caller, _)
+            | Command::Resize(caller, ..)
+            | Command::HandOver(caller, _)
             | Command::Revive(caller, _)
             | Command::Suppress(caller, _)
             | Command::Reconcile(caller, _)

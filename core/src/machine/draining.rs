@@ -1,6 +1,7 @@
 //! Draining: the tasks of an agent are ended, its executors after them.
 //!
 //! The agent gets the kill orders again and again until nothing is left and all is acknowledged.
+//! Tasks of jobs are spared for a while, so that their successors can start first. The next allocator spares none.
 
 use crate::{
     amounts::{
@@ -10,16 +11,19 @@ use crate::{
     machine::{Machine, deadline::Deadline},
     model::{
         agents::Agent,
+        command::Caller,
         effect::{AgentOrder, Effect},
         reply::{Refusal, Reply},
         standing::{Drain, Standing},
         tasks::{Reason, Task, TaskState},
     },
 };
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 /// The interval at which a draining agent gets its kill orders again.
 pub const DRAIN_RETRY: Duration = Duration::from_secs(30);
+/// How long a drain spares the tasks of jobs.
+pub const MAX_HANDOVER: Duration = Duration::from_secs(120);
 
 impl Machine {
     pub(crate) fn drain(
@@ -36,6 +40,14 @@ impl Machine {
                 "agent {id} is part of a maintenance schedule, as machine {machine}"
             )));
         }
+        // Who names a grace has promised the node for a time.
+        let is_other = |agent: &Agent| agent.id != id && agent.promises();
+        let spares = drain.max_grace.is_none() && self.state.agents.iter().any(is_other);
+        self.state.agents.update(id, |agent| {
+            let is_new = !matches!(agent.standing, Standing::Draining(_));
+            let until = if is_new { Some(now + MAX_HANDOVER) } else { agent.spares_until };
+            agent.spares_until = until.filter(|_| spares);
+        });
         self.set_standing(now, id, Standing::Draining(drain), effects);
         self.go_on_draining(now, id, effects);
         Ok(Reply::Done)
@@ -58,6 +70,7 @@ impl Machine {
     pub(crate) fn go_on_draining(&mut self, now: Time, id: AgentId, effects: &mut Vec<Effect>) {
         let Some(agent) = self.state.agents.get(id) else { return };
         let Standing::Draining(drain) = agent.standing else { return };
+        let spares = agent.spares_until.is_some_and(|until| now < until);
         let again = now + DRAIN_RETRY;
         let before = self.state.agents.update(id, |agent| agent.drain_again.replace(again));
         if let Some(before) = before.flatten() {
@@ -65,10 +78,48 @@ impl Machine {
         }
         self.deadlines.add(again, Deadline::Drain(id));
         for handle in self.to_end(id) {
-            self.end_task(handle, drain.max_grace, Reason::AgentDraining, effects);
+            if !(spares && self.is_ended_by_its_job(handle)) {
+                self.end_task(handle, drain.max_grace, Reason::AgentDraining, effects);
+            }
         }
         self.draining_check.insert(id);
         self.end_drains(now, effects);
+    }
+
+    fn is_ended_by_its_job(&self, handle: TaskHandle) -> bool {
+        let task = self.state.tasks.by_handle.get(&handle).filter(|task| task.kill.is_none());
+        let owner = task.and_then(|task| self.state.frameworks.get(&task.framework));
+        owner.is_some_and(|owner| !owner.info.job.is_empty())
+    }
+
+    /// Frees the name of a task that a drain has spared. It counts as being killed, but the order waits until somebody
+    /// kills it by its handle, or until the drain spares no more.
+    pub(crate) fn hand_over(
+        &mut self,
+        caller: Caller,
+        name: &str,
+        effects: &mut Vec<Effect>,
+    ) -> Result<Reply, Refusal> {
+        let handle = self.caller(caller)?.tasks.get(name).copied();
+        let is_spared = |task: &&Arc<Task>| {
+            let standing = self.state.agents.get(task.agent).map(|agent| agent.standing);
+            task.state == TaskState::Running && matches!(standing, Some(Standing::Draining(_)))
+        };
+        let task = handle.and_then(|handle| self.state.tasks.by_handle.get(&handle));
+        let Some(task) = task.filter(is_spared).cloned() else {
+            return Err(Refusal::Invalid(format!("task {name:?} runs on no draining agent")));
+        };
+        if let Some(uuid) = task.unacknowledged.as_ref().and_then(|status| status.uuid) {
+            let order = AgentOrder::Acknowledge { task: task.handle, uuid };
+            effects.push(Effect::Agent(task.agent, order));
+        }
+        self.caller(caller)?.tasks.remove(name);
+        self.release_of_task(&task);
+        let left = Task { is_orphan: true, state: TaskState::Killing, ..task.without_update() };
+        self.hold_for_task(&left);
+        self.state.tasks.by_handle.insert(left.handle, left);
+        self.refresh_hunger(caller.framework);
+        Ok(Reply::Done)
     }
 
     /// What has to end next on an agent: its tasks, or, when they have, its executors.

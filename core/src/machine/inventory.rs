@@ -12,6 +12,7 @@ use crate::{
     model::{
         command::{HeldTask, TaskUsage},
         effect::{AgentOrder, Effect, Fact, FrameworkEvent},
+        executor::Kind,
         roles::{RoleSlot, is_role_name},
         tasks::{Kill, Reason, Task, TaskState, TaskStatus},
     },
@@ -84,7 +85,9 @@ impl Machine {
             let repeated = Effect::Agent(id, kill.order(held.handle));
             return effects.push(self.drain_order(id, held.handle).unwrap_or(repeated));
         }
-        if held.revocable && !task.revocable && held.state.holds_resources() {
+        let is_behind = held.revocable || held.request.amounts != task.request.amounts;
+        if is_behind && !task.revocable && task.kind == Kind::Alone && held.state.holds_resources()
+        {
             let (request, reserved) = (task.request.clone(), task.reserved.clone());
             let order = AgentOrder::Promote { task: held.handle, request, reserved };
             effects.push(Effect::Agent(id, order));

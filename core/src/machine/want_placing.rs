@@ -116,6 +116,7 @@ impl Machine {
             }
             let may = !tried.contains(agent)
                 && state.has_ports(candidate, request)
+                && state.is_at_right_node(candidate, request)
                 && state.may_have(candidate)
                 && !state.is_gathered(candidate)
                 && !state.hides(candidate, request.amounts);

@@ -94,6 +94,8 @@ impl Machine {
             | Command::WantGang { .. }
             | Command::Accept { .. }
             | Command::Promote { .. }
+            | Command::Resize(..)
+            | Command::HandOver(..)
             | Command::Decline { .. }
             | Command::Revive(..)
             | Command::Suppress(..)

@@ -147,6 +147,10 @@ pub enum Command {
         /// How long the rest is not offered to it again.
         refusal: Duration,
     },
+    /// A framework's task holds these CPUs and this memory from now on, as far as its agent has room.
+    Resize(Caller, String, Usage),
+    /// A framework gives up its task on a draining agent. It runs on while another one takes its name.
+    HandOver(Caller, String),
     /// A framework declines offers.
     Decline {
         /// The framework.

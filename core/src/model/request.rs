@@ -4,7 +4,7 @@ use crate::amounts::{
     ports::Ports,
     resources::{Amounts, Resources},
 };
-use std::fmt;
+use std::{fmt, sync::Arc};
 
 /// The resources that a framework requests for a task.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -14,11 +14,29 @@ pub struct Request {
     pub ports: Ports,
     /// Number of further ports; any will do. Lent resources have none.
     pub any_ports: u32,
+    /// `None`: every node will do.
+    pub nodes: Option<Arc<Nodes>>,
+}
+
+/// The nodes that will do for a task, by their hostnames.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Nodes {
+    /// Empty: all.
+    pub only: Vec<String>,
+    pub except: Vec<String>,
+}
+
+impl Nodes {
+    #[must_use]
+    pub fn include(&self, hostname: &str) -> bool {
+        let has = |names: &[String]| names.iter().any(|name| name == hostname);
+        (self.only.is_empty() || has(&self.only)) && !has(&self.except)
+    }
 }
 
 impl From<Resources> for Request {
     fn from(Resources { amounts, ports }: Resources) -> Self {
-        Self { amounts, ports, any_ports: 0 }
+        Self { amounts, ports, any_ports: 0, nodes: None }
     }
 }
 
@@ -61,9 +79,16 @@ impl fmt::Display for Request {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.named())?;
         match self.any_ports {
-            0 => Ok(()),
-            1 => write!(f, ", a port"),
-            count => write!(f, ", {count} ports"),
+            0 => {}
+            1 => write!(f, ", a port")?,
+            count => write!(f, ", {count} ports")?,
         }
+        let Some(Nodes { only, except }) = self.nodes.as_deref() else { return Ok(()) };
+        for (words, names) in [("on", only), ("not on", except)] {
+            if !names.is_empty() {
+                write!(f, ", {words} {}", names.join(" or "))?;
+            }
+        }
+        Ok(())
     }
 }

@@ -113,6 +113,7 @@ impl State {
             let amounts = want.request.amounts;
             // Reserved GPUs are not shared.
             !filters.hides(candidate.seat, amounts)
+                && self.is_at_right_node(candidate, &want.request)
                 && (hides != Hides::Reserved || amounts.has_whole_gpus())
         });
         let of_use = !names.is_empty() && seat.is_enough(resources.amounts);
@@ -175,6 +176,13 @@ impl State {
         let agent = self.agents.at(candidate.agent);
         agent.is_some_and(|agent| {
             agent.filters(Hides::of(candidate.revocable)).hides(candidate.seat, amounts)
+        })
+    }
+
+    /// Whether the agent is one of the nodes that a request names, if it does.
+    pub(crate) fn is_at_right_node(&self, candidate: Candidate, request: &Request) -> bool {
+        request.nodes.as_ref().is_none_or(|nodes| {
+            self.agents.at(candidate.agent).is_some_and(|agent| nodes.include(&agent.node.hostname))
         })
     }
 

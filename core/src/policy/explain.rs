@@ -196,7 +196,7 @@ impl State {
         if self.seats.of(framework).all(|seat| seat.suppressed) {
             if !framework.info.job.is_empty() {
                 let summary = format!(
-                    "{name} has ended soon after its start, and starts again after a pause"
+                    "a task of {name} has ended soon after its start, and starts again after a pause"
                 );
                 return Why { waiting: true, ..Why::settled(summary) };
             }
@@ -348,6 +348,9 @@ impl State {
     ) -> String {
         if let Some(barrier) = seat.barrier(agent, self.settings.domain.as_ref()) {
             return barrier.to_string();
+        }
+        if request.nodes.as_ref().is_some_and(|nodes| !nodes.include(&agent.node.hostname)) {
+            return "the task is meant for other nodes".to_owned();
         }
         let role = &self.roles.get(seat.role).name;
         // Whether a decline hides it is asked of each wanted thing, and of all that is free otherwise.

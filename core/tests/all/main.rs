@@ -19,6 +19,7 @@ mod promotion;
 mod random_commands;
 mod record_sizes;
 mod reservations;
+mod resizing;
 mod restart;
 mod returning;
 mod several_roles;

@@ -49,6 +49,8 @@ enum Step {
     Gang(u8, u8, u64),
     Accept(u8, u8, u64),
     Promote(u8, u8, u64),
+    Resize(u8, u64),
+    HandOver(u8),
     Decline(u8, u8, u64),
     Update(u8, u8),
     Revive(u8, u8),
@@ -96,6 +98,8 @@ fn any_step() -> impl Strategy<Value = Step> {
         3 => (any::<u8>(), 0u8..9, 1u64..3_000).prop_map(|(a, n, c)| Step::Gang(a, n, c)),
         6 => (any::<u8>(), 0u8..4, 1u64..3_000).prop_map(|(a, n, c)| Step::Accept(a, n, c)),
         4 => (any::<u8>(), any::<u8>(), 1u64..3_000).prop_map(|(a, b, c)| Step::Promote(a, b, c)),
+        4 => (any::<u8>(), 0u64..5_000).prop_map(|(a, b)| Step::Resize(a, b)),
+        3 => any::<u8>().prop_map(Step::HandOver),
         3 => (any::<u8>(), any::<u8>(), 0u64..20).prop_map(|(a, b, s)| Step::Decline(a, b, s)),
         2 => (any::<u8>(), any::<u8>()).prop_map(|(a, b)| Step::Update(a, b)),
         2 => (any::<u8>(), 0u8..10).prop_map(|(a, r)| Step::Revive(a, r)),
@@ -320,6 +324,13 @@ impl World {
             Step::Gang(at, count, cpus) => self.gang(at, count, cpus),
             Step::Accept(at, tasks, cpus) => self.accept(at, tasks, cpus),
             Step::Promote(at, which, cpus) => self.promote(at, which, cpus),
+            Step::Resize(at, milli) => {
+                let size = Usage { cpus_milli: Some(milli), memory_milli_mib: Some(milli * 7) };
+                self.owned(at).map(|(caller, name)| Command::Resize(caller, name, size))
+            }
+            Step::HandOver(at) => {
+                self.owned(at).map(|(caller, name)| Command::HandOver(caller, name))
+            }
             Step::Decline(at, which, seconds) => self.decline(at, which, seconds),
             Step::Update(at, flags) => self.update(at, flags),
             Step::Revive(at, of) => self.one_role(at, of, Command::Revive),
@@ -706,6 +717,12 @@ impl World {
             Err(_) => {}
         }
         Some(command)
+    }
+
+    /// A launched task's name, with its framework.
+    fn owned(&self, at: u8) -> Option<(Caller, String)> {
+        let (_, _, framework, name, ..) = pick(&self.launched, at)?;
+        Some((*self.callers.iter().find(|caller| caller.framework == framework)?, name))
     }
 
     fn promote(&mut self, at: u8, which: u8, cpus: u64) -> Option<Command> {

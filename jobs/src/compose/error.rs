@@ -54,7 +54,9 @@ pub enum Fault {
     OpenQuote,
     #[error("the variable {name} has no value{}; set it, or write it into the file .env", reason(.message))]
     Unset { name: String, message: String },
-    #[error("service {service:?} has neither `image` nor `build`; add one")]
+    #[error(
+        "service {service:?} has neither `image` nor `build`; add one, or a `command` below `x-headroom`"
+    )]
     NothingToRun { service: String },
     #[error("there is no {kind} {name:?}; {next}")]
     Unknown { kind: &'static str, name: String, next: String },

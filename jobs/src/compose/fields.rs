@@ -1,7 +1,7 @@
 //! The keys of a map, taken out one by one. What is left at the end is read by nobody.
 
 use super::{
-    error::Error,
+    error::{Error, Fault},
     forms,
     node::{Map, Node, Place, Value},
     project::Ignored,
@@ -20,11 +20,15 @@ impl Unread {
         self.0.entry(key).or_insert(new).times += 1;
     }
 
-    /// In the order of the files.
-    pub(super) fn into_list(self) -> Vec<Ignored> {
+    /// In the order of the files. `is_strict`: there must be none.
+    pub(super) fn finish(self, is_strict: bool) -> Result<Vec<Ignored>, Error> {
         let mut list: Vec<_> = self.0.into_values().collect();
         list.sort_by(|a, b| (&a.file, a.line).cmp(&(&b.file, b.line)));
-        list
+        if let Some(first) = list.first().filter(|_| is_strict) {
+            let fault = Fault::Unread(list.iter().map(|ignored| ignored.key.clone()).collect());
+            return Err(Error { file: first.file.clone(), line: Some(first.line), fault });
+        }
+        Ok(list)
     }
 }
 

@@ -33,7 +33,9 @@ impl Place {
 
     /// A path of the file, seen from the current directory.
     pub(super) fn resolve(&self, path: &str) -> PathBuf {
-        normal(&self.source.directory.join(path))
+        let path = normal(&self.source.directory.join(path));
+        // The system has no empty path.
+        if path.as_os_str().is_empty() { PathBuf::from(".") } else { path }
     }
 }
 

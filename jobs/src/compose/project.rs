@@ -15,6 +15,8 @@ pub struct Project {
     pub ignored: Vec<Ignored>,
     /// Variables that the files use and that have no value. They count as empty.
     pub blank: Vec<String>,
+    /// Whether its services may run on several nodes (`x-headroom`).
+    pub spread: bool,
 }
 
 /// A network or a volume.
@@ -43,6 +45,8 @@ pub struct Service {
     pub stage: usize,
     pub image: Option<String>,
     pub build: Option<Build>,
+    /// What runs as a process of the node, in place of an image (`x-headroom`).
+    pub process: Option<Vec<String>>,
     pub entrypoint: Option<Vec<String>>,
     pub command: Option<Vec<String>>,
     pub environment: BTreeMap<String, String>,

@@ -6,7 +6,7 @@ use super::{
     fields::{Fields, Unread},
     health, mounts,
     node::{Node, Place, Value},
-    ports,
+    own, ports,
     project::{Attachment, Build, Condition, Container, Dependency, MountSource, Service, Shared},
     quantity,
     reader::Reader,
@@ -46,7 +46,10 @@ impl Context<'_> {
         });
         match volumes.find(|name| !self.volumes.contains_key(*name)) {
             Some(name) => undeclared("volume", name),
-            None if service.image.is_none() && service.build.is_none() => {
+            None if service.image.is_none()
+                && service.build.is_none()
+                && service.process.is_none() =>
+            {
                 Err(place.error(Fault::NothingToRun { service: service.name.clone() }))
             }
             None => Ok(()),
@@ -61,8 +64,7 @@ pub(super) fn read(
     context: &Context<'_>,
     unread: &mut Unread,
 ) -> Result<(Service, Vec<String>), Error> {
-    let place = node.place.clone();
-    let mut fields = Fields::new(node, "")?;
+    let (place, mut fields) = (node.place.clone(), Fields::new(node, "")?);
     let outside = |name: &str| context.variables.get(name).cloned();
     let deploy = deploy::read(&mut fields, unread)?;
     let network_mode = fields.text("network_mode")?;
@@ -72,6 +74,7 @@ pub(super) fn read(
         stage: 0,
         image: fields.text("image")?.filter(|image| !image.is_empty()),
         build: build(&mut fields, &outside, unread)?,
+        process: own::process(&mut fields, unread)?,
         entrypoint: command(&mut fields, "entrypoint", unread)?,
         command: command(&mut fields, "command", unread)?,
         environment: environment(&mut fields, context, unread)?,

@@ -168,6 +168,30 @@ pub struct DockerContainer {
     /// Networks that the container joins besides, with the same other names. At most 64.
     #[prost(message, repeated, tag = "13")]
     pub more_networks: ::prost::alloc::vec::Vec<JoinedNetwork>,
+    /// Only for a task of a job, with network USER.
+    #[prost(message, optional, tag = "14")]
+    pub names: ::core::option::Option<ServiceNames>,
+}
+/// A container reaches the other services of its job by name, on whichever node they run (docs/networking.md).
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ServiceNames {
+    /// The service that this container is an instance of.
+    #[prost(string, tag = "1")]
+    pub service: ::prost::alloc::string::String,
+    /// The services that it reaches, and that reach it. At most 100.
+    #[prost(message, repeated, tag = "2")]
+    pub reached: ::prost::alloc::vec::Vec<ReachedService>,
+    /// A port of the task's resources, at which the node takes connections for it.
+    #[prost(uint32, tag = "3")]
+    pub port: u32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReachedService {
+    #[prost(string, tag = "1")]
+    pub service: ::prost::alloc::string::String,
+    /// Its host names in this container.
+    #[prost(string, repeated, tag = "2")]
+    pub names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct JoinedNetwork {
@@ -619,6 +643,12 @@ pub struct ContainerStatus {
     pub peak_memory_mib: ::core::option::Option<f64>,
     #[prost(double, optional, tag = "9")]
     pub cpu_seconds: ::core::option::Option<f64>,
+    /// With DockerContainer.names: the fingerprint of the key that it proves to the other tasks of its job, and the port
+    /// of its node at which they reach it.
+    #[prost(string, tag = "10")]
+    pub peer_key: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "11")]
+    pub peer_port: u32,
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -789,6 +819,100 @@ impl Reason {
             "REASON_AGENT_GONE" => Some(Self::AgentGone),
             _ => None,
         }
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ExecInput {
+    #[prost(oneof = "exec_input::Input", tags = "1, 2, 3, 4")]
+    pub input: ::core::option::Option<exec_input::Input>,
+}
+/// Nested message and enum types in `ExecInput`.
+pub mod exec_input {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Input {
+        /// always the first message
+        #[prost(message, tag = "1")]
+        Start(super::ExecStart),
+        /// for standard input
+        #[prost(bytes, tag = "2")]
+        Data(::prost::alloc::vec::Vec<u8>),
+        /// standard input has ended
+        #[prost(bool, tag = "3")]
+        Closed(bool),
+        #[prost(message, tag = "4")]
+        Resized(super::TerminalSize),
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ExecStart {
+    #[prost(string, tag = "1")]
+    pub task_id: ::prost::alloc::string::String,
+    /// As in FindTaskRequest.
+    #[prost(string, tag = "2")]
+    pub framework_id: ::prost::alloc::string::String,
+    /// A path is relative to the sandbox, also of an ended task. An absolute one is in a running Docker container.
+    #[prost(oneof = "exec_start::Action", tags = "3, 4, 5, 6")]
+    pub action: ::core::option::Option<exec_start::Action>,
+}
+/// Nested message and enum types in `ExecStart`.
+pub mod exec_start {
+    /// A path is relative to the sandbox, also of an ended task. An absolute one is in a running Docker container.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Action {
+        #[prost(message, tag = "3")]
+        Command(super::ExecCommand),
+        /// Writes a tar archive of this file or folder to standard output.
+        #[prost(string, tag = "4")]
+        Pack(::prost::alloc::string::String),
+        /// Unpacks the tar archive on standard input into this folder.
+        #[prost(string, tag = "5")]
+        Unpack(::prost::alloc::string::String),
+        /// Ends with 0 if this is a folder, and with 1 if not.
+        #[prost(string, tag = "6")]
+        IsFolder(::prost::alloc::string::String),
+    }
+}
+/// It runs as the task does: as its user, with its variables, within its limits.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ExecCommand {
+    #[prost(string, repeated, tag = "1")]
+    pub argv: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Set: it gets a terminal, and all its output arrives as standard output.
+    #[prost(message, optional, tag = "2")]
+    pub terminal: ::core::option::Option<TerminalSize>,
+    /// The value of TERM there.
+    #[prost(string, tag = "3")]
+    pub term: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TerminalSize {
+    #[prost(uint32, tag = "1")]
+    pub columns: u32,
+    #[prost(uint32, tag = "2")]
+    pub rows: u32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ExecOutput {
+    #[prost(oneof = "exec_output::Output", tags = "1, 2, 3, 4, 5")]
+    pub output: ::core::option::Option<exec_output::Output>,
+}
+/// Nested message and enum types in `ExecOutput`.
+pub mod exec_output {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Output {
+        #[prost(bytes, tag = "1")]
+        Stdout(::prost::alloc::vec::Vec<u8>),
+        #[prost(bytes, tag = "2")]
+        Stderr(::prost::alloc::vec::Vec<u8>),
+        /// The last message. 128 + N: signal N ended it.
+        #[prost(int32, tag = "3")]
+        ExitCode(i32),
+        /// The last message: why the node could not do it.
+        #[prost(string, tag = "4")]
+        Error(::prost::alloc::string::String),
+        /// Only in AgentLink.Attach, as its first message: that of OpenExec.
+        #[prost(bytes, tag = "5")]
+        Ticket(::prost::alloc::vec::Vec<u8>),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1183,7 +1307,7 @@ pub struct FileChunk {
 pub struct AllocatorMessage {
     #[prost(
         oneof = "allocator_message::Message",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 20, 21, 22, 23"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 20, 21, 22, 23, 24, 25"
     )]
     pub message: ::core::option::Option<allocator_message::Message>,
 }
@@ -1215,6 +1339,10 @@ pub mod allocator_message {
         Membership(super::Membership),
         #[prost(message, tag = "23")]
         ObserveOwners(super::ObserveOwners),
+        #[prost(message, tag = "24")]
+        OpenExec(super::OpenExec),
+        #[prost(message, tag = "25")]
+        Peers(super::Peers),
     }
 }
 /// Accepts the agent.
@@ -1253,6 +1381,50 @@ pub struct ObserveOwners {
     /// Lent tasks are paused meanwhile.
     #[prost(bool, tag = "3")]
     pub pause_lent: bool,
+}
+/// Somebody waits in Operator.Exec. The agent calls Attach.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct OpenExec {
+    #[prost(uint64, tag = "1")]
+    pub epoch: u64,
+    /// Random, and good for one call.
+    #[prost(bytes = "vec", tag = "2")]
+    pub ticket: ::prost::alloc::vec::Vec<u8>,
+    /// With the framework's ID.
+    #[prost(message, optional, tag = "3")]
+    pub start: ::core::option::Option<ExecStart>,
+    /// Whether the caller may use Docker, and so enter a container.
+    #[prost(bool, tag = "4")]
+    pub may_use_docker: bool,
+}
+/// Where the tasks of a job are that find each other by name. The allocator repeats it.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Peers {
+    #[prost(uint64, tag = "1")]
+    pub epoch: u64,
+    #[prost(string, tag = "2")]
+    pub framework_id: ::prost::alloc::string::String,
+    #[prost(message, repeated, tag = "3")]
+    pub peers: ::prost::alloc::vec::Vec<Peer>,
+    /// Tasks that the allocator has not heard of since it leads. What the agent knew of them still holds.
+    #[prost(string, repeated, tag = "4")]
+    pub unknown_task_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Peer {
+    #[prost(string, tag = "1")]
+    pub task_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub service: ::prost::alloc::string::String,
+    /// IP:PORT at which its node takes connections for it.
+    #[prost(string, tag = "3")]
+    pub address: ::prost::alloc::string::String,
+    /// As ContainerStatus.peer_key.
+    #[prost(string, tag = "4")]
+    pub key: ::prost::alloc::string::String,
+    /// Others get its connections only while no instance of the service is well.
+    #[prost(bool, tag = "5")]
+    pub is_well: bool,
 }
 /// Rejects the agent.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1350,7 +1522,7 @@ pub struct KillTask {
     pub max_grace_ms: ::core::option::Option<u64>,
 }
 /// Moves a running task from lent to guaranteed resources. The allocator repeats the order until a
-/// Hello lists the task as guaranteed.
+/// Hello lists the task as guaranteed. A guaranteed task gets another size by it; its limits stay.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PromoteTask {
     #[prost(uint64, tag = "1")]
@@ -1588,6 +1760,31 @@ pub mod agent_link_client {
                 .insert(GrpcMethod::new("headroom.v1.AgentLink", "Connect"));
             self.inner.streaming(req, path, codec).await
         }
+        /// Answers OpenExec. It has a connection of its own, so that a slow reader delays no order.
+        pub async fn attach(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<Message = super::ExecOutput>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::ExecInput>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/headroom.v1.AgentLink/Attach",
+            );
+            let mut req = request.into_streaming_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("headroom.v1.AgentLink", "Attach"));
+            self.inner.streaming(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -1613,6 +1810,17 @@ pub mod agent_link_server {
             &self,
             request: tonic::Request<tonic::Streaming<super::AgentMessage>>,
         ) -> std::result::Result<tonic::Response<Self::ConnectStream>, tonic::Status>;
+        /// Server streaming response type for the Attach method.
+        type AttachStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::ExecInput, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Answers OpenExec. It has a connection of its own, so that a slow reader delays no order.
+        async fn attach(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::ExecOutput>>,
+        ) -> std::result::Result<tonic::Response<Self::AttachStream>, tonic::Status>;
     }
     /// The protocol between agents and the allocator. Each agent holds one stream, and reconnects when
     /// it breaks.
@@ -1725,6 +1933,50 @@ pub mod agent_link_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ConnectSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/headroom.v1.AgentLink/Attach" => {
+                    #[allow(non_camel_case_types)]
+                    struct AttachSvc<T: AgentLink>(pub Arc<T>);
+                    impl<T: AgentLink> tonic::server::StreamingService<super::ExecOutput>
+                    for AttachSvc<T> {
+                        type Response = super::ExecInput;
+                        type ResponseStream = T::AttachStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<tonic::Streaming<super::ExecOutput>>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AgentLink>::attach(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AttachSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -1864,12 +2116,41 @@ pub struct Job {
     /// IDs of tasks that start again now. Those whose description has changed do so anyway.
     #[prost(string, repeated, tag = "5")]
     pub again: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Set by the allocator: that node's hostname.
+    /// That node's hostname. The allocator sets it; a new job may name it.
     #[prost(string, tag = "6")]
     pub hostname: ::prost::alloc::string::String,
     /// Other jobs of the same owner, at most 100. Its tasks start once all of theirs have ended well.
     #[prost(message, repeated, tag = "7")]
     pub earlier: ::prost::alloc::vec::Vec<EarlierJob>,
+    /// By JobTask.data: the hostname of the node that has it. The allocator adds them; a new job may name some.
+    #[prost(btree_map = "string, string", tag = "8")]
+    pub homes: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    /// Set: its tasks get their places together, and when one fails, all end.
+    #[prost(message, optional, tag = "9")]
+    pub gang: ::core::option::Option<JobGang>,
+    /// Set by the allocator: why it went back from the last change. Empty: it did not.
+    #[prost(string, tag = "10")]
+    pub undone: ::prost::alloc::string::String,
+    /// Set by the allocator: the last launches after whose end a task starts again. Agents may repeat these ends.
+    #[prost(uint64, repeated, tag = "11")]
+    pub counted_handles: ::prost::alloc::vec::Vec<u64>,
+}
+/// All tasks need the same. Each gets the variables of `headroom gang`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct JobGang {
+    #[prost(message, optional, tag = "1")]
+    pub terms: ::core::option::Option<Gang>,
+    /// How often all start again after a failure. Lost and drained nodes do not count.
+    #[prost(uint32, tag = "2")]
+    pub max_restarts: u32,
+    /// Set by the allocator, as is the next one.
+    #[prost(uint32, tag = "3")]
+    pub restarts: u32,
+    #[prost(bool, tag = "4")]
+    pub is_launched: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct EarlierJob {
@@ -1929,6 +2210,30 @@ pub struct JobTask {
     /// Set by the allocator: `end` and, as 128, `outdated` of each of these tasks.
     #[prost(bytes = "vec", tag = "16")]
     pub ends: ::prost::alloc::vec::Vec<u8>,
+    /// Hostnames of the nodes that will do. Empty: all.
+    #[prost(string, repeated, tag = "17")]
+    pub hostnames: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Names what it keeps on its node. Tasks with the same name run where the first of them started, and wait for that node.
+    #[prost(string, tag = "18")]
+    pub data: ::prost::alloc::string::String,
+    #[prost(enumeration = "Apart", tag = "19")]
+    pub apart: i32,
+    /// These amounts of `wanted` are only a first guess: the allocator follows what the task uses. Memory needs a limit.
+    #[prost(bool, tag = "20")]
+    pub cpus_follow_use: bool,
+    #[prost(bool, tag = "21")]
+    pub memory_follows_use: bool,
+    /// Set by the allocator: what it starts with next, in CPUs and MiB.
+    #[prost(double, optional, tag = "22")]
+    pub learnt_cpus: ::core::option::Option<f64>,
+    #[prost(double, optional, tag = "23")]
+    pub learnt_memory_mib: ::core::option::Option<f64>,
+    /// Set: if a new description fails or is not well after this time, all tasks go back to their earlier ones.
+    #[prost(uint64, optional, tag = "24")]
+    pub well_within_ms: ::core::option::Option<u64>,
+    /// Set by the allocator until then: that description. Its `outdated` says that no task runs by it.
+    #[prost(message, optional, boxed, tag = "25")]
+    pub former: ::core::option::Option<::prost::alloc::boxed::Box<JobTask>>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct After {
@@ -2334,6 +2639,39 @@ pub struct TeardownRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CallResponse {}
+/// Whether tasks of one service share a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum Apart {
+    /// they may
+    Unspecified = 0,
+    /// only if no other node has room
+    Preferred = 1,
+    /// never
+    Required = 2,
+}
+impl Apart {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "APART_UNSPECIFIED",
+            Self::Preferred => "APART_PREFERRED",
+            Self::Required => "APART_REQUIRED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "APART_UNSPECIFIED" => Some(Self::Unspecified),
+            "APART_PREFERRED" => Some(Self::Preferred),
+            "APART_REQUIRED" => Some(Self::Required),
+            _ => None,
+        }
+    }
+}
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum Milestone {
@@ -3602,6 +3940,23 @@ pub mod scheduler_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CompareJobRequest {
+    #[prost(string, tag = "1")]
+    pub framework_id: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub job: ::core::option::Option<Job>,
+}
+/// IDs of tasks. Those that are in no list run on.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CompareJobResponse {
+    #[prost(string, repeated, tag = "1")]
+    pub starting: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "2")]
+    pub replaced: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "3")]
+    pub ending: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetEndedRequest {
     /// Only this task, the tasks of this array, or those of this framework. Empty: all.
@@ -4015,6 +4370,11 @@ pub struct FrameworkState {
     /// The tasks of its job, whether they have a place or not.
     #[prost(message, repeated, tag = "13")]
     pub job_tasks: ::prost::alloc::vec::Vec<JobTaskState>,
+    /// With GetClusterRequest.jobs: the job is not `on_one_node`, and its `undone`.
+    #[prost(bool, tag = "14")]
+    pub job_is_spread: bool,
+    #[prost(string, tag = "15")]
+    pub job_undone: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct JobTaskState {
@@ -4033,6 +4393,16 @@ pub struct JobTaskState {
     pub next_ms: ::core::option::Option<u64>,
     #[prost(bool, tag = "7")]
     pub outdated: bool,
+    #[prost(bool, tag = "8")]
+    pub cpus_follow_use: bool,
+    #[prost(bool, tag = "9")]
+    pub memory_follows_use: bool,
+    /// Its new description has not proved to be well yet.
+    #[prost(bool, tag = "10")]
+    pub is_on_trial: bool,
+    /// The only node where it can run, because its data is there.
+    #[prost(string, tag = "11")]
+    pub home: ::prost::alloc::string::String,
 }
 /// A task, active or ended. Measurements cover the latest step.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -4982,6 +5352,56 @@ pub mod operator_client {
                 .insert(GrpcMethod::new("headroom.v1.Operator", "ReadLog"));
             self.inner.unary(req, path, codec).await
         }
+        /// Runs a command beside a task's own, or copies files to or from the task. It ends when the caller's
+        /// stream does, so that stays open until the exit code has come.
+        pub async fn exec(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<Message = super::ExecInput>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::ExecOutput>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/headroom.v1.Operator/Exec",
+            );
+            let mut req = request.into_streaming_request();
+            req.extensions_mut().insert(GrpcMethod::new("headroom.v1.Operator", "Exec"));
+            self.inner.streaming(req, path, codec).await
+        }
+        /// Says what would become of a job's tasks if it got this description. Changes nothing.
+        pub async fn compare_job(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CompareJobRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CompareJobResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/headroom.v1.Operator/CompareJob",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("headroom.v1.Operator", "CompareJob"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -5141,6 +5561,26 @@ pub mod operator_server {
             &self,
             request: tonic::Request<super::ReadLogRequest>,
         ) -> std::result::Result<tonic::Response<super::ReadLogResponse>, tonic::Status>;
+        /// Server streaming response type for the Exec method.
+        type ExecStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::ExecOutput, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Runs a command beside a task's own, or copies files to or from the task. It ends when the caller's
+        /// stream does, so that stays open until the exit code has come.
+        async fn exec(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::ExecInput>>,
+        ) -> std::result::Result<tonic::Response<Self::ExecStream>, tonic::Status>;
+        /// Says what would become of a job's tasks if it got this description. Changes nothing.
+        async fn compare_job(
+            &self,
+            request: tonic::Request<super::CompareJobRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CompareJobResponse>,
+            tonic::Status,
+        >;
     }
     /// The API for operators and their tools, such as the `headroom` command.
     #[derive(Debug)]
@@ -6225,6 +6665,95 @@ pub mod operator_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ReadLogSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/headroom.v1.Operator/Exec" => {
+                    #[allow(non_camel_case_types)]
+                    struct ExecSvc<T: Operator>(pub Arc<T>);
+                    impl<T: Operator> tonic::server::StreamingService<super::ExecInput>
+                    for ExecSvc<T> {
+                        type Response = super::ExecOutput;
+                        type ResponseStream = T::ExecStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<tonic::Streaming<super::ExecInput>>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Operator>::exec(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ExecSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/headroom.v1.Operator/CompareJob" => {
+                    #[allow(non_camel_case_types)]
+                    struct CompareJobSvc<T: Operator>(pub Arc<T>);
+                    impl<
+                        T: Operator,
+                    > tonic::server::UnaryService<super::CompareJobRequest>
+                    for CompareJobSvc<T> {
+                        type Response = super::CompareJobResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CompareJobRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Operator>::compare_job(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CompareJobSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -105,6 +105,7 @@ fn host_config(
         memory_swap: memory.map(|_| -1),
         network_mode: Some(docker.network_mode().to_owned()),
         port_bindings: Some(port_bindings(docker)).filter(|ports| !ports.is_empty()),
+        extra_hosts: docker.names.as_ref().map(|names| names.hosts().collect()),
         mounts: Some(mounts),
         privileged: Some(docker.privileged),
         // What it writes goes to the sandbox, and only there.

@@ -41,7 +41,7 @@ pub(super) type OutputStream = Pin<Box<dyn Stream<Item = Result<LogOutput, Error
 pub struct Daemon {
     socket: PathBuf,
     pub(super) quick: Docker,
-    slow: Docker,
+    pub(super) slow: Docker,
 }
 
 impl Daemon {
@@ -68,7 +68,7 @@ impl Daemon {
         ask(&self.socket, what, QUICK, request).await
     }
 
-    async fn slowly<T>(
+    pub(super) async fn slowly<T>(
         &self,
         what: &str,
         request: impl Future<Output = Result<T, Error>>,

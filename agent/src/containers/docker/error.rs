@@ -83,3 +83,7 @@ fn system(error: &Error) -> Option<String> {
 pub(super) fn is_missing(error: &Error) -> bool {
     matches!(error, Error::DockerResponseServerError { status_code: 404, .. })
 }
+
+pub(super) fn refused(what: &str, words: &str) -> DockerError {
+    DockerError::Refused { what: what.to_owned(), words: words.to_owned() }
+}

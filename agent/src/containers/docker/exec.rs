@@ -35,14 +35,17 @@ impl Daemon {
         let run = async { tokio::join!(self.run_exec(&id, output), self.move_exec(&id, group)).0 };
         match timeout(patience, run).await {
             Ok(ended) => ended,
-            Err(_) => {
-                if let Some(pid) = self.exec_state(&id).await?.pid {
-                    // runc starts it in a new session.
-                    let _ = killpg(Pid::from_raw(pid), Signal::SIGKILL);
-                }
-                Ok(None)
-            }
+            Err(_) => self.kill_exec(&id).await.map(|()| None),
         }
+    }
+
+    pub(super) async fn kill_exec(&self, id: &str) -> Result<(), DockerError> {
+        let state = self.exec_state(id).await?;
+        if let Some(pid) = state.pid.filter(|_| state.is_running) {
+            // runc starts it in a new session.
+            let _ = killpg(Pid::from_raw(pid), Signal::SIGKILL);
+        }
+        Ok(())
     }
 
     async fn run_exec(&self, id: &str, mut output: &Output) -> Result<Option<i32>, DockerError> {
@@ -54,6 +57,11 @@ impl Daemon {
                 let _ = output.write_all(piece.as_ref());
             }
         }
+        self.exit_code(id).await
+    }
+
+    /// Waits for the end of a command that has closed its output.
+    pub(super) async fn exit_code(&self, id: &str) -> Result<Option<i32>, DockerError> {
         loop {
             let state = self.exec_state(id).await?;
             if !state.is_running {

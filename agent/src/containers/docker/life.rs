@@ -258,8 +258,8 @@ impl Life {
     /// Removes the container; its image stays.
     async fn remove(&self) {
         let Some(place) = &self.container.launch.docker else { return };
-        let docker = self.container.launch.spec.docker.as_ref();
-        let removed = own_network::clear_up(&self.container.name, docker, place);
+        let (own, docker) = (&self.container, self.container.launch.spec.docker.as_ref());
+        let removed = own_network::clear_up(&own.name, &own.dir, docker, place);
         match timeout(REMOVE_PATIENCE, removed).await {
             Ok(Ok(())) => {}
             Ok(Err(fault)) => eprintln!("{fault}; the agent will"),

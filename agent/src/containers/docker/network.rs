@@ -14,6 +14,9 @@ const FILE: &str = "network.json";
 pub struct Addresses {
     /// IPv4 before IPv6.
     pub ip_addresses: Vec<String>,
+    /// The fingerprint of the key that its supervisor proves to the other tasks of its job. Empty: it has none.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub peer_key: String,
 }
 
 impl Addresses {
@@ -22,7 +25,7 @@ impl Addresses {
         let of = |address: Option<String>| address.filter(|address| !address.is_empty());
         let v4 = networks.values().filter_map(|at| of(at.ip_address.clone()));
         let v6 = networks.values().filter_map(|at| of(at.global_ipv6_address.clone()));
-        Addresses { ip_addresses: v4.chain(v6).collect() }
+        Addresses { ip_addresses: v4.chain(v6).collect(), peer_key: String::new() }
     }
 
     pub(super) fn write(&self, dir: &Path) -> Result<(), CheckpointError> {

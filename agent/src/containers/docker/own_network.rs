@@ -1,16 +1,53 @@
 //! Networks that the agent makes: the containers of one job find each other there by name.
 
-use std::collections::HashMap;
+use std::{collections::HashMap, fs::File, path::Path, time::Duration};
 
 use bollard::errors::Error;
 use bollard::models::{
     ContainerCreateBody, EndpointSettings, NetworkConnectRequest, NetworkCreateRequest,
 };
 use bollard::query_parameters::InspectNetworkOptions;
+use nix::fcntl::{Flock, FlockArg};
 
 use super::body::OWNER_LABEL;
 use super::error::is_missing;
 use super::{Daemon, DockerError, DockerLaunch, DockerSpec};
+
+/// A supervisor asks for a lock so often, with this pause. Then it goes on without.
+const LOCK_TRIES: u32 = 1_000;
+const LOCK_PAUSE: Duration = Duration::from_millis(10);
+
+/// Locks the directory so many levels above a container's. All supervisors of the node share it.
+async fn lock(dir: &Path, levels: usize, how: FlockArg) -> Option<Flock<File>> {
+    let mut file = File::open(dir.ancestors().nth(levels)?).ok()?;
+    for _ in 0..LOCK_TRIES {
+        match Flock::lock(file, how) {
+            Ok(lock) => return Some(lock),
+            Err((unlocked, _)) => file = unlocked,
+        }
+        tokio::time::sleep(LOCK_PAUSE).await;
+    }
+    None
+}
+
+/// Makes the networks that the container in `dir` lacks. Nobody removes them while the result is kept.
+pub(super) async fn prepare(
+    daemon: &Daemon,
+    dir: &Path,
+    docker: &DockerSpec,
+    owner: &str,
+) -> Result<Option<Flock<File>>, DockerError> {
+    if docker.own_networks().next().is_none() {
+        return Ok(None);
+    }
+    let in_use = lock(dir, 1, FlockArg::LockSharedNonblock).await;
+    // Docker before 25 makes two networks of one name, and then refuses that name.
+    let _alone = lock(dir, 2, FlockArg::LockExclusiveNonblock).await;
+    for network in docker.own_networks() {
+        daemon.have_network(network, owner).await?;
+    }
+    Ok(in_use)
+}
 
 /// The other names of a container on its first network.
 pub(super) fn aliases(body: &ContainerCreateBody) -> Vec<String> {
@@ -22,12 +59,14 @@ pub(super) fn aliases(body: &ContainerCreateBody) -> Vec<String> {
 /// Removes the container, and those networks that only it still used.
 pub(super) async fn clear_up(
     name: &str,
+    dir: &Path,
     docker: Option<&DockerSpec>,
     place: &DockerLaunch,
 ) -> Result<(), DockerError> {
     let daemon = Daemon::connect(&place.socket).await?;
     daemon.remove(name).await?;
     for network in docker.iter().copied().flat_map(DockerSpec::own_networks) {
+        let _unused = lock(dir, 1, FlockArg::LockExclusiveNonblock).await;
         daemon.leave_network(network, &place.owner).await;
     }
     Ok(())
@@ -52,7 +91,7 @@ impl Daemon {
     }
 
     /// Makes a network, unless there is one with this name.
-    pub(super) async fn have_network(&self, name: &str, owner: &str) -> Result<(), DockerError> {
+    async fn have_network(&self, name: &str, owner: &str) -> Result<(), DockerError> {
         let what = format!("make the network {name}");
         self.quickly(&what, async {
             match self.quick.inspect_network(name, None::<InspectNetworkOptions>).await {

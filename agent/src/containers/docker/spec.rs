@@ -4,6 +4,8 @@ use std::path::{Component, Path};
 
 use serde::{Deserialize, Serialize};
 
+use crate::peers::ServiceNames;
+
 /// The most port mappings, volumes, and parameters of a container, each.
 pub const MAX_PARTS: usize = 64;
 /// Where a task sees its sandbox (Mesos: the agent's flag `sandbox_directory`).
@@ -53,6 +55,9 @@ pub struct DockerSpec {
     /// Whether the image is started as by the Mesos containerizer, not as by `docker run`.
     #[serde(default)]
     pub is_unified: bool,
+    /// The other services of its job, if they may run on other nodes.
+    #[serde(default)]
+    pub names: Option<ServiceNames>,
 }
 
 /// What a container sees of the network.

@@ -2,19 +2,22 @@
 
 use std::fs::{self, File};
 use std::path::PathBuf;
+use std::pin::pin;
 
 use bollard::models::ContainerCreateBody;
 
 use super::body::body;
 use super::duties::{self, Duty, Looker};
+use super::error::refused;
 use super::main_process::{MainProcess, is_ending};
 use super::mounts::mounts;
 use super::output::Copy;
 use super::{
-    Daemon, DockerError, DockerLaunch, DockerSpec, Network, credentials, image, own_network,
+    Daemon, DockerError, DockerLaunch, DockerSpec, Network, credentials, image, names, own_network,
 };
 use crate::containers::Launch;
 use crate::outputs::Outputs;
+use crate::peers::{Catcher, Forwarder};
 use crate::supervisor::{Members, STARTING_FILE, TaskUser};
 
 /// A container, as its supervisor knows it.
@@ -65,9 +68,7 @@ impl Container {
         if docker.is_unified {
             image::complete(&mut body, daemon.image(&docker.tagged()).await?.unwrap_or_default());
         }
-        for network in docker.own_networks() {
-            daemon.have_network(network, &place.owner).await?;
-        }
+        let _networks = own_network::prepare(&daemon, &self.dir, docker, &place.owner).await?;
         let aliases = own_network::aliases(&body);
         daemon.create(&self.name, body).await?;
         for (network, _) in &docker.more_networks {
@@ -75,18 +76,47 @@ impl Container {
         }
         // Before it starts, so that not a byte is missed.
         let copy = self.attach(&daemon).await?;
-        daemon.start(&self.name).await?;
-        let main = self.find_in_group(&daemon).await?;
-        if !matches!(docker.network, Network::Host | Network::None)
-            && let Err(e) = daemon.addresses(&self.name).await?.write(&self.dir)
-        {
-            eprintln!("where it is reached cannot be told: {e}");
-        }
+        let main = self.run(&daemon, docker).await?;
         if let Err(e) = fs::remove_file(self.dir.join(STARTING_FILE)) {
             eprintln!("that the task runs cannot be told: {e}");
         }
         let duty = main.as_ref().and_then(|main| self.duty(&daemon, docker, main.pid));
         Ok(Running { daemon, copy, main, duty })
+    }
+
+    /// Starts the container, and writes down where it is reached.
+    async fn run(
+        &self,
+        daemon: &Daemon,
+        docker: &DockerSpec,
+    ) -> Result<Option<MainProcess>, DockerError> {
+        let (mut forwarder, mut catcher) = (None, None);
+        if let Some(names) = &docker.names {
+            let what = format!("open port {} of the node for its job", names.port);
+            let opened = Forwarder::open(&self.dir, names.clone()).await;
+            forwarder = Some(opened.map_err(|fault| refused(&what, &fault.to_string()))?);
+        }
+        let mut started = pin!(daemon.start(&self.name));
+        tokio::select! {
+            started = &mut started => started?,
+            caught = names::catch_early(&self.members), if forwarder.is_some() => {
+                catcher = caught.ok();
+                started.await?;
+            }
+        }
+        let main = self.find_in_group(daemon).await?;
+        if matches!(docker.network, Network::Host | Network::None) {
+            return Ok(main);
+        }
+        let mut addresses = daemon.addresses(&self.name).await?;
+        if let (Some(forwarder), Some(main)) = (forwarder, &main) {
+            let catcher = catcher.map_or_else(|| Catcher::attach(main.pid), Ok);
+            names::forward(forwarder, catcher, &mut addresses)?;
+        }
+        if let Err(e) = addresses.write(&self.dir) {
+            eprintln!("where it is reached cannot be told: {e}");
+        }
+        Ok(main)
     }
 
     /// Fetches the image unless it is there.
@@ -145,8 +175,4 @@ impl Container {
         }
         Err(refused("run it", "it put the container outside the control group it was given"))
     }
-}
-
-fn refused(what: &str, words: &str) -> DockerError {
-    DockerError::Refused { what: what.to_owned(), words: words.to_owned() }
 }

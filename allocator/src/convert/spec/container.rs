@@ -8,6 +8,8 @@ use std::net::IpAddr;
 
 /// Maximum number of port mappings, of volumes and of parameters.
 pub(crate) const MAX_PARTS: usize = 64;
+/// Maximum number of services that a container reaches by name.
+const MAX_REACHED: usize = 100;
 /// Maximum size of a container's description, in bytes.
 pub(crate) const MAX_CONTAINER_BYTES: usize = 64 << 10;
 
@@ -41,7 +43,18 @@ pub(super) fn check(
     if docker.network() == v1::DockerNetwork::User && docker.network_name.is_empty() {
         return Err(wrong(field("network_name"), "is missing: network USER needs one"));
     }
+    if let Some(names) = &docker.names {
+        at_most(field("names.reached"), names.reached.len(), MAX_REACHED)?;
+        if docker.network() != v1::DockerNetwork::User || !holds(request, names.port) {
+            return Err(wrong(field("names"), "need network USER, and a port that the task holds"));
+        }
+    }
     port_mappings(&field, request, docker)
+}
+
+fn holds(request: &Resources, port: u32) -> bool {
+    let port = u16::try_from(port).ok().and_then(|port| Ports::from_ranges(&[(port, port)]));
+    port.is_some_and(|port| request.ports.contains(&port))
 }
 
 fn port_mappings(
@@ -63,9 +76,7 @@ fn port_mappings(
         if mapping.is_extra {
             continue;
         }
-        let port = u16::try_from(mapping.host_port).ok();
-        let port = port.and_then(|port| Ports::from_ranges(&[(port, port)]));
-        if !port.is_some_and(|port| request.ports.contains(&port)) {
+        if !holds(request, mapping.host_port) {
             let problem = format_args!("the task does not hold port {}", mapping.host_port);
             return Err(wrong(field("port_mappings"), problem));
         }

@@ -87,6 +87,8 @@ pub struct Agent {
     pub(crate) shared_gpus: SharedGpus,
     /// When the tasks left on a draining agent are killed again.
     pub(crate) drain_again: Option<Time>,
+    /// Until when its drain spares the tasks of jobs.
+    pub(crate) spares_until: Option<Time>,
     /// [`crate::model::command::AgentHello::instance`]; empty: it has none.
     pub instance: Arc<str>,
     /// The first of [`crate::model::command::AgentHello::starts`]; empty: not known.
@@ -128,6 +130,7 @@ impl Agent {
             standing: Standing::Active,
             shared_gpus: SharedGpus::default(),
             drain_again: None,
+            spares_until: None,
         }
     }
 

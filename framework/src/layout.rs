@@ -6,19 +6,19 @@ use std::net::IpAddr;
 
 use headroom_proto::v1::{Offer, PortRange, Resources};
 
-/// Half a thousandth. Amounts have three decimals, and floating-point numbers are inexact.
-const TOLERANCE: f64 = 0.0005;
+use crate::fit::TOLERANCE;
+
 /// Lent resources have no ports, so such a gang uses ports from here on that nobody holds for it.
 const FIRST_UNHELD_PORT: u32 = 20_000;
 const UNHELD_PORTS: u32 = 10_000;
 
 /// A task's place.
 #[derive(Debug, Clone, PartialEq)]
-pub(super) struct Member {
-    pub(super) offer_id: String,
-    pub(super) hostname: String,
-    pub(super) address: String,
-    pub(super) resources: Resources,
+pub struct Member {
+    pub offer_id: String,
+    pub hostname: String,
+    pub address: String,
+    pub resources: Resources,
     port: u32,
     /// The number of its node, and its own number there.
     node: usize,
@@ -27,12 +27,12 @@ pub(super) struct Member {
 
 /// The tasks of a gang by rank. Those of one node follow each other.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub(super) struct Layout {
-    pub(super) members: Vec<Member>,
+pub struct Layout {
+    pub members: Vec<Member>,
 }
 
 /// How many tasks fit on an offer.
-pub(super) fn places(offer: &Offer, wanted: &Resources, ports: u32) -> usize {
+pub fn places(offer: &Offer, wanted: &Resources, ports: u32) -> usize {
     let Some(offered) = &offer.resources else { return 0 };
     let kinds = offered.amounts().into_iter().zip(wanted.amounts());
     let times = |(has, needs): (f64, f64)| ((has + TOLERANCE) / needs) as usize;
@@ -52,13 +52,7 @@ fn ports_of(offer: &Offer) -> Vec<u32> {
 impl Layout {
     /// Puts up to `size` tasks on the offers, the node with the most first. `name` decides which
     /// ports a gang on lent resources uses.
-    pub(super) fn of(
-        name: &str,
-        offers: &[Offer],
-        wanted: &Resources,
-        ports: u32,
-        size: usize,
-    ) -> Self {
+    pub fn of(name: &str, offers: &[Offer], wanted: &Resources, ports: u32, size: usize) -> Self {
         let mut offers: Vec<_> =
             offers.iter().map(|offer| (places(offer, wanted, ports), offer)).collect();
         offers.sort_by_key(|(places, offer)| (std::cmp::Reverse(*places), &offer.agent_id));
@@ -92,7 +86,7 @@ impl Layout {
     }
 
     /// The address of a node that is not this machine, if there is one.
-    pub(super) fn farthest(&self) -> &str {
+    pub fn farthest(&self) -> &str {
         let addresses = || self.members.iter().map(|member| &*member.address);
         addresses().find(|address| !is_loopback(address)).or(addresses().next()).unwrap_or_default()
     }
@@ -103,7 +97,7 @@ impl Layout {
 
     /// The variables of a task, as PyTorch and others that start by `env://` read them. `torchrun`
     /// takes its options from `PET_*`.
-    pub(super) fn environment(&self, name: &str, rank: usize) -> Vec<(String, String)> {
+    pub fn environment(&self, name: &str, rank: usize) -> Vec<(String, String)> {
         let (Some(member), Some(master)) = (self.members.get(rank), self.members.first()) else {
             return Vec::new();
         };
@@ -131,7 +125,7 @@ impl Layout {
     }
 
     /// One line a node, as Open MPI and DeepSpeed read it.
-    pub(super) fn hostfile(&self) -> String {
+    pub fn hostfile(&self) -> String {
         let firsts = self.members.iter().filter(|member| member.local_rank == 0);
         firsts
             .map(|first| format!("{} slots={}\n", first.address, self.on_node(first.node)))

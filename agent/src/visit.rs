@@ -1,0 +1,102 @@
+//! `headroom exec` and `headroom cp` on the node: calls the allocator back, and does what its caller wants.
+//!
+//! What it starts ends with the call, also when the allocator or the agent dies.
+
+mod process;
+
+use crate::{
+    caller::{self, Caller},
+    checkpoint,
+    containers::{Launch, Layout, docker::Daemon},
+    stranger,
+    supervisor::{EXIT_FILE, SPEC_FILE, STARTING_FILE, visitor},
+};
+use headroom_discovery::Allocators;
+use headroom_proto::v1::{
+    self as wire, agent_link_client::AgentLinkClient, exec_output::Output, exec_start::Action,
+};
+use std::{error::Error, path::Path};
+use tokio::sync::{Semaphore, mpsc};
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::transport::Endpoint;
+use tracing::warn;
+
+/// Maximum number of calls at once.
+const MAX_VISITS: usize = 64;
+static VISITS: Semaphore = Semaphore::const_new(MAX_VISITS);
+/// Pieces of output that wait for the connection.
+const MAX_PIECES: usize = 4;
+
+pub(crate) async fn answer(
+    order: wire::OpenExec,
+    allocators: Allocators,
+    settings: fn(Endpoint) -> Endpoint,
+    layout: Layout,
+) {
+    let mut caller = match call_back(order.ticket.clone(), &allocators, settings).await {
+        Ok(caller) => caller,
+        Err(fault) => return warn!("cannot answer `headroom exec`: {fault}"),
+    };
+    let done = match VISITS.try_acquire() {
+        Ok(_place) => visit(order, &layout, &mut caller).await,
+        Err(_) => Err(format!("the node serves {MAX_VISITS} such calls already; try again later")),
+    };
+    caller.end(done.map_or_else(Output::Error, Output::ExitCode)).await;
+}
+
+async fn call_back(
+    ticket: Vec<u8>,
+    allocators: &Allocators,
+    settings: fn(Endpoint) -> Endpoint,
+) -> Result<Caller, Box<dyn Error + Send + Sync>> {
+    let channel = allocators.connect(settings).await?;
+    stranger::check(allocators, true).await?;
+    let (output, pieces) = mpsc::channel(MAX_PIECES);
+    output.try_send(wire::ExecOutput { output: Some(Output::Ticket(ticket)) })?;
+    let input = AgentLinkClient::new(channel).attach(ReceiverStream::new(pieces)).await?;
+    Ok(Caller::new(input.into_inner(), output))
+}
+
+/// Returns the exit code. The error is a sentence for the caller.
+async fn visit(order: wire::OpenExec, layout: &Layout, caller: &mut Caller) -> Result<i32, String> {
+    let wire::ExecStart { task_id, framework_id, action } = order.start.unwrap_or_default();
+    let action = action.ok_or("the task's agent does not know this action; upgrade it")?;
+    let sandbox = layout.newest_sandbox(&framework_id, &task_id);
+    let sandbox = sandbox.ok_or("the task has no sandbox of its own, or that was deleted")?;
+    let (flag, path) = match &action {
+        Action::Command(_) => (visitor::ENTER, None),
+        Action::Pack(path) => (visitor::PACK, Some(path)),
+        Action::Unpack(path) => (visitor::UNPACK, Some(path)),
+        Action::IsFolder(path) => (visitor::IS_FOLDER, Some(path)),
+    };
+    let mut command = visitor::command(flag);
+    if let Some(path) = path.filter(|path| !path.starts_with('/')) {
+        command.arg(layout.state()).arg(&sandbox).arg(path);
+        return process::run(command, None, caller).await;
+    }
+    let dir = layout.container(&sandbox.file_name().unwrap_or_default().to_string_lossy());
+    let launch =
+        running(&dir).filter(|it| it.spec.task == task_id && it.spec.framework == framework_id);
+    let launch =
+        launch.ok_or("the task does not run now; only files of its sandbox can be copied")?;
+    match (&launch.docker, action) {
+        (Some(_), _) if !order.may_use_docker => Err(
+            "only who may use Docker may enter a container; an operator grants that with --docker"
+                .into(),
+        ),
+        (Some(docker), action) => {
+            let daemon = Daemon::connect(&docker.socket).await.map_err(|e| e.to_string())?;
+            daemon.visit(&launch.spec.id, action, caller).await.map_err(|e| e.to_string())
+        }
+        (None, Action::Command(asked)) => {
+            command.arg(&dir).arg(caller::term(&asked).unwrap_or_default()).args(&asked.argv);
+            process::run(command, asked.terminal, caller).await
+        }
+        (None, _) => Err("the task has no container; name a path relative to its sandbox".into()),
+    }
+}
+
+fn running(dir: &Path) -> Option<Launch> {
+    let runs = ![STARTING_FILE, EXIT_FILE].iter().any(|name| dir.join(name).exists());
+    checkpoint::load(&dir.join(SPEC_FILE)).ok().flatten().filter(|_| runs)
+}

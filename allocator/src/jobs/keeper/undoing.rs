@@ -1,0 +1,64 @@
+//! Goes back to the earlier descriptions when a change does not get well.
+
+use super::Keeper;
+use crate::{convert::Wrong, jobs::news};
+use headroom_jobs::{
+    course::Stage,
+    probation::{Changed, Verdict},
+};
+use headroom_proto::v1::JobTaskEnd;
+use humantime::format_duration;
+use std::time::Duration;
+use tracing::warn;
+
+impl Keeper {
+    /// `failure`: why a task has just failed by its new description.
+    pub(super) fn judge_change(&mut self, failure: Option<String>) -> Result<(), Wrong> {
+        let changed = self.job.tasks.iter().enumerate().filter(|(_, one)| one.former.is_some());
+        let changed = changed.map(|(at, one)| Changed {
+            at,
+            stage: (!one.outdated).then(|| self.course.stage(self.now, at)),
+            well_within: Duration::from_millis(one.well_within_ms.unwrap_or(u64::MAX)),
+        });
+        let changed: Vec<_> = changed.collect();
+        let late = |at: usize, what: &str| {
+            let one = &self.job.tasks[at];
+            let time = format_duration(Duration::from_millis(one.well_within_ms.unwrap_or(0)));
+            Some(format!("{} {what} within {time}", news::name(one)))
+        };
+        let why = match self.probation.judge(self.now, &changed) {
+            Verdict::Open => failure,
+            Verdict::NoRoom(at) => late(at, "found no place"),
+            Verdict::Unwell(at) => late(at, "did not get well"),
+            Verdict::Failed(at) => {
+                failure.or_else(|| Some(format!("{} has failed", news::name(&self.job.tasks[at]))))
+            }
+            Verdict::Worked if failure.is_some() => failure,
+            Verdict::Worked => {
+                changed.iter().for_each(|task| self.job.tasks[task.at].former = None);
+                self.has_changed |= !changed.is_empty();
+                None
+            }
+        };
+        why.map_or(Ok(()), |why| self.undo(why))
+    }
+
+    fn undo(&mut self, why: String) -> Result<(), Wrong> {
+        warn!(job = self.info.name, "goes back to its earlier description: {why}");
+        for (at, one) in self.job.tasks.iter_mut().enumerate() {
+            let Some(former) = one.former.take() else { continue };
+            // One whose end may have been ordered has to start again in any case.
+            let serves = matches!(self.course.stage(self.now, at), Stage::Well | Stage::Unwell);
+            one.outdated = former.outdated || !(one.outdated && serves);
+            (one.task, one.wanted) = (former.task, former.wanted);
+            (one.always, one.retries) = (former.always, former.retries);
+            one.cpus_follow_use = former.cpus_follow_use;
+            one.memory_follows_use = former.memory_follows_use;
+            (one.failures, one.end) = (0, JobTaskEnd::Unspecified.into());
+        }
+        (self.job.undone, self.has_changed, self.has_ended) = (why, true, false);
+        self.store()?;
+        self.begin();
+        Ok(())
+    }
+}

@@ -1,0 +1,112 @@
+//! What a keeper hears: offers, and updates of its tasks.
+
+use super::{Instance, Keeper};
+use crate::{
+    convert::task::status_out,
+    jobs::{news, places, sight::SeenTask},
+};
+use headroom_core::{
+    command::{Command, ExpectedAgent},
+    effect::{FrameworkEvent, OfferMade},
+    ids::TaskHandle,
+    tasks::TaskStatus,
+};
+use headroom_jobs::{course::News, restart::End};
+use headroom_proto::v1;
+use std::sync::Arc;
+
+/// So many ends are remembered. Agents repeat only those of the last moments before a leader's end.
+const MAX_COUNTED: usize = 256;
+
+/// What is left to do of a turn's events.
+#[derive(Default)]
+pub(super) struct Heard {
+    pub(super) offers: Vec<Arc<OfferMade>>,
+    pub(super) acknowledgements: Vec<Command>,
+    /// Why a task has failed by its new description.
+    pub(super) failure: Option<String>,
+}
+
+impl Keeper {
+    pub(super) fn hear(&mut self, events: Vec<FrameworkEvent>) -> Heard {
+        let mut heard = Heard::default();
+        for event in events {
+            match event {
+                FrameworkEvent::Offers(offers) => heard.offers.extend(offers),
+                FrameworkEvent::Rescind { offer, .. } => {
+                    heard.offers.retain(|made| made.offer != offer);
+                }
+                FrameworkEvent::Update(status) => self.update(status, &mut heard),
+                _ => {}
+            }
+        }
+        heard
+    }
+
+    fn update(&mut self, status: TaskStatus, heard: &mut Heard) {
+        if let Some(uuid) = status.uuid {
+            let (caller, task) = (self.caller, status.name.clone());
+            heard.acknowledgements.push(Command::Acknowledge { caller, task, uuid });
+        }
+        let Some(at) = self.by_name.get(&status.name).copied() else {
+            if !status.state.is_terminal() {
+                self.kill_named(status.name, "its job has no such task any more");
+            }
+            return;
+        };
+        let (handle, instance) = (status.handle, &mut self.instances[at]);
+        if handle.is_some() && handle <= instance.ended {
+            return;
+        }
+        if handle.is_some_and(|handle| self.job.counted_handles.contains(&handle.number())) {
+            // An earlier keeper may have launched it again since. Only the core can tell.
+            if status.uuid.is_some() && status.state.is_terminal() {
+                let named = vec![(status.name, ExpectedAgent::Any)];
+                heard.acknowledgements.push(Command::Reconcile(self.caller, named));
+            }
+            return;
+        }
+        instance.handle = handle.or(instance.handle);
+        let status = status_out(status);
+        let door = status.container.iter().filter(|container| !container.peer_key.is_empty());
+        door.for_each(|it| instance.door = Some((it.peer_key.clone(), it.peer_port)));
+        let one = &mut self.job.tasks[at];
+        let news = news::of(&status, one.outdated);
+        let has_failed = news == News::Ended(End::Failed) || news::is_refusal(&status);
+        if has_failed && one.former.is_some() && !one.outdated {
+            heard.failure = Some(news::failure(&status));
+        }
+        if status.reason() == v1::Reason::MemoryLimit && !one.outdated {
+            places::grow(one);
+            self.has_changed = true;
+        }
+        self.note(at, news, status.reason() == v1::Reason::Reconciliation);
+    }
+
+    pub(super) fn note(&mut self, at: usize, news: News, is_answer: bool) {
+        self.has_changed |= self.course.note(self.now, at, news, is_answer);
+        news::remember(&self.course, at, &mut self.job.tasks[at]);
+        if news::is_end(news) && !self.course.stage(self.now, at).has_place() {
+            let Instance { handle, ended, due_since, .. } = self.instances[at];
+            let starts_again = self.job.tasks[at].end() == v1::JobTaskEnd::Unspecified;
+            let counted = &mut self.job.counted_handles;
+            counted.extend(handle.filter(|_| starts_again).map(TaskHandle::number));
+            counted.drain(..counted.len().saturating_sub(MAX_COUNTED));
+            self.instances[at] =
+                Instance { ended: handle.max(ended), due_since, ..Instance::default() };
+        }
+    }
+
+    /// Asks about a launch of which two looks know and no update: after a restart of the allocator, a returning agent
+    /// may have a newer one of that name.
+    pub(super) fn compare(&mut self, at: usize, seen: &SeenTask) {
+        let instance = &mut self.instances[at];
+        let unheard =
+            Some(seen.handle).filter(|handle| seen.runs && Some(*handle) > instance.handle);
+        if std::mem::replace(&mut instance.unheard, unheard) == unheard && unheard.is_some() {
+            self.course.doubt(at);
+            let named = vec![(seen.name.to_string(), ExpectedAgent::Any)];
+            self.call(Command::Reconcile(self.caller, named));
+        }
+    }
+}

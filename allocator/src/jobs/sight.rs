@@ -1,0 +1,82 @@
+//! What a keeper reads of the core besides its events.
+
+use super::earlier;
+use headroom_core::{
+    command::TaskUsage,
+    ids::{AgentId, FrameworkId, TaskHandle},
+    machine::State,
+    resources::Amounts,
+    standing::Standing,
+    tasks::TaskState,
+};
+use headroom_proto::v1::EarlierJob;
+use std::sync::Arc;
+
+/// What a keeper wants to know.
+#[derive(Debug)]
+pub struct Question {
+    pub(super) id: FrameworkId,
+    pub(super) earlier: Vec<EarlierJob>,
+    /// Whether its tasks do not start again.
+    pub(super) is_over: bool,
+}
+
+#[derive(Debug, Default)]
+pub struct Sight {
+    /// The earlier jobs that have not ended well yet.
+    pub(super) pending: Vec<EarlierJob>,
+    /// It is over, and no other job waits for its end.
+    pub(super) may_end: bool,
+    /// It is over, and another one does.
+    pub(super) is_awaited: bool,
+    pub(super) tasks: Vec<SeenTask>,
+}
+
+/// A task that starts or runs.
+#[derive(Debug)]
+pub(super) struct SeenTask {
+    pub(super) name: Arc<str>,
+    pub(super) handle: TaskHandle,
+    pub(super) runs: bool,
+    pub(super) held: Amounts,
+    pub(super) usage: TaskUsage,
+    pub(super) place: Place,
+    pub(super) is_drained: bool,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Place {
+    pub(super) agent: AgentId,
+    pub(super) hostname: String,
+    pub(super) ip: String,
+}
+
+impl Question {
+    #[must_use]
+    pub fn answer(mut self, state: &State) -> Sight {
+        self.earlier.retain(|one| !earlier::has_succeeded(state, &one.framework_id));
+        let handles = state.frameworks.get(&self.id).into_iter().flat_map(|own| own.tasks.values());
+        let is_awaited = self.is_over && earlier::is_awaited(state, self.id);
+        Sight {
+            pending: self.earlier,
+            may_end: self.is_over && !is_awaited,
+            is_awaited,
+            tasks: handles.filter_map(|handle| seen(state, *handle)).collect(),
+        }
+    }
+}
+
+fn seen(state: &State, handle: TaskHandle) -> Option<SeenTask> {
+    let task = state.tasks.by_handle.get(&handle)?;
+    let agent = state.agents.get(task.agent)?;
+    let (hostname, ip) = (agent.node.hostname.clone(), agent.node.ip.clone());
+    matches!(task.state, TaskState::Staging | TaskState::Running).then(|| SeenTask {
+        name: Arc::clone(&task.name),
+        handle,
+        runs: task.state == TaskState::Running,
+        held: task.request.amounts,
+        usage: task.usage,
+        place: Place { agent: agent.id, hostname, ip },
+        is_drained: matches!(agent.standing, Standing::Draining(_)),
+    })
+}

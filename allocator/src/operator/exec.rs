@@ -1,0 +1,63 @@
+//! `Exec`: checks who may enter a task, and has its agent call back.
+
+use super::OperatorService;
+use crate::{convert::wrong, rights::Rights};
+use headroom_core::authorize::Thing;
+use headroom_daemon::log::AUDIT;
+use headroom_proto::v1::{self, allocator_message::Message, exec_input::Input, exec_start::Action};
+use prost::Message as _;
+use std::time::Duration;
+use tokio::time::timeout;
+use tonic::{Status, Streaming};
+use tracing::info;
+
+const PATIENCE: Duration = Duration::from_secs(10);
+/// As for the command of a task.
+const MAX_START_BYTES: usize = 128 << 10;
+
+impl OperatorService {
+    pub(super) async fn visit(
+        &self,
+        rights: &Rights,
+        mut input: Streaming<v1::ExecInput>,
+    ) -> Result<Streaming<v1::ExecOutput>, Status> {
+        let mut start = start(&mut input).await?;
+        let task = start.task_id.clone();
+        let found = self.find(task.clone(), start.framework_id.clone()).await?;
+        let (thing, what) = match &start.action {
+            Some(Action::Command(_)) => (Thing::Task(&task), "ran a command in a task"),
+            Some(Action::Unpack(_)) => (Thing::Task(&task), "copied files to a task"),
+            Some(Action::Pack(_)) => (Thing::Output(&task), "copied files of a task"),
+            Some(Action::IsFolder(_)) => (Thing::Output(&task), "looked for a folder of a task"),
+            None => return Err(wrong("start.action", "is missing").into()),
+        };
+        self.check_owner(rights, thing, &found).await?;
+        if matches!(thing, Thing::Task(_)) && !rights.are_all() {
+            // To end a task is less than to act as its user.
+            rights.act_as(&self.owner(&found).await?).await?;
+        }
+        if found.ended && matches!(start.action, Some(Action::Command(_))) {
+            return Err(Status::failed_precondition(format!("task {task:?} has ended")));
+        }
+        start.framework_id = found.framework.to_string();
+        let (epoch, may_use_docker) = (self.driver.epoch().into(), rights.may_use_docker().await);
+        let send = |ticket| {
+            let order = v1::OpenExec { epoch, ticket, start: Some(start), may_use_docker };
+            Ok(self.directory.tell(found.agent, Message::OpenExec(order))?)
+        };
+        info!(target: AUDIT, task, framework = %found.framework, "somebody {what}");
+        self.directory.visits.open(input, send).await
+    }
+}
+
+async fn start(input: &mut Streaming<v1::ExecInput>) -> Result<v1::ExecStart, Status> {
+    let first = timeout(PATIENCE, input.message()).await;
+    let first = first.map_err(|_| Status::deadline_exceeded("no start came"))??;
+    match first.and_then(|first| first.input) {
+        Some(Input::Start(start)) if start.encoded_len() <= MAX_START_BYTES => Ok(start),
+        Some(Input::Start(_)) => {
+            Err(wrong("start", format_args!("has more than {MAX_START_BYTES} bytes")).into())
+        }
+        _ => Err(wrong("input", "the first must be a start").into()),
+    }
+}

@@ -1,0 +1,174 @@
+//! `headroom cp`: copies a file or folder to or from a task.
+
+use std::fs;
+use std::io::{self, BufWriter, Read};
+use std::path::{Component, Path, PathBuf};
+
+use clap::Args;
+use headroom_agent::archive;
+use headroom_proto::v1::exec_start::Action;
+use tokio::task::spawn_blocking;
+
+use crate::client::Client;
+use crate::exit;
+use crate::failure::Failure;
+use crate::visit::{PIECE_BYTES, Visit};
+
+const ACTION: &str = "cannot copy that";
+
+/// Copy a file or folder to or from a task, also one that has ended
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  headroom cp train-1:model.bin .           from the task's sandbox
+  headroom cp train-1: results              all of its sandbox
+  headroom cp nginx.conf shop-web-1:/etc/nginx/
+
+A path is relative to the task's sandbox. An absolute one is in its running Docker container.")]
+pub(crate) struct CpArgs {
+    /// TASK:PATH, or a path of this machine
+    #[arg(value_name = "FROM")]
+    from: String,
+    /// The other one of the two. A folder that exists gets the copy; otherwise this is the copy's name
+    #[arg(value_name = "TO")]
+    to: String,
+    /// The framework's id, where several have a task of that name
+    #[arg(long, value_name = "FRAMEWORK")]
+    framework: Option<String>,
+}
+
+pub(crate) async fn cp(args: &CpArgs, client: &Client) -> Result<(), Failure> {
+    let framework = args.framework.as_deref().unwrap_or_default();
+    match (in_task(&args.from), in_task(&args.to)) {
+        (Some((task, path)), None) => fetch(client, (task, framework), path, &args.to).await,
+        (None, Some((task, path))) => send(client, (task, framework), &args.from, path).await,
+        _ => Err(Failure::Usage(
+            "write one of the two as TASK:PATH; a path of this machine with a colon begins with ./"
+                .into(),
+        )),
+    }
+}
+
+/// The task and the path of `TASK:PATH`.
+fn in_task(word: &str) -> Option<(&str, &str)> {
+    word.split_once(':').filter(|(task, _)| !task.is_empty() && !task.contains('/'))
+}
+
+/// Without needless dots and slashes, and never empty.
+fn tidy(path: &Path) -> PathBuf {
+    let tidy: PathBuf = path.components().filter(|step| *step != Component::CurDir).collect();
+    if tidy.as_os_str().is_empty() { ".".into() } else { tidy }
+}
+
+fn text(path: &Path) -> String {
+    tidy(path).to_string_lossy().into_owned()
+}
+
+async fn fetch(client: &Client, task: (&str, &str), from: &str, to: &str) -> Result<(), Failure> {
+    let local = |source| Failure::Io { action: ACTION, source };
+    let visit = Visit::open(client, task, Action::Pack(text(from.as_ref()))).await?;
+    let (reader, writer) = io::pipe().map_err(local)?;
+    let (name, to) = (tidy(from.as_ref()).file_name().map(PathBuf::from), to.to_owned());
+    let unpacked = spawn_blocking(move || receive(reader, name.as_deref(), &to));
+    let sent = finish(visit, writer).await;
+    let unpacked = unpacked.await.map_err(io::Error::other).flatten().map_err(local);
+    // Whichever side has failed first has made the other one fail.
+    if sent.as_ref().is_err_and(Failure::is_closed_pipe) { unpacked } else { sent.and(unpacked) }
+}
+
+/// Unpacks an archive of `name`, or without one of a folder's content.
+fn receive(mut from: impl Read, name: Option<&Path>, to: &str) -> io::Result<()> {
+    let place = Path::new(to);
+    match name {
+        Some(name) if !place.is_dir() && !to.ends_with('/') => {
+            // Nothing has the name before it is whole.
+            let beside = place.with_file_name(format!(".headroom-cp-{}", std::process::id()));
+            let moved = unpack(&mut from, Some(name), &beside)
+                .and_then(|()| fs::rename(beside.join(name), place));
+            let _ = fs::remove_dir_all(beside);
+            moved?;
+        }
+        _ => unpack(&mut from, name, place)?,
+    }
+    io::copy(&mut from, &mut io::sink()).map(drop)
+}
+
+fn unpack(from: impl Read, name: Option<&Path>, folder: &Path) -> io::Result<()> {
+    let (mut archive, mut folders) = (tar::Archive::new(from), Vec::new());
+    for entry in archive.entries()? {
+        let mut entry = entry?;
+        // A node must not write what nobody has asked it for.
+        if name.is_some_and(|name| !entry.path().is_ok_and(|path| path.starts_with(name))) {
+            return Err(io::Error::other("the node has sent another file"));
+        }
+        fs::create_dir_all(folder)?;
+        match entry.header().entry_type().is_dir() {
+            true => folders.push(entry),
+            false => _ = entry.unpack_in(folder)?,
+        }
+    }
+    // They come last, because their modes may forbid to write into them.
+    folders.into_iter().rev().try_for_each(|mut entry| entry.unpack_in(folder).map(drop))
+}
+
+async fn send(client: &Client, task: (&str, &str), from: &str, to: &str) -> Result<(), Failure> {
+    let local = |source| Failure::Call { action: ACTION, message: format!("{from}: {source}") };
+    let (source, target) = (PathBuf::from(from), tidy(to.as_ref()));
+    fs::metadata(&source).map_err(local)?;
+    let asked = Visit::open(client, task, Action::IsFolder(text(&target))).await?;
+    let is_folder = asked.finish(io::sink(), io::sink()).await? == exit::OK || to.ends_with('/');
+    let (folder, name) = match (target.parent(), target.file_name()) {
+        (Some(folder), Some(name)) if !is_folder => (folder, name),
+        _ => (&*target, source.file_name().unwrap_or(".".as_ref())),
+    };
+    let visit = Visit::open(client, task, Action::Unpack(text(folder))).await?;
+    let (input, name) = (visit.input(), PathBuf::from(name));
+    let packed = spawn_blocking(move || {
+        archive::pack(&source, &name, BufWriter::with_capacity(PIECE_BYTES, input.clone()))?;
+        input.close()
+    });
+    let mut received = std::pin::pin!(finish(visit, io::sink()));
+    tokio::select! {
+        received = &mut received => received,
+        packed = packed => match packed.map_err(io::Error::other).flatten() {
+            Err(source) if source.kind() != io::ErrorKind::BrokenPipe => Err(Failure::Io { action: ACTION, source }),
+            _ => received.await,
+        },
+    }
+}
+
+async fn finish(visit: Visit, out: impl io::Write) -> Result<(), Failure> {
+    let mut said = Vec::new();
+    if visit.finish(out, &mut said).await? == exit::OK {
+        return Ok(());
+    }
+    let said = String::from_utf8_lossy(&said);
+    Err(Failure::Call {
+        action: ACTION,
+        message: said.trim().trim_start_matches("headroom: ").to_owned(),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_writes_only_what_it_was_asked_for() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let (file, mut packed) = (dir.path().join("file"), Vec::new());
+        fs::write(&file, "content").expect("a file");
+        archive::pack(&file, Path::new(".bashrc"), &mut packed).expect("packed");
+        let to = dir.path().to_string_lossy();
+        assert!(receive(&packed[..], Some(Path::new("result")), &to).is_err());
+        assert!(!dir.path().join(".bashrc").exists());
+        receive(&packed[..], Some(Path::new(".bashrc")), &format!("{to}/copy")).expect("unpacked");
+        assert_eq!(fs::read_to_string(dir.path().join("copy")).expect("a copy"), "content");
+    }
+
+    #[test]
+    fn paths_of_this_machine_may_have_colons() {
+        assert_eq!(in_task("web:a:b"), Some(("web", "a:b")));
+        assert_eq!((in_task("./a:b"), in_task(":a"), in_task("a")), (None, None, None));
+    }
+}

@@ -1,0 +1,174 @@
+//! `headroom job advise`: what the tasks of jobs really need, beside what they hold.
+
+use clap::Args;
+use headroom_jobs::sizing::{self, LEAST_CPUS, LEAST_MEMORY_MIB};
+use headroom_proto::v1::{Resources, TaskInstance};
+use serde::Serialize;
+
+use super::listing;
+use crate::client::Client;
+use crate::failure::Failure;
+use crate::output::{Output, Tone};
+use crate::table::{self, Column, Item};
+use crate::{amount, span};
+
+/// Until then a node takes a task's request for its peak, unless its settings say otherwise.
+const YOUNG_MS: u64 = 600_000;
+const DAY_MS: u64 = 86_400_000;
+
+/// Say what the running tasks of jobs really need, how sure that is, and what it would free
+#[derive(Debug, Args)]
+pub(super) struct AdviseArgs {
+    /// The job's name [default: all]
+    #[arg(value_name = "JOB")]
+    job: Option<String>,
+}
+
+/// One resource of a task, in CPUs or MiB.
+#[derive(Clone, Copy, Debug, Serialize)]
+struct Size {
+    held: f64,
+    /// Its peak with a margin. `None`: it is not measured, or too young.
+    needs: Option<f64>,
+    follows_use: bool,
+}
+
+#[derive(Debug, Serialize)]
+struct Advice {
+    task_id: String,
+    cpus: Size,
+    memory_mib: Size,
+    measured_ms: u64,
+    confidence: &'static str,
+}
+
+#[derive(Serialize)]
+struct Listing {
+    tasks: Vec<Advice>,
+    frees_cpus: f64,
+    frees_memory_mib: f64,
+}
+
+impl Size {
+    /// What a smaller promise would free.
+    fn frees(self) -> f64 {
+        self.needs.filter(|_| !self.follows_use).map_or(0.0, |needs| (self.held - needs).max(0.0))
+    }
+
+    fn cells(self, print: fn(f64) -> String) -> [Item; 2] {
+        let needs = match self.needs {
+            _ if self.follows_use => ("follows use".to_owned(), Tone::Faint),
+            Some(needs) if needs > self.held => {
+                (format!("{} or more", print(needs)), Tone::Attention)
+            }
+            needs => (amount::measured(needs, print), Tone::Plain),
+        };
+        [(print(self.held), Tone::Plain), needs]
+    }
+}
+
+impl Advice {
+    fn of(task: &TaskInstance, [follow_cpus, follow_memory]: [bool; 2]) -> Self {
+        let held = task.resources.clone().unwrap_or_default();
+        let peak = task.forecast.filter(|_| task.age_ms >= YOUNG_MS).unwrap_or_default();
+        let size = |held, peak: Option<f64>, least, follows_use| Size {
+            held,
+            needs: peak.map(|peak| sizing::for_peak(peak, least)),
+            follows_use,
+        };
+        let confidence = match task.age_ms {
+            ..YOUNG_MS => "too young",
+            YOUNG_MS..DAY_MS => "low: no whole day",
+            age if age < 7 * DAY_MS => "fair: no whole week",
+            _ => "high",
+        };
+        Self {
+            task_id: task.task_id.clone(),
+            cpus: size(held.cpus, peak.cpus, LEAST_CPUS, follow_cpus),
+            memory_mib: size(held.memory_mib, peak.memory_mib, LEAST_MEMORY_MIB, follow_memory),
+            measured_ms: task.age_ms,
+            confidence,
+        }
+    }
+
+    fn row(&self) -> Vec<Item> {
+        let sure = [span::short(self.measured_ms), self.confidence.to_owned()]
+            .map(|text| (text, Tone::Plain));
+        let name = [(self.task_id.clone(), Tone::Strong)];
+        [&name[..], &self.cpus.cells(amount::cpus), &self.memory_mib.cells(amount::memory), &sure]
+            .concat()
+    }
+}
+
+/// The highest rank leaves a narrow terminal first.
+const COLUMNS: [Column; 7] = [
+    Column::name("TASK", 12, 0),
+    Column::figure("CPUS", 2),
+    Column::figure("NEEDS", 2),
+    Column::figure("MEMORY", 0),
+    Column::figure("NEEDS", 0),
+    Column::figure("SEEN", 3),
+    Column::sentence("SURE", 9, 1),
+];
+
+pub(super) async fn advise(
+    args: &AdviseArgs,
+    client: &Client,
+    output: Output,
+) -> Result<(), Failure> {
+    let cluster = client.cluster_and_jobs().await?;
+    let jobs = match &args.job {
+        Some(name) => vec![listing::one(client, name).await?],
+        None => listing::all_in(&cluster),
+    };
+    let of_job = jobs
+        .iter()
+        .flat_map(|job| job.tasks.iter().map(|task| ((&job.framework_id, &task.id), task)));
+    let of_job: std::collections::BTreeMap<_, _> = of_job.collect();
+    let advice = |task: &TaskInstance| {
+        Some(Advice::of(task, of_job.get(&(&task.framework_id, &task.task_id))?.follows_use))
+    };
+    let tasks: Vec<_> = cluster.tasks.iter().filter_map(advice).collect();
+    let frees =
+        |of: fn(&Advice) -> Size| tasks.iter().fold(0.0, |sum, task| sum + of(task).frees());
+    let (frees_cpus, frees_memory_mib) = (frees(|task| task.cpus), frees(|task| task.memory_mib));
+    let rows: Vec<_> = tasks.iter().map(Advice::row).collect();
+    output.either(&Listing { tasks, frees_cpus, frees_memory_mib }, || {
+        if rows.is_empty() {
+            return "no task of a job runs; `headroom job history` says what ended ones used"
+                .to_owned();
+        }
+        let freed =
+            Resources { cpus: frees_cpus, memory_mib: frees_memory_mib, ..Resources::default() };
+        let table = table::print(&COLUMNS, rows, table::room(), output);
+        match frees_cpus > 0.0 || frees_memory_mib > 0.0 {
+            true => format!("{table}\n\nWith these sizes, {} would be free.", amount::both(&freed)),
+            false => table,
+        }
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use headroom_proto::v1::Usage;
+
+    #[test]
+    fn only_promises_of_tasks_that_are_old_enough_free_something() {
+        let resources = Some(Resources { cpus: 2.0, memory_mib: 1_000.0, ..Resources::default() });
+        let forecast = Some(Usage { cpus: Some(2.0), memory_mib: Some(200.0) });
+        let task =
+            TaskInstance { resources, forecast, age_ms: 2 * DAY_MS, ..TaskInstance::default() };
+        let advice = Advice::of(&task, [false; 2]);
+        assert_eq!((advice.cpus.frees(), advice.memory_mib.frees()), (0.0, 770.0));
+        assert_eq!(
+            (advice.row()[2].0.as_str(), advice.confidence),
+            ("2.3 or more", "fair: no whole week")
+        );
+        assert_eq!(Advice::of(&task, [true; 2]).memory_mib.frees(), 0.0);
+        assert_eq!(
+            Advice::of(&TaskInstance { age_ms: 1, ..task }, [false; 2]).memory_mib.needs,
+            None
+        );
+    }
+}

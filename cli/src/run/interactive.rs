@@ -1,0 +1,49 @@
+//! `headroom run -it`: the task only holds a place, and the command runs in it as with `headroom exec`.
+
+use std::future::pending;
+use std::time::Duration;
+
+use tokio::sync::watch;
+
+use super::args::RunArgs;
+use super::ending::Ending;
+use super::plan::Plan;
+use crate::client::Client;
+use crate::exec::{self, Streams};
+use crate::exit;
+use crate::failure::Failure;
+
+/// A command that a signal has ended may have ended with its task, whose update says more.
+const LAST_UPDATE: Duration = Duration::from_secs(1);
+
+pub(super) fn check(args: &RunArgs) -> Result<(), Failure> {
+    let problem = if !args.streams.are_wanted() {
+        return Ok(());
+    } else if args.detach || args.starts_again() || args.task.stdin {
+        "-i and -t need this command to stay: leave out --detach, --queue, --stdin and the like"
+    } else if args.task.command.is_empty() {
+        "-i and -t need a command, such as `sh`"
+    } else {
+        return args.streams.check();
+    };
+    Err(Failure::Usage(problem.to_owned()))
+}
+
+/// Runs the command once the task runs. Without one it never returns.
+pub(super) async fn attend(
+    client: &Client,
+    plan: &Plan,
+    streams: Streams,
+    command: Option<Vec<String>>,
+    mut running: watch::Receiver<String>,
+) -> Result<Ending, Failure> {
+    let Some(argv) = command else { return pending().await };
+    let Ok(framework) = running.wait_for(|id| !id.is_empty()).await.map(|id| id.clone()) else {
+        return pending().await;
+    };
+    let code = exec::attend(client, (&plan.task_id, &framework), streams, argv).await?;
+    if code > exit::SIGNAL_BASE {
+        tokio::time::sleep(LAST_UPDATE).await;
+    }
+    Ok(Ending::quiet(code))
+}

@@ -1,0 +1,99 @@
+//! A call of `Exec`, for `headroom exec` and `headroom cp`.
+
+use std::io::{self, Write};
+
+use headroom_proto::v1::{
+    ExecInput, ExecOutput, ExecStart, exec_input::Input, exec_output::Output, exec_start::Action,
+};
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::Streaming;
+
+use crate::client::{Client, Subject, Translate as _};
+use crate::exit;
+use crate::failure::Failure;
+
+/// Pieces of input that wait for the connection.
+const MAX_PIECES: usize = 4;
+pub(crate) const PIECE_BYTES: usize = 64 << 10;
+const ACTION: &str = "cannot do that in the task";
+
+pub(crate) struct Visit {
+    input: Sender,
+    output: Streaming<ExecOutput>,
+}
+
+/// The way to the task. As a writer it blocks, so it needs a thread of its own.
+#[derive(Clone)]
+pub(crate) struct Sender(mpsc::Sender<ExecInput>);
+
+impl Sender {
+    pub(crate) async fn send(&self, input: Input) {
+        // The output says why the call has ended.
+        let _ = self.0.send(ExecInput { input: Some(input) }).await;
+    }
+
+    pub(crate) fn close(&self) -> io::Result<()> {
+        self.send_blocking(Input::Closed(true))
+    }
+
+    fn send_blocking(&self, input: Input) -> io::Result<()> {
+        let sent = self.0.blocking_send(ExecInput { input: Some(input) });
+        sent.map_err(|_| io::ErrorKind::BrokenPipe.into())
+    }
+}
+
+impl Write for Sender {
+    fn write(&mut self, data: &[u8]) -> io::Result<usize> {
+        let piece = &data[..data.len().min(PIECE_BYTES)];
+        self.send_blocking(Input::Data(piece.to_vec())).map(|()| piece.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+impl Visit {
+    /// `framework` is an ID, a name, or empty.
+    pub(crate) async fn open(
+        client: &Client,
+        (task, framework): (&str, &str),
+        action: Action,
+    ) -> Result<Self, Failure> {
+        let (input, pieces) = mpsc::channel(MAX_PIECES);
+        let (input, task_id, framework_id) = (Sender(input), task.to_owned(), framework.to_owned());
+        input.send(Input::Start(ExecStart { task_id, framework_id, action: Some(action) })).await;
+        let output = client.operator().exec(ReceiverStream::new(pieces)).await;
+        let output = output.map_err(|fault| client.failure(ACTION, &fault, Subject::Task(task)))?;
+        Ok(Self { input, output: output.into_inner() })
+    }
+
+    pub(crate) fn input(&self) -> Sender {
+        self.input.clone()
+    }
+
+    /// Copies both outputs, and returns the exit code.
+    pub(crate) async fn finish(
+        mut self,
+        mut out: impl Write,
+        mut errors: impl Write,
+    ) -> Result<u8, Failure> {
+        let failed = |message: String| Failure::Call { action: ACTION, message };
+        let broken =
+            || failed("the connection to its node broke, which has ended the command".into());
+        loop {
+            let message = self.output.message().await.ok().flatten().ok_or_else(broken)?;
+            let written = match message.output {
+                Some(Output::Stdout(data)) => out.write_all(&data).and_then(|()| out.flush()),
+                Some(Output::Stderr(data)) => errors.write_all(&data),
+                Some(Output::ExitCode(code)) => {
+                    return Ok(code.try_into().unwrap_or(exit::RUN_FAILED));
+                }
+                Some(Output::Error(message)) => return Err(failed(message)),
+                Some(Output::Ticket(_)) | None => Ok(()),
+            };
+            written.map_err(|source| Failure::Io { action: "cannot write the output", source })?;
+        }
+    }
+}

@@ -1,0 +1,224 @@
+//! An agent as the core sees it. It repeats each update until that is acknowledged.
+
+use headroom_core::{
+    command::{AgentHello, AgentReport, Command, HeldTask, TaskUsage},
+    effect::{AgentOrder, LaunchOrder},
+    ids::{AgentId, TaskHandle},
+    resources::Amounts,
+    tasks::{CheckResult, Reason, TaskState, TaskStatus},
+};
+use headroom_proto::v1::TaskInfo;
+use prost::Message as _;
+use std::{
+    collections::{BTreeMap, VecDeque},
+    time::Duration,
+};
+
+/// A task whose command is this word never gets well.
+pub(crate) const SICK: &str = "sick";
+/// One with this word ends well as soon as it runs.
+pub(crate) const BRIEF: &str = "brief";
+/// The time of each step in a task's life.
+const STEP: Duration = Duration::from_millis(300);
+const REPEAT: Duration = Duration::from_secs(2);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Phase {
+    Starts,
+    Warms,
+    Serves,
+    Ends(Reason),
+    Over,
+}
+
+#[derive(Debug)]
+pub(crate) struct Task {
+    pub(crate) held: HeldTask,
+    pub(crate) command: String,
+    pub(crate) usage: TaskUsage,
+    /// Its last update, acknowledged or not.
+    pub(crate) newest: Option<TaskStatus>,
+    phase: Phase,
+    next_step: Duration,
+    updates: VecDeque<TaskStatus>,
+    next_update: Duration,
+}
+
+impl Task {
+    pub(crate) fn serves(&self) -> bool {
+        self.phase == Phase::Serves
+    }
+
+    pub(crate) fn is_alive(&self) -> bool {
+        self.phase != Phase::Over
+    }
+
+    pub(crate) fn end(&mut self, state: TaskState, reason: Reason) {
+        self.phase = Phase::Over;
+        self.tell(state, reason, None);
+    }
+
+    fn tell(&mut self, state: TaskState, reason: Reason, check: Option<i32>) {
+        let number = u128::from(self.held.handle.number()) << 8 | u128::from(self.stage_number());
+        self.held.state = state;
+        self.updates.push_back(TaskStatus {
+            uuid: Some(number.to_le_bytes()),
+            check: check.map(|code| CheckResult::Command(Some(code))),
+            container: Some([].into()),
+            ..TaskStatus::of(&self.held.name, None, state, reason)
+        });
+        self.newest = self.updates.back().cloned();
+    }
+
+    const fn stage_number(&self) -> u8 {
+        match self.phase {
+            Phase::Starts | Phase::Warms => 1,
+            Phase::Serves => 2,
+            Phase::Ends(_) | Phase::Over => 3,
+        }
+    }
+
+    /// Returns whether it has just finished.
+    fn step(&mut self) -> bool {
+        match self.phase {
+            Phase::Starts => {
+                self.phase = Phase::Warms;
+                self.tell(TaskState::Running, Reason::None, None);
+            }
+            Phase::Warms if self.command == BRIEF => {
+                self.end(TaskState::Finished, Reason::None);
+                return true;
+            }
+            Phase::Warms if self.command != SICK => {
+                self.phase = Phase::Serves;
+                self.tell(TaskState::Running, Reason::None, Some(0));
+            }
+            Phase::Ends(reason) => self.end(TaskState::Killed, reason),
+            Phase::Warms | Phase::Serves | Phase::Over => {}
+        }
+        false
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct Agent {
+    pub(crate) id: Option<AgentId>,
+    pub(crate) total: Amounts,
+    pub(crate) tasks: BTreeMap<TaskHandle, Task>,
+    /// The names of those that have run to their end.
+    pub(crate) finished: Vec<String>,
+    /// When it links again. `None`: it is linked.
+    pub(crate) away_until: Option<Duration>,
+    pub(crate) linked_at: Duration,
+    hostname: String,
+    stored: Vec<TaskHandle>,
+}
+
+impl Agent {
+    pub(crate) fn new(number: usize, total: Amounts) -> Self {
+        Self {
+            id: None,
+            total,
+            tasks: BTreeMap::new(),
+            finished: Vec::new(),
+            away_until: Some(Duration::ZERO),
+            linked_at: Duration::ZERO,
+            hostname: format!("node{number}"),
+            stored: Vec::new(),
+        }
+    }
+
+    pub(crate) fn hello(&mut self) -> Command {
+        self.tasks.values_mut().for_each(|task| task.next_update = Duration::ZERO);
+        Command::AgentHello(AgentHello {
+            agent: self.id,
+            instance: self.hostname.clone(),
+            hostname: self.hostname.clone(),
+            total: self.total.into(),
+            tasks: self.tasks.values().map(|task| task.held.clone()).collect(),
+            ..AgentHello::default()
+        })
+    }
+
+    pub(crate) fn report(&self) -> Option<Command> {
+        let tasks = self.tasks.iter().map(|(handle, task)| (*handle, task.usage)).collect();
+        let report = Box::new(AgentReport { tasks, ..AgentReport::default() });
+        Some(Command::AgentReport(self.id?, report))
+    }
+
+    pub(crate) fn obey(&mut self, now: Duration, order: AgentOrder) {
+        match order {
+            AgentOrder::Launch(order) => self.launch(now, &order),
+            AgentOrder::Kill { task, reason, .. } => {
+                let runs = |task: &&mut Task| !matches!(task.phase, Phase::Ends(_) | Phase::Over);
+                if let Some(task) = self.tasks.get_mut(&task).filter(runs) {
+                    (task.phase, task.next_step) = (Phase::Ends(reason), now + STEP);
+                }
+            }
+            AgentOrder::Promote { task, request, .. } => {
+                self.tasks.entry(task).and_modify(|task| task.held.request = request);
+            }
+            AgentOrder::Acknowledge { task: handle, uuid } => {
+                let Some(task) = self.tasks.get_mut(&handle) else { return };
+                if task.updates.pop_front_if(|update| update.uuid == Some(uuid)).is_some() {
+                    task.next_update = now;
+                }
+                if !task.is_alive() && task.updates.is_empty() {
+                    self.tasks.remove(&handle);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn launch(&mut self, now: Duration, order: &LaunchOrder) {
+        let info = TaskInfo::decode(&*order.payload).unwrap_or_default();
+        let resources = info.resources.unwrap_or_default();
+        let milli = |units: f64| (units * 1e3).round() as u64;
+        let held = HeldTask {
+            handle: order.handle,
+            framework: order.framework,
+            name: info.task_id,
+            role: order.role.clone(),
+            request: Amounts::of(milli(resources.cpus), milli(resources.memory_mib)).into(),
+            reserved: order.reserved.clone(),
+            revocable: order.revocable,
+            shared_gpu: None,
+            state: TaskState::Staging,
+            kind: order.kind,
+        };
+        self.stored.push(order.handle);
+        self.tasks.entry(order.handle).or_insert_with(|| Task {
+            held,
+            command: info.command.unwrap_or_default().shell,
+            usage: TaskUsage::default(),
+            newest: None,
+            phase: Phase::Starts,
+            next_step: now + STEP,
+            updates: VecDeque::new(),
+            next_update: now,
+        });
+    }
+
+    /// Its tasks go on, linked or not. Returns what it would send.
+    pub(crate) fn step(&mut self, now: Duration) -> Vec<Command> {
+        let Some(agent) = self.id else { return Vec::new() };
+        let stored = Some(std::mem::take(&mut self.stored)).filter(|stored| !stored.is_empty());
+        let mut said = Vec::from_iter(stored.map(|stored| Command::LaunchesStored(agent, stored)));
+        for (handle, task) in &mut self.tasks {
+            if now >= task.next_step {
+                task.next_step = now + STEP;
+                if task.step() {
+                    self.finished.push(task.held.name.clone());
+                }
+            }
+            if let Some(update) = task.updates.front().filter(|_| now >= task.next_update) {
+                let latest = Some(task.held.state).filter(|latest| *latest != update.state);
+                let status = Box::new(TaskStatus { latest, ..update.clone() });
+                said.push(Command::Status { agent, task: *handle, status });
+                task.next_update = now + REPEAT;
+            }
+        }
+        said
+    }
+}

@@ -1,0 +1,59 @@
+//! Each task of an array runs once, whichever leader dies.
+
+use crate::{Planted, Violation, descriptions, world::World};
+use headroom_core::resources::Amounts;
+use std::time::Duration;
+
+const LONGEST: Duration = Duration::from_secs(600);
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Scenario {
+    pub(crate) size: u32,
+    pub(crate) agents: usize,
+    /// How often in a thousand steps the leader dies.
+    pub(crate) deaths: u32,
+    pub(crate) planted: Option<Planted>,
+}
+
+impl Scenario {
+    pub(crate) const fn small(planted: Option<Planted>) -> Self {
+        Self { size: 60, agents: 2, deaths: 60, planted }
+    }
+
+    /// Returns the real time that the leaders have taken.
+    pub(crate) fn run(&self, seed: u64) -> Result<Duration, Violation> {
+        let mut world = World::new(seed, self.agents, Amounts::of(800, 64_000_000), self.planted);
+        world.leader.submit(descriptions::framework(None, vec![descriptions::array(self.size)]))?;
+        while !world.leader.machine.state().frameworks.is_empty() && world.now < LONGEST {
+            if world.seed.per_mille(self.deaths) {
+                world.doom_leader();
+            }
+            world.advance()?;
+        }
+        let mut names: Vec<_> = world.agents.iter().flat_map(|agent| &agent.finished).collect();
+        names.sort_unstable();
+        if let Some(twice) = names.windows(2).find(|pair| pair[0] == pair[1]) {
+            return Err(Violation::Twice { task: twice[0].clone(), at: world.now });
+        }
+        if names.len() != self.size as usize || world.now >= LONGEST {
+            return Err(Violation::NotSettled { right: names.len(), wrong: None });
+        }
+        Ok(world.deciding)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn first_violation(planted: Option<Planted>) -> Option<Violation> {
+        (0..10).find_map(|seed| Scenario::small(planted).run(seed).err())
+    }
+
+    #[test]
+    fn each_index_runs_once_only_because_its_end_is_stored() {
+        assert_eq!(first_violation(None), None);
+        let found = first_violation(Some(Planted::NothingStored));
+        assert!(matches!(found, Some(Violation::Twice { .. })), "{found:?}");
+    }
+}

@@ -1,0 +1,171 @@
+//! `cargo xtask sim jobs`: the allocator's real keepers and its real core, with simulated agents and time.
+#![forbid(unsafe_code)]
+
+mod agent;
+mod array;
+mod descriptions;
+mod leader;
+mod services;
+mod sizes;
+mod world;
+
+use clap::{Parser, Subcommand, ValueEnum};
+use headroom_core::resources::Amounts;
+use headroom_sim::trace::{self, Format, Reading, Resource};
+use services::Weather;
+use std::{
+    error::Error,
+    fmt::Display,
+    path::{Path, PathBuf},
+    process::ExitCode,
+    time::Duration,
+};
+
+/// What a trace's 100 % stand for.
+const WHOLE: Amounts = Amounts::of(2_000, 2_048_000);
+const SERVICES: usize = 20;
+
+/// Runs jobs in a simulated cluster
+#[derive(Debug, Parser)]
+#[command(bin_name = "cargo xtask sim jobs")]
+struct Arguments {
+    #[command(subcommand)]
+    run: Run,
+    /// Break something, to see a check fail
+    #[arg(long, global = true)]
+    plant: Option<Planted>,
+    /// Print all that keepers hear and call
+    #[arg(long, global = true)]
+    verbose: bool,
+}
+
+#[derive(Debug, Subcommand)]
+enum Run {
+    /// Small clusters under random faults
+    Faults {
+        #[arg(long, default_value_t = 0)]
+        first_seed: u64,
+        #[arg(long, default_value_t = 1_000)]
+        seeds: u64,
+    },
+    /// 1,000 services of 3 on 100 agents are all changed, and leaders die
+    Update,
+    /// An array of 10,000 on 100 agents
+    Array,
+    /// 20 services without sizes use what Google's trace says (format gcd)
+    Sizes {
+        trace: PathBuf,
+        /// So many runs, each with other services from all over the trace
+        #[arg(long, default_value_t = 5)]
+        runs: usize,
+    },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Planted {
+    /// The instances of a service are replaced together
+    AllAtOnce,
+    /// A new leader takes all tasks for lost
+    Hasty,
+    /// No task is ended
+    NoKills,
+    /// A change that does not get well stays
+    NoWayBack,
+    /// What keepers store is not durable
+    NothingStored,
+    /// Sizes stay as they were guessed
+    NoResizes,
+}
+
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+enum Violation {
+    #[error("only {serve} instances of service {service} serve at {at:?}")]
+    TooFew { service: usize, serve: usize, at: Duration },
+    #[error("task {task} runs twice at {at:?}")]
+    Twice { task: String, at: Duration },
+    #[error("in the end, {right} tasks are as they should be; one that is not: {wrong:?}")]
+    NotSettled { right: usize, wrong: Option<String> },
+    #[error("refused: {0}")]
+    Refused(String),
+}
+
+impl Violation {
+    fn refused(why: impl Display) -> Self {
+        Self::Refused(why.to_string())
+    }
+}
+
+fn main() -> ExitCode {
+    let Arguments { run, plant: planted, verbose } = Arguments::parse();
+    leader::IS_TRACED.store(verbose, std::sync::atomic::Ordering::Relaxed);
+    let ran = match run {
+        Run::Faults { first_seed, seeds } => faults(first_seed..first_seed + seeds, planted),
+        Run::Update => update(planted),
+        Run::Array => placements(planted),
+        Run::Sizes { trace, runs } => days(&trace, runs, planted),
+    };
+    ran.inspect_err(|error| eprintln!("error: {error}"))
+        .map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
+}
+
+type Ran = Result<(), Box<dyn Error>>;
+
+fn faults(seeds: std::ops::Range<u64>, planted: Option<Planted>) -> Ran {
+    let mut leaders = 0;
+    for seed in seeds.clone() {
+        let failed = |what, violation| format!("seed {seed}, {what}: {violation}");
+        let scenario = services::Scenario::of_seed(seed, planted);
+        leaders += scenario.run(seed).map_err(|it| failed("services", it))?.leaders;
+        array::Scenario::small(planted).run(seed).map_err(|it| failed("array", it))?;
+    }
+    println!("seeds {seeds:?}: no violation; services had {leaders} leaders");
+    Ok(())
+}
+
+fn update(planted: Option<Planted>) -> Ran {
+    let weather = Weather::Leaders;
+    let scenario =
+        services::Scenario { services: 1_000, agents: 100, weather, has_sick: false, planted };
+    let services::Outcome { leaders, took, fewest } = scenario.run(0)?;
+    println!("{leaders} leaders; at least {fewest} of 3 served; all in order after {took:?}");
+    Ok(())
+}
+
+fn placements(planted: Option<Planted>) -> Ran {
+    let scenario = array::Scenario { size: 10_000, agents: 100, deaths: 0, planted };
+    let mut times = (0..5).map(|seed| scenario.run(seed)).collect::<Result<Vec<_>, _>>()?;
+    times.sort_unstable();
+    let rate = f64::from(scenario.size) / times[times.len() / 2].as_secs_f64();
+    println!("{rate:.0} placements a second, with their ends; the median of {times:.2?}");
+    Ok(())
+}
+
+fn days(path: &Path, runs: usize, planted: Option<Planted>) -> Ran {
+    let read = |resource| {
+        trace::read(path, &Reading { format: Format::Gcd, resource, step: None, only: None })
+    };
+    let (cpus, memory) = (read(Resource::Cpu)?, read(Resource::Memory)?);
+    let service = |(cpus, memory): (&trace::Series, &trace::Series)| {
+        let part = |of: u64, used: f32, limit: f32| (of as f64 * f64::from(used / limit)) as u64;
+        let both = cpus.used.iter().zip(&memory.used).map(|(busy, full)| {
+            let mib = part(WHOLE.memory_milli_mib(), *full, memory.limit);
+            Amounts::of(part(WHOLE.cpus_milli(), *busy, cpus.limit), mib)
+        });
+        both.collect()
+    };
+    for run in 0..runs {
+        let all = cpus.series.iter().zip(&memory.series);
+        let apart = (cpus.series.len() / SERVICES).max(1);
+        let services = all.skip(run * apart / runs).step_by(apart).take(SERVICES).map(service);
+        let recording = sizes::Recording { step: cpus.step, services: services.collect() };
+        let outcome = recording.run(Duration::from_secs(1), planted)?;
+        println!(
+            "held per used (CPUs, memory) {:.2?}; use above the size {:.4?}; ends for memory \
+             (first hour, later) {:?}",
+            outcome.held_per_used(),
+            outcome.uncovered_share(),
+            outcome.memory_ends
+        );
+    }
+    Ok(())
+}
