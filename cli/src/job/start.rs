@@ -153,6 +153,7 @@ fn outcome(job: &Known) -> Option<u8> {
     }
     if job.is_up() && !job.undone.is_empty() {
         output::note(format!("{}, so {} runs as before the change", job.undone, job.name));
+        output::note("`headroom ps --all --json` has the whole message of each end");
         return Some(exit::FAILURE);
     }
     job.is_up().then_some(exit::OK)

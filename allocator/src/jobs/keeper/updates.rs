@@ -59,12 +59,7 @@ impl Keeper {
             return;
         }
         if handle.is_some_and(|handle| self.job.counted_handles.contains(&handle.number())) {
-            // An earlier keeper may have launched it again since. Only the core can tell.
-            if status.uuid.is_some() && status.state.is_terminal() {
-                let named = vec![(status.name, ExpectedAgent::Any)];
-                heard.acknowledgements.push(Command::Reconcile(self.caller, named));
-            }
-            return;
+            return self.repeated(status, heard);
         }
         instance.handle = handle.or(instance.handle);
         let status = status_out(status);
@@ -83,14 +78,27 @@ impl Keeper {
         self.note(at, news, status.reason() == v1::Reason::Reconciliation);
     }
 
+    /// An update of a launch whose end an earlier keeper has counted.
+    fn repeated(&mut self, status: TaskStatus, heard: &mut Heard) {
+        if !status.state.is_terminal() {
+            // It was lost, and has returned to a later leader. Nobody knows its description any more.
+            self.kill_named(status.name, "it was given up");
+        } else if status.uuid.is_some() {
+            // That keeper may have launched it again since. Only the core can tell.
+            let named = vec![(status.name, ExpectedAgent::Any)];
+            heard.acknowledgements.push(Command::Reconcile(self.caller, named));
+        }
+    }
+
     pub(super) fn note(&mut self, at: usize, news: News, is_answer: bool) {
-        self.has_changed |= self.course.note(self.now, at, news, is_answer);
+        let is_counted = self.course.note(self.now, at, news, is_answer);
+        self.has_changed |= is_counted;
         news::remember(&self.course, at, &mut self.job.tasks[at]);
         if news::is_end(news) && !self.course.stage(self.now, at).has_place() {
             let Instance { handle, ended, due_since, .. } = self.instances[at];
             let starts_again = self.job.tasks[at].end() == v1::JobTaskEnd::Unspecified;
             let counted = &mut self.job.counted_handles;
-            counted.extend(handle.filter(|_| starts_again).map(TaskHandle::number));
+            counted.extend(handle.filter(|_| is_counted && starts_again).map(TaskHandle::number));
             counted.drain(..counted.len().saturating_sub(MAX_COUNTED));
             self.instances[at] =
                 Instance { ended: handle.max(ended), due_since, ..Instance::default() };
