@@ -115,7 +115,9 @@ pub(crate) fn summary(nodes: &[AgentState]) -> Option<String> {
     let largest = owners
         .iter()
         .max_by(|a, b| a.used_cpus.unwrap_or(0.0).total_cmp(&b.used_cpus.unwrap_or(0.0)))?;
-    let waits = sum(|owner| owner.wait_ms).map(|wait_ms| {
+    // A share of next to nothing would only alarm.
+    let is_telling = |wait_ms: &f64| cpus + wait_ms / 1e3 >= 0.01;
+    let waits = sum(|owner| owner.wait_ms).filter(is_telling).map(|wait_ms| {
         format!("; they waited {:.1} % of the time for one", 100.0 * waited(wait_ms, cpus))
     });
     Some(format!(
