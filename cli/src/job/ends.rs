@@ -24,11 +24,15 @@ pub(crate) async fn wait(
     name: &str,
     output: Output,
 ) -> Result<Option<Ending>, Failure> {
-    let (mut patience, mut id) = (Patience::default(), String::new());
+    let (mut patience, mut id, mut was_over) = (Patience::default(), String::new(), false);
     loop {
         match listing::one(client, name).await {
-            Ok(job) if job.is_over() => break id = job.framework_id,
-            Ok(job) => (patience, id) = (Patience::default(), job.framework_id),
+            // A gang is over for a moment before it starts again.
+            Ok(job) if job.is_over() && was_over => break,
+            Ok(job) => {
+                was_over = job.is_over();
+                (patience, id) = (Patience::default(), job.framework_id);
+            }
             Err(Failure::NotFound { .. }) => break,
             Err(failure) if failure.is_temporary() && patience.bears(output) => {}
             Err(failure) => return Err(failure),
