@@ -21,6 +21,8 @@ const LANES: usize = 2;
 const SLOWEST: usize = 20;
 /// The package whose tests start the whole product.
 const PRODUCT: &str = "tests";
+/// This program needs idle CPUs, so it runs alone.
+const ALONE: &str = "lend_only-";
 
 /// A test program, and its package's directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -63,8 +65,13 @@ struct Results {
 
 /// Runs the programs, each with these variables. Prints the output of each when it has ended.
 pub(crate) fn run(programs: Vec<Program>, variables: &[(&str, String)]) -> Result<()> {
-    let waiting = Mutex::new(VecDeque::from(programs));
+    let is_alone = |program: &Program| {
+        program.file.file_name().is_some_and(|name| name.to_string_lossy().starts_with(ALONE))
+    };
+    let (alone, others): (VecDeque<_>, VecDeque<_>) = programs.into_iter().partition(is_alone);
+    let waiting = Mutex::new(others);
     let results = Mutex::new(Results::default());
+    alone.iter().for_each(|program| run_one(program, variables, &results));
     thread::scope(|scope| {
         for _ in 0..LANES {
             scope.spawn(|| {
