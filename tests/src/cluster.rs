@@ -270,6 +270,16 @@ impl Cluster {
         self.start(line).done()
     }
 
+    /// As [`Self::headroom`], for a command that has to succeed. Returns its output.
+    ///
+    /// # Panics
+    /// It fails.
+    pub fn well(&self, line: &[&str]) -> String {
+        let done = self.headroom(line);
+        assert_eq!(done.code, 0, "{line:?}: {done:?}");
+        done.out
+    }
+
     /// Runs `headroom run` with these arguments and waits until it ends. The task gets 64 MiB
     /// unless the arguments say otherwise.
     #[must_use]

@@ -28,12 +28,6 @@ services:
     deploy: {placement: {constraints: [node.hostname == near]}}
 ";
 
-fn well(cluster: &Cluster, line: &[&str]) -> String {
-    let done = cluster.headroom(line);
-    assert_eq!(done.code, 0, "{line:?}: {done:?}");
-    done.out
-}
-
 /// Joins as the node `far`, and returns with its agent.
 fn join(workspace: &Workspace, docker: &Docker, invitation: &str) -> Daemon {
     let mut command = program("headroom");
@@ -87,18 +81,18 @@ fn services_find_each_other_across_a_drain_and_the_loss_of_a_node() {
 
 fn moves(cluster: &Cluster, network: &Network, near: &Docker, far: &Docker) {
     let file = cluster.workspace.write("compose.yaml", &CHAIN.replace("IMAGE", IMAGE));
-    well(cluster, &["job", "run", &file.display().to_string()]);
+    cluster.well(&["job", "run", &file.display().to_string()]);
     assert!(answers(cluster));
     let send_away = || {
-        well(cluster, &["deactivate", "near"]);
-        well(cluster, &["job", "restart", "chain", "api"]);
+        cluster.well(&["deactivate", "near"]);
+        cluster.well(&["job", "restart", "chain", "api"]);
         wait_until("it runs on the other machine", || has_api(far) && !has_api(near));
         wait_until("it answers from there", || answers(cluster));
-        well(cluster, &["reactivate", "near"]);
+        cluster.well(&["reactivate", "near"]);
     };
     send_away();
-    assert_eq!(well(cluster, &["exec", "chain-api-1", "cat", "/tmp/index.html"]), "stored\n");
-    well(cluster, &["drain", "far"]);
+    assert_eq!(cluster.well(&["exec", "chain-api-1", "cat", "/tmp/index.html"]), "stored\n");
+    cluster.well(&["drain", "far"]);
     wait_until("it has left", || {
         let (was_there, has_arrived) = (has_api(far), has_api(near));
         assert!((was_there || has_arrived) && answers(cluster), "also while it moves");
@@ -116,6 +110,6 @@ fn moves(cluster: &Cluster, network: &Network, near: &Docker, far: &Docker) {
     network.heal(0, Link::Agents);
     wait_until("the replaced instance ends", || !has_api(far));
     assert!(has_api(near) && answers(cluster));
-    well(cluster, &["job", "stop", "chain"]);
+    cluster.well(&["job", "stop", "chain"]);
     cluster.wait_until_empty();
 }

@@ -4,12 +4,6 @@ use std::{fs, os::unix::fs::symlink, process::Command};
 
 use headroom_tests::{Cluster, Docker, Done, IMAGE, Settings, Started, can_run, wait_until};
 
-fn well(cluster: &Cluster, line: &[&str]) -> String {
-    let done = cluster.headroom(line);
-    assert_eq!(done.code, 0, "{line:?}: {done:?}");
-    done.out
-}
-
 /// Runs a line of the shell, in which `$H` is the command.
 fn shell(cluster: &Cluster, line: &str) -> Done {
     let program = cluster.command(&[]).get_program().display().to_string();
@@ -34,7 +28,7 @@ fn can_be_visited(cluster: &Cluster, task: &str, dir: &str) {
     let there = format!("{task}:{dir}");
     let line = format!("mkdir -p a/b; echo ü > 'a/b/c d'; $H cp a {there} && $H cp {there}/a back");
     assert_eq!(shell(cluster, &line).code, 0);
-    assert_eq!(well(cluster, &["exec", task, "cat", &format!("{dir}/a/b/c d")]), "ü\n");
+    assert_eq!(cluster.well(&["exec", task, "cat", &format!("{dir}/a/b/c d")]), "ü\n");
     let back = fs::read_to_string(cluster.workspace.path().join("back/b/c d"));
     assert_eq!(back.expect("the copy"), "ü\n");
     let done = shell(cluster, &format!("$H cp {there}/missing ."));
@@ -50,7 +44,7 @@ fn a_visitor_of_a_process_can_do_what_the_task_can_and_no_more() {
     let line = ["--user", "nobody", "--env", "WORD=its own", "--", "sleep", "1000"];
     let run = cluster.run_named("host", &line);
     can_be_visited(&cluster, "host", ".");
-    assert_eq!(well(&cluster, &["exec", "host", "--", "id", "-un"]), "nobody\n");
+    assert_eq!(cluster.well(&["exec", "host", "--", "id", "-un"]), "nobody\n");
     assert_eq!(cluster.headroom(&["exec", "host", "no-such-program"]).code, 127);
 
     let secret = cluster.workspace.write("secret", "of root");
@@ -66,7 +60,7 @@ fn a_visitor_of_a_process_can_do_what_the_task_can_and_no_more() {
     drop(visitor);
     wait_until("it ends with its caller", || cluster.task_pids() == alone);
 
-    well(&cluster, &["kill", "host"]);
+    cluster.well(&["kill", "host"]);
     let _ = run.done();
     assert_eq!(shell(&cluster, "$H cp 'host:a/b/c d' result && cat result").out, "ü\n");
     assert!(cluster.headroom(&["exec", "host", "id"]).err.contains("has ended"));
@@ -79,7 +73,7 @@ fn a_container_is_visited_inside_its_image() {
     let line = ["--docker", IMAGE, "--env", "WORD=its own", "--", "sleep", "1000"];
     let _run = cluster.run_named("boxed", &line);
     can_be_visited(&cluster, "boxed", "/tmp");
-    assert_eq!(well(&cluster, &["exec", "boxed", "cat", "/marker"]), "in the image\n");
+    assert_eq!(cluster.well(&["exec", "boxed", "cat", "/marker"]), "in the image\n");
 }
 
 #[test]

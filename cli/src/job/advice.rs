@@ -118,7 +118,7 @@ pub(super) async fn advise(
 ) -> Result<(), Failure> {
     let cluster = client.cluster_and_jobs().await?;
     let jobs = match &args.job {
-        Some(name) => vec![listing::one(client, name).await?],
+        Some(name) => vec![listing::one_in(&cluster, name)?],
         None => listing::all_in(&cluster),
     };
     let of_job = jobs

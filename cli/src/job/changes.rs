@@ -9,7 +9,7 @@ use super::proposal;
 use crate::client::{Client, Subject, Translate as _};
 use crate::failure::Failure;
 
-/// So many tasks or nodes are named in a line.
+/// Maximum number of tasks or nodes in a line.
 const MAX_NAMED: usize = 6;
 
 #[derive(Debug, Serialize)]

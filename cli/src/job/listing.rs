@@ -192,17 +192,17 @@ pub(super) fn all_in(cluster: &Cluster) -> Vec<Known> {
 }
 
 /// The project with this name.
-pub(super) async fn project(client: &Client, name: &str) -> Result<Option<Known>, Failure> {
-    Ok(project_in(&client.cluster_and_jobs().await?, name))
-}
-
 pub(super) fn project_in(cluster: &Cluster, name: &str) -> Option<Known> {
     all_in(cluster).into_iter().find(|known| known.is_project && known.name == name)
 }
 
 /// The job with this name.
 pub(crate) async fn one(client: &Client, name: &str) -> Result<Known, Failure> {
-    let found = all(client).await?.into_iter().find(|known| known.name == name);
+    one_in(&client.cluster_and_jobs().await?, name)
+}
+
+pub(super) fn one_in(cluster: &Cluster, name: &str) -> Result<Known, Failure> {
+    let found = all_in(cluster).into_iter().find(|known| known.name == name);
     found.ok_or_else(|| Failure::NotFound {
         kind: "job",
         name: name.to_owned(),

@@ -8,7 +8,7 @@ use headroom_proto::v1::{EndedTask, GetEndedRequest, Reason, TaskState};
 use crate::client::{Client, Subject, Translate as _};
 use crate::failure::Failure;
 
-/// So many of the latest runs count.
+/// Maximum number of runs that count.
 const LAST_RUNS: usize = 20;
 /// The start of a shorter run hides what it uses.
 const SHORTEST_MS: u64 = 1_000;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use headroom_jobs::compose::{MountSource, Project, Service};
 use headroom_proto::v1::{AgentState, ReachedService, ServiceNames};
 
-/// A job names at most so many nodes for a task: its description has a bound.
+/// Maximum number of nodes named for a task: a job's description has a bound.
 const MAX_HOSTNAMES: usize = 32;
 
 /// The nodes of the cluster, for a project that may use several.

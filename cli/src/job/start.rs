@@ -120,7 +120,7 @@ async fn follow((name, id): (&str, &str), client: &Client, output: Output) -> Re
     let (mut told, mut pause) = (BTreeMap::new(), FIRST_LOOK);
     let mut explain_at = Some(Instant::now() + EXPLAIN_AFTER);
     loop {
-        let Some(job) = listing::project(client, name).await? else {
+        let Some(job) = listing::project_in(&client.cluster_and_jobs().await?, name) else {
             // All its tasks had an end.
             output::note(format!("{name} has ended; `headroom ps -a` lists its tasks"));
             let has_failed =
