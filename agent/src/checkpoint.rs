@@ -11,7 +11,7 @@ pub use document::{
     load, load_or_quarantine, load_or_quarantine_up_to, load_or_set_aside, save, save_compact,
     save_volatile,
 };
-pub(crate) use document::{save_bytes, save_bytes_volatile};
+pub(crate) use document::{overwrite, save_bytes, save_bytes_volatile};
 pub use error::CheckpointError;
 pub use format::FORMAT;
 pub use inspection::inspect;

@@ -12,14 +12,13 @@ use clap::{Args, ValueEnum};
 use headroom_core::reservation::Parts;
 use headroom_daemon::log::Log;
 use headroom_discovery::{Allocators, settings_fault};
-use headroom_node::forecast::HeadroomSettings;
+use headroom_node::forecast;
 use serde::Deserialize;
 use std::{
     collections::BTreeMap,
     fs,
     ops::RangeInclusive,
     path::{Path, PathBuf},
-    time::Duration,
 };
 use thiserror::Error;
 
@@ -199,12 +198,12 @@ impl Default for Config {
             ebpf_slots: DEFAULT_SLOTS,
             reclaim: Switch::On,
             recover: Recover::default(),
-            forecast_target: 0.01,
-            forecast_horizon_s: 600,
-            forecast_memory_horizon_s: 3_600,
-            forecast_young_s: 600,
-            forecast_average_s: 10,
-            forecast_memory_young_s: 7_200,
+            forecast_target: forecast::Settings::DEFAULT.target,
+            forecast_horizon_s: forecast::Settings::DEFAULT.horizon_s,
+            forecast_memory_horizon_s: forecast::Settings::DEFAULT.memory_horizon_s,
+            forecast_young_s: forecast::Settings::DEFAULT.young_s,
+            forecast_average_s: forecast::Settings::DEFAULT.average_s,
+            forecast_memory_young_s: forecast::Settings::DEFAULT.memory_young_s,
             pids_limit: 32_768,
             executor_registration_timeout_s: 60,
             docker_socket: docker::DEFAULT_SOCKET.into(),
@@ -449,24 +448,16 @@ impl Config {
         }
     }
 
-    /// How the node's peaks of CPU are predicted: for a short time, as CPU is taken back at once.
+    /// How the node's peaks are predicted.
     #[must_use]
-    pub fn cpu_forecast(&self) -> HeadroomSettings {
-        self.forecast(&[self.forecast_horizon_s], self.forecast_young_s)
-    }
-
-    /// And those of memory: for a short time until enough was seen for a long one.
-    #[must_use]
-    pub fn memory_forecast(&self) -> HeadroomSettings {
-        let horizons = [self.forecast_horizon_s, self.forecast_memory_horizon_s];
-        self.forecast(&horizons, self.forecast_memory_young_s)
-    }
-
-    fn forecast(&self, horizons: &[u64], young_s: u64) -> HeadroomSettings {
-        HeadroomSettings {
-            horizons: horizons.iter().map(|seconds| Duration::from_secs(*seconds)).collect(),
+    pub const fn forecast(&self) -> forecast::Settings {
+        forecast::Settings {
             target: self.forecast_target,
-            young: Duration::from_secs(young_s),
+            horizon_s: self.forecast_horizon_s,
+            memory_horizon_s: self.forecast_memory_horizon_s,
+            young_s: self.forecast_young_s,
+            memory_young_s: self.forecast_memory_young_s,
+            average_s: self.forecast_average_s,
         }
     }
 }

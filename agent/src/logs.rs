@@ -5,9 +5,13 @@
 
 use crate::{
     beneath,
-    containers::Layout,
+    containers::{
+        Launch, Layout,
+        docker::{Daemon, DockerError},
+    },
     outputs::{Cuts, STREAMS, numbered},
     supervisor::{EXIT_FILE, SupervisorError, SupervisorHandle},
+    visit,
 };
 use headroom_proto::v1 as wire;
 use nix::{
@@ -24,6 +28,7 @@ use std::{
     time::Duration,
 };
 use thiserror::Error;
+use tokio::runtime::Handle;
 
 /// The longest piece that one answer carries.
 pub const MAX_CHUNK_BYTES: u32 = 256 * 1_024;
@@ -45,6 +50,8 @@ enum LogError {
     Read { path: PathBuf, source: io::Error },
     #[error("cannot signal the task: {0}")]
     Signal(SupervisorError),
+    #[error("cannot signal the task: {0}")]
+    Docker(DockerError),
 }
 
 /// Answers a request; the answer carries what went wrong.
@@ -114,7 +121,15 @@ fn find(layout: &Layout, request: &wire::ReadFile) -> Result<(PathBuf, String), 
 /// Sends a signal to the task's main process.
 fn signal(layout: &Layout, request: &wire::ReadFile) -> Result<(), LogError> {
     let (_, id) = find(layout, request)?;
-    let supervisor = SupervisorHandle::open(&layout.container(&id));
+    let dir = layout.container(&id);
+    let own =
+        |it: &Launch| it.spec.task == request.task_id && it.spec.framework == request.framework_id;
+    if let Some(docker) = visit::running(&dir).filter(own).and_then(|launch| launch.docker) {
+        let send =
+            async { Daemon::connect(&docker.socket).await?.signal(&id, request.signal).await };
+        return Handle::current().block_on(send).map_err(LogError::Docker);
+    }
+    let supervisor = SupervisorHandle::open(&dir);
     supervisor
         .and_then(|supervisor| supervisor.signal_main(request.signal))
         .map_err(LogError::Signal)

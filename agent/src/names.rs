@@ -1,9 +1,8 @@
 //! Names in the settings that the allocator would refuse, and the agent with them, for ever.
 
+use headroom_core::names::MAX_NAME_BYTES;
 use std::collections::BTreeMap;
 
-/// As for all names.
-const MAX_BYTES: usize = 255;
 /// Maximum number of attributes of a node.
 const MAX_ATTRIBUTES: usize = 128;
 
@@ -41,9 +40,9 @@ pub(crate) fn check_attributes(attributes: &BTreeMap<String, String>) -> Result<
 }
 
 fn check_text(text: &str) -> Result<(), String> {
-    if text.len() > MAX_BYTES {
+    if text.len() > MAX_NAME_BYTES {
         let start: String = text.chars().take(40).collect();
-        return Err(format!("{start:?}... has {} bytes, at most {MAX_BYTES} fit", text.len()));
+        return Err(format!("{start:?}... has {} bytes, at most {MAX_NAME_BYTES} fit", text.len()));
     }
     if text.contains(char::is_control) {
         return Err(format!("{text:?} has a control character"));

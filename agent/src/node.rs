@@ -2,6 +2,7 @@
 
 use crate::{cgroup::Hierarchy, config::Config, files::memory_info};
 use headroom_core::resources::Amounts;
+use headroom_core::resources::MIB;
 use headroom_proto::v1 as wire;
 use nix::{
     sched::{CpuSet, sched_getaffinity},
@@ -10,7 +11,6 @@ use nix::{
 };
 use std::thread::available_parallelism;
 
-const MIB: f64 = (1 << 20) as f64;
 /// Memory reserved for the system, as in Mesos' agent. A node with little memory keeps half.
 const MEMORY_KEPT_MIB: f64 = 1_024.0;
 /// Disk reserved for the system. A small disk keeps half.

@@ -32,7 +32,6 @@ pub use histogram::WaitHistogram;
 use interrupt::Interrupters;
 pub use key::{CgroupKey, Counters, MAX_CGROUPS_PER_TASK};
 use mover::Mover;
-pub use object::{ProgramCost, ProgramTiming};
 use object::{Settings, Size};
 pub use rung::{CgroupLayout, Rung};
 pub use sched::{SchedCounters, SchedHealth, SchedKey};
@@ -310,26 +309,6 @@ impl Probe {
     /// The rung of this node.
     pub fn rung(&self) -> Rung {
         Rung::of(self.sched.is_some(), self.layout)
-    }
-
-    /// The program's own health counters. `None` if scheduling is not measured.
-    pub fn health(&self) -> Option<SchedHealth> {
-        self.sched.as_ref().map(sched::Sched::health)
-    }
-
-    /// While the returned guard exists, the kernel measures the run time of all eBPF programs. This
-    /// costs every program two clock reads per run, so keep the guard only for seconds.
-    pub fn time_programs(&self) -> Result<ProgramTiming, LoadError> {
-        ProgramTiming::start()
-    }
-
-    /// Run time and number of runs of the loaded programs.
-    pub fn costs(&self) -> Vec<ProgramCost> {
-        let Some(ebpf) = &self.ebpf else { return Vec::new() };
-        [sched::PROGRAM, block::PROGRAM]
-            .into_iter()
-            .filter_map(|name| object::cost(ebpf, name))
-            .collect()
     }
 }
 

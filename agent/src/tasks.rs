@@ -13,6 +13,7 @@ mod launching;
 pub(crate) mod message;
 mod peers;
 mod recovery;
+mod removing;
 mod reporting;
 mod resizing;
 mod view;
@@ -25,7 +26,7 @@ pub use view::{MAX_ENDED, TaskView, View};
 use crate::{
     clock::{now, unix_ms},
     config::Config,
-    containers::{Container, ContainerError, Containerizer, Remover, destroy_volume, docker},
+    containers::{Container, ContainerError, Containerizer, Remover, docker},
     environment::Place,
     executors::{ExecutorSession, Node},
     gpus::GpuTable,
@@ -47,7 +48,6 @@ use tokio::{
     task::yield_now,
     time::{MissedTickBehavior, interval},
 };
-use tracing::{error, info};
 use uuid::Uuid;
 use weight::Weight;
 
@@ -94,6 +94,8 @@ pub struct TaskManager {
     containerizer: Containerizer,
     docker_leftovers: docker::Sweeper,
     remover: Remover,
+    /// Containers whose documents the remover has not heard of, now and at the last tick.
+    forgotten: [usize; 2],
     journal: OrderJournal,
     gpus: GpuTable,
     ended: view::Ended,
@@ -131,6 +133,7 @@ impl TaskManager {
             place: Place { endpoint, agent_id, ip: address.map(|address| address.ip()) },
             docker_leftovers: containerizer.sweeper(),
             remover: containerizer.remover()?,
+            forgotten: [0; 2],
             journal: OrderJournal::open(containerizer.layout()),
             containerizer,
             gpus,
@@ -174,6 +177,7 @@ impl TaskManager {
                 _ = tick.tick() => {
                     self.apply(Input::Tick);
                     self.weigh();
+                    self.remove_forgotten();
                     // After a slow one, the orders come first.
                     tick.reset();
                 }
@@ -272,20 +276,5 @@ impl TaskManager {
         }
         // Those that are left were for tasks that the agent has already.
         self.ordered.clear();
-    }
-
-    fn destroy_volume(&self, order: wire::DestroyVolume) {
-        let wire::DestroyVolume { role, volume_id, .. } = order;
-        match destroy_volume(self.containerizer.layout(), &role, &volume_id) {
-            Ok(()) => {
-                info!(role, volume = volume_id, "destroyed a volume");
-                let destroyed = wire::VolumeDestroyed { role, volume_id };
-                // Without this answer the allocator repeats the order when the agent reconnects.
-                let destroyed = wire::agent_message::Message::VolumeDestroyed(destroyed);
-                let _ = self.outputs.messages.try_send(destroyed);
-            }
-            Err(fault) => error!(role, volume = volume_id, "cannot destroy a volume: {fault}"),
-        }
-        self.remover.wake();
     }
 }

@@ -96,7 +96,7 @@ async fn visit(order: wire::OpenExec, layout: &Layout, caller: &mut Caller) -> R
     }
 }
 
-fn running(dir: &Path) -> Option<Launch> {
+pub(crate) fn running(dir: &Path) -> Option<Launch> {
     let runs = ![STARTING_FILE, EXIT_FILE].iter().any(|name| dir.join(name).exists());
     checkpoint::load(&dir.join(SPEC_FILE)).ok().flatten().filter(|_| runs)
 }

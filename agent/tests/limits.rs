@@ -2,6 +2,7 @@
 
 mod support;
 
+use headroom_agent::{checkpoint::CheckpointError, supervisor::SupervisorError};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -55,7 +56,6 @@ fn a_full_state_directory_refuses_launches_with_its_path_and_space() {
     let layout = Layout::new(small.0.path());
     let containers = Containerizer::new(layout, exe(), None).expect("containerizer");
     let error = containers.launch(&shell("true")).expect_err("full");
-    assert!(error.is_full());
     let ContainerError::StateDirFull { path, free_bytes, .. } = &error else { panic!("{error}") };
     assert_eq!(path, small.0.path());
     assert!(*free_bytes <= 8 << 20);
@@ -78,7 +78,11 @@ fn the_exit_of_a_task_that_has_filled_the_disk_is_written() {
     let document = container.dir().join("document.json");
     let value = "x".repeat(8192);
     let error = checkpoint::save(&document, &value).expect_err("full");
-    assert!(error.is_full() && error.to_string().contains("document.json"), "{error}");
+    assert!(
+        matches!(error, CheckpointError::Full { .. })
+            && error.to_string().contains("document.json"),
+        "{error}"
+    );
     assert_eq!(wait_exit(&container).outcome, exited(4));
     std::fs::remove_file(filler).expect("make room");
     checkpoint::save(&document, &value).expect("saved");
@@ -96,7 +100,8 @@ fn a_task_can_be_killed_while_the_disk_is_full() {
     let container = containers.launch(&shell(line)).expect("launch");
     assert!(wait(|| container.sandbox().join("full").exists()));
     let fault = container.kill(Some(0)).expect_err("the grace can't be written down");
-    assert!(fault.is_full(), "{fault}");
+    let ContainerError::Supervisor { source, .. } = &fault else { panic!("{fault}") };
+    assert!(matches!(source, SupervisorError::Checkpoint(CheckpointError::Full { .. })), "{fault}");
     let pid = output(&container, "pid");
     assert!(wait(|| !support::is_there(Path::new(&format!("/proc/{}", pid.trim())))), "it runs on");
     std::fs::remove_file(container.sandbox().join("filler")).expect("make room");

@@ -89,7 +89,8 @@ fn container(given: &v1::Container) -> Option<mesos::ContainerInfo> {
     let network = match docker.network() {
         v1::DockerNetwork::Bridge => Network::Bridge,
         v1::DockerNetwork::None => Network::None,
-        _ => Network::Host,
+        v1::DockerNetwork::User => Network::User,
+        v1::DockerNetwork::Host | v1::DockerNetwork::Unspecified => Network::Host,
     };
     Some(mesos::ContainerInfo {
         r#type: Type::Docker.into(),

@@ -14,12 +14,12 @@ pub(crate) mod task;
 
 use crate::driver::{CallError, Ended};
 use headroom_core::machine::Refusal;
-use std::{fmt::Display, time::Duration};
+pub(crate) use headroom_core::time::millis;
+use std::fmt::Display;
 use thiserror::Error;
 use tonic::Status;
 
-/// Maximum length of names, users, label keys and label values, in bytes.
-pub(crate) const MAX_NAME_BYTES: usize = 255;
+pub(crate) use headroom_core::names::MAX_NAME_BYTES;
 /// Messages for people are cut after this many bytes.
 pub(crate) const MAX_TEXT_BYTES: usize = 4_096;
 /// Maximum number of an agent's attributes and of a task's labels.
@@ -66,11 +66,6 @@ impl From<CallError> for Status {
             },
         }
     }
-}
-
-/// Milliseconds, as on the wire.
-pub(crate) fn millis(duration: Duration) -> u64 {
-    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
 /// The status that ends a stream; `None` if it ends in order.

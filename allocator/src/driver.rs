@@ -340,7 +340,7 @@ impl Driver {
         self.send(Input::Subscribe(Box::new(subscribing))).await?;
         match answered.await.map_err(|_| CallError::Stopped)?? {
             Reply::Framework(id) => Ok((id, feed)),
-            other => Err(owner::unexpected("a subscription", other)),
+            other => Err(owner::unexpected("a subscription", &other)),
         }
     }
 

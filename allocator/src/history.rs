@@ -25,12 +25,12 @@ use headroom_core::{
     roles::RoleSlot,
     tasks::{EndedTask, Task, TaskStatus},
 };
+use headroom_daemon::clock::since_1970;
 use offers::Answer;
 use outcomes::Outcomes;
 use std::{
     collections::{BTreeMap, VecDeque},
     sync::Arc,
-    time::{SystemTime, UNIX_EPOCH},
 };
 
 /// Default bounds on ended frameworks and tasks, as in Mesos.
@@ -322,7 +322,7 @@ impl History {
         let last = self.tasks.get(&handle).and_then(|history| history.statuses.last());
         if last.is_none_or(|last| last.state != ended.status.state) {
             // Its framework got TASK_LOST, so nobody receives this update.
-            self.updated(&mut ended.status.clone(), now_ms);
+            self.updated(&mut TaskStatus::clone(&ended.status), now_ms);
         }
         let (task, task_history) = (Arc::clone(&ended.task), self.task_history(handle));
         let role = Arc::clone(&ended.role);
@@ -404,6 +404,5 @@ pub(crate) fn role_name(state: &State, slot: RoleSlot) -> Arc<str> {
 
 /// Milliseconds since 1970.
 pub(crate) fn now_ms() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
+    headroom_core::time::millis(since_1970())
 }

@@ -26,6 +26,7 @@ use headroom_core::{
     command::Command,
     machine::Refusal,
 };
+use headroom_daemon::clock::since_1970;
 use headroom_daemon::log::AUDIT;
 use headroom_discovery::EnsembleUrl;
 use headroom_proto::v1::{self, access_server::Access as Service};
@@ -33,7 +34,7 @@ use headroom_trust::Fingerprint;
 use std::{
     net::SocketAddr,
     sync::Arc,
-    time::{Duration, SystemTime, UNIX_EPOCH},
+    time::{Duration, UNIX_EPOCH},
 };
 use tonic::{Request, Response, Status};
 use tracing::info;
@@ -53,7 +54,7 @@ pub(crate) struct AccessService {
 
 /// The time, in seconds since 1970.
 pub(crate) fn now_s() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs()
+    since_1970().as_secs()
 }
 
 impl AccessService {

@@ -257,12 +257,12 @@ impl Rights {
             self.complete(&mut info.user);
             info.roles.iter().try_for_each(|role| self.principal.may(Action::UseRole(role)))?;
         }
-        if !matches!(command, Command::Operate { .. }) {
+        if !matches!(command, Command::Accept { .. }) {
             return Ok(command);
         }
         let (rights, framework_user) = (self.clone(), self.framework_user(caller.framework).await?);
         let checked = spawn_blocking(move || {
-            if let Command::Operate { actions, .. } = &mut command {
+            if let Command::Accept { actions, .. } = &mut command {
                 if let Some(named) = rights.principal.named() {
                     operations::check(named, actions)?;
                 }

@@ -28,6 +28,7 @@ const INDEX: &str = concat!(
 
 /// The media type of `prometheus-client`'s output: OpenMetrics text.
 const METRICS_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
+const PLAIN_METRICS_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 #[derive(Clone)]
 struct Pages {
@@ -56,21 +57,39 @@ async fn index(headers: HeaderMap) -> Response {
     if page::is_wanted(&headers) { page::answer(&headers) } else { INDEX.into_response() }
 }
 
-async fn metrics_page(State(web): State<Pages>, Extension(rights): Extension<Rights>) -> Response {
+async fn metrics_page(
+    State(web): State<Pages>,
+    Extension(rights): Extension<Rights>,
+    headers: HeaderMap,
+) -> Response {
+    let accepted = headers.get(header::ACCEPT).and_then(|types| types.to_str().ok()).unwrap_or("");
+    let is_plain = accepted.contains("text/plain") && !accepted.contains("openmetrics");
     let ok = web.driver.trouble().is_none();
     let snapshot =
         web.driver.undurable_view().await.map(|view| Snapshot::of(&view, rights.see_others()));
-    let text = match snapshot {
-        Ok(snapshot) => {
-            let text = snapshot.encode(&web.metrics, ok, web.peers.count());
-            text.map_err(|error| error.to_string())
-        }
-        Err(stopped) => Err(stopped.to_string()),
-    };
+    let encode = |snapshot: Snapshot| snapshot.encode(&web.metrics, ok, web.peers.count());
+    let text = snapshot.map_err(|stopped| stopped.to_string());
+    let text = text.and_then(|snapshot| encode(snapshot).map_err(|error| error.to_string()));
     match text {
+        Ok(text) if is_plain => {
+            ([(header::CONTENT_TYPE, PLAIN_METRICS_TYPE)], plain(text)).into_response()
+        }
         Ok(text) => ([(header::CONTENT_TYPE, METRICS_TYPE)], text).into_response(),
         Err(problem) => (StatusCode::SERVICE_UNAVAILABLE, problem + "\n").into_response(),
     }
+}
+
+/// Prometheus' older format describes a counter by the name of its samples, and has no last line.
+fn plain(mut text: String) -> String {
+    let counters =
+        text.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.strip_suffix(" counter"));
+    for name in counters.map(str::to_owned).collect::<Vec<_>>() {
+        for word in ["HELP", "TYPE"] {
+            text =
+                text.replacen(&format!("# {word} {name} "), &format!("# {word} {name}_total "), 1);
+        }
+    }
+    text.strip_suffix("# EOF\n").unwrap_or(&text).to_owned()
 }
 
 async fn health_page(State(web): State<Pages>) -> (StatusCode, String) {
@@ -94,4 +113,17 @@ async fn not_found(headers: HeaderMap) -> Response {
             .into_http::<axum::body::Body>();
     }
     (StatusCode::NOT_FOUND, "not found; / lists the available pages\n").into_response()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_plain_format_describes_counters_by_their_samples() {
+        let gauge = "# HELP kills_now Now.\n# TYPE kills_now gauge\nkills_now 1\n";
+        let counter = |name| format!("# HELP {name} All.\n# TYPE {name} counter\nkills_total 7\n");
+        let open = format!("{gauge}{}# EOF\n", counter("kills"));
+        assert_eq!(plain(open), format!("{gauge}{}", counter("kills_total")));
+    }
 }

@@ -6,18 +6,17 @@ use crate::{
     others::{SERVICES, Services},
     process::{Memory, cpu_time, memory},
     runtime::start,
-    testbed::Testbed,
     wire::{Framework, LONG, connect, next, resources},
 };
 use headroom_proto::v1::{
     self, Event, TaskState, event::Event as Kind, operator_client::OperatorClient,
 };
+use headroom_tests::{Cluster, Settings};
 use nix::unistd::geteuid;
 use serde::Serialize;
 use std::time::{Duration, Instant};
 use tokio::{
     runtime::Builder,
-    signal::unix::{SignalKind, signal},
     time::{sleep, timeout},
 };
 use tonic::Streaming;
@@ -79,84 +78,56 @@ pub fn measure(quick: bool) -> Result<Measured, Fault> {
     }
     let runtime = start(Builder::new_current_thread().enable_all())?;
     // The tasks leave half of it. Memory that they have asked for is not lent in their first two hours.
-    let node_memory = (TASK_MEMORY_MIB * TASKS as f64 * 2.0).to_string();
-    let node_cpus = NODE_CPUS.to_string();
-    let bed = Testbed::start(&[
-        "--cpus",
-        &node_cpus,
-        "--memory-mib",
-        &node_memory,
-        "--forecast-young-s",
-        "2",
-        "--forecast-horizon-s",
-        "3",
-    ])?;
-    let measured = runtime.block_on(async {
-        tokio::select! {
-            measured = measure_on(&bed, quick) => measured,
-            fault = wait_for_interrupt() => Err(fault),
-        }
-    });
-    measured.map_err(|fault| match fault {
+    let memory = TASK_MEMORY_MIB * TASKS as f64 * 2.0;
+    let node = format!("cpus = {NODE_CPUS:.1}\nmemory_mib = {memory:.1}\n");
+    let settings = Settings::default().agent("forecast_young_s = 2\nforecast_horizon_s = 3\n");
+    let cluster = Cluster::start_separately(&settings.agent(&node));
+    runtime.block_on(measure_on(&cluster, quick)).map_err(|fault| match fault {
         Fault::Waited(what) => {
-            Fault::Waited(format!("{what}; the agent's log ends:\n{}", bed.log_tail("agent")))
+            Fault::Waited(format!("{what}; the agent's log:\n{}", cluster.agent().log()))
         }
         other => other,
     })
 }
 
-/// Returns a fault when this process gets SIGTERM or SIGINT, so that the test bed is cleaned up as
-/// after any other fault.
-async fn wait_for_interrupt() -> Fault {
-    let terminate = signal(SignalKind::terminate()).and_then(|terminate| {
-        signal(SignalKind::interrupt()).map(|interrupt| (terminate, interrupt))
-    });
-    match terminate {
-        Ok((mut terminate, mut interrupt)) => {
-            tokio::select! { _ = terminate.recv() => {} _ = interrupt.recv() => {} }
-            Fault::Core("interrupted".to_owned())
-        }
-        Err(source) => Fault::io("cannot listen for", "signals")(source),
-    }
-}
-
-async fn measure_on(bed: &Testbed, quick: bool) -> Result<Measured, Fault> {
+async fn measure_on(cluster: &Cluster, quick: bool) -> Result<Measured, Fault> {
+    let url = format!("http://{}", cluster.address());
     let (settle, window) = if quick { (QUICK_SETTLE, QUICK_WINDOW) } else { (SETTLE, WINDOW) };
     let info = v1::FrameworkInfo { name: "bench-sleepers".to_owned(), ..Default::default() };
-    let (mut sleepers, mut events) = Framework::subscribe(&bed.address, info).await?;
+    let (mut sleepers, mut events) = Framework::subscribe(&url, info).await?;
     let share = NODE_CPUS / TASKS as f64;
     let tasks = (0..TASKS).map(|at| sleeper(&format!("sleep-{at}"), share, TASK_MEMORY_MIB));
     with_timeout(run(&mut sleepers, &mut events, tasks.collect())).await?;
     sleep(settle).await;
-    let without = measure_window(bed, 0, window).await?;
+    let without = measure_window(cluster, 0, window).await?;
 
-    let (mut lent, mut lent_events) = subscribe_lent(&bed.address).await?;
+    let (mut lent, mut lent_events) = subscribe_lent(&url).await?;
     let task = vec![sleeper("lent", LENT_CPUS, TASK_MEMORY_MIB)];
     with_timeout(run(&mut lent, &mut lent_events, task)).await?;
     sleep(settle).await;
-    let with = measure_window(bed, 1, window).await?;
+    let with = measure_window(cluster, 1, window).await?;
     // They come last: after such a jump the node lends no memory for a while.
     let services = Services::start()?;
     sleep(settle).await;
-    let beside = Window { services: SERVICES, ..measure_window(bed, 1, window).await? };
+    let beside = Window { services: SERVICES, ..measure_window(cluster, 1, window).await? };
     drop(services);
 
-    let (rung, lent_tasks) = agent_state(&bed.address).await?;
+    let (rung, lent_tasks) = agent_state(&url).await?;
     if lent_tasks != 1 {
         return Err(Fault::Core(format!("{lent_tasks} tasks run on lent resources, not 1")));
     }
-    let supervisors = bed.supervisors();
+    let supervisors = cluster.workspace.cgroups.supervisors();
     let mut supervisors_memory = Memory { pss_mib: Some(0.0), ..Memory::default() };
     for pid in &supervisors {
         supervisors_memory = supervisors_memory.plus(memory(*pid)?);
     }
-    let allocator_memory = memory(bed.allocator_pid())?;
+    let allocator_memory = memory(cluster.allocator().pid())?;
     for (framework, events) in [(&mut sleepers, &mut events), (&mut lent, &mut lent_events)] {
         framework.teardown().await?;
         // The stream ends once the allocator has ordered the agent to kill the tasks.
         while let Ok(Some(_)) = events.message().await {}
     }
-    wait_until_none_runs(&bed.address).await?;
+    wait_until_none_runs(&url).await?;
     Ok(Measured {
         tasks: TASKS,
         rung,
@@ -239,11 +210,11 @@ pub(crate) async fn run(
 }
 
 async fn measure_window(
-    bed: &Testbed,
+    cluster: &Cluster,
     lent_tasks: usize,
     window: Duration,
 ) -> Result<Window, Fault> {
-    let (agent, allocator) = (bed.agent_pid(), bed.allocator_pid());
+    let (agent, allocator) = (cluster.agent().pid(), cluster.allocator().pid());
     let start = Instant::now();
     let before = (cpu_time(agent)?, cpu_time(allocator)?);
     sleep(window).await;

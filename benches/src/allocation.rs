@@ -167,7 +167,7 @@ fn take(cluster: &mut Cluster, at: usize, to: Caller, offer: OfferId) -> Result<
     cluster.apply(Command::Accept {
         caller: to,
         offers: vec![offer],
-        launches: vec![launch],
+        actions: vec![launch].into(),
         refusal: DEFAULT_REFUSAL,
     })?;
     let handle = cluster.launched()?;

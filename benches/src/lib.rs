@@ -29,4 +29,3 @@ mod process;
 mod runtime;
 mod scheduler;
 mod table;
-mod testbed;

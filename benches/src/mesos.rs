@@ -9,12 +9,12 @@ use crate::{
     outcome::Outcome,
     runtime::start,
     scheduler::{Scheduler, resources, text},
-    testbed::Testbed,
     wire::{Agent, LONG, resources as amounts},
 };
 use headroom_proto::v1::{
     self, AgentMessage, agent_message::Message as Said, allocator_message::Message as Order,
 };
+use headroom_tests::{Cluster, Settings};
 use nix::unistd::geteuid;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -272,12 +272,12 @@ fn launch_all(count: usize, command: &str, state: &'static str) -> Result<Launch
     if !geteuid().is_root() {
         return Err(Fault::Absent("cgroups need root".to_owned()));
     }
-    let cpus = (TASK_CPUS * count as f64).ceil().to_string();
-    let memory = (TASK_MEM * count as f64).to_string();
-    let bed = Testbed::start(&["--cpus", &cpus, "--memory-mib", &memory])?;
+    let (cpus, memory) = ((TASK_CPUS * count as f64).ceil(), TASK_MEM * count as f64);
+    let node = format!("cpus = {cpus:.1}\nmemory_mib = {memory:.1}\n");
+    let cluster = Cluster::start_separately(&Settings::default().agent(&node));
     let runtime = start(runtime::Builder::new_current_thread().enable_all())?;
     runtime.block_on(async {
-        let mut scheduler = Scheduler::subscribe(bed.socket()?, "launch").await?;
+        let mut scheduler = Scheduler::subscribe(cluster.socket(), "launch").await?;
         let event = scheduler.until("OFFERS").await?;
         let offer = &event["offers"]["offers"][0];
         let each = resources(TASK_CPUS, TASK_MEM);

@@ -8,7 +8,7 @@ use crate::{
     process::cpu_time,
     runtime::{Runtime, start},
 };
-use headroom_tests::{Daemon, free_port, program, wait_until};
+use headroom_tests::{Cluster, Settings, Workspace};
 use serde::{Deserialize, Serialize};
 use std::{
     fmt::{self, Formatter},
@@ -107,13 +107,8 @@ struct Effort {
 
 fn run(effort: Effort) -> Result<Measured, Fault> {
     let Effort { agents, rounds, samples, counted, has_browser } = effort;
-    let state = tempfile::tempdir().map_err(Fault::io("cannot make", std::env::temp_dir()))?;
-    let address = SocketAddr::from(([127, 0, 0, 1], free_port()));
-    let mut command = program("headroom-allocator");
-    command.args(["--listen", &address.to_string(), "--log-level", "warn", "--state-dir"]);
-    command.arg(state.path());
-    let allocator = Daemon::start(command, &state.path().join("log"));
-    wait_until("the allocator listens", || std::net::TcpStream::connect(address).is_ok());
+    let cluster = Cluster::without_agent(&Settings::default(), Workspace::new());
+    let (address, allocator) = (cluster.socket(), cluster.allocator());
     // With its own thread, so that all streams are read while a browser is waited for.
     let clients = start(runtime::Builder::new_multi_thread().worker_threads(1).enable_all())?;
     let (url, frameworks) = (format!("http://{address}"), FRAMEWORKS.min(agents));

@@ -13,7 +13,7 @@ use crate::{
     runtime::start,
 };
 use flood::Flood;
-use headroom_tests::{Daemon, free_port, program, wait_until};
+use headroom_tests::{Cluster, Settings, Workspace, wait_until};
 use headroom_trust::Trust;
 use serde::Serialize;
 use std::{
@@ -77,16 +77,9 @@ pub fn measure(quick: bool) -> Result<Measured, Fault> {
 }
 
 fn rounds(rounds: usize, slow: usize, samples: usize) -> Result<Measured, Fault> {
-    let state = tempfile::tempdir().map_err(Fault::io("cannot make", std::env::temp_dir()))?;
-    let address = SocketAddr::from(([127, 0, 0, 1], free_port()));
-    let mut command = program("headroom-allocator");
-    command.args(["--listen", &address.to_string(), "--log-level", "warn", "--state-dir"]);
-    command.arg(state.path());
-    let allocator = Daemon::start(command, &state.path().join("log"));
-    // It listens before it has made its key.
-    wait_until("the allocator has a key", || state.path().join("cluster.key").exists());
-    wait_until("the allocator listens", || std::net::TcpStream::connect(address).is_ok());
-    let trust = trust(state.path())?;
+    let cluster = Cluster::without_agent(&Settings::default(), Workspace::new());
+    let (address, allocator) = (cluster.socket(), cluster.allocator());
+    let trust = trust(&cluster.workspace.state().join("allocator"))?;
     let clients = start(runtime::Builder::new_current_thread().enable_all())?;
     let mut bench = clients.block_on(LoopbackCluster::connect(
         &format!("http://{address}"),

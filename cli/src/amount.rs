@@ -3,12 +3,12 @@
 use std::fmt;
 use std::str::FromStr;
 
+use headroom_core::resources::MIB;
 use headroom_proto::v1::Resources;
 use serde::{Serialize, Serializer};
 
 /// The maximum of any amount on the wire.
 const MAX: f64 = 1e9;
-const MIB: f64 = 1024.0 * 1024.0;
 
 /// CPUs, in thousandths.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -78,6 +78,7 @@ Examples:
 
 Each task finds RANK, WORLD_SIZE, LOCAL_RANK, LOCAL_WORLD_SIZE, GROUP_RANK, MASTER_ADDR, MASTER_PORT,
 HEADROOM_GANG_HOSTS (address:port of each rank), PET_* for torchrun, and PMI_* for MPI.
+SIGUSR1 and SIGUSR2 reach every task.
 When one task fails, the others are ended. The exit code is that of the first failure, or as of run.";
 
 /// The exit code of a shell for a process that a signal ended.

@@ -18,6 +18,7 @@ use crate::patience;
 use crate::run::attendance::Attendance;
 use crate::run::ending::Ending;
 use crate::run::event_writer::EventWriter;
+use crate::run::passing;
 use crate::run::plan::{GANG_PREFIX, Plan};
 use crate::signals::Signals;
 use headroom_framework::{Allocators, Framework, scheduler};
@@ -44,6 +45,7 @@ pub(crate) async fn gang(
     let framework = Framework::new(&client, plan.framework.clone());
     let attendance = Attendance::new(&plan, &events, signals, args.task.timeout);
     let mut gang_run = GangRun::new(args, &plan, framework, &events, attendance);
+    passing::pass_on(&client, &plan, &gang_run.running, &events);
     let ended = tokio::select! {
         ended = scheduler::run(&mut gang_run) => ended,
         // Even where a call hangs.

@@ -15,7 +15,7 @@ mod learnt;
 mod meanwhile;
 mod missing;
 mod name;
-mod passing;
+pub(crate) mod passing;
 mod placement;
 pub(crate) mod plan;
 pub(crate) mod queued;
@@ -25,6 +25,7 @@ mod values;
 mod variables;
 
 use serde_json::json;
+use tokio::sync::watch;
 
 use self::args::RunArgs;
 use self::attendance::Attendance;
@@ -87,7 +88,7 @@ async fn attend(
     let command = args.streams.are_wanted().then(|| plan.hold_place());
     let (signals, impatience) = Signals::listen()?;
     let events = EventWriter::new(output, args.task.verbose, &plan.task_id);
-    passing::pass_on(client, &plan.task_id, &plan.framework.name, &events);
+    passing::pass_on(client, &plan, &watch::Sender::new([plan.task_id.clone()].into()), &events);
     let framework = Framework::new(client, plan.framework.clone());
     let attendance = Attendance::new(&plan, &events, signals, args.task.timeout);
     let mut task_run = TaskRun::new(&plan, framework, &events, attendance, args.detach);

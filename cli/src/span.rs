@@ -1,6 +1,8 @@
 //! Parses and formats time spans.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+pub(crate) use headroom_core::time::millis;
+use headroom_daemon::clock::since_1970;
+use std::time::Duration;
 
 /// Parses spans such as `5s`, `10m` or `1h 30m`.
 pub(crate) fn parse(text: &str) -> Result<Duration, String> {
@@ -16,11 +18,6 @@ pub(crate) fn parse_positive(text: &str) -> Result<Duration, String> {
     }
 }
 
-/// Converts to whole milliseconds, at most the largest number.
-pub(crate) fn millis(span: Duration) -> u64 {
-    u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
-}
-
 /// Formats a span with its two largest units: `3h 12m`, `45s`, `900ms`.
 pub(crate) fn print(span: Duration) -> String {
     let rounded = match span.as_secs() {
@@ -33,7 +30,7 @@ pub(crate) fn print(span: Duration) -> String {
 
 /// Formats the time that has passed since a moment, in seconds since 1970.
 pub(crate) fn since(unix_s: u64) -> String {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+    let now = since_1970().as_secs();
     print(Duration::from_secs(now.saturating_sub(unix_s)))
 }
 

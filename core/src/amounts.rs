@@ -3,6 +3,8 @@
 
 pub mod ids;
 pub mod kind;
+pub(crate) mod lookup;
+pub mod names;
 pub mod ports;
 pub mod resources;
 pub(crate) mod scale;

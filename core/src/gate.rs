@@ -129,7 +129,7 @@ impl<A> Gate<A> {
     #[must_use]
     pub fn ask(&self, command: &Command) -> Ticket {
         // Other commands only repeat launches: an agent that returns gets them after its answer.
-        let awaits_launches = matches!(command, Command::Accept { .. } | Command::Operate { .. });
+        let awaits_launches = matches!(command, Command::Accept { .. });
         if self.is_idle() {
             return Ticket { awaits_launches, ..Ticket::default() };
         }

@@ -14,7 +14,7 @@ pub mod machine;
 mod model;
 mod policy;
 
-pub use amounts::{ids, kind, ports, resources, time};
+pub use amounts::{ids, kind, names, ports, resources, time};
 pub use model::{
     accept, access, agents, capability, command, constraint, domain, effect, epoch, executor,
     feedback, filter, fit, forecast, frameworks, gang, inverse, kept, ledger, lending, losses,

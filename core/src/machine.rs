@@ -259,10 +259,7 @@ impl Machine {
             Command::Teardown(id) => self.teardown(id, effects),
             Command::Want(caller, wants) => self.want(now, caller, wants, None),
             Command::WantGang { caller, wants, gang } => self.want(now, caller, wants, Some(&gang)),
-            Command::Accept { caller, offers, launches, refusal } => {
-                self.accept(now, caller, &offers, launches.into(), refusal, effects)
-            }
-            Command::Operate { caller, offers, actions, refusal } => {
+            Command::Accept { caller, offers, actions, refusal } => {
                 self.accept(now, caller, &offers, actions, refusal, effects)
             }
             Command::Promote { caller, offers, promotion, refusal } => {

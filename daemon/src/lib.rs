@@ -3,8 +3,10 @@
 #![forbid(unsafe_code)]
 
 pub mod callers;
+pub mod clock;
 pub mod connections;
 pub mod descriptors;
+pub mod file;
 pub mod log;
 pub mod origin;
 pub mod route;

@@ -7,7 +7,6 @@ use crate::{
 use base64::engine::general_purpose::STANDARD as BASE64;
 use headroom_core::tasks::{CheckResult, Reason, TaskState};
 use serde::{Deserialize, Serialize};
-use uuid::Uuid;
 
 /// One status, without its uuid.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -275,14 +274,6 @@ fn earlier_kill(exit: &Exit) -> &'static str {
     }
 }
 
-/// The uuid of the update that ends a task. It is the same after a restart of the agent, so that
-/// one end is never two updates. `container`: the task's own, or its executor's.
-#[must_use]
-pub fn end_uuid(container: &str, handle: u64) -> Uuid {
-    let container = Uuid::parse_str(container).unwrap_or_default();
-    Uuid::from_u128(container.as_u128() ^ u128::from(handle))
-}
-
 /// States and reasons in JSON documents.
 mod by_number {
     use serde::{Deserialize as _, Deserializer, Serializer, de::Error as _};
@@ -390,12 +381,5 @@ mod tests {
         assert_eq!(update.check, Some(CheckResult::Http(Some(200))));
         let again = serde_json::to_string(&update).expect("written");
         assert!(again.starts_with(r#"{"state":6,"reason":3,"#), "{again}");
-    }
-
-    #[test]
-    fn the_end_of_a_container_and_those_of_its_tasks_have_uuids_of_their_own() {
-        let container = "6ba7b810-9dad-11d1-80b4-00c04fd430c8";
-        assert_eq!(end_uuid(container, 1), end_uuid(container, 1));
-        assert_ne!(end_uuid(container, 1), end_uuid(container, 2));
     }
 }

@@ -17,6 +17,7 @@ mod plot;
 mod predictors;
 mod present_tasks;
 mod progress;
+pub mod published;
 mod shared_calibration;
 
 pub use arguments::{Arguments, RunContext, run};

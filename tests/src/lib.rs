@@ -1,20 +1,14 @@
-//! The harness for tests of the whole product, with real daemons, tasks and cgroups.
+//! What tests of the whole product start beside a cluster: frameworks, Docker, ZooKeeper, networks.
 //!
 //! It starts, observes and cleans up; the expectations are in `tests/*.rs`. Of the product's crates
 //! it uses only the wire format, so that it sees what a user sees.
 
 mod abroad;
 mod allocators;
-mod binaries;
 mod bridge;
-mod cgroups;
-mod cluster;
-mod command;
-mod daemon;
 mod docker;
 mod flink;
 mod framework;
-mod guard;
 mod http;
 mod java;
 mod listener;
@@ -22,17 +16,16 @@ mod memory;
 mod mesos;
 mod network;
 mod older_zookeeper;
-mod patience;
-mod ports;
 mod program;
 mod registry;
 mod slow_link;
 mod small_disk;
 mod small_ensemble;
 mod spark;
-mod workspace;
 mod yarn;
 mod zookeeper;
+
+use headroom_harness::{cgroups, cluster, command, daemon, patience, ports, workspace};
 
 pub use abroad::{Abroad, MASTER};
 pub use allocators::{Allocators, MEASURED_SESSION, SESSION};
@@ -44,6 +37,7 @@ pub use daemon::{Daemon, program};
 pub use docker::{Docker, IMAGE};
 pub use flink::Flink;
 pub use framework::{Framework, task};
+pub use headroom_harness::{Json, can_run};
 pub use http::{get, get_json, try_get};
 pub use java::{compile, source};
 pub use listener::Listener;
@@ -60,20 +54,3 @@ pub use spark::Spark;
 pub use workspace::Workspace;
 pub use yarn::{Yarn, has_spark, parts, succeeded};
 pub use zookeeper::ZooKeeper;
-
-/// The output of the command line with `--json`.
-pub type Json = serde_json::Value;
-
-/// Whether tests of the whole product can run here. If not, prints the reason.
-#[must_use]
-pub fn can_run() -> bool {
-    if !nix::unistd::geteuid().is_root() {
-        println!("skipped: needs root");
-        return false;
-    }
-    if cgroups::mount_points().is_empty() {
-        println!("skipped: no cgroups are mounted");
-        return false;
-    }
-    true
-}

@@ -5,8 +5,7 @@ use headroom_proto::v1::{
     operator_client::OperatorClient,
 };
 use headroom_tests::{
-    Cluster, Framework, Settings, Started, Workspace, can_run, free_port, task, up_command,
-    wait_for,
+    Cluster, Framework, Settings, Started, Workspace, free_port, task, up_command, wait_for,
 };
 use std::time::Duration;
 use tonic::{Code, transport::Endpoint};
@@ -67,10 +66,7 @@ fn invalid_settings_name_their_key_and_file() {
 
 #[test]
 fn a_port_or_a_state_directory_in_use_is_named() {
-    if !can_run() {
-        return;
-    }
-    let cluster = Cluster::up(&Settings::quick());
+    let Some(cluster) = Cluster::quick() else { return };
     let other = Workspace::new();
     let there = Settings { listen: cluster.address().into(), ..Settings::quick() };
     let same_port = up_command(&there, &other, &other.state());
@@ -96,10 +92,7 @@ fn a_port_or_a_state_directory_in_use_is_named() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn invalid_amounts_in_calls_name_their_field() {
-    if !can_run() {
-        return;
-    }
-    let cluster = Cluster::up(&Settings::quick());
+    let Some(cluster) = Cluster::quick() else { return };
     let mut framework = Framework::subscribe(cluster.address(), info("odd")).await.expect("in");
     let offer = framework.offer(1.0).await;
     for (amount, field) in [
@@ -144,10 +137,7 @@ async fn invalid_amounts_in_calls_name_their_field() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_oversized_message_fails_only_its_own_call() {
-    if !can_run() {
-        return;
-    }
-    let cluster = Cluster::up(&Settings::quick());
+    let Some(cluster) = Cluster::quick() else { return };
     let mut framework = Framework::subscribe(cluster.address(), info("large")).await.expect("in");
     let offer = framework.offer(1.0).await;
     let mut large = task("large", resources(1.0, 64.0), "true");
@@ -169,10 +159,7 @@ async fn an_oversized_message_fails_only_its_own_call() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn offers_of_a_disconnected_framework_go_to_another() {
-    if !can_run() {
-        return;
-    }
-    let cluster = Cluster::up(&Settings::quick());
+    let Some(cluster) = Cluster::quick() else { return };
     let mut first = Framework::subscribe(cluster.address(), info("first")).await.expect("in");
     let offer = first.offer(1.0).await;
     let mut second = Framework::subscribe(cluster.address(), info("second")).await.expect("in");
@@ -191,10 +178,7 @@ async fn offers_of_a_disconnected_framework_go_to_another() {
 
 #[test]
 fn a_task_larger_than_every_node_is_reported_as_impossible() {
-    if !can_run() {
-        return;
-    }
-    let cluster = Cluster::up(&Settings::quick());
+    let Some(cluster) = Cluster::quick() else { return };
     let run = cluster.start(&["run", "--name", "huge", "--memory", "900000GiB", "--", "true"]);
     let why = wait_for("headroom why knows the task", || {
         let why = cluster.headroom(&["why", "huge", "--json"]);

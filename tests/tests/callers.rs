@@ -69,10 +69,7 @@ const JSON: &str = "Content-Type: application/json\r\n";
 
 #[test]
 fn an_ordinary_user_runs_sees_and_ends_their_own_tasks() {
-    if !can_run() {
-        return;
-    }
-    let cluster = Cluster::up(&Settings::quick());
+    let Some(cluster) = Cluster::quick() else { return };
     let person = Person::at(&cluster);
     let done = person.headroom(&["run", "--memory", "64MiB", "--", "id", "-un"]);
     assert_eq!((done.code, done.out.as_str()), (0, "nobody\n"), "{done:?}");
@@ -155,10 +152,7 @@ fn what_is_not_theirs_is_refused_by_name() {
 
 #[test]
 fn the_mesos_api_has_the_same_rules() {
-    if !can_run() {
-        return;
-    }
-    let cluster = Cluster::up(&Settings::quick());
+    let Some(cluster) = Cluster::quick() else { return };
     let address = cluster.address();
     let line = ["--env", "KEY=hidden", "--", "sh", "-c", "echo hidden; sleep 1000"];
     let _of_root = cluster.run_named("theirs", &line);
@@ -211,10 +205,7 @@ fn the_mesos_api_has_the_same_rules() {
 /// Root would mount them, also over files that `su` and `sudo` trust.
 #[test]
 fn an_ordinary_users_task_mounts_nothing_of_the_node() {
-    if !can_run() {
-        return;
-    }
-    let cluster = Cluster::up(&Settings::quick());
+    let Some(cluster) = Cluster::quick() else { return };
     let info = json!({"name": "f", "user": ""});
     let framework = as_nobody(|| MesosFramework::subscribe(cluster.address(), &info));
     let framework = framework.expect("subscribed");
@@ -248,10 +239,7 @@ fn an_ordinary_users_task_mounts_nothing_of_the_node() {
 /// Whoever can open them can lock them, and keep a daemon from starting again.
 #[test]
 fn the_daemons_locks_are_closed_to_others() {
-    if !can_run() {
-        return;
-    }
-    let cluster = Cluster::up(&Settings::quick());
+    let Some(cluster) = Cluster::quick() else { return };
     let state = cluster.workspace.state();
     let names = ["agent/lock", "allocator/lock", "allocator/registry.redb"];
     let mut locks = names.map(|name| state.join(name)).to_vec();
@@ -266,10 +254,7 @@ fn the_daemons_locks_are_closed_to_others() {
 
 #[test]
 fn web_pages_of_others_have_no_rights() {
-    if !can_run() {
-        return;
-    }
-    let cluster = Cluster::up(&Settings::quick());
+    let Some(cluster) = Cluster::quick() else { return };
     let agent = cluster.agent_address();
     let foreign = [
         "Origin: http://evil.example\r\n",

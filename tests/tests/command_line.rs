@@ -39,10 +39,7 @@ fn a_state_directory_may_be_relative() {
 
 #[test]
 fn a_program_and_files_of_this_directory_are_sent_along() {
-    if !can_run() {
-        return;
-    }
-    let cluster = Cluster::up(&Settings::quick());
+    let Some(cluster) = Cluster::quick() else { return };
     let dir = tempfile::tempdir().expect("a directory");
     script(dir.path(), "serve", "#!/bin/sh\ncat \"$1\"; test -x \"$1\" || echo plain\n");
     fs::write(dir.path().join("data"), "sent\n").expect("a file");
@@ -106,10 +103,7 @@ fn a_task_that_waits_is_listed_with_the_reason() {
 
 #[test]
 fn the_newest_run_of_a_name_counts() {
-    if !can_run() {
-        return;
-    }
-    let cluster = Cluster::up(&Settings::quick());
+    let Some(cluster) = Cluster::quick() else { return };
     for line in ["echo one; exit 1", "echo two; exit 2"] {
         let _ = cluster.run(&["--name", "job", "--", "sh", "-c", line]);
     }
@@ -121,10 +115,7 @@ fn the_newest_run_of_a_name_counts() {
 
 #[test]
 fn a_task_that_waits_for_ports_is_listed_too() {
-    if !can_run() {
-        return;
-    }
-    let cluster = Cluster::up(&Settings::quick());
+    let Some(cluster) = Cluster::quick() else { return };
     let line = ["run", "--name", "large", "--ports", "1", "--cpus", "1000", "--", "true"];
     let large = cluster.start(&line);
     wait_until("it says that it is too large", || large.err().contains("can never start"));
@@ -138,10 +129,7 @@ fn a_task_that_waits_for_ports_is_listed_too() {
 
 #[test]
 fn a_detached_task_leaves_nothing_and_holds_no_drain() {
-    if !can_run() {
-        return;
-    }
-    let cluster = Cluster::up(&Settings::quick());
+    let Some(cluster) = Cluster::quick() else { return };
     let name = cluster.node()["hostname"].as_str().expect("a name").to_owned();
     let done = cluster.run(&["--detach", "--name", "x", "--", "sleep", "0.5"]);
     assert_eq!(done.code, 0, "{done:?}");

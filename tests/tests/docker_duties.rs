@@ -1,4 +1,4 @@
-//! Checks and time limits of tasks in Docker containers, with a real daemon.
+//! Checks, signals and time limits of tasks in Docker containers, with a real daemon.
 
 use std::fs;
 
@@ -122,4 +122,15 @@ async fn network_checks_run_in_the_containers_network() {
     drop(framework);
     cluster.wait_until_empty();
     wait_until("no container is left", || docker.containers().is_empty());
+}
+
+#[tokio::test]
+async fn a_signal_for_the_program_reaches_its_container() {
+    let Some((_docker, cluster, _)) = start(&[]).await else { return };
+    let line = "trap 'echo saved; exit 4' USR1; echo ready; while :; do sleep 0.1; done";
+    let run = cluster.run_named("saves", &["--docker", IMAGE, "--", "sh", "-c", line]);
+    wait_until("the task is ready", || run.out().contains("ready"));
+    run.signal(nix::sys::signal::Signal::SIGUSR1);
+    let done = run.done();
+    assert_eq!((done.code, done.out.as_str()), (4, "ready\nsaved\n"), "{done:?}");
 }

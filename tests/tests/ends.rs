@@ -8,10 +8,7 @@ use nix::sys::signal::Signal;
 
 #[test]
 fn exit_code_output_and_signals_pass_through() {
-    if !can_run() {
-        return;
-    }
-    let cluster = Cluster::up(&Settings::quick());
+    let Some(cluster) = Cluster::quick() else { return };
     let done = cluster.run(&["--", "sh", "-c", "echo out; echo err >&2; exit 7"]);
     assert_eq!((done.code, done.out.as_str()), (7, "out\n"), "{done:?}");
     assert!(done.err.contains("err"), "{done:?}");
@@ -27,10 +24,7 @@ fn exit_code_output_and_signals_pass_through() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_command_that_cannot_be_executed_is_never_told_to_run() {
-    if !can_run() {
-        return;
-    }
-    let cluster = Cluster::up(&Settings::quick());
+    let Some(cluster) = Cluster::quick() else { return };
     let info = FrameworkInfo { name: "starts".into(), ..Default::default() };
     let mut framework = Framework::subscribe(cluster.address(), info).await.expect("in");
     let resources = Resources { cpus: 0.1, memory_mib: 64.0, ..Default::default() };
@@ -81,10 +75,7 @@ fn a_fork_bomb_ends_with_its_task() {
 
 #[test]
 fn who_ignores_sigterm_is_forced_after_its_grace() {
-    if !can_run() {
-        return;
-    }
-    let cluster = Cluster::up(&Settings::quick());
+    let Some(cluster) = Cluster::quick() else { return };
     let line = "trap '' TERM; echo ready; while :; do sleep 0.1; done";
     let run = cluster.run_named("deaf", &["--grace", "500ms", "--", "sh", "-c", line]);
     wait_until("the task is ready", || run.out().contains("ready"));
@@ -99,10 +90,7 @@ fn who_ignores_sigterm_is_forced_after_its_grace() {
 
 #[test]
 fn who_leaves_its_session_twice_ends_with_its_task() {
-    if !can_run() {
-        return;
-    }
-    let cluster = Cluster::up(&Settings::quick());
+    let Some(cluster) = Cluster::quick() else { return };
     let line = "(setsid sh -c 'trap \"\" TERM HUP; (setsid sleep 1000 &); sleep 1000' &); \
                 sleep 0.3; exit 3";
     assert_eq!(cluster.run(&["--", "sh", "-c", line]).code, 3);
@@ -111,10 +99,7 @@ fn who_leaves_its_session_twice_ends_with_its_task() {
 
 #[test]
 fn ctrl_c_ends_the_task_politely_and_twice_at_once() {
-    if !can_run() {
-        return;
-    }
-    let cluster = Cluster::up(&Settings::quick());
+    let Some(cluster) = Cluster::quick() else { return };
     let polite = "trap 'echo bye; exit 9' TERM; echo ready; while :; do sleep 0.1; done";
     let run = cluster.run_named("polite", &["--", "sh", "-c", polite]);
     wait_until("the task is ready", || run.out().contains("ready"));
@@ -135,10 +120,7 @@ fn ctrl_c_ends_the_task_politely_and_twice_at_once() {
 
 #[test]
 fn a_task_runs_as_the_user_it_names() {
-    if !can_run() {
-        return;
-    }
-    let cluster = Cluster::up(&Settings::quick());
+    let Some(cluster) = Cluster::quick() else { return };
     let done = cluster.run(&["--user", "nobody", "--", "sh", "-c", "id -un; touch mine && pwd"]);
     assert_eq!(done.code, 0, "{done:?}");
     assert!(done.out.starts_with("nobody\n"), "{done:?}");
@@ -149,10 +131,7 @@ fn a_task_runs_as_the_user_it_names() {
 
 #[test]
 fn both_outputs_in_one_file_keep_their_order() {
-    if !can_run() {
-        return;
-    }
-    let cluster = Cluster::up(&Settings::quick());
+    let Some(cluster) = Cluster::quick() else { return };
     let path = cluster.workspace.path().join("both");
     let file = std::fs::File::create(&path).expect("a file");
     let line = "for i in 1 2 3 4 5 6 7 8 9; do echo out $i; echo err $i >&2; done";
@@ -166,10 +145,7 @@ fn both_outputs_in_one_file_keep_their_order() {
 
 #[test]
 fn a_signal_with_a_meaning_of_its_own_reaches_the_task() {
-    if !can_run() {
-        return;
-    }
-    let cluster = Cluster::up(&Settings::quick());
+    let Some(cluster) = Cluster::quick() else { return };
     let line = "trap 'echo saved; exit 4' USR1; echo ready; while :; do sleep 0.1; done";
     let run = cluster.run_named("saves", &["--", "sh", "-c", line]);
     wait_until("the task is ready", || run.out().contains("ready"));

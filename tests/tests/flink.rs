@@ -4,15 +4,12 @@
 
 use std::net::TcpStream;
 
-use headroom_tests::{Cluster, Flink, LONG, Settings, Started, can_run, compile, get, wait_until};
+use headroom_tests::{Cluster, Flink, LONG, Started, compile, get, wait_until};
 
 #[test]
 #[ignore = "cargo xtask test flink"]
 fn flink_runs_a_stream_and_a_batch() {
-    if !can_run() {
-        return;
-    }
-    let cluster = Cluster::up(&Settings::quick());
+    let Some(cluster) = Cluster::quick() else { return };
     let dir = cluster.workspace.path();
     let flink = Flink::configure(dir, "127.0.0.1", cluster.address());
     let master = Started::new(flink.command("mesos-appmaster.sh"), dir);

@@ -91,3 +91,14 @@ fn ctrl_c_ends_all_tasks() {
     assert_eq!(done.code, 0, "{done:?}");
     cluster.wait_until_empty();
 }
+
+#[test]
+fn a_signal_for_the_program_reaches_every_rank() {
+    let Some(cluster) = cluster() else { return };
+    let line = "trap 'echo saved; exit 0' USR1; echo ready; while :; do sleep 0.1; done";
+    let gang = cluster.start(&["gang", "-n", "2", "--memory", "64MiB", "--", "sh", "-c", line]);
+    wait_until("both are ready", || gang.out().matches("ready").count() == 2);
+    gang.signal(Signal::SIGUSR1);
+    let done = gang.done();
+    assert_eq!((done.code, done.out.matches("saved").count()), (0, 2), "{done:?}");
+}

@@ -21,10 +21,7 @@ use nix::{
 
 #[test]
 fn exceeding_the_memory_limit_and_a_kill_have_different_reasons() {
-    if !can_run() {
-        return;
-    }
-    let cluster = Cluster::up(&Settings::quick());
+    let Some(cluster) = Cluster::quick() else { return };
     // `tail` keeps the last line in memory, and /dev/zero is one endless line.
     let done = cluster.run(&["--name", "hog", "--", "tail", "/dev/zero"]);
     assert_eq!(done.code, 137, "{done:?}");
@@ -44,10 +41,7 @@ fn exceeding_the_memory_limit_and_a_kill_have_different_reasons() {
 
 #[test]
 fn a_memory_limit_above_the_request_is_enforced() {
-    if !can_run() {
-        return;
-    }
-    let cluster = Cluster::up(&Settings::quick());
+    let Some(cluster) = Cluster::quick() else { return };
     let line =
         ["--limit-memory", "512MiB", "--", "sh", "-c", "head -c 150M /dev/zero | tail | wc -c"];
     let done = cluster.run(&line);
@@ -56,10 +50,7 @@ fn a_memory_limit_above_the_request_is_enforced() {
 
 #[test]
 fn a_cpu_limit_is_enforced() {
-    if !can_run() {
-        return;
-    }
-    let cluster = Cluster::up(&Settings::quick());
+    let Some(cluster) = Cluster::quick() else { return };
     let limit = ["--cpus", "0.2", "--limit-cpus", "0.2"];
     let busy = ["--", "sh", "-c", "while :; do :; done"];
     let run = cluster.run_named("busy", &[&limit[..], &busy[..]].concat());

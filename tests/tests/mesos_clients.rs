@@ -221,10 +221,7 @@ fn toil_runs_a_workflow() {
 #[test]
 #[ignore = "cargo xtask test mesos"]
 fn pymesos_fails_over() {
-    if !can_run() {
-        return;
-    }
-    let cluster = Cluster::up(&Settings::quick());
+    let Some(cluster) = Cluster::quick() else { return };
     run(&cluster, "failover.py", &[&go(&cluster)]);
 }
 

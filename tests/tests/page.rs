@@ -56,10 +56,7 @@ fn names(list: &Json) -> Vec<&str> {
 
 #[test]
 fn browsers_get_a_page_and_programs_a_text() {
-    if !can_run() {
-        return;
-    }
-    let cluster = Cluster::up(&Settings::quick());
+    let Some(cluster) = Cluster::quick() else { return };
     let address = cluster.address();
     let (status, text) = get(address, "/");
     assert!(status == 200 && text.starts_with(b"Headroom allocator "));

@@ -95,10 +95,7 @@ fn an_array_runs_once_for_each_number_whoever_dies() {
 
 #[test]
 fn a_task_starts_once_a_whole_array_has_ended_well() {
-    if !can_run() {
-        return;
-    }
-    let cluster = Cluster::up(&Settings::quick());
+    let Some(cluster) = Cluster::quick() else { return };
     let path = |name: &str| cluster.workspace.path().join(name);
     let (parts, sum) = (path("parts"), path("sum"));
     let part = format!("sleep 0.3; echo $HEADROOM_INDEX >> {}", parts.display());
@@ -163,10 +160,7 @@ fn a_schedule_starts_a_task_each_minute_until_it_is_stopped() {
 
 #[test]
 fn failures_are_counted_and_a_pause_can_be_ended() {
-    if !can_run() {
-        return;
-    }
-    let cluster = Cluster::up(&Settings::quick());
+    let Some(cluster) = Cluster::quick() else { return };
     let record = |name: &str| cluster.workspace.path().join(name);
     let fails = |name: &str| format!("echo >> {}; sleep 0.2; exit 3", record(name).display());
     start(&cluster, &["job", "--retries", "1"], &fails("job"));

@@ -23,10 +23,7 @@ async fn subscribed(cluster: &Cluster) -> Framework {
 
 #[test]
 fn the_agents_endpoints_show_a_task_and_its_sandbox() {
-    if !can_run() {
-        return;
-    }
-    let cluster = Cluster::up(&Settings::quick());
+    let Some(cluster) = Cluster::quick() else { return };
     let line = "env; echo ready; while [ ! -e go ]; do sleep 0.05; done";
     let run = cluster.run_named("web", &["--", "sh", "-c", line]);
     let pages = cluster.agent_address();
@@ -94,10 +91,7 @@ fn the_agents_endpoints_show_a_task_and_its_sandbox() {
 
 #[test]
 fn files_in_the_sandbox_can_be_read_from_elsewhere_and_no_others() {
-    if !can_run() {
-        return;
-    }
-    let cluster = Cluster::up(&Settings::quick());
+    let Some(cluster) = Cluster::quick() else { return };
     let line = "mkdir out; echo 1,2 > out/result.csv; ln -s result.csv out/latest; mkfifo pipe; \
                 ln -s /etc/hostname host; ln -s / root";
     assert_eq!(cluster.run(&["--name", "job", "--", "sh", "-c", line]).code, 0);
@@ -117,10 +111,7 @@ fn files_in_the_sandbox_can_be_read_from_elsewhere_and_no_others() {
 
 #[test]
 fn uris_are_fetched_before_the_task_starts() {
-    if !can_run() {
-        return;
-    }
-    let cluster = Cluster::up(&Settings::quick());
+    let Some(cluster) = Cluster::quick() else { return };
     let data = cluster.workspace.write("data.txt", "fetched\n");
     let data = data.display().to_string();
     let done = cluster.run(&["--uri", &data, "--", "cat", "data.txt"]);
@@ -182,10 +173,7 @@ async fn health_checks_continue_without_the_agent_and_kill_the_task() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn check_results_are_reported_and_the_time_limit_fails_the_task() {
-    if !can_run() {
-        return;
-    }
-    let cluster = Cluster::up(&Settings::quick());
+    let Some(cluster) = Cluster::quick() else { return };
     let mut framework = subscribed(&cluster).await;
     // The agent's own HTTP server is the target of the check.
     let port = cluster
@@ -226,10 +214,7 @@ async fn check_results_are_reported_and_the_time_limit_fails_the_task() {
 
 #[test]
 fn a_task_may_remove_or_replace_its_output_s_files() {
-    if !can_run() {
-        return;
-    }
-    let cluster = Cluster::up(&Settings::quick());
+    let Some(cluster) = Cluster::quick() else { return };
     let run = |name: &str, flags: &[&str], line: &str| {
         let line = [&["--name", name], flags, &["--", "sh", "-c", line]].concat();
         let done = cluster.run(&line);

@@ -10,9 +10,7 @@ use std::{
     time::Duration,
 };
 
-use headroom_tests::{
-    Cluster, Done, Settings, Spark, Started, Workspace, can_run, free_port, source,
-};
+use headroom_tests::{Cluster, Done, Spark, Started, Workspace, free_port, source};
 
 /// libmesos tries an unreachable master for a minute.
 const PATIENCE: Duration = Duration::from_secs(120);
@@ -90,10 +88,7 @@ fn wrong_masters_are_named() {
 #[test]
 #[ignore = "cargo xtask test spark"]
 fn faulty_frameworks_end_their_driver() {
-    if !can_run() {
-        return;
-    }
-    let cluster = Cluster::up(&Settings::quick());
+    let Some(cluster) = Cluster::quick() else { return };
     let run = |what| start(cluster.workspace.path(), cluster.address(), what).done();
     let threw = run("throw");
     ended_with(&threw, "ABORTED");

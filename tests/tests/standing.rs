@@ -4,10 +4,7 @@ use headroom_tests::{Cluster, Settings, can_run, wait_until};
 
 #[test]
 fn a_node_is_deactivated_drained_and_reactivated() {
-    if !can_run() {
-        return;
-    }
-    let cluster = Cluster::up(&Settings::quick());
+    let Some(cluster) = Cluster::quick() else { return };
     let name = cluster.node()["hostname"].as_str().expect("a name").to_owned();
     // The task ignores SIGTERM, so only the end of the bounded grace period ends it.
     let deaf = "trap '' TERM; while :; do sleep 0.1; done";

@@ -19,7 +19,7 @@ use std::{
 };
 
 /// What each crate may depend on among ours. `core`, `node`, `ensemble` and `jobs` do no I/O.
-const OURS: [(&str, &[&str]); 17] = [
+const OURS: [(&str, &[&str]); 18] = [
     ("core", &[]),
     ("proto", &[]),
     ("ensemble", &[]),
@@ -62,7 +62,8 @@ const OURS: [(&str, &[&str]); 17] = [
         &["headroom-allocator", "headroom-core", "headroom-node", "headroom-proto", "headroom-sim"],
     ),
     ("libmesos", &[]),
-    ("tests", &["headroom-proto"]),
+    ("tests", &["headroom-harness", "headroom-proto"]),
+    ("tests/harness", &[]),
 ];
 /// All other crates that these four may use: neither tokio, nor sockets, files or clocks. `jiff` reads the
 /// system's time zones.

@@ -37,10 +37,7 @@ fn can_be_visited(cluster: &Cluster, task: &str, dir: &str) {
 
 #[test]
 fn a_visitor_of_a_process_can_do_what_the_task_can_and_no_more() {
-    if !can_run() {
-        return;
-    }
-    let cluster = Cluster::up(&Settings::quick());
+    let Some(cluster) = Cluster::quick() else { return };
     let line = ["--user", "nobody", "--env", "WORD=its own", "--", "sleep", "1000"];
     let run = cluster.run_named("host", &line);
     can_be_visited(&cluster, "host", ".");
@@ -78,10 +75,7 @@ fn a_container_is_visited_inside_its_image() {
 
 #[test]
 fn a_run_gets_its_callers_input_and_variables() {
-    if !can_run() {
-        return;
-    }
-    let cluster = Cluster::up(&Settings::quick());
+    let Some(cluster) = Cluster::quick() else { return };
     let line = "echo typed | MINE=all $H run -i --env-all -- sh -c 'cat; echo $MINE; exit 4'";
     let done = shell(&cluster, line);
     assert_eq!((done.code, &*done.out), (4, "typed\nall\n"), "{done:?}");

@@ -61,7 +61,7 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
         Some(Other::Failover(arguments)) => return failover::run(arguments),
         None => {}
     }
-    let headroom = build(&["--bin=headroom"])?;
+    let headroom = build(&PROGRAMS)?;
     let run = |kind| measure(&Phase { headroom: &headroom, bursts: arguments.bursts, kind });
     let figures = Figures {
         alone: run(Kind::Alone)?,
@@ -90,6 +90,8 @@ fn measure(phase: &Phase<'_>) -> anyhow::Result<Outcome> {
     eprintln!("     {}", second.summary());
     Ok(if second.others_cpus < first.others_cpus { second } else { first })
 }
+
+const PROGRAMS: [&str; 3] = ["--bin=headroom", "--bin=headroom-allocator", "--bin=headroom-agent"];
 
 /// Builds the product as `cargo build` does, so that neither builds anything for the other again. The agent
 /// is quick enough without optimisation: it acts within microseconds, and waits are milliseconds.

@@ -26,6 +26,20 @@ log4j.appender.console.layout.ConversionPattern=%d{ISO8601} %p %c{2}: %m%n
 # It recommends native code, which is not needed.
 log4j.logger.org.apache.hadoop.util.NativeCodeLoader=ERROR
 ";
+const SCHEDULER: [(&str, &str); 7] = [
+    ("yarn.scheduler.minimum-allocation-mb", "128"),
+    // The largest NodeManager is the bound then. Hadoop's own values are 8 GiB and 4 virtual cores.
+    ("yarn.scheduler.maximum-allocation-mb", "67108864"),
+    ("yarn.scheduler.maximum-allocation-vcores", "16384"),
+    ("yarn.scheduler.capacity.root.queues", "default"),
+    ("yarn.scheduler.capacity.root.default.capacity", "100"),
+    ("yarn.scheduler.capacity.maximum-am-resource-percent", "0.5"),
+    // CPUs count too, not only memory.
+    (
+        "yarn.scheduler.capacity.resource-calculator",
+        "org.apache.hadoop.yarn.util.resource.DominantResourceCalculator",
+    ),
+];
 /// Memory of a container, in MiB. Hadoop's own 1024 leave most of it unused.
 pub(crate) const CONTAINER_MIB: u64 = 512;
 
@@ -67,7 +81,6 @@ fn yarn(data: &str, classpath: String, host: &str, port: u16) -> Vec<Property> {
     let addresses = addresses.map(|(name, port)| (name, format!("{host}:{port}")));
     let state_store =
         "org.apache.hadoop.yarn.server.resourcemanager.recovery.FileSystemRMStateStore";
-    let both = "org.apache.hadoop.yarn.util.resource.DominantResourceCalculator";
     let others = [
         ("yarn.resourcemanager.hostname", host.into()),
         ("yarn.application.classpath", classpath),
@@ -82,12 +95,6 @@ fn yarn(data: &str, classpath: String, host: &str, port: u16) -> Vec<Property> {
         // gets a new master. Hadoop's own value is 10 minutes.
         ("yarn.nm.liveness-monitor.expiry-interval-ms", "60000".into()),
         ("yarn.am.liveness-monitor.expiry-interval-ms", "60000".into()),
-        ("yarn.scheduler.minimum-allocation-mb", "128".into()),
-        ("yarn.scheduler.capacity.root.queues", "default".into()),
-        ("yarn.scheduler.capacity.root.default.capacity", "100".into()),
-        ("yarn.scheduler.capacity.maximum-am-resource-percent", "0.5".into()),
-        // CPUs count too, not only memory.
-        ("yarn.scheduler.capacity.resource-calculator", both.into()),
         ("yarn.nodemanager.aux-services", "mapreduce_shuffle".into()),
         // The NodeManager ends a container that uses too much memory, before the kernel ends one
         // of its choice. Virtual memory says nothing about Java.
@@ -98,7 +105,7 @@ fn yarn(data: &str, classpath: String, host: &str, port: u16) -> Vec<Property> {
             "99".into(),
         ),
     ];
-    addresses.chain(others).collect()
+    addresses.chain(others).chain(SCHEDULER.map(|(name, value)| (name, value.into()))).collect()
 }
 
 fn mapreduce(data: &str, jars: &str) -> Vec<Property> {

@@ -31,7 +31,7 @@ const MINOR: i16 = 8;
 impl Group {
     /// Limits the GPUs that the group's processes can open to these minor numbers. It limits no
     /// other devices.
-    pub(super) fn allow_gpus(&self, minors: &[u32]) -> Result<(), CgroupError> {
+    pub fn allow_gpus(&self, minors: &[u32]) -> Result<(), CgroupError> {
         let dir = &self.need(Controller::Unified)?.path;
         let attached = load(minors).and_then(|program| attach(&program, &File::open(dir)?));
         attached.map_err(|source| CgroupError::file(dir, "limit the GPUs of", source))

@@ -34,7 +34,7 @@ pub enum CgroupError {
         looked_in: String,
     },
     /// The name can't be used for a cgroup.
-    #[error("cgroup name {name:?} is not allowed: {reason}")]
+    #[error("cgroup name {name:?} is not allowed: it {reason}")]
     Name { name: String, reason: &'static str },
     /// The controller is not usable on this host.
     #[error("the {controller} controller is not usable for {group}: {reason}")]

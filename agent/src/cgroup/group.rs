@@ -71,7 +71,7 @@ impl Group {
     pub fn distinct_dirs(&self) -> Vec<&Path> {
         let mut dirs: Vec<&Path> = Vec::with_capacity(self.dirs.len());
         for dir in self.dirs.values() {
-            if !dirs.contains(&dir.path.as_path()) {
+            if !dirs.iter().any(|known| known.as_os_str() == dir.path.as_os_str()) {
                 dirs.push(&dir.path);
             }
         }
@@ -100,7 +100,9 @@ impl Group {
     /// only the calling thread, without the locks on forks and exits that `cgroup.procs` needs
     /// (cgroup_procs_write_start, kernel/cgroup/cgroup.c).
     pub(crate) fn join_files(&self) -> Vec<PathBuf> {
-        let v1 = |dir: &Path| self.dirs.values().any(|one| one.path == dir && !one.v2);
+        let v1 = |dir: &Path| {
+            self.dirs.values().any(|one| one.path.as_os_str() == dir.as_os_str() && !one.v2)
+        };
         let file = |dir: &Path| dir.join(if v1(dir) { "tasks" } else { "cgroup.procs" });
         self.distinct_dirs().into_iter().map(file).collect()
     }

@@ -90,8 +90,11 @@ fn a_tree_is_made_once_adopted_and_removed() {
     assert!(again.open_existing(Class::Revocable, "c1").expect("open").exists());
     assert!(!again.open_existing(Class::Guaranteed, "c1").expect("open").exists());
     assert_eq!(tree.ids(Class::Revocable).expect("ids"), ["c1"]);
-    assert_ne!(container.cpu_inode().expect("inode"), tree.revocable().cpu_inode().expect("inode"));
-    assert!(container.io_inode().expect("inode") > 0);
+    assert_ne!(
+        container.inode(Controller::Cpu).expect("inode"),
+        tree.revocable().cpu_inode().expect("inode")
+    );
+    assert!(container.inode(Controller::Io).expect("inode") > 0);
     for bad in ["", "..", "a/b", "cgroup.procs"] {
         assert!(matches!(tree.container(Class::Revocable, bad), Err(CgroupError::Name { .. })));
     }
@@ -254,8 +257,6 @@ fn weights_limits_and_idle_reach_the_kernel() {
         assert_eq!(knob_of(container.group(), Controller::Cpu, "cpu.weight"), "200");
         assert_eq!(knob_of(container.group(), Controller::Memory, "memory.max"), "67108864");
         assert_eq!(knob_of(container.group(), Controller::Memory, "memory.oom.group"), "1");
-        container.set_memory_min(1 << 20).expect("min");
-        assert_eq!(knob_of(container.group(), Controller::Memory, "memory.min"), "1048576");
     } else {
         assert_eq!(knob_of(container.group(), Controller::Cpu, "cpu.shares"), "2048");
     }
@@ -319,7 +320,6 @@ fn v2_fixture(root: &Path, parent: &str) -> Hierarchy {
             "cpu.max",
             "cpu.idle",
             "memory.max",
-            "memory.min",
             "memory.oom.group",
             "pids.max",
             "cgroup.procs",
@@ -377,7 +377,6 @@ fn on_v2_the_files_get_the_words_the_kernel_takes() {
     container.set_cpu_weight(0.5).expect("weight");
     container.set_cpu_limit(Some(2.0)).expect("limit");
     container.set_memory_limit(1 << 30).expect("memory");
-    container.set_memory_min(1 << 20).expect("min");
     container.set_pids_limit(None).expect("pids");
     container.freeze().expect("freeze");
     tree.set_promised_cpus(250.0).expect("weight");
@@ -390,7 +389,6 @@ fn on_v2_the_files_get_the_words_the_kernel_takes() {
     assert_eq!(file("guaranteed/c1/cpu.max"), "200000 100000");
     assert_eq!(file("guaranteed/c1/memory.max"), "1073741824");
     assert_eq!(file("guaranteed/c1/memory.oom.group"), "1");
-    assert_eq!(file("guaranteed/c1/memory.min"), "1048576");
     assert_eq!(file("guaranteed/c1/pids.max"), "max");
     assert_eq!(file("guaranteed/c1/cgroup.freeze"), "1");
     assert_eq!(container.oom_kills().expect("oom"), 1);

@@ -6,7 +6,7 @@ use super::{CgroupError, Controller, Group, GroupDir, knob};
 
 impl Group {
     /// The memory the group may never pass.
-    pub(super) fn set_memory_limit(&self, bytes: u64) -> Result<(), CgroupError> {
+    pub fn set_memory_limit(&self, bytes: u64) -> Result<(), CgroupError> {
         let dir = self.need(Controller::Memory)?;
         // The kernel takes more than it can count as no limit.
         knob::write(&limit_file(dir), &bytes.to_string())?;
@@ -19,7 +19,7 @@ impl Group {
 
     /// Raises the limit of a running container and never lowers it, as Mesos does: below the memory in use
     /// v2 kills at once, and v1 refuses.
-    pub(super) fn raise_memory_limit(&self, bytes: u64) -> Result<(), CgroupError> {
+    pub fn raise_memory_limit(&self, bytes: u64) -> Result<(), CgroupError> {
         let dir = self.need(Controller::Memory)?;
         let limit = knob::read(&limit_file(dir))?;
         // v2 writes "max" where there is no limit.
@@ -27,15 +27,6 @@ impl Group {
             Ok(limit) if limit < bytes => self.set_memory_limit(bytes),
             _ => Ok(()),
         }
-    }
-
-    /// Memory the kernel takes from others first (`memory.min`); v1 has no such promise.
-    pub(super) fn set_memory_min(&self, bytes: u64) -> Result<(), CgroupError> {
-        let dir = self.need(Controller::Memory)?;
-        if !dir.v2 {
-            return Err(self.only_v2("memory.min"));
-        }
-        knob::write(&dir.path.join("memory.min"), &bytes.to_string())
     }
 
     /// Memory that the kernel takes from others first, as long as they have some (`memory.low`).

@@ -5,6 +5,8 @@ use std::path::{Path, PathBuf};
 
 use nix::unistd::{AccessFlags, access};
 
+use headroom_core::names::name_fault;
+
 use super::group::{children, make_dir};
 use super::{CgroupError, Class, ContainerCgroup, Controller, Group, Hierarchy, Slice, knob};
 use headroom_node::absence::Absence;
@@ -12,8 +14,6 @@ use headroom_node::absence::Absence;
 /// The default parent cgroup.
 pub const DEFAULT_PARENT: &str = "headroom";
 pub(super) const SUPERVISORS: &str = "supervisors";
-/// Maximum length of a directory name (NAME_MAX).
-const MAX_NAME_BYTES: usize = 255;
 
 /// The agent's cgroups.
 #[derive(Clone, Debug)]
@@ -133,7 +133,7 @@ impl Tree {
         Ok(container)
     }
 
-    /// The cgroup of a container, which need not exist; see [`ContainerCgroup::exists`].
+    /// The cgroup of a container, which need not exist; see [`Group::exists`].
     pub fn open_existing(&self, class: Class, id: &str) -> Result<ContainerCgroup, CgroupError> {
         self.at(class, &[id])
     }
@@ -154,8 +154,7 @@ impl Tree {
         let group = self.former_group(class, &path).unwrap_or_else(|| {
             Group::new(&self.hierarchy, &format!("{}/{path}", class.group_name(&self.parent)))
         });
-        let own = ids.last().copied().unwrap_or_default();
-        Ok(ContainerCgroup::new(group, class, own))
+        Ok(ContainerCgroup::new(group, class))
     }
 
     /// The ids of all containers with a cgroup in `class`. After a restart, the agent kills and
@@ -283,18 +282,7 @@ fn has_own_processes(dir: &Path) -> Result<bool, CgroupError> {
 
 /// Checks that a name is a single directory name and can't be a cgroup file.
 fn check_name(name: &str) -> Result<(), CgroupError> {
-    let reason = if name.is_empty() {
-        "it is empty"
-    } else if name.len() > MAX_NAME_BYTES {
-        "it is longer than 255 bytes"
-    } else if name == "." || name == ".." {
-        "it is a path step"
-    } else if name.chars().any(|c| c.is_control() || c == '/' || c == '\\') {
-        "it holds a slash or a control character"
-    } else if name.starts_with("cgroup.") {
-        "it looks like a file of the kernel's"
-    } else {
-        return Ok(());
-    };
-    Err(CgroupError::Name { name: name.to_owned(), reason })
+    let of_kernel = name.starts_with("cgroup.").then_some("looks like a file of the kernel's");
+    let fault = name_fault(name).or(of_kernel);
+    fault.map_or(Ok(()), |reason| Err(CgroupError::Name { name: name.to_owned(), reason }))
 }

@@ -42,6 +42,21 @@ pub fn save_volatile<T: Serialize>(path: &Path, value: &T) -> Result<(), Checkpo
     save_bytes_volatile(path, &format::with_format(json))
 }
 
+/// Writes `value` over a file that has room for it and at most `max_bytes`, with one call. That takes no new
+/// file and no space. Returns whether it is done.
+pub(crate) fn overwrite<T: Serialize>(path: &Path, value: &T, max_bytes: usize) -> bool {
+    let write = || {
+        let mut file = OpenOptions::new().write(true).open(path).ok()?;
+        let length = usize::try_from(file.metadata().ok()?.len()).ok()?;
+        let mut json = format::with_format(serde_json::to_vec(value).ok()?);
+        (json.len()..=max_bytes).contains(&length).then_some(())?;
+        // JSON may end with spaces.
+        json.resize(length, b' ');
+        file.write_all(&json).ok()
+    };
+    write().is_some()
+}
+
 /// As [`save_volatile`], for bytes that are no JSON.
 pub(crate) fn save_bytes_volatile(path: &Path, bytes: &[u8]) -> Result<(), CheckpointError> {
     replace(path, |new| open_new(new)?.write_all(bytes))
@@ -202,6 +217,6 @@ mod tests {
         // /dev/full answers every write with ENOSPC.
         let error = File::create("/dev/full").and_then(|mut f| f.write_all(b"x"));
         let error = CheckpointError::io(Path::new("/s/x"), "write", error.expect_err("full"));
-        assert!(error.is_full(), "{error}");
+        assert!(matches!(error, CheckpointError::Full { .. }), "{error}");
     }
 }

@@ -81,9 +81,4 @@ impl CheckpointError {
     pub(super) fn damaged(path: &Path, reason: String) -> Self {
         CheckpointError::Damaged { path: path.to_owned(), reason }
     }
-
-    /// Whether it was for lack of space.
-    pub fn is_full(&self) -> bool {
-        matches!(self, CheckpointError::Full { .. })
-    }
 }

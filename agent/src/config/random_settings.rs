@@ -31,7 +31,7 @@ proptest! {
         let lines = entries.iter().map(|(key, value)| format!("{key} = {value}\n"));
         let config = toml::from_str::<Config>(&lines.collect::<String>());
         if let Some(config) = config.ok().filter(|config| config.validate().is_ok()) {
-            let _ = (config.rotation(), config.fetch(), config.cpu_forecast());
+            let _ = (config.rotation(), config.fetch(), config.forecast().forecast(None));
             prop_assert!(config.reservations().is_ok() && config.cpus.is_none_or(f64::is_finite));
         }
     }

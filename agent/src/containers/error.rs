@@ -57,19 +57,4 @@ pub enum ContainerError {
     Supervisor { id: String, source: SupervisorError },
 }
 
-impl ContainerError {
-    /// Whether the state directory was full.
-    pub fn is_full(&self) -> bool {
-        match self {
-            ContainerError::StateDirFull { .. } => true,
-            ContainerError::Checkpoint { source, .. }
-            | ContainerError::Supervisor { source: SupervisorError::Checkpoint(source), .. } => {
-                source.is_full()
-            }
-            ContainerError::Io { source, .. } => {
-                matches!(source.raw_os_error(), Some(libc::ENOSPC | libc::EDQUOT))
-            }
-            _ => false,
-        }
-    }
-}
+impl ContainerError {}

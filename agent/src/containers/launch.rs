@@ -144,20 +144,21 @@ impl Containerizer {
         }
         let launch = self.describe(spec)?;
         let cgroup_error = |source| ContainerError::Cgroup { id: id.clone(), source };
-        let [mut cgroup, other] = self.groups_of(spec).map_err(cgroup_error)?;
-        if let Some(tree) = &self.tree {
-            cgroup = Some(limited_group(tree, spec).map_err(cgroup_error)?);
-        }
-        checkpoint::save(&dir.join(SPEC_FILE), &launch)
+        let cgroup = self.tree.as_ref().map(|tree| limited_group(tree, spec));
+        let (groups, file) =
+            ([cgroup.transpose().map_err(cgroup_error)?, None], dir.join(SPEC_FILE));
+        checkpoint::save(&file, &launch)
             .map_err(|source| ContainerError::Checkpoint { id: id.clone(), source })?;
         if spec.is_outer() {
-            return Ok(Container::new(dir, launch, [cgroup, other], None));
+            return Ok(Container::new(dir, launch, groups, None));
         }
         let starting = dir.join(STARTING_FILE);
-        fs::write(&starting, "").map_err(io_error(id, &starting, "write"))?;
+        // Only the name counts, and a second name costs less than a new file.
+        let made = fs::hard_link(&file, &starting).or_else(|_| fs::write(&starting, ""));
+        made.map_err(io_error(id, &starting, "write"))?;
         supervisor::keep_room(dir).map_err(io_error(id, dir, "keep room for the exit in"))?;
         let supervisor = self.spawner.start(dir).map_err(supervisor_error(id))?;
-        Ok(Container::new(dir, launch, [cgroup, other], Some(supervisor)))
+        Ok(Container::new(dir, launch, groups, Some(supervisor)))
     }
 
     /// Makes the sandbox, and says what the supervisor needs.
@@ -345,6 +346,9 @@ pub(super) fn tolerate_absent(set: Result<(), CgroupError>) -> Result<(), Cgroup
 
 /// Replaces `runs/latest` by a link to this run, in one step.
 pub(super) fn point_latest(runs: &Path, run: &str) -> io::Result<()> {
+    if symlink(run, runs.join(LATEST)).is_ok() {
+        return Ok(());
+    }
     let new = runs.join(".latest");
     let _ = fs::remove_file(&new);
     symlink(run, &new)?;

@@ -156,8 +156,8 @@ impl Layout {
 }
 
 fn move_into(dir: &Path, parent: &Path) -> io::Result<PathBuf> {
-    fs::create_dir_all(parent)?;
     let place = parent.join(dir.file_name().unwrap_or_default());
-    fs::rename(dir, &place)?;
+    let rename = || fs::rename(dir, &place);
+    rename().or_else(|_| fs::create_dir_all(parent).and_then(|()| rename()))?;
     Ok(place)
 }

@@ -10,7 +10,6 @@ use headroom_node::{exit::Exit, status_update::Checked};
 use super::launch::io_error;
 use super::{ContainerError, ContainerSpec, Launch, Layout, docker};
 use crate::cgroup::{CgroupError, ContainerCgroup};
-use crate::removal::remove_tree;
 use crate::supervisor::{CHECKS_FILE, STARTING_FILE, SupervisorHandle, boot_id};
 
 /// A started container, running or not.
@@ -132,8 +131,7 @@ impl Container {
     }
 
     /// Moves the container's files to a directory that a thread empties (see [`super::Remover`]).
-    /// Call this after `cleanup`, when every update is acknowledged. The sandbox stays until
-    /// `remove_sandbox`.
+    /// Call this after `cleanup`, when every update is acknowledged. The sandbox stays.
     pub fn forget(self) -> Result<(), ContainerError> {
         // The sandbox's age counts from now (see `sandboxes`).
         let _ = fs::File::open(&self.launch.sandbox)
@@ -145,22 +143,6 @@ impl Container {
             layout.remove(&self.dir)
         });
         moved.map(drop).map_err(io_error(&self.id(), &self.dir, "remove"))
-    }
-
-    pub fn remove_sandbox(&self) -> Result<(), ContainerError> {
-        self.remove_all(&self.launch.sandbox)
-    }
-
-    fn remove_all(&self, path: &Path) -> Result<(), ContainerError> {
-        match remove_tree(path) {
-            Err(e) if e.kind() != io::ErrorKind::NotFound => Err(ContainerError::Io {
-                id: self.id(),
-                path: path.to_owned(),
-                operation: "remove",
-                source: e,
-            }),
-            _ => Ok(()),
-        }
     }
 
     pub(super) fn id(&self) -> String {

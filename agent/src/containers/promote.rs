@@ -20,6 +20,8 @@ impl Containerizer {
     ) -> Result<(), ContainerError> {
         let id = spec.id.clone();
         spec.validate().map_err(|source| ContainerError::Spec { id: id.clone(), source })?;
+        // Whatever becomes of the new cgroup, it goes at the container's end.
+        [container.other, _] = self.groups_of(&spec).unwrap_or_default();
         let to = self.tree().map(|tree| limited_group(tree, &spec)).transpose();
         let to = to.map_err(|source| ContainerError::Cgroup { id: id.clone(), source })?;
         let launch = Launch { spec, ..container.launch.clone() };

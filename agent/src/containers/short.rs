@@ -24,9 +24,9 @@ impl Layout {
 
     /// Links to the sandbox of the container `id`.
     pub(super) fn make_short_way(&self, id: &str, sandbox: &Path) -> io::Result<PathBuf> {
-        make_dirs(&self.short_ways(), PASSABLE)?;
         let way = self.short_way(id);
-        symlink(sandbox, &way)?;
+        let link = || symlink(sandbox, &way);
+        link().or_else(|_| make_dirs(&self.short_ways(), PASSABLE).and_then(|()| link()))?;
         Ok(way)
     }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use headroom_core::names::name_fault;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
@@ -11,9 +12,6 @@ use super::{Duties, LATEST, Nesting, VolumeSpec};
 use crate::cgroup::{Class, Controller};
 use crate::fetcher::{Fetch, Uri};
 use crate::outputs::Rotation;
-
-/// Maximum length of ids, as in Mesos. They become directory names (NAME_MAX).
-const MAX_ID_BYTES: usize = 255;
 
 /// What to run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -139,7 +137,7 @@ pub struct LaunchCgroup {
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum SpecError {
     /// An id that cannot be a directory name.
-    #[error("the {which} id {value:?} is not allowed: {reason}")]
+    #[error("the {which} id {value:?} is not allowed: it {reason}")]
     Id {
         which: &'static str,
         /// As given.
@@ -180,7 +178,7 @@ impl ContainerSpec {
             check_id(which, value)?;
         }
         if self.id == LATEST {
-            let (value, reason) = (self.id.clone(), "it is the name of the newest one");
+            let (value, reason) = (self.id.clone(), "is the name of the newest one");
             return Err(SpecError::Id { which: "container", value, reason });
         }
         check_id("agent", &self.agent)?;
@@ -243,22 +241,9 @@ impl Command {
     }
 }
 
-/// Mesos' rules for ids that become directory names (common/validation).
 fn check_id(which: &'static str, value: &str) -> Result<(), SpecError> {
-    let reason = if value.is_empty() {
-        "it is empty"
-    } else if value.len() > MAX_ID_BYTES {
-        "it is longer than 255 bytes"
-    } else if value == "." || value == ".." {
-        "it is a path step"
-    } else if value.chars().any(|c| c.is_control()) {
-        "it holds a control character"
-    } else if value.contains(['/', '\\']) {
-        "it holds a slash"
-    } else {
-        return Ok(());
-    };
-    Err(SpecError::Id { which, value: value.to_owned(), reason })
+    name_fault(value)
+        .map_or(Ok(()), |reason| Err(SpecError::Id { which, value: value.into(), reason }))
 }
 
 fn check_env(name: &str, value: &str) -> Result<(), SpecError> {

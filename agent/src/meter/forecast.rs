@@ -2,7 +2,7 @@
 //! agent.
 //!
 //! It uses the wall clock, so that daily patterns are recognised after a restart. If the clock is
-//! set back, time stands still (core/src/forecast/machine.rs). CPU usage is averaged over some
+//! set back, time stands still (node/src/forecast/machine.rs). CPU usage is averaged over some
 //! seconds first.
 
 use super::metered::TaskMeter;
@@ -13,14 +13,8 @@ use crate::{
     config::Config,
     node,
 };
-use headroom_core::{
-    command::Usage,
-    forecast::{DayPeak, Quality},
-    ids::TaskHandle,
-    resources::Amounts,
-    time::Time,
-};
-use headroom_node::forecast::{Average, NodeForecast, NodeTask};
+use headroom_core::{command::Usage, resources::Amounts, time::Time};
+use headroom_node::forecast::{Averaging, NodeForecast, NodeTask};
 use serde::{Deserialize, Serialize};
 use std::{
     path::{Path, PathBuf},
@@ -30,10 +24,6 @@ use tokio::task::{JoinHandle, spawn_blocking};
 use tracing::{info, warn};
 
 const FILE: &str = "forecast.json";
-/// CPU usage outside of tasks is averaged over this many times as long as that of tasks. Nobody has
-/// reserved it, and lent tasks make room for it within a second. So a short burst of other programs
-/// must not keep CPUs from being lent for a day.
-const SYSTEM_AVERAGES: u32 = 30;
 /// Version of the document. Other versions are ignored.
 const VERSION: u32 = 2;
 /// Interval of saving, and thus the most that a crash can lose. It equals one slot of the digest's
@@ -50,12 +40,10 @@ struct Document {
 
 /// The node's forecast and its file.
 pub(super) struct Forecast {
-    node: NodeForecast,
+    pub(super) node: NodeForecast,
     /// The node's resources: an upper limit for the system's usage.
     capacity: Amounts,
-    /// Average CPU usage of the system, and the time constant of all averages.
-    system_cpus: Average,
-    average: Duration,
+    averaging: Averaging,
     /// A buffer for the tasks of one step, reused to avoid allocations.
     tasks: Vec<NodeTask>,
     path: PathBuf,
@@ -69,14 +57,11 @@ impl Forecast {
     /// Loads what an earlier agent learnt, or starts without data.
     pub(super) fn load(config: &Config) -> Self {
         let path = config.state_dir.join(FILE);
-        let (cpus, memory) = (config.cpu_forecast(), config.memory_forecast());
-        let mut node = read(&path).unwrap_or_else(|| NodeForecast::new(&cpus, &memory));
-        node.adapt(&cpus, &memory);
+        let (node, averaging) = config.forecast().forecast(read(&path));
         Self {
             node,
             capacity: node::capacity(),
-            system_cpus: Average::default(),
-            average: Duration::from_secs(config.forecast_average_s),
+            averaging,
             tasks: Vec::new(),
             path,
             saved_at: Instant::now(),
@@ -104,58 +89,28 @@ impl Forecast {
         usages: impl Iterator<Item = Usage>,
         system: Usage,
     ) {
-        let after = self.average;
-        let averaged = |of: &mut Average, usage: Usage, over| Usage {
-            cpus_milli: usage.cpus_milli.and_then(|used| of.observe(now, used, over, after)),
-            ..usage
-        };
         let guaranteed =
             meters.iter_mut().zip(usages).filter(|(task, _)| task.class == Class::Guaranteed);
         self.tasks.clear();
         self.tasks.extend(guaranteed.map(|(task, usage)| {
-            let mut usage = averaged(&mut task.cpus, usage, after);
+            let mut usage = self.averaging.task(now, &mut task.cpus, usage);
             if std::mem::take(&mut task.has_grown) {
                 // One step without measurements makes it count as new: its new task has only begun.
                 usage = Usage::default();
             }
             NodeTask { task: task.handle(), request: task.request, usage }
         }));
-        let system = averaged(&mut self.system_cpus, system, after * SYSTEM_AVERAGES);
+        let system = self.averaging.system(now, system);
         self.node.observe(wall, &self.tasks, system, self.capacity);
     }
 
-    /// The highest usage expected of a task alone. Absent if [`Self::peak_to_keep_free`] does not
+    /// The highest usage expected of a task alone. Absent if [`NodeForecast::peak_to_keep_free`] does not
     /// include the task.
     pub(super) fn of_task(&self, task: &TaskMeter) -> Usage {
         match task.class {
             Class::Guaranteed => self.node.own_peak(task.handle()),
             Class::Revocable => Usage::default(),
         }
-    }
-
-    /// The most memory that a guaranteed task is expected to use, in thousandths of a MiB.
-    pub(super) fn memory_of(&self, task: TaskHandle) -> Option<u64> {
-        self.node.own_peak(task).memory_milli_mib
-    }
-
-    /// The highest usage expected of the system alone.
-    pub(super) fn of_system(&self) -> Usage {
-        self.node.system_peak()
-    }
-
-    /// The resources that the node must keep free for guaranteed tasks and the system.
-    pub(super) fn peak_to_keep_free(&self) -> Usage {
-        self.node.peak_to_keep_free()
-    }
-
-    /// The highest CPU usage of the last day.
-    pub(super) fn cpu_day_peak(&self) -> Option<DayPeak> {
-        self.node.cpu_day_peak()
-    }
-
-    /// Accuracy of recent forecasts.
-    pub(super) fn qualities(&self) -> impl Iterator<Item = Quality> + '_ {
-        self.node.qualities()
     }
 
     /// Saves the forecast when it is due, on another thread, because a slow disk must not delay
@@ -266,7 +221,7 @@ mod tests {
         let mut forecast = Forecast::load(&config);
         observe(&mut forecast, &mut meters);
         let system = node::capacity();
-        let cold = forecast.peak_to_keep_free().or(Amounts::ZERO);
+        let cold = forecast.node.peak_to_keep_free().or(Amounts::ZERO);
         assert_eq!(
             cold,
             system.plus(Amounts::of(1_000, 64_000)),
@@ -274,7 +229,7 @@ mod tests {
         );
         tokio::time::sleep(Duration::from_millis(1_500)).await;
         observe(&mut forecast, &mut meters);
-        let warm = forecast.peak_to_keep_free();
+        let warm = forecast.node.peak_to_keep_free();
         assert!(warm.cpus_milli < Some(cold.cpus_milli()), "{warm:?}");
         assert!(warm.cpus_milli >= Some(200), "at least the current usage: {warm:?}");
         assert_eq!(forecast.of_task(&meters[1]), Usage::default(), "lent tasks have no forecast");
@@ -285,7 +240,7 @@ mod tests {
         assert_eq!(again.node, forecast.node);
         observe(&mut again, &mut meters);
         assert!(
-            again.peak_to_keep_free().cpus_milli < Some(cold.cpus_milli()),
+            again.node.peak_to_keep_free().cpus_milli < Some(cold.cpus_milli()),
             "it starts with data"
         );
 
@@ -293,8 +248,7 @@ mod tests {
         let text = fs::read_to_string(&path).unwrap();
         fs::write(&path, &text[..text.len() / 2]).unwrap();
         let fresh = Forecast::load(&config);
-        let (cpus, memory) = (config.cpu_forecast(), config.memory_forecast());
-        assert_eq!(fresh.node, NodeForecast::new(&cpus, &memory));
+        assert_eq!(fresh.node, config.forecast().forecast(None).0);
         assert!(dir.path().join("forecast.json.bad").exists() && !path.exists());
         assert_eq!(Forecast::load(&config).node, fresh.node, "the damaged file is gone");
     }
@@ -311,7 +265,10 @@ mod tests {
                 let now = Time::from_millis(1_800_000_000_000 + second * 1_000);
                 forecast.observe_at(now, now, &mut [], std::iter::empty(), system);
             }
-            (forecast.peak_to_keep_free().cpus_milli.unwrap(), forecast.cpu_day_peak().unwrap())
+            (
+                forecast.node.peak_to_keep_free().cpus_milli.unwrap(),
+                forecast.node.cpu_day_peak().unwrap(),
+            )
         };
         let (idle, _) = observe(0, 1_200, 100);
         let (after, peak) = observe(1_200, 12, 2_000);

@@ -37,7 +37,7 @@ impl Meter {
     pub(super) fn protect_memory(&mut self) {
         let mut all = 0;
         for task in &mut self.meters {
-            let forecast = self.forecast.memory_of(task.handle());
+            let forecast = self.forecast.node.own_peak(task.handle()).memory_milli_mib;
             let milli_mib = forecast.unwrap_or_else(|| task.request.memory_milli_mib());
             let Some(low) = &mut task.memory_low else { continue };
             let bytes = (milli_mib << 20) / 1_000;

@@ -2,7 +2,7 @@
 
 use super::{memory_low::MemoryLow, nested::Nested};
 use crate::{
-    cgroup::{Class, ContainerCgroup},
+    cgroup::{Class, ContainerCgroup, Controller},
     probe::{BlockKey, Preemptor, Probe, SchedKey, WaitHistogram},
 };
 use headroom_core::{command::GpuUsage, ids::TaskHandle, resources::Amounts, time::Time};
@@ -105,8 +105,8 @@ impl TaskMeter {
     /// Determines the keys under which the kernel programs count the task: the inodes of its cgroup
     /// directories.
     pub(super) fn find(&mut self, cgroup: &ContainerCgroup) {
-        self.sched = cgroup.cpu_inode().ok().map(SchedKey::new);
-        self.block = cgroup.io_inode().ok().map(BlockKey::new);
+        self.sched = cgroup.inode(Controller::Cpu).ok().map(SchedKey::new);
+        self.block = cgroup.inode(Controller::Io).ok().map(BlockKey::new);
     }
 
     /// Logs the scheduling statistics over its whole life.

@@ -2,13 +2,13 @@
 
 use super::{Meter, metered::TaskMeter};
 use crate::config::Switch;
+use headroom_core::time::millis;
 use headroom_core::{
     command::Usage,
     forecast::{DayPeak, Quality, Resource},
 };
 use headroom_node::usage::Rates;
 use headroom_proto::v1 as wire;
-use std::time::Duration;
 
 /// The forecast is filled in later, once all tasks of the node have been measured.
 pub(super) fn task(
@@ -59,21 +59,20 @@ pub(super) fn node(
     let reason = why_not_lending(meter);
     wire::NodeReport {
         usage: Some(self::usage(usage)),
-        system_forecast: Some(self::usage(meter.forecast.of_system())),
+        system_forecast: Some(self::usage(meter.forecast.node.system_peak())),
         lending: reason.is_none(),
         lending_reason: reason.unwrap_or_default().to_owned(),
         reclaims: meter.reclaims,
         refusing_work,
-        joint_forecast: Some(self::usage(meter.forecast.peak_to_keep_free())),
-        forecast_quality: meter.forecast.qualities().map(quality).collect(),
-        cpu_day_peak: meter.forecast.cpu_day_peak().map(day_peak),
+        joint_forecast: Some(self::usage(meter.forecast.node.peak_to_keep_free())),
+        forecast_quality: meter.forecast.node.qualities().map(quality).collect(),
+        cpu_day_peak: meter.forecast.node.cpu_day_peak().map(day_peak),
         owners_cpus: meter.cpu_watch.owners_milli.map(|milli| milli as f64 / 1e3),
         owners,
     }
 }
 
 fn day_peak(of: DayPeak) -> wire::DayPeak {
-    let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
     wire::DayPeak {
         cpus: of.peak / 1e3,
         system_cpus: of.system / 1e3,
@@ -89,7 +88,7 @@ fn quality(of: Quality) -> wire::ForecastQuality {
     };
     wire::ForecastQuality {
         resource: resource.into(),
-        horizon_ms: u64::try_from(of.horizon.as_millis()).unwrap_or(u64::MAX),
+        horizon_ms: millis(of.horizon),
         peak: of.peak.map(|milli| milli as f64 / 1e3),
         target: of.target,
         calibrated: of.calibrated,

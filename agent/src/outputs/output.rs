@@ -89,8 +89,9 @@ pub(super) fn kept_name(id: &str, stream: &str) -> String {
 
 fn open_own_dir(layout: &Layout) -> io::Result<Arc<OwnedFd>> {
     let dir = layout.outputs();
-    DirBuilder::new().recursive(true).mode(PRIVATE_DIR).create(&dir)?;
-    Ok(Arc::new(open(&dir, DIR, Mode::empty())?))
+    let open = || Ok(Arc::new(open(&dir, DIR, Mode::empty())?));
+    let make = || DirBuilder::new().recursive(true).mode(PRIVATE_DIR).create(&dir);
+    open().or_else(|_: io::Error| make().and_then(|()| open()))
 }
 
 /// An output. Writes are appended.

@@ -69,11 +69,6 @@ impl WaitHistogram {
         Some(upper_bound_ns(last))
     }
 
-    /// All buckets as (lower bound, upper bound, count), in ascending order.
-    pub fn buckets(&self) -> impl Iterator<Item = (u64, u64, u32)> + '_ {
-        (0..BUCKETS).map(|b| (lower_bound_ns(b), upper_bound_ns(b), self.counts[b]))
-    }
-
     /// Adds the counters of a map row.
     pub(crate) fn add_counts(&mut self, counts: &[u32; BUCKETS]) {
         for (count, more) in self.counts.iter_mut().zip(counts) {

@@ -78,9 +78,9 @@ pub(crate) fn tracepoints() -> Result<Btf, LoadError> {
     Btf::from_sys_fs().map_err(|error| LoadError::Object(EbpfError::BtfError(error)))
 }
 
-/// Run time of a program since it was loaded. It counts only while a [`ProgramTiming`] exists.
+/// Run time of a program since it was loaded. It counts only while a `ProgramTiming` exists.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ProgramCost {
+pub(crate) struct ProgramCost {
     pub name: &'static str,
     /// Total run time.
     pub run_ns: u64,
@@ -96,7 +96,7 @@ pub(crate) fn cost(ebpf: &Ebpf, name: &'static str) -> Option<ProgramCost> {
 }
 
 /// While this exists, the kernel measures the run time of all eBPF programs.
-pub struct ProgramTiming {
+pub(super) struct ProgramTiming {
     _switch: OwnedFd,
 }
 

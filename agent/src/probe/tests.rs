@@ -15,6 +15,12 @@ const CPUACCT: &str = "/sys/fs/cgroup/cpuacct";
 const UNIFIED: &str = "/sys/fs/cgroup";
 const BLKIO: &str = "/sys/fs/cgroup/blkio";
 
+impl Probe {
+    fn health(&self) -> Option<SchedHealth> {
+        self.sched.as_ref().map(super::sched::Sched::health)
+    }
+}
+
 /// Whether to skip a test because this machine cannot run it.
 fn skip() -> bool {
     let reason = if !nix::unistd::geteuid().is_root() {

@@ -1,7 +1,7 @@
 //! Writes the end of a container (`exit.json`), and reads the request to kill it (`kill.json`).
 
-use std::fs::{self, File};
-use std::io::{self, Write as _};
+use std::fs;
+use std::io;
 use std::path::Path;
 use std::thread::sleep;
 use std::time::Duration;
@@ -26,14 +26,14 @@ pub(crate) fn keep_room(dir: &Path) -> io::Result<()> {
     fs::write(dir.join(PLACEHOLDER_FILE), [b' '; PLACEHOLDER_BYTES])
 }
 
-/// Writes the file. If the disk is full, uses the room that was kept, or waits for space. The agent makes
-/// the file durable before it reports the end.
+/// Writes the file into the room that was kept, or else waits for space. The agent makes the end durable
+/// before it reports it.
 pub(crate) fn write_exit(dir: &Path, exit: &Exit) -> Result<(), String> {
-    let path = dir.join(EXIT_FILE);
+    let (path, room) = (dir.join(EXIT_FILE), dir.join(PLACEHOLDER_FILE));
+    if checkpoint::overwrite(&room, exit, PLACEHOLDER_BYTES) && fs::rename(room, &path).is_ok() {
+        return Ok(());
+    }
     while let Err(fault) = checkpoint::save_volatile(&path, exit) {
-        if write_in_place(dir, exit).is_ok() {
-            return Ok(());
-        }
         if !dir.is_dir() {
             // The agent has removed the container, so no one needs its exit.
             return Err(format!("the exit {exit:?} could not be written: {fault}"));
@@ -41,18 +41,6 @@ pub(crate) fn write_exit(dir: &Path, exit: &Exit) -> Result<(), String> {
         sleep(WRITE_PAUSE);
     }
     Ok(())
-}
-
-fn write_in_place(dir: &Path, exit: &Exit) -> io::Result<()> {
-    let mut text = serde_json::to_vec(exit)?;
-    if text.len() > PLACEHOLDER_BYTES {
-        return Err(io::ErrorKind::FileTooLarge.into());
-    }
-    // JSON may end with spaces.
-    text.resize(PLACEHOLDER_BYTES, b' ');
-    let placeholder = dir.join(PLACEHOLDER_FILE);
-    File::options().write(true).open(&placeholder)?.write_all(&text)?;
-    fs::rename(placeholder, dir.join(EXIT_FILE))
 }
 
 /// The contents of `kill.json`.

@@ -5,15 +5,12 @@ use std::os::fd::{AsFd as _, OwnedFd};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use headroom_node::exit::Exit;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 use super::members::{children, descendants};
-use super::{
-    EXIT_FILE, Identity, KILL_FILE, KillRequest, STARTING_FILE, SUPERVISOR_FILE, SupervisorError,
-};
+use super::{Identity, KILL_FILE, KillRequest, STARTING_FILE, SUPERVISOR_FILE, SupervisorError};
 use crate::{checkpoint, pidfd};
 
 /// A supervisor that was running when the handle was created.
@@ -84,7 +81,7 @@ impl SupervisorHandle {
     /// before that, its files are being fetched.
     ///
     /// # Errors
-    /// There is no such process: it has not started, or has ended, or Docker runs it.
+    /// There is no such process: it has not started, or has ended.
     pub fn signal_main(&self, signal: i32) -> Result<(), SupervisorError> {
         let fault = |source: io::Error| {
             SupervisorError::system(&self.dir, "signal the main process", source)
@@ -114,11 +111,6 @@ impl SupervisorHandle {
             Err(e) if e.raw_os_error() == Some(libc::ESRCH) => Ok(()),
             sent => sent.map_err(|e| SupervisorError::system(&self.dir, "signal a process", e)),
         }
-    }
-
-    /// The container's exit, if it has ended.
-    pub fn exit(&self) -> Result<Option<Exit>, SupervisorError> {
-        Ok(checkpoint::load(&self.dir.join(EXIT_FILE))?)
     }
 }
 

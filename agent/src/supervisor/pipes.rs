@@ -16,6 +16,7 @@ use crate::outputs::{Output, Outputs};
 
 /// The default capacity of a pipe.
 const BUFFER_BYTES: usize = 64 << 10;
+const FIRST_BYTES: usize = 1 << 10;
 /// Limit on copying, because its CPU time counts for no task: 100 MiB/s. The task waits meanwhile.
 const WINDOW: Duration = Duration::from_millis(10);
 const WINDOW_BYTES: usize = 1 << 20;
@@ -50,7 +51,7 @@ impl Pipes {
         Ok(Pipes {
             stdout: Pipe::new(stdout, owner)?,
             stderr: Pipe::new(stderr, owner)?,
-            buffer: Vec::new(),
+            buffer: vec![0; FIRST_BYTES],
             window: Instant::now(),
             copied: 0,
         })
@@ -76,10 +77,11 @@ impl Pipes {
 
     /// Copies available data, at most one buffer for each output. Returns the number of bytes.
     pub(super) fn copy(&mut self) -> usize {
-        if self.buffer.is_empty() {
-            self.buffer = vec![0; BUFFER_BYTES];
-        }
         let copied = self.stdout.copy(&mut self.buffer) + self.stderr.copy(&mut self.buffer);
+        // Most tasks write little, and each page of the buffer would stay with their supervisors.
+        if copied >= self.buffer.len() {
+            self.buffer.resize(BUFFER_BYTES, 0);
+        }
         self.copied += copied;
         copied
     }

@@ -32,13 +32,12 @@ pub(super) struct Plan<'a> {
 impl<'a> Plan<'a> {
     /// Prepares `launch`, with its outputs; the error is a sentence for the task's owner.
     pub(super) fn new(
-        launch: &Launch,
+        (launch, user): (&Launch, Option<TaskUser>),
         members: &Members,
         [stdout, stderr]: [BorrowedFd<'a>; 2],
         failure: OwnedFd,
     ) -> Result<Plan<'a>, String> {
         let spec = &launch.spec;
-        let user = TaskUser::of(spec)?;
         let user = if spec.no_new_privs { user.map(TaskUser::without_power) } else { user };
         let argv = match &spec.command {
             Command::Shell(line) => vec!["/bin/sh".into(), "-c".into(), line.clone()],

@@ -5,28 +5,30 @@ use nix::sys::signal::{SaFlags, SigAction, SigHandler, SigSet, SigmaskHow, Signa
 use nix::sys::signal::{sigaction, sigprocmask};
 use nix::sys::signalfd::{SfdFlags, SignalFd, siginfo};
 
+/// A terminal or a reader that goes away must not take the supervisor along.
+const IGNORED: [Signal; 4] = [Signal::SIGHUP, Signal::SIGINT, Signal::SIGQUIT, Signal::SIGPIPE];
+
+/// Undoes once for all tasks what the agent's own start has ignored.
+pub(super) fn forget_inherited() {
+    for signal in Signal::iterator().filter(|signal| !IGNORED.contains(signal)) {
+        // SIGKILL and SIGSTOP cannot be set, and need not be.
+        let _ = set_handler(signal, SigHandler::SigDfl);
+    }
+}
+
 /// Blocks what the supervisor waits for, already in the spawner: what comes early is kept, not lost.
 pub(super) fn block() -> Result<SignalFd, Errno> {
     let mut set = SigSet::empty();
     set.add(Signal::SIGTERM);
     set.add(Signal::SIGCHLD);
     sigprocmask(SigmaskHow::SIG_BLOCK, Some(&set), None)?;
-    // A terminal or a reader that goes away must not take the supervisor along.
-    for signal in [Signal::SIGHUP, Signal::SIGINT, Signal::SIGQUIT, Signal::SIGPIPE] {
-        set_handler(signal, SigHandler::SigIgn)?;
-    }
+    IGNORED.into_iter().try_for_each(|signal| set_handler(signal, SigHandler::SigIgn))?;
     SignalFd::with_flags(&set, SfdFlags::SFD_CLOEXEC | SfdFlags::SFD_NONBLOCK)
 }
 
 /// In the child: ignored signals and the mask would outlive exec.
 pub(super) fn reset() -> Result<(), Errno> {
-    for signal in Signal::iterator() {
-        match set_handler(signal, SigHandler::SigDfl) {
-            // SIGKILL and SIGSTOP cannot be set, and need not be.
-            Ok(()) | Err(Errno::EINVAL) => {}
-            Err(e) => return Err(e),
-        }
-    }
+    IGNORED.into_iter().try_for_each(|signal| set_handler(signal, SigHandler::SigDfl))?;
     sigprocmask(SigmaskHow::SIG_SETMASK, Some(&SigSet::empty()), None)
 }
 

@@ -35,6 +35,7 @@ const PATH_MAX: usize = 4096;
 #[must_use]
 pub fn run_spawner() -> ExitCode {
     inherited::close_all();
+    signals::forget_inherited();
     if let Some(code) = visitor::run() {
         return code;
     }
@@ -59,6 +60,8 @@ fn spawn_all() -> Result<(), String> {
     // Without root this stays as it is; supervisors are then as likely to be chosen as any.
     let _ = fs::write("/proc/self/oom_score_adj", OWN_OOM_SCORE);
     let signals = signals::block().map_err(|e| format!("cannot block signals: {e}"))?;
+    // Supervisors inherit it.
+    let _ = super::boot_id();
     let inherited = Inherited { signals, hierarchy: Hierarchy::detect() };
     let socket = take_socket().map_err(|e| format!("cannot take over the agent's socket: {e}"))?;
     let mut path = [0; PATH_MAX];

@@ -41,6 +41,8 @@ const KILLED_BEFORE: &str = "it was killed before it was started";
 pub(super) struct Watch {
     dir: PathBuf,
     launch: Launch,
+    /// Known once the outputs are open.
+    user: Option<TaskUser>,
     members: Members,
     signals: SignalFd,
     pipes: Option<Pipes>,
@@ -66,6 +68,7 @@ impl Watch {
         Watch {
             dir: dir.to_owned(),
             launch,
+            user: None,
             members,
             signals,
             pipes: None,
@@ -110,7 +113,8 @@ impl Watch {
     }
 
     fn open_outputs(&mut self) -> Result<Outputs, String> {
-        let owner = TaskUser::of(&self.launch.spec)?.map(|user| (user.uid, user.gid));
+        self.user = TaskUser::of(&self.launch.spec)?;
+        let owner = self.user.as_ref().map(TaskUser::ids);
         let told = |e| format!("its output files cannot be made: {e}");
         let outputs = Outputs::create(&self.dir, &self.launch, owner).map_err(told)?;
         self.pipes = Some(Pipes::new(outputs.clone(), owner).map_err(told)?);
@@ -160,7 +164,7 @@ impl Watch {
         let (reader, writer) =
             pipe2(OFlag::O_CLOEXEC).map_err(|e| format!("cannot make a pipe: {e}"))?;
         let outputs = self.pipes.as_ref().ok_or("its outputs are closed")?.writers();
-        let plan = Plan::new(&self.launch, &self.members, outputs, writer)?;
+        let plan = Plan::new((&self.launch, self.user.clone()), &self.members, outputs, writer)?;
         // SAFETY: this process has a single thread, so the child can run any code.
         match unsafe { fork() }.map_err(|e| format!("cannot fork: {e}"))? {
             ForkResult::Parent { child } => {

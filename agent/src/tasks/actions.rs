@@ -5,6 +5,7 @@ use crate::{cgroup::Class, containers::Container, meter, order};
 use headroom_node::{
     task::{Place, Task},
     tasks::{Action, End, Input, JournalEntry},
+    update_queue::UpdateQueue,
 };
 use std::{path::PathBuf, time::Duration};
 use tokio::time::sleep;
@@ -103,22 +104,25 @@ impl TaskManager {
             Some((*handle, self.dir(task)?, &task.updates))
         });
         let mut tasks: Vec<_> = tasks.collect();
-        let stored = at_once(&mut tasks, |(handle, dir, updates)| {
+        let store = |(handle, dir, updates): &mut (u64, PathBuf, &UpdateQueue)| {
             let stored = documents::store_updates(dir, updates);
             if let Err(fault) = &stored {
                 warn!("cannot store status updates, so they are in memory only: {fault}");
             }
             stored.is_ok().then_some(Input::Stored(*handle))
-        });
-        stored.into_iter().flatten().collect()
+        };
+        // Only ends wait for the disk.
+        let mut ends: Vec<_> = tasks.extract_if(.., |(.., updates)| updates.has_end()).collect();
+        at_once(&mut ends, store).into_iter().chain(tasks.iter_mut().map(store)).flatten().collect()
     }
 
     /// Reads how containers have ended, and removes their cgroups.
     pub(super) fn read_ends(&mut self, handles: &[u64]) -> Vec<Input> {
-        let is_alive = |handle: u64| self.tasks.get(handle).is_some_and(|task| !task.has_ended());
-        let ended = self.containers.iter_mut();
-        let ended = ended.filter(|(handle, _)| handles.contains(handle) && is_alive(**handle));
-        let mut ended: Vec<_> = ended.map(|(handle, container)| (*handle, container)).collect();
+        let is_alive =
+            |handle: &&u64| self.tasks.get(**handle).is_some_and(|task| !task.has_ended());
+        let ended = handles.iter().filter(is_alive);
+        let mut ended: Vec<_> =
+            ended.filter_map(|at| Some((*at, self.containers.get(at)?))).collect();
         let is_docker = ended.iter().any(|(_, container)| container.spec().docker.is_some());
         let ends = at_once(&mut ended, |(handle, container)| (*handle, read_end(container)));
         if is_docker {
@@ -215,7 +219,7 @@ impl TaskManager {
             Ok(()) => info!(task = task.name, "the end of the task is acknowledged"),
             Err(fault) => warn!("{fault}"),
         }
-        self.remover.wake();
+        self.forgotten[0] += 1;
     }
 }
 

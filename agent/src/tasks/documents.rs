@@ -21,6 +21,8 @@ const KILL_FILE: &str = "kill_reason.json";
 const TASKS: &str = "tasks";
 const TASK_FILE: &str = "task.json";
 const INFO_FILE: &str = "task_info";
+/// A disk writes this much whole or not at all.
+const SECTOR_BYTES: usize = 512;
 
 pub(super) fn store_updates(dir: &Path, updates: &UpdateQueue) -> Result<(), CheckpointError> {
     for (uuid, payload) in updates.long_payloads() {
@@ -29,6 +31,8 @@ pub(super) fn store_updates(dir: &Path, updates: &UpdateQueue) -> Result<(), Che
     let (file, document) = (dir.join(UPDATES_FILE), updates.without_long_payloads());
     if updates.has_end() {
         checkpoint::save(&file, &document)
+    } else if checkpoint::overwrite(&file, &document, SECTOR_BYTES) {
+        Ok(())
     } else {
         // After a power cut the task no longer runs, so LOST follows in any case.
         checkpoint::save_volatile(&file, &document)

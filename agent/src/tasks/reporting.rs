@@ -5,6 +5,7 @@ use crate::{
     containers::{Container, docker::Network},
     order,
 };
+use headroom_core::resources::MIB;
 use headroom_core::tasks::TaskState;
 use headroom_node::{
     status_update::StatusUpdate,
@@ -13,8 +14,6 @@ use headroom_node::{
 use headroom_proto::v1 as wire;
 use std::net::IpAddr;
 use tracing::{error, warn};
-
-const MIB: f64 = (1 << 20) as f64;
 
 impl TaskManager {
     /// Sends the oldest unacknowledged update of a task. Returns false if there is no room.

@@ -15,6 +15,7 @@ use axum::{
     routing::any,
 };
 use headroom_core::authorize::Principal;
+use headroom_daemon::file::read_at;
 use headroom_proto::mesos::files::{
     MAX_READ_BYTES, NO_PATH, header_safe_name, parse_number, text_chunk,
 };
@@ -23,7 +24,6 @@ use serde::{Deserialize, Serialize};
 use std::{
     fs::File,
     io::{self, Read as _},
-    os::unix::fs::FileExt as _,
 };
 use tokio::{sync::mpsc, task::spawn_blocking};
 use tokio_stream::wrappers::ReceiverStream;
@@ -164,21 +164,6 @@ async fn off_thread<T: Send + 'static>(
         }
         Err(_) => Err(answer::plain(StatusCode::INTERNAL_SERVER_ERROR, "The agent stops.")),
     }
-}
-
-fn read_at(file: &File, offset: u64, length: u64) -> io::Result<Vec<u8>> {
-    let mut data = vec![0; usize::try_from(length).unwrap_or(0)];
-    let mut filled = 0;
-    while filled < data.len() {
-        match file.read_at(&mut data[filled..], offset + filled as u64) {
-            Ok(0) => break,
-            Ok(read) => filled += read,
-            Err(fault) if fault.kind() == io::ErrorKind::Interrupted => {}
-            Err(fault) => return Err(fault),
-        }
-    }
-    data.truncate(filled);
-    Ok(data)
 }
 
 /// By the name's end; only what no browser runs.

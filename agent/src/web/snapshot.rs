@@ -4,10 +4,11 @@
 use super::{
     answer::{Jsonp, unready},
     resources::{scalars, sum},
-    sources::{Sources, now_s},
+    sources::Sources,
 };
 use crate::{cgroup::Class, registration::Registration, tasks::View};
 use axum::{Router, extract::State, response::Response, routing::any};
+use headroom_daemon::clock::since_1970;
 use headroom_proto::v1 as wire;
 use nix::sys::sysinfo::sysinfo;
 use std::collections::BTreeMap;
@@ -20,7 +21,7 @@ async fn snapshot(State(sources): State<Sources>, jsonp: Jsonp) -> Response {
     let Some(view) = sources.view().await else { return unready() };
     let mut figures = Figures::new();
     let about = &sources.about;
-    figures.insert("slave/uptime_secs".into(), now_s() - about.start_time);
+    figures.insert("slave/uptime_secs".into(), since_1970().as_secs_f64() - about.start_time);
     let is_registered = *sources.registration.borrow() == Registration::Registered;
     figures.insert("slave/registered".into(), f64::from(u8::from(is_registered)));
     held(&mut figures, &about.hello.total.clone().unwrap_or_default(), &view);

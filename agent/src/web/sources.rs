@@ -6,12 +6,13 @@ use crate::{
     registration::Registration,
     tasks::{self, View},
 };
+use headroom_daemon::clock::since_1970;
 use headroom_discovery::Allocators;
 use headroom_proto::v1 as wire;
 use std::{
     net::SocketAddr,
     sync::Arc,
-    time::{Duration, Instant, SystemTime, UNIX_EPOCH},
+    time::{Duration, Instant},
 };
 use tokio::{
     sync::{Mutex, mpsc, oneshot, watch},
@@ -65,7 +66,7 @@ impl About {
             hello: hello.clone(),
             address,
             layout: config.layout(),
-            start_time: now_s(),
+            start_time: since_1970().as_secs_f64(),
             allocator_host: host_of(allocators),
         }
     }
@@ -108,9 +109,4 @@ impl Sources {
         *seen = Some((Instant::now(), Arc::clone(&view)));
         Some(view)
     }
-}
-
-/// The current time in seconds since 1970.
-pub(super) fn now_s() -> f64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64()
 }

@@ -3,7 +3,7 @@
 
 use super::{
     answer::{Jsonp, unready},
-    sources::{Sources, now_s},
+    sources::Sources,
 };
 use crate::{
     cgroup::{Controller, Group, GroupDir},
@@ -11,13 +11,13 @@ use crate::{
     tasks::{TaskView, View},
 };
 use axum::{Router, extract::State, response::Response, routing::any};
+use headroom_core::resources::MIB;
+use headroom_daemon::clock::since_1970;
 use nix::unistd::{SysconfVar, sysconf};
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 use std::fs;
 use tokio::task::spawn_blocking;
-
-const MIB: f64 = (1 << 20) as f64;
 
 /// Nanoseconds per second.
 const NS: f64 = 1e9;
@@ -99,7 +99,8 @@ impl Statistics {
 /// Returns `None` if the task has no cgroup.
 fn of_task(task: &TaskView) -> Option<Statistics> {
     let group = task.cgroup.as_ref()?.group();
-    let mut statistics = Statistics { timestamp: now_s(), ..Statistics::default() };
+    let mut statistics =
+        Statistics { timestamp: since_1970().as_secs_f64(), ..Statistics::default() };
     statistics.add("cpus_soft_limit", Some(task.resources.cpus));
     statistics.add("cpus_limit", task.limit_cpus);
     statistics.add("mem_soft_limit_bytes", Some((task.resources.memory_mib * MIB) as u64));

@@ -8,9 +8,20 @@ use headroom_core::{
 };
 use headroom_proto::v1::{self, event::Event as Out};
 use std::{sync::Arc, time::Duration};
+use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 
 /// Maximum number of offers in one event. It keeps events below the clients' limit on messages.
 pub(crate) const MAX_OFFERS_AN_EVENT: usize = 100;
+
+/// Interval of heartbeats on an idle stream, as in Mesos.
+pub(crate) const HEARTBEAT: Duration = Duration::from_secs(15);
+
+/// Ticks whenever a stream's heartbeat is due.
+pub(crate) fn heartbeats() -> Interval {
+    let mut ticks = interval_at(Instant::now() + HEARTBEAT, HEARTBEAT);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    ticks
+}
 
 /// Sessions are numbers inside and hexadecimal text outside.
 pub(crate) fn session_out(session: u64) -> String {
@@ -18,16 +29,12 @@ pub(crate) fn session_out(session: u64) -> String {
 }
 
 /// None for what this API does not have: operations and executors.
-pub(crate) fn events_out(
-    heartbeat: Duration,
-    framework: FrameworkId,
-    event: FrameworkEvent,
-) -> Vec<v1::Event> {
+pub(crate) fn events_out(framework: FrameworkId, event: FrameworkEvent) -> Vec<v1::Event> {
     let event = match event {
         FrameworkEvent::Subscribed { session } => Out::Subscribed(v1::Subscribed {
             framework_id: framework.to_string(),
             session: session_out(session),
-            heartbeat_ms: millis(heartbeat),
+            heartbeat_ms: millis(HEARTBEAT),
         }),
         FrameworkEvent::EndStream { reason, .. } => {
             Out::Error(v1::ErrorEvent { message: reason.to_string() })
@@ -55,13 +62,11 @@ pub(crate) fn events_out(
 }
 
 fn offers_out(offers: &[Arc<OfferMade>]) -> Vec<v1::Event> {
-    let mut events = Vec::new();
-    let mut offers = offers.iter().map(|made| offer_out(made)).peekable();
-    while offers.peek().is_some() {
-        let some = offers.by_ref().take(MAX_OFFERS_AN_EVENT).collect();
-        events.push(v1::Event { event: Some(Out::Offers(v1::Offers { offers: some })) });
-    }
-    events
+    let events = offers.chunks(MAX_OFFERS_AN_EVENT).map(|some| {
+        let offers = some.iter().map(|made| offer_out(made)).collect();
+        v1::Event { event: Some(Out::Offers(v1::Offers { offers })) }
+    });
+    events.collect()
 }
 
 fn inverse_offers_out(made: &[InverseOffer]) -> Vec<v1::Event> {

@@ -10,6 +10,7 @@ use headroom_core::{
     frameworks::MAX_TASKS,
     gang::Gang,
     ids::{FrameworkId, OfferId},
+    machine::DEFAULT_REFUSAL,
     minimum::Minimum,
     request::Request,
     roles::is_role_name,
@@ -22,12 +23,8 @@ use std::{
     time::Duration,
 };
 
-/// Maximum number of offers or tasks that a call can name.
+/// Maximum number of offers, tasks, operations or roles that a call of any API can name.
 pub(crate) const MAX_NAMED: usize = 10_000;
-/// Maximum number of offers that a call can accept together.
-pub(crate) const MAX_ACCEPTED: usize = 1_000;
-/// Default time for which unused resources are not offered to the same framework again, as in Mesos.
-pub(crate) const DEFAULT_REFUSAL: Duration = Duration::from_secs(5);
 /// The rule for role names, used in error messages.
 pub(crate) const ROLE_RULE: &str = "a role's name is up to 8 names between slashes, at most 255 bytes \
     in all; none is empty, \".\" or \"..\", starts with \"-\", or has white space, control characters or a \
@@ -181,7 +178,7 @@ pub(crate) fn want_in(request: v1::RequestRequest) -> Result<Command, Wrong> {
 
 pub(crate) fn accept_in(request: v1::AcceptRequest) -> Result<Command, Wrong> {
     let caller = caller_in(request.caller)?;
-    let offers = offers_in(&request.offer_ids, MAX_ACCEPTED)?;
+    let offers = offers_in(&request.offer_ids)?;
     at_most("tasks", request.tasks.len(), MAX_NAMED)?;
     let launches = request.tasks.into_iter().enumerate().map(|(at, info)| launch_in(at, info));
     let launches = launches.collect::<Result<Vec<_>, Wrong>>()?;
@@ -197,7 +194,7 @@ pub(crate) fn accept_in(request: v1::AcceptRequest) -> Result<Command, Wrong> {
         .map(|(at, one)| reserved::operation_in(format_args!("operations[{at}]"), one))
         .collect::<Result<_, _>>()?;
     let actions = AcceptActions { operations, launches, ..AcceptActions::default() };
-    Ok(Command::Operate { caller, offers, actions, refusal: refusal(request.refuse_ms) })
+    Ok(Command::Accept { caller, offers, actions, refusal: refusal(request.refuse_ms) })
 }
 
 pub(crate) fn launch_in(at: usize, mut info: v1::TaskInfo) -> Result<Placed, Wrong> {
@@ -216,7 +213,7 @@ pub(crate) fn launch_in(at: usize, mut info: v1::TaskInfo) -> Result<Placed, Wro
 
 pub(crate) fn promote_in(request: v1::PromoteRequest) -> Result<Command, Wrong> {
     let caller = caller_in(request.caller)?;
-    let offers = offers_in(&request.offer_ids, MAX_ACCEPTED)?;
+    let offers = offers_in(&request.offer_ids)?;
     let promotion = Promotion {
         name: task::task_name("task_id", request.task_id)?,
         request: amounts::resources_in("resources", request.resources.as_ref())?,
@@ -228,16 +225,16 @@ pub(crate) fn decline_in(request: v1::DeclineRequest) -> Result<Command, Wrong> 
     let caller = caller_in(request.caller)?;
     Ok(Command::Decline {
         caller,
-        offers: offers_in(&request.offer_ids, MAX_NAMED)?,
+        offers: offers_in(&request.offer_ids)?,
         refusal: refusal(request.refuse_ms),
     })
 }
 
-fn offers_in(ids: &[String], most: usize) -> Result<Vec<OfferId>, Wrong> {
+fn offers_in(ids: &[String]) -> Result<Vec<OfferId>, Wrong> {
     if ids.is_empty() {
         return Err(wrong("offer_ids", "names none"));
     }
-    at_most("offer_ids", ids.len(), most)?;
+    at_most("offer_ids", ids.len(), MAX_NAMED)?;
     ids.iter().map(|id| id.parse().map_err(|problem| wrong("offer_ids", problem))).collect()
 }
 

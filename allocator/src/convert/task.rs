@@ -1,8 +1,9 @@
 //! Converts the names, states and statuses of tasks.
 
-use super::{MAX_NAME_BYTES, Wrong, check, cut, plain, uuid, wrong};
+use super::{MAX_NAME_BYTES, Wrong, check, cut, uuid, wrong};
 use headroom_core::{
     ids::AgentId,
+    names::name_fault,
     tasks::{Reason, TaskState, TaskStatus},
 };
 use headroom_proto::v1;
@@ -12,18 +13,12 @@ use std::{fmt::Display, sync::Arc, time::Duration};
 /// Maximum time between SIGTERM and SIGKILL.
 pub(crate) const MAX_GRACE: Duration = Duration::from_secs(24 * 3_600);
 
-/// Mesos' rules for names: 1 to 255 bytes, not `.` or `..`, no control characters or slashes.
 pub(crate) fn task_name(field: impl Display, name: String) -> Result<String, Wrong> {
-    if name.is_empty() {
-        return Err(wrong(field, "is empty"));
+    match name_fault(&name) {
+        None => Ok(name),
+        Some(fault) if name.is_empty() || name.len() > MAX_NAME_BYTES => Err(wrong(field, fault)),
+        Some(fault) => Err(wrong(field, format_args!("{name:?} {fault}"))),
     }
-    if name == "." || name == ".." || name.contains(['/', '\\']) {
-        return Err(wrong(
-            field,
-            format_args!("{name:?} may not be \".\", \"..\" or have slashes"),
-        ));
-    }
-    plain(field, name, MAX_NAME_BYTES)
 }
 
 pub(crate) fn grace_in(field: &str, grace_ms: Option<u64>) -> Result<Option<Duration>, Wrong> {

@@ -300,7 +300,7 @@ impl Loop {
                 let number = self.streams.agent_arrives(agent, outlet);
                 Ok(AgentLink { agent, number, epoch: self.machine.epoch() })
             }
-            Ok(other) => Err(unexpected("a hello", other)),
+            Ok(other) => Err(unexpected("a hello", &other)),
             Err(refusal) => {
                 if let Refusal::LaterEpoch(epoch) = refusal {
                     if key.is_some_and(|key| !self.heard_from.insert(key)) {
@@ -348,6 +348,6 @@ impl Loop {
 }
 
 /// The error for a reply that does not match the command.
-pub(super) fn unexpected(what: &str, reply: Reply) -> CallError {
+pub(super) fn unexpected(what: &str, reply: &Reply) -> CallError {
     CallError::Refused(Refusal::Invalid(format!("{what} was answered by {reply:?}")))
 }

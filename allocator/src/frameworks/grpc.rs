@@ -1,29 +1,21 @@
 //! The gRPC service for frameworks, `headroom.v1.Scheduler`.
 
+use super::subscription::Subscription;
 use crate::{
     convert::{self, Wrong, event::events_out, scheduler as wire},
-    driver::{Driver, Feed},
+    driver::Driver,
     jobs::admission,
     rights::{Rights, RightsError},
 };
-use headroom_core::{
-    command::{Caller, Command},
-    effect::FrameworkEvent,
-};
+use headroom_core::command::{Caller, Command};
 use headroom_proto::v1::{self, CallResponse, event::Event as Kind, scheduler_server::Scheduler};
 use std::{
-    collections::VecDeque,
     pin::Pin,
-    task::{Context, Poll},
-    time::Duration,
+    task::{Context, Poll, ready},
 };
-use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 use tokio_stream::Stream;
 use tonic::{Request, Response, Status};
 use tracing::info;
-
-/// Interval of heartbeats on an idle stream.
-pub const HEARTBEAT: Duration = Duration::from_secs(15);
 
 /// A call of a framework names its session.
 trait Call {
@@ -88,8 +80,10 @@ impl Scheduler for SchedulerService {
         let has_job = !info.job.is_empty();
         let (framework, feed) = self.driver.subscribe(id, info, suppressed_roles, session).await?;
         info!(%framework, name, "subscribed");
-        let caller = Caller { framework, session };
-        Ok(Response::new(Events::new(feed, caller, self.driver.clone(), has_job)))
+        let mut subscription =
+            Subscription::new(feed, Caller { framework, session }, self.driver.clone());
+        subscription.has_job = has_job;
+        Ok(Response::new(Events { subscription, is_over: false }))
     }
 
     async fn request(
@@ -188,68 +182,27 @@ impl Scheduler for SchedulerService {
     }
 }
 
-/// The stream of events to one framework. Dropping it tells the core that the stream has ended.
+/// The stream of events to one framework. It ends with the reason, if there is one.
 #[derive(Debug)]
 pub struct Events {
-    feed: Feed<FrameworkEvent>,
-    waiting: VecDeque<v1::Event>,
-    heartbeat: Interval,
-    over: bool,
-    caller: Caller,
-    driver: Driver,
-    has_job: bool,
-}
-
-impl Events {
-    fn new(feed: Feed<FrameworkEvent>, caller: Caller, driver: Driver, has_job: bool) -> Self {
-        let mut heartbeat = interval_at(Instant::now() + HEARTBEAT, HEARTBEAT);
-        heartbeat.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        Self { feed, waiting: VecDeque::new(), heartbeat, over: false, caller, driver, has_job }
-    }
+    subscription: Subscription<v1::Event>,
+    is_over: bool,
 }
 
 impl Stream for Events {
     type Item = Result<v1::Event, Status>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        loop {
-            if let Some(event) = self.waiting.pop_front() {
-                return Poll::Ready(Some(Ok(event)));
-            }
-            if self.over {
-                return Poll::Ready(None);
-            }
-            match self.feed.poll_next(context) {
-                Poll::Ready(Some(event)) => {
-                    let events = events_out(HEARTBEAT, self.caller.framework, event);
-                    self.waiting.extend(events);
-                }
-                Poll::Ready(None) => {
-                    self.over = true;
-                    let status = convert::ended(self.feed.ended());
-                    return Poll::Ready(status.map(Err));
-                }
-                Poll::Pending => {
-                    std::task::ready!(self.heartbeat.poll_tick(context));
-                    let heartbeat = Kind::Heartbeat(v1::Heartbeat {});
-                    return Poll::Ready(Some(Ok(v1::Event { event: Some(heartbeat) })));
-                }
-            }
+        if self.is_over {
+            return Poll::Ready(None);
         }
-    }
-}
-
-impl Drop for Events {
-    fn drop(&mut self) {
-        let (driver, caller, has_job) = (self.driver.clone(), self.caller, self.has_job);
-        // Without a runtime, the whole allocator is shutting down.
-        if let Ok(runtime) = tokio::runtime::Handle::try_current() {
-            runtime.spawn(async move {
-                driver.tell(Command::FrameworkGone(caller)).await;
-                if has_job {
-                    driver.job_left().notify_one();
-                }
-            });
-        }
+        let framework = self.subscription.caller.framework;
+        let heartbeat = || v1::Event { event: Some(Kind::Heartbeat(v1::Heartbeat {})) };
+        let convert = |event| events_out(framework, event);
+        let next = ready!(self.subscription.poll_next(context, convert, heartbeat));
+        self.is_over = next.is_err();
+        Poll::Ready(
+            next.map_or_else(|ended| convert::ended(ended).map(Err), |event| Some(Ok(event))),
+        )
     }
 }

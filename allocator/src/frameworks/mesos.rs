@@ -13,7 +13,7 @@ mod stream;
 mod table;
 mod task;
 
-use super::MAX_CALL_BYTES;
+use super::{MAX_CALL_BYTES, subscription::Subscription};
 use crate::mesos::http::{Format, NO_TYPE, read, refuse, wanted};
 use crate::mesos::{master::Master, paths};
 use crate::{
@@ -34,9 +34,9 @@ use event::EventEncoder;
 use framework::{Traits, framework_in};
 use headroom_core::{
     authorize::Denied,
-    command::{Caller, Command},
+    command::Caller,
     ids::FrameworkId,
-    machine::Refusal,
+    machine::{Refusal, Reply},
 };
 use headroom_proto::mesos::v1::{
     self,
@@ -47,10 +47,12 @@ use std::{
     convert::Infallible,
     net::{Ipv4Addr, SocketAddr},
 };
-use stream::{HEARTBEAT, Records, record};
+use stream::{Records, record};
 use tonic::transport::server::TcpConnectInfo;
 use tracing::{info, warn};
 use uuid::Uuid;
+
+const UNKNOWN: &str = "Framework cannot be found";
 
 /// The HTTP service for frameworks.
 #[derive(Clone, Debug)]
@@ -143,15 +145,28 @@ impl MesosSchedulerApi {
             master: self.master(connection),
             framework_id: own.unwrap_or_else(|| framework.to_string()),
             traits: self.sessions.enter(stream, Traits::of(info)),
-            heartbeat_s: HEARTBEAT.as_secs_f64(),
         };
-        let (sessions, driver) = (self.sessions.clone(), self.driver.clone());
-        let records = Records::new(feed, format, encoder, stream, sessions, driver);
+        let subscription = Subscription::new(feed, stream.caller, self.driver.clone());
+        let sessions = self.sessions.clone();
+        let records = Records { subscription, end: None, format, encoder, stream, sessions };
         let headers = [
             (header::CONTENT_TYPE.as_str(), format.media_type().to_owned()),
             (STREAM_ID, stream_id.to_string()),
         ];
         Ok((headers, Body::from_stream(records)).into_response())
+    }
+
+    /// Who calls. An open stream with one of our ids says so without a look into the core.
+    async fn caller(&self, id: &str, headers: &HeaderMap) -> Result<Caller, Box<Response>> {
+        if let Some(caller) = id.parse().ok().and_then(|id| self.sessions.caller(id, headers).ok())
+        {
+            return Ok(caller);
+        }
+        let unknown = || refuse(StatusCode::BAD_REQUEST, UNKNOWN);
+        let id = id.to_owned();
+        let known = self.driver.peek(move |machine, _| machine.state().frameworks.find(&id));
+        let framework = known.await.map_err(|error| unavailable(&error))?.ok_or_else(unknown)?;
+        self.sessions.caller(framework, headers)
     }
 
     /// Answers any other call: status 202 if it is accepted, else the reason.
@@ -168,11 +183,7 @@ impl MesosSchedulerApi {
         let Some(id) = id_of(call.framework_id.as_ref()) else {
             return Err(refuse(StatusCode::BAD_REQUEST, "Expecting 'framework_id' to be present"));
         };
-        let unknown = || refuse(StatusCode::BAD_REQUEST, "Framework cannot be found");
-        let id = id.to_owned();
-        let known = self.driver.peek(move |machine, _| machine.state().frameworks.find(&id));
-        let framework = known.await.map_err(|error| unavailable(&error))?.ok_or_else(unknown)?;
-        let caller = self.sessions.caller(framework, headers)?;
+        let caller = self.caller(id, headers).await?;
         let denied = |denied: Denied| refuse(StatusCode::FORBIDDEN, denied.to_string());
         rights.check_session(caller).map_err(denied)?;
         let update = call.update_framework.as_ref();
@@ -185,38 +196,16 @@ impl MesosSchedulerApi {
         for command in commands {
             let command = rights.restrict(caller, command).await;
             let denied = |error: RightsError| refuse(StatusCode::FORBIDDEN, error.to_string());
-            self.carry_out(command.map_err(denied)?).await?;
+            let reply = self.driver.call(command.map_err(denied)?).await;
+            if let Reply::LeftOut(why) = reply.map_err(|error| refused(&error))? {
+                warn!("dropped the operations of a call: {why}");
+            }
         }
         if let Some(traits) = update.filter(|_| is_update) {
             self.sessions.update(caller, traits);
         }
         let code = if is_update { StatusCode::OK } else { StatusCode::ACCEPTED };
         Ok(code.into_response())
-    }
-
-    /// Sends a command to the core. If the operations of an ACCEPT call are impossible, the call is
-    /// repeated without them. As in Mesos, a task that needs their resources then gets TASK_ERROR.
-    async fn carry_out(&self, command: Command) -> Result<(), Box<Response>> {
-        let without = match &command {
-            Command::Operate { caller, offers, actions, refusal }
-                if !actions.operations.is_empty() =>
-            {
-                let mut actions = actions.clone();
-                actions.operations.clear();
-                Some((*caller, offers.clone(), actions, *refusal))
-            }
-            _ => None,
-        };
-        match (self.driver.call(command).await, without) {
-            (Ok(_), _) => Ok(()),
-            (Err(CallError::Refused(fault)), Some((caller, offers, mut actions, refusal))) => {
-                warn!("dropped the operations of a call: {fault}");
-                actions.left_out = Some(fault.to_string());
-                let without = Command::Operate { caller, offers, actions, refusal };
-                self.driver.call(without).await.map(|_| ()).map_err(|error| refused(&error))
-            }
-            (Err(error), _) => Err(refused(&error)),
-        }
     }
 }
 
@@ -248,6 +237,9 @@ fn refused(error: &CallError) -> Box<Response> {
     match error {
         CallError::Refused(Refusal::WrongSession(_)) => {
             refuse(StatusCode::BAD_REQUEST, WRONG_STREAM)
+        }
+        CallError::Refused(Refusal::UnknownFramework(_)) => {
+            refuse(StatusCode::BAD_REQUEST, UNKNOWN)
         }
         CallError::Refused(_) => refuse(StatusCode::BAD_REQUEST, error.to_string()),
         CallError::NotDurable(_) | CallError::Unreadable(_) | CallError::Stopped => {

@@ -74,8 +74,7 @@ impl Counts {
                 self.messages_unregister_framework += 1
             }
             Command::Kill { .. } => self.messages_kill_task += 1,
-            Command::Accept { launches, .. } => self.accepted(!launches.is_empty()),
-            Command::Operate { actions, .. } => {
+            Command::Accept { actions, .. } => {
                 let launches = !actions.launches.is_empty() || !actions.groups.is_empty();
                 // What only reserves or makes volumes declines nothing.
                 if launches || actions.operations.is_empty() {

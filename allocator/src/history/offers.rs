@@ -33,10 +33,7 @@ impl Answer {
             ids.iter().filter(own).count() as u64
         };
         let (caller, ids, takes) = match command {
-            Command::Accept { caller, offers: ids, launches, .. } => {
-                (caller, ids, !launches.is_empty())
-            }
-            Command::Operate { caller, offers: ids, actions, .. } => {
+            Command::Accept { caller, offers: ids, actions, .. } => {
                 let idle = actions.launches.is_empty() && actions.groups.is_empty();
                 (caller, ids, !idle || !actions.operations.is_empty())
             }

@@ -188,9 +188,9 @@ async fn confine(
     let task = one.task.take().ok_or_else(|| wrong(field("task"), "is missing"))?;
     let launches = vec![first_launch(&field, one, &task)?];
     let actions = AcceptActions { launches, ..AcceptActions::default() };
-    let launch = Command::Operate { caller, offers: Vec::new(), actions, refusal: Duration::ZERO };
+    let launch = Command::Accept { caller, offers: Vec::new(), actions, refusal: Duration::ZERO };
     let mut confined = task.confined;
-    if let Command::Operate { actions, .. } = rights.restrict(caller, launch).await? {
+    if let Command::Accept { actions, .. } = rights.restrict(caller, launch).await? {
         for (launch, _) in actions.launches {
             if let Some(fault) = launch.fault {
                 return Err(Status::permission_denied(fault));

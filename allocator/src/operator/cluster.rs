@@ -46,7 +46,7 @@ pub(super) fn cluster(
 ) -> v1::Cluster {
     let now = *now;
     let mut tasks: Vec<_> =
-        state.tasks.by_handle.values().map(|task| active(state, history, task, now)).collect();
+        state.tasks.by_handle.in_order().map(|task| active(state, history, task, now)).collect();
     if ended {
         tasks.extend(ended_tasks(state, history, now));
     } else {
@@ -118,7 +118,7 @@ pub(super) fn over(
         "?" => history.framework_name(ended.task.framework),
         name => name.to_owned(),
     };
-    let status = Some(&ended.status);
+    let status = Some(&*ended.status);
     let row = instance(state, &ended.task, &ended.role, task_history, status, now);
     v1::TaskInstance { framework_name, ..row }
 }

@@ -40,6 +40,7 @@ use axum::{
 };
 use files::Files;
 use headroom_core::authorize::{Action, Denied, Principal};
+use headroom_daemon::clock::since_1970;
 use metrics::ProcessMetrics;
 use snapshot::Snapshot;
 use std::{
@@ -142,7 +143,7 @@ impl MesosOperatorApi {
 
     fn process_metrics(&self) -> ProcessMetrics {
         ProcessMetrics {
-            uptime_s: now_s() - self.started_s(),
+            uptime_s: since_1970().as_secs_f64() - self.started_s(),
             subscribers: MAX_SUBSCRIBERS - self.0.subscribers.available_permits(),
         }
     }
@@ -199,10 +200,6 @@ impl MesosOperatorApi {
 /// Converts to seconds since 1970. 0: has not happened yet.
 fn seconds(ms: Option<u64>) -> f64 {
     ms.unwrap_or_default() as f64 / 1_000.0
-}
-
-fn now_s() -> f64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64()
 }
 
 /// The settings that exist in Mesos, by their names there.

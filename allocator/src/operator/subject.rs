@@ -86,7 +86,7 @@ fn named(state: &State, name: &str, framework: &str) -> Vec<Found> {
                 || task.framework.to_string() == framework
                 || named() == Some(framework))
     };
-    let all = state.tasks.by_handle.values().map(|task| &**task).filter(meant);
+    let all = state.tasks.by_handle.in_order().map(|task| &**task).filter(meant);
     let (executors, mut tasks): (Vec<_>, Vec<_>) = all.partition(|task| task.kind.is_executor());
     // While a service leaves a drained node, its name means its successor.
     let owned: Vec<_> =

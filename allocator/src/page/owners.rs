@@ -57,7 +57,7 @@ impl<'a> Work<'a> {
         let (running, lent, measured, waited) = Default::default();
         let mut work =
             Self { running, lent, measured, waited, waits, lent_use: LentUse::default() };
-        for task in view.state.tasks.by_handle.values().filter(|task| !task.state.is_terminal()) {
+        for task in view.state.tasks.by_handle.in_order().filter(|task| !task.state.is_terminal()) {
             sums.add_task(task);
             if task.revocable {
                 let used = task.usage.usage.cpus_milli.unwrap_or_default();

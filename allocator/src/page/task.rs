@@ -73,7 +73,7 @@ fn details(view: &View, sight: &Sight, wish: &Wish) -> Option<Details> {
     let framework = wish.framework.parse().ok().filter(|id| sight.lists(*id))?;
     let entry = find(view, framework, &wish.id)?;
     let status = match entry {
-        Entry::Ended(ended) => Some(&ended.status),
+        Entry::Ended(ended) => Some(&*ended.status),
         Entry::Placed(task) => task.unacknowledged.as_deref().filter(|_| task.state.is_terminal()),
         Entry::Wanted(_) => None,
     };

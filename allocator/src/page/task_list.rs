@@ -125,7 +125,7 @@ fn matching<'a>(view: &'a View, sight: &Sight, wish: &Wish) -> Vec<Keyed<'a>> {
         Show::Waiting => all_wanted(state).for_each(|wanted| take(Entry::Wanted(wanted))),
         Show::Ended => state.tasks.ended.iter().for_each(|ended| take(Entry::Ended(ended))),
         Show::Running | Show::Lent => {
-            let active = state.tasks.by_handle.values().filter(|task| !task.state.is_terminal());
+            let active = state.tasks.by_handle.in_order().filter(|task| !task.state.is_terminal());
             let shown = active.filter(|task| wish.show == Show::Running || task.revocable);
             shown.for_each(|task| take(Entry::Placed(task)));
         }

@@ -79,7 +79,7 @@ fn answer(cluster: &mut Cluster, at: usize, demand: &mut Demand) -> Result<Took,
         sum += cluster.decide(Command::Accept {
             caller,
             offers: vec![made.offer],
-            launches,
+            actions: launches.into(),
             refusal: Duration::ZERO,
         })?;
         if demand.left == 0 {

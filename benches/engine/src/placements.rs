@@ -140,7 +140,7 @@ impl World {
         let accept = self.cluster.apply(Command::Accept {
             caller: owner,
             offers,
-            launches: vec![launch],
+            actions: vec![launch].into(),
             refusal: Duration::ZERO,
         })?;
         let handle = self.cluster.effects.iter().find_map(|effect| match effect {

@@ -6,8 +6,9 @@ use std::time::{Duration, Instant};
 use headroom_framework::Framework;
 use headroom_framework::scheduler::{Scheduler, Step};
 use headroom_proto::v1::event::Event;
-use headroom_proto::v1::{Offer, TaskStatus};
+use headroom_proto::v1::{Offer, TaskState, TaskStatus};
 use serde_json::json;
+use tokio::sync::watch;
 
 use super::args::GangArgs;
 use super::pmi::{Abort, PmiServer, aborted};
@@ -46,6 +47,8 @@ pub(super) struct GangRun<'a> {
     pub(super) attendance: Attendance<'a>,
     /// The tasks whose output is followed.
     followed: BTreeSet<String>,
+    /// The tasks that get signals.
+    pub(super) running: watch::Sender<BTreeSet<String>>,
     pub(super) uploads: Option<Uploads>,
     pub(super) pmi: Option<PmiServer>,
 }
@@ -146,6 +149,7 @@ impl<'a> GangRun<'a> {
             restarts: 0,
             attendance,
             followed: BTreeSet::new(),
+            running: watch::Sender::default(),
             uploads: None,
             pmi: None,
         }
@@ -158,6 +162,10 @@ impl<'a> GangRun<'a> {
         };
         if let Some(rank) = rank {
             self.events.state(status);
+            self.running.send_modify(|running| match status.state() {
+                TaskState::Running => _ = running.insert(status.task_id.clone()),
+                _ => _ = running.remove(&status.task_id),
+            });
             // This must come before the acknowledgement, after which the agent can delete the task.
             if has_output(status) && self.followed.insert(status.task_id.clone()) {
                 self.follow(rank, &status.task_id);

@@ -1,7 +1,8 @@
 //! `headroom job history`: ended tasks, with what they used.
 
+use headroom_daemon::clock::since_1970;
 use std::io;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use clap::Args;
 use headroom_proto::v1::{EndedTask, GetEndedRequest, TaskState};
@@ -96,7 +97,7 @@ pub(super) async fn history(
     client: &Client,
     output: Output,
 ) -> Result<(), Failure> {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let now = since_1970();
     let request = GetEndedRequest {
         name: args.job.clone().unwrap_or_default(),
         since_ms: span::millis(now.saturating_sub(args.since)),

@@ -1,5 +1,6 @@
 //! Prints a project: a line for each service, and below what the files say in vain.
 
+use headroom_core::resources::MIB;
 use headroom_jobs::compose::{Amounts, Condition, Port, Project, Scale, Service};
 
 use crate::amount;
@@ -10,7 +11,6 @@ use crate::table::{self, Column, Item};
 const MAX_PORTS: usize = 4;
 /// Files for many purposes leave a hundred variables open.
 const MAX_VARIABLES: usize = 10;
-const MIB: f64 = 1024.0 * 1024.0;
 
 /// The highest rank leaves a narrow terminal first.
 const COLUMNS: [Column; 7] = [

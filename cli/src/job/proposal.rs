@@ -8,6 +8,7 @@ use super::spreading::{self, Spread};
 use super::{past, tasks};
 use crate::client::Client;
 use crate::failure::Failure;
+use crate::run::constraint::has_docker;
 use crate::run::constraint::on_node;
 use crate::{amount, this_machine};
 
@@ -90,8 +91,7 @@ fn for_all(job: &Job, spread: &Spread) -> Vec<String> {
 fn misfit(one: &JobTask, nodes: &[AgentState]) -> Option<String> {
     let (needs, is_image) =
         (needs(one), one.task.as_ref().is_some_and(|task| task.container.is_some()));
-    let mut able =
-        nodes.iter().filter(|node| !is_image || node.attributes.contains_key("docker")).peekable();
+    let mut able = nodes.iter().filter(|node| !is_image || has_docker(node)).peekable();
     let lacks = match able.peek() {
         None if is_image => "Docker".to_owned(),
         _ => amount::both(&needs),

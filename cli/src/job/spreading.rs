@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use crate::run::constraint::has_docker;
 use headroom_jobs::compose::{MountSource, Project, Service};
 use headroom_proto::v1::{AgentState, ReachedService, ServiceNames};
 
@@ -24,7 +25,7 @@ impl Spread {
         for node in &self.nodes {
             let met = service.constraints.iter().map(|constraint| meets(node, constraint));
             let is_met = met.collect::<Result<Vec<_>, _>>()?.into_iter().all(|is_met| is_met);
-            let can_run = service.process.is_some() || node.attributes.contains_key("docker");
+            let can_run = service.process.is_some() || has_docker(node);
             if is_met
                 && can_run
                 && !node.lends_only

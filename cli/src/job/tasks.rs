@@ -1,5 +1,6 @@
 //! The tasks that a project's services become.
 
+use headroom_core::resources::MIB;
 use headroom_jobs::compose::{Condition, Health, HealthTest, Project, RestartWhen, Scale, Service};
 use headroom_proto::v1::{
     After, Apart, Check, Command, Container, Job, JobTask, Milestone, Resources, TaskInfo, Wanted,
@@ -13,7 +14,6 @@ use crate::run::plan::NO_LIMIT_MIB;
 /// The first guess for a service that says no size.
 const USUAL_CPUS: f64 = 0.1;
 const USUAL_MEMORY_MIB: f64 = 128.0;
-const MIB: f64 = 1024.0 * 1024.0;
 /// As Compose has them.
 const GRACE_MS: u64 = 10_000;
 const INTERVAL_MS: u64 = 30_000;

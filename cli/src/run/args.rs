@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 
+use headroom_core::names::name_fault;
 use headroom_proto::v1::{Constraint, Resources};
 
 use super::constraint;
@@ -14,8 +15,6 @@ use crate::amount::{Cpus, Memory};
 use crate::exec::Streams;
 use crate::{exit, span};
 
-/// Maximum length of a task id on the wire.
-const MAX_NAME_BYTES: usize = 255;
 /// What a task gets if its user names no size.
 const USUAL_MEMORY_MIB: f64 = 128.0;
 const LEAST_LENT_CPUS: f64 = 0.1;
@@ -204,15 +203,7 @@ impl TaskArgs {
 }
 
 pub(crate) fn name(text: &str) -> Result<String, String> {
-    match text {
-        "" => Err("must not be empty".into()),
-        "." | ".." => Err("is a directory's name".into()),
-        _ if text.len() > MAX_NAME_BYTES => Err(format!("longer than {MAX_NAME_BYTES} bytes")),
-        _ if text.chars().any(|c| c.is_control() || c == '/') => {
-            Err("must have no slashes and no control characters".into())
-        }
-        _ => Ok(text.into()),
-    }
+    name_fault(text).map_or_else(|| Ok(text.into()), |fault| Err(format!("it {fault}")))
 }
 
 #[cfg(test)]

@@ -1,27 +1,37 @@
-//! Passes on the signals that mean something only to the task, as `srun` and `docker run` do.
+//! Passes on the signals that mean something only to tasks, as `srun` and `docker run` do.
+
+use std::collections::BTreeSet;
 
 use headroom_proto::v1::SignalTaskRequest;
 use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::watch;
 
 use super::event_writer::EventWriter;
+use super::plan::Plan;
 use crate::client::Client;
 
-/// Listens from now on. `framework`: the task's, by its name.
-pub(crate) fn pass_on(client: &Client, task_id: &str, framework: &str, events: &EventWriter) {
+/// Listens from now on. `tasks`: the ids of those that get a signal.
+pub(crate) fn pass_on(
+    client: &Client,
+    plan: &Plan,
+    tasks: &watch::Sender<BTreeSet<String>>,
+    events: &EventWriter,
+) {
     for kind in [SignalKind::user_defined1(), SignalKind::user_defined2()] {
         let Ok(mut source) = signal(kind) else { continue };
-        let request = SignalTaskRequest {
-            task_id: task_id.to_owned(),
-            framework_id: framework.to_owned(),
-            signal: kind.as_raw_value(),
-        };
-        let (client, events) = (client.clone(), events.clone());
+        let (framework, signal) = (plan.framework.name.clone(), kind.as_raw_value());
+        let (client, events, tasks) = (client.clone(), events.clone(), tasks.subscribe());
         tokio::spawn(async move {
             while source.recv().await.is_some() {
-                if let Err(fault) = client.operator().signal_task(request.clone()).await {
-                    let text = format!("the task did not get the signal: {}", fault.message());
-                    events.say("signal_lost", &text, json!({ "signal": request.signal }));
+                let ids = tasks.borrow().clone();
+                for task_id in ids {
+                    let request =
+                        SignalTaskRequest { task_id, framework_id: framework.clone(), signal };
+                    if let Err(fault) = client.operator().signal_task(request).await {
+                        let text = format!("the task did not get the signal: {}", fault.message());
+                        events.say("signal_lost", &text, json!({ "signal": signal }));
+                    }
                 }
             }
         });

@@ -145,6 +145,15 @@ impl Ports {
         Self::merge(self.ranges().iter().chain(other.ranges()).copied().collect())
     }
 
+    /// Moves `some` of them into another set. Mostly they are none or all, and no copy is counted.
+    pub(crate) fn move_to(&mut self, other: &mut Self, some: &Self) {
+        if other.is_empty() && self.is_same(some) {
+            std::mem::swap(self, other);
+        } else if !some.is_empty() {
+            (*self, *other) = (self.minus(some), other.union(some));
+        }
+    }
+
     fn merge(mut ranges: Vec<(u16, u16)>) -> Self {
         ranges.sort_unstable();
         let mut merged: Vec<(u16, u16)> = Vec::with_capacity(ranges.len());

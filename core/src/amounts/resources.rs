@@ -14,6 +14,9 @@ use thiserror::Error;
 /// Larger amounts are taken for mistakes.
 pub const MAX_AMOUNT: f64 = 1e9;
 
+/// The bytes of the unit in which memory and disk are counted.
+pub const MIB: f64 = (1 << 20) as f64;
+
 const THOUSAND: f64 = 1_000.0;
 
 /// Why an amount from outside was refused.
@@ -183,12 +186,6 @@ impl Amounts {
         Self(std::array::from_fn(|at| self.0[at].saturating_add(other.0[at])))
     }
 
-    /// Difference, `None` if some kind would fall below zero.
-    #[must_use]
-    pub fn checked_minus(self, other: Self) -> Option<Self> {
-        other.fits_in(self).then(|| self.minus(other))
-    }
-
     /// Difference, no less than zero in each kind.
     #[must_use]
     pub fn minus(self, other: Self) -> Self {
@@ -301,8 +298,7 @@ mod tests {
     fn arithmetic_stays_at_or_above_zero() {
         let (a, b) = (Amounts::of(1_000, 5), Amounts::of(400, 7));
         assert_eq!(a.minus(b), Amounts::of(600, 0));
-        assert_eq!(a.checked_minus(b), None);
-        assert_eq!(a.plus(b).checked_minus(b), Some(a));
+        assert_eq!(a.plus(b).minus(b), a);
         assert_eq!(Amounts::ZERO.to_string(), "nothing");
         assert_eq!(Amounts::of(1_500, 64_000).to_string(), "1.5 cpus, 64 MiB of memory");
     }

@@ -28,15 +28,18 @@ impl Scale {
 
     #[inline]
     pub(crate) fn share(&self, held: Amounts, weight_milli: u64) -> Share {
-        let parts = held.0.iter().zip(self.parts).map(|(held, part)| *held as f64 * part);
-        (parts.fold(0.0, f64::max) * WHOLE / weight_milli.max(1) as f64) as Share
+        let parts = weighed(held, self.parts);
+        (parts.fold(0.0, |most, part| if part > most { part } else { most }) * WHOLE
+            / weight_milli.max(1) as f64) as Share
     }
 
     /// Whether shares of `total` could stand in another order.
+    #[inline]
     pub(crate) fn has_drifted(&self, total: Amounts) -> bool {
-        if self.total == total {
-            return false;
-        }
+        self.total != total && self.differs_from(total)
+    }
+
+    fn differs_from(&self, total: Amounts) -> bool {
         let growth = total.0.iter().zip(self.parts).zip(self.total.0).map(|((new, part), old)| {
             match (old, *new) {
                 (0, 0) => None,
@@ -49,6 +52,13 @@ impl Scale {
             .fold((f64::INFINITY, 0.0_f64), |(least, most), by| (least.min(by), most.max(by)));
         most > least * (1.0 + MAX_DRIFT) || most.is_infinite()
     }
+}
+
+/// Each amount times its weight. Processors convert signed numbers in one step.
+#[inline]
+pub(crate) fn weighed(amounts: Amounts, weights: [f64; KINDS]) -> impl Iterator<Item = f64> {
+    let signed = amounts.0.map(|amount| i64::try_from(amount).unwrap_or(i64::MAX));
+    signed.into_iter().zip(weights).map(|(amount, weight)| amount as f64 * weight)
 }
 
 #[cfg(test)]

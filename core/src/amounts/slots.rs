@@ -4,39 +4,54 @@
 #[derive(Clone, Debug, Default)]
 pub struct SlotSet {
     words: Vec<u64>,
-    len: usize,
+    len: u32,
+    /// The first word with a slot, unless the set is empty. Most sets have few slots in many words.
+    first: u32,
 }
 
 const BITS: usize = u64::BITS as usize;
 
 impl SlotSet {
     /// The empty set.
-    pub const NONE: Self = Self { words: Vec::new(), len: 0 };
+    pub const NONE: Self = Self { words: Vec::new(), len: 0, first: 0 };
 
     /// Adds a slot. Returns whether it is new.
+    #[inline]
     pub fn insert(&mut self, slot: usize) -> bool {
+        if self.contains(slot) {
+            return false;
+        }
         let word = slot / BITS;
         if word >= self.words.len() {
-            self.words.resize(word + 1, 0);
+            self.grow(word + 1);
         }
-        let bit = 1 << (slot % BITS);
-        let is_new = self.words[word] & bit == 0;
-        self.words[word] |= bit;
-        self.len += usize::from(is_new);
-        is_new
+        self.words[word] |= 1 << (slot % BITS);
+        self.first = if self.len == 0 { word as u32 } else { self.first.min(word as u32) };
+        self.len += 1;
+        true
+    }
+
+    #[cold]
+    fn grow(&mut self, words: usize) {
+        self.words.resize(words, 0);
     }
 
     /// Removes a slot. Returns whether it was in the set.
+    #[inline]
     pub fn remove(&mut self, slot: usize) -> bool {
         let was = self.contains(slot);
         if was {
             self.words[slot / BITS] &= !(1 << (slot % BITS));
             self.len -= 1;
+            while self.len > 0 && self.words[self.first as usize] == 0 {
+                self.first += 1;
+            }
         }
         was
     }
 
     /// Adds or removes a slot.
+    #[inline]
     pub fn set(&mut self, slot: usize, is_in: bool) {
         if is_in {
             self.insert(slot);
@@ -53,7 +68,7 @@ impl SlotSet {
 
     #[must_use]
     pub const fn len(&self) -> usize {
-        self.len
+        self.len as usize
     }
 
     #[must_use]
@@ -68,18 +83,22 @@ impl SlotSet {
 
     /// Removes all slots and keeps the allocated memory.
     pub fn clear(&mut self) {
-        if self.len > 0 {
-            self.words.fill(0);
-            self.len = 0;
+        while self.len > 0 {
+            self.len -= std::mem::take(&mut self.words[self.first as usize]).count_ones();
+            self.first += 1;
         }
     }
 
     pub fn add_all(&mut self, other: &Self) {
+        if other.is_empty() {
+            return;
+        }
+        self.first = if self.is_empty() { other.first } else { self.first.min(other.first) };
         if self.words.len() < other.words.len() {
             self.words.resize(other.words.len(), 0);
         }
         for (word, more) in self.words.iter_mut().zip(&other.words) {
-            self.len += (more & !*word).count_ones() as usize;
+            self.len += (more & !*word).count_ones();
             *word |= more;
         }
     }
@@ -87,6 +106,10 @@ impl SlotSet {
     /// The smallest slot that is at least `from`.
     #[must_use]
     pub fn next(&self, from: usize) -> Option<usize> {
+        if self.is_empty() {
+            return None;
+        }
+        let from = from.max(self.first as usize * BITS);
         let first = from / BITS;
         let mut word = self.words.get(first)? & (u64::MAX << (from % BITS));
         let mut at = first;
@@ -99,7 +122,8 @@ impl SlotSet {
 
     /// All slots in ascending order.
     pub fn iter(&self) -> impl Iterator<Item = usize> + '_ {
-        self.words.iter().enumerate().flat_map(|(at, word)| bits(at, *word))
+        let words = self.words.iter().enumerate().skip(self.first as usize);
+        words.flat_map(|(at, word)| bits(at, *word)).take(self.len())
     }
 
     /// The slots in `self` or `or` that are not in `without`, in ascending order.
@@ -112,12 +136,6 @@ impl SlotSet {
         let word = |of: &Self, at| of.words.get(at).copied().unwrap_or(0);
         (0..words)
             .flat_map(move |at| bits(at, (word(self, at) | word(or, at)) & !word(without, at)))
-    }
-
-    /// Memory on the heap, in bytes.
-    #[must_use]
-    pub fn heap_bytes(&self) -> usize {
-        self.words.capacity() * size_of::<u64>()
     }
 }
 
@@ -174,7 +192,9 @@ mod tests {
             set.add_all(&more);
             plain.extend(other);
             prop_assert_eq!(set.len(), plain.len());
-            prop_assert_eq!(set.iter().collect::<BTreeSet<_>>(), plain);
+            prop_assert_eq!(set.iter().collect::<BTreeSet<_>>(), plain.clone());
+            set.clear();
+            prop_assert!(set.is_empty() && !plain.iter().any(|slot| set.contains(*slot)));
         }
     }
 }

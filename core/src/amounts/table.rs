@@ -1,22 +1,29 @@
 //! A table of values with ids. Each value has a slot, which other columns use as their index.
 
-use std::collections::BTreeMap;
+use crate::amounts::lookup::ById;
+use std::{collections::BTreeMap, hash::Hash};
 
 /// Values by id and by slot. Vacant slots are reused.
 #[derive(Clone, Debug)]
 pub(crate) struct Table<K, V> {
     slots: Vec<Option<V>>,
     vacant: Vec<u32>,
-    by_id: BTreeMap<K, u32>,
+    by_id: ById<K, u32>,
+    in_order: BTreeMap<K, u32>,
 }
 
 impl<K, V> Default for Table<K, V> {
     fn default() -> Self {
-        Self { slots: Vec::new(), vacant: Vec::new(), by_id: BTreeMap::new() }
+        Self {
+            slots: Vec::new(),
+            vacant: Vec::new(),
+            by_id: ById::default(),
+            in_order: BTreeMap::new(),
+        }
     }
 }
 
-impl<K: Copy + Ord, V> Table<K, V> {
+impl<K: Copy + Ord + Hash, V> Table<K, V> {
     /// Adds a value and returns its slot.
     pub(crate) fn insert(&mut self, id: K, value: V) -> usize {
         let slot = self.vacant.pop().unwrap_or_else(|| {
@@ -24,6 +31,7 @@ impl<K: Copy + Ord, V> Table<K, V> {
             self.slots.len() as u32 - 1
         });
         self.by_id.insert(id, slot);
+        self.in_order.insert(id, slot);
         self.slots[slot as usize] = Some(value);
         slot as usize
     }
@@ -31,6 +39,7 @@ impl<K: Copy + Ord, V> Table<K, V> {
     /// Removes a value and returns it with its slot.
     pub(crate) fn remove(&mut self, id: K) -> Option<(usize, V)> {
         let slot = self.by_id.remove(&id)?;
+        self.in_order.remove(&id);
         self.vacant.push(slot);
         Some((slot as usize, self.slots[slot as usize].take()?))
     }
@@ -62,7 +71,7 @@ impl<K: Copy + Ord, V> Table<K, V> {
 
     /// All occupied slots in the order of the ids.
     pub(crate) fn slots(&self) -> impl Iterator<Item = usize> {
-        self.by_id.values().map(|slot| *slot as usize)
+        self.in_order.values().map(|slot| *slot as usize)
     }
 
     /// All values with their slots, in the order of the slots.

@@ -156,7 +156,6 @@ impl Subjects {
             | Command::UpdateFramework { caller, .. }
             | Command::WantGang { caller, .. }
             | Command::Accept { caller, .. }
-            | Command::Operate { caller, .. }
             | Command::Promote { caller, .. }
             | Command::Decline { caller, .. }
             | Command::Kill { caller, .. }

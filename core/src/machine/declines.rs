@@ -61,18 +61,21 @@ impl Machine {
     pub(crate) fn filters_due(&mut self, now: Time, agent: AgentId, hides: Hides) {
         let Some(slot) = self.state.agents.slot(agent) else { return };
         let Some(filters) = self.state.agents.filters_mut(slot, hides) else { return };
-        let mut over = Vec::new();
-        if let Some(next) = filters.expire(now, |filter| over.push(filter)) {
-            self.deadlines.add(next, Deadline::Filters(agent, hides));
-        }
-        for filter in &over {
+        let mut has_ended = false;
+        let next = filters.expire(now, |filter| {
+            has_ended = true;
             if filter.was_last
                 && let Some(seat) = self.state.seats.at_mut(filter.seat)
             {
                 seat.filters -= 1;
             }
+        });
+        if let Some(next) = next {
+            self.deadlines.add(next, Deadline::Filters(agent, hides));
+        } else if let Some(agent) = self.state.agents.at_mut(slot) {
+            agent.has_filters[hides as usize] = false;
         }
-        if !over.is_empty() {
+        if has_ended {
             self.state.agents.to_look_at.insert(slot);
         }
     }

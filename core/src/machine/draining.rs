@@ -134,6 +134,9 @@ impl Machine {
 
     /// Goes on with the draining agents on which something has ended.
     pub(crate) fn end_drains(&mut self, now: Time, effects: &mut Vec<Effect>) {
+        if self.draining_check.is_empty() {
+            return;
+        }
         let mut postponed = Vec::new();
         while let Some(id) = self.draining_check.pop_first() {
             let Some(agent) = self.state.agents.get(id).filter(|agent| agent.connected) else {

@@ -2,23 +2,22 @@
 
 use crate::{
     amounts::{ids::TaskHandle, resources::Resources, time::Time},
-    machine::{Machine, holdings::Holding},
+    machine::Machine,
     model::{
         accept::Placed,
         agents::MAX_TASKS_AN_AGENT,
-        command::{Launch, TaskUsage, Usage},
+        command::{Launch, TaskUsage},
         effect::{Effect, FrameworkEvent, LaunchOrder},
         executor::{Executor, Host, Kind},
         frameworks::{Framework, MAX_TASKS},
-        kept::Holder,
         offer::Offer,
         offered_resources::OfferedResources,
-        peaks::Peaks,
         reservation::Parts,
         seat::SeatSlot,
         tasks::{Reason, Task, TaskState, TaskStatus},
     },
 };
+use smallvec::SmallVec;
 use std::{collections::BTreeSet, sync::Arc};
 
 /// The bound on a launch order: the link to the agents carries no more.
@@ -29,7 +28,7 @@ struct Drawn {
     host: Option<Host>,
     of_executor: Parts,
     /// Of each, in order.
-    parts: Vec<Parts>,
+    parts: SmallVec<[Parts; 1]>,
 }
 
 /// A task or an executor, as it is entered.
@@ -48,13 +47,13 @@ impl Machine {
         &mut self,
         now: Time,
         offered: &mut [(&Offer, OfferedResources)],
-        placed: Vec<Placed>,
+        placed: &mut [Placed],
         is_group: bool,
         effects: &mut Vec<Effect>,
     ) -> bool {
         let mut fault = None;
         for (offer, rest) in offered.iter_mut() {
-            match self.draw(offer, &placed, rest) {
+            match self.draw(offer, placed, rest) {
                 Ok(drawn) => {
                     let orders = self.launch_all(now, offer, placed, drawn);
                     self.order_launches(offer.made.agent, orders, is_group, effects);
@@ -91,7 +90,7 @@ impl Machine {
             None => Some(Parts::default()),
             Some(executor) => rest.take(&executor.request, executor.reserved.as_ref()),
         };
-        let mut parts = Vec::with_capacity(placed.len());
+        let mut parts = SmallVec::new();
         if of_executor.is_some() {
             let taken = |(launch, named): &Placed| rest.take(&launch.request, named.as_ref());
             parts.extend(placed.iter().map_while(taken));
@@ -138,7 +137,7 @@ impl Machine {
                 if launch.executor.as_ref() != executor {
                     return Some("it names another executor than its group".to_owned());
                 }
-                let again = !names.insert(&launch.name);
+                let again = placed.len() > 1 && !names.insert(&launch.name);
                 again.then(|| "there are two of this id".to_owned())
             });
             if let Some(fault) = fault {
@@ -155,7 +154,7 @@ impl Machine {
         &mut self,
         now: Time,
         offer: &Offer,
-        placed: Vec<Placed>,
+        placed: &mut [Placed],
         drawn: Drawn,
     ) -> Vec<LaunchOrder> {
         let mut orders = Vec::with_capacity(placed.len() + 1);
@@ -180,8 +179,8 @@ impl Machine {
                 orders.push(order);
             }
         }
-        for ((launch, _), reserved) in placed.into_iter().zip(drawn.parts) {
-            let Launch { name, request, payload, .. } = launch;
+        for ((launch, _), reserved) in placed.iter_mut().zip(drawn.parts) {
+            let Launch { name, request, payload, .. } = std::mem::take(launch);
             let name: Arc<str> = name.into();
             self.placed(offer.seat, &name);
             let entry = Entry { name, request, reserved, kind, payload };
@@ -202,8 +201,8 @@ impl Machine {
     /// Enters a task or an executor with what it holds, and orders it.
     fn enter(&mut self, now: Time, offer: &Offer, entry: Entry) -> Option<LaunchOrder> {
         let Entry { name, request, reserved, kind, payload } = entry;
-        let Offer { framework, seat, agent_slot, revocable, .. } = *offer;
-        let (agent, agent_slot) = (offer.made.agent, agent_slot as usize);
+        let Offer { framework, seat, revocable, .. } = *offer;
+        let agent = offer.made.agent;
         let role = self.state.seats.at(seat)?.role;
         let handle = TaskHandle::from_number(self.ids.give());
         let owner = self.state.frameworks.get_mut(&framework)?;
@@ -217,21 +216,6 @@ impl Machine {
             Vec::new()
         };
         let shared_gpu = offer.shared_gpu.filter(|_| !request.amounts.has_whole_gpus());
-        let holding = Holding {
-            seat: Some(seat),
-            role,
-            agent: agent_slot,
-            resources: &request,
-            reserved: &reserved,
-            revocable,
-            shared_gpu,
-            // Nothing is known of it yet.
-            peaks: Peaks::of(request.amounts, Usage::default()),
-        };
-        self.hold(holding, Holder::Task);
-        if let Some(agent) = self.state.agents.at_mut(agent_slot) {
-            agent.tasks.insert(handle);
-        }
         let task = Task {
             handle,
             framework,
@@ -251,7 +235,7 @@ impl Machine {
             unconfirmed: None,
             kill: None,
         };
-        self.state.tasks.by_handle.insert(handle, Box::new(task));
+        self.enter_task(task);
         let role = self.state.roles.get(role).name.to_string();
         self.check_inverse_offers(agent);
         Some(LaunchOrder {
@@ -293,7 +277,7 @@ fn launch_fault(framework: &Framework, offer: &Offer, launch: &Launch) -> Option
             "what it was offered {is} revocable, and so must be what it asks for"
         ));
     }
-    if framework.tasks.contains_key(&*launch.name) {
+    if framework.tasks.contains_key(&launch.name) {
         return Some("the framework already has an active task of this id".to_owned());
     }
     if launch.request.amounts.is_zero() {

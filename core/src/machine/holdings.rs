@@ -1,10 +1,14 @@
 //! Updates the allocations of agent, framework and role together. No other code changes them.
 
 use crate::{
-    amounts::resources::Resources,
+    amounts::resources::{Amounts, Resources},
     machine::Machine,
     model::{
-        kept::Holder, peaks::Peaks, reservation::Parts, roles::RoleSlot, seat::SeatSlot,
+        kept::{Holder, Kept},
+        peaks::Peaks,
+        reservation::Parts,
+        roles::RoleSlot,
+        seat::SeatSlot,
         shared_gpus::GpuNumber,
     },
 };
@@ -28,67 +32,45 @@ pub(crate) struct Holding<'a> {
 impl Machine {
     /// Adds an allocation to the agent, the framework and the role.
     pub(crate) fn hold(&mut self, holding: Holding<'_>, holder: Holder) {
-        let Holding { seat, role, agent, resources, reserved, revocable, peaks, shared_gpu } =
-            holding;
-        let amounts = resources.amounts;
-        if let Some(gpu) = shared_gpu {
-            self.state.agents.hold_share(agent, gpu, amounts.gpus_milli());
-        }
-        if amounts.gpus_milli() > 0 && holder == Holder::Task {
-            let agents = &mut self.state.agents;
-            agents.gpu_work = agents.gpu_work.plus(amounts);
-        }
-        if reserved.is_empty() && holder == Holder::Offer {
-            self.state.agents.offer(agent, resources, revocable);
-        } else {
-            self.state.agents.update_at(agent, |agent| {
-                agent.kept.hold(reserved, holder);
-                match (revocable, holder) {
-                    (false, Holder::Offer) => agent.offered = agent.offered.plus(resources),
-                    (false, Holder::Task) => {
-                        agent.held = agent.held.plus(resources);
-                        agent.peaks = agent.peaks.plus(peaks);
-                    }
-                    (true, Holder::Offer) => agent.lent_offered = agent.lent_offered.plus(amounts),
-                    (true, Holder::Task) => agent.lent = agent.lent.plus(amounts),
-                }
-                if !resources.ports.is_empty() {
-                    agent.derive();
-                }
-            });
-        }
-        if let Some(seat) = seat.and_then(|at| self.state.seats.at_mut(at)) {
-            seat.held = seat.held.plus(amounts);
-        }
-        self.state.roles.hold(role, amounts, reserved, revocable);
-        self.orders.holdings_changed(seat, role, &self.state.roles);
+        self.change_holdings::<true>(holding, holder);
+        let Holding { role, resources, reserved, revocable, .. } = holding;
+        self.state.roles.hold(role, resources.amounts, reserved, revocable);
     }
 
     /// Removes an allocation from the agent, the framework and the role.
     pub(crate) fn release(&mut self, holding: Holding<'_>, holder: Holder) {
-        let Holding { seat, role, agent, resources, reserved, revocable, peaks, shared_gpu } =
-            holding;
-        let amounts = resources.amounts;
-        if let Some(gpu) = shared_gpu {
-            self.state.agents.release_share(agent, gpu, amounts.gpus_milli());
+        self.change_holdings::<false>(holding, holder);
+        let Holding { role, resources, reserved, revocable, .. } = holding;
+        let let_go = self.state.roles.release(role, resources.amounts, reserved, revocable);
+        self.let_go(let_go);
+    }
+
+    fn change_holdings<const ADDS: bool>(&mut self, holding: Holding<'_>, holder: Holder) {
+        let Holding { seat, role, agent, resources, reserved, revocable, peaks, .. } = holding;
+        let (agents, amounts) = (&mut self.state.agents, resources.amounts);
+        let change =
+            |of: &mut Amounts| *of = if ADDS { of.plus(amounts) } else { of.minus(amounts) };
+        let changed = |of: &Resources| if ADDS { of.plus(resources) } else { of.minus(resources) };
+        if let Some(gpu) = holding.shared_gpu {
+            agents.change_share(agent, gpu, amounts.gpus_milli(), ADDS);
         }
         if amounts.gpus_milli() > 0 && holder == Holder::Task {
-            let agents = &mut self.state.agents;
-            agents.gpu_work = agents.gpu_work.minus(amounts);
+            change(&mut agents.gpu_work);
         }
         if reserved.is_empty() && holder == Holder::Offer {
-            self.state.agents.withdraw(agent, resources, revocable);
+            agents.change_offered::<ADDS>(agent, resources, revocable);
         } else {
-            self.state.agents.update_at(agent, |agent| {
-                agent.kept.release(reserved, holder);
+            agents.update_at(agent, |agent| {
+                (if ADDS { Kept::hold } else { Kept::release })(&mut agent.kept, reserved, holder);
                 match (revocable, holder) {
-                    (false, Holder::Offer) => agent.offered = agent.offered.minus(resources),
+                    (false, Holder::Offer) => agent.offered = changed(&agent.offered),
                     (false, Holder::Task) => {
-                        agent.held = agent.held.minus(resources);
-                        agent.peaks = agent.peaks.minus(peaks);
+                        agent.held = changed(&agent.held);
+                        agent.peaks =
+                            if ADDS { agent.peaks.plus(peaks) } else { agent.peaks.minus(peaks) };
                     }
-                    (true, Holder::Offer) => agent.lent_offered = agent.lent_offered.minus(amounts),
-                    (true, Holder::Task) => agent.lent = agent.lent.minus(amounts),
+                    (true, Holder::Offer) => change(&mut agent.lent_offered),
+                    (true, Holder::Task) => change(&mut agent.lent),
                 }
                 if !resources.ports.is_empty() {
                     agent.derive();
@@ -96,10 +78,8 @@ impl Machine {
             });
         }
         if let Some(seat) = seat.and_then(|at| self.state.seats.at_mut(at)) {
-            seat.held = seat.held.minus(amounts);
+            change(&mut seat.held);
         }
-        let let_go = self.state.roles.release(role, amounts, reserved, revocable);
-        self.let_go(let_go);
         self.orders.holdings_changed(seat, role, &self.state.roles);
     }
 }

@@ -168,12 +168,12 @@ impl Machine {
         })
     }
 
-    fn enter_task(&mut self, task: Task) {
+    pub(super) fn enter_task(&mut self, task: Task) {
         if task.state.holds_resources() {
             self.hold_for_task(&task);
         }
         let (handle, agent) = (task.handle, self.state.agents.slot(task.agent));
-        self.state.tasks.by_handle.insert(handle, Box::new(task));
+        self.state.tasks.by_handle.insert(handle, task);
         let agent = agent.and_then(|slot| self.state.agents.at_mut(slot));
         agent.into_iter().for_each(|agent| _ = agent.tasks.insert(handle));
     }

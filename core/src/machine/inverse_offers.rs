@@ -24,7 +24,8 @@ use std::{
 impl Machine {
     /// Checks the inverse offers of an agent at the end of this command.
     pub(crate) fn check_inverse_offers(&mut self, id: AgentId) {
-        let known = self.state.agents.get(id);
+        let known =
+            self.state.agents.get(id).filter(|_| !self.state.maintenance.windows().is_empty());
         if known.is_some_and(|agent| agent.node.unavailability.is_some()) {
             self.inverse_offer_check.insert(id);
         }
@@ -45,6 +46,9 @@ impl Machine {
 
     /// Makes missing inverse offers and rescinds obsolete ones.
     pub(crate) fn make_inverse_offers(&mut self, now: Time, effects: &mut Vec<Effect>) {
+        if self.inverse_offer_check.is_empty() {
+            return;
+        }
         let mut made: BTreeMap<FrameworkId, Vec<InverseOffer>> = BTreeMap::new();
         while let Some(id) = self.inverse_offer_check.pop_first() {
             self.make_inverse_offers_at(now, id, &mut made, effects);

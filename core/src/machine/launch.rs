@@ -15,7 +15,11 @@ use crate::{
         tasks::{Reason, TaskState, TaskStatus},
     },
 };
+use smallvec::SmallVec;
 use std::time::Duration;
+
+/// Mostly there is one.
+type Few<T> = SmallVec<[T; 1]>;
 
 impl Machine {
     pub(crate) fn accept(
@@ -23,65 +27,101 @@ impl Machine {
         now: Time,
         caller: Caller,
         offers: &[OfferId],
-        actions: AcceptActions,
+        mut actions: AcceptActions,
         refusal: Duration,
         effects: &mut Vec<Effect>,
     ) -> Result<Reply, Refusal> {
-        if actions.left_out.is_none() {
+        self.caller(caller)?;
+        let fault = self.offers_fault(caller, offers);
+        let valid = if fault.is_none() { offers } else { &[] };
+        let (mut operated, mut reply) = (self.operate(caller, valid, &actions), Reply::Done);
+        if actions.goes_on
+            && let Err(why) = operated
+        {
+            let ids = std::mem::take(&mut actions.operation_ids);
+            Self::tell_undone(caller.framework, &ids, &why.to_string(), effects);
+            actions.operations.clear();
+            (operated, reply) = (self.operate(caller, valid, &actions), Reply::LeftOut(why.into()));
+        }
+        let (all, rests) = operated?;
+        let own: Few<_> = offers.iter().filter(|id| self.is_own(caller, **id)).collect();
+        let taken: Few<_> = own.into_iter().filter_map(|id| self.take_back(*id)).collect();
+        if let Some(fault) = &fault {
+            Self::tell_undone(caller.framework, &actions.operation_ids, fault, effects);
+            self.drop_launches(caller, &actions, fault, effects);
+        } else if let Some(first) = taken.first() {
+            self.note_answer(first.seat);
+            if !actions.operations.is_empty() {
+                let (agent, ids) = (first.made.agent, std::mem::take(&mut actions.operation_ids));
+                self.rearrange(agent, &all, effects);
+                self.tell_done(now, caller.framework, agent, ids, effects);
+            }
+            let of_kind = |revocable| taken.iter().find(|offer| offer.revocable == revocable);
+            let mut offered: Few<_> =
+                of_kind(false).into_iter().chain(of_kind(true)).zip(rests).collect();
+            self.launch_on(now, &mut offered, actions, refusal, effects);
+            self.refresh_hunger_at(first.seat);
+            self.lending_changed(now, first.agent_slot as usize, effects);
+        }
+        taken.iter().for_each(|offer| self.wait_again(offer));
+        Ok(reply)
+    }
+
+    /// What the agent keeps after the operations, and what the offers have then: first the promised
+    /// ones, then the lent ones. Changes nothing.
+    fn operate(
+        &mut self,
+        caller: Caller,
+        offers: &[OfferId],
+        actions: &AcceptActions,
+    ) -> Result<(Parts, Few<OfferedResources>), Refusal> {
+        if !actions.operations.is_empty() {
+            if self.postponed.is_some() {
+                return Err(Refusal::RegistryReadOnly);
+            }
             self.check_operation_ids(caller, &actions.operation_ids)?;
         }
-        let fault = self.offers_fault(caller, offers);
-        let own: Vec<_> = offers.iter().filter(|id| self.is_own(caller, **id)).copied().collect();
-        let there = own.iter().filter_map(|id| self.state.offers.get(*id));
-        let there: Vec<_> = if fault.is_none() { there.collect() } else { Vec::new() };
-        let (lent, promised): (Vec<_>, Vec<_>) =
-            there.into_iter().partition(|offer: &&Offer| offer.revocable);
+        let there = offers.iter().filter_map(|id| self.state.offers.get(*id));
+        let (lent, promised): (Few<_>, Few<_>) = there.partition(|offer| offer.revocable);
         // What is lent can't be reserved: alone with operations it is refused.
         let operable = if promised.is_empty() { &lent } else { &promised };
         let (all, operated) = self.operated(operable, &actions.operations)?;
-        let lent = if promised.is_empty() { None } else { Some(OfferedResources::of(lent)) };
-        let taken: Vec<_> = own.iter().filter_map(|id| self.withdraw(*id)).collect();
-        if let Some(why) = actions.left_out.as_ref().or(fault.as_ref()) {
-            Self::tell_undone(caller.framework, &actions.operation_ids, why, effects);
+        let mut rests = Few::from([operated]);
+        if !promised.is_empty() && !lent.is_empty() {
+            rests.push(OfferedResources::of(lent));
         }
-        if let Some(fault) = fault {
-            self.drop_launches(caller, &actions, &fault, effects);
-            return Ok(Reply::Done);
-        }
-        let Some(first) = taken.first() else { return Ok(Reply::Done) };
-        self.note_answer(first.seat);
-        if !actions.operations.is_empty() {
-            self.rearrange(first.made.agent, &all, effects);
-            let agent = first.made.agent;
-            self.tell_done(now, caller.framework, agent, actions.operation_ids, effects);
-        }
+        Ok((all, rests))
+    }
+
+    /// Launches tasks, and keeps what they leave from their framework for a while.
+    fn launch_on(
+        &mut self,
+        now: Time,
+        offered: &mut [(&Offer, OfferedResources)],
+        actions: AcceptActions,
+        refusal: Duration,
+        effects: &mut Vec<Effect>,
+    ) {
         let is_changed = !actions.operations.is_empty();
         let mut is_of_use = is_changed;
-        let of_kind = |revocable| taken.iter().find(|offer| offer.revocable == revocable);
-        let kinds = of_kind(false).into_iter().chain(of_kind(true));
-        let mut offered: Vec<_> = kinds.zip([operated].into_iter().chain(lent)).collect();
         for launch in actions.launches {
-            is_of_use |= self.launch_together(now, &mut offered, vec![launch], false, effects);
+            is_of_use |= self.launch_together(now, offered, &mut [launch], false, effects);
         }
-        for group in actions.groups {
-            is_of_use |= self.launch_together(now, &mut offered, group, true, effects);
+        for mut group in actions.groups {
+            is_of_use |= self.launch_together(now, offered, &mut group, true, effects);
         }
-        if !self.says_wants(first.seat) {
-            let refusal = if is_of_use { refusal } else { self.least_refusal(refusal) };
-            for (offer, OfferedResources { resources, reserved }) in &offered {
-                if is_changed {
-                    // As in Mesos: what operations have made is offered again at once.
-                    let rest = resources.amounts.minus(reserved.sum().amounts);
-                    self.refuse(now, offer, rest, &Parts::default(), refusal);
-                } else {
-                    self.refuse(now, offer, resources.amounts, reserved, refusal);
-                }
+        let refusal = if is_of_use { refusal } else { self.least_refusal(refusal) };
+        for (offer, OfferedResources { resources, reserved }) in offered {
+            if self.says_wants(offer.seat) {
+                return;
+            } else if is_changed {
+                // As in Mesos: what operations have made is offered again at once.
+                let rest = resources.amounts.minus(reserved.sum().amounts);
+                self.refuse(now, offer, rest, &Parts::default(), refusal);
+            } else {
+                self.refuse(now, offer, resources.amounts, reserved, refusal);
             }
         }
-        let (agent, seat) = (first.agent_slot as usize, first.seat);
-        self.refresh_hunger_at(seat);
-        self.lending_changed(now, agent, effects);
-        Ok(Reply::Done)
     }
 
     /// The offers are invalid: the tasks are lost, and never ran. If the framework has them already, it
@@ -95,7 +135,7 @@ impl Machine {
     ) {
         for (launch, _) in actions.launches.iter().chain(actions.groups.iter().flatten()) {
             let framework = self.state.frameworks.get(&caller.framework);
-            let is_known = framework.is_some_and(|known| known.tasks.contains_key(&*launch.name));
+            let is_known = framework.is_some_and(|known| known.tasks.contains_key(&launch.name));
             let status = if is_known {
                 self.reconciled(caller.framework, &launch.name, None)
             } else {

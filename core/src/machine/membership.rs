@@ -397,6 +397,6 @@ impl Machine {
             }
             None => TaskStatus::of(&task.name, Some(task.agent), state, reason).saying(why),
         };
-        self.settle(now, handle, &TaskStatus { handle: Some(handle), ..status }, effects);
+        self.settle(now, handle, TaskStatus { handle: Some(handle), ..status }, effects);
     }
 }

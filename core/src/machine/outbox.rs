@@ -7,6 +7,7 @@ use crate::{
         frameworks::FrameworkSlot,
     },
 };
+use smallvec::SmallVec;
 use std::sync::Arc;
 
 /// Offers made and not sent yet, in the order they were made.
@@ -34,7 +35,7 @@ impl Outbox {
     /// One effect a framework.
     pub(super) fn send(&mut self, effects: &mut Vec<Effect>) {
         self.to.sort_unstable();
-        let mut boxes: Vec<_> = Vec::with_capacity(self.to.len());
+        let mut boxes = SmallVec::<[_; 2]>::with_capacity(self.to.len());
         for (at, (id, slot)) in self.to.drain(..).enumerate() {
             let count = std::mem::replace(&mut self.counts[slot.at()], at as u32);
             boxes.push((id, slot, Vec::with_capacity(count as usize)));

@@ -7,8 +7,9 @@
 use crate::{
     amounts::ids::OfferId,
     machine::Machine,
-    model::{filter::Hides, seat::Seat},
+    model::{effect::OfferMade, filter::Hides, seat::Seat},
 };
+use smallvec::SmallVec;
 use std::{hint::black_box, ops::ControlFlow, sync::Arc};
 
 /// So many agents are read together: their data fit into the smallest cache.
@@ -27,14 +28,11 @@ impl Machine {
         if marked.len() < TOGETHER || self.state.agents.len() < MANY {
             return usize::MAX;
         }
-        let (mut next, mut read) = (from, 0);
-        for _ in 0..TOGETHER {
-            let Some(slot) = marked.next(next) else { break };
-            read ^= self.read(slot);
-            next = slot + 1;
-        }
+        let slots = std::iter::successors(marked.next(from), |slot| marked.next(slot + 1));
+        let slots: SmallVec<[_; TOGETHER]> = slots.take(TOGETHER).collect();
+        let read = self.read(&slots);
         black_box(read ^ self.state.offers.read_vacant(TOGETHER) ^ self.read_entitled());
-        next
+        slots.last().map_or(from, |last| last + 1)
     }
 
     /// Reads the seats that the next offers mostly go to.
@@ -54,33 +52,37 @@ impl Machine {
             return;
         }
         let offers = ids.iter().take(TOGETHER).filter_map(|id| self.state.offers.get(*id));
-        black_box(offers.fold(0, |read, offer| {
-            let (made, agent) = (&offer.made, offer.agent_slot as usize);
-            let filters = self.state.agents.at(agent);
-            let filters = filters.map(|agent| agent.filters(Hides::of(offer.revocable)).read_all());
-            read ^ made.resources.amounts.0[0]
-                ^ Arc::strong_count(made) as u64
-                ^ self.read(agent)
-                ^ filters.unwrap_or(0)
+        let offers: SmallVec<[_; TOGETHER]> = offers.collect();
+        let slots: SmallVec<[_; TOGETHER]> =
+            offers.iter().map(|offer| offer.agent_slot as usize).collect();
+        let made = offers.iter().fold(0, |read, offer| read ^ read_made(&offer.made));
+        black_box(offers.iter().fold(made ^ self.read(&slots), |read, offer| {
+            let agent = self.state.agents.at(offer.agent_slot as usize);
+            read ^ agent.map_or(0, |agent| agent.filters(Hides::of(offer.revocable)).read_all())
         }));
     }
 
     /// Reads all of an agent, for a task that is looked up meanwhile and may end.
-    pub(super) fn read_agent(&self, agent: usize) {
-        if self.state.agents.len() >= MANY {
-            let rest = self.state.agents.at(agent).map_or(0, |agent| agent.read_rest());
-            black_box(self.read(agent) ^ rest);
+    pub(super) fn read_agent(&self, slot: usize) {
+        let agents = &self.state.agents;
+        if let Some(agent) = agents.at(slot).filter(|_| agents.len() >= MANY) {
+            black_box(agent.read() ^ agent.read_rest() ^ agents.columns(false).free(slot).0[0]);
         }
     }
 
-    /// A part of each cache line that an offer of this agent looks at.
-    fn read(&self, agent: usize) -> u64 {
-        let last = self.state.offers.kept(agent);
-        let last = last.map_or(0, |made| {
-            made.offer.number() ^ made.resources.amounts.0[0] ^ Arc::strong_count(made) as u64
-        });
-        let agents = &self.state.agents;
-        let free = agents.columns(false).free(agent).0[0] ^ agents.columns(true).free(agent).0[0];
-        last ^ free ^ agents.at(agent).map_or(0, |agent| agent.read())
+    /// A part of each cache line that offers of these agents look at. A processor looks only so many
+    /// instructions ahead, so each loop is short and waits for nothing that it reads itself.
+    fn read(&self, slots: &[usize]) -> u64 {
+        let agents = || slots.iter().filter_map(|slot| self.state.agents.at(*slot));
+        let last = slots.iter().filter_map(|slot| self.state.offers.kept(*slot));
+        let read = agents().fold(0, |read, agent| read ^ agent.read());
+        let read = last.fold(read, |read, made| read ^ read_made(made));
+        agents().fold(read, |read, agent| read ^ agent.read_further())
     }
+}
+
+fn read_made(made: &Arc<OfferMade>) -> u64 {
+    let count =
+        Arc::strong_count(made) + made.executors.len() + usize::from(made.reserved.is_empty());
+    made.offer.number() ^ made.resources.amounts.0[0] ^ made.expires_in.as_secs() ^ count as u64
 }

@@ -132,7 +132,7 @@ impl Machine {
         effects: &mut Vec<Effect>,
     ) {
         let Some(framework) = self.state.frameworks.get(&id) else { return };
-        match (framework.tasks.get(&*name).copied(), request) {
+        match (framework.tasks.get(&name).copied(), request) {
             (Some(handle), Request::Kill(grace)) => {
                 self.end_task(handle, grace, Reason::KilledByFramework, effects);
             }

@@ -17,6 +17,7 @@ use crate::{
         state::State,
     },
 };
+use smallvec::SmallVec;
 use std::collections::BTreeSet;
 
 impl Machine {
@@ -59,14 +60,14 @@ impl Machine {
     }
 
     /// The slots of a framework's seats.
-    pub(crate) fn seats_of(&self, id: FrameworkId) -> Vec<SeatSlot> {
+    pub(crate) fn seats_of(&self, id: FrameworkId) -> SmallVec<[SeatSlot; 4]> {
         let framework = self.state.frameworks.get(&id);
-        framework.into_iter().flat_map(|framework| framework.seats.values().copied()).collect()
+        framework.map(|framework| framework.seats.values().copied().collect()).unwrap_or_default()
     }
 
     /// Where a framework sits in a role, if it does.
     pub(crate) fn seat_in(&self, id: FrameworkId, role: RoleSlot) -> Option<SeatSlot> {
-        self.state.frameworks.get(&id)?.seats.get(&role).copied()
+        self.state.seats.find(id, role)
     }
 
     /// Gives a framework a seat in a role; what its tasks hold there counts for it from now on.
@@ -192,7 +193,7 @@ impl Machine {
     fn named_seats(&mut self, caller: Caller, names: &[String]) -> Result<Vec<SeatSlot>, Refusal> {
         self.caller(caller)?;
         if names.is_empty() {
-            return Ok(self.seats_of(caller.framework));
+            return Ok(self.seats_of(caller.framework).into_vec());
         }
         let seats = names.iter().map(|name| {
             let role = self.state.roles.find(name);

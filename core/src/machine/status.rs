@@ -37,11 +37,11 @@ impl Machine {
             effects.extend(status.uuid.map(acknowledge).map(|order| Effect::Agent(agent, order)));
             return Ok(Reply::Done);
         };
-        status.name = task.name.as_ref().to_owned();
+        task.name.as_ref().clone_into(&mut status.name);
         status.agent = Some(agent);
         status.handle = Some(handle);
         self.note_drain(agent, &mut status);
-        self.settle(now, handle, &status, effects);
+        self.settle(now, handle, status, effects);
         Ok(Reply::Done)
     }
 
@@ -93,9 +93,9 @@ impl Machine {
 
     /// Whatever an agent or executor says of it, a task that ends while its agent drains ends for that.
     fn note_drain(&self, agent: AgentId, status: &mut TaskStatus) {
-        let drain = self.state.agents.get(agent).and_then(|agent| agent.standing.drain());
-        if let Some(drain) = drain
-            && matches!(status.state, TaskState::Killing | TaskState::Killed)
+        if matches!(status.state, TaskState::Killing | TaskState::Killed)
+            && let Some(drain) =
+                self.state.agents.get(agent).and_then(|agent| agent.standing.drain())
         {
             let gone = drain.mark_gone;
             status.reason = if gone { Reason::AgentGone } else { Reason::AgentDraining };
@@ -122,7 +122,9 @@ impl Machine {
         }
         self.release_of_task(&held);
         self.check_inverse_offers(agent);
-        self.draining_check.insert(agent);
+        if self.state.agents.at(slot).is_some_and(|of| of.standing.drain().is_some()) {
+            self.draining_check.insert(agent);
+        }
         Some(slot)
     }
 
@@ -132,26 +134,27 @@ impl Machine {
         &mut self,
         now: Time,
         handle: TaskHandle,
-        status: &TaskStatus,
+        status: TaskStatus,
         effects: &mut Vec<Effect>,
     ) {
         let freed = self.enter_state(handle, status.latest.unwrap_or(status.state));
+        let status = &Arc::new(status);
         let Some(task) = self.state.tasks.by_handle.get_mut(&handle) else { return };
         let is_over = !status.state.holds_resources();
         // Also of a task that had ended before this allocator knew it.
         let end_is_news =
             is_over && !task.unacknowledged.as_ref().is_some_and(|told| told.state.is_terminal());
-        task.unacknowledged = status.uuid.map(|_| Box::new(status.clone()));
+        task.unacknowledged = status.uuid.map(|_| Arc::clone(status));
         let (framework, is_orphan) = (task.framework, task.is_orphan);
         if task.kind.is_executor() {
             self.settle_executor(handle, status, effects);
         } else {
             let owner = self.state.frameworks.get(&framework).filter(|_| !is_orphan);
             let is_heard = owner.is_some_and(|owner| !owner.is_unattended());
-            let owner = owner.filter(|_| end_is_news);
-            let owner = owner.map(|owner| owner.info.ownership());
+            let owner = owner.filter(|_| end_is_news).map(|owner| owner.info.ownership());
             if is_heard {
-                effects.push(Effect::Framework(framework, FrameworkEvent::Update(status.clone())));
+                let update = FrameworkEvent::Update(TaskStatus::clone(status));
+                effects.push(Effect::Framework(framework, update));
             } else {
                 self.settle_unheard(handle, status, effects);
             }
@@ -172,11 +175,11 @@ impl Machine {
         &mut self,
         handle: TaskHandle,
         [framework_name, framework_user, framework_principal]: [String; 3],
-        status: &TaskStatus,
+        status: &Arc<TaskStatus>,
         effects: &mut Vec<Effect>,
     ) {
         if let Some(task) = self.state.tasks.by_handle.get(&handle) {
-            let (task, status) = (Arc::new(task.without_update()), status.clone());
+            let (task, status) = (Arc::new(task.without_update()), Arc::clone(status));
             let role = Arc::clone(&self.state.roles.get(task.role).name);
             let ended = EndedTask {
                 task,
@@ -293,12 +296,12 @@ impl Machine {
         effects: &mut Vec<Effect>,
     ) -> Result<Reply, Refusal> {
         let framework = self.caller(caller)?;
-        let names = framework.tasks.keys().map(|name| name.as_ref().to_owned());
-        let all = || names.map(|name| (name, ExpectedAgent::Any)).collect();
+        let any = |(name, _): (&Arc<str>, _)| (name.to_string(), ExpectedAgent::Any);
+        let all = || framework.tasks.in_order().map(any).collect();
         let named = if named.is_empty() { all() } else { named };
         for (name, agent) in named {
             let known = self.state.frameworks.get(&caller.framework);
-            let event = if known.is_some_and(|known| known.tasks.contains_key(&*name)) {
+            let event = if known.is_some_and(|known| known.tasks.contains_key(&name)) {
                 self.reconciled(caller.framework, &name, None).map(FrameworkEvent::Update)
             } else {
                 self.answer_about_unknown(caller.framework, &name, agent, Request::State)

@@ -19,10 +19,14 @@ use crate::{
         wants::{MAX_WANTED, Wanted},
     },
 };
-use std::{collections::BTreeMap, time::Duration};
+use smallvec::SmallVec;
+use std::time::Duration;
 
 /// The least time for a framework to return after a restart of the allocator.
 pub(crate) const RESTORED_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Most frameworks have one seat.
+type BySeat = SmallVec<[(SeatSlot, Vec<Want>); 1]>;
 
 impl Machine {
     pub(crate) fn subscribe(
@@ -124,13 +128,7 @@ impl Machine {
         self.rescind(&offers, "the framework has subscribed again", effects);
         self.unask(id, effects);
         let Some(framework) = self.state.frameworks.get_mut(&id) else { return };
-        if framework.connected {
-            let reason = StreamEnd::SubscribedElsewhere;
-            effects.push(Effect::Framework(
-                id,
-                FrameworkEvent::EndStream { session: framework.session, reason },
-            ));
-        }
+        effects.extend(end_stream(framework, StreamEnd::SubscribedElsewhere));
         framework.info = info;
         framework.session = session;
         framework.connected = true;
@@ -210,13 +208,7 @@ impl Machine {
             postponed.frameworks.insert(id);
             return;
         }
-        if framework.connected {
-            let reason = StreamEnd::TornDown;
-            effects.push(Effect::Framework(
-                id,
-                FrameworkEvent::EndStream { session: framework.session, reason },
-            ));
-        }
+        effects.extend(end_stream(framework, StreamEnd::TornDown));
         self.offers_of(id).into_iter().for_each(|offer| drop(self.withdraw(offer)));
         self.seat_anew(id, &[], &[]);
         self.forget_answers(id);
@@ -269,7 +261,7 @@ impl Machine {
         let since_step = self.state.ledger.steps;
         self.caller(caller)?;
         let by_seat = self.by_seat(caller.framework, wants)?;
-        if gang.is_some() && by_seat.values().filter(|wants| !wants.is_empty()).count() > 1 {
+        if gang.is_some() && by_seat.iter().filter(|(_, wants)| !wants.is_empty()).count() > 1 {
             return Err(Refusal::Invalid("all tasks of a gang are for one role".to_owned()));
         }
         for (slot, wants) in &by_seat {
@@ -293,19 +285,19 @@ impl Machine {
     }
 
     /// What a framework wants in each of its roles; in some it may be nothing.
-    fn by_seat(
-        &self,
-        id: FrameworkId,
-        wants: Vec<Want>,
-    ) -> Result<BTreeMap<SeatSlot, Vec<Want>>, Refusal> {
-        let mut seats: BTreeMap<_, _> =
-            self.seats_of(id).into_iter().map(|slot| (slot, Vec::new())).collect();
-        let only = seats.keys().next().copied().filter(|_| seats.len() == 1);
+    fn by_seat(&self, id: FrameworkId, wants: Vec<Want>) -> Result<BySeat, Refusal> {
+        let mut slots = self.seats_of(id);
+        let only = slots.first().copied().filter(|_| slots.len() == 1);
+        if let Some(only) = only.filter(|_| wants.iter().all(|want| want.role.is_none())) {
+            return Ok([(only, wants)].into());
+        }
+        slots.sort_unstable();
+        let mut seats: BySeat = slots.iter().map(|slot| (*slot, Vec::new())).collect();
         for want in wants {
             let named = want.role.as_deref();
             let seat = named.map_or(only, |role| self.seat_in(id, self.state.roles.find(role)?));
-            let of = seat.and_then(|seat| seats.get_mut(&seat));
-            of.ok_or_else(|| no_seat(&want))?.push(want);
+            let at = seat.and_then(|seat| slots.binary_search(&seat).ok());
+            seats[at.ok_or_else(|| no_seat(&want))?].1.push(want);
         }
         Ok(seats)
     }
@@ -317,4 +309,9 @@ fn no_seat(want: &Want) -> Refusal {
         Some(role) => format!("wanted {name:?}: {role:?} is not one of the framework's roles"),
         None => format!("wanted {name:?}: say for which role: the framework has several"),
     })
+}
+
+fn end_stream(framework: &Framework, reason: StreamEnd) -> Option<Effect> {
+    let end = FrameworkEvent::EndStream { session: framework.session, reason };
+    framework.connected.then_some(Effect::Framework(framework.id, end))
 }

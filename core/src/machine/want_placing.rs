@@ -6,6 +6,7 @@ use crate::{
     model::{request::Request, seat::SeatSlot},
     policy::eligibility::{Candidate, Useful},
 };
+use smallvec::SmallVec;
 use std::{collections::BTreeSet, sync::Arc};
 
 /// What became of the search for an agent.
@@ -25,7 +26,8 @@ impl Machine {
             return;
         }
         self.state.agents.rescale();
-        let mut seats: Vec<_> = self.unplaced.iter().map(|at| SeatSlot(at as u32)).collect();
+        let mut seats: SmallVec<[_; 4]> =
+            self.unplaced.iter().map(|at| SeatSlot(at as u32)).collect();
         self.unplaced.clear();
         if seats.len() > 1 {
             let orders = &mut self.orders;
@@ -41,6 +43,9 @@ impl Machine {
     }
 
     fn place_wants_of(&mut self, now: Time, slot: SeatSlot, revocable: bool) {
+        if !self.orders.of(revocable).wanting().contains(slot.at()) {
+            return;
+        }
         let (mut after, mut too_large): (Option<Arc<str>>, Option<Amounts>) = (None, None);
         // Each search may look at all agents, so there is one for equal requests.
         let mut in_vain = BTreeSet::<Request>::new();
@@ -115,11 +120,11 @@ impl Machine {
                 return false;
             }
             let may = !tried.contains(agent)
+                && !state.hides(candidate, request.amounts)
                 && state.has_ports(candidate, request)
                 && state.is_at_right_node(candidate, request)
                 && state.may_have(candidate)
-                && !state.is_gathered(candidate)
-                && !state.hides(candidate, request.amounts);
+                && !state.is_gathered(candidate);
             left_out |= !may;
             may
         });

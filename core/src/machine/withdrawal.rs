@@ -14,6 +14,23 @@ use crate::{
 impl Machine {
     /// Takes an offer out of all tables; its wants have none any more.
     pub(crate) fn withdraw(&mut self, id: OfferId) -> Option<Offer> {
+        let offer = self.take_back(id)?;
+        self.wait_again(&offer);
+        Some(offer)
+    }
+
+    /// The wants that are left of an offer wait for the next one.
+    pub(super) fn wait_again(&mut self, offer: &Offer) {
+        let seat = self.state.seats.at_mut(offer.seat).filter(|_| !offer.wants.is_empty());
+        let Some(wanted) = seat.and_then(|seat| seat.wanted.as_mut()) else { return };
+        if offer.wants.iter().filter(|name| wanted.withdraw(name, offer.made.offer)).count() > 0 {
+            self.unplaced.insert(offer.seat.at());
+            self.refresh_hunger_at(offer.seat);
+        }
+    }
+
+    /// Frees the resources of an offer. [`Self::wait_again`] has to follow.
+    pub(super) fn take_back(&mut self, id: OfferId) -> Option<Offer> {
         let offer = self.state.offers.remove(id)?;
         if self.state.seats.silence.is_crowded() {
             // Its framework may be tried with another agent now.
@@ -26,10 +43,6 @@ impl Machine {
         if let Some(seat) = self.state.seats.at_mut(slot) {
             seat.offer_is_gone(id);
             let role = seat.role;
-            let mut waits = false;
-            if let Some(wanted) = &mut seat.wanted {
-                offer.wants.iter().for_each(|name| waits |= wanted.withdraw(name, id));
-            }
             let (resources, reserved) = (&offer.made.resources, &offer.made.reserved);
             let seat = Some(slot);
             let peaks = Peaks::default();
@@ -37,10 +50,6 @@ impl Machine {
             let holding =
                 Holding { seat, role, agent, resources, reserved, revocable, shared_gpu, peaks };
             self.release(holding, Holder::Offer);
-            if waits {
-                self.unplaced.insert(slot.at());
-                self.refresh_hunger_at(slot);
-            }
         }
         Some(offer)
     }

@@ -64,7 +64,6 @@ impl Machine {
                 let known = frameworks.get(&caller.framework);
                 known.is_some_and(|known| !is_same_framework(&known.info, info))
             }
-            Command::Operate { actions, .. } => !actions.operations.is_empty(),
             Command::Access(_)
             | Command::Unregister(_)
             | Command::Teardown(_)

@@ -52,8 +52,8 @@ pub struct AcceptActions {
     pub groups: Vec<Vec<Placed>>,
     /// The operations whose end the framework wants to know.
     pub operation_ids: Vec<OperationId>,
-    /// Why operations were left out of this; `operation_ids` are theirs.
-    pub left_out: Option<String>,
+    /// If the operations are impossible, the rest is done without them. Else all is refused.
+    pub goes_on: bool,
 }
 
 /// A launch, and on which reserved parts (`None`: see [`Parts::draw`]).

@@ -105,42 +105,33 @@ impl Agents {
         Some(result)
     }
 
-    /// Adds a share of a GPU. What it belongs to is added next, which updates the columns.
-    pub(crate) fn hold_share(&mut self, slot: usize, gpu: GpuNumber, share_milli: u64) {
-        if let Some(agent) = self.at_mut(slot) {
-            agent.shared_gpus.hold(gpu, share_milli);
-            agent.shares_gpus = true;
-        }
-    }
-
-    /// Removes a share of a GPU. What it belongs to is removed next.
-    pub(crate) fn release_share(&mut self, slot: usize, gpu: GpuNumber, share_milli: u64) {
-        if let Some(agent) = self.at_mut(slot) {
-            agent.shared_gpus.release(gpu, share_milli);
-            agent.shares_gpus = !agent.shared_gpus.is_empty();
-        }
-    }
-
-    /// Adds offered resources to an agent. The sums over all agents do not include offers.
-    pub(crate) fn offer(&mut self, slot: usize, resources: &Resources, revocable: bool) {
-        let Some(agent) = self.at_mut(slot) else { return };
-        if revocable {
-            agent.lent_offered = agent.lent_offered.plus(resources.amounts);
+    /// Adds or removes a share of a GPU. What it belongs to follows, which updates the columns.
+    pub(crate) fn change_share(&mut self, slot: usize, gpu: GpuNumber, milli: u64, adds: bool) {
+        let Some(Agent { shared_gpus, shares_gpus, .. }) = self.at_mut(slot) else { return };
+        if adds {
+            shared_gpus.hold(gpu, milli)
         } else {
-            agent.offered = agent.offered.plus(resources);
-            agent.free_ports = agent.free_ports.minus(&resources.ports);
+            shared_gpus.release(gpu, milli)
         }
-        self.refresh_free(slot);
+        *shares_gpus = !shared_gpus.is_empty();
     }
 
-    /// Removes offered resources from an agent.
-    pub(crate) fn withdraw(&mut self, slot: usize, resources: &Resources, revocable: bool) {
-        let Some(agent) = self.at_mut(slot) else { return };
-        if revocable {
-            agent.lent_offered = agent.lent_offered.minus(resources.amounts);
-        } else {
-            agent.offered = agent.offered.minus(resources);
-            agent.free_ports = agent.free_ports.union(&resources.ports);
+    /// Adds or removes offered resources of an agent. The sums over all agents do not include offers.
+    pub(crate) fn change_offered<const ADDS: bool>(
+        &mut self,
+        slot: usize,
+        by: &Resources,
+        revocable: bool,
+    ) {
+        let Some(Agent { offered, lent_offered, free_ports, .. }) = self.at_mut(slot) else {
+            return;
+        };
+        let amounts = if revocable { lent_offered } else { &mut offered.amounts };
+        *amounts = if ADDS { amounts.plus(by.amounts) } else { amounts.minus(by.amounts) };
+        // Lent resources have no ports.
+        match ADDS {
+            true => free_ports.move_to(&mut offered.ports, &by.ports),
+            false => offered.ports.move_to(free_ports, &by.ports),
         }
         self.refresh_free(slot);
     }
@@ -186,6 +177,7 @@ impl Agents {
     /// An agent's filters of one kind, to be changed; they touch no column.
     pub(crate) fn filters_mut(&mut self, slot: usize, hides: Hides) -> Option<&mut Filters> {
         let agent = self.table.at_mut(slot)?;
+        agent.has_filters[hides as usize] = true;
         Some(agent.filters[hides as usize].get_or_insert_default())
     }
 
@@ -244,7 +236,9 @@ impl Agents {
         let (agents, total) = (self.len(), self.sums.total);
         for columns in &mut self.columns {
             columns.rescale(total, agents);
-            columns.learn_gpu_work(self.gpu_work, total);
+            if total.gpus_milli() > 0 {
+                columns.learn_gpu_work(self.gpu_work, total);
+            }
         }
     }
 

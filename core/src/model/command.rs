@@ -113,19 +113,8 @@ pub enum Command {
         /// How they are placed together.
         gang: Gang,
     },
-    /// A framework accepts offers and launches tasks on them.
+    /// A framework accepts offers: it changes reservations and volumes, and launches tasks.
     Accept {
-        /// The framework.
-        caller: Caller,
-        /// The offers.
-        offers: Vec<OfferId>,
-        /// The tasks.
-        launches: Vec<Launch>,
-        /// How long the rest is not offered to it again.
-        refusal: Duration,
-    },
-    /// As [`Self::Accept`], with changes to reservations and volumes before the launches.
-    Operate {
         /// The framework.
         caller: Caller,
         /// The offers.

@@ -173,12 +173,6 @@ impl Constraints {
         &self.0
     }
 
-    /// Whether the agent satisfies at least one group.
-    #[must_use]
-    pub fn admit(&self, subject: Subject<'_>) -> bool {
-        self.fault(subject).is_none()
-    }
-
     /// The first violated constraint of the first group, if no group holds.
     #[must_use]
     pub fn fault(&self, subject: Subject<'_>) -> Option<&Constraint> {
@@ -287,11 +281,11 @@ mod tests {
         let rack = |rack: &str| attribute("rack", Predicate::Equals(rack.into()));
         let host = constraint(Selector::Hostname, Predicate::Equals("n2".into()));
         let both = Constraints::any_of(vec![vec![rack("r7"), host.clone()], vec![rack("r7")]]);
-        assert!(with(|subject| both.as_ref().unwrap().admit(subject)));
+        assert!(with(|subject| both.as_ref().unwrap().fault(subject).is_none()));
         let narrow = Constraints::any_of(vec![vec![rack("r7"), host], vec![rack("r8")]]).unwrap();
         let fault = with(|subject| narrow.fault(subject).map(ToString::to_string));
         assert_eq!(fault.as_deref(), Some("hostname is \"n2\""));
-        assert!(with(|subject| Constraints::default().admit(subject)));
+        assert!(with(|subject| Constraints::default().fault(subject).is_none()));
         assert_eq!(Constraints::any_of(vec![]), Err(ConstraintError::NoGroup));
         assert_eq!(Constraints::any_of(vec![vec![]]), Err(ConstraintError::EmptyGroup(0)));
     }

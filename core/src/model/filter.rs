@@ -196,7 +196,8 @@ impl Filters {
     #[must_use]
     #[inline]
     pub fn hides(&self, seat: SeatSlot, free: Amounts) -> bool {
-        self.of.contains(seat.at()) && self.hides_from(seat.at(), free)
+        self.of.contains(seat.at())
+            && (free.fits_in(self.least) || self.hides_from(seat.at(), free))
     }
 
     fn hides_from(&self, seat: usize, free: Amounts) -> bool {

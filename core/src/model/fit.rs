@@ -13,7 +13,12 @@
 //! among equals, the smallest. How many CPUs a GPU needs beside it, the tasks with GPUs tell that
 //! run already.
 
-use crate::amounts::{kind::KINDS, resources::Amounts, scale::Scale, slots::SlotSet};
+use crate::amounts::{
+    kind::KINDS,
+    resources::Amounts,
+    scale::{Scale, weighed},
+    slots::SlotSet,
+};
 use std::ops::ControlFlow;
 
 /// Number of agents that the scan compares at once.
@@ -140,7 +145,7 @@ impl Columns {
     }
 
     fn size_of(&self, free: Amounts) -> i32 {
-        let parts = free.0.iter().zip(self.parts).map(|(free, part)| *free as f64 * part);
+        let parts = weighed(free, self.parts);
         // `i32::MAX` marks agents that do not fit.
         (parts.sum::<f64>() as i32).min(i32::MAX - 1)
     }
@@ -244,15 +249,19 @@ impl Columns {
         }
         let mut left = self.free.len() / BY_CLASS_PART + BLOCK;
         // An agent that can hold the request is at least as large.
-        let mut next = class(self.size_of(request));
+        let least = self.size_of(request);
+        let mut next = class(least);
         while let Some(at) = self.occupied.next(next) {
             next = at + 1;
             let (class, mut best) = (&self.classes[at], (i32::MAX, None));
             for slot in class.slots.iter() {
                 let size = self.size[slot];
-                if size < best.0 && request.fits_in(self.free[slot]) && allowed(slot) {
+                if (least..best.0).contains(&size)
+                    && request.fits_in(self.free[slot])
+                    && allowed(slot)
+                {
                     best = (size, Some(slot));
-                    if size == class.least {
+                    if size == least || size == class.least {
                         break;
                     }
                 }

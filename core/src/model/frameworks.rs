@@ -4,6 +4,7 @@
 use crate::{
     amounts::{
         ids::{AgentId, FrameworkId, TaskHandle},
+        lookup::ByName,
         table::Table,
         time::Time,
     },
@@ -42,7 +43,7 @@ pub struct Framework {
     pub seats: BTreeMap<RoleSlot, SeatSlot>,
     /// Tasks by name, including ended ones with an unacknowledged update. They may be of roles that
     /// the framework has left.
-    pub tasks: BTreeMap<Arc<str>, TaskHandle>,
+    pub tasks: ByName<TaskHandle>,
     /// Executors by agent and id.
     pub executors: BTreeMap<ExecutorKey, TaskHandle>,
     /// Operations whose end it has not acknowledged, by its names for them.
@@ -60,7 +61,7 @@ impl Framework {
             connected: true,
             gone_since: None,
             seats: BTreeMap::new(),
-            tasks: BTreeMap::new(),
+            tasks: ByName::new(),
             executors: BTreeMap::new(),
             operations: BTreeMap::new(),
             tells_again: false,
@@ -79,7 +80,7 @@ impl Framework {
             let key: ExecutorKey = (agent, held.revocable, held.name.as_str().into());
             return self.executors.get(&key).copied();
         }
-        self.tasks.get(&*held.name).copied()
+        self.tasks.get(&held.name).copied()
     }
 
     /// The ids of its executors on an agent that take further tasks.

@@ -29,11 +29,6 @@ impl Minimum {
         if sets.len() > MAX_SETS { Err(TooManySets) } else { Ok(Self(sets)) }
     }
 
-    #[must_use]
-    pub fn sets(&self) -> &[Amounts] {
-        &self.0
-    }
-
     /// The least amount of each kind over all sets. An offer with less is never large enough.
     #[must_use]
     pub fn least(&self) -> Amounts {

@@ -7,7 +7,7 @@ use crate::{
 use thiserror::Error;
 
 /// What a command gave back at once.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reply {
     /// Nothing but that it was done.
     Done,
@@ -15,6 +15,8 @@ pub enum Reply {
     Agent(AgentId),
     /// The framework of a subscription.
     Framework(FrameworkId),
+    /// Offers were accepted without their operations, for this reason.
+    LeftOut(Box<Refusal>),
 }
 
 /// Why a command was refused; nothing has changed.

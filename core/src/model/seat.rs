@@ -173,6 +173,10 @@ impl Seats {
         self.least[slot.at()]
     }
 
+    pub(crate) fn find(&self, id: FrameworkId, role: RoleSlot) -> Option<SeatSlot> {
+        self.table.slot((id, role)).map(|slot| SeatSlot(slot as u32))
+    }
+
     /// A seat by slot.
     #[must_use]
     #[inline]

@@ -1,7 +1,7 @@
 //! Where frameworks, seats and roles stand in their tables.
 
 /// Index of a framework; valid until that is removed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct FrameworkSlot(pub(crate) u32);
 
 impl FrameworkSlot {
@@ -11,7 +11,7 @@ impl FrameworkSlot {
 }
 
 /// Index of a seat; valid until the framework leaves the role.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SeatSlot(pub(crate) u32);
 
 impl SeatSlot {
@@ -21,7 +21,7 @@ impl SeatSlot {
 }
 
 /// Index of a role; valid while anything uses the role (see [`crate::model::roles::unused`]).
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RoleSlot(pub(crate) u32);
 
 impl RoleSlot {

@@ -3,6 +3,7 @@
 use crate::{
     amounts::{
         ids::{AgentId, FrameworkId, TaskHandle},
+        lookup::{ById, sorted},
         resources::{Amounts, Resources},
         time::Time,
     },
@@ -11,12 +12,7 @@ use crate::{
         reservation::Parts, shared_gpus::GpuNumber, slot::RoleSlot, unconfirmed::Unconfirmed,
     },
 };
-use std::{
-    collections::{BTreeMap, VecDeque},
-    ops::Deref,
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::VecDeque, ops::Deref, sync::Arc, time::Duration};
 
 pub(crate) mod status;
 
@@ -52,7 +48,7 @@ pub struct Task {
     /// The last report on it.
     pub usage: TaskUsage,
     /// The update its framework has not acknowledged yet (agents send one at a time).
-    pub unacknowledged: Option<Box<TaskStatus>>,
+    pub unacknowledged: Option<Arc<TaskStatus>>,
     /// No framework owns the task: its framework has ended, or got TASK_LOST. It is being killed,
     /// and holds its resources until the agent reports its end.
     pub is_orphan: bool,
@@ -122,7 +118,7 @@ pub struct EndedTask {
     /// The name of the task's role, whose slot another role may have by now.
     pub role: Arc<str>,
     /// How it ended.
-    pub status: TaskStatus,
+    pub status: Arc<TaskStatus>,
 }
 
 /// One launch ends once.
@@ -150,16 +146,21 @@ pub struct Tasks {
 /// Tasks by handle. One that somebody still looks at is copied when it changes, so that a look at all
 /// of them copies none.
 #[derive(Clone, Debug, Default)]
-pub struct ByHandle(BTreeMap<TaskHandle, Arc<Task>>);
+pub struct ByHandle(ById<TaskHandle, Arc<Task>>);
 
 impl Deref for ByHandle {
-    type Target = BTreeMap<TaskHandle, Arc<Task>>;
+    type Target = ById<TaskHandle, Arc<Task>>;
     fn deref(&self) -> &Self::Target {
         &self.0
     }
 }
 
 impl ByHandle {
+    /// All of them, the oldest first.
+    pub fn in_order(&self) -> impl Iterator<Item = &Arc<Task>> {
+        sorted(&self.0).map(|(_, task)| task)
+    }
+
     /// A task, to be changed.
     pub(crate) fn get_mut(&mut self, handle: &TaskHandle) -> Option<&mut Task> {
         self.0.get_mut(handle).map(Arc::make_mut)

@@ -24,14 +24,19 @@ pub struct Wanted {
     pub offered: Option<OfferId>,
 }
 
+/// In boxes, so that a node of the tree is small, and a request stays in its place.
+type Requests = BTreeMap<Arc<str>, Box<Wanted>>;
+
 /// All requests of a framework by task name. Waiting requests are stored apart from those with an
 /// offer, so that the first one of either kind is found without a search.
 #[derive(Clone, Debug, Default)]
 pub struct Wants {
-    waiting: BTreeMap<Arc<str>, Wanted>,
-    offered: BTreeMap<Arc<str>, Wanted>,
+    waiting: Requests,
+    offered: Requests,
     /// By kind: a lower bound of all waiting requests.
     least: Amounts,
+    /// Whether a request has needed ports since they were replaced.
+    need_ports: bool,
     /// If the waiting requests are placed together or not at all.
     pub(crate) gang: Option<WaitingGang>,
 }
@@ -43,7 +48,7 @@ impl Wants {
         let mut before = std::mem::take(self);
         for (name, new) in wanted {
             let old = before.remove(&name).filter(|old| old.request == new.request);
-            self.insert(name.into(), old.unwrap_or(new));
+            self.insert(name.into(), old.unwrap_or_else(|| new.into()));
         }
     }
 
@@ -62,12 +67,13 @@ impl Wants {
     }
 
     /// Removes a gang that has been placed.
-    pub(crate) fn remove_gang(&mut self) -> impl Iterator<Item = Wanted> + use<> {
+    pub(crate) fn remove_gang(&mut self) -> impl Iterator<Item = Box<Wanted>> + use<> {
         self.gang = None;
         std::mem::take(&mut self.waiting).into_values()
     }
 
-    fn insert(&mut self, name: Arc<str>, want: Wanted) {
+    fn insert(&mut self, name: Arc<str>, want: Box<Wanted>) {
+        self.need_ports |= want.request.needs_ports();
         if want.offered.is_some() {
             self.offered.insert(name, want);
             return;
@@ -77,14 +83,17 @@ impl Wants {
         self.waiting.insert(name, want);
     }
 
-    pub(crate) fn remove(&mut self, name: &str) -> Option<Wanted> {
-        self.waiting.remove(name).or_else(|| self.offered.remove(name))
+    pub(crate) fn remove(&mut self, name: &str) -> Option<Box<Wanted>> {
+        take(&mut self.offered, name)
+            .or_else(|| take(&mut self.waiting, name))
+            .map(|(_, want)| want)
     }
 
     /// Records the offer that was made for a waiting request.
     pub(crate) fn offer(&mut self, name: &str, offer: OfferId) {
-        if let Some((name, want)) = self.waiting.remove_entry(name) {
-            self.offered.insert(name, Wanted { offered: Some(offer), ..want });
+        if let Some((name, mut want)) = take(&mut self.waiting, name) {
+            want.offered = Some(offer);
+            self.offered.insert(name, want);
         }
     }
 
@@ -93,23 +102,24 @@ impl Wants {
         if self.offered.get(name).is_none_or(|want| want.offered != Some(offer)) {
             return false;
         }
-        let Some((name, want)) = self.offered.remove_entry(name) else { return false };
-        self.insert(name, Wanted { offered: None, ..want });
+        let Some((name, mut want)) = take(&mut self.offered, name) else { return false };
+        want.offered = None;
+        self.insert(name, want);
         true
     }
 
     /// Requests by name, also those with an offer.
     pub fn all(&self) -> impl Iterator<Item = (&Arc<str>, &Wanted)> {
-        self.waiting.iter().chain(&self.offered)
+        self.waiting.iter().chain(&self.offered).map(unboxed)
     }
 
     /// Waiting requests by name.
     pub fn waiting(&self) -> impl ExactSizeIterator<Item = (&Arc<str>, &Wanted)> {
-        self.waiting.iter()
+        self.waiting.iter().map(unboxed)
     }
 
     pub(crate) fn waiting_named(&self, name: &str) -> Option<(&Arc<str>, &Wanted)> {
-        self.waiting.get_key_value(name)
+        self.waiting.get_key_value(name).map(unboxed)
     }
 
     /// Waiting requests whose names come after `name`.
@@ -118,12 +128,16 @@ impl Wants {
         name: Option<&Arc<str>>,
     ) -> impl Iterator<Item = (&Arc<str>, &Wanted)> {
         let after = name.map_or(Bound::Unbounded, Bound::Excluded);
-        self.waiting.range::<Arc<str>, _>((after, Bound::Unbounded))
+        self.waiting.range::<Arc<str>, _>((after, Bound::Unbounded)).map(unboxed)
     }
 
     #[must_use]
     pub fn is_waiting(&self) -> bool {
         !self.waiting.is_empty()
+    }
+
+    pub(crate) const fn need_ports(&self) -> bool {
+        self.need_ports
     }
 
     /// By kind: a lower bound of all waiting requests.
@@ -134,7 +148,7 @@ impl Wants {
 
     #[must_use]
     pub fn get(&self, name: &str) -> Option<&Wanted> {
-        self.waiting.get(name).or_else(|| self.offered.get(name))
+        self.waiting.get(name).or_else(|| self.offered.get(name)).map(|want| &**want)
     }
 
     pub fn names(&self) -> impl Iterator<Item = &str> {
@@ -155,6 +169,22 @@ impl Wants {
     pub(crate) fn is_sound(&self) -> bool {
         let waits =
             |want: &Wanted| want.offered.is_none() && self.least.fits_in(want.request.amounts);
-        self.waiting.values().all(waits) && self.offered.values().all(|want| want.offered.is_some())
+        self.waiting().all(|(_, want)| waits(want))
+            && self.offered.values().all(|want| want.offered.is_some())
     }
+}
+
+/// An empty tree would keep a node, which is in no cache when the next request comes.
+fn take(from: &mut Requests, name: &str) -> Option<(Arc<str>, Box<Wanted>)> {
+    let taken = (!from.is_empty()).then(|| from.remove_entry(name))??;
+    if from.is_empty() {
+        *from = Requests::new();
+    }
+    Some(taken)
+}
+
+fn unboxed<'a, W: AsRef<Wanted>>(
+    (name, want): (&'a Arc<str>, &'a W),
+) -> (&'a Arc<str>, &'a Wanted) {
+    (name, want.as_ref())
 }

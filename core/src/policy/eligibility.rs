@@ -132,7 +132,11 @@ impl State {
         }
         let (room, by) = self.room(candidate, columns.free(candidate.agent));
         let useful = room.zip(self.agents.at(candidate.agent)).and_then(|(room, agent)| {
-            let free = Resources { amounts: room, ..agent.free_of(candidate.revocable) };
+            let wants = self.seats.at(candidate.seat).and_then(|seat| seat.wanted.as_ref());
+            let free = match wants.is_none_or(Wants::need_ports) {
+                true => Resources { amounts: room, ..agent.free_of(candidate.revocable) },
+                false => room.into(),
+            };
             self.fill(candidate, Hides::of(candidate.revocable), &free, first)
         });
         (useful.map(|(resources, names)| (resources.into(), names)), by)

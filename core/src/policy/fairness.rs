@@ -18,7 +18,10 @@ use crate::{
         state::State,
     },
 };
-use std::{collections::BTreeSet, ops::ControlFlow};
+use std::{
+    collections::{BTreeSet, VecDeque},
+    ops::ControlFlow,
+};
 
 /// After this many excluded seats in a row, the search goes over the others only.
 const PATIENCE: usize = 16;
@@ -59,6 +62,19 @@ impl ByShare {
         Self(share.min(u64::MAX >> SLOT_BITS) << SLOT_BITS | u64::from(slot))
     }
 
+    fn enter(self, queue: &mut VecDeque<Self>) {
+        match queue.back().is_none_or(|last| *last < self) {
+            true => queue.push_back(self),
+            false => queue.insert(queue.partition_point(|other| *other < self), self),
+        }
+    }
+
+    fn leave(self, queue: &mut VecDeque<Self>) {
+        if queue.pop_front_if(|first| *first == self).is_none() {
+            queue.remove(queue.partition_point(|other| *other < self));
+        }
+    }
+
     const fn slot(self) -> SeatSlot {
         SeatSlot((self.0 & ((1 << SLOT_BITS) - 1)) as u32)
     }
@@ -74,7 +90,8 @@ pub(crate) struct Order {
     revocable: bool,
     scale: Scale,
     /// By role: its hungry seats, by share and slot.
-    seats: Vec<BTreeSet<ByShare>>,
+    /// Mostly the first one gets an offer and becomes the last, which a queue does at once.
+    seats: Vec<VecDeque<ByShare>>,
     /// By role, the root before them: the roles under it with somebody hungry. A role with roles
     /// under it stands among them itself, for its own seats.
     children: Vec<BTreeSet<(RoleKey, u32)>>,
@@ -147,7 +164,7 @@ impl Order {
             roles.iter().for_each(|(slot, _)| self.stale_roles.mark(slot.0));
         }
         if self.seats.len() < roles.slots() {
-            self.seats.resize_with(roles.slots(), BTreeSet::new);
+            self.seats.resize_with(roles.slots(), VecDeque::new);
             self.children.resize_with(roles.slots() + 1, BTreeSet::new);
             self.role_keys.resize(roles.slots(), [None; 2]);
         }
@@ -171,7 +188,7 @@ impl Order {
             return;
         }
         if let Some((role, share)) = old {
-            self.seats[role.at()].remove(&ByShare::new(share, slot.0));
+            ByShare::new(share, slot.0).leave(&mut self.seats[role.at()]);
             if self.seats[role.at()].is_empty() {
                 self.stale_roles.mark(role.0);
             }
@@ -180,7 +197,7 @@ impl Order {
             if self.seats[role.at()].is_empty() {
                 self.stale_roles.mark(role.0);
             }
-            self.seats[role.at()].insert(ByShare::new(share, slot.0));
+            ByShare::new(share, slot.0).enter(&mut self.seats[role.at()]);
         }
     }
 
@@ -192,9 +209,9 @@ impl Order {
         self.stand(slot.at() + 1, slot.0, 1, own);
         let full = !self.revocable && roles.is_full(slot);
         let present = !full && (hungry || !self.children[slot.at() + 1].is_empty());
-        let in_turn = self.revocable || !role.comes_first();
-        let key = present.then(|| (in_turn, self.scale.share(role.held, role.weight_milli)));
+        let in_turn = self.revocable || roles.with_quota == 0 || !role.comes_first();
         let siblings = role.parent.map_or(0, |parent| parent.at() + 1);
+        let key = present.then(|| (in_turn, self.scale.share(role.held, role.weight_milli)));
         let came_or_went = self.stand(siblings, slot.0, 0, key);
         // Whether the one above has somebody hungry may have changed.
         if let Some(parent) = role.parent.filter(|_| came_or_went) {
@@ -435,12 +452,12 @@ mod tests {
     /// An order of seats in one large and two small roles, their shares as given.
     fn order(shares: &[u64]) -> Order {
         let mut order = Order::new(false);
-        order.seats.resize_with(3, BTreeSet::new);
+        order.seats.resize_with(3, VecDeque::new);
         order.children.resize_with(4, BTreeSet::new);
         order.children[0] = [((true, 1), 1), ((true, 2), 0), ((true, 2), 2)].into();
         for (at, share) in shares.iter().enumerate() {
             let role = if at % 8 == 7 { 1 + at / 8 % 2 } else { 0 };
-            order.seats[role].insert(ByShare::new(*share, at as u32));
+            ByShare::new(*share, at as u32).enter(&mut order.seats[role]);
             order.seat_keys.push(Some((RoleSlot(role as u32), *share)));
             (if at % 3 == 0 { &mut order.wanting } else { &mut order.open }).insert(at);
         }

@@ -27,7 +27,7 @@ impl Cluster {
         let offer = self.offer();
         let group = tasks.into_iter().map(|task| (task, None)).collect();
         let actions = AcceptActions { groups: vec![group], ..AcceptActions::default() };
-        self.apply(Command::Operate {
+        self.apply(Command::Accept {
             caller: self.caller,
             offers: vec![offer],
             actions,
@@ -123,7 +123,7 @@ fn an_executor_leaves_its_tasks_the_reserved_parts_that_it_does_not_name() {
     let task = Launch { request, ..task("a", Arc::new(executor)) };
     let actions = AcceptActions { launches: vec![(task, Some(named))], ..AcceptActions::default() };
     let (caller, offers, refusal) = (cluster.caller, vec![cluster.offer()], Duration::ZERO);
-    let effects = cluster.apply(Command::Operate { caller, offers, actions, refusal });
+    let effects = cluster.apply(Command::Accept { caller, offers, actions, refusal });
     assert_eq!((errors(&effects), orders(&effects).len()), (vec![], 2));
 }
 

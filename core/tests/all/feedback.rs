@@ -29,20 +29,21 @@ impl Cluster {
     fn reserve(
         &mut self,
         ids: &[&str],
-        left_out: Option<&str>,
+        other_role: Option<&str>,
     ) -> Result<Vec<OperationStatus>, String> {
         self.apply(Command::Revive(self.caller, vec![]));
         let offer = self.machine.state().offers.iter().next().unwrap().made.offer;
-        let part = (Tag::of(Reservation::dynamic("web")), Amounts::of(1, 0).into());
+        let part =
+            (Tag::of(Reservation::dynamic(other_role.unwrap_or("web"))), Amounts::of(1, 0).into());
         let operations =
             ids.iter().map(|_| Operation::Reserve([part.clone()].into_iter().collect()));
-        let operations = operations.take(if left_out.is_none() { ids.len() } else { 0 }).collect();
+        let operations = operations.collect();
         let operation = |id: &&str| OperationId { id: (*id).to_owned(), payload: Arc::default() };
         let operation_ids = ids.iter().map(operation).collect();
-        let left_out = left_out.map(str::to_owned);
+        let goes_on = other_role.is_some();
         let actions =
-            AcceptActions { operations, operation_ids, left_out, ..AcceptActions::default() };
-        let done = self.try_apply(Command::Operate {
+            AcceptActions { operations, operation_ids, goes_on, ..AcceptActions::default() };
+        let done = self.try_apply(Command::Accept {
             caller: self.caller,
             offers: vec![offer],
             actions,
@@ -88,9 +89,11 @@ fn an_operation_status_is_repeated_until_it_is_acknowledged() {
 #[test]
 fn the_status_of_a_failed_operation_is_sent_once() {
     let mut cluster = cluster();
-    let told = cluster.reserve(&["a", "b"], Some("no such disk")).unwrap();
+    let told = cluster.reserve(&["a", "b"], Some("db")).unwrap();
     let of = |status: &OperationStatus| (status.state, status.uuid, status.message.clone());
-    let error = (OperationState::Error, None, "no such disk".to_owned());
+    let why =
+        "on an offer a framework can reserve only for the role that was offered it, not for db";
+    let error = (OperationState::Error, None, why.to_owned());
     assert_eq!(told.iter().map(of).collect::<Vec<_>>(), [error.clone(), error]);
     cluster.now = cluster.now + FEEDBACK_RETRY;
     assert!(statuses(cluster.apply(Command::Wake)).is_empty());

@@ -94,8 +94,13 @@ impl Cluster {
                 request: request.named(),
                 ..Launch::default()
             });
-        let (launches, offers) = (launches.collect(), vec![offer.offer]);
-        self.apply(Command::Accept { caller, offers, launches, refusal: Duration::ZERO })
+        let (launches, offers) = (launches.collect::<Vec<_>>(), vec![offer.offer]);
+        self.apply(Command::Accept {
+            caller,
+            offers,
+            actions: launches.into(),
+            refusal: Duration::ZERO,
+        })
     }
 }
 

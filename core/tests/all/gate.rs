@@ -200,7 +200,7 @@ fn launch(gated: &mut Gated) -> (TaskHandle, Out) {
     let request = Amounts::of(1_000, 1_000).into();
     let launches = vec![Launch { name: "t".into(), request, ..Launch::default() }];
     let refusal = Duration::ZERO;
-    let accept = Command::Accept { caller, offers: vec![offer], launches, refusal };
+    let accept = Command::Accept { caller, offers: vec![offer], actions: launches.into(), refusal };
     let out = gated.call(accept, "accepted");
     let task = out.iter().find_map(|one| match one {
         Leaving::Effect(Effect::Agent(_, AgentOrder::Launch(order))) => Some(order.handle),

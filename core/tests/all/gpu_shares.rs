@@ -93,7 +93,7 @@ fn frameworks_without_wants_get_whole_gpus() {
     let accept = |caller, offer: &OfferMade, launch| Command::Accept {
         caller,
         offers: vec![offer.offer],
-        launches: vec![launch],
+        actions: vec![launch].into(),
         refusal: Duration::ZERO,
     };
     let order = orders(&cluster.apply(accept(cluster.caller, &made[0], launch("a", 300))));
@@ -206,7 +206,8 @@ impl World {
         };
         let (launches, refusal) = (vec![launch(&name, milli)], Duration::ZERO);
         let (caller, offers) = (self.caller, vec![offer.offer]);
-        let (_, effects) = self.apply(Command::Accept { caller, offers, launches, refusal });
+        let (_, effects) =
+            self.apply(Command::Accept { caller, offers, actions: launches.into(), refusal });
         let order = orders(&effects).remove(0);
         assert_eq!(order.shared_gpu.is_some(), !milli.is_multiple_of(WHOLE));
         let agent = self.agents.iter_mut().find(|(id, ..)| *id == offer.agent).unwrap();

@@ -104,7 +104,7 @@ impl Cluster {
         let effects = self.apply(Command::Accept {
             caller,
             offers: vec![offer.offer],
-            launches: vec![launch],
+            actions: vec![launch].into(),
             refusal,
         });
         effects
@@ -491,7 +491,7 @@ fn a_task_larger_than_its_offer_is_refused_and_the_others_launch() {
     let effects = cluster.apply(Command::Accept {
         caller: one,
         offers: vec![offer],
-        launches,
+        actions: launches.into(),
         refusal: Duration::ZERO,
     });
     let errors = effects.iter().filter_map(|effect| match effect {
@@ -515,7 +515,7 @@ fn a_task_larger_than_its_offer_is_refused_and_the_others_launch() {
     let effects = cluster.apply(Command::Accept {
         caller: one,
         offers: vec![offer],
-        launches: vec![launch("b", 1)],
+        actions: vec![launch("b", 1)].into(),
         refusal: Duration::ZERO,
     });
     let gone = effects
@@ -547,7 +547,12 @@ fn promised_and_lent_offers_of_one_agent_are_accepted_together() {
     };
     let launches = vec![task("small", 100), task("large", 2_000)];
     let refusal = Duration::from_secs(5);
-    cluster.apply(Command::Accept { caller, offers: vec![promised, lent], launches, refusal });
+    cluster.apply(Command::Accept {
+        caller,
+        offers: vec![promised, lent],
+        actions: launches.into(),
+        refusal,
+    });
     let node = cluster.machine.state().agents.get(agent).unwrap();
     assert_eq!((node.held.amounts.cpus_milli(), node.lent.cpus_milli()), (3_900, 2_000));
 }

@@ -57,7 +57,7 @@ impl Lent {
         let effects = cluster.apply(Command::Accept {
             caller: cluster.caller,
             offers: vec![offer],
-            launches: vec![launch],
+            actions: vec![launch].into(),
             refusal: Duration::ZERO,
         });
         let task = effects.iter().find_map(|effect| match effect {

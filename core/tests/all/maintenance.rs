@@ -32,7 +32,7 @@ impl Cluster {
         self.apply(Command::Accept {
             caller: self.caller,
             offers: vec![offer],
-            launches: vec![launch],
+            actions: vec![launch].into(),
             refusal: Duration::ZERO,
         })
     }

@@ -90,7 +90,7 @@ impl Node {
             .apply(Command::Accept {
                 caller: by,
                 offers: vec![offer],
-                launches: vec![launch],
+                actions: vec![launch].into(),
                 refusal: NEVER,
             })
             .unwrap();

@@ -673,9 +673,14 @@ impl World {
         Some(if is_group {
             let group = launches.map(|launch| (launch, None)).collect();
             let actions = AcceptActions { groups: vec![group], ..AcceptActions::default() };
-            Command::Operate { caller, offers, actions, refusal }
+            Command::Accept { caller, offers, actions, refusal }
         } else {
-            Command::Accept { caller, offers, launches: launches.collect(), refusal }
+            Command::Accept {
+                caller,
+                offers,
+                actions: launches.collect::<Vec<_>>().into(),
+                refusal,
+            }
         })
     }
 
@@ -702,7 +707,7 @@ impl World {
         let before = format!("{:?}", self.machine.state().offers);
         let mut effects = Vec::new();
         let mut copy = self.machine.clone();
-        let command = Command::Operate {
+        let command = Command::Accept {
             caller,
             offers: vec![offer],
             actions,

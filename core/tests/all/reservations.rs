@@ -115,7 +115,7 @@ fn resources_reserved_by_the_configuration_are_offered_only_to_their_role() {
     let effects = cluster.apply(Command::Accept {
         caller: eng,
         offers: vec![offer.offer],
-        launches: accept,
+        actions: accept.into(),
         refusal: NO_TIME,
     });
     assert_eq!(orders(&effects)[0].0.sum(), amounts(2), "the order names the reserved part");
@@ -139,7 +139,7 @@ fn one_call_can_reserve_create_a_volume_and_launch_on_it() {
         launches: vec![(launch("t", with_disk), Some(volume.plus(&reserved("db", amounts(1)))))],
         ..AcceptActions::default()
     };
-    let effects = cluster.apply(Command::Operate {
+    let effects = cluster.apply(Command::Accept {
         caller: db,
         offers: vec![offer.offer],
         actions,
@@ -179,7 +179,7 @@ fn an_invalid_operation_changes_nothing_and_its_offers_remain() {
             launches: vec![(launch("t", amounts(1)), None)],
             ..AcceptActions::default()
         };
-        let (reply, effects) = cluster.try_apply(Command::Operate {
+        let (reply, effects) = cluster.try_apply(Command::Accept {
             caller: db,
             offers: vec![offer],
             actions,
@@ -191,7 +191,7 @@ fn an_invalid_operation_changes_nothing_and_its_offers_remain() {
     cluster.apply(Command::Accept {
         caller: db,
         offers: vec![offer],
-        launches: vec![launch("t", amounts(1))],
+        actions: vec![launch("t", amounts(1))].into(),
         refusal: NO_TIME,
     });
 }
@@ -287,7 +287,7 @@ fn a_task_learned_after_a_restart_holds_its_reserved_resources() {
     let effects = cluster.apply(Command::Accept {
         caller: db,
         offers: vec![offer],
-        launches: accept,
+        actions: accept.into(),
         refusal: NO_TIME,
     });
     let (handle, reserved) = effects
@@ -419,7 +419,7 @@ fn idle_reserved_resources_count_once_towards_a_limit() {
     cluster.apply(Command::Accept {
         caller: db,
         offers: vec![offered[0].offer],
-        launches: accept,
+        actions: accept.into(),
         refusal: NO_TIME,
     });
     // The limit is reached, but reserved resources are still offered.
@@ -430,7 +430,7 @@ fn idle_reserved_resources_count_once_towards_a_limit() {
     cluster.apply(Command::Accept {
         caller: web,
         offers: vec![offered[0].offer],
-        launches: accept,
+        actions: accept.into(),
         refusal: NO_TIME,
     });
     assert_eq!((consumed(&cluster, "eng"), consumed(&cluster, "eng/web")), (4, 3), "counted once");
@@ -495,7 +495,7 @@ fn newly_reserved_resources_are_offered_despite_a_long_filter() {
         ..AcceptActions::default()
     };
     let refusal = Duration::from_secs(3_600);
-    let operate = Command::Operate { caller: db, offers: vec![offer], actions, refusal };
+    let operate = Command::Accept { caller: db, offers: vec![offer], actions, refusal };
     let made = offers(&cluster.apply(operate), db);
     assert_eq!(made.iter().map(|offer| &offer.reserved).collect::<Vec<_>>(), [&own]);
     // After the reserved part was declined too, it is not offered again.

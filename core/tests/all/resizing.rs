@@ -22,8 +22,16 @@ fn running() -> (Cluster, TaskHandle) {
         offers,
         refusal: std::time::Duration::from_secs(3_600),
     });
-    let handle =
-        cluster.machine.state().frameworks.get(&cluster.caller.framework).unwrap().tasks["t"];
+    let handle = cluster
+        .machine
+        .state()
+        .frameworks
+        .get(&cluster.caller.framework)
+        .unwrap()
+        .tasks
+        .get("t")
+        .copied()
+        .unwrap();
     cluster.status(handle, TaskState::Running);
     (cluster, handle)
 }

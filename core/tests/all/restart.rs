@@ -107,7 +107,7 @@ fn of_two_tasks_of_one_name_the_newer_survives() {
         }
         let effects: Vec<_> = back.into_iter().flat_map(|back| cluster.apply(back)).collect();
         let framework = cluster.machine.state().frameworks.get(&FRAMEWORK).unwrap();
-        assert_eq!(framework.tasks["t"], newer.handle);
+        assert_eq!(framework.tasks.get("t").copied().unwrap(), newer.handle);
         let killed = effects.iter().filter_map(|effect| match effect {
             Effect::Agent(_, AgentOrder::Kill { task, .. }) => Some(*task),
             _ => None,

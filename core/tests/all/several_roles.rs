@@ -70,7 +70,7 @@ impl Cluster {
         let command = Command::Accept {
             caller,
             offers: offers.to_vec(),
-            launches: vec![launch],
+            actions: vec![launch].into(),
             refusal: Duration::ZERO,
         };
         self.apply(command)

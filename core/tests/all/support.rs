@@ -81,7 +81,12 @@ impl Cluster {
     pub(crate) fn launch(&mut self, launches: Vec<Launch>) -> Vec<Effect> {
         let offers = vec![self.offer()];
         let refusal = Duration::ZERO;
-        self.apply(Command::Accept { caller: self.caller, offers, launches, refusal })
+        self.apply(Command::Accept {
+            caller: self.caller,
+            offers,
+            actions: launches.into(),
+            refusal,
+        })
     }
 
     /// Reports the state of a task, as its agent does.

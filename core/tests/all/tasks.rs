@@ -72,7 +72,12 @@ impl Cluster {
     fn accept(&mut self, launches: Vec<Launch>) -> Vec<Effect> {
         let offers = vec![self.offer()];
         let refusal = Duration::from_secs(5);
-        self.apply(Command::Accept { caller: self.caller, offers, launches, refusal })
+        self.apply(Command::Accept {
+            caller: self.caller,
+            offers,
+            actions: launches.into(),
+            refusal,
+        })
     }
 
     /// Launches a task, reports it as running, and acknowledges the update.
@@ -142,7 +147,12 @@ fn a_call_that_comes_twice_loses_no_task() {
     let mut accept = |name: &str| {
         let launches = vec![Launch { agent: Some(agent), ..task(name) }];
         let (caller, offers) = (cluster.caller, vec![offer]);
-        cluster.apply(Command::Accept { caller, offers, launches, refusal: Duration::ZERO })
+        cluster.apply(Command::Accept {
+            caller,
+            offers,
+            actions: launches.into(),
+            refusal: Duration::ZERO,
+        })
     };
     assert_eq!(launched(&accept("t")).len(), 1);
     assert_eq!(told(&accept("t")), [(TaskState::Staging, Reason::Reconciliation)]);
@@ -324,7 +334,7 @@ fn the_launch_order_of_a_group_is_repeated_as_a_whole() {
     let offer = cluster.machine.state().offers.iter().next().unwrap().made.offer;
     let actions = AcceptActions { groups: vec![group], ..AcceptActions::default() };
     let (caller, offers, refusal) = (cluster.caller, vec![offer], Duration::ZERO);
-    let orders = launched(&cluster.apply(Command::Operate { caller, offers, actions, refusal }));
+    let orders = launched(&cluster.apply(Command::Accept { caller, offers, actions, refusal }));
     assert_eq!(orders[0].len(), 3, "the executor, and both tasks");
     assert_eq!(launched(&cluster.agent_returns(&[])), orders);
     cluster.apply(Command::Kill {
@@ -379,7 +389,8 @@ fn offers_can_be_accepted_after_a_suppress() {
     let offer = cluster.machine.state().offers.iter().next().unwrap().made.offer;
     cluster.apply(Command::Suppress(cluster.caller, vec![]));
     let (caller, offers, launches) = (cluster.caller, vec![offer], vec![task("t")]);
-    let accept = Command::Accept { caller, offers, launches, refusal: Duration::ZERO };
+    let accept =
+        Command::Accept { caller, offers, actions: launches.into(), refusal: Duration::ZERO };
     let effects = cluster.apply(accept);
     assert_eq!((launched(&effects).len(), offered(&effects)), (1, 0));
 }
@@ -486,6 +497,11 @@ fn an_agent_without_reports_still_gets_work() {
     }
     let (caller, refusal) = (cluster.caller, Duration::from_secs(5));
     let launches = vec![task("t")];
-    let effects = cluster.apply(Command::Accept { caller, offers: vec![offer], launches, refusal });
+    let effects = cluster.apply(Command::Accept {
+        caller,
+        offers: vec![offer],
+        actions: launches.into(),
+        refusal,
+    });
     assert_eq!(launched(&effects).len(), 1);
 }

@@ -1,7 +1,36 @@
 //! Exponentially weighted moving averages.
 
-use headroom_core::time::Time;
+use headroom_core::{command::Usage, time::Time};
 use std::time::Duration;
+
+/// CPU usage outside of tasks is averaged over this many times as long as that of tasks. Nobody has
+/// reserved it, and lent tasks make room for it within a second. So a short burst of other programs
+/// must not keep CPUs from being lent for a day.
+const SYSTEM_AVERAGES: u32 = 30;
+
+/// Averages the CPU usage of a node's tasks and of its system, before they are forecast.
+#[derive(Clone, Copy, Debug)]
+pub struct Averaging {
+    over: Duration,
+    system: Average,
+}
+
+impl Averaging {
+    pub(super) const fn over(over: Duration) -> Self {
+        Self { over, system: Average(None) }
+    }
+
+    /// Adds a step to the average `of` a task.
+    pub fn task(&self, now: Time, of: &mut Average, usage: Usage) -> Usage {
+        let average = |used| of.observe(now, used, self.over, self.over);
+        Usage { cpus_milli: usage.cpus_milli.and_then(average), ..usage }
+    }
+
+    pub fn system(&mut self, now: Time, usage: Usage) -> Usage {
+        let average = |used| self.system.observe(now, used, self.over * SYSTEM_AVERAGES, self.over);
+        Usage { cpus_milli: usage.cpus_milli.and_then(average), ..usage }
+    }
+}
 
 /// An exponentially weighted moving average: usage from `over` ago has the weight 1/e. Absent until
 /// `after` has passed, because a single busy second at the start would count as the peak of a day.

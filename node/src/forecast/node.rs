@@ -125,15 +125,7 @@ impl NodeForecast {
         self.memory.observe(now, memory, (total.memory_milli_mib(), system.memory_milli_mib));
     }
 
-    /// The joint peak of all measured tasks and the system, from the last step until `horizon`
-    /// later. Absent if the system was not measured. It may exceed the node's total; then nothing
-    /// can be lent.
-    #[must_use]
-    pub fn peak(&self, horizon: Duration) -> Usage {
-        Usage { cpus_milli: self.cpus.peak(horizon), memory_milli_mib: self.memory.peak(horizon) }
-    }
-
-    /// The resources that the node must keep free for guaranteed tasks and the system. CPU can be
+    /// The joint peak of all measured tasks and the system, which the node must keep free. CPU can be
     /// reclaimed at once, so the shortest horizon is enough. Memory can only be reclaimed by
     /// killing tasks, so the longest predictable horizon applies.
     #[must_use]
@@ -179,6 +171,15 @@ mod tests {
     const SHORT: Duration = Duration::from_secs(600);
     const LONG: Duration = Duration::from_secs(86_400);
     const TOTAL: Amounts = Amounts::of(16_000, 64_000_000);
+
+    impl NodeForecast {
+        fn peak(&self, horizon: Duration) -> Usage {
+            Usage {
+                cpus_milli: self.cpus.peak(horizon),
+                memory_milli_mib: self.memory.peak(horizon),
+            }
+        }
+    }
 
     fn task(number: u64, cpus_milli: Option<u64>) -> NodeTask {
         NodeTask {

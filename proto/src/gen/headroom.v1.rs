@@ -5252,7 +5252,7 @@ pub mod operator_client {
                 .insert(GrpcMethod::new("headroom.v1.Operator", "KillTask"));
             self.inner.unary(req, path, codec).await
         }
-        /// Sends a signal to a task's main process. Not to one in a Docker container.
+        /// Sends a signal to a task's main process.
         pub async fn signal_task(
             &mut self,
             request: impl tonic::IntoRequest<super::SignalTaskRequest>,
@@ -5532,7 +5532,7 @@ pub mod operator_server {
             tonic::Response<super::OperatorKillResponse>,
             tonic::Status,
         >;
-        /// Sends a signal to a task's main process. Not to one in a Docker container.
+        /// Sends a signal to a task's main process.
         async fn signal_task(
             &self,
             request: tonic::Request<super::SignalTaskRequest>,

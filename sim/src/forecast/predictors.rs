@@ -1,13 +1,13 @@
 //! All predictors by name.
 
-use super::{Fleet, ForecastError, Independent, SharedCalibration};
-use crate::trace::Resource;
-use headroom_node::forecast::{
-    Headroom, HeadroomSettings, Predictor,
-    predictors::{
+use super::{
+    Fleet, ForecastError, Independent, SharedCalibration,
+    published::{
         KoordinatorBatch, KoordinatorLike, Largest, Limit, MachineMaximum, NSigma, RcLike, VpaLike,
     },
 };
+use crate::trace::Resource;
+use headroom_node::forecast::{Headroom, HeadroomSettings, Predictor};
 use std::time::Duration;
 
 const HOUR: Duration = Duration::from_secs(3_600);

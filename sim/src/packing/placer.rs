@@ -110,7 +110,7 @@ impl Placer for Core {
         let accept = Command::Accept {
             caller: self.caller,
             offers: vec![offer.offer],
-            launches: vec![launch],
+            actions: vec![launch].into(),
             refusal: Duration::ZERO,
         };
         self.apply(accept)?;

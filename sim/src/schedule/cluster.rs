@@ -231,7 +231,7 @@ impl<'a> Cluster<'a> {
             Effect::Agent(agent, AgentOrder::Promote { task: handle, request, .. }) => {
                 let Some(node) = self.by_agent.get(&agent).copied() else { return Ok(()) };
                 self.touch(node)?;
-                self.nodes[node].node.promote(handle, request.amounts.cpus_milli());
+                self.nodes[node].node.promote(handle, request.amounts);
                 self.record.promotions += 1;
                 self.changed(node);
                 Ok(())

@@ -14,7 +14,7 @@ use headroom_core::{
     time::Time,
 };
 use headroom_node::{
-    forecast::{Forecaster as _, WindowPeak, WindowPeakSettings},
+    forecast::{Average, Averaging, NodeForecast, NodeTask, Settings},
     reclaim::{Action, LentTask, Policy, Reclaimer, Signals},
     usage::{Sample, rates},
 };
@@ -59,7 +59,7 @@ pub(crate) struct Running {
     pub(crate) handle: TaskHandle,
     pub(crate) job: usize,
     pub(crate) revocable: bool,
-    request_milli: u64,
+    request: Amounts,
     since: Time,
     cpu: ProfilePosition,
     /// Absent if the trace has no memory.
@@ -72,7 +72,7 @@ pub(crate) struct Running {
     cpu_ns: u64,
     memory_milli_mib: u64,
     before: Option<Sample>,
-    forecast: WindowPeak,
+    average: Average,
 }
 
 impl Running {
@@ -81,14 +81,14 @@ impl Running {
         handle: TaskHandle,
         job: usize,
         revocable: bool,
-        request_milli: u64,
+        request: Amounts,
         (cpu, memory): (Arc<Profile>, Option<Arc<Profile>>),
     ) -> Self {
         Self {
             handle,
             job,
             revocable,
-            request_milli,
+            request,
             since: now,
             cpu: ProfilePosition::new(cpu),
             memory: memory.map(ProfilePosition::new),
@@ -99,7 +99,7 @@ impl Running {
             cpu_ns: 0,
             memory_milli_mib: 0,
             before: None,
-            forecast: WindowPeak::new(WindowPeakSettings::default()),
+            average: Average::default(),
         }
     }
 
@@ -137,16 +137,13 @@ impl Running {
         (self.speed_ppm > 0).then(|| now_ms + left_ns.div_ceil(self.speed_ppm).max(1))
     }
 
-    fn meter(&mut self, now: Time) -> TaskUsage {
+    fn meter(&mut self, now: Time) -> Usage {
         let sample = Sample { at: now, cpu_ns: Some(self.cpu_ns), ..Sample::default() };
         let before = self.before.replace(sample);
         let moved = before.and_then(|before| rates(&before, &sample));
         let mut usage = moved.map(|moved| moved.usage).unwrap_or_default();
         usage.memory_milli_mib = Some(self.memory_milli_mib);
-        if usage.cpus_milli.is_some() {
-            self.forecast.observe(now, usage);
-        }
-        TaskUsage { usage, forecast: self.forecast.forecast(now), ..TaskUsage::default() }
+        usage
     }
 }
 
@@ -168,7 +165,8 @@ pub(crate) struct Node {
     last_ms: u64,
     policy: Policy,
     reclaimer: Reclaimer,
-    system: WindowPeak,
+    forecast: NodeForecast,
+    averaging: Averaging,
     /// When something last changed on the node, or the reclaimer last acted.
     changed_ms: u64,
     calm_ms: u64,
@@ -179,10 +177,7 @@ pub(crate) struct Node {
 impl Node {
     /// Creates a node. Its capacity is in thousandths.
     pub(crate) fn new(agent: AgentId, capacity: Amounts, policy: Policy) -> Self {
-        let idle = Usage { cpus_milli: Some(0), memory_milli_mib: Some(0) };
-        let mut system =
-            WindowPeak::new(WindowPeakSettings { young: Duration::ZERO, ..Default::default() });
-        system.observe(Time::ZERO, idle);
+        let (forecast, averaging) = Settings::DEFAULT.forecast(None);
         Self {
             agent,
             capacity_milli: capacity.cpus_milli(),
@@ -191,7 +186,8 @@ impl Node {
             last_ms: 0,
             policy,
             reclaimer: Reclaimer::new(policy),
-            system,
+            forecast,
+            averaging,
             changed_ms: 0,
             calm_ms: u64::try_from(policy.calm.as_millis()).unwrap_or(u64::MAX),
             short_ms: 0,
@@ -251,13 +247,11 @@ impl Node {
         Some(stopped)
     }
 
-    /// Moves a task to guaranteed resources. Its forecast starts again, because its usage was
-    /// limited before.
-    pub(crate) fn promote(&mut self, handle: TaskHandle, request_milli: u64) {
+    /// Moves a task to guaranteed resources. From then on it is forecast.
+    pub(crate) fn promote(&mut self, handle: TaskHandle, request: Amounts) {
         if let Some(task) = self.tasks.iter_mut().find(|task| task.handle == handle) {
             task.revocable = false;
-            task.request_milli = request_milli;
-            task.forecast = WindowPeak::new(WindowPeakSettings::default());
+            task.request = request;
             task.before = None;
         }
         self.share();
@@ -339,16 +333,27 @@ impl Node {
     /// The agent's report at the end of a step.
     pub(crate) fn report(&mut self, now_ms: u64) -> AgentReport {
         let now = Time::from_millis(now_ms);
-        let tasks = self.tasks.iter_mut().map(|task| (task.handle, task.meter(now))).collect();
+        let (mut tasks, mut guaranteed) = (Vec::new(), Vec::new());
+        for task in &mut self.tasks {
+            let usage = task.meter(now);
+            tasks.push((task.handle, TaskUsage { usage, ..TaskUsage::default() }));
+            if !task.revocable {
+                let usage = self.averaging.task(now, &mut task.average, usage);
+                guaranteed.push(NodeTask { task: task.handle, request: task.request, usage });
+            }
+        }
         let idle = Usage { cpus_milli: Some(0), memory_milli_mib: Some(0) };
-        self.system.observe(now, idle);
+        let total = Amounts::of(self.capacity_milli, self.memory_milli_mib);
+        self.forecast.observe(now, &guaranteed, self.averaging.system(now, idle), total);
+        tasks.iter_mut().for_each(|(task, of)| of.forecast = self.forecast.own_peak(*task));
         AgentReport {
             tasks,
             usage: Usage {
                 cpus_milli: Some(self.uses_milli()),
                 memory_milli_mib: Some(self.uses_memory_milli_mib()),
             },
-            system_forecast: self.system.forecast(now),
+            system_forecast: self.forecast.system_peak(),
+            joint_forecast: self.forecast.peak_to_keep_free(),
             lending: self.reclaimer.is_lending(),
             ..AgentReport::default()
         }
@@ -363,13 +368,13 @@ fn share_by_weight(tasks: &mut [Running], mut room: u64) {
     // others.
     wanting.sort_by(|a, b| {
         let of = |task: &Running, other: &Running| {
-            u128::from(task.would_use_milli) * u128::from(other.request_milli.max(1))
+            u128::from(task.would_use_milli) * u128::from(other.request.cpus_milli().max(1))
         };
         of(a, b).cmp(&of(b, a)).then(a.handle.cmp(&b.handle))
     });
-    let mut weights: u64 = wanting.iter().map(|task| task.request_milli.max(1)).sum();
+    let mut weights: u64 = wanting.iter().map(|task| task.request.cpus_milli().max(1)).sum();
     for task in wanting {
-        let weight = task.request_milli.max(1);
+        let weight = task.request.cpus_milli().max(1);
         let part = u128::from(room) * u128::from(weight) / u128::from(weights);
         task.gets_milli = task.would_use_milli.min(u64::try_from(part).unwrap_or(u64::MAX));
         room -= task.gets_milli;
@@ -386,7 +391,14 @@ mod tests {
         used.iter().for_each(|(length, cpus)| profile.push(*length, *cpus));
         let handle = TaskHandle::from_number(number);
         let profile = Arc::new(profile);
-        Running::new(Time::ZERO, handle, number as usize, revocable, request, (profile, None))
+        Running::new(
+            Time::ZERO,
+            handle,
+            number as usize,
+            revocable,
+            Amounts::of(request, 0),
+            (profile, None),
+        )
     }
 
     fn node() -> Node {
@@ -408,7 +420,7 @@ mod tests {
         let ended = node.advance(2_000);
         assert_eq!((ended[0].job, ended[0].cpu_ns()), (1, 5_000_000_000));
         assert_eq!(gets(&node), [2_666, 1_334], "rounding loses nothing");
-        node.promote(TaskHandle::from_number(3), 4_000);
+        node.promote(TaskHandle::from_number(3), Amounts::of(4_000, 0));
         assert_eq!(gets(&node), [1_000, 3_000]);
         assert_eq!(node.tasks[1].speed_ppm(), 1_000_000);
     }

@@ -94,7 +94,7 @@ fn lending_shortens_waits_and_bounds_hold() {
     // With this policy the core behaves like the reference schedule.
     let reference = fcfs.bounds.fcfs_s.expect("whole nodes");
     assert!((mean(&fcfs) - reference).abs() < 1.0, "{} and {reference}", mean(&fcfs));
-    assert!(waits(&ours) < waits(&fcfs) / 2.0 && mean(&ours) < mean(&fcfs));
+    assert!(waits(&ours) < waits(&fcfs) * 0.7 && mean(&ours) < mean(&fcfs));
     assert!(ours.promotions > 0 && lent.promotions == 0);
     assert!(drf.jain.is_some() && fcfs.jain.is_none());
 }

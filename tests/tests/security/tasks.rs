@@ -71,10 +71,7 @@ fn make_token(cluster: &Cluster) {
 
 #[test]
 fn a_tokens_tasks_gain_nothing() {
-    if !can_run() {
-        return;
-    }
-    let cluster = Cluster::up(&Settings::quick());
+    let Some(cluster) = Cluster::quick() else { return };
     make_token(&cluster);
     // As `su` and `sudo` are.
     let becomes_root = cluster.workspace.path().join("id");
@@ -101,10 +98,7 @@ fn a_tokens_tasks_gain_nothing() {
 
 #[test]
 fn whatever_a_token_starts_is_confined() {
-    if !can_run() {
-        return;
-    }
-    let cluster = Cluster::up(&Settings::quick());
+    let Some(cluster) = Cluster::quick() else { return };
     make_token(&cluster);
     let found = cluster.workspace.path().join("found");
     fs::create_dir(&found).expect("a directory");
@@ -159,10 +153,7 @@ fn whatever_a_token_starts_is_confined() {
 
 #[test]
 fn common_programs_run_in_a_tokens_tasks() {
-    if !can_run() {
-        return;
-    }
-    let cluster = Cluster::up(&Settings::quick());
+    let Some(cluster) = Cluster::quick() else { return };
     make_token(&cluster);
     let python = PYTHON.replace("NAME", cluster.workspace.cgroups.parent());
     let page = format!("http://{}/version", cluster.address());

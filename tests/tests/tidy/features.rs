@@ -3,8 +3,8 @@
 use super::{none, root};
 use std::{collections::BTreeSet, env, process::Command};
 
-/// `cargo xtask` builds the chores with the features of all.
-const CHORES: &str = "xtask";
+/// `cargo xtask` builds the chores with the features of all, and waits for no crate that they do not use.
+const CHORES: [&str; 2] = ["xtask", "headroom-harness"];
 
 fn cargo(arguments: &[&str]) -> String {
     let cargo = env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
@@ -31,7 +31,7 @@ fn outside_crates_are_built_once() {
     let ours = list.lines().filter_map(|line| line.split(' ').next()).collect::<BTreeSet<_>>();
     assert!(ours.len() > 10, "{list}");
     let mut faults = Vec::new();
-    for package in ours.into_iter().filter(|name| !name.is_empty() && *name != CHORES) {
+    for package in ours.into_iter().filter(|name| !name.is_empty() && !CHORES.contains(name)) {
         let alone = features(&["--package", package]);
         let others = alone.difference(&whole);
         faults.extend(

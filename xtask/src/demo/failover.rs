@@ -2,7 +2,7 @@
 //!
 //! The demo itself is `tests/examples/failover.rs`: it uses the tests' ensemble.
 
-use super::build;
+use super::{PROGRAMS, build};
 use crate::workspace;
 use anyhow::bail;
 use std::process::Command;
@@ -21,8 +21,7 @@ pub(super) struct Arguments {
 }
 
 pub(super) fn run(arguments: &Arguments) -> anyhow::Result<()> {
-    let programs = ["--bin=headroom", "--bin=headroom-allocator", "--bin=headroom-agent"];
-    build(&[&programs[..], &["--example=failover"]].concat())?;
+    build(&[&PROGRAMS[..], &["--example=failover"]].concat())?;
     let programs = workspace::target().join("debug");
     let mut demo = Command::new(programs.join("examples/failover"));
     demo.env("HEADROOM_TEST_PROGRAMS", programs).args(arguments.json.then_some("--json"));

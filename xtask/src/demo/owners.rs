@@ -90,7 +90,7 @@ struct Rate {
 pub(crate) fn run(arguments: &Arguments<'_>) -> anyhow::Result<()> {
     stop::listen()?;
     let servers = choose(arguments.only)?;
-    let headroom = build(&["--bin=headroom"])?;
+    let headroom = build(&crate::demo::PROGRAMS)?;
     let mut all = Vec::new();
     for server in servers {
         let measured = measure(server, &headroom, arguments)?;

@@ -1,6 +1,11 @@
 //! Networks that the agent makes: the containers of one job find each other there by name.
 
-use std::{collections::HashMap, fs::File, path::Path, time::Duration};
+use std::{
+    collections::HashMap,
+    fs::File,
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 use bollard::errors::Error;
 use bollard::models::{
@@ -12,14 +17,15 @@ use nix::fcntl::{Flock, FlockArg};
 use super::body::OWNER_LABEL;
 use super::error::is_missing;
 use super::{Daemon, DockerError, DockerLaunch, DockerSpec};
+use crate::containers::Layout;
 
 /// A supervisor asks for a lock so often, with this pause. Then it goes on without.
 const LOCK_TRIES: u32 = 1_000;
 const LOCK_PAUSE: Duration = Duration::from_millis(10);
 
-/// Locks the directory so many levels above a container's. All supervisors of the node share it.
-async fn lock(dir: &Path, levels: usize, how: FlockArg) -> Option<Flock<File>> {
-    let mut file = File::open(dir.ancestors().nth(levels)?).ok()?;
+/// Locks a directory that all supervisors of the node share. `dir` is that of one container.
+async fn lock(dir: &Path, shared: fn(&Layout) -> PathBuf, how: FlockArg) -> Option<Flock<File>> {
+    let mut file = File::open(shared(&Layout::of_container(dir)?)).ok()?;
     for _ in 0..LOCK_TRIES {
         match Flock::lock(file, how) {
             Ok(lock) => return Some(lock),
@@ -40,9 +46,9 @@ pub(super) async fn prepare(
     if docker.own_networks().next().is_none() {
         return Ok(None);
     }
-    let in_use = lock(dir, 1, FlockArg::LockSharedNonblock).await;
+    let in_use = lock(dir, Layout::containers, FlockArg::LockSharedNonblock).await;
     // Docker before 25 makes two networks of one name, and then refuses that name.
-    let _alone = lock(dir, 2, FlockArg::LockExclusiveNonblock).await;
+    let _alone = lock(dir, Layout::meta, FlockArg::LockExclusiveNonblock).await;
     for network in docker.own_networks() {
         daemon.have_network(network, owner).await?;
     }
@@ -66,7 +72,7 @@ pub(super) async fn clear_up(
     let daemon = Daemon::connect(&place.socket).await?;
     daemon.remove(name).await?;
     for network in docker.iter().copied().flat_map(DockerSpec::own_networks) {
-        let _unused = lock(dir, 1, FlockArg::LockExclusiveNonblock).await;
+        let _unused = lock(dir, Layout::containers, FlockArg::LockExclusiveNonblock).await;
         daemon.leave_network(network, &place.owner).await;
     }
     Ok(())

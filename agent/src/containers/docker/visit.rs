@@ -1,4 +1,4 @@
-//! `headroom exec` and `headroom cp` in a Docker container.
+//! `headroom exec`, `headroom cp` and signals in a Docker container.
 
 use std::io;
 
@@ -6,7 +6,8 @@ use bollard::container::LogOutput;
 use bollard::exec::{ResizeExecOptions, StartExecOptions, StartExecResults};
 use bollard::models::ExecConfig;
 use bollard::query_parameters::{
-    ContainerArchiveInfoOptions, DownloadFromContainerOptions, UploadToContainerOptions,
+    ContainerArchiveInfoOptions, DownloadFromContainerOptions, KillContainerOptions,
+    UploadToContainerOptions,
 };
 use headroom_proto::v1::{
     ExecCommand, TerminalSize, exec_input::Input, exec_output::Output, exec_start::Action,
@@ -42,6 +43,13 @@ impl Daemon {
                 Ok(i32::from(!found.is_ok_and(|found| found.file_mode & IS_FOLDER != 0)))
             }
         }
+    }
+
+    /// Sends a signal to the container's first process.
+    pub(crate) async fn signal(&self, id: &str, signal: i32) -> Result<(), DockerError> {
+        let options = KillContainerOptions { signal: signal.to_string() };
+        self.quickly("signal the container", self.quick.kill_container(&name(id), Some(options)))
+            .await
     }
 
     async fn attend(

@@ -6,7 +6,7 @@ use super::{
     table::{call_refusal, operation_refusal},
     task::{launch_in, span_ms},
 };
-use crate::convert::{MAX_NAME_BYTES, plain};
+use crate::convert::{MAX_NAME_BYTES, plain, scheduler::MAX_NAMED};
 use crate::mesos::resources::resources_in;
 use headroom_core::{
     accept::{AcceptActions, MAX_OPERATIONS, Placed},
@@ -15,6 +15,7 @@ use headroom_core::{
     frameworks::MAX_TASKS,
     ids::{AgentId, InverseOfferId, OfferId},
     inverse::Answer,
+    machine::DEFAULT_REFUSAL,
     reservation::{Operation, Parts},
 };
 use headroom_proto::mesos::v1::{
@@ -25,11 +26,6 @@ use headroom_proto::mesos::v1::{
 use prost::Message as _;
 use std::time::Duration;
 use thiserror::Error;
-
-/// Default time for which unused resources are not offered to the same framework again.
-const DEFAULT_REFUSAL: Duration = Duration::from_secs(5);
-/// Maximum number of offers, inverse offers or operations that a call can name.
-const MAX_NAMED: usize = 10_000;
 
 /// The reason why a call is refused before it reaches the core.
 #[derive(Debug, Error, PartialEq, Eq)]
@@ -66,7 +62,7 @@ pub(super) fn commands_in(caller: Caller, call: Call) -> Result<Vec<Command>, Ca
                 Command::Decline { caller, offers, refusal }
             } else {
                 let actions = actions_in(&framework, &accept.operations)?;
-                Command::Operate { caller, offers, actions, refusal }
+                Command::Accept { caller, offers, actions, refusal }
             }
         }
         Type::Decline => {
@@ -247,7 +243,8 @@ fn actions_in(
     operations: &[offer::Operation],
 ) -> Result<AcceptActions, CallFault> {
     at_most("accept.operations", operations.len())?;
-    let mut actions = AcceptActions::default();
+    // As in Mesos, a task that needs what an impossible operation would have made gets TASK_ERROR.
+    let mut actions = AcceptActions { goes_on: true, ..AcceptActions::default() };
     for operation in operations {
         let missing = || wrong(format!("{:?} has no body", operation.r#type()));
         let parts = |resources: &[Resource]| -> Result<Parts, CallFault> {

@@ -1,6 +1,7 @@
 //! Converts the core's events for frameworks to Mesos' events.
 
 use super::{framework::Traits, status::status_out};
+use crate::convert::event::{HEARTBEAT, MAX_OFFERS_AN_EVENT};
 use crate::mesos::{
     attribute::attribute,
     master::Master,
@@ -25,8 +26,6 @@ use headroom_proto::mesos::v1::{
 use std::sync::Arc;
 use tokio::sync::watch;
 
-/// Maximum number of offers in one event.
-const MAX_OFFERS_AN_EVENT: usize = 100;
 /// Mesos' error message on a framework's old stream when the framework subscribes again. Clients
 /// compare this text.
 const FAILED_OVER: &str = "Framework failed over";
@@ -38,7 +37,6 @@ pub(super) struct EventEncoder {
     /// The id that the framework uses: its own if it chose one.
     pub(super) framework_id: String,
     pub(super) traits: watch::Receiver<Traits>,
-    pub(super) heartbeat_s: f64,
 }
 
 impl EventEncoder {
@@ -99,7 +97,7 @@ impl EventEncoder {
     fn subscribed(&self) -> Event {
         let subscribed = event::Subscribed {
             framework_id: self.framework_id(),
-            heartbeat_interval_seconds: Some(self.heartbeat_s),
+            heartbeat_interval_seconds: Some(HEARTBEAT.as_secs_f64()),
             master_info: Some(self.master.info()),
         };
         Event { subscribed: Some(subscribed), ..of(Type::Subscribed) }

@@ -4,6 +4,7 @@ use super::check;
 pub(crate) use super::framework::Traits;
 use crate::convert::task::container_status;
 use headroom_core::tasks::{Reason, TaskState, TaskStatus};
+use headroom_daemon::clock::since_1970;
 use headroom_proto::mesos::v1::{
     self, AgentId, ExecutorId, NetworkInfo, TaskId,
     network_info::{IpAddress, Protocol},
@@ -102,11 +103,7 @@ fn drained(status: &TaskStatus, own: v1::TaskStatus, traits: &Traits) -> v1::Tas
 }
 
 fn seconds(timestamp_ms: u64) -> f64 {
-    if timestamp_ms == 0 {
-        let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
-        return since.unwrap_or_default().as_secs_f64();
-    }
-    timestamp_ms as f64 / 1_000.0
+    if timestamp_ms == 0 { since_1970().as_secs_f64() } else { timestamp_ms as f64 / 1_000.0 }
 }
 
 /// Frameworks without PARTITION_AWARE get LOST for every state that they can't understand.

@@ -5,68 +5,30 @@ use super::{
     sessions::{Sessions, Stream},
 };
 use crate::{
-    driver::{Driver, Ended, Feed},
+    driver::Ended,
+    frameworks::subscription::Subscription,
     mesos::{
         break_off::{BreakOff, BrokenOff},
         http::Format,
     },
 };
 use axum::body::Bytes;
-use headroom_core::{command::Command, effect::FrameworkEvent};
 use headroom_proto::mesos::{recordio, v1::scheduler::Event};
 use std::{
-    collections::VecDeque,
     pin::Pin,
-    task::{Context, Poll},
-    time::Duration,
+    task::{Context, Poll, ready},
 };
-use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
-
-/// Interval of heartbeats on an idle stream, as in Mesos.
-pub(super) const HEARTBEAT: Duration = Duration::from_secs(15);
 
 /// The body of the response to SUBSCRIBE. Each HTTP chunk has exactly one record, because some clients
-/// rely on that. Dropping the body tells the core that the stream has ended.
+/// rely on that.
 pub(super) struct Records {
-    feed: Feed<FrameworkEvent>,
-    waiting: VecDeque<Event>,
-    heartbeat: Interval,
-    over: bool,
-    /// Set if the client must not take the end for a regular one.
-    break_off: Option<BreakOff>,
-    format: Format,
-    encoder: EventEncoder,
-    stream: Stream,
-    sessions: Sessions,
-    driver: Driver,
-}
-
-impl Records {
-    pub(super) fn new(
-        feed: Feed<FrameworkEvent>,
-        format: Format,
-        encoder: EventEncoder,
-        stream: Stream,
-        sessions: Sessions,
-        driver: Driver,
-    ) -> Self {
-        let mut heartbeat = interval_at(Instant::now() + HEARTBEAT, HEARTBEAT);
-        heartbeat.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let waiting = VecDeque::new();
-        let (over, break_off) = (false, None);
-        Self {
-            feed,
-            waiting,
-            heartbeat,
-            over,
-            break_off,
-            format,
-            encoder,
-            stream,
-            sessions,
-            driver,
-        }
-    }
+    pub(super) subscription: Subscription<Event>,
+    /// Set at the end, with a break if the client must not take the end for a regular one.
+    pub(super) end: Option<Option<BreakOff>>,
+    pub(super) format: Format,
+    pub(super) encoder: EventEncoder,
+    pub(super) stream: Stream,
+    pub(super) sessions: Sessions,
 }
 
 /// Encodes an event as a record.
@@ -78,50 +40,31 @@ impl tokio_stream::Stream for Records {
     type Item = Result<Bytes, BrokenOff>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        loop {
-            if let Some(event) = self.waiting.pop_front() {
-                return Poll::Ready(Some(Ok(record(self.format, &event))));
-            }
-            if self.over {
-                return match &mut self.break_off {
-                    Some(end) => Pin::new(end).poll_next(context),
-                    None => Poll::Ready(None),
-                };
-            }
-            match self.feed.poll_next(context) {
-                Poll::Ready(Some(event)) => {
-                    let events = self.encoder.events(event);
-                    self.waiting.extend(events);
+        let Self { subscription, end, format, encoder, .. } = &mut *self;
+        if end.is_none() {
+            let convert = |event| encoder.events(event);
+            match ready!(subscription.poll_next(context, convert, event::heartbeat)) {
+                Ok(event) => return Poll::Ready(Some(Ok(record(*format, &event)))),
+                Err(Some(why @ (Ended::TooSlow(_) | Ended::Replaced))) => {
+                    *end = Some(None);
+                    return Poll::Ready(Some(Ok(record(*format, &event::error(&why.to_string())))));
                 }
-                Poll::Ready(None) => {
-                    self.over = true;
-                    match self.feed.ended() {
-                        Some(why @ (Ended::TooSlow(_) | Ended::Replaced)) => {
-                            self.waiting.push_back(event::error(&why.to_string()));
-                        }
-                        // The core has already sent an error event.
-                        Some(Ended::Told) => {}
-                        Some(Ended::NewTerm(_) | Ended::Stopping) | None => {
-                            self.break_off = Some(BreakOff::default());
-                        }
-                    }
-                }
-                Poll::Pending => {
-                    std::task::ready!(self.heartbeat.poll_tick(context));
-                    self.waiting.push_back(event::heartbeat());
+                // The core has already sent an error event.
+                Err(Some(Ended::Told)) => *end = Some(None),
+                Err(Some(Ended::NewTerm(_) | Ended::Stopping) | None) => {
+                    *end = Some(Some(BreakOff::default()));
                 }
             }
         }
+        end.iter_mut()
+            .flatten()
+            .next()
+            .map_or(Poll::Ready(None), |end| Pin::new(end).poll_next(context))
     }
 }
 
 impl Drop for Records {
     fn drop(&mut self) {
         self.sessions.leave(self.stream);
-        let (driver, caller) = (self.driver.clone(), self.stream.caller);
-        // Without a runtime, the whole allocator is shutting down.
-        if let Ok(runtime) = tokio::runtime::Handle::try_current() {
-            runtime.spawn(async move { driver.tell(Command::FrameworkGone(caller)).await });
-        }
     }
 }

@@ -7,6 +7,7 @@ use super::{
     states::wire_status,
     writes::refused,
 };
+use crate::convert::event::{HEARTBEAT, heartbeats};
 use crate::{
     driver::{ClusterEvent, Driver},
     history::History,
@@ -44,13 +45,11 @@ use tokio::{
         broadcast::{Receiver, error::RecvError},
         mpsc::{self, error::TrySendError},
     },
-    time::{Instant, MissedTickBehavior, interval_at, timeout},
+    time::timeout,
 };
 use tokio_stream::{StreamExt as _, wrappers::ReceiverStream};
 use tracing::{debug, warn};
 
-/// Interval of heartbeats while there are no events (as in Mesos).
-const HEARTBEAT: Duration = Duration::from_secs(15);
 /// How long a subscriber may take to make room for an event.
 const PATIENCE: Duration = Duration::from_secs(1);
 /// Maximum number of queued events for a subscriber. One more ends the stream.
@@ -205,8 +204,7 @@ impl EventStream {
         mut events: Receiver<ClusterEvent>,
         _permit: OwnedSemaphorePermit,
     ) -> StreamEnd {
-        let mut heartbeat = interval_at(Instant::now() + HEARTBEAT, HEARTBEAT);
-        heartbeat.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut heartbeat = heartbeats();
         loop {
             let sent = tokio::select! {
                 first = events.recv() => self.send_events(first, &mut events).await,

@@ -1,11 +1,12 @@
 //! The master's files in Mesos' API: only its log, if it is written to a file.
 
+use headroom_daemon::file::read_at;
 use headroom_proto::mesos::files::MAX_READ_BYTES;
 use std::{
     collections::BTreeMap,
     fs::{File, OpenOptions},
     io,
-    os::unix::fs::{FileExt as _, OpenOptionsExt as _},
+    os::unix::fs::OpenOptionsExt as _,
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -16,7 +17,7 @@ use tokio_stream::wrappers::ReceiverStream;
 /// Virtual path of the log.
 const LOG: &str = "/master/log";
 /// Size of the chunks of a download. At most two are in memory.
-const PIECE_BYTES: usize = 64 << 10;
+const PIECE_BYTES: u64 = 64 << 10;
 
 /// Why a file is not available.
 #[derive(Debug, Error)]
@@ -92,7 +93,7 @@ impl Files {
         let opened = self.open(name).await?;
         let rest = opened.size.saturating_sub(offset);
         let length = length.unwrap_or(rest).min(rest).min(MAX_READ_BYTES);
-        let data = opened.read(offset, length as usize).await;
+        let data = opened.read(offset, length).await;
         match data {
             Ok(data) => Ok((opened.size, data)),
             Err(source) => Err(FileError::Unreadable { path: self.find(name)?.to_owned(), source }),
@@ -101,7 +102,7 @@ impl Files {
 }
 
 impl Opened {
-    async fn read(&self, offset: u64, length: usize) -> io::Result<Vec<u8>> {
+    async fn read(&self, offset: u64, length: u64) -> io::Result<Vec<u8>> {
         let file = Arc::clone(&self.file);
         let read = spawn_blocking(move || read_at(&file, offset, length));
         read.await.unwrap_or_else(|_| Err(stopping()))
@@ -113,8 +114,7 @@ impl Opened {
         tokio::spawn(async move {
             let mut at = 0;
             while at < self.size {
-                let length =
-                    PIECE_BYTES.min(usize::try_from(self.size - at).unwrap_or(PIECE_BYTES));
+                let length = PIECE_BYTES.min(self.size - at);
                 let piece = match self.read(at, length).await {
                     // The file was truncated, so the announced length cannot be reached.
                     Ok(piece) if piece.is_empty() => Err(io::ErrorKind::UnexpectedEof.into()),
@@ -133,19 +133,4 @@ impl Opened {
 
 fn stopping() -> io::Error {
     io::Error::other("the allocator is stopping")
-}
-
-fn read_at(file: &File, offset: u64, length: usize) -> io::Result<Vec<u8>> {
-    let mut data = vec![0; length];
-    let mut filled = 0;
-    while filled < length {
-        match file.read_at(&mut data[filled..], offset + filled as u64) {
-            Ok(0) => break,
-            Ok(read) => filled += read,
-            Err(fault) if fault.kind() == io::ErrorKind::Interrupted => {}
-            Err(fault) => return Err(fault),
-        }
-    }
-    data.truncate(filled);
-    Ok(data)
 }

@@ -196,34 +196,23 @@ async fn tasks(
     Query(parameters): Query<Parameters>,
     Query(selected): Query<TaskQuery>,
 ) -> Response {
-    respond(
-        api.encode_response(uri.to_string(), move |snapshot| {
-            to_json(&Tasks::of(snapshot, &selected))
-        })
-        .await,
-        &parameters,
-    )
+    let write = move |snapshot: &Snapshot| to_json(&Tasks::of(snapshot, &selected));
+    respond(api.encode_response(uri.to_string(), write).await, &parameters)
 }
 
 async fn roles(Api(api): Api, uri: Uri, Query(parameters): Query<Parameters>) -> Response {
-    respond(
-        api.encode_response(uri.to_string(), |snapshot| to_json(&Roles::of(snapshot))).await,
-        &parameters,
-    )
+    let write = |snapshot: &Snapshot| to_json(&Roles::of(snapshot));
+    respond(api.encode_response(uri.to_string(), write).await, &parameters)
 }
 
 async fn all_weights(Api(api): Api, uri: Uri, Query(parameters): Query<Parameters>) -> Response {
-    respond(
-        api.encode_response(uri.to_string(), |snapshot| to_json(&weights(snapshot))).await,
-        &parameters,
-    )
+    let write = |snapshot: &Snapshot| to_json(&weights(snapshot));
+    respond(api.encode_response(uri.to_string(), write).await, &parameters)
 }
 
 async fn quota(Api(api): Api, uri: Uri, Query(parameters): Query<Parameters>) -> Response {
-    respond(
-        api.encode_response(uri.to_string(), |snapshot| to_json(&QuotaStatus::of(snapshot))).await,
-        &parameters,
-    )
+    let write = |snapshot: &Snapshot| to_json(&QuotaStatus::of(snapshot));
+    respond(api.encode_response(uri.to_string(), write).await, &parameters)
 }
 
 async fn all_metrics(Api(api): Api, uri: Uri, Query(parameters): Query<Parameters>) -> Response {

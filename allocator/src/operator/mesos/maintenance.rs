@@ -6,12 +6,13 @@ use headroom_core::{
     inverse::Answer,
     maintenance::{MachineId, Maintenance, Unavailability, Window},
 };
+use headroom_daemon::clock::since_1970;
 use headroom_proto::mesos::v1::{
     self, TimeInfo,
     allocator::{InverseOfferStatus, inverse_offer_status::Status},
     maintenance::{self, ClusterStatus, Schedule, cluster_status::DrainingMachine},
 };
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 pub(super) fn windows_in(schedule: Schedule) -> Vec<Window> {
     let windows = schedule.windows.into_iter().map(|window| {
@@ -65,6 +66,5 @@ pub(super) fn status(snapshot: &Snapshot) -> ClusterStatus {
 
 /// The time `age` ago, in nanoseconds since 1970.
 fn nanoseconds_at(age: Duration) -> i64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(since.saturating_sub(age).as_nanos()).unwrap_or(i64::MAX)
+    i64::try_from(since_1970().saturating_sub(age).as_nanos()).unwrap_or(i64::MAX)
 }

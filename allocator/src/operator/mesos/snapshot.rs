@@ -279,7 +279,8 @@ fn running(state: &State, history: &History) -> Vec<TaskView> {
     let tasks = &state.tasks.by_handle;
     let (mut view, mut ids) = (Vec::with_capacity(tasks.len()), HashMap::new());
     let mut task_histories = history.task_histories().iter().peekable();
-    for (handle, task) in tasks.iter() {
+    for task in tasks.in_order() {
+        let handle = &task.handle;
         while task_histories.next_if(|(of, _)| *of < handle).is_some() {}
         let task_history = task_histories
             .next_if(|(of, _)| *of == handle)

@@ -1,6 +1,7 @@
 //! Converts calls that change something to commands.
 
 use super::{MesosOperatorApi, maintenance};
+use crate::convert::scheduler::MAX_NAMED;
 use crate::{
     config::weight_milli,
     driver::{CallError, Driver},
@@ -27,8 +28,6 @@ use headroom_proto::mesos::v1::{
 use std::{collections::BTreeMap, time::Duration};
 use tracing::info;
 
-/// Maximum number of roles in one call.
-const MAX_NAMED: usize = 10_000;
 /// Mesos' error for an unknown agent.
 const NO_AGENT: &str = "No agent found with specified ID";
 

@@ -49,6 +49,8 @@ pub struct Agent {
     pub(crate) free_ports: Ports,
     /// Whether its stream stands.
     pub connected: bool,
+    /// By [`Hides`]: false if `filters` has none, so that they need not be read.
+    pub(crate) has_filters: [bool; 3],
     /// Whether its newest report says that it takes no new work, or an operator does.
     pub(crate) refuses_work: bool,
     /// Whether it had [`MAX_TASKS_AN_AGENT`] tasks when it last reported.
@@ -107,6 +109,7 @@ impl Agent {
             total: Resources::default(),
             kept: Kept::default(),
             connected: false,
+            has_filters: [false; 3],
             refuses_work: false,
             is_full: false,
             shares_gpus: false,
@@ -213,7 +216,8 @@ impl Agent {
     #[must_use]
     pub fn filters(&self, hides: Hides) -> &Filters {
         static NONE: Filters = Filters::NONE;
-        self.filters[hides as usize].as_deref().unwrap_or(&NONE)
+        let filters = self.filters[hides as usize].as_deref();
+        filters.filter(|_| self.has_filters[hides as usize]).unwrap_or(&NONE)
     }
 
     /// Whether anything may be offered of it.

@@ -1,17 +1,18 @@
 //! Reads an agent's memory before it is needed, as [`crate::machine`] does for many agents together.
 
-use crate::model::{agents::Agent, filter::Filters};
+use crate::model::{agents::Agent, filter::Hides};
 
 impl Agent {
     /// Reads what an offer looks at, at least a part of each cache line.
     pub(crate) fn read(&self) -> u64 {
-        let [promised, lent, reserved] = &self.filters;
-        let filters = |of: &Option<Box<Filters>>| of.as_ref().map_or(0, |of| of.read());
-        let offer = self.offers.first().map_or(0, |id| id.number());
-        let promised = filters(promised) ^ self.total.amounts.0[0] ^ self.held.amounts.0[0];
-        let lent = filters(lent) ^ self.lendable.0[0];
-        let offered = offer ^ self.offered.amounts.0[0] ^ self.free_ports.read();
-        promised ^ lent ^ offered ^ filters(reserved) ^ self.id.number()
+        let promised = self.total.amounts.0[0] ^ self.held.amounts.0[0] ^ self.offered.amounts.0[0];
+        self.id.number() ^ promised ^ u64::from(self.connected) ^ self.lendable.0[0]
+    }
+
+    /// Reads what those fields point to.
+    pub(crate) fn read_further(&self) -> u64 {
+        let filters = |hides| self.filters(hides).read();
+        self.free_ports.read() ^ filters(Hides::Promised) ^ filters(Hides::Lent)
     }
 
     /// Reads what no offer looks at, at least a part of each cache line.

@@ -1,6 +1,7 @@
 //! How records look in a registry: JSON that a person can read, amounts by the name of their kind.
 
 use super::{KnownAgent, Record};
+use crate::amounts::time::millis;
 use crate::{
     amounts::resources::{Amounts, named::Units},
     model::{
@@ -272,10 +273,6 @@ impl From<StoredMaintenance> for Maintenance {
         let windows = windows.collect();
         Self::new(windows, down)
     }
-}
-
-fn millis(duration: Duration) -> u64 {
-    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
 pub(super) fn write(record: &Record) -> Option<Vec<u8>> {

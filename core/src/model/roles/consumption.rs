@@ -134,6 +134,9 @@ impl Roles {
     /// For which roles parts are kept. Where [`crate::model::roles::MAX_ROLES`] left a role unknown, they
     /// count for the nearest above it.
     pub(crate) fn kept_for(&self, parts: &Parts) -> Vec<(RoleSlot, Amounts)> {
+        if parts.is_empty() {
+            return Vec::new();
+        }
         let of = |(tag, part): (&Tag, &Resources)| Some((self.nearest(tag.role()?)?, part.amounts));
         parts.iter().filter_map(of).collect()
     }
@@ -142,6 +145,14 @@ impl Roles {
     fn change(&mut self, slot: RoleSlot, change: impl Fn(&mut Role)) -> LetGo {
         let (mut next, mut let_go) = (Some(slot), LetGo::default());
         let mut below = (Amounts::ZERO, Amounts::ZERO);
+        // Without quotas nothing lacks, and nothing is held back.
+        while self.with_quota == 0
+            && let Some(at) = next
+        {
+            let role = self.get_mut(at);
+            change(role);
+            next = role.parent;
+        }
         while let Some(at) = next {
             let role = self.get_mut(at);
             let (before, lacked, was_full) = (role.consumed(), role.lacks(), role.leaves_nothing());

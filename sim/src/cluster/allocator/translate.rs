@@ -120,7 +120,7 @@ fn operate(caller: Caller, accept: Accept) -> Command {
         ..AcceptActions::default()
     };
     let refusal = Duration::from_millis(refuse_ms);
-    Command::Operate { caller, offers: vec![offer], actions, refusal }
+    Command::Accept { caller, offers: vec![offer], actions, refusal }
 }
 
 pub(super) fn order(agent: AgentId, order: AgentOrder) -> Vec<Order> {

@@ -153,7 +153,7 @@ impl Cluster<'_> {
         };
         let (offers, launches) = (vec![offer], vec![launch]);
         let refusal = REFUSAL;
-        self.apply(Command::Accept { caller, offers, launches, refusal })?;
+        self.apply(Command::Accept { caller, offers, actions: launches.into(), refusal })?;
         Ok(())
     }
 

@@ -23,7 +23,7 @@ impl Cluster<'_> {
         let (Some(task), Some(node)) = (task, self.by_agent.get(&agent).copied()) else {
             return Ok(());
         };
-        let (revocable, request) = (task.revocable, task.request.amounts.cpus_milli());
+        let (revocable, request) = (task.revocable, task.request.amounts);
         let now = Time::from_millis(self.now_ms);
         let profiles = self.profiles[job].clone();
         debug_assert!(!self.running.contains_key(&job), "job {job} runs already");

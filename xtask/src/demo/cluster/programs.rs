@@ -31,7 +31,7 @@ impl Programs {
                 "nginx is not installed (Debian: nginx-light); Python's web server takes its place"
             );
         }
-        let headroom = build(&["--bin=headroom", "--bin=headroom-agent"])?;
+        let headroom = build(&crate::demo::PROGRAMS)?;
         eprintln!("installing Spark (320 MB) and building libmesos.so, the first time");
         let spark = Spark::install()?;
         let mpi = install::once(&workspace::target().join("mpi"), MPI, |dir| {

@@ -45,7 +45,7 @@ struct Round {
 
 pub(crate) fn run(arguments: &Arguments<'_>) -> anyhow::Result<()> {
     stop::listen()?;
-    let headroom = build(&["--bin=headroom"])?;
+    let headroom = build(&crate::demo::PROGRAMS)?;
     let mut all = Vec::new();
     for server in choose(arguments.only)? {
         let rounds = measure(server, &headroom, arguments)?;
@@ -173,7 +173,7 @@ impl Service {
 impl Drop for Service {
     fn drop(&mut self) {
         terminate(&mut self.child);
-        self.groups.iter().for_each(|dir| crate::demo::up::clear(dir));
+        headroom_harness::cgroups::remove(&self.groups);
     }
 }
 

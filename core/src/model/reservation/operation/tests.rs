@@ -143,7 +143,7 @@ proptest! {
                     prop_assert_eq!(all.sum(), whole.clone());
                     prop_assert_ne!(&all, &before);
                     let mut back = all.clone();
-                    prop_assert_eq!(done(&mut back, &operation.opposite()), Ok(()));
+                    prop_assert_eq!(done(&mut back, &opposite(operation.clone())), Ok(()));
                     prop_assert_eq!(back, before);
                 }
                 Err(_) => prop_assert_eq!(&all, &before),
@@ -179,5 +179,14 @@ proptest! {
                 None => prop_assert!(!request.fits_in(&may.without_volumes().sum())),
             }
         }
+    }
+}
+
+fn opposite(operation: Operation) -> Operation {
+    match operation {
+        Operation::Reserve(parts) => Operation::Unreserve(parts),
+        Operation::Unreserve(parts) => Operation::Reserve(parts),
+        Operation::Create(parts) => Operation::Destroy(parts),
+        Operation::Destroy(parts) => Operation::Create(parts),
     }
 }

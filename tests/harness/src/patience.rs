@@ -7,7 +7,7 @@ use std::{
 
 /// Much longer than any step of a test takes, also on a busy machine.
 pub const LONG: Duration = Duration::from_secs(180);
-pub(crate) const PAUSE: Duration = Duration::from_millis(20);
+pub const PAUSE: Duration = Duration::from_millis(20);
 
 /// Polls until `is_so` holds. Returns false if it does not within [`LONG`].
 pub fn wait_or(mut is_so: impl FnMut() -> bool) -> bool {

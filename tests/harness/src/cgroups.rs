@@ -15,7 +15,7 @@ use nix::{
 use crate::patience::wait_until;
 
 /// Mount points of cgroup v1 and v2 hierarchies.
-pub(crate) fn mount_points() -> Vec<PathBuf> {
+pub fn mount_points() -> Vec<PathBuf> {
     let text = fs::read_to_string("/proc/self/mounts").unwrap_or_default();
     let fields = text.lines().map(|line| line.split(' ').collect::<Vec<_>>());
     let ours = fields.filter(|fields| matches!(fields.get(2), Some(&("cgroup" | "cgroup2"))));
@@ -52,17 +52,10 @@ impl OwnCgroups {
         &self.parent
     }
 
-    /// The directories that exist of these cgroups, in all hierarchies.
-    fn dirs(names: &[String]) -> Vec<PathBuf> {
-        let mount_points = mount_points();
-        let all = mount_points.iter().flat_map(|mount| names.iter().map(|name| mount.join(name)));
-        all.filter(|dir| dir.is_dir()).collect()
-    }
-
     /// The directories of the parent, in all hierarchies.
     #[must_use]
     pub fn parents(&self) -> Vec<PathBuf> {
-        Self::dirs(std::slice::from_ref(&self.parent))
+        dirs(std::slice::from_ref(&self.parent))
     }
 
     fn revocable(&self) -> String {
@@ -70,13 +63,13 @@ impl OwnCgroups {
     }
 
     fn parent_dirs(&self) -> Vec<PathBuf> {
-        Self::dirs(&[self.parent.clone(), self.revocable()])
+        dirs(&[self.parent.clone(), self.revocable()])
     }
 
     /// Directories of all containers, in all hierarchies.
     #[must_use]
     pub fn containers(&self) -> Vec<PathBuf> {
-        let classes = Self::dirs(&[format!("{}/guaranteed", self.parent), self.revocable()]);
+        let classes = dirs(&[format!("{}/guaranteed", self.parent), self.revocable()]);
         classes.iter().flat_map(|class| children(class)).collect()
     }
 
@@ -112,20 +105,37 @@ impl OwnCgroups {
         names.iter().find_map(of)
     }
 
-    /// Kills all processes in the cgroups, and removes the cgroups.
-    pub(crate) fn remove_all(&self) {
-        wait_until("the test's cgroups go", || {
-            let groups: Vec<_> =
-                self.parent_dirs().iter().flat_map(|top| with_descendants(top)).collect();
-            for pid in groups.iter().flat_map(|group| pids(group)) {
-                let _ = kill(Pid::from_raw(pid), Signal::SIGKILL);
-            }
-            for group in groups.iter().rev() {
-                let _ = fs::remove_dir(group);
-            }
-            self.parent_dirs().is_empty()
-        });
+    /// Process ids of the spawner and of all supervisors.
+    #[must_use]
+    pub fn supervisors(&self) -> BTreeSet<i32> {
+        dirs(&[format!("{}/supervisors", self.parent)]).iter().flat_map(|dir| pids(dir)).collect()
     }
+
+    pub(crate) fn remove_all(&self) {
+        remove(&self.parent_dirs());
+    }
+}
+
+/// The directories that exist of these cgroups, in all hierarchies.
+#[must_use]
+pub fn dirs(names: &[String]) -> Vec<PathBuf> {
+    let mount_points = mount_points();
+    let all = mount_points.iter().flat_map(|mount| names.iter().map(|name| mount.join(name)));
+    all.filter(|dir| dir.is_dir()).collect()
+}
+
+/// Kills all processes in these cgroups and below, and removes the cgroups.
+pub fn remove(tops: &[PathBuf]) {
+    wait_until("the cgroups go", || {
+        let groups: Vec<_> = tops.iter().flat_map(|top| with_descendants(top)).collect();
+        for pid in groups.iter().flat_map(|group| pids(group)) {
+            let _ = kill(Pid::from_raw(pid), Signal::SIGKILL);
+        }
+        for group in groups.iter().rev() {
+            let _ = fs::remove_dir(group);
+        }
+        !tops.iter().any(|top| top.exists())
+    });
 }
 
 fn children(dir: &Path) -> Vec<PathBuf> {

@@ -10,8 +10,14 @@ use std::{
 /// Directory of the programs, set by `cargo xtask test`, which builds them first.
 const FOLDER: &str = "HEADROOM_TEST_PROGRAMS";
 
+static PROGRAMS: OnceLock<PathBuf> = OnceLock::new();
+
+/// Takes the programs from this folder. The first call counts.
+pub fn take_from(folder: &Path) {
+    PROGRAMS.get_or_init(|| folder.to_owned());
+}
+
 pub(crate) fn find(name: &str) -> PathBuf {
-    static PROGRAMS: OnceLock<PathBuf> = OnceLock::new();
     PROGRAMS.get_or_init(|| env::var_os(FOLDER).map_or_else(build, PathBuf::from)).join(name)
 }
 
@@ -19,7 +25,7 @@ pub(crate) fn find(name: &str) -> PathBuf {
 fn build() -> PathBuf {
     let own = env::current_exe().expect("a test has a path");
     let folder = own.ancestors().nth(2).expect("target/<profile>/deps/<test>").to_owned();
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("a workspace");
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("a workspace");
     let mut cargo = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     cargo.args(["build", "--quiet", "--bins"]).current_dir(root);
     cargo.env("CARGO_TARGET_DIR", folder.parent().expect("a target folder"));

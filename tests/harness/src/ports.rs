@@ -17,7 +17,7 @@ const SPREAD: u32 = 97;
 ///
 /// # Panics
 /// There are none.
-pub(crate) fn free_ports(count: u16) -> u16 {
+pub fn free_ports(count: u16) -> u16 {
     static TAKEN: AtomicU32 = AtomicU32::new(0);
     let is_free = |port| TcpListener::bind((Ipv4Addr::UNSPECIFIED, port)).is_ok();
     let next = |_| {

@@ -1,59 +1,22 @@
 //! A cluster of one node, either as `headroom up` or as separate allocator and agent.
 
-use std::{collections::BTreeSet, path::PathBuf, process::Command};
+mod asking;
+mod settings;
+
+pub use asking::run_arguments;
+pub use settings::Settings;
+
+use std::{net::SocketAddr, os::unix::process::CommandExt as _, path::PathBuf, process::Command};
 
 use nix::sys::signal::Signal;
 
 use crate::{
-    Json,
-    command::{Done, Started},
+    can_run,
     daemon::{Daemon, program},
-    patience::{wait_for, wait_or, wait_until},
+    patience::wait_for,
     ports::free_port,
     workspace::Workspace,
 };
-
-/// Settings of the daemons, as the texts of their configuration files.
-#[derive(Clone, Debug, Default)]
-pub struct Settings {
-    /// Lines for the allocator's file (TOML).
-    pub allocator: String,
-    /// Lines for the agent's file (TOML).
-    pub agent: String,
-    /// Address on which to listen. If empty, any free port of 127.0.0.1.
-    pub listen: String,
-    /// Environment variables of the agent, by name.
-    pub variables: Vec<(String, String)>,
-}
-
-impl Settings {
-    /// Default settings, except that agents report every 200 ms.
-    #[must_use]
-    pub fn quick() -> Self {
-        Self { allocator: "step = \"200ms\"\n".into(), ..Self::default() }
-    }
-
-    /// Adds lines to the agent's file.
-    #[must_use]
-    pub fn agent(mut self, lines: &str) -> Self {
-        self.agent.push_str(lines);
-        self
-    }
-
-    /// Adds an environment variable of the agent.
-    #[must_use]
-    pub fn variable(mut self, name: &str, value: &str) -> Self {
-        self.variables.push((name.into(), value.into()));
-        self
-    }
-
-    /// Adds lines to the allocator's file.
-    #[must_use]
-    pub fn allocator(mut self, lines: &str) -> Self {
-        self.allocator.push_str(lines);
-        self
-    }
-}
 
 /// A running cluster. Dropping it ends the daemons and removes their cgroups and files.
 #[derive(Debug)]
@@ -74,6 +37,12 @@ impl Cluster {
         let workspace = Workspace::new();
         let state = workspace.state();
         Self::up_in(settings, workspace, state)
+    }
+
+    /// A cluster with [`Settings::quick`], if one can run here.
+    #[must_use]
+    pub fn quick() -> Option<Self> {
+        can_run().then(|| Self::up(&Settings::quick()))
     }
 
     /// As [`Self::up`], with the state in the directory `state`.
@@ -116,13 +85,20 @@ impl Cluster {
     /// As [`Self::start_separately`], in this workspace.
     #[must_use]
     pub fn start_separately_in(settings: &Settings, workspace: Workspace) -> Self {
+        let mut cluster = Self::without_agent(settings, workspace);
+        cluster.start_agent(settings, &[]);
+        cluster.wait_until_connected();
+        cluster
+    }
+
+    /// Starts only an allocator.
+    #[must_use]
+    pub fn without_agent(settings: &Settings, workspace: Workspace) -> Self {
         let state = workspace.state();
         // The allocator may be started again there.
         let (agent, allocator, address) = (None, None, format!("127.0.0.1:{}", free_port()));
         let mut cluster = Self { agent, allocator, address, state, workspace };
         cluster.start_allocator(settings);
-        cluster.start_agent(settings, &[]);
-        cluster.wait_until_connected();
         cluster
     }
 
@@ -135,6 +111,8 @@ impl Cluster {
         let mut command = program("headroom-allocator");
         command.arg("--config").arg(config).args(["--listen", &self.address]);
         command.arg("--state-dir").arg(self.state.join("allocator"));
+        // Ctrl-C is for a demo, which ends its tasks before their cluster.
+        command.process_group(0);
         let starts = self.workspace.path().join(format!("allocator-{}.log", unique_number()));
         let daemon = Daemon::start(command, &starts);
         self.address = logged_address(&daemon, "listening address=");
@@ -143,14 +121,21 @@ impl Cluster {
 
     /// Starts the agent, or starts it again, with additional flags.
     pub fn start_agent(&mut self, settings: &Settings, flags: &[&str]) {
-        let config = self.workspace.write("agent.toml", &settings.agent);
-        let mut command = program("headroom-agent");
-        command.arg("--config").arg(config).arg("--state-dir").arg(self.state.join("agent"));
-        command.args(["--allocator", &format!("http://{}", self.address)]);
-        command.args(["--cgroup-parent", self.workspace.cgroups.parent()]).args(flags);
-        command.envs(settings.variables.clone());
+        let mut command = self.agent_command(settings, "agent", self.workspace.cgroups.parent());
+        command.args(flags);
         let log = self.workspace.path().join(format!("agent-{}.log", unique_number()));
         self.agent = Some(Daemon::start(command, &log));
+    }
+
+    /// The command for an agent of this cluster. Its settings and state are called `name`.
+    #[must_use]
+    pub fn agent_command(&self, settings: &Settings, name: &str, cgroup_parent: &str) -> Command {
+        let config = self.workspace.write(&format!("{name}.toml"), &settings.agent);
+        let mut command = program("headroom-agent");
+        command.arg("--config").arg(config).arg("--state-dir").arg(self.state.join(name));
+        command.args(["--allocator", &format!("http://{}", self.address)]);
+        command.args(["--cgroup-parent", cgroup_parent]).envs(settings.variables.clone());
+        command
     }
 
     /// Kills the agent, as if it had crashed.
@@ -191,128 +176,13 @@ impl Cluster {
         &self.address
     }
 
-    /// Waits until the agent is connected.
-    pub fn wait_until_connected(&self) {
-        // The cluster may know agents of an earlier time.
-        wait_until("the agent is linked", || {
-            let status = self.status();
-            let mut agents = status["agents"].as_array().into_iter().flatten();
-            agents.any(|agent| agent["connected"] == true)
-        });
-    }
-
-    /// The only node in `headroom status --json`, or null.
-    #[must_use]
-    pub fn node(&self) -> Json {
-        self.status()["agents"].get(0).cloned().unwrap_or_default()
-    }
-
-    /// The output of `headroom status --json`, or null if the command fails.
-    #[must_use]
-    pub fn status(&self) -> Json {
-        let done = self.headroom(&["status", "--json"]);
-        if done.code == 0 { done.json() } else { Json::Null }
-    }
-
-    /// A task by its name, also if it has ended. Null if there is none.
-    #[must_use]
-    pub fn task(&self, name: &str) -> Json {
-        let done = self.headroom(&["ps", "--all", "--json"]);
-        let mut listing = if done.code == 0 { done.json() } else { Json::Null };
-        let tasks = listing["tasks"].as_array_mut().map(std::mem::take).unwrap_or_default();
-        tasks.into_iter().find(|task| task["task_id"] == name).unwrap_or_default()
-    }
-
-    /// Waits until the task is in this state.
+    /// The same, to connect to.
     ///
     /// # Panics
-    /// The task does not reach the state.
-    pub fn wait_for_state(&self, name: &str, state: &str) -> Json {
-        let mut task = Json::Null;
-        let is_so = wait_or(|| {
-            task = self.task(name);
-            task["state"] == state
-        });
-        assert!(is_so, "timed out waiting for task {name} to be {state}; it is {task}");
-        task
-    }
-
-    /// Waits until the reported usage of a task, `cpus` or `memory_mib`, exceeds a value.
-    ///
-    /// # Panics
-    /// The usage does not reach the value.
-    pub fn wait_for_usage(&self, name: &str, what: &str, more_than: f64) {
-        let mut task = Json::Null;
-        let is_so = wait_or(|| {
-            task = self.task(name);
-            task["used"][what].as_f64() > Some(more_than)
-        });
-        assert!(is_so, "timed out waiting for {what} above {more_than}: {task}; {}", self.node());
-    }
-
-    /// The command `headroom` with this cluster's address and these arguments.
+    /// The allocator has logged no address.
     #[must_use]
-    pub fn command(&self, line: &[&str]) -> Command {
-        let mut command = program("headroom");
-        command.args(["--address", &self.address]).args(line);
-        command
-    }
-
-    /// Starts `headroom` with these arguments.
-    #[must_use]
-    pub fn start(&self, line: &[&str]) -> Started {
-        Started::new(self.command(line), self.workspace.path())
-    }
-
-    /// Runs `headroom` with these arguments and waits until it ends.
-    #[must_use]
-    pub fn headroom(&self, line: &[&str]) -> Done {
-        self.start(line).done()
-    }
-
-    /// As [`Self::headroom`], for a command that has to succeed. Returns its output.
-    ///
-    /// # Panics
-    /// It fails.
-    pub fn well(&self, line: &[&str]) -> String {
-        let done = self.headroom(line);
-        assert_eq!(done.code, 0, "{line:?}: {done:?}");
-        done.out
-    }
-
-    /// Runs `headroom run` with these arguments and waits until it ends. The task gets 64 MiB
-    /// unless the arguments say otherwise.
-    #[must_use]
-    pub fn run(&self, line: &[&str]) -> Done {
-        self.headroom(&run_arguments(line))
-    }
-
-    /// Starts `headroom run` for a task with this name, and waits until the task runs.
-    ///
-    /// # Panics
-    /// The command ended before that.
-    #[must_use]
-    pub fn run_named(&self, name: &str, line: &[&str]) -> Started {
-        let mut started = self.start(&run_arguments(&[&["--name", name], line].concat()));
-        wait_until(&format!("task {name} runs"), || {
-            assert!(!started.has_ended(), "it ended: {}", started.err());
-            self.task(name)["state"] == "running"
-        });
-        started
-    }
-
-    /// Waits until a task has processes and returns their ids. A task is already reported as
-    /// running when its process is being started.
-    #[must_use]
-    pub fn task_pids(&self) -> BTreeSet<i32> {
-        wait_for("a task's process", || {
-            Some(self.workspace.cgroups.task_pids()).filter(|pids| !pids.is_empty())
-        })
-    }
-
-    /// Waits until no container has a process or a directory.
-    pub fn wait_until_empty(&self) {
-        wait_until("no container is left", || self.workspace.cgroups.containers().is_empty());
+    pub fn socket(&self) -> SocketAddr {
+        self.address.parse().expect("an address")
     }
 
     /// The address on which the agent serves sandboxes and metrics.
@@ -342,12 +212,7 @@ pub fn up_command(settings: &Settings, workspace: &Workspace, state: &std::path:
     command
 }
 
-pub(crate) fn run_arguments<'a>(line: &[&'a str]) -> Vec<&'a str> {
-    let memory: &[&str] = if line.contains(&"--memory") { &[] } else { &["--memory", "64MiB"] };
-    [&["run"], memory, line].concat()
-}
-
-pub(crate) fn find_file(dir: &std::path::Path, name: &str) -> Option<PathBuf> {
+pub fn find_file(dir: &std::path::Path, name: &str) -> Option<PathBuf> {
     let entries = std::fs::read_dir(dir).into_iter().flatten().flatten();
     entries.map(|entry| entry.path()).find_map(|path| {
         if path.is_dir() { find_file(&path, name) } else { path.ends_with(name).then_some(path) }
@@ -361,7 +226,7 @@ fn unique_number() -> u32 {
 }
 
 /// Waits until the daemon logs `words`, and returns the word after them.
-pub(crate) fn logged_address(daemon: &Daemon, words: &str) -> String {
+pub fn logged_address(daemon: &Daemon, words: &str) -> String {
     wait_for(&format!("{words:?} in the log"), || {
         let log = without_colours(&daemon.log());
         let rest = log.split_once(words)?.1;

@@ -32,7 +32,7 @@ pub fn program(name: &str) -> Command {
 }
 
 /// The command `outer`, which executes `command` with its arguments and variables.
-pub(crate) fn wrapped(mut outer: Command, command: &Command) -> Command {
+pub fn wrapped(mut outer: Command, command: &Command) -> Command {
     outer.arg(command.get_program()).args(command.get_args());
     for (name, value) in command.get_envs() {
         match value {
@@ -60,7 +60,7 @@ impl Daemon {
         Self::start_with(command, log, log)
     }
 
-    pub(crate) fn start_with(mut command: Command, out: &Path, err: &Path) -> Self {
+    pub fn start_with(mut command: Command, out: &Path, err: &Path) -> Self {
         let file = |path| File::options().create(true).append(true).open(path).expect("a log");
         command.stdout(file(out)).stderr(file(err));
         // SAFETY: prctl is safe between fork and exec, and allocates nothing.
@@ -91,7 +91,7 @@ impl Daemon {
         self.end();
     }
 
-    pub(crate) fn has_ended(&mut self) -> bool {
+    pub fn has_ended(&mut self) -> bool {
         self.child.try_wait().is_ok_and(|status| status.is_some())
     }
 

@@ -1,0 +1,71 @@
+//! The stream of events to one framework, in either API.
+
+use crate::{
+    convert::event::heartbeats,
+    driver::{Driver, Ended, Feed},
+};
+use headroom_core::{
+    command::{Caller, Command},
+    effect::FrameworkEvent,
+};
+use std::{
+    collections::VecDeque,
+    task::{Context, Poll, ready},
+};
+use tokio::time::Interval;
+
+/// Events of type `E`, with heartbeats. Dropping it tells the core that the stream has ended.
+#[derive(Debug)]
+pub(super) struct Subscription<E> {
+    feed: Feed<FrameworkEvent>,
+    waiting: VecDeque<E>,
+    heartbeats: Interval,
+    pub(super) caller: Caller,
+    driver: Driver,
+    /// The allocator looks after the framework's job while nobody else is subscribed.
+    pub(super) has_job: bool,
+}
+
+impl<E> Subscription<E> {
+    pub(super) fn new(feed: Feed<FrameworkEvent>, caller: Caller, driver: Driver) -> Self {
+        let (waiting, heartbeats) = (VecDeque::new(), heartbeats());
+        Self { feed, waiting, heartbeats, caller, driver, has_job: false }
+    }
+
+    /// The next event, or why there are no more.
+    pub(super) fn poll_next(
+        &mut self,
+        context: &mut Context<'_>,
+        convert: impl Fn(FrameworkEvent) -> Vec<E>,
+        heartbeat: impl FnOnce() -> E,
+    ) -> Poll<Result<E, Option<Ended>>> {
+        loop {
+            if let Some(event) = self.waiting.pop_front() {
+                return Poll::Ready(Ok(event));
+            }
+            match self.feed.poll_next(context) {
+                Poll::Ready(Some(event)) => self.waiting.extend(convert(event)),
+                Poll::Ready(None) => return Poll::Ready(Err(self.feed.ended())),
+                Poll::Pending => {
+                    ready!(self.heartbeats.poll_tick(context));
+                    return Poll::Ready(Ok(heartbeat()));
+                }
+            }
+        }
+    }
+}
+
+impl<E> Drop for Subscription<E> {
+    fn drop(&mut self) {
+        let (driver, caller, has_job) = (self.driver.clone(), self.caller, self.has_job);
+        // Without a runtime, the whole allocator is shutting down.
+        if let Ok(runtime) = tokio::runtime::Handle::try_current() {
+            runtime.spawn(async move {
+                driver.tell(Command::FrameworkGone(caller)).await;
+                if has_job {
+                    driver.job_left().notify_one();
+                }
+            });
+        }
+    }
+}
