@@ -119,6 +119,8 @@ impl Environment {
         let notice_ms = self.options.delay_ms;
         self.end(id, other, last, notice_ms);
         self.mark_end(id, by, 0);
+        // Also if it was breaking already: what is still under way reaches no later process.
+        self.connections.entry(id).and_modify(|connection| connection.ends[by as usize] = Some(0));
     }
 
     /// Messages to one side are lost if they arrive after `last`; then it sees the end.
@@ -158,5 +160,27 @@ impl Environment {
         let connection = self.connections.get(&id)?;
         let lost = connection.ends[side as usize].is_some_and(|last| self.now > last);
         (!lost).then_some(connection.client)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        cluster::{Scenario, options::Options},
+        seed::Seed,
+    };
+
+    #[test]
+    fn who_closes_a_breaking_connection_receives_nothing_more() {
+        let scenario = Scenario::new(0, 0, None);
+        let options = Options::draw(&mut Seed::new(0), &scenario);
+        let mut env = Environment::new(scenario, options);
+        env.now = 1_000;
+        let id = env.connect(Client::Agent(0));
+        env.break_off(id, 100);
+        assert_eq!(env.receives(id, Side::Client), Some(Client::Agent(0)));
+        env.close(id, Side::Client);
+        assert_eq!(env.receives(id, Side::Client), None);
     }
 }
