@@ -6,6 +6,7 @@ mod error;
 mod format;
 mod inspection;
 mod recover;
+mod write_ahead;
 
 pub use document::{
     load, load_or_quarantine, load_or_quarantine_up_to, load_or_set_aside, save, save_compact,
@@ -16,3 +17,5 @@ pub use error::CheckpointError;
 pub use format::FORMAT;
 pub use inspection::inspect;
 pub use recover::{Condition, CutShort, Quarantined, Recovered, Recovery, recover};
+pub(crate) use write_ahead::WriteAhead;
+pub use write_ahead::replay;

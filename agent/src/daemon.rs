@@ -3,7 +3,9 @@
 //! Tasks outlive it: stopping the agent ends no task.
 
 use crate::{
-    cgroup::{self, Class, Hierarchy, Mode, Owner, OwnerError, Tree, remove_former_parents},
+    cgroup::{
+        self, Class, Controller, Hierarchy, Mode, Owner, OwnerError, Tree, remove_former_parents,
+    },
     checkpoint::{self, CheckpointError},
     config::{Config, Switch},
     containers::{ContainerError, Containerizer, docker},
@@ -18,7 +20,6 @@ use crate::{
     node, pidfd,
     probe::{CgroupLayout, Probe, ProbeConfig},
     registration::Registration,
-    reserved,
     sandboxes::SandboxCollector,
     shutdown,
     tasks::{self, TaskManager},
@@ -104,6 +105,7 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> Result<(), D
         return Err(DaemonError::Kernel);
     }
     let _lock = lock(&config)?;
+    checkpoint::replay(&config.layout());
     checkpoint::inspect(&config.layout())?;
     match headroom_daemon::descriptors::raise() {
         Ok(bound) => info!("the limit on file descriptors is {bound}"),
@@ -290,8 +292,9 @@ fn load_probe(config: &Config, tree: Option<&Tree>) -> Probe {
     let on = config.ebpf == Switch::On;
     Probe::load(&ProbeConfig {
         slots: config.ebpf_slots,
-        guaranteed_parent_inode: tree.and_then(|tree| tree.guaranteed().cpu_inode().ok()),
-        revocable_parent_inode: tree.and_then(|tree| tree.revocable().cpu_inode().ok()),
+        guaranteed_parent_inode: tree
+            .and_then(|tree| tree.guaranteed().inode(Controller::Cpu).ok()),
+        revocable_parent_inode: tree.and_then(|tree| tree.revocable().inode(Controller::Cpu).ok()),
         layout,
         sched: on,
         block: on,
@@ -367,7 +370,7 @@ fn hello(config: &Config, rung: char, absences: Vec<wire::Absence>) -> wire::Hel
         absences,
         attributes: config.attributes.clone(),
         domain: config.region.clone().zip(config.zone.clone()).map(domain),
-        reserved: reserved::told(&config.reservations().unwrap_or_default()),
+        reserved: headroom_daemon::wire::parts_out(&config.reservations().unwrap_or_default()),
         lends_only: config.lend_only,
         ..Default::default()
     }

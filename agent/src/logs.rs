@@ -6,7 +6,7 @@
 use crate::{
     beneath,
     containers::{
-        Launch, Layout,
+        Layout,
         docker::{Daemon, DockerError},
     },
     outputs::{Cuts, STREAMS, numbered},
@@ -122,9 +122,8 @@ fn find(layout: &Layout, request: &wire::ReadFile) -> Result<(PathBuf, String), 
 fn signal(layout: &Layout, request: &wire::ReadFile) -> Result<(), LogError> {
     let (_, id) = find(layout, request)?;
     let dir = layout.container(&id);
-    let own =
-        |it: &Launch| it.spec.task == request.task_id && it.spec.framework == request.framework_id;
-    if let Some(docker) = visit::running(&dir).filter(own).and_then(|launch| launch.docker) {
+    let running = visit::running(&dir, &request.framework_id, &request.task_id);
+    if let Some(docker) = running.and_then(|launch| launch.docker) {
         let send =
             async { Daemon::connect(&docker.socket).await?.signal(&id, request.signal).await };
         return Handle::current().block_on(send).map_err(LogError::Docker);

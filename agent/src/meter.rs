@@ -23,7 +23,7 @@ pub use message::Message;
 pub use metered::Metered;
 
 use crate::{
-    cgroup::{Class, Tree},
+    cgroup::{Class, Group, Tree},
     clock::now,
     config::{Config, FileReader, Switch},
     files::{Choice, NodeFiles, Reader, TaskFiles, TaskSampler},
@@ -231,11 +231,11 @@ impl Meter {
         let files = match task.cgroup.as_ref() {
             Some(cgroup) => {
                 meters.find(cgroup);
-                meters.nested = task.nests.then(|| Nested::new(cgroup.group().clone()));
+                meters.nested = task.nests.then(|| Nested::new(Group::clone(cgroup)));
                 if task.class == Class::Guaranteed {
-                    meters.memory_low = MemoryLow::of(cgroup.group());
+                    meters.memory_low = MemoryLow::of(cgroup);
                 }
-                TaskFiles::open(&mut self.reader, cgroup.group())
+                TaskFiles::open(&mut self.reader, cgroup)
             }
             None => return warn!(task = task.name, "has no cgroup and is not measured"),
         };

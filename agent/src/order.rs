@@ -4,7 +4,6 @@ mod container;
 mod duties;
 mod launch;
 
-pub use duties::found;
 pub use launch::Launch;
 
 use crate::{
@@ -178,7 +177,7 @@ pub fn spec(
 ) -> Result<ContainerSpec, OrderError> {
     task.resources.as_ref().ok_or(OrderError::Missing("resources"))?;
     let command = task.command.ok_or(OrderError::Missing("command"))?;
-    let volumes = ordered.order.reserved.iter().filter_map(|(tag, _)| {
+    let volumes = ordered.order.reserved.keys().filter_map(|tag| {
         let volume = tag.volume.as_ref()?;
         Some(VolumeSpec {
             role: tag.role()?.to_owned(),

@@ -135,7 +135,7 @@ impl Owners {
 
 /// The two cgroups that hold all others of the agent.
 fn own(tree: &Tree) -> [String; 2] {
-    [tree.parent().to_owned(), tree.revocable().group().name().to_owned()]
+    [tree.parent().to_owned(), tree.revocable().name().to_owned()]
 }
 
 /// By the CPUs that an owner uses, and then by its memory.

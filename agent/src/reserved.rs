@@ -1,5 +1,4 @@
-//! Converts reserved resources between the core's types and wire messages, and reads them from the
-//! configuration.
+//! Converts reserved resources from messages and from the configuration.
 
 use headroom_core::{
     ports::Ports,
@@ -38,40 +37,6 @@ fn resources(given: &wire::Resources) -> Option<Resources> {
     Some(Resources { amounts: Amounts::from_units(given.amounts()).ok()?, ports })
 }
 
-/// Converts parts to their wire form.
-#[must_use]
-pub fn told(parts: &Parts) -> Vec<wire::Reserved> {
-    let told = parts.iter().map(|(tag, resources)| {
-        let ranges = resources.ports.ranges().iter();
-        let ports = ranges
-            .map(|(first, last)| wire::PortRange { first: (*first).into(), last: (*last).into() });
-        wire::Reserved {
-            resources: Some(wire::Resources {
-                ports: ports.collect(),
-                ..wire::Resources::of(resources.amounts.units())
-            }),
-            reservations: tag.stack.iter().map(reservation).collect(),
-            volume: tag.volume.as_ref().map(|volume| wire::Volume {
-                id: volume.id.clone(),
-                container_path: volume.container_path.clone(),
-                principal: volume.principal.clone(),
-            }),
-        }
-    });
-    told.collect()
-}
-
-fn reservation(one: &Reservation) -> wire::Reservation {
-    let labels = one.labels.iter();
-    let labels = labels.map(|(key, value)| wire::Label { key: key.clone(), value: value.clone() });
-    wire::Reservation {
-        role: one.role.clone(),
-        fixed: one.kind == Kind::Static,
-        principal: one.principal.clone(),
-        labels: labels.collect(),
-    }
-}
-
 /// Parses the configured reservations, such as `cpus(web):2;mem(web):1024`.
 ///
 /// # Errors
@@ -102,7 +67,7 @@ mod tests {
         let tag = Tag { stack: vec![Reservation::dynamic("web")], volume: Some(volume) };
         let disk = Resources::from(Amounts::ZERO.with_disk(5));
         all = all.plus(&[(tag, disk)].into_iter().collect());
-        assert_eq!(parts(told(&all)), all);
+        assert_eq!(parts(headroom_daemon::wire::parts_out(&all)), all);
         assert!(configured("cpus:2").unwrap_err().contains("reserved for nobody"));
         assert!(configured("cpus(web)=2").is_err());
         assert!(configured("cpus(a//b):2").is_err() && configured("cpus(*):2").is_err());

@@ -94,8 +94,10 @@ pub struct TaskManager {
     containerizer: Containerizer,
     docker_leftovers: docker::Sweeper,
     remover: Remover,
-    /// Containers whose documents the remover has not heard of, now and at the last tick.
-    forgotten: [usize; 2],
+    /// A container was forgotten since the last tick.
+    has_forgotten: bool,
+    /// Ticks for which documents of forgotten containers have waited.
+    removal_waits: u32,
     journal: OrderJournal,
     gpus: GpuTable,
     ended: view::Ended,
@@ -133,7 +135,8 @@ impl TaskManager {
             place: Place { endpoint, agent_id, ip: address.map(|address| address.ip()) },
             docker_leftovers: containerizer.sweeper(),
             remover: containerizer.remover()?,
-            forgotten: [0; 2],
+            has_forgotten: false,
+            removal_waits: 0,
             journal: OrderJournal::open(containerizer.layout()),
             containerizer,
             gpus,

@@ -75,10 +75,8 @@ async fn visit(order: wire::OpenExec, layout: &Layout, caller: &mut Caller) -> R
         return process::run(command, None, caller).await;
     }
     let dir = layout.container(&sandbox.file_name().unwrap_or_default().to_string_lossy());
-    let launch =
-        running(&dir).filter(|it| it.spec.task == task_id && it.spec.framework == framework_id);
-    let launch =
-        launch.ok_or("the task does not run now; only files of its sandbox can be copied")?;
+    let launch = running(&dir, &framework_id, &task_id)
+        .ok_or("the task does not run now; only files of its sandbox can be copied")?;
     match (&launch.docker, action) {
         (Some(_), _) if !order.may_use_docker => Err(
             "only who may use Docker may enter a container; an operator grants that with --docker"
@@ -96,7 +94,9 @@ async fn visit(order: wire::OpenExec, layout: &Layout, caller: &mut Caller) -> R
     }
 }
 
-pub(crate) fn running(dir: &Path) -> Option<Launch> {
+/// The container with the documents in `dir`, if it is this task's and runs.
+pub(crate) fn running(dir: &Path, framework: &str, task: &str) -> Option<Launch> {
     let runs = ![STARTING_FILE, EXIT_FILE].iter().any(|name| dir.join(name).exists());
-    checkpoint::load(&dir.join(SPEC_FILE)).ok().flatten().filter(|_| runs)
+    let launch: Launch = checkpoint::load(&dir.join(SPEC_FILE)).ok()??;
+    (runs && launch.spec.task == task && launch.spec.framework == framework).then_some(launch)
 }

@@ -43,7 +43,7 @@ fn warm_sampling_does_not_allocate() {
     for choice in [Choice::Pread, Choice::Uring] {
         let mut reader = Reader::new(choice, &[]);
         let mut tasks: Vec<TaskFiles> =
-            groups.iter().map(|c| TaskFiles::open(&mut reader, c.group())).collect();
+            groups.iter().map(|c| TaskFiles::open(&mut reader, c)).collect();
         let mut node = NodeFiles::open(&mut reader);
         let mut sampler = TaskSampler::new();
         sampler.sample(&mut reader, &mut tasks, Cadence::All);

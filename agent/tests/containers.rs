@@ -61,7 +61,7 @@ fn memory_that_runs_out_above_a_task_is_told_apart_from_its_own_limit() {
     }
     let bench = Bench::new();
     let slice = bench.tree.guaranteed();
-    let Some(dir) = slice.group().dir(Controller::Memory).filter(|dir| dir.v2) else {
+    let Some(dir) = slice.dir(Controller::Memory).filter(|dir| dir.v2) else {
         return println!("skipped: cgroup v1 does not tell the two apart");
     };
     std::fs::write(dir.path.join("memory.max"), (32 << 20).to_string()).expect("a limit above it");
@@ -315,7 +315,7 @@ fn a_frozen_container_can_be_killed() {
     };
     let container = bench.containers.launch(&spec).expect("launch");
     assert!(wait(|| output(&container, "stdout") == "ready\n"));
-    bench.tree.revocable().group().freeze().expect("freeze");
+    bench.tree.revocable().freeze().expect("freeze");
     container.kill(None).expect("kill");
     let exit = wait_exit(&container);
     assert!(exit.kill_requested && exit.leftovers.is_empty(), "{exit:?}");

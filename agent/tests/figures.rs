@@ -67,7 +67,7 @@ fn cpu_time_and_rate_match_the_schedulers_counters() {
     let mut reader = Reader::new(Choice::Auto, &[]);
     let mut files = containers
         .each_ref()
-        .map(|container| TaskFiles::open(&mut reader, container.cgroup().expect("cgroup").group()));
+        .map(|container| TaskFiles::open(&mut reader, container.cgroup().expect("cgroup")));
     for container in &containers {
         assert!(
             wait(|| output(container, "stdout") == "ready\n" && ran_ns(container) > 50_000_000)

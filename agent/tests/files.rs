@@ -17,7 +17,7 @@ fn still_files(bench: &Bench) -> Vec<PathBuf> {
     let group = bench.tree.container(headroom_agent::cgroup::Class::Guaranteed, "still");
     let group = group.expect("group");
     let mut files = Vec::new();
-    for dir in group.group().distinct_dirs() {
+    for dir in group.distinct_dirs() {
         for entry in std::fs::read_dir(dir).expect("list").flatten() {
             if std::fs::read(entry.path()).is_ok() {
                 files.push(entry.path());
@@ -70,7 +70,7 @@ fn containers_are_sampled_and_a_removed_cgroup_has_no_sample() {
         };
         let container = bench.containers.launch(&spec).expect("launch");
         let mut reader = Reader::new(choice, &[]);
-        let group = container.cgroup().expect("cgroup").group();
+        let group = container.cgroup().expect("cgroup");
         let mut tasks = [TaskFiles::open(&mut reader, group)];
         let mut sampler = TaskSampler::new();
         assert!(wait(|| output(&container, "stdout") == "ready\n"));
@@ -118,7 +118,7 @@ fn new_files_of_a_task_are_not_in_its_working_set() {
     let spec = shell(&format!("echo ready; {write}; echo written; sleep 100"));
     let container = bench.containers.launch(&spec).expect("launch");
     let mut reader = Reader::new(Choice::Pread, &[]);
-    let mut tasks = [TaskFiles::open(&mut reader, container.cgroup().expect("cgroup").group())];
+    let mut tasks = [TaskFiles::open(&mut reader, container.cgroup().expect("cgroup"))];
     let mut sampler = TaskSampler::new();
     let mut sample = || {
         sampler.sample(&mut reader, &mut tasks, Cadence::Fast);
@@ -148,7 +148,7 @@ fn one_batch_reads_running_and_removed_containers() {
         let file = |group: &headroom_agent::cgroup::Group| {
             group.dir(Controller::Cpu).expect("cpu").path.join("cpu.stat")
         };
-        let ids = [&stays, &goes].map(|c| reader.open(&file(c.group())).expect("open"));
+        let ids = [&stays, &goes].map(|c| reader.open(&file(c)).expect("open"));
         goes.remove().expect("remove");
         let mut outcomes = Vec::new();
         reader.read(&ids, |_, read| {

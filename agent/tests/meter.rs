@@ -28,7 +28,7 @@ async fn the_memory_of_a_node_includes_files_that_its_tasks_use_often() {
     assert!(wait(|| output(&container, "stdout") == "ready\n"));
     let cgroup = container.cgroup().expect("cgroup");
     let mut reader = Reader::new(Choice::Pread, &[]);
-    let mut files = [TaskFiles::open(&mut reader, cgroup.group())];
+    let mut files = [TaskFiles::open(&mut reader, cgroup)];
     TaskSampler::new().sample(&mut reader, &mut files, Cadence::All);
     if files[0].sample().active_file_bytes < Some(150_000_000) {
         return println!("skipped: this kernel does not call these files active");

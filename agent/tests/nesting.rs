@@ -90,7 +90,7 @@ fn inner_containers_share_the_outer_memory_limit_or_have_their_own() {
     let (container, exit) = bench.run(&own);
     assert!(exit.oom, "its own limit holds: {exit:?}");
     let limit = |container: &Container| {
-        let group = container.cgroup().unwrap().group();
+        let group = container.cgroup().unwrap();
         let dir = group.dir(Controller::Memory).expect("memory");
         let name = if dir.v2 { "memory.max" } else { "memory.limit_in_bytes" };
         fs::read_to_string(dir.path.join(name)).unwrap().trim().to_owned()

@@ -4,6 +4,9 @@ use clap::Parser;
 use headroom_allocator::program::{self, Arguments};
 use std::process::ExitCode;
 
+#[global_allocator]
+static HEAP: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// Decide which work gets which resources of the cluster
 #[derive(Parser)]
 #[command(name = "headroom-allocator", version, max_term_width = 100)]

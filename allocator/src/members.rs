@@ -116,7 +116,7 @@ impl AccessService {
         }
         let cluster = self.socket.tls.authority().cluster().fingerprint().to_string();
         self.change(AccessChange::Close(Closing::Closed, cluster)).await?;
-        // An agent whose own port others reach hears of it when it connects anew.
+        // An agent with a reachable port learns of the change when it reconnects.
         let reaches =
             |place: &str| place.parse().is_ok_and(|at: SocketAddr| !at.ip().is_loopback());
         let agents = self.directory.snapshot().into_iter();

@@ -160,7 +160,7 @@ fn take(cluster: &mut Cluster, at: usize, to: Caller, offer: OfferId) -> Result<
     let framework = state.frameworks.get(&to.framework);
     let name = framework.and_then(|framework| {
         let mut wanted = state.seats.wanted_by(framework);
-        wanted.find_map(|wanted| wanted.names().next()).map(str::to_owned)
+        wanted.find_map(|wanted| wanted.all().map(|(name, _)| &**name).next()).map(str::to_owned)
     });
     let name = name.ok_or_else(|| Fault::Core("an offer to one that wants nothing".into()))?;
     let launch = Launch { name: name.clone(), request: slot().into(), ..Launch::default() };

@@ -2,7 +2,7 @@
 //! calls.
 
 use crate::{fault::Fault, wire::LONG};
-use headroom_proto::mesos::recordio::Decoder;
+use headroom_proto::mesos::recordio;
 use http_body_util::{BodyExt as _, Full};
 use hyper::{
     Request, Response,
@@ -17,12 +17,11 @@ use tokio::{net::TcpStream, time::timeout};
 const PATH: &str = "/api/v1/scheduler";
 const JSON: &str = "application/json";
 const STREAM_ID: &str = "Mesos-Stream-Id";
-const LONGEST_EVENT: usize = 64 << 20;
 
 #[derive(Debug)]
 pub(crate) struct Scheduler {
     events: Incoming,
-    records: Decoder,
+    received: Vec<u8>,
     calls: SendRequest<Full<Bytes>>,
     stream_id: String,
     id: String,
@@ -42,7 +41,7 @@ impl Scheduler {
         }
         let mut scheduler = Self {
             events: answer.into_body(),
-            records: Decoder::new(LONGEST_EVENT),
+            received: Vec::new(),
             calls: connect(address).await?,
             stream_id,
             id: String::new(),
@@ -56,13 +55,13 @@ impl Scheduler {
     pub(crate) async fn event(&mut self, what: &str) -> Result<Value, Fault> {
         let wrong = |problem: &dyn std::fmt::Display| Fault::Core(format!("events: {problem}"));
         loop {
-            if let Some(record) = self.records.next_record().map_err(|error| wrong(&error))? {
+            if let Some(record) = recordio::take(&mut self.received) {
                 return serde_json::from_slice(&record).map_err(|error| wrong(&error));
             }
             let frame = timeout(LONG, self.events.frame()).await;
             let frame = frame.ok().flatten().ok_or_else(|| Fault::Waited(what.to_owned()))?;
             let frame = frame.map_err(|error| wrong(&error))?;
-            self.records.push(frame.data_ref().map_or(&[], |piece| &piece[..]));
+            self.received.extend_from_slice(frame.data_ref().map_or(&[], |piece| &piece[..]));
         }
     }
 

@@ -21,6 +21,7 @@ pub(crate) struct AllocatorArgs {
 }
 
 pub(crate) fn allocator(args: &AllocatorArgs) -> Result<ExitCode, Failure> {
+    crate::heap::use_mimalloc();
     let ended = program::run(&args.flags).map(|()| ExitCode::SUCCESS);
     ended.map_err(|error| Failure::Call { action: "cannot run", message: format!("{error:#}") })
 }

@@ -17,6 +17,7 @@ mod failure;
 mod frameworks;
 mod gang;
 mod guard;
+mod heap;
 mod help;
 mod invite;
 mod job;

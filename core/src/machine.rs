@@ -65,18 +65,12 @@ use crate::{
         writable::Postponed,
     },
     model::{
-        agents::Agents, command::Command, effect::Effect, epoch::Epoch, frameworks::Frameworks,
-        inverse::InverseOffers, ledger::Ledger, lending::LendingSwitches, losses::Losses,
-        maintenance::Maintenance, offer::Offers, pending_reconciliation::PendingReconciliation,
-        roles::Roles, seat::Seats, tasks::Tasks, unreachable::Unreachable,
+        command::Command, effect::Effect, epoch::Epoch,
+        pending_reconciliation::PendingReconciliation, unreachable::Unreachable,
     },
     policy::{fairness::Orders, overcommit::STALE_STEPS},
 };
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeSet, time::Duration};
 
 /// How long a declined or expired offer is not made again, unless the framework says (Mesos: 5 s).
 pub const DEFAULT_REFUSAL: Duration = Duration::from_secs(5);
@@ -126,27 +120,8 @@ impl Machine {
     #[must_use]
     pub fn new(settings: Settings, epoch: impl Into<Epoch>) -> Self {
         let epoch = epoch.into();
-        let state = State {
-            agents: Agents::default(),
-            frameworks: Frameworks::default(),
-            seats: Seats::default(),
-            roles: Roles::default(),
-            tasks: Tasks::default(),
-            offers: Offers::default(),
-            ledger: Ledger::default(),
-            abandoned: BTreeMap::new(),
-            removing: BTreeMap::new(),
-            losses: Losses::default(),
-            absent: BTreeMap::new(),
-            lending: LendingSwitches::default(),
-            maintenance: Maintenance::default(),
-            inverse: InverseOffers::default(),
-            settings,
-            gathering: None,
-            access: Arc::default(),
-        };
         Self {
-            state,
+            state: State { settings, ..State::default() },
             epoch,
             ids: Ids::new(epoch.number),
             deadlines: Deadlines::default(),

@@ -1,5 +1,5 @@
 //! What the allocator and the agent both do as daemons: they accept connections, ask who calls, refuse
-//! web pages of others, and write a log.
+//! web pages of others, write messages, and keep a log.
 #![forbid(unsafe_code)]
 
 pub mod callers;
@@ -8,6 +8,8 @@ pub mod connections;
 pub mod descriptors;
 pub mod file;
 pub mod log;
+pub mod mesos;
 pub mod origin;
 pub mod route;
 pub mod users;
+pub mod wire;

@@ -1,29 +1,25 @@
-//! What frameworks, executors and operators of Mesos send: JSON, protobuf, and streams of records.
+//! What frameworks, executors and operators of Mesos send: JSON and protobuf.
 #![no_main]
 
 use headroom_proto::mesos::{
     format::Format,
     json::{self, Kind},
-    recordio::Decoder,
     v1::{agent, executor, master, scheduler},
     wire,
 };
 use libfuzzer_sys::fuzz_target;
 use prost::{Message, Name};
 
-const MAX_RECORD: usize = 1_000;
-
 fuzz_target!(|bytes: &[u8]| {
     let Some((kind, bytes)) = bytes.split_first() else { return };
-    match kind % 8 {
+    match kind % 7 {
         0 => as_json::<scheduler::Call>(bytes),
         1 => as_protobuf::<scheduler::Call>(bytes),
         2 => as_json::<executor::Call>(bytes),
         3 => as_protobuf::<executor::Call>(bytes),
         4 => as_json::<master::Call>(bytes),
         5 => as_json::<agent::Call>(bytes),
-        6 => as_header(bytes),
-        _ => as_records(bytes),
+        _ => as_header(bytes),
     }
 });
 
@@ -46,23 +42,4 @@ fn as_header(bytes: &[u8]) {
     if let Ok(text) = str::from_utf8(bytes) {
         let _ = (Format::from_content_type(Some(text)), Format::from_accept([text]));
     }
-}
-
-/// The pieces in which a stream comes change nothing.
-fn as_records(bytes: &[u8]) {
-    let Some((size, bytes)) = bytes.split_first() else { return };
-    let whole = records(&mut [bytes].into_iter());
-    assert_eq!(records(&mut bytes.chunks(1 + usize::from(*size))), whole);
-}
-
-fn records(pieces: &mut dyn Iterator<Item = &[u8]>) -> (Vec<Vec<u8>>, bool) {
-    let (mut decoder, mut records) = (Decoder::new(MAX_RECORD), Vec::new());
-    for piece in pieces {
-        decoder.push(piece);
-        while let Ok(Some(record)) = decoder.next_record() {
-            assert!(record.len() <= MAX_RECORD);
-            records.push(record);
-        }
-    }
-    (records, decoder.finish().is_ok())
 }

@@ -5,6 +5,7 @@
 //! speaks Mesos' scheduler API over HTTP or HTTPS.
 
 mod callbacks;
+pub mod calls;
 mod credential;
 mod driver;
 mod encryption;
@@ -15,6 +16,5 @@ pub mod library;
 mod link;
 pub mod natives;
 mod place;
-pub mod subscription;
 mod task_status;
 mod wire;

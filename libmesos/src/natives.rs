@@ -1,7 +1,6 @@
-//! The native methods of MesosSchedulerDriver.
+//! The native methods of MesosSchedulerDriver that manage the driver; `calls` has those that send a call.
 //!
-//! Each catches panics and throws them as exceptions. Some methods are overloaded in newer jars, so
-//! their symbols name the arguments.
+//! Each catches panics and throws them as exceptions.
 
 use std::{
     collections::BTreeMap,
@@ -15,21 +14,16 @@ use jni::{
     Env, EnvUnowned, JValue,
     errors::{Error, Result, ThrowRuntimeExAndDefault},
     jni_mangle, jni_sig, jni_str,
-    objects::{JByteArray, JObject},
+    objects::JObject,
     signature::RuntimeMethodSignature,
     sys::jboolean,
 };
-use prost::Message as _;
 
 use crate::{
     callbacks,
     driver::{Driver, Settings, Status},
-    java::{self, all_encoded, encoded},
-    launch,
-    task_status::TaskStatus,
-    wire::{
-        Accept, Body, Call, Decline, ExecutorMessage, Kill, Reconcile, Request, Subscribe, Task,
-    },
+    java::{self, encoded},
+    wire::Subscribe,
 };
 
 /// The drivers by the number in their objects' field `__driver`. So a call after `finalize` finds
@@ -46,7 +40,7 @@ fn find(env: &mut Env<'_>, object: &JObject<'_>) -> Result<Option<Arc<Driver>>> 
 }
 
 /// Runs a method that returns a `Protos.Status`.
-fn with_driver<'a>(
+pub(crate) fn with_driver<'a>(
     mut env: EnvUnowned<'a>,
     object: &JObject<'a>,
     method: impl FnOnce(&mut Env<'a>, &Arc<Driver>) -> Result<Status>,
@@ -63,15 +57,6 @@ fn with_driver<'a>(
         env.call_static_method(&class, name, signature.method_signature(), &number)?.l()
     });
     status.resolve::<ThrowRuntimeExAndDefault>()
-}
-
-/// Runs a method that sends one call.
-pub(crate) fn send<'a>(
-    env: EnvUnowned<'a>,
-    object: &JObject<'a>,
-    call: impl FnOnce(&mut Env<'a>) -> Result<Call>,
-) -> JObject<'a> {
-    with_driver(env, object, |env, driver| Ok(driver.call(call(env)?)))
 }
 
 #[jni_mangle("org.apache.mesos.MesosSchedulerDriver")]
@@ -153,97 +138,6 @@ pub fn join<'a>(env: EnvUnowned<'a>, object: JObject<'a>) -> JObject<'a> {
     with_driver(env, &object, |_, driver| Ok(driver.join()))
 }
 
-#[jni_mangle(
-    "org.apache.mesos.MesosSchedulerDriver",
-    "launchTasks",
-    "(Lorg/apache/mesos/Protos$OfferID;Ljava/util/Collection;Lorg/apache/mesos/Protos$Filters;)V"
-)]
-pub fn launch_on_offer<'a>(
-    env: EnvUnowned<'a>,
-    object: JObject<'a>,
-    offer: JObject<'a>,
-    tasks: JObject<'a>,
-    filters: JObject<'a>,
-) -> JObject<'a> {
-    send(env, &object, |env| {
-        let offers = encoded(env, &offer)?.into_iter().collect();
-        launch(env, offers, tasks, &filters)
-    })
-}
-
-#[jni_mangle(
-    "org.apache.mesos.MesosSchedulerDriver",
-    "launchTasks",
-    "(Ljava/util/Collection;Ljava/util/Collection;Lorg/apache/mesos/Protos$Filters;)V"
-)]
-pub fn launch_on_offers<'a>(
-    env: EnvUnowned<'a>,
-    object: JObject<'a>,
-    offers: JObject<'a>,
-    tasks: JObject<'a>,
-    filters: JObject<'a>,
-) -> JObject<'a> {
-    send(env, &object, |env| {
-        let offers = all_encoded(env, offers)?;
-        launch(env, offers, tasks, &filters)
-    })
-}
-
-fn launch<'a>(
-    env: &mut Env<'a>,
-    offer_ids: Vec<Vec<u8>>,
-    tasks: JObject<'a>,
-    filters: &JObject<'a>,
-) -> Result<Call> {
-    let operations = vec![launch::operation(all_encoded(env, tasks)?)];
-    Ok(Body::Accept(Accept { offer_ids, operations, filters: encoded(env, filters)? }).into())
-}
-
-#[jni_mangle("org.apache.mesos.MesosSchedulerDriver")]
-pub fn accept_offers<'a>(
-    env: EnvUnowned<'a>,
-    object: JObject<'a>,
-    offers: JObject<'a>,
-    operations: JObject<'a>,
-    filters: JObject<'a>,
-) -> JObject<'a> {
-    send(env, &object, |env| {
-        let (offer_ids, operations) = (all_encoded(env, offers)?, all_encoded(env, operations)?);
-        Ok(Body::Accept(Accept { offer_ids, operations, filters: encoded(env, &filters)? }).into())
-    })
-}
-
-#[jni_mangle("org.apache.mesos.MesosSchedulerDriver")]
-pub fn decline_offer<'a>(
-    env: EnvUnowned<'a>,
-    object: JObject<'a>,
-    offer: JObject<'a>,
-    filters: JObject<'a>,
-) -> JObject<'a> {
-    send(env, &object, |env| {
-        let offer_ids = encoded(env, &offer)?.into_iter().collect();
-        Ok(Body::Decline(Decline { offer_ids, filters: encoded(env, &filters)? }).into())
-    })
-}
-
-#[jni_mangle("org.apache.mesos.MesosSchedulerDriver")]
-pub fn kill_task<'a>(env: EnvUnowned<'a>, object: JObject<'a>, task: JObject<'a>) -> JObject<'a> {
-    send(env, &object, |env| {
-        Ok(Body::Kill(Kill { task_id: encoded(env, &task)?.unwrap_or_default() }).into())
-    })
-}
-
-#[jni_mangle("org.apache.mesos.MesosSchedulerDriver")]
-pub fn request_resources<'a>(
-    env: EnvUnowned<'a>,
-    object: JObject<'a>,
-    requests: JObject<'a>,
-) -> JObject<'a> {
-    send(env, &object, |env| {
-        Ok(Body::Request(Request { requests: all_encoded(env, requests)? }).into())
-    })
-}
-
 #[jni_mangle("org.apache.mesos.MesosSchedulerDriver")]
 pub fn acknowledge_status_update<'a>(
     env: EnvUnowned<'a>,
@@ -254,35 +148,5 @@ pub fn acknowledge_status_update<'a>(
         let status = encoded(env, &status)?.unwrap_or_default();
         callbacks::acknowledge(driver, &status);
         Ok(driver.status())
-    })
-}
-
-#[jni_mangle("org.apache.mesos.MesosSchedulerDriver")]
-pub fn send_framework_message<'a>(
-    env: EnvUnowned<'a>,
-    object: JObject<'a>,
-    executor: JObject<'a>,
-    agent: JObject<'a>,
-    data: JByteArray<'a>,
-) -> JObject<'a> {
-    send(env, &object, |env| {
-        let executor_id = encoded(env, &executor)?.unwrap_or_default();
-        let agent_id = encoded(env, &agent)?.unwrap_or_default();
-        let data = env.convert_byte_array(&data)?;
-        Ok(Body::Message(ExecutorMessage { agent_id, executor_id, data }).into())
-    })
-}
-
-#[jni_mangle("org.apache.mesos.MesosSchedulerDriver")]
-pub fn reconcile_tasks<'a>(
-    env: EnvUnowned<'a>,
-    object: JObject<'a>,
-    statuses: JObject<'a>,
-) -> JObject<'a> {
-    send(env, &object, |env| {
-        let statuses = all_encoded(env, statuses)?;
-        let statuses = statuses.iter().filter_map(|status| TaskStatus::decode(&**status).ok());
-        let tasks = statuses.map(|it| Task { task_id: it.task_id, agent_id: it.agent_id });
-        Ok(Body::Reconcile(Reconcile { tasks: tasks.collect() }).into())
     })
 }

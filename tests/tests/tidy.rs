@@ -25,7 +25,7 @@ const OURS: [(&str, &[&str]); 18] = [
     ("ensemble", &[]),
     ("trust", &[]),
     ("discovery", &["headroom-ensemble", "headroom-trust"]),
-    ("daemon", &["headroom-core", "headroom-trust"]),
+    ("daemon", &["headroom-core", "headroom-proto", "headroom-trust"]),
     ("agent-ebpf", &[]),
     ("node", &["headroom-core"]),
     ("jobs", &[]),

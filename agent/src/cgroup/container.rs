@@ -29,11 +29,6 @@ impl ContainerCgroup {
         ContainerCgroup { group, class }
     }
 
-    /// The group itself: directories, members, inodes.
-    pub fn group(&self) -> &Group {
-        &self.group
-    }
-
     /// A ceiling in CPUs, or none.
     pub fn set_cpu_limit(&self, cpus: Option<f64>) -> Result<(), CgroupError> {
         self.group.set_bandwidth(cpus.map(|cpus| Bandwidth::new(cpus, CPU_PERIOD_US)))

@@ -111,7 +111,7 @@ impl Tree {
     /// The part of the node's CPU time that all guaranteed tasks get together when other programs want
     /// it too: what they were promised. Supervisors always count as one CPU.
     pub fn set_promised_cpus(&self, cpus: f64) -> Result<(), CgroupError> {
-        self.guaranteed().group().set_cpu_weight(cpus)?;
+        self.guaranteed().set_cpu_weight(cpus)?;
         self.root().set_cpu_weight(cpus)
     }
 }

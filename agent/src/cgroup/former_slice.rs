@@ -22,7 +22,7 @@ impl Tree {
     /// The cgroup that a container has had since then. `path`: its id, behind that of its outer container.
     pub(super) fn former_group(&self, class: Class, path: &str) -> Option<Group> {
         let slice = self.former_slice(class)?;
-        let group = Group::new(self.hierarchy(), &format!("{}/{path}", slice.group().name()));
+        let group = Group::new(self.hierarchy(), &format!("{}/{path}", slice.name()));
         is_there(&group).then_some(group)
     }
 
@@ -36,10 +36,10 @@ impl Tree {
     /// Nobody raises the old quota any more. As all lent work, these tasks yield to guaranteed ones.
     pub(super) fn release_former_slice(&self) -> Result<(), CgroupError> {
         let Some(slice) = self.former_slice(Class::Revocable) else { return Ok(()) };
-        if slice.group().remove_empty() {
+        if slice.remove_empty() {
             return Ok(());
         }
-        slice.group().set_bandwidth(None)?;
+        slice.set_bandwidth(None)?;
         slice.renew_oom_scores()?;
         slice.set_idle(true).map(drop)
     }

@@ -47,8 +47,8 @@ impl Own {
 impl Drop for Own {
     fn drop(&mut self) {
         for slice in [self.0.revocable(), self.0.guaranteed()] {
-            let _ = slice.group().thaw();
-            let _ = slice.group().kill_all(Duration::from_secs(5));
+            let _ = slice.thaw();
+            let _ = slice.kill_all(Duration::from_secs(5));
         }
         self.0.remove().expect("the test's groups are removed");
     }
@@ -92,16 +92,16 @@ fn a_tree_is_made_once_adopted_and_removed() {
     assert_eq!(tree.ids(Class::Revocable).expect("ids"), ["c1"]);
     assert_ne!(
         container.inode(Controller::Cpu).expect("inode"),
-        tree.revocable().cpu_inode().expect("inode")
+        tree.revocable().inode(Controller::Cpu).expect("inode")
     );
     assert!(container.inode(Controller::Io).expect("inode") > 0);
     for bad in ["", "..", "a/b", "cgroup.procs"] {
         assert!(matches!(tree.container(Class::Revocable, bad), Err(CgroupError::Name { .. })));
     }
-    let nested = container.group().distinct_dirs()[0].join("made-by-the-task");
+    let nested = container.distinct_dirs()[0].join("made-by-the-task");
     fs::create_dir(nested).expect("nested");
     container.remove().expect("remove");
-    assert!(!container.group().distinct_dirs().iter().any(|dir| dir.exists()));
+    assert!(!container.distinct_dirs().iter().any(|dir| dir.exists()));
     container.remove().expect("removed twice");
 }
 
@@ -110,13 +110,13 @@ fn a_group_with_nested_groups_and_forking_processes_is_emptied() {
     for own in [Own::any(), Own::v1()].into_iter().flatten() {
         let container = own.0.container(Class::Guaranteed, "c1").expect("container");
         container.set_pids_limit(Some(64)).expect("pids limit");
-        let dir = container.group().distinct_dirs()[0].join("nested");
+        let dir = container.distinct_dirs()[0].join("nested");
         fs::create_dir(&dir).expect("nested");
         let line = format!(
             "echo 0 > '{}/cgroup.procs'; (while :; do sleep 0.01; done) & exec sleep 1000",
             dir.display()
         );
-        let mut child = spawn_in(container.group(), &line);
+        let mut child = spawn_in(&container, &line);
         assert!(wait(|| container.procs().is_ok_and(|pids| pids.len() >= 3)));
         container.kill_all().expect("kill");
         assert!(container.procs().expect("procs").is_empty());
@@ -152,7 +152,6 @@ fn groups_that_a_task_nests_deeply_are_found_and_removed() {
     let Some(own) = Own::any() else { return };
     let container = own.0.container(Class::Guaranteed, "c-deep").expect("container");
     let deepest: Vec<PathBuf> = container
-        .group()
         .distinct_dirs()
         .iter()
         .map(|dir| {
@@ -178,13 +177,13 @@ fn groups_that_a_task_nests_deeply_are_found_and_removed() {
 fn a_group_below_a_frozen_slice_can_be_killed() {
     for own in [Own::any(), Own::v1()].into_iter().flatten() {
         let container = own.0.container(Class::Revocable, "c1").expect("container");
-        let mut child = spawn_in(container.group(), "while :; do :; done");
+        let mut child = spawn_in(&container, "while :; do :; done");
         assert!(wait(|| container.procs().is_ok_and(|pids| pids.len() == 1)));
-        own.0.revocable().group().freeze().expect("freeze");
+        own.0.revocable().freeze().expect("freeze");
         container.kill_all().expect("kill");
         assert!(container.procs().expect("procs").is_empty());
         child.wait().expect("reap");
-        own.0.revocable().group().thaw().expect("thaw");
+        own.0.revocable().thaw().expect("thaw");
     }
 }
 
@@ -192,8 +191,8 @@ fn a_group_below_a_frozen_slice_can_be_killed() {
 fn a_frozen_group_uses_no_cpu_and_goes_on_when_thawed() {
     for own in [Own::any(), Own::v1()].into_iter().flatten() {
         let container = own.0.container(Class::Revocable, "c1").expect("container");
-        let usage = || container.group().cpu_usage_ns().expect("usage");
-        let mut child = spawn_in(container.group(), "while :; do :; done");
+        let usage = || container.cpu_usage_ns().expect("usage");
+        let mut child = spawn_in(&container, "while :; do :; done");
         assert!(wait(|| usage() > 20_000_000));
         container.freeze().expect("freeze");
         // It stops at its next return to user mode; afterwards the counter stands still.
@@ -214,8 +213,8 @@ fn a_frozen_group_uses_no_cpu_and_goes_on_when_thawed() {
 fn the_figures_agree_with_proc() {
     let Some(own) = Own::any() else { return };
     let container = own.0.container(Class::Guaranteed, "c1").expect("container");
-    let mut child = spawn_in(container.group(), "while :; do :; done");
-    let usage = || container.group().cpu_usage_ns().expect("usage");
+    let mut child = spawn_in(&container, "while :; do :; done");
+    let usage = || container.cpu_usage_ns().expect("usage");
     let path = format!("/proc/{}/schedstat", child.id());
     let ran = || -> u64 {
         let text = fs::read_to_string(&path).expect("schedstat");
@@ -253,22 +252,22 @@ fn weights_limits_and_idle_reach_the_kernel() {
     container.set_cpu_weight(2.0).expect("weight");
     container.set_memory_limit(64 << 20).expect("memory");
     container.set_pids_limit(Some(10)).expect("pids");
-    if container.group().dir(Controller::Cpu).expect("cpu").v2 {
-        assert_eq!(knob_of(container.group(), Controller::Cpu, "cpu.weight"), "200");
-        assert_eq!(knob_of(container.group(), Controller::Memory, "memory.max"), "67108864");
-        assert_eq!(knob_of(container.group(), Controller::Memory, "memory.oom.group"), "1");
+    if container.dir(Controller::Cpu).expect("cpu").v2 {
+        assert_eq!(knob_of(&container, Controller::Cpu, "cpu.weight"), "200");
+        assert_eq!(knob_of(&container, Controller::Memory, "memory.max"), "67108864");
+        assert_eq!(knob_of(&container, Controller::Memory, "memory.oom.group"), "1");
     } else {
-        assert_eq!(knob_of(container.group(), Controller::Cpu, "cpu.shares"), "2048");
+        assert_eq!(knob_of(&container, Controller::Cpu, "cpu.shares"), "2048");
     }
-    assert_eq!(knob_of(container.group(), Controller::Pids, "pids.max"), "10");
+    assert_eq!(knob_of(&container, Controller::Pids, "pids.max"), "10");
     container.set_pids_limit(None).expect("no limit");
-    assert_eq!(knob_of(container.group(), Controller::Pids, "pids.max"), "max");
+    assert_eq!(knob_of(&container, Controller::Pids, "pids.max"), "max");
     assert_eq!(container.oom_kills().expect("oom kills"), 0);
     let slice = own.0.revocable();
     if slice.set_idle(true).expect("idle") == Demotion::Idle {
-        assert_eq!(knob_of(slice.group(), Controller::Cpu, "cpu.idle"), "1");
+        assert_eq!(knob_of(&slice, Controller::Cpu, "cpu.idle"), "1");
         slice.set_idle(false).expect("not idle");
-        assert_eq!(knob_of(slice.group(), Controller::Cpu, "cpu.idle"), "0");
+        assert_eq!(knob_of(&slice, Controller::Cpu, "cpu.idle"), "0");
     }
     let missing = own.0.container(Class::Revocable, "c2").expect("container");
     missing.remove().expect("remove");
@@ -284,9 +283,9 @@ fn on_v2_a_parent_below_a_group_with_processes_gets_no_controllers_and_says_why(
         return;
     }
     let outer = own.0.container(Class::Guaranteed, "outer").expect("container");
-    let mut child = spawn_in(outer.group(), "sleep 1000");
+    let mut child = spawn_in(&outer, "sleep 1000");
     assert!(wait(|| outer.procs().is_ok_and(|pids| !pids.is_empty())));
-    let below = format!("{}/ours", outer.group().name());
+    let below = format!("{}/ours", outer.name());
     let hierarchy = Hierarchy::detect().expect("cgroups");
     let tree = Tree::create(&hierarchy, &below).expect("what needs no controller is left");
     let absent: Vec<&str> = tree.absences().iter().map(|absence| absence.what.as_str()).collect();
@@ -295,9 +294,9 @@ fn on_v2_a_parent_below_a_group_with_processes_gets_no_controllers_and_says_why(
     assert!(tree.absences().iter().all(|a| a.reason.contains("processes of its own")));
     let inner = tree.container(Class::Guaranteed, "c1").expect("container");
     assert!(matches!(inner.set_memory_limit(1 << 20), Err(CgroupError::NoController { .. })));
-    let mut idle = spawn_in(inner.group(), "sleep 1000");
+    let mut idle = spawn_in(&inner, "sleep 1000");
     assert!(wait(|| inner.procs().is_ok_and(|pids| !pids.is_empty())));
-    assert!(inner.group().cpu_usage_ns().is_ok(), "the core counts without a controller");
+    assert!(inner.cpu_usage_ns().is_ok(), "the core counts without a controller");
     inner.kill_all().expect("it can still be killed");
     outer.kill_all().expect("kill");
     idle.wait().expect("reap");
@@ -392,8 +391,8 @@ fn on_v2_the_files_get_the_words_the_kernel_takes() {
     assert_eq!(file("guaranteed/c1/pids.max"), "max");
     assert_eq!(file("guaranteed/c1/cgroup.freeze"), "1");
     assert_eq!(container.oom_kills().expect("oom"), 1);
-    assert_eq!(container.group().cpu_usage_ns().expect("usage"), 1_234_000);
-    assert_eq!(container.group().distinct_dirs().len(), 1);
+    assert_eq!(container.cpu_usage_ns().expect("usage"), 1_234_000);
+    assert_eq!(container.distinct_dirs().len(), 1);
     assert_eq!(container.procs_files().len(), 1);
 }
 
@@ -414,14 +413,14 @@ fn what_runs_is_moved_to_the_other_class_whatever_it_does_meanwhile() {
         let from = own.0.container(Class::Revocable, "c1").expect("container");
         let to = own.0.container(Class::Guaranteed, "c1").expect("container");
         from.set_cpu_limit(Some(0.5)).expect("a limit");
-        let nested = from.group().distinct_dirs()[0].join("nested");
+        let nested = from.distinct_dirs()[0].join("nested");
         fs::create_dir(&nested).expect("nested");
         let line = format!(
             "echo 1000 > /proc/self/oom_score_adj; sleep 1000 & \
              echo 0 > '{}/cgroup.procs'; (while :; do sleep 0.01; done) & exec sleep 1000",
             nested.display()
         );
-        let mut child = spawn_in(from.group(), &line);
+        let mut child = spawn_in(&from, &line);
         assert!(wait(|| from.procs().is_ok_and(|pids| pids.len() >= 4)));
         from.move_all(&to).expect("moved");
         assert!(from.procs().expect("procs").is_empty());
@@ -445,7 +444,7 @@ fn lent_tasks_of_an_older_agent_become_the_first_to_go_too() {
     let Some(own) = Own::any() else { return };
     let container = own.0.container(Class::Revocable, "c1").expect("a container");
     let line = "echo 500 > /proc/self/oom_score_adj; exec sleep 1000";
-    let mut child = spawn_in(container.group(), line);
+    let mut child = spawn_in(&container, line);
     let score = || {
         let text = fs::read_to_string(format!("/proc/{}/oom_score_adj", child.id()));
         text.expect("it runs").trim().to_owned()
@@ -460,7 +459,7 @@ fn lent_tasks_of_an_older_agent_become_the_first_to_go_too() {
 #[test]
 fn guaranteed_tasks_together_weigh_what_they_were_promised() {
     for own in [Own::any(), Own::v1()].into_iter().flatten() {
-        let [top, guaranteed] = [own.0.root(), own.0.guaranteed().group().clone()];
+        let [top, guaranteed] = [own.0.root(), Group::clone(&own.0.guaranteed())];
         let is_v2 = top.dir(Controller::Cpu).expect("a cpu controller").v2;
         let (file, of_a_cpu, most) =
             if is_v2 { ("cpu.weight", 100, 10_000) } else { ("cpu.shares", 1_024, 262_144) };
@@ -501,7 +500,7 @@ fn the_memory_limit_of_a_running_container_only_rises() {
     for own in [Own::any(), Own::v1()].into_iter().flatten() {
         let container = own.0.container(Class::Guaranteed, "c1").expect("a container");
         let limit = || {
-            let group = container.group();
+            let group = &container;
             let v2 = group.dir(Controller::Memory).expect("memory").v2;
             let file = if v2 { "memory.max" } else { "memory.limit_in_bytes" };
             knob_of(group, Controller::Memory, file)
@@ -524,7 +523,7 @@ fn a_former_parent_goes_once_no_task_runs_there() {
     let task = former.0.container(Class::Guaranteed, "task").expect("a container");
     remove(&own.0);
     assert!(exists(&former.0), "a task is still there");
-    task.group().remove().expect("an empty cgroup");
+    task.remove().expect("an empty cgroup");
     remove(&own.0);
     assert!(!exists(&former.0));
     assert!(exists(&own.0));
@@ -538,7 +537,7 @@ fn lent_work_gives_way_to_programs_outside_the_tree() {
     let container = own.0.container(Class::Revocable, "c1").expect("container");
     // Both want the same CPU, for at most 10 s of its time.
     let spin = "ulimit -t 10; exec taskset -c 0 sh -c 'while :; do :; done'";
-    let mut lent = spawn_in(container.group(), spin);
+    let mut lent = spawn_in(&container, spin);
     let mut outside = Command::new("sh").args(["-c", spin]).spawn().expect("spawn");
     let used = |child: &Child| {
         let stat = fs::read_to_string(format!("/proc/{}/stat", child.id())).expect("stat");
@@ -576,8 +575,8 @@ fn a_lent_task_of_release_0_1_0_keeps_its_cgroup_and_loses_the_quota() {
     assert!(knob_of(&former, Controller::Cpu, file).starts_with(free));
     assert_eq!(again.ids(Class::Revocable).expect("ids"), ["c1"]);
     let group = |id| again.open_existing(Class::Revocable, id).expect("a container");
-    assert_eq!(group("c1").group().name(), container.name());
-    assert!(!group("c2").group().name().starts_with(former.name()), "new ones go elsewhere");
+    assert_eq!(group("c1").name(), container.name());
+    assert!(!group("c2").name().starts_with(former.name()), "new ones go elsewhere");
     group("c1").clear().expect("it ends");
     again.release_former_slice().expect("nothing is left");
     assert!(!former.exists());

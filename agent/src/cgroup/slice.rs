@@ -1,6 +1,8 @@
 //! The parent cgroup of all containers of one class. It sets the CPU priority of all of them.
 
-use super::{CgroupError, Class, Controller, Group};
+use std::ops::Deref;
+
+use super::{CgroupError, Class, Group};
 
 /// The means by which a slice got a lower CPU priority than its sibling.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,13 +23,16 @@ pub struct Slice {
     group: Group,
 }
 
+impl Deref for Slice {
+    type Target = Group;
+    fn deref(&self) -> &Group {
+        &self.group
+    }
+}
+
 impl Slice {
     pub(super) fn new(group: Group) -> Slice {
         Slice { group }
-    }
-
-    pub fn group(&self) -> &Group {
-        &self.group
     }
 
     /// Gives the slice a lower CPU priority than its sibling, or the same one. Returns the means.
@@ -44,10 +49,5 @@ impl Slice {
     /// Has the kernel kill the lent tasks of older agents first, too, if memory runs out.
     pub fn renew_oom_scores(&self) -> Result<(), CgroupError> {
         self.group.change_oom_score(FORMER_OOM_SCORE, Class::Revocable.oom_score())
-    }
-
-    /// The inode of the slice's directory in the cpu hierarchy.
-    pub fn cpu_inode(&self) -> Result<u64, CgroupError> {
-        self.group.inode(Controller::Cpu)
     }
 }

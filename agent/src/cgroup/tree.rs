@@ -104,7 +104,7 @@ impl Tree {
     /// Creates the cgroup of a container, or uses the existing one.
     pub fn container(&self, class: Class, id: &str) -> Result<ContainerCgroup, CgroupError> {
         let container = self.open_existing(class, id)?;
-        container.group().create()?;
+        container.create()?;
         Ok(container)
     }
 
@@ -112,7 +112,7 @@ impl Tree {
     /// one. It has no processes, so cgroup v2 lets it enable controllers for its children.
     pub fn outer(&self, class: Class, id: &str) -> Result<ContainerCgroup, CgroupError> {
         let container = self.container(class, id)?;
-        for (controller, dir) in container.group().dirs() {
+        for (controller, dir) in container.dirs() {
             if let Some(name) = controller.v2_name().filter(|_| dir.v2) {
                 enable(&dir.path, name)?;
             }
@@ -129,7 +129,7 @@ impl Tree {
         id: &str,
     ) -> Result<ContainerCgroup, CgroupError> {
         let container = self.open_nested(class, outer, id)?;
-        container.group().create()?;
+        container.create()?;
         Ok(container)
     }
 
@@ -162,7 +162,7 @@ impl Tree {
     pub fn ids(&self, class: Class) -> Result<Vec<String>, CgroupError> {
         let mut ids = BTreeSet::new();
         for slice in [Some(self.slice(class)), self.former_slice(class)].iter().flatten() {
-            for dir in slice.group().distinct_dirs() {
+            for dir in slice.distinct_dirs() {
                 let name = |path: PathBuf| Some(path.file_name()?.to_str()?.to_owned());
                 ids.extend(children(dir)?.into_iter().filter_map(name));
             }
@@ -197,7 +197,7 @@ impl Tree {
 
     /// Removes all the agent's cgroups. The error names processes that are still in one.
     pub fn remove(&self) -> Result<(), CgroupError> {
-        self.revocable().group().remove()?;
+        self.revocable().remove()?;
         self.root().remove()
     }
 

@@ -2,6 +2,7 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Write};
+use std::ops::RangeInclusive;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
@@ -13,12 +14,16 @@ use super::{CheckpointError, format};
 /// No document is bigger unless its owner says so; what is, is damaged.
 const MAX_DOCUMENT_BYTES: u64 = 4 << 20;
 /// Documents may hold a task's environment, so only the agent's user reads them.
-const MODE: u32 = 0o600;
+pub(super) const MODE: u32 = 0o600;
 
 /// Writes `value` to `path` so that a crash leaves the old or the new document, never half of one.
 pub fn save<T: Serialize>(path: &Path, value: &T) -> Result<(), CheckpointError> {
-    let json = serde_json::to_vec_pretty(value).map_err(|e| no_json(path, &e))?;
-    save_bytes(path, &format::with_format(json))
+    save_bytes(path, &readable(path, value)?)
+}
+
+/// The document for `path`, indented for people.
+pub(super) fn readable<T: Serialize>(path: &Path, value: &T) -> Result<Vec<u8>, CheckpointError> {
+    serde_json::to_vec_pretty(value).map(format::with_format).map_err(|e| no_json(path, &e))
 }
 
 /// As [`save`], for many figures that nobody reads: without white space, and refused above `max_bytes`, so that
@@ -45,14 +50,18 @@ pub fn save_volatile<T: Serialize>(path: &Path, value: &T) -> Result<(), Checkpo
 /// Writes `value` over a file that has room for it and at most `max_bytes`, with one call. That takes no new
 /// file and no space. Returns whether it is done.
 pub(crate) fn overwrite<T: Serialize>(path: &Path, value: &T, max_bytes: usize) -> bool {
+    let json = serde_json::to_vec(value).map(format::with_format);
+    json.is_ok_and(|json| write_over(path, &json, json.len()..=max_bytes))
+}
+
+/// Writes over a file whose length is one of `lengths`, before and after.
+pub(super) fn write_over(path: &Path, json: &[u8], lengths: RangeInclusive<usize>) -> bool {
     let write = || {
         let mut file = OpenOptions::new().write(true).open(path).ok()?;
         let length = usize::try_from(file.metadata().ok()?.len()).ok()?;
-        let mut json = format::with_format(serde_json::to_vec(value).ok()?);
-        (json.len()..=max_bytes).contains(&length).then_some(())?;
+        (lengths.contains(&length) && lengths.contains(&json.len())).then_some(())?;
         // JSON may end with spaces.
-        json.resize(length, b' ');
-        file.write_all(&json).ok()
+        file.write_all(&[json, &b" ".repeat(length.saturating_sub(json.len()))].concat()).ok()
     };
     write().is_some()
 }
@@ -71,7 +80,11 @@ pub(crate) fn save_bytes(path: &Path, bytes: &[u8]) -> Result<(), CheckpointErro
     replace(path, |new| write_synced(new, bytes))?;
     let dir = path.parent().unwrap_or(Path::new("."));
     // Until the directory is synced a power cut can undo the rename.
-    File::open(dir).and_then(|dir| dir.sync_all()).map_err(|e| CheckpointError::io(dir, "sync", e))
+    sync(dir).map_err(|e| CheckpointError::io(dir, "sync", e))
+}
+
+pub(super) fn sync(path: &Path) -> io::Result<()> {
+    File::open(path)?.sync_all()
 }
 
 /// Has `write` make a new file, and puts it in the place of the document.
@@ -114,7 +127,8 @@ pub(super) fn examine(path: &Path) -> Result<(), CheckpointError> {
 }
 
 fn read(path: &Path, max_bytes: u64) -> Result<Option<Vec<u8>>, CheckpointError> {
-    let mut json = Vec::new();
+    // Room for most documents: a buffer that grows takes a call for each doubling.
+    let mut json = Vec::with_capacity(16 << 10);
     let read = File::open(path).and_then(|file| {
         // One byte more than allowed tells a document that is too big.
         file.take(max_bytes + 1).read_to_end(&mut json)

@@ -56,5 +56,3 @@ pub enum ContainerError {
     #[error("container {id}: {source}")]
     Supervisor { id: String, source: SupervisorError },
 }
-
-impl ContainerError {}

@@ -16,7 +16,7 @@ use super::{
     volume,
 };
 use crate::cgroup::{CgroupError, ContainerCgroup, Tree};
-use crate::checkpoint::{self, Recovery};
+use crate::checkpoint::{self, Recovery, WriteAhead};
 use crate::descriptors;
 use crate::fetcher::{self, Fetch};
 use crate::outputs::Rotation;
@@ -33,6 +33,7 @@ const SANDBOX: u32 = 0o750;
 pub struct Containerizer {
     layout: Layout,
     spawner: Arc<Spawner>,
+    pub(crate) durable: WriteAhead,
     tree: Option<Tree>,
     docker: docker::Settings,
     fetch: Fetch,
@@ -53,13 +54,18 @@ impl Containerizer {
             "make the directory",
         ))?;
         layout.migrate()?;
-        for (dir, mode) in [(layout.containers(), PRIVATE), (layout.slaves(), PASSABLE)] {
+        let private = [layout.containers(), layout.outputs()].map(|dir| (dir, PRIVATE));
+        let passable = [layout.slaves(), layout.short_ways()].map(|dir| (dir, PASSABLE));
+        for (dir, mode) in private.into_iter().chain(passable) {
             make_dirs(&dir, mode).map_err(io_error("-", &dir, "make the directory"))?;
         }
         let (docker, fetch, rotation) = Default::default();
         let spawner = Spawner::new(exe, tree.as_ref().map(Tree::supervisors));
         let spawner = Arc::new(spawner.map_err(supervisor_error("-"))?);
-        Ok(Containerizer { layout, spawner, tree, docker, fetch, rotation })
+        let durable = WriteAhead::start(&layout);
+        let durable =
+            durable.map_err(io_error("-", layout.state(), "start a thread that syncs"))?;
+        Ok(Containerizer { layout, spawner, durable, tree, docker, fetch, rotation })
     }
 
     /// Uses this Docker daemon.
@@ -103,62 +109,74 @@ impl Containerizer {
 
     /// Starts a container. If that fails, it removes all traces.
     pub fn launch(&self, spec: &ContainerSpec) -> Result<Container, ContainerError> {
-        self.launch_with(spec, &[])
+        self.start_all(vec![self.prepare(spec, &[])]).remove(0)
     }
 
-    /// Starts a container with more documents, by name. They are written before the container runs,
-    /// so that the next agent finds them.
-    pub fn launch_with(
+    /// Makes a container that does not run yet, with more documents, by name.
+    pub(crate) fn prepare(
         &self,
         spec: &ContainerSpec,
         documents: &[(&str, &[u8])],
     ) -> Result<Container, ContainerError> {
-        spec.validate().map_err(|source| ContainerError::Spec { id: spec.id.clone(), source })?;
-        disk::check(&spec.id, self.layout.state())?;
-        descriptors::free_for_launch()
-            .map_err(|reason| ContainerError::Descriptors { id: spec.id.clone(), reason })?;
-        let dir = self.layout.container(&spec.id);
+        let (id, dir) = (&spec.id, self.layout.container(&spec.id));
+        spec.validate().map_err(|source| ContainerError::Spec { id: id.clone(), source })?;
+        disk::check(id, self.layout.state())?;
+        has_descriptors(id)?;
         match DirBuilder::new().mode(PRIVATE).create(&dir) {
             Ok(()) => {}
             Err(e) if e.kind() == io::ErrorKind::AlreadyExists => {
-                return Err(ContainerError::Exists { id: spec.id.clone(), dir });
+                return Err(ContainerError::Exists { id: id.clone(), dir });
             }
-            Err(e) => return Err(io_error(&spec.id, &dir, "make the directory")(e)),
+            Err(e) => return Err(io_error(id, &dir, "make the directory")(e)),
         }
-        self.start(spec, &dir, documents).inspect_err(|_| {
-            let _ = fs::remove_dir_all(&dir);
-            self.discard(&spec.id, Some(spec));
-        })
+        let make = || {
+            for (name, bytes) in documents {
+                let path = dir.join(name);
+                fs::write(&path, bytes).map_err(io_error(id, &path, "write"))?;
+            }
+            let launch = self.describe(spec)?;
+            let cgroup = self.tree.as_ref().map(|tree| limited_group(tree, spec)).transpose();
+            let cgroup = cgroup.map_err(|source| ContainerError::Cgroup { id: id.clone(), source });
+            Ok(Container::new(&dir, launch, [cgroup?, None], None))
+        };
+        make().inspect_err(|_| self.undo(spec))
     }
 
-    fn start(
+    /// Starts prepared containers, once the disk has their specifications.
+    pub(crate) fn start_all(
         &self,
-        spec: &ContainerSpec,
-        dir: &Path,
-        documents: &[(&str, &[u8])],
-    ) -> Result<Container, ContainerError> {
-        let id = &spec.id;
-        for (name, bytes) in documents {
-            let path = dir.join(name);
-            fs::write(&path, bytes).map_err(io_error(id, &path, "write"))?;
+        prepared: Vec<Result<Container, ContainerError>>,
+    ) -> Vec<Result<Container, ContainerError>> {
+        let specs = prepared.iter().flatten().map(|it| (it.dir.join(SPEC_FILE), &it.launch));
+        let mut saved = self.durable.save_all(&specs.collect::<Vec<_>>()).into_iter();
+        let mut start = |mut container: Container| {
+            let fault = |source| ContainerError::Checkpoint { id: container.id(), source };
+            let saved = saved.next().transpose().map_err(fault);
+            let supervisor = saved.and_then(|_| self.start(&container));
+            container.supervisor = supervisor.inspect_err(|_| self.undo(container.spec()))?;
+            Ok(container)
+        };
+        prepared.into_iter().map(|container| container.and_then(&mut start)).collect()
+    }
+
+    fn start(&self, container: &Container) -> Result<Option<SupervisorHandle>, ContainerError> {
+        let (id, dir) = (&container.spec().id, container.dir());
+        if container.spec().is_outer() {
+            return Ok(None);
         }
-        let launch = self.describe(spec)?;
-        let cgroup_error = |source| ContainerError::Cgroup { id: id.clone(), source };
-        let cgroup = self.tree.as_ref().map(|tree| limited_group(tree, spec));
-        let (groups, file) =
-            ([cgroup.transpose().map_err(cgroup_error)?, None], dir.join(SPEC_FILE));
-        checkpoint::save(&file, &launch)
-            .map_err(|source| ContainerError::Checkpoint { id: id.clone(), source })?;
-        if spec.is_outer() {
-            return Ok(Container::new(dir, launch, groups, None));
-        }
+        has_descriptors(id)?;
         let starting = dir.join(STARTING_FILE);
         // Only the name counts, and a second name costs less than a new file.
-        let made = fs::hard_link(&file, &starting).or_else(|_| fs::write(&starting, ""));
-        made.map_err(io_error(id, &starting, "write"))?;
+        let made = fs::hard_link(dir.join(SPEC_FILE), &starting);
+        made.or_else(|_| fs::write(&starting, "")).map_err(io_error(id, &starting, "write"))?;
         supervisor::keep_room(dir).map_err(io_error(id, dir, "keep room for the exit in"))?;
-        let supervisor = self.spawner.start(dir).map_err(supervisor_error(id))?;
-        Ok(Container::new(dir, launch, groups, Some(supervisor)))
+        self.spawner.start(dir).map(Some).map_err(supervisor_error(id))
+    }
+
+    fn undo(&self, spec: &ContainerSpec) {
+        self.durable.forget(&spec.id);
+        let _ = fs::remove_dir_all(self.layout.container(&spec.id));
+        self.discard(&spec.id, Some(spec));
     }
 
     /// Makes the sandbox, and says what the supervisor needs.
@@ -357,6 +375,11 @@ pub(super) fn point_latest(runs: &Path, run: &str) -> io::Result<()> {
 
 pub(super) fn make_dirs(dir: &Path, mode: u32) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(mode).create(dir)
+}
+
+fn has_descriptors(id: &str) -> Result<(), ContainerError> {
+    let fault = |reason| ContainerError::Descriptors { id: id.to_owned(), reason };
+    descriptors::free_for_launch().map_err(fault)
 }
 
 fn supervisor_error(id: &str) -> impl Fn(SupervisorError) -> ContainerError + '_ {

@@ -20,7 +20,7 @@ pub struct Container {
     pub(super) cgroup: Option<ContainerCgroup>,
     /// The cgroup in the other class. It exists only if the container was promoted from that class.
     pub(super) other: Option<ContainerCgroup>,
-    supervisor: Option<SupervisorHandle>,
+    pub(super) supervisor: Option<SupervisorHandle>,
 }
 
 impl Container {

@@ -2,7 +2,6 @@
 //! which is that of Mesos, is longer than that. So a running task's HOME is a link to its sandbox.
 
 use super::Layout;
-use super::launch::{PASSABLE, make_dirs};
 use std::{
     fs, io,
     os::unix::fs::symlink,
@@ -14,7 +13,7 @@ const ID_BYTES: usize = 8;
 
 impl Layout {
     /// `<state>/s`.
-    fn short_ways(&self) -> PathBuf {
+    pub(super) fn short_ways(&self) -> PathBuf {
         self.state().join("s")
     }
 
@@ -25,8 +24,7 @@ impl Layout {
     /// Links to the sandbox of the container `id`.
     pub(super) fn make_short_way(&self, id: &str, sandbox: &Path) -> io::Result<PathBuf> {
         let way = self.short_way(id);
-        let link = || symlink(sandbox, &way);
-        link().or_else(|_| make_dirs(&self.short_ways(), PASSABLE).and_then(|()| link()))?;
+        symlink(sandbox, &way)?;
         Ok(way)
     }
 
@@ -49,7 +47,9 @@ mod tests {
         let state = tempfile::tempdir().expect("a directory");
         let layout = Layout::new(state.path());
         let [one, other] = ["one", "other"].map(|name| state.path().join(name));
-        fs::create_dir(&one).expect("a directory");
+        for dir in [&one, &layout.short_ways()] {
+            fs::create_dir(dir).expect("a directory");
+        }
         let way = layout.make_short_way("0123456789ab", &one).expect("a link");
         assert_eq!(way, state.path().join("s/01234567"));
         assert!(layout.make_short_way("01234567cdef", &other).is_err());

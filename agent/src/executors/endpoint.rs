@@ -14,8 +14,9 @@ use axum::{
     response::{IntoResponse as _, Response},
     routing::post,
 };
+use headroom_daemon::mesos::read;
 use headroom_proto::mesos::{
-    format::{ContentTypeError, Format},
+    format::Format,
     recordio,
     v1::executor::{self, Event, event},
 };
@@ -61,7 +62,7 @@ impl ExecutorEndpoint {
     async fn answer(&self, request: Request) -> Result<Response, Refusal> {
         let (head, body) = request.into_parts();
         let body = self.bodies.read(body).await?;
-        let message = read(&head.headers, &body.bytes)?;
+        let message: executor::Call = read(&head.headers, &body.bytes)?;
         let accepted = head.headers.get_all(header::ACCEPT).iter();
         let format = Format::from_accept(accepted.filter_map(|value| value.to_str().ok()));
         let (events, queue) = mpsc::channel(MAX_EVENTS);
@@ -125,18 +126,6 @@ impl ExecutorEndpoint {
         drop(tasks);
         answered.await.map_err(|_| gone())
     }
-}
-
-fn read(headers: &HeaderMap, body: &[u8]) -> Result<executor::Call, Refusal> {
-    let named = headers.get(header::CONTENT_TYPE).map(|value| value.to_str().unwrap_or_default());
-    let format = Format::from_content_type(named).map_err(|problem| {
-        let code = match problem {
-            ContentTypeError::Missing => StatusCode::BAD_REQUEST,
-            ContentTypeError::Unsupported(_) => StatusCode::UNSUPPORTED_MEDIA_TYPE,
-        };
-        (code, problem.to_string())
-    })?;
-    format.read(body).map_err(|problem| (StatusCode::BAD_REQUEST, problem))
 }
 
 fn refused(error: &CallError) -> Refusal {

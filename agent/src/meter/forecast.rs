@@ -9,7 +9,7 @@ use super::metered::TaskMeter;
 use crate::{
     cgroup::Class,
     checkpoint::{CheckpointError, load_or_quarantine_up_to, save_compact},
-    clock::{self, wall},
+    clock,
     config::Config,
     node,
 };
@@ -78,7 +78,13 @@ impl Forecast {
         usages: impl Iterator<Item = Usage>,
         system: Usage,
     ) {
-        self.observe_at(wall(), clock::now(), meters, usages, system);
+        self.observe_at(
+            Time::ZERO + headroom_daemon::clock::since_1970(),
+            clock::now(),
+            meters,
+            usages,
+            system,
+        );
     }
 
     fn observe_at(

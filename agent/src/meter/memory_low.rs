@@ -52,6 +52,6 @@ impl Meter {
 
 /// The cgroups above those of guaranteed tasks.
 pub(super) fn above(tree: Option<&Tree>) -> Vec<MemoryLow> {
-    let groups = tree.into_iter().flat_map(|tree| [tree.guaranteed().group().clone(), tree.root()]);
+    let groups = tree.into_iter().flat_map(|tree| [Group::clone(&tree.guaranteed()), tree.root()]);
     groups.filter_map(|group| MemoryLow::of(&group)).collect()
 }

@@ -102,7 +102,7 @@ impl Meter {
         }
         let Some(slice) = self.tree.as_ref().map(Tree::revocable) else { return };
         observation.note();
-        match if freeze { slice.group().freeze() } else { slice.group().thaw() } {
+        match if freeze { slice.freeze() } else { slice.thaw() } {
             Ok(()) => {
                 info!(freeze, "lent tasks were stopped, or go on");
                 observation.is_frozen = freeze;
@@ -137,7 +137,7 @@ impl Meter {
 
 /// Lets tasks go on that an earlier agent has stopped.
 pub(super) fn release(slice: &Slice) {
-    if let Err(fault) = slice.group().thaw() {
+    if let Err(fault) = slice.thaw() {
         warn!("lent tasks that an earlier agent has stopped may not go on: {fault}");
     }
 }

@@ -31,7 +31,7 @@ impl ClassUsage {
     pub(super) fn open(reader: &mut Reader, tree: Option<&Tree>, class: Class) -> Self {
         let file = tree.and_then(|tree| {
             let slice = tree.slice(class);
-            let dir = slice.group().dir(Controller::Cpuacct)?;
+            let dir = slice.dir(Controller::Cpuacct)?;
             let name = if dir.v2 { "cpu.stat" } else { "cpuacct.usage" };
             reader.open(&dir.path.join(name)).ok()
         });
@@ -120,7 +120,7 @@ impl Meter {
         }
         let memory = self.node_files.memory(&mut self.reader);
         let (Some(memory), Some(tree)) = (memory, &self.tree) else { return };
-        let (group, bytes) = (tree.revocable().group().clone(), memory.total_bytes / 1_000 * milli);
+        let (group, bytes) = (tree.revocable(), memory.total_bytes / 1_000 * milli);
         self.observation.freeing = Some(tokio::task::spawn_blocking(move || {
             if let Err(fault) = group.reclaim_memory(bytes) {
                 debug!("the kernel has freed less memory of lent tasks than needed: {fault}");

@@ -2,11 +2,8 @@
 
 use super::{Meter, metered::TaskMeter};
 use crate::config::Switch;
-use headroom_core::time::millis;
-use headroom_core::{
-    command::Usage,
-    forecast::{DayPeak, Quality, Resource},
-};
+use headroom_core::command::Usage;
+use headroom_daemon::wire::{day_peak_out, quality_out, usage_out};
 use headroom_node::usage::Rates;
 use headroom_proto::v1 as wire;
 
@@ -19,7 +16,7 @@ pub(super) fn task(
 ) -> wire::TaskReport {
     wire::TaskReport {
         handle: task.handle,
-        usage: Some(self::usage(usage)),
+        usage: Some(usage_out(usage)),
         forecast: None,
         wait_ms: change.wait_ms,
         wait_p99_ms,
@@ -58,52 +55,16 @@ pub(super) fn node(
 ) -> wire::NodeReport {
     let reason = why_not_lending(meter);
     wire::NodeReport {
-        usage: Some(self::usage(usage)),
-        system_forecast: Some(self::usage(meter.forecast.node.system_peak())),
+        usage: Some(usage_out(usage)),
+        system_forecast: Some(usage_out(meter.forecast.node.system_peak())),
         lending: reason.is_none(),
         lending_reason: reason.unwrap_or_default().to_owned(),
         reclaims: meter.reclaims,
         refusing_work,
-        joint_forecast: Some(self::usage(meter.forecast.node.peak_to_keep_free())),
-        forecast_quality: meter.forecast.node.qualities().map(quality).collect(),
-        cpu_day_peak: meter.forecast.node.cpu_day_peak().map(day_peak),
+        joint_forecast: Some(usage_out(meter.forecast.node.peak_to_keep_free())),
+        forecast_quality: meter.forecast.node.qualities().map(|of| quality_out(&of)).collect(),
+        cpu_day_peak: meter.forecast.node.cpu_day_peak().map(day_peak_out),
         owners_cpus: meter.cpu_watch.owners_milli.map(|milli| milli as f64 / 1e3),
         owners,
-    }
-}
-
-fn day_peak(of: DayPeak) -> wire::DayPeak {
-    wire::DayPeak {
-        cpus: of.peak / 1e3,
-        system_cpus: of.system / 1e3,
-        age_ms: millis(of.age),
-        fades_in_ms: millis(of.fades_in),
-    }
-}
-
-fn quality(of: Quality) -> wire::ForecastQuality {
-    let resource = match of.resource {
-        Resource::Cpus => wire::ForecastResource::Cpus,
-        Resource::Memory => wire::ForecastResource::Memory,
-    };
-    wire::ForecastQuality {
-        resource: resource.into(),
-        horizon_ms: millis(of.horizon),
-        peak: of.peak.map(|milli| milli as f64 / 1e3),
-        target: of.target,
-        calibrated: of.calibrated,
-        forecasts: of.accuracy.map(|accuracy| accuracy.forecasts),
-        violation_rate: of.accuracy.map(|accuracy| accuracy.violation_rate),
-        severity: of.accuracy.map(|accuracy| accuracy.severity),
-        savings: of.accuracy.map(|accuracy| accuracy.savings),
-        held_per_used: of.accuracy.and_then(|accuracy| accuracy.held_per_used),
-        reason: of.reason,
-    }
-}
-
-pub(super) fn usage(usage: Usage) -> wire::Usage {
-    wire::Usage {
-        cpus: usage.cpus_milli.map(|milli| milli as f64 / 1e3),
-        memory_mib: usage.memory_milli_mib.map(|milli| milli as f64 / 1e3),
     }
 }

@@ -33,7 +33,7 @@ impl Meter {
             (0..self.meters.len()).map(|at| self.step_task(at, now, cadence)).collect();
         let node = self.step_node(now, cadence, &tasks);
         for ((report, _), task) in tasks.iter_mut().zip(&self.meters) {
-            report.forecast = Some(report::usage(self.forecast.of_task(task)));
+            report.forecast = Some(headroom_daemon::wire::usage_out(self.forecast.of_task(task)));
         }
         self.step_number += 1;
         let report = wire::Report {

@@ -3,7 +3,6 @@
 
 use super::{OrderError, command_of};
 use crate::containers::{Check, CheckKind, Duties, HealthCheck};
-use headroom_core::tasks::CheckResult;
 use headroom_proto::v1 as wire;
 
 /// Mesos: CheckInfo and HealthCheck in mesos.proto.
@@ -52,16 +51,4 @@ fn check(given: wire::Check) -> Result<Check, OrderError> {
         interval_ms: given.interval_ms.unwrap_or(INTERVAL_MS),
         timeout_ms: given.timeout_ms.unwrap_or(TIMEOUT_MS),
     })
-}
-
-/// The wire form of a check's result.
-#[must_use]
-pub fn found(found: CheckResult) -> wire::CheckStatus {
-    use wire::check_status::Kind;
-    let kind = match found {
-        CheckResult::Command(exit_code) => Kind::Command(wire::CommandResult { exit_code }),
-        CheckResult::Http(status_code) => Kind::Http(wire::HttpResult { status_code }),
-        CheckResult::Tcp(succeeded) => Kind::Tcp(wire::TcpResult { succeeded }),
-    };
-    wire::CheckStatus { kind: Some(kind) }
 }

@@ -19,10 +19,9 @@ use nix::{
     unistd::{Gid, Uid},
 };
 use std::{
-    fs::{self, DirBuilder},
+    fs,
     io::{self, Write},
     mem,
-    os::{fd::OwnedFd, unix::fs::DirBuilderExt as _},
     path::Path,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
@@ -30,7 +29,6 @@ use std::{
 /// Everyone who can enter the sandbox can read the copy.
 const SHOWN: Mode = Mode::from_bits_truncate(0o644);
 const KEPT: Mode = Mode::from_bits_truncate(0o600);
-const PRIVATE_DIR: u32 = 0o700;
 const DIR: OFlag = OFlag::O_DIRECTORY.union(OFlag::O_NOFOLLOW).union(OFlag::O_CLOEXEC);
 
 /// Both outputs of a task.
@@ -49,10 +47,11 @@ impl Outputs {
     ) -> io::Result<Outputs> {
         // The directories above a sandbox belong to the agent, so no task can replace the sandbox
         // itself.
-        let sandbox = Arc::new(open(&launch.sandbox, DIR, Mode::empty())?);
+        let open_dir = |dir: &Path| open(dir, DIR, Mode::empty()).map(Arc::new);
+        let sandbox = open_dir(&launch.sandbox)?;
         let place = Layout::of_container(container).map(|layout| (layout, launch.spec.id.clone()));
-        let own_dir = place.as_ref().map(|(layout, _)| open_own_dir(layout)).transpose();
-        let own_dir = own_dir.unwrap_or_else(|fault| {
+        let own_dir = place.as_ref().map(|(layout, _)| open_dir(&layout.outputs()));
+        let own_dir = own_dir.transpose().unwrap_or_else(|fault| {
             eprintln!("the output is only kept in the sandbox: {fault}");
             None
         });
@@ -85,13 +84,6 @@ impl Outputs {
 /// The name of an output's file in the agent's own directory.
 pub(super) fn kept_name(id: &str, stream: &str) -> String {
     format!("{id}.{stream}")
-}
-
-fn open_own_dir(layout: &Layout) -> io::Result<Arc<OwnedFd>> {
-    let dir = layout.outputs();
-    let open = || Ok(Arc::new(open(&dir, DIR, Mode::empty())?));
-    let make = || DirBuilder::new().recursive(true).mode(PRIVATE_DIR).create(&dir);
-    open().or_else(|_: io::Error| make().and_then(|()| open()))
 }
 
 /// An output. Writes are appended.

@@ -123,7 +123,7 @@ fn plan<'a>(
         launch.spec.user = user.clone().or(launch.spec.user);
     }
     let word = word.try_clone().map_err(|e| format!("cannot copy a pipe: {e}"))?;
-    Plan::new((&launch, TaskUser::of(&launch.spec)?), members, [output, output], word)
+    Plan::new(&launch, TaskUser::of(&launch.spec)?, members, [output, output], word)
 }
 
 fn look_and_exit(

@@ -15,7 +15,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::Pid;
 
-use crate::cgroup::{CgroupError, ContainerCgroup, Hierarchy, Tree};
+use crate::cgroup::{CgroupError, ContainerCgroup, Group, Hierarchy, Tree};
 use crate::containers::Launch;
 use crate::pidfd;
 use headroom_node::{absence::Absence, exit::FinalUsage};
@@ -40,12 +40,12 @@ impl Members {
 
     /// A process with a single thread joins the cgroup through these files.
     pub(super) fn join_files(&self) -> Vec<PathBuf> {
-        self.groups.first().map(|cgroup| cgroup.group().join_files()).unwrap_or_default()
+        self.groups.first().map(|cgroup| cgroup.join_files()).unwrap_or_default()
     }
 
     /// The name of the cgroup relative to the mount points, if there is one.
     pub(crate) fn group_name(&self) -> Option<&str> {
-        self.groups.first().map(|cgroup| cgroup.group().name())
+        self.groups.first().map(|cgroup| cgroup.name())
     }
 
     /// The new cgroup if the container has been promoted, which means that its first process `main`
@@ -90,7 +90,7 @@ impl Members {
         let deadline = Instant::now() + patience;
         loop {
             for group in &self.groups {
-                match group.group().kill_all(PAUSE) {
+                match Group::kill_all(group, PAUSE) {
                     Ok(()) | Err(CgroupError::NotEmpty { .. }) => {}
                     Err(e) => eprintln!("cannot kill the cgroup: {e}"),
                 }
@@ -125,7 +125,7 @@ impl Members {
         let others = others.iter().filter(|group| group.exists()).map(usage_of);
         let mut usage = others.fold(usage_of(first), FinalUsage::plus);
         // The outer cgroup's counters include those of its descendants.
-        let of_outer = self.outer.as_ref().and_then(|outer| outer.group().limit_ooms().ok());
+        let of_outer = self.outer.as_ref().and_then(|outer| outer.limit_ooms().ok());
         usage.limit_ooms = of_outer.or(usage.limit_ooms);
         usage
     }
@@ -146,16 +146,15 @@ pub(super) fn open_groups(
     let open = |class| launch.spec.group(&tree, class).map_err(told);
     let (cgroup, other) = (open(launch.spec.class)?, open(launch.spec.class.other())?);
     if !cgroup.exists() {
-        return Err(format!("the control group {} does not exist", cgroup.group().name()));
+        return Err(format!("the control group {} does not exist", cgroup.name()));
     }
     let outer = launch.spec.outer();
     let outer = outer.map(|outer| tree.open_existing(launch.spec.class, &outer.container));
     Ok((vec![cgroup, other], outer.transpose().map_err(told)?))
 }
 
-fn usage_of(cgroup: &ContainerCgroup) -> FinalUsage {
+fn usage_of(group: &ContainerCgroup) -> FinalUsage {
     let mut usage = FinalUsage::default();
-    let group = cgroup.group();
     let mut read = |what: &str, value: Result<u64, CgroupError>| match value {
         Ok(value) => Some(value),
         Err(e) => {

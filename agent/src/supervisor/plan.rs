@@ -32,7 +32,8 @@ pub(super) struct Plan<'a> {
 impl<'a> Plan<'a> {
     /// Prepares `launch`, with its outputs; the error is a sentence for the task's owner.
     pub(super) fn new(
-        (launch, user): (&Launch, Option<TaskUser>),
+        launch: &Launch,
+        user: Option<TaskUser>,
         members: &Members,
         [stdout, stderr]: [BorrowedFd<'a>; 2],
         failure: OwnedFd,

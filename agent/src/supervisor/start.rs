@@ -88,7 +88,9 @@ fn spawn_all() -> Result<(), String> {
             }
             Ok(ForkResult::Child) => {
                 drop(socket);
-                return supervise(&dir, inherited);
+                supervise(&dir, inherited)?;
+                // SAFETY: nothing is buffered. The runtime's own end would only cost page faults.
+                unsafe { libc::_exit(0) }
             }
             Err(errno) => refuse(&socket, errno),
         }

@@ -72,7 +72,8 @@ fn enter(dir: &Path, term: &str, argv: &[OsString]) -> Result<u8, String> {
     let failure = stderr.as_fd().try_clone_to_owned().map_err(|e| e.to_string())?;
     let members = Members::new(groups, outer);
     let plan = Plan::new(
-        (&launch, TaskUser::of(&launch.spec)?),
+        &launch,
+        TaskUser::of(&launch.spec)?,
         &members,
         [stdout.as_fd(), stderr.as_fd()],
         failure,

@@ -164,7 +164,7 @@ impl Watch {
         let (reader, writer) =
             pipe2(OFlag::O_CLOEXEC).map_err(|e| format!("cannot make a pipe: {e}"))?;
         let outputs = self.pipes.as_ref().ok_or("its outputs are closed")?.writers();
-        let plan = Plan::new((&self.launch, self.user.clone()), &self.members, outputs, writer)?;
+        let plan = Plan::new(&self.launch, self.user.clone(), &self.members, outputs, writer)?;
         // SAFETY: this process has a single thread, so the child can run any code.
         match unsafe { fork() }.map_err(|e| format!("cannot fork: {e}"))? {
             ForkResult::Parent { child } => {

@@ -5,7 +5,6 @@ use crate::{cgroup::Class, containers::Container, meter, order};
 use headroom_node::{
     task::{Place, Task},
     tasks::{Action, End, Input, JournalEntry},
-    update_queue::UpdateQueue,
 };
 use std::{path::PathBuf, time::Duration};
 use tokio::time::sleep;
@@ -103,17 +102,13 @@ impl TaskManager {
             let task = self.tasks.get(*handle)?;
             Some((*handle, self.dir(task)?, &task.updates))
         });
-        let mut tasks: Vec<_> = tasks.collect();
-        let store = |(handle, dir, updates): &mut (u64, PathBuf, &UpdateQueue)| {
-            let stored = documents::store_updates(dir, updates);
-            if let Err(fault) = &stored {
-                warn!("cannot store status updates, so they are in memory only: {fault}");
-            }
-            stored.is_ok().then_some(Input::Stored(*handle))
+        let results = documents::store_updates(&self.containerizer.durable, tasks.collect());
+        let warn =
+            |fault| warn!("cannot store status updates, so they are in memory only: {fault}");
+        let stored = |(handle, result): (u64, Result<(), _>)| {
+            result.map(|()| Input::Stored(handle)).map_err(warn).ok()
         };
-        // Only ends wait for the disk.
-        let mut ends: Vec<_> = tasks.extract_if(.., |(.., updates)| updates.has_end()).collect();
-        at_once(&mut ends, store).into_iter().chain(tasks.iter_mut().map(store)).flatten().collect()
+        results.into_iter().filter_map(stored).collect()
     }
 
     /// Reads how containers have ended, and removes their cgroups.
@@ -215,11 +210,12 @@ impl TaskManager {
         let Some(container) = self.containers.remove(&task.handle()) else { return };
         self.sessions.remove(&task.handle());
         self.ended.note(task, &container);
+        self.containerizer.durable.forget(&container.spec().id);
         match container.forget() {
             Ok(()) => info!(task = task.name, "the end of the task is acknowledged"),
             Err(fault) => warn!("{fault}"),
         }
-        self.forgotten[0] += 1;
+        self.has_forgotten = true;
     }
 }
 

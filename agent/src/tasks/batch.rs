@@ -1,7 +1,6 @@
 //! Launches and ends that wait together are carried out together.
 //!
-//! Each of them waits until the disk has its documents. A file system makes durable with one write what several threads
-//! want to be durable, so several of them take little longer than one.
+//! They share one wait for the disk (`checkpoint/write_ahead`). Threads make and remove their cgroups.
 
 use super::{Message, TaskManager};
 use headroom_node::{task::Place, tasks::Input};

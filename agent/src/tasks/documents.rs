@@ -1,7 +1,7 @@
 //! The documents of tasks: their updates, why the agent ends them, and those of tasks in executors.
 
 use super::former_updates;
-use crate::checkpoint::{self, CheckpointError};
+use crate::checkpoint::{self, CheckpointError, WriteAhead};
 use headroom_node::{
     order::Order,
     status_update::Kill,
@@ -24,19 +24,28 @@ const INFO_FILE: &str = "task_info";
 /// A disk writes this much whole or not at all.
 const SECTOR_BYTES: usize = 512;
 
-pub(super) fn store_updates(dir: &Path, updates: &UpdateQueue) -> Result<(), CheckpointError> {
-    for (uuid, payload) in updates.long_payloads() {
-        checkpoint::save_bytes(&payload_file(dir, uuid), payload)?;
+/// Stores the updates of tasks, each in its directory. Returns the results in any order.
+pub(super) fn store_updates(
+    durable: &WriteAhead,
+    tasks: Vec<(u64, PathBuf, &UpdateQueue)>,
+) -> Vec<(u64, Result<(), CheckpointError>)> {
+    let (mut results, mut ended, mut ends) = (Vec::new(), Vec::new(), Vec::new());
+    for (handle, dir, updates) in tasks {
+        let save = |(uuid, payload)| checkpoint::save_bytes(&payload_file(&dir, uuid), payload);
+        let saved = updates.long_payloads().try_for_each(save);
+        let (file, document) = (dir.join(UPDATES_FILE), updates.without_long_payloads());
+        if saved.is_ok() && updates.has_end() {
+            ended.push(handle);
+            ends.push((file, document));
+        } else if saved.is_err() || checkpoint::overwrite(&file, &document, SECTOR_BYTES) {
+            results.push((handle, saved));
+        } else {
+            // After a power cut the task no longer runs, so LOST follows in any case.
+            results.push((handle, checkpoint::save_volatile(&file, &document)));
+        }
     }
-    let (file, document) = (dir.join(UPDATES_FILE), updates.without_long_payloads());
-    if updates.has_end() {
-        checkpoint::save(&file, &document)
-    } else if checkpoint::overwrite(&file, &document, SECTOR_BYTES) {
-        Ok(())
-    } else {
-        // After a power cut the task no longer runs, so LOST follows in any case.
-        checkpoint::save_volatile(&file, &document)
-    }
+    results.extend(ended.into_iter().zip(durable.save_all(&ends)));
+    results
 }
 
 /// Adds what an earlier agent stored of a task. Damaged documents are set aside.

@@ -57,13 +57,14 @@ impl TaskManager {
             };
             answers.extend(prepared.err().map(|update| Input::NotLaunched(handle, update.into())));
         }
-        let containerizer = self.containerizer.clone();
-        let started = at_once(&mut launching, |Launching { spec, mesos, .. }| {
+        let containerizer = &self.containerizer;
+        let prepared = at_once(&mut launching, |Launching { spec, mesos, .. }| {
             let infos =
                 [(INFO_FILE, &*mesos.executor_info), (FRAMEWORK_FILE, &mesos.framework_info)];
             let count = if mesos.executor_info.is_empty() { 0 } else { infos.len() };
-            containerizer.launch_with(spec, &infos[..count])
+            containerizer.prepare(spec, &infos[..count])
         });
+        let started = containerizer.start_all(prepared);
         for (Launching { handle, .. }, started) in launching.into_iter().zip(started) {
             answers.push(match started {
                 Ok(container) => Input::Launched(handle, self.enter(handle, container)),

@@ -5,16 +5,15 @@ use crate::containers::destroy_volume;
 use headroom_proto::v1 as wire;
 use tracing::{error, info};
 
-/// The documents of this many containers are deleted even while further tasks end.
-const MAX_FORGOTTEN: usize = 2_000;
+/// After so many ticks, documents are deleted even while further tasks end.
+const MAX_REMOVAL_WAITS: u32 = 5;
 
 impl TaskManager {
     /// Deleting waits for a tick in which no task was forgotten: it would slow down a burst of launches.
     pub(super) fn remove_forgotten(&mut self) {
-        let [now, before] = self.forgotten;
-        self.forgotten = [now; 2];
-        if now > 0 && now == before || now >= MAX_FORGOTTEN {
-            self.forgotten = [0; 2];
+        if std::mem::take(&mut self.has_forgotten) && self.removal_waits < MAX_REMOVAL_WAITS {
+            self.removal_waits += 1;
+        } else if std::mem::take(&mut self.removal_waits) > 0 {
             self.remover.wake();
         }
     }

@@ -1,10 +1,7 @@
 //! Messages about tasks, on their way to the allocator.
 
 use super::{TaskManager, documents};
-use crate::{
-    containers::{Container, docker::Network},
-    order,
-};
+use crate::containers::{Container, docker::Network};
 use headroom_core::resources::MIB;
 use headroom_core::tasks::TaskState;
 use headroom_node::{
@@ -131,7 +128,7 @@ pub(super) fn status_out(update: &StatusUpdate, task: &str, uuid: Vec<u8>) -> wi
         timestamp_ms: update.timestamp_ms,
         mesos: update.executor_status.clone(),
         healthy: update.healthy,
-        check: update.check.map(order::found),
+        check: update.check.map(headroom_daemon::wire::result_out),
         container: None,
     }
 }

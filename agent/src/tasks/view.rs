@@ -4,7 +4,7 @@ use super::{TaskManager, reporting::status_out};
 use crate::{
     cgroup::{Class, ContainerCgroup},
     containers::{Command, Container},
-    order, reserved,
+    order,
 };
 use headroom_core::tasks::TaskState;
 use headroom_node::task::{Place, Task};
@@ -137,7 +137,7 @@ fn of(task: &Task, container: &Container) -> TaskView {
         user: spec.user.clone(),
         command: spec.command.clone(),
         resources: order::resources(&task.order),
-        reserved: reserved::told(&task.order.reserved),
+        reserved: headroom_daemon::wire::parts_out(&task.order.reserved),
         limit_cpus: spec.limit_cpus,
         limit_memory_bytes: spec.memory_bytes,
         state: task.state,

@@ -5,14 +5,13 @@ use axum::{
     http::{HeaderName, StatusCode, header, request::Parts},
     response::{IntoResponse, Response},
 };
+use headroom_daemon::mesos::is_callback;
 use serde::{Deserialize, Serialize};
 use std::convert::Infallible;
 
 const JSON: &str = "application/json";
 const SCRIPT: &str = "text/javascript";
 const TEXT: &str = "text/plain; charset=utf-8";
-/// Maximum length of a JSONP function name, in bytes.
-const MAX_CALLBACK_BYTES: usize = 128;
 /// Keeps browsers from interpreting a task's output as HTML.
 const NO_SNIFF: (HeaderName, &str) = (header::X_CONTENT_TYPE_OPTIONS, "nosniff");
 
@@ -63,12 +62,6 @@ impl<S: Send + Sync> FromRequestParts<S> for Jsonp {
 pub(super) fn plain(status: StatusCode, line: &str) -> Response {
     let text = if line.is_empty() { String::new() } else { format!("{line}\n") };
     (status, [(header::CONTENT_TYPE, TEXT), NO_SNIFF], text).into_response()
-}
-
-/// Accepts names such as `angular.callbacks._0`. Anything else could inject a script.
-fn is_callback(name: &str) -> bool {
-    let fits = |byte: u8| byte.is_ascii_alphanumeric() || b"_$.[]".contains(&byte);
-    !name.is_empty() && name.len() <= MAX_CALLBACK_BYTES && name.bytes().all(fits)
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@ use axum::{
     body::Body,
     extract::{Extension, Query, State},
     http::{StatusCode, header},
-    response::{IntoResponse as _, Response},
+    response::{IntoResponse, Response},
     routing::any,
 };
 use headroom_core::authorize::Principal;
@@ -48,6 +48,13 @@ struct Asked {
     jsonp: Option<String>,
 }
 
+impl Asked {
+    fn path(&self) -> Result<String, SandboxError> {
+        let path = self.path.clone().filter(|path| !path.is_empty());
+        path.ok_or_else(|| SandboxError::Invalid(NO_PATH.to_owned()))
+    }
+}
+
 #[derive(Serialize)]
 struct Piece {
     data: String,
@@ -58,10 +65,8 @@ async fn browse(
     State(layout): State<Layout>,
     Extension(principal): Extension<Principal>,
     Query(asked): Query<Asked>,
-) -> Response {
-    let Some(path) = asked.path.filter(|path| !path.is_empty()) else {
-        return answer::plain(StatusCode::BAD_REQUEST, NO_PATH);
-    };
+) -> Result<Response, SandboxError> {
+    let path = asked.path()?;
     let listed = off_thread(move || {
         let entries = SandboxPath::find(&layout, &path, &principal)?.entries()?;
         let mut names = Names::default();
@@ -70,27 +75,19 @@ async fn browse(
             |(name, found): (String, FileStat)| names.info(format!("{above}/{name}"), &found);
         Ok(entries.into_iter().map(info).collect::<Vec<_>>())
     });
-    match listed.await {
-        Ok(listing) => answer::json(&listing, asked.jsonp.as_deref()),
-        Err(refused) => refused,
-    }
+    Ok(answer::json(&listed.await?, asked.jsonp.as_deref()))
 }
 
 async fn read(
     State(layout): State<Layout>,
     Extension(principal): Extension<Principal>,
     Query(asked): Query<Asked>,
-) -> Response {
-    let Some(path) = asked.path.filter(|path| !path.is_empty()) else {
-        return answer::plain(StatusCode::BAD_REQUEST, NO_PATH);
+) -> Result<Response, SandboxError> {
+    let path = asked.path()?;
+    let number = |name, text: &Option<String>| {
+        parse_number(name, text.as_deref().map(str::trim)).map_err(SandboxError::Invalid)
     };
-    let (offset, length) = match (
-        parse_number("offset", asked.offset.as_deref().map(str::trim)),
-        parse_number("length", asked.length.as_deref().map(str::trim)),
-    ) {
-        (Ok(offset), Ok(length)) => (offset, length),
-        (Err(wrong), _) | (_, Err(wrong)) => return answer::plain(StatusCode::BAD_REQUEST, &wrong),
-    };
+    let (offset, length) = (number("offset", &asked.offset)?, number("length", &asked.length)?);
     let piece = off_thread(move || {
         let (file, size) = SandboxPath::find(&layout, &path, &principal)?.file("read")?;
         // Nothing said, or -1: how long is it?
@@ -100,34 +97,26 @@ async fn read(
             .map_err(|fault| SandboxError::Invalid(format!("Failed to read '{path}': {fault}.")))?;
         Ok(Piece { data: text_chunk(data, offset, size), offset })
     });
-    match piece.await {
-        Ok(piece) => answer::json(&piece, asked.jsonp.as_deref()),
-        Err(refused) => refused,
-    }
+    Ok(answer::json(&piece.await?, asked.jsonp.as_deref()))
 }
 
 async fn download(
     State(layout): State<Layout>,
     Extension(principal): Extension<Principal>,
     Query(asked): Query<Asked>,
-) -> Response {
-    let Some(path) = asked.path.filter(|path| !path.is_empty()) else {
-        return answer::plain(StatusCode::BAD_REQUEST, NO_PATH);
-    };
+) -> Result<Response, SandboxError> {
+    let path = asked.path()?;
     let name = path.trim_end_matches('/').rsplit('/').next().unwrap_or_default().to_owned();
     let opened =
         off_thread(move || SandboxPath::find(&layout, &path, &principal)?.file("download"));
-    let (file, size) = match opened.await {
-        Ok(opened) => opened,
-        Err(refused) => return refused,
-    };
+    let (file, size) = opened.await?;
     let headers = [
         (header::CONTENT_TYPE, media_type(&name).to_owned()),
         (header::CONTENT_LENGTH, size.to_string()),
         (header::CONTENT_DISPOSITION, format!("attachment; filename={}", header_safe_name(&name))),
         (header::X_CONTENT_TYPE_OPTIONS, "nosniff".to_owned()),
     ];
-    (headers, Body::from_stream(pieces(file, size))).into_response()
+    Ok((headers, Body::from_stream(pieces(file, size))).into_response())
 }
 
 /// The file in pieces, read as the other side takes them.
@@ -149,20 +138,19 @@ fn pieces(file: File, size: u64) -> ReceiverStream<io::Result<Vec<u8>>> {
 /// Runs what waits for the disk where it holds up nobody, and makes answers of what goes wrong.
 async fn off_thread<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, SandboxError> + Send + 'static,
-) -> Result<T, Response> {
-    let done = spawn_blocking(work).await;
-    match done {
-        Ok(Ok(done)) => Ok(done),
-        Ok(Err(fault)) => {
-            let status = match &fault {
-                SandboxError::NotFound => StatusCode::NOT_FOUND,
-                SandboxError::Denied(_) => StatusCode::FORBIDDEN,
-                SandboxError::Invalid(_) => StatusCode::BAD_REQUEST,
-                SandboxError::System { .. } => StatusCode::INTERNAL_SERVER_ERROR,
-            };
-            Err(answer::plain(status, &fault.to_string()))
-        }
-        Err(_) => Err(answer::plain(StatusCode::INTERNAL_SERVER_ERROR, "The agent stops.")),
+) -> Result<T, SandboxError> {
+    spawn_blocking(work).await.unwrap_or(Err(SandboxError::Stopping))
+}
+
+impl IntoResponse for SandboxError {
+    fn into_response(self) -> Response {
+        let status = match &self {
+            Self::NotFound => StatusCode::NOT_FOUND,
+            Self::Denied(_) => StatusCode::FORBIDDEN,
+            Self::Invalid(_) => StatusCode::BAD_REQUEST,
+            Self::System { .. } | Self::Stopping => StatusCode::INTERNAL_SERVER_ERROR,
+        };
+        answer::plain(status, &self.to_string())
     }
 }
 

@@ -28,6 +28,8 @@ pub(super) enum SandboxError {
     /// No sandbox, or nothing of that name in it.
     #[error("")]
     NotFound,
+    #[error("The agent stops.")]
+    Stopping,
     /// It leads out of the sandbox, or can't be read as asked.
     #[error("{0}")]
     Invalid(String),

@@ -98,7 +98,7 @@ impl Statistics {
 
 /// Returns `None` if the task has no cgroup.
 fn of_task(task: &TaskView) -> Option<Statistics> {
-    let group = task.cgroup.as_ref()?.group();
+    let group = task.cgroup.as_deref()?;
     let mut statistics =
         Statistics { timestamp: since_1970().as_secs_f64(), ..Statistics::default() };
     statistics.add("cpus_soft_limit", Some(task.resources.cpus));

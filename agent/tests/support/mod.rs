@@ -86,8 +86,8 @@ impl Bench {
 impl Drop for Bench {
     fn drop(&mut self) {
         for slice in [self.tree.guaranteed(), self.tree.revocable()] {
-            let _ = slice.group().thaw();
-            let _ = slice.group().kill_all(Duration::from_secs(5));
+            let _ = slice.thaw();
+            let _ = slice.kill_all(Duration::from_secs(5));
         }
         self.containers.stop();
         wait(|| self.tree.supervisors().procs().is_ok_and(|pids| pids.is_empty()));

@@ -10,6 +10,8 @@ use headroom_core::{
 use headroom_proto::v1;
 use std::fmt::Display;
 
+pub(crate) use headroom_daemon::wire::{amounts_out, resources_out, thousandths, usage_out};
+
 pub(crate) fn resources_in(
     field: impl Display,
     given: Option<&v1::Resources>,
@@ -30,20 +32,6 @@ pub(crate) fn resources_in(
     Ok(Resources { amounts, ports })
 }
 
-pub(crate) fn resources_out(resources: &Resources) -> v1::Resources {
-    let ports = resources.ports.ranges().iter();
-    v1::Resources {
-        ports: ports
-            .map(|(first, last)| v1::PortRange { first: (*first).into(), last: (*last).into() })
-            .collect(),
-        ..amounts_out(resources.amounts)
-    }
-}
-
-pub(crate) fn amounts_out(amounts: Amounts) -> v1::Resources {
-    v1::Resources::of(amounts.units())
-}
-
 pub(crate) fn usage_in(field: impl Display, given: Option<&v1::Usage>) -> Result<Usage, Wrong> {
     let Some(given) = given else { return Ok(Usage::default()) };
     let amounts = cpus_and_memory(given.cpus, given.memory_mib);
@@ -61,13 +49,6 @@ pub(crate) fn cpus_and_memory(
 ) -> Result<Amounts, AmountError> {
     let (cpus, memory_mib) = (cpus.unwrap_or(0.0), memory_mib.unwrap_or(0.0));
     Amounts::from_units(v1::Resources { cpus, memory_mib, ..Default::default() }.amounts())
-}
-
-pub(crate) fn usage_out(usage: Usage) -> v1::Usage {
-    v1::Usage {
-        cpus: usage.cpus_milli.map(thousandths),
-        memory_mib: usage.memory_milli_mib.map(thousandths),
-    }
 }
 
 /// A role's quota; none if the message has neither guarantee nor limit.
@@ -91,8 +72,4 @@ pub(crate) fn quota_in(
 /// A limit in its wire form; none if there is no limit.
 pub(crate) fn limit_out(limit: Amounts) -> Option<v1::Limit> {
     (limit != UNLIMITED).then(|| v1::Limit::of(limit_units(limit)))
-}
-
-pub(crate) fn thousandths(value: u64) -> f64 {
-    value as f64 / 1_000.0
 }

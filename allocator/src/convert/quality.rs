@@ -1,9 +1,11 @@
 //! Converts the accuracy of an agent's recent forecasts, and the peak that they rest on.
 
-use super::{Wrong, at_most, cut, measured, millis, wrong};
+use super::{Wrong, at_most, cut, measured, wrong};
 use headroom_core::forecast::{Accuracy, DayPeak, Quality, Resource};
 use headroom_proto::v1;
 use std::time::Duration;
+
+pub(crate) use headroom_daemon::wire::{day_peak_out, quality_out};
 
 /// Maximum number of entries, one for each resource and horizon.
 const MAX_QUALITIES: usize = 16;
@@ -50,27 +52,6 @@ fn accuracy_in(given: &v1::ForecastQuality) -> Result<Option<Accuracy>, Wrong> {
     Ok(Some(Accuracy { forecasts, violation_rate, severity, savings, held_per_used }))
 }
 
-pub(crate) fn quality_out(of: &Quality) -> v1::ForecastQuality {
-    let resource = match of.resource {
-        Resource::Cpus => v1::ForecastResource::Cpus,
-        Resource::Memory => v1::ForecastResource::Memory,
-    };
-    let accuracy = of.accuracy.as_ref();
-    v1::ForecastQuality {
-        resource: resource.into(),
-        horizon_ms: millis(of.horizon),
-        peak: of.peak.map(super::amounts::thousandths),
-        target: of.target,
-        calibrated: of.calibrated,
-        forecasts: accuracy.map(|accuracy| accuracy.forecasts),
-        violation_rate: accuracy.map(|accuracy| accuracy.violation_rate),
-        severity: accuracy.map(|accuracy| accuracy.severity),
-        savings: accuracy.map(|accuracy| accuracy.savings),
-        held_per_used: accuracy.and_then(|accuracy| accuracy.held_per_used),
-        reason: of.reason.clone(),
-    }
-}
-
 pub(crate) fn day_peak_in(given: v1::DayPeak) -> Result<DayPeak, Wrong> {
     let field = "report.node.cpu_day_peak";
     let milli = |cpus| Ok(measured(field, Some(cpus))?.unwrap_or_default() * 1e3);
@@ -80,15 +61,6 @@ pub(crate) fn day_peak_in(given: v1::DayPeak) -> Result<DayPeak, Wrong> {
         age: Duration::from_millis(given.age_ms),
         fades_in: Duration::from_millis(given.fades_in_ms),
     })
-}
-
-pub(crate) fn day_peak_out(of: DayPeak) -> v1::DayPeak {
-    v1::DayPeak {
-        cpus: of.peak / 1e3,
-        system_cpus: of.system / 1e3,
-        age_ms: millis(of.age),
-        fades_in_ms: millis(of.fades_in),
-    }
 }
 
 #[cfg(test)]

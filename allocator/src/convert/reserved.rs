@@ -14,6 +14,8 @@ use headroom_core::{
 use headroom_proto::v1;
 use std::fmt::Display;
 
+pub(crate) use headroom_daemon::wire::parts_out;
+
 pub(crate) fn parts_in(field: impl Display, given: Vec<v1::Reserved>) -> Result<Parts, Wrong> {
     at_most(&field, given.len(), MAX_PARTS)?;
     let parts = given.into_iter().enumerate().map(|(at, part)| {
@@ -43,31 +45,6 @@ fn reservation_in(field: &str, given: v1::Reservation) -> Result<Reservation, Wr
         principal: plain(field, given.principal, MAX_NAME_BYTES)?,
         labels: given.labels.into_iter().map(|label| (label.key, label.value)).collect(),
     })
-}
-
-pub(crate) fn parts_out(parts: &Parts) -> Vec<v1::Reserved> {
-    let reserved = parts.iter().map(|(tag, resources)| v1::Reserved {
-        resources: Some(amounts::resources_out(resources)),
-        reservations: tag.stack.iter().map(reservation_out).collect(),
-        volume: tag.volume.as_ref().map(|volume| v1::Volume {
-            id: volume.id.clone(),
-            container_path: volume.container_path.clone(),
-            principal: volume.principal.clone(),
-        }),
-    });
-    reserved.collect()
-}
-
-fn reservation_out(reservation: &Reservation) -> v1::Reservation {
-    let labels = reservation.labels.iter();
-    v1::Reservation {
-        role: reservation.role.clone(),
-        fixed: reservation.kind == Kind::Static,
-        principal: reservation.principal.clone(),
-        labels: labels
-            .map(|(key, value)| v1::Label { key: key.clone(), value: value.clone() })
-            .collect(),
-    }
 }
 
 pub(crate) fn operation_in(

@@ -5,7 +5,7 @@ use axum::{
     http::{HeaderMap, StatusCode, header},
     response::{IntoResponse as _, Response},
 };
-use headroom_proto::mesos::{format::ContentTypeError, json::Kind};
+use headroom_proto::mesos::json::Kind;
 use prost::{Message, Name};
 
 pub(crate) use headroom_proto::mesos::format::Format;
@@ -32,16 +32,7 @@ pub(crate) fn read<M: Message + Name + Default + Kind<Value = M>>(
     headers: &HeaderMap,
     body: &Bytes,
 ) -> Result<M, Box<Response>> {
-    // A header that is no text names no format either.
-    let named = headers.get(header::CONTENT_TYPE).map(|value| value.to_str().unwrap_or_default());
-    let format = Format::from_content_type(named).map_err(|problem| {
-        let code = match problem {
-            ContentTypeError::Missing => StatusCode::BAD_REQUEST,
-            ContentTypeError::Unsupported(_) => StatusCode::UNSUPPORTED_MEDIA_TYPE,
-        };
-        refuse(code, problem.to_string())
-    })?;
-    format.read(body).map_err(|problem| refuse(StatusCode::BAD_REQUEST, problem))
+    headroom_daemon::mesos::read(headers, body).map_err(|(code, why)| refuse(code, why))
 }
 
 /// The format that answers are wanted in.

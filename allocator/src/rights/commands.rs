@@ -49,7 +49,7 @@ pub(super) fn reserved(operation: &Operation) -> Vec<(Act, Object<'_>)> {
 }
 
 fn all(act: Act, parts: &Parts, object: fn(&Tag) -> &str) -> Vec<(Act, Object<'_>)> {
-    let all: Vec<_> = parts.iter().map(|(tag, _)| (act, Object::One(object(tag)))).collect();
+    let all: Vec<_> = parts.keys().map(|tag| (act, Object::One(object(tag)))).collect();
     // Nothing that is named is no right for something.
     if all.is_empty() { vec![(act, Object::All)] } else { all }
 }

@@ -44,7 +44,7 @@ fn are_of(
     parts: &Parts,
     maker: impl Fn(&Tag) -> Option<(&str, &'static str)>,
 ) -> Result<(), Denied> {
-    let mut others = parts.iter().filter_map(|(tag, _)| maker(tag)).filter(|(by, _)| *by != name);
+    let mut others = parts.keys().filter_map(maker).filter(|(by, _)| *by != name);
     others.next().map_or(Ok(()), |(owner, thing)| {
         let owner = if owner.is_empty() { "nobody" } else { owner };
         let (name, thing, owner) = (name.to_owned(), thing.to_owned(), owner.to_owned());

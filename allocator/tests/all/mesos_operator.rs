@@ -9,8 +9,7 @@ use crate::support::{
 };
 use headroom_proto::{
     mesos::{
-        json,
-        recordio::Decoder,
+        json, recordio,
         v1::{
             TaskState,
             master::{Call, Event, Response, call, call::Type, event},
@@ -284,7 +283,6 @@ async fn resources_can_be_reserved_and_made_volumes() {
 struct Events {
     stream: TcpStream,
     chunks: Vec<u8>,
-    decoder: Decoder,
 }
 
 impl Events {
@@ -298,7 +296,7 @@ impl Events {
         let head = String::from_utf8(head).unwrap().to_ascii_lowercase();
         assert!(head.starts_with("http/1.1 200") && head.contains("chunked"), "{head}");
         assert!(head.contains("content-type: application/json\r\n"), "{head}");
-        Self { stream, chunks: Vec::new(), decoder: Decoder::new(1 << 20) }
+        Self { stream, chunks: Vec::new() }
     }
 
     /// None: the stream has broken off.
@@ -322,9 +320,8 @@ impl Events {
     /// Reads the next event, which is one chunk.
     async fn next(&mut self) -> Event {
         self.next_chunk().await.expect("the stream broke off");
-        self.decoder.push(&self.chunks);
-        let record = self.decoder.next_record().unwrap().expect("a chunk is a record");
-        assert_eq!(self.decoder.next_record(), Ok(None));
+        let record = recordio::take(&mut self.chunks).expect("a chunk is a record");
+        assert_eq!(self.chunks, b"");
         json::from_slice(&record).unwrap()
     }
 

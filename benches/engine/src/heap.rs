@@ -1,38 +1,49 @@
-//! Counts the allocated bytes, so that the memory of the core's state is measured, not estimated.
+//! The allocator daemon's heap. It can count its bytes, so that the memory of the core's state is measured, not
+//! estimated.
 
+use mimalloc::MiMalloc;
 use std::{
-    alloc::{GlobalAlloc, Layout, System},
-    sync::atomic::{AtomicUsize, Ordering},
+    alloc::{GlobalAlloc, Layout},
+    sync::atomic::{AtomicBool, AtomicIsize, Ordering},
 };
 
-static NOW: AtomicUsize = AtomicUsize::new(0);
+static COUNTS: AtomicBool = AtomicBool::new(false);
+static GROWTH: AtomicIsize = AtomicIsize::new(0);
 
-/// The system's allocator with a count of the allocated bytes.
 pub(crate) struct Counted;
 
-/// Number of allocated bytes, without the system allocator's own overhead.
-pub(crate) fn bytes() -> usize {
-    NOW.load(Ordering::Relaxed)
+/// By how many bytes the heap grows during `work`, without its own overhead. Nothing is counted at other times:
+/// that would slow down what is timed.
+pub(crate) fn growth<R>(work: impl FnOnce() -> R) -> (R, f64) {
+    COUNTS.store(true, Ordering::Relaxed);
+    let result = work();
+    COUNTS.store(false, Ordering::Relaxed);
+    (result, GROWTH.swap(0, Ordering::Relaxed).max(0) as f64)
 }
 
-// SAFETY: every call goes to the system's allocator unchanged.
+fn count(more: usize, less: usize) {
+    if COUNTS.load(Ordering::Relaxed) {
+        GROWTH.fetch_add(more.cast_signed() - less.cast_signed(), Ordering::Relaxed);
+    }
+}
+
+// SAFETY: every call goes to mimalloc unchanged.
 unsafe impl GlobalAlloc for Counted {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        NOW.fetch_add(layout.size(), Ordering::Relaxed);
+        count(layout.size(), 0);
         // SAFETY: the caller keeps `alloc`'s contract.
-        unsafe { System.alloc(layout) }
+        unsafe { MiMalloc.alloc(layout) }
     }
 
     unsafe fn dealloc(&self, at: *mut u8, layout: Layout) {
-        NOW.fetch_sub(layout.size(), Ordering::Relaxed);
+        count(0, layout.size());
         // SAFETY: `at` came from `alloc` above, with this layout.
-        unsafe { System.dealloc(at, layout) }
+        unsafe { MiMalloc.dealloc(at, layout) }
     }
 
     unsafe fn realloc(&self, at: *mut u8, layout: Layout, size: usize) -> *mut u8 {
-        NOW.fetch_add(size, Ordering::Relaxed);
-        NOW.fetch_sub(layout.size(), Ordering::Relaxed);
+        count(size, layout.size());
         // SAFETY: `at` came from `alloc` above, with this layout.
-        unsafe { System.realloc(at, layout, size) }
+        unsafe { MiMalloc.realloc(at, layout, size) }
     }
 }

@@ -36,12 +36,9 @@ pub(crate) fn measure(shape: Shape, figures: &mut Figures) -> Result<(), Fault> 
     for caller in cluster.callers.clone() {
         cluster.decide(Command::Revive(caller, Vec::new()))?;
     }
-    let before = heap::bytes();
-    cluster.offer()?;
-    cluster.out.clear();
-    cluster.effects = Vec::new();
-    let an_offer = (heap::bytes().saturating_sub(before)) as f64 / shape.agents as f64;
-    figures.add("an offer", shape, an_offer, "bytes");
+    let (offered, bytes) = heap::growth(|| cluster.offer());
+    offered?;
+    figures.add("an offer", shape, bytes / shape.agents as f64, "bytes");
     Ok(())
 }
 
@@ -52,10 +49,10 @@ fn growth_per_agent(
     mut change: impl FnMut(&mut Cluster, usize) -> Result<Took, Fault>,
 ) -> Result<f64, Fault> {
     cluster.effects = Vec::new();
-    let before = heap::bytes();
-    for at in 0..shape.agents {
-        change(cluster, at)?;
-    }
-    cluster.effects = Vec::new();
-    Ok((heap::bytes() - before) as f64 / shape.agents as f64)
+    let (changed, bytes) = heap::growth(|| {
+        let changed = (0..shape.agents).try_for_each(|at| change(cluster, at).map(drop));
+        cluster.effects = Vec::new();
+        changed
+    });
+    changed.map(|()| bytes / shape.agents as f64)
 }

@@ -21,7 +21,7 @@ const INTERVAL_MS: u64 = 30_000;
 const LONGEST_INTERVAL_MS: u64 = 5_000;
 const FIRST_CHECK_MS: u64 = 1_000;
 
-/// As Docker has it: so many failed checks make a container unhealthy.
+/// Number of failed checks that make a container unhealthy (Docker's default).
 const RETRIES: u32 = 3;
 /// The least time that a new version has to find a place and to get well.
 const LEAST_PATIENCE_MS: u64 = 10_000;
@@ -178,7 +178,7 @@ fn command(service: &Service) -> Command {
     Command { argv, environment, ..Command::default() }
 }
 
-/// What the file reserves. A limit alone is no promise to use so much.
+/// The resources that the file reserves. A limit alone reserves nothing.
 fn resources(service: &Service) -> Resources {
     let (asked, limits) = (&service.requests, &service.limits);
     let cpus = |milli: u64| milli as f64 / 1e3;

@@ -43,8 +43,8 @@ impl SlotSet {
         if was {
             self.words[slot / BITS] &= !(1 << (slot % BITS));
             self.len -= 1;
-            while self.len > 0 && self.words[self.first as usize] == 0 {
-                self.first += 1;
+            if self.len > 0 && self.words[self.first as usize] == 0 {
+                self.first = self.next_word(self.first as usize).unwrap_or(0) as u32;
             }
         }
         was
@@ -110,20 +110,34 @@ impl SlotSet {
             return None;
         }
         let from = from.max(self.first as usize * BITS);
-        let first = from / BITS;
-        let mut word = self.words.get(first)? & (u64::MAX << (from % BITS));
-        let mut at = first;
-        while word == 0 {
-            at += 1;
-            word = *self.words.get(at)?;
-        }
+        let (at, word) = match self.words.get(from / BITS)? & (u64::MAX << (from % BITS)) {
+            0 => self.next_word(from / BITS).map(|at| (at, self.words[at]))?,
+            word => (from / BITS, word),
+        };
         Some(at * BITS + word.trailing_zeros() as usize)
+    }
+
+    /// The first word with a slot after the word `last`. Empty words are passed eight at a time.
+    fn next_word(&self, last: usize) -> Option<usize> {
+        let (eights, _) = self.words[last + 1..].as_chunks::<8>();
+        let is_empty = |eight: &&[u64; 8]| eight.iter().fold(0, |any, word| any | word) == 0;
+        let from = last + 1 + 8 * eights.iter().take_while(is_empty).count();
+        Some(from + self.words[from..].iter().position(|word| *word != 0)?)
     }
 
     /// All slots in ascending order.
     pub fn iter(&self) -> impl Iterator<Item = usize> + '_ {
-        let words = self.words.iter().enumerate().skip(self.first as usize);
-        words.flat_map(|(at, word)| bits(at, *word)).take(self.len())
+        let mut at = self.first as usize;
+        let mut word = self.words.get(at).copied().unwrap_or(0);
+        (0..self.len).map_while(move |_| {
+            if word == 0 {
+                at = self.next_word(at)?;
+                word = self.words[at];
+            }
+            let bit = word.trailing_zeros() as usize;
+            word &= word - 1;
+            Some(at * BITS + bit)
+        })
     }
 
     /// The slots in `self` or `or` that are not in `without`, in ascending order.
@@ -173,9 +187,9 @@ mod tests {
     proptest! {
         #[test]
         fn agrees_with_an_ordered_set(
-            changes in prop::collection::vec((0usize..300, any::<bool>()), 0..200),
+            changes in prop::collection::vec((prop_oneof![0usize..100, 0usize..9_000], any::<bool>()), 0..200),
             other in prop::collection::btree_set(0usize..400, 0..50),
-            from in 0usize..400,
+            from in 0usize..10_000,
         ) {
             let (mut set, mut plain) = (SlotSet::default(), BTreeSet::new());
             for (slot, is_in) in changes {

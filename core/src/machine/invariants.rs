@@ -100,8 +100,8 @@ impl Machine {
             let named = framework.info.roles.iter().filter_map(|name| roles.find(name));
             let named: BTreeSet<_> = named.collect();
             let sits = |role: &RoleSlot| {
-                let seat = framework.seats.get(role).and_then(|slot| self.state.seats.at(*slot));
-                seat.is_some_and(|seat| (seat.framework, seat.role) == (framework.id, *role))
+                let mut seats = self.state.seats.of(framework);
+                seats.any(|seat| (seat.framework, seat.role) == (framework.id, *role))
                     && roles.get(*role).frameworks.contains(&framework.id)
             };
             if named.len() != framework.seats.len() || !named.iter().all(sits) {

@@ -24,9 +24,9 @@ use std::{
 impl Machine {
     /// Checks the inverse offers of an agent at the end of this command.
     pub(crate) fn check_inverse_offers(&mut self, id: AgentId) {
-        let known =
-            self.state.agents.get(id).filter(|_| !self.state.maintenance.windows().is_empty());
-        if known.is_some_and(|agent| agent.node.unavailability.is_some()) {
+        if !self.state.maintenance.windows().is_empty()
+            && self.state.agents.get(id).is_some_and(|agent| agent.node.unavailability.is_some())
+        {
             self.inverse_offer_check.insert(id);
         }
     }

@@ -70,16 +70,14 @@ impl Machine {
     /// What the agent keeps after the operations, and what the offers have then: first the promised
     /// ones, then the lent ones. Changes nothing.
     fn operate(
-        &mut self,
+        &self,
         caller: Caller,
         offers: &[OfferId],
         actions: &AcceptActions,
     ) -> Result<(Parts, Few<OfferedResources>), Refusal> {
         if !actions.operations.is_empty() {
-            if self.postponed.is_some() {
-                return Err(Refusal::RegistryReadOnly);
-            }
-            self.check_operation_ids(caller, &actions.operation_ids)?;
+            self.check_writable()?;
+            self.check_operation_ids(caller.framework, &actions.operation_ids)?;
         }
         let there = offers.iter().filter_map(|id| self.state.offers.get(*id));
         let (lent, promised): (Few<_>, Few<_>) = there.partition(|offer| offer.revocable);

@@ -34,11 +34,11 @@ fn status(
 impl Machine {
     /// Refuses ids that could not be told apart.
     pub(crate) fn check_operation_ids(
-        &mut self,
-        caller: Caller,
+        &self,
+        id: FrameworkId,
         operation_ids: &[OperationId],
     ) -> Result<(), Refusal> {
-        let framework = self.caller(caller)?;
+        let framework = self.state.frameworks.get(&id).ok_or(Refusal::UnknownFramework(id))?;
         let mut seen = BTreeSet::new();
         for OperationId { id, .. } in operation_ids {
             if !seen.insert(id) || framework.operations.contains_key(id) {

@@ -70,8 +70,8 @@ impl Machine {
         }
     }
 
-    /// A part of each cache line that offers of these agents look at. A processor looks only so many
-    /// instructions ahead, so each loop is short and waits for nothing that it reads itself.
+    /// Touches each cache line that offers of these agents need. A processor's lookahead is limited, so
+    /// each loop is short and does not depend on its own reads.
     fn read(&self, slots: &[usize]) -> u64 {
         let agents = || slots.iter().filter_map(|slot| self.state.agents.at(*slot));
         let last = slots.iter().filter_map(|slot| self.state.offers.kept(*slot));

@@ -62,7 +62,7 @@ impl Machine {
     /// The slots of a framework's seats.
     pub(crate) fn seats_of(&self, id: FrameworkId) -> SmallVec<[SeatSlot; 4]> {
         let framework = self.state.frameworks.get(&id);
-        framework.map(|framework| framework.seats.values().copied().collect()).unwrap_or_default()
+        framework.map(|framework| SmallVec::from_slice(&framework.seats)).unwrap_or_default()
     }
 
     /// Where a framework sits in a role, if it does.
@@ -87,15 +87,17 @@ impl Machine {
         let seat = self.state.seats.insert(seat);
         self.state.roles.get_mut(role).frameworks.insert(id);
         if let Some(framework) = self.state.frameworks.at_mut(slot) {
-            framework.seats.insert(role, seat);
+            framework.seats.push(seat);
+            framework.seats.sort_by_key(|slot| self.state.seats.at(*slot).map(|seat| seat.role));
         }
     }
 
     /// Takes a seat away: nothing may be left in its slot, which will be another's. Its offers are
     /// gone already; what tasks hold still counts for the role.
     pub(crate) fn give_up_seat(&mut self, id: FrameworkId, role: RoleSlot) {
+        let Some(slot) = self.seat_in(id, role) else { return };
         let Some(framework) = self.state.frameworks.get_mut(&id) else { return };
-        let Some(slot) = framework.seats.remove(&role) else { return };
+        framework.seats.retain(|other| *other != slot);
         self.clear_filters(slot);
         self.forget_hunger(slot);
         if self.state.seats.silence.is_crowded() {
@@ -117,8 +119,8 @@ impl Machine {
 
     /// Gives a framework new seats in all of `roles`.
     pub(crate) fn seat_anew(&mut self, id: FrameworkId, roles: &[RoleSlot], suppressed: &[String]) {
-        let framework = self.state.frameworks.get(&id);
-        let before: Vec<_> = framework.into_iter().flat_map(|f| f.seats.keys().copied()).collect();
+        let seats = self.seats_of(id).into_iter().filter_map(|slot| self.state.seats.at(slot));
+        let before: Vec<_> = seats.map(|seat| seat.role).collect();
         before.into_iter().for_each(|role| self.give_up_seat(id, role));
         roles.iter().for_each(|role| self.take_seat(id, *role));
         self.set_suppressed(id, suppressed);
@@ -241,7 +243,8 @@ impl State {
     pub fn held_by(&self, framework: &Framework) -> Amounts {
         let elsewhere = framework.launches().filter_map(|handle| {
             let task = self.tasks.by_handle.get(handle)?;
-            let counts = !task.state.is_terminal() && !framework.seats.contains_key(&task.role);
+            let counts =
+                !task.state.is_terminal() && self.seats.find(framework.id, task.role).is_none();
             counts.then_some(task.request.amounts)
         });
         let seated = self.seats.of(framework).map(|seat| seat.held);

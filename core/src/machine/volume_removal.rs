@@ -21,7 +21,7 @@ use std::collections::BTreeSet;
 pub const MAX_PENDING_REMOVALS: usize = 1_000;
 
 fn volumes(parts: &Parts) -> impl Iterator<Item = VolumeName> {
-    parts.iter().filter_map(|(tag, _)| {
+    parts.keys().filter_map(|tag| {
         let (role, id) = (tag.role()?.to_owned(), tag.volume.as_ref()?.id.clone());
         Some(VolumeName { role, id })
     })

@@ -47,6 +47,11 @@ impl Machine {
         Ok(Reply::Done)
     }
 
+    /// Refuses what needs a record. An ACCEPT asks for its operations alone: its launches may go on.
+    pub(crate) fn check_writable(&self) -> Result<(), Refusal> {
+        self.postponed.as_ref().map_or(Ok(()), |_| Err(Refusal::RegistryReadOnly))
+    }
+
     /// Whether the command can only be done with a record.
     pub(crate) fn needs_record(&self, command: &Command) -> bool {
         let frameworks = &self.state.frameworks;

@@ -12,6 +12,7 @@ use crate::{
     amounts::{resources::Amounts, slots::SlotSet, time::Time},
     model::slot::SeatSlot,
 };
+use smallvec::SmallVec;
 use std::{collections::VecDeque, time::Duration};
 
 /// Longer declines count as this long (Mesos: 365 days).
@@ -110,26 +111,21 @@ impl Filters {
     /// Ends those of a seat's filters that one more makes superfluous, or the first to end if they
     /// are too many; says whether the one more hides anything that they do not.
     fn make_room(&mut self, seat: SeatSlot, declined: Amounts, until: Time) -> bool {
+        let count = self.declined.iter().filter(|kept| kept.by.contains(seat.at())).count();
+        let own = self.ends.iter().copied().enumerate().filter(|(_, end)| end.seat == seat.0);
+        let own: SmallVec<[_; 4]> = own.take(count).collect();
         let amounts = |end: &End| self.declined[end.declined as usize].amounts;
-        let mut own = self.ends.iter().filter(|end| end.seat == seat.0);
-        if own.any(|end| declined.fits_in(amounts(end)) && until <= end.until) {
+        if own.iter().any(|(_, end)| declined.fits_in(amounts(end)) && until <= end.until) {
             return false;
         }
-        let (mut kept, all) = (0, &mut self.declined);
-        self.ends.retain(|end| {
-            let of = &mut all[end.declined as usize];
-            let goes = end.seat == seat.0 && of.amounts.fits_in(declined) && end.until <= until;
-            if goes {
-                of.by.remove(seat.at());
-            }
-            kept += usize::from(!goes && end.seat == seat.0);
-            !goes
-        });
-        if kept >= MAX_FILTERS_OF_A_SEAT {
-            let first = self.ends.iter().position(|end| end.seat == seat.0);
-            if let Some(first) = first.and_then(|at| self.ends.remove(at)) {
-                self.declined[first.declined as usize].by.remove(seat.at());
-            }
+        let covered = |(_, end): &&(_, End)| amounts(end).fits_in(declined) && end.until <= until;
+        let mut going: SmallVec<[_; 4]> = own.iter().filter(covered).collect();
+        if going.is_empty() && count >= MAX_FILTERS_OF_A_SEAT {
+            going.extend(own.first());
+        }
+        for (at, end) in going.into_iter().rev() {
+            self.ends.remove(*at);
+            self.declined[end.declined as usize].by.remove(seat.at());
         }
         true
     }

@@ -13,10 +13,11 @@ use crate::{
         feedback::Told,
         framework_info::FrameworkInfo,
         hello::HeldTask,
-        slot::{RoleSlot, SeatSlot},
+        slot::SeatSlot,
         tasks::{Task, TaskState, Tasks},
     },
 };
+use smallvec::SmallVec;
 use std::{collections::BTreeMap, sync::Arc};
 
 pub use crate::model::slot::FrameworkSlot;
@@ -27,25 +28,27 @@ pub const MAX_FRAMEWORKS: usize = 20_000;
 pub const MAX_TASKS: usize = 200_000;
 
 /// One framework.
+// In this order in memory: each call looks at the first fields.
+#[repr(C)]
 #[derive(Clone, Debug)]
 pub struct Framework {
     /// Kept over all subscriptions.
     pub id: FrameworkId,
-    /// What it said of itself.
-    pub info: FrameworkInfo,
     /// The newest subscription.
     pub session: u64,
     /// Whether that stands.
     pub connected: bool,
     /// When it broke.
     pub gone_since: Option<Time>,
-    /// One seat for each role.
-    pub seats: BTreeMap<RoleSlot, SeatSlot>,
+    /// One seat for each role, in the order of the roles' slots.
+    pub seats: SmallVec<[SeatSlot; 4]>,
     /// Tasks by name, including ended ones with an unacknowledged update. They may be of roles that
     /// the framework has left.
     pub tasks: ByName<TaskHandle>,
     /// Executors by agent and id.
     pub executors: BTreeMap<ExecutorKey, TaskHandle>,
+    /// What it said of itself.
+    pub info: FrameworkInfo,
     /// Operations whose end it has not acknowledged, by its names for them.
     pub operations: BTreeMap<String, Told>,
     /// Whether a deadline stands to tell of them again.
@@ -60,7 +63,7 @@ impl Framework {
             session,
             connected: true,
             gone_since: None,
-            seats: BTreeMap::new(),
+            seats: SmallVec::new(),
             tasks: ByName::new(),
             executors: BTreeMap::new(),
             operations: BTreeMap::new(),

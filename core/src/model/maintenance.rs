@@ -1,6 +1,6 @@
 //! Maintenance: when machines are to be unavailable, and which are down.
 
-use crate::model::{node::Node, reservation::MAX_NAME_BYTES};
+use crate::{amounts::names::MAX_NAME_BYTES, model::node::Node};
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,

@@ -6,11 +6,11 @@
 
 mod operation;
 
-pub use operation::{Fault, MAX_NAME_BYTES, Operation};
+pub use operation::{Fault, Operation};
 
 use crate::amounts::resources::Resources;
 use serde::{Deserialize, Serialize};
-use std::{collections::BTreeMap, fmt};
+use std::{collections::BTreeMap, fmt, ops::Deref};
 
 /// Reservations in one stack: at most.
 pub const MAX_DEPTH: usize = 16;
@@ -125,7 +125,18 @@ pub struct Part {
 /// Resources by their reservations. Equal tags are merged, and no part is empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "Vec<Part>", into = "Vec<Part>")]
-pub struct Parts(BTreeMap<Tag, Resources>);
+pub struct Parts(Option<Box<ByTag>>);
+
+/// Most offers and tasks have no parts. They have no tree either, which costs calls to copy and to drop.
+type ByTag = BTreeMap<Tag, Resources>;
+
+impl Deref for Parts {
+    type Target = ByTag;
+    fn deref(&self) -> &ByTag {
+        static NONE: ByTag = BTreeMap::new();
+        self.0.as_deref().unwrap_or(&NONE)
+    }
+}
 
 impl From<Vec<Part>> for Parts {
     fn from(parts: Vec<Part>) -> Self {
@@ -135,7 +146,8 @@ impl From<Vec<Part>> for Parts {
 
 impl From<Parts> for Vec<Part> {
     fn from(parts: Parts) -> Self {
-        parts.0.into_iter().map(|(tag, resources)| Part { tag, resources }).collect()
+        let parts = parts.0.into_iter().flat_map(|parts| *parts);
+        parts.map(|(tag, resources)| Part { tag, resources }).collect()
     }
 }
 
@@ -152,31 +164,14 @@ impl FromIterator<(Tag, Resources)> for Parts {
 impl Parts {
     /// Whether there is none.
     #[must_use]
-    pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
-    /// How many there are.
-    #[must_use]
-    pub fn len(&self) -> usize {
-        self.0.len()
-    }
-
-    /// All parts, by tag.
-    pub fn iter(&self) -> impl Iterator<Item = (&Tag, &Resources)> {
-        self.0.iter()
-    }
-
-    /// What is kept under `tag`.
-    #[must_use]
-    pub fn get(&self, tag: &Tag) -> Option<&Resources> {
-        self.0.get(tag)
+    pub const fn is_empty(&self) -> bool {
+        self.0.is_none()
     }
 
     /// Everything together.
     #[must_use]
     pub fn sum(&self) -> Resources {
-        self.0.values().fold(Resources::default(), |sum, part| sum.plus(part))
+        self.values().fold(Resources::default(), |sum, part| sum.plus(part))
     }
 
     /// What frameworks of `role` may have.
@@ -198,25 +193,26 @@ impl Parts {
     }
 
     fn filtered(&self, keep: impl Fn(&Tag) -> bool) -> Self {
-        let kept = self.0.iter().filter(|(tag, _)| keep(tag));
-        Self(kept.map(|(tag, part)| (tag.clone(), part.clone())).collect())
+        let kept = self.iter().filter(|(tag, _)| keep(tag));
+        kept.map(|(tag, part)| (tag.clone(), part.clone())).collect()
     }
 
     /// Adds to the part of that tag.
     pub fn add(&mut self, tag: Tag, resources: &Resources) {
         if !resources.is_empty() {
-            let part = self.0.entry(tag).or_default();
+            let part = self.0.get_or_insert_default().entry(tag).or_default();
             *part = part.plus(resources);
         }
     }
 
     /// Takes `resources` out of the part under `tag`, no less than nothing.
     fn take(&mut self, tag: &Tag, resources: &Resources) {
-        if let Some(part) = self.0.get_mut(tag) {
-            *part = part.minus(resources);
-            if part.is_empty() {
-                self.0.remove(tag);
-            }
+        let Some(parts) = &mut self.0 else { return };
+        let Some(part) = parts.get_mut(tag) else { return };
+        *part = part.minus(resources);
+        if part.is_empty() {
+            parts.remove(tag);
+            self.0.take_if(|parts| parts.is_empty());
         }
     }
 
@@ -224,7 +220,7 @@ impl Parts {
     #[must_use]
     pub fn plus(&self, other: &Self) -> Self {
         let mut sum = self.clone();
-        for (tag, part) in &other.0 {
+        for (tag, part) in other.iter() {
             sum.add(tag.clone(), part);
         }
         sum
@@ -234,7 +230,7 @@ impl Parts {
     #[must_use]
     pub fn minus(&self, other: &Self) -> Self {
         let mut left = self.clone();
-        for (tag, part) in &other.0 {
+        for (tag, part) in other.iter() {
             left.take(tag, part);
         }
         left
@@ -243,8 +239,8 @@ impl Parts {
     /// Whether all of `other` is here. A volume is whole or not at all.
     #[must_use]
     pub fn contains(&self, other: &Self) -> bool {
-        other.0.iter().all(|(tag, part)| {
-            self.0.get(tag).is_some_and(|own| match tag.volume {
+        other.iter().all(|(tag, part)| {
+            self.get(tag).is_some_and(|own| match tag.volume {
                 Some(_) => own == part,
                 None => part.fits_in(own),
             })
@@ -256,7 +252,7 @@ impl Parts {
     #[must_use]
     pub fn draw(&self, request: &Resources) -> Option<Self> {
         let (mut drawn, mut rest) = (Self::default(), request.clone());
-        let mut tags: Vec<_> = self.0.iter().filter(|(tag, _)| tag.volume.is_none()).collect();
+        let mut tags: Vec<_> = self.iter().filter(|(tag, _)| tag.volume.is_none()).collect();
         tags.sort_by_key(|(tag, _)| std::cmp::Reverse(tag.stack.len()));
         for (tag, part) in tags {
             let common = Resources {
@@ -272,19 +268,19 @@ impl Parts {
     /// The volume of this id that `role` keeps.
     #[must_use]
     pub fn volume(&self, role: &str, id: &str) -> Option<(&Tag, &Resources)> {
-        self.0.iter().find(|(tag, _)| tag.is_volume(role, id))
+        self.iter().find(|(tag, _)| tag.is_volume(role, id))
     }
 
     /// The number of a role's volumes with this id. It is above one only in an invalid request.
     pub(crate) fn volumes(&self, role: &str, id: &str) -> usize {
-        self.0.iter().filter(|(tag, _)| tag.is_volume(role, id)).count()
+        self.iter().filter(|(tag, _)| tag.is_volume(role, id)).count()
     }
 }
 
 impl fmt::Display for Parts {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut between = "";
-        for (tag, part) in &self.0 {
+        for (tag, part) in self.iter() {
             write!(f, "{between}{part}")?;
             if let Some(role) = tag.role() {
                 write!(f, " for {role}")?;
@@ -294,7 +290,7 @@ impl fmt::Display for Parts {
             }
             between = "; ";
         }
-        if self.0.is_empty() { write!(f, "nothing") } else { Ok(()) }
+        if self.is_empty() { write!(f, "nothing") } else { Ok(()) }
     }
 }
 

@@ -200,7 +200,7 @@ impl Seats {
 
     /// The seats of a framework, in the order its roles were first named.
     pub fn of<'a>(&'a self, framework: &'a Framework) -> impl Iterator<Item = &'a Seat> {
-        framework.seats.values().filter_map(|slot| self.at(*slot))
+        framework.seats.iter().filter_map(|slot| self.at(*slot))
     }
 
     /// What a framework said it wants in each of its roles; none if it never did.

@@ -30,7 +30,7 @@ use std::{
 
 /// All that the allocator knows. Read it freely; only [`crate::machine::Machine::apply`] changes it.
 /// A copy shares tasks. The rest is copied: sharing it too made placements a tenth slower.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct State {
     /// What the operator set.
     pub settings: Settings,

@@ -45,9 +45,11 @@ impl Wants {
     /// Replaces all requests. A request with unchanged name and resources keeps its waiting time
     /// and its offer.
     pub(crate) fn replace(&mut self, wanted: impl IntoIterator<Item = (String, Wanted)>) {
-        let mut before = std::mem::take(self);
+        let mut before = (!self.is_empty()).then(|| std::mem::take(self));
+        (self.least, self.need_ports) = (Amounts::ZERO, false);
         for (name, new) in wanted {
-            let old = before.remove(&name).filter(|old| old.request == new.request);
+            let old = before.as_mut().and_then(|before| before.remove(&name));
+            let old = old.filter(|old| old.request == new.request);
             self.insert(name.into(), old.unwrap_or_else(|| new.into()));
         }
     }
@@ -91,9 +93,12 @@ impl Wants {
 
     /// Records the offer that was made for a waiting request.
     pub(crate) fn offer(&mut self, name: &str, offer: OfferId) {
-        if let Some((name, mut want)) = take(&mut self.waiting, name) {
-            want.offered = Some(offer);
-            self.offered.insert(name, want);
+        let Some(want) = self.waiting.get_mut(name) else { return };
+        want.offered = Some(offer);
+        if self.len() == 1 {
+            std::mem::swap(&mut self.waiting, &mut self.offered);
+        } else {
+            self.offered.extend(take(&mut self.waiting, name));
         }
     }
 
@@ -149,10 +154,6 @@ impl Wants {
     #[must_use]
     pub fn get(&self, name: &str) -> Option<&Wanted> {
         self.waiting.get(name).or_else(|| self.offered.get(name)).map(|want| &**want)
-    }
-
-    pub fn names(&self) -> impl Iterator<Item = &str> {
-        self.all().map(|(name, _)| &**name)
     }
 
     #[must_use]

@@ -327,7 +327,7 @@ impl State {
         if !request.fits_in(&agent.total) {
             return format!("it has only {} in all", agent.total);
         }
-        let hungry = framework.seats.values().filter_map(|slot| {
+        let hungry = framework.seats.iter().filter_map(|slot| {
             let seat = self.seats.at(*slot).filter(|seat| !seat.suppressed)?;
             Some((*slot, seat))
         });

@@ -213,7 +213,8 @@ fn why_names_the_missing_task() {
         .state()
         .seats
         .wanted_by(cluster.machine.state().frameworks.get(&two.framework).unwrap());
-    let names: Vec<_> = waiting.flat_map(|wants| wants.names()).map(str::to_owned).collect();
+    let names: Vec<_> =
+        waiting.flat_map(|wants| wants.all()).map(|(name, _)| name.to_string()).collect();
     let why = cluster.machine.state().why(cluster.now, &names[0]).unwrap();
     let says = format!("3 would have a place now, {} has none", names[3]);
     assert!(why.summary.contains(&says) && !why.impossible, "{why:?}");

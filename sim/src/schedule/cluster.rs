@@ -264,7 +264,7 @@ impl<'a> Cluster<'a> {
             let ended = place.node.advance(self.now_ms);
             debug_assert!(ended.is_empty(), "ends come before steps");
             let agent = place.node.agent;
-            let report = place.node.report(self.now_ms);
+            let report = place.node.report(self.now_ms, self.setup.reclaim);
             self.record.observe(node, &report, self.setup.node_memory_milli.is_some());
             self.apply(Command::AgentReport(agent, Box::new(report)))?;
             self.drain()?;

@@ -330,8 +330,8 @@ impl Node {
         actions
     }
 
-    /// The agent's report at the end of a step.
-    pub(crate) fn report(&mut self, now_ms: u64) -> AgentReport {
+    /// The agent's report at the end of a step. Only lending reads forecasts, and they take most of the time.
+    pub(crate) fn report(&mut self, now_ms: u64, may_lend: bool) -> AgentReport {
         let now = Time::from_millis(now_ms);
         let (mut tasks, mut guaranteed) = (Vec::new(), Vec::new());
         for task in &mut self.tasks {
@@ -344,7 +344,9 @@ impl Node {
         }
         let idle = Usage { cpus_milli: Some(0), memory_milli_mib: Some(0) };
         let total = Amounts::of(self.capacity_milli, self.memory_milli_mib);
-        self.forecast.observe(now, &guaranteed, self.averaging.system(now, idle), total);
+        if may_lend {
+            self.forecast.observe(now, &guaranteed, self.averaging.system(now, idle), total);
+        }
         tasks.iter_mut().for_each(|(task, of)| of.forecast = self.forecast.own_peak(*task));
         AgentReport {
             tasks,
@@ -486,7 +488,7 @@ mod tests {
         assert!(node.is_at_rest(60_000));
         node.advance(6_000);
         assert_eq!(node.short_ms(), 0, "all memory was used, but not more");
-        let usage = node.report(6_000).usage;
+        let usage = node.report(6_000, true).usage;
         assert_eq!(usage.memory_milli_mib, Some(850));
     }
 }

@@ -27,13 +27,18 @@ use super::{
 use crate::mesos::support::Support;
 use crate::{
     driver::CallError,
-    mesos::{http::refuse, master::VERSION, paths::at, pieces},
+    mesos::{
+        http::refuse,
+        master::{Master, VERSION},
+        paths::at,
+        pieces,
+    },
 };
 use axum::{
     Router,
     body::Bytes,
-    extract::{Extension, Query},
-    http::{StatusCode, Uri, header},
+    extract::{Extension, FromRequestParts, Query, rejection::QueryRejection},
+    http::{StatusCode, Uri, header, request::Parts},
     response::{IntoResponse as _, Response},
     routing::{any, get, post},
 };
@@ -44,12 +49,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use slave::Slaves;
 use state::{State as WholeState, StateSummary};
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, fmt::Display};
 use task::{TaskQuery, Tasks};
 use tonic::transport::server::TcpConnectInfo;
-
-/// Maximum length of the function name in `jsonp=`.
-const MAX_CALLBACK_BYTES: usize = 128;
 
 /// Query parameters that several endpoints share.
 #[derive(Debug, Default, Deserialize)]
@@ -105,16 +107,10 @@ fn json_response(json: impl Into<Bytes>, parameters: &Parameters) -> Response {
         let body = pieces::body(json.into());
         return ([(header::CONTENT_TYPE, "application/json")], body).into_response();
     };
-    let is_name = |byte: u8| byte.is_ascii_alphanumeric() || b"._$".contains(&byte);
-    if callback.len() > MAX_CALLBACK_BYTES || !callback.bytes().all(is_name) {
+    if !headroom_daemon::mesos::is_callback(callback) {
         return *refuse(StatusCode::BAD_REQUEST, "'jsonp' is not a function name");
     }
-    let json = json.into();
-    let mut script = Vec::with_capacity(json.len() + callback.len() + 3);
-    script.extend_from_slice(callback.as_bytes());
-    script.push(b'(');
-    script.extend_from_slice(&json);
-    script.extend_from_slice(b");");
+    let script = [callback.as_bytes(), b"(", &json.into(), b");"].concat();
     ([(header::CONTENT_TYPE, "text/javascript")], pieces::body(script.into())).into_response()
 }
 
@@ -130,89 +126,85 @@ fn respond(body: Result<Bytes, CallError>, parameters: &Parameters) -> Response 
     }
 }
 
-async fn whole_state(
-    Api(api): Api,
-    connection: Option<Extension<TcpConnectInfo>>,
+/// A request for a part of the cluster's state.
+struct Look {
+    api: MesosOperatorApi,
+    master: Master,
     uri: Uri,
-    Query(parameters): Query<Parameters>,
-) -> Response {
-    let (master, of) = (api.master(connection), api.clone());
-    let sees_flags = api.check(action_of(Type::GetFlags)).is_ok();
-    let request = format!("{uri} {} {sees_flags}", master.address);
-    let body = api.encode_response(request, move |snapshot| {
-        let none = BTreeMap::new();
-        let flags = if sees_flags { &of.0.flags } else { &none };
-        to_json(&WholeState::of(snapshot, &master, of.started_s(), flags))
-    });
-    respond(body.await, &parameters)
+    parameters: Parameters,
 }
 
-async fn summary(
-    Api(api): Api,
-    connection: Option<Extension<TcpConnectInfo>>,
-    uri: Uri,
-    Query(parameters): Query<Parameters>,
-) -> Response {
-    let master = api.master(connection);
-    let request = format!("{uri} {}", master.address);
-    let body =
-        api.encode_response(request, move |snapshot| to_json(&StateSummary::of(snapshot, &master)));
-    respond(body.await, &parameters)
+impl FromRequestParts<MesosOperatorApi> for Look {
+    type Rejection = QueryRejection;
+
+    async fn from_request_parts(
+        parts: &mut Parts,
+        api: &MesosOperatorApi,
+    ) -> Result<Self, QueryRejection> {
+        let Ok(Api(api)) = Api::from_request_parts(parts, api).await;
+        let master = api.master(parts.extensions.get().cloned().map(Extension));
+        let Query(parameters) = Query::try_from_uri(&parts.uri)?;
+        Ok(Self { api, master, uri: parts.uri.clone(), parameters })
+    }
+}
+
+impl Look {
+    /// Equal requests share one answer. `beside`: what else than the request the answer depends on.
+    async fn answer(
+        self,
+        beside: impl Display,
+        write: impl FnOnce(&Snapshot, &Master) -> Vec<u8> + Send + 'static,
+    ) -> Response {
+        let Self { api, master, uri, parameters } = self;
+        let request = format!("{uri} {} {beside}", master.address);
+        respond(api.encode_response(request, move |all| write(all, &master)).await, &parameters)
+    }
+}
+
+async fn whole_state(look: Look) -> Response {
+    let (of, none) = (look.api.clone(), BTreeMap::new());
+    let sees_flags = of.check(action_of(Type::GetFlags)).is_ok();
+    let write = move |snapshot: &Snapshot, master: &Master| {
+        let flags = if sees_flags { &of.0.flags } else { &none };
+        to_json(&WholeState::of(snapshot, master, of.started_s(), flags))
+    };
+    look.answer(sees_flags, write).await
+}
+
+async fn summary(look: Look) -> Response {
+    look.answer("", |snapshot, master| to_json(&StateSummary::of(snapshot, master))).await
 }
 
 /// `/slaves/ID` and `/slaves?slave_id=ID` select one agent. An invalid ID selects none.
-async fn slaves(
-    Api(api): Api,
-    connection: Option<Extension<TcpConnectInfo>>,
-    uri: Uri,
-    Query(parameters): Query<Parameters>,
-) -> Response {
-    let master = api.master(connection);
-    let last = uri.path().trim_end_matches('/').rsplit('/').next();
-    let named = last.and_then(|last| last.parse().ok());
-    let selected = match parameters.slave_id.as_deref().filter(|id| !id.is_empty()) {
+async fn slaves(look: Look) -> Response {
+    let last = look.uri.path().trim_end_matches('/').rsplit('/').next();
+    let selected = match look.parameters.slave_id.as_deref().filter(|id| !id.is_empty()) {
         Some(id) => Some(id.parse().unwrap_or(headroom_core::ids::AgentId::from_number(0))),
-        None => named,
+        None => last.and_then(|last| last.parse().ok()),
     };
-    let request = format!("{uri} {}", master.address);
-    let body = api.encode_response(request, move |snapshot| {
-        to_json(&Slaves::of(snapshot, &master, selected))
-    });
-    respond(body.await, &parameters)
+    look.answer("", move |snapshot, master| to_json(&Slaves::of(snapshot, master, selected))).await
 }
 
-async fn frameworks(Api(api): Api, uri: Uri, Query(parameters): Query<Parameters>) -> Response {
-    let id = parameters.framework_id.clone().filter(|id| !id.is_empty());
-    let body = api.encode_response(uri.to_string(), move |snapshot| {
-        let selected = id.map(|id| snapshot.framework_named(&id));
-        to_json(&Frameworks::of(snapshot, selected))
-    });
-    respond(body.await, &parameters)
+async fn frameworks(look: Look) -> Response {
+    let id = look.parameters.framework_id.clone().filter(|id| !id.is_empty());
+    let selected = |snapshot: &Snapshot| id.map(|id| snapshot.framework_named(&id));
+    look.answer("", |snapshot, _| to_json(&Frameworks::of(snapshot, selected(snapshot)))).await
 }
 
-async fn tasks(
-    Api(api): Api,
-    uri: Uri,
-    Query(parameters): Query<Parameters>,
-    Query(selected): Query<TaskQuery>,
-) -> Response {
-    let write = move |snapshot: &Snapshot| to_json(&Tasks::of(snapshot, &selected));
-    respond(api.encode_response(uri.to_string(), write).await, &parameters)
+async fn tasks(look: Look, Query(selected): Query<TaskQuery>) -> Response {
+    look.answer("", move |snapshot, _| to_json(&Tasks::of(snapshot, &selected))).await
 }
 
-async fn roles(Api(api): Api, uri: Uri, Query(parameters): Query<Parameters>) -> Response {
-    let write = |snapshot: &Snapshot| to_json(&Roles::of(snapshot));
-    respond(api.encode_response(uri.to_string(), write).await, &parameters)
+async fn roles(look: Look) -> Response {
+    look.answer("", |snapshot, _| to_json(&Roles::of(snapshot))).await
 }
 
-async fn all_weights(Api(api): Api, uri: Uri, Query(parameters): Query<Parameters>) -> Response {
-    let write = |snapshot: &Snapshot| to_json(&weights(snapshot));
-    respond(api.encode_response(uri.to_string(), write).await, &parameters)
+async fn all_weights(look: Look) -> Response {
+    look.answer("", |snapshot, _| to_json(&weights(snapshot))).await
 }
 
-async fn quota(Api(api): Api, uri: Uri, Query(parameters): Query<Parameters>) -> Response {
-    let write = |snapshot: &Snapshot| to_json(&QuotaStatus::of(snapshot));
-    respond(api.encode_response(uri.to_string(), write).await, &parameters)
+async fn quota(look: Look) -> Response {
+    look.answer("", |snapshot, _| to_json(&QuotaStatus::of(snapshot))).await
 }
 
 async fn all_metrics(Api(api): Api, uri: Uri, Query(parameters): Query<Parameters>) -> Response {
@@ -238,22 +230,13 @@ async fn health(Api(api): Api) -> StatusCode {
     }
 }
 
-async fn schedule(Api(api): Api, uri: Uri, Query(parameters): Query<Parameters>) -> Response {
-    let body = api.encode_response(uri.to_string(), |snapshot| {
-        mesos_json::to_string(&maintenance::schedule(&snapshot.maintenance)).into_bytes()
-    });
-    respond(body.await, &parameters)
+async fn schedule(look: Look) -> Response {
+    look.answer("", |all, _| mesos_json::to_string(&maintenance::schedule(&all.maintenance)).into())
+        .await
 }
 
-async fn maintenance_status(
-    Api(api): Api,
-    uri: Uri,
-    Query(parameters): Query<Parameters>,
-) -> Response {
-    let body = api.encode_response(uri.to_string(), |snapshot| {
-        mesos_json::to_string(&maintenance::status(snapshot)).into_bytes()
-    });
-    respond(body.await, &parameters)
+async fn maintenance_status(look: Look) -> Response {
+    look.answer("", |all, _| mesos_json::to_string(&maintenance::status(all)).into()).await
 }
 
 /// Redirects to the leader, which is this allocator. The URL has no scheme, as in Mesos.

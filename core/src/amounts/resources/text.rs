@@ -3,7 +3,7 @@
 
 use super::{AmountError, Amounts, Resources};
 use crate::amounts::{kind::ResourceKind, ports::Ports};
-use std::{collections::BTreeMap, fmt, str::FromStr};
+use std::{collections::BTreeMap, fmt};
 use thiserror::Error;
 
 /// Maximum number of parts in a text.
@@ -33,9 +33,6 @@ pub enum TextError {
     /// Two parts contain the same port.
     #[error("ports: a port appears twice")]
     PortTwice,
-    /// A role appears where reserved resources are not allowed.
-    #[error("role {0:?} is not allowed here, as only unreserved resources are expected")]
-    Role(String),
     /// The text has more than [`MAX_PARTS`] parts.
     #[error("more than {MAX_PARTS} parts")]
     TooMany,
@@ -94,21 +91,7 @@ fn bad(name: &str, value: &str, wanted: &'static str) -> TextError {
     TextError::Value { name: name.to_owned(), value: value.chars().take(64).collect(), wanted }
 }
 
-impl FromStr for Resources {
-    type Err = TextError;
-
-    /// Reads unreserved resources.
-    fn from_str(text: &str) -> Result<Self, TextError> {
-        let mut all = by_role(text)?;
-        let plain = all.remove(&None).unwrap_or_default();
-        match all.into_keys().next().flatten() {
-            Some(role) => Err(TextError::Role(role)),
-            None => Ok(plain),
-        }
-    }
-}
-
-/// Formats [`Resources`] in the form that [`Resources::from_str`] reads.
+/// Formats [`Resources`] in the form that [`by_role`] reads.
 #[derive(Clone, Copy, Debug)]
 pub struct AsText<'a>(pub &'a Resources);
 
@@ -136,14 +119,18 @@ mod tests {
     use crate::amounts::kind::KINDS;
     use proptest::{array::UniformArrayStrategy, prelude::*};
 
+    fn unreserved(text: &str) -> Resources {
+        by_role(text).unwrap().remove(&None).unwrap()
+    }
+
     #[test]
     fn mesos_text_form_is_read_and_written() {
         let text = "cpus:4;mem:1024.5;disk:10;gpus:2;ports:[31000-31009,32000-32000]";
-        let all: Resources = text.parse().unwrap();
+        let all = unreserved(text);
         assert_eq!(all.amounts, Amounts::of(4_000, 1_024_500).with_disk(10_000).with_gpus(2_000));
         assert_eq!(all.ports.count(), 11);
         assert_eq!(AsText(&all).to_string(), text);
-        assert_eq!(" cpus(*) : 1 ; cpus:1 ;".parse(), "cpus:2".parse::<Resources>());
+        assert_eq!(unreserved(" cpus(*) : 1 ; cpus:1 ;"), unreserved("cpus:2"));
         let split = by_role("cpus(web):2;cpus:1;mem(a/b):5").unwrap();
         let roles: Vec<_> = split.keys().map(|role| role.as_deref()).collect();
         assert_eq!(roles, [None, Some("a/b"), Some("web")]);
@@ -161,9 +148,8 @@ mod tests {
             ("ports:31000", "not a list of ranges"),
             ("ports:[5-4]", "ends before it starts"),
             ("ports:[5-6];ports:[6-7]", "appears twice"),
-            ("cpus(web):1", "role \"web\" is not allowed"),
         ] {
-            let error = text.parse::<Resources>().unwrap_err().to_string();
+            let error = by_role(text).unwrap_err().to_string();
             assert!(error.contains(says), "{text}: {error}");
         }
     }
@@ -182,7 +168,7 @@ mod tests {
         fn a_formatted_text_is_read_back(amounts in any_amounts(), first in 0u16..9) {
             let ports = Ports::from_ranges(&[(first, 9), (11, 12)]).unwrap();
             let all = Resources { amounts: Amounts(amounts), ports };
-            prop_assert_eq!(AsText(&all).to_string().parse(), Ok(all));
+            prop_assert_eq!(unreserved(&AsText(&all).to_string()), all);
         }
     }
 }

@@ -3,12 +3,12 @@
 //! destroy as they are.
 
 use super::{Kind, MAX_DEPTH, MAX_LABELS, MAX_PARTS, Parts, Tag, is_below};
-use crate::amounts::resources::{Amounts, Resources};
+use crate::amounts::{
+    names::MAX_NAME_BYTES,
+    resources::{Amounts, Resources},
+};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
-
-/// The bound on names and labels.
-pub const MAX_NAME_BYTES: usize = 255;
 
 /// One change of what an agent's parts are kept for; their sum stays as it is.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -112,7 +112,7 @@ impl Operation {
 
     /// The roles whose innermost reservation it makes or ends.
     pub fn roles(&self) -> impl Iterator<Item = &str> {
-        self.parts().iter().filter_map(|(tag, _)| tag.role())
+        self.parts().keys().filter_map(|tag| tag.role())
     }
 
     /// What it takes, and what it makes of that.

@@ -21,7 +21,7 @@ impl State {
             let wants = self.seats.at(**slot).and_then(|seat| seat.wanted.as_ref());
             wants.is_some_and(|wants| wants.gang.is_some() && wants.get(name).is_some())
         };
-        let slot = *framework.seats.values().find(in_gang)?;
+        let slot = *framework.seats.iter().find(in_gang)?;
         let seat = self.seats.at(slot)?;
         let wants = seat.wanted.as_ref()?;
         let takes = |revocable: &bool| self.takes(seat, *revocable);

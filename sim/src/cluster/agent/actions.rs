@@ -127,7 +127,7 @@ pub(super) fn container_id(handle: u64) -> String {
 }
 
 fn holding(request: &Resources, reserved: &Parts) -> Holding {
-    let volumes = reserved.iter().filter_map(|(tag, _)| tag.volume.as_ref());
+    let volumes = reserved.keys().filter_map(|tag| tag.volume.as_ref());
     Holding {
         amounts: request.amounts.0,
         ports: request.ports.ranges().iter().flat_map(|(first, last)| *first..=*last).collect(),

@@ -19,9 +19,7 @@ impl Allocator {
         let state = process.machine.state();
         let mut listing = Listing::default();
         for (_, parts) in self.reserved() {
-            listing
-                .kept
-                .extend(parts.iter().filter_map(|(tag, _)| name_of(tag)).map(str::to_owned));
+            listing.kept.extend(parts.keys().filter_map(|tag| name_of(tag)).map(str::to_owned));
         }
         for role in ROLES {
             let found = state.roles.find(role).map(|slot| state.roles.get(slot).weight_milli);
