@@ -1,32 +1,26 @@
 //! Makes the directories and the cgroup of a container, and starts it.
 
+pub(super) mod sandbox;
+
 use std::fs::{self, DirBuilder};
 use std::io;
-use std::os::unix::fs::{DirBuilderExt, chown, symlink};
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use nix::unistd::{Gid, Uid};
 use tracing::warn;
 
-use super::docker::{self, DockerLaunch, Sweeper};
-use super::layout::PRIVATE;
-use super::{
-    Container, ContainerError, ContainerSpec, LATEST, Launch, LaunchCgroup, Layout, disk, nesting,
-    volume,
-};
+use super::docker::{self, Sweeper};
+use super::{Container, ContainerError, ContainerSpec, Launch, Layout, disk, layout::PRIVATE};
 use crate::cgroup::{CgroupError, ContainerCgroup, Tree};
 use crate::checkpoint::{self, Recovery, WriteAhead};
-use crate::descriptors;
-use crate::fetcher::{self, Fetch};
-use crate::outputs::Rotation;
 use crate::supervisor::{
-    self, SPEC_FILE, STARTING_FILE, Spawner, SupervisorError, SupervisorHandle, TaskUser, boot_id,
+    self, SPEC_FILE, STARTING_FILE, Spawner, SupervisorError, SupervisorHandle,
 };
+use crate::{descriptors, fetcher::Fetch, outputs::Rotation};
 
 /// Mode of the directories above a sandbox: everybody can pass them, but not list them.
 pub(super) const PASSABLE: u32 = 0o711;
-const SANDBOX: u32 = 0o750;
 
 /// Starts containers and finds them again after a restart.
 #[derive(Clone, Debug)]
@@ -48,16 +42,12 @@ impl Containerizer {
         exe: PathBuf,
         tree: Option<Tree>,
     ) -> Result<Containerizer, ContainerError> {
-        make_dirs(layout.state(), PASSABLE).map_err(io_error(
-            "-",
-            layout.state(),
-            "make the directory",
-        ))?;
+        make_dir("-", layout.state(), PASSABLE)?;
         layout.migrate()?;
         let private = [layout.containers(), layout.outputs()].map(|dir| (dir, PRIVATE));
         let passable = [layout.slaves(), layout.short_ways()].map(|dir| (dir, PASSABLE));
         for (dir, mode) in private.into_iter().chain(passable) {
-            make_dirs(&dir, mode).map_err(io_error("-", &dir, "make the directory"))?;
+            make_dir("-", &dir, mode)?;
         }
         let (docker, fetch, rotation) = Default::default();
         let spawner = Spawner::new(exe, tree.as_ref().map(Tree::supervisors));
@@ -179,27 +169,6 @@ impl Containerizer {
         self.discard(&spec.id, Some(spec));
     }
 
-    /// Makes the sandbox, and says what the supervisor needs.
-    fn describe(&self, spec: &ContainerSpec) -> Result<Launch, ContainerError> {
-        let sandbox = self.make_sandbox(spec)?;
-        // Few tasks need it, and those only for sockets.
-        let is_process = spec.docker.is_none() && !spec.is_outer();
-        let home = || self.layout.make_short_way(&spec.id, &sandbox).ok();
-        Ok(Launch {
-            home: is_process.then(home).flatten(),
-            cgroup: self.tree.as_ref().map(|tree| LaunchCgroup {
-                parent: tree.parent().to_owned(),
-                controllers: tree.controllers(),
-            }),
-            docker: spec.docker.as_ref().map(|_| self.docker_launch(spec)).transpose()?,
-            fetch: self.fetch(spec)?,
-            rotation: self.rotation,
-            boot_id: boot_id().unwrap_or_default(),
-            spec: spec.clone(),
-            sandbox,
-        })
-    }
-
     /// Takes over a container of the last agent from its directory, with its supervisor if that is
     /// known.
     pub fn adopt(
@@ -248,92 +217,6 @@ impl Containerizer {
         let other = spec.group(tree, spec.class.other())?;
         Ok([Some(own), Some(other)])
     }
-
-    fn docker_launch(&self, spec: &ContainerSpec) -> Result<DockerLaunch, ContainerError> {
-        let user = ids_of(spec);
-        let volumes = volume::make_all(&self.layout, spec, user)?;
-        Ok(DockerLaunch::new(&self.docker, self.layout.state(), volumes))
-    }
-
-    /// How this task's files are fetched: its user's copies are that user's own.
-    fn fetch(&self, spec: &ContainerSpec) -> Result<Option<Fetch>, ContainerError> {
-        if spec.uris.is_empty() {
-            return Ok(None);
-        }
-        let mut fetch = Fetch { cache: None, ..self.fetch.clone() };
-        let user = ids_of(spec);
-        let (uid, gid) = user.unwrap_or((Uid::effective(), Gid::effective()));
-        if fetch.cache_bytes > 0 && spec.uris.iter().any(|uri| uri.cache) {
-            let dir = fetcher::user_dir(&self.layout.cache(), uid.as_raw());
-            self.make_cache(&dir, uid, gid).map_err(io_error(
-                &spec.id,
-                &dir,
-                "make the directory",
-            ))?;
-            fetch.cache = Some(dir);
-        }
-        Ok(Some(fetch))
-    }
-
-    fn make_cache(&self, dir: &Path, uid: Uid, gid: Gid) -> io::Result<()> {
-        make_dirs(&self.layout.cache(), PASSABLE)?;
-        make_dirs(dir, PRIVATE)?;
-        match Uid::effective().is_root() {
-            true => chown(dir, Some(uid.as_raw()), Some(gid.as_raw())),
-            false => Ok(()),
-        }
-    }
-
-    fn make_sandbox(&self, spec: &ContainerSpec) -> Result<PathBuf, ContainerError> {
-        let sandbox = self.layout.sandbox(spec);
-        let parent = sandbox.parent().unwrap_or(self.layout.state());
-        make_dirs(parent, PASSABLE).map_err(io_error(&spec.id, parent, "make the directory"))?;
-        // Those in it need not be of the same user.
-        let mode = if spec.is_outer() { PASSABLE } else { SANDBOX };
-        make_dirs(&sandbox, mode).map_err(io_error(&spec.id, &sandbox, "make the sandbox"))?;
-        self.make_findable(spec, &sandbox).map_err(io_error(
-            &spec.id,
-            parent,
-            "link the sandbox in",
-        ))?;
-        let user = ids_of(spec);
-        // Docker mounts them instead.
-        if spec.docker.is_none() {
-            volume::link(&self.layout, spec, &sandbox, user)?;
-        }
-        // Nothing runs in an outer container itself: its sandbox stays the agent's.
-        if Uid::effective().is_root()
-            && let Some((uid, gid)) = user
-            && !spec.is_outer()
-        {
-            chown(&sandbox, Some(uid.as_raw()), Some(gid.as_raw())).map_err(io_error(
-                &spec.id,
-                &sandbox,
-                "give away the sandbox",
-            ))?;
-        }
-        Ok(sandbox)
-    }
-
-    /// Links that lead to a sandbox: the newest run's, or the task's in its outer container.
-    fn make_findable(&self, spec: &ContainerSpec, sandbox: &Path) -> io::Result<()> {
-        if spec.outer().is_some() {
-            return nesting::link_task(sandbox, spec);
-        }
-        if spec.is_outer() {
-            for dir in [nesting::tasks_dir(sandbox), nesting::containers_dir(sandbox)] {
-                make_dirs(&dir, PASSABLE)?;
-            }
-        }
-        point_latest(sandbox.parent().unwrap_or(self.layout.state()), &spec.id)
-    }
-}
-
-/// The numbers of the user that the container names. An unknown one is the supervisor's to report,
-/// as the task's failure.
-fn ids_of(spec: &ContainerSpec) -> Option<(Uid, Gid)> {
-    let user = TaskUser::of(spec).ok().filter(|_| spec.user.is_some())?;
-    Some(user.map_or((Uid::effective(), Gid::effective()), |user| user.ids()))
 }
 
 /// The container's group with its limits. A controller this host lacks is in the tree's absences
@@ -362,19 +245,12 @@ pub(super) fn tolerate_absent(set: Result<(), CgroupError>) -> Result<(), Cgroup
     }
 }
 
-/// Replaces `runs/latest` by a link to this run, in one step.
-pub(super) fn point_latest(runs: &Path, run: &str) -> io::Result<()> {
-    if symlink(run, runs.join(LATEST)).is_ok() {
-        return Ok(());
-    }
-    let new = runs.join(".latest");
-    let _ = fs::remove_file(&new);
-    symlink(run, &new)?;
-    fs::rename(&new, runs.join(LATEST))
-}
-
 pub(super) fn make_dirs(dir: &Path, mode: u32) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(mode).create(dir)
+}
+
+fn make_dir(id: &str, dir: &Path, mode: u32) -> Result<(), ContainerError> {
+    make_dirs(dir, mode).map_err(io_error(id, dir, "make the directory"))
 }
 
 fn has_descriptors(id: &str) -> Result<(), ContainerError> {
@@ -392,26 +268,4 @@ pub(super) fn io_error<'a>(
     operation: &'static str,
 ) -> impl Fn(io::Error) -> ContainerError + 'a {
     move |source| ContainerError::Io { id: id.to_owned(), path: path.to_owned(), operation, source }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::super::docker::DockerSpec;
-    use super::super::spec::tests::spec;
-    use super::*;
-
-    #[test]
-    fn a_user_that_only_an_image_knows_has_no_rights_on_the_node() {
-        if !Uid::effective().is_root() {
-            return;
-        }
-        let of = |user: &str, docker| {
-            let ids = ids_of(&ContainerSpec { user: Some(user.into()), docker, ..spec() });
-            ids.map(|(uid, gid)| (uid.as_raw(), gid.as_raw()))
-        };
-        assert_eq!(of("no such user", Some(DockerSpec::default())), Some((65_534, 65_534)));
-        assert_eq!(of("54321", Some(DockerSpec::default())), Some((54_321, 54_321)));
-        assert_eq!(of("no such user", None), None, "the supervisor reports it");
-        assert_eq!(of("root", None), Some((0, 0)));
-    }
 }

@@ -10,7 +10,7 @@ use std::io;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
-use super::launch::{PASSABLE, make_dirs, point_latest};
+use super::launch::{PASSABLE, make_dirs, sandbox::point_latest};
 use super::layout::PRIVATE;
 use super::{ContainerError, Layout};
 use crate::identity;

@@ -40,7 +40,8 @@ pub fn run_spawner() -> ExitCode {
         return code;
     }
     match spawn_all() {
-        Ok(()) => ExitCode::SUCCESS,
+        // SAFETY: nothing is buffered. The runtime's own end would cost each supervisor page faults.
+        Ok(()) => unsafe { libc::_exit(0) },
         Err(reason) => {
             eprintln!("{reason}");
             ExitCode::FAILURE
@@ -88,9 +89,7 @@ fn spawn_all() -> Result<(), String> {
             }
             Ok(ForkResult::Child) => {
                 drop(socket);
-                supervise(&dir, inherited)?;
-                // SAFETY: nothing is buffered. The runtime's own end would only cost page faults.
-                unsafe { libc::_exit(0) }
+                return supervise(&dir, inherited);
             }
             Err(errno) => refuse(&socket, errno),
         }
