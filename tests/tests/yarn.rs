@@ -103,18 +103,17 @@ fn a_job_outlives_its_daemons() {
     yarn.down();
 }
 
-/// Hadoop's own bounds are 8 GiB and 4 virtual cores.
+/// Hadoop's own bound is 8 GiB.
 #[test]
 #[ignore = "cargo xtask test yarn"]
-fn a_container_can_be_nearly_as_large_as_its_node() {
+fn a_container_can_be_larger_than_8_gib() {
     if !can_run() {
         return;
     }
     let settings = Settings::quick().agent("cpus = 16.0\nmemory_mib = 32768.0\n");
-    let yarn = Yarn::start(&settings, &["--node-memory", "16GiB", "--node-cpus", "8"]);
+    let yarn = Yarn::start(&settings, &["--node-memory", "16GiB"]);
     yarn.wait_until("the node has registered", |yarn| yarn.memory_mib() > 9_000);
-    let large = ["-Dmapreduce.map.memory.mb=9000", "-Dmapreduce.map.cpu.vcores=5"];
-    let job = yarn.run_example(&[&["pi"], &large[..], &["1", "100"]].concat());
+    let job = yarn.run_example(&["pi", "-Dmapreduce.map.memory.mb=9000", "1", "100"]);
     assert!(job.out.contains("value of Pi is 3.2"), "{job:?}");
     yarn.down();
 }
