@@ -1,6 +1,6 @@
 //! The node's clocks, for decisions that take the time as an argument.
 
-use headroom_core::time::Time;
+use headroom_core::time::{Time, millis};
 use headroom_daemon::clock::since_1970;
 use nix::time::{ClockId, clock_gettime};
 use std::{future::pending, time::Duration};
@@ -13,7 +13,7 @@ pub(crate) fn now() -> Time {
 
 /// Milliseconds since 1970.
 pub(crate) fn unix_ms() -> u64 {
-    since_1970().as_millis() as u64
+    millis(since_1970())
 }
 
 /// Returns at a moment, or never.

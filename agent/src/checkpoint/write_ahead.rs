@@ -76,11 +76,12 @@ impl WriteAhead {
     /// Starts with empty logs, and with the thread that empties them.
     pub(crate) fn start(layout: &Layout) -> io::Result<Self> {
         replay(layout);
-        for log in LOGS.map(|name| layout.meta().join(name)) {
-            let made = OpenOptions::new().append(true).create(true).mode(document::MODE).open(&log);
-            if let Err(fault) = made.and_then(|_| document::sync(&layout.meta())) {
-                warn!("cannot make {}, so launches are slower: {fault}", log.display());
-            }
+        let meta = layout.meta();
+        let mut options = OpenOptions::new();
+        options.append(true).create(true).mode(document::MODE);
+        let made = LOGS.iter().try_for_each(|name| options.open(meta.join(name)).map(drop));
+        if let Err(fault) = made.and_then(|()| document::sync(&meta)) {
+            warn!("cannot make the logs in {}, so launches are slower: {fault}", meta.display());
         }
         let (wake, calls) = sync_channel(1);
         let ahead = Self { layout: layout.clone(), log: Arc::default(), wake };

@@ -249,7 +249,7 @@ pub(super) fn make_dirs(dir: &Path, mode: u32) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(mode).create(dir)
 }
 
-fn make_dir(id: &str, dir: &Path, mode: u32) -> Result<(), ContainerError> {
+pub(super) fn make_dir(id: &str, dir: &Path, mode: u32) -> Result<(), ContainerError> {
     make_dirs(dir, mode).map_err(io_error(id, dir, "make the directory"))
 }
 

@@ -10,7 +10,7 @@ use std::io;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
-use super::launch::{PASSABLE, make_dirs, sandbox::point_latest};
+use super::launch::{PASSABLE, make_dir, sandbox::point_latest};
 use super::layout::PRIVATE;
 use super::{ContainerError, Layout};
 use crate::identity;
@@ -24,7 +24,7 @@ impl Layout {
     /// # Errors
     /// A file could not be moved.
     pub fn migrate(&self) -> Result<(), ContainerError> {
-        make(&self.meta(), PRIVATE)?;
+        make_dir("-", &self.meta(), PRIVATE)?;
         let (old, new) = (self.state().join(identity::FILE), self.meta().join(identity::FILE));
         if old.exists() && !new.exists() {
             rename(&old, &new)?;
@@ -54,7 +54,7 @@ impl Layout {
             for task in dirs(&framework) {
                 let runs = self.runs(agent, &name(&framework), &name(&task));
                 for sandbox in dirs(&task) {
-                    make(&runs, PASSABLE)?;
+                    make_dir("-", &runs, PASSABLE)?;
                     let place = runs.join(name(&sandbox));
                     rename(&sandbox, &place)?;
                     symlink(&place, &sandbox).map_err(fault(&sandbox, "leave a link at"))?;
@@ -102,10 +102,6 @@ fn has_entries(dir: &Path) -> bool {
 
 fn name(path: &Path) -> String {
     path.file_name().unwrap_or_default().to_string_lossy().into_owned()
-}
-
-fn make(dir: &Path, mode: u32) -> Result<(), ContainerError> {
-    make_dirs(dir, mode).map_err(fault(dir, "make the directory"))
 }
 
 fn rename(from: &Path, to: &Path) -> Result<(), ContainerError> {

@@ -183,7 +183,8 @@ fn make(dir: &Path, user: Option<(Uid, Gid)>) -> io::Result<()> {
     }
 }
 
-fn give(dir: &Path, user: Option<(Uid, Gid)>) -> io::Result<()> {
+/// Without root, everything stays the agent's.
+pub(super) fn give(dir: &Path, user: Option<(Uid, Gid)>) -> io::Result<()> {
     match user.filter(|_| is_root()) {
         Some((uid, gid)) => chown(dir, Some(uid.as_raw()), Some(gid.as_raw())),
         None => Ok(()),

@@ -3,7 +3,7 @@
 use super::{Meter, metered::TaskMeter};
 use crate::config::Switch;
 use headroom_core::command::Usage;
-use headroom_daemon::wire::{day_peak_out, quality_out, usage_out};
+use headroom_daemon::wire::{day_peak_out, quality_out, thousandths, usage_out};
 use headroom_node::usage::Rates;
 use headroom_proto::v1 as wire;
 
@@ -64,7 +64,7 @@ pub(super) fn node(
         joint_forecast: Some(usage_out(meter.forecast.node.peak_to_keep_free())),
         forecast_quality: meter.forecast.node.qualities().map(|of| quality_out(&of)).collect(),
         cpu_day_peak: meter.forecast.node.cpu_day_peak().map(day_peak_out),
-        owners_cpus: meter.cpu_watch.owners_milli.map(|milli| milli as f64 / 1e3),
+        owners_cpus: meter.cpu_watch.owners_milli.map(thousandths),
         owners,
     }
 }

@@ -119,7 +119,7 @@ impl Environment {
         let notice_ms = self.options.delay_ms;
         self.end(id, other, last, notice_ms);
         self.mark_end(id, by, 0);
-        // Also if it was breaking already: what is still under way reaches no later process.
+        // Also if it was breaking already: messages in flight reach no later process.
         self.connections.entry(id).and_modify(|connection| connection.ends[by as usize] = Some(0));
     }
 

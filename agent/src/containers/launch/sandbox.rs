@@ -6,7 +6,7 @@ use crate::containers::{docker::DockerLaunch, layout::PRIVATE, nesting, volume};
 use crate::fetcher::{self, Fetch};
 use crate::supervisor::{TaskUser, boot_id};
 use nix::unistd::{Gid, Uid};
-use std::os::unix::fs::{chown, symlink};
+use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
@@ -52,7 +52,8 @@ impl Containerizer {
             let dir = fetcher::user_dir(&self.layout.cache(), uid.as_raw());
             make_dir(&spec.id, &self.layout.cache(), PASSABLE)?;
             make_dir(&spec.id, &dir, PRIVATE)?;
-            give(&dir, (uid, gid)).map_err(io_error(&spec.id, &dir, "give away the directory"))?;
+            let given = volume::give(&dir, Some((uid, gid)));
+            given.map_err(io_error(&spec.id, &dir, "give away the directory"))?;
             fetch.cache = Some(dir);
         }
         Ok(Some(fetch))
@@ -73,9 +74,8 @@ impl Containerizer {
             volume::link(&self.layout, spec, &sandbox, user)?;
         }
         // Nothing runs in an outer container itself: its sandbox stays the agent's.
-        if let Some(user) = user.filter(|_| !spec.is_outer()) {
-            give(&sandbox, user).map_err(io_error(&spec.id, &sandbox, "give away the sandbox"))?;
-        }
+        let given = volume::give(&sandbox, user.filter(|_| !spec.is_outer()));
+        given.map_err(io_error(&spec.id, &sandbox, "give away the sandbox"))?;
         Ok(sandbox)
     }
 
@@ -91,11 +91,6 @@ impl Containerizer {
         }
         point_latest(sandbox.parent().unwrap_or(self.layout.state()), &spec.id)
     }
-}
-
-/// Without root, everything stays the agent's.
-fn give(dir: &Path, (uid, gid): (Uid, Gid)) -> io::Result<()> {
-    if Uid::effective().is_root() { chown(dir, Some(uid.into()), Some(gid.into())) } else { Ok(()) }
 }
 
 /// The numbers of the user that the container names. An unknown one is the supervisor's to report,
