@@ -12,33 +12,20 @@ pub(crate) mod past;
 mod plan;
 mod process;
 mod proposal;
+pub(crate) mod source;
 mod spreading;
 pub(crate) mod start;
 mod tasks;
 
-use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
-use std::{env, fs, io};
-
 use clap::{Args, Subcommand};
 use headroom_framework::Allocators;
-use headroom_jobs::compose::{self, Project, Request};
+use headroom_jobs::compose::Project;
 
+use self::source::{SourceArgs, read};
 use crate::client::Client;
 use crate::exit;
 use crate::failure::Failure;
 use crate::output::{self, Output};
-
-/// The names that Docker Compose looks for. The first one wins.
-const FILES: [&str; 4] =
-    ["compose.yaml", "compose.yml", "docker-compose.yaml", "docker-compose.yml"];
-/// One of these changes what the found file says.
-const OVERRIDES: [&str; 4] = [
-    "compose.override.yaml",
-    "compose.override.yml",
-    "docker-compose.override.yaml",
-    "docker-compose.override.yml",
-];
 
 /// Run Docker Compose files, and see what runs until somebody ends it
 #[derive(Debug, Args)]
@@ -74,27 +61,6 @@ Examples:
 struct PlanArgs {
     #[command(flatten)]
     source: SourceArgs,
-}
-
-/// Which files, and what of them.
-#[derive(Debug, Args)]
-struct SourceArgs {
-    /// The file, or `-` for standard input; later ones change what earlier ones say [default: compose.yaml
-    /// or docker-compose.yml]
-    #[arg(value_name = "FILE")]
-    files: Vec<PathBuf>,
-    /// The file, spelt as for Docker Compose
-    #[arg(short = 'f', long = "file", value_name = "FILE", conflicts_with = "files")]
-    named: Vec<PathBuf>,
-    /// Include the services of this profile; `*` includes all
-    #[arg(long = "profile", value_name = "NAME")]
-    profiles: Vec<String>,
-    /// Refuse files with keys that Headroom does not read
-    #[arg(long)]
-    strict: bool,
-    /// Let the services run on several nodes [default: one node, if one is large enough]
-    #[arg(long)]
-    spread: bool,
 }
 
 pub(crate) async fn job(
@@ -151,46 +117,13 @@ async fn show_plan(args: &SourceArgs, address: &Allocators, output: Output) -> R
     })
 }
 
-fn read(args: &SourceArgs) -> Result<Project, Failure> {
-    let files = match (&args.files[..], &args.named[..]) {
-        ([], []) => find()?,
-        ([], named) => named.to_vec(),
-        (files, _) => files.to_vec(),
-    };
-    let directory = env::current_dir()
-        .map_err(|source| Failure::Io { action: "cannot find this directory", source })?;
-    // Variables that are no text cannot stand in a file either.
-    let variables = env::vars_os()
-        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
-    let request = Request {
-        files: &files,
-        directory: &directory,
-        profiles: &args.profiles,
-        environment: &variables.collect::<BTreeMap<_, _>>(),
-        strict: args.strict,
-        read: &|path| match path.to_str() {
-            Some("-") => io::read_to_string(io::stdin()),
-            _ => fs::read_to_string(path),
-        },
-    };
-    compose::read(&request)
-        .map_err(|error| Failure::Call { action: "cannot read that", message: error.to_string() })
-}
-
-/// The files of this directory.
-fn find() -> Result<Vec<PathBuf>, Failure> {
-    let first = |names: &[&str]| names.iter().map(PathBuf::from).find(|name| Path::exists(name));
-    let file = first(&FILES).ok_or_else(|| Failure::NotFound {
-        kind: "file",
-        name: FILES[0].to_owned(),
-        next: "go to the directory of your Compose file, or name the file with -f".into(),
-    })?;
-    Ok([file].into_iter().chain(first(&OVERRIDES)).collect())
-}
-
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use std::collections::BTreeMap;
+    use std::io;
+    use std::path::Path;
+
+    use headroom_jobs::compose::{self, Project, Request};
 
     /// What a `compose.yaml` in the directory `/shop` says.
     pub(super) fn project(text: &str) -> Project {
