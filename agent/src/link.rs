@@ -357,6 +357,7 @@ impl Link {
                 self.order(tasks::Message::Peers(told))
             }
             Down::Launch(_)
+            | Down::AskDocker(_)
             | Down::OpenExec(_)
             | Down::Peers(_)
             | Down::ObserveOwners(_)

@@ -1,11 +1,13 @@
 //! The gRPC service for agents, `headroom.v1.AgentLink`. Each agent has one stream.
 
 mod directory;
+mod docker;
 mod files;
 mod open_stream;
 mod visits;
 
 pub use directory::Directory;
+pub(crate) use docker::DockerService;
 pub use files::{FileError, MAX_READS, READ_TIMEOUT};
 
 use crate::{

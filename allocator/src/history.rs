@@ -203,12 +203,11 @@ impl History {
             Effect::Note(Fact::Ended(ended)) => {
                 self.ends(ended, now_ms);
                 if let Some(past) = &self.past {
-                    past.add(past::describe(
-                        machine,
-                        ended,
-                        &self.task_history(ended.task.handle),
-                        now_ms,
-                    ));
+                    let mut removed = self.ended_frameworks.iter().rev();
+                    let removed = removed.find(|known| known.id == ended.task.framework);
+                    let removed = removed.map(|removed| &*removed.known.info);
+                    let history = self.task_history(ended.task.handle);
+                    past.add(past::describe(ended, removed, &history, now_ms));
                 }
             }
             Effect::Note(Fact::Stored(_) | Fact::Returned(_)) => {}

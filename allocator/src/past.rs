@@ -50,6 +50,8 @@ pub(crate) struct Past {
     pub(crate) memory_mib: f64,
     pub(crate) cpu_seconds: Option<f64>,
     pub(crate) peak_memory_mib: Option<f64>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_own_volumes: bool,
 }
 
 impl Past {
@@ -90,6 +92,7 @@ impl From<Past> for v1::EndedTask {
             memory_mib: past.memory_mib,
             cpu_seconds: past.cpu_seconds,
             peak_memory_mib: past.peak_memory_mib,
+            has_own_volumes: past.has_own_volumes,
         }
     }
 }

@@ -22,7 +22,8 @@ use headroom_proto::{
     MAX_LINK_MESSAGE_BYTES,
     v1::{
         access_server::AccessServer, agent_link_server::AgentLinkServer,
-        operator_server::OperatorServer, scheduler_server::SchedulerServer,
+        node_docker_server::NodeDockerServer, operator_server::OperatorServer,
+        scheduler_server::SchedulerServer,
     },
 };
 use std::sync::Arc;
@@ -54,6 +55,7 @@ pub(crate) async fn routes(
         frameworks::grpc::SchedulerService::new(driver.clone()),
         operator,
         members::AccessService::new(config, driver, directory, socket, peers),
+        agents::DockerService { driver: driver.clone(), directory: directory.clone() },
     );
     let router = grpc.await?.into_axum_router().merge(mesos(config, driver, directory, epoch));
     let router = web::add(router, driver.clone(), metrics, peers.clone());
@@ -77,6 +79,7 @@ async fn grpc(
     frameworks: frameworks::grpc::SchedulerService,
     operator: operator::OperatorService,
     access: members::AccessService,
+    docker: agents::DockerService,
 ) -> Result<Routes, ServeError> {
     let reflection = || {
         tonic_reflection::server::Builder::configure()
@@ -93,6 +96,7 @@ async fn grpc(
         .add_service(frameworks)
         .add_service(operator)
         .add_service(AccessServer::new(access))
+        .add_service(NodeDockerServer::new(docker))
         .add_service(reflection().build_v1()?)
         // Older clients, such as grpcurl before 1.8.8, ask for this one.
         .add_service(reflection().build_v1alpha()?)

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use headroom_discovery::{Allocators, root_cause};
 use headroom_proto::v1::access_client::AccessClient;
+use headroom_proto::v1::node_docker_client::NodeDockerClient;
 use headroom_proto::v1::operator_client::OperatorClient;
 use headroom_proto::v1::scheduler_client::SchedulerClient;
 use headroom_proto::v1::{Cluster, GetClusterRequest};
@@ -52,6 +53,11 @@ impl Client {
     #[must_use]
     pub fn access(&self) -> AccessClient<Channel> {
         AccessClient::new(self.channel.clone())
+    }
+
+    #[must_use]
+    pub fn node_docker(&self) -> NodeDockerClient<Channel> {
+        NodeDockerClient::new(self.channel.clone())
     }
 
     #[must_use]

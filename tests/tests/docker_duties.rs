@@ -27,7 +27,13 @@ fn inside(name: &str, network: DockerNetwork, line: &str) -> TaskInfo {
 }
 
 fn look(kind: check::Kind) -> Check {
-    Check { kind: Some(kind), delay_ms: Some(0), interval_ms: Some(50), timeout_ms: Some(10_000) }
+    Check {
+        kind: Some(kind),
+        delay_ms: Some(0),
+        interval_ms: Some(50),
+        timeout_ms: Some(10_000),
+        tolerance: None,
+    }
 }
 
 fn command(line: &str) -> check::Kind {

@@ -215,6 +215,7 @@ fn contained(look: &str) -> TaskInfo {
         delay_ms: Some(0),
         interval_ms: Some(200),
         timeout_ms: Some(60_000),
+        tolerance: None,
     };
     TaskInfo {
         container: Some(Container { kind: Some(container::Kind::Docker(docker)) }),

@@ -137,6 +137,7 @@ async fn health_checks_continue_without_the_agent_and_kill_the_task() {
         delay_ms: Some(0),
         interval_ms: Some(50),
         timeout_ms: None,
+        tolerance: None,
     };
     // Failures do not count before the task has created the file.
     let health =
@@ -188,6 +189,7 @@ async fn check_results_are_reported_and_the_time_limit_fails_the_task() {
         delay_ms: Some(0),
         interval_ms: Some(50),
         timeout_ms: None,
+        tolerance: None,
     };
     let slow = TaskInfo {
         check: Some(look),

@@ -95,9 +95,23 @@ impl Directory {
         agent: AgentId,
         wanted: v1::ReadFile,
     ) -> Result<v1::FileChunk, FileError> {
+        self.ask(agent, |request_id| Out::ReadFile(v1::ReadFile { request_id, ..wanted })).await
+    }
+
+    /// Sends the request that is made of a new ID, and waits for the answer.
+    pub(super) async fn ask(
+        &self,
+        agent: AgentId,
+        request: impl FnOnce(u64) -> Out,
+    ) -> Result<v1::FileChunk, FileError> {
         let way = self.lock().get(&agent).map(|known| known.way.clone());
         let way = way.ok_or(FileError::NotConnected(agent))?;
-        self.reads.ask(agent, &way, wanted).await
+        self.reads.ask(agent, &way, request).await
+    }
+
+    /// Whether the agent is connected, and of a release that ignores requests for its Docker.
+    pub(super) fn ignores_docker_requests(&self, agent: AgentId) -> bool {
+        self.lock().get(&agent).is_some_and(|known| !known.introduction.answers_docker)
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<AgentId, Known>> {

@@ -1,7 +1,7 @@
 //! Requests for parts of agents' files, and the callers that wait for the answers.
 
 use headroom_core::ids::AgentId;
-use headroom_proto::v1::{FileChunk, ReadFile, allocator_message::Message as Out};
+use headroom_proto::v1::{FileChunk, allocator_message::Message as Out};
 use std::{
     collections::BTreeMap,
     sync::{
@@ -65,7 +65,7 @@ impl Reads {
         &self,
         agent: AgentId,
         way: &mpsc::Sender<Out>,
-        mut wanted: ReadFile,
+        request: impl FnOnce(u64) -> Out,
     ) -> Result<FileChunk, FileError> {
         let id = self.last.fetch_add(1, Ordering::Relaxed) + 1;
         let (answer, answered) = oneshot::channel();
@@ -77,8 +77,7 @@ impl Reads {
             waiting.insert(id, Waiter { agent, answer });
         }
         let _asked = Asked { reads: self, id };
-        wanted.request_id = id;
-        way.try_send(Out::ReadFile(wanted)).map_err(|error| match error {
+        way.try_send(request(id)).map_err(|error| match error {
             mpsc::error::TrySendError::Full(_) => FileError::Busy,
             mpsc::error::TrySendError::Closed(_) => FileError::NotConnected(agent),
         })?;

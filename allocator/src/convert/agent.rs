@@ -49,6 +49,7 @@ pub(crate) struct Introduction {
     pub(crate) address: String,
     /// Fingerprint of the key that it will prove. Empty: it knows of no keys.
     pub(crate) key: String,
+    pub(crate) answers_docker: bool,
 }
 
 pub(crate) fn hello_in(
@@ -97,6 +98,7 @@ pub(crate) fn hello_in(
         absences: absences.collect(),
         address: plain("hello.address", hello.address, MAX_NAME_BYTES)?,
         key: plain("hello.key", hello.key, MAX_NAME_BYTES)?,
+        answers_docker: hello.answers_docker,
     };
     let hostname = plain("hello.hostname", hello.hostname, MAX_NAME_BYTES)?;
     let instance = plain("hello.instance", hello.instance, MAX_NAME_BYTES)?;

@@ -1,8 +1,8 @@
 //! The history of one task.
 
 use crate::{about, convert::task::container_status};
-use headroom_core::tasks::{TaskState, TaskStatus};
-use headroom_proto::mesos::v1 as mesos;
+use headroom_core::tasks::{CheckResult, TaskState, TaskStatus};
+use headroom_proto::{mesos::v1 as mesos, v1};
 use prost::Message as _;
 use std::sync::Arc;
 
@@ -32,6 +32,22 @@ impl TaskHistory {
     pub(crate) fn gpus(&self) -> Vec<String> {
         let last = self.statuses.iter().rev().find_map(|status| status.container.as_deref());
         container_status(last).map_or_else(|| self.gpus.clone(), |container| container.gpus)
+    }
+
+    /// The task's container, as its agent described it last.
+    pub(super) fn container(&self) -> v1::ContainerStatus {
+        let last = self.statuses.iter().rev().find_map(|status| status.container.as_deref());
+        container_status(last).unwrap_or_default()
+    }
+
+    pub(crate) fn health(&self) -> v1::Health {
+        let running = self.statuses.last().filter(|status| status.state == TaskState::Running);
+        match running.filter(|_| self.container().reports_health).map(|status| status.check) {
+            None => v1::Health::Unspecified,
+            Some(Some(CheckResult::Command(Some(0)))) => v1::Health::Healthy,
+            Some(Some(CheckResult::Command(Some(_)))) => v1::Health::Unhealthy,
+            Some(_) => v1::Health::Starting,
+        }
     }
 
     /// When it began to run, in milliseconds since 1970.

@@ -83,6 +83,8 @@ pub struct Keeper {
     /// Its tasks do not start again, and another job waits for their end.
     is_awaited: bool,
     has_ended: bool,
+    /// Its owner lacks a right that its tasks need.
+    is_held: bool,
     calls: Vec<Call>,
 }
 
@@ -111,6 +113,7 @@ impl Keeper {
             has_changed: false,
             is_awaited: false,
             has_ended: false,
+            is_held: false,
             calls: Vec::new(),
         };
         keeper.begin();
@@ -127,6 +130,15 @@ impl Keeper {
     #[must_use]
     pub const fn caller(&self) -> Caller {
         self.caller
+    }
+
+    /// While a job is held, no task starts and none is replaced.
+    pub const fn hold(&mut self, is_held: bool) {
+        self.is_held = is_held;
+    }
+
+    fn may_launch(&self) -> bool {
+        self.job.earlier.is_empty() && !self.is_held
     }
 
     /// Whether its last call has ended the framework.
@@ -179,7 +191,9 @@ impl Keeper {
         }
         self.judge_change(heard.failure)?;
         self.keep_gang()?;
-        while let Some(at) = self.course.replace_next(now.time) {
+        while !self.is_held
+            && let Some(at) = self.course.replace_next(now.time)
+        {
             self.kill(at, "its description has changed");
         }
         self.end_left();

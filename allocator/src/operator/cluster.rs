@@ -169,6 +169,7 @@ fn instance(
         name: about::name(task_history.about.as_deref()).unwrap_or_else(|| task.name.to_string()),
         user: shown.user,
         command: shown.command,
+        health: task_history.health().into(),
     }
 }
 

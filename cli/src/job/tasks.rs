@@ -165,7 +165,11 @@ fn after(service: &Service, earlier: &[JobTask]) -> Vec<After> {
         };
         let instances = earlier.iter().filter(|one| one.service == needed.service);
         let ids = instances.filter_map(|one| Some(one.task.as_ref()?.task_id.clone()));
-        after.extend(ids.map(|task_id| After { task_id, milestone: milestone.into() }));
+        after.extend(ids.map(|task_id| After {
+            task_id,
+            milestone: milestone.into(),
+            is_optional: false,
+        }));
     }
     after
 }
@@ -206,6 +210,7 @@ fn check(health: &Health) -> Option<Check> {
         delay_ms: Some(FIRST_CHECK_MS),
         interval_ms: Some(interval.min(LONGEST_INTERVAL_MS)),
         timeout_ms: health.timeout_ms,
+        tolerance: None,
     })
 }
 
@@ -231,7 +236,11 @@ mod tests {
         let job = job(&project(text), None).expect("a job");
         assert!(job.stays && job.on_one_node);
         let [db, web] = &job.tasks[..] else { panic!("{job:?}") };
-        let after = After { task_id: "shop-db-1".into(), milestone: Milestone::Healthy.into() };
+        let after = After {
+            task_id: "shop-db-1".into(),
+            milestone: Milestone::Healthy.into(),
+            is_optional: false,
+        };
         assert_eq!((&web.after, web.always), (&vec![after], true));
         let (web_task, db_task) =
             (web.task.as_ref().expect("a task"), db.task.as_ref().expect("a task"));

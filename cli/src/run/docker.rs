@@ -82,13 +82,8 @@ impl DockerArgs {
             parameters: self.docker_parameter.clone(),
             privileged: self.privileged,
             force_pull: self.pull,
-            hostname: String::new(),
             network_name: name.to_owned(),
-            runs_as_image_user: false,
-            is_unified: false,
-            makes_network: false,
-            more_networks: Vec::new(),
-            names: None,
+            ..DockerContainer::default()
         };
         Some(Container { kind: Some(container::Kind::Docker(docker)) })
     }

@@ -18,7 +18,7 @@ use crate::{
         tasks::{Reason, Task, TaskState},
     },
 };
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 /// The interval at which a draining agent gets its kill orders again.
 pub const DRAIN_RETRY: Duration = Duration::from_secs(30);
@@ -92,23 +92,25 @@ impl Machine {
         owner.is_some_and(|owner| !owner.info.job.is_empty())
     }
 
-    /// Frees the name of a task that a drain has spared. It counts as being killed, but the order waits until somebody
-    /// kills it by its handle, or until the drain spares no more.
+    /// Frees the name of a running task. It counts as being killed, but the order waits until somebody kills
+    /// it by its handle, until its framework is removed, or until a drain spares it no more.
     pub(crate) fn hand_over(
         &mut self,
         caller: Caller,
         name: &str,
         effects: &mut Vec<Effect>,
     ) -> Result<Reply, Refusal> {
-        let handle = self.caller(caller)?.tasks.get(name).copied();
-        let is_spared = |task: &&Arc<Task>| {
-            let standing = self.state.agents.get(task.agent).map(|agent| agent.standing);
-            task.state == TaskState::Running && matches!(standing, Some(Standing::Draining(_)))
+        let owner = self.caller(caller)?;
+        let handle = owner.tasks.get(name).copied();
+        let mut handed_over = owner.handed_over.clone();
+        let tasks = &self.state.tasks.by_handle;
+        let task = handle.and_then(|handle| tasks.get(&handle));
+        let Some(task) = task.filter(|task| task.state == TaskState::Running).cloned() else {
+            return Err(Refusal::Invalid(format!("task {name:?} is not running")));
         };
-        let task = handle.and_then(|handle| self.state.tasks.by_handle.get(&handle));
-        let Some(task) = task.filter(is_spared).cloned() else {
-            return Err(Refusal::Invalid(format!("task {name:?} runs on no draining agent")));
-        };
+        handed_over.retain(|handle| tasks.contains_key(handle));
+        handed_over.push(task.handle);
+        self.caller(caller)?.handed_over = handed_over;
         if let Some(uuid) = task.unacknowledged.as_ref().and_then(|status| status.uuid) {
             let order = AgentOrder::Acknowledge { task: task.handle, uuid };
             effects.push(Effect::Agent(task.agent, order));

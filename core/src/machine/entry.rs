@@ -106,6 +106,10 @@ impl Machine {
         Err(format!("{}, the offers have {}", asks(placed, parts.len(), new), rest.resources))
     }
 
+    /// The message of a launch that is refused because the core still has a task of its id. That one may have exited, and
+    /// wait only for its acknowledgement.
+    pub const ID_IN_USE: &str = "the framework already has an active task of this id";
+
     /// Checks everything but the resources.
     fn launches_fault(&self, offer: &Offer, placed: &[Placed]) -> Result<(), String> {
         let framework = self.state.frameworks.get(&offer.framework);
@@ -278,7 +282,7 @@ fn launch_fault(framework: &Framework, offer: &Offer, launch: &Launch) -> Option
         ));
     }
     if framework.tasks.contains_key(&launch.name) {
-        return Some("the framework already has an active task of this id".to_owned());
+        return Some(ID_IN_USE.to_owned());
     }
     if launch.request.amounts.is_zero() {
         return Some("the task asks for nothing".to_owned());

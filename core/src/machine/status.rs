@@ -149,8 +149,8 @@ impl Machine {
         if task.kind.is_executor() {
             self.settle_executor(handle, status, effects);
         } else {
-            let owner = self.state.frameworks.get(&framework).filter(|_| !is_orphan);
-            let is_heard = owner.is_some_and(|owner| !owner.is_unattended());
+            let owner = self.state.frameworks.get(&framework);
+            let is_heard = !is_orphan && owner.is_some_and(|owner| !owner.is_unattended());
             let owner = owner.filter(|_| end_is_news).map(|owner| owner.info.ownership());
             if is_heard {
                 let update = FrameworkEvent::Update(TaskStatus::clone(status));
@@ -181,7 +181,9 @@ impl Machine {
         if let Some(task) = self.state.tasks.by_handle.get(&handle) {
             let (task, status) = (Arc::new(task.without_update()), Arc::clone(status));
             let role = Arc::clone(&self.state.roles.get(task.role).name);
+            let agent = self.state.agents.get(task.agent);
             let ended = EndedTask {
+                hostname: agent.map(|agent| agent.node.hostname.clone()).unwrap_or_default(),
                 task,
                 framework_name,
                 framework_user,

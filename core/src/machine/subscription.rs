@@ -214,7 +214,7 @@ impl Machine {
         self.forget_answers(id);
         self.unreachable.forget_framework(id);
         let Some(framework) = self.state.frameworks.remove(id) else { return };
-        for handle in framework.launches() {
+        for handle in framework.launches().chain(&framework.handed_over) {
             self.orphan(*handle, Reason::FrameworkRemoved, effects);
         }
         self.note_removal(id.number(), effects);

@@ -138,7 +138,7 @@ pub enum Command {
     },
     /// A framework's task holds these CPUs and this memory from now on, as far as its agent has room.
     Resize(Caller, String, Usage),
-    /// A framework gives up its task on a draining agent. It runs on while another one takes its name.
+    /// A framework gives up its task. It runs on while another one takes its name.
     HandOver(Caller, String),
     /// A framework declines offers.
     Decline {

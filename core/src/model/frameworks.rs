@@ -51,6 +51,8 @@ pub struct Framework {
     pub info: FrameworkInfo,
     /// Operations whose end it has not acknowledged, by its names for them.
     pub operations: BTreeMap<String, Told>,
+    /// Tasks that it has given up and that ran on then. Some may be forgotten by now.
+    pub handed_over: Vec<TaskHandle>,
     /// Whether a deadline stands to tell of them again.
     pub(crate) tells_again: bool,
 }
@@ -67,6 +69,7 @@ impl Framework {
             tasks: ByName::new(),
             executors: BTreeMap::new(),
             operations: BTreeMap::new(),
+            handed_over: Vec::new(),
             tells_again: false,
         }
     }

@@ -117,6 +117,8 @@ pub struct EndedTask {
     pub framework_principal: String,
     /// The name of the task's role, whose slot another role may have by now.
     pub role: Arc<str>,
+    /// The node may be lost by now.
+    pub hostname: String,
     /// How it ended.
     pub status: Arc<TaskStatus>,
 }

@@ -171,6 +171,33 @@ pub struct DockerContainer {
     /// Only for a task of a job, with network USER.
     #[prost(message, optional, tag = "14")]
     pub names: ::core::option::Option<ServiceNames>,
+    /// Only for a task of a Compose project.
+    #[prost(message, optional, tag = "15")]
+    pub instance: ::core::option::Option<ServiceInstance>,
+    /// The image to run if the node has it, whatever `image` names by now. Empty: what `image` names. The allocator sets
+    /// it for an `instance`, so that a restart runs the same code.
+    #[prost(string, tag = "16")]
+    pub image_id: ::prost::alloc::string::String,
+    /// A missing image is an error.
+    #[prost(bool, tag = "17")]
+    pub never_pull: bool,
+}
+/// One replica of a service of a Compose project (docs/jobs.md). Its anonymous volumes outlive its containers, it keeps
+/// its address, and it does not start beside another writer of its volumes.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ServiceInstance {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub service: ::prost::alloc::string::String,
+    /// From 1.
+    #[prost(uint32, tag = "3")]
+    pub number: u32,
+    #[prost(enumeration = "Overlap", tag = "4")]
+    pub overlap: i32,
+    /// Names of its volumes that other containers may write too.
+    #[prost(string, repeated, tag = "5")]
+    pub shared_volumes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// A container reaches the other services of its job by name, on whichever node they run (docs/networking.md).
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -251,6 +278,38 @@ pub struct DockerParameter {
     #[prost(string, tag = "2")]
     pub value: ::prost::alloc::string::String,
 }
+/// Whether the next container of an instance starts before this one stops. Both have to allow it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum Overlap {
+    /// never
+    Unspecified = 0,
+    /// if the node can redirect the connections of the project's containers
+    Redirected = 1,
+    Always = 2,
+}
+impl Overlap {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "OVERLAP_UNSPECIFIED",
+            Self::Redirected => "OVERLAP_REDIRECTED",
+            Self::Always => "OVERLAP_ALWAYS",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "OVERLAP_UNSPECIFIED" => Some(Self::Unspecified),
+            "OVERLAP_REDIRECTED" => Some(Self::Redirected),
+            "OVERLAP_ALWAYS" => Some(Self::Always),
+            _ => None,
+        }
+    }
+}
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum DockerNetwork {
@@ -319,6 +378,422 @@ impl MountPropagation {
             "MOUNT_PROPAGATION_BIDIRECTIONAL" => Some(Self::Bidirectional),
             _ => None,
         }
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AskDockerRequest {
+    #[prost(string, tag = "1")]
+    pub agent_id: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub request: ::core::option::Option<DockerRequest>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DockerRequest {
+    /// Random. A request with the same token waits for the work that the first one began.
+    #[prost(string, tag = "1")]
+    pub token: ::prost::alloc::string::String,
+    #[prost(oneof = "docker_request::Kind", tags = "2, 3")]
+    pub kind: ::core::option::Option<docker_request::Kind>,
+}
+/// Nested message and enum types in `DockerRequest`.
+pub mod docker_request {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Kind {
+        #[prost(message, tag = "2")]
+        FindProject(super::FindProject),
+        #[prost(message, tag = "3")]
+        PrepareImage(super::PrepareImage),
+    }
+}
+/// Lists the volumes and containers of a Compose project, whoever made them.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FindProject {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    /// Names of volumes, at most 1,000. The anonymous volumes of the project's instances are always listed.
+    #[prost(string, repeated, tag = "2")]
+    pub volumes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Anonymous volumes of Docker Compose's containers become those of the instances. Nothing is moved or deleted.
+    #[prost(bool, tag = "3")]
+    pub adopt: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PrepareImage {
+    #[prost(string, tag = "1")]
+    pub image: ::prost::alloc::string::String,
+    #[prost(enumeration = "PullPolicy", tag = "2")]
+    pub policy: i32,
+    /// The caller's login at the image's registry, as a `config.json` of Docker. It is used once and never stored.
+    #[prost(string, tag = "3")]
+    pub login: ::prost::alloc::string::String,
+    /// Such as linux/arm64. Empty: the node's.
+    #[prost(string, tag = "4")]
+    pub platform: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DockerReply {
+    /// Unset: the work goes on; repeat the request.
+    #[prost(oneof = "docker_reply::Result", tags = "1, 2, 3")]
+    pub result: ::core::option::Option<docker_reply::Result>,
+}
+/// Nested message and enum types in `DockerReply`.
+pub mod docker_reply {
+    /// Unset: the work goes on; repeat the request.
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Result {
+        #[prost(message, tag = "1")]
+        Project(super::ProjectOnNode),
+        #[prost(string, tag = "2")]
+        ImageId(::prost::alloc::string::String),
+        /// Docker refused, or does not answer.
+        #[prost(string, tag = "3")]
+        Error(::prost::alloc::string::String),
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ProjectOnNode {
+    #[prost(message, repeated, tag = "1")]
+    pub volumes: ::prost::alloc::vec::Vec<NodeVolume>,
+    /// Containers that Docker Compose made for the project.
+    #[prost(message, repeated, tag = "2")]
+    pub compose_containers: ::prost::alloc::vec::Vec<NodeContainer>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NodeVolume {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Set for the anonymous volume of an instance.
+    #[prost(string, tag = "2")]
+    pub service: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "3")]
+    pub number: u32,
+    /// Names of running containers that can write it, and that are no instances of the project.
+    #[prost(string, repeated, tag = "4")]
+    pub writers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NodeContainer {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(bool, tag = "2")]
+    pub is_running: bool,
+    #[prost(bool, tag = "3")]
+    pub has_anonymous_volumes: bool,
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum PullPolicy {
+    /// pulls a missing image
+    Unspecified = 0,
+    Always = 1,
+    Never = 2,
+}
+impl PullPolicy {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "PULL_POLICY_UNSPECIFIED",
+            Self::Always => "PULL_POLICY_ALWAYS",
+            Self::Never => "PULL_POLICY_NEVER",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "PULL_POLICY_UNSPECIFIED" => Some(Self::Unspecified),
+            "PULL_POLICY_ALWAYS" => Some(Self::Always),
+            "PULL_POLICY_NEVER" => Some(Self::Never),
+            _ => None,
+        }
+    }
+}
+/// Generated client implementations.
+pub mod node_docker_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// What `headroom job run` asks of a node's Docker daemon before it changes anything.
+    #[derive(Debug, Clone)]
+    pub struct NodeDockerClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl<T> NodeDockerClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> NodeDockerClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            NodeDockerClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Needs the right to run containers. Errors: UNAVAILABLE (the agent is not connected), UNIMPLEMENTED (it is too old).
+        pub async fn ask(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AskDockerRequest>,
+        ) -> std::result::Result<tonic::Response<super::DockerReply>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/headroom.v1.NodeDocker/Ask",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("headroom.v1.NodeDocker", "Ask"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod node_docker_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with NodeDockerServer.
+    #[async_trait]
+    pub trait NodeDocker: std::marker::Send + std::marker::Sync + 'static {
+        /// Needs the right to run containers. Errors: UNAVAILABLE (the agent is not connected), UNIMPLEMENTED (it is too old).
+        async fn ask(
+            &self,
+            request: tonic::Request<super::AskDockerRequest>,
+        ) -> std::result::Result<tonic::Response<super::DockerReply>, tonic::Status>;
+    }
+    /// What `headroom job run` asks of a node's Docker daemon before it changes anything.
+    #[derive(Debug)]
+    pub struct NodeDockerServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> NodeDockerServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for NodeDockerServer<T>
+    where
+        T: NodeDocker,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/headroom.v1.NodeDocker/Ask" => {
+                    #[allow(non_camel_case_types)]
+                    struct AskSvc<T: NodeDocker>(pub Arc<T>);
+                    impl<
+                        T: NodeDocker,
+                    > tonic::server::UnaryService<super::AskDockerRequest>
+                    for AskSvc<T> {
+                        type Response = super::DockerReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AskDockerRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as NodeDocker>::ask(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AskSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for NodeDockerServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "headroom.v1.NodeDocker";
+    impl<T> tonic::server::NamedService for NodeDockerServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
     }
 }
 /// Describes a task to launch. Only `task_id`, `resources` and `command` are required.
@@ -492,6 +967,9 @@ pub struct Check {
     /// A check that takes longer has failed; in milliseconds. Unset: 20000. 0: one day.
     #[prost(uint64, optional, tag = "6")]
     pub timeout_ms: ::core::option::Option<u64>,
+    /// Unset: each result is reported.
+    #[prost(message, optional, tag = "7")]
+    pub tolerance: ::core::option::Option<CheckTolerance>,
     #[prost(oneof = "check::Kind", tags = "1, 2, 3")]
     pub kind: ::core::option::Option<check::Kind>,
 }
@@ -509,6 +987,18 @@ pub mod check {
         #[prost(message, tag = "3")]
         Tcp(super::TcpCheck),
     }
+}
+/// Counts failures as Docker does. Results are reported only when the task becomes healthy or unhealthy.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CheckTolerance {
+    /// Number of consecutive failures that make it unhealthy.
+    #[prost(uint32, tag = "1")]
+    pub retries: u32,
+    /// Until the first success: the interval of checks, and the time from the start in which no failure counts.
+    #[prost(uint64, tag = "2")]
+    pub start_interval_ms: u64,
+    #[prost(uint64, tag = "3")]
+    pub start_timeout_ms: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HttpCheck {
@@ -649,6 +1139,19 @@ pub struct ContainerStatus {
     pub peer_key: ::prost::alloc::string::String,
     #[prost(uint32, tag = "11")]
     pub peer_port: u32,
+    /// For a DockerContainer.instance, as are the next two: the image that runs.
+    #[prost(string, tag = "12")]
+    pub image_id: ::prost::alloc::string::String,
+    /// It has anonymous volumes, which stay on the node.
+    #[prost(bool, tag = "13")]
+    pub has_own_volumes: bool,
+    /// Its next container may start while it runs.
+    #[prost(bool, tag = "14")]
+    pub can_overlap: bool,
+    /// TaskStatus.check is its health, also without TaskInfo.check: no value while it starts, and a failure only once it
+    /// is unhealthy.
+    #[prost(bool, tag = "15")]
+    pub reports_health: bool,
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -998,6 +1501,9 @@ pub struct Hello {
     /// The node promises nothing as guaranteed. It lends what its other programs leave idle.
     #[prost(bool, tag = "16")]
     pub lends_only: bool,
+    /// The agent answers AskDocker.
+    #[prost(bool, tag = "17")]
+    pub answers_docker: bool,
 }
 /// A signal that the agent cannot measure, with the reason.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1307,7 +1813,7 @@ pub struct FileChunk {
 pub struct AllocatorMessage {
     #[prost(
         oneof = "allocator_message::Message",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 20, 21, 22, 23, 24, 25"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 20, 21, 22, 23, 24, 25, 26"
     )]
     pub message: ::core::option::Option<allocator_message::Message>,
 }
@@ -1343,6 +1849,8 @@ pub mod allocator_message {
         OpenExec(super::OpenExec),
         #[prost(message, tag = "25")]
         Peers(super::Peers),
+        #[prost(message, tag = "26")]
+        AskDocker(super::AskDocker),
     }
 }
 /// Accepts the agent.
@@ -1396,6 +1904,16 @@ pub struct OpenExec {
     /// Whether the caller may use Docker, and so enter a container.
     #[prost(bool, tag = "4")]
     pub may_use_docker: bool,
+}
+/// The agent answers with a FileChunk whose data is an encoded DockerReply.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AskDocker {
+    #[prost(uint64, tag = "1")]
+    pub epoch: u64,
+    #[prost(uint64, tag = "2")]
+    pub request_id: u64,
+    #[prost(message, optional, tag = "3")]
+    pub request: ::core::option::Option<DockerRequest>,
 }
 /// Where the tasks of a job are that find each other by name. The allocator repeats it.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -2137,6 +2655,9 @@ pub struct Job {
     /// Set by the allocator: the last launches after whose end a task starts again. Agents may repeat these ends.
     #[prost(uint64, repeated, tag = "11")]
     pub counted_handles: ::prost::alloc::vec::Vec<u64>,
+    /// Services that the job has, and of which `tasks` names none, stay as they are.
+    #[prost(bool, tag = "12")]
+    pub keeps_other_services: bool,
 }
 /// All tasks need the same. Each gets the variables of `headroom gang`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2234,6 +2755,23 @@ pub struct JobTask {
     /// Set by the allocator until then: that description. Its `outdated` says that no task runs by it.
     #[prost(message, optional, boxed, tag = "25")]
     pub former: ::core::option::Option<::prost::alloc::boxed::Box<JobTask>>,
+    /// It has anonymous volumes on its node, and waits for that node. The allocator sets it; a new job may too.
+    #[prost(bool, tag = "26")]
+    pub has_own_volumes: bool,
+    /// Set by the allocator.
+    #[prost(message, optional, tag = "27")]
+    pub recent_failures: ::core::option::Option<RecentFailures>,
+}
+/// How a task has failed since its job was last submitted, whether or not that counts against `retries`.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RecentFailures {
+    #[prost(uint32, tag = "1")]
+    pub count: u32,
+    /// Of the last one.
+    #[prost(enumeration = "Reason", tag = "2")]
+    pub reason: i32,
+    #[prost(int32, optional, tag = "3")]
+    pub exit_code: ::core::option::Option<i32>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct After {
@@ -2242,6 +2780,9 @@ pub struct After {
     pub task_id: ::prost::alloc::string::String,
     #[prost(enumeration = "Milestone", tag = "2")]
     pub milestone: i32,
+    /// The wait also ends when that task has failed or is unhealthy.
+    #[prost(bool, tag = "3")]
+    pub is_optional: bool,
 }
 /// The offers that a framework accepts in one of its roles.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -4017,6 +4558,8 @@ pub struct EndedTask {
     pub cpu_seconds: ::core::option::Option<f64>,
     #[prost(double, optional, tag = "17")]
     pub peak_memory_mib: ::core::option::Option<f64>,
+    #[prost(bool, tag = "18")]
+    pub has_own_volumes: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetClusterRequest {
@@ -4403,6 +4946,8 @@ pub struct JobTaskState {
     /// The only node where it can run, because its data is there.
     #[prost(string, tag = "11")]
     pub home: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "12")]
+    pub recent_failures: ::core::option::Option<RecentFailures>,
 }
 /// A task, active or ended. Measurements cover the latest step.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -4466,6 +5011,8 @@ pub struct TaskInstance {
     /// The beginning of its command line. Only its owner and operators see it.
     #[prost(string, tag = "25")]
     pub command: ::prost::alloc::string::String,
+    #[prost(enumeration = "Health", tag = "26")]
+    pub health: i32,
     /// Display name: the framework's, or else the task ID.
     #[prost(string, tag = "40")]
     pub name: ::prost::alloc::string::String,
@@ -4732,6 +5279,39 @@ impl AgentStanding {
             "AGENT_STANDING_DEACTIVATED" => Some(Self::Deactivated),
             "AGENT_STANDING_DRAINING" => Some(Self::Draining),
             "AGENT_STANDING_DRAINED" => Some(Self::Drained),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum Health {
+    /// the task reports none (ContainerStatus.reports_health)
+    Unspecified = 0,
+    Starting = 1,
+    Healthy = 2,
+    Unhealthy = 3,
+}
+impl Health {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "HEALTH_UNSPECIFIED",
+            Self::Starting => "HEALTH_STARTING",
+            Self::Healthy => "HEALTH_HEALTHY",
+            Self::Unhealthy => "HEALTH_UNHEALTHY",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "HEALTH_UNSPECIFIED" => Some(Self::Unspecified),
+            "HEALTH_STARTING" => Some(Self::Starting),
+            "HEALTH_HEALTHY" => Some(Self::Healthy),
+            "HEALTH_UNHEALTHY" => Some(Self::Unhealthy),
             _ => None,
         }
     }

@@ -9,8 +9,17 @@ use prost::Message as _;
 use prost_types::{DescriptorProto, EnumDescriptorProto, FileDescriptorSet};
 use std::{fs, path::Path};
 
-const HEADROOM: [&str; 8] =
-    ["resources", "container", "task", "exec", "agent", "scheduler", "operator", "access"];
+const HEADROOM: [&str; 9] = [
+    "resources",
+    "container",
+    "docker",
+    "task",
+    "exec",
+    "agent",
+    "scheduler",
+    "operator",
+    "access",
+];
 const MESOS: [&str; 8] =
     ["mesos", "scheduler", "executor", "master", "agent", "allocator", "maintenance", "quota"];
 

@@ -52,6 +52,7 @@ pub(super) fn health_in(given: &HealthCheck) -> Result<v1::HealthCheck, String> 
             delay_ms: Some(millis("delay_seconds", given.delay_seconds())?),
             interval_ms: Some(millis("interval_seconds", given.interval_seconds())?),
             timeout_ms: Some(millis("timeout_seconds", given.timeout_seconds())?),
+            tolerance: None,
         }),
         // As in Mesos, 0 is the same as 1.
         consecutive_failures: Some(given.consecutive_failures().max(1)),
@@ -84,6 +85,7 @@ pub(super) fn check_in(given: &CheckInfo) -> Result<v1::Check, String> {
         delay_ms: Some(millis("delay_seconds", given.delay_seconds())?),
         interval_ms: Some(millis("interval_seconds", given.interval_seconds())?),
         timeout_ms: Some(millis("timeout_seconds", given.timeout_seconds())?),
+        tolerance: None,
     })
 }
 

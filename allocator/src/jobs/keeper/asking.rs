@@ -65,7 +65,7 @@ impl Keeper {
 
     pub(super) fn ask(&mut self) -> Result<(), Wrong> {
         let due = self.due();
-        let pauses = due.is_empty() || !self.job.earlier.is_empty();
+        let pauses = due.is_empty() || !self.may_launch();
         due.iter().for_each(|at| _ = self.instances[*at].due_since.get_or_insert(self.now));
         let mut tasks = if due.is_empty() { self.course.pausing(self.now) } else { due };
         if pauses {
@@ -114,7 +114,7 @@ impl Keeper {
         if offers.is_empty() {
             return Ok(());
         }
-        let mut due = if self.job.earlier.is_empty() { self.due() } else { Vec::new() };
+        let mut due = if self.may_launch() { self.due() } else { Vec::new() };
         let launches = match self.job.gang.is_some() {
             true => self.place_gang(&offers, &due),
             false => offers.iter().map(|offer| self.fill(offer, &mut due)).collect(),
