@@ -11,7 +11,7 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::http::{HeaderMap, HeaderValue, Request, Response, StatusCode, Version, header};
 use headroom_core::authorize::Principal;
-use headroom_daemon::connections::Connection;
+use headroom_daemon::{connections::Connection, origin};
 use headroom_framework::{Allocators, NoLeader, Stream};
 use hyper::body::Incoming;
 use hyper::client::conn::http1::{SendRequest, handshake};
@@ -69,6 +69,10 @@ pub(super) async fn serve(mut connection: Connection, passage: Passage) {
         if !is_own {
             let refusal = "this proxy serves only the user that started it, and no tasks\n";
             return Ok::<_, Infallible>(answer(StatusCode::FORBIDDEN, refusal.to_owned()));
+        }
+        // The allocator can't check this: it sees its own name as the host.
+        if let Err(foreign) = origin::check(&request, true, false) {
+            return Ok(answer(StatusCode::FORBIDDEN, format!("{foreign}\n")));
         }
         Ok(passage.pass(request.map(Body::new)).await)
     });
