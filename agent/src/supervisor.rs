@@ -9,6 +9,7 @@
 //! runtime, because it forks. For a Docker container it starts no process, and continues with
 //! `containers/docker` instead.
 
+mod check_log;
 mod checks;
 mod child;
 mod confinement;
@@ -39,6 +40,7 @@ pub use identity::{Identity, boot_id};
 pub use spawner::{Spawner, is_spawner};
 pub use start::run_spawner;
 
+pub(crate) use check_log::{CheckLog, MAX_CHECK_OUTPUT_BYTES};
 pub(crate) use exit::{keep_room, requested_grace, write_exit};
 pub(crate) use look::{look_at, patience};
 pub(crate) use members::{LEFTOVER_PATIENCE, Members};

@@ -85,7 +85,6 @@ fn a_health_check_command_runs_inside_and_kills_an_unhealthy_task() {
     let id = format!("guaranteed/{}", spec.id);
     let is_inside = wait(|| output(&container, "where").contains(&id));
     assert!(is_inside, "{}", output(&container, "where"));
-    assert!(output(&container, "stderr").contains("looked"));
     std::fs::remove_file(container.sandbox().join("well")).expect("unwell");
     let exit = wait_exit(&container);
     assert_eq!(exit.cause, Some(EndCause::Unhealthy));
@@ -93,6 +92,12 @@ fn a_health_check_command_runs_inside_and_kills_an_unhealthy_task() {
     let last = container.checked().expect("told");
     assert_eq!((last.healthy, last.failures), (Some(false), 3));
     assert_eq!(last.sequence, well.sequence + 3, "each failure is reported");
+    // The task's first moments, and its end: never a check that passes, nor a failure that repeats.
+    let stderr = output(&container, "stderr");
+    assert!(
+        stderr.ends_with("health check failed: looked\n") && stderr.lines().count() <= 2,
+        "{stderr}"
+    );
     assert!(procs(&container).is_empty());
 }
 

@@ -1,6 +1,5 @@
 //! Schedules the checks of a task that is a process of the node.
 
-use std::os::fd::BorrowedFd;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -8,10 +7,12 @@ use headroom_core::tasks::CheckResult;
 use nix::sys::wait::WaitStatus;
 use nix::unistd::Pid;
 
+use super::check_log::CheckLog;
 use super::look::Look;
 use super::members::Members;
 use super::tally::Tally;
 use crate::containers::{Check, HealthCheck, Launch};
+use crate::outputs::Output;
 
 /// All checks of one task.
 #[derive(Debug)]
@@ -19,6 +20,8 @@ pub(super) struct Checks {
     health: Option<(HealthCheck, CheckState)>,
     check: Option<(Check, CheckState)>,
     tally: Tally,
+    health_log: CheckLog,
+    check_log: CheckLog,
 }
 
 /// A check, either running or waiting for its next run.
@@ -45,7 +48,8 @@ impl Checks {
             let turn = first(&check);
             (check, turn)
         });
-        Some(Checks { health, check, tally: Tally::new(dir, duties) })
+        let (health_log, check_log) = Default::default();
+        Some(Checks { health, check, tally: Tally::new(dir, duties), health_log, check_log })
     }
 
     /// The time of the next start or time limit.
@@ -60,16 +64,11 @@ impl Checks {
             .min()
     }
 
-    /// Starts checks that are due, and kills those that exceed their time limit. Commands write to
-    /// `output`. Returns true if the task must be killed.
-    pub(super) fn advance(
-        &mut self,
-        launch: &Launch,
-        members: &Members,
-        output: BorrowedFd<'_>,
-    ) -> bool {
+    /// Starts checks that are due, and kills those that exceed their time limit. Returns true if the
+    /// task must be killed.
+    pub(super) fn advance(&mut self, launch: &Launch, members: &Members) -> bool {
         let now = Instant::now();
-        let start = |check: &Check| Look::start(check, launch, members, output);
+        let start = |check: &Check| Look::start(check, launch, members);
         if let Some((check, turn)) = &mut self.check
             && let Some(found) = step(check, turn, now, start)
         {
@@ -84,11 +83,12 @@ impl Checks {
     }
 
     /// Handles the end of a child, which can be a check. Returns true if the task must be killed.
-    pub(super) fn note(&mut self, pid: Pid, status: WaitStatus) -> bool {
+    pub(super) fn note(&mut self, pid: Pid, status: WaitStatus, stderr: &Output) -> bool {
         if let Some((check, turn)) = &mut self.check
             && let CheckState::Now(look) = turn
             && let Some(found) = look.note(pid, status)
         {
+            self.check_log.record(found.is_success(), &look.output(), stderr);
             *turn = CheckState::At(after(Instant::now(), check.interval_ms));
             self.tally.found(found);
         }
@@ -96,6 +96,7 @@ impl Checks {
             && let CheckState::Now(look) = turn
             && let Some(found) = look.note(pid, status)
         {
+            self.health_log.record(found.is_success(), &look.output(), stderr);
             *turn = CheckState::At(after(Instant::now(), health.check.interval_ms));
             return self.tally.is_well(found.is_success());
         }

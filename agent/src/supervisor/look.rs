@@ -4,16 +4,19 @@
 use std::fs::File;
 use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream};
-use std::os::fd::{BorrowedFd, OwnedFd};
+use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};
+use std::os::unix::fs::FileExt as _;
 use std::time::{Duration, Instant};
 
 use headroom_core::tasks::CheckResult;
 use nix::fcntl::OFlag;
+use nix::sys::memfd::{MFdFlags, memfd_create};
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::sys::wait::WaitStatus;
 use nix::unistd::{ForkResult, Pid, fork, pipe2, setsid};
 use ureq::tls::TlsConfig;
 
+use super::check_log::MAX_CHECK_OUTPUT_BYTES;
 use super::child::become_task;
 use super::members::Members;
 use super::plan::Plan;
@@ -31,6 +34,8 @@ const MAX_WORD_BYTES: u64 = 4096;
 pub(super) struct Look {
     child: Pid,
     word: OwnedFd,
+    /// Where a command writes. A pipe would need a reader while it runs.
+    output: File,
     kind: CheckResult,
     /// The end of the time limit.
     pub(super) deadline: Instant,
@@ -38,18 +43,17 @@ pub(super) struct Look {
 }
 
 impl Look {
-    /// Starts a check. Commands write to `output`.
-    pub(super) fn start(
-        check: &Check,
-        launch: &Launch,
-        members: &Members,
-        output: BorrowedFd<'_>,
-    ) -> Result<Look, String> {
+    /// Starts a check.
+    pub(super) fn start(check: &Check, launch: &Launch, members: &Members) -> Result<Look, String> {
+        let output = memfd_create(c"check", MFdFlags::MFD_CLOEXEC);
+        let output = File::from(output.map_err(|e| format!("cannot make a file in memory: {e}"))?);
         let (reader, writer) =
             pipe2(OFlag::O_CLOEXEC).map_err(|e| format!("cannot make a pipe: {e}"))?;
         let patience = patience(check);
         let command = match &check.kind {
-            CheckKind::Command { .. } => Some(plan(&check.kind, launch, members, output, &writer)?),
+            CheckKind::Command { .. } => {
+                Some(plan(&check.kind, launch, members, output.as_fd(), &writer)?)
+            }
             _ => None,
         };
         // Daemons of this machine know their callers by their user.
@@ -59,6 +63,7 @@ impl Look {
             ForkResult::Parent { child } => Ok(Look {
                 child,
                 word: reader,
+                output,
                 kind: check.kind.nothing(),
                 deadline: Instant::now() + patience,
                 is_late: false,
@@ -84,6 +89,14 @@ impl Look {
             // The child has not started its session yet.
             let _ = kill(self.child, Signal::SIGKILL);
         }
+    }
+
+    /// The beginning of what the command has written.
+    pub(super) fn output(&self) -> Vec<u8> {
+        let mut output = vec![0; MAX_CHECK_OUTPUT_BYTES];
+        let length = self.output.read_at(&mut output, 0).unwrap_or(0);
+        output.truncate(length);
+        output
     }
 
     /// The result, if `pid` is the check's child: its exit code or its message.

@@ -38,7 +38,7 @@ pub(super) struct Pipes {
 #[derive(Debug)]
 struct Pipe {
     reader: OwnedFd,
-    /// Kept open for the commands of checks. So the reader never sees the end of the pipe.
+    /// Kept open, so that the reader never sees the end of the pipe.
     writer: OwnedFd,
     output: Output,
     is_full: bool,
@@ -60,6 +60,11 @@ impl Pipes {
     /// The ends for the task: standard output and standard error.
     pub(super) fn writers(&self) -> [BorrowedFd<'_>; 2] {
         [self.stdout.writer.as_fd(), self.stderr.writer.as_fd()]
+    }
+
+    /// Where the task's standard error ends up.
+    pub(super) const fn stderr(&self) -> &Output {
+        &self.stderr.output
     }
 
     /// The descriptors to poll.

@@ -237,8 +237,8 @@ impl Watch {
             self.end_duties();
         } else if self.overdue.is_some_and(|at| at <= Instant::now()) {
             self.end(Some(EndCause::Overdue));
-        } else if let (Some(checks), Some(pipes)) = (&mut self.checks, &self.pipes)
-            && checks.advance(&self.launch, &self.members, pipes.writers()[1])
+        } else if let Some(checks) = &mut self.checks
+            && checks.advance(&self.launch, &self.members)
         {
             self.end(Some(EndCause::Unhealthy));
         }
@@ -294,9 +294,10 @@ impl Watch {
         }
         // Checks that end together with the task have no result.
         let Some(checks) = self.checks.as_mut().filter(|_| self.outcome.is_none()) else { return };
+        let Some(pipes) = &self.pipes else { return };
         let mut unwell = false;
         for (pid, status) in ended {
-            unwell |= checks.note(pid, status);
+            unwell |= checks.note(pid, status, pipes.stderr());
         }
         if unwell && !self.ending.is_requested() {
             self.end(Some(EndCause::Unhealthy));

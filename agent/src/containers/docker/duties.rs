@@ -22,7 +22,7 @@ use super::main_process::is_ending;
 use super::{Daemon, DockerError};
 use crate::containers::{Check, CheckKind, Command, Duties, HealthCheck};
 use crate::outputs::Output;
-use crate::supervisor::{Members, Tally, look_at, patience};
+use crate::supervisor::{CheckLog, Members, Tally, look_at, patience};
 
 /// Is over when the container must end, for this reason.
 pub(super) type Duty = Pin<Box<dyn Future<Output = EndCause>>>;
@@ -37,7 +37,7 @@ pub(super) struct Looker {
     pub(super) members: Members,
     /// The container's network namespace; `None` on the node's network.
     pub(super) network: Option<File>,
-    /// Where commands of checks write.
+    /// Gets the output of failed checks.
     pub(super) stderr: Output,
 }
 
@@ -62,10 +62,10 @@ async fn overdue(most_ms: Option<u64>) {
 
 async fn until_unwell(looker: &Looker, health: Option<&HealthCheck>, tally: &RefCell<Tally>) {
     let Some(health) = health else { return pending().await };
-    let mut pause_ms = health.check.delay_ms;
+    let (mut pause_ms, mut log) = (health.check.delay_ms, CheckLog::default());
     loop {
         sleep(Duration::from_millis(pause_ms)).await;
-        if let Some(found) = looker.look(&health.check).await
+        if let Some(found) = looker.look(&health.check, &mut log).await
             && tally.borrow_mut().is_well(found.is_success())
         {
             return;
@@ -76,10 +76,10 @@ async fn until_unwell(looker: &Looker, health: Option<&HealthCheck>, tally: &Ref
 
 async fn look_on(looker: &Looker, check: Option<&Check>, tally: &RefCell<Tally>) -> Infallible {
     let Some(check) = check else { return pending().await };
-    let mut pause_ms = check.delay_ms;
+    let (mut pause_ms, mut log) = (check.delay_ms, CheckLog::default());
     loop {
         sleep(Duration::from_millis(pause_ms)).await;
-        if let Some(found) = looker.look(check).await {
+        if let Some(found) = looker.look(check, &mut log).await {
             tally.borrow_mut().found(found);
         }
         pause_ms = check.interval_ms;
@@ -89,19 +89,26 @@ async fn look_on(looker: &Looker, check: Option<&Check>, tally: &RefCell<Tally>)
 impl Looker {
     /// The result of one check. `None`: the check says nothing about the task, because Docker did not answer or the
     /// container ended meanwhile.
-    async fn look(&self, check: &Check) -> Option<CheckResult> {
-        let patience = patience(check);
+    async fn look(&self, check: &Check, log: &mut CheckLog) -> Option<CheckResult> {
+        let (patience, mut output) = (patience(check), Vec::new());
         let found = match &check.kind {
-            CheckKind::Command { .. } => self.run(&check.kind, patience).await,
+            CheckKind::Command { .. } => self.run(&check.kind, patience, &mut output).await,
             kind => Some(self.look_from_within(kind, patience).await),
         };
-        found.filter(|found| found.is_success() || !is_ending(self.main))
+        let found = found.filter(|found| found.is_success() || !is_ending(self.main))?;
+        log.record(found.is_success(), &output, &self.stderr);
+        Some(found)
     }
 
-    async fn run(&self, kind: &CheckKind, patience: Duration) -> Option<CheckResult> {
+    async fn run(
+        &self,
+        kind: &CheckKind,
+        patience: Duration,
+        output: &mut Vec<u8>,
+    ) -> Option<CheckResult> {
         let command = command_of(kind);
         let group = self.members.promoted_to(self.main);
-        match self.daemon.exec(&self.name, command, &self.stderr, patience, group).await {
+        match self.daemon.exec(&self.name, command, output, patience, group).await {
             Ok(code) => Some(CheckResult::Command(code)),
             Err(fault @ DockerError::Away { .. }) => {
                 eprintln!("a check can't be made: {fault}");

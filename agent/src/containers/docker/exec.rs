@@ -1,7 +1,6 @@
 //! A command that Docker runs in a container beside what the container is for.
 
 use std::fs;
-use std::io::Write as _;
 use std::time::Duration;
 
 use bollard::exec::StartExecResults;
@@ -13,20 +12,20 @@ use tokio_stream::StreamExt as _;
 
 use super::{Daemon, DockerError};
 use crate::cgroup::ContainerCgroup;
-use crate::outputs::Output;
+use crate::supervisor::MAX_CHECK_OUTPUT_BYTES;
 
 /// How often a command is asked after that has closed its output and is not told to have ended yet.
 const PAUSE: Duration = Duration::from_millis(10);
 
 impl Daemon {
-    /// Runs a command in the container `name`, appends its output to `output`, and returns its exit code. `None`: it took
+    /// Runs a command in the container `name`, keeps its first output in `output`, and returns its exit code. `None`: it took
     /// longer than `patience`, and its session was killed. Docker starts the command in the control group that it made
     /// for the container; the processes of a promoted container have moved to `group`.
     pub(super) async fn exec(
         &self,
         name: &str,
         command: ExecConfig,
-        output: &Output,
+        output: &mut Vec<u8>,
         patience: Duration,
         group: Option<&ContainerCgroup>,
     ) -> Result<Option<i32>, DockerError> {
@@ -48,13 +47,13 @@ impl Daemon {
         Ok(())
     }
 
-    async fn run_exec(&self, id: &str, mut output: &Output) -> Result<Option<i32>, DockerError> {
+    async fn run_exec(&self, id: &str, output: &mut Vec<u8>) -> Result<Option<i32>, DockerError> {
         let started = self.quick.start_exec(id, None);
         let started = self.quickly("run a command in the container", started).await?;
         if let StartExecResults::Attached { output: mut pieces, .. } = started {
             while let Some(Ok(piece)) = pieces.next().await {
-                // A full disk loses output, and nothing else.
-                let _ = output.write_all(piece.as_ref());
+                output.extend_from_slice(piece.as_ref());
+                output.truncate(MAX_CHECK_OUTPUT_BYTES);
             }
         }
         self.exit_code(id).await
