@@ -13,6 +13,7 @@ use crate::{
     supervisor::{EXIT_FILE, SupervisorError, SupervisorHandle},
     visit,
 };
+use headroom_core::names::name_fault;
 use headroom_proto::v1 as wire;
 use nix::{
     errno::Errno,
@@ -60,6 +61,7 @@ pub fn read(layout: &Layout, request: &wire::ReadFile) -> wire::FileChunk {
     let answer = wire::FileChunk {
         request_id: request.request_id,
         next_offset: request.offset,
+        container_id: request.container_id.clone(),
         ..Default::default()
     };
     if request.signal != 0 {
@@ -107,15 +109,25 @@ fn chunk(layout: &Layout, request: &wire::ReadFile) -> Result<(u64, Vec<u8>, boo
     Ok((request.offset, Vec::new(), false))
 }
 
-/// The task's newest sandbox, and its container's id.
+/// The sandbox of the requested container, or else the task's newest, and its container's id.
 fn find(layout: &Layout, request: &wire::ReadFile) -> Result<(PathBuf, String), LogError> {
     let sandbox = layout.newest_sandbox(&request.framework_id, &request.task_id);
+    let sandbox = sandbox.and_then(|newest| sandbox_beside(newest, &request.container_id));
     let sandbox = sandbox.ok_or_else(|| LogError::NoSuchTask {
         framework: request.framework_id.clone(),
         task: request.task_id.clone(),
     })?;
     let id = sandbox.file_name().unwrap_or_default().to_string_lossy().into_owned();
     Ok((sandbox, id))
+}
+
+/// The sandbox of another start of the same task. The neighbours of a task in a group are other tasks.
+fn sandbox_beside(newest: PathBuf, container: &str) -> Option<PathBuf> {
+    if container.is_empty() || newest.file_name().is_some_and(|name| name == container) {
+        return Some(newest);
+    }
+    let runs = newest.parent().filter(|runs| runs.ends_with("runs"))?;
+    Some(runs.join(container)).filter(|it| name_fault(container).is_none() && it.is_dir())
 }
 
 /// Sends a signal to the task's main process.

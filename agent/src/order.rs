@@ -161,6 +161,17 @@ pub fn promoted(spec: &ContainerSpec, held: &Order, order: &Order) -> ContainerS
     }
 }
 
+/// The allocator of this machine reads from it whose rights a confined task has.
+fn container_id(framework: &str, is_confined: bool) -> String {
+    let random = uuid::Uuid::new_v4();
+    match framework.parse() {
+        Ok(framework) if is_confined => {
+            headroom_daemon::callers::confined_container_id(framework, random.as_u64_pair().1)
+        }
+        _ => random.to_string(),
+    }
+}
+
 fn memory_bytes(mib: f64) -> u64 {
     (mib * f64::from(1 << 20)) as u64
 }
@@ -193,7 +204,7 @@ pub fn spec(
     let user = [command.user, launch.framework_user].into_iter().find(|user| !user.is_empty());
     let duties = duties::duties(task.max_completion_ms, task.health_check, task.check)?;
     Ok(ContainerSpec {
-        id: uuid::Uuid::new_v4().to_string(),
+        id: container_id(&launch.framework_id, task.confined),
         agent: agent.to_owned(),
         framework: launch.framework_id,
         name: task.task_id.clone(),

@@ -15,7 +15,7 @@ use headroom_discovery::Allocators;
 use headroom_proto::v1::{
     self as wire, agent_link_client::AgentLinkClient, exec_output::Output, exec_start::Action,
 };
-use std::{error::Error, path::Path};
+use std::{error::Error, path::Path, process::Command};
 use tokio::sync::{Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Endpoint;
@@ -64,7 +64,7 @@ async fn visit(order: wire::OpenExec, layout: &Layout, caller: &mut Caller) -> R
     let sandbox = layout.newest_sandbox(&framework_id, &task_id);
     let sandbox = sandbox.ok_or("the task has no sandbox of its own, or that was deleted")?;
     let (flag, path) = match &action {
-        Action::Command(_) => (visitor::ENTER, None),
+        Action::Command(_) | Action::CommandAsUser(_) => (visitor::ENTER, None),
         Action::Pack(path) => (visitor::PACK, Some(path)),
         Action::Unpack(path) => (visitor::UNPACK, Some(path)),
         Action::IsFolder(path) => (visitor::IS_FOLDER, Some(path)),
@@ -86,12 +86,24 @@ async fn visit(order: wire::OpenExec, layout: &Layout, caller: &mut Caller) -> R
             let daemon = Daemon::connect(&docker.socket).await.map_err(|e| e.to_string())?;
             daemon.visit(&launch.spec.id, action, caller).await.map_err(|e| e.to_string())
         }
-        (None, Action::Command(asked)) => {
-            command.arg(&dir).arg(caller::term(&asked).unwrap_or_default()).args(&asked.argv);
-            process::run(command, asked.terminal, caller).await
+        (None, Action::Command(asked)) => enter(command, &dir, (asked, ""), caller).await,
+        (None, Action::CommandAsUser(_)) if !order.user_denied.is_empty() => Err(order.user_denied),
+        (None, Action::CommandAsUser(wire::ExecCommandAsUser { command: asked, user })) => {
+            enter(command, &dir, (asked.unwrap_or_default(), &user), caller).await
         }
         (None, _) => Err("the task has no container; name a path relative to its sandbox".into()),
     }
+}
+
+/// Runs a command in a task without a Docker container. An empty `user` is the task's.
+async fn enter(
+    mut visitor: Command,
+    dir: &Path,
+    (asked, user): (wire::ExecCommand, &str),
+    caller: &mut Caller,
+) -> Result<i32, String> {
+    visitor.arg(dir).arg(caller::term(&asked).unwrap_or_default()).arg(user).args(&asked.argv);
+    process::run(visitor, asked.terminal, caller).await
 }
 
 /// The container with the documents in `dir`, if it is this task's and runs.

@@ -33,6 +33,7 @@ mod introduction;
 mod isolated;
 pub(crate) mod keyless;
 mod standby;
+mod standby_auth;
 
 use crate::{
     config::Config,
@@ -49,6 +50,7 @@ use headroom_discovery::EnsembleUrl;
 use headroom_ensemble::{election::Candidates, isolation::Isolation};
 use introduction::{follow_standbys, introduce};
 use isolated::is_isolated;
+use standby_auth::StandbyAuth;
 use std::{
     net::SocketAddr,
     pin::{Pin, pin},
@@ -82,6 +84,7 @@ struct Member<'a> {
     address: SocketAddr,
     peers: Peers,
     isolation: Isolation,
+    auth: StandbyAuth,
 }
 
 /// Takes part in elections, and leads when elected, until `shutdown` completes.
@@ -104,7 +107,8 @@ pub(crate) async fn serve(
     // Before agents are declared lost.
     let isolation = Isolation::new(config.agent_timeout / 2);
     let peers = Peers::default();
-    let member = Member { config, url, socket, address, peers, isolation };
+    let auth = StandbyAuth::new(config.open);
+    let member = Member { config, url, socket, address, peers, isolation, auth };
     member.serve(pin!(shutdown)).await
 }
 
@@ -115,7 +119,7 @@ impl Member<'_> {
     ) -> Result<(), ServeError> {
         loop {
             self.peers.set(Election::Outside(format!("it connects to {}", self.url)));
-            let routes = standby::routes(&self.peers);
+            let routes = standby::routes(&self.peers, &self.auth, &self.socket.rules);
             let mut door =
                 Door::open(&self.socket, routes, Lease::endless(), Some(CONNECTION_AGE))?;
             let mut candidacy = None;

@@ -12,6 +12,7 @@
 //! | the allocator, while a change has to prove itself | the earlier description is stored, and the time begins anew |
 //! | the allocator, while a service leaves a drained node | the next leader ends it there at once |
 //! | the allocator, after a resize | the size that the agent knows counts, and follows the use again |
+//! | the owner loses a right | running tasks go on; none starts until the right is back |
 //! | the allocator, while it launches a gang | the next leader ends those that run, and starts all again |
 //!
 //! `sim/jobs` runs [`Keeper`] and the core under these faults.
@@ -31,14 +32,14 @@ mod sight;
 mod times;
 pub(crate) mod why;
 
-use crate::{agents::Directory, driver::Driver};
+use crate::{agents::Directory, driver::Driver, rights::Settings};
 pub use admission::describe;
 use headroom_core::{command::FrameworkInfo, ids::FrameworkId, machine::State, time::Time};
 use headroom_proto::v1;
 pub use keeper::{Call, Keeper, Now};
 use session::Session;
 pub use sight::{Question, Sight};
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 use tokio::{task::JoinSet, time::timeout};
 use tracing::warn;
 
@@ -50,11 +51,15 @@ const LEFT_FOR: Duration = Duration::from_secs(3);
 const MAX_FOUND: usize = 1_000;
 
 /// Adds a stored job to what operators see of its framework.
-pub(crate) fn show(stored: &[u8], framework: &mut v1::FrameworkState) {
-    let job = description::decode(stored).map(|(_, job)| array::spread(&job)).unwrap_or_default();
+pub(crate) fn show(info: &FrameworkInfo, framework: &mut v1::FrameworkState) {
+    let job =
+        description::decode(&info.job).map(|(_, job)| array::spread(&job)).unwrap_or_default();
+    let owner = [&info.principal, &job.submitter, &info.user].into_iter().find(|it| !it.is_empty());
+    framework.job_owner = owner.filter(|_| framework.has_job).cloned().unwrap_or_default();
     let earlier = job.earlier.iter().map(|one| v1::After {
         task_id: one.name.clone(),
         milestone: v1::Milestone::Succeeded.into(),
+        is_optional: false,
     });
     let earlier: Vec<_> = earlier.collect();
     let state = |one: &v1::JobTask| v1::JobTaskState {
@@ -62,6 +67,7 @@ pub(crate) fn show(stored: &[u8], framework: &mut v1::FrameworkState) {
         service: one.service.clone(),
         after: [&earlier[..], &one.after].concat(),
         failures: one.failures,
+        recent_failures: one.recent_failures,
         end: one.end,
         next_ms: one.next_ms,
         outdated: one.outdated,
@@ -75,12 +81,12 @@ pub(crate) fn show(stored: &[u8], framework: &mut v1::FrameworkState) {
 }
 
 /// Acts for all frameworks that have a job and are away, until the allocator stops.
-pub(crate) async fn keep(driver: Driver, directory: Directory) {
+pub(crate) async fn keep(driver: Driver, directory: Directory, rights: Arc<Settings>) {
     // They end with this function.
     let mut keepers = JoinSet::new();
     while let Ok(away) = driver.peek(|machine, now| away(machine.state(), now)).await {
         for (id, info) in away {
-            match Session::open(&driver, &directory, id, &info).await {
+            match Session::open(&driver, &directory, &rights, id, &info).await {
                 Ok(session) => drop(keepers.spawn(session.run())),
                 Err(error) => warn!(framework = %id, "cannot start its tasks: {error}"),
             }

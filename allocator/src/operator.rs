@@ -3,11 +3,13 @@
 mod cluster;
 mod exec;
 mod find;
+mod logs;
 mod maintenance;
 pub mod mesos;
 mod signal;
 mod subject;
 mod waiting;
+mod why;
 
 use crate::{
     agents::{Directory, FileError},
@@ -41,30 +43,18 @@ use headroom_daemon::log::AUDIT;
 use headroom_proto::v1::{
     self, allocator_message::Message, operator_server::Operator, set_lending_request::Scope,
 };
-use std::{
-    path::{Path, PathBuf},
-    time::Duration,
-};
+use std::path::{Path, PathBuf};
 use subject::{Found, find_task};
-use tokio::time::{Instant, sleep};
 use tonic::{Request, Response, Status, Streaming};
 use tracing::info;
 
 /// Maximum size of a message from an operator, in bytes.
 pub const MAX_MESSAGE_BYTES: usize = 4 << 20;
-/// Maximum size of a log chunk.
-pub const MAX_LOG_BYTES: u32 = 256 << 10;
-/// Size of a log chunk if the request does not set one.
-const DEFAULT_LOG_BYTES: u32 = 64 << 10;
-/// How long a request at the end of a log waits for more output.
-const LOG_WAIT: Duration = Duration::from_millis(500);
 /// A warning.
 const NO_STANDBY: &str = "no other allocator can lead: if this one fails, nothing new starts until it is back; \
      start another one with the same registry";
 /// Maximum time for which one call has an agent observe owners.
 const MAX_OBSERVATION_MS: u64 = 600_000;
-/// Interval of checks for more output.
-const LOG_LOOK: Duration = Duration::from_millis(100);
 
 /// Implements `headroom.v1.Operator`.
 #[derive(Clone, Debug)]
@@ -403,31 +393,16 @@ impl Operator for OperatorService {
         &self,
         request: Request<v1::WhyRequest>,
     ) -> Result<Response<v1::WhyAnswer>, Status> {
-        let subject = request.into_inner().subject;
-        let named = subject.clone();
-        let why = self.driver.query(move |machine, now| {
-            let state = machine.state();
-            (jobs::why::why(state, &named), state.why(now, &named))
-        });
-        let (earlier, why) = why.await?;
-        let mut why = why.ok_or_else(|| {
-            Status::not_found(format!("no task, framework or node is called {subject:?}"))
-        })?;
-        if let Some(earlier) = earlier {
-            (why.summary, why.hints) = earlier;
-        }
-        let agents = why.agents.into_iter().map(|(agent, hostname, reason)| v1::WhyAgent {
-            agent_id: agent.to_string(),
-            hostname,
-            reason,
-        });
-        Ok(Response::new(v1::WhyAnswer {
-            summary: why.summary,
-            agents: agents.collect(),
-            hints: why.hints,
-            waiting: why.waiting,
-            impossible: why.impossible,
-        }))
+        let rights = Rights::of(&request)?;
+        why::why(&self.driver, &rights, request.into_inner().subject).await.map(Response::new)
+    }
+
+    async fn get_default_user(
+        &self,
+        request: Request<v1::GetDefaultUserRequest>,
+    ) -> Result<Response<v1::GetDefaultUserResponse>, Status> {
+        let user = Rights::of(&request)?.default_user(request.into_inner().login).await;
+        Ok(Response::new(v1::GetDefaultUserResponse { user }))
     }
 
     async fn find_task(
@@ -526,32 +501,15 @@ impl Operator for OperatorService {
         request: Request<v1::ReadLogRequest>,
     ) -> Result<Response<v1::ReadLogResponse>, Status> {
         let rights = Rights::of(&request)?;
-        let request = request.into_inner();
-        let max_bytes = match request.max_bytes {
-            0 => DEFAULT_LOG_BYTES,
-            bytes => bytes.min(MAX_LOG_BYTES),
-        };
-        let found = self.find(request.task_id.clone(), request.framework_id).await?;
-        self.check_owner(&rights, Thing::Output(&request.task_id), &found).await?;
-        let wanted = v1::ReadFile {
-            request_id: 0,
-            framework_id: found.framework.to_string(),
-            task_id: request.task_id,
-            file: request.file,
-            offset: request.offset,
-            max_bytes,
-            signal: 0,
-        };
-        let until = Instant::now() + LOG_WAIT;
-        loop {
-            let chunk = self.directory.read(found.agent, wanted.clone()).await?;
-            if chunk.data.is_empty() && !chunk.ended && Instant::now() + LOG_LOOK < until {
-                sleep(LOG_LOOK).await;
-                continue;
-            }
-            let v1::FileChunk { data, next_offset, ended, .. } = chunk;
-            return Ok(Response::new(v1::ReadLogResponse { data, next_offset, ended }));
-        }
+        self.log_chunk(&rights, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn list_task_starts(
+        &self,
+        request: Request<v1::ListTaskStartsRequest>,
+    ) -> Result<Response<v1::ListTaskStartsResponse>, Status> {
+        let rights = Rights::of(&request)?;
+        self.task_starts(&rights, request.into_inner()).await.map(Response::new)
     }
 }
 

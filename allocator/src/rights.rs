@@ -3,6 +3,7 @@
 
 mod bodies;
 mod commands;
+mod delegated;
 pub(crate) mod entrance;
 mod launches;
 mod methods;
@@ -11,6 +12,7 @@ pub(crate) mod owners;
 mod presented;
 mod recognise;
 mod refusals;
+mod restriction;
 pub(crate) mod rule_files;
 mod session_key;
 pub(crate) mod sight;
@@ -27,7 +29,6 @@ use headroom_core::{
     ids::FrameworkId,
 };
 use headroom_daemon::users;
-use launches::Launcher;
 use nix::unistd::geteuid;
 use owners::Owned;
 pub(crate) use presented::COOKIE;
@@ -76,7 +77,9 @@ pub(crate) struct Rights {
     has_proved: bool,
     /// Whether a closed cluster would let the caller in, too.
     is_lasting: bool,
-    settings: Arc<Settings>,
+    /// The caller, if it is a user of this machine whose rights can change: not root.
+    pub(crate) local_user: Option<String>,
+    pub(crate) settings: Arc<Settings>,
 }
 
 /// Why a caller does not get what it wants.
@@ -124,9 +127,14 @@ impl Rights {
         self.principal.own_user().map(|user| user.uid)
     }
 
-    /// The name that the caller has proved. Empty: it has none, or is a user of this machine.
+    /// The name that the caller, or the launcher of a calling task, has proved. Empty: it has none, or is a
+    /// user of this machine.
     pub(crate) fn proved_name(&self) -> &str {
-        if self.has_proved { &self.who } else { "" }
+        match self.principal.named() {
+            Some(named) => &named.name,
+            None if self.has_proved => &self.who,
+            None => "",
+        }
     }
 
     /// Whether the caller may change just this. For what names no role and no principal, the entrance has
@@ -144,6 +152,25 @@ impl Rights {
         }
     }
 
+    /// The user that the caller's tasks run as if nobody chooses one. `login`: its user on its own machine.
+    pub(crate) async fn default_user(&self, login: String) -> String {
+        if self.check_user(&login, Action::RunAs).await.is_ok() {
+            return login;
+        }
+        let mut user = String::new();
+        self.complete(&mut user);
+        if user.is_empty() { login } else { user }
+    }
+
+    /// Whether the caller may have a framework with this user and these roles.
+    pub(crate) async fn check_framework(&self, info: &FrameworkInfo) -> Result<(), RightsError> {
+        // Mesos' rules are about the users of tasks.
+        if !self.has_rules() {
+            self.check_user(&info.user, Action::RunAs).await?;
+        }
+        Ok(info.roles.iter().try_for_each(|role| self.principal.may(Action::UseRole(role)))?)
+    }
+
     /// Whether the caller may subscribe as this framework, which may be there already. Returns a
     /// new session.
     pub(crate) async fn subscribe(
@@ -155,11 +182,7 @@ impl Rights {
         self.proved_name().clone_into(&mut info.principal);
         if !self.are_all() {
             self.complete(&mut info.user);
-            // Mesos' rules are about the users of tasks.
-            if !self.has_rules() {
-                self.check_user(&info.user, Action::RunAs).await?;
-            }
-            info.roles.iter().try_for_each(|role| self.principal.may(Action::UseRole(role)))?;
+            self.check_framework(info).await?;
             let given = info.given_id.clone();
             let known = driver.peek(move |machine, _| {
                 let frameworks = &machine.state().frameworks;
@@ -180,18 +203,6 @@ impl Rights {
 
     fn has_rules(&self) -> bool {
         self.principal.named().is_some_and(|named| named.acls.is_some())
-    }
-
-    /// The user that a framework's tasks run as if they name none, where Mesos' rules ask for it.
-    async fn framework_user(&self, framework: FrameworkId) -> Result<String, CallError> {
-        if !self.has_rules() {
-            return Ok(String::new());
-        }
-        let user = self.settings.driver.peek(move |machine, _| {
-            let known = machine.state().frameworks.get(&framework);
-            known.map(|known| known.info.user.clone()).filter(|user| !user.is_empty())
-        });
-        Ok(user.await?.unwrap_or_else(|| "root".to_owned()))
     }
 
     /// Whether the caller opened this session.
@@ -237,44 +248,6 @@ impl Rights {
             (name, _) => name,
         };
         Ok(self.principal.may(action(Account { name, uid }))?)
-    }
-
-    /// Prepares a command of the framework `caller`. What it may not launch carries the reason, and
-    /// ends as TASK_ERROR.
-    pub(crate) async fn restrict(
-        &self,
-        caller: Caller,
-        mut command: Command,
-    ) -> Result<Command, RightsError> {
-        if let Command::UpdateFramework { info, .. } = &mut command {
-            self.proved_name().clone_into(&mut info.principal);
-        }
-        if self.are_all() {
-            return Ok(command);
-        }
-        self.check_session(caller)?;
-        if let Command::UpdateFramework { info, .. } = &mut command {
-            self.complete(&mut info.user);
-            info.roles.iter().try_for_each(|role| self.principal.may(Action::UseRole(role)))?;
-        }
-        if !matches!(command, Command::Accept { .. }) {
-            return Ok(command);
-        }
-        let (rights, framework_user) = (self.clone(), self.framework_user(caller.framework).await?);
-        let checked = spawn_blocking(move || {
-            if let Command::Accept { actions, .. } = &mut command {
-                if let Some(named) = rights.principal.named() {
-                    operations::check(named, actions)?;
-                }
-                let (principal, docker_socket) =
-                    (&rights.principal, &*rights.settings.docker_socket);
-                let framework_user = framework_user.as_str();
-                launches::check(&Launcher { principal, docker_socket, framework_user }, actions);
-            }
-            Ok(command)
-        });
-        let checked: Result<_, Denied> = checked.await.map_err(|_| CallError::Stopped)?;
-        Ok(checked?)
     }
 }
 

@@ -13,7 +13,7 @@ use crate::{
     past,
     peers::Peers,
     registry::{Begun, OwnKey, RegistryError},
-    rights::OPEN,
+    rights::{OPEN, Settings},
     serve_error::ServeError,
     services,
     socket::Socket,
@@ -126,7 +126,8 @@ pub(crate) async fn lead(
         services::routes(config, &driver, metrics, epoch, peers, socket, &directory).await?;
     tokio::spawn(members::part_with(driver.clone(), socket.table.clone()));
     let mut jobs = JoinSet::new();
-    jobs.spawn(jobs::keep(driver.clone(), directory.clone()));
+    let rights = Settings::new(config.docker_socket.clone(), driver.clone(), Arc::clone(socket));
+    jobs.spawn(jobs::keep(driver.clone(), directory.clone(), Arc::new(rights)));
     let door = Door::open(socket, routes, lease, None)?;
     info!(%address, epoch, "listening");
     if socket.reaches_others() && !driver.access().is_closed() {

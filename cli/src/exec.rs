@@ -1,16 +1,21 @@
 //! `headroom exec`: runs a command beside a task's own.
 
 use std::io::{self, IsTerminal as _, Read as _, Write as _};
+use std::time::Duration;
 use std::{env, thread};
 
-use clap::Args;
+use clap::{Args, builder::NonEmptyStringValueParser};
 use crossterm::terminal;
-use headroom_proto::v1::{ExecCommand, TerminalSize, exec_input::Input, exec_start::Action};
+use headroom_proto::v1::{
+    ExecCommand, ExecCommandAsUser, TerminalSize, exec_input::Input, exec_start::Action,
+};
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::client::Client;
 use crate::exit;
 use crate::failure::Failure;
+use crate::job::service;
+use crate::naming;
 use crate::signals::Signals;
 use crate::visit::{PIECE_BYTES, Sender, Visit};
 
@@ -23,6 +28,8 @@ const USUAL_SIZE: (u16, u16) = (80, 24);
 Examples:
   headroom exec -it shop-web-1 sh
   headroom exec -i shop-db-1 psql -U postgres < dump.sql
+  headroom exec -it -u root web sh      a service of the compose.yaml in this directory
+  headroom exec shop/web ls             a service of the job shop
 
 The exit code is the command's, or as of `headroom run`. The command ends with this one.")]
 pub(crate) struct ExecArgs {
@@ -31,7 +38,10 @@ pub(crate) struct ExecArgs {
     /// The framework's id, where several have a task of that name
     #[arg(long, value_name = "FRAMEWORK")]
     framework: Option<String>,
-    /// The task's id
+    /// Run it as this user: one of the container's image, or else one that you may run tasks as
+    #[arg(short, long, value_name = "USER", value_parser = NonEmptyStringValueParser::new())]
+    user: Option<String>,
+    /// The task's id, JOB/SERVICE, or a service of the project in this directory
     #[arg(value_name = "TASK")]
     task: String,
     /// The command and its arguments; all that follows belongs to it
@@ -74,12 +84,26 @@ impl Drop for RawTerminal {
 
 pub(crate) async fn exec(args: &ExecArgs, client: &Client) -> Result<u8, Failure> {
     args.streams.check()?;
-    let task = (args.task.as_str(), args.framework.as_deref().unwrap_or_default());
+    let (task, framework) = target(args, client).await?;
     let (mut signals, _) = Signals::listen()?;
+    let (argv, user) = (args.command.clone(), args.user.clone());
     tokio::select! {
-        code = attend(client, task, args.streams, args.command.clone()) => code,
+        code = run_as(client, (&task, &framework), args.streams, argv, user) => code,
         signal = signals.next() => Ok(exit::of_signal(signal)),
     }
+}
+
+/// The task and its framework. An active task of this name comes before a service.
+async fn target(args: &ExecArgs, client: &Client) -> Result<(String, String), Failure> {
+    let named = (args.task.clone(), args.framework.clone().unwrap_or_default());
+    if args.framework.is_some() {
+        return Ok(named);
+    }
+    let found = naming::find(client, &args.task, "", Duration::ZERO).await?;
+    if found.is_some_and(|found| found.end().is_none()) {
+        return Ok(named);
+    }
+    Ok(service::running_task(client, &args.task).await?.unwrap_or(named))
 }
 
 /// Runs a command in a task of a framework, and returns its exit code.
@@ -89,9 +113,23 @@ pub(crate) async fn attend(
     streams: Streams,
     argv: Vec<String>,
 ) -> Result<u8, Failure> {
+    run_as(client, task, streams, argv, None).await
+}
+
+async fn run_as(
+    client: &Client,
+    task: (&str, &str),
+    streams: Streams,
+    argv: Vec<String>,
+    user: Option<String>,
+) -> Result<u8, Failure> {
     let term = env::var("TERM").unwrap_or_default();
     let command = ExecCommand { argv, terminal: streams.tty.then(size), term };
-    let visit = Visit::open(client, task, Action::Command(command)).await?;
+    let action = match user {
+        Some(user) => Action::CommandAsUser(ExecCommandAsUser { command: Some(command), user }),
+        None => Action::Command(command),
+    };
+    let visit = Visit::open(client, task, action).await?;
     let is_raw = streams.interactive && streams.tty && terminal::enable_raw_mode().is_ok();
     let _raw = is_raw.then(|| RawTerminal);
     let input = visit.input();

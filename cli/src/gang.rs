@@ -33,6 +33,7 @@ pub(crate) async fn gang(
     plan.framework.name = format!("{GANG_PREFIX}{}", plan.task_id);
     plan.ports = plan.ports.max(1);
     let client = patience::connect(address, args.task.timeout, output).await?;
+    plan.choose_user(&args.task, &client).await?;
     if args.detach {
         return detached::run(plan, args, &client, output).await;
     }

@@ -2,16 +2,21 @@
 
 mod advice;
 mod build;
+#[allow(dead_code)]
 pub(crate) mod change;
 mod changes;
 mod container;
 pub(crate) mod ends;
 mod history;
 pub(crate) mod listing;
+mod logs;
 pub(crate) mod past;
 mod plan;
 mod process;
 mod proposal;
+#[allow(dead_code)]
+pub(crate) mod remaining;
+pub(crate) mod service;
 pub(crate) mod source;
 mod spreading;
 pub(crate) mod start;
@@ -43,7 +48,7 @@ enum JobCommand {
     #[command(alias = "ls")]
     List,
     Status(listing::StatusArgs),
-    Logs(change::LogsArgs),
+    Logs(logs::LogsArgs),
     History(history::HistoryArgs),
     Advise(advice::AdviseArgs),
     Restart(change::RestartArgs),
@@ -83,7 +88,7 @@ pub(crate) async fn job(
         }
         (JobCommand::List, _) => listing::list(&client, output).await?,
         (JobCommand::Status(args), _) => listing::status(args, &client, output).await?,
-        (JobCommand::Logs(args), _) => change::logs(args, &client, output).await?,
+        (JobCommand::Logs(args), _) => logs::logs(args, &client, output).await?,
         (JobCommand::History(args), _) => history::history(args, &client, output).await?,
         (JobCommand::Advise(args), _) => advice::advise(args, &client, output).await?,
         (JobCommand::Restart(args), _) => change::restart(args, &client, output).await?,

@@ -55,6 +55,8 @@ pub(crate) struct LogReader {
     framework_id: String,
     file: String,
     offset: u64,
+    /// Set: reads this start of the task, and does not wait for more output.
+    start_id: Option<String>,
 }
 
 impl LogReader {
@@ -66,7 +68,13 @@ impl LogReader {
             framework_id: framework_id.into(),
             file: file.into(),
             offset: 0,
+            start_id: None,
         }
+    }
+
+    /// Reads one start of the task, for a caller that polls many.
+    pub(crate) fn of_start(self, start_id: &str) -> Self {
+        LogReader { start_id: Some(start_id.into()), ..self }
     }
 
     /// Reads the output since the last call; empty if there is none.
@@ -77,6 +85,8 @@ impl LogReader {
             file: self.file.clone(),
             offset: self.offset,
             max_bytes: PIECE_BYTES,
+            start_id: self.start_id.clone().unwrap_or_default(),
+            no_wait: self.start_id.is_some(),
         };
         let answer = self.client.operator().read_log(request).await?.into_inner();
         // Without progress, the same piece would be printed forever.

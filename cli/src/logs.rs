@@ -172,18 +172,18 @@ impl Printer {
 
 /// Says that output is missing before a piece. Before the first one that is no news: the node keeps
 /// the newest part of an output.
-fn note_gap(piece: &Piece) {
+pub(crate) fn note_gap(piece: &Piece) {
     if piece.lost_bytes > 0 {
         output::note(format_args!("headroom: {}", log::lost(piece.lost_bytes)));
     }
 }
 
-fn write_failure(source: io::Error) -> Failure {
+pub(crate) fn write_failure(source: io::Error) -> Failure {
     Failure::Io { action: "cannot write the output", source }
 }
 
 /// The last lines of an output that is read from its beginning.
-struct Tail {
+pub(crate) struct Tail {
     wanted: usize,
     /// Complete lines, and possibly an incomplete last one.
     lines: VecDeque<Vec<u8>>,
@@ -191,11 +191,11 @@ struct Tail {
 }
 
 impl Tail {
-    fn new(wanted: u32) -> Self {
+    pub(crate) fn new(wanted: u32) -> Self {
         Tail { wanted: wanted as usize, lines: VecDeque::new(), bytes: 0 }
     }
 
-    fn push(&mut self, data: &[u8]) {
+    pub(crate) fn push(&mut self, data: &[u8]) {
         for part in data.split_inclusive(|&byte| byte == b'\n') {
             match self.lines.back_mut() {
                 Some(last) if !last.ends_with(b"\n") => last.extend_from_slice(part),
@@ -211,7 +211,7 @@ impl Tail {
         }
     }
 
-    fn into_bytes(self) -> Vec<u8> {
+    pub(crate) fn into_bytes(self) -> Vec<u8> {
         self.lines.into_iter().flatten().collect()
     }
 }

@@ -21,6 +21,7 @@ pub(crate) mod plan;
 pub(crate) mod queued;
 pub(crate) mod task_run;
 pub(crate) mod upload;
+pub(crate) mod user;
 mod values;
 mod variables;
 
@@ -49,6 +50,7 @@ async fn complete(
     client: &Client,
     output: Output,
 ) -> Result<(), Failure> {
+    plan.choose_user(&args.task, client).await?;
     if args.task.here {
         here::stay(plan, client).await?;
     }

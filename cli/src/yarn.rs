@@ -12,7 +12,7 @@ use serde_json::json;
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::output::{Output, Tone, cell, figure, paint};
-use crate::run::plan::current_user;
+use crate::run::user::default_user;
 use crate::signals::Signals;
 use crate::{
     amount::{self, Memory},
@@ -132,7 +132,7 @@ async fn start(
         lent: args.lent,
         node_memory_mib: args.node_memory.mib() as u64,
         port: args.port,
-        user: current_user(),
+        user: default_user(client).await?,
         hostname: hostname.to_string_lossy().into_owned(),
     };
     let say = |notice: Notice| {

@@ -21,4 +21,4 @@ pub use model::{
     maintenance, minimum, offer, pattern, quota, record, request, reservation, roles, seat,
     shared_gpus, standing, tasks, volume, wants,
 };
-pub use policy::{acls, authorize};
+pub use policy::{acls, authorize, explain};

@@ -5,7 +5,7 @@ pub(crate) mod admission;
 pub(crate) mod allowance;
 pub mod authorize;
 pub(crate) mod eligibility;
-pub(crate) mod explain;
+pub mod explain;
 pub(crate) mod fairness;
 pub(crate) mod gang_hosts;
 pub(crate) mod gang_places;

@@ -9,6 +9,7 @@
 //! then on, callers of other machines prove a key or a secret.
 
 mod cgroups;
+mod container_id;
 mod sock_diag;
 
 use crate::users;
@@ -24,6 +25,8 @@ use std::{
 };
 use tokio::{sync::OnceCell, task::spawn_blocking};
 
+pub use cgroups::Confinement;
+pub use container_id::confined_container_id;
 pub use sock_diag::{Socket, canonical, identify, identify_listener};
 
 /// Recognises the callers of one listening socket. Cheap to clone.
@@ -72,7 +75,7 @@ struct Connected {
     /// None: it is on another machine, or closed.
     socket: Option<Socket>,
     tasks: Arc<TaskCgroups>,
-    user: OnceCell<Principal>,
+    user: OnceCell<(Principal, Confinement)>,
     /// Set if the connection is encrypted, with the key that the client has proved.
     encryption: OnceLock<Option<String>>,
     is_noted: AtomicBool,
@@ -120,29 +123,37 @@ impl Caller {
         if !self.0.is_local && !is_closed {
             return Principal::Operator;
         }
-        self.0.user.get_or_init(|| self.look_up()).await.clone()
+        self.0.user.get_or_init(|| self.look_up()).await.0.clone()
     }
 
-    async fn look_up(&self) -> Principal {
+    /// Whether a confined task of this machine calls.
+    pub async fn confinement(&self) -> Confinement {
+        self.0.user.get_or_init(|| self.look_up()).await.1
+    }
+
+    async fn look_up(&self) -> (Principal, Confinement) {
         let Some(socket) = self.0.socket else {
-            return if self.0.is_local { Principal::Unknown } else { Principal::Nobody };
+            let principal = if self.0.is_local { Principal::Unknown } else { Principal::Nobody };
+            return (principal, Confinement::None);
         };
         let tasks = Arc::clone(&self.0.tasks);
         // The databases of users and cgroups may be slow.
-        spawn_blocking(move || principal(socket, &tasks)).await.unwrap_or(Principal::Unknown)
+        let found = spawn_blocking(move || principal(socket, &tasks)).await;
+        found.unwrap_or((Principal::Unknown, Confinement::Unknown))
     }
 }
 
-fn principal(socket: Socket, tasks: &TaskCgroups) -> Principal {
+fn principal(socket: Socket, tasks: &TaskCgroups) -> (Principal, Confinement) {
     let Socket { uid, cgroup } = socket;
     let operates = uid == 0 || uid == geteuid().as_raw();
-    let is_task = cgroup.and_then(|cgroup| tasks.hold(cgroup));
-    if operates && is_task != Some(true) {
-        return Principal::Operator;
+    let found = cgroup.and_then(|cgroup| tasks.hold(cgroup));
+    if operates && found.is_none_or(|found| !found.is_task) {
+        return (Principal::Operator, Confinement::None);
     }
     // Who can't be told from a task has no more rights than one.
-    let is_task = is_task.unwrap_or(true);
-    Principal::User(User { uid, name: users::name_of(uid), is_task, ..User::default() })
+    let is_task = found.is_none_or(|found| found.is_task);
+    let user = User { uid, name: users::name_of(uid), is_task, ..User::default() };
+    (Principal::User(user), found.map_or(Confinement::None, |found| found.confinement))
 }
 
 #[cfg(test)]

@@ -15,6 +15,7 @@ mod meta;
 mod nodes;
 mod pace;
 
+pub use change::record_path;
 pub use meta::demanded_key;
 
 use crate::{Failure, Session};

@@ -21,7 +21,7 @@ use crate::cgroup::Hierarchy;
 use crate::containers::{Command, Launch, Layout};
 use crate::{archive, checkpoint};
 
-/// Followed by the directory of the container's documents, TERM or nothing, and the command.
+/// Followed by the directory of the container's documents, TERM or nothing, a user or nothing, and the command.
 pub(crate) const ENTER: &str = "--enter";
 /// Followed by the state directory, the sandbox, and a path there.
 pub(crate) const PACK: &str = "--pack";
@@ -46,7 +46,9 @@ pub(super) fn run() -> Option<ExitCode> {
     let arguments: Vec<OsString> = std::env::args_os().skip(2).collect();
     let [action, first, second, rest @ ..] = &arguments[..] else { return None };
     let done = match (action.to_str()?, rest) {
-        (ENTER, argv) => enter(Path::new(first), &second.to_string_lossy(), argv),
+        (ENTER, [user, argv @ ..]) => {
+            enter(Path::new(first), &second.to_string_lossy(), &user.to_string_lossy(), argv)
+        }
         (action @ (PACK | UNPACK | IS_FOLDER), [path]) => {
             let entered = enter_sandbox(&Layout::new(first), Path::new(second));
             entered.and_then(|()| copy(action, Path::new(path))).map_err(|fault| fault.to_string())
@@ -57,11 +59,14 @@ pub(super) fn run() -> Option<ExitCode> {
 }
 
 /// Becomes the command. Returns only if that fails.
-fn enter(dir: &Path, term: &str, argv: &[OsString]) -> Result<u8, String> {
+fn enter(dir: &Path, term: &str, user: &str, argv: &[OsString]) -> Result<u8, String> {
     let launch = checkpoint::load::<Launch>(&dir.join(SPEC_FILE)).map_err(|e| e.to_string())?;
     let mut launch = launch.ok_or("the task has ended")?;
     let argv = argv.iter().map(|word| word.to_string_lossy().into_owned());
     (launch.spec.command, launch.spec.one_output) = (Command::Argv(argv.collect()), false);
+    if !user.is_empty() {
+        change_user(&mut launch, user)?;
+    }
     let (groups, outer) = open_groups(&launch, Hierarchy::detect())?;
     let (stdin, stdout, stderr) = (io::stdin(), io::stdout(), io::stderr());
     if !term.is_empty() {
@@ -87,6 +92,17 @@ fn enter(dir: &Path, term: &str, argv: &[OsString]) -> Result<u8, String> {
     let (code, reason) = failed.split_first().ok_or("nothing was executed")?;
     eprintln!("headroom: {}", String::from_utf8_lossy(reason));
     Ok(*code)
+}
+
+/// The task's owner chose its variables and owns its home. With LD_PRELOAD, PATH or a shell's startup file,
+/// they could run code as the other user.
+fn change_user(launch: &mut Launch, user: &str) -> Result<(), String> {
+    let uid = |user: Option<TaskUser>| user.map(|user| user.ids().0);
+    if uid(TaskUser::resolve(user)?) != uid(TaskUser::of(&launch.spec)?) {
+        launch.spec.env.clear();
+        (launch.spec.user, launch.home) = (Some(user.to_owned()), Some("/".into()));
+    }
+    Ok(())
 }
 
 fn enter_sandbox(layout: &Layout, sandbox: &Path) -> io::Result<()> {

@@ -81,6 +81,7 @@ impl Member<'_> {
         entered: &Candidacy,
         key: &OwnKey,
     ) -> Result<Result<bool, Failure<Error>>, ServeError> {
+        let _reading = self.auth.read_through(entered);
         tokio::select! {
             biased;
             won = election::win(entered, |candidates| self.follow(candidates)) => {

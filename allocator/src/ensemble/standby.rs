@@ -1,24 +1,28 @@
 //! The answers of a standby: it names the leader, and says whether it could lead itself.
 
+use super::standby_auth::{self, StandbyAuth};
 use crate::{
     mesos::{http::refuse, master::VERSION, paths::at},
     peers::{Election, Peers},
+    rights::rule_files::RuleFiles,
 };
 use axum::{
     Json, Router,
     extract::State,
     http::{HeaderMap, StatusCode, Uri, header},
+    middleware::from_fn_with_state,
     response::{IntoResponse as _, Response},
     routing::{any, get},
 };
 use tonic::{Status, service::Routes};
 
 /// 307 for HTTP and UNAVAILABLE for gRPC, each with the leader's address.
-pub(super) fn routes(peers: &Peers) -> Routes {
+pub(super) fn routes(peers: &Peers, auth: &StandbyAuth, rules: &RuleFiles) -> Routes {
     let router = Router::new()
         .route("/", get(index))
-        .route("/healthz", get(health))
-        .route("/metrics", get(metrics));
+        .route("/metrics", get(metrics))
+        .route_layer(from_fn_with_state((auth.clone(), rules.clone()), standby_auth::check))
+        .route("/healthz", get(health));
     let router = at(router, "/health", &any(|| async {}));
     // pymesos asks the node with the lowest number at once, which may not lead yet.
     let version = || async { Json(serde_json::json!({ "version": VERSION })) };

@@ -75,7 +75,7 @@ impl Scheduler for SchedulerService {
         let v1::SubscribeRequest { framework, suppressed_roles } = request.into_inner();
         let (id, mut info) = wire::framework_in(framework)?;
         let session = rights.subscribe(&self.driver, id, &mut info).await?;
-        admission::admit(&self.driver, &rights, id, session, &mut info).await?;
+        admission::admit(&self.driver, &rights, id, &mut info).await?;
         let name = info.name.clone();
         let has_job = !info.job.is_empty();
         let (framework, feed) = self.driver.subscribe(id, info, suppressed_roles, session).await?;

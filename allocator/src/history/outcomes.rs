@@ -2,7 +2,7 @@
 //! have ended since, and though its framework is gone.
 
 use super::MAX_ENDED_TASKS;
-use headroom_core::tasks::EndedTask;
+use headroom_core::{ids::FrameworkId, tasks::EndedTask};
 use std::{
     collections::{BTreeMap, VecDeque},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -35,6 +35,12 @@ impl Outcomes {
     ) -> Option<Arc<EndedTask>> {
         let ends = self.ends();
         ends.by_name.get(name)?.iter().rev().find(|ended| is_meant(ended)).cloned()
+    }
+
+    /// The ends of a framework's tasks.
+    pub(crate) fn of_framework(&self, id: FrameworkId) -> Vec<Arc<EndedTask>> {
+        let ends = self.ends();
+        ends.by_name.values().flatten().filter(|it| it.task.framework == id).cloned().collect()
     }
 
     // The table is consistent between two calls, even after a panic.

@@ -1,5 +1,5 @@
-//! Whether a job may start its tasks. Nobody can be asked when they start again, so it is checked when the
-//! framework subscribes.
+//! Whether a job may start its tasks: checked for the caller when the framework subscribes, and for the job's
+//! owner before each start.
 
 use super::{array, description, earlier, renewal, times};
 use crate::{
@@ -9,12 +9,12 @@ use crate::{
         wrong,
     },
     driver::Driver,
-    rights::{Rights, owners::Owned},
+    rights::{Rights, Settings, owners::Owned},
 };
 use headroom_core::{
     accept::{AcceptActions, Placed},
     authorize::Thing,
-    command::{Caller, Command, FrameworkInfo, MAX_FRAMEWORK_INFO_BYTES},
+    command::{FrameworkInfo, MAX_FRAMEWORK_INFO_BYTES},
     ids::FrameworkId,
     machine::State,
     tasks::TaskState,
@@ -22,7 +22,7 @@ use headroom_core::{
 use headroom_framework::with_resources;
 use headroom_proto::v1;
 use prost::Message as _;
-use std::{collections::BTreeSet, time::Duration};
+use std::{collections::BTreeSet, sync::Arc};
 use tonic::Status;
 
 /// Maximum number of tasks in a job.
@@ -36,7 +36,6 @@ pub(crate) async fn admit(
     driver: &Driver,
     rights: &Rights,
     id: Option<FrameworkId>,
-    session: u64,
     info: &mut FrameworkInfo,
 ) -> Result<(), Status> {
     if info.job.is_empty() {
@@ -45,9 +44,38 @@ pub(crate) async fn admit(
     let (framework, mut job) = description::decode(&info.job)?;
     check(&job)?;
     earlier::check(driver, rights, &job).await?;
-    confine_all(rights, session, &mut job).await?;
+    confine_all(rights, &info.user, &mut job).await?;
+    job.submitter = rights.local_user.clone().unwrap_or_default();
     let before = driver.peek(move |machine, _| Before::of(machine.state(), id?)).await?;
-    Ok(renew(before, framework, &job, info)?)
+    renew(before, framework, &job, info)?;
+    // A restart keeps the owner. Without its rights, the tasks would stop and not start again.
+    match job.tasks.is_empty() {
+        true => missing_right(&rights.settings, info)
+            .await
+            .map_or(Ok(()), |missing| Err(Status::permission_denied(missing))),
+        false => Ok(()),
+    }
+}
+
+/// The present rights of the owner of a stored job. `None`: the owner may do everything.
+pub(super) async fn owner(settings: &Arc<Settings>, info: &FrameworkInfo) -> Option<Rights> {
+    let (_, job) = description::decode(&info.job).ok()?;
+    settings.rights_of_owner(&info.principal, &job.submitter).await
+}
+
+/// Why no task of a stored job may start now, if its owner lacks a right that it needs.
+pub(crate) async fn missing_right(
+    settings: &Arc<Settings>,
+    info: &FrameworkInfo,
+) -> Option<String> {
+    let owner = owner(settings, info).await?;
+    let (_, mut job) = description::decode(&info.job).ok()?;
+    let checked = async {
+        owner.check_framework(info).await?;
+        confine_all(&owner, &info.user, &mut job).await
+    };
+    let denied = checked.await.err()?;
+    Some(format!("the job's owner has lost a right that it needs: {}", denied.message()))
 }
 
 /// A framework with a job, as the core gets it from an operator. `state` may have it already.
@@ -82,7 +110,7 @@ pub(crate) async fn compare(
     rights.own(Thing::Framework(&text), &owned).await?;
     let before = before.ok_or_else(unknown)?;
     check(&job)?;
-    confine_all(rights, rights.session(), &mut job).await?;
+    confine_all(rights, &owned.user, &mut job).await?;
     Ok(renewal::compare(&array::spread(&before.job), &array::spread(&job)))
 }
 
@@ -169,36 +197,23 @@ fn check_one(at: usize, one: &v1::JobTask) -> Result<(), Wrong> {
     Ok(())
 }
 
-async fn confine_all(rights: &Rights, session: u64, job: &mut v1::Job) -> Result<(), Status> {
-    // No framework has this id: the caller may be new, and its session says who it is.
-    let caller = Caller { framework: FrameworkId::from_number(0), session };
-    for (at, one) in job.tasks.iter_mut().enumerate() {
-        confine(rights, caller, at, one).await?;
+/// `user`: that of the job's framework.
+async fn confine_all(rights: &Rights, user: &str, job: &mut v1::Job) -> Result<(), Status> {
+    let mut launches = Vec::new();
+    for (at, one) in job.tasks.iter().enumerate() {
+        let field = |name: &str| format!("framework.job.tasks[{at}].{name}");
+        let task = one.task.as_ref().ok_or_else(|| wrong(field("task"), "is missing"))?;
+        launches.push(first_launch(&field, one, task)?);
     }
-    Ok(())
-}
-
-async fn confine(
-    rights: &Rights,
-    caller: Caller,
-    at: usize,
-    one: &mut v1::JobTask,
-) -> Result<(), Status> {
-    let field = |name: &str| format!("framework.job.tasks[{at}].{name}");
-    let task = one.task.take().ok_or_else(|| wrong(field("task"), "is missing"))?;
-    let launches = vec![first_launch(&field, one, &task)?];
     let actions = AcceptActions { launches, ..AcceptActions::default() };
-    let launch = Command::Accept { caller, offers: Vec::new(), actions, refusal: Duration::ZERO };
-    let mut confined = task.confined;
-    if let Command::Accept { actions, .. } = rights.restrict(caller, launch).await? {
-        for (launch, _) in actions.launches {
-            if let Some(fault) = launch.fault {
-                return Err(Status::permission_denied(fault));
-            }
-            confined |= v1::TaskInfo::decode(&*launch.payload).is_ok_and(|task| task.confined);
+    let checked = rights.restrict_launches(user, &[], actions).await?;
+    let tasks = job.tasks.iter_mut().filter_map(|one| one.task.as_mut());
+    for (task, (launch, _)) in tasks.zip(checked.launches) {
+        if let Some(fault) = launch.fault {
+            return Err(Status::permission_denied(fault));
         }
+        task.confined |= v1::TaskInfo::decode(&*launch.payload).is_ok_and(|task| task.confined);
     }
-    one.task = Some(v1::TaskInfo { confined, ..task });
     Ok(())
 }
 

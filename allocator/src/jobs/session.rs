@@ -1,11 +1,15 @@
 //! Connects a keeper with the core's thread and the agents.
 
-use super::keeper::{Call, Keeper, Now};
+use super::{
+    admission,
+    keeper::{Call, Keeper, Now},
+};
 use crate::{
     agents::Directory,
     convert::Wrong,
     driver::{CallError, Driver, Feed},
     history::now_ms,
+    rights::{RightsError, Settings},
 };
 use headroom_core::{
     command::{Command, FrameworkInfo},
@@ -15,6 +19,7 @@ use headroom_core::{
 use headroom_proto::v1::{Peers, allocator_message::Message};
 use std::{
     future::poll_fn,
+    sync::Arc,
     task::{Context, Poll, Waker},
     time::Instant,
 };
@@ -32,13 +37,18 @@ pub(super) enum SessionError {
     Call(#[from] CallError),
     #[error(transparent)]
     Wrong(#[from] Wrong),
+    #[error(transparent)]
+    Rights(#[from] RightsError),
 }
 
 /// Lasts until the last end of a job's tasks, or until somebody else subscribes as its framework.
 pub(super) struct Session {
     driver: Driver,
     directory: Directory,
+    rights: Arc<Settings>,
     keeper: Keeper,
+    /// Whether the job's owner lacks a right that its tasks need.
+    is_held: bool,
     feed: Feed<FrameworkEvent>,
 }
 
@@ -47,6 +57,7 @@ impl Session {
     pub(super) async fn open(
         driver: &Driver,
         directory: &Directory,
+        rights: &Arc<Settings>,
         id: FrameworkId,
         known: &FrameworkInfo,
     ) -> Result<Self, SessionError> {
@@ -54,7 +65,8 @@ impl Session {
         let keeper = Keeper::new(id, known, session)?;
         let (_, feed) =
             driver.subscribe(Some(id), keeper.info().clone(), Vec::new(), session).await?;
-        Ok(Self { driver: driver.clone(), directory: directory.clone(), keeper, feed })
+        let (driver, directory, rights) = (driver.clone(), directory.clone(), Arc::clone(rights));
+        Ok(Self { driver, directory, rights, keeper, is_held: false, feed })
     }
 
     pub(super) async fn run(mut self) {
@@ -67,6 +79,7 @@ impl Session {
 
     async fn follow(&mut self) -> Result<(), SessionError> {
         let (began, mut events) = (Instant::now(), Vec::new());
+        self.check_rights().await;
         loop {
             let sight = match self.keeper.question(began.elapsed()) {
                 Some(question) => {
@@ -75,6 +88,10 @@ impl Session {
                 None => None,
             };
             self.take_waiting(&mut events);
+            // Every start needs an offer.
+            if self.is_held || events.iter().any(|it| matches!(it, FrameworkEvent::Offers(_))) {
+                self.check_rights().await;
+            }
             let now = Now { time: began.elapsed(), unix_ms: now_ms() };
             for call in self.keeper.turn(now, std::mem::take(&mut events), sight)? {
                 self.carry_out(call).await?;
@@ -91,6 +108,29 @@ impl Session {
         }
     }
 
+    /// Holds the job's starts back while its owner lacks a right. Running tasks go on.
+    async fn check_rights(&mut self) {
+        let missing = admission::missing_right(&self.rights, self.keeper.info()).await;
+        if let Some(missing) = missing.as_ref().filter(|_| !self.is_held) {
+            warn!(job = self.keeper.info().name, "none of its tasks starts: {missing}");
+        }
+        self.is_held = missing.is_some();
+        self.keeper.hold(self.is_held);
+    }
+
+    /// Treats the launches as if the owner made them now. They can differ from what was checked: an undone
+    /// change launches an earlier description, and the tasks of a former operator are confined.
+    async fn restrict(&self, mut command: Command) -> Result<Command, RightsError> {
+        let info = self.keeper.info();
+        if let Command::Accept { actions, .. } = &mut command
+            && let Some(owner) = admission::owner(&self.rights, info).await
+        {
+            let launches = std::mem::take(actions);
+            *actions = owner.restrict_launches(&info.user, &info.roles, launches).await?;
+        }
+        Ok(command)
+    }
+
     /// One record serves all ends that have come meanwhile.
     fn take_waiting(&mut self, events: &mut Vec<FrameworkEvent>) {
         let mut context = Context::from_waker(Waker::noop());
@@ -101,14 +141,14 @@ impl Session {
         }
     }
 
-    async fn carry_out(&self, call: Call) -> Result<(), CallError> {
+    async fn carry_out(&self, call: Call) -> Result<(), SessionError> {
         match call {
             Call::Core(command) => match *command {
                 // The task may be gone by now, and nothing depends on the answer.
                 Command::Acknowledge { .. } | Command::Resize(..) | Command::OperatorKill(..) => {
                     self.driver.tell(*command).await;
                 }
-                command => _ = self.driver.call(command).await?,
+                command => _ = self.driver.call(self.restrict(command).await?).await?,
             },
             Call::Peers(agent, peers) => {
                 let peers = Peers { epoch: self.driver.epoch().into(), ..peers };

@@ -4,17 +4,34 @@ use super::{description, earlier, news, places};
 use headroom_core::{frameworks::Framework, machine::State};
 use headroom_proto::v1::{EarlierJob, Job, JobTaskEnd};
 
-/// The reason, and what to do. `subject`: a job's framework, or one of its tasks.
-pub(crate) fn why(state: &State, subject: &str) -> Option<(String, Vec<String>)> {
-    state.frameworks.values().find_map(|framework| {
+/// The jobs that `subject` names, or one of whose tasks it names. Of the latter, only that task is left.
+pub(crate) fn named<'a>(
+    state: &'a State,
+    subject: &'a str,
+) -> impl Iterator<Item = (&'a Framework, Job)> {
+    state.frameworks.values().filter_map(move |framework| {
         let (_, mut job) = description::decode(&framework.info.job).ok()?;
         if framework.info.name != subject && framework.id.to_string() != subject {
             job.tasks.retain(|one| news::name(one) == subject);
         }
-        if job.tasks.is_empty() {
-            return None;
-        }
-        for_others(state, subject, &job.earlier).or_else(|| for_home(state, framework, &job))
+        (!job.tasks.is_empty()).then_some((framework, job))
+    })
+}
+
+/// The reason, and what to do, for a job of [`named`].
+pub(crate) fn why(
+    state: &State,
+    subject: &str,
+    framework: &Framework,
+    job: &Job,
+) -> Option<(String, Vec<String>)> {
+    for_others(state, subject, &job.earlier).or_else(|| for_home(state, framework, job))
+}
+
+/// Whether a task of the job is to start, and has no place.
+pub(crate) fn waits(framework: &Framework, job: &Job) -> bool {
+    job.tasks.iter().any(|one| {
+        one.end() == JobTaskEnd::Unspecified && !framework.tasks.contains_key(news::name(one))
     })
 }
 

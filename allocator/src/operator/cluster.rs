@@ -79,7 +79,7 @@ pub(super) fn add_owners(state: &State, cluster: &mut v1::Cluster) {
 /// Adds the tasks of jobs, whether they have a place or not.
 pub(super) fn add_jobs(state: &State, cluster: &mut v1::Cluster) {
     for (framework, known) in cluster.frameworks.iter_mut().zip(state.frameworks.values()) {
-        jobs::show(&known.info.job, framework);
+        jobs::show(&known.info, framework);
     }
 }
 

@@ -25,7 +25,9 @@ impl OperatorService {
         let task = start.task_id.clone();
         let found = self.find(task.clone(), start.framework_id.clone()).await?;
         let (thing, what) = match &start.action {
-            Some(Action::Command(_)) => (Thing::Task(&task), "ran a command in a task"),
+            Some(Action::Command(_) | Action::CommandAsUser(_)) => {
+                (Thing::Task(&task), "ran a command in a task")
+            }
             Some(Action::Unpack(_)) => (Thing::Task(&task), "copied files to a task"),
             Some(Action::Pack(_)) => (Thing::Output(&task), "copied files of a task"),
             Some(Action::IsFolder(_)) => (Thing::Output(&task), "looked for a folder of a task"),
@@ -36,18 +38,30 @@ impl OperatorService {
             // To end a task is less than to act as its user.
             rights.act_as(&self.owner(&found).await?).await?;
         }
-        if found.ended && matches!(start.action, Some(Action::Command(_))) {
+        let is_command =
+            matches!(start.action, Some(Action::Command(_) | Action::CommandAsUser(_)));
+        if found.ended && is_command {
             return Err(Status::failed_precondition(format!("task {task:?} has ended")));
         }
         start.framework_id = found.framework.to_string();
-        let (epoch, may_use_docker) = (self.driver.epoch().into(), rights.may_use_docker().await);
+        let (epoch, may_use_docker) =
+            (self.driver.epoch().into(), rights.check_docker().await.is_ok());
+        let user_denied = user_denied(rights, &start).await;
         let send = |ticket| {
-            let order = v1::OpenExec { epoch, ticket, start: Some(start), may_use_docker };
+            let start = Some(start);
+            let order = v1::OpenExec { epoch, ticket, start, may_use_docker, user_denied };
             Ok(self.directory.tell(found.agent, Message::OpenExec(order))?)
         };
         info!(target: AUDIT, task, framework = %found.framework, "somebody {what}");
         self.directory.visits.open(input, send).await
     }
+}
+
+/// Why the caller may not be the chosen user on a node; empty if it may. Only the agent knows whether the
+/// name is that of a container's user instead.
+async fn user_denied(rights: &Rights, start: &v1::ExecStart) -> String {
+    let Some(Action::CommandAsUser(asked)) = &start.action else { return String::new() };
+    rights.may_run_as(&asked.user).await.err().map(|denied| denied.to_string()).unwrap_or_default()
 }
 
 async fn start(input: &mut Streaming<v1::ExecInput>) -> Result<v1::ExecStart, Status> {

@@ -24,7 +24,7 @@ pub(super) struct Found {
 }
 
 impl Found {
-    fn of(task: &Task) -> Self {
+    pub(super) fn of(task: &Task) -> Self {
         let Task { handle, framework, agent, state, .. } = *task;
         Self { handle, framework, agent, ended: state.is_terminal(), outcome: None }
     }

@@ -46,6 +46,7 @@ pub(super) async fn answer(
             file: wish.file.clone(),
             offset,
             max_bytes,
+            ..v1::ReadLogRequest::default()
         };
         page.operator.read_log(with(&rights, request))
     };
@@ -80,13 +81,12 @@ async fn tail(page: &Page, rights: &Rights, wish: &Wish) -> Result<u64, Fault> {
     let agent = agent.ok_or_else(|| Fault::unknown("the task has not started"))?;
     let has = async |offset| -> Result<bool, FileError> {
         let wanted = v1::ReadFile {
-            request_id: 0,
             framework_id: framework.clone(),
             task_id: task.clone(),
             file: file.clone(),
             offset,
             max_bytes: 1,
-            signal: 0,
+            ..v1::ReadFile::default()
         };
         Ok(!page.directory.read(agent, wanted).await?.data.is_empty())
     };

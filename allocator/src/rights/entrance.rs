@@ -5,7 +5,9 @@ use super::{
     Rights, Settings,
     bodies::read_short_ones,
     methods::{Need, need},
+    presented::presented,
     recognise::{Recognised, recognise},
+    rule_files::Rules,
 };
 use crate::{members::now_s, mesos::http::refuse};
 use axum::{
@@ -15,8 +17,12 @@ use axum::{
     middleware::{Next, from_fn, from_fn_with_state},
     response::Response,
 };
-use headroom_core::authorize::{Denied, Principal};
+use headroom_core::{
+    access::Access,
+    authorize::{Action, Denied, Principal},
+};
 use headroom_daemon::{connections::Peer, log::AUDIT, origin};
+use headroom_trust::Fingerprint;
 use std::{sync::Arc, time::Duration};
 use tokio::time::sleep;
 use tonic::{Status, transport::server::TcpConnectInfo};
@@ -74,19 +80,15 @@ async fn answer(
 ) -> (Option<Arc<str>>, Response) {
     match recognised(settings, &peer, request.headers(), need).await {
         Ok(rights) if rights.principal == Principal::Nobody && need != Need::Invitation => {
-            (None, refused(request.headers(), &Denied::Nobody))
+            let denied = if need == Need::Link { Denied::NoMember } else { Denied::Nobody };
+            (None, refused(request.headers(), &denied))
         }
         Ok(rights) => {
             let who = Arc::clone(&rights.who);
             request.extensions_mut().insert(peer);
             (Some(who), pass(rights, need, path, request, next).await)
         }
-        Err(denied) => {
-            if matches!(denied, Denied::WrongSecret(_)) {
-                sleep(WRONG_SECRET).await;
-            }
-            (Some("".into()), refused(request.headers(), &denied))
-        }
+        Err(denied) => (Some("".into()), refused_slowly(request.headers(), &denied).await),
     }
 }
 
@@ -122,12 +124,43 @@ async fn recognised(
 ) -> Result<Rights, Denied> {
     let (access, rules) = (settings.driver.access(), settings.socket.rules.rules());
     let recognised = recognise(peer, headers, &access, &rules, now_s()).await?;
-    let Recognised { principal, who, has_proved, is_lasting } = recognised;
+    let Recognised { mut principal, mut who, has_proved, is_lasting, local_user } = recognised;
+    if let Principal::User(user) = &mut principal {
+        user.launcher = settings.launcher(peer.caller().confinement().await).await;
+        if let Some(launcher) = user.launcher.as_ref().filter(|named| !named.name.is_empty()) {
+            who = format!("{who} (a task of {})", launcher.name);
+        }
+    }
     if !is_lasting && need != Need::Invitation {
         settings.socket.strangers.note(peer, headers, need == Need::Link, now_s());
     }
     let settings = Arc::clone(settings);
-    Ok(Rights { principal, who: who.into(), has_proved, is_lasting, settings })
+    Ok(Rights { principal, who: who.into(), has_proved, is_lasting, local_user, settings })
+}
+
+/// The fingerprints of the keys and secrets that a request may prove.
+pub(crate) fn fingerprints(peer: &Peer, headers: &HeaderMap) -> Vec<String> {
+    let secret = presented(headers).map(|it| Fingerprint::of(it.secret.as_bytes()).to_string());
+    peer.caller().key().map(str::to_owned).into_iter().chain(secret).collect()
+}
+
+/// The refusal of a caller who may not read sums and addresses. For a standby, which has no [`Settings`].
+pub(crate) async fn refuse_stranger(
+    peer: &Peer,
+    headers: &HeaderMap,
+    access: &Access,
+    rules: &Rules,
+) -> Option<Response> {
+    let caller = recognise(peer, headers, access, rules, now_s()).await;
+    let denied = caller.and_then(|caller| caller.principal.may(Action::Look)).err()?;
+    Some(refused_slowly(headers, &denied).await)
+}
+
+async fn refused_slowly(headers: &HeaderMap, denied: &Denied) -> Response {
+    if matches!(denied, Denied::WrongSecret(_)) {
+        sleep(WRONG_SECRET).await;
+    }
+    refused(headers, denied)
 }
 
 /// As in Mesos, a GET can change the log level.
@@ -141,7 +174,7 @@ fn refused(headers: &HeaderMap, denied: &Denied) -> Response {
     match denied {
         _ if is_grpc => Status::permission_denied(denied.to_string()).into_http(),
         // Tools that have a secret then send it, and browsers ask for one.
-        Denied::Nobody | Denied::WrongSecret(_) => {
+        Denied::Nobody | Denied::NoMember | Denied::WrongSecret(_) => {
             let mut response = *refuse(StatusCode::UNAUTHORIZED, denied.to_string());
             let asked = HeaderValue::from_static("Basic realm=\"headroom\"");
             response.headers_mut().insert(header::WWW_AUTHENTICATE, asked);

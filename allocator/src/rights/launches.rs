@@ -17,9 +17,10 @@ pub(super) struct Launcher<'a> {
     pub(super) principal: &'a Principal,
     /// Whoever may write to this socket may run containers.
     pub(super) docker_socket: &'a Path,
-    /// The user of tasks that name none, if that has to be asked for: Mesos' rules are about each task.
-    /// Everybody else was asked when the framework subscribed.
+    /// The user of tasks that name none.
     pub(super) framework_user: &'a str,
+    /// The framework's roles.
+    pub(super) roles: &'a [String],
 }
 
 /// Gives each launch that is not allowed its reason. Of a group all get it.
@@ -43,6 +44,7 @@ pub(super) fn check(launcher: &Launcher<'_>, actions: &mut AcceptActions) {
 }
 
 fn launch_is_allowed(launcher: &Launcher<'_>, launch: &Launch) -> Result<(), Denied> {
+    launcher.roles.iter().try_for_each(|role| launcher.principal.may(Action::UseRole(role)))?;
     is_allowed(launcher, &launch.payload)?;
     let executor = launch.executor.as_deref();
     executor.map_or(Ok(()), |Executor { payload, .. }| is_allowed(launcher, payload))
@@ -95,7 +97,7 @@ pub(super) fn use_docker(principal: &Principal, socket: &Path) -> Result<(), Den
 }
 
 /// Whether the caller may run something as this user. Mesos' rules name users, and `0` is also `root`.
-fn run_as(principal: &Principal, name: &str) -> Result<(), Denied> {
+pub(super) fn run_as(principal: &Principal, name: &str) -> Result<(), Denied> {
     let uid = uid_of(name);
     principal.may(Action::RunAs(Account { name, uid }))?;
     let has_rules = principal.named().is_some_and(|named| named.acls.is_some());
@@ -132,7 +134,7 @@ mod tests {
 
     fn check_as_caller(principal: &Principal, actions: &mut AcceptActions) {
         let docker_socket = Path::new("/no/such/socket");
-        check(&Launcher { principal, docker_socket, framework_user: "" }, actions);
+        check(&Launcher { principal, docker_socket, framework_user: "", roles: &[] }, actions);
     }
 
     fn faults(uid: u32, actions: &mut AcceptActions) -> Vec<bool> {
@@ -201,7 +203,8 @@ mod tests {
         let faulty = |user: &str, framework_user| {
             let info = v1::TaskInfo { command: Some(command(user)), ..v1::TaskInfo::default() };
             let docker_socket = Path::new("/no/such/socket");
-            let launcher = Launcher { principal: &spark, docker_socket, framework_user };
+            let launcher =
+                Launcher { principal: &spark, docker_socket, framework_user, roles: &[] };
             launch_is_allowed(&launcher, &launch(&info)).is_err()
         };
         assert!(faulty("root", "") && faulty("0", "") && faulty("+0", "") && faulty("", "root"));

@@ -62,7 +62,7 @@ const fn some(act: Act) -> Need {
 }
 
 /// All methods of `headroom.v1`.
-const METHODS: [(&str, Need); 48] = [
+const METHODS: [(&str, Need); 51] = [
     ("AgentLink/Connect", Need::Link),
     ("AgentLink/Attach", Need::Link),
     ("Access/Join", Need::Invitation),
@@ -73,9 +73,12 @@ const METHODS: [(&str, Need); 48] = [
     ("Access/SetGrant", Need::Admission),
     ("Access/GetAccess", Need::Admission),
     ("Access/Secure", Need::Admission),
+    ("NodeDocker/Ask", Need::Ownership),
     ("Operator/GetCluster", Need::Nothing),
     ("Operator/GetMaintenance", Need::Reading(Act::GetMaintenanceSchedules)),
-    ("Operator/Why", Need::Sight),
+    ("Operator/Why", Need::Nothing),
+    ("Operator/GetDefaultUser", Need::Nothing),
+    ("Operator/ListTaskStarts", Need::Ownership),
     ("Operator/FindTask", Need::Nothing),
     ("Operator/GetEnded", Need::Nothing),
     ("Operator/KillTask", Need::Ownership),

@@ -6,7 +6,7 @@
 use super::uid_of;
 use crate::{about, history::History};
 use headroom_core::{
-    authorize::Principal,
+    authorize::{Named, Principal},
     command::FrameworkInfo,
     ids::{FrameworkId, TaskHandle},
     machine::State,
@@ -29,7 +29,7 @@ impl Owned {
     }
 
     /// The owner of a task whose framework may be gone.
-    fn of_ended(ended: &EndedTask) -> Self {
+    pub(crate) fn of_ended(ended: &EndedTask) -> Self {
         Self { user: ended.framework_user.clone(), principal: ended.framework_principal.clone() }
     }
 }
@@ -93,7 +93,9 @@ pub(crate) fn owns(principal: &Principal) -> impl FnMut(&str, &str) -> bool {
     move |user, made_by| match principal {
         Principal::User(caller) => {
             let is_own = || user == caller.name || uid_of(user) == Some(caller.uid);
-            *known.entry(user.to_owned()).or_insert_with(is_own)
+            let is_launchers = |named: &Named| !named.name.is_empty() && made_by == named.name;
+            caller.launcher.as_deref().is_none_or(is_launchers)
+                && *known.entry(user.to_owned()).or_insert_with(is_own)
         }
         Principal::Named(named) => !named.name.is_empty() && made_by == named.name,
         _ => false,

@@ -24,6 +24,8 @@ pub(super) struct Recognised {
     pub(super) has_proved: bool,
     /// Whether a closed cluster would let it in, too.
     pub(super) is_lasting: bool,
+    /// The caller, if it is a user of this machine whose rights can change: not root.
+    pub(super) local_user: Option<String>,
 }
 
 pub(super) async fn recognise(
@@ -53,12 +55,13 @@ pub(super) async fn recognise(
         Principal::Operator if caller.is_on_this_machine() => "root".to_owned(),
         _ => peer.client().ip().to_canonical().to_string(),
     };
+    let local_user = principal.own_user().map(|user| user.name.clone());
     let principal = match principal {
         Principal::User(user) if user.operates() => Principal::Operator,
         principal => principal,
     };
     let is_lasting = caller.is_on_this_machine();
-    Ok(Recognised { principal, who, has_proved: false, is_lasting })
+    Ok(Recognised { principal, who, has_proved: false, is_lasting, local_user })
 }
 
 /// What the caller's key or secret proves, with its fingerprint.
@@ -81,20 +84,17 @@ fn prove(
 }
 
 /// Adds what operators and Mesos' rules say of a caller without a proof.
-fn complete(principal: Principal, access: &Access, rules: &Rules) -> Principal {
-    let acls = rules.acls.clone();
+pub(super) fn complete(principal: Principal, access: &Access, rules: &Rules) -> Principal {
     match principal {
         Principal::User(mut user) => {
             let named = [format!("user:{}", user.name), format!("user:{}", user.uid)];
             let granted = named.iter().find_map(|name| access.grants.get(name));
             user.grant = granted.cloned().unwrap_or_default();
-            user.acls = acls;
+            user.acls.clone_from(&rules.acls);
             Principal::User(user)
         }
-        // Mesos' rules have a say about callers without a principal.
-        Principal::Nobody if !access.is_closed() && acls.is_some() => {
-            Principal::Named(Arc::new(Named { acls, ..Named::default() }))
-        }
+        Principal::Nobody => anonymous(access, rules)
+            .map_or(Principal::Nobody, |named| Principal::Named(Arc::new(named))),
         principal => principal,
     }
 }
@@ -116,11 +116,34 @@ fn by_file(
     if access.is_closed() && !caller.is_encrypted() && !caller.is_on_this_machine() {
         return Err(Denied::OverheardInFile(name.clone()));
     }
+    let Named { grant, acls, .. } = of_file(name, access, rules);
+    Ok(Some((fingerprint, known(name, grant, acls))))
+}
+
+fn of_file(name: &str, access: &Access, rules: &Rules) -> Named {
     let acls = rules.acls.clone();
     let grant = access.grants.get(name).cloned();
     let grant =
         grant.unwrap_or_else(|| if acls.is_some() { Grant::default() } else { framework() });
-    Ok(Some((fingerprint, known(name, grant, acls))))
+    Named { name: name.to_owned(), grant, acls }
+}
+
+/// The present rights of a name that somebody proved earlier. `None`: it has none, or was revoked.
+pub(super) fn by_name(name: &str, access: &Access, rules: &Rules) -> Option<Named> {
+    if name.is_empty() {
+        return anonymous(access, rules);
+    }
+    if rules.know(name) {
+        return Some(of_file(name, access, rules));
+    }
+    let grant = access.grants.get(name)?.clone();
+    Some(Named { name: name.to_owned(), grant, acls: None })
+}
+
+/// On an open cluster, Mesos' rules have a say about callers without a principal.
+fn anonymous(access: &Access, rules: &Rules) -> Option<Named> {
+    let acls = rules.acls.clone();
+    (!access.is_closed() && acls.is_some()).then(|| Named { acls, ..Named::default() })
 }
 
 /// What Mesos lets frameworks do if it has no rules.
@@ -134,7 +157,13 @@ fn known(name: &str, grant: Grant, acls: Option<Arc<Acls>>) -> Recognised {
         true => Principal::Operator,
         false => Principal::Named(Arc::new(Named { name: name.to_owned(), grant, acls })),
     };
-    Recognised { principal, who: name.to_owned(), has_proved: true, is_lasting: true }
+    Recognised {
+        principal,
+        who: name.to_owned(),
+        has_proved: true,
+        is_lasting: true,
+        local_user: None,
+    }
 }
 
 fn by_secret(
@@ -164,7 +193,7 @@ fn by_fingerprint(
         Holder::Node { hostname, .. } => {
             let principal = Principal::Node(fingerprint.to_owned());
             let who = hostname.clone();
-            Recognised { principal, who, has_proved: false, is_lasting: true }
+            Recognised { principal, who, has_proved: false, is_lasting: true, local_user: None }
         }
         Holder::Person { name: own } | Holder::Token { name: own } => {
             if name.is_some_and(|name| name != own) {

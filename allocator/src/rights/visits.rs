@@ -1,7 +1,7 @@
 //! What somebody needs to enter a task, besides owning it.
 
 use super::{Rights, RightsError, launches, owners::Owned};
-use headroom_core::authorize::Action;
+use headroom_core::authorize::{Action, Denied};
 use tokio::task::spawn_blocking;
 
 impl Rights {
@@ -10,10 +10,17 @@ impl Rights {
         self.check_user(&owner.user, Action::RunAs).await
     }
 
+    /// Whether the caller could launch a task that names this user.
+    pub(crate) async fn may_run_as(&self, user: &str) -> Result<(), Denied> {
+        let (principal, user) = (self.principal.clone(), user.to_owned());
+        let asked = spawn_blocking(move || launches::run_as(&principal, &user));
+        asked.await.unwrap_or(Err(Denied::Unknown))
+    }
+
     /// Whether the caller could launch a container. Whoever enters one can be root on its node.
-    pub(crate) async fn may_use_docker(&self) -> bool {
+    pub(crate) async fn check_docker(&self) -> Result<(), RightsError> {
         let rights = self.clone();
         let asked = move || launches::use_docker(&rights.principal, &rights.settings.docker_socket);
-        spawn_blocking(asked).await.is_ok_and(|answer| answer.is_ok())
+        Ok(spawn_blocking(asked).await.unwrap_or(Err(Denied::Unknown))?)
     }
 }

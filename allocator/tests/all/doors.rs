@@ -30,7 +30,8 @@ const GUEST: &str = "Basic Z3Vlc3Q6d2Vhaw==";
 /// In the names of what the caller may not see.
 const HIDDEN: &str = "hidden";
 /// Calls that answer everybody. They leave out what the caller may not see.
-const OPEN: [&str; 3] = ["Operator/GetCluster", "Operator/GetEnded", "Access/GetAuthority"];
+const OPEN: [&str; 4] =
+    ["Operator/GetCluster", "Operator/GetDefaultUser", "Operator/GetEnded", "Access/GetAuthority"];
 
 struct Doors {
     server: Server,
@@ -84,6 +85,8 @@ impl Doors {
                 let start = v1::ExecStart { task_id, action, ..Default::default() };
                 v1::ExecInput { input: Some(v1::exec_input::Input::Start(start)) }.encode_to_vec()
             }
+            "Operator/ListTaskStarts" => v1::ListTaskStartsRequest { framework_id }.encode_to_vec(),
+            "Operator/Why" => v1::WhyRequest { subject: task_id }.encode_to_vec(),
             "Operator/CompareJob" => {
                 v1::CompareJobRequest { framework_id, job: None }.encode_to_vec()
             }
@@ -196,7 +199,9 @@ async fn no_grpc_call_serves_who_has_no_right() {
                 let is_hidden = !String::from_utf8_lossy(&answer).contains(HIDDEN);
                 OPEN.contains(&method.as_str()) && is_hidden
             }
-            Err(status) if method == "Operator/FindTask" => status.code() == Code::NotFound,
+            Err(status) if ["Operator/FindTask", "Operator/Why"].contains(&method.as_str()) => {
+                status.code() == Code::NotFound
+            }
             Err(status) => status.code() == Code::PermissionDenied,
         };
         if !is_right {

@@ -92,6 +92,7 @@ async fn an_operator_kills_and_reads_logs() {
         file: "stdout".to_owned(),
         offset: 3,
         max_bytes: 1 << 30,
+        ..Default::default()
     };
     let mut asking = server.operator();
     let wanted = read.clone();

@@ -15,8 +15,11 @@ use super::constraint;
 use super::folder;
 use super::name::{invent_name, named_after};
 use super::upload::{self, Upload};
+pub(crate) use super::user::current_user;
+use super::user::default_user;
 use super::variables;
 use crate::amount::{self, Cpus, Memory};
+use crate::client::Client;
 use crate::failure::Failure;
 use crate::span;
 
@@ -126,6 +129,20 @@ impl Plan {
         };
         let (wanted, away, reads_input) = (args.resources(), args.away, args.stdin);
         Ok(Plan { task_id, wanted, ports, framework, uploads, away, reads_input, task })
+    }
+
+    /// Without `--user`, takes a user that the caller may run tasks as.
+    pub(crate) async fn choose_user(
+        &mut self,
+        args: &TaskArgs,
+        client: &Client,
+    ) -> Result<(), Failure> {
+        if args.user.is_none() {
+            self.framework.user = default_user(client).await?;
+            let named = self.task.command.iter_mut().filter(|command| !command.user.is_empty());
+            named.for_each(|command| command.user.clone_from(&self.framework.user));
+        }
+        Ok(())
     }
 
     /// Has the task run on one node only, in a directory there.
@@ -247,12 +264,6 @@ fn check_limits(args: &TaskArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-/// A task runs as the user of this command, not as the agent's.
-pub(crate) fn current_user() -> String {
-    let uid = nix::unistd::geteuid();
-    let user = nix::unistd::User::from_uid(uid).ok().flatten();
-    user.map_or_else(|| uid.to_string(), |user| user.name)
-}
 #[cfg(test)]
 mod tests {
     use super::super::args::{name, tests::parse};

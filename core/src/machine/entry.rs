@@ -282,7 +282,7 @@ fn launch_fault(framework: &Framework, offer: &Offer, launch: &Launch) -> Option
         ));
     }
     if framework.tasks.contains_key(&launch.name) {
-        return Some(ID_IN_USE.to_owned());
+        return Some(Machine::ID_IN_USE.to_owned());
     }
     if launch.request.amounts.is_zero() {
         return Some("the task asks for nothing".to_owned());

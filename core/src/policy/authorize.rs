@@ -3,7 +3,8 @@
 //! Operators may do everything. Every other user of the machine runs and ends tasks as themselves,
 //! and sees names, labels, addresses and amounts of all. Users are compared by number: `0`, `+0`
 //! and `root` are one. People and frameworks of other machines may do what they were granted, and the
-//! principals of Mesos' files what its rules allow ([`Acls`]).
+//! principals of Mesos' files what its rules allow ([`Acls`]). A task that one of those launched may do
+//! only what both its user and its launcher may.
 
 mod denied;
 mod named;
@@ -58,6 +59,8 @@ pub struct User {
     pub grant: Grant,
     /// Mesos' rules, which close roles to callers without a principal.
     pub acls: Option<Arc<Acls>>,
+    /// Set if a confined task calls: who launched it. Without a name and rules, nobody who has rights now.
+    pub launcher: Option<Arc<Named>>,
 }
 
 /// What a caller wants to do.
@@ -145,7 +148,7 @@ impl Principal {
             (_, Action::Look)
             | (Self::Unknown, Action::See | Action::SeeOf(_) | Action::Read(..)) => Ok(()),
             (Self::Unknown, _) => Err(Denied::Unknown),
-            (Self::User(user), action) => user.may(action),
+            (Self::User(user), action) => user.may(action).and_then(|()| user.launcher_may(action)),
             (Self::Named(named), action) => named.may(action),
         }
     }
@@ -159,11 +162,12 @@ impl Principal {
         }
     }
 
-    /// The person or framework that has proved its name.
+    /// The person or framework that has proved its name, or that launched the calling task.
     #[must_use]
     pub fn named(&self) -> Option<&Named> {
         match self {
             Self::Named(named) => Some(named),
+            Self::User(user) => user.launcher.as_deref(),
             _ => None,
         }
     }
@@ -206,6 +210,14 @@ impl User {
                 user: name(),
             }),
             _ => Ok(()),
+        }
+    }
+
+    fn launcher_may(&self, action: Action<'_>) -> Result<(), Denied> {
+        match self.launcher.as_deref() {
+            None => Ok(()),
+            Some(Named { name, acls: None, .. }) if name.is_empty() => Err(Denied::NoLauncher),
+            Some(named) => named.may(action).map_err(|denied| Denied::Launcher(Box::new(denied))),
         }
     }
 

@@ -5,7 +5,7 @@ mod offered;
 
 use crate::{
     amounts::{
-        ids::AgentId,
+        ids::{AgentId, FrameworkId},
         kind::ResourceKind,
         resources::{Amounts, Resources},
         time::Time,
@@ -31,7 +31,7 @@ use crate::{
 pub struct Why {
     /// One line for a person.
     pub summary: String,
-    /// Agent, its node's name, and why not there; at most [`MAX_AGENTS_NAMED`].
+    /// Agent, its node's name, and why not there; at most `MAX_AGENTS_NAMED`.
     pub agents: Vec<(AgentId, String, String)>,
     /// What to do about it.
     pub hints: Vec<String>,
@@ -39,6 +39,16 @@ pub struct Why {
     pub waiting: bool,
     /// No node could ever satisfy it.
     pub impossible: bool,
+}
+
+/// What a caller may see of a framework and its tasks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Visibility {
+    /// Not even that they exist.
+    Hidden,
+    /// Names, amounts and states. A task's message can hold its program, or a signed URI.
+    Listed,
+    Whole,
 }
 
 /// Nothing keeps the framework from what an agent has free.
@@ -115,19 +125,32 @@ impl State {
     /// `None`: nobody of that name.
     #[must_use]
     pub fn why(&self, now: Time, subject: &str) -> Option<Why> {
+        self.why_for(now, subject, &|_| Visibility::Whole)
+    }
+
+    /// The same for a caller who does not see everything.
+    #[must_use]
+    pub fn why_for(
+        &self,
+        now: Time,
+        subject: &str,
+        visibility: &dyn Fn(FrameworkId) -> Visibility,
+    ) -> Option<Why> {
         let frameworks = &self.frameworks;
+        let is_listed = |framework: &&Framework| visibility(framework.id) != Visibility::Hidden;
         let mut seats = self.seats.slots().filter_map(|slot| self.seats.at(slot));
         let wants = seats.find_map(|seat| {
             let want = seat.wanted.as_ref()?.get(subject)?;
-            Some(self.why_wanted(now, frameworks.get(&seat.framework)?, subject, want))
+            let framework = frameworks.get(&seat.framework).filter(is_listed)?;
+            Some(self.why_wanted(now, framework, subject, want))
         });
         let framework = || {
-            let by_id = subject.parse().ok().and_then(|id| frameworks.get(&id));
-            let by_name = || frameworks.values().find(|f| f.info.name == subject);
+            let by_id = subject.parse().ok().and_then(|id| frameworks.get(&id)).filter(is_listed);
+            let by_name = || frameworks.values().filter(|f| f.info.name == subject).find(is_listed);
             by_id.or_else(by_name).map(|framework| self.why_framework(now, framework))
         };
         let agent = || self.why_agent(subject);
-        wants.or_else(|| self.why_task(subject)).or_else(framework).or_else(agent)
+        wants.or_else(|| self.why_task(subject, visibility)).or_else(framework).or_else(agent)
     }
 
     /// Why an agent has no new work, if it has none.
@@ -162,10 +185,13 @@ impl State {
             .collect()
     }
 
-    fn why_task(&self, name: &str) -> Option<Why> {
-        let tasks = &self.tasks;
+    fn why_task(&self, name: &str, visibility: &dyn Fn(FrameworkId) -> Visibility) -> Option<Why> {
+        let (tasks, is_listed) = (&self.tasks, |id| visibility(id) != Visibility::Hidden);
         // Not all tasks are looked through: there may be a million.
-        let handle = self.frameworks.values().find_map(|framework| framework.tasks.get(name));
+        let handle = self
+            .frameworks
+            .values()
+            .find_map(|framework| framework.tasks.get(name).filter(|_| is_listed(framework.id)));
         if let Some(task) = handle.and_then(|handle| tasks.by_handle.get(handle)) {
             let node =
                 self.agents.get(task.agent).map_or("?", |agent| agent.node.hostname.as_str());
@@ -176,9 +202,11 @@ impl State {
             };
             return Some(Why::settled(format!("task {name} does not wait: it {how}")));
         }
-        let ended = tasks.ended.iter().rev().find(|ended| &*ended.task.name == name)?;
+        let mut named = tasks.ended.iter().rev().filter(|ended| &*ended.task.name == name);
+        let ended = named.find(|ended| is_listed(ended.task.framework))?;
+        let is_shown = visibility(ended.task.framework) == Visibility::Whole;
         let state = format!("{:?}", ended.status.state).to_lowercase();
-        let message = if ended.status.message.is_empty() {
+        let message = if ended.status.message.is_empty() || !is_shown {
             String::new()
         } else {
             format!(": {}", ended.status.message)

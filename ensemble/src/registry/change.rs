@@ -28,10 +28,15 @@ impl Change {
         if bytes > MAX_RECORD_BYTES {
             return Err(Fault::TooLarge { key, bytes });
         }
-        let (kind, name) = key.split_once('/').unwrap_or((&key, ""));
-        let path = format!("{RECORDS}/{kind}/{}", utf8_percent_encode(name, ESCAPED));
-        Ok(Self { path, value })
+        Ok(Self { path: record_path(&key), value })
     }
+}
+
+/// The node of the record with this key.
+#[must_use]
+pub fn record_path(key: &str) -> String {
+    let (kind, name) = key.split_once('/').unwrap_or((key, ""));
+    format!("{RECORDS}/{kind}/{}", utf8_percent_encode(name, ESCAPED))
 }
 
 /// The records' paths among those of all nodes.

@@ -1354,7 +1354,7 @@ pub struct ExecStart {
     #[prost(string, tag = "2")]
     pub framework_id: ::prost::alloc::string::String,
     /// A path is relative to the sandbox, also of an ended task. An absolute one is in a running Docker container.
-    #[prost(oneof = "exec_start::Action", tags = "3, 4, 5, 6")]
+    #[prost(oneof = "exec_start::Action", tags = "3, 4, 5, 6, 7")]
     pub action: ::core::option::Option<exec_start::Action>,
 }
 /// Nested message and enum types in `ExecStart`.
@@ -1373,6 +1373,9 @@ pub mod exec_start {
         /// Ends with 0 if this is a folder, and with 1 if not.
         #[prost(string, tag = "6")]
         IsFolder(::prost::alloc::string::String),
+        /// An action of its own, so that an agent that does not know it refuses it.
+        #[prost(message, tag = "7")]
+        CommandAsUser(super::ExecCommandAsUser),
     }
 }
 /// It runs as the task does: as its user, with its variables, within its limits.
@@ -1386,6 +1389,15 @@ pub struct ExecCommand {
     /// The value of TERM there.
     #[prost(string, tag = "3")]
     pub term: ::prost::alloc::string::String,
+}
+/// In a Docker container it runs as this user of the image. Elsewhere it runs as this user of the node, which
+/// needs the right to launch tasks as that user, and gets the task's variables only if the user is the task's.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ExecCommandAsUser {
+    #[prost(message, optional, tag = "1")]
+    pub command: ::core::option::Option<ExecCommand>,
+    #[prost(string, tag = "2")]
+    pub user: ::prost::alloc::string::String,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TerminalSize {
@@ -1806,6 +1818,9 @@ pub struct FileChunk {
     /// Why the file could not be read. Empty: it was read.
     #[prost(string, tag = "5")]
     pub error: ::prost::alloc::string::String,
+    /// That of the request. Agents that read only the latest start leave it empty.
+    #[prost(string, tag = "6")]
+    pub container_id: ::prost::alloc::string::String,
 }
 /// Orders carry the allocator's epoch, which grows with each start of the allocator. An agent
 /// refuses orders of an older epoch than it has seen.
@@ -1904,6 +1919,9 @@ pub struct OpenExec {
     /// Whether the caller may use Docker, and so enter a container.
     #[prost(bool, tag = "4")]
     pub may_use_docker: bool,
+    /// With ExecStart.command_as_user: why the caller may not be that user of a node. Empty: it may.
+    #[prost(string, tag = "5")]
+    pub user_denied: ::prost::alloc::string::String,
 }
 /// The agent answers with a FileChunk whose data is an encoded DockerReply.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2091,6 +2109,9 @@ pub struct ReadFile {
     /// Set: the agent reads nothing, but sends this signal to the task's main process.
     #[prost(int32, tag = "7")]
     pub signal: i32,
+    /// The container of one start of the task. Empty: the latest.
+    #[prost(string, tag = "8")]
+    pub container_id: ::prost::alloc::string::String,
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -2658,6 +2679,11 @@ pub struct Job {
     /// Services that the job has, and of which `tasks` names none, stay as they are.
     #[prost(bool, tag = "12")]
     pub keeps_other_services: bool,
+    /// Set by the allocator: the user of its machine who submitted the job, unless that was root or its own
+    /// user. Tasks start only while this user, or the framework's principal, has the
+    /// rights for them.
+    #[prost(string, tag = "13")]
+    pub submitter: ::prost::alloc::string::String,
 }
 /// All tasks need the same. Each gets the variables of `headroom gang`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -4918,6 +4944,9 @@ pub struct FrameworkState {
     pub job_is_spread: bool,
     #[prost(string, tag = "15")]
     pub job_undone: ::prost::alloc::string::String,
+    /// With GetClusterRequest.jobs: the principal, or else the user of the allocator's machine who owns the job.
+    #[prost(string, tag = "16")]
+    pub job_owner: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct JobTaskState {
@@ -5200,6 +5229,12 @@ pub struct ReadLogRequest {
     /// 0: 64 KiB. At most 256 KiB.
     #[prost(uint32, tag = "5")]
     pub max_bytes: u32,
+    /// As in TaskStart. Empty: the latest start.
+    #[prost(string, tag = "6")]
+    pub start_id: ::prost::alloc::string::String,
+    /// Answers at once at the end of the output, and does not wait a moment for more.
+    #[prost(bool, tag = "7")]
+    pub no_wait: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReadLogResponse {
@@ -5211,6 +5246,46 @@ pub struct ReadLogResponse {
     /// The task has ended and this chunk reaches the end of its output.
     #[prost(bool, tag = "3")]
     pub ended: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListTaskStartsRequest {
+    #[prost(string, tag = "1")]
+    pub framework_id: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListTaskStartsResponse {
+    /// The oldest first: those that run, and those that have ended while this allocator led. At most 20 of each task.
+    #[prost(message, repeated, tag = "1")]
+    pub starts: ::prost::alloc::vec::Vec<TaskStart>,
+    /// The framework is gone, so nothing more starts.
+    #[prost(bool, tag = "2")]
+    pub has_ended: bool,
+}
+/// One launch of a task. The tasks of a job keep their IDs when they start again.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TaskStart {
+    #[prost(string, tag = "1")]
+    pub task_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub start_id: ::prost::alloc::string::String,
+    /// It got a sandbox on its node.
+    #[prost(bool, tag = "3")]
+    pub has_output: bool,
+    /// Its last status update. Unset: it runs.
+    #[prost(message, optional, tag = "4")]
+    pub end: ::core::option::Option<TaskStatus>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetDefaultUserRequest {
+    /// The caller's user on its own machine.
+    #[prost(string, tag = "1")]
+    pub login: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetDefaultUserResponse {
+    /// `login` if the caller may run tasks as that user, or else the first user that it was granted.
+    #[prost(string, tag = "1")]
+    pub user: ::prost::alloc::string::String,
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -5932,6 +6007,56 @@ pub mod operator_client {
                 .insert(GrpcMethod::new("headroom.v1.Operator", "ReadLog"));
             self.inner.unary(req, path, codec).await
         }
+        /// Lists the starts of a framework's tasks, whose output ReadLog can read.
+        pub async fn list_task_starts(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListTaskStartsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListTaskStartsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/headroom.v1.Operator/ListTaskStarts",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("headroom.v1.Operator", "ListTaskStarts"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// The user that the caller's tasks should run as if nobody chooses one.
+        pub async fn get_default_user(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetDefaultUserRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetDefaultUserResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/headroom.v1.Operator/GetDefaultUser",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("headroom.v1.Operator", "GetDefaultUser"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Runs a command beside a task's own, or copies files to or from the task. It ends when the caller's
         /// stream does, so that stays open until the exit code has come.
         pub async fn exec(
@@ -6141,6 +6266,22 @@ pub mod operator_server {
             &self,
             request: tonic::Request<super::ReadLogRequest>,
         ) -> std::result::Result<tonic::Response<super::ReadLogResponse>, tonic::Status>;
+        /// Lists the starts of a framework's tasks, whose output ReadLog can read.
+        async fn list_task_starts(
+            &self,
+            request: tonic::Request<super::ListTaskStartsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListTaskStartsResponse>,
+            tonic::Status,
+        >;
+        /// The user that the caller's tasks should run as if nobody chooses one.
+        async fn get_default_user(
+            &self,
+            request: tonic::Request<super::GetDefaultUserRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetDefaultUserResponse>,
+            tonic::Status,
+        >;
         /// Server streaming response type for the Exec method.
         type ExecStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::ExecOutput, tonic::Status>,
@@ -7245,6 +7386,96 @@ pub mod operator_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ReadLogSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/headroom.v1.Operator/ListTaskStarts" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListTaskStartsSvc<T: Operator>(pub Arc<T>);
+                    impl<
+                        T: Operator,
+                    > tonic::server::UnaryService<super::ListTaskStartsRequest>
+                    for ListTaskStartsSvc<T> {
+                        type Response = super::ListTaskStartsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListTaskStartsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Operator>::list_task_starts(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListTaskStartsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/headroom.v1.Operator/GetDefaultUser" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetDefaultUserSvc<T: Operator>(pub Arc<T>);
+                    impl<
+                        T: Operator,
+                    > tonic::server::UnaryService<super::GetDefaultUserRequest>
+                    for GetDefaultUserSvc<T> {
+                        type Response = super::GetDefaultUserResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetDefaultUserRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Operator>::get_default_user(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetDefaultUserSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

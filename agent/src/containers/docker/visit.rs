@@ -33,7 +33,11 @@ impl Daemon {
     ) -> Result<i32, DockerError> {
         let name = name(id);
         match action {
-            Action::Command(command) => self.attend(&name, command, caller).await,
+            Action::Command(command) => self.attend(&name, command, None, caller).await,
+            Action::CommandAsUser(asked) => {
+                let command = asked.command.unwrap_or_default();
+                self.attend(&name, command, Some(asked.user), caller).await
+            }
             Action::Pack(path) => self.pack(&name, path, caller).await.map(|()| 0),
             Action::Unpack(path) => self.unpack(&name, path, caller).await.map(|()| 0),
             Action::IsFolder(path) => {
@@ -56,10 +60,12 @@ impl Daemon {
         &self,
         name: &str,
         command: ExecCommand,
+        user: Option<String>,
         caller: &mut Caller,
     ) -> Result<i32, DockerError> {
         let (what, tty) = ("run a command in the container", command.terminal.is_some());
-        let id = self.quickly(what, self.quick.create_exec(name, config(&command))).await?.id;
+        let config = ExecConfig { user, ..config(&command) };
+        let id = self.quickly(what, self.quick.create_exec(name, config)).await?.id;
         let options = StartExecOptions { detach: false, tty, output_capacity: Some(PIECE_BYTES) };
         let started = self.quickly(what, self.quick.start_exec(&id, Some(options))).await?;
         let StartExecResults::Attached { output: mut pieces, input: stdin } = started else {

@@ -28,6 +28,13 @@ pub enum Denied {
              connection open"
     )]
     Unknown,
+    #[error("a task has no more rights than its launcher: {0}")]
+    Launcher(Box<Denied>),
+    #[error(
+        "a task has no more rights than its launcher, who was revoked or is not known here: give the task \
+             a token (`headroom token create NAME`)"
+    )]
+    NoLauncher,
     #[error("{name} may not do this: an operator can allow it with `headroom grant {name} {flag}`")]
     NotGranted { name: String, flag: String },
     #[error(

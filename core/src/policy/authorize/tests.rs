@@ -151,3 +151,30 @@ fn rules_close_roles_to_users_of_the_machine() {
     let grant = Grant { roles: vec!["prod".to_owned()], ..Grant::default() };
     assert!(may(&User { grant, ..alice }, "prod"));
 }
+
+#[test]
+fn a_confined_task_needs_the_rights_of_both_its_user_and_its_launcher() {
+    let task = |launcher: Named| {
+        let (name, launcher) = ("alice".to_owned(), Some(Arc::new(launcher)));
+        Principal::User(User { uid: 1000, name, is_task: true, launcher, ..User::default() })
+    };
+    let (roles, users) = (vec!["eng".to_owned()], vec!["alice".to_owned(), "bob".to_owned()]);
+    let grant = Grant { roles, users, ..Grant::default() };
+    let of_spark = task(Named { name: "spark".to_owned(), grant, acls: None });
+    let alice = Account { name: "alice", uid: Some(1000) };
+    let bob = Account { name: "bob", uid: Some(1001) };
+    let own = |user, principal| Action::Own(Thing::Task("t"), Owner { user, principal });
+    let allowed = [Action::UseRole("eng"), Action::RunAs(alice), own(alice, "spark")];
+    let refused = [
+        Action::UseRole("prod"),
+        Action::See,
+        Action::UseDocker { has_socket: true },
+        Action::RunAs(bob),
+        own(alice, ""),
+        own(bob, "spark"),
+    ];
+    assert!(allowed.iter().all(|action| of_spark.may(*action).is_ok()));
+    assert!(refused.iter().all(|action| of_spark.may(*action).is_err()));
+    let of_nobody = task(Named::default());
+    assert!(allowed.iter().all(|action| of_nobody.may(*action) == Err(Denied::NoLauncher)));
+}

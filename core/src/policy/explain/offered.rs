@@ -1,5 +1,6 @@
 //! Who else is being offered what is missing, and until when.
 
+use super::Why;
 use crate::{
     amounts::time::Time,
     model::{agents::Agent, state::State},
@@ -19,5 +20,19 @@ impl State {
             Some(format!("; framework {name} is being offered {has}, for {seconds} s at most"))
         });
         named.collect()
+    }
+}
+
+impl Why {
+    /// Takes out what `offered_to_others` has added, for a caller who may not see others.
+    pub fn hide_other_frameworks(&mut self) {
+        const END: &str = " s at most";
+        for (_, _, reason) in &mut self.agents {
+            if let (Some(start), Some(end)) = (reason.find("; framework "), reason.rfind(END))
+                && start < end
+            {
+                reason.replace_range(start..end + END.len(), "; more is being offered to others");
+            }
+        }
     }
 }

@@ -1,0 +1,67 @@
+//! Rights that are used on behalf of somebody who does not call: by the tasks that they launched, and by
+//! the allocator when it starts the tasks of their jobs. Both get the rights that this principal has now.
+
+use super::{
+    Rights, Settings,
+    recognise::{by_name, complete},
+};
+use headroom_core::authorize::{Named, Principal, User};
+use headroom_daemon::{callers::Confinement, users};
+use std::sync::Arc;
+use tokio::task::spawn_blocking;
+
+impl Settings {
+    /// Who launched a confined task. Without a name: nobody who has rights now.
+    pub(super) async fn launcher(&self, confinement: Confinement) -> Option<Arc<Named>> {
+        let name = match confinement {
+            Confinement::None => return None,
+            Confinement::Unknown => None,
+            Confinement::Of(id) => {
+                let name = self.driver.peek(move |machine, _| {
+                    Some(machine.state().frameworks.get(&id)?.info.principal.clone())
+                });
+                name.await.ok().flatten()
+            }
+        };
+        let (access, rules) = (self.driver.access(), self.socket.rules.rules());
+        Some(Arc::new(name.and_then(|name| by_name(&name, &access, &rules)).unwrap_or_default()))
+    }
+
+    /// The rights of a job's owner: the principal, or else the user of this machine who submitted it. `None`:
+    /// the owner may do everything.
+    pub(crate) async fn rights_of_owner(
+        self: &Arc<Self>,
+        principal: &str,
+        submitter: &str,
+    ) -> Option<Rights> {
+        let who = [principal, submitter].into_iter().find(|name| !name.is_empty())?;
+        if self.are_open() {
+            return None;
+        }
+        let (access, rules) = (self.driver.access(), self.socket.rules.rules());
+        let owner = if principal.is_empty() {
+            complete(local_user(submitter).await, &access, &rules)
+        } else {
+            let revoked = || Named { name: principal.to_owned(), ..Named::default() };
+            Principal::Named(Arc::new(by_name(principal, &access, &rules).unwrap_or_else(revoked)))
+        };
+        let is_operator = owner.own_user().is_some_and(User::operates)
+            || owner.named().is_some_and(|named| named.grant.operator);
+        (!is_operator).then(|| Rights {
+            principal: owner,
+            who: who.into(),
+            has_proved: !principal.is_empty(),
+            is_lasting: true,
+            local_user: None,
+            settings: Arc::clone(self),
+        })
+    }
+}
+
+/// A user who was deleted gets the number that no account can have.
+async fn local_user(name: &str) -> Principal {
+    let (name, wanted) = (name.to_owned(), name.to_owned());
+    // The database of users may be slow.
+    let uid = spawn_blocking(move || users::uid_of(&wanted)).await.ok().flatten();
+    Principal::User(User { uid: uid.unwrap_or(u32::MAX), name, ..User::default() })
+}
