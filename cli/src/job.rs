@@ -78,7 +78,7 @@ pub(crate) async fn job(
     }
     // Before a wrong file is blamed on a missing allocator.
     let project = match &args.command {
-        JobCommand::Run(args) => Some(read(&args.source)?),
+        JobCommand::Run(args) => Some(read(&args.source).inspect(plan::warn)?),
         _ => None,
     };
     let client = Client::connect(address).await?;
@@ -136,14 +136,8 @@ mod tests {
             Some("compose.yaml") => Ok(text.to_owned()),
             _ => Err(io::ErrorKind::NotFound.into()),
         };
-        let request = Request {
-            files: &["compose.yaml".into()],
-            directory: Path::new("/shop"),
-            profiles: &[],
-            environment: &BTreeMap::new(),
-            strict: false,
-            read: &read_file,
-        };
+        let environment = BTreeMap::new();
+        let request = Request::new(Path::new("/shop"), &environment, &read_file);
         compose::read(&request).expect("a project")
     }
 }

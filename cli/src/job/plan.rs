@@ -1,16 +1,14 @@
 //! Prints a project: a line for each service, and below what the files say in vain.
 
 use headroom_core::resources::MIB;
-use headroom_jobs::compose::{Amounts, Condition, Port, Project, Scale, Service};
+use headroom_jobs::compose::{Amounts, Condition, Ignored, Port, Project, Scale, Service};
 
 use crate::amount;
-use crate::output::{Output, Tone};
+use crate::output::{self, Output, Tone};
 use crate::table::{self, Column, Item};
 
 /// A service can have a thousand ports. The others are in the JSON.
 const MAX_PORTS: usize = 4;
-/// Files for many purposes leave a hundred variables open.
-const MAX_VARIABLES: usize = 10;
 
 /// The highest rank leaves a narrow terminal first.
 const COLUMNS: [Column; 7] = [
@@ -24,22 +22,44 @@ const COLUMNS: [Column; 7] = [
 ];
 
 pub(super) fn print(project: &Project, output: Output) -> String {
-    let rows = project.services.iter().map(|service| row(service).to_vec()).collect();
-    let mut text = table::print(&COLUMNS, rows, table::room(), output);
-    if !project.ignored.is_empty() {
-        text += "\n\nHeadroom does not read:";
+    let is_selected = |service: &&Service| {
+        project.selected.is_empty() || project.selected.contains(&service.name)
+    };
+    let rows = project.services.iter().filter(is_selected).map(|it| row(it).to_vec()).collect();
+    let table = table::print(&COLUMNS, rows, table::room(), output);
+    [vec![table], remarks(project)].concat().join("\n\n")
+}
+
+/// Names on standard error what the files say in vain.
+pub(super) fn warn(project: &Project) {
+    remarks(project).into_iter().for_each(output::note);
+}
+
+fn remarks(project: &Project) -> Vec<String> {
+    let mut remarks = project.warnings.clone();
+    if let Some(written) = &project.written_name {
+        remarks.push(format!(
+            "The project is {}, as in Docker Compose. If Headroom has run it as {written}, add -p {written}",
+            project.name
+        ));
     }
-    for key in &project.ignored {
-        let more = match key.times {
-            1 => String::new(),
-            times => format!(" and {} more", times - 1),
-        };
-        text += &format!("\n  {}  {}:{}{more}", key.key, key.file, key.line);
+    if !project.ignored.is_empty() {
+        let lines: String = project.ignored.iter().map(ignored).collect();
+        remarks.push(format!("Headroom does not read:{lines}"));
     }
     if !project.blank.is_empty() {
-        text += &format!("\n\nVariables without a value: {}", some(&project.blank, MAX_VARIABLES));
+        remarks.push(format!("Variables without a value: {}", project.blank.join(", ")));
     }
-    text
+    remarks
+}
+
+fn ignored(key: &Ignored) -> String {
+    let more = match key.times {
+        1 => String::new(),
+        times => format!(" and {} more", times - 1),
+    };
+    let reason = key.reason.map(|reason| format!("  ({reason})")).unwrap_or_default();
+    format!("\n  {}  {}:{}{more}{reason}", key.key, key.file, key.line)
 }
 
 fn row(service: &Service) -> [Item; COLUMNS.len()] {
@@ -110,8 +130,8 @@ mod tests {
     #[test]
     fn a_plan() {
         let text = "services:\n  web:\n    image: nginx\n    ports: ['8080:80', '127.0.0.1:53:53/udp', '1-5']\n    \
-                    depends_on: {db: {condition: service_healthy}}\n    logging: {}\n  db:\n    image: postgres:$TAG\n    \
-                    mem_limit: 512m\n    cpus: 0.5\n    logging: {}\n";
+                    depends_on: {db: {condition: service_healthy}}\n    cpuset: 0\n  db:\n    image: postgres:$TAG\n    \
+                    mem_limit: 512m\n    cpus: 0.5\n    cpuset: 0\n";
         let project = project(text);
         let output = Output { json: false, color: false, color_errors: false };
         let expected = "\
@@ -120,7 +140,7 @@ db                                                                      1   0.5 
 web      db is healthy  8080:80, 127.0.0.1:53:53/udp, 1, 2, 3 more      1                 nginx
 
 Headroom does not read:
-  logging  compose.yaml:11 and 1 more
+  cpuset  compose.yaml:11 and 1 more  (the container may use every CPU; limit it with `cpus`)
 
 Variables without a value: TAG";
         assert_eq!(print(&project, output), expected);

@@ -1,36 +1,32 @@
 //! Which Compose files a command reads, and with which variables.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Component, Path, PathBuf};
 use std::{env, fs, io};
 
 use clap::Args;
-use headroom_jobs::compose::{self, Project, Request};
+use headroom_jobs::compose::{self, Fault, Project, Request};
 
 use crate::failure::Failure;
-
-/// The names that Docker Compose looks for. The first one wins.
-const FILES: [&str; 4] =
-    ["compose.yaml", "compose.yml", "docker-compose.yaml", "docker-compose.yml"];
-/// One of these changes what the found file says.
-const OVERRIDES: [&str; 4] = [
-    "compose.override.yaml",
-    "compose.override.yml",
-    "docker-compose.override.yaml",
-    "docker-compose.override.yml",
-];
 
 /// Which files, and what of them.
 #[derive(Debug, Default, Args)]
 pub(super) struct SourceArgs {
-    /// The file, or `-` for standard input; later ones change what earlier ones say [default: compose.yaml
-    /// or docker-compose.yml]
-    #[arg(value_name = "FILE")]
+    /// Files (`-` for standard input), of which later ones change what earlier ones say, and services to
+    /// select with their dependencies [default: all services of COMPOSE_FILE, or of compose.yaml]
+    #[arg(value_name = "FILE|SERVICE")]
     files: Vec<PathBuf>,
     /// The file, spelt as for Docker Compose
-    #[arg(short = 'f', long = "file", value_name = "FILE", conflicts_with = "files")]
+    #[arg(short = 'f', long = "file", value_name = "FILE")]
     named: Vec<PathBuf>,
-    /// Include the services of this profile; `*` includes all
+    /// The project's name [default: COMPOSE_PROJECT_NAME, the file's `name`, or its directory]
+    #[arg(short = 'p', long, value_name = "NAME")]
+    project_name: Option<String>,
+    /// Read variables from this file instead of .env
+    #[arg(long = "env-file", value_name = "FILE")]
+    env_files: Vec<PathBuf>,
+    /// Include the services of this profile; `*` includes all [default: COMPOSE_PROFILES]
     #[arg(long = "profile", value_name = "NAME")]
     profiles: Vec<String>,
     /// Refuse files with keys that Headroom does not read
@@ -44,24 +40,43 @@ pub(super) struct SourceArgs {
 /// The name of the project in the current directory.
 #[allow(dead_code)]
 pub(crate) fn project_name() -> Result<String, Failure> {
-    read(&SourceArgs::default()).map(|project| project.name)
+    with_request(&SourceArgs::default(), compose::name)
 }
 
 pub(super) fn read(args: &SourceArgs) -> Result<Project, Failure> {
-    let files = match (&args.files[..], &args.named[..]) {
-        ([], []) => find()?,
-        ([], named) => named.to_vec(),
-        (files, _) => files.to_vec(),
-    };
-    let directory = env::current_dir()
-        .map_err(|source| Failure::Io { action: "cannot find this directory", source })?;
+    let mut project = with_request(args, compose::read)?;
+    if project.written_name.is_none() {
+        // Earlier releases followed a symbolic link to the project's directory.
+        let resolved = env::current_dir().ok().filter(|resolved| *resolved != project.directory);
+        let name = |directory: PathBuf| {
+            let name = |request: &Request<'_>| {
+                compose::name(&Request { directory: &directory, ..*request })
+            };
+            with_request(args, name).ok()
+        };
+        let is_pipe =
+            args.files.iter().chain(&args.named).any(|file| is_file(file) && !file.is_file());
+        project.written_name =
+            resolved.filter(|_| !is_pipe).and_then(name).filter(|name| *name != project.name);
+    }
+    Ok(project)
+}
+
+fn with_request<T>(
+    args: &SourceArgs,
+    read: impl Fn(&Request<'_>) -> Result<T, compose::Error>,
+) -> Result<T, Failure> {
+    let (files, services) = files_and_services(args)?;
     // Variables that are no text cannot stand in a file either.
     let variables = env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
     let request = Request {
         files: &files,
-        directory: &directory,
+        directory: &directory()?,
+        name: args.project_name.as_deref(),
+        env_files: &args.env_files,
         profiles: &args.profiles,
+        services: &services,
         environment: &variables.collect::<BTreeMap<_, _>>(),
         strict: args.strict,
         read: &|path| match path.to_str() {
@@ -69,17 +84,53 @@ pub(super) fn read(args: &SourceArgs) -> Result<Project, Failure> {
             _ => fs::read_to_string(path),
         },
     };
-    compose::read(&request)
-        .map_err(|error| Failure::Call { action: "cannot read that", message: error.to_string() })
+    read(&request).map_err(|error| match error.fault {
+        Fault::NoFile => Failure::NotFound {
+            kind: "file",
+            name: error.file,
+            next: "go to the directory of your Compose file, or name the file with -f".into(),
+        },
+        _ => Failure::Call { action: "cannot read that", message: error.to_string() },
+    })
 }
 
-/// The files of this directory.
-fn find() -> Result<Vec<PathBuf>, Failure> {
-    let first = |names: &[&str]| names.iter().map(PathBuf::from).find(|name| Path::exists(name));
-    let file = first(&FILES).ok_or_else(|| Failure::NotFound {
-        kind: "file",
-        name: FILES[0].to_owned(),
-        next: "go to the directory of your Compose file, or name the file with -f".into(),
-    })?;
-    Ok([file].into_iter().chain(first(&OVERRIDES)).collect())
+/// With `-f`, all other arguments are services.
+fn files_and_services(args: &SourceArgs) -> Result<(Vec<PathBuf>, Vec<String>), Failure> {
+    let is_named = !args.named.is_empty();
+    let (files, services): (Vec<_>, Vec<_>) = args
+        .files
+        .iter()
+        .cloned()
+        .partition(|word| if is_named { looks_like_file(word) } else { is_file(word) });
+    if let Some(file) = files.first().filter(|_| is_named) {
+        let file = file.display();
+        return Err(Failure::Usage(format!("name all files with -f, or none: write -f {file}")));
+    }
+    let services = services.iter().map(|name| name.display().to_string()).collect();
+    Ok(([args.named.clone(), files].concat(), services))
+}
+
+/// A service often has a directory of its own name.
+fn is_file(word: &Path) -> bool {
+    looks_like_file(word) || (word.exists() && !word.is_dir())
+}
+
+fn looks_like_file(word: &Path) -> bool {
+    let word = word.to_string_lossy();
+    word == "-"
+        || word.contains('/')
+        || [".yaml", ".yml", ".json"].iter().any(|it| word.ends_with(it))
+}
+
+/// The current directory as the shell names it. Through a symbolic link `shop`, the project is `shop`.
+fn directory() -> Result<PathBuf, Failure> {
+    let identity = |path: &Path| fs::metadata(path).ok().map(|it| (it.dev(), it.ino()));
+    let is_current = |path: &PathBuf| {
+        let is_plain = path.is_absolute() && path.components().all(|it| it != Component::ParentDir);
+        is_plain && identity(path).is_some_and(|it| Some(it) == identity(Path::new(".")))
+    };
+    let shell = env::var_os("PWD").map(PathBuf::from).filter(is_current);
+    shell
+        .map_or_else(env::current_dir, Ok)
+        .map_err(|source| Failure::Io { action: "cannot find this directory", source })
 }

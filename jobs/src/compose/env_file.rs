@@ -9,10 +9,16 @@ use std::collections::BTreeSet;
 /// What a value may come from: variables that stand outside of the file.
 pub(super) type Outside<'a> = &'a dyn Fn(&str) -> Option<String>;
 
-/// The variables of a file. An error names its line.
-pub(super) fn parse(text: &str, outside: Outside<'_>) -> Result<Variables, (usize, Fault)> {
+/// Adds the variables of a file to those of earlier files, which its values may use. `blank` gets
+/// the names that have no value. An error names its line.
+pub(super) fn parse(
+    text: &str,
+    outside: Outside<'_>,
+    known: &mut Variables,
+    blank: &mut BTreeSet<String>,
+) -> Result<(), (usize, Fault)> {
     let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
-    let (mut known, mut rest) = (Variables::new(), text.as_str());
+    let mut rest = text.as_str();
     let (mut line, mut counted) = (1, text.len());
     loop {
         rest = rest.trim_start();
@@ -20,7 +26,7 @@ pub(super) fn parse(text: &str, outside: Outside<'_>) -> Result<Variables, (usiz
         line += text[start..text.len() - rest.len()].matches('\n').count();
         counted = rest.len();
         if rest.is_empty() {
-            return Ok(known);
+            return Ok(());
         }
         let fault = |fault| (line, fault);
         let end = rest.find('\n').unwrap_or(rest.len());
@@ -35,9 +41,20 @@ pub(super) fn parse(text: &str, outside: Outside<'_>) -> Result<Variables, (usiz
             rest = &rest[end..];
             continue;
         };
-        let (value, after) = value(after, &known, outside).map_err(fault)?;
+        let (value, after) = value(after, known, outside, blank).map_err(fault)?;
         known.insert(name.to_owned(), value);
         rest = after;
+    }
+}
+
+/// As [`parse`], for `format: raw`: all that follows `=` is the value.
+pub(super) fn parse_raw(text: &str, outside: Outside<'_>, known: &mut Variables) {
+    let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim_start);
+    for line in lines.filter(|line| !line.is_empty() && !line.starts_with('#')) {
+        match line.split_once('=') {
+            Some((name, value)) => known.extend([(name.to_owned(), value.to_owned())]),
+            None => known.extend(outside(line).map(|value| (line.to_owned(), value))),
+        }
     }
 }
 
@@ -62,15 +79,14 @@ fn value<'a>(
     text: &'a str,
     known: &Variables,
     outside: Outside<'_>,
+    blank: &mut BTreeSet<String>,
 ) -> Result<(String, &'a str), Fault> {
     let value_of = |name: &str| outside(name).or_else(|| known.get(name).cloned());
-    let mut replacer = Replacer { value_of: &value_of, blank: &mut BTreeSet::new() };
+    let mut replacer = Replacer { value_of: &value_of, blank };
     let text = text.trim_start_matches([' ', '\t']);
     let Some(quote) = text.chars().next().filter(|c| matches!(c, '"' | '\'')) else {
         let (line, after) = text.split_once('\n').unwrap_or((text, ""));
         let value = line.split(" #").next().unwrap_or_default().trim_end();
-        // A value that is only a comment is empty.
-        let value = if value.starts_with('#') { "" } else { value };
         return Ok((replacer.text(value)?, after));
     };
     let inner = &text[1..];
@@ -109,6 +125,11 @@ fn unescape(c: char, quote: char) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn parse(text: &str, outside: Outside<'_>) -> Result<Variables, (usize, Fault)> {
+        let mut known = Variables::new();
+        super::parse(text, outside, &mut known, &mut BTreeSet::new()).map(|()| known)
+    }
 
     #[test]
     fn variables_of_a_file() {

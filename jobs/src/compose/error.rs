@@ -68,6 +68,12 @@ pub enum Fault {
     Circle(Vec<String>),
     #[error("{0} leads back to itself; remove one of the references")]
     Endless(&'static str),
+    #[error("`{key}` is refused: {why}")]
+    Refused { key: String, why: &'static str },
+    #[error("there is no Compose file in this directory or above it")]
+    NoFile,
+    #[error("the project has no name; give it one with -p, or with `name:` in the file")]
+    NoName,
     #[error("Headroom does not read {}; remove that, or leave out --strict", .0.join(", "))]
     Unread(Vec<String>),
 }

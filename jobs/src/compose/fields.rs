@@ -5,9 +5,9 @@ use super::{
     forms,
     node::{Map, Node, Place, Value},
     project::Ignored,
-    scalar,
+    reasons, scalar,
 };
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Keys that nothing reads, each named once.
 #[derive(Default)]
@@ -15,8 +15,12 @@ pub(super) struct Unread(BTreeMap<String, Ignored>);
 
 impl Unread {
     pub(super) fn add(&mut self, key: &str, place: &Place) {
+        self.add_because(key, place, reasons::of(key));
+    }
+
+    pub(super) fn add_because(&mut self, key: &str, place: &Place, reason: Option<&'static str>) {
         let (key, file) = (key.to_owned(), place.file());
-        let new = Ignored { key: key.clone(), file, line: place.line, times: 0 };
+        let new = Ignored { key: key.clone(), file, line: place.line, times: 0, reason };
         self.0.entry(key).or_insert(new).times += 1;
     }
 
@@ -52,6 +56,30 @@ impl Fields {
         self.map.remove(key).filter(|node| !node.is_null())
     }
 
+    /// The value of a key that stays to be read.
+    pub(super) fn peek(&self, key: &str) -> Option<&Node> {
+        self.map.get(key).filter(|node| !node.is_null())
+    }
+
+    /// Refuses a key that asks for something. `why` ends with the next step.
+    pub(super) fn refuse(&mut self, key: &str, why: &'static str) -> Result<(), Error> {
+        let asks = |node: &Node| match &node.value {
+            Value::Text { text, .. } => !text.is_empty() && scalar::boolean(text) != Some(false),
+            Value::List(items) => !items.is_empty(),
+            Value::Map(map) => !map.is_empty(),
+            Value::Null => false,
+        };
+        let node = self.take(key).filter(asks);
+        node.map_or(Ok(()), |node| Err(node.place.refusal(&format!("{}{key}", self.path), why)))
+    }
+
+    /// Reports a key as ignored, though it is read in other cases.
+    pub(super) fn ignore(&mut self, key: &str, reason: &'static str, unread: &mut Unread) {
+        if let Some(node) = self.take(key) {
+            unread.add_because(&format!("{}{key}", self.path), &node.place, Some(reason));
+        }
+    }
+
     /// These keys change nothing here.
     pub(super) fn skip(&mut self, keys: &[&str]) {
         self.map.retain(|key, _| !keys.contains(&key.as_str()));
@@ -68,6 +96,29 @@ impl Fields {
 
     pub(super) fn text(&mut self, key: &str) -> Result<Option<String>, Error> {
         self.take(key).map(|node| node.into_text(key)).transpose()
+    }
+
+    /// A text that is not empty, as one from an unset variable is.
+    pub(super) fn word(&mut self, key: &str) -> Result<Option<String>, Error> {
+        Ok(self.text(key)?.filter(|text| !text.is_empty()))
+    }
+
+    pub(super) fn list(&mut self, key: &str) -> Result<Vec<Node>, Error> {
+        self.take(key).map_or(Ok(Vec::new()), |node| node.into_list(key))
+    }
+
+    pub(super) fn entries(&mut self, key: &str) -> Result<Map, Error> {
+        self.take(key).map_or(Ok(Map::new()), |node| node.into_map(key))
+    }
+
+    /// Permission bits: a number such as 0440, or octal digits in quotes.
+    pub(super) fn mode(&mut self, key: &str) -> Result<Option<u32>, Error> {
+        let is_number =
+            matches!(self.peek(key), Some(Node { value: Value::Text { plain: true, .. }, .. }));
+        self.parsed(key, "permission bits, such as 0440", |text| match is_number {
+            true => scalar::canonical(text).parse().ok(),
+            false => u32::from_str_radix(text.trim_start_matches("0o"), 8).ok(),
+        })
     }
 
     /// A text that `parse` understands.
@@ -93,7 +144,17 @@ impl Fields {
     pub(super) fn texts(&mut self, key: &str) -> Result<Vec<String>, Error> {
         let Some(node) = self.take(key) else { return Ok(Vec::new()) };
         let items = forms::items(node).into_list(key)?;
-        items.into_iter().map(|item| item.into_text(key)).collect()
+        let texts = items.into_iter().map(|item| item.into_text(key));
+        let mut texts = texts.collect::<Result<Vec<_>, _>>()?;
+        // Several files can name the same one.
+        let mut seen = BTreeSet::new();
+        texts.retain(|text| seen.insert(text.clone()));
+        Ok(texts)
+    }
+
+    /// Names with their values, as `labels` has them. A name alone has the empty value.
+    pub(super) fn labels(&mut self, key: &str) -> Result<BTreeMap<String, String>, Error> {
+        self.pairs(key, |_| Some(String::new()))
     }
 
     /// Names with their values, as `environment` has them. A name without a value takes that of

@@ -12,7 +12,8 @@ pub(super) fn long(key: &str, node: Node) -> Result<Node, Error> {
     match key {
         "environment" | "labels" | "annotations" | "sysctls" => pairs(key, node),
         "depends_on" | "networks" => names(key, node),
-        "env_file" | "tmpfs" | "dns" | "dns_search" | "profiles" => Ok(items(node)),
+        "env_file" | "label_file" | "tmpfs" | "dns" | "dns_search" | "profiles" => Ok(items(node)),
+        "extra_hosts" => hosts(node),
         "build" => Ok(context(node)),
         _ => Ok(node),
     }
@@ -54,6 +55,20 @@ pub(super) fn names(key: &str, mut node: Node) -> Result<Node, Error> {
         map.insert(item.into_text(key)?, Node::new(Value::Null, &place));
     }
     node.value = Value::Map(map);
+    Ok(node)
+}
+
+/// `{a: 1.1.1.1, b: [2.2.2.2]}` means `[a=1.1.1.1, b=2.2.2.2]`.
+fn hosts(mut node: Node) -> Result<Node, Error> {
+    let Value::Map(map) = node.value else { return Ok(node) };
+    let mut hosts = Vec::new();
+    for (name, addresses) in map {
+        for address in items(addresses).into_list("extra_hosts")? {
+            let place = address.place.clone();
+            hosts.push(Node::text(&format!("{name}={}", address.into_text(&name)?), &place));
+        }
+    }
+    node.value = Value::List(hosts);
     Ok(node)
 }
 

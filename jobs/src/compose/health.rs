@@ -15,17 +15,24 @@ pub(super) fn check(service: &mut Fields, unread: &mut Unread) -> Result<Option<
     let Some(mut fields) = service.below("healthcheck", "healthcheck.")? else { return Ok(None) };
     let test = fields.take("test").map(test).transpose()?.unwrap_or(HealthTest::Image);
     let test = if fields.flag("disable")? { HealthTest::Disabled } else { test };
-    let mut duration = |key| fields.parsed(key, DURATION, milliseconds);
+    // For Docker, 0 means the default.
+    let mut duration =
+        |key| fields.parsed(key, DURATION, milliseconds).map(|ms| ms.filter(|ms| *ms > 0));
     let health = Health {
         test,
         interval_ms: duration("interval")?,
         timeout_ms: duration("timeout")?,
         start_period_ms: duration("start_period")?,
         start_interval_ms: duration("start_interval")?,
-        retries: fields.parsed("retries", COUNT, |text| text.parse().ok())?,
+        retries: count(&mut fields, "retries")?,
     };
     fields.close(unread);
     Ok(Some(health))
+}
+
+/// For Docker, 0 is as if the key were absent.
+fn count(fields: &mut Fields, key: &str) -> Result<Option<u32>, Error> {
+    Ok(fields.parsed(key, COUNT, |text| text.parse().ok())?.filter(|count| *count > 0))
 }
 
 fn test(node: Node) -> Result<HealthTest, Error> {
@@ -57,7 +64,7 @@ pub(super) fn restart(service: &mut Fields) -> Result<Option<Restart>, Error> {
         };
         Some(Restart {
             when: self::when(when)?,
-            max_attempts: times,
+            max_attempts: times.filter(|times| *times > 0),
             delay_ms: None,
             window_ms: None,
         })
@@ -81,9 +88,14 @@ pub(super) fn policy(deploy: &mut Fields, unread: &mut Unread) -> Result<Option<
         return Ok(None);
     };
     let when = fields.parsed("condition", "none, on-failure or any", when)?;
+    // `job plan --json` shows them, but they change nothing.
+    for key in ["delay", "window"] {
+        let place = fields.peek(key).map(|node| &node.place);
+        place.into_iter().for_each(|at| unread.add(&format!("deploy.restart_policy.{key}"), at));
+    }
     let restart = Restart {
         when: when.unwrap_or(RestartWhen::Always),
-        max_attempts: fields.parsed("max_attempts", COUNT, |text| text.parse().ok())?,
+        max_attempts: count(&mut fields, "max_attempts")?,
         delay_ms: fields.parsed("delay", DURATION, milliseconds)?,
         window_ms: fields.parsed("window", DURATION, milliseconds)?,
     };

@@ -31,7 +31,7 @@ pub(super) fn load(
     including: &[PathBuf],
 ) -> Result<Node, Error> {
     let name = set.files.first().cloned().unwrap_or_default();
-    let source = Arc::new(Source { name, directory: set.directory.clone() });
+    let source = Arc::new(Source { name, directory: set.directory.clone(), home: None });
     let mut whole = Node::new(Value::Null, &Place { source, line: 1 });
     for file in &set.files {
         let mut tree = reader.parse(file, &set.directory)?;
@@ -76,8 +76,7 @@ fn include(
     }
     let parent = || files.first().and_then(|file| file.parent()).unwrap_or(Path::new(""));
     let directory = directory.unwrap_or_else(|| parent().to_owned());
-    let mut variables = reader.dot_env(&directory, known, &env_files)?;
-    variables.extend(known.clone());
+    let variables = reader.dot_env(&directory, known, &env_files)?;
     load(reader, &Set { files, directory, variables }, chain)
 }
 

@@ -13,6 +13,13 @@ pub(super) enum Level {
     Services,
     Service,
     HealthCheck,
+    Ulimits,
+    /// Names with values. A name without one is an entry too.
+    Pairs,
+    /// The networks or volumes of the file.
+    Definitions,
+    /// A map that can have `labels` or `args`.
+    Labelled,
     Other,
 }
 
@@ -22,15 +29,22 @@ impl Level {
             (Self::File, "services") => Self::Services,
             (Self::Services, _) => Self::Service,
             (Self::Service, "healthcheck") => Self::HealthCheck,
+            (Self::Service, "ulimits") => Self::Ulimits,
+            (Self::Service, "environment" | "labels" | "sysctls") => Self::Pairs,
+            (Self::Service, "build" | "deploy") | (Self::Definitions, _) => Self::Labelled,
+            (Self::File, "networks" | "volumes") => Self::Definitions,
+            (Self::Labelled, "args" | "labels") => Self::Pairs,
             _ => Self::Other,
         }
     }
 
-    /// Commands are replaced as a whole. Other lists add up.
+    /// Commands, limits and values are replaced as a whole. Other lists add up.
     fn replaces(self, key: &str) -> bool {
         matches!(
             (self, key),
-            (Self::Service, "command" | "entrypoint") | (Self::HealthCheck, "test")
+            (Self::Service, "command" | "entrypoint")
+                | (Self::HealthCheck, "test")
+                | (Self::Ulimits | Self::Pairs, _)
         )
     }
 }
@@ -59,11 +73,23 @@ fn maps(mut base: Map, over: Map, level: Level) -> Result<Map, Error> {
         }
         if level == Level::Service {
             node = forms::long(&key, node)?;
+        } else if level.below(&key) == Level::Pairs {
+            node = forms::pairs(&key, node)?;
         }
+        // The options of one log driver are none of another.
+        let old = old.filter(|old| key != "logging" || !is_other_driver(old, &node));
         let old = old.filter(|_| node.edit == Edit::Merge && !level.replaces(&key));
         let old = old.unwrap_or_else(|| Node::new(Value::Null, &node.place));
         let merged = merge(old, node, level.below(&key), &key)?;
         base.insert(key, merged);
     }
     Ok(base)
+}
+
+fn is_other_driver(base: &Node, over: &Node) -> bool {
+    let driver = |node: &Node| match &node.value {
+        Value::Map(map) => map.get("driver")?.clone().into_text("driver").ok(),
+        _ => None,
+    };
+    matches!((driver(base), driver(over)), (Some(base), Some(over)) if base != over)
 }

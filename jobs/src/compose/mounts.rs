@@ -4,43 +4,41 @@ use super::{
     error::{Error, Fault},
     fields::{Fields, Unread},
     node::{Node, Place, Value, normal},
-    project::{Mount, MountSource},
     quantity,
+    resources::{Mount, MountOptions, MountSource},
+    scalar,
 };
 use std::path::Path;
 
 const EXPECTED: &str = "SOURCE:TARGET, with `:ro` behind it if nothing may be written";
+const PROPAGATIONS: [&str; 6] = ["private", "rprivate", "slave", "rslave", "shared", "rshared"];
 
-/// `home` is the folder that `~` stands for.
-pub(super) fn read(
-    service: &mut Fields,
-    home: Option<&str>,
-    unread: &mut Unread,
-) -> Result<Vec<Mount>, Error> {
-    let mut mounts: Vec<Mount> = Vec::new();
-    let volumes = service.take("volumes").map(|node| node.into_list("volumes")).transpose()?;
-    for item in volumes.unwrap_or_default() {
-        let mount = match &item.value {
+pub(super) fn read(service: &mut Fields, unread: &mut Unread) -> Result<Vec<Mount>, Error> {
+    service.refuse("volumes_from", "the data would be missing; mount a named volume in both")?;
+    service
+        .refuse("volume_driver", "the data would be elsewhere; give a named volume a `driver`")?;
+    let mut all = Vec::new();
+    for item in service.list("volumes")? {
+        all.push(match &item.value {
             Value::Text { text, .. } => {
-                short(text, &item.place, home).ok_or_else(|| item.wrong("volumes", EXPECTED))?
+                short(text, &item.place, unread).ok_or_else(|| item.wrong("volumes", EXPECTED))?
             }
-            _ => long(item, home, unread)?,
-        };
+            _ => long(item, unread)?,
+        });
+    }
+    all.extend(service.texts("tmpfs")?.iter().map(|text| memory(text)));
+    let mut mounts: Vec<Mount> = Vec::new();
+    for mount in all {
         // A later file replaces what an earlier one mounts there.
         match mounts.iter_mut().find(|known| known.target == mount.target) {
             Some(known) => *known = mount,
             None => mounts.push(mount),
         }
     }
-    if let Some(node) = service.take("tmpfs") {
-        for item in node.into_list("tmpfs")? {
-            mounts.push(memory(&item.into_text("tmpfs")?));
-        }
-    }
     Ok(mounts)
 }
 
-fn short(text: &str, place: &Place, home: Option<&str>) -> Option<Mount> {
+fn short(text: &str, place: &Place, unread: &mut Unread) -> Option<Mount> {
     let parts: Vec<_> = text.split(':').collect();
     // `C:\data:/data` is a path of Windows.
     let (source, rest) = if is_drive(text) && parts.len() > 2 {
@@ -48,18 +46,26 @@ fn short(text: &str, place: &Place, home: Option<&str>) -> Option<Mount> {
     } else {
         (parts[0], &parts[1..])
     };
-    let (source, target, options) = match rest {
+    let (source, target, flags) = match rest {
         [] => (MountSource::Anonymous, source, ""),
-        [target] => (named(source, place, home), *target, ""),
-        [target, options] => (named(source, place, home), *target, *options),
+        [target] => (named(source, place), *target, ""),
+        [target, flags] => (named(source, place), *target, *flags),
         _ => return None,
     };
-    let read_only = options.split(',').any(|option| option == "ro");
-    (!target.is_empty() && parts.iter().all(|part| !part.is_empty())).then(|| Mount {
-        target: clean(target),
-        source,
-        read_only,
-    })
+    let (mut read_only, mut options) = (false, MountOptions::default());
+    for flag in flags.split(',') {
+        match flag {
+            "ro" | "rw" => read_only = flag == "ro",
+            "z" | "Z" => options.selinux = Some(flag.to_owned()),
+            "nocopy" => options.no_copy = true,
+            _ if PROPAGATIONS.contains(&flag) => options.propagation = Some(flag.to_owned()),
+            // Hints for Docker Desktop, without a meaning on Linux.
+            "" | "cached" | "delegated" | "consistent" => {}
+            _ => unread.add(&format!("volumes: {flag}"), place),
+        }
+    }
+    let is_whole = parts.iter().all(|part| !part.is_empty());
+    is_whole.then(|| Mount { target: clean(target), source, read_only, options })
 }
 
 fn is_drive(text: &str) -> bool {
@@ -70,20 +76,11 @@ fn is_drive(text: &str) -> bool {
 }
 
 /// A path starts with one of these; all else is the name of a volume.
-fn named(source: &str, place: &Place, home: Option<&str>) -> MountSource {
+fn named(source: &str, place: &Place) -> MountSource {
     if source.starts_with(['.', '/', '~', '\\']) || is_drive(source) {
-        path(source, place, home)
+        MountSource::Path(place.resolve(source))
     } else {
         MountSource::Volume(source.to_owned())
-    }
-}
-
-fn path(source: &str, place: &Place, home: Option<&str>) -> MountSource {
-    match (source.strip_prefix('~'), home) {
-        (Some(rest), Some(home)) if rest.is_empty() || rest.starts_with('/') => {
-            MountSource::Path(normal(&Path::new(home).join(rest.trim_start_matches('/'))))
-        }
-        _ => MountSource::Path(place.resolve(source)),
     }
 }
 
@@ -94,45 +91,85 @@ fn clean(target: &str) -> String {
 /// `/run:size=16m,mode=755`
 fn memory(text: &str) -> Mount {
     let (target, options) = text.split_once(':').unwrap_or((text, ""));
-    let size = options.split(',').find_map(|option| option.strip_prefix("size="));
-    let source = MountSource::Memory { bytes: size.and_then(quantity::bytes) };
-    Mount { target: clean(target), source, read_only: options.split(',').any(|it| it == "ro") }
+    let tmpfs: Vec<_> = options.split(',').filter(|it| !it.is_empty()).map(str::to_owned).collect();
+    let size = tmpfs.iter().find_map(|option| option.strip_prefix("size="));
+    Mount {
+        target: clean(target),
+        source: MountSource::Memory { bytes: size.and_then(quantity::bytes) },
+        read_only: tmpfs.iter().any(|option| option == "ro"),
+        options: MountOptions { tmpfs, ..MountOptions::default() },
+    }
 }
 
-fn long(node: Node, home: Option<&str>, unread: &mut Unread) -> Result<Mount, Error> {
-    const TYPES: &str = "volume, bind or tmpfs";
+fn long(node: Node, unread: &mut Unread) -> Result<Mount, Error> {
+    const TYPES: &str = "volume, bind with a `source`, or tmpfs";
     let (place, no_target) = (node.place.clone(), node.wrong("volumes", "`target` too"));
     let mut fields = Fields::new(node, "volumes.")?;
     let kind = fields.text("type")?.unwrap_or_else(|| "volume".to_owned());
-    let source = fields.text("source")?;
-    let source = match (kind.as_str(), source) {
-        ("bind", Some(source)) => path(&source, &place, home),
-        ("volume", Some(source)) => MountSource::Volume(source),
+    let (read_only, mut options) = (fields.flag("read_only")?, MountOptions::default());
+    let source = match (kind.as_str(), fields.word("source")?) {
+        ("bind", Some(source)) => {
+            bind(&mut fields, &mut options, unread)?;
+            MountSource::Path(place.resolve(&source))
+        }
+        ("volume", Some(source)) => {
+            volume(&mut fields, &mut options, unread)?;
+            MountSource::Volume(source)
+        }
+        ("volume", None) if read_only => {
+            return Err(place.refusal("volumes.read_only", "give the volume a name"));
+        }
         ("volume", None) => MountSource::Anonymous,
         ("tmpfs", _) => {
-            let mut options = fields.below("tmpfs", "volumes.tmpfs.")?;
-            let size =
-                |fields: &mut Fields| fields.parsed("size", "a size, such as 64m", quantity::bytes);
-            let bytes = options.as_mut().map(size).transpose()?.flatten();
-            options.into_iter().for_each(|options| options.close(unread));
-            MountSource::Memory { bytes }
+            options.tmpfs.extend(read_only.then(|| "ro".to_owned()));
+            MountSource::Memory { bytes: tmpfs(&mut fields, &mut options, unread)? }
         }
         _ => {
-            let value = format!("{kind:?}");
-            return Err(place.error(Fault::Value {
-                key: "type".to_owned(),
-                value,
-                expected: TYPES,
-            }));
+            let (key, value) = ("type".to_owned(), format!("{kind:?}"));
+            return Err(place.error(Fault::Value { key, value, expected: TYPES }));
         }
     };
-    // A folder that a bind mount lacks is always made.
-    if let Some(mut bind) = fields.below("bind", "volumes.bind.")? {
-        bind.skip(&["create_host_path", "selinux"]);
-        bind.close(unread);
-    }
-    let target = fields.text("target")?.ok_or(no_target)?;
-    let mount = Mount { target: clean(&target), source, read_only: fields.flag("read_only")? };
+    let target = clean(&fields.text("target")?.ok_or(no_target)?);
+    fields.skip(&["consistency"]);
     fields.close(unread);
-    Ok(mount)
+    Ok(Mount { target, source, read_only, options })
+}
+
+fn bind(mount: &mut Fields, options: &mut MountOptions, unread: &mut Unread) -> Result<(), Error> {
+    let Some(mut fields) = mount.below("bind", "volumes.bind.")? else { return Ok(()) };
+    let among = |words: &[&str], text: &str| words.contains(&text).then(|| text.to_owned());
+    options.selinux = fields.parsed("selinux", "z or Z", |text| among(&["z", "Z"], text))?;
+    let expected = "rprivate, rslave or rshared";
+    options.propagation = fields.parsed("propagation", expected, |it| among(&PROPAGATIONS, it))?;
+    let creates = fields.parsed("create_host_path", "true or false", scalar::boolean)?;
+    options.must_exist = creates == Some(false);
+    fields.skip_if("recursive", |mode| mode == "enabled");
+    fields.refuse("recursive", "mounts below the path would be exposed; mount each by itself")?;
+    fields.close(unread);
+    Ok(())
+}
+
+fn volume(
+    mount: &mut Fields,
+    options: &mut MountOptions,
+    unread: &mut Unread,
+) -> Result<(), Error> {
+    let Some(mut fields) = mount.below("volume", "volumes.volume.")? else { return Ok(()) };
+    (options.no_copy, options.subpath) = (fields.flag("nocopy")?, fields.word("subpath")?);
+    fields.close(unread);
+    Ok(())
+}
+
+/// Returns its size.
+fn tmpfs(
+    mount: &mut Fields,
+    options: &mut MountOptions,
+    unread: &mut Unread,
+) -> Result<Option<u64>, Error> {
+    let Some(mut fields) = mount.below("tmpfs", "volumes.tmpfs.")? else { return Ok(None) };
+    let bytes = fields.parsed("size", "a size, such as 64m", quantity::bytes)?;
+    options.tmpfs.extend(bytes.map(|bytes| format!("size={bytes}")));
+    options.tmpfs.extend(fields.mode("mode")?.map(|mode| format!("mode={mode:o}")));
+    fields.close(unread);
+    Ok(bytes)
 }

@@ -14,6 +14,8 @@ pub(super) struct Source {
     pub(super) name: PathBuf,
     /// Relative paths in the file start here.
     pub(super) directory: PathBuf,
+    /// What `~` stands for.
+    pub(super) home: Option<PathBuf>,
 }
 
 #[derive(Clone, Debug)]
@@ -27,13 +29,21 @@ impl Place {
         Error { file: self.file(), line: Some(self.line), fault }
     }
 
+    /// The error for a key that cannot be applied and must not be ignored.
+    pub(super) fn refusal(&self, key: &str, why: &'static str) -> Error {
+        self.error(Fault::Refused { key: key.to_owned(), why })
+    }
+
     pub(super) fn file(&self) -> String {
         self.source.name.display().to_string()
     }
 
     /// A path of the file, seen from the current directory.
     pub(super) fn resolve(&self, path: &str) -> PathBuf {
-        let path = normal(&self.source.directory.join(path));
+        let path = match (Path::new(path).strip_prefix("~"), &self.source.home) {
+            (Ok(rest), Some(home)) => normal(&home.join(rest)),
+            _ => normal(&self.source.directory.join(path)),
+        };
         // The system has no empty path.
         if path.as_os_str().is_empty() { PathBuf::from(".") } else { path }
     }

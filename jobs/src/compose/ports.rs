@@ -33,7 +33,7 @@ fn short(text: &str) -> Option<Vec<Port>> {
         return None;
     }
     let mut parts = ports.rsplitn(3, ':');
-    let (target, published) = (range(parts.next()?)?, parts.next().filter(|part| !part.is_empty()));
+    let (target, published) = (range(parts.next()?)?, parts.next().filter(|part| !is_any(part)));
     let address = parts.next().map(|address| address.trim_matches(['[', ']']).to_owned());
     let published = match published {
         Some(published) => Some(range(published)?),
@@ -60,7 +60,12 @@ fn short(text: &str) -> Option<Vec<Port>> {
     Some((0..=count(target)).map(port).collect())
 }
 
-fn range(text: &str) -> Option<HostPorts> {
+/// Whether the host's port is left open.
+fn is_any(published: &str) -> bool {
+    matches!(published, "" | "0")
+}
+
+pub(super) fn range(text: &str) -> Option<HostPorts> {
     let (first, last) = text.split_once('-').unwrap_or((text, text));
     let (first, last) = (first.trim().parse().ok()?, last.trim().parse().ok()?);
     (0 < first && first <= last).then_some(HostPorts { first, last })
@@ -72,13 +77,14 @@ fn long(node: Node, unread: &mut Unread) -> Result<Port, Error> {
     let target = fields.parsed("target", "a port from 1 to 65535", |text| {
         text.parse().ok().filter(|port| *port > 0)
     })?;
-    let protocol = fields.text("protocol")?.unwrap_or_else(|| "tcp".to_owned());
+    let protocol = fields.word("protocol")?.map_or("tcp".to_owned(), |name| name.to_lowercase());
     // All ports are published alike, and a name changes nothing.
     fields.skip(&["mode", "name", "app_protocol"]);
+    fields.skip_if("published", is_any);
     let port = Port {
         target: target.ok_or(wrong)?,
         published: fields.parsed("published", "a port or a range, such as 8000-8010", range)?,
-        address: fields.text("host_ip")?,
+        address: fields.word("host_ip")?,
         protocol,
     };
     fields.close(unread);
@@ -102,6 +108,7 @@ mod tests {
     fn all_spellings() {
         for (text, expected) in [
             ("80", &["||80/tcp"][..]),
+            ("0:80", &["||80/tcp"]),
             ("2222:22", &["|2222-2222|22/tcp"]),
             ("127.0.0.1:53:53/UDP", &["127.0.0.1|53-53|53/udp"]),
             ("[::1]:1:2", &["::1|1-1|2/tcp"]),

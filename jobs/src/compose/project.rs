@@ -1,41 +1,68 @@
 //! What a Compose file asks for, in plain types.
 
+use super::{
+    node::normal,
+    resources::{Attachment, Mount, MountedFile, Network, Volume},
+    settings::Container,
+};
 use serde::Serialize;
-use std::{collections::BTreeMap, path::PathBuf};
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+};
 
 /// Services that belong together, and what they share.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Project {
     pub name: String,
+    /// The name before it was normalised, if that differs. Earlier releases used it.
+    pub written_name: Option<String>,
+    /// The caller's directory, where relative paths start.
+    pub directory: PathBuf,
+    /// The services that the caller named, with their dependencies. Empty: all.
+    pub selected: Vec<String>,
     /// In start order.
     pub services: Vec<Service>,
-    pub networks: BTreeMap<String, Shared>,
-    pub volumes: BTreeMap<String, Shared>,
+    pub networks: BTreeMap<String, Network>,
+    pub volumes: BTreeMap<String, Volume>,
     /// Keys that nothing here reads.
     pub ignored: Vec<Ignored>,
     /// Variables that the files use and that have no value. They count as empty.
     pub blank: Vec<String>,
+    /// Sentences about how the files were chosen.
+    pub warnings: Vec<String>,
     /// Whether its services may run on several nodes (`x-headroom`).
     pub spread: bool,
 }
 
-/// A network or a volume.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Shared {
-    /// As it is called outside of the project.
-    pub name: String,
-    /// Whether it must exist before the project starts.
-    pub external: bool,
+impl Project {
+    /// The absolute form of a path in this project, without `..`.
+    #[must_use]
+    pub fn absolute(&self, path: &Path) -> PathBuf {
+        normal(&self.directory.join(path))
+    }
+
+    /// Whether the old instance must stop before the new one starts: it holds a container name, a
+    /// fixed address, or a namespace that another service joins.
+    #[must_use]
+    pub fn needs_stop_first(&self, service: &Service) -> bool {
+        let is_joined = |other: &Service| other.joined_services().any(|name| name == service.name);
+        service.container.name.is_some()
+            || service.networks.iter().any(Attachment::has_fixed_address)
+            || self.services.iter().any(is_joined)
+    }
 }
 
 /// A key, and where it stands first.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Ignored {
-    /// Such as `healthcheck.start_interval`.
+    /// Such as `deploy.endpoint_mode`.
     pub key: String,
     pub file: String,
     pub line: usize,
     pub times: usize,
+    /// Why, or what holds instead.
+    pub reason: Option<&'static str>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -47,6 +74,7 @@ pub struct Service {
     pub build: Option<Build>,
     /// What runs as a process of the node, in place of an image (`x-headroom`).
     pub process: Option<Vec<String>>,
+    pub pull: PullPolicy,
     pub entrypoint: Option<Vec<String>>,
     pub command: Option<Vec<String>>,
     pub environment: BTreeMap<String, String>,
@@ -57,6 +85,8 @@ pub struct Service {
     pub health: Option<Health>,
     pub restart: Option<Restart>,
     pub scale: Scale,
+    pub update_order: Option<UpdateOrder>,
+    pub gpus: Option<Gpus>,
     pub requests: Amounts,
     pub limits: Amounts,
     pub networks: Vec<Attachment>,
@@ -67,12 +97,63 @@ pub struct Service {
     pub container: Container,
 }
 
+impl Service {
+    /// The services whose network, IPC or PID namespace this one joins.
+    pub fn joined_services(&self) -> impl Iterator<Item = &str> {
+        let modes = [&self.network_mode, &self.container.ipc, &self.container.pid];
+        modes.into_iter().filter_map(|mode| mode.as_deref()?.strip_prefix("service:"))
+    }
+}
+
+/// When the image is pulled.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum PullPolicy {
+    #[default]
+    Missing,
+    Always,
+    Never,
+    /// It is built each time instead.
+    Build,
+    /// If the last pull is older than this.
+    Every {
+        interval_ms: u64,
+    },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum UpdateOrder {
+    StartFirst,
+    StopFirst,
+}
+
+/// The GPUs of each instance.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct Gpus {
+    /// `None`: all of the node.
+    pub count: Option<u32>,
+    /// Of the driver, such as `compute` or `video`.
+    pub capabilities: Vec<String>,
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Build {
+    /// A folder, or with `is_remote` the address of a Git repository or an archive.
     pub context: PathBuf,
+    pub is_remote: bool,
     pub dockerfile: Option<String>,
     pub target: Option<String>,
     pub args: BTreeMap<String, String>,
+}
+
+impl Build {
+    /// The value for `docker build --file`.
+    #[must_use]
+    pub fn dockerfile_path(&self) -> Option<PathBuf> {
+        let file = self.dockerfile.as_ref()?;
+        Some(if self.is_remote { file.into() } else { self.context.join(file) })
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -95,48 +176,13 @@ pub struct HostPorts {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Mount {
-    pub target: String,
-    pub source: MountSource,
-    pub read_only: bool,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "snake_case")]
-pub enum MountSource {
-    /// A file or folder of the host.
-    Path(PathBuf),
-    /// A volume of [`Project::volumes`].
-    Volume(String),
-    /// A new volume for each container.
-    Anonymous,
-    /// Memory, with a limit or without.
-    Memory { bytes: Option<u64> },
-}
-
-/// A config or a secret.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct MountedFile {
-    pub target: String,
-    pub content: Content,
-    pub secret: bool,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Content {
-    File(PathBuf),
-    /// The name of a variable.
-    Variable(String),
-    Text(String),
-    /// It must exist before the project starts, by this name.
-    External(String),
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Dependency {
     pub service: String,
     pub condition: Condition,
+    /// If not, the dependent also starts when this service fails.
+    pub required: bool,
+    /// The dependent is replaced whenever this service is.
+    pub restart: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -199,34 +245,4 @@ pub enum Scale {
 pub struct Amounts {
     pub cpus_milli: Option<u64>,
     pub memory_bytes: Option<u64>,
-}
-
-/// A network of [`Project::networks`], and the service's other names there.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Attachment {
-    pub network: String,
-    pub aliases: Vec<String>,
-}
-
-/// Settings that the container runtime gets as they are.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-pub struct Container {
-    pub name: Option<String>,
-    pub hostname: Option<String>,
-    pub user: Option<String>,
-    pub working_dir: Option<String>,
-    pub platform: Option<String>,
-    pub pull_policy: Option<String>,
-    pub labels: BTreeMap<String, String>,
-    pub stop_signal: Option<String>,
-    pub stop_grace_period_ms: Option<u64>,
-    pub shm_bytes: Option<u64>,
-    pub init: bool,
-    pub privileged: bool,
-    pub read_only: bool,
-    pub tty: bool,
-    pub stdin_open: bool,
-    pub cap_add: Vec<String>,
-    pub cap_drop: Vec<String>,
-    pub extra_hosts: Vec<String>,
 }

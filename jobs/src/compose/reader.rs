@@ -8,6 +8,7 @@ use super::{
     yaml,
 };
 use std::{
+    cell::RefCell,
     collections::{BTreeMap, BTreeSet},
     io::{
         self,
@@ -28,7 +29,9 @@ pub type ReadFile<'a> = &'a dyn Fn(&Path) -> io::Result<String>;
 pub(super) struct Reader<'a> {
     pub(super) read: ReadFile<'a>,
     /// Variables that were used and have no value.
-    pub(super) blank: BTreeSet<String>,
+    pub(super) blank: RefCell<BTreeSet<String>>,
+    /// What `~` stands for.
+    pub(super) home: Option<PathBuf>,
     /// The number of files that were read, at most [`MAX_FILES`].
     pub(super) files: usize,
     /// A file can be a pipe, which gives its text only once.
@@ -47,16 +50,20 @@ impl Reader<'_> {
             let text = (self.read)(file).map_err(|error| unreadable(file, &error))?;
             self.texts.insert(file.to_owned(), text);
         }
-        let source = Source { name: file.to_owned(), directory: directory.to_owned() };
+        let source = Source {
+            name: file.to_owned(),
+            directory: directory.to_owned(),
+            home: self.home.clone(),
+        };
         yaml::parse(&self.texts[file], &Arc::new(source))
     }
 
     pub(super) fn replace(&mut self, tree: &mut Node, known: &Variables) -> Result<(), Error> {
         let value_of = |name: &str| known.get(name).cloned();
-        Replacer { value_of: &value_of, blank: &mut self.blank }.tree(tree)
+        Replacer { value_of: &value_of, blank: self.blank.get_mut() }.tree(tree)
     }
 
-    /// What `.env` or the files in its place say. The caller's variables beat it.
+    /// The caller's variables, and those that `.env` or the files in its place add.
     pub(super) fn dot_env(
         &self,
         directory: &Path,
@@ -64,33 +71,41 @@ impl Reader<'_> {
         files: &[PathBuf],
     ) -> Result<Variables, Error> {
         let value_of = |name: &str| outside.get(name).cloned();
-        if files.is_empty() {
-            let file = directory.join(".env");
-            return Ok(self.env_file(&file, &value_of)?.unwrap_or_default());
-        }
         let mut known = Variables::new();
-        for file in files {
-            let missing = || unreadable(file, &NotFound.into());
-            known.extend(self.env_file(file, &value_of)?.ok_or_else(missing)?);
+        if files.is_empty() {
+            self.env_file(&directory.join(".env"), &value_of, &mut known)?;
         }
+        for file in files {
+            if !self.env_file(file, &value_of, &mut known)? {
+                return Err(unreadable(file, &NotFound.into()));
+            }
+        }
+        known.extend(outside.clone());
         Ok(known)
     }
 
-    /// The variables of a file; `None` if there is no such file.
+    /// Adds the variables of a file to `known`. Returns whether there is such a file.
     pub(super) fn env_file(
         &self,
         file: &Path,
         outside: env_file::Outside<'_>,
-    ) -> Result<Option<Variables>, Error> {
-        let text = match (self.read)(file) {
-            Ok(text) => text,
-            // Some people have a folder `.env` for Python.
-            Err(error) if [NotFound, IsADirectory].contains(&error.kind()) => return Ok(None),
-            Err(error) => return Err(unreadable(file, &error)),
-        };
+        known: &mut Variables,
+    ) -> Result<bool, Error> {
+        let Some(text) = self.optional(file)? else { return Ok(false) };
         let error =
             |(line, fault)| Error { file: file.display().to_string(), line: Some(line), fault };
-        env_file::parse(&text, outside).map(Some).map_err(error)
+        env_file::parse(&text, outside, known, &mut self.blank.borrow_mut()).map_err(error)?;
+        Ok(true)
+    }
+
+    /// The text of a file; `None` if there is no such file.
+    pub(super) fn optional(&self, file: &Path) -> Result<Option<String>, Error> {
+        match (self.read)(file) {
+            Ok(text) => Ok(Some(text)),
+            // Some people have a folder `.env` for Python.
+            Err(error) if [NotFound, IsADirectory].contains(&error.kind()) => Ok(None),
+            Err(error) => Err(unreadable(file, &error)),
+        }
     }
 }
 

@@ -1,19 +1,21 @@
 //! One service of the merged tree.
 
 use super::{
-    deploy, env_file,
+    container::{self, command},
+    contents::Contents,
+    deploy, environment,
     error::{Error, Fault},
     fields::{Fields, Unread},
-    health, mounts,
+    gpus, health, mounts, networks,
     node::{Node, Place, Value},
     own, ports,
-    project::{Attachment, Build, Condition, Container, Dependency, MountSource, Service, Shared},
+    project::{Build, Condition, Dependency, PullPolicy, Service},
     quantity,
     reader::Reader,
+    resources::{MountSource, Network, Volume},
     scalar,
-    shared::Contents,
+    settings::Container,
     variables::Variables,
-    words,
 };
 use std::collections::BTreeMap;
 
@@ -22,8 +24,8 @@ pub(super) struct Context<'a> {
     pub(super) reader: &'a Reader<'a>,
     pub(super) variables: &'a Variables,
     pub(super) contents: &'a Contents,
-    pub(super) networks: &'a BTreeMap<String, Shared>,
-    pub(super) volumes: &'a BTreeMap<String, Shared>,
+    pub(super) networks: &'a BTreeMap<String, Network>,
+    pub(super) volumes: &'a BTreeMap<String, Volume>,
 }
 
 impl Context<'_> {
@@ -57,146 +59,157 @@ impl Context<'_> {
     }
 }
 
-/// A service, and which of its dependencies may be missing.
 pub(super) fn read(
     name: &str,
     node: Node,
     context: &Context<'_>,
     unread: &mut Unread,
-) -> Result<(Service, Vec<String>), Error> {
+) -> Result<Service, Error> {
     let (place, mut fields) = (node.place.clone(), Fields::new(node, "")?);
-    let outside = |name: &str| context.variables.get(name).cloned();
+    let process = own::process(&mut fields, context.networks, unread)?;
+    let (pull, linked) = (pull(&mut fields)?, linked(&fields)?);
+    let network_mode = network_mode(&mut fields, unread)?;
+    let container = container(&mut fields, process.is_some(), context, unread)?;
     let deploy = deploy::read(&mut fields, unread)?;
-    let network_mode = fields.text("network_mode")?;
-    let (depends_on, optional) = dependencies(&mut fields, network_mode.as_deref(), unread)?;
-    let service = Service {
+    let mut service = Service {
         name: name.to_owned(),
         stage: 0,
-        image: fields.text("image")?.filter(|image| !image.is_empty()),
-        build: build(&mut fields, &outside, unread)?,
-        process: own::process(&mut fields, unread)?,
+        image: fields.word("image")?,
+        build: build(&mut fields, context, unread)?,
+        process,
+        pull,
         entrypoint: command(&mut fields, "entrypoint", unread)?,
         command: command(&mut fields, "command", unread)?,
-        environment: environment(&mut fields, context, unread)?,
+        environment: environment::read(&mut fields, context.reader, context.variables, unread)?,
         ports: ports::read(&mut fields, unread)?,
-        mounts: mounts::read(&mut fields, outside("HOME").as_deref(), unread)?,
-        files: context.contents.of(&mut fields, unread)?,
-        depends_on,
+        mounts: mounts::read(&mut fields, unread)?,
+        files: context.contents.of(&mut fields, context.variables, container.read_only, unread)?,
+        depends_on: dependencies(&mut fields, unread)?,
         health: health::check(&mut fields, unread)?,
         restart: deploy.restart,
         scale: deploy.scale,
+        update_order: deploy.update_order,
+        gpus: deploy.gpus,
         requests: deploy.requests,
         limits: deploy.limits,
-        networks: networks(&mut fields, network_mode.is_some(), unread)?,
+        networks: networks::joined(&mut fields, network_mode.is_some(), unread)?,
         network_mode,
         constraints: deploy.constraints,
-        container: container(&mut fields)?,
+        container: Container { pids_limit: deploy.pids_limit, ..container },
     };
-    // Containers of one network reach all ports of each other.
-    fields.skip(&["profiles", "expose"]);
+    fields.skip(&["profiles"]);
     fields.close(unread);
-    context.check(&service, &place)?;
-    Ok((service, optional))
+    add_implied(&mut service, linked);
+    context.check(&service, &place).map(|()| service)
 }
 
-fn command(
-    fields: &mut Fields,
-    key: &str,
-    unread: &mut Unread,
-) -> Result<Option<Vec<String>>, Error> {
-    let Some(node) = fields.take(key) else { return Ok(None) };
-    let Value::Text { text, .. } = &node.value else {
-        let words = node.into_list(key)?.into_iter().map(|word| word.into_text(key));
-        return words.collect::<Result<_, _>>().map(Some);
-    };
-    let Some((words, rest)) = words::split(text) else {
-        return Err(node.wrong(key, "the closing quote too"));
-    };
-    if !rest.is_empty() {
-        // No shell reads the command. Compose drops this without a word.
-        unread.add(&format!("{key}: {rest}"), &node.place);
+/// Adds what follows from other keys. `linked`: the services in `links`.
+fn add_implied(service: &mut Service, linked: Vec<String>) {
+    // Who uses another service's name or namespace starts after it.
+    let joined: Vec<_> = service.joined_services().map(str::to_owned).collect();
+    for name in linked.into_iter().chain(joined.iter().cloned()) {
+        if service.depends_on.iter().all(|needed| needed.service != name) {
+            let (condition, required, restart) = (Condition::Started, true, false);
+            service.depends_on.push(Dependency { service: name, condition, required, restart });
+        }
     }
-    Ok(Some(words))
+    // A namespace ends with its container.
+    service.depends_on.iter_mut().for_each(|it| it.restart |= joined.contains(&it.service));
+    service.depends_on.sort_by(|a, b| a.service.cmp(&b.service));
+    if service.gpus.is_none() {
+        let visible = service.environment.get("NVIDIA_VISIBLE_DEVICES").map(String::as_str);
+        service.gpus = gpus::of_runtime(service.container.runtime.as_deref(), visible);
+    }
 }
 
-/// Variables of `env_file`, and over them those of `environment`.
-fn environment(
+fn container(
     fields: &mut Fields,
+    is_process: bool,
     context: &Context<'_>,
     unread: &mut Unread,
-) -> Result<BTreeMap<String, String>, Error> {
-    let project = |name: &str| context.variables.get(name).cloned();
-    let own = fields.pairs("environment", project)?;
-    let outside = |name: &str| project(name).or_else(|| own.get(name).cloned());
-    let files = fields.take("env_file").map(|node| node.into_list("env_file")).transpose()?;
-    let mut all = BTreeMap::new();
-    for node in files.unwrap_or_default() {
-        all.extend(env_file(node, context.reader, &outside, unread)?);
+) -> Result<Container, Error> {
+    if is_process {
+        return container::of_process(fields);
     }
-    all.extend(own);
-    Ok(all)
+    let mut labels = Variables::new();
+    for node in fields.list("label_file")? {
+        environment::env_file(node, context.reader, &|_| None, &mut labels, unread)?;
+    }
+    let mut container = container::read(fields, context.variables, unread)?;
+    labels.append(&mut container.labels);
+    Ok(Container { labels, ..container })
 }
 
-fn env_file(
-    node: Node,
-    reader: &Reader<'_>,
-    outside: env_file::Outside<'_>,
-    unread: &mut Unread,
-) -> Result<Variables, Error> {
-    let place = node.place.clone();
-    let (path, required) = match node.value {
-        Value::Text { text, .. } => (text, true),
-        _ => {
-            let wrong = node.wrong("env_file", "`path` too");
-            let mut fields = Fields::new(node, "env_file.")?;
-            let required = fields.parsed("required", "true or false", scalar::boolean)?;
-            let path = fields.text("path")?.ok_or(wrong)?;
-            fields.close(unread);
-            (path, required.unwrap_or(true))
-        }
+/// Leaves the key to be read with the container's.
+fn pull(fields: &mut Fields) -> Result<PullPolicy, Error> {
+    const EXPECTED: &str = "missing, always, never, build, daily, weekly or every_12h";
+    let Some(node) = fields.peek("pull_policy").cloned() else { return Ok(PullPolicy::Missing) };
+    let wrong = node.wrong("pull_policy", EXPECTED);
+    let every = |text: &str| {
+        quantity::milliseconds(text).map(|interval_ms| PullPolicy::Every { interval_ms })
     };
-    let file = place.resolve(&path);
-    match reader.env_file(&file, outside)? {
-        None if required => {
-            let next = "create it, or write `required: false` below its `path`".to_owned();
-            Err(place.error(Fault::Unknown { kind: "file", name: path, next }))
-        }
-        found => Ok(found.unwrap_or_default()),
+    let policy = match node.into_text("pull_policy")?.as_str() {
+        "" | "missing" | "if_not_present" => Some(PullPolicy::Missing),
+        "always" => Some(PullPolicy::Always),
+        "never" => Some(PullPolicy::Never),
+        "build" => Some(PullPolicy::Build),
+        "daily" => every("1d"),
+        "weekly" => every("1w"),
+        "refresh" => every(&fields.text("pull_refresh_after")?.unwrap_or_else(|| "0".into())),
+        other => other.strip_prefix("every_").and_then(every),
+    };
+    policy.ok_or(wrong)
+}
+
+/// The services in `links`, which is left to be read with the container's keys.
+fn linked(fields: &Fields) -> Result<Vec<String>, Error> {
+    let links = fields.peek("links").cloned().map(|node| node.into_list("links")).transpose()?;
+    let name = |link: String| link.split(':').next().unwrap_or_default().to_owned();
+    links.into_iter().flatten().map(|link| link.into_text("links").map(name)).collect()
+}
+
+/// The mode, after which some other keys have no effect.
+fn network_mode(fields: &mut Fields, unread: &mut Unread) -> Result<Option<String>, Error> {
+    let Some(mode) = fields.word("network_mode")? else { return Ok(None) };
+    for key in ["links", "external_links"] {
+        fields.ignore(key, "names need a network of the project, not `network_mode`", unread);
     }
+    if mode.contains(':') {
+        fields.refuse("ports", "it shares another container's network; publish the port there")?;
+    }
+    if let ("host" | "none", Some(ports)) = (mode.as_str(), fields.peek("ports")) {
+        let reason = "this `network_mode` publishes none, in Docker Compose neither";
+        unread.add_because("ports", &ports.place, Some(reason));
+    }
+    Ok(Some(mode))
 }
 
 fn build(
     fields: &mut Fields,
-    outside: &dyn Fn(&str) -> Option<String>,
+    shared: &Context<'_>,
     unread: &mut Unread,
 ) -> Result<Option<Build>, Error> {
     let Some(mut fields) = fields.below("build", "build.")? else { return Ok(None) };
+    // Paths start at the file that names them.
+    let place = fields.peek("context").map_or(&fields.place, |node| &node.place).clone();
     let context = fields.text("context")?.unwrap_or_else(|| ".".to_owned());
+    let is_remote =
+        context.contains("://") || ["git@", "github.com/"].iter().any(|it| context.starts_with(it));
     let build = Build {
-        // Git's addresses are no paths.
-        context: if context.contains("://") {
-            context.into()
-        } else {
-            fields.place.resolve(&context)
-        },
-        dockerfile: fields.text("dockerfile")?,
-        target: fields.text("target")?,
-        args: fields.pairs("args", outside)?,
+        context: if is_remote { context.into() } else { place.resolve(&context) },
+        is_remote,
+        dockerfile: fields.word("dockerfile")?,
+        target: fields.word("target")?,
+        args: fields.pairs("args", |name| shared.variables.get(name).cloned())?,
     };
     fields.close(unread);
     Ok(Some(build))
 }
 
-/// What the service waits for, and which of that may be missing.
-fn dependencies(
-    fields: &mut Fields,
-    network_mode: Option<&str>,
-    unread: &mut Unread,
-) -> Result<(Vec<Dependency>, Vec<String>), Error> {
+fn dependencies(fields: &mut Fields, unread: &mut Unread) -> Result<Vec<Dependency>, Error> {
     const EXPECTED: &str = "service_started, service_healthy or service_completed_successfully";
-    let (mut conditions, mut optional) = (BTreeMap::new(), Vec::new());
-    let map = fields.take("depends_on").map(|node| node.into_map("depends_on")).transpose()?;
-    for (service, node) in map.unwrap_or_default() {
+    let mut all = Vec::new();
+    for (service, node) in fields.entries("depends_on")? {
         let mut fields = Fields::new(node, "depends_on.")?;
         let condition = fields.parsed("condition", EXPECTED, |text| match text {
             "service_started" => Some(Condition::Started),
@@ -204,66 +217,13 @@ fn dependencies(
             "service_completed_successfully" => Some(Condition::Completed),
             _ => None,
         })?;
-        if fields.parsed("required", "true or false", scalar::boolean)? == Some(false) {
-            optional.push(service.clone());
-        }
+        let required = fields.parsed("required", "true or false", scalar::boolean)? != Some(false);
+        let (condition, restart) =
+            (condition.unwrap_or(Condition::Started), fields.flag("restart")?);
         fields.close(unread);
-        conditions.insert(service, condition.unwrap_or(Condition::Started));
+        all.push(Dependency { service, condition, required, restart });
     }
-    // Who uses another service's name or network starts after it.
-    let links = fields.texts("links")?;
-    let links = links.iter().filter_map(|link| link.split(':').next());
-    for service in links.chain(network_mode.and_then(|mode| mode.strip_prefix("service:"))) {
-        conditions.entry(service.to_owned()).or_insert(Condition::Started);
-    }
-    let dependency = |(service, condition)| Dependency { service, condition };
-    Ok((conditions.into_iter().map(dependency).collect(), optional))
-}
-
-fn networks(
-    fields: &mut Fields,
-    has_mode: bool,
-    unread: &mut Unread,
-) -> Result<Vec<Attachment>, Error> {
-    let map = fields.take("networks").map(|node| node.into_map("networks")).transpose()?;
-    let mut networks = Vec::new();
-    for (network, node) in map.unwrap_or_default() {
-        let mut fields = Fields::new(node, "networks.")?;
-        networks.push(Attachment { network, aliases: fields.texts("aliases")? });
-        fields.close(unread);
-    }
-    if networks.is_empty() && !has_mode {
-        networks.push(Attachment { network: "default".to_owned(), aliases: Vec::new() });
-    }
-    Ok(networks)
-}
-
-fn container(fields: &mut Fields) -> Result<Container, Error> {
-    let size = |text: &str| quantity::bytes(text);
-    Ok(Container {
-        name: fields.text("container_name")?,
-        hostname: fields.text("hostname")?,
-        user: fields.text("user")?,
-        working_dir: fields.text("working_dir")?,
-        platform: fields.text("platform")?,
-        pull_policy: fields.text("pull_policy")?,
-        labels: fields.pairs("labels", |_| Some(String::new()))?,
-        stop_signal: fields.text("stop_signal")?,
-        stop_grace_period_ms: fields.parsed(
-            "stop_grace_period",
-            health::DURATION,
-            quantity::milliseconds,
-        )?,
-        shm_bytes: fields.parsed("shm_size", "a size, such as 64m", size)?,
-        init: fields.flag("init")?,
-        privileged: fields.flag("privileged")?,
-        read_only: fields.flag("read_only")?,
-        tty: fields.flag("tty")?,
-        stdin_open: fields.flag("stdin_open")?,
-        cap_add: fields.texts("cap_add")?,
-        cap_drop: fields.texts("cap_drop")?,
-        extra_hosts: fields.texts("extra_hosts")?,
-    })
+    Ok(all)
 }
 
 /// The profiles that a service starts with.

@@ -4,7 +4,7 @@ use crate::with;
 use proptest::{collection::vec, prelude::*, sample::select};
 
 /// Pieces of Compose files. Put together at random, many still are YAML.
-const PIECES: [&str; 48] = [
+const PIECES: [&str; 56] = [
     "services:",
     "\n",
     "\n  ",
@@ -30,6 +30,14 @@ const PIECES: [&str; 48] = [
     " restart: no",
     " networks:",
     " configs:",
+    " ulimits:",
+    " devices:",
+    " extra_hosts:",
+    " gpus:",
+    " links:",
+    " ipc:",
+    " cpu_quota:",
+    " post_start:",
     " 80:80",
     " 1-65535",
     " [::1]::80/udp",

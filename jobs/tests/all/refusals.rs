@@ -86,13 +86,13 @@ fn a_service_without_its_profile_cannot_be_waited_for() {
 
 #[test]
 fn unread_keys_are_named_once() {
-    let text = "x-own: 1\nservices:\n  a:\n    image: a\n    logging: {}\n  b: {image: b, logging: {}, x-own: 1}\n";
+    let text = "x-own: 1\nservices:\n  a:\n    image: a\n    cpuset: 0\n  b: {image: b, cpuset: 0, x-own: 1}\n";
     let files = [("compose.yaml", text)];
     let ignored = project(&files).expect("a project").ignored;
-    assert_eq!((ignored.len(), &*ignored[0].key, ignored[0].line), (1, "logging", 5));
+    assert_eq!((ignored.len(), &*ignored[0].key, ignored[0].line), (1, "cpuset", 5));
     assert_eq!(ignored[0].times, 2);
     let error = with(&files, &files, &[], true).expect_err("strict").to_string();
-    assert!(error.starts_with("compose.yaml:5: Headroom does not read logging;"), "{error}");
+    assert!(error.starts_with("compose.yaml:5: Headroom does not read cpuset;"), "{error}");
 }
 
 #[test]
