@@ -126,6 +126,7 @@ fn port(port: &Port) -> Result<PortMapping, String> {
         protocol: port.protocol.clone(),
         is_extra: port.published.is_some(),
         host_ip: port.address.clone().unwrap_or_default(),
+        ..PortMapping::default()
     })
 }
 

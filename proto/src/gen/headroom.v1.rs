@@ -111,6 +111,345 @@ pub struct Usage {
     #[prost(double, optional, tag = "2")]
     pub memory_mib: ::core::option::Option<f64>,
 }
+/// Settings of a Docker container. Those without a comment mean what the key of that name means in a Compose file.
+/// Empty strings and zeros leave the choice to the image or to Docker.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DockerOptions {
+    /// The container's name at Docker. The task fails while another container has it.
+    #[prost(string, tag = "1")]
+    pub container_name: ::prost::alloc::string::String,
+    /// Replaces the image's, also if it is empty.
+    #[prost(message, optional, tag = "2")]
+    pub entrypoint: ::core::option::Option<Words>,
+    #[prost(string, tag = "3")]
+    pub user: ::prost::alloc::string::String,
+    #[prost(string, repeated, tag = "4")]
+    pub group_add: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, tag = "5")]
+    pub working_dir: ::prost::alloc::string::String,
+    #[prost(string, tag = "6")]
+    pub domainname: ::prost::alloc::string::String,
+    /// Names that begin with `headroom.` are refused.
+    #[prost(btree_map = "string, string", tag = "7")]
+    pub labels: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    #[prost(string, tag = "8")]
+    pub stop_signal: ::prost::alloc::string::String,
+    #[prost(string, tag = "9")]
+    pub platform: ::prost::alloc::string::String,
+    #[prost(string, tag = "10")]
+    pub runtime: ::prost::alloc::string::String,
+    #[prost(bool, tag = "11")]
+    pub init: bool,
+    #[prost(bool, tag = "12")]
+    pub tty: bool,
+    #[prost(bool, tag = "13")]
+    pub stdin_open: bool,
+    /// Unset: the output goes only to the sandbox.
+    #[prost(message, optional, tag = "14")]
+    pub logging: ::core::option::Option<DockerLogging>,
+    /// Run by Docker, for programs that read a container's health there.
+    #[prost(message, optional, tag = "15")]
+    pub healthcheck: ::core::option::Option<DockerHealthcheck>,
+    /// Run one after the other once the container has started. If one fails, the task does.
+    #[prost(message, repeated, tag = "16")]
+    pub post_start: ::prost::alloc::vec::Vec<DockerHook>,
+    #[prost(bool, tag = "17")]
+    pub read_only: bool,
+    #[prost(string, repeated, tag = "18")]
+    pub cap_add: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "19")]
+    pub cap_drop: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// As Docker's API takes them. A seccomp profile is a path of the node.
+    #[prost(string, repeated, tag = "20")]
+    pub security_opt: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(btree_map = "string, string", tag = "21")]
+    pub sysctls: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    #[prost(message, repeated, tag = "22")]
+    pub devices: ::prost::alloc::vec::Vec<DockerDevice>,
+    #[prost(string, repeated, tag = "23")]
+    pub device_cgroup_rules: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Of the driver, for the GPUs of the task.
+    #[prost(string, repeated, tag = "24")]
+    pub gpu_capabilities: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// With network NONE: the container whose network it joins.
+    #[prost(message, optional, tag = "25")]
+    pub network_namespace: ::core::option::Option<DockerNamespace>,
+    #[prost(message, optional, tag = "26")]
+    pub ipc: ::core::option::Option<DockerNamespace>,
+    #[prost(message, optional, tag = "27")]
+    pub pid: ::core::option::Option<DockerNamespace>,
+    #[prost(string, tag = "28")]
+    pub uts: ::prost::alloc::string::String,
+    #[prost(string, tag = "29")]
+    pub userns_mode: ::prost::alloc::string::String,
+    #[prost(string, tag = "30")]
+    pub cgroup: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "31")]
+    pub shm_bytes: u64,
+    /// Memory and swap together. -1: swap has no limit.
+    #[prost(int64, tag = "32")]
+    pub memswap_bytes: i64,
+    #[prost(uint32, tag = "33")]
+    pub pids_limit: u32,
+    /// Scales the task's CPU weight by this number over 1024. At most 1024.
+    #[prost(uint32, tag = "34")]
+    pub cpu_shares: u32,
+    /// Not for revocable tasks, which have the highest score.
+    #[prost(int32, tag = "35")]
+    pub oom_score_adj: i32,
+    #[prost(btree_map = "string, message", tag = "36")]
+    pub ulimits: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        DockerUlimit,
+    >,
+    #[prost(btree_map = "string, string", tag = "37")]
+    pub storage_opt: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    /// At the memory limit the kernel kills one process, as under Docker, and not the whole task.
+    #[prost(bool, tag = "38")]
+    pub oom_kills_one_process: bool,
+    #[prost(message, repeated, tag = "39")]
+    pub extra_hosts: ::prost::alloc::vec::Vec<DockerHost>,
+    #[prost(string, repeated, tag = "40")]
+    pub dns: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "41")]
+    pub dns_search: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "42")]
+    pub dns_opt: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(message, repeated, tag = "43")]
+    pub expose: ::prost::alloc::vec::Vec<DockerExposedPorts>,
+    /// By alias: the name that it stands for in the container's networks.
+    #[prost(btree_map = "string, string", tag = "44")]
+    pub links: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    /// By the names in DockerContainer.network_name and more_networks.
+    #[prost(btree_map = "string, message", tag = "45")]
+    pub endpoints: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        DockerEndpoint,
+    >,
+    /// By DockerVolume.container_path.
+    #[prost(btree_map = "string, message", tag = "46")]
+    pub mounts: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        DockerMountOptions,
+    >,
+    /// Paths in the container.
+    #[prost(string, repeated, tag = "47")]
+    pub anonymous_volumes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Mount options by path, such as `size=16m` and `exec`.
+    #[prost(btree_map = "string, message", tag = "48")]
+    pub tmpfs: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        Words,
+    >,
+    /// Copied into the container before it starts. No API returns them.
+    #[prost(message, repeated, tag = "49")]
+    pub files: ::prost::alloc::vec::Vec<DockerFile>,
+    /// Has no effect, but that the task's description changes with it.
+    #[prost(uint64, tag = "50")]
+    pub dependency_digest: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Words {
+    #[prost(string, repeated, tag = "1")]
+    pub words: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DockerLogging {
+    #[prost(string, tag = "1")]
+    pub driver: ::prost::alloc::string::String,
+    #[prost(btree_map = "string, string", tag = "2")]
+    pub options: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DockerHealthcheck {
+    /// Begins with CMD, CMD-SHELL or NONE. Empty: the image's.
+    #[prost(string, repeated, tag = "1")]
+    pub test: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(uint64, tag = "2")]
+    pub interval_ms: u64,
+    #[prost(uint64, tag = "3")]
+    pub timeout_ms: u64,
+    #[prost(uint64, tag = "4")]
+    pub start_period_ms: u64,
+    #[prost(uint64, tag = "5")]
+    pub start_interval_ms: u64,
+    #[prost(uint32, tag = "6")]
+    pub retries: u32,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DockerHook {
+    #[prost(string, repeated, tag = "1")]
+    pub argv: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, tag = "2")]
+    pub user: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub working_dir: ::prost::alloc::string::String,
+    #[prost(bool, tag = "4")]
+    pub privileged: bool,
+    #[prost(btree_map = "string, string", tag = "5")]
+    pub environment: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DockerDevice {
+    /// A path of the node, or a CDI name such as nvidia.com/gpu=all.
+    #[prost(string, tag = "1")]
+    pub source: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub target: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub permissions: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DockerNamespace {
+    #[prost(oneof = "docker_namespace::Kind", tags = "1, 2, 3")]
+    pub kind: ::core::option::Option<docker_namespace::Kind>,
+}
+/// Nested message and enum types in `DockerNamespace`.
+pub mod docker_namespace {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Kind {
+        /// Such as `host` or `shareable`.
+        #[prost(string, tag = "1")]
+        Mode(::prost::alloc::string::String),
+        /// A service of the same project on the same node. The container is stopped when that one exits.
+        #[prost(string, tag = "2")]
+        Service(::prost::alloc::string::String),
+        /// The name of any container of the node.
+        #[prost(string, tag = "3")]
+        Container(::prost::alloc::string::String),
+    }
+}
+/// -1 is no limit.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DockerUlimit {
+    #[prost(int64, tag = "1")]
+    pub soft: i64,
+    #[prost(int64, tag = "2")]
+    pub hard: i64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DockerHost {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// An IP address, or `host-gateway`.
+    #[prost(string, tag = "2")]
+    pub address: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DockerExposedPorts {
+    #[prost(uint32, tag = "1")]
+    pub first: u32,
+    #[prost(uint32, tag = "2")]
+    pub last: u32,
+    #[prost(string, tag = "3")]
+    pub protocol: ::prost::alloc::string::String,
+}
+/// A container in one network.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DockerEndpoint {
+    #[prost(string, repeated, tag = "1")]
+    pub aliases: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, tag = "2")]
+    pub ipv4_address: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub ipv6_address: ::prost::alloc::string::String,
+    /// For a network that the agent creates. The task fails if an existing one differs.
+    #[prost(message, optional, tag = "4")]
+    pub network: ::core::option::Option<DockerNetworkOptions>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DockerNetworkOptions {
+    #[prost(string, tag = "1")]
+    pub driver: ::prost::alloc::string::String,
+    #[prost(btree_map = "string, string", tag = "2")]
+    pub driver_opts: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    #[prost(btree_map = "string, string", tag = "3")]
+    pub labels: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    #[prost(bool, tag = "4")]
+    pub internal: bool,
+    #[prost(bool, tag = "5")]
+    pub enable_ipv6: bool,
+    #[prost(string, tag = "6")]
+    pub ipam_driver: ::prost::alloc::string::String,
+    #[prost(btree_map = "string, string", tag = "7")]
+    pub ipam_options: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    #[prost(message, repeated, tag = "8")]
+    pub subnets: ::prost::alloc::vec::Vec<DockerSubnet>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DockerSubnet {
+    #[prost(string, tag = "1")]
+    pub subnet: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub ip_range: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub gateway: ::prost::alloc::string::String,
+    #[prost(btree_map = "string, string", tag = "4")]
+    pub aux_addresses: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DockerMountOptions {
+    /// The task fails if the path or the volume is missing.
+    #[prost(bool, tag = "1")]
+    pub must_exist: bool,
+    /// `z` or `Z`.
+    #[prost(string, tag = "2")]
+    pub selinux: ::prost::alloc::string::String,
+    #[prost(bool, tag = "3")]
+    pub no_copy: bool,
+    #[prost(string, tag = "4")]
+    pub subpath: ::prost::alloc::string::String,
+    /// For a volume that Docker creates.
+    #[prost(btree_map = "string, string", tag = "5")]
+    pub labels: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DockerFile {
+    /// Absolute.
+    #[prost(string, tag = "1")]
+    pub path: ::prost::alloc::string::String,
+    #[prost(bytes = "vec", tag = "2")]
+    pub content: ::prost::alloc::vec::Vec<u8>,
+    #[prost(uint32, tag = "3")]
+    pub uid: u32,
+    #[prost(uint32, tag = "4")]
+    pub gid: u32,
+    #[prost(uint32, tag = "5")]
+    pub mode: u32,
+}
 /// The container image that a task runs in. A task without one is an ordinary process of its node.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Container {
@@ -181,6 +520,10 @@ pub struct DockerContainer {
     /// A missing image is an error.
     #[prost(bool, tag = "17")]
     pub never_pull: bool,
+    /// Needs the parameter `upgrade-this-agent-for-typed-options` beside it. An older agent does not know that parameter
+    /// and refuses the task, instead of running it without these settings.
+    #[prost(message, optional, boxed, tag = "30")]
+    pub options: ::core::option::Option<::prost::alloc::boxed::Box<DockerOptions>>,
 }
 /// One replica of a service of a Compose project (docs/jobs.md). Its anonymous volumes outlive its containers, it keeps
 /// its address, and it does not start beside another writer of its volumes.
@@ -244,6 +587,13 @@ pub struct PortMapping {
     /// The node's address that has the port. Empty: all.
     #[prost(string, tag = "5")]
     pub host_ip: ::prost::alloc::string::String,
+    /// With `is_extra` and DockerContainer.options, as is the next one: Docker takes a free port from `host_port` up to
+    /// this one.
+    #[prost(uint32, tag = "30")]
+    pub last_host_port: u32,
+    /// So many following ports of the node lead to the following ports of the container.
+    #[prost(uint32, tag = "31")]
+    pub more_ports: u32,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct DockerVolume {

@@ -9,8 +9,9 @@ use prost::Message as _;
 use prost_types::{DescriptorProto, EnumDescriptorProto, FileDescriptorSet};
 use std::{fs, path::Path};
 
-const HEADROOM: [&str; 9] = [
+const HEADROOM: [&str; 10] = [
     "resources",
+    "container_options",
     "container",
     "docker",
     "task",
@@ -30,6 +31,8 @@ fn generated_code_matches_the_sources() {
     tonic_prost_build::configure()
         .build_transport(false)
         .btree_map(".")
+        // Most tasks have none, and every task's description would grow by a kilobyte.
+        .boxed(".headroom.v1.DockerContainer.options")
         .out_dir(fresh.path())
         .compile_fds(set)
         .unwrap();

@@ -10,6 +10,8 @@ use std::net::IpAddr;
 pub(crate) const MAX_PARTS: usize = 64;
 /// Maximum number of services that a container reaches by name.
 const MAX_REACHED: usize = 100;
+/// More would give a task a larger share of the CPUs than it has requested.
+const MAX_CPU_SHARES: u32 = 1024;
 /// Maximum size of a container's description, in bytes.
 pub(crate) const MAX_CONTAINER_BYTES: usize = 64 << 10;
 
@@ -49,7 +51,31 @@ pub(super) fn check(
             return Err(wrong(field("names"), "need network USER, and a port that the task holds"));
         }
     }
+    options(&field, docker)?;
     port_mappings(&field, request, docker)
+}
+
+fn options(field: &dyn Fn(&str) -> String, docker: &v1::DockerContainer) -> Result<(), Wrong> {
+    let mut ranges =
+        docker.port_mappings.iter().filter(|it| it.last_host_port > 0 || it.more_ports > 0);
+    if ranges.any(|range| !range.is_extra || docker.options.is_none()) {
+        return Err(wrong(field("port_mappings"), "a range needs `is_extra` and `options`"));
+    }
+    let Some(options) = &docker.options else { return Ok(()) };
+    if !docker.has_options_marker() {
+        let marker = v1::DockerContainer::OPTIONS_MARKER;
+        return Err(wrong(field("options"), format_args!("need the parameter {marker:?}")));
+    }
+    if let Some(name) = options.labels.keys().find(|name| name.starts_with("headroom.")) {
+        return Err(wrong(field("options.labels"), format_args!("{name:?} is the agent's to set")));
+    }
+    if options.cpu_shares > MAX_CPU_SHARES {
+        let problem = format_args!("is above {MAX_CPU_SHARES}; request more CPUs instead");
+        return Err(wrong(field("options.cpu_shares"), problem));
+    }
+    plain(field("options.container_name"), options.container_name.clone(), MAX_NAME_BYTES)?;
+    at_most(field("options.expose"), options.expose.len(), MAX_PARTS)?;
+    at_most(field("options.post_start"), options.post_start.len(), MAX_PARTS)
 }
 
 fn holds(request: &Resources, port: u32) -> bool {
