@@ -10,6 +10,7 @@ pub mod file;
 pub mod log;
 pub mod mesos;
 pub mod origin;
+pub mod ownership;
 pub mod route;
 pub mod users;
 pub mod wire;

@@ -146,8 +146,12 @@ impl Key {
     }
 }
 
-/// Writes a file that only its owner reads, and puts it in the place of the former one.
-pub(crate) fn replace_private(path: &Path, bytes: &[u8]) -> io::Result<()> {
+/// Writes a file that only its owner reads, and puts it in the place of the former one. It follows no
+/// symbolic link there, and a crash leaves the former file or this one.
+///
+/// # Errors
+/// The file can't be written.
+pub fn replace_private(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let mut name = path.as_os_str().to_owned();
     name.push(".new");
     let new = PathBuf::from(name);
@@ -155,7 +159,9 @@ pub(crate) fn replace_private(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let _ = fs::remove_file(&new);
     let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&new)?;
     let written = file.write_all(bytes).and_then(|()| file.sync_all());
-    written.and_then(|()| fs::rename(&new, path)).inspect_err(|_| _ = fs::remove_file(&new))
+    written.and_then(|()| fs::rename(&new, path)).inspect_err(|_| _ = fs::remove_file(&new))?;
+    let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty());
+    fs::File::open(directory.unwrap_or(Path::new(".")))?.sync_all()
 }
 
 impl fmt::Debug for Key {

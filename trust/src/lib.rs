@@ -22,7 +22,7 @@ pub use authority::{Authority, fingerprint_of_certificate};
 pub use client::Trust;
 pub use fingerprint::{Fingerprint, NoFingerprint};
 pub use invitation::{BadInvitation, Guest, Invitation};
-pub use key::{Key, KeyError};
+pub use key::{Key, KeyError, replace_private};
 pub use membership::{Membership, MembershipError};
 pub use own_certificate::{CertificateError, OwnCertificate};
 pub use secret::Secret;

@@ -5,6 +5,7 @@
 //! it may lag behind.
 
 use super::RegistryError;
+use headroom_daemon::ownership::open_flags;
 use std::{
     fs::{File, Permissions, TryLockError},
     io::{self, Read},
@@ -41,7 +42,7 @@ impl Lock {
         let is_new = !path.exists();
         let mut options = File::options();
         options.read(true).write(true).create(true).truncate(false).mode(PRIVATE);
-        let mut file = options.open(path).map_err(fail)?;
+        let mut file = options.custom_flags(open_flags(directory)).open(path).map_err(fail)?;
         // Whoever can open it can lock it, and keep the allocator from starting.
         file.set_permissions(Permissions::from_mode(PRIVATE)).map_err(fail)?;
         let locked = file.try_lock();

@@ -6,10 +6,15 @@ use headroom_core::{
     epoch::Epoch,
     record::{FORMAT, Version},
 };
-use redb::{Builder, Database, ReadableDatabase, ReadableTable, TableDefinition, TableError};
+use headroom_daemon::ownership::open_flags;
+use redb::{
+    Builder, Database, ReadableDatabase, ReadableTable, TableDefinition, TableError,
+    backends::FileBackend,
+};
 use std::{
     fs::{self, File, Permissions},
     io,
+    os::fd::AsRawFd as _,
     os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _},
     path::Path,
 };
@@ -48,9 +53,13 @@ fn builder() -> Builder {
 
 /// As the lock's file, this one is closed to others, who could lock it.
 pub(super) fn open(path: &Path) -> Result<Database, redb::Error> {
+    let flags = path.parent().map_or(0, open_flags);
+    let file = File::options().read(true).write(true).custom_flags(flags).open(path)?;
     // Those of earlier releases were open. Where this is not the owner, it stays as it is.
-    let _ = fs::set_permissions(path, Permissions::from_mode(PRIVATE));
-    Ok(builder().open(path)?)
+    let _ = file.set_permissions(Permissions::from_mode(PRIVATE));
+    // redb opens an existing file only by name.
+    let checked = format!("/proc/self/fd/{}", file.as_raw_fd());
+    Ok(builder().open(if flags == 0 { path } else { Path::new(&checked) })?)
 }
 
 /// Makes it under another name and renames it when it has content: a file of this name that is
@@ -61,8 +70,8 @@ pub(super) fn create(path: &Path) -> Result<Database, redb::Error> {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error.into()),
         _ => {}
     }
-    File::options().write(true).create_new(true).mode(PRIVATE).open(&new)?;
-    let database = builder().create(&new)?;
+    let file = File::options().read(true).write(true).create_new(true).mode(PRIVATE).open(&new)?;
+    let database = builder().create_with_backend(FileBackend::new(file)?)?;
     write(&database, Meta::default(), Some(&Values::new()), &[])?;
     fs::rename(&new, path)?;
     if let Some(directory) = path.parent() {
