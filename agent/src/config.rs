@@ -1,5 +1,9 @@
 //! The agent's settings: a TOML file, the environment, flags. Later ones have priority.
 
+mod joined;
+
+pub use joined::JoinSettings;
+
 use crate::{
     containers::{Layout, docker},
     fetcher::{Fetch, Proxies},
@@ -13,7 +17,7 @@ use headroom_core::reservation::Parts;
 use headroom_daemon::log::Log;
 use headroom_discovery::{Allocators, settings_fault};
 use headroom_node::forecast;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use std::{
     collections::BTreeMap,
     fs,
@@ -60,7 +64,7 @@ pub enum ConfigError {
 }
 
 /// How cgroup files are read.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, ValueEnum)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub enum FileReader {
     /// The way that a measurement at start finds faster.
@@ -73,7 +77,7 @@ pub enum FileReader {
 }
 
 /// How an agent treats the tasks of the last one.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, ValueEnum)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub enum Recover {
     /// They continue.
@@ -84,7 +88,7 @@ pub enum Recover {
 }
 
 /// On or off.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, ValueEnum)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub enum Switch {
     /// On.
@@ -220,8 +224,10 @@ impl Default for Config {
     }
 }
 
-/// The flags; each is also an environment variable, and overrides the file.
-#[derive(Clone, Debug, Default, Args)]
+/// The flags; each is also an environment variable, and overrides the file. Those of `headroom join` are
+/// stored ([`JoinSettings`]).
+#[derive(Clone, Debug, Default, Args, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, default)]
 pub struct Flags {
     /// Settings file (TOML) [default: /etc/headroom/agent.toml, if it exists]
     #[arg(long, env = "HEADROOM_AGENT_CONFIG", value_name = "FILE")]
@@ -232,9 +238,11 @@ pub struct Flags {
     /// The allocator's address, or those of several with commas, or zk://HOST,HOST/PATH [default: that of
     /// `headroom join`, else http://127.0.0.1:5050]
     #[arg(long, env = "HEADROOM_ALLOCATOR", hide_env_values = true, value_name = "URL")]
+    #[serde(skip)]
     pub allocator: Option<Allocators>,
     /// Directory for all that must survive a restart, and sandboxes [default: /var/lib/headroom/agent]
     #[arg(long, env = "HEADROOM_AGENT_STATE_DIR", value_name = "DIR")]
+    #[serde(skip)]
     pub state_dir: Option<PathBuf>,
     /// Parent of the agent's control groups [default: headroom]
     #[arg(long, env = "HEADROOM_CGROUP_PARENT", value_name = "NAME")]
@@ -256,6 +264,7 @@ pub struct Flags {
     pub gpus: Option<u32>,
     /// Promise nothing as guaranteed; only lend what the node's other programs leave idle
     #[arg(long, env = "HEADROOM_LEND_ONLY")]
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub lend_only: bool,
     /// Resources reserved for roles: "cpus(web):2;mem(web):1024"
     #[arg(long, env = "HEADROOM_RESERVED", value_name = "RESOURCES")]
@@ -293,7 +302,8 @@ pub struct Flags {
 }
 
 impl Config {
-    /// Reads the file that `flags` name, or the default one if it exists, and applies the flags.
+    /// Reads the file that `flags` name, or the default one if it exists, and applies the flags of
+    /// `headroom join`, then `flags`.
     ///
     /// # Errors
     /// The file can't be read, or a value is invalid.
@@ -302,11 +312,21 @@ impl Config {
     }
 
     fn load_or(flags: &Flags, default_file: &Path) -> Result<Self, ConfigError> {
-        let mut config = match &flags.config {
-            Some(path) => Self::read(path)?,
-            None if default_file.exists() => Self::read(default_file)?,
-            None => Self::default(),
+        let read = |file: Option<&PathBuf>| match file {
+            Some(path) => Self::read(path),
+            None if default_file.exists() => Self::read(default_file),
+            None => Ok(Self::default()),
         };
+        let mut config = read(flags.config.as_ref())?;
+        let state_dir = flags.state_dir.clone().unwrap_or_else(|| config.state_dir.clone());
+        let settings = JoinSettings::of(&Layout::new(&state_dir).meta());
+        let joined = settings.load()?;
+        if flags.config.is_none() && joined.config.is_some() {
+            let path = settings.path().to_owned();
+            let named = |error| ConfigError::Parse { path, message: format!("config: {error}") };
+            config = Self { state_dir, ..read(joined.config.as_ref()).map_err(named)? };
+        }
+        config.overlay(&joined);
         config.overlay(flags);
         // Supervisors work in other directories.
         if let Ok(absolute) = std::path::absolute(&config.state_dir) {
@@ -316,7 +336,7 @@ impl Config {
         Ok(config)
     }
 
-    fn read(path: &Path) -> Result<Self, ConfigError> {
+    fn read<T: DeserializeOwned>(path: &Path) -> Result<T, ConfigError> {
         let text = fs::read_to_string(path)
             .map_err(|source| ConfigError::Read { path: path.to_owned(), source })?;
         // The error repeats the line.

@@ -16,10 +16,11 @@
 //! | the key, which is lost | the allocator refuses a new one until a new line is pasted |
 //! | all allocators, and the cluster's key with them | tasks run on; a line of the new cluster is pasted |
 
-use crate::config::Config;
+use crate::config::{Config, JoinSettings};
+use headroom_daemon::ownership::keep_owner;
 use headroom_discovery::Allocators;
 use headroom_proto::v1 as wire;
-use headroom_trust::{Membership, MembershipError};
+use headroom_trust::{Membership, MembershipError, replace_private};
 use std::{
     fs,
     os::unix::fs::DirBuilderExt as _,
@@ -30,6 +31,7 @@ use std::{
     },
 };
 use thiserror::Error;
+use tracing::info;
 
 /// Whether the cluster is closed, as the leader has said. It is until then. Clones share it.
 #[derive(Clone, Debug)]
@@ -53,6 +55,8 @@ impl Closed {
 
 /// Maximum number of allocators that an agent remembers. The ones heard of last come first.
 const MAX_PLACES: usize = 16;
+/// The file with the allocators of a membership that has ended because the cluster was opened.
+const FORMER_ALLOCATORS: &str = "allocators";
 
 /// The allocators can't be found, or not trusted.
 #[derive(Debug, Error)]
@@ -80,6 +84,14 @@ impl MemberFile {
     /// It can't be used.
     pub fn read(config: &Config) -> Result<Self, NoAllocators> {
         let (meta, given) = (config.layout().meta(), config.allocator.clone());
+        let settings = JoinSettings::of(&meta);
+        if let lines @ [_, ..] = settings.lines().as_slice() {
+            info!(
+                "flags of `headroom join`, in {}: {}",
+                settings.path().display(),
+                lines.join(", ")
+            );
+        }
         let known = Membership::load(&meta)?;
         let allocators = find(known.as_ref(), given.as_ref(), &meta)?;
         Ok(Self { meta, given, known, allocators })
@@ -136,6 +148,11 @@ impl MemberFile {
     /// one.
     pub(crate) fn obey(&mut self, told: &wire::Membership) -> Result<bool, NoAllocators> {
         if told.cluster.is_empty() {
+            if let Some(known) = &self.known {
+                let path = self.meta.join(FORMER_ALLOCATORS);
+                let kept = replace_private(&path, known.allocators.as_bytes());
+                kept.map_err(|source| MembershipError::File { path, source })?;
+            }
             Membership::forget(&self.meta)?;
             self.refresh()?;
             return Ok(true);
@@ -150,7 +167,9 @@ impl MemberFile {
             ("", None) => self.allocators.to_string(),
             (told, former) => all_places(told, former.map_or("", |former| &former.allocators)),
         };
-        let membership = Membership::new(places, cluster, String::new());
+        let has_settings = !JoinSettings::of(&self.meta).lines().is_empty();
+        let membership =
+            Membership::new(places, cluster, String::new()).with_settings(has_settings);
         if self.known.as_ref() != Some(&membership) {
             membership.save(&self.meta)?;
             self.refresh()?;
@@ -180,7 +199,8 @@ fn find(
     meta: &Path,
 ) -> Result<Allocators, NoAllocators> {
     let Some(membership) = membership else {
-        return Ok(given.cloned().unwrap_or_default().for_agent());
+        let former = || fs::read_to_string(meta.join(FORMER_ALLOCATORS)).ok()?.parse().ok();
+        return Ok(given.cloned().or_else(former).unwrap_or_default().for_agent());
     };
     let places = match given {
         Some(given) => given.clone(),
@@ -196,7 +216,7 @@ fn find(
 pub fn make_directory(config: &Config) -> std::io::Result<PathBuf> {
     fs::create_dir_all(&config.state_dir)?;
     let meta = config.layout().meta();
-    match fs::DirBuilder::new().mode(0o700).create(&meta) {
+    match keep_owner(&config.state_dir, || fs::DirBuilder::new().mode(0o700).create(&meta))? {
         Err(error) if error.kind() != std::io::ErrorKind::AlreadyExists => Err(error),
         _ => Ok(meta),
     }
