@@ -12,7 +12,7 @@ pub use completed::Completed;
 pub use grant::GrantConfig;
 pub use overrides::Overrides;
 pub use role::{RoleConfig, WEIGHT_RANGE, weight_milli};
-pub use text::find_address;
+pub use text::{Advertise, find_address};
 
 use crate::log::Log;
 use headroom_core::{domain::Domain, lending::LendingMode, losses::LossLimit, machine::Settings};
@@ -25,7 +25,7 @@ use std::{
     path::{Path, PathBuf},
     time::Duration,
 };
-use text::{address, duration, lending_mode, some_address};
+use text::{address, duration, lending_mode};
 use thiserror::Error;
 
 /// The configuration file, if `--config` names no other. It may be missing.
@@ -73,9 +73,8 @@ pub struct Config {
     /// ZooKeeper ensemble with the registry of several allocators (`"zk://a,b,c/headroom"`). None:
     /// this is the only allocator.
     pub registry: Option<EnsembleUrl>,
-    /// Address under which others reach this one of several allocators. None: `listen`.
-    #[serde(deserialize_with = "some_address")]
-    pub advertise: Option<SocketAddr>,
+    /// Address at which other machines reach this allocator. None: `listen`.
+    pub advertise: Option<Advertise>,
     /// A leader that the ensemble does not hear for this time is replaced (`"10s"`).
     #[serde(deserialize_with = "duration")]
     pub session_timeout: Duration,
@@ -230,7 +229,7 @@ impl Config {
         match &self.registry {
             Some(url) => Err(wrong(
                 "registry",
-                format!("{url} is for several `headroom-allocator`; start these"),
+                format!("{url} is for several allocators; start each with `headroom allocator`"),
             )),
             None => Ok(()),
         }
@@ -250,7 +249,7 @@ impl Config {
     /// # Errors
     /// `listen` names no single address, and `advertise` is unset.
     pub fn advertised(&self, bound: SocketAddr) -> Result<SocketAddr, ConfigError> {
-        let address = self.advertise.unwrap_or(bound);
+        let address = self.advertise.as_ref().map_or(bound, |advertise| advertise.address);
         if address.ip().is_unspecified() {
             let problem =
                 format!("is missing; others cannot reach {address}: write \"10.0.0.1:5050\"");

@@ -1,5 +1,6 @@
 //! Converts between wire messages and the core's types. Checks all values from outside once, here.
 
+pub(crate) mod access;
 pub(crate) mod agent;
 pub(crate) mod amounts;
 mod check;

@@ -98,10 +98,7 @@ pub(crate) async fn serve(
 ) -> Result<(), ServeError> {
     let socket = Arc::new(Socket::bind(config)?);
     // Other machines reach an allocator that has joined at the port for members.
-    let bound = match socket.reaches_others() {
-        true => socket.open_for_members(None).unwrap_or(socket.address),
-        false => socket.address,
-    };
+    let bound = socket.address_for_members().unwrap_or(socket.address);
     let address = config.advertised(bound)?;
     info!(%address, "standby of {url}");
     // Before agents are declared lost.

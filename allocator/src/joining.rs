@@ -9,18 +9,16 @@
 
 use crate::{
     config::{Config, REGISTRY_URL},
-    registry::CLUSTER_KEY,
-    socket::MEMBERS_PORT,
+    registry::{CLUSTER_KEY, MEMBERS_PORT},
 };
-use headroom_daemon::route::own_ip_towards;
+use headroom_daemon::{ownership::keep_owner, route::own_ip_towards};
 use headroom_discovery::{Allocators, EnsembleUrl, root_cause};
 use headroom_proto::v1::{JoinRequest, JoinResponse, access_client::AccessClient};
-use headroom_trust::{BadInvitation, Guest, Invitation, Key, KeyError, Trust};
+use headroom_trust::{BadInvitation, Guest, Invitation, Key, KeyError, Trust, replace_private};
 use std::{
-    fs::{self, File, Permissions},
-    io::{self, Read as _, Write as _},
+    fs,
+    io::{self, Read as _},
     net::SocketAddr,
-    os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _},
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -100,13 +98,12 @@ pub async fn join(config: &Config) -> Result<(), JoinError> {
             return Err(JoinError::RegistryNotShared(registry));
         }
     }
-    store(state_dir, &joined, is_other)?;
-    if config.listen.ip().is_loopback()
-        && let Some(ip) = leader.filter(|_| is_far).and_then(|leader| own_ip_towards(leader).ok())
-    {
-        let address = SocketAddr::new(ip, config.listen.port()).to_string();
-        write(&state_dir.join(MEMBERS_PORT), &address)?;
-    }
+    let needs_port = is_far && config.listen.ip().is_loopback();
+    let ip = leader.filter(|_| needs_port).and_then(|leader| own_ip_towards(leader).ok());
+    let port = ip.map(|ip| SocketAddr::new(ip, config.listen.port()));
+    let failed = |source| JoinError::File { path: state_dir.clone(), source };
+    fs::create_dir_all(state_dir).map_err(failed)?;
+    keep_owner(state_dir, || store(state_dir, &joined, is_other, port)).map_err(failed)??;
     info!("this machine has an allocator of the cluster; later starts need no invitation");
     Ok(())
 }
@@ -126,9 +123,15 @@ async fn ask(invitation: &Invitation, places: Allocators) -> Result<JoinResponse
 }
 
 /// The key comes last: an allocator that has it needs the rest.
-fn store(state_dir: &Path, joined: &JoinResponse, is_other: bool) -> Result<(), JoinError> {
-    let failed = |source| JoinError::File { path: state_dir.to_owned(), source };
-    fs::create_dir_all(state_dir).map_err(failed)?;
+fn store(
+    state_dir: &Path,
+    joined: &JoinResponse,
+    is_other: bool,
+    members_port: Option<SocketAddr>,
+) -> Result<(), JoinError> {
+    if let Some(address) = members_port {
+        write(&state_dir.join(MEMBERS_PORT), &address.to_string())?;
+    }
     write(&state_dir.join(REGISTRY_URL), &joined.registry)?;
     if is_other {
         // It says that this allocator has served another cluster, which is over now.
@@ -139,10 +142,6 @@ fn store(state_dir: &Path, joined: &JoinResponse, is_other: bool) -> Result<(), 
 
 /// Only for the allocator's user: a registry's URL can have a password.
 fn write(path: &Path, text: &str) -> Result<(), JoinError> {
-    let failed = |source| JoinError::File { path: path.to_owned(), source };
-    let mut options = File::options();
-    let file = options.write(true).create(true).truncate(true).mode(0o600).open(path);
-    let mut file = file.map_err(failed)?;
-    file.set_permissions(Permissions::from_mode(0o600)).map_err(failed)?;
-    file.write_all(text.as_bytes()).map_err(failed)
+    let written = replace_private(path, text.as_bytes());
+    written.map_err(|source| JoinError::File { path: path.to_owned(), source })
 }

@@ -5,9 +5,12 @@
 //! allocator has proved the cluster's key.
 
 pub(crate) mod browser;
+mod invitations;
 mod joining;
 mod listing;
+mod namesakes;
 mod parting;
+mod revocation;
 mod securing;
 pub(crate) mod strangers;
 
@@ -15,14 +18,14 @@ pub(crate) use parting::part_with;
 
 use crate::{
     agents::Directory,
-    config::Config,
+    config::{Advertise, Config},
     driver::{CallError, Driver},
     peers::Peers,
     rights::Rights,
-    socket::{PortError, Socket},
+    socket::Socket,
 };
 use headroom_core::{
-    access::{AccessChange, Closing, Credential, Grant, Guest, Holder},
+    access::{AccessChange, Closing, Credential, Grant, Holder},
     command::Command,
     machine::Refusal,
 };
@@ -31,6 +34,7 @@ use headroom_daemon::log::AUDIT;
 use headroom_discovery::EnsembleUrl;
 use headroom_proto::v1::{self, access_server::Access as Service};
 use headroom_trust::Fingerprint;
+use namesakes::Kind;
 use std::{
     net::SocketAddr,
     sync::Arc,
@@ -38,9 +42,6 @@ use std::{
 };
 use tonic::{Request, Response, Status};
 use tracing::info;
-
-/// How long an invitation counts.
-const INVITATION: Duration = Duration::from_secs(15 * 60);
 
 /// Implements `headroom.v1.Access`.
 #[derive(Clone, Debug)]
@@ -50,6 +51,7 @@ pub(crate) struct AccessService {
     socket: Arc<Socket>,
     peers: Peers,
     registry: Option<EnsembleUrl>,
+    advertise: Option<Advertise>,
 }
 
 /// The time, in seconds since 1970.
@@ -71,6 +73,7 @@ impl AccessService {
             socket: Arc::clone(socket),
             peers: peers.clone(),
             registry: config.registry.clone(),
+            advertise: config.advertise.clone(),
         }
     }
 
@@ -90,23 +93,10 @@ impl AccessService {
         }
     }
 
-    /// Where a member finds the allocators.
-    fn allocators(&self, listen: &str) -> Result<String, Status> {
-        let peers =
-            self.peers.leader().into_iter().chain(self.peers.standbys().unwrap_or_default());
-        let peers: Vec<_> = peers.map(|address| address.to_string()).collect();
-        if self.registry.is_some() && !peers.is_empty() {
-            return Ok(peers.join(","));
-        }
-        let wanted = match listen {
-            "" => None,
-            listen => Some(listen.parse().map_err(|_| {
-                Status::invalid_argument(format!("{listen:?} is no address; write IP:PORT"))
-            })?),
-        };
-        let address = self.socket.open_for_members(wanted);
-        let unreachable = |error: PortError| Status::failed_precondition(error.to_string());
-        Ok(address.map_err(unreachable)?.to_string())
+    /// A credential that an operator creates now.
+    fn credential(&self, rights: &Rights, holder: Holder) -> Credential {
+        let (by, listen) = (rights.who.to_string(), self.socket.bound_for_members().to_string());
+        Credential { holder, until_s: None, by, since_s: now_s(), listen }
     }
 
     /// An allocator that only its own machine reached has no callers from others that it could lose.
@@ -126,9 +116,23 @@ impl AccessService {
         Ok(())
     }
 
-    async fn grant(&self, name: &str, grant: Option<v1::Grant>) -> Result<(), Status> {
-        let Some(grant) = grant else { return Ok(()) };
-        self.change(AccessChange::Grant(name.to_owned(), Some(grant_in(grant)))).await
+    /// Sets the rights that come with a new token or a person's invitation. Rights go by name, so they must not
+    /// change those of somebody else who has the name.
+    async fn grant(&self, name: &str, grant: Option<v1::Grant>, kind: Kind) -> Result<(), Status> {
+        let access = self.driver.access();
+        let Some(grant) = grant.map(grant_in) else { return Ok(()) };
+        if access.grants.get(name) == Some(&grant) {
+            return Ok(());
+        }
+        let in_file = self.socket.rules.file_of(name);
+        let in_file = in_file.map(|file| format!("a principal in {}", file.display()));
+        if let Some(other) = in_file.or_else(|| namesakes::find(&access, name, kind, now_s())) {
+            return Err(Status::already_exists(format!(
+                "{name} is {other}, whose rights this would replace; choose another name, or set the rights \
+                 of both with `headroom grant {name}` and repeat this without rights"
+            )));
+        }
+        self.change(AccessChange::Grant(name.to_owned(), Some(grant))).await
     }
 }
 
@@ -158,34 +162,7 @@ impl Service for AccessService {
         request: Request<v1::InviteRequest>,
     ) -> Result<Response<v1::InviteResponse>, Status> {
         let rights = Rights::of(&request)?;
-        let request = request.into_inner();
-        let fingerprint = fingerprint_in(&request.fingerprint)?;
-        let guest = match request.guest() {
-            v1::Guest::Node => Guest::Node,
-            v1::Guest::Allocator if self.registry.is_none() => {
-                return Err(Status::failed_precondition(
-                    "this allocator keeps its registry alone; several need a ZooKeeper ensemble (docs/failover.md)",
-                ));
-            }
-            v1::Guest::Allocator => Guest::Allocator,
-            v1::Guest::Person => Guest::Person(request.name.clone()),
-            v1::Guest::Unspecified => {
-                return Err(Status::invalid_argument("guest: say who is invited"));
-            }
-        };
-        self.close_before_opening().await?;
-        let allocators = self.allocators(&request.listen)?;
-        if let Guest::Person(name) = &guest {
-            self.grant(name, request.grant).await?;
-        }
-        let since_s = now_s();
-        let until_s = since_s + INVITATION.as_secs();
-        let (holder, by) = (Holder::Guest { guest }, rights.who.to_string());
-        let credential = Credential { holder, until_s: Some(until_s), by, since_s };
-        self.change(AccessChange::Admit(vec![(fingerprint, credential)])).await?;
-        info!(target: AUDIT, "an operator has made an invitation");
-        let cluster = self.socket.tls.authority().cluster().fingerprint().to_string();
-        Ok(Response::new(v1::InviteResponse { cluster, allocators, until_unix_s: until_s }))
+        self.create_invitation(&rights, request.into_inner()).await.map(Response::new)
     }
 
     async fn create_token(
@@ -198,9 +175,13 @@ impl Service for AccessService {
         let fingerprints = [&fingerprint, &key_fingerprint];
         let named = fingerprints.into_iter().filter(|text| !text.is_empty());
         let fingerprints = named.map(|text| fingerprint_in(text)).collect::<Result<Vec<_>, _>>()?;
-        self.grant(&name, grant).await?;
-        let (holder, by) = (Holder::Token { name: name.clone() }, rights.who.to_string());
-        let credential = Credential { holder, until_s: None, by, since_s: now_s() };
+        self.grant(&name, grant, Kind::Token).await?;
+        let mut credential = self.credential(&rights, Holder::Token { name: name.clone() });
+        // Only name and time say which two fingerprints are one token, so no two tokens may share both.
+        let access = self.driver.access();
+        let earlier = access.credentials.values().filter(|known| known.holder == credential.holder);
+        credential.since_s =
+            earlier.map(|known| known.since_s + 1).fold(credential.since_s, u64::max);
         let credentials = fingerprints.into_iter().map(|it| (it, credential.clone())).collect();
         self.change(AccessChange::Admit(credentials)).await?;
         info!(target: AUDIT, name, "an operator has made a token");
@@ -211,27 +192,7 @@ impl Service for AccessService {
         &self,
         request: Request<v1::RevokeRequest>,
     ) -> Result<Response<v1::RevokeResponse>, Status> {
-        let name = request.into_inner().name;
-        if let Some(file) = self.socket.rules.file_of(&name) {
-            return Err(Status::failed_precondition(format!(
-                "{name} stands in {}: take it out there, and it counts no more within seconds",
-                file.display()
-            )));
-        }
-        let access = self.driver.access();
-        let theirs = listing::fingerprints_of(&access, &name);
-        if theirs.is_empty() && !access.grants.contains_key(&name) {
-            return Err(Status::not_found(format!(
-                "nobody named {name:?} has a key, token or right"
-            )));
-        }
-        let credentials = u32::try_from(theirs.len()).unwrap_or(u32::MAX);
-        self.change(AccessChange::Expel(theirs)).await?;
-        if access.grants.contains_key(&name) {
-            self.change(AccessChange::Grant(name.clone(), None)).await?;
-        }
-        info!(target: AUDIT, name, credentials, "an operator has revoked all that somebody had");
-        Ok(Response::new(v1::RevokeResponse { credentials }))
+        self.revoke_named(&request.into_inner().name).await.map(Response::new)
     }
 
     async fn set_grant(

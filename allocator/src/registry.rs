@@ -1,5 +1,6 @@
 //! Where records survive. A store knows keys and values; only the core knows what a record is.
 
+pub mod access;
 mod embedded;
 mod ensemble;
 pub(crate) mod export;
@@ -9,8 +10,8 @@ pub mod transfer;
 
 pub use embedded::Embedded;
 pub(crate) use ensemble::Ensemble;
-pub use own_key::replace_lost_key;
-pub(crate) use own_key::{CLUSTER_KEY, OwnKey};
+pub(crate) use own_key::{CLUSTER_KEY, MEMBERS_PORT, OwnKey};
+pub use own_key::{replace_lost_key, restore_key};
 
 use headroom_core::{
     epoch::Epoch,
@@ -223,7 +224,7 @@ pub enum RegistryError {
     /// The cluster is closed, and belongs to another key.
     #[error(
         "the cluster is closed, and this allocator lacks its key: `headroom key restore FILE` brings it back, or \
-         `headroom-allocator --join` with a line of `headroom invite --allocator` from the leader's machine; if \
+         `headroom allocator --join` with a line of `headroom invite --allocator` from the leader's machine; if \
          all allocators have lost it, `headroom secure --new-key`"
     )]
     OtherKey,

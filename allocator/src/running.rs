@@ -113,12 +113,15 @@ pub(crate) async fn lead(
     let (key, access) = (socket.key(), &machine.state().access);
     // An operator has given the former key up.
     let is_replaced = access.is_closed() && access.cluster != key.fingerprint();
+    // A backup from before the first invitation has not closed the cluster yet.
+    let is_exposed =
+        config.registry.is_none() && socket.has_members_port() && access.closing.is_none();
     let applied = seeds.apply(&mut machine, Time::ZERO, &keys);
     applied.map_err(|(name, source)| ServeError::Setting { name, source })?;
     let metrics = Arc::new(DriverMetrics::default());
     let started = Driver::start(machine, seeds, history, store, Arc::clone(&metrics));
     let (driver, core_thread) = started.map_err(ServeError::Thread)?;
-    if is_new || is_replaced {
+    if is_new || is_replaced || (is_exposed && !config.open) {
         close(config, &driver, &key).await?;
     }
     let (address, directory) = (socket.address, Directory::default());

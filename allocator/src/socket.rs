@@ -2,6 +2,8 @@
 //!
 //! They live as long as the process. Who answers on them changes with the allocator's role (`door`).
 
+mod members_port;
+
 use crate::{
     config::Config,
     members::strangers::Strangers,
@@ -13,21 +15,19 @@ use headroom_daemon::{
     callers::Callers,
     connections::{Listener, Table, certificate_fault},
     descriptors,
-    route::own_ip_towards,
 };
 use headroom_trust::{Authority, Key, KeyError, OwnCertificate, Server};
 use std::{
     fs, io,
-    net::{IpAddr, Ipv4Addr, SocketAddr},
+    net::SocketAddr,
     path::{Path, PathBuf},
     sync::{Mutex, MutexGuard, PoisonError},
 };
-use thiserror::Error;
 use tokio::{
     net::{TcpListener, TcpSocket},
     sync::mpsc,
 };
-use tracing::{info, warn};
+use tracing::warn;
 
 /// Descriptors that connections leave to the registry, the log and threads.
 const RESERVED_DESCRIPTORS: usize = 64;
@@ -38,16 +38,13 @@ const MAX_CONNECTIONS: usize = 100_000;
 /// find no place try again after a second or more. The system also has a bound
 /// (`net.core.somaxconn`).
 const BACKLOG: u32 = 65_535;
-/// The file with the address that was opened for members, likewise.
-pub(crate) const MEMBERS_PORT: &str = "members-port";
-/// Members that can be opened at once.
+/// New listening sockets that can wait for the server to take them.
 const MAX_ADDED: usize = 4;
-/// An address of no machine (RFC 5737), by which the route to others is found.
-const ELSEWHERE: (Ipv4Addr, u16) = (Ipv4Addr::new(192, 0, 2, 1), 9);
 
 /// The sockets of this process.
 #[derive(Debug)]
 pub(crate) struct Socket {
+    /// That of the configured address, then the members' port, if one is open.
     listeners: Mutex<Vec<(std::net::TcpListener, Callers)>>,
     /// The configured address.
     pub(crate) address: SocketAddr,
@@ -62,20 +59,6 @@ pub(crate) struct Socket {
     state_dir: PathBuf,
 }
 
-/// Why members can't reach this allocator.
-#[derive(Debug, Error)]
-pub(crate) enum PortError {
-    #[error(
-        "this machine has no address for others, as far as its routes say; name one: \
-         `headroom invite --listen IP:PORT`"
-    )]
-    NoAddress,
-    #[error("cannot listen on {0}: {1}; name another address: `headroom invite --listen IP:PORT`")]
-    Taken(SocketAddr, io::Error),
-    #[error("cannot keep the members' address in {}: {source}", path.display())]
-    File { path: PathBuf, source: io::Error },
-}
-
 impl Socket {
     pub(crate) fn bind(config: &Config) -> Result<Self, ServeError> {
         let address = config.listen;
@@ -83,7 +66,7 @@ impl Socket {
             io::ErrorKind::AddrInUse => ServeError::AddressInUse(address),
             _ => ServeError::Listen { address, source },
         };
-        let listener = listen(address).map_err(fail)?;
+        let listener = listen(address, false).map_err(fail)?;
         let address = listener.local_addr().map_err(fail)?;
         let table = Table::new(|| {
             descriptors::bound().saturating_sub(RESERVED_DESCRIPTORS).clamp(1, MAX_CONNECTIONS)
@@ -148,54 +131,6 @@ impl Socket {
         let shared = listeners.iter().map(|(socket, callers)| copy(socket, callers));
         Ok((shared.collect::<io::Result<_>>()?, adding))
     }
-
-    /// The port that an earlier invitation has opened.
-    fn reopen(&self) {
-        let file = self.state_dir.join(MEMBERS_PORT);
-        let Some(address) = fs::read_to_string(file).ok().and_then(|text| text.trim().parse().ok())
-        else {
-            return;
-        };
-        if !self.reaches_others()
-            && let Err(error) = self.add(address)
-        {
-            warn!("members cannot reach this allocator: {error}");
-        }
-    }
-
-    /// The address at which members reach this allocator. If only this machine reaches it, a port is
-    /// opened, also after the next start.
-    pub(crate) fn open_for_members(
-        &self,
-        wanted: Option<SocketAddr>,
-    ) -> Result<SocketAddr, PortError> {
-        let open =
-            self.listeners().iter().find(|(_, callers)| !callers.are_local()).map(address_of);
-        if let Some(address) = open.flatten() {
-            return Ok(address);
-        }
-        let own = || Some(SocketAddr::new(own_ip()?, self.address.port()));
-        let address = self.add(wanted.or_else(own).ok_or(PortError::NoAddress)?)?;
-        let file = self.state_dir.join(MEMBERS_PORT);
-        fs::write(&file, address.to_string())
-            .map_err(|source| PortError::File { path: file, source })?;
-        info!("members reach this allocator at {address}");
-        Ok(address)
-    }
-
-    fn add(&self, address: SocketAddr) -> Result<SocketAddr, PortError> {
-        let taken = |error| PortError::Taken(address, error);
-        let listener = listen(address).map_err(taken)?;
-        let callers = Callers::of(address);
-        let shared = copy(&listener, &callers).map_err(taken)?;
-        let address = listener.local_addr().map_err(taken)?;
-        if let Some(door) = &*self.door.lock().unwrap_or_else(PoisonError::into_inner) {
-            // A door that was just closed gets it from the table when it opens again.
-            let _ = door.try_send(shared);
-        }
-        self.listeners().push((listener, callers));
-        Ok(address)
-    }
 }
 
 fn copy(socket: &std::net::TcpListener, callers: &Callers) -> io::Result<Listener> {
@@ -203,23 +138,12 @@ fn copy(socket: &std::net::TcpListener, callers: &Callers) -> io::Result<Listene
     Ok(Listener { socket, callers: callers.clone() })
 }
 
-fn address_of((listener, _): &(std::net::TcpListener, Callers)) -> Option<SocketAddr> {
-    let address = listener.local_addr().ok()?;
-    if address.ip().is_unspecified() {
-        return Some(SocketAddr::new(own_ip()?, address.port()));
-    }
-    Some(address)
-}
-
-/// The address of this machine on the way to others.
-fn own_ip() -> Option<IpAddr> {
-    own_ip_towards(ELSEWHERE.into()).ok()
-}
-
-fn listen(address: SocketAddr) -> io::Result<std::net::TcpListener> {
+/// `shares_port`: it sets `SO_REUSEPORT`.
+fn listen(address: SocketAddr, shares_port: bool) -> io::Result<std::net::TcpListener> {
     let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
     // The port of an allocator that has just ended can be taken at once.
     socket.set_reuseaddr(true)?;
+    socket.set_reuseport(shares_port)?;
     socket.bind(address)?;
     socket.listen(BACKLOG)?.into_std()
 }

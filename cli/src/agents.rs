@@ -175,6 +175,7 @@ fn standing(agent: &AgentState) -> Item {
         (false, None) => (away(), Tone::Bad),
         (true, Some(word)) => (word.to_owned(), Tone::Attention),
         (true, None) if !agent.refusing_work.is_empty() => ("refuses work".into(), Tone::Bad),
+        (true, None) if agent.lends_only => ("lend-only".to_owned(), Tone::Good),
         (true, None) => ("active".to_owned(), Tone::Good),
     }
 }

@@ -5,17 +5,30 @@ use headroom_proto::v1;
 use headroom_trust::{Guest, Invitation, Secret};
 use serde::Serialize;
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use crate::client::{Client, Subject, Translate as _};
 use crate::failure::Failure;
+use crate::members::{
+    self,
+    rights::{self, Rights},
+};
 use crate::output::{Output, note};
+use crate::span;
 
-/// Print a line that makes another machine a member, or signs somebody in
+/// Print an invitation: a command that adds a machine, or signs a person in
 ///
-/// Paste it on that machine. It works once, for 15 minutes. If only this machine reaches the
-/// allocator, the first invitation opens a port for members.
+/// Paste it on that machine. By default it works once, for 15 minutes; `headroom revoke ID` cancels
+/// it. If only this machine reaches the allocator, the first invitation opens a port for members.
 #[derive(Debug, Args)]
-#[command(after_help = "Examples:\n  headroom invite\n  headroom invite --person alice --operator")]
+#[command(after_help = "\
+Examples:
+  headroom invite
+  headroom invite --count 20 --for 2h --lend-only
+  headroom invite --person alice --operator
+
+Without flags for rights, a known person keeps theirs. A new one may see all tasks, use all roles,
+and run tasks as the user of the same name.")]
 pub(crate) struct InviteArgs {
     /// Invite another allocator, which gets the cluster's key
     #[arg(long, conflicts_with = "person")]
@@ -23,70 +36,59 @@ pub(crate) struct InviteArgs {
     /// Invite somebody to use the command line from their own machine
     #[arg(long, value_name = "NAME")]
     person: Option<String>,
+    /// Admit up to N machines [default: 1]
+    #[arg(long, value_name = "N", conflicts_with_all = ["person", "allocator"])]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..))]
+    count: Option<u32>,
+    /// How long the invitation is valid, at most 30 days [default: 15m]
+    #[arg(long = "for", value_name = "TIME", value_parser = span::parse_positive)]
+    valid_for: Option<Duration>,
+    /// The machines promise nothing, and only lend what their own services leave idle
+    #[arg(long, conflicts_with_all = ["person", "allocator"])]
+    lend_only: bool,
     #[command(flatten)]
     rights: Rights,
-    /// Where members reach this allocator, if only this machine does so far [default: its own address]
+    /// Open the port for members at this address, or move it there [default: this machine's address]
     #[arg(long, value_name = "IP:PORT")]
     listen: Option<SocketAddr>,
 }
 
-/// What somebody may do.
-#[derive(Debug, Clone, Args)]
-pub(crate) struct Rights {
-    /// They may do everything
-    #[arg(long)]
-    operator: bool,
-    /// They may see tasks and frameworks of others
-    #[arg(long)]
-    viewer: bool,
-    /// They may run Docker containers, which equals root on the nodes
-    #[arg(long)]
-    docker: bool,
-    /// They may run work in this role and those below it; repeat it for more
-    #[arg(long = "role", value_name = "ROLE")]
-    roles: Vec<String>,
-    /// They may run tasks as this user; repeat it for more
-    #[arg(long = "user", value_name = "USER")]
-    users: Vec<String>,
-}
-
-impl Rights {
-    /// `None`: nothing is said.
-    pub(crate) fn grant(&self) -> Option<v1::Grant> {
-        let Self { operator, viewer, docker, roles, users } = self.clone();
-        let grant = v1::Grant { operator, viewer, docker, roles, users };
-        (grant != v1::Grant::default()).then_some(grant)
-    }
-}
-
 impl InviteArgs {
-    const fn guest(&self) -> Guest {
+    const fn guest(&self) -> (Guest, v1::Guest) {
         match (&self.person, self.allocator) {
-            (Some(_), _) => Guest::Person,
-            (None, true) => Guest::Allocator,
-            (None, false) => Guest::Node,
+            (Some(_), _) => (Guest::Person, v1::Guest::Person),
+            (None, true) => (Guest::Allocator, v1::Guest::Allocator),
+            (None, false) if self.lend_only => (Guest::LendOnlyNode, v1::Guest::Node),
+            (None, false) => (Guest::Node, v1::Guest::Node),
         }
     }
 
-    fn request(&self, secret: &Secret) -> v1::InviteRequest {
-        let grant = self.rights.grant();
+    fn request(&self, secret: &Secret, grant: Option<v1::Grant>) -> v1::InviteRequest {
         v1::InviteRequest {
-            guest: self.guest() as i32,
+            guest: self.guest().1.into(),
             fingerprint: secret.fingerprint().to_string(),
             name: self.person.clone().unwrap_or_default(),
-            grant: grant.or_else(|| self.person.as_deref().map(ordinary)),
+            grant,
             listen: self.listen.map(|listen| listen.to_string()).unwrap_or_default(),
+            count: self.count.unwrap_or_default(),
+            valid_for_s: self.valid_for.map_or(0, |time| time.as_secs().max(1)),
+            lend_only: self.lend_only,
         }
     }
-}
 
-/// What a user of the allocator's machine may do, too.
-fn ordinary(name: &str) -> v1::Grant {
-    v1::Grant {
-        viewer: true,
-        roles: vec!["*".to_owned()],
-        users: vec![name.to_owned()],
-        ..v1::Grant::default()
+    /// The rights of the invited person before the invitation, and the new ones, if it sets any.
+    async fn rights(
+        &self,
+        client: &Client,
+    ) -> Result<(Option<v1::Grant>, Option<v1::Grant>), Failure> {
+        let given = self.rights.grant();
+        let Some(name) = &self.person else {
+            let needless = || Failure::Usage("rights are for people: add --person NAME".into());
+            return given.map_or(Ok((None, None)), |_| Err(needless()));
+        };
+        let before = rights::current(&members::state(client, ACTION).await?, name);
+        let default = (given.is_none() && before.is_none()).then(|| rights::of_new_person(name));
+        Ok((before, given.or(default.transpose()?)))
     }
 }
 
@@ -113,6 +115,14 @@ struct Invited {
     #[serde(skip_serializing_if = "Option::is_none")]
     link: Option<String>,
     until_unix_s: u64,
+    /// For `headroom revoke`. Allocators of earlier releases name none.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    id: String,
+    count: u32,
+    lend_only: bool,
+    /// What the person may do.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    rights: Option<String>,
 }
 
 pub(crate) async fn invite(
@@ -120,45 +130,82 @@ pub(crate) async fn invite(
     client: &Client,
     output: Output,
 ) -> Result<(), Failure> {
-    let guest = args.guest();
-    let new = || Secret::new().map_err(|source| Failure::Io { action: ACTION, source });
-    let (secret, browser) = (new()?, new()?);
-    let ask = async |secret: &Secret| {
-        let answer = client.access().invite(args.request(secret)).await;
-        let answer = answer.map_err(|status| client.failure(ACTION, &status, Subject::Nothing));
-        answer.map(tonic::Response::into_inner)
-    };
-    let v1::InviteResponse { cluster, allocators, until_unix_s } = ask(&secret).await?;
-    let link = match guest {
-        Guest::Person => {
-            ask(&browser).await?;
-            let place = allocators.split(',').next().unwrap_or_default();
-            Some(format!("https://{place}/sign-in/{}", browser.reveal()))
-        }
-        _ => None,
-    };
+    let (guest, _) = args.guest();
+    let (before, grant) = args.rights(client).await?;
+    let (secret, answer) = create(args, grant.clone(), client).await?;
+    let v1::InviteResponse { cluster, allocators, until_unix_s, id } = answer;
+    let mut link = None;
+    if guest == Guest::Person {
+        let (browser, _) = create(args, None, client).await?;
+        let place = allocators.split(',').next().unwrap_or_default();
+        link = Some(format!("https://{place}/sign-in/{}", browser.reveal()));
+    }
     warn_if_local(&allocators);
     let cluster = cluster.parse().map_err(|error| Failure::Call {
         action: ACTION,
         message: format!("the allocator's answer: {error}"),
     })?;
     let invitation = Invitation { guest, allocators, cluster, secret }.reveal();
-    let (place, program) = match guest {
-        Guest::Node => ("On the new machine", "sudo headroom join"),
-        Guest::Allocator => {
-            ("On the machine of the new allocator", "sudo headroom-allocator --join")
-        }
-        Guest::Person => ("On their own machine", "headroom join"),
+    let now = grant.or_else(|| before.clone());
+    let invited = Invited {
+        command: format!("echo {} | {}", quoted(&invitation), command(guest)),
+        invitation,
+        link,
+        until_unix_s,
+        id,
+        count: args.count.unwrap_or(1),
+        lend_only: args.lend_only,
+        rights: now.as_ref().map(members::describe),
     };
-    let command = format!("echo {invitation} | {program}");
-    let invited = Invited { command, invitation, link, until_unix_s };
-    output.either(&invited, || describe(&invited, place))
+    let rights = args.person.as_ref().zip(now.as_ref());
+    let rights = rights.map(|(name, now)| rights::report(name, before.as_ref(), now));
+    output.either(&invited, || describe(args, &invited, rights))
 }
 
-fn describe(invited: &Invited, place: &str) -> String {
-    let text = format!("{place}, within 15 minutes:\n\n  {}\n", invited.command);
-    match &invited.link {
-        Some(link) => format!("{text}\nOr in a browser:\n\n  {link}\n"),
-        None => text,
+async fn create(
+    args: &InviteArgs,
+    grant: Option<v1::Grant>,
+    client: &Client,
+) -> Result<(Secret, v1::InviteResponse), Failure> {
+    let secret = Secret::new().map_err(|source| Failure::Io { action: ACTION, source })?;
+    let answer = client.access().invite(args.request(&secret, grant)).await;
+    let answer = answer.map_err(|status| client.failure(ACTION, &status, Subject::Nothing))?;
+    if answer.get_ref().id.is_empty() && (args.count.is_some() || args.valid_for.is_some()) {
+        let message = "the allocator's release knows neither --count nor --for; upgrade it".into();
+        return Err(Failure::Call { action: ACTION, message });
     }
+    Ok((secret, answer.into_inner()))
+}
+
+const fn command(guest: Guest) -> &'static str {
+    match guest {
+        Guest::Node | Guest::LendOnlyNode => "sudo headroom join",
+        Guest::Allocator => "sudo headroom allocator --join",
+        Guest::Person => "headroom join",
+    }
+}
+
+/// Shells take the brackets of an IPv6 address for a pattern.
+fn quoted(invitation: &str) -> String {
+    if invitation.contains('[') { format!("'{invitation}'") } else { invitation.to_owned() }
+}
+
+fn describe(args: &InviteArgs, invited: &Invited, rights: Option<String>) -> String {
+    let place = match (args.guest().0, invited.count) {
+        (Guest::Allocator, _) => "On the machine of the new allocator".to_owned(),
+        (Guest::Person, _) => "On their own machine".to_owned(),
+        (_, 1) => "On the new machine".to_owned(),
+        (_, count) => format!("On up to {count} new machines"),
+    };
+    let time = args.valid_for.map_or("15 minutes".to_owned(), span::print);
+    let command = format!("{place}, within {time}:\n\n  {}\n", invited.command);
+    let link = invited.link.as_ref().map(|link| format!("Or in a browser:\n\n  {link}\n"));
+    let lends = args.lend_only.then(|| "A machine that joins with it only lends.".to_owned());
+    let cancel = Some(&invited.id).filter(|id| !id.is_empty());
+    let cancel = cancel.map(|id| format!("`headroom revoke {id}` cancels the invitation."));
+    [Some(command), link, rights, lends, cancel]
+        .into_iter()
+        .flatten()
+        .collect::<Vec<_>>()
+        .join("\n")
 }

@@ -1,14 +1,16 @@
 //! `headroom join`: takes an invitation, and becomes what it says.
 
 use std::io::{self, IsTerminal as _, Read as _};
+use std::path::Path;
 
 use clap::Args;
 use headroom_agent::boxed;
-use headroom_agent::config::{Config, Flags};
+use headroom_agent::config::{Config, Flags, JoinSettings};
 use headroom_agent::daemon::DaemonError;
 use headroom_agent::membership::make_directory;
 use headroom_agent::node::hostname;
 use headroom_allocator::log;
+use headroom_daemon::ownership::keep_owner;
 use headroom_framework::{Allocators, Client};
 use headroom_proto::v1;
 use headroom_trust::{Guest, Invitation, Membership, Trust};
@@ -27,7 +29,7 @@ const ACTION: &str = "cannot join";
 ///
 /// Reads the line of `headroom invite` from standard input, so that its secret stands in no list of
 /// processes. A machine that joins then runs the agent, until Ctrl-C; tasks run on, and
-/// `headroom-agent` starts it again.
+/// `headroom agent` starts it again. The agent's flags are stored, and apply to every later start.
 #[derive(Debug, Args)]
 pub(crate) struct JoinArgs {
     /// Only become a member; something else starts the agent
@@ -43,15 +45,18 @@ struct Joined {
     allocators: String,
     #[serde(skip_serializing_if = "String::is_empty")]
     name: String,
+    /// The stored flags of a node, as `key = value`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    settings: Vec<String>,
 }
 
 pub(crate) async fn join(args: &JoinArgs, output: Output) -> Result<(), Failure> {
     let invitation = read()?;
     match invitation.guest {
-        Guest::Node => join_node(args, &invitation, output).await,
+        Guest::Node | Guest::LendOnlyNode => join_node(args, &invitation, output).await,
         Guest::Person => sign_in(&invitation, output).await,
         Guest::Allocator => {
-            Err(usage("this invitation is for an allocator: `headroom-allocator --join`"))
+            Err(usage("this invitation is for an allocator: `headroom allocator --join`"))
         }
     }
 }
@@ -73,31 +78,63 @@ async fn join_node(
     invitation: &Invitation,
     output: Output,
 ) -> Result<(), Failure> {
-    let config = Config::load(&args.agent).map_err(usage)?;
+    let lend_only = args.agent.lend_only || invitation.guest == Guest::LendOnlyNode;
+    let flags = Flags { lend_only, ..args.agent.clone() };
+    let config = Config::load(&flags).map_err(usage)?;
     let directory = make_directory(&config)
         .map_err(|source| Failure::Io { action: "cannot make the agent's directory", source })?;
     let (agent_id, instance) = headroom_agent::identity::known(&directory);
     let hostname = hostname(&config);
     let request = v1::JoinRequest { secret: String::new(), hostname, agent_id, instance };
-    let key = Membership::key(&directory).map_err(failed)?;
-    let joined = ask(invitation, key, request).await?;
+    let key = keep_owner(&directory, || Membership::key(&directory));
+    let joined = ask(invitation, key.map_err(failed)?.map_err(failed)?, request).await?;
     if joined.is_gone {
         return Err(usage(format_args!(
-            "an operator has removed this agent for good: stop it, remove {}, and paste a new invitation",
+            "an operator has removed this agent for good: stop it, remove {}, and paste the invitation again",
             config.state_dir.display()
         )));
     }
-    let membership = Membership::new(joined.allocators, invitation.cluster, String::new());
-    membership.save(&directory).map_err(failed)?;
-    let told = Joined { allocators: membership.allocators, name: String::new() };
-    output.either(&told, || {
-        let next = match args.no_start {
-            true => "start its agent with `headroom-agent`",
-            false => "its agent runs until Ctrl-C, and tasks run on",
-        };
-        format!("this machine is a member of the cluster at {}; {next}", told.allocators)
-    })?;
-    if args.no_start { Ok(()) } else { run(config).await }
+    // The text of an encrypted ensemble's URL lacks its certificates.
+    let given =
+        flags.allocator.as_ref().map(ToString::to_string).filter(|it| !it.starts_with("zks:"));
+    let membership =
+        Membership::new(given.unwrap_or(joined.allocators), invitation.cluster, String::new());
+    let (allocators, settings) = (membership.allocators.clone(), JoinSettings::of(&directory));
+    let before = settings.lines();
+    keep_owner(&directory, || store(&directory, &flags, membership)).map_err(failed)??;
+    let told = Joined { allocators, name: String::new(), settings: settings.lines() };
+    output.either(&told, || describe(args, &config, &told, settings.path()))?;
+    if args.no_start { Ok(()) } else { run(config, told.settings != before).await }
+}
+
+/// The flags come first: an agent that is a member must never start without them.
+fn store(directory: &Path, flags: &Flags, membership: Membership) -> Result<(), Failure> {
+    let settings = JoinSettings::of(directory);
+    let path = settings.path().display();
+    settings.add(flags).map_err(|error| failed(format_args!("{path}: {error}")))?;
+    membership.with_settings(!settings.lines().is_empty()).save(directory).map_err(failed)
+}
+
+fn describe(args: &JoinArgs, config: &Config, joined: &Joined, file: &Path) -> String {
+    let state_dir = match config.state_dir == Config::default().state_dir {
+        true => String::new(),
+        false => format!(" --state-dir {}", config.state_dir.display()),
+    };
+    let next = match args.no_start {
+        true => format!("start its agent with `headroom agent{state_dir}`"),
+        false => format!(
+            "its agent runs until Ctrl-C, tasks run on, and `headroom agent{state_dir}` starts it again"
+        ),
+    };
+    let text = format!("this machine is a member of the cluster at {}; {next}", joined.allocators);
+    match joined.settings.as_slice() {
+        [] => text,
+        settings => format!(
+            "{text}\nevery start of the agent uses {} (stored in {})",
+            settings.join(", "),
+            file.display()
+        ),
+    }
 }
 
 async fn sign_in(invitation: &Invitation, output: Output) -> Result<(), Failure> {
@@ -110,9 +147,10 @@ async fn sign_in(invitation: &Invitation, output: Output) -> Result<(), Failure>
     let (allocators, name) = (joined.allocators, joined.name);
     let membership = Membership::new(allocators.clone(), invitation.cluster, name.clone());
     membership.save(&directory).map_err(failed)?;
-    output.either(&Joined { allocators: allocators.clone(), name: name.clone() }, || {
-        format!("signed in to {allocators} as {name}; `headroom status` shows the cluster")
-    })
+    output.either(
+        &Joined { allocators: allocators.clone(), name: name.clone(), settings: Vec::new() },
+        || format!("signed in to {allocators} as {name}; `headroom status` shows the cluster"),
+    )
 }
 
 /// Shows the invitation's secret only to who proves the cluster's key.
@@ -129,13 +167,16 @@ async fn ask(
     Ok(joined.map_err(|status| client.error(ACTION, &status))?.into_inner())
 }
 
-async fn run(config: Config) -> Result<(), Failure> {
+async fn run(config: Config, has_new_settings: bool) -> Result<(), Failure> {
     log::init(&config.log).map_err(usage)?;
     let (mut signals, _impatience) = Signals::listen()?;
     let stop = Box::pin(async move { _ = signals.next().await });
     match boxed::run(config, stop).await {
         Err(DaemonError::Locked(_)) => {
             note("its agent runs already, and follows the new membership by itself");
+            if has_new_settings {
+                note("restart it to apply the new settings; its tasks run on");
+            }
             Ok(())
         }
         ended => ended.map_err(failed),

@@ -1,24 +1,25 @@
 //! `headroom members`, `token`, `grant`, `revoke`, `ca` and `key`: who is let in, and what they may do.
 
+mod key;
+pub(crate) mod rights;
 mod rows;
 
-use std::fs;
-use std::io;
-use std::path::{Path, PathBuf};
+pub(crate) use key::{KeyArgs, key};
+pub(crate) use rows::{Row, describe, rows};
 
 use clap::{Args, Subcommand};
 use headroom_proto::v1::{
-    CreateTokenRequest, GetAccessRequest, GetAuthorityRequest, RevokeRequest, SetGrantRequest,
+    AccessState, CreateTokenRequest, GetAccessRequest, GetAuthorityRequest, Member, RevokeRequest,
+    RevokeResponse, SetGrantRequest,
 };
 use headroom_trust::{Key, Secret};
-use rows::{Row, describe, rows};
+use rights::Rights;
 use serde::Serialize;
 
 use crate::client::{Client, Subject, Translate as _};
 use crate::failure::Failure;
-use crate::invite::Rights;
-use crate::output::{Output, Tone, cell};
-use crate::{span, up};
+use crate::output::{Output, Tone, cell, note};
+use crate::span;
 
 /// Make, list and revoke the credentials of frameworks
 #[derive(Debug, Args)]
@@ -58,44 +59,13 @@ pub(crate) struct GrantArgs {
     rights: Rights,
 }
 
-/// Take all keys, tokens and rights of somebody back, and close their connections
+/// Take back all keys, tokens and rights of a name, or one key, token or invitation by its id
+///
+/// Their connections are closed. `headroom members` lists names and ids.
 #[derive(Debug, Args)]
 pub(crate) struct RevokeArgs {
-    /// A person, a framework's token, or a node
+    /// A person, a framework's token, a node, or an id
     name: String,
-}
-
-/// Keep the cluster's key apart, or restore it
-///
-/// Without this key, a new allocator can't lead the cluster's members. It is in no backup of the
-/// registry.
-#[derive(Debug, Args)]
-pub(crate) struct KeyArgs {
-    #[command(subcommand)]
-    command: KeyCommand,
-}
-
-#[derive(Debug, Subcommand)]
-enum KeyCommand {
-    /// Copy the key of this machine's allocator to a file that only you can read
-    Save {
-        file: PathBuf,
-        #[command(flatten)]
-        place: Place,
-    },
-    /// Give this machine's allocator the key of a file; it counts from its next start
-    Restore {
-        file: PathBuf,
-        #[command(flatten)]
-        place: Place,
-    },
-}
-
-#[derive(Debug, Args)]
-struct Place {
-    /// The allocator's state directory [default: /var/lib/headroom/allocator]
-    #[arg(long, value_name = "DIR")]
-    state_dir: Option<PathBuf>,
 }
 
 /// As Mesos' `--credential` file has it.
@@ -116,26 +86,40 @@ pub(crate) async fn token(
     output: Output,
 ) -> Result<(), Failure> {
     match &args.command {
-        TokenCommand::Create { name, rights } => {
-            let secret = Secret::new()
-                .map_err(|source| Failure::Io { action: "cannot make a secret", source })?;
-            let key = Key::of_secret(&secret.reveal())
-                .map_err(|error| Failure::Usage(error.to_string()))?;
-            let request = CreateTokenRequest {
-                name: name.clone(),
-                fingerprint: secret.fingerprint().to_string(),
-                key_fingerprint: key.fingerprint().to_string(),
-                grant: rights.grant(),
-            };
-            let made = client.access().create_token(request).await;
-            made.map_err(|status| {
-                client.failure("cannot make a token", &status, Subject::Nothing)
-            })?;
-            output.json(&Credential { principal: name, secret: secret.reveal() })
-        }
+        TokenCommand::Create { name, rights } => create_token(name, rights, client, output).await,
         TokenCommand::List => list(client, output, Some("token")).await,
         TokenCommand::Revoke { name } => revoke(name, client, output).await,
     }
+}
+
+async fn create_token(
+    name: &str,
+    rights: &Rights,
+    client: &Client,
+    output: Output,
+) -> Result<(), Failure> {
+    const ACTION: &str = "cannot make a token";
+    let secret = Secret::new().map_err(|source| Failure::Io { action: ACTION, source })?;
+    let key =
+        Key::of_secret(&secret.reveal()).map_err(|error| Failure::Usage(error.to_string()))?;
+    let before = rights::current(&state(client, ACTION).await?, name);
+    let request = CreateTokenRequest {
+        name: name.to_owned(),
+        fingerprint: secret.fingerprint().to_string(),
+        key_fingerprint: key.fingerprint().to_string(),
+        grant: rights.grant(),
+    };
+    let made = client.access().create_token(request).await;
+    made.map_err(|status| client.failure(ACTION, &status, Subject::Nothing))?;
+    let now = rights.grant().or_else(|| before.clone()).unwrap_or_default();
+    note(rights::report(name, before.as_ref(), &now));
+    output.json(&Credential { principal: name, secret: secret.reveal() })
+}
+
+/// Who is let in, and with which rights.
+pub(crate) async fn state(client: &Client, action: &'static str) -> Result<AccessState, Failure> {
+    let state = client.access().get_access(GetAccessRequest {}).await;
+    Ok(state.map_err(|status| client.failure(action, &status, Subject::Nothing))?.into_inner())
 }
 
 pub(crate) async fn members(client: &Client, output: Output) -> Result<(), Failure> {
@@ -143,10 +127,7 @@ pub(crate) async fn members(client: &Client, output: Output) -> Result<(), Failu
 }
 
 async fn list(client: &Client, output: Output, kind: Option<&str>) -> Result<(), Failure> {
-    let state = client.access().get_access(GetAccessRequest {}).await;
-    let state =
-        state.map_err(|status| client.failure("cannot list members", &status, Subject::Nothing))?;
-    let mut rows = rows(state.into_inner());
+    let mut rows = rows(state(client, "cannot list members").await?);
     rows.retain(|row| kind.is_none_or(|kind| row.kind == kind));
     if output.json {
         return output.json(&Listing { members: rows });
@@ -155,14 +136,15 @@ async fn list(client: &Client, output: Output, kind: Option<&str>) -> Result<(),
         return output
             .line("nobody yet; `headroom invite` and `headroom token create` let somebody in");
     }
-    let mut table = output.table(&["NAME", "KIND", "MAY", "BY", "AGE"]);
+    let mut table = output.table(&["NAME", "KIND", "MAY", "BY", "AGE", "ID"]);
     for row in &rows {
         table.add_row([
             cell(&row.name, Tone::Strong),
             cell(&row.kind, Tone::Plain),
-            cell(&row.rights, Tone::Plain),
+            cell(row.may(), Tone::Plain),
             cell(&row.by, Tone::Plain),
             cell(row.since_unix_s.map(span::since).unwrap_or_default(), Tone::Faint),
+            cell(&row.id, Tone::Faint),
         ]);
     }
     output.line(table)
@@ -185,9 +167,37 @@ pub(crate) async fn grant(
 pub(crate) async fn revoke(name: &str, client: &Client, output: Output) -> Result<(), Failure> {
     let revoked = client.access().revoke(RevokeRequest { name: name.to_owned() }).await;
     let revoked = revoked.map_err(|status| client.error("cannot revoke that", &status))?;
-    let credentials = revoked.into_inner().credentials;
-    let told = serde_json::json!({ "name": name, "revoked": credentials });
-    output.either(&told, || format!("{name} is out: {credentials} keys and tokens count no more"))
+    let revoked = revoked.into_inner();
+    let ids: Vec<_> = revoked.revoked.iter().map(|member| &member.id).collect();
+    let told = serde_json::json!({ "name": name, "revoked": revoked.credentials, "ids": ids });
+    output.either(&told, || describe_revoked(name, &revoked))
+}
+
+fn describe_revoked(name: &str, answer: &RevokeResponse) -> String {
+    let one = |member: &Member| {
+        let Member { name, id, .. } = member;
+        match member.kind.as_str() {
+            "invitation" => format!("invitation {id} for {name} is cancelled"),
+            "node" => format!("node {name} is out: its key {id} counts no more"),
+            kind => format!("{id} of {kind} {name} counts no more"),
+        }
+    };
+    let mut lines: Vec<_> = answer.revoked.iter().map(one).collect();
+    // Allocators of earlier releases only count.
+    if !answer.principal.is_empty() || lines.is_empty() {
+        lines =
+            vec![format!("{name} is out: {} keys and tokens count no more", answer.credentials)];
+    } else if let Some(Member { name, .. }) =
+        answer.revoked.iter().find(|member| member.kind != "node" && !member.name.contains(' '))
+    {
+        lines.push(format!(
+            "{name} keeps their rights; `headroom revoke {name}` takes everything back"
+        ));
+    }
+    lines.extend(answer.kept.iter().map(|Member { id, .. }| {
+        format!("the node {name} stays a member; `headroom revoke {id}` removes it")
+    }));
+    lines.join("\n")
 }
 
 impl RevokeArgs {
@@ -203,38 +213,4 @@ pub(crate) async fn authority(client: &Client, output: Output) -> Result<(), Fai
         authority.map_err(|status| client.failure("cannot get it", &status, Subject::Nothing))?;
     let pem = authority.into_inner().pem;
     output.either(&serde_json::json!({ "pem": pem }), || pem.trim_end().to_owned())
-}
-
-pub(crate) fn key(args: &KeyArgs, output: Output) -> Result<(), Failure> {
-    let (KeyCommand::Save { place, .. } | KeyCommand::Restore { place, .. }) = &args.command;
-    let directory = place.state_dir.clone();
-    let own =
-        directory.unwrap_or_else(|| up::default_state_dir().join("allocator")).join("cluster.key");
-    let (from, to) = match &args.command {
-        KeyCommand::Save { file, .. } => (&own, file),
-        KeyCommand::Restore { file, .. } => (file, &own),
-    };
-    let key = load(from)?;
-    if matches!(args.command, KeyCommand::Save { .. }) && fs::exists(to).unwrap_or(true) {
-        return Err(Failure::Usage(format!("{} exists; name a new file", to.display())));
-    }
-    key.save(to).map_err(failed)?;
-    let told = serde_json::json!({ "file": to, "cluster": key.fingerprint().to_string() });
-    output
-        .either(&told, || format!("{} has the key of cluster {}", to.display(), key.fingerprint()))
-}
-
-fn load(file: &Path) -> Result<Key, Failure> {
-    let missing = || {
-        let source = io::Error::from(io::ErrorKind::NotFound);
-        failed(format_args!(
-            "{}: {source}; the allocator makes its key at its first start",
-            file.display()
-        ))
-    };
-    Key::load(file).map_err(failed)?.ok_or_else(missing)
-}
-
-fn failed(fault: impl std::fmt::Display) -> Failure {
-    Failure::Usage(fault.to_string())
 }

@@ -1,14 +1,20 @@
 //! `headroom registry`: saves, checks and copies the allocators' registry.
 
 use clap::{Args, Subcommand};
+use headroom_allocator::registry::access::{ANY_ADDRESS, AccessReport};
 use headroom_allocator::registry::transfer::{self, Place, Summary, TransferError};
 use headroom_framework::Allocators;
-use headroom_proto::v1::CopyRegistryRequest;
+use headroom_proto::v1::{AccessState, CopyRegistryRequest, Granted};
+use serde::Serialize;
 use serde_json::json;
 
 use crate::client::{Client, Subject, Translate as _};
 use crate::failure::Failure;
+use crate::members::{Row, rows};
 use crate::output::Output;
+
+/// Maximum number of nodes that a restore names; `--json` has all.
+const MAX_NAMED_NODES: usize = 20;
 
 /// Back up, restore, check or move the allocators' registry
 #[derive(Debug, Args)]
@@ -69,14 +75,99 @@ pub(crate) async fn registry(
             (to, "has it now", transfer::copy(from, to, *replace).await)
         }
     };
-    let Summary { epoch, records } = summary.map_err(|error| Failure::Call {
+    let Summary { epoch, records, access } = summary.map_err(|error| Failure::Call {
         action: "cannot use the registry",
         message: error.to_string(),
     })?;
-    let record = json!({ "place": place.to_string(), "epoch": epoch, "records": records });
+    let mut record = json!({ "place": place.to_string(), "epoch": epoch, "records": records });
     let counts: Vec<_> = records.iter().map(|(kind, count)| format!("{count} {kind}")).collect();
     let counts = if counts.is_empty() { "none".to_owned() } else { counts.join(", ") };
-    output.either(&record, || format!("{place} {done}: epoch {epoch}; records: {counts}"))
+    let restored = access.map(Restored::from);
+    if let Some(restored) = &restored {
+        record["access"] = json!(restored);
+    }
+    let access = restored.map(|restored| restored.describe()).unwrap_or_default();
+    output.either(&record, || format!("{place} {done}: epoch {epoch}; records: {counts}{access}"))
+}
+
+/// Who gets in after a restore.
+#[derive(Serialize)]
+struct Restored {
+    closed: bool,
+    stays_closed: bool,
+    returning: Vec<Row>,
+    lost: Vec<Row>,
+    members_port: Option<String>,
+}
+
+impl From<AccessReport> for Restored {
+    fn from(report: AccessReport) -> Self {
+        let is_new = |name: &String| {
+            report.regranted.contains(name) || report.returning.iter().any(|it| it.name == *name)
+        };
+        let grants = report.grants.iter().filter(|(name, _)| is_new(name));
+        let grants =
+            grants.map(|(name, grant)| Granted { name: name.clone(), grant: Some(grant.clone()) });
+        let grants = grants.collect();
+        let list =
+            |members, grants| rows(AccessState { members, grants, ..AccessState::default() });
+        let mut lost = list(report.lost, Vec::new());
+        lost.iter_mut().for_each(|row| row.rights.clear());
+        Self {
+            closed: report.is_closed,
+            stays_closed: report.stays_closed,
+            returning: list(report.returning, grants),
+            lost,
+            members_port: report.members_port,
+        }
+    }
+}
+
+impl Restored {
+    /// Lines that each begin with a line break.
+    fn describe(&self) -> String {
+        let mut text = String::from(match (self.closed, self.stays_closed) {
+            (true, true) => {
+                "\nThe backup is of an open cluster. This one stays closed, and keeps its nodes' keys; \
+                             `headroom secure --off` opens it."
+            }
+            (true, false) => "",
+            (false, _) => {
+                "\nThis cluster is not closed: if the allocator listens on an address that other machines \
+                           reach, everybody there is an operator until `headroom secure`."
+            }
+        });
+        match self.members_port.as_deref() {
+            Some(ANY_ADDRESS) => {
+                text += "\nThe allocator will listen for members at this machine's address."
+            }
+            Some(address) => {
+                text += &format!("\nThe allocator will listen for members at {address}.")
+            }
+            None => {}
+        }
+        text += &section(
+            "These have access or rights again; `headroom revoke` those that were revoked after the backup:",
+            &self.returning,
+        );
+        text + &section(
+            "These are not in the backup, and need a new invitation or token:",
+            &self.lost,
+        )
+    }
+}
+
+fn section(heading: &str, rows: &[Row]) -> String {
+    if rows.is_empty() {
+        return String::new();
+    }
+    let (nodes, others): (Vec<_>, Vec<_>) = rows.iter().partition(|row| row.kind == "node");
+    let named = others.iter().chain(nodes.iter().take(MAX_NAMED_NODES));
+    let mut text: String = named.map(|row| format!("\n  {row}")).collect();
+    if nodes.len() > MAX_NAMED_NODES {
+        text += &format!("\n  and {} more nodes", nodes.len() - MAX_NAMED_NODES);
+    }
+    format!("\n{heading}{text}")
 }
 
 async fn save(

@@ -5,17 +5,21 @@ use std::path::PathBuf;
 
 use clap::Args;
 use headroom_allocator::registry::replace_lost_key;
-use headroom_proto::v1::{Closing, GetAccessRequest, SecureRequest, SecureResponse, Stranger};
+use headroom_proto::v1::{Closing, SecureRequest, SecureResponse, Stranger};
 use serde::Serialize;
 
 use crate::client::{Client, Subject, Translate as _};
 use crate::failure::Failure;
+use crate::members::{self, Row};
 use crate::output::Output;
 use crate::up;
 
+const OPEN: &str = "everybody who reaches the allocator gets in, and is root on all nodes";
+
 /// Close the cluster: callers from other machines must prove who they are
 ///
-/// Shows who is connected and who else has called, and asks once. Connected nodes become members
+/// Shows who is connected, who else has called, and all keys, tokens and rights, and asks once.
+/// Connected nodes become members
 /// over their standing connections, and all tasks run on.
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -77,6 +81,8 @@ struct Secured<'a> {
     members: Vec<String>,
     left_out: Vec<String>,
     strangers: Vec<Called>,
+    /// They stay valid, whoever has made them while the cluster was open.
+    credentials: Vec<Row>,
 }
 
 /// Somebody from another machine without a proof.
@@ -105,31 +111,31 @@ pub(crate) async fn secure(
         (_, true) => (Closing::Warn, "warn"),
         _ => (Closing::Closed, "closed"),
     };
-    let strangers = client.access().get_access(GetAccessRequest {}).await;
-    let strangers = strangers
-        .map_err(|status| client.failure("cannot list callers", &status, Subject::Nothing))?;
-    let strangers = strangers.into_inner().strangers;
+    let state = members::state(client, "cannot list callers").await?;
     let preview = ask(client, closing, true).await?;
     let show = |answer: SecureResponse| Secured {
         closing: word,
         members: answer.members,
         left_out: answer.left_out,
-        strangers: strangers.iter().cloned().map(Called::from).collect(),
+        strangers: state.strangers.iter().cloned().map(Called::from).collect(),
+        credentials: members::rows(state.clone()),
     };
-    if closing == Closing::Closed && !args.yes {
-        confirm(&describe(&show(preview)), "Close the cluster?")?;
+    match (closing, state.closing()) {
+        _ if args.yes => {}
+        (Closing::Closed, _) => confirm(&describe(&show(preview)), "Close the cluster?")?,
+        (Closing::Warn, Closing::Closed) => {
+            confirm(&format!("The cluster is closed, and --warn opens it: {OPEN}."), "Open it?")?;
+        }
+        _ => {}
     }
     let done = show(ask(client, closing, false).await?);
     output.either(&done, || match closing {
-        Closing::Open => "everybody who reaches the allocator gets in".to_owned(),
+        Closing::Open => OPEN.to_owned(),
         Closing::Warn => format!(
             "{}\nNobody is refused yet. Repeat this to see who else calls; `headroom secure` closes the cluster.",
             describe(&done)
         ),
-        _ => format!(
-            "the cluster is closed, and tasks run on; members: {}",
-            list(&done.members)
-        ),
+        _ => format!("the cluster is closed, and tasks run on; members: {}\n{}", list(&done.members), details(&done)).trim_end().to_owned(),
     })
 }
 
@@ -143,7 +149,15 @@ async fn ask(client: &Client, closing: Closing, preview: bool) -> Result<SecureR
 }
 
 fn describe(secured: &Secured<'_>) -> String {
-    let mut text = format!("Members: {}\n", list(&secured.members));
+    format!("Members: {}\n{}", list(&secured.members), details(secured)).trim_end().to_owned()
+}
+
+fn details(secured: &Secured<'_>) -> String {
+    let mut text = String::new();
+    if !secured.credentials.is_empty() {
+        text += "These stay valid. On an open cluster anybody can create them; `headroom revoke` those that you don't know:\n";
+        text.extend(secured.credentials.iter().map(|row| format!("  {row}\n")));
+    }
     if !secured.left_out.is_empty() {
         text += "Refused until you do something:\n";
         text.extend(secured.left_out.iter().map(|line| format!("  {line}\n")));
@@ -155,7 +169,7 @@ fn describe(secured: &Secured<'_>) -> String {
             format!("  {address}  {what}: `{mended_by}`\n")
         }));
     }
-    text.trim_end().to_owned()
+    text
 }
 
 fn list(names: &[String]) -> String {

@@ -128,6 +128,11 @@ impl Incoming {
                 Poll::Ready(Err(error)) if is_of_the_client(&error) => {
                     debug!("a connection broke: {error}");
                 }
+                // accept(2): the socket no longer listens. Its daemon has shut it down.
+                Poll::Ready(Err(error)) if error.kind() == io::ErrorKind::InvalidInput => {
+                    self.listeners.remove(at);
+                    return Accepted::Some;
+                }
                 Poll::Ready(Err(error)) => {
                     self.table.refused(&error);
                     return Accepted::NoRoom;

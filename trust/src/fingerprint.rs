@@ -8,6 +8,8 @@ use thiserror::Error;
 
 /// The length in bytes.
 pub(crate) const BYTES: usize = 32;
+/// Bytes in a short name.
+const ID_BYTES: usize = 6;
 
 /// The SHA-256 of a public key or of a secret.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -25,6 +27,12 @@ impl Fingerprint {
         let mut print = [0; BYTES];
         print.copy_from_slice(digest(&SHA256, bytes).as_ref());
         Self(print)
+    }
+
+    /// A short name for people. It is hexadecimal, so it never looks like a flag.
+    #[must_use]
+    pub fn id(&self) -> String {
+        self.0[..ID_BYTES].iter().map(|byte| format!("{byte:02x}")).collect()
     }
 }
 

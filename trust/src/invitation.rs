@@ -1,5 +1,4 @@
-//! The line that makes a member: where the allocators are, whose key they prove, and a secret that
-//! works once.
+//! The line that makes a member: where the allocators are, whose key they prove, and a secret.
 
 use crate::{Fingerprint, Secret, fingerprint, secret};
 use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD};
@@ -21,6 +20,9 @@ pub enum Guest {
     Allocator = 2,
     /// Somebody, to use the command line.
     Person = 3,
+    /// A machine that only lends. It is a kind of its own, so that an earlier release refuses the invitation
+    /// instead of promising the whole machine.
+    LendOnlyNode = 4,
 }
 
 /// An invitation. Its `Debug` form has no secret.
@@ -32,7 +34,7 @@ pub struct Invitation {
     pub allocators: String,
     /// The cluster's key.
     pub cluster: Fingerprint,
-    /// What lets one guest in.
+    /// What lets a guest in.
     pub secret: Secret,
 }
 
@@ -92,7 +94,7 @@ impl FromStr for Invitation {
         let (kind, rest) = bytes.split_first().ok_or(BadInvitation::Damaged)?;
         let (cluster, rest) = rest.split_first_chunk().ok_or(BadInvitation::Damaged)?;
         let (secret, check) = rest.split_first_chunk().ok_or(BadInvitation::Damaged)?;
-        let guests = [Guest::Node, Guest::Allocator, Guest::Person];
+        let guests = [Guest::Node, Guest::Allocator, Guest::Person, Guest::LendOnlyNode];
         let guest = guests.into_iter().find(|guest| *guest as u8 == *kind);
         let invitation = Self {
             guest: guest.ok_or(BadInvitation::Damaged)?,
@@ -108,7 +110,7 @@ impl FromStr for Invitation {
 impl fmt::Display for Guest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Node => "a node",
+            Self::Node | Self::LendOnlyNode => "a node",
             Self::Allocator => "an allocator",
             Self::Person => "a person",
         })

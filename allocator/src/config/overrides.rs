@@ -1,6 +1,6 @@
 //! Flags and variables, which override the configuration file.
 
-use super::{Config, find_address};
+use super::{Advertise, Config, find_address};
 use crate::log::LogFormat;
 use clap::Args;
 use headroom_core::lending::LendingMode;
@@ -25,9 +25,9 @@ pub struct Overrides {
     // A text: clap would repeat an invalid value, and its password.
     #[arg(long, env = "HEADROOM_REGISTRY", hide_env_values = true, value_name = "URL")]
     pub registry: Option<String>,
-    /// Address under which others reach this one of several allocators [default: as --listen]
-    #[arg(long, env = "HEADROOM_ADVERTISE", value_name = "ADDRESS", value_parser = find_address)]
-    pub advertise: Option<SocketAddr>,
+    /// Address at which other machines reach this allocator, as HOST:PORT [default: as --listen]
+    #[arg(long, env = "HEADROOM_ADVERTISE", value_name = "ADDRESS")]
+    pub advertise: Option<Advertise>,
     /// Mesos' file with the principals and secrets of frameworks [default: none]
     #[arg(long, env = "HEADROOM_CREDENTIALS", value_name = "FILE")]
     pub credentials: Option<PathBuf>,
@@ -81,7 +81,7 @@ impl Config {
         set(&mut self.listen, overrides.listen.as_ref());
         self.open |= overrides.open;
         set(&mut self.state_dir, overrides.state_dir.as_ref());
-        self.advertise = overrides.advertise.or(self.advertise);
+        self.advertise = overrides.advertise.clone().or(self.advertise);
         self.credentials = file(overrides.credentials.as_ref().or(self.credentials.as_ref()));
         self.acls = file(overrides.acls.as_ref().or(self.acls.as_ref()));
         set(&mut self.step, overrides.step.as_ref());

@@ -8,6 +8,7 @@ use serde::{
 use std::{
     fmt,
     net::{SocketAddr, ToSocketAddrs as _},
+    str::FromStr,
     time::Duration,
 };
 
@@ -37,10 +38,27 @@ pub(super) fn address<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Sock
     find_address(&String::deserialize(deserializer)?).map_err(D::Error::custom)
 }
 
-pub(super) fn some_address<'de, D: Deserializer<'de>>(
-    deserializer: D,
-) -> Result<Option<SocketAddr>, D::Error> {
-    address(deserializer).map(Some)
+/// The address at which others reach an allocator, which need not be one of its own machine.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Advertise {
+    /// `HOST:PORT`, as it was written. A name may mean another address on other machines, or later.
+    pub text: String,
+    /// What that means on this machine.
+    pub address: SocketAddr,
+}
+
+impl FromStr for Advertise {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        Ok(Self { text: text.to_owned(), address: find_address(text)? })
+    }
+}
+
+impl<'de> Deserialize<'de> for Advertise {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        String::deserialize(deserializer)?.parse().map_err(D::Error::custom)
+    }
 }
 
 /// A word, or `true` or `false`.

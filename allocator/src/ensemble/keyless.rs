@@ -73,7 +73,7 @@ pub(crate) async fn standbys_without(socket: &Socket, peers: &Peers) -> Vec<Stri
 pub(crate) fn named(allocator: SocketAddr, problem: &str) -> String {
     format!(
         "allocator {allocator}: it {problem}, without which it can't lead; stop it, and start it with a line of \
-         `headroom invite --allocator`: `headroom-allocator --join`"
+         `headroom invite --allocator`: `headroom allocator --join`"
     )
 }
 

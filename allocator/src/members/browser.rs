@@ -42,7 +42,7 @@ async fn sign_in(
     }
     let invitation = Fingerprint::of(secret.as_bytes()).to_string();
     let invited = driver.access().find(&invitation, 0).map(|invited| invited.holder.clone());
-    let Some(Holder::Guest { guest: Guest::Person(name) }) = invited else {
+    let Some(Holder::Guest { guest: Guest::Person(name), .. }) = invited else {
         let gone =
             "this link was used, or has ended; `headroom invite --person NAME` makes a new one";
         return *refuse(StatusCode::GONE, gone);

@@ -2,14 +2,15 @@
 
 use super::{AccessService, now_s};
 use headroom_core::{
-    access::{AccessChange, Guest, Holder, Joining},
+    access::{AccessChange, Credential, Guest, Holder, Joining},
     ids::AgentId,
     standing::Standing,
 };
-use headroom_daemon::{connections::Peer, log::AUDIT};
+use headroom_daemon::{callers::canonical, connections::Peer, log::AUDIT};
 use headroom_discovery::EnsembleUrl;
 use headroom_proto::v1;
 use headroom_trust::Fingerprint;
+use std::net::SocketAddr;
 use tonic::{Request, Status};
 use tracing::info;
 
@@ -18,60 +19,56 @@ impl AccessService {
         &self,
         request: Request<v1::JoinRequest>,
     ) -> Result<v1::JoinResponse, Status> {
-        let key = request.extensions().get::<Peer>().and_then(|peer| peer.caller().key());
+        let peer = request.extensions().get::<Peer>();
+        let proven = peer.and_then(|peer| Some((peer.caller().key()?.to_owned(), peer.server())));
         let unproven = "only who proves a key can become a member: use `headroom join`";
-        let key = key.ok_or_else(|| Status::permission_denied(unproven))?.to_owned();
+        let (key, reached) = proven.ok_or_else(|| Status::permission_denied(unproven))?;
         let v1::JoinRequest { secret, hostname, agent_id, instance } = request.into_inner();
         let invitation = Fingerprint::of(secret.as_bytes()).to_string();
         let agent: Option<AgentId> = agent_id.parse().ok();
         let access = self.driver.access();
-        let guest = access.find(&invitation, 0).map(|credential| credential.holder.clone());
+        let invited = access.find(&invitation, 0);
         // The answer to its first attempt may have been lost.
-        let known = access.find(&key, 0).filter(|_| guest.is_none());
-        let is_member = known.is_some();
-        let guest = guest.or_else(|| match &known?.holder {
-            Holder::Person { name } => Some(Holder::Guest { guest: Guest::Person(name.clone()) }),
+        let known = access.find(&key, 0).filter(|_| invited.is_none());
+        let guest = match (invited.map(|it| &it.holder), known.map(|it| &it.holder)) {
+            (Some(Holder::Guest { guest, .. }), _) => Some(guest.clone()),
+            (_, Some(Holder::Person { name })) => Some(Guest::Person(name.clone())),
             _ => None,
-        });
-        let joining = Joining {
-            invitation,
-            key: key.clone(),
-            hostname: hostname.clone(),
-            agent: agent.map(|agent| (agent, instance)),
-            until_s: None,
-            now_s: now_s(),
         };
-        if !is_member {
+        if (invited.is_some() || known.is_some()) && self.is_gone(agent).await? {
+            // The invitation stays, for the new state directory that this machine needs.
+            return Ok(v1::JoinResponse { is_gone: true, ..self.welcome(None, reached) });
+        }
+        if known.is_none_or(Credential::is_of_gone_agent) {
+            let (agent, now_s) = (agent.map(|agent| (agent, instance)), now_s());
+            let (key, hostname) = (key.clone(), hostname.clone());
+            let joining = Joining { invitation, key, hostname, agent, until_s: None, now_s };
             self.change(AccessChange::Join(Box::new(joining))).await?;
         }
-        let joined = self.welcome(guest, agent).await?;
         info!(target: AUDIT, hostname, key, "a guest has joined");
-        Ok(joined)
+        Ok(self.welcome(guest, reached))
     }
 
-    /// What a new member needs. `agent`: the one that a node has been.
-    async fn welcome(
-        &self,
-        guest: Option<Holder>,
-        agent: Option<AgentId>,
-    ) -> Result<v1::JoinResponse, Status> {
-        let mut joined =
-            v1::JoinResponse { allocators: self.allocators("")?, ..v1::JoinResponse::default() };
+    /// What a new member needs. `reached`: the address to which it has connected.
+    fn welcome(&self, guest: Option<Guest>, reached: SocketAddr) -> v1::JoinResponse {
+        let allocators = self.published().unwrap_or_else(|| canonical(reached).to_string());
+        let mut joined = v1::JoinResponse { allocators, ..v1::JoinResponse::default() };
         match guest {
-            Some(Holder::Guest { guest: Guest::Allocator }) => {
+            Some(Guest::Allocator) => {
                 joined.cluster_key = self.socket.tls.authority().cluster().pem();
                 joined.registry =
                     self.registry.as_ref().map(EnsembleUrl::reveal).unwrap_or_default();
             }
-            Some(Holder::Guest { guest: Guest::Person(name) }) => joined.name = name,
-            _ => {
-                let gone = self.driver.query(move |machine, _| {
-                    let absent = &machine.state().absent;
-                    agent.is_some_and(|agent| absent.get(&agent) == Some(&Standing::Gone))
-                });
-                joined.is_gone = gone.await?;
-            }
+            Some(Guest::Person(name)) => joined.name = name,
+            Some(Guest::Node) | None => {}
         }
-        Ok(joined)
+        joined
+    }
+
+    async fn is_gone(&self, agent: Option<AgentId>) -> Result<bool, Status> {
+        let gone = self.driver.query(move |machine, _| {
+            agent.is_some_and(|agent| machine.state().absent.get(&agent) == Some(&Standing::Gone))
+        });
+        Ok(gone.await?)
     }
 }

@@ -13,10 +13,10 @@
 //! | the allocator, while it opens the cluster again | an agent that has not heard of it goes on with its key |
 //! | a standby lacks the cluster's key | it is named before; it leaves the election once the cluster is closed |
 
-use super::{AccessService, now_s};
+use super::AccessService;
 use crate::{agents::Directory, ensemble::keyless, rights::Rights};
 use headroom_core::{
-    access::{Access, AccessChange, Closing, Credential, Holder},
+    access::{Access, AccessChange, Closing, Holder},
     ids::AgentId,
 };
 use headroom_proto::v1;
@@ -94,10 +94,9 @@ impl AccessService {
         rights: &Rights,
         members: &[(String, AgentId, String)],
     ) -> Result<(), Status> {
-        let (by, since_s) = (rights.who.to_string(), now_s());
         let credentials = members.iter().map(|(hostname, _, key)| {
             let holder = Holder::Node { hostname: hostname.clone(), agent: None };
-            (key.clone(), Credential { holder, until_s: None, by: by.clone(), since_s })
+            (key.clone(), self.credential(rights, holder))
         });
         self.change(AccessChange::Admit(credentials.collect())).await
     }

@@ -104,7 +104,7 @@ impl MesosOperatorApi {
             directory,
             subscribers: Arc::new(Semaphore::new(MAX_SUBSCRIBERS)),
             epoch,
-            advertise: config.advertise,
+            advertise: config.advertise.as_ref().map(|advertise| advertise.address),
             hostname,
             started: SystemTime::now(),
             flags: flags(config),

@@ -2,11 +2,14 @@
 
 use super::RegistryError;
 use headroom_core::{access::Closing, record::Record};
-use headroom_trust::{Fingerprint, Key, KeyError};
+use headroom_daemon::ownership::keep_owner;
+use headroom_trust::{Fingerprint, Key, KeyError, replace_private};
 use std::{fs, path::Path};
 
 /// The file with the cluster's private key, in the state directory.
 pub(crate) const CLUSTER_KEY: &str = "cluster.key";
+/// The file with the address of the members' port, likewise. Any other text lets the allocator choose one.
+pub(crate) const MEMBERS_PORT: &str = "members-port";
 /// The file by which an operator says that the former key is lost, in the state directory. It has the
 /// fingerprint of the key that counts from then on (`headroom secure --new-key`).
 const NEW_KEY: &str = "new-key";
@@ -58,9 +61,23 @@ pub fn replace_lost_key(state_dir: &Path) -> Result<Fingerprint, KeyError> {
     let file = state_dir.join(NEW_KEY);
     let failed = |source| KeyError::File { path: file.clone(), source };
     fs::create_dir_all(state_dir).map_err(failed)?;
-    let fingerprint = Key::load_or_make(&state_dir.join(CLUSTER_KEY))?.fingerprint();
-    fs::write(&file, fingerprint.to_string()).map_err(failed)?;
-    Ok(fingerprint)
+    let replace = || {
+        let fingerprint = Key::load_or_make(&state_dir.join(CLUSTER_KEY))?.fingerprint();
+        replace_private(&file, fingerprint.to_string().as_bytes()).map_err(failed)?;
+        Ok(fingerprint)
+    };
+    keep_owner(state_dir, replace).map_err(failed)?
+}
+
+/// Gives the allocator with this state directory the cluster's key. The directory need not exist.
+///
+/// # Errors
+/// The directory can't be made or written.
+pub fn restore_key(state_dir: &Path, key: &Key) -> Result<(), KeyError> {
+    let file = state_dir.join(CLUSTER_KEY);
+    let failed = |source| KeyError::File { path: file.clone(), source };
+    fs::create_dir_all(state_dir).map_err(failed)?;
+    keep_owner(state_dir, || key.save(&file)).map_err(failed)?
 }
 
 /// The key that a record demands. The outer `None`: it is about something else.

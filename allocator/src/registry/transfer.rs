@@ -1,10 +1,16 @@
 //! Checks a registry, and copies it from one place to another, while no allocator uses it. Also
 //! stores the copy that a running allocator has made.
 
-use super::{Content, Embedded, Ensemble, RegistryError, Store, export};
+use super::{
+    Content, Embedded, Ensemble, MEMBERS_PORT, RegistryError, Store,
+    access::{self, AccessReport},
+    export,
+};
 use crate::{config::Config, ensemble::candidacy::Candidacy};
 use headroom_core::{epoch::Epoch, machine::Machine, time::Time};
+use headroom_daemon::{clock::since_1970, ownership::keep_owner};
 use headroom_discovery::{EnsembleUrl, NoSession};
+use headroom_trust::replace_private;
 use std::{
     collections::BTreeMap,
     fmt, io,
@@ -76,12 +82,14 @@ pub enum TransferError {
 }
 
 /// What a registry has.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct Summary {
     /// The newest epoch.
     pub epoch: u32,
     /// How many records there are of each kind.
     pub records: BTreeMap<String, usize>,
+    /// Who gets in from now on, if it was restored for allocators to use.
+    pub access: Option<AccessReport>,
 }
 
 /// Reads a registry and restores it, as an allocator would.
@@ -99,40 +107,65 @@ pub async fn check(place: &Place) -> Result<Summary, TransferError> {
 /// As [`check`], or the target has a registry and `replace` is false.
 pub async fn copy(from: &Place, to: &Place, replace: bool) -> Result<Summary, TransferError> {
     let content = read(from).await?;
-    let mut summary = summarize(&content)?;
+    summarize(&content)?;
     if let Place::File(path) = to {
         let file = export::encode(&content).map_err(|source| file_error(path, source))?;
         return save(&file, path, replace);
     }
     let place = to.clone();
-    summary.epoch = with_store(to, move |store| {
-        let found = match store.load() {
-            Err(RegistryError::Unfinished(_)) => Content::default(),
-            // Only an ensemble comes here: a damaged file can't be opened, and is moved away.
-            Err(error) if replace && error.is_about_content() => {
-                warn!("replacing what cannot be read: {error}");
-                Content::default()
-            }
-            found => found?,
-        };
-        let is_free = found.epoch.is_none() && found.values.is_empty();
-        if !is_free && !replace {
-            return Err(TransferError::Occupied(place));
+    with_store(to, move |store| restore(store, place, content, replace)).await
+}
+
+fn restore(
+    store: &mut dyn Store,
+    place: Place,
+    mut content: Content,
+    replace: bool,
+) -> Result<Summary, TransferError> {
+    let found = match store.load() {
+        Err(RegistryError::Unfinished(_)) => Content::default(),
+        // Only an ensemble comes here: a damaged file can't be opened, and is moved away.
+        Err(error) if replace && error.is_about_content() => {
+            warn!("replacing what cannot be read: {error}");
+            Content::default()
         }
-        let last = [content.epoch, found.epoch].into_iter().flatten();
-        let last = last.max_by_key(|epoch| epoch.number);
-        let is_complete = content.is_complete && is_free;
-        let number = last.map_or(0, |last| last.number);
-        let unseen = if content.is_complete { 0 } else { number + UNSEEN_EPOCHS };
-        let heard = found.heard.max(unseen);
-        let epoch = Epoch::after(last, &content.records, heard, is_complete);
-        let too_late = RegistryError::LastEpoch { last: number };
-        let epoch = epoch.ok_or(too_late)?;
-        store.replace(epoch, &content)?;
-        Ok(epoch.number)
-    })
-    .await?;
-    Ok(summary)
+        found => found?,
+    };
+    let is_free = found.epoch.is_none() && found.values.is_empty();
+    if !is_free && !replace {
+        return Err(TransferError::Occupied(place));
+    }
+    let last = [content.epoch, found.epoch].into_iter().flatten();
+    let last = last.max_by_key(|epoch| epoch.number);
+    let is_complete = content.is_complete && is_free;
+    let number = last.map_or(0, |last| last.number);
+    let unseen = if content.is_complete { 0 } else { number + UNSEEN_EPOCHS };
+    let now_s = since_1970().as_secs();
+    let mut report = access::reconcile(&mut content, &found, now_s);
+    let epoch = Epoch::after(last, &content.records, found.heard.max(unseen), is_complete);
+    let epoch = epoch.ok_or(RegistryError::LastEpoch { last: number })?;
+    let summary = summarize(&content)?;
+    // A cluster that has served members from here has its port, or does without one on purpose. A port without a
+    // registry is safe, because a new cluster closes itself.
+    if let Place::Directory(directory) = &place
+        && access::closed(&found).is_none()
+    {
+        report.members_port = keep_members_port(directory, access::members_port(&content, now_s))?;
+    }
+    store.replace(epoch, &content)?;
+    Ok(Summary { epoch: epoch.number, access: Some(report), ..summary })
+}
+
+/// Stores the address of the members' port, unless there is one. Returns what it has stored.
+fn keep_members_port(
+    directory: &Path,
+    address: Option<String>,
+) -> Result<Option<String>, TransferError> {
+    let file = directory.join(MEMBERS_PORT);
+    let Some(address) = address.filter(|_| !file.exists()) else { return Ok(None) };
+    let stored = keep_owner(directory, || replace_private(&file, address.as_bytes()));
+    stored.and_then(|written| written).map_err(|source| file_error(&file, source))?;
+    Ok(Some(address))
 }
 
 /// Checks the copy that an allocator has made of its registry, and stores it at `path`.
@@ -161,7 +194,7 @@ fn summarize(content: &Content) -> Result<Summary, TransferError> {
     }
     let mut machine = Machine::new(Config::default().settings(), epoch);
     machine.restore(Time::ZERO, content.records.clone()).map_err(RegistryError::from)?;
-    Ok(Summary { epoch: epoch.number, records })
+    Ok(Summary { epoch: epoch.number, records, access: None })
 }
 
 async fn read(place: &Place) -> Result<Content, TransferError> {
@@ -185,7 +218,8 @@ async fn with_store<T: Send + 'static>(
 ) -> Result<T, TransferError> {
     let url = match place {
         Place::Directory(path) | Place::File(path) => {
-            let mut store = Embedded::open(path)?;
+            let opened = keep_owner(path, || Embedded::open(path));
+            let mut store = opened.map_err(|source| file_error(path, source))??;
             let done = spawn_blocking(move || work(&mut store)).await;
             return done.map_err(|_| TransferError::Interrupted)?;
         }
@@ -236,32 +270,4 @@ impl fmt::Display for Place {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_backup_keeps_its_meaning_under_any_name() {
-        let dir = tempfile::tempdir().expect("a directory");
-        let place = |name: &str| -> Place {
-            dir.path().join(name).to_string_lossy().parse().expect("a place")
-        };
-        let content = Content { epoch: Some(Epoch::from(7)), ..Content::default() };
-        let copy = export::encode(&content).expect("encoded");
-        for name in ["a.jsonl", "b.json", "c.jsonl.1", "d.jsonl.gz", "e"] {
-            let path = dir.path().join(name);
-            save(&copy, &path, false).expect(name);
-            assert_eq!(place(name), Place::File(path.clone()));
-            assert_eq!(export::read(&path).expect(name).epoch.map(|epoch| epoch.number), Some(7));
-        }
-        let size = |name| std::fs::metadata(dir.path().join(name)).expect("a file").len();
-        assert_ne!(size("d.jsonl.gz"), size("a.jsonl"), "it is not compressed");
-        assert_eq!(place("new.json"), Place::File(dir.path().join("new.json")));
-        assert_eq!(place("new"), Place::Directory(dir.path().join("new")));
-
-        save(&copy, &dir.path().join("c.jsonl.1"), true).expect("it replaces a backup");
-        let other = dir.path().join("registry.redb");
-        std::fs::write(&other, "redb").expect("written");
-        let error = save(&copy, &other, true).expect_err("it is an allocator's registry");
-        assert!(matches!(error, TransferError::NoBackup(_)), "{error}");
-    }
-}
+mod tests;

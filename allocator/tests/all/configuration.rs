@@ -54,7 +54,7 @@ fn a_file_sets_everything() {
     )
     .unwrap();
     assert!(config.listen.ip().is_loopback() && config.listen.port() == 6_000);
-    assert_eq!(config.advertise.map(|address| address.port()), Some(6_001));
+    assert_eq!(config.advertise.as_ref().map(|it| it.address.port()), Some(6_001));
     assert_eq!(config.state_dir, PathBuf::from("/tmp/x"));
     assert_eq!(config.roles["batch"].weight, 2.0);
     let quota = config.roles["batch"].quota().unwrap().unwrap();

@@ -6,7 +6,7 @@ use crate::{
     model::{
         access::{
             Access, AccessChange, Credential, Grant, Guest, Holder, Joining, MAX_CREDENTIALS,
-            MAX_GRANTS, MAX_NAME_BYTES,
+            MAX_GONE_KEYS, MAX_GRANTS, MAX_NAME_BYTES, Terms,
         },
         effect::Effect,
         hello::AgentHello,
@@ -60,7 +60,10 @@ impl Machine {
             return Err(TOO_MANY);
         }
         for (_, credential) in &credentials {
-            if let Holder::Person { name } | Holder::Token { name } = &credential.holder {
+            if let Holder::Person { name }
+            | Holder::Token { name }
+            | Holder::Guest { guest: Guest::Person(name), .. } = &credential.holder
+            {
                 check_name(name)?;
             }
         }
@@ -99,9 +102,11 @@ impl Machine {
     fn join(&mut self, joining: Joining, effects: &mut Vec<Effect>) -> Result<(), Refusal> {
         let Joining { invitation, key, hostname, agent, until_s: own_end, now_s } = joining;
         let invited = self.state.access.credentials.get(&invitation).cloned();
-        let Some(Credential { holder: Holder::Guest { guest }, until_s, by, .. }) = invited else {
-            let hint =
-                "it was used, or the allocator never knew it: `headroom invite` makes a new one";
+        let Some(Credential {
+            holder: Holder::Guest { guest, terms }, until_s, by, listen, ..
+        }) = invited
+        else {
+            let hint = "it was used up or cancelled, or is of another cluster: `headroom invite` makes a new one";
             return Err(Refusal::Invalid(format!("this invitation counts no more; {hint}")));
         };
         if let Some(until_s) = until_s.filter(|until_s| *until_s <= now_s) {
@@ -119,9 +124,38 @@ impl Machine {
             }
             Guest::Person(name) => Holder::Person { name },
         };
-        self.expel(&invitation, effects);
-        let credential = Credential { holder, until_s: own_end, by, since_s: now_s };
+        self.use_invitation(invitation, terms, &key, effects)?;
+        let credential = Credential { holder, until_s: own_end, by, since_s: now_s, listen };
         self.enter_credential(key, credential, effects);
+        Ok(())
+    }
+
+    /// Counts one use by the holder of `key`. The last use removes the invitation.
+    fn use_invitation(
+        &mut self,
+        invitation: String,
+        terms: Terms,
+        key: &str,
+        effects: &mut Vec<Effect>,
+    ) -> Result<(), Refusal> {
+        let known = &self.state.access.credentials;
+        // Provisioning tools run the same command again, which must not cost another machine its turn.
+        if terms.count > 1 && known.get(key).is_some_and(|key| !key.is_of_gone_agent()) {
+            return Ok(());
+        }
+        let used = terms.used.saturating_add(1);
+        let Some(mut credential) = known.get(&invitation).filter(|_| used < terms.count).cloned()
+        else {
+            self.expel(&invitation, effects);
+            return Ok(());
+        };
+        if known.len() >= MAX_CREDENTIALS {
+            return Err(TOO_MANY);
+        }
+        if let Holder::Guest { terms, .. } = &mut credential.holder {
+            terms.used = used;
+        }
+        self.enter_credential(invitation, credential, effects);
         Ok(())
     }
 
@@ -168,6 +202,10 @@ impl Machine {
             Holder::Node { agent, .. } => *agent,
             _ => None,
         });
+        let is_gone = access.credentials.get(key).is_some_and(Credential::is_of_gone_agent);
+        if let Some(own) = own.filter(|_| is_gone) {
+            return Err(Refusal::AgentGone(own));
+        }
         let other =
             own.filter(|own| hello.agent != Some(*own) && self.state.agents.get(*own).is_some());
         match other.filter(|_| hello.agent.is_some()) {
@@ -189,11 +227,24 @@ impl Machine {
         }
     }
 
-    /// An agent that is gone for good is no member.
-    pub(crate) fn forget_key(&mut self, id: AgentId, effects: &mut Vec<Effect>) {
-        if let Some(key) = self.state.access.keys.get(&id).cloned() {
-            self.expel(&key, effects);
+    /// An agent that is gone for good is no member. But a closed cluster answers no unknown key, so its key is
+    /// kept: otherwise the agent would never learn that it has to kill its tasks.
+    pub(crate) fn retire_key(&mut self, id: AgentId, effects: &mut Vec<Effect>) {
+        let Access { keys, credentials, .. } = &*self.state.access;
+        let Some((key, known)) = keys.get(&id).and_then(|key| credentials.get_key_value(key))
+        else {
+            return;
+        };
+        let (key, retired) =
+            (key.clone(), Credential { until_s: Credential::GONE, ..known.clone() });
+        let is_gone =
+            |key: &&String| credentials.get(*key).is_some_and(Credential::is_of_gone_agent);
+        let is_full =
+            credentials.values().filter(|it| it.is_of_gone_agent()).count() >= MAX_GONE_KEYS;
+        if is_full && let Some(oldest) = keys.values().find(is_gone).cloned() {
+            self.expel(&oldest, effects);
         }
+        self.enter_credential(key, retired, effects);
     }
 
     /// Takes in a durable record about members and rights.

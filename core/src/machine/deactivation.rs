@@ -154,7 +154,7 @@ impl Machine {
         }
         self.forget_removals(id, effects);
         self.forget_lending_switch(id, effects);
-        self.forget_key(id, effects);
+        self.retire_key(id, effects);
         self.set_standing(now, id, Standing::Gone, effects);
     }
 }

@@ -7,6 +7,8 @@ use std::collections::BTreeMap;
 
 /// Maximum number of keys, tokens and open invitations.
 pub const MAX_CREDENTIALS: usize = 50_000;
+/// Maximum number of keys that are kept for agents that are gone. Then those of the oldest agents go.
+pub const MAX_GONE_KEYS: usize = 10_000;
 /// Maximum number of people, frameworks and users with rights of their own.
 pub const MAX_GRANTS: usize = 10_000;
 /// Maximum length of a principal's name, in bytes.
@@ -58,6 +60,27 @@ pub struct Credential {
     /// When, in seconds since 1970.
     #[serde(default)]
     pub since_s: u64,
+    /// The address on which the allocator listened for members then, so that a restored one can listen there
+    /// again. Empty: unknown.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub listen: String,
+}
+
+impl Credential {
+    /// The key of a gone agent is stored as expired, so that earlier releases don't accept it at all.
+    pub(crate) const GONE: Option<u64> = Some(0);
+
+    /// Whether it is the key of an agent that is gone for good. Its only use is to tell the agent so.
+    #[must_use]
+    pub fn is_of_gone_agent(&self) -> bool {
+        matches!(self.holder, Holder::Node { .. }) && self.until_s == Self::GONE
+    }
+
+    /// Whether it makes its holder a member, or an invited guest, at this time.
+    #[must_use]
+    pub fn is_valid(&self, now_s: u64) -> bool {
+        self.until_s.is_none_or(|until| now_s < until)
+    }
 }
 
 /// Whose a credential is.
@@ -82,11 +105,38 @@ pub enum Holder {
         /// The principal's name.
         name: String,
     },
-    /// An invitation: whoever has the secret becomes this, once.
+    /// An invitation: whoever has the secret becomes this.
     Guest {
         /// As what.
         guest: Guest,
+        /// How many may join. Earlier releases ignore it, and admit one.
+        #[serde(default, skip_serializing_if = "Terms::is_default")]
+        terms: Terms,
     },
+}
+
+/// The terms of an invitation for nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Terms {
+    /// How many machines may join.
+    pub count: u32,
+    /// How many have.
+    pub used: u32,
+    /// Whether they only lend. The invitation's text tells them, so this is only for listings.
+    pub lend_only: bool,
+}
+
+impl Default for Terms {
+    fn default() -> Self {
+        Self { count: 1, used: 0, lend_only: false }
+    }
+}
+
+impl Terms {
+    fn is_default(&self) -> bool {
+        *self == Self::default()
+    }
 }
 
 /// What an invitation makes of whoever has it.
@@ -129,7 +179,7 @@ pub enum AccessChange {
     Close(Closing, String),
     /// New credentials, by their fingerprints. One that is there is replaced.
     Admit(Vec<(String, Credential)>),
-    /// A guest becomes a member. The invitation is used up.
+    /// A guest becomes a member. That takes one use of the invitation.
     Join(Box<Joining>),
     /// These credentials prove nothing any more.
     Expel(Vec<String>),
@@ -155,11 +205,11 @@ pub struct Joining {
 }
 
 impl Access {
-    /// What a fingerprint proves now.
+    /// What a fingerprint proves now. The key of a gone agent still proves who has to be dismissed.
     #[must_use]
     pub fn find(&self, fingerprint: &str, now_s: u64) -> Option<&Credential> {
         let found = self.credentials.get(fingerprint);
-        found.filter(|credential| credential.until_s.is_none_or(|until| now_s < until))
+        found.filter(|credential| credential.is_valid(now_s) || credential.is_of_gone_agent())
     }
 
     /// Whether callers from other machines must prove who they are.
@@ -235,34 +285,4 @@ mod agent_text {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_grant_covers_roles_below_and_users_by_name() {
-        let list = |names: &[&str]| names.iter().map(ToString::to_string).collect();
-        let grant = Grant { roles: list(&["eng"]), users: list(&["alice"]), ..Grant::default() };
-        assert!(grant.covers_role("eng") && grant.covers_role("eng/web"));
-        assert!(
-            !grant.covers_role("engine") && !grant.covers_role("ops") && !grant.covers_role("")
-        );
-        assert!(grant.covers_user("alice") && !grant.covers_user("root") && !grant.covers_user(""));
-        let all = Grant { roles: list(&[ALL]), users: list(&[ALL]), ..Grant::default() };
-        assert!(all.covers_role("ops") && all.covers_user("root"));
-    }
-
-    #[test]
-    fn an_invitation_ends_and_a_key_does_not() {
-        let credential = |until_s| Credential {
-            holder: Holder::Guest { guest: Guest::Node },
-            until_s,
-            by: String::new(),
-            since_s: 0,
-        };
-        let mut access = Access::default();
-        access.insert("a".to_owned(), credential(Some(100)));
-        access.insert("b".to_owned(), credential(None));
-        assert!(access.find("a", 99).is_some() && access.find("a", 100).is_none());
-        assert!(access.find("b", u64::MAX).is_some());
-    }
-}
+mod tests;

@@ -276,7 +276,7 @@ impl State {
     fn why_nothing(&self, now: Time, framework: &Framework, request: &Request, name: &str) -> Why {
         let agents = &self.agents;
         if agents.is_empty() {
-            let hint = "start an agent: headroom-agent --allocator ADDRESS".to_owned();
+            let hint = "start an agent: headroom agent --allocator ADDRESS".to_owned();
             let summary = format!("{name} waits: there is no agent");
             return Why { waiting: true, hints: vec![hint], ..Why::settled(summary) };
         }

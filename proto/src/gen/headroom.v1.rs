@@ -8036,6 +8036,15 @@ pub struct InviteRequest {
     /// IP:PORT where members reach this allocator. Empty: chosen, if it is needed.
     #[prost(string, tag = "5")]
     pub listen: ::prost::alloc::string::String,
+    /// For nodes: how many machines may join, at most 10,000. 0: one.
+    #[prost(uint32, tag = "6")]
+    pub count: u32,
+    /// How long it is valid, at most 30 days. 0: 15 minutes.
+    #[prost(uint64, tag = "7")]
+    pub valid_for_s: u64,
+    /// For nodes: they only lend. The invitation's text tells them; the allocator records it for listings.
+    #[prost(bool, tag = "8")]
+    pub lend_only: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct InviteResponse {
@@ -8048,6 +8057,9 @@ pub struct InviteResponse {
     /// When the invitation ends, in seconds since 1970.
     #[prost(uint64, tag = "3")]
     pub until_unix_s: u64,
+    /// As `Member.id`. Empty: the allocator is of an earlier release, and has ignored `count` and `valid_for_s`.
+    #[prost(string, tag = "4")]
+    pub id: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CreateTokenRequest {
@@ -8067,15 +8079,24 @@ pub struct CreateTokenRequest {
 pub struct CreateTokenResponse {}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RevokeRequest {
-    /// A person, a framework's token, or a node's name.
+    /// A person, a framework's token, a node's name or agent id, or a `Member.id`.
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RevokeResponse {
     /// Number of keys, tokens and invitations that were taken back.
     #[prost(uint32, tag = "1")]
     pub credentials: u32,
+    /// What was taken back.
+    #[prost(message, repeated, tag = "2")]
+    pub revoked: ::prost::alloc::vec::Vec<Member>,
+    /// The person or framework that has lost all its rights. Empty: only `revoked` was taken back.
+    #[prost(string, tag = "3")]
+    pub principal: ::prost::alloc::string::String,
+    /// Nodes that have the same name as the principal. They stay members.
+    #[prost(message, repeated, tag = "4")]
+    pub kept: ::prost::alloc::vec::Vec<Member>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetGrantRequest {
@@ -8128,6 +8149,15 @@ pub struct Member {
     /// 0: it does not end.
     #[prost(uint64, tag = "7")]
     pub until_unix_s: u64,
+    /// A short name of this key, token or invitation, for `Revoke`.
+    #[prost(string, tag = "8")]
+    pub id: ::prost::alloc::string::String,
+    /// For an invitation: how many more may join.
+    #[prost(uint32, tag = "9")]
+    pub uses_left: u32,
+    /// For an invitation: its nodes only lend.
+    #[prost(bool, tag = "10")]
+    pub lend_only: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Granted {
@@ -8349,8 +8379,8 @@ pub mod access_client {
             req.extensions_mut().insert(GrpcMethod::new("headroom.v1.Access", "Join"));
             self.inner.unary(req, path, codec).await
         }
-        /// Lets one guest in, for 15 minutes. If only this machine reaches the allocator, it also opens a port
-        /// for members.
+        /// Creates an invitation: by default for one guest and 15 minutes. If only this machine reaches the
+        /// allocator, it also opens a port for members.
         pub async fn invite(
             &mut self,
             request: impl tonic::IntoRequest<super::InviteRequest>,
@@ -8396,7 +8426,8 @@ pub mod access_client {
                 .insert(GrpcMethod::new("headroom.v1.Access", "CreateToken"));
             self.inner.unary(req, path, codec).await
         }
-        /// Takes all keys, tokens and rights of a principal back, and closes its connections.
+        /// Takes back all keys, tokens and rights of a principal, or one key, token or invitation, and closes
+        /// their connections.
         pub async fn revoke(
             &mut self,
             request: impl tonic::IntoRequest<super::RevokeRequest>,
@@ -8526,8 +8557,8 @@ pub mod access_server {
             &self,
             request: tonic::Request<super::JoinRequest>,
         ) -> std::result::Result<tonic::Response<super::JoinResponse>, tonic::Status>;
-        /// Lets one guest in, for 15 minutes. If only this machine reaches the allocator, it also opens a port
-        /// for members.
+        /// Creates an invitation: by default for one guest and 15 minutes. If only this machine reaches the
+        /// allocator, it also opens a port for members.
         async fn invite(
             &self,
             request: tonic::Request<super::InviteRequest>,
@@ -8540,7 +8571,8 @@ pub mod access_server {
             tonic::Response<super::CreateTokenResponse>,
             tonic::Status,
         >;
-        /// Takes all keys, tokens and rights of a principal back, and closes its connections.
+        /// Takes back all keys, tokens and rights of a principal, or one key, token or invitation, and closes
+        /// their connections.
         async fn revoke(
             &self,
             request: tonic::Request<super::RevokeRequest>,

@@ -389,7 +389,7 @@ mod tests {
     use super::*;
     use crate::{
         amounts::ids::AgentId,
-        model::access::{Credential, Grant, Guest, Holder},
+        model::access::{Credential, Grant, Guest, Holder, Terms},
     };
 
     fn comes_back(record: Record) {
@@ -427,11 +427,17 @@ mod tests {
         comes_back(Record::Removed([7, 9].into()));
         comes_back(Record::Closing(Closing::Closed, "print".to_owned()));
         let holder = Holder::Node { hostname: "n".to_owned(), agent: Some(id) };
-        let credential = Credential { holder, until_s: None, by: "root".to_owned(), since_s: 7 };
-        comes_back(Record::Credential("print".to_owned(), Some(credential)));
+        let credential = Credential {
+            holder,
+            until_s: None,
+            by: "root".to_owned(),
+            since_s: 7,
+            listen: "[::1]:1".to_owned(),
+        };
+        comes_back(Record::Credential("print".to_owned(), Some(credential.clone())));
         let guest = Guest::Person("alice".to_owned());
-        let (holder, until_s) = (Holder::Guest { guest }, Some(9));
-        let credential = Credential { holder, until_s, by: String::new(), since_s: 7 };
+        let holder = Holder::Guest { guest, terms: Terms { count: 3, used: 1, lend_only: true } };
+        let credential = Credential { holder, until_s: Some(9), ..credential };
         comes_back(Record::Credential("print".to_owned(), Some(credential)));
         let grant = Grant { viewer: true, roles: vec!["a/b".to_owned()], ..Grant::default() };
         comes_back(Record::Grant("alice".to_owned(), Some(grant.into())));

@@ -2,7 +2,7 @@
 
 use super::{World, pick};
 use headroom_core::{
-    access::{Access, AccessChange, Closing, Credential, Grant, Guest, Holder, Joining},
+    access::{Access, AccessChange, Closing, Credential, Grant, Guest, Holder, Joining, Terms},
     command::{AgentHello, Command},
     ids::AgentId,
 };
@@ -50,7 +50,7 @@ fn invitation(of: u8) -> String {
 }
 
 fn credential(holder: Holder, until_s: Option<u64>) -> Credential {
-    Credential { holder, until_s, by: String::new(), since_s: NOW_S }
+    Credential { holder, until_s, by: String::new(), since_s: NOW_S, listen: String::new() }
 }
 
 impl World {
@@ -67,7 +67,8 @@ impl World {
             }
             AccessStep::Invite(of, is_over) => {
                 let guests = [Guest::Node, Guest::Allocator, Guest::Person("alice".to_owned())];
-                let holder = Holder::Guest { guest: guests[usize::from(of) % 3].clone() };
+                let terms = Terms { count: u32::from(of / 3 % 3) + 1, ..Terms::default() };
+                let holder = Holder::Guest { guest: guests[usize::from(of) % 3].clone(), terms };
                 let until_s = if is_over { NOW_S } else { NOW_S + 900 };
                 AccessChange::Admit(vec![(invitation(of), credential(holder, Some(until_s)))])
             }

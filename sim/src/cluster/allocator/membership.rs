@@ -9,7 +9,7 @@ use crate::cluster::{
     planted::Planted,
 };
 use headroom_core::{
-    access::{AccessChange, Closing, Credential, Guest, Holder, Joining},
+    access::{AccessChange, Closing, Credential, Guest, Holder, Joining, Terms},
     command::Command,
     ids::AgentId,
 };
@@ -19,7 +19,7 @@ const CLUSTER: &str = "cluster";
 const INVITATION: &str = "invitation";
 
 fn credential(holder: Holder) -> Credential {
-    Credential { holder, until_s: None, by: String::new(), since_s: 0 }
+    Credential { holder, until_s: None, by: String::new(), since_s: 0, listen: String::new() }
 }
 
 impl Allocator {
@@ -79,7 +79,7 @@ impl Allocator {
 
     /// An operator pastes an invitation on a node that was refused.
     pub(crate) fn invite(&mut self, env: &mut Environment, node: usize, instance: &str) {
-        let guest = credential(Holder::Guest { guest: Guest::Node });
+        let guest = credential(Holder::Guest { guest: Guest::Node, terms: Terms::default() });
         let invitation = format!("{INVITATION} for node {node}");
         let admit = AccessChange::Admit(vec![(invitation.clone(), guest)]);
         let _ = self.decide(env, Command::Access(admit), |_| None);

@@ -1,0 +1,160 @@
+//! What restoring a registry does to who is let in. A restore never opens a closed cluster, and reports
+//! everybody who gets access or rights back.
+
+use super::Content;
+use crate::convert::access::{grant_out, members_out};
+use headroom_core::{
+    access::{Closing, Credential, Holder},
+    record::Record,
+};
+use headroom_proto::v1;
+use std::{collections::BTreeMap, net::SocketAddr};
+
+/// Stands for the address of the members' port if a backup of an earlier release does not name it.
+pub const ANY_ADDRESS: &str = "auto";
+
+/// How a restored registry differs from the one that it replaces, or from none.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct AccessReport {
+    /// Whether callers from other machines must prove who they are.
+    pub is_closed: bool,
+    /// The backup is of an open cluster, but the replaced registry was closed.
+    pub stays_closed: bool,
+    /// Keys, tokens and invitations that the replaced registry lacks.
+    pub returning: Vec<v1::Member>,
+    /// Those that only the replaced registry has.
+    pub lost: Vec<v1::Member>,
+    /// All rights, by name.
+    pub grants: BTreeMap<String, v1::Grant>,
+    /// The names whose rights differ from those in the replaced registry.
+    pub regranted: Vec<String>,
+    /// Where the allocator will listen for members, if the restore has set that: an address or [`ANY_ADDRESS`].
+    pub members_port: Option<String>,
+}
+
+/// The record that closes the cluster.
+pub(super) fn closed(content: &Content) -> Option<&Record> {
+    content.records.iter().find(|record| matches!(record, Record::Closing(Closing::Closed, _)))
+}
+
+fn credentials(content: &Content, now_s: u64) -> BTreeMap<String, Credential> {
+    let valid = content.records.iter().filter_map(|record| match record {
+        Record::Credential(key, Some(it)) if it.is_valid(now_s) => Some((key.clone(), it.clone())),
+        _ => None,
+    });
+    valid.collect()
+}
+
+fn grants(content: &Content) -> BTreeMap<String, v1::Grant> {
+    let grants = content.records.iter().filter_map(|record| match record {
+        Record::Grant(name, Some(grant)) => Some((name.clone(), grant_out(grant))),
+        _ => None,
+    });
+    grants.collect()
+}
+
+/// Makes `restored` as closed as `replaced`, and compares who gets in.
+pub(super) fn reconcile(restored: &mut Content, replaced: &Content, now_s: u64) -> AccessReport {
+    let stays_closed = closed(replaced).is_some() && closed(restored).is_none();
+    if stays_closed {
+        keep_closed(restored, replaced);
+    }
+    let only_in = |one: &Content, other: &Content| {
+        let (mut one, other) = (credentials(one, now_s), credentials(other, now_s));
+        one.retain(|key, _| !other.contains_key(key));
+        members_out(one.iter())
+    };
+    let (rights, former) = (grants(restored), grants(replaced));
+    let regranted = rights.iter().filter(|(name, grant)| former.get(*name) != Some(grant));
+    AccessReport {
+        is_closed: closed(restored).is_some(),
+        stays_closed,
+        returning: only_in(restored, replaced),
+        lost: only_in(replaced, restored),
+        regranted: regranted.map(|(name, _)| name.clone()).collect(),
+        grants: rights,
+        members_port: None,
+    }
+}
+
+/// The nodes' keys come along: an open cluster's backup lacks them, and all nodes would be refused.
+fn keep_closed(restored: &mut Content, replaced: &Content) {
+    let is_kept = |record: &Record| {
+        matches!(
+            record,
+            Record::Closing(..)
+                | Record::Credential(_, Some(Credential { holder: Holder::Node { .. }, .. }))
+        )
+    };
+    for record in restored.records.extract_if(.., |record| is_kept(record)) {
+        restored.values.remove(&record.key());
+    }
+    for record in replaced.records.iter().filter(|record| is_kept(record)) {
+        let key = record.key();
+        restored.values.extend(replaced.values.get(&key).map(|value| (key.clone(), value.clone())));
+        restored.records.push(record.clone());
+    }
+    restored.version = restored.version.max(replaced.version).with(&restored.records);
+}
+
+/// Where the members of a closed cluster expect its allocator. `None`: it has none on other machines.
+pub(super) fn members_port(restored: &Content, now_s: u64) -> Option<String> {
+    closed(restored)?;
+    let members = credentials(restored, now_s).into_values().filter_map(|credential| {
+        let address = match credential.listen.parse::<SocketAddr>() {
+            Ok(address) if address.ip().to_canonical().is_loopback() => return None,
+            Ok(address) => Some(address.to_string()),
+            // A token may serve a tool of this machine.
+            Err(_) if matches!(credential.holder, Holder::Token { .. }) => return None,
+            Err(_) => None,
+        };
+        // An unused invitation may have named the wrong address.
+        let has_joined = !matches!(credential.holder, Holder::Guest { .. });
+        Some((address.is_some(), has_joined, credential.since_s, address))
+    });
+    let (.., address) = members.max()?;
+    Some(address.unwrap_or_else(|| ANY_ADDRESS.to_owned()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use headroom_core::record::Version;
+
+    const CLOSED: &str = r#"access/closing {"closing":"closed","cluster":"k"}"#;
+    const NODE: &str = r#"credential/n {"holder":"node","hostname":"n1"}"#;
+    const EVE: &str = r#"credential/e {"holder":"person","name":"eve"}"#;
+    const TOKEN: &str = r#"credential/t {"holder":"token","name":"ci"}"#;
+
+    fn content(records: &[&str]) -> Content {
+        let records = records.iter().filter_map(|record| record.split_once(' '));
+        let values = records.map(|(key, value)| (key.to_owned(), value.as_bytes().to_vec()));
+        Content::read(Version::OWN, values.collect()).expect("records")
+    }
+
+    #[test]
+    fn an_open_backup_leaves_the_cluster_closed_and_its_nodes_members() {
+        let open = r#"access/closing {"closing":"warn","cluster":"k"}"#;
+        let mut restored = content(&[open, EVE, r#"grant/eve {"operator":true}"#]);
+        let report = reconcile(&mut restored, &content(&[CLOSED, NODE, TOKEN]), 5);
+        assert!(report.is_closed && report.stays_closed && report.grants["eve"].operator);
+        let names = |members: &[v1::Member]| members.iter().map(|it| it.name.clone()).collect();
+        let named: [Vec<_>; 3] = [names(&report.returning), names(&report.lost), report.regranted];
+        assert_eq!(named, [["eve"], ["ci"], ["eve"]]);
+        let stored = Content::read(restored.version, restored.values).expect("records");
+        assert!(closed(&stored).is_some() && credentials(&stored, 5).keys().eq(["e", "n"]));
+        assert_eq!(stored.version.needs, 5, "an allocator that knows no keys could lead");
+    }
+
+    #[test]
+    fn a_port_opens_only_for_members_on_other_machines() {
+        let port = |records: &[&str]| members_port(&content(records), 5);
+        let at = |address| NODE.replace('}', &format!(r#","listen":"{address}"}}"#));
+        let unused =
+            r#"credential/i {"holder":"guest","guest":"node","since_s":4,"listen":"10.9.9.9:1"}"#;
+        assert_eq!(port(&[CLOSED, EVE, &at("10.0.0.1:6000"), unused]).unwrap(), "10.0.0.1:6000");
+        assert_eq!(port(&[CLOSED, NODE]).unwrap(), ANY_ADDRESS);
+        assert_eq!(port(&[CLOSED, TOKEN, &at("127.0.0.1:5050")]), None);
+        assert_eq!(port(&[&at("10.0.0.1:6000")]), None, "the cluster is open");
+    }
+}

@@ -1,0 +1,80 @@
+//! The flags that give rights, and what a new token or invitation does to the rights of its name.
+
+use clap::Args;
+use headroom_proto::v1::{self, AccessState};
+use nix::unistd::User;
+
+use super::rows::describe;
+use crate::failure::Failure;
+
+/// Accounts below this id are the system's (`UID_MIN` of login.defs(5)).
+const FIRST_PERSON_UID: u32 = 1_000;
+
+/// What somebody may do.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct Rights {
+    /// They may do everything
+    #[arg(long)]
+    operator: bool,
+    /// They may see tasks and frameworks of others
+    #[arg(long)]
+    viewer: bool,
+    /// They may run Docker containers, which equals root on the nodes
+    #[arg(long)]
+    docker: bool,
+    /// They may run work in this role and those below it; repeat it for more
+    #[arg(long = "role", value_name = "ROLE")]
+    roles: Vec<String>,
+    /// They may run tasks as this user; repeat it for more
+    #[arg(long = "user", value_name = "USER")]
+    users: Vec<String>,
+}
+
+impl Rights {
+    /// `None`: nothing is said.
+    pub(crate) fn grant(&self) -> Option<v1::Grant> {
+        let Self { operator, viewer, docker, roles, users } = self.clone();
+        let grant = v1::Grant { operator, viewer, docker, roles, users };
+        (grant != v1::Grant::default()).then_some(grant)
+    }
+}
+
+/// The rights that a name has. `None`: the cluster does not know the name.
+pub(crate) fn current(state: &AccessState, name: &str) -> Option<v1::Grant> {
+    let granted = state.grants.iter().find(|granted| granted.name == name);
+    let is_member = state.members.iter().any(|member| member.name == name && member.kind != "node");
+    let granted = granted.map(|granted| granted.grant.clone().unwrap_or_default());
+    granted.or_else(|| is_member.then(v1::Grant::default))
+}
+
+/// The rights of a new person: what a user of the allocator's machine may do.
+pub(crate) fn of_new_person(name: &str) -> Result<v1::Grant, Failure> {
+    let account = User::from_name(name).ok().flatten();
+    if account.is_some_and(|account| account.uid.as_raw() < FIRST_PERSON_UID) {
+        return Err(Failure::Usage(format!(
+            "{name} is a system account, and a person of that name could run tasks as it on every node; choose \
+             another name, or grant it on purpose: `headroom invite --person {name} --viewer --role '*' --user {name}`"
+        )));
+    }
+    let (roles, users) = (vec!["*".to_owned()], vec![name.to_owned()]);
+    Ok(v1::Grant { viewer: true, roles, users, ..v1::Grant::default() })
+}
+
+/// Says what a name may do from now on, and whether that has changed.
+pub(crate) fn report(name: &str, before: Option<&v1::Grant>, now: &v1::Grant) -> String {
+    let change = match before {
+        Some(before) if before == now => " (unchanged)".to_owned(),
+        Some(before) => format!(" (before: {})", describe(before)),
+        None => String::new(),
+    };
+    let accounts = match now.users.as_slice() {
+        users @ [_, ..] if !now.operator => {
+            format!(
+                "\nTheir tasks run as {} on the nodes, with access to those accounts' files.",
+                users.join(", ")
+            )
+        }
+        _ => String::new(),
+    };
+    format!("{name} may: {}{change}{accounts}", describe(now))
+}
