@@ -2,6 +2,8 @@
 
 mod closed;
 
+pub use closed::Hosts;
+
 use std::{
     fs,
     net::Ipv4Addr,

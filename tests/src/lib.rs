@@ -28,7 +28,7 @@ mod zookeeper;
 use headroom_harness::{cgroups, cluster, command, daemon, patience, ports, workspace};
 
 pub use abroad::{Abroad, MASTER};
-pub use allocators::{Allocators, MEASURED_SESSION, SESSION};
+pub use allocators::{Allocators, Hosts, MEASURED_SESSION, SESSION};
 pub use bridge::Bridge;
 pub use cgroups::{OwnCgroups, uses_only_cgroup_v2};
 pub use cluster::{Cluster, Settings, up_command};

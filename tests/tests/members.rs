@@ -1,13 +1,46 @@
 //! Members of a closed cluster, and what brings them back: their keys, the cluster's key, or the allocator's disk
 //! is lost. Tasks run on each time.
 
-use std::fs;
+#[path = "members/addresses.rs"]
+mod addresses;
+#[path = "members/invitations.rs"]
+mod invitations;
+#[path = "members/names.rs"]
+mod names;
+#[path = "members/restore.rs"]
+mod restore;
 
-use headroom_tests::{Allocators, Done, can_run, wait_until};
+use std::{fs, process::Command};
+
+use headroom_tests::{Allocators, Done, Hosts, Started, can_run, wait_until};
 
 fn ok(done: Done) -> Done {
     assert_eq!(done.code, 0, "{done:?}");
     done
+}
+
+/// Asserts that a command has failed with these words.
+fn refused(done: &Done, words: &str) {
+    assert!(done.code != 0 && done.err.contains(words), "{words}: {done:?}");
+}
+
+/// Starts the allocator of host 0, and waits for it.
+fn start_allocator(hosts: &Hosts, flags: &[&str]) -> Started {
+    let allocator = hosts.start_allocator(0, flags);
+    wait_until("it listens", || allocator.err().contains("listening"));
+    allocator
+}
+
+/// Makes a state directory of host 1 that of a member.
+fn join(hosts: &Hosts, state: &str, flags: &[&str], invitation: &str) -> Done {
+    let state = hosts.dir(1).join(state).display().to_string();
+    hosts.paste(1, &[&["join", "--no-start", "--state-dir", &state], flags].concat(), invitation)
+}
+
+/// Changes the network of a host.
+fn ip(hosts: &Hosts, host: usize, arguments: &str) {
+    let mut command = Command::new("ip");
+    ok(hosts.start_on(host, command.args(arguments.split(' ')), "").done());
 }
 
 /// The process of the task, which must stay the same.
