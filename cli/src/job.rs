@@ -14,7 +14,6 @@ pub(crate) mod past;
 mod plan;
 mod process;
 mod proposal;
-#[allow(dead_code)]
 pub(crate) mod remaining;
 pub(crate) mod service;
 pub(crate) mod source;

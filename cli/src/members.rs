@@ -18,6 +18,7 @@ use serde::Serialize;
 
 use crate::client::{Client, Subject, Translate as _};
 use crate::failure::Failure;
+use crate::job::remaining::{self, Remaining};
 use crate::output::{Output, Tone, cell, note};
 use crate::span;
 
@@ -169,8 +170,16 @@ pub(crate) async fn revoke(name: &str, client: &Client, output: Output) -> Resul
     let revoked = revoked.map_err(|status| client.error("cannot revoke that", &status))?;
     let revoked = revoked.into_inner();
     let ids: Vec<_> = revoked.revoked.iter().map(|member| &member.id).collect();
-    let told = serde_json::json!({ "name": name, "revoked": revoked.credentials, "ids": ids });
-    output.either(&told, || describe_revoked(name, &revoked))
+    let mut left = Remaining::default();
+    if !revoked.principal.is_empty() {
+        match remaining::of(name, client).await {
+            Ok(found) => left = found,
+            // Operators who revoke themselves have lost the right to ask.
+            Err(failure) => note(format_args!("cannot list the jobs that remain: {failure}")),
+        }
+    }
+    let told = serde_json::json!({ "name": name, "revoked": revoked.credentials, "ids": ids, "remaining": left });
+    output.either(&told, || format!("{}{left}", describe_revoked(name, &revoked)))
 }
 
 fn describe_revoked(name: &str, answer: &RevokeResponse) -> String {
