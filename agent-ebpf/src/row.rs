@@ -72,6 +72,21 @@ pub struct TaskRow {
     pub run_delay_ns: u64,
 }
 
+/// No thread runs or waits for two years between two context switches.
+const MAX_SLICE_NS: u64 = 1 << 56;
+
+impl TaskRow {
+    /// The CPU time and the wait since the thread had these two sums. `None`: a sum went back or leapt, so the
+    /// earlier ones were those of another thread with this PID, or the kernel added a negative time.
+    #[inline(always)]
+    #[must_use]
+    pub const fn since(&self, (sum_exec_ns, run_delay_ns): (u64, u64)) -> Option<(u64, u64)> {
+        let run_ns = self.sum_exec_ns.wrapping_sub(sum_exec_ns);
+        let wait_ns = self.run_delay_ns.wrapping_sub(run_delay_ns);
+        if run_ns | wait_ns < MAX_SLICE_NS { Some((run_ns, wait_ns)) } else { None }
+    }
+}
+
 /// The search for waiting threads knows this many for each CPU.
 pub const MAX_WAITING: usize = 4;
 

@@ -94,12 +94,10 @@ fn account_slice(ctx: &BtfTracePointContext, prev: Task, next: Task, cpu: u32, s
             run_delay_ns: load(prev.task, &TASK_RUN_DELAY),
         }
     };
-    if let Some((sum_exec_ns, run_delay_ns)) = last_switch_out(&now, state) {
-        add_slice(
-            row,
-            now.sum_exec_ns.wrapping_sub(sum_exec_ns),
-            now.run_delay_ns.wrapping_sub(run_delay_ns),
-        );
+    if let Some(before) = last_switch_out(&now, state)
+        && let Some((run_ns, wait_ns)) = now.since(before)
+    {
+        add_slice(row, run_ns, wait_ns);
     } else {
         state.discontinuities += 1;
     }

@@ -270,7 +270,7 @@ impl TaskFiles {
 
 /// A table of zeros may mean that the kernel does not count: see [`V1_IO_NOT_COUNTED`].
 fn v1_io(text: &[u8]) -> Option<(u64, u64)> {
-    parse::throttle_table(text).filter(|(read, write)| read + write > 0)
+    parse::throttle_table(text).filter(|(read, write)| *read > 0 || *write > 0)
 }
 
 impl FileSample {

@@ -35,8 +35,10 @@ impl CpuWatch {
         };
         let stolen = times.steal_ticks.saturating_sub(before.steal_ticks);
         let more = |of: fn(&CpuTimes) -> u64| of(&times).saturating_sub(of(&before));
-        let all = stolen + more(|it| it.busy_ticks) + more(|it| it.idle_ticks);
-        let milli = stolen * 1_000 / all.max(1);
+        let all = stolen
+            .saturating_add(more(|it| it.busy_ticks))
+            .saturating_add(more(|it| it.idle_ticks));
+        let milli = stolen.saturating_mul(1_000) / all.max(1);
         let average = self.stolen.observe(now, milli, STOLEN_AVERAGE, STOLEN_AVERAGE);
         self.stolen_milli = average.unwrap_or_default();
     }

@@ -91,13 +91,13 @@ impl Meter {
         self.node_before = Some(sample);
         let cpus_milli = change.and_then(|change| change.usage.cpus_milli);
         let of_tasks = |amount: fn(&Usage) -> Option<u64>| {
-            tasks.iter().filter_map(|(_, usage)| amount(usage)).sum::<u64>()
+            tasks.iter().filter_map(|(_, usage)| amount(usage)).fold(0, u64::saturating_add)
         };
         // Ended tasks are in the totals of their class only.
         let by_class =
             self.usage_by_class.each_mut().map(|of| of.used(&mut self.reader, now).milli);
         let cpus_of_tasks = match by_class {
-            [Some(guaranteed), Some(lent)] => guaranteed + lent,
+            [Some(guaranteed), Some(lent)] => guaranteed.saturating_add(lent),
             _ => of_tasks(|of| of.cpus_milli),
         };
         self.system.cpus_milli = cpus_milli.map(|all| all.saturating_sub(cpus_of_tasks));
@@ -105,7 +105,9 @@ impl Meter {
         let memory_of_tasks = of_tasks(|of| of.memory_milli_mib);
         // In other steps the tasks' memory is older than the node's.
         if cadence == Cadence::All {
-            let used = sample.memory_bytes.map(|used| milli_mib(used + self.active_file_bytes()));
+            let used = sample
+                .memory_bytes
+                .map(|used| milli_mib(used.saturating_add(self.active_file_bytes())));
             self.system.memory_milli_mib = used.map(|all| all.saturating_sub(memory_of_tasks));
         }
         let usages = tasks.iter().map(|(_, usage)| *usage);
@@ -114,7 +116,8 @@ impl Meter {
             self.protect_memory();
         }
         let owners = self.measure_owners(now);
-        let memory_milli_mib = self.system.memory_milli_mib.map(|system| system + memory_of_tasks);
+        let memory_milli_mib =
+            self.system.memory_milli_mib.map(|system| system.saturating_add(memory_of_tasks));
         report::node(self, Usage { cpus_milli, memory_milli_mib }, self.why_refusing(), owners)
     }
 
@@ -127,7 +130,7 @@ impl Meter {
     /// Updates what owners used of late, and what they left to lent tasks.
     fn observe_cpus(&mut self, now: Time, [guaranteed, lent]: [Option<u64>; 2]) {
         let Some(system) = self.system.cpus_milli else { return };
-        let used = system + guaranteed.unwrap_or_default();
+        let used = system.saturating_add(guaranteed.unwrap_or_default());
         self.cpu_watch.note_owners(now, used);
         let idle = self.capacity_cpus_milli.saturating_sub(used);
         self.observation.add(now, lent.unwrap_or_default(), idle);
@@ -136,7 +139,10 @@ impl Meter {
     /// Files that tasks use often. They are in the tasks' memory, but the kernel counts them as
     /// available.
     fn active_file_bytes(&self) -> u64 {
-        self.files.iter().filter_map(|files| files.sample().active_file_bytes).sum()
+        self.files
+            .iter()
+            .filter_map(|files| files.sample().active_file_bytes)
+            .fold(0, u64::saturating_add)
     }
 }
 
@@ -149,7 +155,7 @@ fn task_sample(
     block: Option<&BlockCounters>,
 ) -> Sample {
     let bytes = |op: BlockOp| block.map(|block| block.bytes[op as usize]);
-    let psi_wait_ns = files.psi_cpu_some_us.map(|us| us * 1_000);
+    let psi_wait_ns = files.psi_cpu_some_us.and_then(|us| us.checked_mul(1_000));
     Sample {
         at: now,
         cpu_ns: files.cpu_usage_ns,
@@ -168,10 +174,9 @@ fn node_sample(now: Time, files: &NodeSample) -> Sample {
     Sample {
         at: now,
         // Time that the hypervisor gave to others is as little there for tasks as time that was used.
-        cpu_ns: files
-            .cpu
-            .zip(tick_ns)
-            .map(|(times, ns)| (times.busy_ticks + times.steal_ticks) * ns),
+        cpu_ns: files.cpu.zip(tick_ns).and_then(|(times, ns)| {
+            times.busy_ticks.checked_add(times.steal_ticks)?.checked_mul(ns)
+        }),
         memory_bytes: memory,
         ..Sample::default()
     }

@@ -100,11 +100,13 @@ impl OwnerMeter {
             Lent::Mixed => return,
         };
         let more = |of: fn(&Sample) -> Option<u64>| of(after)?.checked_sub(of(&before)?);
-        times.cpu_ns += more(|sample| sample.cpu_ns).unwrap_or_default();
+        times.cpu_ns =
+            times.cpu_ns.saturating_add(more(|sample| sample.cpu_ns).unwrap_or_default());
         if let Some(wait_ns) = more(|sample| sample.wait_ns) {
             // Time for which the owner's own CPU limit stopped it is no wait for others.
             let throttled_ns = more(|sample| sample.throttled_ns).unwrap_or_default();
-            *times.wait_ns.get_or_insert(0) += wait_ns.saturating_sub(throttled_ns);
+            let sum = times.wait_ns.get_or_insert(0);
+            *sum = sum.saturating_add(wait_ns.saturating_sub(throttled_ns));
         }
     }
 
@@ -145,7 +147,7 @@ impl From<Times> for wire::OwnerTimes {
 /// one of its threads waited. Who used no CPU has not waited for one.
 fn sample(now: Time, files: &FileSample, counted: Option<&SchedCounters>) -> Sample {
     let wait_ns = counted.map(|counted| counted.wait_ns);
-    let of_pressure = files.psi_cpu_some_us.map(|us| us * 1_000);
+    let of_pressure = files.psi_cpu_some_us.and_then(|us| us.checked_mul(1_000));
     Sample {
         at: now,
         cpu_ns: files.cpu_usage_ns.or(counted.map(|counted| counted.run_ns)),

@@ -40,7 +40,7 @@ impl Counters for BlockCounters {
         add(&mut self.ops, &other.ops);
         add(&mut self.errors, &other.errors);
         add(&mut self.latency_ns, &other.latency_ns);
-        self.unstamped += other.unstamped;
+        self.unstamped = self.unstamped.saturating_add(other.unstamped);
         self.read_latency.merge(&other.read_latency);
         self.write_latency.merge(&other.write_latency);
     }
@@ -48,7 +48,7 @@ impl Counters for BlockCounters {
 
 fn add(sum: &mut [u64; BlockOp::COUNT], more: &[u64; BlockOp::COUNT]) {
     for (count, more) in sum.iter_mut().zip(more) {
-        *count += more;
+        *count = count.saturating_add(*more);
     }
 }
 

@@ -37,12 +37,12 @@ pub struct SchedCounters {
 
 impl Counters for SchedCounters {
     fn merge(&mut self, other: &Self) {
-        self.run_ns += other.run_ns;
-        self.wait_ns += other.wait_ns;
-        self.switches += other.switches;
-        self.involuntary += other.involuntary;
+        self.run_ns = self.run_ns.saturating_add(other.run_ns);
+        self.wait_ns = self.wait_ns.saturating_add(other.wait_ns);
+        self.switches = self.switches.saturating_add(other.switches);
+        self.involuntary = self.involuntary.saturating_add(other.involuntary);
         for (count, more) in self.preempted_by.iter_mut().zip(&other.preempted_by) {
-            *count += more;
+            *count = count.saturating_add(*more);
         }
         self.wait_histogram.merge(&other.wait_histogram);
     }
@@ -55,7 +55,7 @@ pub type SchedKey = CgroupKey<SchedCounters>;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SchedHealth {
     /// The start of the slice is unknown. This happens once for each thread that is older than the
-    /// program.
+    /// program, and when the kernel's sums for a thread go back.
     pub discontinuities: u64,
     /// The cgroup's css ID exceeds the table.
     pub overflow: u64,
@@ -113,20 +113,48 @@ impl Sched {
     pub(crate) fn health(&self) -> SchedHealth {
         let mut health = SchedHealth::default();
         for row in (0..self.cpus.len()).filter_map(|cpu| self.cpus.copy(cpu)) {
-            health.discontinuities += row.discontinuities;
-            health.overflow += row.overflow;
+            health.discontinuities = health.discontinuities.saturating_add(row.discontinuities);
+            health.overflow = health.overflow.saturating_add(row.overflow);
         }
         health
     }
 }
 
 fn add(sum: &mut SchedCounters, row: &SchedRow) {
-    sum.run_ns += row.run_ns;
-    sum.wait_ns += row.wait_ns;
-    sum.switches += row.switches;
-    sum.involuntary += row.involuntary;
+    sum.run_ns = sum.run_ns.saturating_add(row.run_ns);
+    sum.wait_ns = sum.wait_ns.saturating_add(row.wait_ns);
+    sum.switches = sum.switches.saturating_add(row.switches);
+    sum.involuntary = sum.involuntary.saturating_add(row.involuntary);
     for (count, more) in sum.preempted_by.iter_mut().zip(&row.preempted_by) {
-        *count += more;
+        *count = count.saturating_add(*more);
     }
     sum.wait_histogram.add_counts(&row.waits);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::probe::BlockCounters;
+
+    #[test]
+    fn a_slice_whose_sums_went_back_is_not_counted() {
+        let now =
+            headroom_agent_ebpf::TaskRow { pid: 7, pcount: 2, sum_exec_ns: 50, run_delay_ns: 9 };
+        assert_eq!(now.since((20, 4)), Some((30, 5)));
+        assert_eq!((now.since((20, 10)), now.since((51, 4))), (None, None));
+    }
+
+    #[test]
+    fn counters_at_the_end_of_their_range_saturate() {
+        let [run_ns, wait_ns, switches, involuntary] = [u64::MAX - 1; 4];
+        let (preempted_by, wait_histogram) = ([u64::MAX; Preemptor::COUNT], Default::default());
+        let mut sched =
+            SchedCounters { run_ns, wait_ns, switches, involuntary, preempted_by, wait_histogram };
+        sched.merge(&sched.clone());
+        assert_eq!([sched.run_ns, sched.wait_ns, sched.preempted_by[0]], [u64::MAX; 3]);
+        let mut block = BlockCounters { unstamped: u64::MAX, ..BlockCounters::default() };
+        block.latency_ns.fill(u64::MAX - 1);
+        block.merge(&block.clone());
+        assert_eq!([block.unstamped, block.latency_ns[0]], [u64::MAX; 2]);
+    }
 }
