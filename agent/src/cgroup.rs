@@ -1,8 +1,8 @@
 //! The agent's cgroups on hosts with cgroup v1, v2 or both.
 //!
-//! This module owns `<parent>/guaranteed/<container>`, `<parent>-revocable/<container>` and
-//! `<parent>/supervisors` in every usable hierarchy, and all writes to them. It does not read
-//! counters (see `files`).
+//! This module owns the cgroups of guaranteed containers, of revocable containers and of supervisors
+//! in every usable hierarchy (`naming`), and all writes to them. Where systemd manages cgroup v2, they
+//! are slices (`systemd`). It does not read counters (see `files`).
 //!
 //! Revocable containers are beside the parent, not in it: a cgroup of the idle class yields the CPU
 //! only to its siblings. In the parent, lent work would take CPU from all other programs of the node.
@@ -12,6 +12,7 @@
 
 mod container;
 mod cpu;
+mod creation;
 mod devices;
 mod error;
 mod former;
@@ -24,28 +25,31 @@ mod kernel_tests;
 mod kill;
 mod knob;
 mod memory;
+mod naming;
 mod owner;
 mod pids;
 mod relocate;
 mod remove;
 mod slice;
+mod startup;
+mod systemd;
 mod tree;
+mod units;
 
 pub use container::ContainerCgroup;
 pub use devices::can_limit_gpus;
 pub use error::CgroupError;
-pub use former::remove_former_parents;
 pub use group::{Group, GroupDir};
 pub use hierarchy::{Controller, Hierarchy, Mode};
+pub use naming::{DEFAULT_PARENT, uses_slices};
 pub use owner::{Owner, OwnerError, Ownership};
 pub use slice::{Demotion, Slice};
-pub use tree::{DEFAULT_PARENT, Tree};
+pub use startup::set_up;
+pub use systemd::ping_systemd;
+pub use tree::Tree;
+pub use units::SliceUnit;
 
 use serde::{Deserialize, Serialize};
-use std::path::{Path, PathBuf};
-
-/// Ends the name of the cgroup of all revocable containers.
-const REVOCABLE: &str = "-revocable";
 
 /// The class of a container's resources.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -74,22 +78,6 @@ impl Class {
         match self {
             Class::Guaranteed => 0,
             Class::Revocable => 1_000,
-        }
-    }
-
-    /// The cgroup of all containers of the class, below the mount points.
-    fn group_name(self, parent: &str) -> String {
-        match self {
-            Class::Guaranteed => format!("{parent}/guaranteed"),
-            Class::Revocable => format!("{parent}{REVOCABLE}"),
-        }
-    }
-
-    /// The parent cgroup that [`Self::group_name`] was given, from the directory of that group.
-    fn parent_of_group(group: &Path) -> Option<PathBuf> {
-        match group.file_name()?.to_str()?.strip_suffix(REVOCABLE) {
-            Some(parent) => Some(group.with_file_name(parent)),
-            None => Some(group.parent()?.to_owned()),
         }
     }
 }

@@ -3,9 +3,7 @@
 //! Tasks outlive it: stopping the agent ends no task.
 
 use crate::{
-    cgroup::{
-        self, Class, Controller, Hierarchy, Mode, Owner, OwnerError, Tree, remove_former_parents,
-    },
+    cgroup::{self, Class, Controller, Mode, Owner, OwnerError, Tree},
     checkpoint::{self, CheckpointError},
     config::{Config, Switch},
     containers::{ContainerError, Containerizer, docker},
@@ -105,7 +103,7 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> Result<(), D
         return Err(DaemonError::Kernel);
     }
     let _lock = lock(&config)?;
-    checkpoint::replay(&config.layout());
+    checkpoint::replay(&config.layout())?;
     checkpoint::inspect(&config.layout())?;
     match headroom_daemon::descriptors::raise() {
         Ok(bound) => info!("the limit on file descriptors is {bound}"),
@@ -121,9 +119,9 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> Result<(), D
     let (identity_file, identity) = IdentityFile::load(&config.layout().meta())?;
     let key = Membership::key(&config.layout().meta())?.fingerprint().to_string();
     let closed = membership::Closed::default();
-    let tree = make_tree(&config);
     let owner = Owner::new(&identity.instance, &config.state_dir);
-    let _ownership = tree.as_ref().map(|tree| tree.own(&owner)).transpose()?;
+    let (tree, _ownership) =
+        cgroup::set_up(&config.cgroup_parent, &owner, &config.layout().meta())?.unzip();
     let own_tree = tree.clone();
     let probe = load_probe(&config, tree.as_ref());
     // The same program, though its file was replaced since.
@@ -136,9 +134,6 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> Result<(), D
         .with_fetch(config.fetch())
         .with_rotation(config.rotation());
     let launcher = containerizer.clone();
-    if let Some(tree) = &tree {
-        remove_former_parents(tree, &owner, &config.layout().meta());
-    }
     config.layout().migrate_sandboxes(&identity.agent_id)?;
     let known_as = tasks::AgentIdentity { agent_id: identity.agent_id.clone(), address: at };
 
@@ -157,10 +152,9 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> Result<(), D
     for absence in &hello.absences {
         warn!("{} is not measured: {}", absence.signal, absence.reason);
     }
-    let docker_absence = docker::absence(&config.docker_socket).await;
-    let has_docker = docker::watch(config.docker_socket.clone(), docker_absence.is_none());
-    if let Some(reason) = docker_absence {
-        info!("tasks in Docker containers will be refused: {reason}");
+    let has_slices = own_tree.as_ref().is_some_and(Tree::has_slices);
+    let docker_absence = docker::watch(config.docker_socket.clone(), has_slices).await;
+    if let Some(reason) = docker_absence.borrow().clone() {
         hello.absences.push(wire::Absence { signal: DOCKER.into(), reason });
     }
     if let Some(total) = &hello.total {
@@ -224,7 +218,7 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> Result<(), D
         reports: report,
         lending: lending_change,
         gpu_faults,
-        has_docker,
+        docker_absence,
         registration,
     };
     tokio::select! {
@@ -251,8 +245,8 @@ async fn save(meter: &mpsc::Sender<meter::Message>) {
 
 /// Removes the agent's cgroups unless tasks still run in them.
 fn leave(tree: Option<&Tree>) {
-    let remain = |class| tree.and_then(|tree| tree.ids(class).ok()).unwrap_or_default().len();
-    let running = remain(Class::Guaranteed) + remain(Class::Revocable);
+    let remain = |tree: &Tree| Class::ALL.map(|class| tree.ids(class).unwrap_or_default().len());
+    let running: usize = tree.into_iter().flat_map(Tree::with_predecessors).flat_map(remain).sum();
     info!(running, "shutting down; tasks keep running");
     if let Some(tree) = tree.filter(|_| running == 0)
         && let Err(fault) = tree.remove()
@@ -269,18 +263,6 @@ fn lock(config: &Config) -> Result<Flock<File>, DaemonError> {
     // Whoever can open it can lock it, and keep the agent from starting.
     file.set_permissions(Permissions::from_mode(0o600)).map_err(state_dir)?;
     Flock::lock(file, FlockArg::LockExclusiveNonblock).map_err(|_| DaemonError::Locked(dir.clone()))
-}
-
-/// The agent's cgroups. Without them, tasks run without limits and figures, and the log has the reason.
-fn make_tree(config: &Config) -> Option<Tree> {
-    let made = Hierarchy::detect().and_then(|found| Tree::create(&found, &config.cgroup_parent));
-    match made {
-        Ok(tree) => Some(tree),
-        Err(fault) => {
-            warn!("no cgroups: {fault}; tasks run without limits, and nothing is lent");
-            None
-        }
-    }
 }
 
 fn load_probe(config: &Config, tree: Option<&Tree>) -> Probe {

@@ -100,9 +100,9 @@ pub enum LinkError {
     /// The set of usable GPUs has changed. The next hello has it.
     #[error("the node has fewer or more GPUs than before")]
     GpusChanged,
-    /// The node can run Docker containers now. The next hello says so.
-    #[error("the node has Docker now")]
-    DockerFound,
+    /// The node can run Docker containers now, or cannot for another reason. The next hello says so.
+    #[error("the node's Docker has changed")]
+    DockerChanged,
 }
 
 /// The link's settings and channels.
@@ -137,8 +137,8 @@ pub struct Link {
     pub lending: watch::Receiver<Option<wire::LendingChange>>,
     /// GPUs that get no tasks.
     pub gpu_faults: watch::Receiver<gpus::Faults>,
-    /// Whether the node can run Docker containers.
-    pub has_docker: watch::Receiver<bool>,
+    /// Why the node cannot run Docker containers; `None`: it can.
+    pub docker_absence: watch::Receiver<Option<String>>,
     /// What the agent's pages say of the link.
     pub registration: watch::Sender<Registration>,
 }
@@ -212,12 +212,14 @@ impl Link {
             }
             hello.absences.push(wire::Absence { signal: uuid.clone(), reason: reason.clone() });
         }
-        if *self.has_docker.borrow_and_update() {
+        hello.absences.retain(|absence| absence.signal != DOCKER);
+        if let Some(reason) = self.docker_absence.borrow_and_update().clone() {
+            hello.absences.push(wire::Absence { signal: DOCKER.into(), reason });
+        } else {
             hello
                 .attributes
                 .entry(docker::ATTRIBUTE.to_owned())
                 .or_insert_with(|| "yes".to_owned());
-            hello.absences.retain(|absence| absence.signal != DOCKER);
         }
         let identity = self.session.identity();
         Ok(wire::Hello {
@@ -274,7 +276,7 @@ impl Link {
                     false => Ok(()),
                 },
                 Ok(()) = self.gpu_faults.changed() => return LinkError::GpusChanged,
-                Ok(()) = self.has_docker.changed() => return LinkError::DockerFound,
+                Ok(()) = self.docker_absence.changed() => return LinkError::DockerChanged,
                 () = up.closed() => Err(LinkError::Broken("the allocator reads no more".into())),
             };
             match done {

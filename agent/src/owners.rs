@@ -42,7 +42,7 @@ pub struct Owners {
     /// Where their cgroups are. `None`: there are no cgroups.
     place: Option<(Hierarchy, PathBuf)>,
     /// The agent's own top cgroups.
-    own: [String; 2],
+    own: Vec<String>,
     names: Names,
     sampler: TaskSampler,
     /// `files` and `meters` have one entry for each owner, at the same index.
@@ -133,9 +133,10 @@ impl Owners {
     }
 }
 
-/// The two cgroups that hold all others of the agent.
-fn own(tree: &Tree) -> [String; 2] {
-    [tree.parent().to_owned(), tree.revocable().name().to_owned()]
+/// The cgroups that hold all others of the agent.
+fn own(tree: &Tree) -> Vec<String> {
+    let tops = |tree: &Tree| [tree.parent().to_owned(), tree.revocable().name().to_owned()];
+    tree.with_predecessors().flat_map(tops).collect()
 }
 
 /// By the CPUs that an owner uses, and then by its memory.
@@ -150,7 +151,7 @@ fn is_large(row: &wire::Owner) -> bool {
 }
 
 /// Whether a cgroup is one of the agent's own.
-fn is_own(path: &Path, own: &[String; 2]) -> bool {
+fn is_own(path: &Path, own: &[String]) -> bool {
     own.iter().any(|own| path == Path::new(own))
 }
 

@@ -4,10 +4,12 @@
 use std::fs;
 use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use clap::Args;
-use headroom_agent::cgroup::Hierarchy;
-use headroom_agent::containers::docker;
+use headroom_agent::cgroup::{Hierarchy, ping_systemd, uses_slices};
+use headroom_agent::config::{Config, Flags};
+use headroom_agent::containers::docker::{self, DockerError};
 use headroom_daemon::callers::identify_listener;
 use nix::unistd::geteuid;
 use serde::Serialize;
@@ -22,6 +24,7 @@ const LEAST_LINUX: (u32, u32) = (5, 3);
 const IDLE_LINUX: (u32, u32) = (5, 15);
 /// Where the kernel describes its own types.
 const BTF: &str = "/sys/kernel/btf/vmlinux";
+const BUS_TIMEOUT: Duration = Duration::from_secs(5);
 const RELEASE: &str = "/proc/sys/kernel/osrelease";
 const NVIDIA_DEVICE: &str = "/dev/nvidiactl";
 const NVIDIA_LIBRARY: &str = "libnvidia-ml.so.1";
@@ -36,9 +39,12 @@ It looks at this machine only, and changes nothing. `headroom why NODE` asks a r
 
 Exit code 1 if tasks can't run here, 0 otherwise.")]
 pub(crate) struct DoctorArgs {
-    /// Docker's socket
-    #[arg(long, value_name = "PATH", default_value = "/var/run/docker.sock")]
-    docker_socket: PathBuf,
+    /// Docker's socket [default: the agent's setting `docker_socket`]
+    #[arg(long, env = "HEADROOM_DOCKER_SOCKET", value_name = "PATH")]
+    docker_socket: Option<PathBuf>,
+    /// The agent's settings file [default: /etc/headroom/agent.toml, if it exists]
+    #[arg(long, env = "HEADROOM_AGENT_CONFIG", value_name = "FILE")]
+    agent_config: Option<PathBuf>,
 }
 
 /// One thing that Headroom uses.
@@ -76,6 +82,9 @@ impl Finding {
 }
 
 pub(crate) async fn doctor(args: &DoctorArgs, output: Output) -> Result<u8, Failure> {
+    let (config, unreadable) = settings(args);
+    let has_slices =
+        Hierarchy::detect().is_ok_and(|found| uses_slices(&found, &config.cgroup_parent));
     let findings = [
         root(geteuid().is_root()),
         kernel(&release()),
@@ -88,9 +97,14 @@ pub(crate) async fn doctor(args: &DoctorArgs, output: Output) -> Result<u8, Fail
             "install your distribution's own kernel: it has CONFIG_DEBUG_INFO_BTF",
         ),
         callers(),
-        docker(&args.docker_socket).await,
+        docker(&config.docker_socket, has_slices).await,
     ];
-    let findings: Vec<_> = findings.into_iter().chain(gpus()).collect();
+    let findings: Vec<_> = findings
+        .into_iter()
+        .chain(has_slices.then(systemd))
+        .chain(gpus())
+        .chain(unreadable)
+        .collect();
     let can_run_tasks = findings.iter().all(|it| it.is_there() || !it.is_needed);
     // The first three.
     let can_lend = findings.iter().take(3).all(Finding::is_there);
@@ -173,12 +187,61 @@ fn there(what: &'static str, path: &str, cost: &'static str, mend: &'static str)
     Finding::new(what, found).or(read.is_ok(), cost, mend)
 }
 
-async fn docker(socket: &Path) -> Finding {
-    let absence = docker::absence(socket).await;
-    let is_there = absence.is_none();
-    let found = absence.unwrap_or_else(|| socket.display().to_string());
+/// The agent's settings. If they cannot be read: the defaults, and a finding that says so.
+fn settings(args: &DoctorArgs) -> (Config, Option<Finding>) {
+    let flags = Flags {
+        config: args.agent_config.clone(),
+        cgroup_parent: std::env::var("HEADROOM_CGROUP_PARENT").ok(),
+        ..Flags::default()
+    };
+    let (mut config, unreadable) = match Config::load(&flags) {
+        Ok(config) => (config, None),
+        Err(error) => {
+            let cost = "the checks above assume the default settings";
+            let mend = "correct the file, or run `sudo headroom doctor` if you may not read it";
+            (
+                Config::default(),
+                Some(Finding::new("settings", error.to_string()).or(false, cost, mend)),
+            )
+        }
+    };
+    config.docker_socket = args.docker_socket.clone().unwrap_or(config.docker_socket);
+    (config, unreadable)
+}
+
+async fn docker(socket: &Path, has_slices: bool) -> Finding {
+    let Some(error) = docker::absence(socket, has_slices).await else {
+        return Finding::new("Docker", socket.display().to_string());
+    };
     let cost = "no tasks in Docker containers; all others run";
-    Finding::new("Docker", found).or(is_there, cost, "sudo apt install docker.io")
+    let (cost, mend) = match &error {
+        DockerError::Denied { .. } => (
+            "nothing if the agent runs as root, but you cannot check Docker",
+            "sudo headroom doctor",
+        ),
+        DockerError::Away { .. } if socket.exists() || has_dockerd() => {
+            (cost, "sudo systemctl start docker")
+        }
+        DockerError::Away { .. } => (cost, "sudo apt install docker.io"),
+        _ => (cost, "change the setting that is named above"),
+    };
+    Finding::new("Docker", error.to_string()).or(false, cost, mend)
+}
+
+fn has_dockerd() -> bool {
+    ["/usr/bin", "/usr/sbin", "/usr/local/bin"]
+        .iter()
+        .any(|dir| Path::new(dir).join("dockerd").exists())
+}
+
+/// On hosts where the agent's cgroups are slices.
+fn systemd() -> Finding {
+    let answer = ping_systemd(BUS_TIMEOUT);
+    let found = answer.clone().err().unwrap_or_else(|| "the agent's cgroups are slices".to_owned());
+    let cost =
+        "no tasks in Docker containers if Docker uses the cgroup driver systemd; all others run";
+    let mend = "sudo systemctl start dbus (package: dbus)";
+    Finding::new("systemd", found).or(answer.is_ok(), cost, mend)
 }
 
 /// Nothing if the machine has no GPU of NVIDIA.
@@ -210,6 +273,24 @@ mod tests {
     fn releases_are_compared_as_numbers() {
         assert!(is_from("5.15.0-91-generic", IDLE_LINUX) && is_from("6.1", IDLE_LINUX));
         assert!(!is_from("5.4.0", IDLE_LINUX) && !is_from("", LEAST_LINUX));
+    }
+
+    #[tokio::test]
+    async fn docker_is_looked_for_where_the_agent_looks() {
+        let dir = tempfile::tempdir().unwrap();
+        let (file, socket) = (dir.path().join("agent.toml"), dir.path().join("docker.sock"));
+        fs::write(&file, format!("docker_socket = {socket:?}")).unwrap();
+        let mut args = DoctorArgs { docker_socket: None, agent_config: Some(file.clone()) };
+        assert_eq!(settings(&args).0.docker_socket, socket);
+        // A socket on which nobody listens any more.
+        drop(std::os::unix::net::UnixListener::bind(&socket).unwrap());
+        let stopped = docker(&socket, false).await;
+        assert!(stopped.found.contains(socket.to_str().unwrap()), "{stopped:?}");
+        assert_eq!(stopped.mend, "sudo systemctl start docker");
+        fs::write(&file, "docker_socket = 7").unwrap();
+        args.docker_socket = Some("/given".into());
+        let (config, unreadable) = settings(&args);
+        assert!(config.docker_socket.ends_with("given") && unreadable.is_some());
     }
 
     #[test]

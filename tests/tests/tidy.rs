@@ -9,6 +9,8 @@ mod copies;
 mod features;
 #[path = "tidy/lengths.rs"]
 mod lengths;
+#[path = "tidy/required_crates.rs"]
+mod required_crates;
 #[path = "tidy/rooms.rs"]
 mod rooms;
 

@@ -1,5 +1,7 @@
 //! CPU: weight, quota, the idle class, and the exact run time used.
 
+use cgroups_rs::fs::cpu::CpuController;
+
 use super::{CgroupError, Controller, Group, GroupDir, Hierarchy, Tree, knob};
 
 /// Both defaults stand for one CPU: the kernel maps weight 100 to 1024 shares (sched.h).
@@ -52,8 +54,11 @@ impl Group {
     /// The group's part of the CPU when there is not enough, in proportion to its request.
     pub fn set_cpu_weight(&self, request_cpus: f64) -> Result<(), CgroupError> {
         let dir = self.need(Controller::Cpu)?;
-        let file = dir.path.join(if dir.v2 { "cpu.weight" } else { "cpu.shares" });
-        knob::write(&file, &weight(request_cpus, dir.v2).to_string())
+        let weight = weight(request_cpus, dir.v2);
+        let set = dir.controller(CpuController::new).set_shares(weight);
+        set.map_err(|error| CgroupError::limit(dir, format!("the CPU weight {weight}"), &error))?;
+        self.record(|limits| limits.cpu_weight = Some(weight));
+        Ok(())
     }
 
     /// A ceiling, or none.
@@ -66,13 +71,17 @@ impl Group {
                 knob::write(&dir.path.join("cpu.max"), &format!("{} {}", b.quota_us, b.period_us))
             }
             Some(b) => set_bandwidth_v1(dir, b),
-        }
+        }?;
+        self.record(|limits| limits.cpu_max_us = bandwidth.map(|b| (b.quota_us, b.period_us)));
+        Ok(())
     }
 
     /// Puts the group into the idle class: it runs only when its siblings do not (Linux 5.15).
     pub(super) fn set_cpu_idle(&self, idle: bool) -> Result<(), CgroupError> {
         let dir = self.need(Controller::Cpu)?;
-        knob::write(&dir.path.join("cpu.idle"), if idle { "1" } else { "0" })
+        knob::write(&dir.path.join("cpu.idle"), if idle { "1" } else { "0" })?;
+        self.record(|limits| limits.is_idle = idle);
+        Ok(())
     }
 
     /// The run time used since the group was made.

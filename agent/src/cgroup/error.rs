@@ -1,9 +1,12 @@
 //! Errors of operations on cgroups. Each contains the path.
 
+use std::error::Error as _;
 use std::io;
 use std::path::{Path, PathBuf};
 
 use thiserror::Error;
+
+use super::GroupDir;
 
 /// A failed operation on one of the agent's cgroups.
 #[derive(Debug, Error)]
@@ -85,6 +88,19 @@ pub enum CgroupError {
 impl CgroupError {
     pub(crate) fn file(path: &Path, operation: impl Into<String>, source: io::Error) -> Self {
         CgroupError::File { path: path.to_owned(), operation: operation.into(), source }
+    }
+
+    /// A controller of `cgroups-rs` could not set `what`. Its own message would show the cause in debug format.
+    pub(super) fn limit(
+        dir: &GroupDir,
+        what: impl std::fmt::Display,
+        error: &cgroups_rs::fs::error::Error,
+    ) -> Self {
+        let errno =
+            error.source().and_then(|cause| cause.downcast_ref::<io::Error>()?.raw_os_error());
+        let other = || io::Error::other(error.kind().to_string());
+        let source = errno.map_or_else(other, io::Error::from_raw_os_error);
+        CgroupError::file(&dir.path, format!("set {what} of"), source)
     }
 
     /// The error number, if the kernel refused the operation.

@@ -1,11 +1,11 @@
-//! The parent cgroups that agents with this state directory had before their `cgroup_parent` was changed.
-//! They go once no task runs there any more.
+//! The parent cgroups that agents with this state directory had before: `cgroup_parent` was changed, or an
+//! earlier release did not use slices. They go once no task runs there any more.
 
 use std::path::Path;
 
 use tracing::{info, warn};
 
-use super::{Owner, Tree};
+use super::{Owner, Tree, naming::Naming};
 use crate::checkpoint;
 
 const FILE: &str = "cgroup-parents";
@@ -13,8 +13,8 @@ const FILE: &str = "cgroup-parents";
 const MAX_PARENTS: usize = 16;
 
 /// Notes `tree`'s parent in `meta`, and removes the other parents that were noted and hold no task.
-/// One that belongs to another agent by now is forgotten.
-pub fn remove_former_parents(tree: &Tree, owner: &Owner, meta: &Path) {
+/// One that belongs to another agent by now is forgotten. Returns the trees that stay.
+pub(super) fn remove_former_parents(tree: &Tree, owner: &Owner, meta: &Path) -> Vec<Tree> {
     let path = meta.join(FILE);
     let known: Vec<String> = match checkpoint::load(&path) {
         Ok(known) => known.unwrap_or_default(),
@@ -24,7 +24,16 @@ pub fn remove_former_parents(tree: &Tree, owner: &Owner, meta: &Path) {
         }
     };
     let mut kept: Vec<String> = known.clone();
+    // The first releases noted nothing.
+    if let Naming::Slices(stem) = &tree.naming
+        && !kept.contains(stem)
+    {
+        kept.push(stem.clone());
+    }
     kept.retain(|parent| parent != tree.parent() && !is_gone(tree, parent, owner));
+    let former = kept.iter().filter_map(|parent| tree.open_beside(parent).ok());
+    let former: Vec<_> = former.filter(|former| former.has_containers().unwrap_or(true)).collect();
+    former.iter().for_each(Tree::adopt_former_slice);
     kept.push(tree.parent().to_owned());
     kept.drain(..kept.len().saturating_sub(MAX_PARENTS));
     if kept != known
@@ -32,6 +41,7 @@ pub fn remove_former_parents(tree: &Tree, owner: &Owner, meta: &Path) {
     {
         warn!("a later agent will not find these cgroups: {fault}");
     }
+    former
 }
 
 /// Removes the agent's cgroups below `parent` that are empty, and returns whether all are gone.
@@ -39,7 +49,7 @@ fn is_gone(own: &Tree, parent: &str, owner: &Owner) -> bool {
     if own.parent().starts_with(&format!("{parent}/")) {
         return false;
     }
-    let Ok(former) = Tree::open(own.hierarchy(), parent) else { return true };
+    let Ok(former) = own.open_beside(parent) else { return true };
     // Another agent may have taken the name over.
     let Ok(_ownership) = former.own(owner) else { return true };
     if former.has_containers().unwrap_or(true) {

@@ -15,7 +15,8 @@ impl Tree {
     /// The cgroup of a class in which release 0.1.0 left containers.
     pub(super) fn former_slice(&self, class: Class) -> Option<Slice> {
         let name = format!("{}/{NAME}", self.parent());
-        let group = (class == Class::Revocable).then(|| Group::new(self.hierarchy(), &name))?;
+        let group = (class == Class::Revocable && !self.naming.is_slices())
+            .then(|| Group::new(self.hierarchy(), &name))?;
         is_there(&group).then(|| Slice::new(group))
     }
 

@@ -7,6 +7,8 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use super::hierarchy::Place;
+use super::naming::is_anchor;
+use super::systemd::Systemd;
 use super::{CgroupError, Controller, Hierarchy, knob};
 
 /// Maximum depth of cgroups that a task can create. A level needs at least two bytes of a path, and
@@ -21,6 +23,14 @@ pub struct GroupDir {
     pub v2: bool,
 }
 
+impl GroupDir {
+    /// A controller of `cgroups-rs` for this directory. `new`: its constructor.
+    pub(super) fn controller<C>(&self, new: fn(PathBuf, PathBuf, bool) -> C) -> C {
+        // The second path is the mount point, which only matters for creating cgroups.
+        new(self.path.clone(), PathBuf::new(), self.v2)
+    }
+}
+
 /// One of the agent's cgroups, across all hierarchies.
 #[derive(Clone, Debug)]
 pub struct Group {
@@ -28,6 +38,8 @@ pub struct Group {
     dirs: BTreeMap<Controller, GroupDir>,
     /// Directories of the same name in hierarchies that only Docker uses.
     others: Vec<PathBuf>,
+    /// Only if it is named as a unit of systemd.
+    systemd: Option<Systemd>,
 }
 
 impl Group {
@@ -36,7 +48,15 @@ impl Group {
         let dir = |place: &Place| GroupDir { path: place.mount.join(name), v2: place.v2 };
         let dirs = hierarchy.places().iter().map(|(c, place)| (*c, dir(place))).collect();
         let others = hierarchy.others().iter().map(|mount| mount.join(name)).collect();
-        Group { name: name.to_owned(), dirs, others }
+        Group { name: name.to_owned(), dirs, others, systemd: None }
+    }
+
+    pub(super) fn with_systemd(self, systemd: Option<Systemd>) -> Group {
+        Group { systemd, ..self }
+    }
+
+    pub(super) fn systemd(&self) -> Option<&Systemd> {
+        self.systemd.as_ref()
     }
 
     /// A cgroup that somebody else made. Its counters are read; nothing is written there.
@@ -88,7 +108,7 @@ impl Group {
         let Some(dir) = self.dir(controller) else { return Vec::new() };
         let below = subtree(&dir.path).unwrap_or_default();
         let inode = |path: &PathBuf| fs::metadata(path).ok().map(|meta| meta.ino());
-        below.iter().skip(1).filter_map(inode).collect()
+        below.iter().skip(1).filter(|path| !is_anchor(path)).filter_map(inode).collect()
     }
 
     /// A process joins the cgroup by writing `0` to each of these files.
@@ -107,9 +127,16 @@ impl Group {
         self.distinct_dirs().into_iter().map(file).collect()
     }
 
-    /// Moves a process into the cgroup.
+    /// Moves a process into the cgroup. Among slices the cgroup becomes a scope.
     pub(crate) fn admit(&self, pid: u32) -> Result<(), CgroupError> {
-        self.procs_files().iter().try_for_each(|file| knob::write(file, &pid.to_string()))
+        let join = || {
+            self.create()?;
+            self.procs_files().iter().try_for_each(|file| knob::write(file, &pid.to_string()))
+        };
+        // systemd removes the cgroup of a scope whose last process has just exited.
+        join().or_else(|_| join())?;
+        self.systemd().inspect(|systemd| systemd.register_scope(&self.name, pid));
+        Ok(())
     }
 
     /// Whether the cgroup exists in every usable hierarchy, and there is at least one.

@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use super::tree::SUPERVISORS;
-use super::{CgroupError, Class, Controller, Group, knob};
+use super::naming::supervisors_beside;
+use super::{CgroupError, Controller, Group, knob};
 
 const FIRST_PAUSE: Duration = Duration::from_millis(1);
 const LONGEST_PAUSE: Duration = Duration::from_millis(50);
@@ -75,9 +75,7 @@ impl Group {
         if knob::read_u64(&dir.path.join("freezer.parent_freezing"))? == 0 {
             return Ok(());
         }
-        let refuge = |class: &Path| {
-            Some(Class::parent_of_group(class)?.join(SUPERVISORS).join("cgroup.procs"))
-        };
+        let refuge = |class: &Path| Some(supervisors_beside(class)?.join("cgroup.procs"));
         // A container's cgroup can be inside another container's.
         let mut classes = dir.path.ancestors().skip(1).take(2);
         let Some(refuge) = classes.find_map(|class| refuge(class).filter(|it| it.exists())) else {

@@ -2,6 +2,8 @@
 
 use std::path::PathBuf;
 
+use cgroups_rs::fs::memory::MemController;
+
 use super::{CgroupError, Controller, Group, GroupDir, knob};
 
 impl Group {
@@ -9,7 +11,10 @@ impl Group {
     pub fn set_memory_limit(&self, bytes: u64) -> Result<(), CgroupError> {
         let dir = self.need(Controller::Memory)?;
         // The kernel takes more than it can count as no limit.
-        knob::write(&limit_file(dir), &bytes.to_string())?;
+        let limit = i64::try_from(bytes).unwrap_or(i64::MAX);
+        let set = dir.controller(MemController::new).set_limit(limit);
+        set.map_err(|error| CgroupError::limit(dir, format!("the memory limit {bytes}"), &error))?;
+        self.record(|limits| limits.memory_max_bytes = Some(bytes));
         if dir.v2 {
             // One process of a task killed for memory leaves a broken task: end it as a whole.
             knob::write(&dir.path.join("memory.oom.group"), "1")?;
@@ -32,7 +37,9 @@ impl Group {
     /// Memory that the kernel takes from others first, as long as they have some (`memory.low`).
     pub fn set_memory_low(&self, bytes: u64) -> Result<(), CgroupError> {
         let dir = self.need(Controller::Memory)?;
-        knob::write(&dir.path.join("memory.low"), &bytes.to_string())
+        knob::write(&dir.path.join("memory.low"), &bytes.to_string())?;
+        self.record(|limits| limits.memory_low_bytes = Some(bytes));
+        Ok(())
     }
 
     /// Whether the kernel can prefer some cgroups when memory is short. v1 can't.

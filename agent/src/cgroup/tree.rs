@@ -1,65 +1,70 @@
 //! The agent's cgroups in every hierarchy.
 
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
-
-use nix::unistd::{AccessFlags, access};
+use std::path::PathBuf;
+use std::time::Duration;
 
 use headroom_core::names::name_fault;
-
-use super::group::{children, make_dir};
-use super::{CgroupError, Class, ContainerCgroup, Controller, Group, Hierarchy, Slice, knob};
 use headroom_node::absence::Absence;
 
-/// The default parent cgroup.
-pub const DEFAULT_PARENT: &str = "headroom";
-pub(super) const SUPERVISORS: &str = "supervisors";
+use super::creation::enable;
+use super::group::children;
+use super::naming::Naming;
+use super::systemd::Systemd;
+use super::{CgroupError, Class, ContainerCgroup, Controller, Group, Hierarchy, Slice};
+
+/// How long a stopping agent waits for systemd to hear that its slices are gone.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The agent's cgroups.
 #[derive(Clone, Debug)]
 pub struct Tree {
-    hierarchy: Hierarchy,
+    pub(super) hierarchy: Hierarchy,
     parent: String,
-    absences: Vec<Absence>,
+    pub(super) naming: Naming,
+    pub(super) absences: Vec<Absence>,
+    /// Only in the agent, on hosts where systemd manages the cgroups.
+    pub(super) systemd: Option<Systemd>,
+    /// The trees under other parents in which tasks of earlier agents still ran at the start.
+    former: Vec<Tree>,
 }
 
 impl Tree {
-    /// Creates the tree, or uses the one of an earlier agent. Unusable controllers are left out and
-    /// listed in `absences`. Fails if no controller is usable.
-    pub fn create(hierarchy: &Hierarchy, parent: &str) -> Result<Tree, CgroupError> {
-        let mut tree = Tree::open(hierarchy, parent)?;
-        for controller in Controller::ALL {
-            let made = match tree.hierarchy.places().get(&controller).cloned() {
-                Some(place) if place.v2 => tree.create_v2(&place.mount, controller.v2_name()),
-                Some(place) => tree.create_dirs(&place.mount),
-                None => {
-                    // The v2 tree replaces the freezer controller, so only other missing
-                    // controllers are reported.
-                    tree.note(controller, "no cgroup mount carries it");
-                    continue;
-                }
-            };
-            let made = made.and_then(|()| tree.check_writable(controller));
-            if let Err(error) = made {
-                tree.note(controller, &error.to_string());
-                tree.hierarchy.drop_controller(controller);
-            }
-        }
-        if tree.hierarchy.places().is_empty() {
-            let reasons: Vec<String> = tree.absences.iter().map(Absence::to_string).collect();
-            return Err(CgroupError::NothingUsable {
-                parent: parent.to_owned(),
-                reasons: reasons.join("; "),
-            });
-        }
-        tree.adopt_former_slice();
-        Ok(tree)
-    }
-
     /// Opens the tree without creating anything, for supervisors.
     pub fn open(hierarchy: &Hierarchy, parent: &str) -> Result<Tree, CgroupError> {
         parent.split('/').try_for_each(check_name)?;
-        Ok(Tree { hierarchy: hierarchy.clone(), parent: parent.to_owned(), absences: Vec::new() })
+        Ok(Tree {
+            hierarchy: hierarchy.clone(),
+            parent: parent.to_owned(),
+            naming: Naming::of(hierarchy, parent),
+            absences: Vec::new(),
+            systemd: None,
+            former: Vec::new(),
+        })
+    }
+
+    /// Opens the tree under another parent of this agent.
+    pub(super) fn open_beside(&self, parent: &str) -> Result<Tree, CgroupError> {
+        Ok(Tree { systemd: self.systemd.clone(), ..Tree::open(&self.hierarchy, parent)? })
+    }
+
+    pub(super) fn with_former(self, former: Vec<Tree>) -> Tree {
+        Tree { former, ..self }
+    }
+
+    /// This tree, and those in which tasks of earlier agents still run.
+    pub fn with_predecessors(&self) -> impl Iterator<Item = &Tree> {
+        std::iter::once(self).chain(&self.former)
+    }
+
+    /// The tree of a container that was launched under `parent`. Its supervisor knows no other place.
+    pub fn of_parent(&self, parent: &str) -> &Tree {
+        self.former.iter().find(|former| former.parent == parent).unwrap_or(self)
+    }
+
+    /// Whether Docker's `systemd` driver can start containers in this tree.
+    pub fn has_slices(&self) -> bool {
+        self.naming.is_slices() && self.systemd.is_some()
     }
 
     /// Opens the tree with exactly these controllers. Fails if one is missing, because its limits
@@ -150,10 +155,8 @@ impl Tree {
 
     fn at(&self, class: Class, ids: &[&str]) -> Result<ContainerCgroup, CgroupError> {
         ids.iter().try_for_each(|id| check_name(id))?;
-        let path = ids.join("/");
-        let group = self.former_group(class, &path).unwrap_or_else(|| {
-            Group::new(&self.hierarchy, &format!("{}/{path}", class.group_name(&self.parent)))
-        });
+        let former = self.former_group(class, &ids.join("/"));
+        let group = former.unwrap_or_else(|| self.group(&self.naming.container(class, ids)));
         Ok(ContainerCgroup::new(group, class))
     }
 
@@ -163,7 +166,7 @@ impl Tree {
         let mut ids = BTreeSet::new();
         for slice in [Some(self.slice(class)), self.former_slice(class)].iter().flatten() {
             for dir in slice.distinct_dirs() {
-                let name = |path: PathBuf| Some(path.file_name()?.to_str()?.to_owned());
+                let name = |path: PathBuf| self.naming.id(class, path.file_name()?.to_str()?);
                 ids.extend(children(dir)?.into_iter().filter_map(name));
             }
         }
@@ -182,102 +185,32 @@ impl Tree {
 
     /// The cgroup of all containers of a class.
     pub fn slice(&self, class: Class) -> Slice {
-        Slice::new(Group::new(&self.hierarchy, &class.group_name(&self.parent)))
+        Slice::new(self.group(&self.naming.class(class)))
     }
 
     /// The cgroup of the supervisors. It is outside both classes, so that no freeze stops them.
     pub fn supervisors(&self) -> Group {
-        Group::new(&self.hierarchy, &format!("{}/{SUPERVISORS}", self.parent))
+        self.group(&self.naming.supervisors())
     }
 
     /// The parent of the agent's cgroups but the revocable ones.
     pub(crate) fn root(&self) -> Group {
-        Group::new(&self.hierarchy, &self.parent)
+        self.group(&self.parent)
+    }
+
+    fn group(&self, name: &str) -> Group {
+        let systemd = self.systemd.clone().filter(|_| self.naming.is_slices());
+        Group::new(&self.hierarchy, name).with_systemd(systemd)
     }
 
     /// Removes all the agent's cgroups. The error names processes that are still in one.
     pub fn remove(&self) -> Result<(), CgroupError> {
-        self.revocable().remove()?;
-        self.root().remove()
+        let is_unused = |former: &&Tree| former.has_containers().is_ok_and(|has| !has);
+        let removed = self.revocable().remove().and_then(|()| self.root().remove());
+        let former = self.former.iter().filter(is_unused).try_for_each(Tree::remove);
+        self.systemd.iter().for_each(|systemd| systemd.flush(FLUSH_TIMEOUT));
+        removed.and(former)
     }
-
-    fn note(&mut self, controller: Controller, reason: &str) {
-        self.absences.push(Absence::new(format!("controller {}", controller.name()), reason));
-    }
-
-    /// Checks that containers can be created in existing cgroups. These can belong to another user
-    /// or be read-only.
-    fn check_writable(&self, controller: Controller) -> Result<(), CgroupError> {
-        let Some(mount) = self.hierarchy.mount_point(controller) else { return Ok(()) };
-        self.members(mount).iter().try_for_each(|dir| {
-            let answer = access(dir, AccessFlags::W_OK);
-            answer.map_err(|errno| CgroupError::file(dir, "make groups in", errno.into()))
-        })
-    }
-
-    fn create_dirs(&self, mount: &Path) -> Result<(), CgroupError> {
-        self.ancestors(mount).iter().try_for_each(|dir| make_dir(dir))?;
-        self.members(mount).iter().try_for_each(|dir| make_dir(dir))
-    }
-
-    /// On cgroup v2, a controller must be enabled in all ancestors of the cgroups that use it. A
-    /// cgroup with processes can't enable controllers (no-internal-process rule, cgroup-v2.rst).
-    fn create_v2(&self, mount: &Path, controller: Option<&str>) -> Result<(), CgroupError> {
-        let Some(controller) = controller else { return self.create_dirs(mount) };
-        enable(mount, controller)?;
-        for dir in self.ancestors(mount) {
-            make_dir(&dir)?;
-            enable(&dir, controller)?;
-        }
-        let [guaranteed, revocable, supervisors] = self.members(mount);
-        for dir in [guaranteed, revocable] {
-            make_dir(&dir)?;
-            enable(&dir, controller)?;
-        }
-        // Supervisors are directly in this cgroup, so it can't enable controllers.
-        make_dir(&supervisors)
-    }
-
-    /// The parent cgroup and its ancestors, topmost first.
-    fn ancestors(&self, mount: &Path) -> Vec<PathBuf> {
-        let mut dir = mount.to_owned();
-        let step = |name| {
-            dir.push(name);
-            dir.clone()
-        };
-        self.parent.split('/').map(step).collect()
-    }
-
-    /// The cgroups of both classes and of the supervisors.
-    fn members(&self, mount: &Path) -> [PathBuf; 3] {
-        let [guaranteed, revocable] = Class::ALL.map(|class| class.group_name(&self.parent));
-        [guaranteed, revocable, format!("{}/{SUPERVISORS}", self.parent)]
-            .map(|name| mount.join(name))
-    }
-}
-
-/// Enables `controller` for the children of `dir`, if necessary.
-fn enable(dir: &Path, controller: &str) -> Result<(), CgroupError> {
-    let file = dir.join("cgroup.subtree_control");
-    if knob::read(&file)?.split_whitespace().any(|word| word == controller) {
-        return Ok(());
-    }
-    if has_own_processes(dir)? {
-        return Err(CgroupError::InternalProcesses { path: dir.to_owned() });
-    }
-    knob::write(&file, &format!("+{controller}"))
-}
-
-/// Whether a cgroup other than the root has processes. The kernel then refuses to enable memory and
-/// io. It would accept cpu and pids, but then no process could join the children
-/// (cgroup_vet_subtree_control_enable, kernel/cgroup/cgroup.c). The agent needs all controllers or
-/// none.
-fn has_own_processes(dir: &Path) -> Result<bool, CgroupError> {
-    // Only the root has no type.
-    if !dir.join("cgroup.type").exists() {
-        return Ok(false);
-    }
-    Ok(!knob::read(&dir.join("cgroup.procs"))?.trim().is_empty())
 }
 
 /// Checks that a name is a single directory name and can't be a cgroup file.

@@ -58,6 +58,12 @@ pub enum CheckpointError {
         /// What to move away.
         given_up: PathBuf,
     },
+    /// The write-ahead log holds documents that a power cut may have taken from their files.
+    #[error(
+        "cannot restore the state of tasks after the node's restart: {0}; nothing is lost, because the \
+         write-ahead log is kept: fix that and start the agent again"
+    )]
+    Unreplayed(Box<CheckpointError>),
     /// It would be too large to be read again.
     #[error("{} would have {bytes} bytes, more than {max_bytes}", path.display())]
     TooBig {

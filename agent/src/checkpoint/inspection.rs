@@ -4,8 +4,13 @@
 //! it is cut. Without the document the task would end, or its result would be lost. The person who starts the agent can
 //! bring the document back.
 
-use super::{CheckpointError, document::examine};
-use crate::{containers::Layout, identity, supervisor::SupervisorHandle};
+use super::{CheckpointError, document::examine, load};
+use crate::{
+    containers::Layout,
+    identity,
+    supervisor::{SPEC_FILE, SupervisorHandle, boot_id},
+};
+use serde::Deserialize;
 use std::{
     fs,
     path::{Path, PathBuf},
@@ -15,6 +20,15 @@ use std::{
 const TASKS: &str = "tasks";
 /// A container with one of these has updates that its framework has not acknowledged.
 const UPDATES: [&str; 2] = ["status_updates.json", "updates.json"];
+/// These are synced before anything relies on them, so a power cut does not explain their damage.
+const SYNCED: [&str; 3] = [SPEC_FILE, "task.json", "updates.json"];
+
+/// The part of a container's specification that names its boot. The first agents wrote none.
+#[derive(Deserialize)]
+struct Boot {
+    #[serde(default)]
+    boot_id: String,
+}
 
 /// Examines the agent's identity and the documents of all containers.
 ///
@@ -47,9 +61,18 @@ fn inspect_container(dir: &Path) -> Result<(), CheckpointError> {
     let documents = inner.iter().flat_map(|task| entries(task)).chain(entries(dir));
     let is_document = |path: &PathBuf| path.extension().is_some_and(|name| name == "json");
     for path in documents.filter(is_document) {
+        let is_synced = SYNCED.iter().any(|name| path.ends_with(name));
+        let is_needed = || is_needed() && (is_synced || !is_of_earlier_boot(dir));
         examine(&path).or_else(|fault| refuse(fault, is_needed, dir))?;
     }
     Ok(())
+}
+
+/// Then its task runs no more, and a power cut may have left anything in a file that was not synced. An end that was
+/// reported has come back from the write-ahead log.
+fn is_of_earlier_boot(dir: &Path) -> bool {
+    let Ok(Some(Boot { boot_id: then })) = load(&dir.join(SPEC_FILE)) else { return false };
+    !then.is_empty() && boot_id().is_ok_and(|now| now != then)
 }
 
 /// The agent can go on without a damaged document if no task needs it, or if a power cut has emptied it.
@@ -80,6 +103,23 @@ fn entries(dir: &Path) -> impl Iterator<Item = PathBuf> + use<> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_exit_that_a_power_cut_left_blank_does_not_stop_the_agent() {
+        let state = tempfile::tempdir().expect("a directory");
+        let (layout, now) = (Layout::new(state.path()), boot_id().expect("a boot"));
+        let dir = layout.container("c1");
+        fs::create_dir_all(&dir).expect("directories");
+        let write = |name: &str, text: &str| fs::write(dir.join(name), text).expect("a file");
+        write("status_updates.json", r#"{"waiting":[]}"#);
+        for exit in [&" ".repeat(8 << 10), r#"{"outcome":   "#] {
+            write("exit.json", exit);
+            write(SPEC_FILE, &format!(r#"{{"boot_id":"{now}"}}"#));
+            assert!(inspect(&layout).is_err(), "no power cut explains it");
+            write(SPEC_FILE, r#"{"boot_id":"an earlier one"}"#);
+            inspect(&layout).expect("the agent starts");
+        }
+    }
 
     #[test]
     fn what_a_task_needs_is_refused_by_name_and_stays() {

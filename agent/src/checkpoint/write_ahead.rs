@@ -9,19 +9,23 @@
 //! | the agent's process | syncs the documents: the kernel still has them |
 //! | the power, before the log is synced | ignores a torn line: nothing was started or reported |
 //! | the power, later | writes the documents again from the log; ends acknowledged since the last sync may be reported again |
-//! | a write to the log | nothing: the document itself was synced instead |
+//! | a write to the log | nothing: the logs were emptied, and the document itself was synced instead |
+//! | syncing a document | finds it in the logs: both are kept until a new copy of each document is durable |
+//! | writing a document again after a power cut | the agent does not start, and the logs stay for the next one |
+
+mod redo;
 
 use super::{CheckpointError, document};
 use crate::{
     containers::Layout,
     supervisor::{SPEC_FILE, boot_id},
 };
-use serde::{Deserialize, Serialize};
+use redo::{Entry, Method, settle};
+use serde::Serialize;
 use std::{
-    collections::BTreeMap,
-    fs::{self, DirBuilder, File, OpenOptions},
+    fs::{File, OpenOptions},
     io::{self, Write as _},
-    os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _},
+    os::unix::fs::OpenOptionsExt as _,
     path::{Path, PathBuf},
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
@@ -42,25 +46,15 @@ const MAX_LOGGED_BYTES: usize = 64 << 10;
 /// The death of a process can't tear a write within one page.
 const PAGE_BYTES: usize = 4_096;
 
-/// One line of a log.
-#[derive(Debug, Serialize, Deserialize)]
-struct Entry {
-    boot_id: String,
-    /// Of two entries for one document, the higher one counts.
-    number: u64,
-    /// Below [`Layout::containers`].
-    path: PathBuf,
-    /// `None`: the path is a container that was forgotten.
-    text: Option<String>,
-}
-
 /// The log that grows now.
 #[derive(Debug, Default)]
 struct Log {
     /// Its place in [`LOGS`].
     turn: usize,
-    /// Entries in both logs since the agent's start.
+    /// The number of the newest entry.
     count: u64,
+    /// A document could not be synced, so the logs were not emptied.
+    is_kept: bool,
 }
 
 /// Saves documents of containers durably.
@@ -75,7 +69,7 @@ pub(crate) struct WriteAhead {
 impl WriteAhead {
     /// Starts with empty logs, and with the thread that empties them.
     pub(crate) fn start(layout: &Layout) -> io::Result<Self> {
-        replay(layout);
+        let kept = replay_logs(layout).map_err(io::Error::other)?;
         let meta = layout.meta();
         let mut options = OpenOptions::new();
         options.append(true).create(true).mode(document::MODE);
@@ -84,7 +78,7 @@ impl WriteAhead {
             warn!("cannot make the logs in {}, so launches are slower: {fault}", meta.display());
         }
         let (wake, calls) = sync_channel(1);
-        let ahead = Self { layout: layout.clone(), log: Arc::default(), wake };
+        let ahead = Self { layout: layout.clone(), log: Arc::new(kept.into()), wake };
         let (layout, log) = (layout.clone(), Arc::clone(&ahead.log));
         let thread = thread::Builder::new().name("headroom-sync".into());
         thread.spawn(move || take_turns(&layout, &log, &calls)).map(|_| ahead)
@@ -105,8 +99,19 @@ impl WriteAhead {
         let is_logged = !documents.is_empty()
             && self.append(&mut log, short).and_then(|log| log.sync_data()).is_ok();
         let write = |(path, json): (&PathBuf, Result<Vec<u8>, _>)| match json? {
-            json if !is_logged || !is_short(&json) => document::save_bytes(path, &json),
-            json if document::write_over(path, &json, 0..=PAGE_BYTES) => Ok(()),
+            json if !is_logged || !is_short(&json) => {
+                // A replay would put an earlier version from the logs in its place.
+                if path.exists() {
+                    log.empty_both(&self.layout);
+                }
+                document::save_bytes(path, &json)
+            }
+            // A starting supervisor may be reading its specification.
+            json if !path.ends_with(SPEC_FILE)
+                && document::write_over(path, &json, 0..=PAGE_BYTES) =>
+            {
+                Ok(())
+            }
             json => document::save_bytes_volatile(path, &json),
         };
         paths().zip(jsons).map(write).collect()
@@ -148,60 +153,47 @@ fn take_turns(layout: &Layout, log: &Mutex<Log>, calls: &Receiver<()>) {
     while calls.recv().is_ok() {
         let begun = Instant::now();
         while begun.elapsed() < MAX_TURN && calls.recv_timeout(QUIET).is_ok() {}
-        let full = lock(log).turn;
-        lock(log).turn = 1 - full;
-        settle(layout, &LOGS[full..=full]);
+        let (full, is_kept) = {
+            let mut log = lock(log);
+            log.turn = 1 - log.turn;
+            (1 - log.turn, log.is_kept)
+        };
+        if is_kept || settle(layout, &LOGS[full..=full], Method::Sync).is_err() {
+            let mut log = lock(log);
+            log.is_kept = true;
+            log.empty_both(layout);
+        }
     }
 }
 
 /// Puts right what a power cut did to the documents in the logs. Must come before anything reads them.
-pub fn replay(layout: &Layout) {
-    settle(layout, &LOGS);
+///
+/// # Errors
+/// A document of an earlier boot cannot be written. The logs stay.
+pub fn replay(layout: &Layout) -> Result<(), CheckpointError> {
+    replay_logs(layout).map(drop)
 }
 
-/// Makes the documents in `logs` durable by themselves, and empties the logs.
-fn settle(layout: &Layout, logs: &[&str]) {
-    let (containers, logs) = (layout.containers(), logs.iter().map(|it| layout.meta().join(it)));
-    let texts = logs.filter_map(|log| fs::read(&log).ok().map(|text| (log, text)));
-    let texts: Vec<_> = texts.filter(|(_, text)| !text.is_empty()).collect();
-    let lines = texts.iter().flat_map(|(_, text)| text.split(|byte| *byte == b'\n'));
-    let mut entries: Vec<Entry> = lines.filter_map(|it| serde_json::from_slice(it).ok()).collect();
-    entries.sort_by_key(|entry| entry.number);
-    let mut newest = BTreeMap::<_, BTreeMap<_, _>>::new();
-    for entry in &entries {
-        let of_container = newest.entry(entry.path.iter().next()).or_default();
-        of_container.retain(|_, _| entry.text.is_some());
-        of_container.insert(&entry.path, entry);
+fn replay_logs(layout: &Layout) -> Result<Log, CheckpointError> {
+    let Err(failure) = settle(layout, &LOGS, Method::Sync) else { return Ok(Log::default()) };
+    if failure.has_earlier_boot {
+        return Err(CheckpointError::Unreplayed(Box::new(failure.error)));
     }
-    // In this order a container's specification, which makes its directory, precedes its updates.
-    for entry in newest.values().flat_map(BTreeMap::values) {
-        let path = containers.join(&entry.path);
-        if let Err(fault) = entry.settle(&path)
-            && fault.kind() != io::ErrorKind::NotFound
-        {
-            warn!("cannot make {} durable: {fault}", path.display());
-        }
-    }
-    for (log, _) in texts {
-        let emptied = document::sync(&containers).and_then(|()| File::create(&log)?.sync_all());
-        emptied.unwrap_or_else(|fault| warn!("cannot empty {}: {fault}", log.display()));
-    }
+    // The kernel still has the documents, so the agent can go on.
+    let mut log = Log { turn: 0, count: failure.newest_number, is_kept: true };
+    log.empty_both(layout);
+    Ok(log)
 }
 
-impl Entry {
-    fn settle(&self, path: &Path) -> io::Result<()> {
-        let dir = path.parent().unwrap_or(path);
-        match (&self.text, boot_id()? == self.boot_id) {
-            (None, true) => Ok(()),
-            (Some(_), true) => document::sync(path).and_then(|()| document::sync(dir)),
-            (None, false) => fs::remove_dir_all(path),
-            // Its container is gone.
-            (Some(_), false) if !path.ends_with(SPEC_FILE) && !dir.exists() => Ok(()),
-            (Some(text), false) => {
-                DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
-                document::save_bytes(path, text.as_bytes()).map_err(io::Error::other)
-            }
+impl Log {
+    /// Empties both logs or neither: an entry that stayed alone would undo later ones.
+    fn empty_both(&mut self, layout: &Layout) {
+        let method = if self.is_kept { Method::Rewrite } else { Method::Sync };
+        let settled = settle(layout, &LOGS, method);
+        if let Err(failure) = &settled {
+            warn!("{}; the write-ahead log is kept, and this is tried again", failure.error);
         }
+        self.is_kept = settled.is_err();
     }
 }
 

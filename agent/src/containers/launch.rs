@@ -127,7 +127,9 @@ impl Containerizer {
             let launch = self.describe(spec)?;
             let cgroup = self.tree.as_ref().map(|tree| limited_group(tree, spec)).transpose();
             let cgroup = cgroup.map_err(|source| ContainerError::Cgroup { id: id.clone(), source });
-            Ok(Container::new(&dir, launch, [cgroup?, None], None))
+            let container = Container::new(&dir, launch, [cgroup?, None], None);
+            container.register_slice();
+            Ok(container)
         };
         make().inspect_err(|_| self.undo(spec))
     }
@@ -184,8 +186,7 @@ impl Containerizer {
         if let Ok(moved) = fs::read_link(&launch.sandbox) {
             launch.sandbox = moved;
         }
-        let [cgroup, other] = self
-            .groups_of(&launch.spec)
+        let [cgroup, other] = groups_in(self.tree_of(&launch), &launch.spec)
             .map_err(|source| ContainerError::Cgroup { id: launch.spec.id.clone(), source })?;
         if let Some(cgroup) = &cgroup
             && cgroup.exists()
@@ -198,7 +199,9 @@ impl Containerizer {
         }
         // One that has written the exit may still be ending processes.
         let supervisor = supervisor.or_else(|| SupervisorHandle::open(dir).ok());
-        Ok(Container::new(dir, launch, [cgroup, other], supervisor))
+        let container = Container::new(dir, launch, [cgroup, other], supervisor);
+        container.register_slice();
+        Ok(container)
     }
 
     /// All containers in the state directory.
@@ -212,11 +215,22 @@ impl Containerizer {
         &self,
         spec: &ContainerSpec,
     ) -> Result<[Option<ContainerCgroup>; 2], CgroupError> {
-        let Some(tree) = &self.tree else { return Ok([None, None]) };
-        let own = spec.group(tree, spec.class)?;
-        let other = spec.group(tree, spec.class.other())?;
-        Ok([Some(own), Some(other)])
+        groups_in(self.tree(), spec)
     }
+
+    /// The tree in which a container was launched.
+    pub(super) fn tree_of(&self, launch: &Launch) -> Option<&Tree> {
+        let tree = self.tree()?;
+        Some(launch.cgroup.as_ref().map_or(tree, |place| tree.of_parent(&place.parent)))
+    }
+}
+
+pub(super) fn groups_in(
+    tree: Option<&Tree>,
+    spec: &ContainerSpec,
+) -> Result<[Option<ContainerCgroup>; 2], CgroupError> {
+    let Some(tree) = tree else { return Ok([None, None]) };
+    Ok([Some(spec.group(tree, spec.class)?), Some(spec.group(tree, spec.class.other())?)])
 }
 
 /// The container's group with its limits. A controller this host lacks is in the tree's absences

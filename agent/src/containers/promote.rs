@@ -4,10 +4,10 @@
 //! finish the move. The old cgroup stays until the container ends. Memory pages charged to it stay
 //! charged there, and its counters are part of the container's totals.
 
-use super::launch::{limited_group, tolerate_absent};
+use super::launch::{groups_in, limited_group, tolerate_absent};
 use super::{Container, ContainerError, ContainerSpec, Containerizer, Launch};
-use crate::checkpoint;
 use crate::supervisor::SPEC_FILE;
+use crate::{cgroup::Class, checkpoint::CheckpointError};
 
 impl Containerizer {
     /// Moves a container to the class of `spec`, which otherwise differs only in amounts. After an
@@ -21,11 +21,12 @@ impl Containerizer {
         let id = spec.id.clone();
         spec.validate().map_err(|source| ContainerError::Spec { id: id.clone(), source })?;
         // Whatever becomes of the new cgroup, it goes at the container's end.
-        [container.other, _] = self.groups_of(&spec).unwrap_or_default();
-        let to = self.tree().map(|tree| limited_group(tree, &spec)).transpose();
+        let tree = self.tree_of(&container.launch);
+        [container.other, _] = groups_in(tree, &spec).unwrap_or_default();
+        let to = tree.map(|tree| limited_group(tree, &spec)).transpose();
         let to = to.map_err(|source| ContainerError::Cgroup { id: id.clone(), source })?;
         let launch = Launch { spec, ..container.launch.clone() };
-        if let Err(source) = checkpoint::save(&container.dir.join(SPEC_FILE), &launch) {
+        if let Err(source) = self.save(container, &launch) {
             // The new cgroup is still empty.
             let _ = to.map(|to| to.remove());
             return Err(ContainerError::Checkpoint { id, source });
@@ -34,20 +35,42 @@ impl Containerizer {
         container.other = std::mem::replace(&mut container.cgroup, to);
         container.finish_promotion()
     }
+
+    /// Changes a container's share of the CPUs, and the caller's description. The limits stay.
+    pub fn resize(
+        &self,
+        container: &mut Container,
+        request_cpus: f64,
+        payload: String,
+    ) -> Result<(), ContainerError> {
+        let spec = ContainerSpec { request_cpus, payload, ..container.launch.spec.clone() };
+        let launch = Launch { spec, ..container.launch.clone() };
+        let weighed = container.cgroup().map_or(Ok(()), |own| own.set_cpu_weight(request_cpus));
+        tolerate_absent(weighed)
+            .map_err(|source| ContainerError::Cgroup { id: container.id(), source })?;
+        self.save(container, &launch)
+            .map_err(|source| ContainerError::Checkpoint { id: container.id(), source })?;
+        container.launch = launch;
+        container.finish_promotion()
+    }
+
+    /// Through the write-ahead log, which may still hold the specification of the launch.
+    fn save(&self, container: &Container, launch: &Launch) -> Result<(), CheckpointError> {
+        self.durable.save_all(&[(container.dir.join(SPEC_FILE), launch)]).into_iter().collect()
+    }
 }
 
 impl Container {
-    /// Changes the share of the CPUs, and the caller's description. The limits stay.
-    pub fn resize(&mut self, request_cpus: f64, payload: String) -> Result<(), ContainerError> {
-        let spec = ContainerSpec { request_cpus, payload, ..self.launch.spec.clone() };
-        let launch = Launch { spec, ..self.launch.clone() };
-        let weighed = self.cgroup.as_ref().map_or(Ok(()), |own| own.set_cpu_weight(request_cpus));
-        tolerate_absent(weighed)
-            .map_err(|source| ContainerError::Cgroup { id: self.id(), source })?;
-        checkpoint::save(&self.dir.join(SPEC_FILE), &launch)
-            .map_err(|source| ContainerError::Checkpoint { id: self.id(), source })?;
-        self.launch = launch;
-        self.finish_promotion()
+    /// Makes the cgroup that Docker is given a slice of systemd. After a promotion that is still the lent one: the
+    /// new cgroup holds the processes itself, so it cannot have children with controllers.
+    pub(super) fn register_slice(&self) {
+        if self.spec().docker.is_none() {
+            return;
+        }
+        let other = self.other.iter().filter(|_| self.spec().class == Class::Guaranteed);
+        if let Some(cgroup) = other.chain(&self.cgroup).find(|cgroup| cgroup.exists()) {
+            cgroup.register();
+        }
     }
 
     /// Moves processes that are not yet in the container's new cgroup. Does nothing if all are.

@@ -35,14 +35,14 @@ impl Meter {
     /// Protects what each guaranteed task is expected to need. A cgroup is protected only as far as those
     /// above it are.
     pub(super) fn protect_memory(&mut self) {
-        let mut all = 0;
+        let mut all = 0_u64;
         for task in &mut self.meters {
             let forecast = self.forecast.node.own_peak(task.handle()).memory_milli_mib;
             let milli_mib = forecast.unwrap_or_else(|| task.request.memory_milli_mib());
             let Some(low) = &mut task.memory_low else { continue };
-            let bytes = (milli_mib << 20) / 1_000;
+            let bytes = milli_mib.saturating_mul(1 << 20) / 1_000;
             low.set(bytes);
-            all += bytes;
+            all = all.saturating_add(bytes);
         }
         for above in &mut self.memory_low {
             above.set(all);
@@ -52,6 +52,7 @@ impl Meter {
 
 /// The cgroups above those of guaranteed tasks.
 pub(super) fn above(tree: Option<&Tree>) -> Vec<MemoryLow> {
-    let groups = tree.into_iter().flat_map(|tree| [Group::clone(&tree.guaranteed()), tree.root()]);
+    let trees = tree.into_iter().flat_map(Tree::with_predecessors);
+    let groups = trees.flat_map(|tree| [Group::clone(&tree.guaranteed()), tree.root()]);
     groups.filter_map(|group| MemoryLow::of(&group)).collect()
 }

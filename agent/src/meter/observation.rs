@@ -60,8 +60,8 @@ impl Observation {
         let since = self.added.replace(now).map_or(Duration::ZERO, |last| now.since(last));
         if !self.is_frozen {
             let milliseconds = |milli: u64| (since.as_secs_f64() * milli as f64) as u64;
-            self.lent_cpu_ms += milliseconds(lent_milli);
-            self.idle_cpu_ms += milliseconds(idle_milli);
+            self.lent_cpu_ms = self.lent_cpu_ms.saturating_add(milliseconds(lent_milli));
+            self.idle_cpu_ms = self.idle_cpu_ms.saturating_add(milliseconds(idle_milli));
         }
     }
 
@@ -100,9 +100,10 @@ impl Meter {
         if freeze == observation.is_frozen || observation.is_over {
             return;
         }
-        let Some(slice) = self.tree.as_ref().map(Tree::revocable) else { return };
+        let Some(tree) = &self.tree else { return };
+        let mut slices = tree.with_predecessors().map(Tree::revocable);
         observation.note();
-        match if freeze { slice.freeze() } else { slice.thaw() } {
+        match slices.try_for_each(|slice| if freeze { slice.freeze() } else { slice.thaw() }) {
             Ok(()) => {
                 info!(freeze, "lent tasks were stopped, or go on");
                 observation.is_frozen = freeze;

@@ -13,10 +13,10 @@ use headroom_proto::v1 as wire;
 use std::time::Duration;
 use tracing::{debug, info, warn};
 
-/// Measures the CPU time of all guaranteed or all lent tasks, ended ones included, from one file.
+/// Measures the CPU time of all guaranteed or all lent tasks, ended ones included, from one file for each tree.
 #[derive(Debug, Default)]
 pub(super) struct ClassUsage {
-    file: Option<FileId>,
+    files: Vec<FileId>,
     before: Option<(Time, Option<u64>)>,
 }
 
@@ -29,18 +29,21 @@ pub(super) struct Rate {
 
 impl ClassUsage {
     pub(super) fn open(reader: &mut Reader, tree: Option<&Tree>, class: Class) -> Self {
-        let file = tree.and_then(|tree| {
+        let files = tree.into_iter().flat_map(Tree::with_predecessors).filter_map(|tree| {
             let slice = tree.slice(class);
             let dir = slice.dir(Controller::Cpuacct)?;
             let name = if dir.v2 { "cpu.stat" } else { "cpuacct.usage" };
             reader.open(&dir.path.join(name)).ok()
         });
-        Self { file, before: None }
+        Self { files: files.collect(), before: None }
     }
 
     pub(super) fn used(&mut self, reader: &mut Reader, now: Time) -> Rate {
-        let mut total_ns = None;
-        reader.read(self.file.as_slice(), |_, text| total_ns = text.ok().and_then(cpu_usage_ns));
+        let mut total_ns = (!self.files.is_empty()).then_some(0_u64);
+        reader.read(&self.files, |_, text| {
+            let more = text.ok().and_then(cpu_usage_ns);
+            total_ns = total_ns.zip(more).and_then(|(sum, more)| sum.checked_add(more));
+        });
         let Some((at, before_ns)) = self.before.replace((now, total_ns)) else {
             return Rate::default();
         };
@@ -81,9 +84,10 @@ impl Meter {
         let protected = used.milli.zip(self.system.cpus_milli);
         let signals = Signals {
             capacity_cpus_milli: self.capacity_cpus_milli,
-            protected_cpus_milli: protected.map(|(guaranteed, system)| guaranteed + system),
+            protected_cpus_milli: protected
+                .map(|(guaranteed, system)| guaranteed.saturating_add(system)),
             memory_available_milli: memory
-                .map(|memory| memory.available_bytes * 1_000 / memory.total_bytes),
+                .map(|memory| memory.available_bytes.saturating_mul(1_000) / memory.total_bytes),
             memory_total_mib: memory.map_or(0, |memory| memory.total_bytes >> 20),
             lent: &lent,
         };
@@ -120,9 +124,12 @@ impl Meter {
         }
         let memory = self.node_files.memory(&mut self.reader);
         let (Some(memory), Some(tree)) = (memory, &self.tree) else { return };
-        let (group, bytes) = (tree.revocable(), memory.total_bytes / 1_000 * milli);
+        let groups: Vec<_> = tree.with_predecessors().map(Tree::revocable).collect();
+        let bytes = (memory.total_bytes / 1_000).saturating_mul(milli);
         self.observation.freeing = Some(tokio::task::spawn_blocking(move || {
-            if let Err(fault) = group.reclaim_memory(bytes) {
+            // The next group only has to give what one before it could not.
+            for group in groups {
+                let Err(fault) = group.reclaim_memory(bytes) else { break };
                 debug!("the kernel has freed less memory of lent tasks than needed: {fault}");
             }
         }));

@@ -17,6 +17,11 @@ pub(super) fn rules_all_tasks(sched_ext: &Path) -> bool {
 /// Gives lent tasks the lowest CPU priority, or the usual one if nothing is reclaimed. Returns whether
 /// the kernel did so.
 pub(super) fn demote_lent(tree: &Tree, reclaim: Switch) -> bool {
+    let failures = tree.with_predecessors().filter(|tree| !demote(tree, reclaim));
+    failures.count() == 0
+}
+
+fn demote(tree: &Tree, reclaim: Switch) -> bool {
     if let Err(fault) = tree.revocable().renew_oom_scores() {
         warn!("lent tasks of an earlier agent may outlive others if memory runs out: {fault}");
     }

@@ -26,7 +26,7 @@ pub(super) struct Found {
 }
 
 /// Looks through the hierarchy, from the top. The cgroups in that of an owner belong to it, too.
-pub(super) fn search(root: &Path, own: &[String; 2]) -> Vec<Found> {
+pub(super) fn search(root: &Path, own: &[String]) -> Vec<Found> {
     let mut found: Vec<Found> = Vec::new();
     // The directory, and the owner above it.
     let mut left = vec![(PathBuf::new(), None::<usize>)];

@@ -38,7 +38,7 @@ fn deep_and_wide_trees_are_bounded() {
     fs::create_dir_all(deep).expect("made");
     (0..1_200)
         .for_each(|n| fs::create_dir(root.path().join(format!("{n}.service"))).expect("made"));
-    let found = search(root.path(), &Default::default());
+    let found = search(root.path(), &[]);
     assert_eq!(found.len(), 1_000);
     let deep = found.iter().find(|one| one.owner.name == "deep");
     assert!(deep.is_none_or(|deep| deep.inodes.len() == 101));

@@ -10,7 +10,8 @@ impl TaskManager {
     pub(super) fn resize_task(&mut self, handle: u64) -> Option<Input> {
         let task = self.tasks.get(handle)?;
         let (size, container) = (task.promotion.as_ref()?, self.containers.get_mut(&handle)?);
-        let resized = container.resize(size.amounts.cpus(), order::document(size));
+        let resized =
+            self.containerizer.resize(container, size.amounts.cpus(), order::document(size));
         if let Err(fault) = &resized {
             warn!(task = task.name, "cannot resize the task yet: {fault}");
         } else if self.outputs.meter.try_send(meter::Message::Follow(handle, size.amounts)).is_err()

@@ -1,5 +1,6 @@
 use super::*;
 use crate::checkpoint::load;
+use std::fs;
 use tempfile::TempDir;
 
 const UPDATES: &str = "status_updates.json";
@@ -17,7 +18,7 @@ impl Node {
         let layout = Layout::new(state.path());
         fs::create_dir_all(layout.containers()).unwrap();
         LOGS.iter().for_each(|name| fs::write(layout.meta().join(name), "").unwrap());
-        let (log, (wake, _)) = (Log { turn: 1, count: 0 }, sync_channel(1));
+        let (log, (wake, _)) = (Log { turn: 1, ..Log::default() }, sync_channel(1));
         let ahead = WriteAhead { layout: layout.clone(), log: Arc::new(log.into()), wake };
         Self { layout, ahead, _state: state }
     }
@@ -32,11 +33,15 @@ impl Node {
     }
 
     fn reboot(&self) {
+        self.try_reboot().unwrap();
+    }
+
+    fn try_reboot(&self) -> Result<(), CheckpointError> {
         for log in LOGS.map(|name| self.layout.meta().join(name)) {
             let text = fs::read_to_string(&log).unwrap_or_default();
             fs::write(log, text.replace(&boot_id().unwrap(), "an earlier boot")).unwrap();
         }
-        replay(&self.layout);
+        replay(&self.layout)
     }
 
     fn logged_bytes(&self) -> u64 {
@@ -82,7 +87,7 @@ fn a_forgotten_container_does_not_return_with_the_next_agent_or_in_part() {
     let node = Node::new();
     node.save("short", SPEC_FILE, "whole");
     node.layout.remove(&node.layout.container("short")).unwrap();
-    replay(&node.layout);
+    replay(&node.layout).unwrap();
     assert_eq!(node.logged_bytes(), 0);
     node.save("long", UPDATES, "its specification is in no log any more");
     node.layout.remove(&node.layout.container("long")).unwrap();
@@ -120,4 +125,44 @@ fn the_logs_are_emptied_and_documents_are_saved_without_them() {
     LOGS.iter().for_each(|name| fs::remove_file(node.layout.meta().join(name)).unwrap());
     node.save("one", SPEC_FILE, "synced");
     assert_eq!((node.read("one", SPEC_FILE).unwrap().as_str(), node.logged_bytes()), ("synced", 0));
+}
+
+#[test]
+fn a_replay_that_cannot_write_keeps_the_log() {
+    let node = Node::new();
+    node.save("one", SPEC_FILE, "only in the log");
+    let dir = node.layout.container("one");
+    fs::write(dir.join(SPEC_FILE), "").unwrap();
+    // The new copy is written to this name first.
+    std::os::unix::fs::symlink("/dev/full", dir.join("spec.json.new")).unwrap();
+    let refusal = node.try_reboot().unwrap_err().to_string();
+    assert!(refusal.contains("no space left") && refusal.contains("one/spec.json"), "{refusal}");
+    node.reboot();
+    assert_eq!(node.read("one", SPEC_FILE).unwrap(), "only in the log");
+}
+
+#[test]
+fn logs_that_were_kept_undo_no_later_entry() {
+    let mut node = Node::new();
+    ["first", "second"].iter().for_each(|text| node.save("one", SPEC_FILE, text));
+    node.save("stuck", UPDATES, "ended");
+    // Nothing can be opened or created in a file.
+    let stuck = node.layout.container("stuck");
+    fs::remove_dir_all(&stuck).and_then(|()| fs::write(&stuck, "")).unwrap();
+    node.ahead.log = Arc::new(replay_logs(&node.layout).unwrap().into());
+    assert!(lock(&node.ahead.log).is_kept && node.logged_bytes() > 0);
+    node.save("one", SPEC_FILE, "third");
+    fs::remove_file(&stuck).and_then(|()| fs::create_dir(&stuck)).unwrap();
+    node.reboot();
+    assert_eq!(node.read("one", SPEC_FILE).unwrap(), "third");
+    assert_eq!(node.read("stuck", UPDATES).unwrap(), "ended");
+}
+
+#[test]
+fn a_replay_does_not_undo_a_document_that_is_too_long_for_the_log() {
+    let node = Node::new();
+    let long = "long".repeat(MAX_LOGGED_BYTES);
+    ["short", &long].iter().for_each(|text| node.save("one", SPEC_FILE, text));
+    node.reboot();
+    assert!(node.read("one", SPEC_FILE).unwrap() == long);
 }

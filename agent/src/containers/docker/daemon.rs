@@ -1,9 +1,12 @@
 //! Requests to Docker, over its local socket. Each request opens a new connection, so that Docker may restart between
 //! two of them. Each has a time limit, because Docker may hang.
 
+mod cgroup_driver;
+
 use std::collections::{BTreeMap, HashMap};
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use bollard::auth::DockerCredentials;
@@ -20,11 +23,10 @@ use tokio_stream::{Stream, StreamExt as _};
 
 use super::error::{DockerError, is_missing};
 use super::network::Addresses;
+use cgroup_driver::CgroupDriver;
 
 /// Docker's default socket.
 pub const DEFAULT_SOCKET: &str = "/var/run/docker.sock";
-/// The only cgroup driver that accepts a parent from us.
-const CGROUP_DRIVER: &str = "cgroupfs";
 /// Time limit of quick requests.
 const QUICK: Duration = Duration::from_secs(20);
 /// Time limit of requests that copy an image's files, or wait for a registry.
@@ -42,6 +44,8 @@ pub struct Daemon {
     socket: PathBuf,
     pub(super) quick: Docker,
     pub(super) slow: Docker,
+    /// Asked for once for each connection.
+    cgroup_driver: OnceLock<CgroupDriver>,
 }
 
 impl Daemon {
@@ -56,7 +60,7 @@ impl Daemon {
             .map_err(|e| DockerError::of(socket, what, &e))?;
         let quick = ask(socket, what, QUICK, quick.negotiate_version()).await?;
         let slow = quick.clone().with_timeout(SLOW).with_request_modifier(as_docker_decodes);
-        Ok(Daemon { socket: socket.to_owned(), quick, slow })
+        Ok(Daemon { socket: socket.to_owned(), quick, slow, cgroup_driver: OnceLock::new() })
     }
 
     /// The answer to a quick request.
@@ -74,17 +78,6 @@ impl Daemon {
         request: impl Future<Output = Result<T, Error>>,
     ) -> Result<T, DockerError> {
         ask(&self.socket, what, SLOW, request).await
-    }
-
-    /// Whether this daemon can run containers in the control groups of the agent.
-    ///
-    /// # Errors
-    /// It cannot, for this reason.
-    pub async fn check(&self) -> Result<(), DockerError> {
-        let info = self.quickly("describe itself", self.quick.info()).await?;
-        // An unknown driver has no variant in the enum.
-        let driver = info.cgroup_driver.map_or(String::new(), |driver| driver.to_string());
-        if driver == CGROUP_DRIVER { Ok(()) } else { Err(DockerError::CgroupDriver { driver }) }
     }
 
     /// An image's configuration. `None`: the daemon does not have the image.
@@ -110,8 +103,9 @@ impl Daemon {
     pub(super) async fn create(
         &self,
         name: &str,
-        body: ContainerCreateBody,
+        mut body: ContainerCreateBody,
     ) -> Result<(), DockerError> {
+        self.translate_cgroup_parent(&mut body).await?;
         let options = CreateContainerOptions { name: Some(name.into()), ..Default::default() };
         let request = self.slow.create_container(Some(options), body);
         let made = self.slowly("make the container", request).await?;

@@ -8,38 +8,42 @@ use std::time::{Duration, SystemTime};
 
 use tokio::sync::watch;
 use tokio::time::sleep;
+use tracing::info;
 
-use super::sweep::check;
+use super::sweep::{absence, check, silence};
 
 /// The attribute of nodes with Docker.
 pub const ATTRIBUTE: &str = "docker";
 /// Pause between two looks for another start of Docker. Only then a look connects: systemd would start a Docker that
 /// somebody has stopped.
 const PAUSE: Duration = Duration::from_secs(10);
-
-/// Turns true once somebody has installed or repaired Docker. `is_there`: it works already.
-pub fn watch(socket: PathBuf, is_there: bool) -> watch::Receiver<bool> {
-    let (found, receiver) = watch::channel(is_there);
-    if !is_there {
-        tokio::spawn(async move {
-            let (mut known, mut is_starting) = (None, false);
-            while !found.is_closed() {
-                sleep(PAUSE).await;
-                let start = latest_start(&socket);
-                if !(is_new(start, known) || (is_starting && start == known)) {
-                    continue;
-                }
-                known = start;
-                let answer = check(&socket).await;
-                if matches!(answer, Some(Ok(()))) {
-                    found.send_replace(true);
-                    return;
-                }
-                is_starting = answer.is_none();
-            }
-        });
+/// Why containers cannot run now; `None`: they can. It follows Docker until somebody has installed or repaired it.
+pub async fn watch(socket: PathBuf, has_slices: bool) -> watch::Receiver<Option<String>> {
+    let first = absence(&socket, has_slices).await.map(|error| error.to_string());
+    let (sender, receiver) = watch::channel(first.clone());
+    if let Some(reason) = first {
+        info!("tasks in Docker containers will be refused: {reason}");
+        tokio::spawn(follow(socket, has_slices, sender));
     }
     receiver
+}
+
+async fn follow(socket: PathBuf, has_slices: bool, sender: watch::Sender<Option<String>>) {
+    let (mut known, mut is_starting) = (None, false);
+    while !sender.is_closed() && sender.borrow().is_some() {
+        sleep(PAUSE).await;
+        let start = latest_start(&socket);
+        if !(is_new(start, known) || (is_starting && start == known)) {
+            continue;
+        }
+        known = start;
+        let answer = check(&socket, has_slices).await;
+        is_starting = answer.is_none();
+        let error = answer.map_or_else(|| Some(silence(&socket)), Result::err);
+        let reason = error.map(|error| error.to_string());
+        // Each change makes the agent register again.
+        sender.send_if_modified(|old| std::mem::replace(old, reason.clone()) != reason);
+    }
 }
 
 /// A file's number and its last change.

@@ -9,6 +9,7 @@ use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
 use super::body::{CONTAINER_LABEL, OWNER_LABEL, owner};
+use super::error::away;
 use super::{Daemon, DockerError};
 use crate::containers::Layout;
 use crate::supervisor::SupervisorHandle;
@@ -20,17 +21,20 @@ const PATIENCE: Duration = Duration::from_secs(5);
 const ATTEMPTS: u32 = 30;
 const PAUSE: Duration = Duration::from_secs(20);
 
-/// Why tasks in Docker containers can't be run here now; none: they can.
-pub async fn absence(socket: &Path) -> Option<String> {
-    match check(socket).await {
-        Some(checked) => checked.err().map(|fault| fault.to_string()),
-        None => Some(format!("Docker at {} does not answer", socket.display())),
-    }
+/// Why tasks in Docker containers can't be run here now; none: they can. `has_slices`: the agent's cgroups are slices
+/// of systemd.
+pub async fn absence(socket: &Path, has_slices: bool) -> Option<DockerError> {
+    check(socket, has_slices).await.map_or_else(|| Some(silence(socket)), Result::err)
 }
 
 /// Whether Docker can run our containers; none: it does not answer in time.
-pub(super) async fn check(socket: &Path) -> Option<Result<(), DockerError>> {
-    timeout(PATIENCE, async { Daemon::connect(socket).await?.check().await }).await.ok()
+pub(super) async fn check(socket: &Path, has_slices: bool) -> Option<Result<(), DockerError>> {
+    let checked = async { Daemon::connect(socket).await?.check_for(has_slices).await };
+    timeout(PATIENCE, checked).await.ok()
+}
+
+pub(super) fn silence(socket: &Path) -> DockerError {
+    away(socket, &format!("no answer within {} s", PATIENCE.as_secs()))
 }
 
 /// Removes containers that an agent's end, a crash or a slow daemon left.
