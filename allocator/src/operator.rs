@@ -6,6 +6,7 @@ mod find;
 mod logs;
 mod maintenance;
 pub mod mesos;
+mod missing_docker;
 mod signal;
 mod subject;
 mod waiting;
@@ -394,7 +395,8 @@ impl Operator for OperatorService {
         request: Request<v1::WhyRequest>,
     ) -> Result<Response<v1::WhyAnswer>, Status> {
         let rights = Rights::of(&request)?;
-        why::why(&self.driver, &rights, request.into_inner().subject).await.map(Response::new)
+        let why = why::why(&self.driver, &rights, request.into_inner().subject).await?;
+        Ok(Response::new(missing_docker::explain(why, &self.directory)))
     }
 
     async fn get_default_user(

@@ -338,7 +338,8 @@ fn a_node_without_docker_says_so_and_runs_what_it_can() {
     // E13: it failed on such a node, though others had Docker.
     let done = cluster.run(&["--timeout", "5s", "--docker", "busybox", "--", "true"]);
     assert_eq!(done.code, 125, "{done:?}");
-    assert!(done.err.contains("attribute docker is set"), "{done:?}");
+    let cause = done.err.split_once("no node can run Docker containers: ").map(|(_, rest)| rest);
+    assert!(cause.is_some_and(|cause| cause.contains("/no/such/socket")), "{done:?}");
     assert_eq!(cluster.run(&["--", "true"]).code, 0);
     cluster.wait_until_empty();
 }
