@@ -12,10 +12,10 @@ use super::tree;
 use crate::{install::step, toolchain::output, workspace};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
-const SCRIPTS: [&str; 4] = ["conffiles", "postinst", "prerm", "postrm"];
+const SCRIPTS: [&str; 5] = ["conffiles", "preinst", "postinst", "prerm", "postrm"];
 
 /// An archive whose folder has `bin`, `lib` and `share`, as `/usr/local` has them.
-pub(super) fn archive(tree: &Path, dist: &Path) -> Result<PathBuf> {
+pub(super) fn archive(tree: &Path, dist: &Path, is_quick: bool) -> Result<PathBuf> {
     let name = format!("headroom-{VERSION}");
     let folder = dist.join(&name);
     step(Command::new("cp").arg("-a").arg(tree.join("usr")).arg(&folder))?;
@@ -31,12 +31,13 @@ pub(super) fn archive(tree: &Path, dist: &Path) -> Result<PathBuf> {
     let mut tar = Command::new("tar");
     tar.args(["--sort=name", "--owner=0", "--group=0", "--numeric-owner"]);
     tar.arg(format!("--mtime=@{}", time_of_sources()?));
-    tar.args(["--use-compress-program=gzip -9n", "-cf"]).arg(&file).arg("-C").arg(dist).arg(name);
+    tar.arg(format!("--use-compress-program=gzip -{}n", if is_quick { 1 } else { 9 }));
+    tar.arg("-cf").arg(&file).arg("-C").arg(dist).arg(name);
     step(&mut tar)?;
     Ok(file)
 }
 
-pub(super) fn package(tree: &Path, dist: &Path) -> Result<PathBuf> {
+pub(super) fn package(tree: &Path, dist: &Path, is_quick: bool) -> Result<PathBuf> {
     let sources = workspace::root().join("deploy/debian");
     let size = output(Command::new("du").args(["-sk"]).arg(tree))?;
     let size = size.split_whitespace().next().context("a size")?;
@@ -52,7 +53,8 @@ pub(super) fn package(tree: &Path, dist: &Path) -> Result<PathBuf> {
     let mut pack = Command::new("dpkg-deb");
     pack.env("SOURCE_DATE_EPOCH", time_of_sources()?);
     // Releases before Debian 12 know no newer compression.
-    pack.args(["--root-owner-group", "-Zxz", "--build"]).arg(tree).arg(&file);
+    let compression = if is_quick { "-Znone" } else { "-Zxz" };
+    pack.args(["--root-owner-group", compression, "--build"]).arg(tree).arg(&file);
     step(&mut pack)?;
     Ok(file)
 }

@@ -13,12 +13,13 @@ use crate::{toolchain::output, workspace};
 
 /// Names that earlier releases had for `headroom agent` and `headroom allocator`.
 const LINKS: [&str; 2] = ["headroom-agent", "headroom-allocator"];
-/// Files of `deploy/`, and their folders.
-const DEPLOYED: [(&str, &str); 4] = [
-    ("systemd/headroom-agent.service", "usr/lib/systemd/system"),
-    ("systemd/headroom-allocator.service", "usr/lib/systemd/system"),
-    ("settings/agent.toml", "etc/headroom"),
-    ("settings/allocator.toml", "etc/headroom"),
+/// Files of `deploy/`, and where they belong.
+const DEPLOYED: [(&str, &str); 5] = [
+    ("systemd/headroom-agent.service", "usr/lib/systemd/system/headroom-agent.service"),
+    ("systemd/headroom-allocator.service", "usr/lib/systemd/system/headroom-allocator.service"),
+    ("systemd/headroom.sysusers", "usr/lib/sysusers.d/headroom.conf"),
+    ("settings/agent.toml", "etc/headroom/agent.toml"),
+    ("settings/allocator.toml", "etc/headroom/allocator.toml"),
 ];
 /// What the program prints of itself, and where it belongs.
 const PRINTED: [(&[&str], &str); 4] = [
@@ -36,10 +37,8 @@ pub(super) fn make(program: &Path, root: &Path) -> Result<PathBuf> {
         symlink("headroom", installed.with_file_name(link))?;
     }
     let deploy = workspace::root().join("deploy");
-    for (file, folder) in DEPLOYED {
-        let from = deploy.join(file);
-        let name = from.file_name().context("a name")?;
-        copy(&from, &root.join(folder).join(name), 0o644)?;
+    for (file, place) in DEPLOYED {
+        copy(&deploy.join(file), &root.join(place), 0o644)?;
     }
     for (arguments, place) in PRINTED {
         let text = output(Command::new(&installed).args(arguments))?;
