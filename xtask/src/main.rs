@@ -20,6 +20,7 @@ mod test_ml;
 mod test_packages;
 mod test_page;
 mod test_programs;
+mod test_server;
 mod test_skips;
 mod test_yarn;
 mod toolchain;

@@ -16,7 +16,7 @@ use anyhow::{Context as _, Result, bail};
 use crate::{
     prebuilt, test_closed, test_java,
     test_mesos::{self, HA_KILLS},
-    test_ml, test_packages, test_page, test_programs,
+    test_ml, test_packages, test_page, test_programs, test_server,
     test_skips::Skips,
     test_yarn, workspace,
 };
@@ -28,19 +28,20 @@ pub(crate) struct Arguments {
     /// `page` uses the page in a browser; `closed` runs all these beside a closed cluster;
     /// `drill` kills each daemon 25 times instead of 3; `ha` kills 100 leading allocators instead of 3;
     /// `security` tries what callers have no right to, and prints each refusal; `packages` installs and removes
-    /// what `cargo xtask dist` made
+    /// what `cargo xtask dist` made; `server` runs its package on a Debian with systemd and Docker in qemu
     filter: Option<String>,
 }
 
 type Own = (&'static str, fn() -> Result<()>);
 
 /// Tests that need other people's programs, by the filter that selects them.
-const OWN: [Own; 6] = [
+const OWN: [Own; 7] = [
     (test_closed::WORD, test_closed::run),
     (test_mesos::WORD, test_mesos::run),
     (test_ml::WORD, test_ml::run),
     (test_packages::WORD, test_packages::run),
     (test_page::WORD, test_page::run),
+    (test_server::WORD, test_server::run),
     (test_yarn::WORD, test_yarn::run),
 ];
 

@@ -29,7 +29,7 @@ pub(crate) fn run() -> Result<()> {
 }
 
 /// What `cargo xtask dist` has made, by the end of its name.
-fn made(kind: &str) -> Result<PathBuf> {
+pub(crate) fn made(kind: &str) -> Result<PathBuf> {
     let files = fs::read_dir(workspace::target().join("dist")).into_iter().flatten().flatten();
     let is_it = |path: &PathBuf| path.extension().is_some_and(|extension| extension == kind);
     let found = files.map(|file| file.path()).find(is_it);

@@ -3,7 +3,7 @@
 
 mod image;
 mod kernel;
-mod machine;
+pub(crate) mod machine;
 mod programs;
 mod verdict;
 

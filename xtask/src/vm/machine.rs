@@ -3,6 +3,7 @@
 use std::{
     fs::File,
     io::{BufRead as _, BufReader, Write as _},
+    path::Path,
     process::{Child, Command, Stdio},
     sync::mpsc::{RecvTimeoutError, channel},
     thread,
@@ -37,23 +38,36 @@ impl Drop for Machine {
 }
 
 /// Boots the machine. Passes each line of output to `heard`, which returns true after the last one.
-pub(super) fn run(
-    kernel: &Kernel,
-    image: &Image,
-    mut heard: impl FnMut(&str) -> bool,
-) -> Result<()> {
-    let mut qemu = Command::new("qemu-system-x86_64");
-    qemu.args(["-machine", "q35", "-accel", ACCELERATOR, "-smp", CPUS, "-m", MEMORY_MIB]);
-    qemu.args(["-nodefaults", "-no-user-config", "-display", "none", "-no-reboot"]);
+pub(super) fn run(kernel: &Kernel, image: &Image, heard: impl FnMut(&str) -> bool) -> Result<()> {
+    let mut qemu = qemu();
+    qemu.arg("-no-reboot");
     qemu.arg("-kernel").arg(&kernel.image).arg("-initrd").arg(&image.initramfs);
     qemu.args(["-append", COMMAND_LINE]);
     let disk = format!("file={},if=virtio,format=raw,cache=unsafe", image.disk.display());
     qemu.args(["-drive", &disk]);
-    qemu.args(["-serial", &format!("file:{}", image.console.display()), "-serial", "stdio"]);
+    follow(qemu, &image.console, &image.said, heard)
+}
+
+/// A machine without a kernel, disks or a network.
+pub(crate) fn qemu() -> Command {
+    let mut qemu = Command::new("qemu-system-x86_64");
+    qemu.args(["-machine", "q35", "-accel", ACCELERATOR, "-smp", CPUS, "-m", MEMORY_MIB]);
+    qemu.args(["-nodefaults", "-no-user-config", "-display", "none"]);
+    qemu
+}
+
+/// Runs `qemu` with its first serial port in `console`. The lines of the second go to `heard` and into `log`.
+pub(crate) fn follow(
+    mut qemu: Command,
+    console: &Path,
+    log: &Path,
+    mut heard: impl FnMut(&str) -> bool,
+) -> Result<()> {
+    qemu.args(["-serial", &format!("file:{}", console.display()), "-serial", "stdio"]);
     qemu.stdin(Stdio::null()).stdout(Stdio::piped());
     let mut machine = Machine(qemu.spawn().context("cannot run qemu-system-x86_64")?);
     let output = machine.0.stdout.take().context("qemu has no output")?;
-    let mut log = File::create(&image.said)?;
+    let mut log = File::create(log)?;
     let (say, said) = channel();
     thread::spawn(move || {
         for line in BufReader::new(output).split(b'\n').map_while(Result::ok) {
@@ -63,7 +77,7 @@ pub(super) fn run(
             }
         }
     });
-    let console = image.console.display();
+    let console = console.display();
     loop {
         match said.recv_timeout(SILENCE) {
             Ok(line) if heard(&line) => return Ok(()),

@@ -1,0 +1,94 @@
+//! `cargo xtask test server`: uses the Debian package of `cargo xtask dist` on a stock server in qemu, with systemd,
+//! cgroup v2 and Docker as Debian installs them. `test_server/test.sh` has the steps.
+
+use std::{
+    env, fs,
+    os::unix::fs::symlink,
+    path::{Path, PathBuf},
+    process::Command,
+};
+
+use anyhow::{Context as _, Result, bail};
+
+use crate::{install, test_packages, vm::machine, workspace};
+
+/// Selects this test.
+pub(crate) const WORD: &str = "server";
+/// Names the package of an earlier release, which is installed first. Without it, the package replaces itself.
+const EARLIER_PACKAGE: &str = "HEADROOM_EARLIER_PACKAGE";
+const RELEASE: &str = "bookworm";
+/// Without `apparmor`, Docker starts no container on Debian's kernel.
+const PACKAGES: &str = "systemd,systemd-sysv,dbus,udev,kmod,procps,iproute2,sudo,libpam-systemd,\
+                        busybox-static,apparmor,docker.io,linux-image-cloud-amd64";
+/// The only addition to the system.
+const UNIT: &str = include_str!("test_server/test.service");
+const DISK_SIZE: &str = "6G";
+/// The agent leaves 1 GiB of it to the system.
+const MEMORY_MIB: &str = "2048";
+const COMMAND_LINE: &str = "root=/dev/vda rw console=ttyS0 quiet mitigations=off";
+/// The last line of `test.sh` begins so.
+const VERDICT: &str = "result: ";
+
+pub(crate) fn run() -> Result<()> {
+    let package = test_packages::made("deb")?;
+    let earlier = env::var_os(EARLIER_PACKAGE).map_or_else(|| package.clone(), PathBuf::from);
+    let dir = workspace::target().join("server");
+    let image = install::once(&dir.join("image"), &format!("{RELEASE} {PACKAGES}"), make_image)?;
+    let archive = make_archive(&dir, &package, &earlier)?;
+    let mut qemu = machine::qemu();
+    qemu.arg("-kernel").arg(image.join("vmlinuz")).arg("-initrd").arg(image.join("initrd.img"));
+    qemu.args(["-append", COMMAND_LINE, "-m", MEMORY_MIB]);
+    // The guest's writes outlive its reboot, and never reach the image.
+    for (disk, mode) in [(image.join("disk.img"), "snapshot"), (archive, "readonly")] {
+        qemu.arg("-drive").arg(format!("file={},if=virtio,format=raw,{mode}=on", disk.display()));
+    }
+    let (log, mut has_passed) = (dir.join("test.log"), false);
+    machine::follow(qemu, &dir.join("console.log"), &log, |line| {
+        println!("{line}");
+        has_passed = line.strip_prefix(VERDICT) == Some("passed");
+        line.starts_with(VERDICT)
+    })?;
+    if !has_passed {
+        bail!("the package fails on a stock server; see {}", log.display());
+    }
+    Ok(())
+}
+
+/// Installs Debian into `disk.img`, and puts its kernel beside it.
+fn make_image(dir: &Path) -> Result<()> {
+    let root = dir.join("root");
+    let mut debootstrap = Command::new("debootstrap");
+    debootstrap.args(["--variant=minbase", &format!("--include={PACKAGES}"), RELEASE]);
+    install::step(debootstrap.arg(&root))?;
+    let units = root.join("etc/systemd/system");
+    fs::write(units.join("test.service"), UNIT)?;
+    symlink("../test.service", units.join("multi-user.target.wants/test.service"))?;
+    fs::write(root.join("etc/hostname"), "server\n")?;
+    fs::write(root.join("etc/hosts"), "127.0.0.1 localhost server\n")?;
+    for file in ["vmlinuz", "initrd.img"] {
+        fs::copy(root.join(file), dir.join(file)).context(file)?;
+    }
+    let mut mke2fs = Command::new("mke2fs");
+    mke2fs.args(["-q", "-t", "ext4", "-d"]).arg(&root).arg(dir.join("disk.img"));
+    install::step(mke2fs.arg(DISK_SIZE))?;
+    install::step(Command::new("rm").args(["-r", "--one-file-system"]).arg(root))
+}
+
+/// The guest's second disk: the scripts and both packages.
+fn make_archive(dir: &Path, package: &Path, earlier: &Path) -> Result<PathBuf> {
+    let (links, archive) = (dir.join("packages"), dir.join("test.tar"));
+    fs::create_dir_all(&links)?;
+    for (name, file) in [("new.deb", package), ("earlier.deb", earlier)] {
+        let file =
+            file.canonicalize().with_context(|| format!("cannot find {}", file.display()))?;
+        let _ = fs::remove_file(links.join(name));
+        symlink(file, links.join(name))?;
+    }
+    let scripts = workspace::root().join("xtask/src/test_server");
+    let mut tar = Command::new("tar");
+    tar.args(["--dereference", "-cf"]).arg(&archive);
+    install::step(
+        tar.arg("-C").arg(scripts).arg(".").arg("-C").arg(links.canonicalize()?).arg("."),
+    )?;
+    Ok(archive)
+}
