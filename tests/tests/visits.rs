@@ -1,5 +1,8 @@
 //! `headroom exec`, `headroom cp` and `run --interactive`: in processes and in Docker's containers.
 
+#[path = "visits/services.rs"]
+mod services;
+
 use std::{fs, os::unix::fs::symlink, process::Command};
 
 use headroom_tests::{Cluster, Docker, Done, IMAGE, Settings, Started, can_run, wait_until};
@@ -42,6 +45,9 @@ fn a_visitor_of_a_process_can_do_what_the_task_can_and_no_more() {
     let run = cluster.run_named("host", &line);
     can_be_visited(&cluster, "host", ".");
     assert_eq!(cluster.well(&["exec", "host", "--", "id", "-un"]), "nobody\n");
+    let as_user =
+        |user| cluster.well(&["exec", "-u", user, "host", "sh", "-c", "echo $(id -u) $WORD"]);
+    assert_eq!((as_user("root"), as_user("nobody")), ("0\n".into(), "65534 its own\n".into()));
     assert_eq!(cluster.headroom(&["exec", "host", "no-such-program"]).code, 127);
 
     let secret = cluster.workspace.write("secret", "of root");
@@ -71,6 +77,7 @@ fn a_container_is_visited_inside_its_image() {
     let _run = cluster.run_named("boxed", &line);
     can_be_visited(&cluster, "boxed", "/tmp");
     assert_eq!(cluster.well(&["exec", "boxed", "cat", "/marker"]), "in the image\n");
+    assert_eq!(cluster.well(&["exec", "-u", "1234", "boxed", "id", "-u"]), "1234\n");
 }
 
 #[test]

@@ -188,22 +188,16 @@ async fn follow(
     let (mut patience, mut next_listing, mut has_ended) =
         (Patience::default(), Instant::now(), false);
     loop {
-        if !has_ended && Instant::now() >= next_listing {
+        if Instant::now() >= next_listing {
             next_listing = Instant::now() + LIST_POLL;
             match selection.starts(client).await {
                 Ok(listed) => {
                     (patience, has_ended) = (Patience::default(), listed.has_ended);
-                    for start in &listed.starts {
-                        open.iter_mut().for_each(|log| log.update(start));
-                        if seen.insert(start.start_id.clone()) {
-                            open.push(StartLog::new(
-                                client,
-                                &selection.framework_id,
-                                start,
-                                format,
-                            ));
-                        }
-                    }
+                    // After a restart, the allocator does not know starts that ended meanwhile.
+                    open.retain_mut(|log| log.update(&listed.starts) || !has_ended);
+                    let new = listed.starts.iter().filter(|it| seen.insert(it.start_id.clone()));
+                    let framework_id = &selection.framework_id;
+                    open.extend(new.map(|it| StartLog::new(client, framework_id, it, format)));
                 }
                 Err(failure) if failure.is_temporary() && patience.bears(format.output) => {}
                 Err(failure) => return Err(failure),

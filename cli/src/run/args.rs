@@ -12,7 +12,7 @@ use super::constraint;
 use super::docker::DockerArgs;
 use super::values::{gpus, uri, variable};
 use crate::amount::{Cpus, Memory};
-use crate::exec::Streams;
+use crate::exec::session::Streams;
 use crate::{exit, span};
 
 /// What a task gets if its user names no size.

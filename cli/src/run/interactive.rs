@@ -9,7 +9,7 @@ use super::args::RunArgs;
 use super::ending::Ending;
 use super::plan::Plan;
 use crate::client::Client;
-use crate::exec::{self, Streams};
+use crate::exec::session::{self, Streams};
 use crate::exit;
 use crate::failure::Failure;
 
@@ -41,7 +41,7 @@ pub(super) async fn attend(
     let Ok(framework) = running.wait_for(|id| !id.is_empty()).await.map(|id| id.clone()) else {
         return pending().await;
     };
-    let code = exec::attend(client, (&plan.task_id, &framework), streams, argv).await?;
+    let code = session::attend(client, (&plan.task_id, &framework), streams, argv, None).await?;
     if code > exit::SIGNAL_BASE {
         tokio::time::sleep(LAST_UPDATE).await;
     }

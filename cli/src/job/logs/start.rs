@@ -134,11 +134,10 @@ impl StartLog {
         self.is_done
     }
 
-    /// Takes the end from a newer listing.
-    pub(super) fn update(&mut self, start: &TaskStart) {
-        if self.start.start_id == start.start_id && self.start.task_id == start.task_id {
-            self.start.end.clone_from(&start.end);
-        }
+    /// Takes the end from a newer listing. Returns whether that has this start.
+    pub(super) fn update(&mut self, starts: &[TaskStart]) -> bool {
+        let listed = starts.iter().find(|start| start.start_id == self.start.start_id);
+        listed.map(|start| self.start.end.clone_from(&start.end)).is_some()
     }
 
     /// Prints what was written since the last call. A task that runs is read again after an error: its agent

@@ -1,0 +1,102 @@
+//! Connects this command's terminal and streams with a command in a task.
+
+use std::io::{self, IsTerminal as _, Read as _, Write as _};
+use std::{env, thread};
+
+use clap::Args;
+use crossterm::terminal;
+use headroom_proto::v1::{
+    ExecCommand, ExecCommandAsUser, TerminalSize, exec_input::Input, exec_start::Action,
+};
+use tokio::signal::unix::{SignalKind, signal};
+
+use crate::client::Client;
+use crate::failure::Failure;
+use crate::visit::{PIECE_BYTES, Sender, Visit};
+
+/// For a command whose output goes to no terminal.
+const USUAL_SIZE: (u16, u16) = (80, 24);
+
+/// How a command is connected with this one.
+#[derive(Clone, Copy, Debug, Args)]
+pub(crate) struct Streams {
+    /// Give it this command's standard input as it comes
+    #[arg(short, long)]
+    interactive: bool,
+    /// Give it a terminal
+    #[arg(short, long)]
+    tty: bool,
+}
+
+impl Streams {
+    pub(crate) const fn are_wanted(self) -> bool {
+        self.interactive || self.tty
+    }
+
+    pub(crate) fn check(self) -> Result<(), Failure> {
+        if self.interactive && self.tty && !io::stdin().is_terminal() {
+            return Err(Failure::Usage("standard input is no terminal; leave out -t".to_owned()));
+        }
+        Ok(())
+    }
+}
+
+/// While it lives, every key goes to the task, also Ctrl-C.
+struct RawTerminal;
+
+impl Drop for RawTerminal {
+    fn drop(&mut self) {
+        let _ = terminal::disable_raw_mode();
+    }
+}
+
+/// Runs a command in a task of a framework, and returns its exit code. Without a `user` it runs as the task's.
+pub(crate) async fn attend(
+    client: &Client,
+    task: (&str, &str),
+    streams: Streams,
+    argv: Vec<String>,
+    user: Option<String>,
+) -> Result<u8, Failure> {
+    let term = env::var("TERM").unwrap_or_default();
+    let command = ExecCommand { argv, terminal: streams.tty.then(size), term };
+    let action = match user {
+        Some(user) => Action::CommandAsUser(ExecCommandAsUser { command: Some(command), user }),
+        None => Action::Command(command),
+    };
+    let visit = Visit::open(client, task, action).await?;
+    let is_raw = streams.interactive && streams.tty && terminal::enable_raw_mode().is_ok();
+    let _raw = is_raw.then(|| RawTerminal);
+    let input = visit.input();
+    if streams.interactive {
+        let input = input.clone();
+        thread::spawn(move || send_input(input));
+    } else if !streams.tty {
+        input.send(Input::Closed(true)).await;
+    }
+    let resize = async {
+        let Ok(mut changes) = signal(SignalKind::window_change()) else { return };
+        while changes.recv().await.is_some() {
+            input.send(Input::Resized(size())).await;
+        }
+    };
+    tokio::select! {
+        code = visit.finish(io::stdout(), io::stderr()) => code,
+        never = async { (resize.await, std::future::pending().await).1 }, if streams.tty => never,
+    }
+}
+
+/// Each piece leaves as soon as it is read.
+fn send_input(mut input: Sender) -> io::Result<()> {
+    let mut piece = vec![0; PIECE_BYTES];
+    while let Ok(length @ 1..) = io::stdin().read(&mut piece) {
+        input.write_all(&piece[..length])?;
+    }
+    input.close()
+}
+
+fn size() -> TerminalSize {
+    let own = terminal::window_size().ok().map(|size| (size.columns, size.rows));
+    let (columns, rows) = own.filter(|(columns, _)| *columns > 0).unwrap_or(USUAL_SIZE);
+    TerminalSize { columns: columns.into(), rows: rows.into() }
+}
