@@ -51,6 +51,15 @@ fn an_allocator_joins_with_one_line_and_leads_its_members() {
     let address = hosts.address(second);
     hosts.wait_for(first, &["status"], |status| status["standbys"][0] == *address);
 
+    // The standby's metrics need a token, as the leader's do.
+    let token = hosts.headroom(first, &["token", "create", "grafana", "--viewer"]).json();
+    let token = format!("grafana:{}", token["secret"].as_str().expect("a secret"));
+    let answers = |token, status: &str| hosts.metrics_status(second, node, token) == status;
+    wait_until("it takes the token", || answers(Some(&token), "200"));
+    assert!(answers(None, "401") && answers(Some("grafana:wrong"), "401"));
+    assert_eq!(hosts.headroom(first, &["revoke", "grafana"]).code, 0);
+    wait_until("it refuses the token", || answers(Some(&token), "401"));
+
     // Somebody else has pasted the same line.
     let refused = hosts.join_allocator(node, &invitation).done();
     assert!(refused.code == 1 && refused.err.contains("it was used"), "{refused:?}");

@@ -8,6 +8,8 @@ mod agents;
 mod attempts;
 #[path = "security/callers.rs"]
 mod callers;
+#[path = "security/delegation.rs"]
+mod delegation;
 #[path = "security/eavesdropper.rs"]
 mod eavesdropper;
 #[path = "security/launches.rs"]

@@ -200,6 +200,16 @@ impl Hosts {
         })
     }
 
+    /// The HTTP status of `/metrics` at the allocator of `host`, asked from the host `from`. `token`: `NAME:SECRET`.
+    #[must_use]
+    pub fn metrics_status(&self, host: usize, from: usize, token: Option<&str>) -> String {
+        let mut command = Command::new("curl");
+        command.args(["-s", "-k", "-m", "20", "-o", "/dev/null", "-w", "%{http_code}"]);
+        command.args(token.into_iter().flat_map(|token| ["-u", token]));
+        command.arg(format!("https://{}/metrics", self.address(host)));
+        self.start_on(from, &command, "").done().out
+    }
+
     /// What the allocator of a host says at `/healthz`; empty: it does not answer.
     #[must_use]
     pub fn health(&self, host: usize) -> String {
