@@ -21,7 +21,7 @@ mod spec;
 mod volume;
 
 pub use disk::{MIN_FREE_BYTES, MIN_FREE_INODES, free_for_launch};
-pub use duties::{Check, CheckKind, Duties, HealthCheck};
+pub use duties::{Check, CheckKind, Duties, HealthCheck, Tolerance};
 pub use error::ContainerError;
 pub use launch::Containerizer;
 pub use layout::{LATEST, Layout};

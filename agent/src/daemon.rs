@@ -127,10 +127,7 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> Result<(), D
     // The same program, though its file was replaced since.
     let exe = PathBuf::from("/proc/self/exe");
     let containerizer = Containerizer::new(config.layout(), exe, tree.clone())?
-        .with_docker(docker::Settings {
-            socket: config.docker_socket.clone(),
-            config: config.docker_config.clone(),
-        })
+        .with_docker(docker_settings(&config))
         .with_fetch(config.fetch())
         .with_rotation(config.rotation());
     let launcher = containerizer.clone();
@@ -219,6 +216,7 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> Result<(), D
         lending: lending_change,
         gpu_faults,
         docker_absence,
+        docker: docker::Requests::new(docker_settings(&config)),
         registration,
     };
     tokio::select! {
@@ -356,6 +354,10 @@ fn hello(config: &Config, rung: char, absences: Vec<wire::Absence>) -> wire::Hel
         lends_only: config.lend_only,
         ..Default::default()
     }
+}
+
+fn docker_settings(config: &Config) -> docker::Settings {
+    docker::Settings { socket: config.docker_socket.clone(), config: config.docker_config.clone() }
 }
 
 fn domain((region, zone): (String, String)) -> wire::Domain {

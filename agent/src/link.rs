@@ -139,6 +139,8 @@ pub struct Link {
     pub gpu_faults: watch::Receiver<gpus::Faults>,
     /// Why the node cannot run Docker containers; `None`: it can.
     pub docker_absence: watch::Receiver<Option<String>>,
+    /// Answers requests for the node's Docker.
+    pub docker: docker::Requests,
     /// What the agent's pages say of the link.
     pub registration: watch::Sender<Registration>,
 }
@@ -229,6 +231,7 @@ impl Link {
             starts: identity.starts.clone(),
             tasks: tasks.await.map_err(|_| LinkError::Behind("the task manager has stopped"))?,
             key: self.members.key()?,
+            answers_docker: true,
             ..hello
         })
     }
@@ -354,6 +357,10 @@ impl Link {
                 tokio::spawn(visit::answer(order, allocators, keep_alive, self.layout.clone()));
                 Ok(())
             }
+            Down::AskDocker(order) if self.session.obeys(order.epoch) => {
+                tokio::spawn(ask_docker(self.docker.clone(), order, up.clone()));
+                Ok(())
+            }
             Down::Peers(told) if self.session.obeys(told.epoch) => {
                 let told = peers::seen_from_here(told, &self.members.allocators().place());
                 self.order(tasks::Message::Peers(told))
@@ -406,6 +413,17 @@ impl Link {
     fn order(&self, message: tasks::Message) -> Result<(), LinkError> {
         self.tasks.try_send(message).map_err(|_| LinkError::Behind("the task manager"))
     }
+}
+
+/// If the answer is lost, the caller asks again.
+async fn ask_docker(
+    docker: docker::Requests,
+    order: wire::AskDocker,
+    up: mpsc::Sender<wire::AgentMessage>,
+) {
+    let data = docker.answer(order.request.unwrap_or_default()).await.encode_to_vec();
+    let chunk = wire::FileChunk { request_id: order.request_id, data, ..Default::default() };
+    let _ = send(&up, Up::FileChunk(chunk));
 }
 
 /// Sends a message as soon as there is room, so that many at once do not break the link.

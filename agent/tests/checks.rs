@@ -15,7 +15,7 @@ use headroom_node::{ending::EndCause, status_update::Checked};
 use support::{Bench, can_run, output, procs, shell, wait, wait_exit};
 
 fn check_often(kind: CheckKind) -> Check {
-    Check { kind, delay_ms: 0, interval_ms: 30, timeout_ms: 5_000 }
+    Check { kind, delay_ms: 0, interval_ms: 30, timeout_ms: 5_000, tolerance: None }
 }
 
 fn command(line: &str) -> CheckKind {

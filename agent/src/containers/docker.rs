@@ -12,6 +12,7 @@ mod error;
 mod exec;
 mod flags;
 mod image;
+mod instance;
 mod life;
 mod main_process;
 mod mounts;
@@ -21,16 +22,22 @@ mod output;
 mod own_network;
 mod parameter;
 mod presence;
+mod pull;
+mod requests;
+mod service;
 mod spec;
 mod start;
 mod sweep;
 mod visit;
 
+pub use credentials::is_registry_of;
 pub use daemon::{DEFAULT_SOCKET, Daemon};
 pub use error::DockerError;
+pub use instance::{Instance, InstanceStatus};
 pub(crate) use life::supervise;
 pub use network::Addresses;
 pub use presence::{ATTRIBUTE, watch};
+pub use requests::Requests;
 pub use spec::{
     DockerSpec, DockerVolume, MAX_PARTS, Network, PortMapping, Propagation, SANDBOX, Volume,
 };

@@ -28,6 +28,17 @@ pub struct Check {
     pub interval_ms: u64,
     /// Time after which a check has failed; 0 means no limit.
     pub timeout_ms: u64,
+    /// `None`: each result is reported.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tolerance: Option<Tolerance>,
+}
+
+/// As `CheckTolerance` of task.proto.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Tolerance {
+    pub retries: u32,
+    pub start_interval_ms: u64,
+    pub start_timeout_ms: u64,
 }
 
 /// The kind of a check.

@@ -41,6 +41,9 @@ pub(super) fn docker_in(
         grows: false,
         is_unified: given.is_unified,
         names: given.names.map(Into::into),
+        instance: given.instance.map(Into::into),
+        image_id: some(given.image_id),
+        never_pull: given.never_pull,
     })
 }
 

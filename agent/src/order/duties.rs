@@ -2,7 +2,7 @@
 //! their results to the wire.
 
 use super::{OrderError, command_of};
-use crate::containers::{Check, CheckKind, Duties, HealthCheck};
+use crate::containers::{Check, CheckKind, Duties, HealthCheck, Tolerance};
 use headroom_proto::v1 as wire;
 
 /// Mesos: CheckInfo and HealthCheck in mesos.proto.
@@ -50,5 +50,10 @@ fn check(given: wire::Check) -> Result<Check, OrderError> {
         delay_ms: given.delay_ms.unwrap_or(DELAY_MS),
         interval_ms: given.interval_ms.unwrap_or(INTERVAL_MS),
         timeout_ms: given.timeout_ms.unwrap_or(TIMEOUT_MS),
+        tolerance: given.tolerance.map(|given| Tolerance {
+            retries: given.retries,
+            start_interval_ms: given.start_interval_ms,
+            start_timeout_ms: given.start_timeout_ms,
+        }),
     })
 }

@@ -4,11 +4,10 @@
 //! connections to any of them to our socket, also where the container itself listens on the same port.
 
 use super::NETWORK;
-use crate::bpf::{self, instruction};
+use crate::bpf::{self, STACK, copy, instruction};
 use aya_obj::generated::{
-    BPF_ADD, BPF_ALU64, BPF_AND, BPF_CALL, BPF_DW, BPF_EXIT, BPF_IMM, BPF_JEQ, BPF_JMP, BPF_JNE,
-    BPF_K, BPF_LD, BPF_LDX, BPF_MEM, BPF_MOV, BPF_PSEUDO_MAP_FD, BPF_ST, BPF_W, BPF_X,
-    bpf_attach_type::BPF_SK_LOOKUP, bpf_cmd, bpf_insn, bpf_map_type, bpf_prog_type,
+    BPF_ALU64, BPF_AND, BPF_CALL, BPF_EXIT, BPF_JMP, BPF_JNE, BPF_K, BPF_LDX, BPF_MEM, BPF_MOV,
+    BPF_ST, BPF_W, bpf_attach_type::BPF_SK_LOOKUP, bpf_cmd, bpf_insn, bpf_map_type, bpf_prog_type,
 };
 use nix::sched::{CloneFlags, setns};
 use std::{
@@ -26,7 +25,6 @@ const FAMILY: i16 = 8;
 const PROTOCOL: i16 = 12;
 const LOCAL_IP4: i16 = 40;
 /// Numbers of the kernel's helpers.
-const MAP_LOOKUP_ELEM: i32 = 1;
 const SK_RELEASE: i32 = 86;
 const SK_ASSIGN: i32 = 124;
 /// The kernel goes on with the assigned socket, or with its own lookup.
@@ -66,27 +64,15 @@ impl Catcher {
 
 /// A map whose only entry is the socket.
 fn map_of(listener: &TcpListener) -> io::Result<OwnedFd> {
-    let mut attr = bpf::zeroed();
-    // SAFETY: all fields of the union are plain numbers.
-    let create = unsafe { &mut attr.__bindgen_anon_1 };
-    create.map_type = bpf_map_type::BPF_MAP_TYPE_SOCKMAP as u32;
-    (create.key_size, create.value_size, create.max_entries) = (4, 8, 1);
-    let map = bpf::open(bpf_cmd::BPF_MAP_CREATE, &attr)?;
-    let (key, socket, mut attr) = (0_u32, listener.as_raw_fd() as u64, bpf::zeroed());
-    // SAFETY: as above.
-    let update = unsafe { &mut attr.__bindgen_anon_2 };
-    (update.map_fd, update.key) = (map.as_raw_fd() as u32, (&raw const key) as u64);
-    update.__bindgen_anon_1.value = (&raw const socket) as u64;
-    bpf::call(bpf_cmd::BPF_MAP_UPDATE_ELEM, &attr)?;
+    let map = bpf::create_map(bpf_map_type::BPF_MAP_TYPE_SOCKMAP, (4, 8), 1)?;
+    bpf::update(&map, &[0; 4], &(listener.as_raw_fd() as u64).to_ne_bytes())?;
     Ok(map)
 }
 
 fn program(map: i32) -> Vec<bpf_insn> {
-    // Registers that calls keep, and the stack's. Arguments are in 1 to 3, results in 0.
+    // Registers that calls keep. Arguments are in 1 to 3, results in 0.
     const CONTEXT: u8 = 6;
     const SOCKET: u8 = 7;
-    const STACK: u8 = 10;
-    let copy = |to, from| instruction(BPF_ALU64 | BPF_MOV | BPF_X, to, from, 0, 0);
     let with = |operation, to, value| instruction(BPF_ALU64 | operation | BPF_K, to, 0, 0, value);
     let read = |offset| instruction(BPF_LDX | BPF_MEM | BPF_W, 2, CONTEXT, offset, 0);
     let pass_if =
@@ -98,35 +84,16 @@ fn program(map: i32) -> Vec<bpf_insn> {
         &[read(PROTOCOL), pass_if(BPF_JNE, 2, libc::IPPROTO_TCP)],
         &[read(LOCAL_IP4), with(BPF_AND, 2, first_half([0xff; 2]))],
         &[pass_if(BPF_JNE, 2, first_half(NETWORK))],
-        // The key 0, and the map, which takes two instructions.
-        &[
-            instruction(BPF_ST | BPF_MEM | BPF_W, STACK, 0, -4, 0),
-            copy(2, STACK),
-            with(BPF_ADD, 2, -4),
-        ],
-        &[instruction(BPF_LD | BPF_IMM | BPF_DW, 1, BPF_PSEUDO_MAP_FD as u8, 0, map)],
-        &[
-            instruction(0, 0, 0, 0, 0),
-            call(MAP_LOOKUP_ELEM),
-            pass_if(BPF_JEQ, 0, 0),
-            copy(SOCKET, 0),
-        ],
+        &[instruction(BPF_ST | BPF_MEM | BPF_W, STACK, 0, -4, 0)],
+        &bpf::look_up_or_skip(map),
+        &[copy(SOCKET, 0)],
         &[copy(1, CONTEXT), copy(2, SOCKET), with(BPF_MOV, 3, 0), call(SK_ASSIGN)],
         &[copy(1, SOCKET), call(SK_RELEASE)],
     ]
     .concat();
-    jump_to_end(&mut program, [BPF_JNE, BPF_JEQ].map(|comparison| pass_if(comparison, 0, 0).code));
+    bpf::aim_jumps_at_end(&mut program);
     program.extend([with(BPF_MOV, 0, SK_PASS), instruction(BPF_JMP | BPF_EXIT, 0, 0, 0, 0)]);
     program
-}
-
-/// A jump counts the instructions that it skips.
-fn jump_to_end(program: &mut [bpf_insn], jumps: [u8; 2]) {
-    for (skipped, step) in (0..).zip(program.iter_mut().rev()) {
-        if jumps.contains(&step.code) {
-            step.off = skipped;
-        }
-    }
 }
 
 #[cfg(test)]

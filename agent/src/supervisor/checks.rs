@@ -89,8 +89,8 @@ impl Checks {
             && let Some(found) = look.note(pid, status)
         {
             self.check_log.record(found.is_success(), &look.output(), stderr);
-            *turn = CheckState::At(after(Instant::now(), check.interval_ms));
             self.tally.found(found);
+            *turn = CheckState::At(after(Instant::now(), self.tally.interval_ms(check)));
         }
         if let Some((health, turn)) = &mut self.health
             && let CheckState::Now(look) = turn

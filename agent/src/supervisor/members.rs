@@ -7,7 +7,7 @@
 //! waitpid reports without reading /proc.
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
@@ -15,7 +15,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::Pid;
 
-use crate::cgroup::{CgroupError, ContainerCgroup, Group, Hierarchy, Tree};
+use crate::cgroup::{CgroupError, ContainerCgroup, Controller, Group, Hierarchy, Tree};
 use crate::containers::Launch;
 use crate::pidfd;
 use headroom_node::{absence::Absence, exit::FinalUsage};
@@ -46,6 +46,11 @@ impl Members {
     /// The name of the cgroup relative to the mount points, if there is one.
     pub(crate) fn group_name(&self) -> Option<&str> {
         self.groups.first().map(|cgroup| cgroup.name())
+    }
+
+    /// The cgroup's directory in cgroup v2, if there is one.
+    pub(crate) fn unified_dir(&self) -> Option<&Path> {
+        Some(&self.groups.first()?.dir(Controller::Unified)?.path)
     }
 
     /// The new cgroup if the container has been promoted, which means that its first process `main`

@@ -11,7 +11,7 @@ use headroom_node::status_update::Checked;
 
 use super::CHECKS_FILE;
 use crate::checkpoint;
-use crate::containers::{Duties, HealthCheck};
+use crate::containers::{Check, Duties, HealthCheck, Tolerance};
 
 /// The results of all checks of one task.
 #[derive(Debug)]
@@ -20,6 +20,9 @@ pub(crate) struct Tally {
     since: Instant,
     health: Option<HealthCheck>,
     checked: Checked,
+    tolerance: Option<Tolerance>,
+    /// Consecutive failures of the check, since its first success.
+    failures: Option<u32>,
 }
 
 impl Tally {
@@ -31,11 +34,25 @@ impl Tally {
             since: Instant::now(),
             health: duties.health.clone(),
             checked: Checked { check, ..Checked::default() },
+            tolerance: duties.check.as_ref().and_then(|check| check.tolerance),
+            failures: None,
         }
     }
 
+    /// The time until the check runs again.
+    pub(crate) fn interval_ms(&self, check: &Check) -> u64 {
+        let starting = self.tolerance.filter(|_| self.failures.is_none());
+        starting.map_or(check.interval_ms, |tolerance| tolerance.start_interval_ms)
+    }
+
     /// Records a result of the check.
-    pub(crate) fn found(&mut self, found: CheckResult) {
+    pub(crate) fn found(&mut self, mut found: CheckResult) {
+        if let Some(tolerance) = self.tolerance {
+            let verdict =
+                verdict(tolerance, &mut self.failures, self.since.elapsed(), found.is_success());
+            let Some(is_healthy) = verdict else { return };
+            found = CheckResult::Command(Some(i32::from(!is_healthy)));
+        }
         if self.checked.check != Some(found) {
             self.checked.check = Some(found);
             self.changed(false);
@@ -72,5 +89,38 @@ impl Tally {
             // The next change is reported together with this one.
             eprintln!("cannot write the results of checks: {fault}");
         }
+    }
+}
+
+/// Counts a result, and returns whether the task is healthy. `None`: nothing changes.
+fn verdict(
+    tolerance: Tolerance,
+    failures: &mut Option<u32>,
+    running: Duration,
+    is_success: bool,
+) -> Option<bool> {
+    *failures = if is_success { Some(0) } else { failures.map(|count| count.saturating_add(1)) };
+    let has_failed = match *failures {
+        Some(count) => count >= tolerance.retries,
+        None => running >= Duration::from_millis(tolerance.start_timeout_ms),
+    };
+    (is_success || has_failed).then_some(is_success)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_failures_in_a_row_make_a_task_unhealthy() {
+        let tolerance = Tolerance { retries: 2, start_interval_ms: 1, start_timeout_ms: 3_000 };
+        let mut failures = None;
+        let mut second = 0;
+        let verdicts = [false, false, false, true, false, true, false, false].map(|is_success| {
+            second += 1;
+            verdict(tolerance, &mut failures, Duration::from_secs(second), is_success)
+        });
+        let (yes, no) = (Some(true), Some(false));
+        assert_eq!(verdicts, [None, None, no, yes, None, yes, None, no]);
     }
 }

@@ -1,7 +1,10 @@
 //! Messages about tasks, on their way to the allocator.
 
 use super::{TaskManager, documents};
-use crate::containers::{Container, docker::Network};
+use crate::containers::{
+    Container,
+    docker::{InstanceStatus, Network},
+};
 use headroom_core::resources::MIB;
 use headroom_core::tasks::TaskState;
 use headroom_node::{
@@ -100,7 +103,14 @@ impl Container {
         let names = spec.docker.as_ref().and_then(|docker| docker.names.as_ref());
         let docker = spec.docker.as_ref().filter(|docker| docker.network == Network::User);
         let network_name = docker.and_then(|docker| docker.network_name.clone());
+        let instance = spec.docker.as_ref().and_then(|docker| docker.instance.as_ref());
+        let instance = instance.and_then(|_| InstanceStatus::read(self.dir())).unwrap_or_default();
+        let has_tolerance = spec.duties.check.as_ref().is_some_and(|it| it.tolerance.is_some());
         wire::ContainerStatus {
+            image_id: instance.image_id,
+            has_own_volumes: instance.has_own_volumes,
+            can_overlap: instance.can_overlap,
+            reports_health: instance.reports_health || has_tolerance,
             container_id: spec.id.clone(),
             ip_addresses,
             executor_id: spec.executor().to_owned(),

@@ -132,7 +132,7 @@ pub(crate) fn shell(line: &str) -> ContainerSpec {
 pub(crate) fn checked_by(line: &str) -> Duties {
     let command = Command::Shell(line.into());
     let kind = CheckKind::Command { command, env: Default::default(), user: None };
-    let check = Check { kind, delay_ms: 0, interval_ms: 30, timeout_ms: 5_000 };
+    let check = Check { kind, delay_ms: 0, interval_ms: 30, timeout_ms: 5_000, tolerance: None };
     Duties { check: Some(check), ..Duties::default() }
 }
 

@@ -44,6 +44,26 @@ pub(super) fn of_image(
     Ok(None)
 }
 
+/// The same, from the text of the caller's `config.json` or else from the agent's file.
+pub(super) fn of_caller(
+    image: &str,
+    login: &str,
+    of_agent: Option<&Path>,
+) -> Result<Option<DockerCredentials>, String> {
+    let registry = registry_of(image);
+    let own = parse(login, registry).map_err(|why| format!("your login cannot be used: {why}"))?;
+    match (own, of_agent) {
+        (None, Some(file)) => read(file, registry),
+        (own, _) => Ok(own),
+    }
+}
+
+/// Whether a key of `auths` or `credHelpers` names the registry of `image`.
+#[must_use]
+pub fn is_registry_of(key: &str, image: &str) -> bool {
+    host_of(key) == registry_of(image)
+}
+
 /// The file, if it is there and no link leads out of the sandbox: the supervisor reads more than its task may.
 fn within(sandbox: &Path, name: &str) -> Option<PathBuf> {
     let file = sandbox.join(name).canonicalize().ok()?;
@@ -58,10 +78,15 @@ fn read(file: &Path, registry: &str) -> Result<Option<DockerCredentials>, String
     let read =
         File::open(file).and_then(|file| file.take(MAX_FILE_BYTES).read_to_string(&mut text));
     read.map_err(|fault: io::Error| told(&fault))?;
+    parse(&text, registry).map_err(|why| told(&why))
+}
+
+fn parse(text: &str, registry: &str) -> Result<Option<DockerCredentials>, String> {
+    let told = |error: &dyn std::fmt::Display| error.to_string();
     if text.trim().is_empty() {
         return Ok(None);
     }
-    let all: serde_json::Value = serde_json::from_str(&text).map_err(|fault| told(&fault))?;
+    let all: serde_json::Value = serde_json::from_str(text).map_err(|fault| told(&fault))?;
     let entries = all.get("auths").unwrap_or(&all);
     let entries: BTreeMap<String, serde_json::Value> =
         Deserialize::deserialize(entries).map_err(|fault: serde_json::Error| told(&fault))?;
@@ -74,7 +99,7 @@ fn read(file: &Path, registry: &str) -> Result<Option<DockerCredentials>, String
     if !known.into_iter().flatten().any(|text| !text.is_empty()) {
         return Ok(None);
     }
-    credentials(key, entry).map(Some).map_err(|fault| told(&fault))
+    credentials(key, entry).map(Some)
 }
 
 fn credentials(server: String, entry: Entry) -> Result<DockerCredentials, String> {

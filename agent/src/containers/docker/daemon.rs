@@ -12,7 +12,7 @@ use std::time::Duration;
 use bollard::auth::DockerCredentials;
 use bollard::container::LogOutput;
 use bollard::errors::Error;
-use bollard::models::{ContainerCreateBody, ContainerInspectResponse, ContainerState, ImageConfig};
+use bollard::models::{ContainerCreateBody, ContainerInspectResponse, ContainerState};
 use bollard::query_parameters::{
     AttachContainerOptions, CreateContainerOptions, CreateImageOptions, InspectContainerOptions,
     ListContainersOptions, RemoveContainerOptions, StartContainerOptions, WaitContainerOptions,
@@ -78,13 +78,6 @@ impl Daemon {
         request: impl Future<Output = Result<T, Error>>,
     ) -> Result<T, DockerError> {
         ask(&self.socket, what, SLOW, request).await
-    }
-
-    /// An image's configuration. `None`: the daemon does not have the image.
-    pub(super) async fn image(&self, image: &str) -> Result<Option<ImageConfig>, DockerError> {
-        let what = format!("look up the image {image}");
-        let found = self.quickly(&what, found(self.quick.inspect_image(image))).await?;
-        Ok(found.map(|found| found.config.unwrap_or_default()))
     }
 
     /// Fetches an image from its registry.
@@ -220,7 +213,9 @@ async fn ask<T>(
 }
 
 /// Converts Docker's error for a missing object to `None`.
-async fn found<T>(request: impl Future<Output = Result<T, Error>>) -> Result<Option<T>, Error> {
+pub(super) async fn found<T>(
+    request: impl Future<Output = Result<T, Error>>,
+) -> Result<Option<T>, Error> {
     match request.await {
         Err(fault) if is_missing(&fault) => Ok(None),
         answer => answer.map(Some),

@@ -82,14 +82,14 @@ async fn look_on(looker: &Looker, check: Option<&Check>, tally: &RefCell<Tally>)
         if let Some(found) = looker.look(check, &mut log).await {
             tally.borrow_mut().found(found);
         }
-        pause_ms = check.interval_ms;
+        pause_ms = tally.borrow().interval_ms(check);
     }
 }
 
 impl Looker {
     /// The result of one check. `None`: the check says nothing about the task, because Docker did not answer or the
     /// container ended meanwhile.
-    async fn look(&self, check: &Check, log: &mut CheckLog) -> Option<CheckResult> {
+    pub(super) async fn look(&self, check: &Check, log: &mut CheckLog) -> Option<CheckResult> {
         let (patience, mut output) = (patience(check), Vec::new());
         let found = match &check.kind {
             CheckKind::Command { .. } => self.run(&check.kind, patience, &mut output).await,

@@ -81,9 +81,9 @@ pub(crate) fn supervise(
         // SAFETY: the `AsyncFd` owns the descriptor, which stays open as long as it is registered.
         let signals = unsafe { AsyncFd::register_with_interest(signals, Interest::READABLE) };
         let signals = signals.map_err(|e| format!("cannot wait for signals: {e}"))?;
-        let (dir, name) = (dir.to_owned(), name(&launch.spec.id));
+        let (dir, name, routing) = (dir.to_owned(), name(&launch.spec.id), Default::default());
         let mut life = Life {
-            container: Arc::new(Container { dir, launch, members, outputs, name }),
+            container: Arc::new(Container { dir, launch, members, outputs, name, routing }),
             signals,
             ending: Ending::default(),
             duty: None,
@@ -259,7 +259,10 @@ impl Life {
     async fn remove(&self) {
         let Some(place) = &self.container.launch.docker else { return };
         let (own, docker) = (&self.container, self.container.launch.spec.docker.as_ref());
-        let removed = own_network::clear_up(&own.name, &own.dir, docker, place);
+        let removed = async {
+            own.stop_routing().await;
+            own_network::clear_up(&own.name, &own.dir, docker, place).await
+        };
         match timeout(REMOVE_PATIENCE, removed).await {
             Ok(Ok(())) => {}
             Ok(Err(fault)) => eprintln!("{fault}; the agent will"),

@@ -84,10 +84,8 @@ impl Daemon {
         &self,
         network: &str,
         container: &str,
-        aliases: &[String],
+        joined: EndpointSettings,
     ) -> Result<(), DockerError> {
-        let joined =
-            EndpointSettings { aliases: Some(aliases.to_vec()), ..EndpointSettings::default() };
         let request = NetworkConnectRequest {
             container: container.to_owned(),
             endpoint_config: Some(joined),
@@ -110,10 +108,10 @@ impl Daemon {
                 labels: Some(labels),
                 ..NetworkCreateRequest::default()
             };
-            match self.quick.create_network(request).await {
+            match self.create_network(request).await {
                 // Another container of the job was quicker.
                 Err(Error::DockerResponseServerError { status_code: 409, .. }) => Ok(()),
-                made => made.map(|_| ()),
+                made => made,
             }
         })
         .await

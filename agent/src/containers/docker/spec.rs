@@ -4,6 +4,7 @@ use std::path::{Component, Path};
 
 use serde::{Deserialize, Serialize};
 
+use super::instance::Instance;
 use crate::peers::ServiceNames;
 
 /// The most port mappings, volumes, and parameters of a container, each.
@@ -58,6 +59,15 @@ pub struct DockerSpec {
     /// The other services of its job, if they may run on other nodes.
     #[serde(default)]
     pub names: Option<ServiceNames>,
+    /// Which replica of a Compose service it is.
+    #[serde(default)]
+    pub instance: Option<Instance>,
+    /// The image to run if the node has it, whatever its name stands for by now.
+    #[serde(default)]
+    pub image_id: Option<String>,
+    /// Whether a missing image is an error.
+    #[serde(default)]
+    pub never_pull: bool,
 }
 
 /// What a container sees of the network.

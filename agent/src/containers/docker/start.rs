@@ -3,15 +3,18 @@
 use std::fs::{self, File};
 use std::path::PathBuf;
 use std::pin::pin;
+use std::sync::{Arc, OnceLock};
 
-use bollard::models::ContainerCreateBody;
+use bollard::models::{ContainerCreateBody, EndpointSettings};
 
 use super::body::body;
 use super::duties::{self, Duty, Looker};
 use super::error::refused;
+use super::instance::routing::Routing;
 use super::main_process::{MainProcess, is_ending};
 use super::mounts::mounts;
 use super::output::Copy;
+use super::service::Service;
 use super::{
     Daemon, DockerError, DockerLaunch, DockerSpec, Network, credentials, image, names, own_network,
 };
@@ -28,6 +31,8 @@ pub(super) struct Container {
     pub(super) outputs: Outputs,
     /// Its name at Docker.
     pub(super) name: String,
+    /// Of an instance of a service, once it has its addresses.
+    pub(super) routing: OnceLock<Arc<Routing>>,
 }
 
 /// A container that runs.
@@ -64,24 +69,70 @@ impl Container {
     ) -> Result<Running, DockerError> {
         let daemon = Daemon::connect(&place.socket).await?;
         daemon.check().await?;
-        self.have_image(&daemon, docker, place).await?;
+        let (sandbox, of_agent) = (&self.launch.sandbox, place.config.as_deref());
+        let login = |image: &str| credentials::of_image(image, sandbox, of_agent);
+        let image = daemon.have_image(docker, login).await?;
+        body.image = Some(image.name.clone());
+        let mut service = None;
+        if let Some(instance) = &docker.instance {
+            service =
+                Some(Service::admit(&daemon, instance, &self.launch, &image, &mut body).await?);
+        }
         if docker.is_unified {
-            image::complete(&mut body, daemon.image(&docker.tagged()).await?.unwrap_or_default());
+            image::complete(&mut body, image.config);
         }
         let _networks = own_network::prepare(&daemon, &self.dir, docker, &place.owner).await?;
-        let aliases = own_network::aliases(&body);
-        daemon.create(&self.name, body).await?;
-        for (network, _) in &docker.more_networks {
-            daemon.join(network, &self.name, &aliases).await?;
+        if let Some(service) = &mut service {
+            service
+                .route(&daemon, (&self.dir, &self.launch), docker, self.members.unified_dir())
+                .await?;
+            let _ = self.routing.set(Arc::clone(&service.routing));
         }
+        self.create(&daemon, docker, body).await?;
         // Before it starts, so that not a byte is missed.
         let copy = self.attach(&daemon).await?;
         let main = self.run(&daemon, docker).await?;
+        let duty = self.duty(&daemon, docker, main.as_ref().map(|main| main.pid), service).await;
         if let Err(e) = fs::remove_file(self.dir.join(STARTING_FILE)) {
             eprintln!("that the task runs cannot be told: {e}");
         }
-        let duty = main.as_ref().and_then(|main| self.duty(&daemon, docker, main.pid));
         Ok(Running { daemon, copy, main, duty })
+    }
+
+    /// Gives up the connections of an instance whose container has exited, or never started.
+    pub(super) async fn stop_routing(&self) {
+        let instance = self.launch.spec.docker.as_ref().and_then(|docker| docker.instance.as_ref());
+        if let (Some(routing), Some(instance), Some(place)) =
+            (self.routing.get(), instance, &self.launch.docker)
+            && let Ok(daemon) = Daemon::connect(&place.socket).await
+        {
+            routing.finish(&daemon, instance).await;
+        }
+    }
+
+    /// Creates the container in all its networks.
+    async fn create(
+        &self,
+        daemon: &Daemon,
+        docker: &DockerSpec,
+        mut body: ContainerCreateBody,
+    ) -> Result<(), DockerError> {
+        let aliases = own_network::aliases(&body);
+        if let (Some(routing), Some(first)) = (self.routing.get(), &docker.network_name) {
+            let endpoints = &mut body.networking_config.get_or_insert_default().endpoints_config;
+            routing.fix_address(
+                first,
+                endpoints.get_or_insert_default().entry(first.clone()).or_default(),
+            );
+        }
+        daemon.create(&self.name, body).await?;
+        for (network, _) in &docker.more_networks {
+            let mut endpoint =
+                EndpointSettings { aliases: Some(aliases.clone()), ..Default::default() };
+            self.routing.get().inspect(|routing| routing.fix_address(network, &mut endpoint));
+            daemon.join(network, &self.name, endpoint).await?;
+        }
+        Ok(())
     }
 
     /// Starts the container, and writes down where it is reached.
@@ -119,40 +170,48 @@ impl Container {
         Ok(main)
     }
 
-    /// Fetches the image unless it is there.
-    async fn have_image(
+    /// What is to be done for the container. `pid`: its first process, unless that has exited already.
+    async fn duty(
         &self,
         daemon: &Daemon,
         docker: &DockerSpec,
-        place: &DockerLaunch,
-    ) -> Result<(), DockerError> {
-        let image = docker.tagged();
-        if !docker.force_pull && daemon.image(&image).await?.is_some() {
-            return Ok(());
-        }
-        let sandbox = &self.launch.sandbox;
-        let credentials = credentials::of_image(&image, sandbox, place.config.as_deref());
-        let what = || format!("pull the image {image}");
-        let credentials = credentials.map_err(|words| refused(&what(), &words))?;
-        daemon.pull(&image, credentials).await
+        pid: Option<i32>,
+        service: Option<Service<'_>>,
+    ) -> Option<Duty> {
+        let looker = || self.looker(daemon, docker, pid?);
+        let mut asked = self.launch.spec.duties.clone();
+        let monitor = match service {
+            Some(service) => service.started(&self.dir, self.members.unified_dir(), looker()).await,
+            None => None,
+        };
+        let Some(monitor) = monitor else {
+            return Some(duties::begin(self.dir.clone(), asked, looker()?));
+        };
+        // Docker runs the same check.
+        asked.check = None;
+        let others = duties::begin(self.dir.clone(), asked, looker()?);
+        Some(Box::pin(async move {
+            tokio::select! {
+                cause = others => cause,
+                never = monitor.run() => never,
+            }
+        }))
     }
 
-    /// What is to be done for the container of the process `pid`.
-    fn duty(&self, daemon: &Daemon, docker: &DockerSpec, pid: i32) -> Option<Duty> {
+    fn looker(&self, daemon: &Daemon, docker: &DockerSpec, pid: i32) -> Option<Looker> {
         let network = match docker.network {
             Network::Host => None,
             // It has ended already.
             _ => Some(File::open(format!("/proc/{pid}/ns/net")).ok()?),
         };
-        let looker = Looker {
+        Some(Looker {
             daemon: daemon.clone(),
             name: self.name.clone(),
             main: pid,
             members: self.members.clone(),
             network,
             stderr: self.outputs.stderr.clone(),
-        };
-        Some(duties::begin(self.dir.clone(), self.launch.spec.duties.clone(), looker))
+        })
     }
 
     /// Carries what it writes from now on into the sandbox.
