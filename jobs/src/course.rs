@@ -63,6 +63,8 @@ impl Course {
                 None => Phase::Unknown,
             },
             task,
+            is_unhealthy: None,
+            has_failed: false,
         };
         Self(tasks.into_iter().map(track).collect())
     }
@@ -128,6 +130,20 @@ impl Course {
         }
     }
 
+    /// The task's agent judges its health, by a check that its description may not name. It is not healthy until
+    /// [`News::Runs`] says so.
+    pub fn note_verdict(&mut self, at: usize, is_unhealthy: bool) {
+        if let Some(track) = self.0.get_mut(at) {
+            track.is_unhealthy = Some(is_unhealthy);
+        }
+    }
+
+    /// `None`: its agent does not judge that.
+    #[must_use]
+    pub fn is_unhealthy(&self, at: usize) -> Option<bool> {
+        self.0.get(at)?.is_unhealthy
+    }
+
     /// The tasks that wait for a time of their schedule.
     #[must_use]
     pub fn scheduled(&self) -> Vec<usize> {
@@ -176,7 +192,12 @@ impl Course {
     }
 
     fn may_start(&self, track: &Track) -> bool {
-        track.task.after.iter().all(|(of, what)| self.has_reached(*of, *what))
+        let is_in_vain = |other: &Track| {
+            other.has_failed || other.is_unhealthy == Some(true) || other.task.over.is_some()
+        };
+        let is_waived =
+            |of| track.task.optional.contains(of) && self.0.get(*of).is_some_and(is_in_vain);
+        track.task.after.iter().all(|(of, what)| self.has_reached(*of, *what) || is_waived(of))
     }
 
     fn has_reached(&self, at: usize, milestone: Milestone) -> bool {
@@ -213,7 +234,7 @@ impl Course {
             let mut others = self.0.iter().filter(is_same);
             others.all(|other| match other.phase {
                 Phase::Placed { since, .. } => {
-                    let is_judged = other.task.has_check || other.task.is_outdated;
+                    let is_judged = other.has_check() || other.task.is_outdated;
                     other.is_well() && (is_judged || now >= since.unwrap_or_default() + STEADY)
                 }
                 Phase::Over(_) => true,
@@ -221,8 +242,14 @@ impl Course {
                 Phase::Unknown | Phase::Waiting { .. } => false,
             })
         };
+        // Its successor has to meet their successors.
+        let is_replaced = |other: &Track| {
+            other.task.is_outdated || matches!(other.phase, Phase::Placed { is_ending: true, .. })
+        };
+        let mut needed = track.task.after.iter().filter_map(|(of, _)| self.0.get(*of));
+        let mut is_its_turn = || are_well() && self.may_start(track) && !needed.any(is_replaced);
         // One that is not well serves nobody. One that is would leave a gap while its successor waits for others.
-        track.task.is_outdated && is_up && (!track.is_well() || are_well() && self.may_start(track))
+        track.task.is_outdated && is_up && (!track.is_well() || is_its_turn())
     }
 
     /// Whether no task has a place.
@@ -281,6 +308,22 @@ mod tests {
     }
 
     #[test]
+    fn the_check_of_an_image_holds_dependents_back_unless_it_is_optional_and_fails() {
+        let (now, after) = (Duration::ZERO, [(0, Milestone::Healthy)]);
+        let optional = Task { optional: vec![0], ..service(&after) };
+        let mut course = begun(now, vec![service(&[]), service(&after), optional]);
+        course.placed(now, 0);
+        course.note_verdict(0, false);
+        course.note(now, 0, RUNS, false);
+        assert!(course.due(now).is_empty(), "it is starting");
+        course.note_verdict(0, true);
+        assert_eq!(course.due(now), [2]);
+        course.note_verdict(0, false);
+        course.note(now, 0, News::Runs { is_healthy: Some(true) }, false);
+        assert_eq!(course.due(now), [1, 2]);
+    }
+
+    #[test]
     fn a_service_is_replaced_one_by_one() {
         let now = Duration::ZERO;
         let old = Task { is_outdated: true, has_check: true, ..service(&[]) };
@@ -327,6 +370,19 @@ mod tests {
         assert_eq!(course.replace_next(now), None, "the migration may still fail");
         course.note(now, 0, News::Ended(End::Succeeded), false);
         assert_eq!((course.replace_next(now), course.stage(now, 1)), (Some(1), Stage::Ending));
+    }
+
+    #[test]
+    fn a_service_is_replaced_after_those_that_it_needs() {
+        let now = Duration::ZERO;
+        let web = Task { is_outdated: true, service: 1, ..service(&[(0, Milestone::Started)]) };
+        let mut course = Course::new(vec![Task { is_outdated: true, ..service(&[]) }, web]);
+        (0..2).for_each(|at| _ = course.note(now, at, RUNS, true));
+        assert_eq!((course.replace_next(now), course.replace_next(now)), (Some(0), None));
+        course.note(now, 0, LOST, false);
+        course.placed(now, 0);
+        course.note(now, 0, RUNS, false);
+        assert_eq!(course.replace_next(now), Some(1));
     }
 
     #[test]

@@ -7,6 +7,7 @@
 
 pub mod compose;
 pub mod course;
+pub mod data_location;
 pub mod gang;
 pub mod probation;
 pub mod restart;

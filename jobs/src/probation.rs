@@ -13,6 +13,8 @@ pub struct Changed {
     /// `None`: the earlier one still runs.
     pub stage: Option<Stage>,
     pub well_within: Duration,
+    /// Its agent's verdict, which is sure to come and takes the place of that time. `None`: there will be none.
+    pub is_unhealthy: Option<bool>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,7 +45,9 @@ impl Probation {
             let lasts = now.saturating_sub(known.1);
             match stage {
                 Stage::Due if lasts > task.well_within => return Verdict::NoRoom(task.at),
-                Stage::Unwell if lasts > task.well_within => return Verdict::Unwell(task.at),
+                Stage::Unwell if task.is_unhealthy.unwrap_or(lasts > task.well_within) => {
+                    return Verdict::Unwell(task.at);
+                }
                 Stage::Over(Over::Failed) => return Verdict::Failed(task.at),
                 Stage::Well if lasts >= PROVEN_AFTER => {}
                 Stage::Over(Over::Succeeded | Over::Stopped) => {}
@@ -61,10 +65,21 @@ mod tests {
     fn verdicts(stages: &[(u64, Option<Stage>)]) -> Vec<Verdict> {
         let (mut probation, well_within) = (Probation::default(), Duration::from_secs(30));
         let judge = |(second, stage): &(u64, Option<Stage>)| {
-            let changed = Changed { at: 0, stage: *stage, well_within };
+            let changed = Changed { at: 0, stage: *stage, well_within, is_unhealthy: None };
             probation.judge(Duration::from_secs(*second), &[changed])
         };
         stages.iter().map(judge).collect()
+    }
+
+    #[test]
+    fn an_agent_s_verdict_counts_whenever_it_comes() {
+        let (mut probation, stage) = (Probation::default(), Some(Stage::Unwell));
+        let verdicts = [(0, false), (900, false), (901, true)].map(|(second, is_unhealthy)| {
+            let is_unhealthy = Some(is_unhealthy);
+            let changed = Changed { at: 0, stage, well_within: Duration::ZERO, is_unhealthy };
+            probation.judge(Duration::from_secs(second), &[changed])
+        });
+        assert_eq!(verdicts, [Verdict::Open, Verdict::Open, Verdict::Unwell(0)]);
     }
 
     #[test]

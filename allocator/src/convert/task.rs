@@ -53,6 +53,7 @@ fn container_status_in(mut status: v1::ContainerStatus) -> Arc<[u8]> {
     status.ip_addresses.truncate(MAX_ADDRESSES);
     status.network_name.truncate(status.network_name.floor_char_boundary(MAX_NAME_BYTES));
     status.peer_key.truncate(status.peer_key.floor_char_boundary(MAX_NAME_BYTES));
+    status.image_id.truncate(status.image_id.floor_char_boundary(MAX_NAME_BYTES));
     status.encode_to_vec().into()
 }
 

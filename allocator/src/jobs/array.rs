@@ -74,7 +74,10 @@ pub(super) fn fold(descriptions: &Job, spread: &mut Job) -> Job {
         let memory_mib = own.iter().filter_map(|own| own.memory_mib).reduce(f64::max);
         JobTask { ends: own.iter().map(state).collect(), memory_mib, ..one.clone() }
     };
-    let folded = Job { tasks: descriptions.tasks.iter().map(fold).collect(), ..spread.clone() };
+    let mut folded: Vec<_> = descriptions.tasks.iter().map(fold).collect();
+    // Those of other services, which a partial update has kept.
+    folded.extend_from_slice(tasks);
+    let folded = Job { tasks: folded, ..spread.clone() };
     spread.tasks = all;
     folded
 }

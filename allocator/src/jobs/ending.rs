@@ -1,5 +1,6 @@
 //! How a job's task has ended, as far as its next start depends on that.
 
+use headroom_core::machine::Machine;
 use headroom_jobs::restart::End;
 use headroom_proto::v1::{Reason, TaskState, TaskStatus};
 
@@ -9,15 +10,23 @@ pub(super) fn of(status: &TaskStatus) -> Option<End> {
     match status.state() {
         TaskState::Finished => Some(End::Succeeded),
         TaskState::Lost => Some(End::Displaced),
-        // It would be refused again.
-        TaskState::Error if reason != Reason::InvalidOffers => Some(End::Stopped),
-        TaskState::Error | TaskState::Failed | TaskState::Killed => Some(by_reason(reason)),
+        TaskState::Error if is_refusal(status) => Some(End::Stopped),
+        TaskState::Error => Some(End::Displaced),
+        TaskState::Failed | TaskState::Killed => Some(by_reason(reason)),
         TaskState::Unspecified
         | TaskState::Staging
         | TaskState::Running
         | TaskState::Killing
         | TaskState::Unreachable => None,
     }
+}
+
+/// Whether the task can never start as it is described. Its ID is in use while a node that returns reports the end of
+/// the last launch.
+pub(super) fn is_refusal(status: &TaskStatus) -> bool {
+    let is_passing =
+        status.reason() == Reason::InvalidOffers || status.message.contains(Machine::ID_IN_USE);
+    status.state() == TaskState::Error && !is_passing
 }
 
 fn by_reason(reason: Reason) -> End {
@@ -52,5 +61,9 @@ mod tests {
         assert_eq!(end(TaskState::Error, Reason::InvalidTask), Some(End::Stopped));
         assert_eq!(end(TaskState::Lost, Reason::Reconciliation), Some(End::Displaced));
         assert_eq!(end(TaskState::Running, Reason::Unspecified), None);
+        let (state, reason) = (TaskState::Error.into(), Reason::InvalidTask.into());
+        let taken =
+            TaskStatus { state, reason, message: Machine::ID_IN_USE.into(), ..Default::default() };
+        assert_eq!(of(&taken), Some(End::Displaced));
     }
 }

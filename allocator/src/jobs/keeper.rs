@@ -2,10 +2,12 @@
 //! simulator runs it too.
 
 mod asking;
+mod containers;
 mod gang;
 mod handover;
 mod peers;
 mod sizes;
+mod start_first;
 mod undoing;
 mod updates;
 
@@ -57,6 +59,8 @@ struct Instance {
     /// The key and port at which the other tasks reach it.
     door: Option<(String, u32)>,
     due_since: Option<Duration>,
+    /// Its agent lets the next launch start while this one runs.
+    can_overlap: bool,
     /// Of CPUs and memory.
     sizes: [Size; 2],
 }
@@ -74,6 +78,7 @@ pub struct Keeper {
     probation: Probation,
     asked: asking::Asked,
     left: Vec<handover::Left>,
+    replaced: Vec<start_first::Replaced>,
     told: peers::Told,
     now: Duration,
     next_look: Duration,
@@ -106,6 +111,7 @@ impl Keeper {
             probation: Probation::default(),
             asked: asking::Asked::default(),
             left: Vec::new(),
+            replaced: Vec::new(),
             told: peers::Told::default(),
             now: Duration::ZERO,
             next_look: Duration::ZERO,
@@ -191,11 +197,10 @@ impl Keeper {
         }
         self.judge_change(heard.failure)?;
         self.keep_gang()?;
-        while !self.is_held
-            && let Some(at) = self.course.replace_next(now.time)
-        {
-            self.kill(at, "its description has changed");
+        if !self.is_held {
+            self.replace_outdated();
         }
+        self.kill_replaced();
         self.end_left();
         self.free_node();
         self.has_changed |= times::plan(&mut self.job, &mut self.course, now.time, now.unix_ms);
@@ -225,6 +230,7 @@ impl Keeper {
         }
         self.has_ended = sight.may_end && self.course.is_over();
         self.is_awaited = sight.is_awaited && self.course.is_over();
+        self.sync_replaced(&sight.handed_over);
         for seen in sight.tasks {
             let Some(at) = self.by_name.get(&*seen.name).copied() else { continue };
             // The look is older than the events of this turn.
@@ -232,6 +238,7 @@ impl Keeper {
                 continue;
             }
             self.instances[at].place = Some(seen.place.clone());
+            self.stay_with_volumes(at);
             self.compare(at, &seen);
             match seen.is_drained {
                 true => self.leave(at, &seen),
@@ -243,7 +250,8 @@ impl Keeper {
 
     /// A job on one node may go to another one once none of its tasks is there.
     fn free_node(&mut self) {
-        if !self.job.stays && !self.job.hostname.is_empty() && self.course.is_nowhere() {
+        let is_bound = self.job.stays || self.job.hostname.is_empty();
+        if !is_bound && self.course.is_nowhere() && !self.is_redeploying() {
             self.job.hostname.clear();
             self.has_changed = true;
         }

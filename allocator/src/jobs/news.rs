@@ -6,7 +6,8 @@ use headroom_jobs::{
     restart::Rule,
 };
 use headroom_proto::v1::{
-    self, Job, JobTask, JobTaskEnd, TaskState, TaskStatus, check_status::Kind,
+    self, DockerContainer, Job, JobTask, JobTaskEnd, TaskState, TaskStatus, check_status::Kind,
+    container,
 };
 
 pub(super) fn name(one: &JobTask) -> &str {
@@ -24,28 +25,34 @@ pub(super) fn tasks(job: &Job) -> Vec<Task> {
             };
             Some((at(&after.task_id)?, milestone))
         });
+        let optional = one.after.iter().filter(|after| after.is_optional);
         let is_same = |other: &JobTask| other.service == one.service;
         Task {
             rule: Rule { always: one.always, retries: one.retries },
             after: after.collect(),
+            optional: optional.filter_map(|after| at(&after.task_id)).collect(),
             service: match one.service.is_empty() {
                 true => own,
                 false => job.tasks.iter().position(is_same).unwrap_or(own),
             },
             has_check: one.task.as_ref().is_some_and(|task| task.check.is_some()),
             failures: one.failures,
-            over: match one.end() {
-                JobTaskEnd::Unspecified => None,
-                JobTaskEnd::Succeeded => Some(Over::Succeeded),
-                JobTaskEnd::Failed => Some(Over::Failed),
-                JobTaskEnd::Stopped => Some(Over::Stopped),
-            },
+            over: over(one.end()),
             is_outdated: one.outdated,
             is_scheduled: !one.schedule.is_empty(),
             awaits_time: !one.schedule.is_empty() && one.next_ms != Some(0),
         }
     };
     job.tasks.iter().enumerate().map(task).collect()
+}
+
+const fn over(end: JobTaskEnd) -> Option<Over> {
+    match end {
+        JobTaskEnd::Unspecified => None,
+        JobTaskEnd::Succeeded => Some(Over::Succeeded),
+        JobTaskEnd::Failed => Some(Over::Failed),
+        JobTaskEnd::Stopped => Some(Over::Stopped),
+    }
 }
 
 /// Takes over what has to be stored.
@@ -68,9 +75,23 @@ pub(super) const fn is_end(news: News) -> bool {
     matches!(news, News::Ended(_))
 }
 
-/// Whether the task can never start as it is described.
-pub(super) fn is_refusal(status: &TaskStatus) -> bool {
-    status.state() == TaskState::Error && status.reason() != v1::Reason::InvalidOffers
+/// Whether the task is unhealthy, if its agent judges that.
+pub(super) fn verdict(status: &TaskStatus) -> Option<bool> {
+    let reports_health = status.container.as_ref()?.reports_health;
+    let result = status.check.as_ref().and_then(|check| check.kind.as_ref());
+    let has_failed =
+        matches!(result, Some(Kind::Command(result)) if result.exit_code.unwrap_or(0) != 0);
+    (reports_health && status.state() == TaskState::Running).then_some(has_failed)
+}
+
+pub(super) fn docker(one: &JobTask) -> Option<&DockerContainer> {
+    let container::Kind::Docker(docker) = one.task.as_ref()?.container.as_ref()?.kind.as_ref()?;
+    Some(docker)
+}
+
+pub(super) fn docker_mut(one: &mut JobTask) -> Option<&mut DockerContainer> {
+    let container::Kind::Docker(docker) = one.task.as_mut()?.container.as_mut()?.kind.as_mut()?;
+    Some(docker)
 }
 
 /// Without the update's message, which only the task's owner may see.
@@ -99,7 +120,7 @@ pub(super) fn of(status: &TaskStatus, is_outdated: bool) -> News {
         Kind::Tcp(result) => result.succeeded == Some(true),
     });
     // An agent with very many tasks returns without their last updates.
-    let is_unknown = is_outdated || status.container.is_none();
+    let is_unknown = is_outdated && verdict(status).is_none() || status.container.is_none();
     let is_answer = status.reason() == v1::Reason::Reconciliation;
     News::Runs { is_healthy: checked.or((is_answer && is_unknown).then_some(true)) }
 }

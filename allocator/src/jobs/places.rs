@@ -33,6 +33,17 @@ pub(super) fn home<'a>(job: &'a Job, one: &JobTask) -> Option<&'a str> {
     home.map(String::as_str).filter(|home| !home.is_empty())
 }
 
+/// Has tasks with anonymous volumes wait for their node, as those with named volumes do.
+pub(super) fn tie_to_volumes(job: &mut Job) {
+    for one in job.tasks.iter_mut().filter(|one| one.has_own_volumes) {
+        if job.on_one_node {
+            job.stays = true;
+        } else if one.data.is_empty() {
+            one.data = one.task.as_ref().map(|task| task.task_id.clone()).unwrap_or_default();
+        }
+    }
+}
+
 /// Gives a task more memory from its next start on, because it was ended for that. A limit that somebody chose
 /// stays.
 pub(super) fn grow(one: &mut JobTask) {

@@ -1,9 +1,15 @@
 //! A job that takes the place of an earlier one: which of its tasks go on, and which start again.
 
-use super::news::name;
-use crate::convert::{Wrong, wrong};
+use super::{
+    news::{docker, docker_mut, name},
+    places,
+};
+use crate::convert::{Wrong, at_most, wrong};
 use headroom_proto::v1::{CompareJobResponse, Job, JobTask, JobTaskEnd};
 use std::collections::{BTreeMap, BTreeSet};
+
+/// Maximum number of tasks that partial updates may add up to.
+const MAX_KEPT_TASKS: usize = 100;
 
 /// The job to store. What an allocator sets, nobody else does. `running`: the tasks that run now.
 pub(super) fn renew(
@@ -35,16 +41,50 @@ pub(super) fn renew(
         begin(one, former, starts_again, !is_same || starts_again);
     }
     if let Some(before) = before.as_ref().filter(|_| !is_same) {
-        keep_places(&mut job, before);
+        keep_other_services(&mut job, before)?;
+        places::tie_to_volumes(&mut job);
+        keep_places(&mut job, before)?;
     }
+    job.keeps_other_services = false;
     job.counted_handles = before.map(|before| before.counted_handles).unwrap_or_default();
     job.again.clear();
     job.undone.clear();
     Ok(job)
 }
 
+/// Another image of the same name is a change. When an image is pulled is none.
 fn is_changed(former: &JobTask, one: &JobTask) -> bool {
-    (&former.task, &former.wanted, &former.hostnames) != (&one.task, &one.wanted, &one.hostnames)
+    let mut comparable = JobTask { task: one.task.clone(), ..JobTask::default() };
+    if let (Some(new), Some(old)) = (docker_mut(&mut comparable), docker(former)) {
+        (new.force_pull, new.never_pull) = (old.force_pull, old.never_pull);
+        if new.image_id.is_empty() {
+            new.image_id.clone_from(&old.image_id);
+        }
+    }
+    (&former.task, &former.wanted, &former.hostnames)
+        != (&comparable.task, &one.wanted, &one.hostnames)
+}
+
+/// The tasks of `before` that `job` leaves as they are.
+fn other_services<'a>(job: &Job, before: &'a Job) -> Vec<&'a JobTask> {
+    let is_named = |former: &JobTask| {
+        job.tasks.iter().any(|one| one.service == former.service || name(one) == name(former))
+    };
+    before.tasks.iter().filter(|former| job.keeps_other_services && !is_named(former)).collect()
+}
+
+fn keep_other_services(job: &mut Job, before: &Job) -> Result<(), Wrong> {
+    let others = other_services(job, before);
+    if others.is_empty() {
+        return Ok(());
+    }
+    at_most("framework.job.tasks", job.tasks.len() + others.len(), MAX_KEPT_TASKS)?;
+    if job.on_one_node != before.on_one_node {
+        return Err(wrong("framework.job.on_one_node", "can't change for some services only"));
+    }
+    job.stays |= before.stays;
+    job.tasks.extend(others.into_iter().cloned());
+    Ok(())
 }
 
 /// Those that have ended begin anew if somebody runs the job, or names them. The core may still tell their last end,
@@ -59,6 +99,7 @@ fn begin(one: &mut JobTask, former: Option<&JobTask>, starts_again: bool, begins
     }
     if begins_anew {
         (one.failures, one.end) = (0, JobTaskEnd::Unspecified.into());
+        one.recent_failures = None;
     }
 }
 
@@ -70,7 +111,11 @@ fn inherit(one: &mut JobTask, former: Option<&JobTask>, serves: bool) {
     (one.learnt_cpus, one.learnt_memory_mib) = (former.learnt_cpus, former.learnt_memory_mib);
     let is_planned = (&former.schedule, &former.time_zone) == (&one.schedule, &one.time_zone);
     one.next_ms = former.next_ms.filter(|next_ms| is_planned || *next_ms == 0);
+    one.has_own_volumes |= former.has_own_volumes;
     let is_changed = is_changed(former, one);
+    if let (Some(new), Some(old), false) = (docker_mut(one), docker(former), is_changed) {
+        new.image_id.clone_from(&old.image_id);
+    }
     one.former = match &former.former {
         _ if one.well_within_ms.is_none() => None,
         // The last change has not proved itself, so the way back leads further.
@@ -86,20 +131,31 @@ fn inherit(one: &mut JobTask, former: Option<&JobTask>, serves: bool) {
 }
 
 /// Data stays where it is, also when a job goes from one node to several.
-fn keep_places(job: &mut Job, before: &Job) {
+fn keep_places(job: &mut Job, before: &Job) -> Result<(), Wrong> {
     let data = job.tasks.iter().filter(|one| !one.data.is_empty());
     let home = |one: &JobTask| {
         let former = before.tasks.iter().find(|former| name(former) == name(one));
-        let of_former = former.and_then(|former| super::places::home(before, former));
+        let of_former = former.and_then(|former| places::home(before, former));
         let home = before.homes.get(&one.data).map(String::as_str).or(of_former);
         let home = home.or_else(|| job.homes.get(&one.data).map(String::as_str))?;
         Some((one.data.clone(), home.to_owned()))
     };
     job.homes = data.filter_map(home).collect();
-    job.hostname = if job.on_one_node { before.hostname.clone() } else { String::new() };
+    match (job.on_one_node, before.hostname.as_str()) {
+        (false, _) => job.hostname.clear(),
+        (true, "") => {}
+        (true, current) if ["", current].contains(&job.hostname.as_str()) => {
+            current.clone_into(&mut job.hostname)
+        }
+        (true, current) => {
+            let problem = format_args!("the job is on {current}; stop it to move it");
+            return Err(wrong("framework.job.hostname", problem));
+        }
+    }
     if let (Some(gang), Some(before)) = (&mut job.gang, &before.gang) {
         gang.is_launched = before.is_launched;
     }
+    Ok(())
 }
 
 /// What becomes of the tasks if `job` takes the place of `before`.
@@ -116,6 +172,7 @@ pub(super) fn compare(before: &Job, job: &Job) -> CompareJobResponse {
             Some(_) => {}
         }
     }
+    other_services(job, before).into_iter().for_each(|kept| _ = former.remove(name(kept)));
     changes.ending = former.into_keys().map(str::to_owned).collect();
     changes
 }
@@ -123,7 +180,7 @@ pub(super) fn compare(before: &Job, job: &Job) -> CompareJobResponse {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use headroom_proto::v1::TaskInfo;
+    use headroom_proto::v1::{Container, DockerContainer, TaskInfo, container::Kind};
 
     fn task(id: &str, name: &str) -> JobTask {
         let task = TaskInfo { task_id: id.into(), name: name.into(), ..TaskInfo::default() };
@@ -156,6 +213,48 @@ mod tests {
 
     fn outdated(job: &Job) -> Vec<bool> {
         job.tasks.iter().map(|one| one.outdated).collect()
+    }
+
+    #[test]
+    fn another_image_of_the_same_name_is_a_change() {
+        let job = |image_id: &str, force_pull| {
+            let docker =
+                DockerContainer { image_id: image_id.into(), force_pull, ..Default::default() };
+            let mut one = task("a", "");
+            one.task.get_or_insert_default().container =
+                Some(Container { kind: Some(Kind::Docker(docker)) });
+            Job { tasks: vec![one], ..Job::default() }
+        };
+        for (image_id, force_pull, expected) in
+            [("1", true, (false, "1")), ("", false, (false, "1")), ("2", false, (true, "2"))]
+        {
+            let renewed = renew(Some(job("1", false)), job(image_id, force_pull)).expect("a job");
+            let one = &renewed.tasks[0];
+            assert_eq!(
+                (one.outdated, docker(one).expect("a container").image_id.as_str()),
+                expected
+            );
+        }
+    }
+
+    #[test]
+    fn a_partial_update_keeps_other_services_and_anonymous_volumes_keep_their_node() {
+        let service = |id: &str| JobTask { service: id[..1].into(), ..task(id, "") };
+        let done = JobTask { end: JobTaskEnd::Succeeded.into(), ..service("b1") };
+        let tasks = vec![JobTask { has_own_volumes: true, ..service("a1") }, service("a2"), done];
+        let on = |hostname: &str, tasks| Job {
+            tasks,
+            on_one_node: true,
+            hostname: hostname.into(),
+            ..Job::default()
+        };
+        let before = on("n1", tasks);
+        let partial = Job { keeps_other_services: true, ..on("", vec![service("a1")]) };
+        assert_eq!(compare(&before, &partial).ending, ["a2"]);
+        let renewed = renew(Some(before.clone()), partial).expect("a job");
+        assert_eq!(renewed.tasks, [before.tasks[0].clone(), before.tasks[2].clone()]);
+        assert_eq!((renewed.stays, renewed.hostname.as_str()), (true, "n1"));
+        assert!(renew(Some(before), on("n2", vec![service("a1")])).is_err());
     }
 
     #[test]

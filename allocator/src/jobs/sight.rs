@@ -30,6 +30,14 @@ pub struct Sight {
     /// It is over, and another one does.
     pub(super) is_awaited: bool,
     pub(super) tasks: Vec<SeenTask>,
+    pub(super) handed_over: Vec<HandedOver>,
+}
+
+/// A launch that has given up its task's ID, and has not exited.
+#[derive(Debug)]
+pub(super) struct HandedOver {
+    pub(super) name: Arc<str>,
+    pub(super) handle: TaskHandle,
 }
 
 /// A task that starts or runs.
@@ -57,7 +65,13 @@ impl Question {
         self.earlier.retain(|one| !earlier::has_succeeded(state, &one.framework_id));
         let handles = state.frameworks.get(&self.id).into_iter().flat_map(|own| own.tasks.values());
         let is_awaited = self.is_over && earlier::is_awaited(state, self.id);
+        let given_up = state.frameworks.get(&self.id).into_iter().flat_map(|own| &own.handed_over);
+        let given_up = given_up.filter_map(|handle| state.tasks.by_handle.get(handle));
+        let handed_over = given_up
+            .filter(|task| task.state.holds_resources())
+            .map(|task| HandedOver { name: Arc::clone(&task.name), handle: task.handle });
         Sight {
+            handed_over: handed_over.collect(),
             pending: self.earlier,
             may_end: self.is_over && !is_awaited,
             is_awaited,

@@ -1,8 +1,8 @@
-//! Why a job waits, where the core can't know: for other jobs, or for the node with its data.
+//! Why a job waits, where the core can't know: for other jobs, for the node with its data, or for a dependency.
 
 use super::{description, earlier, news, places};
-use headroom_core::{frameworks::Framework, machine::State};
-use headroom_proto::v1::{EarlierJob, Job, JobTaskEnd};
+use headroom_core::{frameworks::Framework, machine::State, tasks::TaskState};
+use headroom_proto::v1::{After, EarlierJob, Job, JobTask, JobTaskEnd, Milestone};
 
 /// The jobs that `subject` names, or one of whose tasks it names. Of the latter, only that task is left.
 pub(crate) fn named<'a>(
@@ -25,7 +25,9 @@ pub(crate) fn why(
     framework: &Framework,
     job: &Job,
 ) -> Option<(String, Vec<String>)> {
-    for_others(state, subject, &job.earlier).or_else(|| for_home(state, framework, job))
+    for_others(state, subject, &job.earlier)
+        .or_else(|| for_home(state, framework, job))
+        .or_else(|| for_dependency(state, framework, job))
 }
 
 /// Whether a task of the job is to start, and has no place.
@@ -52,9 +54,46 @@ fn for_home(state: &State, framework: &Framework, job: &Job) -> Option<(String, 
         let mut agents = state.agents.iter();
         let is_there = agents.any(|agent| agent.node.hostname == home && agent.takes_work());
         let hint = format!(
-            "bring {home} back; or `headroom gone {home}`, then stop the job and run it again without that data"
+            "bring {home} back; or stop the job, and run it without that data: `headroom job run --node NODE`"
         );
         let summary = format!("{name} waits for the node {home}, which has its data");
         (waits && !is_there).then(|| (summary, vec![hint]))
+    })
+}
+
+/// A task asks for a place only when its dependencies are met. For those that ask, the core knows the reason.
+fn for_dependency(
+    state: &State,
+    framework: &Framework,
+    job: &Job,
+) -> Option<(String, Vec<String>)> {
+    let asks = |name: &str| state.seats.wanted_by(framework).any(|wants| wants.get(name).is_some());
+    if asks(&framework.info.name) || job.tasks.iter().any(|one| asks(news::name(one))) {
+        return None;
+    }
+    let (_, whole) = description::decode(&framework.info.job).ok()?;
+    let has_place = |one: &JobTask| framework.tasks.contains_key(news::name(one));
+    let is_met = |after: &&After| {
+        let needed = whole.tasks.iter().find(|one| news::name(one) == after.task_id);
+        let launch =
+            framework.tasks.get(&after.task_id).and_then(|it| state.tasks.by_handle.get(it));
+        let runs = launch.is_some_and(|task| task.state == TaskState::Running);
+        needed.is_none_or(|needed| needed.end() == JobTaskEnd::Succeeded)
+            || runs && matches!(after.milestone(), Milestone::Unspecified | Milestone::Started)
+    };
+    let mut waiting =
+        job.tasks.iter().filter(|one| one.end() == JobTaskEnd::Unspecified && !has_place(one));
+    waiting.find_map(|one| {
+        let unmet = one.after.iter().filter(|after| !is_met(after)).map(|after| {
+            let condition = match after.milestone() {
+                Milestone::Healthy => "is healthy",
+                Milestone::Succeeded => "has exited with code 0",
+                Milestone::Unspecified | Milestone::Started => "runs",
+            };
+            format!("{} {condition}", after.task_id)
+        });
+        let unmet = unmet.reduce(|all, next| format!("{all} and {next}"))?;
+        let hint = "`headroom job status` and `headroom job logs` show how far that is".to_owned();
+        Some((format!("{} waits until {unmet}", news::name(one)), vec![hint]))
     })
 }

@@ -28,6 +28,8 @@ pub struct Task {
     pub rule: Rule,
     /// By their index, the tasks that it waits for.
     pub after: Vec<(usize, Milestone)>,
+    /// Those of them whose failure also ends the wait.
+    pub optional: Vec<usize>,
     /// Tasks of one service have the same number. They are replaced one after the other.
     pub service: usize,
     pub has_check: bool,
@@ -68,6 +70,10 @@ pub(super) struct Track {
     pub(super) task: Task,
     pub(super) restarts: Restarts,
     pub(super) phase: Phase,
+    /// Whether its agent calls this launch unhealthy. `None`: the agent gives no such verdicts.
+    pub(super) is_unhealthy: Option<bool>,
+    /// Whether its last launch has failed.
+    pub(super) has_failed: bool,
 }
 
 impl Track {
@@ -80,12 +86,17 @@ impl Track {
         self.phase = Phase::Placed { since, runs: now_runs, is_healthy, is_ending };
     }
 
+    pub(super) const fn has_check(&self) -> bool {
+        self.task.has_check || self.is_unhealthy.is_some()
+    }
+
     pub(super) fn is_well(&self) -> bool {
         matches!(self.phase, Phase::Placed { runs: true, is_healthy, is_ending: false, .. }
-            if is_healthy || !self.task.has_check)
+            if is_healthy || !self.has_check())
     }
 
     pub(super) fn end(&mut self, now: Duration, end: End, ran: Duration) -> bool {
+        (self.is_unhealthy, self.has_failed) = (None, end == End::Failed && !self.task.is_outdated);
         if std::mem::take(&mut self.task.is_outdated) {
             // Whatever its end: the new description counts from its own beginning.
             (self.restarts, self.task.failures) = (Restarts::new(self.task.rule, 0), 0);

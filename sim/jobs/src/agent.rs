@@ -7,7 +7,7 @@ use headroom_core::{
     resources::Amounts,
     tasks::{CheckResult, Reason, TaskState, TaskStatus},
 };
-use headroom_proto::v1::TaskInfo;
+use headroom_proto::v1::{ContainerStatus, TaskInfo};
 use prost::Message as _;
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -38,6 +38,8 @@ pub(crate) struct Task {
     pub(crate) usage: TaskUsage,
     /// Its last update, acknowledged or not.
     pub(crate) newest: Option<TaskStatus>,
+    /// Its next launch may start while it runs.
+    pub(crate) can_overlap: bool,
     phase: Phase,
     next_step: Duration,
     updates: VecDeque<TaskStatus>,
@@ -61,10 +63,11 @@ impl Task {
     fn tell(&mut self, state: TaskState, reason: Reason, check: Option<i32>) {
         let number = u128::from(self.held.handle.number()) << 8 | u128::from(self.stage_number());
         self.held.state = state;
+        let container = ContainerStatus { can_overlap: self.can_overlap, ..Default::default() };
         self.updates.push_back(TaskStatus {
             uuid: Some(number.to_le_bytes()),
             check: check.map(|code| CheckResult::Command(Some(code))),
-            container: Some([].into()),
+            container: Some(container.encode_to_vec().into()),
             ..TaskStatus::of(&self.held.name, None, state, reason)
         });
         self.newest = self.updates.back().cloned();
@@ -193,6 +196,7 @@ impl Agent {
             command: info.command.unwrap_or_default().shell,
             usage: TaskUsage::default(),
             newest: None,
+            can_overlap: info.container.is_some(),
             phase: Phase::Starts,
             next_step: now + STEP,
             updates: VecDeque::new(),

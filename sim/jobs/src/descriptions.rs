@@ -3,7 +3,8 @@
 use crate::agent::BRIEF;
 use headroom_core::ids::FrameworkId;
 use headroom_proto::v1::{
-    Apart, Check, Command, FrameworkInfo, Job, JobTask, Resources, TaskInfo, Wanted, check::Kind,
+    Apart, Check, Command, Container, DockerContainer, FrameworkInfo, Job, JobTask, Overlap,
+    Resources, ServiceInstance, TaskInfo, Wanted, check::Kind, container,
 };
 
 pub(crate) fn framework(id: Option<FrameworkId>, tasks: Vec<JobTask>) -> FrameworkInfo {
@@ -37,6 +38,15 @@ pub(crate) fn instance(service: usize, number: usize, command: &str) -> JobTask 
     one.task.iter_mut().for_each(|task| task.check = Some(check.clone()));
     one.set_apart(Apart::Preferred);
     JobTask { always: true, service: service.to_string(), well_within_ms: Some(60_000), ..one }
+}
+
+/// Has it replaced start-first.
+pub(crate) fn allow_overlap(one: &mut JobTask) {
+    let instance = ServiceInstance { overlap: Overlap::Always.into(), ..Default::default() };
+    let docker =
+        DockerContainer { image: "app".into(), instance: Some(instance), ..Default::default() };
+    let container = Container { kind: Some(container::Kind::Docker(docker)) };
+    one.task.get_or_insert_default().container = Some(container);
 }
 
 /// A service that says no size.

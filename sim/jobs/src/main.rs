@@ -65,6 +65,8 @@ enum Run {
 enum Planted {
     /// The instances of a service are replaced together
     AllAtOnce,
+    /// An instance that may overlap with its successor is killed first
+    StopFirst,
     /// A new leader takes all tasks for lost
     Hasty,
     /// No task is ended
@@ -124,8 +126,14 @@ fn faults(seeds: std::ops::Range<u64>, planted: Option<Planted>) -> Ran {
 
 fn update(planted: Option<Planted>) -> Ran {
     let weather = Weather::Leaders;
-    let scenario =
-        services::Scenario { services: 1_000, agents: 100, weather, has_sick: false, planted };
+    let scenario = services::Scenario {
+        services: 1_000,
+        agents: 100,
+        weather,
+        has_sick: false,
+        starts_first: false,
+        planted,
+    };
     let services::Outcome { leaders, took, fewest } = scenario.run(0)?;
     println!("{leaders} leaders; at least {fewest} of 3 served; all in order after {took:?}");
     Ok(())

@@ -29,7 +29,9 @@ pub(crate) enum Weather {
     Leaders,
     /// Nothing is changed, and a node is drained. No instance may be missing.
     Drain,
-    /// All of that, and broken links.
+    /// All services are changed, and their jobs are submitted again and again. No instance may be missing.
+    Redeploys,
+    /// Changes, dying leaders, a drain, and broken links.
     Everything,
 }
 
@@ -40,6 +42,7 @@ pub(crate) struct Scenario {
     pub(crate) weather: Weather,
     /// The change of each third service never gets well.
     pub(crate) has_sick: bool,
+    pub(crate) starts_first: bool,
     pub(crate) planted: Option<Planted>,
 }
 
@@ -54,8 +57,10 @@ pub(crate) struct Outcome {
 
 impl Scenario {
     pub(crate) fn of_seed(seed: u64, planted: Option<Planted>) -> Self {
-        let weather = [Weather::Leaders, Weather::Drain, Weather::Everything][(seed % 3) as usize];
-        Self { services: 3, agents: 4, weather, has_sick: seed % 4 < 2, planted }
+        let all = [Weather::Leaders, Weather::Drain, Weather::Everything, Weather::Redeploys];
+        let weather = all[(seed % 4) as usize];
+        let starts_first = weather == Weather::Redeploys || seed / 8 % 2 == 1;
+        Self { services: 3, agents: 4, weather, has_sick: seed % 8 < 4, starts_first, planted }
     }
 
     pub(crate) fn run(&self, seed: u64) -> Result<Outcome, Violation> {
@@ -67,22 +72,30 @@ impl Scenario {
         let began = world.now;
         let is_sick = |service: usize| self.has_sick && service.is_multiple_of(3);
         let changes = self.weather != Weather::Drain;
-        for (service, id) in ids.into_iter().enumerate().filter(|_| changes) {
+        let change = |world: &mut World, service: usize| {
             self.submit(
-                &mut world,
-                Some(id),
+                world,
+                Some(ids[service]),
                 service,
                 if is_sick(service) { SICK } else { "new" },
-            )?;
+            )
+        };
+        for service in (0..self.services).filter(|_| changes) {
+            change(&mut world, service)?;
         }
         let least = match self.weather {
             Weather::Leaders => INSTANCES - 1,
-            Weather::Drain => INSTANCES,
+            Weather::Drain | Weather::Redeploys => INSTANCES,
             Weather::Everything => 0,
         };
         let mut fewest = INSTANCES;
         while world.now < began + STORM {
-            self.strike(&mut world, began);
+            if self.weather != Weather::Redeploys {
+                self.strike(&mut world, began);
+            } else if world.seed.per_mille(50) {
+                let service = world.seed.below(self.services);
+                change(&mut world, service)?;
+            }
             fewest = fewest.min(self.advance(&mut world, least)?);
         }
         let version = |service| if changes && !is_sick(service) { "new" } else { "old" };
@@ -99,6 +112,9 @@ impl Scenario {
     ) -> Result<FrameworkId, Violation> {
         let instance = |number| {
             let mut one = descriptions::instance(service, number, command);
+            if self.starts_first && self.planted != Some(Planted::StopFirst) {
+                descriptions::allow_overlap(&mut one);
+            }
             match self.planted {
                 Some(Planted::AllAtOnce) => one.service.clear(),
                 Some(Planted::NoWayBack) => one.well_within_ms = None,
@@ -160,7 +176,8 @@ impl Scenario {
         let (mut serving, mut names) = (vec![0; self.services], BTreeMap::new());
         for (agent, task) in alive(world) {
             serving[service_of(task)] += usize::from(task.serves());
-            let other = names.insert(&task.held.name, agent);
+            // Start-first, an old launch runs on beside the new one. That it exits is checked in the end.
+            let other = names.insert(&task.held.name, agent).filter(|_| !task.can_overlap);
             if other.is_some_and(|other| !self.may_double(world, [other, agent])) {
                 return Err(Violation::Twice { task: task.held.name.clone(), at: world.now });
             }
@@ -199,7 +216,7 @@ mod tests {
     use super::*;
 
     fn first_violation(planted: Option<Planted>) -> Option<(u64, Violation)> {
-        (0..12).find_map(|seed| Some((seed, Scenario::of_seed(seed, planted).run(seed).err()?)))
+        (0..16).find_map(|seed| Some((seed, Scenario::of_seed(seed, planted).run(seed).err()?)))
     }
 
     #[test]
@@ -211,6 +228,7 @@ mod tests {
     fn each_check_finds_its_planted_fault() {
         let found = |planted| first_violation(Some(planted)).map(|(_, violation)| violation);
         assert!(matches!(found(Planted::AllAtOnce), Some(Violation::TooFew { .. })));
+        assert!(matches!(found(Planted::StopFirst), Some(Violation::TooFew { .. })));
         assert!(matches!(found(Planted::Hasty), Some(Violation::Twice { .. })));
         assert!(matches!(found(Planted::NoKills), Some(Violation::NotSettled { .. })));
         assert!(matches!(found(Planted::NoWayBack), Some(Violation::NotSettled { .. })));

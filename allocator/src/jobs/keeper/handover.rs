@@ -36,6 +36,10 @@ impl Keeper {
         }
     }
 
+    pub(super) fn is_leaving(&self, handle: TaskHandle) -> bool {
+        self.left.iter().any(|left| left.handle == handle)
+    }
+
     /// They end together, because they may need one another. If the cluster has no room, the drain goes first.
     pub(super) fn end_left(&mut self) {
         let is_there = |left: &Left| {

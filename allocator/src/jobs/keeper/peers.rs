@@ -36,6 +36,7 @@ impl Keeper {
     pub(super) fn tell_peers(&mut self) {
         let all = 0..self.job.tasks.len();
         let left = self.left.iter().filter_map(|left| left.peer.clone());
+        let left = left.chain(self.replaced.iter().filter_map(|old| old.peer.clone()));
         let (mut agents, peers): (Vec<_>, Vec<_>) =
             all.clone().filter_map(|at| self.peer(at)).chain(left).unzip();
         if peers.is_empty() {

@@ -15,12 +15,7 @@ impl Keeper {
     /// `failure`: why a task has just failed by its new description.
     pub(super) fn judge_change(&mut self, failure: Option<String>) -> Result<(), Wrong> {
         let changed = self.job.tasks.iter().enumerate().filter(|(_, one)| one.former.is_some());
-        let changed = changed.map(|(at, one)| Changed {
-            at,
-            stage: (!one.outdated).then(|| self.course.stage(self.now, at)),
-            well_within: Duration::from_millis(one.well_within_ms.unwrap_or(u64::MAX)),
-        });
-        let changed: Vec<_> = changed.collect();
+        let changed: Vec<_> = changed.map(|(at, _)| self.changed(at)).collect();
         let late = |at: usize, what: &str| {
             let one = &self.job.tasks[at];
             let time = format_duration(Duration::from_millis(one.well_within_ms.unwrap_or(0)));
@@ -29,6 +24,9 @@ impl Keeper {
         let why = match self.probation.judge(self.now, &changed) {
             Verdict::Open => failure,
             Verdict::NoRoom(at) => late(at, "found no place"),
+            Verdict::Unwell(at) if self.course.is_unhealthy(at).is_some() => {
+                Some(format!("{} is unhealthy", news::name(&self.job.tasks[at])))
+            }
             Verdict::Unwell(at) => late(at, "did not get well"),
             Verdict::Failed(at) => {
                 failure.or_else(|| Some(format!("{} has failed", news::name(&self.job.tasks[at]))))
@@ -43,6 +41,18 @@ impl Keeper {
         why.map_or(Ok(()), |why| self.undo(why))
     }
 
+    fn changed(&self, at: usize) -> Changed {
+        let (one, stage) = (&self.job.tasks[at], self.course.stage(self.now, at));
+        // The capacity that it waits for may be its predecessor's.
+        let has_begun = !(one.outdated || stage == Stage::Due && self.has_predecessor(at));
+        Changed {
+            at,
+            stage: has_begun.then_some(stage),
+            well_within: Duration::from_millis(one.well_within_ms.unwrap_or(u64::MAX)),
+            is_unhealthy: self.course.is_unhealthy(at),
+        }
+    }
+
     fn undo(&mut self, why: String) -> Result<(), Wrong> {
         warn!(job = self.info.name, "goes back to its earlier description: {why}");
         for (at, one) in self.job.tasks.iter_mut().enumerate() {
@@ -51,6 +61,8 @@ impl Keeper {
             let serves = matches!(self.course.stage(self.now, at), Stage::Well | Stage::Unwell);
             one.outdated = former.outdated || !(one.outdated && serves);
             (one.task, one.wanted) = (former.task, former.wanted);
+            (one.hostnames, one.after, one.apart) = (former.hostnames, former.after, former.apart);
+            one.recent_failures = None;
             (one.always, one.retries) = (former.always, former.retries);
             one.cpus_follow_use = former.cpus_follow_use;
             one.memory_follows_use = former.memory_follows_use;

@@ -3,7 +3,7 @@
 use super::{Instance, Keeper};
 use crate::{
     convert::task::status_out,
-    jobs::{news, places, sight::SeenTask},
+    jobs::{ending, news, places, sight::SeenTask},
 };
 use headroom_core::{
     command::{Command, ExpectedAgent},
@@ -65,17 +65,33 @@ impl Keeper {
         let status = status_out(status);
         let door = status.container.iter().filter(|container| !container.peer_key.is_empty());
         door.for_each(|it| instance.door = Some((it.peer_key.clone(), it.peer_port)));
-        let one = &mut self.job.tasks[at];
-        let news = news::of(&status, one.outdated);
-        let has_failed = news == News::Ended(End::Failed) || news::is_refusal(&status);
-        if has_failed && one.former.is_some() && !one.outdated {
-            heard.failure = Some(news::failure(&status));
+        if let Some(container) = &status.container {
+            self.note_container(at, container);
         }
-        if status.reason() == v1::Reason::MemoryLimit && !one.outdated {
-            places::grow(one);
-            self.has_changed = true;
+        news::verdict(&status)
+            .into_iter()
+            .for_each(|verdict| self.course.note_verdict(at, verdict));
+        let news = news::of(&status, self.job.tasks[at].outdated);
+        if !self.job.tasks[at].outdated
+            && (news == News::Ended(End::Failed) || ending::is_refusal(&status))
+        {
+            self.note_failure(at, &status, heard);
         }
         self.note(at, news, status.reason() == v1::Reason::Reconciliation);
+    }
+
+    fn note_failure(&mut self, at: usize, status: &v1::TaskStatus, heard: &mut Heard) {
+        let one = &mut self.job.tasks[at];
+        if one.former.is_some() {
+            heard.failure = Some(news::failure(status));
+        }
+        if status.reason() == v1::Reason::MemoryLimit {
+            places::grow(one);
+        }
+        let count = one.recent_failures.map_or(0, |failures| failures.count).saturating_add(1);
+        let (reason, exit_code) = (status.reason, status.exit_code);
+        one.recent_failures = Some(v1::RecentFailures { count, reason, exit_code });
+        self.has_changed = true;
     }
 
     /// An update of a launch whose end an earlier keeper has counted.
