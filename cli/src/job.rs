@@ -2,23 +2,32 @@
 
 mod advice;
 mod build;
-#[allow(dead_code)]
 pub(crate) mod change;
 mod changes;
 mod container;
+mod data;
 pub(crate) mod ends;
+mod health;
 mod history;
+mod images;
+mod instance;
+mod inventory;
 pub(crate) mod listing;
+mod login;
 mod logs;
+mod node_docker;
 pub(crate) mod past;
 mod plan;
 mod process;
+mod progress;
 mod proposal;
 pub(crate) mod remaining;
 pub(crate) mod service;
 pub(crate) mod source;
 mod spreading;
 pub(crate) mod start;
+mod status;
+mod stop;
 mod tasks;
 
 use clap::{Args, Subcommand};
@@ -46,13 +55,13 @@ enum JobCommand {
     /// List jobs: Compose projects, and tasks of `headroom run --restart`
     #[command(alias = "ls")]
     List,
-    Status(listing::StatusArgs),
+    Status(status::StatusArgs),
     Logs(logs::LogsArgs),
     History(history::HistoryArgs),
     Advise(advice::AdviseArgs),
     Restart(change::RestartArgs),
     #[command(visible_alias = "down")]
-    Stop(change::StopArgs),
+    Stop(stop::StopArgs),
 }
 
 /// Show what a Docker Compose file would start or change, and what of it Headroom does not read
@@ -85,13 +94,13 @@ pub(crate) async fn job(
         (JobCommand::Run(args), Some(project)) => {
             return start::run(args, &project, &client, output).await;
         }
-        (JobCommand::List, _) => listing::list(&client, output).await?,
-        (JobCommand::Status(args), _) => listing::status(args, &client, output).await?,
+        (JobCommand::List, _) => status::list(&client, output).await?,
+        (JobCommand::Status(args), _) => status::status(args, &client, output).await?,
         (JobCommand::Logs(args), _) => logs::logs(args, &client, output).await?,
         (JobCommand::History(args), _) => history::history(args, &client, output).await?,
         (JobCommand::Advise(args), _) => advice::advise(args, &client, output).await?,
         (JobCommand::Restart(args), _) => change::restart(args, &client, output).await?,
-        (JobCommand::Stop(args), _) => change::stop(args, &client, output).await?,
+        (JobCommand::Stop(args), _) => stop::stop(args, &client, output).await?,
         (JobCommand::Plan(_) | JobCommand::Run(_), _) => {}
     }
     Ok(exit::OK)

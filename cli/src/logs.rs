@@ -86,12 +86,6 @@ pub(crate) async fn logs(args: &LogsArgs, client: &Client, output: Output) -> Re
 }
 
 impl LogsArgs {
-    /// The output of this task so far.
-    pub(crate) fn of(task: &str, framework: &str, stderr: bool, tail: Option<u32>) -> Self {
-        let (task, framework) = (task.to_owned(), Some(framework.to_owned()));
-        LogsArgs { task, follow: false, stderr, file: None, tail, framework }
-    }
-
     /// The kind of output, and the file to read.
     fn source(&self, output: Output) -> Result<(Stream, &str), Failure> {
         let stream = if self.stderr { Stream::Stderr } else { Stream::Stdout };

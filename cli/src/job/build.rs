@@ -2,7 +2,7 @@
 
 use std::process::{Command, Stdio};
 
-use headroom_jobs::compose::{Build, Project};
+use headroom_jobs::compose::{Build, Project, PullPolicy};
 
 use super::container;
 use crate::failure::Failure;
@@ -12,10 +12,11 @@ const DOCKER: &str = "docker";
 
 /// Builds the images that are missing, or all with `again`.
 pub(super) fn images(project: &Project, again: bool) -> Result<(), Failure> {
-    for service in &project.services {
+    let is_selected = |name| project.selected.is_empty() || project.selected.contains(name);
+    for service in project.services.iter().filter(|service| is_selected(&service.name)) {
         let (Some(build), None) = (&service.build, &service.process) else { continue };
         let image = container::image(project, service);
-        if again || !has(&image)? {
+        if again || service.pull == PullPolicy::Build || !has(&image)? {
             output::note(format!("building {image}"));
             run(&image, build)?;
         }
@@ -32,8 +33,8 @@ fn has(image: &str) -> Result<bool, Failure> {
 fn run(image: &str, build: &Build) -> Result<(), Failure> {
     let mut docker = Command::new(DOCKER);
     docker.args(["build", "--tag", image]);
-    if let Some(file) = &build.dockerfile {
-        docker.arg("--file").arg(build.context.join(file));
+    if let Some(file) = build.dockerfile_path() {
+        docker.arg("--file").arg(file);
     }
     docker.args(build.target.iter().flat_map(|target| ["--target", target]));
     let arguments = build.args.iter().map(|(name, value)| format!("{name}={value}"));

@@ -1,32 +1,14 @@
-//! `headroom job logs`, `restart` and `stop`.
+//! `headroom job restart`, and the removal of a job.
 
 use clap::Args;
 use headroom_proto::v1::{JobTaskEnd, TeardownFrameworkRequest};
 use serde_json::json;
 
 use super::listing::State;
-use super::{ends, listing, past, start};
+use super::{listing, start};
 use crate::client::{Client, Subject, Translate as _};
 use crate::failure::Failure;
-use crate::logs;
-use crate::output::{self, Output};
-
-/// Print the output of a job's tasks
-#[derive(Debug, Args)]
-pub(super) struct LogsArgs {
-    /// The job's name
-    #[arg(value_name = "JOB")]
-    job: String,
-    /// Only this service, or this task
-    #[arg(value_name = "SERVICE")]
-    service: Option<String>,
-    /// Print standard error instead of standard output
-    #[arg(long)]
-    stderr: bool,
-    /// Begin with the last N lines of each
-    #[arg(short = 'n', long, value_name = "N", value_parser = clap::value_parser!(u32).range(..=1_000_000))]
-    tail: Option<u32>,
-}
+use crate::output::Output;
 
 /// So many tasks are counted, and fewer are named.
 const MANY: usize = 10;
@@ -36,23 +18,15 @@ const MANY: usize = 10;
 #[command(after_help = "\
 Tasks of one service start again one after the other, each when the last one is well.")]
 pub(super) struct RestartArgs {
-    /// The job's name
+    /// The job's name, or a service of the project in this directory [default: that project]
     #[arg(value_name = "JOB")]
-    job: String,
+    job: Option<String>,
     /// Only these services, or these tasks [default: all]
     #[arg(value_name = "SERVICE")]
     services: Vec<String>,
     /// Only tasks that have failed for good
     #[arg(long, conflicts_with = "services")]
     failed: bool,
-}
-
-/// End a job and all its tasks
-#[derive(Debug, Args)]
-pub(super) struct StopArgs {
-    /// The jobs' names
-    #[arg(value_name = "JOB", required = true)]
-    jobs: Vec<String>,
 }
 
 /// The IDs of the tasks with this name, or of the service with it.
@@ -66,40 +40,22 @@ fn named(job: &listing::Known, name: &str) -> Result<Vec<String>, Failure> {
     Err(Failure::NotFound { kind: "service", name: name.to_owned(), next: next.into() })
 }
 
-pub(super) async fn logs(args: &LogsArgs, client: &Client, output: Output) -> Result<(), Failure> {
-    let (framework_id, tasks) = match (listing::one(client, &args.job).await, &args.service) {
-        (Ok(job), Some(service)) => (job.framework_id.clone(), named(&job, service)?),
-        (Ok(job), None) => (job.framework_id, job.tasks.into_iter().map(|task| task.id).collect()),
-        (Err(unknown @ Failure::NotFound { .. }), _) => {
-            ended(args, client).await?.ok_or(unknown)?
+/// The job, and the services that are named. In a project's directory, the first name may be a service's.
+async fn subject<'a>(
+    args: &'a RestartArgs,
+    client: &Client,
+) -> Result<(listing::Known, Vec<&'a String>), Failure> {
+    match listing::named_or_here(client, args.job.as_deref()).await {
+        Err(unknown @ Failure::NotFound { .. }) => {
+            match (listing::named_or_here(client, None).await, &args.job) {
+                (Ok(job), Some(first)) if named(&job, first).is_ok() => {
+                    Ok((job, args.job.iter().chain(&args.services).collect()))
+                }
+                _ => Err(unknown),
+            }
         }
-        (Err(failure), _) => return Err(failure),
-    };
-    for task in &tasks {
-        if tasks.len() > 1 && !output.json {
-            output.line(format!("==> {task} <=="))?;
-        }
-        let one = logs::LogsArgs::of(task, &framework_id, args.stderr, args.tail);
-        // One that has not started has no output.
-        if let Err(failure) = logs::logs(&one, client, output).await {
-            output::note(failure);
-        }
+        found => Ok((found?, args.services.iter().collect())),
     }
-    Ok(())
-}
-
-/// The framework and the tasks of a job's last run. The history knows no services, but a task's name has its service's.
-async fn ended(args: &LogsArgs, client: &Client) -> Result<Option<(String, Vec<String>)>, Failure> {
-    let ended = ends::of_name(client, &args.job, "").await?;
-    let is_meant = |task: &&str| {
-        let stem = task.rsplit_once('-').map_or(*task, |(stem, _)| stem);
-        args.service.as_ref().is_none_or(|it| it == task || stem == format!("{}-{it}", args.job))
-    };
-    let tasks = past::last_ends(&ended).map(|one| one.task_id.as_str()).filter(is_meant);
-    let mut tasks: Vec<_> = tasks.map(str::to_owned).collect();
-    // Index 9 comes before index 10.
-    tasks.sort_by(|one, other| (one.len(), one).cmp(&(other.len(), other)));
-    Ok(ended.first().filter(|_| !tasks.is_empty()).map(|one| (one.framework_id.clone(), tasks)))
 }
 
 pub(super) async fn restart(
@@ -107,9 +63,9 @@ pub(super) async fn restart(
     client: &Client,
     output: Output,
 ) -> Result<(), Failure> {
-    let job = listing::one(client, &args.job).await?;
+    let (job, services) = subject(args, client).await?;
     let mut again = Vec::new();
-    for service in &args.services {
+    for service in services {
         again.extend(named(&job, service)?);
     }
     if again.is_empty() {
@@ -134,17 +90,4 @@ pub(crate) async fn end(client: &Client, job: &listing::Known) -> Result<(), Fai
     let answer = client.operator().teardown_framework(request).await;
     let subject = Subject::Framework(&job.framework_id);
     answer.map(drop).map_err(|fault| client.failure("cannot stop it", &fault, subject))
-}
-
-pub(super) async fn stop(args: &StopArgs, client: &Client, output: Output) -> Result<(), Failure> {
-    for name in &args.jobs {
-        let job = listing::one(client, name).await?;
-        end(client, &job).await?;
-        let record = json!({ "job": name, "stopped": true });
-        output.either(&record, || match job.tasks.len() {
-            1 => format!("{name} ends"),
-            count => format!("{name} ends, with {count} tasks"),
-        })?;
-    }
-    Ok(())
 }

@@ -8,7 +8,7 @@ use clap::Args;
 use headroom_proto::v1::{EndedTask, GetEndedRequest, TaskState};
 use serde::Serialize;
 
-use super::listing::time;
+use super::status::time;
 use crate::amount;
 use crate::client::{Client, Subject, Translate as _};
 use crate::failure::Failure;

@@ -1,42 +1,33 @@
-//! `headroom job list` and `status`.
+//! The jobs of a cluster, and what their tasks do.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use clap::Args;
 use headroom_proto::v1::{
-    Cluster, FrameworkState, JobTaskEnd, JobTaskState, Milestone, TaskInstance, TaskState,
-    WhyRequest,
+    Cluster, FrameworkState, Health, JobTaskEnd, JobTaskState, Milestone, RecentFailures,
+    TaskInstance, TaskState, WhyRequest,
 };
-use jiff::{Timestamp, tz::TimeZone};
 use serde::Serialize;
 
+use super::source::project_name;
 use crate::client::Client;
 use crate::failure::Failure;
-use crate::output::{self, Output, Tone};
+use crate::output::{self, Tone};
 use crate::run::plan;
 use crate::state;
-use crate::table::{self, Column, Item};
 
 const PREFIX: &str = "job-";
 
-/// Show the tasks of a job: where they run, and what they wait for
-#[derive(Debug, Args)]
-pub(super) struct StatusArgs {
-    /// The job's name
-    #[arg(value_name = "JOB")]
-    job: String,
-}
-
 /// What a task does.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum State {
     /// It has no place.
+    #[default]
     Waits,
     Has(TaskState),
     Over(JobTaskEnd),
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Default, Serialize)]
 pub(super) struct Task {
     pub(super) id: String,
     pub(super) service: String,
@@ -44,12 +35,12 @@ pub(super) struct Task {
     pub(super) state: State,
     pub(super) hostname: String,
     /// How often it has failed.
-    failures: u32,
+    pub(super) failures: u32,
     /// What it waits for before it can start.
-    after: Vec<String>,
+    pub(super) after: Vec<String>,
     /// Its next start by its schedule, in milliseconds since 1970.
     #[serde(skip_serializing_if = "Option::is_none")]
-    next_ms: Option<u64>,
+    pub(super) next_ms: Option<u64>,
     /// It still runs by an earlier description.
     pub(super) outdated: bool,
     /// Its new description has not proved to be well yet.
@@ -57,9 +48,25 @@ pub(super) struct Task {
     /// Whether its CPUs and its memory follow their use.
     #[serde(skip)]
     pub(super) follows_use: [bool; 2],
+    #[serde(serialize_with = "health_as_word")]
+    pub(super) health: Health,
+    /// The only node where it can run.
+    #[serde(skip)]
+    pub(super) home: String,
+    /// The IDs of its dependencies.
+    #[serde(skip)]
+    pub(super) needs: Vec<String>,
+    /// Others depend on it, and none requires it.
+    #[serde(skip)]
+    pub(super) is_optional: bool,
+    /// The launch that it replaces has not exited.
+    #[serde(skip)]
+    pub(super) has_predecessor: bool,
+    #[serde(skip)]
+    pub(super) recent_failures: Option<RecentFailures>,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Default, Serialize)]
 pub(crate) struct Known {
     pub(super) name: String,
     /// Of `headroom job run`, not of `headroom run`.
@@ -68,6 +75,7 @@ pub(crate) struct Known {
     pub(crate) framework_id: String,
     /// The role that its resources count for.
     pub(super) role: String,
+    pub(super) owner: String,
     #[serde(skip)]
     pub(super) is_spread: bool,
     /// Why it went back from its last change.
@@ -76,13 +84,8 @@ pub(crate) struct Known {
     pub(super) tasks: Vec<Task>,
 }
 
-#[derive(Serialize)]
-struct Listing {
-    jobs: Vec<Known>,
-}
-
-/// The tasks that have not ended, by framework and ID.
-type Places<'a> = BTreeMap<(&'a str, &'a str), &'a TaskInstance>;
+/// The launches that have not ended, by framework and task ID, the newest last.
+type Places<'a> = BTreeMap<(&'a str, &'a str), Vec<&'a TaskInstance>>;
 
 impl State {
     pub(super) fn word(self) -> String {
@@ -95,7 +98,7 @@ impl State {
         }
     }
 
-    fn tone(self) -> Tone {
+    pub(super) fn tone(self) -> Tone {
         match self {
             State::Has(state) => state::tone(state.into()),
             State::Waits | State::Over(JobTaskEnd::Failed) => Tone::Attention,
@@ -108,33 +111,73 @@ fn as_word<S: serde::Serializer>(state: &State, serializer: S) -> Result<S::Ok, 
     serializer.serialize_str(&state.word())
 }
 
+pub(super) const fn health_word(health: Health) -> Option<&'static str> {
+    match health {
+        Health::Unspecified => None,
+        Health::Starting => Some("starting"),
+        Health::Healthy => Some("healthy"),
+        Health::Unhealthy => Some("unhealthy"),
+    }
+}
+
+fn health_as_word<S: serde::Serializer>(health: &Health, serializer: S) -> Result<S::Ok, S::Error> {
+    health_word(*health).serialize(serializer)
+}
+
+impl Task {
+    fn of(one: &JobTaskState, launches: &[&TaskInstance], is_optional: bool) -> Self {
+        let place = launches.last();
+        let state = match (one.end(), place) {
+            (JobTaskEnd::Unspecified, Some(task)) => State::Has(task.state()),
+            (JobTaskEnd::Unspecified, None) => State::Waits,
+            (end, _) => State::Over(end),
+        };
+        Self {
+            id: one.task_id.clone(),
+            service: one.service.clone(),
+            state,
+            hostname: place.map(|task| task.hostname.clone()).unwrap_or_default(),
+            failures: one.failures,
+            after: if state == State::Waits { after(one) } else { Vec::new() },
+            next_ms: one.next_ms.filter(|next_ms| *next_ms > 0),
+            outdated: one.outdated,
+            on_trial: one.is_on_trial,
+            follows_use: [one.cpus_follow_use, one.memory_follows_use],
+            health: place.map(|task| task.health()).unwrap_or_default(),
+            home: one.home.clone(),
+            needs: one.after.iter().map(|after| after.task_id.clone()).collect(),
+            is_optional,
+            has_predecessor: launches.len() > 1,
+            recent_failures: one.recent_failures,
+        }
+    }
+
+    /// Whether it runs by its present description, or has ended.
+    pub(super) const fn is_up(&self) -> bool {
+        matches!(self.state, State::Has(TaskState::Running) | State::Over(_)) && !self.outdated
+    }
+}
+
 impl Known {
     fn of(framework: &FrameworkState, places: &Places<'_>) -> Self {
+        let needed = |is_optional| -> BTreeSet<_> {
+            let all = framework.job_tasks.iter().flat_map(|one| &one.after);
+            all.filter(|after| after.is_optional == is_optional)
+                .map(|after| &after.task_id)
+                .collect()
+        };
+        let (optional, required) = (needed(true), needed(false));
         let task = |one: &JobTaskState| {
-            let place = places.get(&(framework.framework_id.as_str(), one.task_id.as_str()));
-            let state = match (one.end(), place) {
-                (JobTaskEnd::Unspecified, Some(task)) => State::Has(task.state()),
-                (JobTaskEnd::Unspecified, None) => State::Waits,
-                (end, _) => State::Over(end),
-            };
-            Task {
-                id: one.task_id.clone(),
-                service: one.service.clone(),
-                state,
-                hostname: place.map(|task| task.hostname.clone()).unwrap_or_default(),
-                failures: one.failures,
-                after: if state == State::Waits { after(one) } else { Vec::new() },
-                next_ms: one.next_ms.filter(|next_ms| *next_ms > 0),
-                outdated: one.outdated,
-                on_trial: one.is_on_trial,
-                follows_use: [one.cpus_follow_use, one.memory_follows_use],
-            }
+            let launches = places.get(&(framework.framework_id.as_str(), one.task_id.as_str()));
+            let is_optional = optional.contains(&one.task_id) && !required.contains(&one.task_id);
+            Task::of(one, launches.map_or(&[], Vec::as_slice), is_optional)
         };
         Self {
             name: name(&framework.name).to_owned(),
             is_project: framework.name.starts_with(PREFIX),
             framework_id: framework.framework_id.clone(),
             role: framework.role.clone(),
+            owner: framework.job_owner.clone(),
             is_spread: framework.job_is_spread,
             undone: framework.job_undone.clone(),
             tasks: framework.job_tasks.iter().map(task).collect(),
@@ -148,8 +191,13 @@ impl Known {
 
     /// Whether each task runs or has ended.
     pub(super) fn is_up(&self) -> bool {
-        let is_up = |state| matches!(state, State::Has(TaskState::Running) | State::Over(_));
-        self.tasks.iter().all(|task| is_up(task.state) && !task.outdated)
+        self.tasks.iter().all(Task::is_up)
+    }
+
+    /// The node that a job on one node is on, or waits for.
+    pub(super) fn node(&self) -> Option<&str> {
+        let names = self.tasks.iter().flat_map(|task| [&task.home, &task.hostname]);
+        names.map(String::as_str).find(|name| !name.is_empty() && !self.is_spread)
     }
 }
 
@@ -183,8 +231,8 @@ pub(super) async fn all(client: &Client) -> Result<Vec<Known>, Failure> {
 }
 
 pub(super) fn all_in(cluster: &Cluster) -> Vec<Known> {
-    let place = |task| (id_of(task), task);
-    let places = cluster.tasks.iter().map(place).collect();
+    let mut places = Places::new();
+    cluster.tasks.iter().for_each(|task| places.entry(id_of(task)).or_default().push(task));
     let with_job = cluster.frameworks.iter().filter(|framework| framework.has_job);
     let mut jobs: Vec<_> = with_job.map(|framework| Known::of(framework, &places)).collect();
     jobs.sort_by(|a, b| a.name.cmp(&b.name));
@@ -201,92 +249,28 @@ pub(crate) async fn one(client: &Client, name: &str) -> Result<Known, Failure> {
     one_in(&client.cluster_and_jobs().await?, name)
 }
 
+/// The job with this name, or else the project of the current directory.
+pub(super) async fn named_or_here(client: &Client, name: Option<&str>) -> Result<Known, Failure> {
+    let Some(name) = name else {
+        let name = project_name()?;
+        return project_in(&client.cluster_and_jobs().await?, &name)
+            .ok_or_else(|| not_found(&name));
+    };
+    one(client, name).await
+}
+
 pub(super) fn one_in(cluster: &Cluster, name: &str) -> Result<Known, Failure> {
     let found = all_in(cluster).into_iter().find(|known| known.name == name);
-    found.ok_or_else(|| Failure::NotFound {
+    found.ok_or_else(|| not_found(name))
+}
+
+fn not_found(name: &str) -> Failure {
+    Failure::NotFound {
         kind: "job",
         name: name.to_owned(),
         next: "`headroom job list` has all that run, `headroom ps -a` the tasks of ended ones"
             .into(),
-    })
-}
-
-/// The highest rank leaves a narrow terminal first.
-const JOBS: [Column; 4] = [
-    Column::name("JOB", 12, 0),
-    Column::figure("RUNNING", 0),
-    Column::figure("TASKS", 1),
-    Column::name("NODE", 8, 2),
-];
-
-pub(super) async fn list(client: &Client, output: Output) -> Result<(), Failure> {
-    let jobs = all(client).await?;
-    if jobs.is_empty() && !output.json {
-        return output.line("no jobs; `headroom job run` starts a compose.yaml");
     }
-    let row = |job: &Known| {
-        let runs = |task: &&Task| task.state == State::Has(TaskState::Running);
-        let running = job.tasks.iter().filter(runs).count();
-        let mut nodes: Vec<_> = job.tasks.iter().map(|task| task.hostname.as_str()).collect();
-        nodes.sort_unstable();
-        nodes.dedup();
-        nodes.retain(|node| !node.is_empty());
-        let tone = if job.is_up() { Tone::Good } else { Tone::Attention };
-        let plain = |text: String| (text, Tone::Plain);
-        let cells: [Item; JOBS.len()] = [
-            (job.name.clone(), Tone::Strong),
-            (running.to_string(), tone),
-            plain(job.tasks.len().to_string()),
-            plain(nodes.join(", ")),
-        ];
-        cells.to_vec()
-    };
-    let rows = jobs.iter().map(row).collect();
-    let text = || table::print(&JOBS, rows, table::room(), output);
-    output.either(&Listing { jobs }, text)
-}
-
-const TASKS: [Column; 5] = [
-    Column::name("TASK", 12, 0),
-    Column::word("STATE", 0),
-    Column::name("NODE", 8, 2),
-    Column::figure("FAILURES", 3),
-    Column::sentence("AFTER", 12, 1),
-];
-
-pub(super) async fn status(
-    args: &StatusArgs,
-    client: &Client,
-    output: Output,
-) -> Result<(), Failure> {
-    let job = one(client, &args.job).await?;
-    let row = |task: &Task| {
-        let plain = |text: String| (text, Tone::Plain);
-        let failures = if task.failures > 0 { task.failures.to_string() } else { String::new() };
-        let cells: [Item; TASKS.len()] = [
-            (task.id.clone(), Tone::Strong),
-            (task.state.word(), task.state.tone()),
-            plain(task.hostname.clone()),
-            plain(failures),
-            plain(task.next_ms.map_or_else(|| task.after.join(", "), time)),
-        ];
-        cells.to_vec()
-    };
-    output.either(&job, || {
-        let table =
-            table::print(&TASKS, job.tasks.iter().map(row).collect(), table::room(), output);
-        match job.undone.as_str() {
-            "" => table,
-            why => format!("{table}\n\nThe last change was undone: {why}."),
-        }
-    })
-}
-
-/// In this machine's time zone.
-pub(super) fn time(unix_ms: u64) -> String {
-    let time = i64::try_from(unix_ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok());
-    let time = time.map(|time| time.to_zoned_datetime(TimeZone::system()));
-    time.map(|time| time.strftime("%Y-%m-%d %H:%M").to_string()).unwrap_or_default()
 }
 
 /// Says what the first task without a place waits for.

@@ -1,58 +1,106 @@
 //! What a project would be on this cluster: on one node or on several, and where its data is.
 
 use headroom_jobs::compose::Project;
-use headroom_proto::v1::{AgentState, Constraint, Job, JobTask, Resources};
+use headroom_proto::v1::{AgentState, Cluster, Job, JobTask, Resources};
 
+use super::data::Situation;
+use super::inventory::{Inventory, Presence};
 use super::listing::{self, Known};
 use super::spreading::{self, Spread};
-use super::{past, tasks};
+use super::{instance, tasks};
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::run::constraint::has_docker;
-use crate::run::constraint::on_node;
 use crate::{amount, this_machine};
 
 pub(super) struct Proposal {
     pub(super) job: Job,
     /// What runs under the project's name.
     pub(super) known: Option<Known>,
-    /// For all its tasks.
-    pub(super) constraints: Vec<Constraint>,
-    /// Services that fit no node, as sentences.
+    /// Services that fit no node or are not replaced as they ask, as sentences.
     pub(super) misfits: Vec<String>,
     /// The nodes that are large enough for a job on one node.
     pub(super) nodes: Vec<String>,
+    pub(super) agents: Vec<AgentState>,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Options<'a> {
+    pub(super) spread: bool,
+    /// `--node`
+    pub(super) node: Option<&'a str>,
+    /// The job is going to run, so the nodes note the anonymous volumes of Docker Compose for it.
+    pub(super) adopts: bool,
 }
 
 /// A project that has used several nodes goes on doing so. A new one does if no node is large enough.
 pub(super) async fn of(
     project: &Project,
-    wants_spread: bool,
+    options: Options<'_>,
     client: &Client,
 ) -> Result<Proposal, Failure> {
     let cluster = client.cluster_and_jobs().await?;
+    check_names(project, options, &cluster)?;
     let known = listing::project_in(&cluster, &project.name);
     let here = here(project, client).await?;
     let spread = Spread { nodes: cluster.agents, here };
-    let is_spread = wants_spread || project.spread || known.as_ref().is_some_and(|it| it.is_spread);
+    let is_spread =
+        options.spread || project.spread || known.as_ref().is_some_and(|it| it.is_spread);
     let mut job = tasks::job(project, is_spread.then_some(&spread)).map_err(Failure::Usage)?;
     let mut nodes = for_all(&job, &spread);
     if !is_spread && known.is_none() && nodes.is_empty() && spread.nodes.len() > 1 {
         job = tasks::job(project, Some(&spread)).map_err(Failure::Usage)?;
     }
-    if known.is_none() && (job.stays || job.tasks.iter().any(|one| !one.data.is_empty())) {
-        find_data(&mut job, &project.name, &spread, client).await;
+    let presence = match &known {
+        None => Presence::New { adopts: options.adopts },
+        Some(known) => {
+            known.node().filter(|_| !is_spread).map_or(Presence::Elsewhere, Presence::OnNode)
+        }
+    };
+    let inventory = &Inventory::take(client, project, &spread.nodes, presence).await?;
+    // The data of the only node can be nowhere else, also while that node does not answer.
+    let only = spread.nodes.first().filter(|only| {
+        spread.nodes.len() == 1
+            && inventory.nodes.len() == 1
+            && matches!(inventory.nodes.get(&only.hostname), Some(Err(_)))
+    });
+    let chosen =
+        options.node.or(only.filter(|_| known.is_none()).map(|only| only.hostname.as_str()));
+    let situation =
+        Situation { project, inventory, known: known.as_ref(), here: spread.here.as_ref(), chosen };
+    situation
+        .place(&mut job)
+        .map_err(|message| Failure::Call { action: "cannot run it", message })?;
+    job.keeps_other_services = !project.selected.is_empty();
+    job.tasks.retain(|one| !job.keeps_other_services || project.selected.contains(&one.service));
+    if let Some(home) = known
+        .as_ref()
+        .and_then(Known::node)
+        .or(Some(job.hostname.as_str()).filter(|it| !it.is_empty()))
+    {
+        nodes = vec![home.to_owned()];
     }
-    let home = known.iter().flat_map(|known| &known.tasks).map(|task| &task.hostname);
-    if let Some(home) = home.chain([&job.hostname]).find(|name| !name.is_empty()) {
-        nodes = vec![home.clone()];
-    }
-    let constraints =
-        spread.here.iter().filter(|_| job.on_one_node).cloned().map(on_node).collect();
-    let mut misfits: Vec<_> =
-        job.tasks.iter().filter_map(|one| misfit(one, &spread.nodes)).collect();
+    let misfits = job.tasks.iter().filter_map(|one| misfit(one, &spread.nodes));
+    let mut misfits: Vec<_> = misfits.chain(instance::warnings(project)).collect();
     misfits.dedup();
-    Ok(Proposal { job, known, constraints, misfits, nodes })
+    Ok(Proposal { job, known, misfits, nodes, agents: spread.nodes })
+}
+
+fn check_names(project: &Project, options: Options<'_>, cluster: &Cluster) -> Result<(), Failure> {
+    if let Some(name) =
+        options.node.filter(|name| cluster.agents.iter().all(|it| it.hostname != *name))
+    {
+        let next = "`headroom nodes` lists them".into();
+        return Err(Failure::NotFound { kind: "node", name: name.to_owned(), next });
+    }
+    match project.written_name.as_ref().filter(|name| listing::project_in(cluster, name).is_some())
+    {
+        Some(written) => Err(Failure::Usage(format!(
+            "this project runs as {written}, but Docker Compose calls it {}; go on with `-p {written}`",
+            project.name
+        ))),
+        None => Ok(()),
+    }
 }
 
 /// This machine's hostname, if the project needs files or images that only it has.
@@ -100,23 +148,4 @@ fn misfit(one: &JobTask, nodes: &[AgentState]) -> Option<String> {
     (!fits).then(|| {
         format!("{} needs {lacks}, which no node has; it waits until one joins", one.service)
     })
-}
-
-/// A project that was stopped has left its volumes where it ran last.
-async fn find_data(job: &mut Job, name: &str, spread: &Spread, client: &Client) {
-    let ended = past::of(client, &listing::framework_name(name)).await.unwrap_or_default();
-    let is_node = |name: &str| spread.nodes.iter().any(|node| node.hostname == name);
-    for last in ended.iter().filter(|one| one.started_ms.is_some() && is_node(&one.hostname)) {
-        let is_it =
-            |one: &&JobTask| one.task.as_ref().is_some_and(|task| task.task_id == last.task_id);
-        match job.tasks.iter().find(is_it) {
-            Some(_) if job.on_one_node && job.hostname.is_empty() && spread.here.is_none() => {
-                job.hostname.clone_from(&last.hostname);
-            }
-            Some(one) if !one.data.is_empty() && one.hostnames.is_empty() => {
-                job.homes.entry(one.data.clone()).or_insert_with(|| last.hostname.clone());
-            }
-            _ => {}
-        }
-    }
 }

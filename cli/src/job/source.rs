@@ -38,7 +38,6 @@ pub(super) struct SourceArgs {
 }
 
 /// The name of the project in the current directory.
-#[allow(dead_code)]
 pub(crate) fn project_name() -> Result<String, Failure> {
     with_request(&SourceArgs::default(), compose::name)
 }

@@ -83,7 +83,8 @@ pub(super) fn of_this_machine(service: &Service) -> Option<String> {
     });
     let built = service.build.as_ref().filter(|_| service.process.is_none());
     let built = built.map(|build| build.context.display().to_string());
-    mount.or(built).or_else(|| service.files.first().map(|file| file.target.clone()))
+    let file = service.files.iter().find(|file| file.text.is_none());
+    mount.or(built).or_else(|| file.map(|file| file.target.clone()))
 }
 
 pub(super) fn volumes(service: &Service) -> impl Iterator<Item = &String> {

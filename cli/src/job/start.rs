@@ -1,30 +1,22 @@
-//! `headroom job run`: has the allocator start a project, and tells what becomes of it.
-
-use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+//! `headroom job run`: has the allocator start a project.
 
 use clap::Args;
 use headroom_framework::Framework;
 use headroom_jobs::compose::Project;
-use headroom_proto::v1::{FrameworkInfo, Job, JobTaskEnd, TaskState};
+use headroom_proto::v1::{FrameworkInfo, Job};
 use serde_json::json;
-use tokio::time::sleep;
 
-use super::listing::{self, Known, State};
-use super::proposal::{self, Proposal};
-use super::{SourceArgs, build, ends};
+use super::images::{self, Pull};
+use super::listing::{self, Known};
+use super::proposal::{self, Options, Proposal};
+use super::{SourceArgs, build, changes, progress, stop};
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::output::{self, Output};
 use crate::run::constraint::group;
-use crate::run::plan::{AWAY_DETACHED, current_user};
+use crate::run::plan::AWAY_DETACHED;
+use crate::run::user::default_user;
 use crate::{exit, span};
-
-/// The pause between two looks doubles from the first to the last.
-const FIRST_LOOK: Duration = Duration::from_millis(10);
-const LAST_LOOK: Duration = Duration::from_millis(200);
-/// After this time it says what a task waits for.
-const EXPLAIN_AFTER: Duration = Duration::from_secs(5);
 
 /// Run a Docker Compose file, or bring what runs of it up to date
 #[derive(Debug, Args)]
@@ -35,18 +27,24 @@ Examples:
   headroom job status shop            what runs, and where
   headroom job stop shop
 
-It returns when all services run. They go on, and start again as the file says, until `headroom job stop`.
-Run it again after a change of the file: only services that changed start again. If a new version
-does not get well, the earlier one returns, and the exit code is 1.")]
+It returns when all services run and are healthy. They go on, and start again as the file says, until \
+`headroom job stop`. Run it again after a change of the file or of an image: only services that changed are \
+replaced. If a new version does not become healthy, the earlier one returns, and the exit code is 1.")]
 pub(crate) struct StartArgs {
     #[command(flatten)]
     pub(super) source: SourceArgs,
-    /// Return at once
+    /// Return without waiting for the services
     #[arg(short, long)]
     detach: bool,
     /// Build images again that the file builds
     #[arg(long)]
     build: bool,
+    /// When to pull images [default: each service's pull_policy]
+    #[arg(long, value_name = "POLICY")]
+    pull: Option<Pull>,
+    /// Run on this node, and use its volumes also if another node has or may have them too
+    #[arg(long, value_name = "HOSTNAME")]
+    node: Option<String>,
     /// The role that its resources count for
     #[arg(short, long, value_name = "ROLE", default_value = "*")]
     role: String,
@@ -58,38 +56,50 @@ pub(super) async fn run(
     client: &Client,
     output: Output,
 ) -> Result<u8, Failure> {
-    let Proposal { job, known, constraints, misfits, .. } =
-        proposal::of(project, args.source.spread, client).await?;
+    let options = Options { spread: args.source.spread, node: args.node.as_deref(), adopts: true };
+    let Proposal { mut job, known, misfits, agents, .. } =
+        proposal::of(project, options, client).await?;
     misfits.into_iter().for_each(output::note);
     build::images(project, args.build)?;
+    images::prepare(client, (project, args.pull), (&mut job, known.as_ref()), &agents).await?;
+    let has_followers = project.services.iter().any(|service| {
+        service.depends_on.iter().any(|it| it.restart) || service.joined_services().next().is_some()
+    });
+    match &known {
+        Some(known) if has_followers => {
+            job.again = changes::compare(client, project, &job, &known.framework_id).await?.1;
+        }
+        Some(_) => {}
+        None => stop::wait_for_earlier_run(client, &job).await?,
+    }
     let has_images = project.services.iter().any(|service| service.process.is_none());
     let info = FrameworkInfo {
         framework_id: known.map(|known| known.framework_id).unwrap_or_default(),
         name: listing::framework_name(&project.name),
         role: args.role.clone(),
-        constraints: group(&constraints, has_images),
-        ..info(job)
+        constraints: group(&[], has_images),
+        ..info(client, job).await?
     };
     let framework_id = submit(client, info).await?;
     let record = json!({ "job": project.name, "framework_id": framework_id });
     if !args.detach {
-        return follow((&project.name, &framework_id), client, output).await;
+        return progress::follow(project, &framework_id, client, output).await;
     }
     output.either(&record, || project.name.clone())?;
     Ok(exit::OK)
 }
 
 /// The framework of a job whose tasks the allocator starts.
-fn info(job: Job) -> FrameworkInfo {
-    FrameworkInfo {
-        user: current_user(),
+async fn info(client: &Client, job: Job) -> Result<FrameworkInfo, Failure> {
+    Ok(FrameworkInfo {
+        user: default_user(client).await?,
         failover_timeout_ms: span::millis(AWAY_DETACHED),
         says_wants: true,
         gpu_resources: true,
         detached: true,
         job: Some(job),
         ..FrameworkInfo::default()
-    }
+    })
 }
 
 /// Starts tasks of a job again that has the same description.
@@ -102,7 +112,7 @@ pub(super) async fn again(
         framework_id: known.framework_id.clone(),
         name: known.name.clone(),
         role: known.role.clone(),
-        ..info(Job { again, starts_at_once: true, ..Job::default() })
+        ..info(client, Job { again, starts_at_once: true, ..Job::default() }).await?
     };
     submit(client, info).await.map(drop)
 }
@@ -113,67 +123,4 @@ pub(crate) async fn submit(client: &Client, info: FrameworkInfo) -> Result<Strin
     let events = framework.subscribe().await?;
     drop(events);
     Ok(framework.id().to_owned())
-}
-
-/// Tells each change, until all tasks run or one has failed for good.
-async fn follow((name, id): (&str, &str), client: &Client, output: Output) -> Result<u8, Failure> {
-    let (mut told, mut pause) = (BTreeMap::new(), FIRST_LOOK);
-    let mut explain_at = Some(Instant::now() + EXPLAIN_AFTER);
-    loop {
-        let Some(job) = listing::project_in(&client.cluster_and_jobs().await?, name) else {
-            // All its tasks had an end.
-            output::note(format!("{name} has ended; `headroom ps -a` lists its tasks"));
-            let has_failed =
-                ends::failed(client, &listing::framework_name(name), id).await?.is_some();
-            return Ok(if has_failed { exit::FAILURE } else { exit::OK });
-        };
-        tell(&job, &mut told, output)?;
-        let waits = job.tasks.iter().any(|task| task.state == State::Waits);
-        if explain_at.take_if(|at| waits && *at <= Instant::now()).is_some() {
-            listing::explain(&job, client).await;
-        }
-        if let Some(code) = outcome(&job) {
-            return Ok(code);
-        }
-        sleep(pause).await;
-        pause = LAST_LOOK.min(pause * 2);
-    }
-}
-
-/// The exit code, once it is known.
-fn outcome(job: &Known) -> Option<u8> {
-    if job.tasks.iter().any(|task| task.on_trial) {
-        return None;
-    }
-    if let Some(failed) =
-        job.tasks.iter().find(|task| task.state == State::Over(JobTaskEnd::Failed))
-    {
-        output::note(format!("{} has failed; `headroom logs {0}` has its output", failed.id));
-        return Some(exit::FAILURE);
-    }
-    if job.is_up() && !job.undone.is_empty() {
-        output::note(format!("{}, so {} runs as before the change", job.undone, job.name));
-        output::note("`headroom ps --all --json` has the whole message of each end");
-        return Some(exit::FAILURE);
-    }
-    job.is_up().then_some(exit::OK)
-}
-
-fn tell(job: &Known, told: &mut BTreeMap<String, State>, output: Output) -> Result<(), Failure> {
-    for task in &job.tasks {
-        let is_news = matches!(task.state, State::Has(TaskState::Running) | State::Over(_));
-        if task.outdated || !is_news || told.insert(task.id.clone(), task.state) == Some(task.state)
-        {
-            continue;
-        }
-        let record = json!({
-            "task_id": task.id, "state": task.state.word(), "hostname": task.hostname,
-        });
-        let place = match task.hostname.as_str() {
-            "" => String::new(),
-            hostname => format!(" on {hostname}"),
-        };
-        output.either(&record, || format!("{} {}{place}", task.id, task.state.word()))?;
-    }
-    Ok(())
 }

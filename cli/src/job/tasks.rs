@@ -1,14 +1,14 @@
 //! The tasks that a project's services become.
 
 use headroom_core::resources::MIB;
-use headroom_jobs::compose::{Condition, Health, HealthTest, Project, RestartWhen, Scale, Service};
+use headroom_jobs::compose::{Condition, Project, RestartWhen, Scale, Service};
 use headroom_proto::v1::{
-    After, Apart, Check, Command, Container, Job, JobTask, Milestone, Resources, TaskInfo, Wanted,
-    check, container::Kind,
+    After, Apart, Command, Container, DockerContainer, Job, JobTask, Milestone, Resources,
+    TaskInfo, Wanted, container::Kind,
 };
 
 use super::spreading::{self, Spread};
-use super::{container, process};
+use super::{container, health, instance, process};
 use crate::run::plan::NO_LIMIT_MIB;
 
 /// The first guess for a service that says no size.
@@ -16,15 +16,6 @@ const USUAL_CPUS: f64 = 0.1;
 const USUAL_MEMORY_MIB: f64 = 128.0;
 /// As Compose has them.
 const GRACE_MS: u64 = 10_000;
-const INTERVAL_MS: u64 = 30_000;
-/// Whoever waits for a service to be well should not wait for half a minute.
-const LONGEST_INTERVAL_MS: u64 = 5_000;
-const FIRST_CHECK_MS: u64 = 1_000;
-
-/// Number of failed checks that make a container unhealthy (Docker's default).
-const RETRIES: u32 = 3;
-/// The least time that a new version has to find a place and to get well.
-const LEAST_PATIENCE_MS: u64 = 10_000;
 
 /// The job. `spread`: it may use several nodes. An error is a sentence that names the service.
 pub(super) fn job(project: &Project, spread: Option<&Spread>) -> Result<Job, String> {
@@ -80,17 +71,30 @@ fn instances(
             one.data
         ));
     }
-    Ok((1..=count).map(|at| named(one.clone(), &id(project, &service.name, at))).collect())
+    Ok((1..=count).map(|number| numbered(one.clone(), project, service, number)).collect())
 }
 
-fn named(mut one: JobTask, id: &str) -> JobTask {
+fn numbered(mut one: JobTask, project: &Project, service: &Service, number: u32) -> JobTask {
+    let id = id(project, &service.name, number);
     one.task.iter_mut().for_each(|task| id.clone_into(&mut task.task_id));
     one.wanted.iter_mut().for_each(|wanted| id.clone_into(&mut wanted.name));
+    if let Some(docker) = docker(&mut one) {
+        docker.instance = Some(instance::of(project, service, number));
+    }
     one
 }
 
-fn id(project: &Project, service: &str, at: u32) -> String {
-    format!("{}-{service}-{at}", project.name)
+pub(super) fn id(project: &Project, service: &str, number: u32) -> String {
+    format!("{}-{service}-{number}", project.name)
+}
+
+pub(super) fn id_of(one: &JobTask) -> &str {
+    one.task.as_ref().map_or("", |task| &task.task_id)
+}
+
+pub(super) fn docker(one: &mut JobTask) -> Option<&mut DockerContainer> {
+    let Kind::Docker(docker) = one.task.as_mut()?.container.as_mut()?.kind.as_mut()?;
+    Some(docker)
 }
 
 /// What all instances have in common.
@@ -103,7 +107,7 @@ fn task(project: &Project, service: &Service, is_spread: bool) -> Result<JobTask
         limit_cpus: service.limits.cpus_milli.map(|milli| (milli as f64 / 1e3).max(resources.cpus)),
         limit_memory_mib: Some(service.limits.memory_bytes.map_or(NO_LIMIT_MIB, limit_mib)),
         kill_grace_ms: Some(service.container.stop_grace_period_ms.unwrap_or(GRACE_MS)),
-        check: service.health.as_ref().and_then(check),
+        check: service.health.as_ref().and_then(health::check),
         container,
         ..TaskInfo::default()
     };
@@ -121,7 +125,7 @@ fn task(project: &Project, service: &Service, is_spread: bool) -> Result<JobTask
         service: service.name.clone(),
         cpus_follow_use: service.requests.cpus_milli.is_none(),
         memory_follows_use: service.requests.memory_bytes.is_none(),
-        well_within_ms: Some(patience_ms(service.health.as_ref())),
+        well_within_ms: Some(health::change_timeout_ms(service.health.as_ref())),
         ..JobTask::default()
     })
 }
@@ -146,14 +150,6 @@ fn program(
     Ok((command(service), Some(Container { kind: Some(Kind::Docker(docker)) }), ports))
 }
 
-/// The time after which Docker would call it unhealthy.
-fn patience_ms(health: Option<&Health>) -> u64 {
-    let of = |field: fn(&Health) -> Option<u64>| health.and_then(field);
-    let retries = of(|health| health.retries.map(u64::from)).unwrap_or(RETRIES.into());
-    let checks = of(|health| health.interval_ms).unwrap_or(INTERVAL_MS).saturating_mul(retries);
-    checks.saturating_add(of(|health| health.start_period_ms).unwrap_or(0)).max(LEAST_PATIENCE_MS)
-}
-
 /// All instances of what the service depends on.
 fn after(service: &Service, earlier: &[JobTask]) -> Vec<After> {
     let mut after = Vec::new();
@@ -168,7 +164,7 @@ fn after(service: &Service, earlier: &[JobTask]) -> Vec<After> {
         after.extend(ids.map(|task_id| After {
             task_id,
             milestone: milestone.into(),
-            is_optional: false,
+            is_optional: !needed.required,
         }));
     }
     after
@@ -195,23 +191,6 @@ fn resources(service: &Service) -> Resources {
             .map_or(usual(USUAL_MEMORY_MIB, limits.memory_bytes.map(memory)), memory),
         ..Resources::default()
     }
-}
-
-/// Failures end nothing, as with Compose: others only wait for the first success.
-fn check(health: &Health) -> Option<Check> {
-    let command = match &health.test {
-        HealthTest::Image | HealthTest::Disabled => return None,
-        HealthTest::Command(argv) => Command { argv: argv.clone(), ..Command::default() },
-        HealthTest::Shell(line) => Command { shell: line.clone(), ..Command::default() },
-    };
-    let interval = health.start_interval_ms.or(health.interval_ms).unwrap_or(INTERVAL_MS);
-    Some(Check {
-        kind: Some(check::Kind::Command(command)),
-        delay_ms: Some(FIRST_CHECK_MS),
-        interval_ms: Some(interval.min(LONGEST_INTERVAL_MS)),
-        timeout_ms: health.timeout_ms,
-        tolerance: None,
-    })
 }
 
 #[cfg(test)]

@@ -1,0 +1,159 @@
+//! What the nodes have of a project: its volumes, and containers of Docker Compose.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use headroom_jobs::compose::Project;
+use headroom_proto::v1::{
+    AgentState, EndedTask, FindProject, NodeVolume, ProjectOnNode, docker_reply::Result as Reply,
+    docker_request::Kind,
+};
+
+use super::node_docker::{self, Answer, Request};
+use super::{listing, past, spreading};
+use crate::client::Client;
+use crate::failure::Failure;
+use crate::run::constraint::has_docker;
+
+#[derive(Debug, Default)]
+pub(super) struct Inventory {
+    /// By hostname. An error says why the node cannot tell.
+    pub(super) nodes: BTreeMap<String, Result<ProjectOnNode, String>>,
+    /// The project's last run left anonymous volumes.
+    pub(super) had_own_volumes: bool,
+    /// Some nodes are too old to be asked: only the history speaks for them.
+    pub(super) is_guessed: bool,
+}
+
+/// What the job is on this cluster so far.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Presence<'a> {
+    /// It does not exist. `adopts`: it will, and takes over the anonymous volumes of Docker Compose.
+    New {
+        adopts: bool,
+    },
+    OnNode(&'a str),
+    Elsewhere,
+}
+
+/// Docker's names of the named volumes that services mount.
+pub(super) fn declared(project: &Project) -> BTreeSet<&str> {
+    let keys = project.services.iter().flat_map(spreading::volumes);
+    keys.filter_map(|key| Some(project.volumes.get(key)?.name.as_str())).collect()
+}
+
+/// What an earlier release called a volume, if it spelt the project's name otherwise.
+pub(super) fn former_name(project: &Project, volume: &str) -> Option<String> {
+    let key = volume.strip_prefix(&project.name)?.strip_prefix('_')?;
+    Some(format!("{}_{key}", project.written_name.as_ref()?))
+}
+
+impl Inventory {
+    pub(super) async fn take(
+        client: &Client,
+        project: &Project,
+        nodes: &[AgentState],
+        presence: Presence<'_>,
+    ) -> Result<Self, Failure> {
+        let mut inventory = Self::default();
+        if project.services.iter().all(|service| service.process.is_some()) {
+            return Ok(inventory);
+        }
+        // An allocator that has restarted knows no attributes of a node until that returns.
+        let may_have_docker =
+            |node: &&AgentState| has_docker(node) || !node.connected && node.attributes.is_empty();
+        let nodes: Vec<_> = nodes.iter().filter(may_have_docker).collect();
+        if let Presence::OnNode(current) = presence {
+            let own: Vec<_> =
+                nodes.iter().copied().filter(|node| node.hostname == current).collect();
+            inventory.ask(client, project, &own, false).await?;
+            if declared(project).iter().all(|volume| inventory.holders(volume).next().is_some()) {
+                return Ok(inventory);
+            }
+        }
+        let adopts = matches!(presence, Presence::New { adopts: true });
+        let too_old = inventory.ask(client, project, &nodes, adopts).await?;
+        if matches!(presence, Presence::New { .. }) {
+            let ended = past::of(client, &listing::framework_name(&project.name)).await;
+            inventory.add_last_run(project, &ended.unwrap_or_default(), &too_old);
+        }
+        Ok(inventory)
+    }
+
+    /// Returns the hostnames of the nodes that are too old for it.
+    async fn ask<'a>(
+        &mut self,
+        client: &Client,
+        project: &Project,
+        nodes: &[&'a AgentState],
+        adopt: bool,
+    ) -> Result<Vec<&'a str>, Failure> {
+        let names = declared(project).into_iter();
+        let volumes =
+            names.flat_map(|name| [Some(name.to_owned()), former_name(project, name)]).flatten();
+        let find = FindProject { project: project.name.clone(), volumes: volumes.collect(), adopt };
+        let requests = nodes.iter().map(|node| Request::to(node, Kind::FindProject(find.clone())));
+        let mut too_old = Vec::new();
+        for (node, answer) in
+            nodes.iter().zip(node_docker::ask_all(client, requests.collect()).await?)
+        {
+            let found = match answer {
+                Answer::Docker(Reply::Project(found)) => Ok(found),
+                Answer::Docker(Reply::Error(why)) => Err(why),
+                Answer::Silent => Err("its agent does not answer".to_owned()),
+                Answer::Unsupported | Answer::Docker(Reply::ImageId(_)) => {
+                    too_old.push(node.hostname.as_str());
+                    continue;
+                }
+            };
+            // No service runs on a node that only lends. A node that was installed anew has two agents for a while.
+            if found.is_ok() || !node.lends_only && !self.nodes.contains_key(&node.hostname) {
+                self.nodes.insert(node.hostname.clone(), found);
+            }
+        }
+        self.is_guessed |= !too_old.is_empty();
+        Ok(too_old)
+    }
+
+    /// A lost node is in no list of the cluster, but the history has where each task ran last.
+    fn add_last_run(&mut self, project: &Project, ended: &[EndedTask], too_old: &[&str]) {
+        let ran: Vec<_> = ended
+            .iter()
+            .filter(|one| one.started_ms.is_some() && !one.hostname.is_empty())
+            .cloned()
+            .collect();
+        for last in past::last_ends(&ran) {
+            let stem = last.task_id.rsplit_once('-').map(|(stem, _)| stem).unwrap_or_default();
+            let service =
+                project.services.iter().find(|it| stem == format!("{}-{}", project.name, it.name));
+            let keys = service.into_iter().flat_map(spreading::volumes);
+            let names = keys.filter_map(|key| Some(project.volumes.get(key)?.name.clone()));
+            let volumes: Vec<_> =
+                names.map(|name| NodeVolume { name, ..NodeVolume::default() }).collect();
+            if service.is_none() || volumes.is_empty() && !last.has_own_volumes {
+                continue;
+            }
+            self.had_own_volumes |= last.has_own_volumes;
+            let is_old = too_old.contains(&last.hostname.as_str());
+            let node = self.nodes.entry(last.hostname.clone()).or_insert_with(|| match is_old {
+                true => Ok(ProjectOnNode::default()),
+                false => Err(format!(
+                    "{} ran there last, and the node is lost or has no Docker now",
+                    last.task_id
+                )),
+            });
+            node.iter_mut()
+                .filter(|_| is_old)
+                .for_each(|node| node.volumes.extend(volumes.clone()));
+        }
+    }
+
+    pub(super) fn answered(&self) -> impl Iterator<Item = (&str, &ProjectOnNode)> {
+        self.nodes.iter().filter_map(|(name, node)| Some((name.as_str(), node.as_ref().ok()?)))
+    }
+
+    /// The hostnames of the nodes that have a volume.
+    pub(super) fn holders(&self, volume: &str) -> impl Iterator<Item = &str> {
+        let has_it = move |node: &ProjectOnNode| node.volumes.iter().any(|one| one.name == volume);
+        self.answered().filter(move |(_, node)| has_it(node)).map(|(name, _)| name)
+    }
+}
