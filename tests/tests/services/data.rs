@@ -1,0 +1,157 @@
+//! No way to stop a service makes it start on an empty volume.
+
+use super::{Shop, container};
+use headroom_tests::{Daemon, Docker, IMAGE, Settings, Workspace, wait_until};
+use nix::{
+    sys::signal::{Signal, kill},
+    unistd::Pid,
+};
+use std::fs;
+
+/// Each start adds a line to each volume. The image of `cache` has `VOLUME /data`.
+const NOTES: &str = "\
+services:
+  db: {<<: *base, restart: always, command: sh -c 'echo >> /data/shop-db-1; exec sleep 1000', volumes: ['data:/data']}
+  cache:
+    {<<: *base, image: cache, restart: always, command: sh -c 'echo >> /data/shop-cache-1; exec sleep 1000', environment: [V=1]}
+volumes: {data: }
+";
+
+/// The node `far`, with a Docker of its own.
+struct Far {
+    agent: Option<Daemon>,
+    docker: Docker,
+    workspace: Workspace,
+}
+
+impl Far {
+    fn start_agent(&mut self, shop: &Shop) {
+        let settings = self.docker.settings(Settings::quick()).agent("hostname = \"far\"\n");
+        let command = shop.cluster.agent_command(&settings, "far", self.workspace.cgroups.parent());
+        self.agent = Some(Daemon::start(command, &self.workspace.path().join("agent.log")));
+        wait_until("it has joined", || shop.ok(&["nodes"]).contains("far"));
+    }
+
+    /// As a power cut: nobody sees the containers exit.
+    fn lose_power(&mut self, shop: &Shop) {
+        self.agent.take().expect("an agent").kill();
+        let state = shop.cluster.workspace.state().join("far").display().to_string();
+        for entry in fs::read_dir("/proc").expect("processes").flatten() {
+            let line = fs::read(entry.path().join("cmdline")).unwrap_or_default();
+            let cgroup = fs::read_to_string(entry.path().join("cgroup")).unwrap_or_default();
+            let is_there = String::from_utf8_lossy(&line).contains(&state)
+                || cgroup.contains(&format!("/{}/supervisors", self.workspace.cgroups.parent()));
+            if let Some(pid) =
+                entry.file_name().to_str().and_then(|pid| pid.parse().ok()).filter(|_| is_there)
+            {
+                let _ = kill(Pid::from_raw(pid), Signal::SIGKILL);
+            }
+        }
+        let running = self.docker.run(&["ps", "--quiet"]);
+        let _ = self.docker.run(&[&["kill"][..], &Vec::from_iter(running.lines())].concat());
+        wait_until("it counts as lost", || !shop.ok(&["nodes"]).contains("far"));
+    }
+}
+
+/// Waits until the task runs, and its only volume has a line for each start.
+fn has_started(docker: &Docker, task: &str, times: usize) {
+    wait_until(&format!("start {times} of {task}"), || {
+        let volumes =
+            fs::read_dir(docker.socket().with_file_name("data/volumes")).expect("volumes");
+        let read =
+            |volume: fs::DirEntry| fs::read_to_string(volume.path().join("_data").join(task)).ok();
+        Vec::from_iter(volumes.flatten().filter_map(read)) == ["\n".repeat(times)]
+            && !container(docker, task).is_empty()
+    });
+}
+
+#[test]
+fn data_outlives_a_crash_a_change_a_stop_and_the_loss_of_its_node() {
+    let Some(shop) = Shop::start(Settings::quick().allocator("agent_timeout = \"3s\"\n")) else {
+        return;
+    };
+    let docker = Docker::start_bridged(&[]).expect("a second Docker");
+    let mut far = Far { agent: None, docker, workspace: Workspace::new() };
+    [&shop.docker, &far.docker]
+        .iter()
+        .for_each(|docker| docker.image_with("cache", "VOLUME /data"));
+    far.start_agent(&shop);
+    shop.write(NOTES);
+    shop.ok(&["job", "run", "--node", "far"]);
+    has_started(&far.docker, "shop-cache-1", 1);
+
+    let _ = far.docker.run(&["kill", &container(&far.docker, "shop-cache-1")]);
+    has_started(&far.docker, "shop-cache-1", 2);
+    shop.write(&NOTES.replace("V=1", "V=2"));
+    shop.ok(&["job", "run", "--detach"]);
+    has_started(&far.docker, "shop-cache-1", 3);
+
+    shop.write(&NOTES.replace("'data:/data'", "'data:/data', './compose.yaml:/settings:ro'"));
+    shop.refuses("it runs on far");
+    has_started(&far.docker, "shop-db-1", 1);
+
+    shop.write(NOTES);
+    shop.ok(&["job", "stop"]);
+    assert_eq!(far.docker.containers(), [""; 0], "it has waited");
+    wait_until("the history has it", || shop.ok(&["job", "history", "shop"]).contains("shop-db-1"));
+    let _ = shop.docker.run(&["volume", "create", "shop_data"]);
+    assert!(shop.refuses("the volume shop_data is on").contains("far"));
+    let _ = shop.docker.run(&["volume", "rm", "shop_data"]);
+    shop.ok(&["job", "run"]);
+    has_started(&far.docker, "shop-db-1", 2);
+
+    far.lose_power(&shop);
+    far.start_agent(&shop);
+    has_started(&far.docker, "shop-db-1", 3);
+    has_started(&far.docker, "shop-cache-1", 5);
+
+    far.lose_power(&shop);
+    shop.ok(&["job", "stop"]);
+    shop.refuses("cannot tell whether far has data");
+    assert_eq!(shop.docker.run(&["volume", "ls", "--quiet"]), "", "nothing has started here");
+}
+
+#[test]
+fn a_project_moves_from_docker_compose_with_its_anonymous_volumes() {
+    let Some(shop) = Shop::start(Settings::quick()) else { return };
+    shop.docker.image_with("cache", "VOLUME /data");
+    let labels = ["project=shop", "service=cache", "container-number=1"]
+        .map(|it| format!("--label=com.docker.compose.{it}"));
+    let start = [
+        "run",
+        "--detach",
+        "--network=none",
+        "--name=composed",
+        &labels[0],
+        &labels[1],
+        &labels[2],
+        "cache",
+    ];
+    let _ = shop.docker.run(&[&start[..], &["sleep", "1000"]].concat());
+    let _ = shop.docker.run(&["exec", "composed", "sh", "-c", "echo >> /data/shop-cache-1"]);
+    shop.write(NOTES);
+    shop.refuses("docker compose down");
+    let _ = shop.docker.run(&["rm", "--force", "composed"]);
+    shop.ok(&["job", "run"]);
+    has_started(&shop.docker, "shop-cache-1", 2);
+
+    // The agent keeps the rule too, at each start.
+    let _ = shop.docker.run(&[
+        "run",
+        "-d",
+        "--network=none",
+        "--name=writer",
+        "-v=shop_data:/d",
+        IMAGE,
+        "sleep",
+        "1000",
+    ]);
+    shop.refuses("writer on");
+    shop.ok(&["job", "restart", "db"]);
+    wait_until("it is refused", || {
+        shop.ok(&["ps", "--all", "--json"]).contains("writer writes its volume shop_data")
+    });
+    let _ = shop.docker.run(&["rm", "--force", "writer"]);
+    has_started(&shop.docker, "shop-db-1", 2);
+    shop.ok(&["job", "stop"]);
+}

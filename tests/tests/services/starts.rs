@@ -1,0 +1,88 @@
+//! Services start and stop in the order of their dependencies, and `job run` names what fails.
+
+use super::{Shop, container};
+use headroom_tests::{IMAGE, Registry, Settings, wait_until};
+use std::fs;
+
+/// The image of `db` has the check. `extra` fails, and is not required.
+const ORDER: &str = r#"
+services:
+  db:
+    <<: *base
+    image: checked
+    volumes: [./out:/out]
+    stop_grace_period: 1m
+    command: sh -c 'trap "echo db stopped >> /out/log; exit" TERM; sleep 1; touch /out/ready; sleep 1000 & wait'
+  extra: {<<: *base, command: sh -c 'exit 1'}
+  app:
+    <<: *base
+    volumes: [./out:/out]
+    stop_grace_period: 1m
+    command: sh -c 'trap "sleep 1; echo app stopped >> /out/log; exit" TERM; ls /out > /out/log; sleep 1000 & wait'
+    depends_on:
+      db: {condition: service_healthy}
+      extra: {condition: service_completed_successfully, required: false}
+"#;
+
+const UNHEALTHY: &str = r#"
+services:
+  db: {<<: *base, command: sleep 1000, healthcheck: {test: exit 1, interval: 200ms, retries: 2}}
+  app: {<<: *base, command: sleep 1000, depends_on: {db: {condition: service_healthy}}}
+"#;
+
+#[test]
+fn dependencies_hold_at_the_start_and_at_the_stop() {
+    let Some(shop) = Shop::start(Settings::quick()) else { return };
+    shop.docker.image_with("checked", "HEALTHCHECK --interval=5m CMD test -e /out/ready");
+    shop.write(ORDER);
+    let done = shop.headroom(&["job", "run"]);
+    assert!(done.code == 0 && done.err.contains("shop-extra-1 has failed"), "{done:?}");
+    assert!(shop.ok(&["job", "status"]).contains("running (healthy)"));
+    wait_until("it has started", || shop.read("out/log").contains("ready"));
+    shop.ok(&["job", "stop"]);
+    assert_eq!(shop.read("out/log"), "log\nready\napp stopped\ndb stopped\n");
+
+    shop.write(UNHEALTHY);
+    shop.refuses("shop-db-1 is unhealthy");
+    assert!(shop.ok(&["why", "shop-app-1"]).contains("waits until shop-db-1 is healthy"));
+    shop.ok(&["job", "stop"]);
+
+    shop.write("services:\n  app: {<<: *base, command: /missing, restart: always}\n");
+    assert!(shop.refuses("shop-app-1 could not start").contains("/missing"));
+    shop.ok(&["job", "stop"]);
+}
+
+#[test]
+fn a_private_image_is_pulled_with_the_caller_s_login_and_restarts_without_its_registry() {
+    let Some(shop) = Shop::start(Settings::quick()) else { return };
+    let Some(registry) = Registry::start() else { return };
+    let (image, config) = (format!("{}/private:1", registry.address()), registry.config());
+    let _ = shop.docker.run(&["tag", IMAGE, &image]);
+    let _ = shop.docker.run(&["--config", &config.display().to_string(), "push", &image]);
+    let _ = shop.docker.run(&["rmi", &image]);
+    let private = format!(
+        "{{<<: *base, image: '{image}', pull_policy: always, restart: always, command: sleep 1000}}"
+    );
+    shop.write(&format!(
+        "services:\n  app: {private}\n  other: {{<<: *base, command: sleep 1000}}\n"
+    ));
+    shop.refuses("docker_config");
+    fs::create_dir(shop.cluster.workspace.path().join("login")).expect("a directory");
+    let _ = shop.cluster.workspace.write("login/config.json", &registry.credentials());
+    shop.ok(&["job", "run", "app"]);
+    let first = container(&shop.docker, "shop-app-1");
+    shop.ok(&["job", "run", "other"]);
+    shop.ok(&["job", "run"]);
+    assert_eq!(
+        container(&shop.docker, "shop-app-1"),
+        first,
+        "neither its file nor its image has changed"
+    );
+
+    drop(registry);
+    let _ = shop.docker.run(&["kill", &first]);
+    wait_until("it runs again", || {
+        !["", &first].contains(&container(&shop.docker, "shop-app-1").as_str())
+    });
+    shop.ok(&["job", "stop"]);
+}
