@@ -98,14 +98,20 @@ pub async fn join(config: &Config) -> Result<(), JoinError> {
             return Err(JoinError::RegistryNotShared(registry));
         }
     }
-    let needs_port = is_far && config.listen.ip().is_loopback();
-    let ip = leader.filter(|_| needs_port).and_then(|leader| own_ip_towards(leader).ok());
-    let port = ip.map(|ip| SocketAddr::new(ip, config.listen.port()));
+    let port = members_port(config.listen, leader.filter(|_| is_far));
     let failed = |source| JoinError::File { path: state_dir.clone(), source };
     fs::create_dir_all(state_dir).map_err(failed)?;
     keep_owner(state_dir, || store(state_dir, &joined, is_other, port)).map_err(failed)??;
     info!("this machine has an allocator of the cluster; later starts need no invitation");
     Ok(())
+}
+
+/// Where later starts listen for other machines if they are given no such address. `leader`: on another machine.
+fn members_port(listen: SocketAddr, leader: Option<SocketAddr>) -> Option<SocketAddr> {
+    if !listen.ip().is_loopback() {
+        return Some(listen);
+    }
+    Some(SocketAddr::new(own_ip_towards(leader?).ok()?, listen.port()))
 }
 
 async fn ask(invitation: &Invitation, places: Allocators) -> Result<JoinResponse, JoinError> {
@@ -144,4 +150,15 @@ fn store(
 fn write(path: &Path, text: &str) -> Result<(), JoinError> {
     let written = replace_private(path, text.as_bytes());
     written.map_err(|source| JoinError::File { path: path.to_owned(), source })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_address_that_join_was_given_is_kept_for_later_starts() {
+        let [given, local] = ["10.0.0.2:6000", "127.0.0.1:5050"].map(|text| text.parse().unwrap());
+        assert_eq!([given, local].map(|listen| members_port(listen, None)), [Some(given), None]);
+    }
 }

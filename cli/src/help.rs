@@ -38,8 +38,8 @@ const GROUPS: &[(&str, &[(&str, &str)])] = &[
         "Build it",
         &[
             ("up", "Start a cluster on this machine"),
-            ("invite", "Print a line that adds a machine or a person"),
-            ("join", "Take such a line"),
+            ("invite", "Print an invitation for machines or a person"),
+            ("join", "Join a cluster with an invitation"),
             ("doctor", "Say what this machine lacks, and how to mend that"),
             ("allocator", "Run only the allocator, as a service does"),
             ("agent", "Run only this machine's agent"),
@@ -73,7 +73,7 @@ const GROUPS: &[(&str, &[(&str, &str)])] = &[
         &[
             ("members", "List them, and what they may do"),
             ("grant", "Give somebody a right"),
-            ("revoke", "Take all keys and rights of somebody back"),
+            ("revoke", "Take back keys, rights or an invitation"),
             ("token", "Make credentials for a program"),
             ("secure", "Close a cluster that is open"),
             ("proxy", "Let programs that speak only http in"),

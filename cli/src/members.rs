@@ -187,7 +187,9 @@ fn describe_revoked(name: &str, answer: &RevokeResponse) -> String {
         let Member { name, id, .. } = member;
         match member.kind.as_str() {
             "invitation" => format!("invitation {id} for {name} is cancelled"),
-            "node" => format!("node {name} is out: its key {id} counts no more"),
+            "node" => format!(
+                "node {name} is out: its key {id} counts no more. This does not stop its tasks"
+            ),
             kind => format!("{id} of {kind} {name} counts no more"),
         }
     };
