@@ -48,23 +48,23 @@ fn closing_names_all_credentials_and_a_restore_does_not_undo_it() {
     let _agent = hosts.start_agent(1, &["--allocator", &address]);
     hosts.start_long_task(0);
     let abroad = |line: &[&str]| hosts.headroom(1, &[&["--address", &address], line].concat());
-    ok(abroad(&["token", "create", "visitor", "--operator"]));
+    ok(abroad(&["token", "create", "unknown", "--operator"]));
     let [backup, state] =
         ["b.jsonl", "allocator"].map(|name| hosts.dir(0).join(name).display().to_string());
     ok(hosts.headroom(0, &["registry", "save", &backup]));
     for flag in ["--warn", "--yes"] {
         let listed = ok(hosts.headroom(0, &["secure", flag])).out;
         let is_named =
-            listed.contains("token visitor") && listed.contains("by 10.215.2.3): everything");
+            listed.contains("token unknown") && listed.contains("by 10.215.2.3): everything");
         assert!(is_named, "{listed}");
     }
     refused(&hosts.headroom(0, &["secure", "--warn"]), "--warn opens it");
-    ok(hosts.headroom(0, &["revoke", "visitor"]));
+    ok(hosts.headroom(0, &["revoke", "unknown"]));
 
     hosts.kill(allocator);
     let restored =
         ok(hosts.headroom(0, &["registry", "restore", &backup, &state, "--replace"])).out;
-    assert!(restored.contains("stays closed") && restored.contains("token visitor"), "{restored}");
+    assert!(restored.contains("stays closed") && restored.contains("token unknown"), "{restored}");
     let _allocator = start_allocator(&hosts, &[]);
     refused(&abroad(&["members"]), "lets in only whom it knows");
     hosts.wait_for_long_task(0);
