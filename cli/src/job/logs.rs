@@ -216,7 +216,6 @@ async fn follow(
 
 /// The last `lines` lines of each stream of the latest failed start of a task, even if the task runs again.
 /// An empty `task_id`: of any task of the framework. If it wrote nothing, the reason why it failed.
-#[allow(dead_code)]
 pub(super) async fn last_failure(
     client: &Client,
     framework_id: &str,

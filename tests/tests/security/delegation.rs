@@ -117,7 +117,9 @@ fn a_job_starts_only_while_its_owner_has_the_rights() {
     cluster.wait_for_state("first", "running");
     cluster.wait_for_state("web", "running");
 
-    cluster.well(&["revoke", "spark"]);
+    let told = cluster.well(&["revoke", "spark"]);
+    assert!(told.contains("job run-web, active tasks: 1") && told.contains("run-second"), "{told}");
+    assert!(!told.contains("victim"), "{told}");
     assert_refused(&cluster.headroom(&["job", "restart", "web"]), "has lost a right");
     cluster.well(&["exec", "first", "touch", "go"]);
     assert!(machine.crash_until_held("web").contains("headroom grant spark --user nobody"));
@@ -146,7 +148,8 @@ fn a_local_users_job_needs_that_users_grant() {
     let done = Started::new(command, cluster.workspace.path()).done();
     assert_eq!(done.code, 0, "{done:?}");
     cluster.wait_for_state("web", "running");
-    cluster.well(&["revoke", "user:nobody"]);
+    let told = cluster.well(&["revoke", "user:nobody"]);
+    assert!(told.contains("job run-web"), "{told}");
     assert!(machine.crash_until_held("web").contains("may run tasks only as nobody"));
 }
 
@@ -154,6 +157,16 @@ fn a_local_users_job_needs_that_users_grant() {
 fn a_token_gets_its_own_user_and_sees_only_its_own_messages() {
     let Some(machine) = Machine::start() else { return };
     assert_eq!(machine.spark_runs(&["--", "id", "-un"]).out, "nobody\n");
+    let project = "{name: app, services: {web: {x-headroom: {command: sleep 1000}}}}";
+    let file = machine.cluster.workspace.write("compose.yaml", project).display().to_string();
+    let done = machine.with_token("spark", &["job", "run", "--role", "eng", &file]);
+    assert_eq!(done.code, 0, "{done:?}");
+    assert_eq!(machine.with_token("spark", &["exec", "app/web", "id", "-un"]).out, "nobody\n");
+    assert_eq!(
+        machine.cluster.headroom(&["job", "list", "--json"]).json()["jobs"][0]["owner"],
+        "spark"
+    );
+    assert_refused(&machine.with_token("watch", &["job", "logs", "app"]), "belongs to spark");
 
     assert_ne!(machine.spark_runs(&["--name", "get", "--", "/secret-path"]).code, 0);
     assert!(machine.with_token("spark", &["why", "get"]).out.contains("secret-path"));
@@ -161,9 +174,7 @@ fn a_token_gets_its_own_user_and_sees_only_its_own_messages() {
     assert!(seen.out.contains("has ended") && !seen.out.contains("secret-path"), "{seen:?}");
     assert_refused(&machine.with_token("spark", &["why", "victim"]), "named \"victim\"");
 
-    assert_eq!(machine.spark_runs(&["-d", "--name", "own", "--", "sleep", "1000"]).code, 0);
-    machine.cluster.wait_for_state("own", "running");
-    let as_root = machine.with_token("spark", &["exec", "-u", "root", "own", "id"]);
+    let as_root = machine.with_token("spark", &["exec", "-u", "root", "app/web", "id"]);
     assert_refused(&as_root, "headroom grant spark --user root");
 
     let address = format!("127.0.0.1:{}", free_port());
