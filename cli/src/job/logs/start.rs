@@ -191,13 +191,18 @@ impl StartLog {
             stream.sink.finish().map_err(write_failure)?;
         }
         if let Some(end) = self.start.end.as_ref().filter(|it| it.state() != TaskState::Finished) {
-            let text = format!("headroom: {} {}", self.start.task_id, describe(end));
+            let text = format!("headroom: {}{}", self.start.task_id, describe(end));
             output::note(paint(text, Tone::Faint, self.format.output.color_errors));
         }
         Ok(())
     }
 }
 
+/// What follows the task's ID.
 fn describe(end: &TaskStatus) -> String {
-    format!("{}{}", state::state_word(end.state), ending::of(end, false).how())
+    let ending = ending::of(end, false);
+    match &ending.message {
+        Some(message) => format!(": {message}"),
+        None => format!(" {}{}", state::state_word(end.state), ending.how()),
+    }
 }
