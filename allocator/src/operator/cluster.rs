@@ -139,8 +139,7 @@ fn instance(
     status: Option<&TaskStatus>,
     now: Time,
 ) -> v1::TaskInstance {
-    let framework = state.frameworks.get(&task.framework);
-    let agent = state.agents.get(task.agent);
+    let (framework, agent) = (state.frameworks.get(&task.framework), state.agents.get(task.agent));
     let shown = about::shown(task_history.about.as_deref());
     v1::TaskInstance {
         task_id: task.name.to_string(),

@@ -284,10 +284,13 @@ impl Machine {
         grace: Option<Duration>,
         effects: &mut Vec<Effect>,
     ) -> Result<Reply, Refusal> {
-        if !self.state.tasks.by_handle.contains_key(&handle) {
-            return Err(Refusal::UnknownTask(handle.to_string()));
-        }
-        self.end_task(handle, grace, Reason::KilledByOperator, effects);
+        let task = self.state.tasks.by_handle.get(&handle);
+        let task = task.ok_or_else(|| Refusal::UnknownTask(handle.to_string()))?;
+        // Its framework can kill a task that it has handed over only by the handle.
+        let owner = self.state.frameworks.get(&task.framework);
+        let is_replaced = owner.is_some_and(|owner| owner.handed_over.contains(&handle));
+        let reason = if is_replaced { Reason::KilledByFramework } else { Reason::KilledByOperator };
+        self.end_task(handle, grace, reason, effects);
         Ok(Reply::Done)
     }
 

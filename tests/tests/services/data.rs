@@ -67,7 +67,9 @@ fn has_started(docker: &Docker, task: &str, times: usize) {
 
 #[test]
 fn data_outlives_a_crash_a_change_a_stop_and_the_loss_of_its_node() {
-    let Some(shop) = Shop::start(Settings::quick().allocator("agent_timeout = \"3s\"\n")) else {
+    let Some(shop) =
+        Shop::start(Settings::quick().allocator("agent_timeout = \"3s\"\nagent_loss_limit = 1\n"))
+    else {
         return;
     };
     let docker = Docker::start_bridged(&[]).expect("a second Docker");

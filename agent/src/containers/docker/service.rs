@@ -108,10 +108,12 @@ impl<'a> Service<'a> {
         if let Err(error) = self.status.write(dir) {
             eprintln!("cannot record the container's image and volumes: {error}");
         }
-        let Some(looker) = looker.filter(|_| self.status.reports_health) else {
+        // One that has exited already must not take over.
+        let looker = looker?;
+        if !self.status.reports_health {
             self.routing.take_over();
             return None;
-        };
+        }
         let mut predecessor = None;
         if let Some(Listed { name, .. }) = &self.predecessor {
             // One that has exited since has no ports to wait for.
