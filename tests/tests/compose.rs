@@ -1,5 +1,10 @@
 //! `headroom job`: Docker Compose files, with a real Docker daemon and its networks.
 
+#[path = "compose/differential.rs"]
+mod differential;
+#[path = "compose/keys.rs"]
+mod keys;
+
 use std::fs;
 
 use headroom_tests::{Cluster, Docker, Done, IMAGE, Settings, can_run, wait_until};

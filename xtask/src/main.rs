@@ -14,6 +14,7 @@ mod spark_jar;
 mod strip;
 mod test;
 mod test_closed;
+mod test_compose;
 mod test_java;
 mod test_mesos;
 mod test_ml;

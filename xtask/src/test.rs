@@ -14,7 +14,7 @@ use std::{
 use anyhow::{Context as _, Result, bail};
 
 use crate::{
-    prebuilt, test_closed, test_java,
+    prebuilt, test_closed, test_compose, test_java,
     test_mesos::{self, HA_KILLS},
     test_ml, test_packages, test_page, test_programs, test_server,
     test_skips::Skips,
@@ -28,15 +28,17 @@ pub(crate) struct Arguments {
     /// `page` uses the page in a browser; `closed` runs all these beside a closed cluster;
     /// `drill` kills each daemon 25 times instead of 3; `ha` kills 100 leading allocators instead of 3;
     /// `security` tries what callers have no right to, and prints each refusal; `packages` installs and removes
-    /// what `cargo xtask dist` made; `server` runs its package on a Debian with systemd and Docker in qemu
+    /// what `cargo xtask dist` made; `server` runs its package on a Debian with systemd and Docker in qemu;
+    /// `compose` compares containers with those of Docker Compose
     filter: Option<String>,
 }
 
 type Own = (&'static str, fn() -> Result<()>);
 
 /// Tests that need other people's programs, by the filter that selects them.
-const OWN: [Own; 7] = [
+const OWN: [Own; 8] = [
     (test_closed::WORD, test_closed::run),
+    (test_compose::WORD, test_compose::run),
     (test_mesos::WORD, test_mesos::run),
     (test_ml::WORD, test_ml::run),
     (test_packages::WORD, test_packages::run),

@@ -22,6 +22,13 @@ impl Group {
         Ok(())
     }
 
+    /// After [`Self::set_memory_limit`]: at the limit the kernel kills one process, as it always does on v1.
+    pub fn limit_oom_kill_to_one_process(&self) -> Result<(), CgroupError> {
+        let dir = self.need(Controller::Memory)?;
+        self.record(|limits| limits.oom_kills_one_process = true);
+        if dir.v2 { knob::write(&dir.path.join("memory.oom.group"), "0") } else { Ok(()) }
+    }
+
     /// Raises the limit of a running container and never lowers it, as Mesos does: below the memory in use
     /// v2 kills at once, and v1 refuses.
     pub fn raise_memory_limit(&self, bytes: u64) -> Result<(), CgroupError> {

@@ -222,8 +222,9 @@ impl Worker {
 
     /// systemd clears the file whenever it writes the limits of a slice.
     fn restore_oom_groups(&self) {
-        for (cgroup, _) in self.sent.iter().filter(|(_, limits)| limits.memory_max_bytes.is_some())
-        {
+        let is_killed_whole =
+            |limits: &Limits| limits.memory_max_bytes.is_some() && !limits.oom_kills_one_process;
+        for (cgroup, _) in self.sent.iter().filter(|(_, limits)| is_killed_whole(limits)) {
             // The cgroup may have been removed meanwhile.
             let _ = knob::write(&self.mount.join(cgroup).join("memory.oom.group"), "1");
         }

@@ -5,37 +5,48 @@
 //! made below the task's, which carries all limits. Docker sets none.
 
 mod body;
+mod container_name;
+mod create;
 mod credentials;
 mod daemon;
 mod duties;
 mod error;
 mod exec;
+mod files;
 mod flags;
+mod hooks;
 mod image;
 mod instance;
 mod life;
 mod main_process;
 mod mounts;
 mod names;
+mod namespaces;
 mod network;
+mod network_options;
+mod options;
 mod output;
 mod own_network;
 mod parameter;
 mod presence;
 mod pull;
 mod requests;
+mod selinux;
 mod service;
 mod spec;
 mod start;
 mod sweep;
 mod visit;
+mod volume_check;
 
 pub use credentials::is_registry_of;
 pub use daemon::{DEFAULT_SOCKET, Daemon};
 pub use error::DockerError;
 pub use instance::{Instance, InstanceStatus};
 pub(crate) use life::supervise;
+pub use namespaces::{PROJECT_LABEL, SERVICE_LABEL};
 pub use network::Addresses;
+pub use options::Options;
 pub use presence::{ATTRIBUTE, watch};
 pub use requests::Requests;
 pub use spec::{
@@ -81,6 +92,22 @@ impl DockerLaunch {
     pub(super) fn new(settings: &Settings, state: &Path, volumes: Vec<(PathBuf, String)>) -> Self {
         let Settings { socket, config } = settings.clone();
         DockerLaunch { socket, config, owner: body::owner(state), volumes }
+    }
+}
+
+/// The CPU shares of a container that names none.
+const DEFAULT_CPU_SHARES: u32 = 1024;
+
+impl super::ContainerSpec {
+    pub(super) fn docker_options(&self) -> Option<&Options> {
+        self.docker.as_ref()?.options.as_ref()
+    }
+
+    /// The CPUs that its weight stands for: its request, or the part of it that `cpu_shares` leaves.
+    pub(super) fn weight_cpus(&self) -> f64 {
+        let shares = self.docker_options().map(|options| options.cpu_shares);
+        let lower = shares.filter(|shares| (1..DEFAULT_CPU_SHARES).contains(shares));
+        self.request_cpus * lower.map_or(1.0, |it| f64::from(it) / f64::from(DEFAULT_CPU_SHARES))
     }
 }
 

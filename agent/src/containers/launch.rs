@@ -240,10 +240,13 @@ pub(super) fn limited_group(
     spec: &ContainerSpec,
 ) -> Result<ContainerCgroup, CgroupError> {
     let cgroup = spec.make_group(tree)?;
-    tolerate_absent(cgroup.set_cpu_weight(spec.request_cpus))?;
+    tolerate_absent(cgroup.set_cpu_weight(spec.weight_cpus()))?;
     if !spec.shares_limits() {
         tolerate_absent(cgroup.set_cpu_limit(spec.limit_cpus))?;
         tolerate_absent(cgroup.set_memory_limit(spec.memory_bytes))?;
+    }
+    if spec.docker_options().is_some_and(|options| options.oom_kills_one_process) {
+        tolerate_absent(cgroup.limit_oom_kill_to_one_process())?;
     }
     tolerate_absent(cgroup.set_pids_limit(spec.pids_limit))?;
     if let Some(minors) = &spec.gpu_minors {

@@ -44,8 +44,9 @@ impl Containerizer {
         payload: String,
     ) -> Result<(), ContainerError> {
         let spec = ContainerSpec { request_cpus, payload, ..container.launch.spec.clone() };
+        let weighed =
+            container.cgroup().map_or(Ok(()), |own| own.set_cpu_weight(spec.weight_cpus()));
         let launch = Launch { spec, ..container.launch.clone() };
-        let weighed = container.cgroup().map_or(Ok(()), |own| own.set_cpu_weight(request_cpus));
         tolerate_absent(weighed)
             .map_err(|source| ContainerError::Cgroup { id: container.id(), source })?;
         self.save(container, &launch)
@@ -70,6 +71,10 @@ impl Container {
         let other = self.other.iter().filter(|_| self.spec().class == Class::Guaranteed);
         if let Some(cgroup) = other.chain(&self.cgroup).find(|cgroup| cgroup.exists()) {
             cgroup.register();
+            // The file does not tell: systemd may have cleared it while no agent ran.
+            if self.spec().docker_options().is_some_and(|options| options.oom_kills_one_process) {
+                let _ = cgroup.limit_oom_kill_to_one_process();
+            }
         }
     }
 

@@ -9,9 +9,10 @@ pub(super) fn docker_in(
     container: wire::Container,
     user: &str,
 ) -> Result<docker::DockerSpec, OrderError> {
-    let Some(wire::container::Kind::Docker(given)) = container.kind else {
+    let Some(wire::container::Kind::Docker(mut given)) = container.kind else {
         return Err(OrderError::Container);
     };
+    let options = take_options(&mut given)?;
     let network = match given.network() {
         wire::DockerNetwork::Unspecified | wire::DockerNetwork::Host => docker::Network::Host,
         wire::DockerNetwork::None => docker::Network::None,
@@ -44,7 +45,27 @@ pub(super) fn docker_in(
         instance: given.instance.map(Into::into),
         image_id: some(given.image_id),
         never_pull: given.never_pull,
+        options,
     })
+}
+
+/// Takes the options and their marker out, and adds the labels and the name that Docker Compose gives an instance.
+fn take_options(given: &mut wire::DockerContainer) -> Result<Option<docker::Options>, OrderError> {
+    if given.has_options_marker() && given.options.is_none() {
+        let why =
+            "the allocator is too old for its options, and has dropped them; upgrade the allocator";
+        return Err(OrderError::Docker(why.into()));
+    }
+    given.parameters.retain(|parameter| parameter.key != wire::DockerContainer::OPTIONS_MARKER);
+    let Some(mut options) = given.options.take() else { return Ok(None) };
+    if let Some(wire::ServiceInstance { project, service, number, .. }) = &given.instance {
+        options.labels.insert(docker::PROJECT_LABEL.to_owned(), project.clone());
+        options.labels.insert(docker::SERVICE_LABEL.to_owned(), service.clone());
+        let chosen = some(options.container_name.clone());
+        let name = chosen.unwrap_or_else(|| format!("{project}-{service}-{number}"));
+        options.endpoints.values_mut().for_each(|joined| joined.aliases.insert(0, name.clone()));
+    }
+    Ok(Some(docker::Options(options)))
 }
 
 fn some(text: String) -> Option<String> {
@@ -63,6 +84,8 @@ fn mapping(given: &wire::PortMapping) -> Result<docker::PortMapping, OrderError>
             other => other.to_ascii_lowercase(),
         },
         host_ip: some(given.host_ip.clone()),
+        last_host_port: Some(port(given.last_host_port)?).filter(|last| *last > 0),
+        more_ports: port(given.more_ports)?,
     })
 }
 
@@ -88,4 +111,23 @@ pub(super) fn volume(given: wire::DockerVolume) -> docker::Volume {
 
 fn parameters(given: Vec<wire::DockerParameter>) -> Vec<(String, String)> {
     given.into_iter().map(|parameter| (parameter.key, parameter.value)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn options_are_never_dropped_between_versions() {
+        let mut sent = wire::DockerContainer { image: "i".into(), ..Default::default() };
+        sent.set_options(wire::DockerOptions { read_only: true, ..Default::default() });
+        let received = |docker| {
+            docker_in(wire::Container { kind: Some(wire::container::Kind::Docker(docker)) }, "")
+        };
+        let spec = received(sent.clone()).expect("a container");
+        assert!(spec.parameters.is_empty() && spec.options.is_some_and(|it| it.read_only));
+        let through_an_old_allocator = wire::DockerContainer { options: None, ..sent };
+        let error = received(through_an_old_allocator).expect_err("no options").to_string();
+        assert!(error.contains("upgrade the allocator"), "{error}");
+    }
 }

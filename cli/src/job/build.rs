@@ -18,7 +18,7 @@ pub(super) fn images(project: &Project, again: bool) -> Result<(), Failure> {
         let image = container::image(project, service);
         if again || service.pull == PullPolicy::Build || !has(&image)? {
             output::note(format!("building {image}"));
-            run(&image, build)?;
+            run(&image, build, service.container.platform.as_deref())?;
         }
     }
     Ok(())
@@ -30,12 +30,13 @@ fn has(image: &str) -> Result<bool, Failure> {
     Ok(docker.status().map_err(absent)?.success())
 }
 
-fn run(image: &str, build: &Build) -> Result<(), Failure> {
+fn run(image: &str, build: &Build, platform: Option<&str>) -> Result<(), Failure> {
     let mut docker = Command::new(DOCKER);
     docker.args(["build", "--tag", image]);
     if let Some(file) = build.dockerfile_path() {
         docker.arg("--file").arg(file);
     }
+    docker.args(platform.iter().flat_map(|platform| ["--platform", platform]));
     docker.args(build.target.iter().flat_map(|target| ["--target", target]));
     let arguments = build.args.iter().map(|(name, value)| format!("{name}={value}"));
     arguments.for_each(|argument| _ = docker.args(["--build-arg", &argument]));

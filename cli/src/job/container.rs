@@ -1,46 +1,58 @@
 //! The Docker container of a service.
 
-use std::path::{Path, absolute};
+mod mounts;
+mod networks;
+mod options;
 
-use headroom_jobs::compose::{
-    Content, HealthTest, Mount, MountSource, MountedFile, Port, Project, Service,
-};
-use headroom_proto::v1::{
-    DockerContainer, DockerNetwork, DockerParameter, DockerVolume, JoinedNetwork, PortMapping,
-};
+use headroom_jobs::compose::{Project, Service};
+use headroom_proto::v1::DockerContainer;
 
-/// Where Compose puts secrets without a place of their own.
-const SECRETS: &str = "/run/secrets";
+use super::process;
 
-/// The container; an error is a sentence about the service.
-pub(super) fn of(project: &Project, service: &Service) -> Result<DockerContainer, String> {
+/// The container. `is_spread`: the project may use several nodes. An error is a sentence about the service.
+pub(super) fn of(
+    project: &Project,
+    service: &Service,
+    is_spread: bool,
+) -> Result<DockerContainer, String> {
+    if let Some(other) = service.joined_services().next().filter(|_| is_spread) {
+        return Err(format!("it shares a namespace with {other}, so run the project on one node"));
+    }
+    let mut options = options::of(project, service);
     let mut container = DockerContainer {
         image: image(project, service),
         hostname: service.container.hostname.clone().unwrap_or_default(),
         privileged: service.container.privileged,
-        force_pull: service.container.pull_policy.as_deref() == Some("always"),
-        parameters: parameters(service),
+        volumes: mounts::of(project, service, &mut options)?,
         ..DockerContainer::default()
     };
-    join_networks(&mut container, project, service)?;
-    if matches!(container.network(), DockerNetwork::Bridge | DockerNetwork::User) {
-        let ports = service.ports.iter().map(port);
-        container.port_mappings = ports.collect::<Result<_, _>>()?;
+    networks::join(project, service, &mut container, &mut options)?;
+    if !is_spread {
+        options.extra_hosts.extend(process::hosts(project, service));
     }
-    for mount in &service.mounts {
-        match &mount.source {
-            MountSource::Anonymous => add(&mut container.parameters, "volume", &mount.target),
-            MountSource::Memory { bytes } => {
-                let size = bytes.map(|bytes| format!(":size={bytes}")).unwrap_or_default();
-                add(&mut container.parameters, "tmpfs", format!("{}{size}", mount.target));
-            }
-            _ => container.volumes.push(volume(project, mount)?),
-        }
-    }
-    for file in &service.files {
-        container.volumes.push(mounted(file)?);
-    }
+    container.set_options(options);
     Ok(container)
+}
+
+/// Refuses what only one instance on a node can have. `count` of them share one.
+pub(super) fn check_replicas(service: &Service, count: u32) -> Result<(), String> {
+    let own = match &service.container.name {
+        Some(_) => Some("`container_name`"),
+        None => service.networks.iter().any(|it| it.has_fixed_address()).then_some("fixed address"),
+    };
+    match own.filter(|_| count > 1) {
+        Some(own) => Err(format!("its {count} instances can't share one {own}; remove that")),
+        None => Ok(()),
+    }
+}
+
+/// The first published port that `count` instances on one node cannot all have.
+pub(super) fn contested_port(service: &Service, count: u32) -> Option<u16> {
+    let mut published = service.ports.iter().filter_map(|port| port.published);
+    let choices = |first: u16, last: u16| {
+        if service.process.is_some() { 1 } else { u32::from(last - first) + 1 }
+    };
+    published.find(|ports| choices(ports.first, ports.last) < count).map(|ports| ports.first)
 }
 
 /// What the file names, or what Compose calls a built one.
@@ -48,131 +60,37 @@ pub(super) fn image(project: &Project, service: &Service) -> String {
     service.image.clone().unwrap_or_else(|| format!("{}-{}", project.name, service.name))
 }
 
-fn add(parameters: &mut Vec<DockerParameter>, key: &str, value: impl Into<String>) {
-    parameters.push(DockerParameter { key: key.to_owned(), value: value.into() });
-}
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::job::tests::project;
 
-fn parameters(service: &Service) -> Vec<DockerParameter> {
-    let own = &service.container;
-    let mut all = Vec::new();
-    let texts = [
-        ("entrypoint", service.entrypoint.as_ref().map(|words| words.first().cloned())),
-        ("user", own.user.clone().map(Some)),
-        ("workdir", own.working_dir.clone().map(Some)),
-        ("stop-signal", own.stop_signal.clone().map(Some)),
-        ("shm-size", own.shm_bytes.map(|bytes| Some(bytes.to_string()))),
-    ];
-    for (key, value) in texts {
-        // An empty entrypoint takes away the image's.
-        value.into_iter().for_each(|value| add(&mut all, key, value.unwrap_or_default()));
+    fn container(keys: &str, shared: &str) -> DockerContainer {
+        let project = project(&format!("services:\n  web: {{image: a, {keys}}}\n{shared}"));
+        of(&project, &project.services[0], false).expect("a container")
     }
-    for (key, is_set) in [("init", own.init), ("read-only", own.read_only)] {
-        is_set.then(|| add(&mut all, key, "true"));
-    }
-    for (key, values) in
-        [("cap-add", &own.cap_add), ("cap-drop", &own.cap_drop), ("add-host", &own.extra_hosts)]
-    {
-        values.iter().for_each(|value| add(&mut all, key, value));
-    }
-    own.labels.iter().for_each(|(name, value)| add(&mut all, "label", format!("{name}={value}")));
-    if service.health.as_ref().is_some_and(|health| health.test == HealthTest::Disabled) {
-        add(&mut all, "no-healthcheck", "");
-    }
-    all
-}
 
-fn join_networks(
-    container: &mut DockerContainer,
-    project: &Project,
-    service: &Service,
-) -> Result<(), String> {
-    if let Some(mode) = &service.network_mode {
-        container.network = match mode.as_str() {
-            "host" => DockerNetwork::Host,
-            "none" => DockerNetwork::None,
-            "bridge" | "default" => DockerNetwork::Bridge,
-            other => return Err(format!("network_mode {other:?} is not supported")),
-        }
-        .into();
-        return Ok(());
+    #[test]
+    fn a_thousand_ports_in_a_row_are_one_mapping() {
+        let ports = container("ports: ['4000-5000:6000-7000', '8000-8010:80', '0:81']", "");
+        let ports = ports.port_mappings.iter();
+        let ports = ports.map(|it| (it.host_port, it.last_host_port, it.more_ports, it.is_extra));
+        let expected = [(4000, 0, 1000, true), (8000, 8010, 0, true), (0, 0, 0, false)];
+        assert_eq!(ports.collect::<Vec<_>>(), expected);
     }
-    let named = service.networks.iter().map(|joined| {
-        let known = project.networks.get(&joined.network);
-        let name = known.map_or_else(|| joined.network.clone(), |known| known.name.clone());
-        JoinedNetwork { name, makes_network: known.is_none_or(|known| !known.external) }
-    });
-    let own = || JoinedNetwork { name: format!("{}_default", project.name), makes_network: true };
-    let mut networks: Vec<_> = named.collect();
-    let first = if networks.is_empty() { own() } else { networks.remove(0) };
-    container.set_network(DockerNetwork::User);
-    (container.network_name, container.makes_network) = (first.name, first.makes_network);
-    container.more_networks = networks;
-    let aliases = service.networks.iter().flat_map(|joined| joined.aliases.iter().cloned());
-    let own = [Some(service.name.clone()), service.container.name.clone()];
-    for alias in own.into_iter().flatten().chain(aliases) {
-        add(&mut container.parameters, "net-alias", alias);
+
+    #[test]
+    fn an_alias_holds_in_its_own_network() {
+        let made = container("networks: {a: {aliases: [x]}, b: }", "networks: {a: , b: }");
+        let endpoints = made.options.expect("options").endpoints;
+        assert_eq!(endpoints["shop_a"].aliases, ["web", "x"]);
+        assert_eq!(endpoints["shop_b"].aliases, ["web"]);
     }
-    Ok(())
-}
 
-/// A port that the file chooses is none of those that nodes offer, so it needs no place.
-fn port(port: &Port) -> Result<PortMapping, String> {
-    if port.protocol == "sctp" {
-        return Err(format!("port {}/sctp is not supported: only tcp and udp are", port.target));
+    #[test]
+    fn the_node_gets_plain_paths_and_no_flags() {
+        let made = container("volumes: ['../src:/app'], user: a, cap_drop: [ALL]", "");
+        assert_eq!(made.volumes[0].host_path, "/src");
+        assert!(made.has_options_marker() && made.parameters.len() == 1, "{made:?}");
     }
-    Ok(PortMapping {
-        host_port: port.published.map_or(0, |ports| u32::from(ports.first)),
-        container_port: port.target.into(),
-        protocol: port.protocol.clone(),
-        is_extra: port.published.is_some(),
-        host_ip: port.address.clone().unwrap_or_default(),
-        ..PortMapping::default()
-    })
-}
-
-fn volume(project: &Project, mount: &Mount) -> Result<DockerVolume, String> {
-    let mut volume = DockerVolume {
-        container_path: mount.target.clone(),
-        read_only: mount.read_only,
-        ..DockerVolume::default()
-    };
-    match &mount.source {
-        MountSource::Volume(name) => {
-            let known = project.volumes.get(name);
-            volume.volume_name = known.map_or_else(|| name.clone(), |known| known.name.clone());
-        }
-        MountSource::Path(path) => volume.host_path = text(path)?,
-        MountSource::Anonymous | MountSource::Memory { .. } => {}
-    }
-    Ok(volume)
-}
-
-fn mounted(file: &MountedFile) -> Result<DockerVolume, String> {
-    let source = match &file.content {
-        Content::File(path) => text(path)?,
-        _ => {
-            return Err(format!(
-                "{} comes from no file: write it into one, and name that with `file`",
-                file.target
-            ));
-        }
-    };
-    let container_path = match file.target.starts_with('/') {
-        true => file.target.clone(),
-        false if file.secret => format!("{SECRETS}/{}", file.target),
-        false => format!("/{}", file.target),
-    };
-    Ok(DockerVolume {
-        host_path: source,
-        container_path,
-        read_only: true,
-        ..DockerVolume::default()
-    })
-}
-
-/// The whole path, as the node has it.
-fn text(path: &Path) -> Result<String, String> {
-    let whole = absolute(path).map_err(|fault| format!("{}: {fault}", path.display()))?;
-    let text = whole.to_str().map(str::to_owned);
-    text.ok_or_else(|| format!("the name of {} is no UTF-8", whole.display()))
 }

@@ -1,7 +1,7 @@
 //! A service without an image: a process of its node.
 
 use headroom_jobs::compose::{Project, Service};
-use headroom_proto::v1::{Command, DockerParameter};
+use headroom_proto::v1::{Command, DockerHost};
 
 use crate::run::plan::in_directory;
 
@@ -27,14 +27,26 @@ pub(super) fn command(service: &Service, argv: &[String]) -> Result<Command, Str
     })
 }
 
+/// Sentences about processes whose ports name an address.
+pub(super) fn warnings(project: &Project) -> impl Iterator<Item = String> {
+    let processes = project.services.iter().filter(|service| service.process.is_some());
+    processes.filter_map(|service| {
+        let address = service.ports.iter().find_map(|port| port.address.as_ref())?;
+        Some(format!(
+            "{address} in the ports of {} is ignored: a process chooses its own address",
+            service.name
+        ))
+    })
+}
+
 /// On one node, a container reaches the processes of its project by their names.
 pub(super) fn hosts<'a>(
     project: &'a Project,
     container: &'a Service,
-) -> impl Iterator<Item = DockerParameter> + 'a {
+) -> impl Iterator<Item = DockerHost> + 'a {
     let processes = project.services.iter().filter(|service| service.process.is_some());
-    processes.filter(|_| container.network_mode.is_none()).map(|service| DockerParameter {
-        key: "add-host".to_owned(),
-        value: format!("{}:host-gateway", service.name),
+    processes.filter(|_| container.network_mode.is_none()).map(|service| DockerHost {
+        name: service.name.clone(),
+        address: "host-gateway".to_owned(),
     })
 }

@@ -1,5 +1,7 @@
 //! What a project would be on this cluster: on one node or on several, and where its data is.
 
+mod gpus;
+
 use headroom_jobs::compose::Project;
 use headroom_proto::v1::{AgentState, Cluster, Job, JobTask, Resources};
 
@@ -7,7 +9,7 @@ use super::data::Situation;
 use super::inventory::{Inventory, Presence};
 use super::listing::{self, Known};
 use super::spreading::{self, Spread};
-use super::{instance, tasks};
+use super::{instance, process, tasks};
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::run::constraint::has_docker;
@@ -46,11 +48,7 @@ pub(super) async fn of(
     let spread = Spread { nodes: cluster.agents, here };
     let is_spread =
         options.spread || project.spread || known.as_ref().is_some_and(|it| it.is_spread);
-    let mut job = tasks::job(project, is_spread.then_some(&spread)).map_err(Failure::Usage)?;
-    let mut nodes = for_all(&job, &spread);
-    if !is_spread && known.is_none() && nodes.is_empty() && spread.nodes.len() > 1 {
-        job = tasks::job(project, Some(&spread)).map_err(Failure::Usage)?;
-    }
+    let (mut job, mut nodes) = describe(project, &spread, is_spread, known.is_none())?;
     let presence = match &known {
         None => Presence::New { adopts: options.adopts },
         Some(known) => {
@@ -58,12 +56,7 @@ pub(super) async fn of(
         }
     };
     let inventory = &Inventory::take(client, project, &spread.nodes, presence).await?;
-    // The data of the only node can be nowhere else, also while that node does not answer.
-    let only = spread.nodes.first().filter(|only| {
-        spread.nodes.len() == 1
-            && inventory.nodes.len() == 1
-            && matches!(inventory.nodes.get(&only.hostname), Some(Err(_)))
-    });
+    let only = only_silent_node(&spread, inventory);
     let chosen =
         options.node.or(only.filter(|_| known.is_none()).map(|only| only.hostname.as_str()));
     let situation =
@@ -80,10 +73,49 @@ pub(super) async fn of(
     {
         nodes = vec![home.to_owned()];
     }
-    let misfits = job.tasks.iter().filter_map(|one| misfit(one, &spread.nodes));
-    let mut misfits: Vec<_> = misfits.chain(instance::warnings(project)).collect();
-    misfits.dedup();
+    let misfits = warnings(project, &job, &spread.nodes);
     Ok(Proposal { job, known, misfits, nodes, agents: spread.nodes })
+}
+
+/// The job, and the nodes that could hold all of it. A new one is spread if there is none.
+fn describe(
+    project: &Project,
+    spread: &Spread,
+    is_spread: bool,
+    is_new: bool,
+) -> Result<(Job, Vec<String>), Failure> {
+    let mut job = tasks::job(project, is_spread.then_some(spread)).map_err(Failure::Usage)?;
+    let nodes = for_all(&job, spread);
+    if !is_spread && is_new && nodes.is_empty() && spread.nodes.len() > 1 {
+        job = tasks::job(project, Some(spread)).map_err(Failure::Usage)?;
+    }
+    gpus::divide(&mut job, project, &spread.nodes);
+    Ok((job, nodes))
+}
+
+/// The data of the only node can be nowhere else, also while that node does not answer.
+fn only_silent_node<'a>(spread: &'a Spread, inventory: &Inventory) -> Option<&'a AgentState> {
+    spread.nodes.first().filter(|only| {
+        spread.nodes.len() == 1
+            && inventory.nodes.len() == 1
+            && matches!(inventory.nodes.get(&only.hostname), Some(Err(_)))
+    })
+}
+
+fn warnings(project: &Project, job: &Job, nodes: &[AgentState]) -> Vec<String> {
+    let mut all: Vec<_> = job.tasks.iter().filter_map(|one| misfit(one, nodes)).collect();
+    all.dedup();
+    all.extend(instance::warnings(project).chain(process::warnings(project)));
+    all.extend(gpus::shortage(job, nodes));
+    let placed = project.services.iter().filter(|it| job.on_one_node && !it.constraints.is_empty());
+    let names: Vec<_> = placed.map(|service| service.name.as_str()).collect();
+    if !names.is_empty() {
+        all.push(format!(
+            "without --spread, `deploy.placement` of {} is ignored",
+            names.join(", ")
+        ));
+    }
+    all
 }
 
 fn check_names(project: &Project, options: Options<'_>, cluster: &Cluster) -> Result<(), Failure> {

@@ -3,11 +3,14 @@
 use std::collections::BTreeSet;
 
 use crate::run::constraint::has_docker;
-use headroom_jobs::compose::{MountSource, Project, Service};
+use headroom_jobs::compose::{MountSource, Project, Scale, Service};
 use headroom_proto::v1::{AgentState, ReachedService, ServiceNames};
 
 /// Maximum number of nodes named for a task: a job's description has a bound.
 const MAX_HOSTNAMES: usize = 32;
+
+/// Every node has these.
+const COMMON_DEVICES: [&str; 2] = ["/dev/net/tun", "/dev/fuse"];
 
 /// The nodes of the cluster, for a project that may use several.
 #[derive(Debug, Default)]
@@ -79,12 +82,25 @@ fn meets(node: &AgentState, constraint: &str) -> Result<bool, String> {
 pub(super) fn of_this_machine(service: &Service) -> Option<String> {
     let mount = service.mounts.iter().find_map(|mount| match &mount.source {
         MountSource::Path(path) => Some(path.display().to_string()),
-        _ => None,
+        _ => mount.options.bound_to.clone(),
     });
     let built = service.build.as_ref().filter(|_| service.process.is_none());
     let built = built.map(|build| build.context.display().to_string());
     let file = service.files.iter().find(|file| file.text.is_none());
-    mount.or(built).or_else(|| file.map(|file| file.target.clone()))
+    mount
+        .or(built)
+        .or_else(|| file.map(|file| file.target.clone()))
+        .or_else(|| local_setting(service))
+}
+
+/// A device, a seccomp profile or another container that a service's settings name.
+fn local_setting(service: &Service) -> Option<String> {
+    let own = &service.container;
+    let devices = own.devices.iter().map(|device| &device.source);
+    let devices = devices.filter(|path| !COMMON_DEVICES.contains(&path.as_str()));
+    let modes = [&service.network_mode, &own.ipc, &own.pid].into_iter().flatten();
+    let mut named = devices.chain(modes.filter(|mode| mode.starts_with("container:")));
+    named.next().cloned().or_else(|| Some(own.seccomp_profile.as_ref()?.display().to_string()))
 }
 
 pub(super) fn volumes(service: &Service) -> impl Iterator<Item = &String> {
@@ -120,7 +136,13 @@ pub(super) fn names(project: &Project, service: &Service) -> Option<ServiceNames
         let aliases = shared.iter().flat_map(|joined| &joined.aliases);
         let own =
             [&other.name].into_iter().chain(&other.container.name).chain(&other.container.hostname);
-        let names: BTreeSet<_> = own.chain(aliases).cloned().collect();
+        let links = service.container.links.iter().filter(|(_, to)| **to == other.name);
+        let own = own.chain(links.map(|(alias, _)| alias));
+        let mut names: BTreeSet<_> = own.chain(aliases).cloned().collect();
+        // A name leads to any instance of its service.
+        if other.scale == Scale::Replicas(1) {
+            names.insert(format!("{}-{}-1", project.name, other.name));
+        }
         let names = names.into_iter().collect();
         (!shared.is_empty()).then(|| ReachedService { service: other.name.clone(), names })
     });
@@ -148,7 +170,11 @@ mod tests {
         };
         assert_eq!(
             [reached(0), reached(1), reached(2)],
-            [vec!["api", "b"], vec!["a", "c"], vec!["b"]]
+            [
+                vec!["api", "b", "shop-b-1"],
+                vec!["a", "shop-a-1", "c", "shop-c-1"],
+                vec!["b", "shop-b-1"]
+            ]
         );
         assert!(reached(3).is_empty());
     }

@@ -50,7 +50,11 @@ fn instances(
     };
     let mut one =
         JobTask { after: after(service, earlier), ..task(project, service, spread.is_some())? };
-    let taken = service.ports.iter().find_map(|port| port.published).filter(|_| count > 1);
+    if service.scale != Scale::EachNode {
+        container::check_replicas(service, count)?;
+    }
+    follow_dependencies(&mut one, service, earlier);
+    let taken = container::contested_port(service, count);
     if let Some(spread) = spread {
         (one.hostnames, one.data) = (spread.hostnames(service)?, spreading::data(project, service));
         one.set_apart(match taken.is_some() || service.scale == Scale::EachNode {
@@ -61,8 +65,7 @@ fn instances(
     }
     if let Some(port) = taken.filter(|_| spread.is_none()) {
         return Err(format!(
-            "its instances can't share port {} of the node; --spread gives each a node",
-            port.first
+            "its instances can't share port {port} of the node; publish a range of ports, or add --spread"
         ));
     }
     if one.apart() == Apart::Required && count > 1 && !one.data.is_empty() {
@@ -95,6 +98,21 @@ pub(super) fn id_of(one: &JobTask) -> &str {
 pub(super) fn docker(one: &mut JobTask) -> Option<&mut DockerContainer> {
     let Kind::Docker(docker) = one.task.as_mut()?.container.as_mut()?.kind.as_mut()?;
     Some(docker)
+}
+
+/// Makes the description change with those of the dependencies that have `restart: true`.
+fn follow_dependencies(one: &mut JobTask, service: &Service, earlier: &[JobTask]) {
+    // FNV-1a: the value is stored, so it must be the same in every release.
+    const FNV_PRIME: u64 = 0x100_0000_01b3;
+    let followed = service.depends_on.iter().filter(|needed| needed.restart);
+    let tasks = followed
+        .filter_map(|it| earlier.iter().find(|one| one.service == it.service)?.task.as_ref());
+    let bytes = tasks.flat_map(prost::Message::encode_to_vec);
+    let digest =
+        bytes.fold(0_u64, |digest, byte| (digest ^ u64::from(byte)).wrapping_mul(FNV_PRIME));
+    if let Some(options) = docker(one).and_then(|docker| docker.options.as_mut()) {
+        options.dependency_digest = digest;
+    }
 }
 
 /// What all instances have in common.
@@ -140,10 +158,9 @@ fn program(
         let ports = service.ports.iter().filter(|port| port.published.is_none());
         return Ok((process::command(service, argv)?, None, ports.count()));
     }
-    let mut docker = container::of(project, service)?;
-    match is_spread {
-        true => docker.names = spreading::names(project, service),
-        false => docker.parameters.extend(process::hosts(project, service)),
+    let mut docker = container::of(project, service, is_spread)?;
+    if is_spread {
+        docker.names = spreading::names(project, service);
     }
     let ports = docker.port_mappings.iter().filter(|port| !port.is_extra).count();
     let ports = ports + usize::from(docker.names.is_some());
@@ -170,10 +187,9 @@ fn after(service: &Service, earlier: &[JobTask]) -> Vec<After> {
     after
 }
 
-/// The words behind the image. The first one of the entrypoint is a setting of the container.
+/// The words behind the image. The entrypoint is a setting of the container.
 fn command(service: &Service) -> Command {
-    let entrypoint = service.entrypoint.iter().flatten().skip(1);
-    let argv = entrypoint.chain(service.command.iter().flatten()).cloned().collect();
+    let argv = service.command.clone().unwrap_or_default();
     let environment = service.environment.clone().into_iter().collect();
     Command { argv, environment, ..Command::default() }
 }
@@ -189,6 +205,8 @@ fn resources(service: &Service) -> Resources {
         memory_mib: asked
             .memory_bytes
             .map_or(usual(USUAL_MEMORY_MIB, limits.memory_bytes.map(memory)), memory),
+        // What `all` means depends on the nodes.
+        gpus: service.gpus.as_ref().map_or(0.0, |gpus| gpus.count.unwrap_or(1).into()),
         ..Resources::default()
     }
 }
@@ -223,7 +241,7 @@ mod tests {
         assert_eq!((&web.after, web.always), (&vec![after], true));
         let (web_task, db_task) =
             (web.task.as_ref().expect("a task"), db.task.as_ref().expect("a task"));
-        assert_eq!(web_task.command.as_ref().expect("a command").argv, ["b", "c", "d"]);
+        assert_eq!(web_task.command.as_ref().expect("a command").argv, ["c", "d"]);
         assert_eq!(web.wanted.as_ref().expect("a place").ports, 1, "8080 needs no place");
         assert_eq!(db_task.limit_memory_mib, Some(64.0));
         assert_eq!(
@@ -237,14 +255,29 @@ mod tests {
             panic!("{web_task:?}")
         };
         assert_eq!((docker.network_name.as_str(), docker.makes_network), ("shop_default", true));
-        assert!(docker.parameters.iter().any(|it| it.key == "net-alias" && it.value == "web"));
+        let options = docker.options.as_ref().expect("options");
+        assert_eq!(options.entrypoint.as_ref().expect("an entrypoint").words, ["a", "b"]);
+    }
+
+    #[test]
+    fn a_dependent_with_restart_changes_with_its_dependency() {
+        for restart in [true, false] {
+            let web = |image: &str| {
+                let text = format!(
+                    "services:\n  db: {{image: {image}}}\n  web: {{image: w, depends_on: {{db: {{restart: {restart}}}}}}}"
+                );
+                job(&project(&text), None).expect("a job").tasks.pop()
+            };
+            assert_eq!(web("old") != web("new"), restart);
+        }
     }
 
     #[test]
     fn what_cannot_work_is_named_with_its_service() {
         for (service, named) in [
             ("{image: a, ports: ['80:80'], deploy: {replicas: 2}}", "service web: its instances"),
-            ("{image: a, network_mode: 'container:vpn'}", "service web: network_mode"),
+            ("{image: a, ports: ['80-81:80'], scale: 3}", "share port 80"),
+            ("{image: a, container_name: one, scale: 2}", "`container_name`"),
             ("{image: a, deploy: {replicas: 0}}", "starts no service"),
         ] {
             let text = format!("services:\n  web: {service}\n");

@@ -18,6 +18,8 @@ pub(super) fn parse(
     blank: &mut BTreeSet<String>,
 ) -> Result<(), (usize, Fault)> {
     let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
+    // With classic Mac line ends, a comment in the first line would hide all variables.
+    let text = if text.contains('\n') { text } else { text.replace('\r', "\n") };
     let mut rest = text.as_str();
     let (mut line, mut counted) = (1, text.len());
     loop {
@@ -152,6 +154,12 @@ mod tests {
         ];
         let expected = expected.map(|(name, value)| (name.to_owned(), value.to_owned()));
         assert_eq!(parse(text, &outside), Ok(expected.into()));
+    }
+
+    #[test]
+    fn a_carriage_return_alone_ends_a_line() {
+        let expected = [("A".to_owned(), "1".to_owned())].into();
+        assert_eq!(parse("# note\rA=1\r", &|_| None), Ok(expected));
     }
 
     #[test]

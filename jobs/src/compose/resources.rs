@@ -83,6 +83,8 @@ pub struct MountOptions {
     pub no_copy: bool,
     /// Only this directory of the volume is mounted.
     pub subpath: Option<String>,
+    /// The folder of the host that a named volume is bound to by its `driver_opts`.
+    pub bound_to: Option<String>,
     /// Mount options of a tmpfs, such as `exec` or `mode=1777`.
     pub tmpfs: Vec<String>,
 }

@@ -99,12 +99,12 @@ pub(super) fn read(
     };
     fields.skip(&["profiles"]);
     fields.close(unread);
-    add_implied(&mut service, linked);
+    add_implied(&mut service, linked, context);
     context.check(&service, &place).map(|()| service)
 }
 
 /// Adds what follows from other keys. `linked`: the services in `links`.
-fn add_implied(service: &mut Service, linked: Vec<String>) {
+fn add_implied(service: &mut Service, linked: Vec<String>, context: &Context<'_>) {
     // Who uses another service's name or namespace starts after it.
     let joined: Vec<_> = service.joined_services().map(str::to_owned).collect();
     for name in linked.into_iter().chain(joined.iter().cloned()) {
@@ -116,6 +116,12 @@ fn add_implied(service: &mut Service, linked: Vec<String>) {
     // A namespace ends with its container.
     service.depends_on.iter_mut().for_each(|it| it.restart |= joined.contains(&it.service));
     service.depends_on.sort_by(|a, b| a.service.cmp(&b.service));
+    for mount in &mut service.mounts {
+        let MountSource::Volume(name) = &mount.source else { continue };
+        let option = |key: &str| context.volumes.get(name)?.driver_opts.get(key);
+        let is_bind = option("o").is_some_and(|all| all.split(',').any(|it| it == "bind"));
+        mount.options.bound_to = option("device").filter(|_| is_bind).cloned();
+    }
     if service.gpus.is_none() {
         let visible = service.environment.get("NVIDIA_VISIBLE_DEVICES").map(String::as_str);
         service.gpus = gpus::of_runtime(service.container.runtime.as_deref(), visible);

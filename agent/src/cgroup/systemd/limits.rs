@@ -23,6 +23,8 @@ pub(in crate::cgroup) struct Limits {
     /// Quota and period.
     pub(in crate::cgroup) cpu_max_us: Option<(u64, u64)>,
     pub(in crate::cgroup) memory_max_bytes: Option<u64>,
+    /// `memory.oom.group` stays off.
+    pub(in crate::cgroup) oom_kills_one_process: bool,
     pub(in crate::cgroup) memory_low_bytes: Option<u64>,
     pub(in crate::cgroup) pids_max: Option<u64>,
 }

@@ -9,6 +9,7 @@ use bollard::models::{
 };
 use nix::unistd::{SysconfVar, sysconf};
 
+use super::options::text;
 use super::spec::{DockerSpec, SANDBOX};
 use super::{DockerLaunch, flags, parameter};
 use crate::cgroup::Class;
@@ -59,8 +60,10 @@ pub(super) fn body(
         ..ContainerCreateBody::default()
     };
     if !docker.ports.is_empty() {
-        let inside = |p: &super::PortMapping| format!("{}/{}", p.container_port, p.protocol);
-        body.exposed_ports = Some(docker.ports.iter().map(inside).collect());
+        body.exposed_ports = Some(port_bindings(docker).into_keys().collect());
+    }
+    if let Some(options) = &docker.options {
+        options.apply(&mut body, docker.network_mode());
     }
     for (key, value) in &docker.parameters {
         parameter::apply(&mut body, key, value)?;
@@ -125,7 +128,8 @@ fn page_bytes() -> u64 {
 fn environment(spec: &ContainerSpec) -> Vec<String> {
     let mut env = spec.env.clone();
     env.entry("MESOS_SANDBOX".into()).or_insert_with(|| SANDBOX.into());
-    env.entry("MESOS_CONTAINER_NAME".into()).or_insert_with(|| name(&spec.id));
+    let chosen = spec.docker_options().and_then(|options| text(&options.container_name));
+    env.entry("MESOS_CONTAINER_NAME".into()).or_insert(chosen.unwrap_or_else(|| name(&spec.id)));
     env.into_iter().map(|(name, value)| format!("{name}={value}")).collect()
 }
 
@@ -142,12 +146,16 @@ fn labels(spec: &ContainerSpec, place: &DockerLaunch) -> HashMap<String, String>
 fn port_bindings(docker: &DockerSpec) -> PortMap {
     let mut bindings = PortMap::new();
     for port in &docker.ports {
-        let inside = format!("{}/{}", port.container_port, port.protocol);
-        let outside = PortBinding {
-            host_ip: port.host_ip.clone(),
-            host_port: Some(port.host_port.to_string()),
-        };
-        bindings.entry(inside).or_default().get_or_insert_default().push(outside);
+        // The ports have been checked against overflow.
+        for step in 0..=port.more_ports {
+            let inside = format!("{}/{}", port.container_port + step, port.protocol);
+            let host_port = match port.last_host_port {
+                Some(last) => format!("{}-{last}", port.host_port),
+                None => (port.host_port + step).to_string(),
+            };
+            let outside = PortBinding { host_ip: port.host_ip.clone(), host_port: Some(host_port) };
+            bindings.entry(inside).or_default().get_or_insert_default().push(outside);
+        }
     }
     bindings
 }
@@ -210,7 +218,7 @@ mod tests {
                 host_port: 31000,
                 container_port: 80,
                 protocol: "tcp".into(),
-                host_ip: None,
+                ..PortMapping::default()
             }],
             ..docker("i")
         };

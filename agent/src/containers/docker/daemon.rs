@@ -84,9 +84,14 @@ impl Daemon {
     pub(super) async fn pull(
         &self,
         image: &str,
+        platform: &str,
         credentials: Option<DockerCredentials>,
     ) -> Result<(), DockerError> {
-        let options = CreateImageOptions { from_image: Some(image.into()), ..Default::default() };
+        let options = CreateImageOptions {
+            from_image: Some(image.into()),
+            platform: platform.into(),
+            ..Default::default()
+        };
         let mut progress = self.slow.create_image(Some(options), None, credentials);
         let what = format!("pull the image {image}");
         while self.slowly(&what, async { progress.next().await.transpose() }).await?.is_some() {}

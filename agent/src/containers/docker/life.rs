@@ -20,7 +20,6 @@ use tokio::io::{Interest, unix::AsyncFd};
 use tokio::time::{sleep, timeout};
 
 use super::Daemon;
-use super::body::name;
 use super::duties::Duty;
 use super::main_process::MainProcess;
 use super::output::Copy;
@@ -81,9 +80,8 @@ pub(crate) fn supervise(
         // SAFETY: the `AsyncFd` owns the descriptor, which stays open as long as it is registered.
         let signals = unsafe { AsyncFd::register_with_interest(signals, Interest::READABLE) };
         let signals = signals.map_err(|e| format!("cannot wait for signals: {e}"))?;
-        let (dir, name, routing) = (dir.to_owned(), name(&launch.spec.id), Default::default());
         let mut life = Life {
-            container: Arc::new(Container { dir, launch, members, outputs, name, routing }),
+            container: Arc::new(Container::new(dir.to_owned(), launch, members, outputs)),
             signals,
             ending: Ending::default(),
             duty: None,
@@ -128,7 +126,7 @@ impl Life {
     async fn follow(&mut self, running: Running) -> End {
         let Running { daemon, mut copy, main, duty } = running;
         self.duty = duty;
-        let name = self.container.name.clone();
+        let name = self.container.name().to_owned();
         if let Some(main) = &main {
             // Docker ends the request with the container, or because it goes away itself.
             while !self.until(main, daemon.wait(&name)).await {
@@ -190,8 +188,8 @@ impl Life {
     /// The state of the container once Docker knows that it has ended; `None`: there is no such container.
     async fn ended_state(&self, daemon: &Daemon) -> Option<ContainerState> {
         loop {
-            daemon.wait(&self.container.name).await;
-            match daemon.state(&self.container.name).await {
+            daemon.wait(self.container.name()).await;
+            match daemon.state(self.container.name()).await {
                 Ok(Some(state)) if state.running == Some(true) => {}
                 Ok(state) => return state,
                 Err(fault) => eprintln!("{fault}; trying again"),
@@ -261,7 +259,7 @@ impl Life {
         let (own, docker) = (&self.container, self.container.launch.spec.docker.as_ref());
         let removed = async {
             own.stop_routing().await;
-            own_network::clear_up(&own.name, &own.dir, docker, place).await
+            own_network::clear_up(own.name(), &own.dir, docker, place).await
         };
         match timeout(REMOVE_PATIENCE, removed).await {
             Ok(Ok(())) => {}

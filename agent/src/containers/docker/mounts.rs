@@ -12,9 +12,11 @@ use bollard::models::{
     Mount, MountBindOptions, MountBindOptionsPropagationEnum, MountType, MountVolumeOptions,
     MountVolumeOptionsDriverConfig,
 };
+use headroom_proto::v1::DockerMountOptions;
 use nix::errno::Errno;
 use nix::unistd::{Gid, Uid};
 
+use super::options::{map, text};
 use super::spec::{DockerSpec, DockerVolume, Propagation, SANDBOX, Volume, below_sandbox};
 use crate::beneath;
 
@@ -30,10 +32,11 @@ pub(super) fn mounts(
     mounts.extend(persistent.iter().map(|(dir, inside)| bind(dir, below_sandbox(inside), false)));
     for volume in &docker.volumes {
         let told = |fault| format!("the volume {:?} cannot be mounted: {fault}", volume.host_path);
+        let asked = docker.mount_options(volume);
         match &volume.named {
-            Some(named) => mounts.push(of_docker(named, volume)),
+            Some(named) => mounts.push(of_docker(named, volume, &asked)),
             None if volume.is_own() => mounts.extend(view.mounts(volume).map_err(told)?),
-            None => mounts.push(of_node(volume).map_err(told)?),
+            None => mounts.push(of_node(volume, asked.must_exist).map_err(told)?),
         }
     }
     Ok(mounts)
@@ -109,16 +112,19 @@ fn plain(path: &Path) -> PathBuf {
 }
 
 /// Makes a missing directory, as `docker run --volume` does.
-fn of_node(volume: &Volume) -> Result<Mount, String> {
+fn of_node(volume: &Volume, must_exist: bool) -> Result<Mount, String> {
     let path = Path::new(&volume.host_path);
     if !path.exists() {
+        if must_exist {
+            return Err("nothing is there; create it on the node".into());
+        }
         fs::create_dir_all(path)
             .map_err(|fault| format!("nothing is there, and no directory can be made: {fault}"))?;
     }
     Ok(bind_as(path, volume))
 }
 
-fn of_docker(named: &DockerVolume, volume: &Volume) -> Mount {
+fn of_docker(named: &DockerVolume, volume: &Volume, asked: &DockerMountOptions) -> Mount {
     let options: HashMap<_, _> = named.options.iter().cloned().collect();
     let driver = MountVolumeOptionsDriverConfig {
         name: Some(named.driver.clone()).filter(|driver| !driver.is_empty()),
@@ -131,7 +137,9 @@ fn of_docker(named: &DockerVolume, volume: &Volume) -> Mount {
         read_only: Some(volume.read_only),
         volume_options: Some(MountVolumeOptions {
             driver_config: Some(driver),
-            ..MountVolumeOptions::default()
+            no_copy: asked.no_copy.then_some(true),
+            labels: map(&asked.labels),
+            subpath: text(&asked.subpath),
         }),
         ..Mount::default()
     }

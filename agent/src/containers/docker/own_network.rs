@@ -9,14 +9,16 @@ use std::{
 
 use bollard::errors::Error;
 use bollard::models::{
-    ContainerCreateBody, EndpointSettings, NetworkConnectRequest, NetworkCreateRequest,
+    ContainerCreateBody, EndpointSettings, NetworkConnectRequest, NetworkInspect,
 };
 use bollard::query_parameters::InspectNetworkOptions;
+use headroom_proto::v1::DockerNetworkOptions;
 use nix::fcntl::{Flock, FlockArg};
 
 use super::body::OWNER_LABEL;
-use super::error::is_missing;
-use super::{Daemon, DockerError, DockerLaunch, DockerSpec};
+use super::daemon::found;
+use super::error::refused;
+use super::{Daemon, DockerError, DockerLaunch, DockerSpec, network_options};
 use crate::containers::Layout;
 
 /// A supervisor asks for a lock so often, with this pause. Then it goes on without.
@@ -50,7 +52,8 @@ pub(super) async fn prepare(
     // Docker before 25 makes two networks of one name, and then refuses that name.
     let _alone = lock(dir, Layout::meta, FlockArg::LockExclusiveNonblock).await;
     for network in docker.own_networks() {
-        daemon.have_network(network, owner).await?;
+        let endpoint = docker.options.as_ref().and_then(|options| options.endpoints.get(network));
+        daemon.have_network(network, owner, endpoint.and_then(|it| it.network.as_ref())).await?;
     }
     Ok(in_use)
 }
@@ -94,20 +97,31 @@ impl Daemon {
         self.quickly(&what, self.quick.connect_network(network, request)).await
     }
 
-    /// Makes a network, unless there is one with this name.
-    async fn have_network(&self, name: &str, owner: &str) -> Result<(), DockerError> {
+    /// Makes a network, unless there is one with this name. That must be as `asked`, if the task says how.
+    async fn have_network(
+        &self,
+        name: &str,
+        owner: &str,
+        asked: Option<&DockerNetworkOptions>,
+    ) -> Result<(), DockerError> {
         let what = format!("make the network {name}");
+        let difference = |found: &NetworkInspect| network_options::difference(asked?, found);
+        let mut found = self.find_network(name, &what).await?;
+        if found.as_ref().and_then(difference).is_some() {
+            // Its last container may just have exited.
+            self.leave_network(name, owner).await;
+            found = self.find_network(name, &what).await?;
+        }
+        if let Some(found) = found {
+            let Some(key) = difference(&found) else { return Ok(()) };
+            let why = format!(
+                "it exists and differs in `{key}`; stop all containers in it (`headroom job stop`, or \
+                 `docker compose down`), and remove it if it remains"
+            );
+            return Err(refused(&what, &why));
+        }
+        let request = network_options::request(name, owner, &asked.cloned().unwrap_or_default());
         self.quickly(&what, async {
-            match self.quick.inspect_network(name, None::<InspectNetworkOptions>).await {
-                Err(fault) if is_missing(&fault) => {}
-                found => return found.map(|_| ()),
-            }
-            let labels = HashMap::from([(OWNER_LABEL.to_owned(), owner.to_owned())]);
-            let request = NetworkCreateRequest {
-                name: name.to_owned(),
-                labels: Some(labels),
-                ..NetworkCreateRequest::default()
-            };
             match self.create_network(request).await {
                 // Another container of the job was quicker.
                 Err(Error::DockerResponseServerError { status_code: 409, .. }) => Ok(()),
@@ -115,6 +129,15 @@ impl Daemon {
             }
         })
         .await
+    }
+
+    async fn find_network(
+        &self,
+        name: &str,
+        what: &str,
+    ) -> Result<Option<NetworkInspect>, DockerError> {
+        let request = self.quick.inspect_network(name, None::<InspectNetworkOptions>);
+        self.quickly(what, found(request)).await
     }
 
     /// Removes the network if this agent made it. Docker refuses that while a container uses it.

@@ -17,6 +17,20 @@ pub(super) struct Image {
     pub(super) name: String,
     pub(super) id: String,
     pub(super) config: ImageConfig,
+    architecture: String,
+}
+
+impl Image {
+    /// `platform`: such as `linux/arm64`. Without an architecture any image will do.
+    fn is_for(&self, platform: &str) -> bool {
+        platform.split('/').nth(1).is_none_or(|asked| match asked {
+            "x86_64" | "x86-64" => self.architecture == "amd64",
+            "aarch64" => self.architecture == "arm64",
+            "armhf" | "armel" => self.architecture == "arm",
+            "i386" => self.architecture == "386",
+            _ => self.architecture == asked,
+        })
+    }
 }
 
 impl Daemon {
@@ -27,6 +41,7 @@ impl Daemon {
             name: name.to_owned(),
             id: found.id.unwrap_or_default(),
             config: found.config.unwrap_or_default(),
+            architecture: found.architecture.unwrap_or_default(),
         }))
     }
 
@@ -38,7 +53,8 @@ impl Daemon {
     ) -> Result<Image, DockerError> {
         let name = docker.tagged();
         let what = format!("pull the image {name}");
-        let mut present = self.find_image(&name).await?;
+        let platform = docker.options.as_ref().map_or("", |options| &options.platform);
+        let mut present = self.find_image(&name).await?.filter(|image| image.is_for(platform));
         if let Some(id) = &docker.image_id {
             let pinned = match present.take_if(|image| image.id == *id) {
                 Some(image) => Some(image),
@@ -56,7 +72,7 @@ impl Daemon {
         }
         let login = login(&name).map_err(|why| refused(&what, &why))?;
         let has_login = login.is_some();
-        match (self.pull(&name, login).await, present) {
+        match (self.pull(&name, platform, login).await, present) {
             (Ok(()), _) => {}
             // A service must come back also while its registry is away.
             (Err(error), Some(image)) if docker.instance.is_some() => {

@@ -8,8 +8,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use headroom_proto::v1::{
-    DockerReply, DockerRequest, FindProject, NodeContainer, NodeVolume, PrepareImage,
-    ProjectOnNode, PullPolicy, docker_reply::Result as Outcome, docker_request::Kind,
+    DockerOptions, DockerReply, DockerRequest, FindProject, NodeContainer, NodeVolume,
+    PrepareImage, ProjectOnNode, PullPolicy, docker_reply::Result as Outcome, docker_request::Kind,
 };
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
@@ -18,6 +18,7 @@ use super::error::refused;
 use super::instance::listing::Listed;
 use super::instance::volumes::data_volume;
 use super::instance::{Instance, NUMBER_LABEL, PROJECT_LABEL, SERVICE_LABEL};
+use super::options::Options;
 use super::{Daemon, DockerError, DockerSpec, Settings, credentials};
 
 /// Further requests get an error.
@@ -85,7 +86,10 @@ impl Requests {
     }
 
     async fn prepare(&self, daemon: &Daemon, wanted: PrepareImage) -> Result<Outcome, DockerError> {
+        let options =
+            DockerOptions { platform: wanted.platform.clone(), ..DockerOptions::default() };
         let docker = DockerSpec {
+            options: Some(Options(Box::new(options))),
             force_pull: wanted.policy() == PullPolicy::Always,
             never_pull: wanted.policy() == PullPolicy::Never,
             image: wanted.image,

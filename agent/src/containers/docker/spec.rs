@@ -2,9 +2,11 @@
 
 use std::path::{Component, Path};
 
+use headroom_proto::v1::DockerMountOptions;
 use serde::{Deserialize, Serialize};
 
 use super::instance::Instance;
+use super::options::Options;
 use crate::peers::ServiceNames;
 
 /// The most port mappings, volumes, and parameters of a container, each.
@@ -68,6 +70,9 @@ pub struct DockerSpec {
     /// Whether a missing image is an error.
     #[serde(default)]
     pub never_pull: bool,
+    /// Its typed settings.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub options: Option<Options>,
 }
 
 /// What a container sees of the network.
@@ -86,7 +91,7 @@ pub enum Network {
 }
 
 /// A port of the node that leads to one of the container.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PortMapping {
     /// The node's.
     pub host_port: u16,
@@ -97,6 +102,12 @@ pub struct PortMapping {
     /// The node's address that has the port; all if absent.
     #[serde(default)]
     pub host_ip: Option<String>,
+    /// Docker takes a free port of the node from `host_port` up to this one.
+    #[serde(default)]
+    pub last_host_port: Option<u16>,
+    /// So many following ports are mapped too.
+    #[serde(default)]
+    pub more_ports: u16,
 }
 
 /// A directory or file that the container sees.
@@ -168,15 +179,13 @@ impl DockerSpec {
         if let Some(name) = names.find(|name| !is_network(name)) {
             return Err(format!("{name:?} is no name of a network of Docker's"));
         }
-        for port in &self.ports {
-            if port.host_port == 0 || port.container_port == 0 {
-                return Err("a port mapping has no port".into());
-            }
-            if !["tcp", "udp"].contains(&port.protocol.as_str()) {
-                return Err(format!("the protocol {:?} is not \"tcp\" or \"udp\"", port.protocol));
-            }
-        }
+        self.ports.iter().try_for_each(PortMapping::validate)?;
         self.volumes.iter().try_for_each(Volume::validate)
+    }
+
+    pub(super) fn mount_options(&self, volume: &Volume) -> DockerMountOptions {
+        let options = self.options.as_ref().and_then(|it| it.mounts.get(&volume.container_path));
+        options.cloned().unwrap_or_default()
     }
 
     /// Docker's word for its network.
@@ -226,6 +235,21 @@ fn is_name(name: &str) -> bool {
 /// Docker's own words for networks are none (`container:ID` would join another's), but `default`: its bridge.
 fn is_network(name: &str) -> bool {
     is_name(name) && !["host", "none"].contains(&name)
+}
+
+impl PortMapping {
+    fn validate(&self) -> Result<(), String> {
+        if self.host_port == 0 || self.container_port == 0 {
+            return Err("a port mapping has no port".into());
+        }
+        if self.host_port.max(self.container_port).checked_add(self.more_ports).is_none() {
+            return Err("a range of ports goes beyond 65535".into());
+        }
+        if !["tcp", "udp"].contains(&self.protocol.as_str()) {
+            return Err(format!("the protocol {:?} is not \"tcp\" or \"udp\"", self.protocol));
+        }
+        Ok(())
+    }
 }
 
 impl Volume {
@@ -303,7 +327,7 @@ pub(super) mod tests {
                 host_port: 1,
                 container_port: 1,
                 protocol: protocol.into(),
-                host_ip: None,
+                ..PortMapping::default()
             }]
         };
         let volume = |host: &str, inside: &str| DockerSpec {

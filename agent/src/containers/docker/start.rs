@@ -5,9 +5,9 @@ use std::path::PathBuf;
 use std::pin::pin;
 use std::sync::{Arc, OnceLock};
 
-use bollard::models::{ContainerCreateBody, EndpointSettings};
+use bollard::models::ContainerCreateBody;
 
-use super::body::body;
+use super::body::{body, name};
 use super::duties::{self, Duty, Looker};
 use super::error::refused;
 use super::instance::routing::Routing;
@@ -29,8 +29,10 @@ pub(super) struct Container {
     pub(super) launch: Launch,
     pub(super) members: Members,
     pub(super) outputs: Outputs,
-    /// Its name at Docker.
-    pub(super) name: String,
+    /// The name that it is created with.
+    first_name: String,
+    /// Set before it gets another name.
+    pub(super) docker_id: OnceLock<String>,
     /// Of an instance of a service, once it has its addresses.
     pub(super) routing: OnceLock<Arc<Routing>>,
 }
@@ -45,6 +47,16 @@ pub(super) struct Running {
 }
 
 impl Container {
+    pub(super) fn new(dir: PathBuf, launch: Launch, members: Members, outputs: Outputs) -> Self {
+        let (first_name, (docker_id, routing)) = (name(&launch.spec.id), Default::default());
+        Self { dir, launch, members, outputs, first_name, docker_id, routing }
+    }
+
+    /// What Docker knows it by.
+    pub(super) fn name(&self) -> &str {
+        self.docker_id.get().unwrap_or(&self.first_name)
+    }
+
     /// Brings the container up; the error is a sentence for the task's owner.
     pub(super) async fn start(&self) -> Result<Running, String> {
         let (Some(docker), Some(place)) = (&self.launch.spec.docker, &self.launch.docker) else {
@@ -88,10 +100,13 @@ impl Container {
                 .await?;
             let _ = self.routing.set(Arc::clone(&service.routing));
         }
-        self.create(&daemon, docker, body).await?;
+        let joined = self.create(&daemon, docker, &place.owner, body).await?;
         // Before it starts, so that not a byte is missed.
         let copy = self.attach(&daemon).await?;
         let main = self.run(&daemon, docker).await?;
+        if main.is_some() {
+            self.after_start(&daemon, docker, joined).await?;
+        }
         let duty = self.duty(&daemon, docker, main.as_ref().map(|main| main.pid), service).await;
         if let Err(e) = fs::remove_file(self.dir.join(STARTING_FILE)) {
             eprintln!("that the task runs cannot be told: {e}");
@@ -110,31 +125,6 @@ impl Container {
         }
     }
 
-    /// Creates the container in all its networks.
-    async fn create(
-        &self,
-        daemon: &Daemon,
-        docker: &DockerSpec,
-        mut body: ContainerCreateBody,
-    ) -> Result<(), DockerError> {
-        let aliases = own_network::aliases(&body);
-        if let (Some(routing), Some(first)) = (self.routing.get(), &docker.network_name) {
-            let endpoints = &mut body.networking_config.get_or_insert_default().endpoints_config;
-            routing.fix_address(
-                first,
-                endpoints.get_or_insert_default().entry(first.clone()).or_default(),
-            );
-        }
-        daemon.create(&self.name, body).await?;
-        for (network, _) in &docker.more_networks {
-            let mut endpoint =
-                EndpointSettings { aliases: Some(aliases.clone()), ..Default::default() };
-            self.routing.get().inspect(|routing| routing.fix_address(network, &mut endpoint));
-            daemon.join(network, &self.name, endpoint).await?;
-        }
-        Ok(())
-    }
-
     /// Starts the container, and writes down where it is reached.
     async fn run(
         &self,
@@ -147,7 +137,7 @@ impl Container {
             let opened = Forwarder::open(&self.dir, names.clone()).await;
             forwarder = Some(opened.map_err(|fault| refused(&what, &fault.to_string()))?);
         }
-        let mut started = pin!(daemon.start(&self.name));
+        let mut started = pin!(daemon.start(self.name()));
         tokio::select! {
             started = &mut started => started?,
             caught = names::catch_early(&self.members), if forwarder.is_some() => {
@@ -159,7 +149,7 @@ impl Container {
         if matches!(docker.network, Network::Host | Network::None) {
             return Ok(main);
         }
-        let mut addresses = daemon.addresses(&self.name).await?;
+        let mut addresses = daemon.addresses(self.name()).await?;
         if let (Some(forwarder), Some(main)) = (forwarder, &main) {
             let catcher = catcher.map_or_else(|| Catcher::attach(main.pid), Ok);
             names::forward(forwarder, catcher, &mut addresses)?;
@@ -206,7 +196,7 @@ impl Container {
         };
         Some(Looker {
             daemon: daemon.clone(),
-            name: self.name.clone(),
+            name: self.name().to_owned(),
             main: pid,
             members: self.members.clone(),
             network,
@@ -216,14 +206,14 @@ impl Container {
 
     /// Carries what it writes from now on into the sandbox.
     pub(super) async fn attach(&self, daemon: &Daemon) -> Result<Copy, DockerError> {
-        let stream = daemon.attach(&self.name).await?;
+        let stream = daemon.attach(self.name()).await?;
         Ok(Copy::start(stream, &self.outputs))
     }
 
     /// The container's first process, if it has not ended already. One outside our group would have no
     /// limits: rather none.
     async fn find_in_group(&self, daemon: &Daemon) -> Result<Option<MainProcess>, DockerError> {
-        let Some((pid, stop_signal)) = daemon.main_process(&self.name).await? else {
+        let Some((pid, stop_signal)) = daemon.main_process(self.name()).await? else {
             return Ok(None);
         };
         let Some(main) = MainProcess::open(pid, stop_signal.as_deref()) else { return Ok(None) };

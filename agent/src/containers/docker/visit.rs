@@ -15,7 +15,6 @@ use headroom_proto::v1::{
 use tokio::sync::mpsc;
 use tokio_stream::{StreamExt as _, wrappers::ReceiverStream};
 
-use super::body::name;
 use super::error::refused;
 use super::{Daemon, DockerError};
 use crate::caller::{self, Caller, PIECE_BYTES};
@@ -31,7 +30,7 @@ impl Daemon {
         action: Action,
         caller: &mut Caller,
     ) -> Result<i32, DockerError> {
-        let name = name(id);
+        let name = self.docker_id(id).await?;
         match action {
             Action::Command(command) => self.attend(&name, command, None, caller).await,
             Action::CommandAsUser(asked) => {
@@ -52,8 +51,8 @@ impl Daemon {
     /// Sends a signal to the container's first process.
     pub(crate) async fn signal(&self, id: &str, signal: i32) -> Result<(), DockerError> {
         let options = KillContainerOptions { signal: signal.to_string() };
-        self.quickly("signal the container", self.quick.kill_container(&name(id), Some(options)))
-            .await
+        let name = self.docker_id(id).await?;
+        self.quickly("signal the container", self.quick.kill_container(&name, Some(options))).await
     }
 
     async fn attend(

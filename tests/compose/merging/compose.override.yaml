@@ -1,0 +1,4 @@
+# Not read, because COMPOSE_FILE is set.
+services:
+  web:
+    hostname: development

@@ -1,0 +1,31 @@
+//! `cargo xtask test compose`: runs small projects under Docker Compose and under Headroom, and compares their
+//! containers (`tests/tests/compose/differential.rs`).
+
+use std::{env, path::PathBuf, process::Command};
+
+use anyhow::{Context as _, Result};
+
+use crate::{ignored_tests, install, workspace};
+
+/// The argument of `cargo xtask test` that selects this test.
+pub(crate) const WORD: &str = "compose";
+
+/// Names the `docker-compose` binary. Without it, conda-forge's is installed.
+const COMPOSE: &str = "HEADROOM_COMPOSE";
+const PACKAGE: &str = "docker-compose=5.5.1";
+
+pub(crate) fn run() -> Result<()> {
+    let compose = env::var_os(COMPOSE).map(PathBuf::from).map_or_else(install, Ok)?;
+    ignored_tests::run(WORD, "differential", 1, &[(COMPOSE, compose)])
+}
+
+fn install() -> Result<PathBuf> {
+    let next = || format!("install micromamba, or set {COMPOSE} to a docker-compose binary");
+    install::step(Command::new("micromamba").arg("--version")).with_context(next)?;
+    let dir = install::once(&workspace::target().join("compose"), PACKAGE, |dir| {
+        let mut create = Command::new("micromamba");
+        create.args(["create", "--yes", "--channel", "conda-forge", PACKAGE, "--prefix"]);
+        install::step(create.arg(dir.join("env")))
+    })?;
+    Ok(dir.join("env/bin/docker-compose"))
+}
