@@ -65,7 +65,9 @@ pub fn read(request: &Request<'_>) -> Result<Project, Error> {
     let tree = load::load(&mut reader, &set, &[])?;
     let project = project(tree, name, &set.variables, &reader, request)?;
     let blank = reader.blank.into_inner().into_iter().collect();
-    Ok(Project { written_name, blank, warnings, ..project })
+    let (selected, directory) =
+        (selected(&project.services, request.services), request.directory.to_owned());
+    Ok(Project { written_name, directory, selected, blank, warnings, ..project })
 }
 
 /// The name of a project, whose services may be wrong.
@@ -96,29 +98,18 @@ fn project(
     let spread = own::spread(&mut file, &mut unread)?;
     file.skip(&["version", "name"]);
     file.close(&mut unread);
-    let places: BTreeMap<_, _> =
-        services.iter().map(|(name, node)| (name.clone(), node.place.clone())).collect();
     let context =
         Context { reader, variables, contents: &contents, networks: &networks, volumes: &volumes };
     let profiles = active(request, variables, &services, &place)?;
+    let places: BTreeMap<_, _> =
+        services.iter().map(|(name, node)| (name.clone(), node.place.clone())).collect();
     let services = enabled(services, &profiles, &context, &mut unread)?;
     let services = order::sort(services).map_err(|names| {
         let place = names.first().and_then(|name| places.get(name)).unwrap_or(&place);
         place.error(Fault::Circle(names))
     })?;
     let ignored = unread.finish(request.strict)?;
-    let (selected, directory) = (selected(&services, request.services), request.directory.into());
-    Ok(Project {
-        name,
-        directory,
-        selected,
-        services,
-        networks,
-        volumes,
-        ignored,
-        spread,
-        ..Project::default()
-    })
+    Ok(Project { name, services, networks, volumes, ignored, spread, ..Project::default() })
 }
 
 /// The profiles that the caller named, on the command line or else in the environment, and those of
@@ -175,8 +166,10 @@ fn enabled(
             disabled.insert(name, profiles);
             continue;
         }
-        let place = node.place.clone();
-        services.push((place, service::read(&name, node, context, unread)?));
+        let mut fields = Fields::new(node, "")?;
+        services.push((fields.place.clone(), service::read(&name, &mut fields, context, unread)?));
+        fields.skip(&["profiles"]);
+        fields.close(unread);
     }
     let names: BTreeSet<_> = services.iter().map(|(_, service)| service.name.clone()).collect();
     let checked = services.into_iter().map(|(place, mut service)| {

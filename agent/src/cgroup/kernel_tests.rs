@@ -388,6 +388,8 @@ fn on_v2_the_files_get_the_words_the_kernel_takes() {
     assert_eq!(file("guaranteed/c1/cpu.max"), "200000 100000");
     assert_eq!(file("guaranteed/c1/memory.max"), "1073741824");
     assert_eq!(file("guaranteed/c1/memory.oom.group"), "1");
+    container.limit_oom_kill_to_one_process().expect("memory");
+    assert_eq!(file("guaranteed/c1/memory.oom.group"), "0");
     assert_eq!(file("guaranteed/c1/pids.max"), "max");
     assert_eq!(file("guaranteed/c1/cgroup.freeze"), "1");
     assert_eq!(container.oom_kills().expect("oom"), 1);

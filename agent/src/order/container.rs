@@ -20,6 +20,7 @@ pub(super) fn docker_in(
         wire::DockerNetwork::User => docker::Network::User,
     };
     let ports = given.port_mappings.iter().map(mapping).collect::<Result<_, _>>()?;
+    let joined = given.more_networks.into_iter().map(|it| (it.name, it.makes_network));
     // As Mesos has it, a framework's user is one of the node, which the image need not know.
     let user = if given.runs_as_image_user { "" } else { user };
     Ok(docker::DockerSpec {
@@ -27,11 +28,7 @@ pub(super) fn docker_in(
         network,
         network_name: some(given.network_name),
         makes_network: given.makes_network,
-        more_networks: given
-            .more_networks
-            .into_iter()
-            .map(|joined| (joined.name, joined.makes_network))
-            .collect(),
+        more_networks: joined.collect(),
         ports,
         volumes: given.volumes.into_iter().map(volume).collect(),
         parameters: parameters(given.parameters),

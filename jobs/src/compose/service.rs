@@ -59,52 +59,49 @@ impl Context<'_> {
     }
 }
 
+/// Takes the keys that it reads out of `fields`.
 pub(super) fn read(
     name: &str,
-    node: Node,
+    fields: &mut Fields,
     context: &Context<'_>,
     unread: &mut Unread,
 ) -> Result<Service, Error> {
-    let (place, mut fields) = (node.place.clone(), Fields::new(node, "")?);
-    let process = own::process(&mut fields, context.networks, unread)?;
-    let (pull, linked) = (pull(&mut fields)?, linked(&fields)?);
-    let network_mode = network_mode(&mut fields, unread)?;
-    let container = container(&mut fields, process.is_some(), context, unread)?;
-    let deploy = deploy::read(&mut fields, unread)?;
-    let mut service = Service {
+    let process = own::process(fields, context.networks, unread)?;
+    let (linked, pull) = (linked(fields)?, pull(fields)?);
+    let network_mode = network_mode(fields, unread)?;
+    let container = container(fields, process.is_some(), context, unread)?;
+    let deploy = deploy::read(fields, unread)?;
+    let service = Service {
         name: name.to_owned(),
         stage: 0,
         image: fields.word("image")?,
-        build: build(&mut fields, context, unread)?,
+        build: build(fields, context, unread)?,
         process,
         pull,
-        entrypoint: command(&mut fields, "entrypoint", unread)?,
-        command: command(&mut fields, "command", unread)?,
-        environment: environment::read(&mut fields, context.reader, context.variables, unread)?,
-        ports: ports::read(&mut fields, unread)?,
-        mounts: mounts::read(&mut fields, unread)?,
-        files: context.contents.of(&mut fields, context.variables, container.read_only, unread)?,
-        depends_on: dependencies(&mut fields, unread)?,
-        health: health::check(&mut fields, unread)?,
+        entrypoint: command(fields, "entrypoint", unread)?,
+        command: command(fields, "command", unread)?,
+        environment: environment::read(fields, context.reader, context.variables, unread)?,
+        ports: ports::read(fields, unread)?,
+        mounts: mounts::read(fields, unread)?,
+        files: context.contents.of(fields, context.variables, container.read_only, unread)?,
+        depends_on: dependencies(fields, unread)?,
+        health: health::check(fields, unread)?,
         restart: deploy.restart,
         scale: deploy.scale,
         update_order: deploy.update_order,
         gpus: deploy.gpus,
         requests: deploy.requests,
         limits: deploy.limits,
-        networks: networks::joined(&mut fields, network_mode.is_some(), unread)?,
+        networks: networks::joined(fields, network_mode.is_some(), unread)?,
         network_mode,
         constraints: deploy.constraints,
         container: Container { pids_limit: deploy.pids_limit, ..container },
     };
-    fields.skip(&["profiles"]);
-    fields.close(unread);
-    add_implied(&mut service, linked, context);
-    context.check(&service, &place).map(|()| service)
+    context.check(&service, &fields.place).map(|()| with_implied(service, linked, context))
 }
 
 /// Adds what follows from other keys. `linked`: the services in `links`.
-fn add_implied(service: &mut Service, linked: Vec<String>, context: &Context<'_>) {
+fn with_implied(mut service: Service, linked: Vec<String>, context: &Context<'_>) -> Service {
     // Who uses another service's name or namespace starts after it.
     let joined: Vec<_> = service.joined_services().map(str::to_owned).collect();
     for name in linked.into_iter().chain(joined.iter().cloned()) {
@@ -126,6 +123,7 @@ fn add_implied(service: &mut Service, linked: Vec<String>, context: &Context<'_>
         let visible = service.environment.get("NVIDIA_VISIBLE_DEVICES").map(String::as_str);
         service.gpus = gpus::of_runtime(service.container.runtime.as_deref(), visible);
     }
+    service
 }
 
 fn container(

@@ -2,7 +2,8 @@
 
 use std::fs;
 
-use headroom_tests::{Cluster, Docker, Done, IMAGE, Settings, can_run, get, wait_until};
+use headroom_tests::{Cluster, Docker, Done, IMAGE, Settings, Started, can_run, get, wait_until};
+use serde_json::json;
 
 const SECRET: &str = "hunter2-of-the-database";
 const BASE: &str =
@@ -65,6 +66,7 @@ fn keys_are_applied_named_as_ignored_or_refused() {
     let expected = "321\nruns\nin the image\nin the image";
     assert_eq!(inside(&cluster, "keys-web-1", line).as_deref(), Some(expected));
     only_the_container_has_the_secret(&cluster, &docker);
+    a_linked_directory_names_the_project(&cluster);
 
     let done = run(&cluster, &SERVICES.replace("first", "second"));
     assert_eq!(done.code, 0, "{done:?}");
@@ -75,6 +77,20 @@ fn keys_are_applied_named_as_ignored_or_refused() {
     cluster.well(&["job", "stop", "keys"]);
     wait_until("its containers are gone", || docker.containers().is_empty());
     what_the_node_has_otherwise_is_left_alone(&cluster, &docker);
+}
+
+fn a_linked_directory_names_the_project(cluster: &Cluster) {
+    let [release, link] = ["r42", "shop"].map(|name| cluster.workspace.path().join(name));
+    // A service often has a directory of its name.
+    fs::create_dir_all(release.join("web")).expect("a directory");
+    fs::write(release.join("compose.yaml"), "services: {web: {image: a}, db: {image: b}}")
+        .expect("a file");
+    std::os::unix::fs::symlink(&release, &link).expect("a link");
+    let mut command = cluster.command(&["job", "plan", "--json", "web"]);
+    command.current_dir(&link).env("PWD", &link);
+    let plan = Started::new(command, cluster.workspace.path()).done().json();
+    let read = [&plan["name"], &plan["written_name"], &plan["selected"]];
+    assert_eq!(read, [&json!("shop"), &json!("r42"), &json!(["web"])]);
 }
 
 fn only_the_container_has_the_secret(cluster: &Cluster, docker: &Docker) {

@@ -202,6 +202,17 @@ mod tests {
     }
 
     #[test]
+    fn cpu_shares_can_only_lower_the_weight() {
+        for (cpu_shares, weight_cpus) in [(0, 2.0), (256, 0.5), (4096, 2.0)] {
+            let options = headroom_proto::v1::DockerOptions { cpu_shares, ..Default::default() };
+            let options = Some(super::super::Options(Box::new(options)));
+            let docker = Some(DockerSpec { options, ..docker("i") });
+            let spec = ContainerSpec { request_cpus: 2.0, docker, ..spec() };
+            assert_eq!(spec.weight_cpus(), weight_cpus);
+        }
+    }
+
+    #[test]
     fn a_task_can_forbid_swap() {
         let spec = ContainerSpec { memory_bytes: 64 << 20, ..spec() };
         let parameters = vec![("memory-swap".to_owned(), "64m".to_owned())];

@@ -88,8 +88,7 @@ pub(crate) fn supervise(
             started_unix_ms: unix_ms(),
         };
         let end = life.run().await;
-        let is_silent = end.is_silent;
-        let told = life.tell(end);
+        let (is_silent, told) = (end.is_silent, life.tell(end));
         if !is_silent {
             life.remove().await;
         }
