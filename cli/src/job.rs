@@ -2,7 +2,7 @@
 
 mod advice;
 mod build;
-pub(crate) mod change;
+mod change;
 mod changes;
 mod container;
 mod data;
@@ -27,7 +27,7 @@ pub(crate) mod source;
 mod spreading;
 pub(crate) mod start;
 mod status;
-mod stop;
+pub(crate) mod stop;
 mod tasks;
 
 use clap::{Args, Subcommand};

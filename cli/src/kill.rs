@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use crate::client::{Client, Subject, Translate as _};
 use crate::failure::Failure;
-use crate::job::{change, listing};
+use crate::job::{listing, stop};
 use crate::output::{self, Output};
 use crate::run::plan;
 use crate::{naming, span, state};
@@ -83,7 +83,7 @@ async fn kill_one(task: &str, args: &KillArgs, client: &Client) -> Result<(), Fa
             again.map(drop).map_err(|e| client.failure("cannot kill it", &e, Subject::Task(task)))
         }
         None => match listing::one(client, task).await {
-            Ok(job) if framework.is_empty() => change::end(client, &job).await,
+            Ok(job) if framework.is_empty() => stop::remove(client, &job).await,
             _ => Err(naming::unknown(client, "task", task).await),
         },
     }

@@ -116,8 +116,11 @@ fn inherit(one: &mut JobTask, former: Option<&JobTask>, serves: bool) {
     if let (Some(new), Some(old), false) = (docker_mut(one), docker(former), is_changed) {
         new.image_id.clone_from(&old.image_id);
     }
+    // The description of an earlier release would start on new, empty volumes.
+    let loses_volumes =
+        one.has_own_volumes && docker(former).is_some_and(|old| old.instance.is_none());
     one.former = match &former.former {
-        _ if one.well_within_ms.is_none() => None,
+        _ if one.well_within_ms.is_none() || loses_volumes => None,
         // The last change has not proved itself, so the way back leads further.
         Some(proven) => {
             let outdated = proven.outdated || !former.outdated;

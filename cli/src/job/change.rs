@@ -1,12 +1,12 @@
-//! `headroom job restart`, and the removal of a job.
+//! `headroom job restart`.
 
 use clap::Args;
-use headroom_proto::v1::{JobTaskEnd, TeardownFrameworkRequest};
+use headroom_proto::v1::JobTaskEnd;
 use serde_json::json;
 
 use super::listing::State;
 use super::{listing, start};
-use crate::client::{Client, Subject, Translate as _};
+use crate::client::Client;
 use crate::failure::Failure;
 use crate::output::Output;
 
@@ -83,11 +83,4 @@ pub(super) async fn restart(
     };
     start::again(client, &job, again).await?;
     output.either(&record, || text)
-}
-
-pub(crate) async fn end(client: &Client, job: &listing::Known) -> Result<(), Failure> {
-    let request = TeardownFrameworkRequest { framework_id: job.framework_id.clone() };
-    let answer = client.operator().teardown_framework(request).await;
-    let subject = Subject::Framework(&job.framework_id);
-    answer.map(drop).map_err(|fault| client.failure("cannot stop it", &fault, subject))
 }

@@ -191,15 +191,17 @@ impl Situation<'_> {
         if names.is_empty() {
             return Ok(());
         }
-        let adopted = match node.compose_containers.iter().any(|one| one.has_anonymous_volumes) {
-            true if self.known.is_none() => {
-                "; `job run` has their anonymous volumes used afterwards too"
+        let has_anonymous = node.compose_containers.iter().any(|one| one.has_anonymous_volumes);
+        let next = match (has_anonymous && self.known.is_none(), self.inventory.has_adopted) {
+            (false, _) => "run",
+            (true, true) => "their anonymous volumes are noted and will be used, so run",
+            (true, false) => {
+                "`headroom job run` has to note their anonymous volumes; only then run"
             }
-            _ => "",
         };
         Err(format!(
-            "Docker Compose has containers of this project on {hostname}: {}; run `docker compose down` there, \
-             without --volumes, and try again{adopted}",
+            "Docker Compose has containers of this project on {hostname}: {}; {next} `docker compose down` there, \
+             without --volumes, and try again",
             some(&names, MAX_NAMED)
         ))
     }

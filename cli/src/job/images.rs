@@ -1,7 +1,5 @@
 //! Pulls a project's images to its nodes before anything is replaced, and notes their IDs in the job.
 
-use std::collections::BTreeMap;
-
 use clap::ValueEnum;
 use headroom_jobs::compose::{self, Project, Service};
 use headroom_proto::v1::{
@@ -22,6 +20,13 @@ pub(super) enum Pull {
     Always,
     Missing,
     Never,
+}
+
+/// The instances of a service on one node, by their index in the job.
+struct Target<'a> {
+    hostname: &'a str,
+    service: &'a str,
+    tasks: Vec<usize>,
 }
 
 /// An image that this machine builds is pulled from nowhere.
@@ -55,7 +60,9 @@ fn node_of<'a>(
     let home = job.homes.get(&one.data).unwrap_or(&job.hostname).as_str();
     let name = [home].into_iter().chain(current).find(|name| !name.is_empty() && is_allowed(name));
     let mut able = nodes.iter().filter(|node| match name {
-        Some(name) => node.hostname == name && node.connected,
+        Some(name) => {
+            node.hostname == name && node.connected && (known.is_some() || has_docker(node))
+        }
         None => has_docker(node) && !node.lends_only && is_allowed(&node.hostname),
     });
     able.next().filter(|_| able.next().is_none())
@@ -67,8 +74,36 @@ pub(super) async fn prepare(
     (job, known): (&mut Job, Option<&Known>),
     nodes: &[AgentState],
 ) -> Result<(), Failure> {
-    // By node and service: the request, and the tasks that it is for.
-    let mut wanted = BTreeMap::new();
+    let (targets, requests): (Vec<_>, Vec<_>) =
+        plan((project, flag), (job, known), nodes).into_iter().unzip();
+    for (answer, Target { hostname, service, tasks }) in
+        node_docker::ask_all(client, requests).await?.into_iter().zip(targets)
+    {
+        match answer {
+            Answer::Docker(Reply::ImageId(id)) => {
+                for at in tasks {
+                    tasks::docker(&mut job.tasks[at])
+                        .into_iter()
+                        .for_each(|docker| docker.image_id.clone_from(&id));
+                }
+            }
+            Answer::Docker(Reply::Error(why)) => {
+                let message = format!("service {service} on {hostname}: {why}");
+                return Err(Failure::Call { action: "nothing was changed", message });
+            }
+            Answer::Docker(Reply::Project(_)) | Answer::Silent | Answer::Unsupported => {}
+        }
+    }
+    Ok(())
+}
+
+/// Sets each task's pull policy. Returns one request for each service on each node.
+fn plan<'a>(
+    (project, flag): (&'a Project, Option<Pull>),
+    (job, known): (&mut Job, Option<&Known>),
+    nodes: &'a [AgentState],
+) -> Vec<(Target<'a>, Request)> {
+    let mut planned: Vec<(Target<'_>, Request)> = Vec::new();
     for at in 0..job.tasks.len() {
         let node = node_of(job, &job.tasks[at], known, nodes);
         let service = project.services.iter().find(|service| service.name == job.tasks[at].service);
@@ -79,31 +114,16 @@ pub(super) async fn prepare(
         (docker.force_pull, docker.never_pull) =
             (policy == PullPolicy::Always, policy == PullPolicy::Never);
         let Some(node) = node else { continue };
-        let entry = wanted.entry((&node.hostname, &service.name));
-        entry
-            .or_insert_with(|| (request(node, service, &docker.image, policy), Vec::new()))
-            .1
-            .push(at);
-    }
-    let (requests, users): (Vec<_>, Vec<_>) =
-        wanted.into_iter().map(|(key, (request, at))| (request, (key, at))).unzip();
-    for (answer, ((hostname, service), users)) in
-        node_docker::ask_all(client, requests).await?.into_iter().zip(users)
-    {
-        match answer {
-            Answer::Docker(Reply::ImageId(id)) => users.into_iter().for_each(|at| {
-                tasks::docker(&mut job.tasks[at])
-                    .into_iter()
-                    .for_each(|docker| docker.image_id.clone_from(&id));
-            }),
-            Answer::Docker(Reply::Error(why)) => {
-                let message = format!("service {service} on {hostname}: {why}");
-                return Err(Failure::Call { action: "nothing was changed", message });
-            }
-            Answer::Docker(Reply::Project(_)) | Answer::Silent | Answer::Unsupported => {}
+        let target = Target { hostname: &node.hostname, service: &service.name, tasks: vec![at] };
+        match planned
+            .iter_mut()
+            .find(|(it, _)| (it.hostname, it.service) == (target.hostname, target.service))
+        {
+            Some((known, _)) => known.tasks.push(at),
+            None => planned.push((target, request(node, service, &docker.image, policy))),
         }
     }
-    Ok(())
+    planned
 }
 
 fn request(node: &AgentState, service: &Service, image: &str, policy: PullPolicy) -> Request {

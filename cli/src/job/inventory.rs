@@ -8,8 +8,9 @@ use headroom_proto::v1::{
     docker_request::Kind,
 };
 
+use super::listing::{self, Known};
 use super::node_docker::{self, Answer, Request};
-use super::{listing, past, spreading};
+use super::{past, spreading};
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::run::constraint::has_docker;
@@ -22,17 +23,8 @@ pub(super) struct Inventory {
     pub(super) had_own_volumes: bool,
     /// Some nodes are too old to be asked: only the history speaks for them.
     pub(super) is_guessed: bool,
-}
-
-/// What the job is on this cluster so far.
-#[derive(Clone, Copy, Debug)]
-pub(super) enum Presence<'a> {
-    /// It does not exist. `adopts`: it will, and takes over the anonymous volumes of Docker Compose.
-    New {
-        adopts: bool,
-    },
-    OnNode(&'a str),
-    Elsewhere,
+    /// The nodes were told to keep the anonymous volumes of the project's present containers for its instances.
+    pub(super) has_adopted: bool,
 }
 
 /// Docker's names of the named volumes that services mount.
@@ -47,14 +39,31 @@ pub(super) fn former_name(project: &Project, volume: &str) -> Option<String> {
     Some(format!("{}_{key}", project.written_name.as_ref()?))
 }
 
+fn request(project: &Project, known: Option<&Known>, adopts: bool) -> FindProject {
+    let names = declared(project).into_iter();
+    let volumes =
+        names.flat_map(|name| [Some(name.to_owned()), former_name(project, name)]).flatten();
+    FindProject {
+        project: project.name.clone(),
+        volumes: volumes.collect(),
+        adopt: adopts && known.is_none(),
+        adopt_of_framework_id: known
+            .filter(|_| adopts)
+            .map(|known| known.framework_id.clone())
+            .unwrap_or_default(),
+    }
+}
+
 impl Inventory {
+    /// `adopts`: the job is going to run, and is not only planned.
     pub(super) async fn take(
         client: &Client,
         project: &Project,
         nodes: &[AgentState],
-        presence: Presence<'_>,
+        known: Option<&Known>,
+        adopts: bool,
     ) -> Result<Self, Failure> {
-        let mut inventory = Self::default();
+        let mut inventory = Self { has_adopted: adopts, ..Self::default() };
         if project.services.iter().all(|service| service.process.is_some()) {
             return Ok(inventory);
         }
@@ -62,17 +71,17 @@ impl Inventory {
         let may_have_docker =
             |node: &&AgentState| has_docker(node) || !node.connected && node.attributes.is_empty();
         let nodes: Vec<_> = nodes.iter().filter(may_have_docker).collect();
-        if let Presence::OnNode(current) = presence {
+        let find = &request(project, known, adopts);
+        if let Some(current) = known.and_then(Known::node) {
             let own: Vec<_> =
                 nodes.iter().copied().filter(|node| node.hostname == current).collect();
-            inventory.ask(client, project, &own, false).await?;
+            inventory.ask(client, find, &own).await?;
             if declared(project).iter().all(|volume| inventory.holders(volume).next().is_some()) {
                 return Ok(inventory);
             }
         }
-        let adopts = matches!(presence, Presence::New { adopts: true });
-        let too_old = inventory.ask(client, project, &nodes, adopts).await?;
-        if matches!(presence, Presence::New { .. }) {
+        let too_old = inventory.ask(client, find, &nodes).await?;
+        if known.is_none() {
             let ended = past::of(client, &listing::framework_name(&project.name)).await;
             inventory.add_last_run(project, &ended.unwrap_or_default(), &too_old);
         }
@@ -83,14 +92,9 @@ impl Inventory {
     async fn ask<'a>(
         &mut self,
         client: &Client,
-        project: &Project,
+        find: &FindProject,
         nodes: &[&'a AgentState],
-        adopt: bool,
     ) -> Result<Vec<&'a str>, Failure> {
-        let names = declared(project).into_iter();
-        let volumes =
-            names.flat_map(|name| [Some(name.to_owned()), former_name(project, name)]).flatten();
-        let find = FindProject { project: project.name.clone(), volumes: volumes.collect(), adopt };
         let requests = nodes.iter().map(|node| Request::to(node, Kind::FindProject(find.clone())));
         let mut too_old = Vec::new();
         for (node, answer) in

@@ -6,7 +6,7 @@ use headroom_jobs::compose::Project;
 use headroom_proto::v1::{AgentState, Cluster, Job, JobTask, Resources};
 
 use super::data::Situation;
-use super::inventory::{Inventory, Presence};
+use super::inventory::Inventory;
 use super::listing::{self, Known};
 use super::spreading::{self, Spread};
 use super::{instance, process, tasks};
@@ -31,7 +31,7 @@ pub(super) struct Options<'a> {
     pub(super) spread: bool,
     /// `--node`
     pub(super) node: Option<&'a str>,
-    /// The job is going to run, so the nodes note the anonymous volumes of Docker Compose for it.
+    /// The job is going to run, so the nodes note the anonymous volumes of present containers for it.
     pub(super) adopts: bool,
 }
 
@@ -49,13 +49,8 @@ pub(super) async fn of(
     let is_spread =
         options.spread || project.spread || known.as_ref().is_some_and(|it| it.is_spread);
     let (mut job, mut nodes) = describe(project, &spread, is_spread, known.is_none())?;
-    let presence = match &known {
-        None => Presence::New { adopts: options.adopts },
-        Some(known) => {
-            known.node().filter(|_| !is_spread).map_or(Presence::Elsewhere, Presence::OnNode)
-        }
-    };
-    let inventory = &Inventory::take(client, project, &spread.nodes, presence).await?;
+    let inventory =
+        &Inventory::take(client, project, &spread.nodes, known.as_ref(), options.adopts).await?;
     let only = only_silent_node(&spread, inventory);
     let chosen =
         options.node.or(only.filter(|_| known.is_none()).map(|only| only.hostname.as_str()));

@@ -4,13 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use clap::Args;
-use headroom_proto::v1::{Cluster, Job, OperatorKillRequest, TaskInstance, TaskState};
+use headroom_proto::v1::{
+    Cluster, Job, OperatorKillRequest, TaskInstance, TaskState, TeardownFrameworkRequest,
+};
 use serde_json::json;
 use tokio::time::sleep;
 use tonic::Code;
 
 use super::listing::{self, Known, Task};
-use super::{change, tasks};
+use super::tasks;
 use crate::client::{Client, Subject, Translate as _};
 use crate::failure::Failure;
 use crate::output::{self, Output};
@@ -34,7 +36,7 @@ pub(super) async fn stop(args: &StopArgs, client: &Client, output: Output) -> Re
     for name in names.chain(args.jobs.is_empty().then_some(None)) {
         let job = listing::named_or_here(client, name).await?;
         if args.detach {
-            change::end(client, &job).await?;
+            remove(client, &job).await?;
         } else {
             stop_in_order(client, &job).await?;
         }
@@ -45,6 +47,14 @@ pub(super) async fn stop(args: &StopArgs, client: &Client, output: Output) -> Re
         })?;
     }
     Ok(())
+}
+
+/// Kills all tasks of the job at once, and removes it.
+pub(crate) async fn remove(client: &Client, job: &Known) -> Result<(), Failure> {
+    let request = TeardownFrameworkRequest { framework_id: job.framework_id.clone() };
+    let answer = client.operator().teardown_framework(request).await;
+    let subject = Subject::Framework(&job.framework_id);
+    answer.map(drop).map_err(|fault| client.failure("cannot stop it", &fault, subject))
 }
 
 async fn stop_in_order(client: &Client, job: &Known) -> Result<(), Failure> {
@@ -61,7 +71,7 @@ async fn stop_in_order(client: &Client, job: &Known) -> Result<(), Failure> {
         })
         .await?;
     }
-    match change::end(client, job).await {
+    match remove(client, job).await {
         // Its last task has just exited.
         Ok(()) | Err(Failure::NotFound { .. }) => {}
         Err(failure) => return Err(failure),

@@ -766,6 +766,9 @@ pub struct FindProject {
     /// Anonymous volumes of Docker Compose's containers become those of the instances. Nothing is moved or deleted.
     #[prost(bool, tag = "3")]
     pub adopt: bool,
+    /// The same for the containers that an earlier release started for this job, and would delete with their volumes.
+    #[prost(string, tag = "4")]
+    pub adopt_of_framework_id: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PrepareImage {

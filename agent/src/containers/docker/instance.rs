@@ -11,6 +11,7 @@
 //! | the allocator starts an instance whose last container still runs | the new one waits for its exit |
 
 pub(super) mod addresses;
+mod adoption;
 pub(super) mod conflicts;
 pub(super) mod health;
 pub(super) mod listing;

@@ -15,9 +15,8 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use super::error::refused;
-use super::instance::listing::Listed;
 use super::instance::volumes::data_volume;
-use super::instance::{Instance, NUMBER_LABEL, PROJECT_LABEL, SERVICE_LABEL};
+use super::instance::{NUMBER_LABEL, PROJECT_LABEL, SERVICE_LABEL};
 use super::options::Options;
 use super::{Daemon, DockerError, DockerSpec, Settings, credentials};
 
@@ -109,9 +108,7 @@ impl Requests {
 async fn find(daemon: &Daemon, wanted: &FindProject) -> Result<ProjectOnNode, DockerError> {
     let (project, containers) = (&wanted.project, daemon.containers().await?);
     let composed = || containers.iter().filter(|one| one.compose_service(project).is_some());
-    for container in composed().filter(|_| wanted.adopt) {
-        adopt(daemon, project, container).await?;
-    }
+    daemon.adopt_volumes(wanted, &containers).await?;
     let volumes = daemon.volumes(None).await?;
     let volumes = volumes.iter().filter_map(|volume| {
         let label = |key| volume.labels.get(key).cloned().unwrap_or_default();
@@ -133,18 +130,4 @@ async fn find(daemon: &Daemon, wanted: &FindProject) -> Result<ProjectOnNode, Do
         volumes: volumes.collect(),
         compose_containers: compose_containers.collect(),
     })
-}
-
-async fn adopt(daemon: &Daemon, project: &str, container: &Listed) -> Result<(), DockerError> {
-    let Some((service, number)) =
-        container.compose_service(project).zip(container.compose_number())
-    else {
-        return Ok(());
-    };
-    let (project, service) = (project.to_owned(), service.to_owned());
-    let instance = Instance { project, service, number, ..Instance::default() };
-    for volume in container.volumes.iter().filter(|volume| volume.is_anonymous()) {
-        daemon.adopt(&instance, volume).await?;
-    }
-    Ok(())
 }

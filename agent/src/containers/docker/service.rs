@@ -110,6 +110,9 @@ impl<'a> Service<'a> {
         }
         // One that has exited already must not take over.
         let looker = looker?;
+        if self.status.has_own_volumes {
+            looker.daemon.release_volumes(self.instance).await;
+        }
         if !self.status.reports_health {
             self.routing.take_over();
             return None;

@@ -18,6 +18,7 @@ const COMPOSE_ONE_OFF: &str = "com.docker.compose.oneoff";
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Listed {
     pub(crate) name: String,
+    pub(crate) image_id: String,
     pub(crate) labels: HashMap<String, String>,
     /// Also if it is paused, or between two restarts.
     pub(crate) is_running: bool,
@@ -83,6 +84,7 @@ impl From<ContainerSummary> for Listed {
             .filter_map(|(network, endpoint)| Some((network, endpoint.ip_address?.parse().ok()?)));
         Self {
             name: name.trim_start_matches('/').to_owned(),
+            image_id: summary.image_id.unwrap_or_default(),
             labels: summary.labels.unwrap_or_default(),
             is_running: matches!(
                 summary.state,

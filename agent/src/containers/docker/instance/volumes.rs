@@ -82,7 +82,7 @@ impl Daemon {
         Ok(Mount { typ: Some(MountType::VOLUME), source, target: Some(path), ..Mount::default() })
     }
 
-    /// Makes a volume of a container of Docker Compose the instance's, unless that has data of its own there.
+    /// Makes another container's volume the instance's, unless that has data of its own there.
     pub(crate) async fn adopt(
         &self,
         instance: &Instance,
@@ -93,7 +93,7 @@ impl Daemon {
             if known.labels.get(ADOPTS_LABEL).is_none_or(|adopted| *adopted == mounted.name) {
                 return Ok(());
             }
-            // Compose has made a new one since. This deletes only the empty volume with the label.
+            // That container has got a new one since. This deletes only the empty volume with the label.
             let request = self.quick.remove_volume(&known.name, None::<RemoveVolumeOptions>);
             self.quickly(&format!("replace the volume {}", known.name), request).await?;
         }
