@@ -105,13 +105,11 @@ impl Meter {
         let memory_of_tasks = of_tasks(|of| of.memory_milli_mib);
         // In other steps the tasks' memory is older than the node's.
         if cadence == Cadence::All {
-            let used = sample
-                .memory_bytes
-                .map(|used| milli_mib(used.saturating_add(self.active_file_bytes())));
+            let with_cache = |used: u64| milli_mib(used.saturating_add(self.active_file_bytes()));
+            let used = sample.memory_bytes.map(with_cache);
             self.system.memory_milli_mib = used.map(|all| all.saturating_sub(memory_of_tasks));
         }
-        let usages = tasks.iter().map(|(_, usage)| *usage);
-        self.forecast.observe(&mut self.meters, usages, self.system);
+        self.forecast.observe(&mut self.meters, tasks.iter().map(|(_, usage)| *usage), self.system);
         if cadence == Cadence::All && self.reclaim == Switch::On {
             self.protect_memory();
         }
