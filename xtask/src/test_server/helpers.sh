@@ -1,7 +1,7 @@
 # What the steps in test.sh are written with.
 CGROUPS=/sys/fs/cgroup
 # The emulated machine is about twenty times slower than its host.
-TIMEOUT_S=240
+TIMEOUT_S=360
 
 step() { echo "[$(cut -d . -f 1 /proc/uptime) s] $*"; }
 
@@ -11,7 +11,6 @@ fail() {
     systemd-cgls --no-pager --xattr=no | grep -v -e '─[0-9]* \[' | cut -c 1-160 || true
     journalctl --no-pager -n 60 -o cat -u headroom-agent -u headroom-allocator -u docker | cut -c 1-400
     echo 'result: failed'
-    kill $$
     exit 1
 }
 
@@ -29,7 +28,7 @@ eventually() {
     done
 }
 
-is_connected() { h status --json | grep -q '"connected":true'; }
+is_connected() { h status --json | grep -q '"hostname":"server","connected":true'; }
 is_measured() { h ps --json | grep -Eq "\"task_id\":\"$1\"[^}]*}[^}]*\"memory_mib\":(0\.0*)?[1-9]"; }
 has() { [[ $(< "$1") == "$2" ]]; }
 

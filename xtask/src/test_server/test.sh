@@ -1,7 +1,8 @@
 # Runs as root in the guest, once at each boot. Its last line is the result.
 set -Eeu
 source ./helpers.sh
-trap 'fail "line $LINENO: $BASH_COMMAND"' ERR
+# A subshell passes its status on.
+trap '((BASH_SUBSHELL)) || fail "line $LINENO: $BASH_COMMAND"' ERR
 SMALL=(-c 0.1 -m 32MiB)
 LIMITS='33554432 50000 100000 10 32768'
 PROJECT=/home/alice/notes
