@@ -2,6 +2,7 @@
 //!
 //! The driver is looked up at each start, because Docker may have been restarted with another one.
 
+use std::os::unix::fs::MetadataExt as _;
 use std::time::Duration;
 
 use bollard::models::{ContainerCreateBody, SystemInfo};
@@ -13,7 +14,7 @@ use crate::cgroup::SliceUnit;
 /// Longer than one call to systemd may take, and a reload of systemd on a slow node.
 const SLICE_TIMEOUT: Duration = Duration::from_secs(30);
 const SLICE_PAUSE: Duration = Duration::from_millis(10);
-/// Among the security options of a Docker or Podman that does not run as root.
+/// Among the security options of a Docker that does not run as root.
 const ROOTLESS: &str = "name=rootless";
 
 /// How Docker creates cgroups.
@@ -62,8 +63,20 @@ impl Daemon {
         if let Some(known) = self.cgroup_driver.get() {
             return Ok(*known);
         }
+        if self.is_rootless_podman().await? {
+            return Err(DockerError::Rootless);
+        }
         let driver = CgroupDriver::of(&self.quickly("describe itself", self.quick.info()).await?)?;
         Ok(*self.cgroup_driver.get_or_init(|| driver))
+    }
+
+    /// Podman 4 does not say so in its security options. The socket's owner alone could be a proxy to a usable daemon.
+    async fn is_rootless_podman(&self) -> Result<bool, DockerError> {
+        if !self.socket.metadata().is_ok_and(|socket| socket.uid() != 0) {
+            return Ok(false);
+        }
+        let version = self.quickly("tell its version", self.quick.version()).await?;
+        Ok(version.components.iter().flatten().any(|part| part.name.starts_with("Podman")))
     }
 
     /// `body` has the path of the task's cgroup as its parent. The driver `systemd` needs the name of that slice.
