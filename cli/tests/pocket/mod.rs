@@ -362,6 +362,20 @@ impl Operator for Pocket {
         Err(Status::unimplemented(""))
     }
 
+    async fn list_task_starts(
+        &self,
+        _: Request<ListTaskStartsRequest>,
+    ) -> Result<Response<ListTaskStartsResponse>, Status> {
+        Err(Status::unimplemented(""))
+    }
+
+    async fn get_default_user(
+        &self,
+        _: Request<GetDefaultUserRequest>,
+    ) -> Result<Response<GetDefaultUserResponse>, Status> {
+        Err(Status::unimplemented(""))
+    }
+
     async fn compare_job(
         &self,
         _: Request<CompareJobRequest>,
