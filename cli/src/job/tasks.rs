@@ -53,7 +53,6 @@ fn instances(
     if service.scale != Scale::EachNode {
         container::check_replicas(service, count)?;
     }
-    follow_dependencies(&mut one, service, earlier);
     let taken = container::contested_port(service, count);
     if let Some(spread) = spread {
         (one.hostnames, one.data) = (spread.hostnames(service)?, spreading::data(project, service));
@@ -98,21 +97,6 @@ pub(super) fn id_of(one: &JobTask) -> &str {
 pub(super) fn docker(one: &mut JobTask) -> Option<&mut DockerContainer> {
     let Kind::Docker(docker) = one.task.as_mut()?.container.as_mut()?.kind.as_mut()?;
     Some(docker)
-}
-
-/// Makes the description change with those of the dependencies that have `restart: true`.
-fn follow_dependencies(one: &mut JobTask, service: &Service, earlier: &[JobTask]) {
-    // FNV-1a: the value is stored, so it must be the same in every release.
-    const FNV_PRIME: u64 = 0x100_0000_01b3;
-    let followed = service.depends_on.iter().filter(|needed| needed.restart);
-    let tasks = followed
-        .filter_map(|it| earlier.iter().find(|one| one.service == it.service)?.task.as_ref());
-    let bytes = tasks.flat_map(prost::Message::encode_to_vec);
-    let digest =
-        bytes.fold(0_u64, |digest, byte| (digest ^ u64::from(byte)).wrapping_mul(FNV_PRIME));
-    if let Some(options) = docker(one).and_then(|docker| docker.options.as_mut()) {
-        options.dependency_digest = digest;
-    }
 }
 
 /// What all instances have in common.
@@ -257,19 +241,6 @@ mod tests {
         assert_eq!((docker.network_name.as_str(), docker.makes_network), ("shop_default", true));
         let options = docker.options.as_ref().expect("options");
         assert_eq!(options.entrypoint.as_ref().expect("an entrypoint").words, ["a", "b"]);
-    }
-
-    #[test]
-    fn a_dependent_with_restart_changes_with_its_dependency() {
-        for restart in [true, false] {
-            let web = |image: &str| {
-                let text = format!(
-                    "services:\n  db: {{image: {image}}}\n  web: {{image: w, depends_on: {{db: {{restart: {restart}}}}}}}"
-                );
-                job(&project(&text), None).expect("a job").tasks.pop()
-            };
-            assert_eq!(web("old") != web("new"), restart);
-        }
     }
 
     #[test]

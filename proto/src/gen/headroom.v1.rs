@@ -256,9 +256,6 @@ pub struct DockerOptions {
     /// Copied into the container before it starts. No API returns them.
     #[prost(message, repeated, tag = "49")]
     pub files: ::prost::alloc::vec::Vec<DockerFile>,
-    /// Has no effect, but that the task's description changes with it.
-    #[prost(uint64, tag = "50")]
-    pub dependency_digest: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Words {

@@ -30,6 +30,13 @@ services:
   app: {<<: *base, command: sleep 1000, depends_on: {db: {condition: service_healthy}}}
 "#;
 
+const FOLLOWER: &str = "
+services:
+  db: {<<: *base, image: db, command: sleep 1000}
+  follower: {<<: *base, command: sleep 1000, depends_on: {db: {condition: service_started, restart: true}}}
+  other: {<<: *base, command: sleep 1000, depends_on: [db]}
+";
+
 #[test]
 fn dependencies_hold_at_the_start_and_at_the_stop() {
     let Some(shop) = Shop::start(Settings::quick()) else { return };
@@ -63,9 +70,8 @@ fn a_private_image_is_pulled_with_the_caller_s_login_and_restarts_without_its_re
     let private = format!(
         "{{<<: *base, image: '{image}', pull_policy: always, restart: always, command: sleep 1000}}"
     );
-    shop.write(&format!(
-        "services:\n  app: {private}\n  other: {{<<: *base, command: sleep 1000}}\n"
-    ));
+    let other = "{<<: *base, command: sleep 1000}";
+    shop.write(&format!("services:\n  app: {private}\n  other: {other}\n"));
     shop.refuses("docker_config");
     fs::create_dir(shop.cluster.workspace.path().join("login")).expect("a directory");
     let _ = shop.cluster.workspace.write("login/config.json", &registry.credentials());
@@ -84,5 +90,21 @@ fn a_private_image_is_pulled_with_the_caller_s_login_and_restarts_without_its_re
     wait_until("it runs again", || {
         !["", &first].contains(&container(&shop.docker, "shop-app-1").as_str())
     });
+    shop.ok(&["job", "stop"]);
+}
+
+#[test]
+fn a_dependent_with_restart_follows_a_new_image_of_its_dependency() {
+    let Some(shop) = Shop::start(Settings::quick()) else { return };
+    shop.docker.image_with("db", "ENV VERSION=one");
+    shop.write(FOLLOWER);
+    shop.ok(&["job", "run"]);
+    let containers =
+        || ["shop-follower-1", "shop-other-1"].map(|task| container(&shop.docker, task));
+    let before = containers();
+    shop.docker.image_with("db", "ENV VERSION=two");
+    shop.ok(&["job", "run"]);
+    let after = containers();
+    assert_eq!((before[0] == after[0], before[1] == after[1]), (false, true));
     shop.ok(&["job", "stop"]);
 }
