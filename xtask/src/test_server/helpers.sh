@@ -31,6 +31,7 @@ eventually() {
 is_connected() { h status --json | grep -q '"hostname":"server","connected":true'; }
 is_measured() { h ps --json | grep -Eq "\"task_id\":\"$1\"[^}]*}[^}]*\"memory_mib\":(0\.0*)?[1-9]"; }
 has() { [[ $(< "$1") == "$2" ]]; }
+ends_with() { [[ $(tail -n 4 "$1" | xargs) == "$2" ]]; }
 
 # Each long-running task of the test is `sleep N`, with a number of its own.
 pid_of() { pgrep -x -f "sleep $1"; }

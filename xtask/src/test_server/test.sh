@@ -79,6 +79,18 @@ run_tasks() {
     eventually has_task_slices 3
 }
 
+redeploy() {
+    step 'a redeploy fails no request'
+    local answers=$PROJECT/out/answers
+    cp redeploy.yaml "$PROJECT"
+    VERSION=one h job run "$PROJECT/redeploy.yaml"
+    eventually grep -q one "$answers"
+    VERSION=two h job run "$PROJECT/redeploy.yaml"
+    eventually ends_with "$answers" 'two two two two'
+    equal "$(uniq "$answers" | xargs)" 'one two'
+    h job stop redeploy
+}
+
 check_limits() {
     contains "$(cgroup_of 9004)" /headroom.slice/headroom-guaranteed.slice/
     equal "$(limits_in "$(slice_of 9004)")" "$LIMITS"
@@ -194,6 +206,7 @@ if [[ ! -e rebooted ]]; then
     prepare
     upgrade_from_earlier_release
     run_tasks
+    redeploy
     reload_and_upgrade
     lose_the_bus
     change_docker
