@@ -197,7 +197,16 @@ impl History {
     pub(crate) fn observe(&mut self, machine: &Machine, effect: &mut Effect, now_ms: u64) {
         self.counts.effect(effect);
         match effect {
-            Effect::Persist(record) => self.record(record, now_ms),
+            Effect::Persist(record) => {
+                if let (Record::FrameworkRemoved(id), Some(past)) = (&*record, &self.past)
+                    && let Some(known) = self.frameworks.get(id)
+                {
+                    past::stranded(machine.state(), *id, &known.info, now_ms)
+                        .into_iter()
+                        .for_each(|row| past.add(row));
+                }
+                self.record(record, now_ms);
+            }
             Effect::Agent(agent, order) => self.order(machine, *agent, order, now_ms),
             Effect::Framework(framework, event) => self.event(*framework, event, now_ms),
             Effect::Note(Fact::Ended(ended)) => {

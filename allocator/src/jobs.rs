@@ -80,6 +80,15 @@ pub(crate) fn show(info: &FrameworkInfo, framework: &mut v1::FrameworkState) {
     (framework.job_is_spread, framework.job_undone) = (!job.on_one_node, job.undone);
 }
 
+/// The tasks of a stored job that have data on a node: their IDs, that node, and whether the volumes are anonymous.
+pub(crate) fn homes(stored: &[u8]) -> Vec<(String, String, bool)> {
+    let job = description::decode(stored).map(|(_, job)| job).unwrap_or_default();
+    let with_home = |one: &v1::JobTask| {
+        Some((news::name(one).to_owned(), places::home(&job, one)?.to_owned(), one.has_own_volumes))
+    };
+    job.tasks.iter().filter_map(with_home).collect()
+}
+
 /// Acts for all frameworks that have a job and are away, until the allocator stops.
 pub(crate) async fn keep(driver: Driver, directory: Directory, rights: Arc<Settings>) {
     // They end with this function.

@@ -3,9 +3,11 @@
 use super::TaskHistory;
 use crate::{
     convert::task::{container_status, reason_out, state_out},
+    jobs,
     past::Past,
 };
-use headroom_core::{command::FrameworkInfo, tasks::EndedTask};
+use headroom_core::{command::FrameworkInfo, ids::FrameworkId, machine::State, tasks::EndedTask};
+use headroom_proto::v1::{Reason, TaskState};
 
 /// `removed`: its framework, if that was removed before the task exited.
 pub(super) fn describe(
@@ -37,4 +39,33 @@ pub(super) fn describe(
         peak_memory_mib: container.peak_memory_mib,
         has_own_volumes: container.has_own_volumes || history.container().has_own_volumes,
     }
+}
+
+/// The tasks of a removed job that waited for a lost node. Nothing else says any more that their data is there, and this
+/// allocator may never have seen them run.
+pub(super) fn stranded(
+    state: &State,
+    id: FrameworkId,
+    info: &FrameworkInfo,
+    now_ms: u64,
+) -> Vec<Past> {
+    let mut homes = jobs::homes(&info.job);
+    homes.retain(|(_, home, _)| {
+        state.agents.iter().all(|agent| agent.node.hostname != *home || !agent.connected)
+    });
+    let row = |(task, host, has_own_volumes)| Past {
+        ended_ms: now_ms,
+        task,
+        framework_id: id.to_string(),
+        framework: info.name.clone(),
+        role: info.roles.first().cloned().unwrap_or_default(),
+        user: info.user.clone(),
+        principal: info.principal.clone(),
+        host,
+        state: TaskState::Lost.as_str_name().to_owned(),
+        reason: Reason::AgentLost.as_str_name().to_owned(),
+        has_own_volumes,
+        ..Past::default()
+    };
+    homes.into_iter().map(row).collect()
 }

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use headroom_jobs::compose::Project;
 use headroom_proto::v1::{
-    AgentState, EndedTask, FindProject, NodeVolume, ProjectOnNode, docker_reply::Result as Reply,
-    docker_request::Kind,
+    AgentState, EndedTask, FindProject, NodeVolume, ProjectOnNode, TaskState,
+    docker_reply::Result as Reply, docker_request::Kind,
 };
 
 use super::listing::{self, Known};
@@ -122,7 +122,10 @@ impl Inventory {
     fn add_last_run(&mut self, project: &Project, ended: &[EndedTask], too_old: &[&str]) {
         let ran: Vec<_> = ended
             .iter()
-            .filter(|one| one.started_ms.is_some() && !one.hostname.is_empty())
+            .filter(|one| {
+                (one.started_ms.is_some() || one.state() == TaskState::Lost)
+                    && !one.hostname.is_empty()
+            })
             .cloned()
             .collect();
         for last in past::last_ends(&ran) {

@@ -67,9 +67,8 @@ fn has_started(docker: &Docker, task: &str, times: usize) {
 
 #[test]
 fn data_outlives_a_crash_a_change_a_stop_and_the_loss_of_its_node() {
-    let Some(shop) =
-        Shop::start(Settings::quick().allocator("agent_timeout = \"3s\"\nagent_loss_limit = 1\n"))
-    else {
+    let settings = Settings::quick().allocator("agent_timeout = \"3s\"\nagent_loss_limit = 1\n");
+    let Some(mut shop) = Shop::start(settings.clone()) else {
         return;
     };
     let docker = Docker::start_bridged(&[]).expect("a second Docker");
@@ -107,8 +106,15 @@ fn data_outlives_a_crash_a_change_a_stop_and_the_loss_of_its_node() {
     has_started(&far.docker, "shop-db-1", 3);
     has_started(&far.docker, "shop-cache-1", 5);
 
+    // The allocator that stops the job has never seen it run.
     far.lose_power(&shop);
+    shop.cluster.kill_allocator();
+    fs::remove_dir_all(shop.cluster.workspace.state().join("allocator/ended"))
+        .expect("its history");
+    shop.cluster.start_allocator(&settings);
+    shop.cluster.wait_until_connected();
     shop.ok(&["job", "stop"]);
+    wait_until("the history has it", || shop.ok(&["job", "history", "shop"]).contains("shop-db-1"));
     shop.refuses("cannot tell whether far has data");
     assert_eq!(shop.docker.run(&["volume", "ls", "--quiet"]), "", "nothing has started here");
 }
