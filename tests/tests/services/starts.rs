@@ -2,7 +2,7 @@
 
 use super::{Shop, container};
 use headroom_tests::{IMAGE, Registry, Settings, wait_until};
-use std::fs;
+use std::{fs, process::Command};
 
 /// The image of `db` has the check. `extra` fails, and is not required.
 const ORDER: &str = r#"
@@ -94,9 +94,10 @@ fn a_private_image_is_pulled_with_the_caller_s_login_and_restarts_without_its_re
 }
 
 #[test]
-fn a_dependent_with_restart_follows_a_new_image_of_its_dependency() {
+fn a_project_starts_despite_a_duplicate_network_and_a_dependent_follows_a_new_image() {
     let Some(shop) = Shop::start(Settings::quick()) else { return };
     shop.docker.image_with("db", "ENV VERSION=one");
+    leave_two_networks(&shop);
     shop.write(FOLLOWER);
     shop.ok(&["job", "run"]);
     let containers =
@@ -107,4 +108,18 @@ fn a_dependent_with_restart_follows_a_new_image_of_its_dependency() {
     let after = containers();
     assert_eq!((before[0] == after[0], before[1] == after[1]), (false, true));
     shop.ok(&["job", "stop"]);
+}
+
+/// As two starts do whose requests overlap. Docker 25 and later refuses the second one.
+fn leave_two_networks(shop: &Shop) {
+    let owner =
+        shop.cluster.workspace.state().join("agent").canonicalize().expect("the agent's state");
+    let network =
+        serde_json::json!({ "Name": "shop_default", "Labels": { "headroom.agent": owner } });
+    for _ in 0..2 {
+        let mut curl = Command::new("curl");
+        curl.args(["--silent", "--unix-socket"]).arg(shop.docker.socket());
+        curl.args(["--json", &network.to_string(), "http://localhost/networks/create"]);
+        assert!(curl.output().expect("curl").status.success());
+    }
 }

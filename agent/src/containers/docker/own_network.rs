@@ -11,7 +11,7 @@ use bollard::errors::Error;
 use bollard::models::{
     ContainerCreateBody, EndpointSettings, NetworkConnectRequest, NetworkInspect,
 };
-use bollard::query_parameters::InspectNetworkOptions;
+use bollard::query_parameters::{InspectNetworkOptions, ListNetworksOptions};
 use headroom_proto::v1::DockerNetworkOptions;
 use nix::fcntl::{Flock, FlockArg};
 
@@ -21,8 +21,9 @@ use super::error::refused;
 use super::{Daemon, DockerError, DockerLaunch, DockerSpec, network_options};
 use crate::containers::Layout;
 
-/// A supervisor asks for a lock so often, with this pause. Then it goes on without.
-const LOCK_TRIES: u32 = 1_000;
+/// A supervisor asks for a lock so often, with this pause. Then it goes on without. Right after a boot, Docker can take
+/// half a minute for a network.
+const LOCK_TRIES: u32 = 12_000;
 const LOCK_PAUSE: Duration = Duration::from_millis(10);
 
 /// Locks a directory that all supervisors of the node share. `dir` is that of one container.
@@ -106,7 +107,13 @@ impl Daemon {
     ) -> Result<(), DockerError> {
         let what = format!("make the network {name}");
         let difference = |found: &NetworkInspect| network_options::difference(asked?, found);
-        let mut found = self.find_network(name, &what).await?;
+        let mut found = match self.find_network(name, &what).await {
+            Err(DockerError::Refused { .. }) => {
+                self.remove_duplicates(name, owner, &what).await?;
+                self.find_network(name, &what).await?
+            }
+            found => found?,
+        };
         if found.as_ref().and_then(difference).is_some() {
             // Its last container may just have exited.
             self.leave_network(name, owner).await;
@@ -121,7 +128,7 @@ impl Daemon {
             return Err(refused(&what, &why));
         }
         let request = network_options::request(name, owner, &asked.cloned().unwrap_or_default());
-        self.quickly(&what, async {
+        self.slowly(&what, async {
             match self.create_network(request).await {
                 // Another container of the job was quicker.
                 Err(Error::DockerResponseServerError { status_code: 409, .. }) => Ok(()),
@@ -129,6 +136,28 @@ impl Daemon {
             }
         })
         .await
+    }
+
+    /// Docker finishes a request whose sender has gone, so a start that was killed can leave a second network of one
+    /// name. Removes those of this agent until one is left; Docker keeps any that is in use.
+    async fn remove_duplicates(
+        &self,
+        name: &str,
+        owner: &str,
+        what: &str,
+    ) -> Result<(), DockerError> {
+        let mut all =
+            self.quickly(what, self.quick.list_networks(None::<ListNetworksOptions>)).await?;
+        all.retain(|network| network.name.as_deref() == Some(name));
+        let mut left = all.len();
+        for network in all {
+            let is_own =
+                network.labels.is_some_and(|it| it.get(OWNER_LABEL).is_some_and(|it| it == owner));
+            if let Some(id) = network.id.filter(|_| is_own && left > 1) {
+                left -= usize::from(self.slowly(what, self.slow.remove_network(&id)).await.is_ok());
+            }
+        }
+        Ok(())
     }
 
     async fn find_network(

@@ -66,19 +66,19 @@ impl Daemon {
     /// Docker takes fixed addresses only in a subnet that was asked for, and tells a free subnet only by using it. So the
     /// network is created twice.
     pub(crate) async fn create_network(&self, request: NetworkCreateRequest) -> Result<(), Error> {
-        let id = self.quick.create_network(request.clone()).await?.id;
+        let id = self.slow.create_network(request.clone()).await?.id;
         let is_bridge = request.driver.as_ref().is_none_or(|driver| driver == "bridge");
         let network = self.quick.inspect_network(&id, None::<InspectNetworkOptions>).await?;
         let subnet = Subnet::of(&network).filter(|_| is_bridge && request.ipam.is_none());
         let Some(subnet) = subnet else { return Ok(()) };
-        self.quick.remove_network(&id).await?;
+        self.slow.remove_network(&id).await?;
         let mut with_pairs = request.clone();
         with_pairs.ipam = Some(subnet.with_lower_half_for_docker());
         with_pairs.labels.get_or_insert_default().insert(PAIRS_LABEL.to_owned(), String::new());
-        match self.quick.create_network(with_pairs).await {
+        match self.slow.create_network(with_pairs).await {
             Ok(_) => Ok(()),
             // Somebody has taken the subnet in between.
-            Err(_) => self.quick.create_network(request).await.map(drop),
+            Err(_) => self.slow.create_network(request).await.map(drop),
         }
     }
 
