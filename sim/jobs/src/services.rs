@@ -224,6 +224,14 @@ mod tests {
         assert_eq!(first_violation(None), None);
     }
 
+    /// The old launch of a start-first replacement returns to a new leader just before its successor.
+    #[test]
+    fn killing_a_launch_that_was_given_up_spares_its_successor() {
+        for seed in [152, 190] {
+            assert_eq!(Scenario::of_seed(seed, None).run(seed).err(), None, "seed {seed}");
+        }
+    }
+
     #[test]
     fn each_check_finds_its_planted_fault() {
         let found = |planted| first_violation(Some(planted)).map(|(_, violation)| violation);

@@ -14,6 +14,7 @@ use headroom_core::{
 use headroom_jobs::{course::News, restart::End};
 use headroom_proto::v1;
 use std::sync::Arc;
+use tracing::info;
 
 /// So many ends are remembered. Agents repeat only those of the last moments before a leader's end.
 const MAX_COUNTED: usize = 256;
@@ -97,8 +98,12 @@ impl Keeper {
     /// An update of a launch whose end an earlier keeper has counted.
     fn repeated(&mut self, status: TaskStatus, heard: &mut Heard) {
         if !status.state.is_terminal() {
-            // It was lost, and has returned to a later leader. Nobody knows its description any more.
-            self.kill_named(status.name, "it was given up");
+            // It was lost or handed over, and has returned to a later leader. Its name may be its successor's by now.
+            info!(job = self.info.name, task = status.name, "kills a launch that was given up");
+            status
+                .handle
+                .into_iter()
+                .for_each(|handle| self.call(Command::OperatorKill(handle, None)));
         } else if status.uuid.is_some() {
             // That keeper may have launched it again since. Only the core can tell.
             let named = vec![(status.name, ExpectedAgent::Any)];
