@@ -189,7 +189,13 @@ impl Leader {
                 *command,
                 Command::Acknowledge { .. } | Command::Resize(..) | Command::OperatorKill(..)
             );
+            let is_handover = matches!(*command, Command::HandOver(..));
             match self.decide(*command) {
+                // The task has begun to exit. The session ends, and the next one begins with what is stored.
+                Err(_) if is_handover => {
+                    let gone = self.decide(Command::FrameworkGone(session.keeper.caller()));
+                    return gone.map(drop).map_err(Violation::refused);
+                }
                 Err(refusal) if !is_told => return Err(Violation::refused(refusal)),
                 _ => {}
             }
