@@ -6,14 +6,10 @@
 use super::{CgroupError, Controller, Group, Tree};
 use crate::bpf::{self, instruction};
 use aya_obj::generated::{
-    BPF_ALU64, BPF_AND, BPF_EXIT, BPF_F_ALLOW_MULTI, BPF_JEQ, BPF_JGE, BPF_JMP, BPF_JNE, BPF_K,
-    BPF_LDX, BPF_MEM, BPF_MOV, BPF_W, bpf_attach_type, bpf_cmd, bpf_insn, bpf_prog_type,
+    BPF_ALU64, BPF_AND, BPF_EXIT, BPF_JEQ, BPF_JGE, BPF_JMP, BPF_JNE, BPF_K, BPF_LDX, BPF_MEM,
+    BPF_MOV, BPF_W, bpf_attach_type, bpf_insn, bpf_prog_type,
 };
-use std::{
-    fs::File,
-    io,
-    os::fd::{AsRawFd as _, OwnedFd},
-};
+use std::{fs::File, io, os::fd::OwnedFd};
 
 /// The major number of NVIDIA's device nodes (devices.txt of the kernel).
 const NVIDIA: i32 = 195;
@@ -33,7 +29,9 @@ impl Group {
     /// other devices.
     pub fn allow_gpus(&self, minors: &[u32]) -> Result<(), CgroupError> {
         let dir = &self.need(Controller::Unified)?.path;
-        let attached = load(minors).and_then(|program| attach(&program, &File::open(dir)?));
+        let hook = bpf_attach_type::BPF_CGROUP_DEVICE;
+        let attached = load(minors)
+            .and_then(|program| bpf::attach_to_cgroup(&program, hook, &File::open(dir)?));
         attached.map_err(|source| CgroupError::file(dir, "limit the GPUs of", source))
     }
 }
@@ -52,18 +50,6 @@ pub fn can_limit_gpus(tree: Option<&Tree>) -> io::Result<()> {
 
 fn load(minors: &[u32]) -> io::Result<OwnedFd> {
     bpf::load(bpf_prog_type::BPF_PROG_TYPE_CGROUP_DEVICE, None, &program(minors))
-}
-
-fn attach(program: &OwnedFd, cgroup: &File) -> io::Result<()> {
-    let mut attr = bpf::zeroed();
-    // SAFETY: all fields of the union are plain numbers.
-    let attach = unsafe { &mut attr.__bindgen_anon_5 };
-    attach.__bindgen_anon_1.target_fd = cgroup.as_raw_fd() as u32;
-    attach.attach_bpf_fd = program.as_raw_fd() as u32;
-    attach.attach_type = bpf_attach_type::BPF_CGROUP_DEVICE as u32;
-    // The programs of the ancestors still run, for example those of a container around the agent.
-    attach.attach_flags = BPF_F_ALLOW_MULTI;
-    bpf::call(bpf_cmd::BPF_PROG_ATTACH, &attr).map(drop)
 }
 
 /// Returns 1 to allow an access, and 0 to refuse it.

@@ -19,6 +19,8 @@ use crate::containers::{Command, ContainerSpec, Launch};
 pub(super) const OWNER_LABEL: &str = "headroom.agent";
 /// The agent's id of the container.
 pub(super) const CONTAINER_LABEL: &str = "headroom.container";
+pub(super) const FRAMEWORK_LABEL: &str = "headroom.framework";
+pub(super) const TASK_LABEL: &str = "headroom.task";
 const PAGE_BYTES: u64 = 4096;
 /// Docker refuses a smaller limit.
 pub(super) const LEAST_BYTES: u64 = 6 << 20;
@@ -137,8 +139,8 @@ fn labels(spec: &ContainerSpec, place: &DockerLaunch) -> HashMap<String, String>
     let own = [
         (OWNER_LABEL, &place.owner),
         (CONTAINER_LABEL, &spec.id),
-        ("headroom.framework", &spec.framework),
-        ("headroom.task", &spec.task),
+        (FRAMEWORK_LABEL, &spec.framework),
+        (TASK_LABEL, &spec.task),
     ];
     own.into_iter().map(|(key, value)| (key.to_owned(), value.clone())).collect()
 }

@@ -7,9 +7,9 @@ use bollard::models::{ContainerCreateBody, HostConfig, Mount, MountType};
 use bollard::query_parameters::{CreateContainerOptions, RemoveContainerOptions};
 use headroom_proto::v1::FindProject;
 
-use super::conflicts::{FRAMEWORK_LABEL, TASK_LABEL};
 use super::listing::{Listed, MountedVolume};
 use super::{Instance, PROJECT_LABEL};
+use crate::containers::docker::body::{FRAMEWORK_LABEL, TASK_LABEL};
 use crate::containers::docker::{Daemon, DockerError};
 
 /// Of a container that only holds the volume with this name.

@@ -7,11 +7,10 @@ use tokio::time::sleep;
 
 use super::listing::Listed;
 use super::{Instance, Overlap};
+use crate::containers::docker::body::{FRAMEWORK_LABEL, TASK_LABEL};
 use crate::containers::docker::error::refused;
 use crate::containers::docker::{Daemon, DockerError};
 
-pub(super) const FRAMEWORK_LABEL: &str = "headroom.framework";
-pub(super) const TASK_LABEL: &str = "headroom.task";
 /// Of containers whose successor may start while they run.
 pub(crate) const OVERLAP_LABEL: &str = "headroom.overlap";
 /// How much longer than its own grace period a container waits for the exit of another task.
