@@ -16,11 +16,12 @@ pub(crate) mod spec;
 pub(crate) mod task;
 
 use crate::driver::{CallError, Ended};
+use axum::http::StatusCode;
 use headroom_core::machine::Refusal;
 pub(crate) use headroom_core::time::millis;
 use std::fmt::Display;
 use thiserror::Error;
-use tonic::Status;
+use tonic::{Code, Status};
 
 pub(crate) use headroom_core::names::MAX_NAME_BYTES;
 /// Messages for people are cut after this many bytes.
@@ -68,6 +69,18 @@ impl From<CallError> for Status {
                 Refusal::LaterEpoch(_) => Self::unavailable(text),
             },
         }
+    }
+}
+
+/// How an API over HTTP answers with a gRPC status.
+pub(crate) const fn http_status(code: Code) -> StatusCode {
+    match code {
+        Code::InvalidArgument => StatusCode::BAD_REQUEST,
+        Code::PermissionDenied => StatusCode::FORBIDDEN,
+        Code::NotFound => StatusCode::NOT_FOUND,
+        Code::FailedPrecondition => StatusCode::CONFLICT,
+        Code::Internal | Code::Unknown => StatusCode::INTERNAL_SERVER_ERROR,
+        _ => StatusCode::SERVICE_UNAVAILABLE,
     }
 }
 

@@ -9,6 +9,7 @@
 mod answer;
 mod event_bus;
 mod feed;
+mod jobs;
 mod owner;
 mod seeds;
 mod streams;
@@ -22,6 +23,7 @@ pub(crate) use seeds::{Seed, Seeds};
 
 use crate::{
     history::{History, ReturnedTask},
+    job_table::JobTable,
     metrics::DriverMetrics,
     registry::Store,
     view::View,
@@ -35,7 +37,7 @@ use headroom_core::{
     frameworks::MAX_TASKS,
     gate::Gate,
     ids::{AgentId, FrameworkId, TaskHandle},
-    machine::{Machine, Refusal, Reply},
+    machine::{Machine, Refusal, Reply, State},
     time::Time,
 };
 use std::{collections::BTreeSet, io, sync::Arc, thread, time::Instant};
@@ -69,7 +71,13 @@ pub enum CallError {
     Stopped,
 }
 
-type Query = Box<dyn FnOnce(&Machine, &History, Time) -> Delivery + Send>;
+/// Maximum number of changes of jobs that wait for one watcher. After more, it reads its job again.
+const JOB_CHANGES: usize = 4_096;
+
+type Tables<'a> = (&'a Machine, &'a History, &'a JobTable);
+type Query = Box<dyn FnOnce(Tables<'_>, Time) -> Delivery + Send>;
+type WithJobs<T> = Box<dyn FnOnce(&State, &mut JobTable) -> Result<T, Refusal> + Send>;
+type JobChange = WithJobs<Vec<Command>>;
 /// The tasks that an agent names when it registers.
 pub(crate) type ReturnedTasks = Vec<(TaskHandle, ReturnedTask)>;
 
@@ -83,6 +91,7 @@ enum Input {
     Read(Query),
     /// Reads the state. The answer does not wait for records.
     Peek(Query),
+    ChangeJobs(JobChange, CallSender),
     View(ViewRequest),
     Copy(writer::CopySender),
     Stop,
@@ -103,8 +112,7 @@ struct Hello {
 }
 
 struct Subscribing {
-    framework: Option<FrameworkId>,
-    info: FrameworkInfo,
+    prepare: WithJobs<(Option<FrameworkId>, FrameworkInfo)>,
     suppressed: Vec<String>,
     session: u64,
     outlet: Outlet<FrameworkEvent>,
@@ -138,6 +146,7 @@ pub struct Driver {
     event_bus: event_bus::EventBus,
     access: watch::Receiver<Arc<Access>>,
     job_left: Arc<Notify>,
+    job_changes: broadcast::Sender<u64>,
 }
 
 /// A handle that tells when the core's thread has ended.
@@ -147,6 +156,16 @@ pub struct CoreThread {
 }
 
 impl CoreThread {
+    fn spawn(run: impl Future<Output = ()> + Send + 'static) -> io::Result<Self> {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
+        let (ender, ended) = oneshot::channel();
+        thread::Builder::new().name("headroom-core".to_owned()).spawn(move || {
+            runtime.block_on(run);
+            drop(ender);
+        })?;
+        Ok(Self { ended })
+    }
+
     /// Returns when the thread has ended and the registry is closed.
     pub async fn ended(&mut self) {
         // The sender is only ever dropped, so the result is always an error.
@@ -162,21 +181,23 @@ impl Driver {
     pub(crate) fn start(
         machine: Machine,
         seeds: Seeds,
-        history: History,
+        (history, jobs): (History, JobTable),
         store: Box<dyn Store>,
         metrics: Arc<DriverMetrics>,
     ) -> io::Result<(Self, CoreThread)> {
         let (inputs, queue) = mpsc::channel(INPUT_QUEUE);
         let (told, status) = watch::channel(Status { epoch: machine.epoch(), trouble: None });
-        let ((ender, end), event_bus) = (oneshot::channel(), event_bus::EventBus::new());
+        let event_bus = event_bus::EventBus::new();
         let (writer, outcomes) = writer::Writer::start(store, Arc::clone(&metrics))?;
         let (shown, access) = watch::channel(Arc::clone(&machine.state().access));
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
+        let (job_changes, job_left) = (broadcast::Sender::new(JOB_CHANGES), Arc::default());
         let owner = owner::Loop {
             start: Instant::now(),
             machine,
             seeds,
             history,
+            jobs,
+            job_changes: job_changes.clone(),
             streams: streams::Streams::new(Arc::clone(&metrics), event_bus.clone()),
             gate: Gate::default(),
             writer,
@@ -192,12 +213,8 @@ impl Driver {
             effects: Vec::new(),
             leaving: Vec::new(),
         };
-        thread::Builder::new().name("headroom-core".to_owned()).spawn(move || {
-            runtime.block_on(owner.run(queue, outcomes));
-            drop(ender);
-        })?;
-        let driver = Self { inputs, status, event_bus, access, job_left: Arc::default() };
-        Ok((driver, CoreThread { ended: end }))
+        let core_thread = CoreThread::spawn(owner.run(queue, outcomes))?;
+        Ok((Self { inputs, status, event_bus, access, job_left, job_changes }, core_thread))
     }
 
     /// Sends a command and waits for its result.
@@ -249,7 +266,7 @@ impl Driver {
         &self,
         read: impl FnOnce(&Machine, Time) -> R + Send + 'static,
     ) -> Result<R, CallError> {
-        self.read(Input::Peek, move |machine, _, now| read(machine, now)).await
+        self.read(Input::Peek, move |(machine, ..), now| read(machine, now)).await
     }
 
     /// Reads a few entries of the machine between two batches. Who needs many takes a
@@ -269,17 +286,17 @@ impl Driver {
         &self,
         read: impl FnOnce(&Machine, &History, Time) -> R + Send + 'static,
     ) -> Result<R, CallError> {
-        self.read(Input::Read, read).await
+        self.read(Input::Read, move |(machine, history, _), now| read(machine, history, now)).await
     }
 
     async fn read<R: Send + 'static>(
         &self,
         input: fn(Query) -> Input,
-        read: impl FnOnce(&Machine, &History, Time) -> R + Send + 'static,
+        read: impl FnOnce(Tables<'_>, Time) -> R + Send + 'static,
     ) -> Result<R, CallError> {
         let (answer, answered) = oneshot::channel();
-        let query: Query = Box::new(move |machine, history, now| {
-            let found = read(machine, history, now);
+        let query: Query = Box::new(move |tables, now| {
+            let found = read(tables, now);
             Box::new(move |durable: Result<(), CallError>| {
                 // The caller may have stopped waiting.
                 let _ = answer.send(durable.map(|()| found));
@@ -334,14 +351,7 @@ impl Driver {
         suppressed: Vec<String>,
         session: u64,
     ) -> Result<(FrameworkId, Feed<FrameworkEvent>), CallError> {
-        let (outlet, feed) = feed::channel(FRAMEWORK_QUEUE);
-        let (answer, answered) = oneshot::channel();
-        let subscribing = Subscribing { framework, info, suppressed, session, outlet, answer };
-        self.send(Input::Subscribe(Box::new(subscribing))).await?;
-        match answered.await.map_err(|_| CallError::Stopped)?? {
-            Reply::Framework(id) => Ok((id, feed)),
-            other => Err(owner::unexpected("a subscription", &other)),
-        }
+        self.subscribe_with((suppressed, session), move |_, _| Ok((framework, info))).await
     }
 
     /// The reason why records cannot be committed now. None if they can.

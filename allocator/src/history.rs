@@ -263,7 +263,8 @@ impl History {
             | Record::Removed(_)
             | Record::Closing(..)
             | Record::Credential(..)
-            | Record::Grant(..) => {}
+            | Record::Grant(..)
+            | Record::Job(..) => {}
         }
     }
 

@@ -18,7 +18,8 @@
 //! `sim/jobs` runs [`Keeper`] and the core under these faults.
 
 pub(crate) mod admission;
-mod array;
+pub(crate) mod array;
+pub mod changes;
 pub(crate) mod description;
 pub(crate) mod earlier;
 mod ending;
@@ -52,8 +53,9 @@ const MAX_FOUND: usize = 1_000;
 
 /// Adds a stored job to what operators see of its framework.
 pub(crate) fn show(info: &FrameworkInfo, framework: &mut v1::FrameworkState) {
-    let job =
-        description::decode(&info.job).map(|(_, job)| array::spread(&job)).unwrap_or_default();
+    let stored = description::decode(&info.job).map(|(_, job)| job).unwrap_or_default();
+    let job = array::spread_some(&stored);
+    framework.job_tasks_omitted = (array::size(&stored) - job.tasks.len()) as u32;
     let owner = [&info.principal, &job.submitter, &info.user].into_iter().find(|it| !it.is_empty());
     framework.job_owner = owner.filter(|_| framework.has_job).cloned().unwrap_or_default();
     let earlier = job.earlier.iter().map(|one| v1::After {
@@ -97,6 +99,8 @@ pub(crate) async fn keep(driver: Driver, directory: Directory, rights: Arc<Setti
         for (id, info) in away {
             match Session::open(&driver, &directory, &rights, id, &info).await {
                 Ok(session) => drop(keepers.spawn(session.run())),
+                // Whoever has changed it tells when they have left.
+                Err(error) if error.is_superseded() => {}
                 Err(error) => warn!(framework = %id, "cannot start its tasks: {error}"),
             }
         }

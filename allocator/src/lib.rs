@@ -15,6 +15,8 @@ pub mod driver;
 mod ensemble;
 pub mod frameworks;
 pub mod history;
+mod job_api;
+pub mod job_table;
 pub mod jobs;
 pub mod joining;
 mod lease;

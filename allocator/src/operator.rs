@@ -48,7 +48,7 @@ use headroom_proto::v1::{
     self, allocator_message::Message, operator_server::Operator, set_lending_request::Scope,
 };
 use std::path::{Path, PathBuf};
-use subject::{Found, find_task};
+use subject::{Found, find_in_job, find_task};
 use tonic::{Request, Response, Status, Streaming};
 use tracing::info;
 
@@ -85,8 +85,9 @@ impl OperatorService {
     }
 
     async fn find(&self, task: String, framework: String) -> Result<Found, Status> {
-        let found = self.driver.query_with_history(move |machine, history, _| {
-            find_task(machine.state(), history, &task, &framework)
+        let found = self.driver.query_all(move |state, history, jobs| {
+            let in_job = find_in_job(state, jobs, &task, &framework);
+            in_job.map_or_else(|| find_task(state, history, &task, &framework), Ok)
         });
         found.await?
     }
@@ -112,6 +113,9 @@ impl OperatorService {
     }
 
     async fn owner(&self, found: &Found) -> Result<Owned, Status> {
+        if let Some(owner) = &found.owner {
+            return Ok(owner.clone());
+        }
         let task = (found.handle, found.framework);
         let owner = self.driver.query_with_history(move |machine, history, _| {
             owners::of_task(machine.state(), history, task)

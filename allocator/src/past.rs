@@ -112,18 +112,24 @@ impl Writer {
 
 /// Writes ends to the state directory until the last [`Writer`] is gone.
 pub(crate) fn write(state_dir: &Path) -> io::Result<Writer> {
-    let files = Files::open(state_dir)?;
+    let state_dir = state_dir.to_owned();
     let (writer, ends) = sync_channel(MAX_WAITING);
     let thread = thread::Builder::new().name("headroom-past".to_owned());
-    thread.spawn(move || write_all(files, &ends))?;
+    thread.spawn(move || write_all(&state_dir, &ends))?;
     Ok(Writer(writer))
 }
 
-fn write_all(mut files: Files, ends: &Receiver<Box<Past>>) {
+fn write_all(state_dir: &Path, ends: &Receiver<Box<Past>>) {
+    // A disk that is full at the start may have space later.
+    let mut opened = Files::open(state_dir);
     while let Ok(first) = ends.recv() {
+        opened = opened.or_else(|_| Files::open(state_dir));
         let mut all = std::iter::once(first).chain(ends.try_iter());
-        let written = all.try_for_each(|past| files.add(&past));
-        if let Err(error) = written.and_then(|()| files.flush()) {
+        let written = match &mut opened {
+            Ok(files) => all.try_for_each(|past| files.add(&past)).and_then(|()| files.flush()),
+            Err(error) => Err(error.kind().into()),
+        };
+        if let Err(error) = written {
             warn!("ended tasks are missing in `headroom job history`: {error}");
         }
     }

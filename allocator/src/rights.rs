@@ -20,6 +20,7 @@ mod visits;
 
 use crate::{
     driver::{CallError, Driver},
+    job_table::Viewer,
     socket::Socket,
 };
 use headroom_core::{
@@ -27,6 +28,7 @@ use headroom_core::{
     authorize::{Account, Action, Denied, Owner, Principal, Thing, User},
     command::{Caller, Command, FrameworkInfo},
     ids::FrameworkId,
+    names::name_fault,
 };
 use headroom_daemon::users;
 use nix::unistd::geteuid;
@@ -34,7 +36,10 @@ use owners::Owned;
 pub(crate) use presented::COOKIE;
 use refusals::Refusals;
 use session_key::SessionKey;
-use std::{path::PathBuf, sync::Arc};
+use std::{
+    path::PathBuf,
+    sync::{Arc, LazyLock},
+};
 use thiserror::Error;
 use tokio::task::spawn_blocking;
 use tonic::{Request, Status};
@@ -135,6 +140,20 @@ impl Rights {
             None if self.has_proved => &self.who,
             None => "",
         }
+    }
+
+    /// Who asks about jobs. `login`: the caller's user on its own machine, which counts only where an open cluster
+    /// cannot tell who calls.
+    pub(crate) fn viewer(&self, login: &str) -> Viewer {
+        let proved = self.proved_name().to_owned();
+        let name = match &self.local_user {
+            _ if !proved.is_empty() => &proved,
+            Some(user) => user,
+            None if self.is_lasting && self.are_all() => own_user(),
+            None if self.are_all() && name_fault(login).is_none() => login,
+            None => &*self.who,
+        };
+        Viewer { name: name.to_owned(), proved: proved.clone(), principal: self.principal.clone() }
     }
 
     /// Whether the caller may change just this. For what names no role and no principal, the entrance has
@@ -249,6 +268,12 @@ impl Rights {
         };
         Ok(self.principal.may(action(Account { name, uid }))?)
     }
+}
+
+/// The user that this allocator runs as.
+pub(crate) fn own_user() -> &'static str {
+    static NAME: LazyLock<String> = LazyLock::new(|| users::name_of(geteuid().as_raw()));
+    &NAME
 }
 
 /// The number of a user that a framework or task names. Without a name it is the agent's user, who

@@ -5,7 +5,8 @@ use crate::{
     config::{Config, ConfigError, RoleConfig, weight_milli},
     door::Door,
     driver::{CoreThread, Driver, Seed, Seeds},
-    history::History,
+    history::{History, now_ms},
+    job_table::JobTable,
     jobs,
     lease::Lease,
     lending_report::recorder::Recorder,
@@ -15,7 +16,7 @@ use crate::{
     past,
     peers::Peers,
     registry::{Begun, OwnKey, RegistryError},
-    rights::{OPEN, Settings},
+    rights::{OPEN, Settings, own_user},
     serve_error::ServeError,
     services,
     socket::Socket,
@@ -105,16 +106,16 @@ pub(crate) async fn lead(
     info!(epoch, records = records.len(), registry = config.registry_name(), "restored");
     let mut history = History::new(config.completed.bounds());
     history.restore(&records);
-    match past::write(&config.state_dir) {
-        Ok(writer) => history.write_to(writer),
-        Err(error) => warn!("`headroom job history` will miss what ends now: {error}"),
-    }
+    history.write_to(past::write(&config.state_dir).map_err(ServeError::Thread)?);
     let recorder = Recorder::start(&config.state_dir, config.registry.is_some());
     let recorder = recorder.map_err(ServeError::Thread)?;
     history.report_lending_to(recorder.clone());
     let keys = records.iter().map(Record::key).collect();
     let is_new = records.is_empty() && socket.reaches_others() && !config.open;
-    machine.restore(Time::ZERO, records).map_err(RegistryError::from)?;
+    machine.restore(Time::ZERO, records.iter().cloned()).map_err(RegistryError::from)?;
+    let job_table = JobTable::restore(machine.state(), &records, own_user(), now_ms());
+    let tables = (history, job_table.map_err(RegistryError::from)?);
+    drop(records);
     let (key, access) = (socket.key(), &machine.state().access);
     // An operator has given the former key up.
     let is_replaced = access.is_closed() && access.cluster != key.fingerprint();
@@ -124,7 +125,7 @@ pub(crate) async fn lead(
     let applied = seeds.apply(&mut machine, Time::ZERO, &keys);
     applied.map_err(|(name, source)| ServeError::Setting { name, source })?;
     let metrics = Arc::new(DriverMetrics::default());
-    let started = Driver::start(machine, seeds, history, store, Arc::clone(&metrics));
+    let started = Driver::start(machine, seeds, tables, store, Arc::clone(&metrics));
     let (driver, core_thread) = started.map_err(ServeError::Thread)?;
     if is_new || is_replaced || (is_exposed && !config.open) {
         close(config, &driver, &key).await?;

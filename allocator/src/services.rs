@@ -5,6 +5,7 @@ use crate::{
     config::Config,
     driver::Driver,
     frameworks::{self, MAX_CALL_BYTES},
+    job_api::{self, JobService, MAX_SUBMISSION_BYTES},
     members,
     mesos::master::hostname,
     metrics::DriverMetrics,
@@ -21,7 +22,7 @@ use headroom_core::machine::entry::MAX_ORDER_BYTES;
 use headroom_proto::{
     MAX_LINK_MESSAGE_BYTES,
     v1::{
-        access_server::AccessServer, agent_link_server::AgentLinkServer,
+        access_server::AccessServer, agent_link_server::AgentLinkServer, jobs_server::JobsServer,
         node_docker_server::NodeDockerServer, operator_server::OperatorServer,
         scheduler_server::SchedulerServer,
     },
@@ -45,6 +46,7 @@ pub(crate) async fn routes(
 ) -> Result<Routes, ServeError> {
     let epoch = driver.epoch();
     let page = page::routes(driver.clone(), directory.clone(), operator.clone(), config.step);
+    let jobs = JobService { driver: driver.clone(), operator: operator.clone() };
     let grpc = grpc(
         agents::AgentService::new(driver.clone(), directory.clone(), config.step),
         frameworks::grpc::SchedulerService::new(driver.clone()),
@@ -52,7 +54,10 @@ pub(crate) async fn routes(
         members::AccessService::new(config, driver, directory, socket, peers),
         agents::DockerService { driver: driver.clone(), directory: directory.clone() },
     );
-    let router = grpc.await?.into_axum_router().merge(mesos(config, driver, directory, epoch));
+    let server = JobsServer::new(jobs.clone()).max_decoding_message_size(MAX_SUBMISSION_BYTES);
+    let router =
+        grpc.await?.add_service(server).into_axum_router().merge(job_api::http::routes(jobs));
+    let router = router.merge(mesos(config, driver, directory, epoch));
     let router = web::add(router, driver.clone(), metrics, peers.clone());
     let router = router.merge(members::browser::routes(driver.clone())).merge(page);
     let settings =

@@ -189,7 +189,7 @@ impl Framework {
     /// # Errors
     /// The call failed.
     pub async fn teardown(&mut self) -> Result<(), Fault> {
-        let request = v1::TeardownRequest { caller: self.caller() };
+        let request = v1::TeardownRequest { caller: self.caller(), exit_code: None };
         self.client.teardown(request).await.map(drop).map_err(Fault::call("teardown"))
     }
 }

@@ -3,9 +3,9 @@
 use clap::Subcommand;
 
 use crate::{
-    agent, agents, allocator, completions, cp, doctor, exec, frameworks, gang, invite, job, join,
-    kill, lending, logs, maintenance, members, owners, proxy, ps, quota, registry, reserve, roles,
-    run, secure, simulate, top, up, wait, why, yarn,
+    agent, agents, allocator, completions, cp, doctor, exec, frameworks, gang, inspect, invite,
+    job, join, kill, lending, logs, maintenance, members, owners, proxy, ps, quota, registry,
+    reserve, roles, run, secure, simulate, top, up, wait, why, yarn,
 };
 
 #[derive(Debug, Subcommand)]
@@ -33,6 +33,7 @@ pub(crate) enum Command {
     Ps(ps::PsArgs),
     #[command(alias = "log")]
     Logs(logs::LogsArgs),
+    Inspect(inspect::InspectArgs),
     Exec(exec::ExecArgs),
     Cp(cp::CpArgs),
     Wait(wait::WaitArgs),

@@ -12,6 +12,7 @@ use tokio::task::spawn_blocking;
 use crate::client::Client;
 use crate::exit;
 use crate::failure::Failure;
+use crate::job_client;
 use crate::visit::{PIECE_BYTES, Visit};
 
 const ACTION: &str = "cannot copy that";
@@ -29,7 +30,8 @@ pub(crate) struct CpArgs {
     /// TASK:PATH, or a path of this machine
     #[arg(value_name = "FROM")]
     from: String,
-    /// The other one of the two. A folder that exists gets the copy; otherwise this is the copy's name
+    /// The other one of the two. A folder that exists gets the copy; otherwise this is the copy's name.
+    /// `-` prints a file
     #[arg(value_name = "TO")]
     to: String,
     /// The framework's id, where several have a task of that name
@@ -38,10 +40,16 @@ pub(crate) struct CpArgs {
 }
 
 pub(crate) async fn cp(args: &CpArgs, client: &Client) -> Result<(), Failure> {
-    let framework = args.framework.as_deref().unwrap_or_default();
+    let ids = async |name| job_client::task_ids(client, name, args.framework.as_deref()).await;
     match (in_task(&args.from), in_task(&args.to)) {
-        (Some((task, path)), None) => fetch(client, (task, framework), path, &args.to).await,
-        (None, Some((task, path))) => send(client, (task, framework), &args.from, path).await,
+        (Some((task, path)), None) => {
+            let (task, framework) = ids(task).await?;
+            fetch(client, (&task, &framework), path, &args.to).await
+        }
+        (None, Some((task, path))) => {
+            let (task, framework) = ids(task).await?;
+            send(client, (&task, &framework), &args.from, path).await
+        }
         _ => Err(Failure::Usage(
             "write one of the two as TASK:PATH; a path of this machine with a colon begins with ./"
                 .into(),
@@ -64,7 +72,12 @@ fn text(path: &Path) -> String {
     tidy(path).to_string_lossy().into_owned()
 }
 
-async fn fetch(client: &Client, task: (&str, &str), from: &str, to: &str) -> Result<(), Failure> {
+pub(crate) async fn fetch(
+    client: &Client,
+    task: (&str, &str),
+    from: &str,
+    to: &str,
+) -> Result<(), Failure> {
     let local = |source| Failure::Io { action: ACTION, source };
     let visit = Visit::open(client, task, Action::Pack(text(from.as_ref()))).await?;
     let (reader, writer) = io::pipe().map_err(local)?;
@@ -80,6 +93,7 @@ async fn fetch(client: &Client, task: (&str, &str), from: &str, to: &str) -> Res
 fn receive(mut from: impl Read, name: Option<&Path>, to: &str) -> io::Result<()> {
     let place = Path::new(to);
     match name {
+        _ if to == "-" => print(&mut from)?,
         Some(name) if !place.is_dir() && !to.ends_with('/') => {
             // Nothing has the name before it is whole.
             let beside = place.with_file_name(format!(".headroom-cp-{}", std::process::id()));
@@ -91,6 +105,18 @@ fn receive(mut from: impl Read, name: Option<&Path>, to: &str) -> io::Result<()>
         _ => unpack(&mut from, name, place)?,
     }
     io::copy(&mut from, &mut io::sink()).map(drop)
+}
+
+/// Writes the only file of an archive to standard output.
+fn print(from: impl Read) -> io::Result<()> {
+    for entry in tar::Archive::new(from).entries()? {
+        let mut entry = entry?;
+        if !entry.header().entry_type().is_file() {
+            return Err(io::Error::other("`-` takes one file, not a folder"));
+        }
+        io::copy(&mut entry, &mut io::stdout().lock())?;
+    }
+    Ok(())
 }
 
 fn unpack(from: impl Read, name: Option<&Path>, folder: &Path) -> io::Result<()> {

@@ -10,6 +10,7 @@ use crate::client::Client;
 use crate::exit;
 use crate::failure::Failure;
 use crate::job::service;
+use crate::job_client;
 use crate::naming;
 use crate::signals::Signals;
 use session::{Streams, attend};
@@ -57,6 +58,10 @@ async fn target(args: &ExecArgs, client: &Client) -> Result<(String, String), Fa
     let named = (args.task.clone(), args.framework.clone().unwrap_or_default());
     if args.framework.is_some() {
         return Ok(named);
+    }
+    let own = job_client::find(client, &args.task, None).await?;
+    if own.is_some_and(|target| !target.state().is_final() && target.task.is_some()) {
+        return job_client::task_ids(client, &args.task, None).await;
     }
     let found = naming::find(client, &args.task, "", Duration::ZERO).await?;
     if found.is_some_and(|found| found.end().is_none()) {

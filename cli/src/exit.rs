@@ -1,5 +1,9 @@
 //! The exit codes of the command line, and their description in `--help`.
 
+pub(crate) use headroom_framework::exit_code::{
+    SIGNAL_BASE, TIMED_OUT, UNKNOWN as RUN_FAILED, of_signal,
+};
+
 /// The command succeeded.
 pub(crate) const OK: u8 = 0;
 /// The command failed. Standard error contains the cause and the next step.
@@ -12,19 +16,6 @@ pub(crate) const UNREACHABLE: u8 = 3;
 pub(crate) const NOT_FOUND: u8 = 4;
 /// `why`: the subject is waiting or can never be placed.
 pub(crate) const WAITING: u8 = 5;
-/// `run`: the task ran for longer than it may. `timeout` of coreutils has the same code.
-pub(crate) const TIMED_OUT: u8 = 124;
-/// `run`: Headroom itself failed, so there is no exit code of the task, or its output is incomplete.
-pub(crate) const RUN_FAILED: u8 = 125;
-/// `run`: the program exists but can't be executed.
-pub(crate) const NOT_EXECUTABLE: u8 = 126;
-/// `run`: the program does not exist.
-pub(crate) const NO_PROGRAM: u8 = 127;
-/// `run`: a signal ended the task. The signal's number is added.
-pub(crate) const SIGNAL_BASE: u8 = 128;
-/// `run`: the task exceeded its memory limit (128 + SIGKILL).
-pub(crate) const OUT_OF_MEMORY: u8 = 137;
-
 /// The end of `headroom --help`.
 pub(crate) const HELP: &str = "\
 Exit codes:
@@ -80,22 +71,3 @@ Each task finds RANK, WORLD_SIZE, LOCAL_RANK, LOCAL_WORLD_SIZE, GROUP_RANK, MAST
 HEADROOM_GANG_HOSTS (address:port of each rank), PET_* for torchrun, and PMI_* for MPI.
 SIGUSR1 and SIGUSR2 reach every task.
 When one task fails, the others are ended. The exit code is that of the first failure, or as of run.";
-
-/// The exit code of a shell for a process that a signal ended.
-pub(crate) fn of_signal(signal: i32) -> u8 {
-    u8::try_from(signal).ok().and_then(|n| SIGNAL_BASE.checked_add(n)).unwrap_or(RUN_FAILED)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn signals_map_as_in_a_shell() {
-        assert_eq!(of_signal(2), 130);
-        assert_eq!(of_signal(9), OUT_OF_MEMORY);
-        assert_eq!(of_signal(15), 143);
-        assert_eq!(of_signal(-1), RUN_FAILED);
-        assert_eq!(of_signal(400), RUN_FAILED);
-    }
-}

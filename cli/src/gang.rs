@@ -19,9 +19,10 @@ use crate::run::attendance::Attendance;
 use crate::run::ending::Ending;
 use crate::run::event_writer::EventWriter;
 use crate::run::passing;
-use crate::run::plan::{GANG_PREFIX, Plan};
+use crate::run::plan::Plan;
 use crate::signals::Signals;
 use headroom_framework::{Allocators, Framework, scheduler};
+use headroom_proto::jobs::GANG_PREFIX;
 
 pub(crate) async fn gang(
     args: &GangArgs,
@@ -52,7 +53,7 @@ pub(crate) async fn gang(
         // Even where a call hangs.
         Ok(signal) = impatience => Ok(Ending::left(signal)),
     };
-    if gang_run.framework.teardown().await {
+    if gang_run.framework.finish(ended.as_ref().ok().map(|it| it.code)).await {
         guard::dismiss();
     }
     let ending = ended?;

@@ -6,15 +6,17 @@ mod change;
 mod changes;
 mod container;
 mod data;
-pub(crate) mod ends;
+pub(crate) mod fetch;
 mod health;
 mod history;
 mod images;
 mod instance;
 mod inventory;
+pub(crate) mod list;
 pub(crate) mod listing;
 mod login;
-mod logs;
+pub(crate) mod logs;
+mod lookup;
 mod node_docker;
 pub(crate) mod past;
 mod plan;
@@ -28,6 +30,7 @@ mod spreading;
 pub(crate) mod start;
 mod status;
 pub(crate) mod stop;
+pub(crate) mod summary;
 mod tasks;
 
 use clap::{Args, Subcommand};
@@ -40,7 +43,7 @@ use crate::exit;
 use crate::failure::Failure;
 use crate::output::{self, Output};
 
-/// Run Docker Compose files, and see what runs until somebody ends it
+/// Run Docker Compose files; list and change all jobs
 #[derive(Debug, Args)]
 pub(crate) struct JobArgs {
     #[command(subcommand)]
@@ -52,14 +55,19 @@ enum JobCommand {
     #[command(visible_alias = "up")]
     Run(start::StartArgs),
     Plan(PlanArgs),
-    /// List jobs: Compose projects, and tasks of `headroom run --restart`
     #[command(alias = "ls")]
-    List,
+    List(list::ListArgs),
     Status(status::StatusArgs),
     Logs(logs::LogsArgs),
+    Fetch(fetch::FetchArgs),
     History(history::HistoryArgs),
     Advise(advice::AdviseArgs),
+    #[command(visible_alias = "retry")]
     Restart(change::RestartArgs),
+    /// Start no further tasks of a job, such as a scheduled one; running tasks go on
+    Pause(change::PauseArgs),
+    /// Let a paused job start tasks again
+    Resume(change::PauseArgs),
     #[command(visible_alias = "down")]
     Stop(stop::StopArgs),
 }
@@ -94,7 +102,10 @@ pub(crate) async fn job(
         (JobCommand::Run(args), Some(project)) => {
             return start::run(args, &project, &client, output).await;
         }
-        (JobCommand::List, _) => status::list(&client, output).await?,
+        (JobCommand::List(args), _) => list::list(args, &client, output).await?,
+        (JobCommand::Fetch(args), _) => fetch::fetch(args, &client, output).await?,
+        (JobCommand::Pause(args), _) => change::pause(args, true, &client, output).await?,
+        (JobCommand::Resume(args), _) => change::pause(args, false, &client, output).await?,
         (JobCommand::Status(args), _) => status::status(args, &client, output).await?,
         (JobCommand::Logs(args), _) => logs::logs(args, &client, output).await?,
         (JobCommand::History(args), _) => history::history(args, &client, output).await?,

@@ -3,17 +3,21 @@
 use std::time::Duration;
 
 use clap::Args;
-use headroom_proto::v1::{OperatorKillRequest, TaskInstance, TaskState, TeardownFrameworkRequest};
+use headroom_proto::v1::{
+    CancelJobRequest, JobKind, OperatorKillRequest, TaskInstance, TaskState,
+    TeardownFrameworkRequest,
+};
 use serde::Serialize;
 
 use crate::client::{Client, Subject, Translate as _};
 use crate::failure::Failure;
-use crate::job::{listing, stop};
+use crate::job::summary;
+use crate::job_client::{self, Target};
 use crate::output::{self, Output};
 use crate::run::plan;
 use crate::{naming, span, state};
 
-/// End tasks: SIGTERM, then SIGKILL when its grace has elapsed
+/// Cancel jobs, or kill tasks: SIGTERM, then SIGKILL when the grace has elapsed
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -22,7 +26,7 @@ Examples:
 
 It returns when the allocator has taken the order; `headroom ps -a` shows the end.")]
 pub(crate) struct KillArgs {
-    /// The tasks' ids, or names of jobs with several tasks
+    /// Jobs, by name or number, or tasks
     #[arg(value_name = "TASK", required = true)]
     tasks: Vec<String>,
     /// From SIGTERM to SIGKILL [default: what the task was started with]
@@ -43,10 +47,13 @@ struct Ordered<'a> {
 pub(crate) async fn kill(args: &KillArgs, client: &Client, output: Output) -> Result<(), Failure> {
     let mut ended = Ok(());
     for task in &args.tasks {
-        let one = kill_one(task, args, client).await.and_then(|()| {
-            let record = Ordered { task_id: task, ordered: true };
-            output.either(&record, || format!("ending {task}"))
-        });
+        let text = match job_client::find(client, task, args.framework.as_deref()).await {
+            Ok(Some(target)) => cancel(&target, args, client).await,
+            Ok(None) => kill_one(task, args, client).await.map(|()| format!("ending {task}")),
+            Err(failure) => Err(failure),
+        };
+        let one =
+            text.and_then(|text| output.either(&Ordered { task_id: task, ordered: true }, || text));
         if let (Err(failure), Err(_)) = (&one, &ended) {
             // The caller reports the first failure.
             output::report(failure, failure.code(), output);
@@ -55,6 +62,24 @@ pub(crate) async fn kill(args: &KillArgs, client: &Client, output: Output) -> Re
         ended = ended.and(one);
     }
     ended
+}
+
+/// Returns what it has done, in words.
+async fn cancel(target: &Target, args: &KillArgs, client: &Client) -> Result<String, Failure> {
+    let (name, counts) = (target.name(), target.job.counts.unwrap_or_default());
+    if target.state().is_final() {
+        let message = format!("{name} has ended already");
+        return Err(Failure::Call { action: "cannot kill it", message });
+    }
+    let request =
+        CancelJobRequest { job: Some(target.selector()), grace_ms: args.grace.map(span::millis) };
+    let cancelled = client.jobs().cancel_job(request).await;
+    cancelled.map_err(|status| job_client::failure(client, "cannot kill it", &status, name))?;
+    Ok(match target.job.kind() {
+        JobKind::Cron => format!("cancelling {name} and its schedule"),
+        _ if target.task.is_none() => format!("cancelling {name}: {}", summary::counts(counts)),
+        _ => format!("ending {name}"),
+    })
 }
 
 async fn kill_one(task: &str, args: &KillArgs, client: &Client) -> Result<(), Failure> {
@@ -82,10 +107,7 @@ async fn kill_one(task: &str, args: &KillArgs, client: &Client) -> Result<(), Fa
             let again = client.operator().kill_task(request).await;
             again.map(drop).map_err(|e| client.failure("cannot kill it", &e, Subject::Task(task)))
         }
-        None => match listing::one(client, task).await {
-            Ok(job) if framework.is_empty() => stop::remove(client, &job).await,
-            _ => Err(naming::unknown(client, "task", task).await),
-        },
+        None => Err(naming::unknown(client, "task", task).await),
     }
 }
 

@@ -1,5 +1,7 @@
 //! Reads a task's stdout or stderr in pieces and writes them to the right output.
 
+mod tail;
+
 use std::io::{self, Write};
 use std::time::Duration;
 
@@ -9,6 +11,10 @@ use tonic::Status;
 
 use crate::amount;
 use crate::client::Client;
+use crate::failure::Failure;
+use crate::output;
+
+pub(crate) use tail::Tail;
 
 /// Pause before the next read if there was no new output.
 pub(crate) const POLL: Duration = Duration::from_millis(100);
@@ -105,6 +111,22 @@ pub(crate) fn lost(bytes: u64) -> String {
     format!(
         "{size} of the output are lost: the task wrote faster than this command read, or filled its disk"
     )
+}
+
+/// Says that output is missing before a piece.
+pub(crate) fn note_gap(piece: &Piece, is_first: bool) {
+    let size = amount::memory(piece.lost_bytes as f64 / f64::from(1 << 20));
+    match piece.lost_bytes {
+        0 => {}
+        _ if is_first => output::note(format_args!(
+            "headroom: the first {size} of the output are gone: the node keeps only its end"
+        )),
+        bytes => output::note(format_args!("headroom: {}", lost(bytes))),
+    }
+}
+
+pub(crate) fn write_failure(source: io::Error) -> Failure {
+    Failure::Io { action: "cannot write the output", source }
 }
 
 /// The destination of a task's output.

@@ -1,40 +1,45 @@
 //! `headroom logs`: a task's output, or another file in its sandbox.
 
-use std::collections::VecDeque;
 use std::io;
 use std::time::Duration;
 
 use clap::Args;
+use headroom_proto::v1::{TaskRecord, TaskState};
 use tonic::{Code, Status};
 
 use crate::client::{Client, Subject, Translate as _};
 use crate::failure::Failure;
-use crate::log::{self, LogReader, OutputSink, POLL, Piece, Stream};
+use crate::job::logs::{self as job_logs, Selection};
+use crate::job_client::{self, Target};
+use crate::log::{LogReader, OutputSink, POLL, Piece, Stream, Tail, note_gap, write_failure};
 use crate::naming::{self, Found};
-use crate::output::{self, Output};
+use crate::output::Output;
 use crate::patience::Patience;
 
-/// Maximum size of the lines that `--tail` keeps in memory.
-const TAIL_BYTES: usize = 64 << 20;
-
-/// Print a task's output
-#[derive(Debug, Args)]
+/// Print the output of a job or task
+#[derive(Clone, Debug, Args)]
 #[command(after_help = "\
 Examples:
-  headroom logs web-3f9a01                 its stdout so far
+  headroom logs web-3f9a01                 what it has written so far
   headroom logs -f --tail 20 web-3f9a01    the last 20 lines, then all that comes until it ends
   headroom logs --stderr web-3f9a01
   headroom logs --file out/result.csv job > result.csv")]
 pub(crate) struct LogsArgs {
-    /// The task's id
+    /// A job, by name or number, or a task
     #[arg(value_name = "TASK")]
     task: String,
-    /// Go on until the task has ended
+    /// Go on until it has finished, also across restarts
     #[arg(short, long)]
     pub(crate) follow: bool,
-    /// Print standard error instead of standard output
+    /// Print only standard error, on standard output
     #[arg(long)]
     stderr: bool,
+    /// Print only standard output
+    #[arg(long, conflicts_with_all = ["stderr", "file"])]
+    stdout: bool,
+    /// Print earlier attempts too
+    #[arg(short, long, conflicts_with = "file")]
+    all_attempts: bool,
     /// Print this file instead; its path is relative to the task's sandbox
     #[arg(long, value_name = "PATH", conflicts_with = "stderr")]
     file: Option<String>,
@@ -47,6 +52,47 @@ pub(crate) struct LogsArgs {
 }
 
 pub(crate) async fn logs(args: &LogsArgs, client: &Client, output: Output) -> Result<(), Failure> {
+    let framework = args.framework.as_deref();
+    if args.file.is_some() {
+        let (task, framework) = job_client::task_ids(client, &args.task, framework).await?;
+        return of_task(
+            &LogsArgs { task, framework: Some(framework), ..args.clone() },
+            client,
+            output,
+        )
+        .await;
+    }
+    match job_client::find(client, &args.task, framework).await? {
+        Some(target) => of_job(args, target, client, output).await,
+        None => of_task(args, client, output).await,
+    }
+}
+
+async fn of_job(
+    args: &LogsArgs,
+    target: Target,
+    client: &Client,
+    output: Output,
+) -> Result<(), Failure> {
+    let is_unstarted =
+        |task: &&TaskRecord| task.attempts.iter().all(|it| it.state() == TaskState::Staging);
+    if let Some(task) = target.task.as_ref().filter(is_unstarted).filter(|_| !args.follow) {
+        return Err(unreadable(job_logs::not_started(task)));
+    }
+    // Programs that read the JSON have always got one stream.
+    let only_stdout = (args.stdout || output.json).then_some(Stream::Stdout);
+    let stream = if args.stderr { Some(Stream::Stderr) } else { only_stdout };
+    let (follow, tail, latest) = (args.follow, args.tail, !args.all_attempts);
+    job_logs::print(
+        &Selection { target, service: None, stream, follow, latest, tail },
+        client,
+        output,
+    )
+    .await
+}
+
+/// Prints one file of a task's latest launch.
+async fn of_task(args: &LogsArgs, client: &Client, output: Output) -> Result<(), Failure> {
     let (stream, file) = args.source(output)?;
     let found = args.started(client, output).await?;
     // Another task may get the name.
@@ -71,8 +117,8 @@ pub(crate) async fn logs(args: &LogsArgs, client: &Client, output: Output) -> Re
                 continue;
             }
         };
-        if has_read {
-            note_gap(&piece);
+        if has_read || args.tail.is_none() {
+            note_gap(&piece, !has_read);
         }
         (patience, has_read) = (Patience::default(), true);
         printer.print(&piece).map_err(write_failure)?;
@@ -161,81 +207,5 @@ impl Printer {
             self.sink.write(&lines.into_bytes())?;
         }
         Ok(())
-    }
-}
-
-/// Says that output is missing before a piece. Before the first one that is no news: the node keeps
-/// the newest part of an output.
-pub(crate) fn note_gap(piece: &Piece) {
-    if piece.lost_bytes > 0 {
-        output::note(format_args!("headroom: {}", log::lost(piece.lost_bytes)));
-    }
-}
-
-pub(crate) fn write_failure(source: io::Error) -> Failure {
-    Failure::Io { action: "cannot write the output", source }
-}
-
-/// The last lines of an output that is read from its beginning.
-pub(crate) struct Tail {
-    wanted: usize,
-    /// Complete lines, and possibly an incomplete last one.
-    lines: VecDeque<Vec<u8>>,
-    bytes: usize,
-}
-
-impl Tail {
-    pub(crate) fn new(wanted: u32) -> Self {
-        Tail { wanted: wanted as usize, lines: VecDeque::new(), bytes: 0 }
-    }
-
-    pub(crate) fn push(&mut self, data: &[u8]) {
-        for part in data.split_inclusive(|&byte| byte == b'\n') {
-            match self.lines.back_mut() {
-                Some(last) if !last.ends_with(b"\n") => last.extend_from_slice(part),
-                _ => self.lines.push_back(part.to_vec()),
-            }
-            self.bytes += part.len();
-            while self.lines.len() > self.wanted || self.bytes > TAIL_BYTES {
-                match self.lines.pop_front() {
-                    Some(line) => self.bytes -= line.len(),
-                    None => break,
-                }
-            }
-        }
-    }
-
-    pub(crate) fn into_bytes(self) -> Vec<u8> {
-        self.lines.into_iter().flatten().collect()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use proptest::prelude::*;
-
-    fn tail(wanted: u32, pieces: &[&str]) -> String {
-        let mut tail = Tail::new(wanted);
-        pieces.iter().for_each(|piece| tail.push(piece.as_bytes()));
-        String::from_utf8(tail.into_bytes()).expect("utf-8")
-    }
-
-    #[test]
-    fn the_last_lines_though_cut_into_pieces() {
-        assert_eq!(tail(2, &["a\nb\nc\n"]), "b\nc\n");
-        assert_eq!(tail(2, &["a\nb", "b\nc"]), "bb\nc");
-        assert_eq!(tail(0, &["a\nb"]), "");
-        assert_eq!(tail(9, &["a\n", "", "b"]), "a\nb");
-    }
-
-    proptest! {
-        #[test]
-        fn as_the_lines_of_the_whole(text in "[ab\n]{0,40}", wanted in 0_u32..6, cut in 0_usize..40) {
-            let (first, second) = text.split_at(cut.min(text.len()));
-            let lines: Vec<&str> = text.split_inclusive('\n').collect();
-            let want = lines[lines.len().saturating_sub(wanted as usize)..].concat();
-            prop_assert_eq!(tail(wanted, &[first, second]), want);
-        }
     }
 }

@@ -19,9 +19,11 @@ mod gang;
 mod guard;
 mod heap;
 mod help;
+mod inspect;
 mod invite;
 mod io_record;
 mod job;
+mod job_client;
 mod join;
 mod kill;
 mod lending;
@@ -229,6 +231,7 @@ async fn ask(command: Command, address: &Allocators, output: Output) -> Result<u
         Command::Ps(args) => ps::ps(args, &client, output).await?,
         Command::Logs(args) => logs::logs(args, &client, output).await?,
         Command::Wait(args) => return wait::wait(args, &client, output).await,
+        Command::Inspect(args) => inspect::inspect(args, &client, output).await?,
         Command::Exec(args) => return exec::exec(args, &client).await,
         Command::Cp(args) => cp::cp(args, &client).await?,
         Command::Kill(args) => kill::kill(args, &client, output).await?,

@@ -8,6 +8,7 @@ use tonic::Code;
 
 use crate::client::{Client, Subject, Translate as _};
 use crate::failure::Failure;
+use crate::job_client::{self, Lookup};
 use crate::{span, state, waiting};
 
 /// Maximum number of tasks that a message suggests.
@@ -29,6 +30,7 @@ impl Found {
         if !state::is_terminal(task.state) {
             return None;
         }
+        let status = status.filter(|status| state::is_terminal(status.state));
         Some(status.unwrap_or_else(|| TaskStatus {
             task_id: task.task_id,
             state: task.state,
@@ -120,6 +122,9 @@ async fn may_return(client: &Client) -> bool {
 
 /// The error for a name that no task has. It suggests those that begin like it.
 pub(crate) async fn unknown(client: &Client, kind: &'static str, name: &str) -> Failure {
+    if let Ok(Lookup::OfOther(failure)) = job_client::look_up(client, name).await {
+        return failure;
+    }
     let listed = client.cluster(true).await;
     let tasks: Vec<_> = listed.iter().flat_map(waiting::with_waiting).collect();
     let next = match suggestion(name, tasks.iter().map(|task| task.task_id.as_str())) {

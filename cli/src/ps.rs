@@ -1,5 +1,7 @@
 //! `headroom ps`: lists tasks.
 
+mod arrays;
+
 use clap::Args;
 use headroom_proto::v1::{AgentState, PortRange, Reason, Resources, TaskInstance, TaskState};
 use serde::Serialize;
@@ -26,7 +28,7 @@ Examples:
   headroom ps --json | jq -r '.tasks[] | select(.revocable) | .task_id'
 
 CPU and MEMORY are used/requested; a dash is what could not be measured. The state `lent` means: runs on
-lent resources. A terminal shows one line a task and cuts long names in their middle; a pipe has all.
+lent resources. The tasks of a large array share a row, unless -l, -q or a filter asks for them. A terminal shows one line a task and cuts long names in their middle; a pipe has all.
 `headroom owners --help` explains the columns for disk, page cache and network.")]
 pub(crate) struct PsArgs {
     /// Ended tasks too (the newest 1,000)
@@ -78,6 +80,9 @@ pub(crate) async fn ps(args: &PsArgs, client: &Client, output: Output) -> Result
     if tasks.is_empty() {
         let hint = if args.all { "" } else { "; `headroom ps -a` lists ended ones too" };
         return output.line(format!("no tasks{hint}"));
+    }
+    if !args.long && args.framework.is_none() && args.node.is_none() {
+        tasks = arrays::fold(tasks, &arrays::read(client).await);
     }
     let room = table::room();
     let show = Show { all: args.long, nodes: cluster.agents.len() > 1 };
@@ -219,7 +224,9 @@ fn why(task: &TaskInstance) -> String {
         return task.message.clone();
     }
     if !state::is_terminal(task.state) {
-        return String::new();
+        let is_folded =
+            task.framework_name == format!("run-{}", task.task_id) && task.name.is_empty();
+        return if is_folded { task.message.clone() } else { String::new() };
     }
     let reason = Reason::try_from(task.reason).unwrap_or_default();
     match (reason, task.exit_code) {

@@ -12,6 +12,7 @@ pub(crate) mod follow;
 mod here;
 mod interactive;
 mod learnt;
+mod lines;
 mod meanwhile;
 mod missing;
 mod name;
@@ -20,6 +21,7 @@ mod placement;
 pub(crate) mod plan;
 pub(crate) mod queued;
 pub(crate) mod task_run;
+mod unread_input;
 pub(crate) mod upload;
 pub(crate) mod user;
 mod values;
@@ -38,7 +40,8 @@ use crate::client::Client;
 use crate::exit;
 use crate::failure::Failure;
 use crate::guard;
-use crate::output::Output;
+use crate::job::fetch;
+use crate::output::{self, Output};
 use crate::patience;
 use crate::signals::Signals;
 use headroom_framework::{Allocators, Framework};
@@ -55,7 +58,7 @@ async fn complete(
         here::stay(plan, client).await?;
     }
     plan.read_input()?;
-    if !args.detach && output.is_joined() {
+    if !args.detach && !args.is_queued() && output.is_joined() {
         plan.join_outputs();
     }
     if args.starts_again() {
@@ -72,12 +75,29 @@ pub(crate) async fn run(
 ) -> Result<u8, Failure> {
     let mut plan = Plan::of(args)?;
     interactive::check(args)?;
+    let lines = args.each_line.as_deref().map(lines::read).transpose()?;
     let client = patience::connect(address, args.task.timeout, output).await?;
     complete(&mut plan, args, &client, output).await?;
-    if args.is_queued() {
-        return queued::run(plan, args, &client, output).await;
+    let code = match args.is_queued() {
+        true => queued::run(plan, args, lines.unwrap_or_default(), &client, output).await?,
+        false => attend(plan, args, &client, output).await?,
+    };
+    if !args.streams.are_wanted() && !args.task.stdin {
+        unread_input::warn(output);
     }
-    attend(plan, args, &client, output).await
+    Ok(code)
+}
+
+/// Brings the task's results to this directory. If one is missing, the run is no success.
+async fn fetch_outputs(
+    ending: Ending,
+    task: (&str, &str),
+    paths: &[String],
+    client: &Client,
+) -> Ending {
+    let missing = fetch::copy(client, task, paths, ".".as_ref()).await;
+    missing.iter().for_each(|why| output::note(format_args!("headroom: {why}")));
+    if missing.is_empty() { ending } else { ending.without_all_output() }
 }
 
 /// Runs the task, and stays until it has ended or is detached.
@@ -94,7 +114,7 @@ async fn attend(
     let framework = Framework::new(client, plan.framework.clone());
     let attendance = Attendance::new(&plan, &events, signals, args.task.timeout);
     let mut task_run = TaskRun::new(&plan, framework, &events, attendance, args.detach);
-    let running = task_run.running.subscribe();
+    let (running, running_id) = (task_run.running.subscribe(), task_run.running.subscribe());
     let ended = tokio::select! {
         ended = task_run.run() => ended,
         ended = interactive::attend(client, &plan, args.streams, command, running) => ended,
@@ -102,18 +122,19 @@ async fn attend(
         Ok(signal) = impatience => Ok(Ending::left(signal)),
     };
     let detached = args.detach && ended.as_ref().is_ok_and(|ending| ending.code == exit::OK);
-    if !detached && task_run.framework().teardown().await {
+    if !detached && task_run.framework().finish(ended.as_ref().ok().map(|it| it.code)).await {
         guard::dismiss();
     }
     let mut ending = ended?;
     if ending.hint.is_none() && task_run.has_failed(&ending) {
         ending.hint = missing::hint(&args.task, &plan.uploads).map(Into::into);
     }
+    let task = (plan.task_id.as_str(), task_run.framework().id());
+    if !args.detach && !running_id.borrow().is_empty() {
+        ending = fetch_outputs(ending, task, &args.outputs, client).await;
+    }
     if detached {
-        let framework_id = task_run.framework().id();
-        let record = json!({
-            "event": "detached", "task_id": plan.task_id, "framework_id": framework_id,
-        });
+        let record = json!({ "event": "detached", "task_id": task.0, "framework_id": task.1 });
         output.either(&record, || plan.task_id.clone())?;
         return Ok(exit::OK);
     }

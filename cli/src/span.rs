@@ -35,6 +35,11 @@ pub(crate) fn since(unix_s: u64) -> String {
     print(Duration::from_secs(now.saturating_sub(unix_s)))
 }
 
+/// Formats the time that is left until a moment, in milliseconds since 1970.
+pub(crate) fn until(unix_ms: u64) -> String {
+    print(Duration::from_secs(unix_ms.saturating_sub(millis(since_1970())).div_ceil(1_000)))
+}
+
 /// In this machine's time zone.
 pub(crate) fn local_time(unix_ms: u64) -> String {
     let time = i64::try_from(unix_ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok());

@@ -39,7 +39,7 @@ pub(crate) fn reason_text(reason: Reason) -> &'static str {
         Reason::InvalidGroup => "the description of a task of its group was wrong",
         Reason::InvalidOffers => "the offer was no longer valid",
         Reason::KilledByFramework => "its framework killed it",
-        Reason::KilledByOperator => "an operator killed it",
+        Reason::KilledByOperator => "a user killed it",
         Reason::AgentDraining => "an operator drains its node",
         Reason::AgentGone => "an operator declared its node gone",
         Reason::FrameworkRemoved => "whoever started it has ended, or was away for too long",

@@ -57,6 +57,12 @@ pub(crate) fn room() -> Option<usize> {
     })
 }
 
+/// A user's text without the characters that control a terminal or turn the direction of a line.
+pub(crate) fn clean(text: &str) -> String {
+    let is_bidi = |c| matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+    text.replace(|c: char| c.is_control() || is_bidi(c), " ")
+}
+
 /// Formats a table. Columns without a single text are left out.
 pub(crate) fn print(
     columns: &[Column],
@@ -64,9 +70,9 @@ pub(crate) fn print(
     room: Option<usize>,
     output: Output,
 ) -> String {
-    let clean = |(text, tone): Item| (text.replace(char::is_control, " "), tone);
+    let clean_cell = |(text, tone): Item| (clean(&text), tone);
     let rows: Vec<Vec<Item>> =
-        rows.into_iter().map(|row| row.into_iter().map(clean).collect()).collect();
+        rows.into_iter().map(|row| row.into_iter().map(clean_cell).collect()).collect();
     let natural = columns.iter().enumerate().map(|(at, column)| {
         let widest = rows.iter().map(|row| width(&row[at].0)).max().unwrap_or(0);
         (widest > 0).then(|| widest.max(width(column.heading)))

@@ -1,66 +1,156 @@
-//! `headroom wait`: waits until a task ends, and returns the same exit code as `run`.
+//! `headroom wait`: waits until jobs or tasks have finished, and returns the same exit code as `run`.
+
+mod result;
 
 use std::time::Duration;
 
 use clap::Args;
+use headroom_proto::v1::GetJobRequest;
+use indicatif::{ProgressBar, ProgressStyle};
+use tokio::time::{sleep, timeout};
 
-use crate::client::Client;
+use crate::client::{Client, Subject, Translate as _};
 use crate::failure::Failure;
-use crate::job::ends;
-use crate::naming;
+use crate::job_client::{self, Lookup, Target};
 use crate::output::Output;
 use crate::patience::Patience;
-use crate::run::{ending, event_writer::EventWriter};
+use crate::run::ending::{self, Ending};
+use crate::run::event_writer::EventWriter;
+use crate::{exit, naming, span};
 
-/// How long one call waits for the end.
+/// How long one call waits for a task that belongs to no job.
 const CALL: Duration = Duration::from_secs(15);
 /// Pause before the next call if the last one failed.
 const RETRY: Duration = Duration::from_millis(500);
 
-/// Wait until a task has ended, and return its exit code
+/// Wait until jobs have finished, and return their exit code
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Example:
+Examples:
   headroom run --detach --name job -- ./crunch && headroom wait job
+  headroom wait --timeout 8h train evaluate
 
-Exit codes are those of `headroom run`; 4: there is no such task.")]
+The exit code is that of the first job that did not succeed, as of `headroom run`; 4: there is no such job;
+124: --timeout has passed.")]
 pub(crate) struct WaitArgs {
-    /// The task's id, or the name of a job with several tasks
-    #[arg(value_name = "TASK")]
-    task: String,
+    /// Jobs, by name or number, or tasks
+    #[arg(value_name = "JOB", required = true)]
+    names: Vec<String>,
+    /// Give up after this long; the jobs go on [default: wait for ever]
+    #[arg(long, value_name = "SPAN", value_parser = span::parse)]
+    timeout: Option<Duration>,
     /// The framework's id, where several have a task of that name
     #[arg(long, value_name = "FRAMEWORK")]
     framework: Option<String>,
 }
 
 pub(crate) async fn wait(args: &WaitArgs, client: &Client, output: Output) -> Result<u8, Failure> {
-    let mut framework = args.framework.clone().unwrap_or_default();
+    // All at first: a name may be another job's by the time it is its turn.
+    let mut targets = Vec::new();
+    for name in &args.names {
+        targets.push(resolve(name, args, client, output).await?);
+    }
+    let (started, mut code) = (tokio::time::Instant::now(), exit::OK);
+    for (name, target) in args.names.iter().zip(targets) {
+        let left = args.timeout.map_or(Duration::MAX, |all| all.saturating_sub(started.elapsed()));
+        let framework = args.framework.clone().unwrap_or_default();
+        let ending = match target {
+            Some(target) if target.state().is_final() => Ok(Ok(result::ending(&target))),
+            Some(target) => timeout(left, for_job(target, client, output)).await,
+            None => timeout(left.max(RETRY), for_task(name, framework, client, output)).await,
+        };
+        let ending = ending.unwrap_or_else(|_| Ok(result::timed_out(args.timeout)))?;
+        EventWriter::new(output, false, name).ending(&ending);
+        code = if code == exit::OK { ending.code } else { code };
+    }
+    Ok(code)
+}
+
+/// `None`: it may be a task of another framework.
+async fn resolve(
+    name: &str,
+    args: &WaitArgs,
+    client: &Client,
+    output: Output,
+) -> Result<Option<Target>, Failure> {
+    let mut patience = Patience::default();
+    while args.framework.is_none() {
+        match job_client::look_up(client, name).await {
+            Ok(Lookup::Found(target)) => return Ok(Some(*target)),
+            Ok(Lookup::Unknown) => break,
+            Err(failure) if failure.is_temporary() && patience.bears(output) => sleep(RETRY).await,
+            Ok(Lookup::OfOther(failure)) | Err(failure) => return Err(failure),
+        }
+    }
+    Ok(None)
+}
+
+/// Follows the job across restarts of the allocator.
+async fn for_job(mut target: Target, client: &Client, output: Output) -> Result<Ending, Failure> {
+    let (bar, mut patience) = (progress_bar(&target, output), Patience::default());
+    let request = GetJobRequest { job: Some(target.selector()), with_specification: false };
+    loop {
+        let watched = async {
+            let mut updates = client.jobs().watch_job(request.clone()).await?.into_inner();
+            while let Some(update) = updates.message().await? {
+                (target, patience) = (update.into(), Patience::default());
+                result::show_progress(&bar, &target.job);
+            }
+            Ok(())
+        };
+        let watched: Result<(), tonic::Status> = watched.await;
+        if target.state().is_final() {
+            bar.finish_and_clear();
+            return Ok(result::ending(&target));
+        }
+        // A stream that breaks may have any code.
+        let is_final = |status: &tonic::Status| {
+            matches!(status.code(), tonic::Code::NotFound | tonic::Code::PermissionDenied)
+        };
+        if let Err(status) = watched
+            && (is_final(&status) || !bar.suspend(|| patience.bears(output)))
+        {
+            return Err(client.failure("cannot wait for it", &status, Subject::Nothing));
+        }
+        sleep(RETRY).await;
+    }
+}
+
+/// It is drawn only on a terminal.
+fn progress_bar(target: &Target, output: Output) -> ProgressBar {
+    let total = target.job.counts.unwrap_or_default().total;
+    if total < 2 || target.is_task || output.json {
+        return ProgressBar::hidden();
+    }
+    let style = ProgressStyle::with_template("{prefix} {wide_bar} {pos}/{len} {msg}");
+    let style = style.unwrap_or_else(|_| ProgressStyle::default_bar());
+    ProgressBar::new(total.into()).with_style(style).with_prefix(target.job.name.clone())
+}
+
+async fn for_task(
+    name: &str,
+    mut framework: String,
+    client: &Client,
+    output: Output,
+) -> Result<Ending, Failure> {
     let (mut patience, mut was_there) = (Patience::default(), false);
     loop {
-        match naming::find(client, &args.task, &framework, CALL).await {
+        match naming::find(client, name, &framework, CALL).await {
             Ok(Some(found)) => {
                 // Another task may get the name.
                 framework.clone_from(&found.task.framework_id);
                 if let Some(status) = found.end() {
-                    let ending = ending::of(&status, false);
-                    EventWriter::new(output, false, &args.task).ending(&ending);
-                    return Ok(ending.code);
+                    return Ok(ending::of(&status, false));
                 }
                 (patience, was_there) = (Patience::default(), true);
                 continue;
             }
             // After a restart, the allocator knows the task again when its agent is back.
             Ok(None) if was_there && patience.bears(output) => {}
-            Ok(None) => {
-                let Some(ending) = ends::wait(client, &args.task, output).await? else {
-                    return Err(naming::unknown(client, "task", &args.task).await);
-                };
-                EventWriter::new(output, false, &args.task).ending(&ending);
-                return Ok(ending.code);
-            }
+            Ok(None) => return Err(naming::unknown(client, "task", name).await),
             Err(failure) if failure.is_temporary() && patience.bears(output) => {}
             Err(failure) => return Err(failure),
         }
-        tokio::time::sleep(RETRY).await;
+        sleep(RETRY).await;
     }
 }

@@ -3,16 +3,22 @@
 use std::time::Duration;
 
 use clap::Args;
-use headroom_proto::v1::{AgentState, TaskState, TaskStatus, WhyAnswer, WhyRequest};
+use headroom_proto::v1::{
+    AgentState, JobKind, JobState, TaskRecord, TaskState, TaskStatus, WhyAnswer, WhyRequest,
+};
 use serde::Serialize;
 
 use crate::client::{Client, Subject, Translate as _};
 use crate::failure::Failure;
+use crate::job::{logs, summary};
+use crate::job_client::{self, Target};
 use crate::naming;
 use crate::output::{Output, Tone, cell};
 use crate::protection::ProtectionRecord;
 use crate::record::{AbsenceRecord, AgentRecord};
-use crate::{exit, lending, state};
+use crate::{exit, lending, state, table};
+
+const LAST_LINES: u32 = 5;
 
 /// Say why a task or a framework waits, or a node has no new work, and what to do about it
 #[derive(Debug, Args)]
@@ -63,7 +69,7 @@ struct AgentAnswer<'a> {
 
 pub(crate) async fn why(args: &WhyArgs, client: &Client, output: Output) -> Result<u8, Failure> {
     let subject = args.subject.as_str();
-    let answer = match ask(subject, client).await {
+    let answer = match of_job_or_other(subject, client).await {
         Err(Failure::NotFound { kind, .. }) => {
             match naming::find(client, subject, "", Duration::ZERO).await? {
                 Some(found) => match found.end() {
@@ -84,6 +90,59 @@ pub(crate) async fn why(args: &WhyArgs, client: &Client, output: Output) -> Resu
         node.iter().flat_map(lines).try_for_each(|line| output.line(line))?;
     }
     Ok(if answer.waiting || answer.impossible { exit::WAITING } else { exit::OK })
+}
+
+/// A job of the caller comes before a task or framework of the same name, and a node before a finished job.
+async fn of_job_or_other(subject: &str, client: &Client) -> Result<WhyAnswer, Failure> {
+    let Some(target) = job_client::find(client, subject, None).await? else {
+        return ask(subject, client).await;
+    };
+    let (job, state) = (&target.job, target.state());
+    if state.is_final() && node(subject, client).await.is_some_and(|node| node.is_subject) {
+        return ask(subject, client).await;
+    }
+    let details = if target.is_task { String::new() } else { summary::details(job) };
+    let summary = match state {
+        JobState::Running | JobState::Waiting | JobState::Paused => {
+            return of_live(&target, client).await;
+        }
+        _ if state.is_final() => {
+            format!("{} does not wait: it has ended, {}", target.name(), state.word())
+        }
+        _ => format!("{} is {}", target.name(), state.word()),
+    };
+    let mut summary = if details.is_empty() { summary } else { format!("{summary}: {details}") };
+    if let (Some(task), JobState::Failed | JobState::Failing) = (&target.task, state) {
+        let lines =
+            logs::last_failure_of(client, &task.attempts, LAST_LINES).await.unwrap_or_default();
+        lines.lines().for_each(|line| summary.extend(["\n  ", &table::clean(line)]));
+    }
+    Ok(WhyAnswer {
+        summary,
+        waiting: matches!(state, JobState::Failing | JobState::Scheduled),
+        ..WhyAnswer::default()
+    })
+}
+
+/// The core knows a task by its ID only while that runs or asks for a place, and may know another user's by the same.
+async fn of_live(target: &Target, client: &Client) -> Result<WhyAnswer, Failure> {
+    let is_unique = async |task: &&TaskRecord| {
+        let found = naming::find(client, &task.task_id, "", Duration::ZERO).await.ok().flatten();
+        found.is_some_and(|found| {
+            found.task.framework_id == target.job.framework_id && found.end().is_none()
+        })
+    };
+    match &target.task {
+        Some(task)
+            if target.is_task
+                && task.state() == JobState::Waiting
+                && target.job.kind() == JobKind::Compose =>
+        {
+            ask(&task.task_id, client).await
+        }
+        Some(task) if is_unique(&task).await => ask(&task.task_id, client).await,
+        _ => ask(&target.job.framework_id, client).await,
+    }
 }
 
 pub(crate) async fn ask(subject: &str, client: &Client) -> Result<WhyAnswer, Failure> {

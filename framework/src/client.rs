@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use headroom_discovery::{Allocators, root_cause};
 use headroom_proto::v1::access_client::AccessClient;
+use headroom_proto::v1::jobs_client::JobsClient;
 use headroom_proto::v1::node_docker_client::NodeDockerClient;
 use headroom_proto::v1::operator_client::OperatorClient;
 use headroom_proto::v1::scheduler_client::SchedulerClient;
@@ -48,6 +49,11 @@ impl Client {
     #[must_use]
     pub fn operator(&self) -> OperatorClient<Channel> {
         OperatorClient::new(self.channel.clone()).max_decoding_message_size(MAX_ANSWER_BYTES)
+    }
+
+    #[must_use]
+    pub fn jobs(&self) -> JobsClient<Channel> {
+        JobsClient::new(self.channel.clone()).max_decoding_message_size(MAX_ANSWER_BYTES)
     }
 
     #[must_use]

@@ -5,6 +5,7 @@
 mod backoff;
 mod client;
 mod error;
+pub mod exit_code;
 mod fit;
 pub mod layout;
 pub mod scheduler;

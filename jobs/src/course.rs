@@ -3,7 +3,7 @@
 
 mod track;
 
-use crate::restart::{End, Restarts};
+use crate::restart::End;
 use std::time::Duration;
 pub use track::{Milestone, Over, Task};
 use track::{Phase, Track};
@@ -55,18 +55,15 @@ pub struct Course(Vec<Track>);
 impl Course {
     #[must_use]
     pub fn new(tasks: Vec<Task>) -> Self {
-        let track = |task: Task| Track {
-            restarts: Restarts::new(task.rule, task.failures),
-            phase: match task.over {
-                Some(over) => Phase::Over(over),
-                None if task.awaits_time => Phase::Scheduled { from: None },
-                None => Phase::Unknown,
-            },
-            task,
-            is_unhealthy: None,
-            has_failed: false,
-        };
-        Self(tasks.into_iter().map(track).collect())
+        Self(tasks.into_iter().map(Track::new).collect())
+    }
+
+    /// Puts a task in the place of one that is over, or else behind all others.
+    pub fn insert(&mut self, at: usize, task: Task) {
+        match self.0.get_mut(at) {
+            Some(track) => *track = Track::new(task),
+            None => self.0.push(Track::new(task)),
+        }
     }
 
     /// What has to be stored of a task.
@@ -181,7 +178,9 @@ impl Course {
         (0..self.0.len()).filter_map(|at| self.starts_from(at)).filter(|from| *from > now).min()
     }
 
-    fn starts_from(&self, at: usize) -> Option<Duration> {
+    /// From when a task may start. `None`: it has a place, or waits for something else than time.
+    #[must_use]
+    pub fn starts_from(&self, at: usize) -> Option<Duration> {
         let track = self.0.get(at)?;
         let from = match track.phase {
             Phase::Waiting { from } => from,

@@ -5,6 +5,7 @@
 //! that reads files.
 #![forbid(unsafe_code)]
 
+pub mod array;
 pub mod compose;
 pub mod course;
 pub mod data_location;

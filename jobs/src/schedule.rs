@@ -2,7 +2,7 @@
 
 use croner::{
     Cron,
-    parser::{CronParser, Seconds, Year},
+    parser::{CronParser, FixedTimeRule, Seconds, Year},
 };
 use jiff::{Timestamp, tz::TimeZone};
 use thiserror::Error;
@@ -34,6 +34,10 @@ impl Schedule {
     /// One of them says nothing.
     pub fn new(line: &str, zone: &str) -> Result<Self, ScheduleError> {
         let parser = CronParser::builder().seconds(Seconds::Disallowed).year(Year::Disallowed);
+        // As Vixie cron: both day fields must match if one of them begins with a star.
+        let days = line.split_whitespace().skip(2).step_by(2).take(2);
+        let needs_both = days.into_iter().any(|field| field.starts_with('*'));
+        let parser = parser.dom_and_dow(needs_both).fixed_time_rule(FixedTimeRule::NoWildcard);
         let cron = parser.build().parse(line).map_err(|problem| ScheduleError::Line {
             line: line.to_owned(),
             problem: problem.to_string(),
@@ -87,6 +91,7 @@ mod tests {
             times("0 3 1 * 3", "UTC", after, 3),
             ["2026-12-23T03:00:00Z", "2026-12-30T03:00:00Z", "2027-01-01T03:00:00Z",]
         );
+        assert_eq!(times("0 3 */2 * 1", "", after, 1), ["2027-01-11T03:00:00Z"], "an odd Monday");
         assert_eq!(times("0 3 * * 0", "", after, 1), times("0 3 * * 7", "", after, 1));
         assert_eq!(times("@daily", "", after, 1), ["2026-12-22T00:00:00Z"]);
     }
@@ -101,6 +106,9 @@ mod tests {
         // 02:30 does not exist on March 28, and is there twice on October 31.
         let spring = times("30 2 * * *", berlin, "2027-03-27T12:00:00Z", 2);
         assert_eq!(spring, ["2027-03-28T01:00:00Z", "2027-03-29T00:30:00Z"]);
+        let twice_a_day = |after| times("30 2,14 * * *", berlin, after, 2);
+        assert_eq!(twice_a_day("2027-03-27T20:00:00Z")[0], "2027-03-28T01:00:00Z");
+        assert_eq!(twice_a_day("2027-10-30T20:00:00Z")[1], "2027-10-31T13:30:00Z");
         let autumn = times("30 2 * * *", berlin, "2027-10-30T12:00:00Z", 2);
         assert_eq!(autumn, ["2027-10-31T00:30:00Z", "2027-11-01T01:30:00Z"]);
     }

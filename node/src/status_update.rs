@@ -220,7 +220,7 @@ impl StatusUpdate {
     fn reason_of(exit: &Exit, kill: Option<&Kill>) -> Self {
         match &exit.outcome {
             _ if exit.cause == Some(EndCause::Overdue) => {
-                let message = "it ran longer than its max_completion_ms and was ended";
+                let message = "it passed its time limit";
                 Self::failed(Reason::MaxCompletionTime, message)
             }
             // While it was being started: a pull or a fetch can take long.

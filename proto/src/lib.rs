@@ -6,6 +6,8 @@
 #![forbid(unsafe_code)]
 
 pub mod amounts;
+pub mod jobs;
+pub mod json;
 pub mod mesos;
 mod owners;
 

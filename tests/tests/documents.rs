@@ -213,6 +213,7 @@ macro_rules! documents {
 
 documents! {
     readme: README,
+    batch: "docs/batch.md",
     forecast: "docs/forecast.md",
     forecaster: "docs/forecaster.md",
     frameworks: "docs/frameworks.md",
@@ -220,6 +221,7 @@ documents! {
     gpus: "docs/gpus.md",
     idle_servers: "docs/idle-servers.md",
     install: "docs/install.md",
+    job_api: "docs/job-api.md",
     lending: "docs/lending.md",
     limits: "docs/limits.md",
     machines: "docs/machines.md",

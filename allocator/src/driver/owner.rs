@@ -11,6 +11,7 @@ use super::{
 };
 use crate::{
     history::{History, now_ms},
+    job_table::JobTable,
     metrics::DriverMetrics,
     view::View,
 };
@@ -28,7 +29,7 @@ use std::{
     time::{Duration, Instant},
 };
 use tokio::{
-    sync::{mpsc, watch},
+    sync::{broadcast, mpsc, watch},
     time::{MissedTickBehavior, interval, sleep_until},
 };
 use tracing::{debug, warn};
@@ -43,6 +44,8 @@ pub(super) struct Loop {
     pub(super) machine: Machine,
     pub(super) seeds: Seeds,
     pub(super) history: History,
+    pub(super) jobs: JobTable,
+    pub(super) job_changes: broadcast::Sender<u64>,
     pub(super) streams: Streams,
     pub(super) gate: Gate<Answer>,
     pub(super) writer: Writer,
@@ -119,6 +122,7 @@ impl Loop {
         self.streams.sweep();
         self.gate.end_step(&mut self.leaving);
         if decides {
+            self.jobs.expire(now_ms());
             self.turn([Input::Command(Command::Step, None)]);
         } else {
             self.carry_out(self.now());
@@ -153,6 +157,7 @@ impl Loop {
         for input in inputs {
             self.take(now, input);
         }
+        self.settle_jobs(now);
         self.make_offers(now);
         self.show(now);
         self.show_access();
@@ -191,7 +196,8 @@ impl Loop {
         self.pass(Ticket::default(), None);
     }
 
-    fn pass(&mut self, ticket: Ticket, answer: Option<Answer>) {
+    pub(super) fn pass(&mut self, ticket: Ticket, answer: Option<Answer>) {
+        self.observe_jobs();
         self.gate.pass(ticket, &mut self.effects, answer, &mut self.leaving);
     }
 
@@ -240,18 +246,17 @@ impl Loop {
                     self.tell(now, command);
                 }
             }
-            Input::Peek(read) => read(&self.machine, &self.history, now)(Ok(())),
+            Input::Peek(read) => read((&self.machine, &self.history, &self.jobs), now)(Ok(())),
             Input::Read(read) => {
-                let delivery = read(&self.machine, &self.history, now);
+                let delivery = read((&self.machine, &self.history, &self.jobs), now);
                 self.pass(self.gate.ask_all(), Some(Answer::Read(delivery)));
             }
+            Input::ChangeJobs(change, answer) => self.change_jobs(now, change, answer),
             Input::View(request) => self.readers.push(request),
             Input::Copy(answer) if self.copying.is_none() => self.copying = Some(answer),
             Input::Copy(answer) => {
-                let hint = "try again";
-                let busy =
-                    Refusal::Bound { what: "copies of the registry at once", bound: 1, hint };
-                let _ = answer.send(Err(busy.into()));
+                let (what, hint) = ("copies of the registry at once", "try again");
+                let _ = answer.send(Err(Refusal::Bound { what, bound: 1, hint }.into()));
             }
             Input::Stop => self.stopping = true,
         }
@@ -288,15 +293,12 @@ impl Loop {
         let Hello { hello, returned, outlet, answer } = hello;
         self.history.counts.hello(hello.agent.is_some());
         let key = hello.key.clone();
+        let frameworks = hello.tasks.iter().map(|held| (held.handle, held.framework)).collect();
         let command = Command::AgentHello(hello);
         let ticket = self.gate.ask(&command);
         let result = match self.machine.decide(now, command, &mut self.effects) {
             Ok(Reply::Agent(agent)) => {
-                for (handle, returned) in returned {
-                    if self.machine.state().tasks.by_handle.contains_key(&handle) {
-                        self.history.add_returned(handle, returned);
-                    }
-                }
+                self.note_returned(agent, returned, &frameworks);
                 let number = self.streams.agent_arrives(agent, outlet);
                 Ok(AgentLink { agent, number, epoch: self.machine.epoch() })
             }
@@ -322,7 +324,11 @@ impl Loop {
     }
 
     fn subscribe(&mut self, now: Time, subscribing: Subscribing) {
-        let Subscribing { framework, info, suppressed, session, outlet, answer } = subscribing;
+        let Subscribing { prepare, suppressed, session, outlet, answer } = subscribing;
+        let (framework, info) = match prepare(self.machine.state(), &mut self.jobs) {
+            Ok(prepared) => prepared,
+            Err(refusal) => return self.answer_when_durable(Err(refusal), answer),
+        };
         self.history.counts.subscribes(framework.is_some());
         let command = Command::Subscribe { framework, info, suppressed, session };
         let ticket = self.gate.ask(&command);
@@ -335,7 +341,7 @@ impl Loop {
         self.pass(ticket, Some(Answer::Call(answer, result, counts)));
     }
 
-    fn refused(&self, refusal: Refusal) -> CallError {
+    pub(super) fn refused(&self, refusal: Refusal) -> CallError {
         debug!("refused: {refusal}");
         match refusal {
             Refusal::RegistryReadOnly => {

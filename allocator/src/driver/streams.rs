@@ -249,8 +249,13 @@ mod tests {
         let history = History::new(Bounds { frameworks: 1, tasks_a_framework: 1 });
         let store = Box::new(Embedded::open(directory.path()).unwrap());
         let metrics = Arc::new(DriverMetrics::default());
-        let started =
-            Driver::start(machine, Seeds::default(), history, store, Arc::clone(&metrics));
+        let started = Driver::start(
+            machine,
+            Seeds::default(),
+            (history, Default::default()),
+            store,
+            Arc::clone(&metrics),
+        );
         let (driver, _core_thread) = started.unwrap();
         let hello = AgentHello { hostname: "n".to_owned(), ..AgentHello::default() };
         let (link, feed) = driver.connect_agent(hello.clone(), Vec::new()).await.unwrap();

@@ -2,6 +2,7 @@
 //! end, waiting answers become errors, and the machine is restored from the durable records.
 
 use super::{CallError, Ended, owner::Loop, writer::Outcome};
+use crate::history::now_ms;
 use headroom_core::{command::Command, epoch::Epoch, record::Record};
 use tracing::{error, info};
 
@@ -77,9 +78,13 @@ impl Loop {
         self.streams.end_all(&Ended::NewTerm(why.to_owned()));
         let now = self.now();
         let keys = records.iter().map(Record::key).collect();
-        let next = self.machine.next_term(now, epoch, records);
+        let next =
+            self.machine.next_term(now, epoch, records.iter().cloned()).and_then(|machine| {
+                Ok((self.jobs.next_term(machine.state(), &records, now_ms())?, machine))
+            });
+        let _ = self.job_changes.send(0);
         match next {
-            Ok(machine) => self.machine = machine,
+            Ok(next) => (self.jobs, self.machine) = next,
             Err(problem) => return self.give_up(&problem),
         }
         // The core accepted the same settings at the start, but with other records it may refuse them.
@@ -150,7 +155,8 @@ mod tests {
         let bounds = Bounds { frameworks: 1, tasks_a_framework: 1 };
         let (machine, history) = (Machine::new(settings, 1), History::new(bounds));
         let (store, metrics) = (Box::new(Full::default()), Default::default());
-        let started = Driver::start(machine, Seeds::default(), history, store, metrics);
+        let started =
+            Driver::start(machine, Seeds::default(), (history, Default::default()), store, metrics);
         let (driver, _core_thread) = started.unwrap();
         let set = || driver.call(Command::SetWeights(vec![("a".into(), 2_000)]));
         assert!(matches!(set().await, Err(CallError::NotDurable(_))));

@@ -4,7 +4,10 @@ use super::subscription::Subscription;
 use crate::{
     convert::{self, Wrong, event::events_out, scheduler as wire},
     driver::Driver,
-    jobs::admission,
+    jobs::{
+        admission::{Admitted, admit},
+        changes,
+    },
     rights::{Rights, RightsError},
 };
 use headroom_core::command::{Caller, Command};
@@ -73,12 +76,13 @@ impl Scheduler for SchedulerService {
     ) -> Result<Response<Events>, Status> {
         let rights = Rights::of(&request)?;
         let v1::SubscribeRequest { framework, suppressed_roles } = request.into_inner();
-        let (id, mut info) = wire::framework_in(framework)?;
-        let session = rights.subscribe(&self.driver, id, &mut info).await?;
-        admission::admit(&self.driver, &rights, id, &mut info).await?;
-        let name = info.name.clone();
-        let has_job = !info.job.is_empty();
-        let (framework, feed) = self.driver.subscribe(id, info, suppressed_roles, session).await?;
+        let Admitted { framework, submission, session } =
+            admit(&self.driver, &rights, framework).await?;
+        let (name, has_job) = (framework.1.name.clone(), !framework.1.job.is_empty());
+        let subscribed = self.driver.subscribe_with((suppressed_roles, session), |state, jobs| {
+            changes::submit(state, jobs, framework, submission)
+        });
+        let (framework, feed) = subscribed.await?;
         info!(%framework, name, "subscribed");
         let mut subscription =
             Subscription::new(feed, Caller { framework, session }, self.driver.clone());
@@ -175,10 +179,23 @@ impl Scheduler for SchedulerService {
         &self,
         request: Request<v1::TeardownRequest>,
     ) -> Result<Response<CallResponse>, Status> {
-        let command_in = |request: v1::TeardownRequest| {
-            Ok(Command::Unregister(wire::caller_in(request.caller)?))
+        let caller = wire::caller_in(request.get_ref().caller())?;
+        let Some(exit_code) = request.get_ref().exit_code else {
+            return self.call(request, |_| Ok(Command::Unregister(caller))).await;
         };
-        self.call(request, command_in).await
+        Rights::of(&request)?.check_session(caller).map_err(RightsError::from)?;
+        let finished = self.driver.change_jobs(move |state, jobs| {
+            if state
+                .frameworks
+                .get(&caller.framework)
+                .is_some_and(|it| it.session == caller.session)
+            {
+                jobs.report_exit_code(caller.framework, exit_code);
+            }
+            Ok(vec![Command::Unregister(caller)])
+        });
+        finished.await?;
+        Ok(Response::new(CallResponse {}))
     }
 }
 

@@ -9,15 +9,14 @@ use crate::{
         wrong,
     },
     driver::Driver,
+    job_table::Submission,
     rights::{Rights, Settings, owners::Owned},
 };
 use headroom_core::{
     accept::{AcceptActions, Placed},
     authorize::Thing,
-    command::{FrameworkInfo, MAX_FRAMEWORK_INFO_BYTES},
+    command::FrameworkInfo,
     ids::FrameworkId,
-    machine::State,
-    tasks::TaskState,
 };
 use headroom_framework::with_resources;
 use headroom_proto::v1;
@@ -27,33 +26,68 @@ use tonic::Status;
 
 /// Maximum number of tasks in a job.
 pub(crate) const MAX_JOB_TASKS: usize = 100;
-/// Bytes of a stored description for what the allocator adds later: sizes, nodes and ends.
-const ROOM_TO_LEARN: usize = 8 << 10;
+const MAX_OUTPUTS: usize = 64;
+const MAX_OUTPUT_BYTES: usize = 512;
 
-/// Refuses a job that the caller may not run, and confines its tasks if a launch would. `id`: the framework
-/// may have had another job before.
+/// A framework that the caller may subscribe as.
+pub(crate) struct Admitted {
+    pub(crate) framework: (Option<FrameworkId>, FrameworkInfo),
+    pub(crate) submission: Submission,
+    pub(crate) session: u64,
+}
+
+/// Refuses a framework or job that the caller may not run, and confines the job's tasks if a launch would.
 pub(crate) async fn admit(
     driver: &Driver,
     rights: &Rights,
-    id: Option<FrameworkId>,
-    info: &mut FrameworkInfo,
-) -> Result<(), Status> {
-    if info.job.is_empty() {
-        return Ok(());
+    framework: Option<v1::FrameworkInfo>,
+) -> Result<Admitted, Status> {
+    let v1::FrameworkInfo { login, user, outputs, .. } = &framework.clone().unwrap_or_default();
+    let viewer = rights.viewer(if login.is_empty() { user } else { login });
+    check_outputs(outputs)?;
+    let (id, mut info) = framework_in(framework)?;
+    let session = rights.subscribe(driver, id, &mut info).await?;
+    if !info.job.is_empty() {
+        let (mut framework, mut job) = description::decode(&info.job)?;
+        check(&job)?;
+        if let Some(id) = id.filter(|_| job.tasks.is_empty()) {
+            let number = driver.peek_jobs(move |_, jobs| jobs.of_framework(id)).await?;
+            check_retry(driver, rights, number.unwrap_or_default()).await?;
+        }
+        earlier::check(driver, (rights, &viewer), &mut job).await?;
+        confine_all(rights, &info.user, &mut job).await?;
+        job.submitter = rights.local_user.clone().unwrap_or_default();
+        framework.job = Some(job);
+        info.job = description::encode(&framework);
     }
-    let (framework, mut job) = description::decode(&info.job)?;
-    check(&job)?;
-    earlier::check(driver, rights, &job).await?;
-    confine_all(rights, &info.user, &mut job).await?;
-    job.submitter = rights.local_user.clone().unwrap_or_default();
-    let before = driver.peek(move |machine, _| Before::of(machine.state(), id?)).await?;
-    renew(before, framework, &job, info)?;
-    // A restart keeps the owner. Without its rights, the tasks would stop and not start again.
-    match job.tasks.is_empty() {
-        true => missing_right(&rights.settings, info)
-            .await
-            .map_or(Ok(()), |missing| Err(Status::permission_denied(missing))),
-        false => Ok(()),
+    let submission =
+        Submission { owner: viewer.name, outputs: outputs.clone(), ..Submission::default() };
+    Ok(Admitted { framework: (id, info), submission, session })
+}
+
+/// A retry keeps the job's owner. Without the owner's rights, its tasks would stop and not start again.
+pub(crate) async fn check_retry(
+    driver: &Driver,
+    rights: &Rights,
+    number: u64,
+) -> Result<(), Status> {
+    let found = driver.peek_jobs(move |state, jobs| jobs.framework_for_retry(state, number));
+    // The retry itself says why there is none.
+    let Ok((_, info)) = found.await? else { return Ok(()) };
+    rights.own(Thing::Framework(&format!("of job {number}")), &Owned::of(&info)).await?;
+    let (framework, job) = description::decode(&info.job)?;
+    let info = super::framework::for_core(framework, &job, &info)?;
+    missing_right(&rights.settings, &info).await.map(Status::permission_denied).map_or(Ok(()), Err)
+}
+
+fn check_outputs(outputs: &[String]) -> Result<(), Wrong> {
+    at_most("framework.outputs", outputs.len(), MAX_OUTPUTS)?;
+    match outputs.iter().find(|path| path.len() > MAX_OUTPUT_BYTES) {
+        Some(_) => Err(wrong(
+            "framework.outputs",
+            format_args!("a path has more than {MAX_OUTPUT_BYTES} bytes"),
+        )),
+        None => Ok(()),
     }
 }
 
@@ -78,19 +112,15 @@ pub(crate) async fn missing_right(
     Some(format!("the job's owner has lost a right that it needs: {}", denied.message()))
 }
 
-/// A framework with a job, as the core gets it from an operator. `state` may have it already.
+/// A framework with a job, as the core gets it from an operator.
 ///
 /// # Errors
 /// The description is wrong.
 pub fn describe(
-    state: &State,
     framework: v1::FrameworkInfo,
 ) -> Result<(Option<FrameworkId>, FrameworkInfo), Wrong> {
-    let (id, mut info) = framework_in(Some(framework))?;
-    let (framework, job) = description::decode(&info.job)?;
-    check(&job)?;
-    renew(id.and_then(|id| Before::of(state, id)), framework, &job, &mut info)?;
-    Ok((id, info))
+    check(framework.job.as_ref().unwrap_or(&v1::Job::default()))?;
+    framework_in(Some(framework))
 }
 
 /// What `CompareJob` answers.
@@ -101,66 +131,23 @@ pub(crate) async fn compare(
 ) -> Result<v1::CompareJobResponse, Status> {
     let (text, mut job) = (request.framework_id, request.job.unwrap_or_default());
     let id = text.parse().map_err(|problem| wrong("framework_id", problem))?;
-    let known = move |state: &State| {
-        Some((Owned::of(&state.frameworks.get(&id)?.info), Before::of(state, id)))
-    };
     let unknown = || Status::not_found(format!("there is no job {id}"));
-    let known = driver.query(move |machine, _| known(machine.state())).await?;
-    let (owned, before) = known.ok_or_else(unknown)?;
-    rights.own(Thing::Framework(&text), &owned).await?;
-    let before = before.ok_or_else(unknown)?;
+    let known =
+        driver.query(move |machine, _| Some(machine.state().frameworks.get(&id)?.info.clone()));
+    let info = known.await?.ok_or_else(unknown)?;
+    rights.own(Thing::Framework(&text), &Owned::of(&info)).await?;
+    let (_, before) = description::decode(&info.job).map_err(|_| unknown())?;
     check(&job)?;
-    confine_all(rights, &owned.user, &mut job).await?;
-    Ok(renewal::compare(&array::spread(&before.job), &array::spread(&job)))
-}
-
-/// The job that a framework has until now.
-struct Before {
-    info: FrameworkInfo,
-    framework: v1::FrameworkInfo,
-    job: v1::Job,
-    running: BTreeSet<String>,
-}
-
-impl Before {
-    fn of(state: &State, id: FrameworkId) -> Option<Self> {
-        let known = state.frameworks.get(&id)?;
-        let (framework, job) = description::decode(&known.info.job).ok()?;
-        let tasks = known.tasks.values().filter_map(|handle| state.tasks.by_handle.get(handle));
-        let running = tasks.filter(|task| task.state == TaskState::Running);
-        let running = running.map(|task| task.name.to_string()).collect();
-        Some(Self { info: known.info.clone(), framework, job, running })
-    }
-}
-
-fn renew(
-    before: Option<Before>,
-    mut framework: v1::FrameworkInfo,
-    job: &v1::Job,
-    info: &mut FrameworkInfo,
-) -> Result<(), Wrong> {
-    let (mut descriptions, mut former, mut running) = (job.clone(), None, BTreeSet::new());
-    if let Some(before) = before {
-        (former, running) = (Some(array::spread(&before.job)), before.running);
-        if job.tasks.is_empty() {
-            // Whoever starts tasks again changes neither their owner nor their role.
-            (*info, framework, descriptions) = (before.info, before.framework, before.job);
-        }
-    }
-    let mut all = renewal::renew(former, array::spread(job), &running)?;
-    let mut stored = array::fold(&descriptions, &mut all);
-    // A large job has no room for two descriptions, and no way back.
-    if stored.encoded_len() + ROOM_TO_LEARN > MAX_FRAMEWORK_INFO_BYTES {
-        stored.tasks.iter_mut().for_each(|one| one.former = None);
-    }
-    framework.job = Some(stored);
-    info.job = description::encode(&framework);
-    Ok(())
+    at_most("job.tasks", array::size(&before).max(array::size(&job)), array::MAX_SPREAD_TASKS)?;
+    confine_all(rights, &info.user, &mut job).await?;
+    Ok(renewal::compare(&array::spread(&before), &array::spread(&job)))
 }
 
 fn check(job: &v1::Job) -> Result<(), Wrong> {
     at_most("framework.job.tasks", job.tasks.len(), MAX_JOB_TASKS)?;
-    at_most("framework.job.tasks", array::size(job), array::MAX_SPREAD_TASKS)?;
+    if array::sole(job).is_none() {
+        at_most("framework.job.tasks", array::size(job), array::MAX_SPREAD_TASKS)?;
+    }
     if job.gang.is_some() && (job.tasks.len() != 1 || job.on_one_node) {
         return Err(wrong("framework.job.gang", "needs one description for all its tasks"));
     }
@@ -190,6 +177,9 @@ fn check_one(at: usize, one: &v1::JobTask) -> Result<(), Wrong> {
     let is_limited = one.task.as_ref().is_some_and(|task| task.limit_memory_mib.is_some());
     if one.memory_follows_use && !is_limited {
         return Err(wrong(field("memory_follows_use"), "needs `limit_memory_mib`, which stays"));
+    }
+    if let Some(Err(error)) = array::indices(one) {
+        return Err(wrong(field("index_ranges"), error));
     }
     if one.first_index.is_some() && one.apart() != v1::Apart::Unspecified {
         return Err(wrong(field("apart"), "is not for arrays"));

@@ -14,6 +14,8 @@ use std::io::{self, Read as _, Write as _};
 const MAX_JOB_BYTES: usize = 256 << 10;
 /// What the core counts besides: the framework's name, role and user.
 const BYTES_FOR_NAMES: usize = 1 << 10;
+/// The description of an array is written again for each exit, so a longer one is compressed.
+const MAX_PLAIN_ARRAY: usize = 1_000;
 /// No protobuf message begins so: the first byte has the wire type 7, which does not exist.
 const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 
@@ -24,7 +26,11 @@ pub(crate) fn encode(info: &v1::FrameworkInfo) -> Vec<u8> {
     }
     let plain = v1::FrameworkInfo { framework_id: String::new(), ..info.clone() }.encode_to_vec();
     // What fits stays plain, for earlier releases. What is too large stays plain too, and the core refuses it.
-    if (MAX_FRAMEWORK_INFO_BYTES - BYTES_FOR_NAMES..=MAX_JOB_BYTES).contains(&plain.len()) {
+    let is_large = (MAX_FRAMEWORK_INFO_BYTES - BYTES_FOR_NAMES..).contains(&plain.len());
+    let mut tasks = info.job.iter().flat_map(|job| &job.tasks);
+    if (is_large || tasks.any(|one| one.ends.len() > MAX_PLAIN_ARRAY))
+        && plain.len() <= MAX_JOB_BYTES
+    {
         return compress(&plain).unwrap_or(plain);
     }
     plain

@@ -11,9 +11,10 @@ pub(super) fn for_core(
     job: &v1::Job,
     known: &FrameworkInfo,
 ) -> Result<FrameworkInfo, Wrong> {
-    let framework = v1::FrameworkInfo { job: Some(job.clone()), ..framework };
+    let mut framework = v1::FrameworkInfo { job: Some(job.clone()), ..framework };
     let stored = description::encode(&framework);
+    framework.job = None;
     let (_, said) = wire::framework_in(Some(description::on_node(framework, &job.hostname)))?;
     let FrameworkInfo { user, principal, .. } = known.clone();
-    Ok(FrameworkInfo { user, principal, job: stored, ..said })
+    Ok(FrameworkInfo { user, principal, job: stored, detached: false, ..said })
 }

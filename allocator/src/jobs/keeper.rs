@@ -10,6 +10,7 @@ mod sizes;
 mod start_first;
 mod undoing;
 mod updates;
+mod window;
 
 use super::{
     array, description,
@@ -22,11 +23,11 @@ use crate::convert::{Wrong, event::session_out};
 use headroom_core::{
     command::{Caller, Command, ExpectedAgent, FrameworkInfo},
     effect::FrameworkEvent,
-    ids::{AgentId, FrameworkId, TaskHandle},
+    ids::{AgentId, TaskHandle},
 };
 use headroom_jobs::{course::Course, probation::Probation, sizing::Size};
 use headroom_proto::v1;
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tracing::info;
 
 /// Pause between two looks at the core.
@@ -70,8 +71,9 @@ pub struct Keeper {
     caller: Caller,
     /// As the core knows it.
     info: FrameworkInfo,
-    /// With each of its tasks.
+    /// With each of its tasks, or those in its window.
     job: v1::Job,
+    window: Option<window::Window>,
     by_name: BTreeMap<String, usize>,
     instances: Vec<Instance>,
     course: Course,
@@ -81,12 +83,11 @@ pub struct Keeper {
     replaced: Vec<start_first::Replaced>,
     told: peers::Told,
     now: Duration,
+    unix_ms: u64,
     next_look: Duration,
     /// Since when it has sizes that are not stored.
     resized_at: Option<Duration>,
     has_changed: bool,
-    /// Its tasks do not start again, and another job waits for their end.
-    is_awaited: bool,
     has_ended: bool,
     /// Its owner lacks a right that its tasks need.
     is_held: bool,
@@ -98,26 +99,28 @@ impl Keeper {
     ///
     /// # Errors
     /// The framework has no job.
-    pub fn new(id: FrameworkId, known: &FrameworkInfo, session: u64) -> Result<Self, Wrong> {
+    pub fn new(caller: Caller, known: &FrameworkInfo, lines: Arc<[String]>) -> Result<Self, Wrong> {
         let (framework, stored) = description::decode(&known.job)?;
-        let job = array::spread(&stored);
+        let (window, job) = window::Window::open(&stored, lines).unzip();
+        let job = job.unwrap_or_else(|| array::spread(&stored));
         let mut keeper = Self {
-            caller: Caller { framework: id, session },
+            caller,
             info: for_core(framework, &stored, known)?,
             by_name: job.tasks.iter().map(|one| news::name(one).to_owned()).zip(0..).collect(),
             instances: job.tasks.iter().map(|_| Instance::default()).collect(),
             course: Course::new(Vec::new()),
             job,
+            window,
             probation: Probation::default(),
             asked: asking::Asked::default(),
             left: Vec::new(),
             replaced: Vec::new(),
             told: peers::Told::default(),
             now: Duration::ZERO,
+            unix_ms: 0,
             next_look: Duration::ZERO,
             resized_at: None,
             has_changed: false,
-            is_awaited: false,
             has_ended: false,
             is_held: false,
             calls: Vec::new(),
@@ -144,7 +147,7 @@ impl Keeper {
     }
 
     fn may_launch(&self) -> bool {
-        self.job.earlier.is_empty() && !self.is_held
+        self.job.earlier.is_empty() && !self.is_held && !self.job.is_paused
     }
 
     /// Whether its last call has ended the framework.
@@ -156,20 +159,16 @@ impl Keeper {
     /// What the next turn needs to know of the core, if anything.
     #[must_use]
     pub fn question(&self, now: Duration) -> Option<Question> {
-        let is_over = self.course.is_over();
-        (now >= self.next_look || is_over && !self.is_awaited).then(|| Question {
+        (now >= self.next_look).then(|| Question {
             id: self.caller.framework,
             earlier: self.job.earlier.clone(),
-            is_over,
+            has_grown: self.job.tasks.iter().any(|one| one.memory_mib.is_some()),
         })
     }
 
     /// When the next turn is due if no event comes.
     #[must_use]
     pub fn next_turn(&self) -> Duration {
-        if self.course.is_over() && !self.is_awaited {
-            return self.now;
-        }
         let is_asleep = self.job.earlier.is_empty()
             && self.course.scheduled().len() == self.job.tasks.len()
             && self.course.due(self.now).is_empty();
@@ -187,8 +186,9 @@ impl Keeper {
         events: Vec<FrameworkEvent>,
         sight: Option<Sight>,
     ) -> Result<Vec<Call>, Wrong> {
-        self.now = now.time;
+        (self.now, self.unix_ms) = (now.time, now.unix_ms);
         let heard = self.hear(events);
+        self.fill_window();
         // Before anything is acknowledged, so that the next leader hears each end that is not stored.
         self.store()?;
         heard.acknowledgements.into_iter().for_each(|command| self.call(command));
@@ -204,13 +204,17 @@ impl Keeper {
         self.end_left();
         self.free_node();
         self.has_changed |= times::plan(&mut self.job, &mut self.course, now.time, now.unix_ms);
-        self.choose(heard.offers)?;
-        self.store()?;
-        self.ask()?;
-        self.tell_peers();
+        self.has_ended = self.course.is_over()
+            || self.window.as_ref().is_some_and(window::Window::has_too_many_failures);
         if self.has_ended {
+            self.store()?;
             info!(job = self.info.name, "its tasks do not start again");
             self.call(Command::Unregister(self.caller));
+        } else {
+            self.choose(heard.offers)?;
+            self.store()?;
+            self.ask()?;
+            self.tell_peers();
         }
         Ok(std::mem::take(&mut self.calls))
     }
@@ -219,7 +223,8 @@ impl Keeper {
     fn begin(&mut self) {
         self.course = Course::new(news::tasks(&self.job));
         self.probation = Probation::default();
-        let names = self.by_name.keys().map(|name| (name.clone(), ExpectedAgent::Any));
+        let unknown = self.by_name.iter().filter(|(_, at)| !self.job.tasks[**at].never_launched);
+        let names = unknown.map(|(name, _)| (name.clone(), ExpectedAgent::Any));
         self.call(Command::Reconcile(self.caller, names.collect()));
     }
 
@@ -228,8 +233,7 @@ impl Keeper {
         if sight.pending.len() < self.job.earlier.len() {
             (self.job.earlier, self.has_changed) = (sight.pending, true);
         }
-        self.has_ended = sight.may_end && self.course.is_over();
-        self.is_awaited = sight.is_awaited && self.course.is_over();
+        sight.most_memory_mib.into_iter().for_each(|mib| self.limit_growth(mib));
         self.sync_replaced(&sight.handed_over);
         for seen in sight.tasks {
             let Some(at) = self.by_name.get(&*seen.name).copied() else { continue };
@@ -263,7 +267,10 @@ impl Keeper {
             return Ok(());
         }
         let (framework, descriptions) = description::decode(&self.info.job)?;
-        let stored = array::fold(&descriptions, &mut self.job);
+        let stored = match &mut self.window {
+            Some(window) => window.fold(&mut self.job),
+            None => array::fold(&descriptions, &mut self.job),
+        };
         self.info = for_core(framework, &stored, &self.info)?;
         // The core forgets whose offers are suppressed.
         (self.asked, self.resized_at) = (asking::Asked::default(), None);

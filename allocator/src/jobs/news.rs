@@ -15,35 +15,38 @@ pub(super) fn name(one: &JobTask) -> &str {
 }
 
 pub(super) fn tasks(job: &Job) -> Vec<Task> {
+    (0..job.tasks.len()).map(|at| task(job, at)).collect()
+}
+
+pub(super) fn task(job: &Job, own: usize) -> Task {
+    let one = &job.tasks[own];
     let at = |wanted: &str| job.tasks.iter().position(|one| name(one) == wanted);
-    let task = |(own, one): (usize, &JobTask)| {
-        let after = one.after.iter().filter_map(|after| {
-            let milestone = match after.milestone() {
-                v1::Milestone::Unspecified | v1::Milestone::Started => Milestone::Started,
-                v1::Milestone::Healthy => Milestone::Healthy,
-                v1::Milestone::Succeeded => Milestone::Succeeded,
-            };
-            Some((at(&after.task_id)?, milestone))
-        });
-        let optional = one.after.iter().filter(|after| after.is_optional);
-        let is_same = |other: &JobTask| other.service == one.service;
-        Task {
-            rule: Rule { always: one.always, retries: one.retries },
-            after: after.collect(),
-            optional: optional.filter_map(|after| at(&after.task_id)).collect(),
-            service: match one.service.is_empty() {
-                true => own,
-                false => job.tasks.iter().position(is_same).unwrap_or(own),
-            },
-            has_check: one.task.as_ref().is_some_and(|task| task.check.is_some()),
-            failures: one.failures,
-            over: over(one.end()),
-            is_outdated: one.outdated,
-            is_scheduled: !one.schedule.is_empty(),
-            awaits_time: !one.schedule.is_empty() && one.next_ms != Some(0),
-        }
-    };
-    job.tasks.iter().enumerate().map(task).collect()
+    let after = one.after.iter().filter_map(|after| {
+        let milestone = match after.milestone() {
+            v1::Milestone::Unspecified | v1::Milestone::Started => Milestone::Started,
+            v1::Milestone::Healthy => Milestone::Healthy,
+            v1::Milestone::Succeeded => Milestone::Succeeded,
+        };
+        Some((at(&after.task_id)?, milestone))
+    });
+    let optional = one.after.iter().filter(|after| after.is_optional);
+    let is_same = |other: &JobTask| other.service == one.service;
+    Task {
+        rule: Rule { always: one.always, retries: one.retries },
+        after: after.collect(),
+        optional: optional.filter_map(|after| at(&after.task_id)).collect(),
+        service: match one.service.is_empty() {
+            true => own,
+            false => job.tasks.iter().position(is_same).unwrap_or(own),
+        },
+        has_check: one.task.as_ref().is_some_and(|task| task.check.is_some()),
+        failures: one.failures,
+        over: over(one.end()),
+        is_outdated: one.outdated,
+        is_scheduled: !one.schedule.is_empty(),
+        awaits_time: !one.schedule.is_empty() && one.next_ms != Some(0),
+        never_launched: one.never_launched && !one.outdated,
+    }
 }
 
 const fn over(end: JobTaskEnd) -> Option<Over> {

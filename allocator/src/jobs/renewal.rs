@@ -18,15 +18,10 @@ pub(super) fn renew(
     running: &BTreeSet<String>,
 ) -> Result<Job, Wrong> {
     let (is_same, again) = (job.tasks.is_empty(), job.again.clone());
+    // A client that stays may launch the tasks itself.
+    let stays_unlaunched = is_same || job.starts_at_once;
     let mut job = if is_same { before.clone().unwrap_or_default() } else { job };
-    if job.tasks.is_empty() {
-        return Err(wrong("framework.job.tasks", "names none"));
-    }
-    // An array has thousands of tasks.
-    let known: BTreeSet<_> = job.tasks.iter().map(name).collect();
-    if let Some(stray) = again.iter().find(|again| !known.contains(again.as_str())) {
-        return Err(wrong("framework.job.again", format_args!("the job has no task {stray:?}")));
-    }
+    check_has_tasks(&job, &again)?;
     let again: BTreeSet<_> = again.iter().map(String::as_str).collect();
     let tasks_before = before.iter().flat_map(|before| &before.tasks);
     let former: BTreeMap<_, _> = tasks_before.clone().map(|one| (name(one), one)).collect();
@@ -39,6 +34,9 @@ pub(super) fn renew(
         }
         let starts_again = again.contains(name(one));
         begin(one, former, starts_again, !is_same || starts_again);
+        one.never_launched =
+            stays_unlaunched && former.map_or(before.is_none(), |it| it.never_launched);
+        one.outdated &= !one.never_launched;
     }
     if let Some(before) = before.as_ref().filter(|_| !is_same) {
         keep_other_services(&mut job, before)?;
@@ -46,10 +44,25 @@ pub(super) fn renew(
         keep_places(&mut job, before)?;
     }
     job.keeps_other_services = false;
+    job.is_paused = before.as_ref().is_some_and(|before| before.is_paused);
     job.counted_handles = before.map(|before| before.counted_handles).unwrap_or_default();
     job.again.clear();
     job.undone.clear();
     Ok(job)
+}
+
+fn check_has_tasks(job: &Job, task_ids: &[String]) -> Result<(), Wrong> {
+    if job.tasks.is_empty() {
+        return Err(wrong("framework.job.tasks", "names none"));
+    }
+    // An array has thousands of tasks.
+    let known: BTreeSet<_> = job.tasks.iter().map(name).collect();
+    match task_ids.iter().find(|id| !known.contains(id.as_str())) {
+        Some(stray) => {
+            Err(wrong("framework.job.again", format_args!("the job has no task {stray:?}")))
+        }
+        None => Ok(()),
+    }
 }
 
 /// Another image of the same name is a change. When an image is pulled is none.

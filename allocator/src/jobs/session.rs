@@ -12,9 +12,10 @@ use crate::{
     rights::{RightsError, Settings},
 };
 use headroom_core::{
-    command::{Command, FrameworkInfo},
+    command::{Caller, Command, FrameworkInfo},
     effect::FrameworkEvent,
     ids::FrameworkId,
+    machine::Refusal,
 };
 use headroom_proto::v1::{Peers, allocator_message::Message};
 use std::{
@@ -41,6 +42,16 @@ pub(super) enum SessionError {
     Rights(#[from] RightsError),
 }
 
+impl SessionError {
+    /// Whether somebody has subscribed as the framework, or removed it.
+    pub(super) const fn is_superseded(&self) -> bool {
+        matches!(
+            self,
+            Self::Call(CallError::Refused(Refusal::WrongSession(_) | Refusal::UnknownFramework(_)))
+        )
+    }
+}
+
 /// Lasts until the last end of a job's tasks, or until somebody else subscribes as its framework.
 pub(super) struct Session {
     driver: Driver,
@@ -62,15 +73,23 @@ impl Session {
         known: &FrameworkInfo,
     ) -> Result<Self, SessionError> {
         let (_, session) = Uuid::new_v4().as_u64_pair();
-        let keeper = Keeper::new(id, known, session)?;
-        let (_, feed) =
-            driver.subscribe(Some(id), keeper.info().clone(), Vec::new(), session).await?;
+        let lines = driver.peek_jobs(move |_, jobs| jobs.lines(id)).await?;
+        let keeper = Keeper::new(Caller { framework: id, session }, known, lines)?;
+        let (info, read) = (keeper.info().clone(), known.job.clone());
+        let subscribed = driver.subscribe_with((Vec::new(), session), move |state, _| {
+            // A user may have changed the job since it was read.
+            let known = state.frameworks.get(&id).filter(|it| !it.connected && it.info.job == read);
+            known.map(|_| (Some(id), info)).ok_or(Refusal::WrongSession(id))
+        });
+        let (_, feed) = subscribed.await?;
         let (driver, directory, rights) = (driver.clone(), directory.clone(), Arc::clone(rights));
         Ok(Self { driver, directory, rights, keeper, is_held: false, feed })
     }
 
     pub(super) async fn run(mut self) {
-        if let Err(error) = self.follow().await {
+        if let Err(error) = self.follow().await
+            && !error.is_superseded()
+        {
             warn!(job = self.keeper.info().name, "cannot start its tasks now: {error}");
         }
         // If the framework has not ended, the next look finds it.
@@ -83,7 +102,7 @@ impl Session {
         loop {
             let sight = match self.keeper.question(began.elapsed()) {
                 Some(question) => {
-                    Some(self.driver.peek(|machine, _| question.answer(machine.state())).await?)
+                    Some(self.driver.peek_jobs(|state, jobs| question.answer(state, jobs)).await?)
                 }
                 None => None,
             };

@@ -1,6 +1,7 @@
 //! What a keeper reads of the core besides its events.
 
 use super::earlier;
+use crate::job_table::JobTable;
 use headroom_core::{
     command::TaskUsage,
     ids::{AgentId, FrameworkId, TaskHandle},
@@ -17,18 +18,16 @@ use std::sync::Arc;
 pub struct Question {
     pub(super) id: FrameworkId,
     pub(super) earlier: Vec<EarlierJob>,
-    /// Whether its tasks do not start again.
-    pub(super) is_over: bool,
+    /// Whether a task has got more memory than it asked for.
+    pub(super) has_grown: bool,
 }
 
 #[derive(Debug, Default)]
 pub struct Sight {
     /// The earlier jobs that have not ended well yet.
     pub(super) pending: Vec<EarlierJob>,
-    /// It is over, and no other job waits for its end.
-    pub(super) may_end: bool,
-    /// It is over, and another one does.
-    pub(super) is_awaited: bool,
+    /// The memory of the largest node, if a task has grown.
+    pub(super) most_memory_mib: Option<f64>,
     pub(super) tasks: Vec<SeenTask>,
     pub(super) handed_over: Vec<HandedOver>,
 }
@@ -61,10 +60,11 @@ pub(super) struct Place {
 
 impl Question {
     #[must_use]
-    pub fn answer(mut self, state: &State) -> Sight {
-        self.earlier.retain(|one| !earlier::has_succeeded(state, &one.framework_id));
+    pub fn answer(mut self, state: &State, jobs: &JobTable) -> Sight {
+        self.earlier.retain(|one| !earlier::is_met(state, jobs, one));
         let handles = state.frameworks.get(&self.id).into_iter().flat_map(|own| own.tasks.values());
-        let is_awaited = self.is_over && earlier::is_awaited(state, self.id);
+        let nodes = state.agents.iter().take_while(|_| self.has_grown);
+        let most_memory_mib = nodes.map(|agent| agent.total.amounts.memory_mib()).reduce(f64::max);
         let given_up = state.frameworks.get(&self.id).into_iter().flat_map(|own| &own.handed_over);
         let given_up = given_up.filter_map(|handle| state.tasks.by_handle.get(handle));
         let handed_over = given_up
@@ -73,8 +73,7 @@ impl Question {
         Sight {
             handed_over: handed_over.collect(),
             pending: self.earlier,
-            may_end: self.is_over && !is_awaited,
-            is_awaited,
+            most_memory_mib,
             tasks: handles.filter_map(|handle| seen(state, *handle)).collect(),
         }
     }

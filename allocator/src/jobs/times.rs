@@ -20,9 +20,10 @@ pub(super) fn plan(job: &mut Job, course: &mut Course, now: Duration, now_ms: u6
     let mut has_changed = false;
     for at in course.scheduled() {
         let one = &mut job.tasks[at];
-        if one.next_ms.is_none() {
-            one.next_ms = of(one).ok().and_then(|schedule| schedule.next_ms(now_ms));
-            has_changed = true;
+        let next_ms = of(one).ok().and_then(|schedule| schedule.next_ms(now_ms));
+        // A later time was planned by a clock that was ahead.
+        if one.next_ms.is_none() || next_ms.is_some() && next_ms < one.next_ms {
+            (one.next_ms, has_changed) = (next_ms, true);
         }
         if let Some(next_ms) = one.next_ms {
             course.schedule(at, now + Duration::from_millis(next_ms.saturating_sub(now_ms)));

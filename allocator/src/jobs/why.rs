@@ -1,6 +1,6 @@
 //! Why a job waits, where the core can't know: for other jobs, for the node with its data, or for a dependency.
 
-use super::{description, earlier, news, places};
+use super::{description, news, places};
 use headroom_core::{frameworks::Framework, machine::State, tasks::TaskState};
 use headroom_proto::v1::{After, EarlierJob, Job, JobTask, JobTaskEnd, Milestone};
 
@@ -25,7 +25,8 @@ pub(crate) fn why(
     framework: &Framework,
     job: &Job,
 ) -> Option<(String, Vec<String>)> {
-    for_others(state, subject, &job.earlier)
+    for_pause(subject, job)
+        .or_else(|| for_others(subject, &job.earlier))
         .or_else(|| for_home(state, framework, job))
         .or_else(|| for_dependency(state, framework, job))
 }
@@ -37,14 +38,31 @@ pub(crate) fn waits(framework: &Framework, job: &Job) -> bool {
     })
 }
 
-fn for_others(state: &State, subject: &str, jobs: &[EarlierJob]) -> Option<(String, Vec<String>)> {
-    let hint = |one: &EarlierJob| match earlier::has_failed(state, &one.framework_id) {
-        true => format!("a part of it has failed: `headroom job restart {} --failed`", one.name),
-        false => format!("`headroom job status {}` shows how far that is", one.name),
+fn for_others(subject: &str, jobs: &[EarlierJob]) -> Option<(String, Vec<String>)> {
+    let hint = |EarlierJob { name, .. }: &EarlierJob| {
+        format!(
+            "`headroom inspect {name}` shows its state; `headroom job restart {name} --failed` repeats failures"
+        )
     };
-    let names: Vec<_> = jobs.iter().map(|one| one.name.as_str()).collect();
-    let summary = format!("{subject} starts once {} has ended well", names.join(" and "));
+    let condition = |one: &EarlierJob| {
+        format!("{} has {}", one.name, if one.any_result { "finished" } else { "succeeded" })
+    };
+    let conditions: Vec<_> = jobs.iter().map(condition).collect();
+    let summary = format!("{subject} starts once {}", conditions.join(" and "));
     (!jobs.is_empty()).then(|| (summary, jobs.iter().map(hint).collect()))
+}
+
+fn for_pause(subject: &str, job: &Job) -> Option<(String, Vec<String>)> {
+    let hint = "`headroom job resume` lets it start".to_owned();
+    job.is_paused.then(|| (format!("{subject} is paused"), vec![hint]))
+}
+
+/// The reason of a task that the core lists as waiting, if only its job knows that.
+pub(crate) fn of_waiting(framework: &Framework, task_id: &str) -> Option<String> {
+    let (_, job) = description::decode(&framework.info.job).ok()?;
+    for_pause(task_id, &job)
+        .or_else(|| for_others(task_id, &job.earlier))
+        .map(|(summary, _)| summary)
 }
 
 fn for_home(state: &State, framework: &Framework, job: &Job) -> Option<(String, Vec<String>)> {

@@ -1,6 +1,9 @@
 //! `ListTaskStarts` and `ReadLog`: the starts of a framework's tasks, and the output of one.
 
-use super::{OperatorService, subject::Found};
+use super::{
+    OperatorService,
+    subject::{Found, find_attempt},
+};
 use crate::{
     convert::{
         task::{container_status, status_out},
@@ -59,7 +62,7 @@ impl OperatorService {
         Ok(starts)
     }
 
-    pub(super) async fn log_chunk(
+    pub(crate) async fn log_chunk(
         &self,
         rights: &Rights,
         request: v1::ReadLogRequest,
@@ -106,9 +109,10 @@ impl OperatorService {
         framework: FrameworkId,
     ) -> Result<(Found, String), Status> {
         let handle = id.parse().map_err(|problem| wrong("start_id", problem))?;
-        let name = task.to_owned();
-        let found = self.driver.query_with_history(move |machine, history, _| {
-            find_start(machine.state(), history, &name, handle)
+        let (name, start_id) = (task.to_owned(), id.to_owned());
+        let found = self.driver.query_all(move |state, history, jobs| {
+            find_attempt(jobs, framework, &name, &start_id)
+                .or_else(|| find_start(state, history, &name, handle))
         });
         let found = found.await?.filter(|(found, _)| found.framework == framework);
         found.ok_or_else(|| Status::not_found(format!("task {task:?} has no start {id}")))

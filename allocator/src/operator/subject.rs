@@ -1,6 +1,6 @@
 //! Finds the task that an operator refers to by its full name.
 
-use crate::history::History;
+use crate::{history::History, job_table::JobTable, rights::owners::Owned};
 use headroom_core::{
     ids::{AgentId, FrameworkId, TaskHandle},
     machine::State,
@@ -21,12 +21,50 @@ pub(super) struct Found {
     pub(super) ended: bool,
     /// How it ended, if nobody has to acknowledge that any more.
     pub(super) outcome: Option<Arc<EndedTask>>,
+    /// Set if a job's record has it.
+    pub(super) owner: Option<Owned>,
 }
 
 impl Found {
     pub(super) fn of(task: &Task) -> Self {
         let Task { handle, framework, agent, state, .. } = *task;
-        Self { handle, framework, agent, ended: state.is_terminal(), outcome: None }
+        Self { handle, framework, agent, ended: state.is_terminal(), outcome: None, owner: None }
+    }
+}
+
+/// A finished attempt on a job's record, with the ID of its container. An empty `start_id`: the task's last.
+pub(super) fn find_attempt(
+    jobs: &JobTable,
+    framework: FrameworkId,
+    name: &str,
+    start_id: &str,
+) -> Option<(Found, String)> {
+    let attempt = jobs.attempt(framework, name, start_id)?;
+    let (handle, agent) = (attempt.start_id.parse().ok()?, attempt.agent_id.parse().ok()?);
+    let owner = jobs.ownership(framework).map(|(user, principal)| Owned { user, principal });
+    Some((
+        Found { handle, framework, agent, ended: true, outcome: None, owner },
+        attempt.container_id,
+    ))
+}
+
+/// The task of a job's framework: its active launch, or else its last attempt.
+pub(super) fn find_in_job(
+    state: &State,
+    jobs: &JobTable,
+    name: &str,
+    framework: &str,
+) -> Option<Found> {
+    let framework = framework.parse().ok()?;
+    let active = jobs.launch(state, framework, name).and_then(|it| state.tasks.by_handle.get(&it));
+    match active.filter(|task| task.framework == framework) {
+        Some(task) if state.frameworks.contains_key(&framework) => Some(Found::of(task)),
+        Some(task) => {
+            let owner =
+                jobs.ownership(framework).map(|(user, principal)| Owned { user, principal });
+            Some(Found { owner, ..Found::of(task) })
+        }
+        None => find_attempt(jobs, framework, name, "").map(|(found, _)| found),
     }
 }
 

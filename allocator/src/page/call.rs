@@ -1,7 +1,7 @@
 //! What all calls of the page have in common, and the one that changes something.
 
 use super::Page;
-use crate::{driver::CallError, mesos::http::refuse, rights::Rights};
+use crate::{convert::http_status, driver::CallError, mesos::http::refuse, rights::Rights};
 use axum::{
     Json,
     extract::{Extension, State},
@@ -12,7 +12,7 @@ use headroom_proto::v1::{self, operator_server::Operator as _};
 use serde::Deserialize;
 use std::sync::Arc;
 use tokio::task::spawn_blocking;
-use tonic::{Code, Request, Status};
+use tonic::{Request, Status};
 
 /// Why a call got no answer, for people.
 #[derive(Debug)]
@@ -32,14 +32,7 @@ impl From<CallError> for Fault {
 
 impl From<Status> for Fault {
     fn from(status: Status) -> Self {
-        let code = match status.code() {
-            Code::InvalidArgument => StatusCode::BAD_REQUEST,
-            Code::PermissionDenied => StatusCode::FORBIDDEN,
-            Code::NotFound => StatusCode::NOT_FOUND,
-            Code::Internal | Code::Unknown => StatusCode::INTERNAL_SERVER_ERROR,
-            _ => StatusCode::SERVICE_UNAVAILABLE,
-        };
-        Self(code, status.message().to_owned())
+        Self(http_status(status.code()), status.message().to_owned())
     }
 }
 

@@ -62,7 +62,7 @@ const fn some(act: Act) -> Need {
 }
 
 /// All methods of `headroom.v1`.
-const METHODS: [(&str, Need); 53] = [
+const METHODS: [(&str, Need); 63] = [
     ("AgentLink/Connect", Need::Link),
     ("AgentLink/Attach", Need::Link),
     ("Access/Join", Need::Invitation),
@@ -73,6 +73,16 @@ const METHODS: [(&str, Need); 53] = [
     ("Access/SetGrant", Need::Admission),
     ("Access/GetAccess", Need::Admission),
     ("Access/Secure", Need::Admission),
+    ("Jobs/SubmitJob", Need::Ownership),
+    ("Jobs/GetJob", Need::Nothing),
+    ("Jobs/ListJobs", Need::Nothing),
+    ("Jobs/ListJobTasks", Need::Nothing),
+    ("Jobs/WaitJob", Need::Nothing),
+    ("Jobs/WatchJob", Need::Nothing),
+    ("Jobs/CancelJob", Need::Ownership),
+    ("Jobs/RetryJob", Need::Ownership),
+    ("Jobs/PauseJob", Need::Ownership),
+    ("Jobs/ReadJobLog", Need::Ownership),
     ("NodeDocker/Ask", Need::Ownership),
     ("Operator/GetCluster", Need::Nothing),
     ("Operator/GetMaintenance", Need::Reading(Act::GetMaintenanceSchedules)),
@@ -118,8 +128,9 @@ const METHODS: [(&str, Need); 53] = [
     ("Scheduler/Teardown", Need::Ownership),
 ];
 
-/// Pages that show only sums, and Mesos' APIs, which check each call. Longer paths are below them.
-const PAGES: [&str; 5] = ["/metrics", "/page", "/api/v1", "/grpc.reflection", "/grpc.health"];
+/// Pages that show only sums, and the APIs of jobs and of Mesos, which check each call. Longer paths are below them.
+const PAGES: [&str; 6] =
+    ["/metrics", "/page", "/api/v1", "/v1/jobs", "/grpc.reflection", "/grpc.health"];
 
 /// What a path needs.
 pub(super) fn need(path: &str) -> Need {

@@ -1,6 +1,7 @@
 //! Every call of every door asks what its caller may do: here comes one who may do nothing. The lists are
 //! the API's own, so a new call is in them.
 
+use crate::jobs;
 use crate::support::{
     Agent, Framework, LONG, Server, config, hello,
     http::{JSON, ask},
@@ -30,7 +31,8 @@ const GUEST: &str = "Basic Z3Vlc3Q6d2Vhaw==";
 /// In the names of what the caller may not see.
 const HIDDEN: &str = "hidden";
 /// Calls that answer everybody. They leave out what the caller may not see.
-const OPEN: [&str; 5] = [
+const OPEN: [&str; 6] = [
+    "Jobs/ListJobs",
     "Operator/GetCluster",
     "Operator/GetDefaultUser",
     "Operator/GetEnded",
@@ -42,7 +44,13 @@ struct Doors {
     server: Server,
     agent: Agent,
     framework: Framework,
+    _job: Framework,
     _dir: tempfile::TempDir,
+}
+
+fn hidden_job() -> v1::FrameworkInfo {
+    let job = jobs::job(vec![jobs::job_task("hidden-job")]);
+    v1::FrameworkInfo { name: "run-hidden-job".into(), ..jobs::framework(job) }
 }
 
 impl Doors {
@@ -64,7 +72,8 @@ impl Doors {
         let launch = agent.launch().await;
         agent.status(&launch, v1::TaskState::Running, 1).await;
         framework.update().await;
-        Self { server, agent, framework, _dir: dir }
+        let job = server.framework(hidden_job()).await.unwrap();
+        Self { server, agent, framework, _job: job, _dir: dir }
     }
 
     fn address(&self) -> SocketAddr {
@@ -112,8 +121,18 @@ impl Doors {
                 let framework = Some(info("guest"));
                 v1::SubscribeRequest { framework, ..Default::default() }.encode_to_vec()
             }
+            "Jobs/SubmitJob" => {
+                v1::SubmitJobRequest { specification: Some(hidden_job()), lines: Vec::new() }
+                    .encode_to_vec()
+            }
+            _ if method.starts_with("Jobs/") && method != "Jobs/ListJobs" => {
+                let job = Some(v1::JobSelector { number: 1, ..Default::default() });
+                v1::GetJobRequest { job, with_specification: false }.encode_to_vec()
+            }
             // All calls of frameworks begin with the caller.
-            _ if method.starts_with("Scheduler/") => v1::TeardownRequest { caller }.encode_to_vec(),
+            _ if method.starts_with("Scheduler/") => {
+                v1::TeardownRequest { caller, exit_code: None }.encode_to_vec()
+            }
             _ => Vec::new(),
         }
     }
@@ -207,6 +226,9 @@ async fn no_grpc_call_serves_who_has_no_right() {
             Err(status) if ["Operator/FindTask", "Operator/Why"].contains(&method.as_str()) => {
                 status.code() == Code::NotFound
             }
+            Err(status) if method.starts_with("Jobs/") && method != "Jobs/SubmitJob" => {
+                status.code() == Code::NotFound
+            }
             Err(status) => status.code() == Code::PermissionDenied,
         };
         if !is_right {
@@ -260,7 +282,9 @@ async fn no_path_serves_who_has_no_right() {
     let rows = page.lines().filter_map(|line| line.strip_prefix("| `/")?.split_once('`'));
     let paths = rows.map(|(path, _)| format!("/{path}"));
     let ours = ["/", "/metrics", "/page/cluster", "/page/tasks", "/page/nodes"].map(str::to_owned);
-    let more = ["/logging/toggle?level=1&duration=1secs".to_owned()];
+    let more =
+        ["/logging/toggle?level=1&duration=1secs", "/v1/jobs", "/v1/jobs/1", "/v1/jobs/1/tasks"]
+            .map(str::to_owned);
     let (agent, framework) = (&doors.agent.id, &doors.framework.caller.framework_id);
     let (mut faults, mut count) = (Vec::new(), 0);
     for path in paths.chain(ours).chain(more) {

@@ -61,7 +61,11 @@ async fn a_job_waits_until_another_one_has_ended_well() {
         framework(v1::Job { starts_at_once: true, earlier, ..job(vec![once(name)]) })
     };
     let first = server.framework(queued(Vec::new(), "first")).await.unwrap().caller.framework_id;
-    let earlier = v1::EarlierJob { framework_id: first.clone(), name: "first".to_owned() };
+    let earlier = v1::EarlierJob {
+        framework_id: first.clone(),
+        name: "first".to_owned(),
+        ..Default::default()
+    };
     drop(server.framework(queued(vec![earlier], "second")).await.unwrap());
     let mut agent = server.agent(hello("n1")).await.unwrap();
     let launch = next_launch(&mut agent).await;

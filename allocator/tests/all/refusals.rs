@@ -198,7 +198,8 @@ async fn wrong_callers_are_refused() {
         let revived =
             client.revive(v1::ReviveRequest { caller: caller.clone(), ..Default::default() }).await;
         assert_eq!(revived.unwrap_err().code(), code, "{caller:?}");
-        let torn = client.teardown(v1::TeardownRequest { caller: caller.clone() }).await;
+        let torn =
+            client.teardown(v1::TeardownRequest { caller: caller.clone(), exit_code: None }).await;
         assert_eq!(torn.unwrap_err().code(), code, "{caller:?}");
     }
     assert_eq!(
@@ -221,7 +222,10 @@ async fn wrong_callers_are_refused() {
         .revive(v1::ReviveRequest { caller: framework.caller(), ..Default::default() })
         .await
         .unwrap();
-    client.teardown(v1::TeardownRequest { caller: framework.caller() }).await.unwrap();
+    client
+        .teardown(v1::TeardownRequest { caller: framework.caller(), exit_code: None })
+        .await
+        .unwrap();
     assert!(server.cluster().await.frameworks.is_empty());
     server.running.stop().await.unwrap();
 }

@@ -133,7 +133,7 @@ async fn a_framework_that_was_torn_down_stays_so() {
     let first = Server::start(dir.path()).await;
     let framework = first.framework(info("f")).await.unwrap();
     let caller = framework.caller();
-    first.scheduler().teardown(v1::TeardownRequest { caller }).await.unwrap();
+    first.scheduler().teardown(v1::TeardownRequest { caller, exit_code: None }).await.unwrap();
     first.running.stop().await.unwrap();
 
     let second = Server::start(dir.path()).await;

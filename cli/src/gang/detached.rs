@@ -22,5 +22,5 @@ pub(super) async fn run(
     for one in &mut job.tasks {
         (one.first_index, one.last_index) = (Some(0), Some(args.size - 1));
     }
-    queued::hand_over(plan, "", client, output).await
+    queued::hand_over(plan, Vec::new(), "", client, output).await
 }

@@ -2,7 +2,7 @@
 
 use clap::Args;
 use headroom_jobs::sizing::{self, LEAST_CPUS, LEAST_MEMORY_MIB};
-use headroom_proto::v1::{Resources, TaskInstance};
+use headroom_proto::v1::TaskInstance;
 use serde::Serialize;
 
 use super::listing;
@@ -14,6 +14,7 @@ use crate::{amount, span};
 
 /// Until then a node takes a task's request for its peak, unless its settings say otherwise.
 const YOUNG_MS: u64 = 600_000;
+const MEMORY_YOUNG_MS: u64 = 7_200_000;
 const DAY_MS: u64 = 86_400_000;
 
 /// Say what the running tasks of jobs really need, how sure that is, and what it would free
@@ -71,6 +72,7 @@ impl Advice {
     fn of(task: &TaskInstance, [follow_cpus, follow_memory]: [bool; 2]) -> Self {
         let held = task.resources.clone().unwrap_or_default();
         let peak = task.forecast.filter(|_| task.age_ms >= YOUNG_MS).unwrap_or_default();
+        let memory_peak = peak.memory_mib.filter(|_| task.age_ms >= MEMORY_YOUNG_MS);
         let size = |held, peak: Option<f64>, least, follows_use| Size {
             held,
             needs: peak.map(|peak| sizing::for_peak(peak, least)),
@@ -78,14 +80,15 @@ impl Advice {
         };
         let confidence = match task.age_ms {
             ..YOUNG_MS => "too young",
-            YOUNG_MS..DAY_MS => "low: no whole day",
+            YOUNG_MS..MEMORY_YOUNG_MS => "low: too young for memory",
+            MEMORY_YOUNG_MS..DAY_MS => "low: no whole day",
             age if age < 7 * DAY_MS => "fair: no whole week",
             _ => "high",
         };
         Self {
             task_id: task.task_id.clone(),
             cpus: size(held.cpus, peak.cpus, LEAST_CPUS, follow_cpus),
-            memory_mib: size(held.memory_mib, peak.memory_mib, LEAST_MEMORY_MIB, follow_memory),
+            memory_mib: size(held.memory_mib, memory_peak, LEAST_MEMORY_MIB, follow_memory),
             measured_ms: task.age_ms,
             confidence,
         }
@@ -118,7 +121,7 @@ pub(super) async fn advise(
 ) -> Result<(), Failure> {
     let cluster = client.cluster_and_jobs().await?;
     let jobs = match &args.job {
-        Some(name) => vec![listing::one_in(&cluster, name)?],
+        Some(name) => vec![super::lookup::live(client, Some(name)).await?],
         None => listing::all_in(&cluster),
     };
     let of_job = jobs
@@ -138,12 +141,13 @@ pub(super) async fn advise(
             return "no task of a job runs; `headroom job history` says what ended ones used"
                 .to_owned();
         }
-        let freed =
-            Resources { cpus: frees_cpus, memory_mib: frees_memory_mib, ..Resources::default() };
+        let cpus = (frees_cpus > 0.0).then(|| format!("{} CPUs", amount::cpus(frees_cpus)));
+        let memory = (frees_memory_mib > 0.0).then(|| amount::memory(frees_memory_mib));
+        let freed: Vec<_> = cpus.into_iter().chain(memory).collect();
         let table = table::print(&COLUMNS, rows, table::room(), output);
-        match frees_cpus > 0.0 || frees_memory_mib > 0.0 {
-            true => format!("{table}\n\nWith these sizes, {} would be free.", amount::both(&freed)),
-            false => table,
+        match freed.is_empty() {
+            true => table,
+            false => format!("{table}\n\nThese sizes would free {}.", freed.join(" and ")),
         }
     })
 }
@@ -170,5 +174,23 @@ mod tests {
             Advice::of(&TaskInstance { age_ms: 1, ..task }, [false; 2]).memory_mib.needs,
             None
         );
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn memory_gets_no_advice_while_its_forecast_is_the_request() {
+        let needs = |age_ms| {
+            let mut task = TaskInstance { age_ms, ..TaskInstance::default() };
+            let forecast = task.forecast.get_or_insert_default();
+            (forecast.cpus, forecast.memory_mib) = (Some(0.5), Some(512.0));
+            let advice = Advice::of(&task, [false; 2]);
+            [advice.cpus.needs.is_some(), advice.memory_mib.needs.is_some()]
+        };
+        let found = [0, YOUNG_MS, MEMORY_YOUNG_MS].map(needs);
+        assert_eq!(found, [[false, false], [true, false], [true, true]]);
     }
 }

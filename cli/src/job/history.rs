@@ -11,7 +11,7 @@ use serde::Serialize;
 use crate::amount;
 use crate::client::{Client, Subject, Translate as _};
 use crate::failure::Failure;
-use crate::output::{Output, Tone};
+use crate::output::{self, Output, Tone};
 use crate::table::{self, Column, Item};
 use crate::{span, state};
 
@@ -107,6 +107,13 @@ pub(super) async fn history(
     let action = "cannot read the history";
     let answer = answer.map_err(|status| client.failure(action, &status, Subject::Nothing))?;
     let tasks: Vec<Ended> = answer.into_inner().tasks.into_iter().map(Ended::from).collect();
+    if tasks.len() == args.most as usize {
+        let more = "-n takes up to 10000, and a job's name or a shorter --since narrows it";
+        output::note(format!(
+            "these are the latest {} tasks, and there may be more: {more}",
+            args.most
+        ));
+    }
     if args.csv {
         return write(tasks);
     }
@@ -157,9 +164,18 @@ fn row(task: &Ended) -> Vec<Item> {
 fn write(tasks: Vec<Ended>) -> Result<(), Failure> {
     let mut rows = csv::Writer::from_writer(io::stdout().lock());
     for mut task in tasks {
-        let texts = [&mut task.task_id, &mut task.framework, &mut task.role, &mut task.user];
+        let texts = [
+            &mut task.task_id,
+            &mut task.framework,
+            &mut task.role,
+            &mut task.user,
+            &mut task.hostname,
+        ];
         texts.into_iter().for_each(stay_text);
-        let written = rows.serialize(task).map_err(io::Error::from);
+        let written = rows.serialize(task).map_err(|error| match error.into_kind() {
+            csv::ErrorKind::Io(source) => source,
+            other => io::Error::other(format!("{other:?}")),
+        });
         written.map_err(|source| Failure::Io { action: "cannot print", source })?;
     }
     rows.flush().map_err(|source| Failure::Io { action: "cannot print", source })

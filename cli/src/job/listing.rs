@@ -2,20 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use headroom_proto::jobs::{COMPOSE_PREFIX as PREFIX, job_name};
 use headroom_proto::v1::{
-    Cluster, FrameworkState, Health, JobTaskEnd, JobTaskState, Milestone, RecentFailures,
-    TaskInstance, TaskState, WhyRequest,
+    Cluster, FrameworkState, Health, JobKind, JobRecord, JobState, JobTaskEnd, JobTaskState,
+    Milestone, RecentFailures, TaskInstance, TaskRecord, TaskState, WhyRequest,
 };
 use serde::Serialize;
 
-use super::source::project_name;
 use crate::client::Client;
-use crate::failure::Failure;
 use crate::output::{self, Tone};
-use crate::run::plan;
 use crate::state;
-
-const PREFIX: &str = "job-";
 
 /// What a task does.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -158,7 +154,37 @@ impl Task {
     }
 }
 
+impl From<TaskRecord> for Task {
+    fn from(mut task: TaskRecord) -> Self {
+        let last = task.attempts.pop();
+        let state = match (task.state(), &last) {
+            (JobState::Succeeded, _) => State::Over(JobTaskEnd::Succeeded),
+            (JobState::Failed, _) => State::Over(JobTaskEnd::Failed),
+            (JobState::Cancelled, _) => State::Over(JobTaskEnd::Stopped),
+            (_, Some(last)) if last.finished_ms.is_none() => State::Has(last.state()),
+            _ => State::Waits,
+        };
+        let (hostname, failures) =
+            (last.map(|last| last.hostname).unwrap_or_default(), task.failures);
+        Self {
+            id: task.task_id,
+            service: task.service,
+            state,
+            hostname,
+            failures,
+            ..Self::default()
+        }
+    }
+}
+
 impl Known {
+    /// `live`: what the cluster says of its framework.
+    pub(super) fn of_record(job: &JobRecord, live: Option<Self>) -> Self {
+        let JobRecord { name, framework_id, role, owner, .. } = job.clone();
+        let is_project = job.kind() == JobKind::Compose;
+        Self { name, is_project, framework_id, role, owner, ..live.unwrap_or_default() }
+    }
+
     fn of(framework: &FrameworkState, places: &Places<'_>) -> Self {
         let needed = |is_optional| -> BTreeSet<_> {
             let all = framework.job_tasks.iter().flat_map(|one| &one.after);
@@ -173,7 +199,7 @@ impl Known {
             Task::of(one, launches.map_or(&[], Vec::as_slice), is_optional)
         };
         Self {
-            name: name(&framework.name).to_owned(),
+            name: job_name(&framework.name).unwrap_or(&framework.name).to_owned(),
             is_project: framework.name.starts_with(PREFIX),
             framework_id: framework.framework_id.clone(),
             role: framework.role.clone(),
@@ -182,16 +208,6 @@ impl Known {
             undone: framework.job_undone.clone(),
             tasks: framework.job_tasks.iter().map(task).collect(),
         }
-    }
-
-    /// Whether no task starts again.
-    pub(super) fn is_over(&self) -> bool {
-        self.tasks.iter().all(|task| matches!(task.state, State::Over(_)))
-    }
-
-    /// Whether each task runs or has ended.
-    pub(super) fn is_up(&self) -> bool {
-        self.tasks.iter().all(Task::is_up)
     }
 
     /// The node that a job on one node is on, or waits for.
@@ -215,21 +231,11 @@ pub(super) fn framework_name(job: &str) -> String {
     format!("{PREFIX}{job}")
 }
 
-/// Frameworks of `headroom run` and `gang` are named after their tasks.
-fn name(framework: &str) -> &str {
-    let mut prefixes = [PREFIX, plan::PREFIX, plan::GANG_PREFIX].into_iter();
-    prefixes.find_map(|prefix| framework.strip_prefix(prefix)).unwrap_or(framework)
-}
-
 fn id_of(task: &TaskInstance) -> (&str, &str) {
     (&task.framework_id, &task.task_id)
 }
 
-/// All jobs, by name.
-pub(super) async fn all(client: &Client) -> Result<Vec<Known>, Failure> {
-    Ok(all_in(&client.cluster_and_jobs().await?))
-}
-
+/// The jobs whose tasks the allocator starts, by name.
 pub(super) fn all_in(cluster: &Cluster) -> Vec<Known> {
     let mut places = Places::new();
     cluster.tasks.iter().for_each(|task| places.entry(id_of(task)).or_default().push(task));
@@ -239,38 +245,13 @@ pub(super) fn all_in(cluster: &Cluster) -> Vec<Known> {
     jobs
 }
 
-/// The project with this name.
+pub(super) fn by_framework(cluster: &Cluster) -> BTreeMap<String, Known> {
+    all_in(cluster).into_iter().map(|known| (known.framework_id.clone(), known)).collect()
+}
+
+/// The project with this name, of whichever user.
 pub(super) fn project_in(cluster: &Cluster, name: &str) -> Option<Known> {
     all_in(cluster).into_iter().find(|known| known.is_project && known.name == name)
-}
-
-/// The job with this name.
-pub(crate) async fn one(client: &Client, name: &str) -> Result<Known, Failure> {
-    one_in(&client.cluster_and_jobs().await?, name)
-}
-
-/// The job with this name, or else the project of the current directory.
-pub(super) async fn named_or_here(client: &Client, name: Option<&str>) -> Result<Known, Failure> {
-    let Some(name) = name else {
-        let name = project_name()?;
-        return project_in(&client.cluster_and_jobs().await?, &name)
-            .ok_or_else(|| not_found(&name));
-    };
-    one(client, name).await
-}
-
-pub(super) fn one_in(cluster: &Cluster, name: &str) -> Result<Known, Failure> {
-    let found = all_in(cluster).into_iter().find(|known| known.name == name);
-    found.ok_or_else(|| not_found(name))
-}
-
-fn not_found(name: &str) -> Failure {
-    Failure::NotFound {
-        kind: "job",
-        name: name.to_owned(),
-        next: "`headroom job list` has all that run, `headroom ps -a` the tasks of ended ones"
-            .into(),
-    }
 }
 
 /// Says what the first task without a place waits for.

@@ -1,28 +1,28 @@
-//! `headroom job logs`: which tasks are meant, and in which order their output is printed.
+//! `headroom job logs`, and `headroom logs` for jobs: which attempts are meant, and in which order their output is
+//! printed.
 
-mod start;
+mod attempt;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use headroom_proto::v1::{ListTaskStartsRequest, ListTaskStartsResponse, TaskStart, TaskState};
+use headroom_proto::v1::{JobState, TaskAttempt, TaskRecord, TaskState};
 use tokio::time::sleep;
-use tonic::Code;
 
-use super::source::project_name;
-use super::{ends, listing, past};
-use crate::client::{Client, Subject, Translate as _};
+use super::change::with_services;
+use crate::client::Client;
 use crate::failure::Failure;
+use crate::job_client::{self, Target, TaskPages};
 use crate::log::Stream;
 use crate::output::{self, Output};
 use crate::patience::Patience;
-use start::{Format, StartLog};
+use attempt::{AttemptLog, Format};
 
 /// Pause between two reads of all running tasks.
-const POLL: Duration = Duration::from_millis(200);
-/// Pause between two requests for new starts.
-const LIST_POLL: Duration = Duration::from_secs(1);
+const POLL: Duration = Duration::from_millis(100);
+/// Each task of a job adds this to the pause between two requests for new attempts.
+const LISTING_PAUSE_PER_TASK: Duration = Duration::from_micros(200);
 
 /// Print the output of a job's tasks, also of their earlier starts
 #[derive(Debug, Args)]
@@ -32,9 +32,10 @@ Examples:
   headroom job logs -f -n 20 web      one of its services: the last 20 lines, then all that comes
   headroom job logs shop db
 
-The tasks' standard output goes to standard output, their standard error to standard error.")]
+The tasks' standard output goes to standard output, their standard error to standard error. The exit code is 1 if
+some output cannot be read.")]
 pub(super) struct LogsArgs {
-    /// The job's name, or a service of the project in this directory [default: that project]
+    /// The job's name or number, or a service of the project in this directory [default: that project]
     #[arg(value_name = "JOB")]
     job: Option<String>,
     /// Only this service, or this task
@@ -54,150 +55,138 @@ pub(super) struct LogsArgs {
     tail: Option<u32>,
 }
 
-/// The tasks whose output is wanted.
-struct Selection {
-    job: String,
-    framework_id: String,
-    service: Option<String>,
-    /// In the job's order.
-    tasks: Vec<String>,
+/// The output that is wanted.
+pub(crate) struct Selection {
+    pub(crate) target: Target,
+    pub(crate) service: Option<String>,
+    /// `None`: both.
+    pub(crate) stream: Option<Stream>,
+    pub(crate) follow: bool,
+    pub(crate) latest: bool,
+    pub(crate) tail: Option<u32>,
 }
 
 impl Selection {
-    async fn of(args: &LogsArgs, client: &Client) -> Result<Self, Failure> {
-        let job = args.job.clone().map_or_else(project_name, Ok)?;
-        let found = Self::find(client, &job, args.service.as_deref()).await;
-        let is_unknown = matches!(found, Err(Failure::NotFound { .. }));
-        if is_unknown
-            && args.service.is_none()
-            && let Ok(project) = project_name()
-            && let Ok(found) = Self::find(client, &project, Some(&job)).await
-        {
-            return Ok(found);
-        }
-        found
-    }
-
-    async fn find(client: &Client, job: &str, service: Option<&str>) -> Result<Self, Failure> {
-        let (framework_id, mut tasks) = match listing::one(client, job).await {
-            Ok(known) => {
-                (known.framework_id, known.tasks.into_iter().map(|task| task.id).collect())
-            }
-            Err(unknown @ Failure::NotFound { .. }) => ended(client, job).await?.ok_or(unknown)?,
-            Err(failure) => return Err(failure),
-        };
-        tasks.retain(|task| is_of(job, service, task));
-        if let Some(name) = service.filter(|_| tasks.is_empty()) {
-            let next = format!("`headroom job status {job}` lists its services").into();
-            return Err(Failure::NotFound { kind: "service", name: name.to_owned(), next });
-        }
-        Ok(Self { job: job.to_owned(), framework_id, service: service.map(str::to_owned), tasks })
-    }
-
-    async fn starts(&self, client: &Client) -> Result<ListTaskStartsResponse, Failure> {
-        let mut listed = list_starts(client, &self.framework_id).await?.unwrap_or_else(|| {
-            // An older allocator reads the latest start of each task.
-            let latest = |task: &String| TaskStart {
-                task_id: task.clone(),
-                has_output: true,
-                ..TaskStart::default()
-            };
-            ListTaskStartsResponse {
-                starts: self.tasks.iter().map(latest).collect(),
-                has_ended: true,
-            }
+    async fn tasks(&self, client: &Client) -> Result<Vec<TaskRecord>, Failure> {
+        let mut tasks = TaskPages::new(self.target.selector(), &[]).all(client).await?;
+        let service = self.service.as_ref();
+        tasks.retain(|task| {
+            service.is_none_or(|name| task.service == *name || task.task_id == *name)
         });
-        listed.starts.retain(|start| is_of(&self.job, self.service.as_deref(), &start.task_id));
-        Ok(listed)
-    }
-}
-
-/// Whether `service` names this task or its service. The history knows no services, and a change may have
-/// removed the task from its job, but its ID is `JOB-SERVICE-N`.
-fn is_of(job: &str, service: Option<&str>, task: &str) -> bool {
-    let stem = task.rsplit_once('-').map_or(task, |(stem, _)| stem);
-    service.is_none_or(|service| service == task || stem == format!("{job}-{service}"))
-}
-
-/// The framework and the tasks of a job's last run.
-async fn ended(client: &Client, job: &str) -> Result<Option<(String, Vec<String>)>, Failure> {
-    let ended = ends::of_name(client, job, "").await?;
-    let mut tasks: Vec<_> = past::last_ends(&ended).map(|one| one.task_id.clone()).collect();
-    // Index 9 comes before index 10.
-    tasks.sort_by(|one, other| (one.len(), one).cmp(&(other.len(), other)));
-    Ok(ended.first().map(|one| (one.framework_id.clone(), tasks)))
-}
-
-/// `None`: the allocator is too old for this call.
-async fn list_starts(
-    client: &Client,
-    framework_id: &str,
-) -> Result<Option<ListTaskStartsResponse>, Failure> {
-    let (action, framework_id) = ("cannot read its output", framework_id.to_owned());
-    match client.operator().list_task_starts(ListTaskStartsRequest { framework_id }).await {
-        Ok(answer) => Ok(Some(answer.into_inner())),
-        Err(status) if status.code() == Code::Unimplemented => Ok(None),
-        Err(status) if status.code() == Code::NotFound => {
-            let message = "the allocator no longer knows where the job ran; its sandboxes on the \
-                           nodes may still have the output";
-            Err(Failure::Call { action, message: message.to_owned() })
-        }
-        Err(status) => Err(client.failure(action, &status, Subject::Nothing)),
+        Ok(tasks)
     }
 }
 
 pub(super) async fn logs(args: &LogsArgs, client: &Client, output: Output) -> Result<(), Failure> {
-    let selection = Selection::of(args, client).await?;
-    let starts = selection.starts(client).await?.starts;
-    let has_many = selection.tasks.len() > 1;
-    let format = Format { output, only_stderr: args.stderr, has_prefix: args.follow && has_many };
-    let mut by_task: BTreeMap<&str, Vec<StartLog>> = BTreeMap::new();
-    for start in &starts {
-        let log = StartLog::new(client, &selection.framework_id, start, format);
-        by_task.entry(&start.task_id).or_default().push(log);
-    }
-    let mut open = Vec::new();
-    for task in &selection.tasks {
-        if has_many && !args.follow && !output.json {
-            output.line(format!("==> {task} <=="))?;
-        }
-        let mut logs = by_task.remove(task.as_str()).unwrap_or_default();
-        if logs.is_empty() && !args.follow {
-            output::note(format!("{task} has not started; `headroom why {task}` says why"));
-        }
-        if args.latest {
-            logs.drain(..logs.len().saturating_sub(1));
-        }
-        open.extend(start::print_all(logs, args.tail, args.follow).await?);
-    }
-    if args.follow {
-        let seen = starts.into_iter().map(|start| start.start_id).collect();
-        follow(&selection, client, format, open, seen).await?;
-    }
-    Ok(())
+    let (target, mut services) =
+        with_services(client, args.job.as_ref(), args.service.as_slice()).await?;
+    let LogsArgs { follow, latest, tail, .. } = *args;
+    let stream = args.stderr.then_some(Stream::Stderr);
+    print(
+        &Selection { target, service: services.pop(), stream, follow, latest, tail },
+        client,
+        output,
+    )
+    .await
 }
 
-/// Prints what `open` and later starts write. `seen`: the IDs of all starts so far.
-async fn follow(
+/// One that has not started has nothing to show yet.
+fn is_shown(attempt: &TaskAttempt) -> bool {
+    attempt.has_sandbox() || attempt.finished_ms.is_some()
+}
+
+fn key(attempt: &TaskAttempt) -> (String, String) {
+    (attempt.task_id.clone(), attempt.start_id.clone())
+}
+
+pub(crate) async fn print(
+    selection: &Selection,
+    client: &Client,
+    output: Output,
+) -> Result<(), Failure> {
+    let Selection { follow, latest, tail, stream, .. } = *selection;
+    let tasks = selection.tasks(client).await?;
+    let has_many = tasks.len() > 1;
+    let format = Format { output, stream, has_prefix: follow && has_many };
+    let (mut open, mut seen, mut unread) = (Vec::new(), BTreeSet::new(), 0);
+    for task in &tasks {
+        if has_many && !follow && !output.json {
+            output.line(format!("==> {} <==", task.task_id))?;
+        }
+        let attempts: Vec<_> = task.attempts.iter().filter(|attempt| is_shown(attempt)).collect();
+        if attempts.is_empty() && !follow {
+            output::note(not_started(task));
+        }
+        seen.extend(attempts.iter().filter(|_| follow).map(|attempt| key(attempt)));
+        let attempts =
+            attempts.iter().skip(if latest { attempts.len().saturating_sub(1) } else { 0 });
+        let logs = attempts.map(|attempt| AttemptLog::new(client, attempt, format)).collect();
+        open.extend(attempt::print_all(logs, tail, follow).await?);
+        unread += take_done(&mut open);
+    }
+    if follow {
+        unread += follow_all(selection, client, format, open, seen).await?;
+    }
+    let message = format!(
+        "that of {unread} {} missing",
+        if unread == 1 { "attempt is" } else { "attempts is" }
+    );
+    if unread == 0 {
+        Ok(())
+    } else {
+        Err(Failure::Call { action: "cannot read all output", message })
+    }
+}
+
+pub(crate) fn not_started(task: &TaskRecord) -> String {
+    let name = &task.task_id;
+    match task.state() {
+        JobState::Cancelled => format!("{name} was cancelled before it started"),
+        state if state.is_final() => format!("the record of {name} no longer says where it ran"),
+        _ => format!("{name} has not started; `headroom why {name}` says why, and -f waits"),
+    }
+}
+
+/// Removes the logs that are done, and returns how many of them could not be read.
+fn take_done(open: &mut Vec<AttemptLog>) -> usize {
+    open.extract_if(.., |log| log.is_done()).filter(AttemptLog::is_unread).count()
+}
+
+/// After a restart, the allocator knows a running attempt again only when its agent is back. So a log whose attempt is
+/// not listed stays open until the job has finished.
+fn update<'a>(
+    open: &mut Vec<AttemptLog>,
+    listed: impl Iterator<Item = &'a TaskAttempt>,
+    has_finished: bool,
+) {
+    let listed: BTreeMap<_, _> = listed.map(|attempt| (key(attempt), attempt)).collect();
+    open.retain_mut(|log| log.update(listed.get(&key(log.attempt())).copied()) || !has_finished);
+}
+
+/// Prints what `open` and later attempts write. Returns how many could not be read.
+async fn follow_all(
     selection: &Selection,
     client: &Client,
     format: Format,
-    mut open: Vec<StartLog>,
-    mut seen: BTreeSet<String>,
-) -> Result<(), Failure> {
-    let (mut patience, mut next_listing, mut has_ended) =
-        (Patience::default(), Instant::now(), false);
+    mut open: Vec<AttemptLog>,
+    mut seen: BTreeSet<(String, String)>,
+) -> Result<usize, Failure> {
+    let (mut patience, mut next_listing) = (Patience::default(), Instant::now());
+    let (mut has_finished, mut unread) = (false, 0);
     loop {
         if Instant::now() >= next_listing {
-            next_listing = Instant::now() + LIST_POLL;
-            match selection.starts(client).await {
-                Ok(listed) => {
-                    (patience, has_ended) = (Patience::default(), listed.has_ended);
-                    // After a restart, the allocator does not know starts that ended meanwhile.
-                    open.retain_mut(|log| log.update(&listed.starts) || !has_ended);
-                    let new = listed.starts.iter().filter(|it| seen.insert(it.start_id.clone()));
-                    let framework_id = &selection.framework_id;
-                    open.extend(new.map(|it| StartLog::new(client, framework_id, it, format)));
+            match selection.tasks(client).await {
+                Ok(tasks) => {
+                    next_listing =
+                        Instant::now() + POLL + LISTING_PAUSE_PER_TASK * tasks.len() as u32;
+                    has_finished =
+                        !tasks.is_empty() && tasks.iter().all(|task| task.state().is_final());
+                    let attempts =
+                        tasks.iter().flat_map(|task| &task.attempts).filter(|it| is_shown(it));
+                    update(&mut open, attempts.clone(), has_finished);
+                    let new = attempts.filter(|attempt| seen.insert(key(attempt)));
+                    open.extend(new.map(|attempt| AttemptLog::new(client, attempt, format)));
+                    patience = Patience::default();
                 }
                 Err(failure) if failure.is_temporary() && patience.bears(format.output) => {}
                 Err(failure) => return Err(failure),
@@ -206,45 +195,43 @@ async fn follow(
         for log in &mut open {
             log.follow().await?;
         }
-        open.retain(|log| !log.is_done());
-        if has_ended && open.is_empty() {
-            return Ok(());
+        unread += take_done(&mut open);
+        if has_finished && open.is_empty() {
+            return Ok(unread);
         }
         sleep(POLL).await;
     }
 }
 
-/// The last `lines` lines of each stream of the latest failed start of a task, even if the task runs again.
-/// An empty `task_id`: of any task of the framework. If it wrote nothing, the reason why it failed.
+/// As [`last_failure_of`], for a task of a framework's job. An empty `task_id`: any of its tasks.
 pub(super) async fn last_failure(
     client: &Client,
     framework_id: &str,
     task_id: &str,
     lines: u32,
 ) -> Option<String> {
-    let starts = list_starts(client, framework_id).await.ok()??.starts;
-    let (start, end) = starts.iter().rev().find_map(|start| {
-        let end = start.end.as_ref().filter(|_| task_id.is_empty() || start.task_id == task_id)?;
-        matches!(end.state(), TaskState::Failed | TaskState::Error).then_some((start, end))
-    })?;
-    let mut text = String::new();
-    for stream in [Stream::Stdout, Stream::Stderr].into_iter().filter(|_| start.has_output) {
-        let mut reader = start::reader(client, framework_id, start, stream);
-        let tail = start::read_tail(&mut reader, lines).await.unwrap_or_default();
-        text.extend(String::from_utf8_lossy(&tail).lines().flat_map(|line| [line, "\n"]));
-    }
-    let text = if text.is_empty() { &end.message } else { text.trim_end() };
-    (!text.is_empty()).then(|| text.to_owned())
+    let tasks =
+        TaskPages::new(job_client::of_framework(framework_id), &[]).all(client).await.ok()?;
+    let meant = tasks.into_iter().filter(|task| task_id.is_empty() || task.task_id == task_id);
+    let mut attempts: Vec<_> = meant.flat_map(|task| task.attempts).collect();
+    attempts.sort_by_key(|attempt| attempt.finished_ms);
+    last_failure_of(client, &attempts, lines).await
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_service_has_only_its_own_tasks() {
-        assert!(is_of("shop", None, "shop-web-1") && is_of("shop", Some("web"), "shop-web-12"));
-        assert!(is_of("shop", Some("shop-web-1"), "shop-web-1"));
-        assert!(!is_of("shop", Some("web"), "shop-web-2-1"), "of the service web-2");
+/// The last `lines` lines of each stream of the latest failed attempt. If it wrote nothing, the reason why it failed.
+pub(crate) async fn last_failure_of(
+    client: &Client,
+    attempts: &[TaskAttempt],
+    lines: u32,
+) -> Option<String> {
+    let failed =
+        attempts.iter().rfind(|it| matches!(it.state(), TaskState::Failed | TaskState::Error))?;
+    let mut text = String::new();
+    for stream in [Stream::Stdout, Stream::Stderr].into_iter().filter(|_| failed.has_sandbox()) {
+        let mut reader = attempt::reader(client, failed, stream);
+        let tail = attempt::read_tail(&mut reader, lines).await.unwrap_or_default();
+        text.extend(String::from_utf8_lossy(&tail).lines().flat_map(|line| [line, "\n"]));
     }
+    let text = if text.is_empty() { &failed.message } else { text.trim_end() };
+    (!text.is_empty()).then(|| text.to_owned())
 }

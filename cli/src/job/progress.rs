@@ -4,15 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use headroom_jobs::compose::Project;
-use headroom_proto::v1::{Health, JobTaskEnd, Reason, TaskState};
+use headroom_proto::v1::{Health, JobState, JobTaskEnd, Reason, TaskState};
 use serde_json::json;
 use tokio::time::sleep;
 
 use super::listing::{self, Known, State, Task};
-use super::{ends, logs};
+use super::logs;
 use crate::client::Client;
 use crate::exit;
 use crate::failure::Failure;
+use crate::job_client;
 use crate::output::{self, Output};
 
 /// The interval between two polls doubles from the first to the last.
@@ -42,7 +43,8 @@ pub(super) async fn follow(
     let (name, mut reporter, mut pause) = (&project.name, Reporter::default(), FIRST_POLL);
     let (mut explain_at, mut undone_at) = (Some(Instant::now() + EXPLAIN_AFTER), None);
     loop {
-        let Some(mut job) = listing::project_in(&client.cluster_and_jobs().await?, name) else {
+        let Some(mut job) = listing::by_framework(&client.cluster_and_jobs().await?).remove(id)
+        else {
             return finished(client, name, id).await;
         };
         job.tasks
@@ -76,7 +78,7 @@ pub(super) async fn follow(
 /// No task of the job starts again.
 async fn finished(client: &Client, name: &str, id: &str) -> Result<u8, Failure> {
     output::note(format!("{name} has ended; `headroom ps -a` lists its tasks"));
-    if ends::failed(client, &listing::framework_name(name), id).await?.is_none() {
+    if job_client::get(client, job_client::of_framework(id)).await?.state() == JobState::Succeeded {
         return Ok(exit::OK);
     }
     print_last_failure(client, id, "").await;
@@ -185,6 +187,7 @@ mod tests {
                 count,
                 reason: reason.into(),
                 exit_code: Some(3),
+                next_start_ms: None,
             }),
             ..task("app", State::Waits, Health::Unspecified)
         };

@@ -2,7 +2,8 @@
 
 use headroom_proto::v1::TaskState;
 
-use super::listing::{self, State};
+use super::listing::State;
+use super::lookup;
 use super::source::project_name;
 use crate::client::Client;
 use crate::failure::Failure;
@@ -13,11 +14,11 @@ pub(crate) async fn running_task(
     client: &Client,
     name: &str,
 ) -> Result<Option<(String, String)>, Failure> {
-    let (job, service) = match name.split_once('/') {
-        Some((job, service)) => (listing::one(client, job).await?, service),
+    let (job, service) = match name.rsplit_once('/') {
+        Some((job, service)) => (lookup::live(client, Some(job)).await?, service),
         None => {
             let Ok(project) = project_name() else { return Ok(None) };
-            match listing::one(client, &project).await {
+            match lookup::live(client, Some(&project)).await {
                 Ok(job) if job.tasks.iter().any(|task| task.service == name) => (job, name),
                 Ok(_) | Err(Failure::NotFound { .. }) => return Ok(None),
                 Err(failure) => return Err(failure),

@@ -1,22 +1,20 @@
 //! `headroom job run`: has the allocator start a project.
 
 use clap::Args;
-use headroom_framework::Framework;
 use headroom_jobs::compose::Project;
-use headroom_proto::v1::{FrameworkInfo, Job};
+use headroom_proto::v1::{FrameworkInfo, JobRecord, SubmitJobRequest};
 use serde_json::json;
 
 use super::images::{self, Pull};
 use super::listing::{self, Known};
 use super::proposal::{self, Options, Proposal};
 use super::{SourceArgs, build, changes, progress, stop};
-use crate::client::Client;
+use crate::client::{Client, Subject, Translate as _};
 use crate::failure::Failure;
 use crate::output::{self, Output};
 use crate::run::constraint::group;
-use crate::run::plan::AWAY_DETACHED;
-use crate::run::user::default_user;
-use crate::{exit, span};
+use crate::run::user::{current_user, default_user};
+use crate::{exit, job_client};
 
 /// Run a Docker Compose file, or bring what runs of it up to date
 #[derive(Debug, Args)]
@@ -45,6 +43,9 @@ pub(crate) struct StartArgs {
     /// Run on this node, and use its volumes also if another node has or may have them too
     #[arg(long, value_name = "HOSTNAME")]
     node: Option<String>,
+    /// Update the project also if another user runs it; it is yours from then on
+    #[arg(long)]
+    take_over: bool,
     /// The role that its resources count for
     #[arg(short, long, value_name = "ROLE", default_value = "*")]
     role: String,
@@ -59,14 +60,14 @@ pub(super) async fn run(
     let options = Options { spread: args.source.spread, node: args.node.as_deref(), adopts: true };
     let Proposal { mut job, known, misfits, agents, .. } =
         proposal::of(project, options, client).await?;
+    if let Some(known) = &known {
+        check_owner(client, known, args.take_over).await?;
+    }
     misfits.into_iter().for_each(output::note);
     build::images(project, args.build)?;
     images::prepare(client, (project, args.pull), (&mut job, known.as_ref()), &agents).await?;
-    let has_followers = project.services.iter().any(|service| {
-        service.depends_on.iter().any(|it| it.restart) || service.joined_services().next().is_some()
-    });
     match &known {
-        Some(known) if has_followers => {
+        Some(known) if has_followers(project) => {
             job.again = changes::compare(client, project, &job, &known.framework_id).await?.1;
         }
         Some(_) => {}
@@ -78,10 +79,12 @@ pub(super) async fn run(
         name: listing::framework_name(&project.name),
         role: args.role.clone(),
         constraints: group(&[], has_images),
-        ..info(client, job).await?
+        user: default_user(client).await?,
+        job: Some(job),
+        ..FrameworkInfo::default()
     };
-    let framework_id = submit(client, info).await?;
-    let record = json!({ "job": project.name, "framework_id": framework_id });
+    let JobRecord { number, framework_id, .. } = submit(client, info, Vec::new()).await?;
+    let record = json!({ "job": project.name, "number": number, "framework_id": framework_id });
     if !args.detach {
         return progress::follow(project, &framework_id, client, output).await;
     }
@@ -89,38 +92,36 @@ pub(super) async fn run(
     Ok(exit::OK)
 }
 
-/// The framework of a job whose tasks the allocator starts.
-async fn info(client: &Client, job: Job) -> Result<FrameworkInfo, Failure> {
-    Ok(FrameworkInfo {
-        user: default_user(client).await?,
-        failover_timeout_ms: span::millis(AWAY_DETACHED),
-        says_wants: true,
-        gpu_resources: true,
-        detached: true,
-        job: Some(job),
-        ..FrameworkInfo::default()
+/// Whether a service is replaced when another one is.
+fn has_followers(project: &Project) -> bool {
+    project.services.iter().any(|service| {
+        service.depends_on.iter().any(|it| it.restart) || service.joined_services().next().is_some()
     })
 }
 
-/// Starts tasks of a job again that has the same description.
-pub(super) async fn again(
-    client: &Client,
-    known: &Known,
-    again: Vec<String>,
-) -> Result<(), Failure> {
-    let info = FrameworkInfo {
-        framework_id: known.framework_id.clone(),
-        name: known.name.clone(),
-        role: known.role.clone(),
-        ..info(client, Job { again, starts_at_once: true, ..Job::default() }).await?
-    };
-    submit(client, info).await.map(drop)
+/// Another user's project is updated only on request.
+async fn check_owner(client: &Client, known: &Known, takes_over: bool) -> Result<(), Failure> {
+    let own = job_client::find(client, &known.name, None).await?;
+    if takes_over || own.is_some_and(|own| own.job.framework_id == known.framework_id) {
+        return Ok(());
+    }
+    let owner =
+        job_client::get(client, job_client::of_framework(&known.framework_id)).await?.job.owner;
+    let message = format!(
+        "{owner} runs a project named {}; choose another name with -p, or update theirs with --take-over",
+        known.name
+    );
+    Err(Failure::Call { action: "cannot run it", message })
 }
 
-/// Hands the job over. The allocator begins when this subscription ends.
-pub(crate) async fn submit(client: &Client, info: FrameworkInfo) -> Result<String, Failure> {
-    let mut framework = Framework::new(client, info);
-    let events = framework.subscribe().await?;
-    drop(events);
-    Ok(framework.id().to_owned())
+/// Hands a job to the allocator.
+pub(crate) async fn submit(
+    client: &Client,
+    info: FrameworkInfo,
+    lines: Vec<String>,
+) -> Result<JobRecord, Failure> {
+    let specification = Some(FrameworkInfo { login: current_user(), ..info });
+    let submitted = client.jobs().submit_job(SubmitJobRequest { specification, lines }).await;
+    let failure = |status| client.failure("cannot submit it", &status, Subject::Nothing);
+    Ok(submitted.map_err(failure)?.into_inner())
 }

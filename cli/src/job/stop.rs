@@ -5,16 +5,17 @@ use std::time::Duration;
 
 use clap::Args;
 use headroom_proto::v1::{
-    Cluster, Job, OperatorKillRequest, TaskInstance, TaskState, TeardownFrameworkRequest,
+    CancelJobRequest, Cluster, Job, OperatorKillRequest, TaskInstance, TaskState,
 };
 use serde_json::json;
 use tokio::time::sleep;
 use tonic::Code;
 
-use super::listing::{self, Known, Task};
-use super::tasks;
+use super::listing::{Known, Task};
+use super::{lookup, tasks};
 use crate::client::{Client, Subject, Translate as _};
 use crate::failure::Failure;
+use crate::job_client;
 use crate::output::{self, Output};
 
 const FIRST_POLL: Duration = Duration::from_millis(10);
@@ -23,7 +24,7 @@ const LAST_POLL: Duration = Duration::from_millis(200);
 /// Stop a job and wait until its tasks have exited; volumes stay
 #[derive(Debug, Args)]
 pub(super) struct StopArgs {
-    /// The jobs' names [default: the project of this directory]
+    /// The jobs' names or numbers [default: the project of this directory]
     #[arg(value_name = "JOB")]
     jobs: Vec<String>,
     /// Stop all tasks at once, and do not wait
@@ -34,7 +35,7 @@ pub(super) struct StopArgs {
 pub(super) async fn stop(args: &StopArgs, client: &Client, output: Output) -> Result<(), Failure> {
     let names = args.jobs.iter().map(|name| Some(name.as_str()));
     for name in names.chain(args.jobs.is_empty().then_some(None)) {
-        let job = listing::named_or_here(client, name).await?;
+        let job = lookup::live(client, name).await?;
         if args.detach {
             remove(client, &job).await?;
         } else {
@@ -49,12 +50,16 @@ pub(super) async fn stop(args: &StopArgs, client: &Client, output: Output) -> Re
     Ok(())
 }
 
-/// Kills all tasks of the job at once, and removes it.
-pub(crate) async fn remove(client: &Client, job: &Known) -> Result<(), Failure> {
-    let request = TeardownFrameworkRequest { framework_id: job.framework_id.clone() };
-    let answer = client.operator().teardown_framework(request).await;
-    let subject = Subject::Framework(&job.framework_id);
-    answer.map(drop).map_err(|fault| client.failure("cannot stop it", &fault, subject))
+/// Kills all tasks of the job at once.
+async fn remove(client: &Client, job: &Known) -> Result<(), Failure> {
+    let selector = job_client::of_framework(&job.framework_id);
+    let request = CancelJobRequest { job: Some(selector.clone()), grace_ms: None };
+    let Err(status) = client.jobs().cancel_job(request).await else { return Ok(()) };
+    // Its last task may just have exited.
+    match job_client::get(client, selector).await {
+        Ok(target) if target.state().is_final() && status.code() == Code::InvalidArgument => Ok(()),
+        _ => Err(job_client::failure(client, "cannot stop it", &status, &job.name)),
+    }
 }
 
 async fn stop_in_order(client: &Client, job: &Known) -> Result<(), Failure> {
@@ -71,11 +76,7 @@ async fn stop_in_order(client: &Client, job: &Known) -> Result<(), Failure> {
         })
         .await?;
     }
-    match remove(client, job).await {
-        // Its last task has just exited.
-        Ok(()) | Err(Failure::NotFound { .. }) => {}
-        Err(failure) => return Err(failure),
-    }
+    remove(client, job).await?;
     for task in wait_for_exit(client, |_, task| is_own(task)).await? {
         output::note(format!(
             "{} does not answer; {} stops when it is back",
@@ -98,7 +99,7 @@ fn dependents_first(tasks: &[Task]) -> Vec<Vec<&str>> {
                 .needs
                 .iter()
                 .filter(|id| ids.contains(id))
-                .map(|id| depths.get(id.as_str()).map(|it| it + 1));
+                .map(|id| depths.get(id.as_str()).map(|it: &usize| it + 1));
             let Some(needed) = needed.collect::<Option<Vec<usize>>>() else { return true };
             let depth = needed.into_iter().max().unwrap_or(0);
             depths.insert(task.id.as_str(), depth);

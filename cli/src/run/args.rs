@@ -6,6 +6,7 @@ use std::time::Duration;
 use clap::Args;
 
 use headroom_core::names::name_fault;
+use headroom_jobs::array::Indices;
 use headroom_proto::v1::{Constraint, Resources};
 
 use super::constraint;
@@ -13,6 +14,7 @@ use super::docker::DockerArgs;
 use super::values::{gpus, uri, variable};
 use crate::amount::{Cpus, Memory};
 use crate::exec::session::Streams;
+use crate::job::fetch::sandbox_path;
 use crate::{exit, span};
 
 /// What a task gets if its user names no size.
@@ -20,14 +22,13 @@ const USUAL_MEMORY_MIB: f64 = 128.0;
 const LEAST_LENT_CPUS: f64 = 0.1;
 /// Maximum number of ports per task.
 const MAX_PORTS: u32 = 1000;
-/// Maximum number of tasks in an array.
-const MAX_ARRAY: u32 = 10_000;
 
 /// Run a command somewhere in the cluster, as if it ran here
 #[derive(Debug, Args)]
 #[command(after_help = exit::RUN_HELP)]
+#[command(mut_arg("command", |command| command.required_unless_present("each_line")))]
 pub(crate) struct RunArgs {
-    /// The task's name [default: the program's name and a random number]
+    /// The job's name [default: the program's name and a random number]
     #[arg(short, long, value_name = "NAME", value_parser = name)]
     pub(crate) name: Option<String>,
     /// Return when it runs, and print its id; it runs until it ends, or until `headroom kill`
@@ -42,18 +43,41 @@ pub(crate) struct RunArgs {
     /// Return at once; it starts when there is room, also when this machine is off
     #[arg(long, conflicts_with = "timeout")]
     pub(super) queue: bool,
-    /// Run it once for each number, as NAME-1, NAME-2 ...; it finds its own in HEADROOM_INDEX. Returns at once
-    #[arg(long, value_name = "FIRST-LAST", value_parser = range, conflicts_with_all = ["cron", "timeout"])]
-    pub(super) array: Option<(u32, u32)>,
+    /// Run it once for each index, as NAME-1, NAME-2 ...; it finds its own in HEADROOM_INDEX. Returns at once
+    ///
+    /// Indices are a list of numbers and ranges, each range perhaps with a step. After % stands how many tasks may
+    /// run at once: 1-1000, or 1,5,10-90:10%8.
+    #[arg(long, value_name = "INDICES", value_parser = array, group = "many", conflicts_with_all = ["cron", "timeout"])]
+    pub(super) array: Option<(Indices, Option<u32>)>,
+    /// Run it once for each line of this file that is not empty; `-` is standard input. Returns at once
+    ///
+    /// The line is in HEADROOM_LINE, and replaces the argument {}, or else is the last argument. Without COMMAND, each
+    /// line is a shell command.
+    #[arg(long, value_name = "FILE", group = "many", conflicts_with_all = ["cron", "timeout"])]
+    pub(super) each_line: Option<PathBuf>,
+    /// With --array or --each-line: run at most N tasks at once
+    #[arg(long, value_name = "N", requires = "many", value_parser = clap::value_parser!(u32).range(1..))]
+    pub(super) max_running: Option<u32>,
+    /// With --array or --each-line: cancel the rest when more than N tasks have failed
+    #[arg(long, value_name = "N", requires = "many")]
+    pub(super) max_failures: Option<u32>,
+    /// A result file or folder, relative to where the task starts; may be given several times
+    ///
+    /// In the foreground it is copied to this directory when the task has exited. Otherwise `headroom job fetch` does.
+    #[arg(short, long = "output", value_name = "PATH", value_parser = sandbox_path, conflicts_with = "here")]
+    pub(super) outputs: Vec<String>,
     /// Start it at these times until `headroom job stop`: minute, hour, day, month and weekday, as in a crontab
     #[arg(long, value_name = "SCHEDULE", conflicts_with_all = ["restart", "timeout"])]
     pub(super) cron: Option<String>,
     /// The time zone of --cron, such as Europe/Berlin [default: this machine's]
     #[arg(long, value_name = "ZONE", requires = "cron")]
     pub(super) time_zone: Option<String>,
-    /// Start it once this job has ended well; may be given several times. Returns at once
+    /// Start it once this job has succeeded; may be given several times. Returns at once
     #[arg(long, value_name = "JOB", conflicts_with = "timeout")]
     pub(super) after: Vec<String>,
+    /// Start it once this job has finished, with whichever result; may be given several times. Returns at once
+    #[arg(long, value_name = "JOB", conflicts_with = "timeout")]
+    pub(super) after_any: Vec<String>,
     #[command(flatten)]
     pub(super) streams: Streams,
     #[command(flatten)]
@@ -68,20 +92,13 @@ impl RunArgs {
 
     /// Whether this command leaves before it starts.
     pub(super) fn is_queued(&self) -> bool {
-        self.queue || self.array.is_some() || self.cron.is_some() || !self.after.is_empty()
+        let is_many = self.array.is_some() || self.each_line.is_some();
+        self.queue || is_many || self.cron.is_some() || self.after.len() + self.after_any.len() > 0
     }
 }
 
-/// `1-1000`
-fn range(text: &str) -> Result<(u32, u32), String> {
-    let parsed = text
-        .split_once('-')
-        .and_then(|(first, last)| Some((first.trim().parse().ok()?, last.trim().parse().ok()?)));
-    match parsed {
-        Some((first, last)) if first <= last && last - first < MAX_ARRAY => Ok((first, last)),
-        Some((first, last)) if first <= last => Err(format!("has more than {MAX_ARRAY} numbers")),
-        _ => Err("write it as 1-1000".to_owned()),
-    }
+fn array(text: &str) -> Result<(Indices, Option<u32>), String> {
+    Indices::parse(text).map_err(|error| error.to_string())
 }
 
 /// The flags that describe a task, whether it runs alone or in a gang.

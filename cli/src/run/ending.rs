@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use headroom_agent::containers::OVER_REQUEST;
+use headroom_framework::exit_code;
 use headroom_proto::v1::{Reason, TaskState, TaskStatus};
 use nix::sys::signal::Signal;
 
@@ -35,15 +36,11 @@ impl Ending {
         Ending::quiet(exit::OK)
     }
 
-    /// Somebody has ended a job before its tasks.
-    pub(crate) fn stopped() -> Self {
-        Ending::said(exit::RUN_FAILED, "was stopped".into())
-    }
-
     /// A task of an MPI program has ended all of them.
     pub(crate) fn aborted(exit_code: i32) -> Self {
         // Nobody may take an abort for a success.
-        let code = if exit_code == 0 { exit::FAILURE } else { own_code(exit_code & 0xff) };
+        let code =
+            if exit_code == 0 { exit::FAILURE } else { exit_code::of_exit(exit_code & 0xff) };
         Ending::said(code, format!("called MPI_Abort({exit_code})"))
     }
 
@@ -98,77 +95,45 @@ pub(crate) fn of(status: &TaskStatus, we_asked: bool) -> Ending {
 }
 
 fn of_main_process(status: &TaskStatus, we_asked: bool) -> Ending {
-    let state = TaskState::try_from(status.state).unwrap_or_default();
-    let reason = Reason::try_from(status.reason).unwrap_or_default();
-    if reason == Reason::MemoryLimit {
-        let message = match status.message.as_str() {
-            "" => "the kernel killed it for passing its memory limit",
-            message => message,
-        };
-        return Ending {
-            hint: Some(MORE_MEMORY.into()),
-            ..Ending::said(exit::OUT_OF_MEMORY, format!("out of memory: {message}"))
-        };
-    }
-    if state == TaskState::Failed && status.message.starts_with(OVER_REQUEST) {
-        let killed = Ending::said(exit::of_signal(Signal::SIGKILL as i32), status.message.clone());
-        return Ending { hint: Some("ask for more with --disk".into()), ..killed };
-    }
-    if reason == Reason::MaxCompletionTime {
-        return Ending::said(exit::TIMED_OUT, "killed: it ran for longer than it may".into());
-    }
-    if reason == Reason::LaunchFailed
-        && let Some(code) = status.exit_code.map(own_code).or(not_executed(&status.message))
-    {
-        return Ending::said(code, status.message.clone());
-    }
-    match (state, status.exit_code, status.signal) {
-        (TaskState::Finished, code, _) => Ending::quiet(code.map_or(exit::OK, own_code)),
-        (TaskState::Failed, Some(code), None) if code != 0 => Ending::quiet(own_code(code)),
-        (TaskState::Failed, _, Some(signal)) if signal > 0 => by_signal(signal),
-        (TaskState::Killed, code, signal) => killed(status, reason, code, signal, we_asked),
-        (_, _, _) => {
-            let message = format!("{}: {}", state::state_word(status.state), why(reason));
-            Ending::said(exit::RUN_FAILED, with_detail(message, status))
+    let (code, reason) = (exit_code::of(status, we_asked), status.reason());
+    let said = |message: String| Ending::said(code, message);
+    match (status.state(), reason, status.signal.filter(|signal| *signal > 0)) {
+        (_, Reason::MemoryLimit, _) => {
+            let message = match status.message.as_str() {
+                "" => "the kernel killed it for passing its memory limit",
+                message => message,
+            };
+            Ending { hint: Some(MORE_MEMORY.into()), ..said(format!("out of memory: {message}")) }
         }
+        (TaskState::Failed, ..) if status.message.starts_with(OVER_REQUEST) => {
+            Ending { hint: Some("ask for more with --disk".into()), ..said(status.message.clone()) }
+        }
+        (_, Reason::MaxCompletionTime, _) => {
+            said("killed: it ran for longer than its --max-time".into())
+        }
+        (_, Reason::LaunchFailed, _) if code != exit::RUN_FAILED || status.exit_code.is_some() => {
+            Ending { hint: shell_hint(&status.message), ..said(status.message.clone()) }
+        }
+        (TaskState::Finished, ..) => Ending::quiet(code),
+        (TaskState::Failed, _, None) if status.exit_code.is_some_and(|code| code != 0) => {
+            Ending::quiet(code)
+        }
+        (TaskState::Failed, _, Some(signal)) => {
+            let name = Signal::try_from(signal).map_or("", Signal::as_str);
+            said(format!("ended by signal {signal} {name}"))
+        }
+        (TaskState::Killed, ..) if we_asked => Ending::quiet(code),
+        _ => said(with_detail(
+            format!("{}: {}", state::state_word(status.state), why(reason)),
+            status,
+        )),
     }
 }
 
-/// The exit code of a shell for a program that can't be executed. Docker's runtime and older agents only
-/// have a message.
-fn not_executed(message: &str) -> Option<u8> {
-    if !["cannot execute", "exec: "].iter().any(|words| message.contains(words)) {
-        return None;
-    }
-    let message = message.to_ascii_lowercase();
-    let is_missing = ["no such file", "not found"].iter().any(|words| message.contains(words));
-    Some(if is_missing { exit::NO_PROGRAM } else { exit::NOT_EXECUTABLE })
-}
-
-fn killed(
-    status: &TaskStatus,
-    reason: Reason,
-    code: Option<i32>,
-    signal: Option<i32>,
-    we_asked: bool,
-) -> Ending {
-    let code = match (code, signal) {
-        (_, Some(signal)) if signal > 0 => exit::of_signal(signal),
-        // The task exited with 0 after a kill that this run did not request. The caller must not
-        // take it for complete.
-        (Some(0), _) if !we_asked => exit::of_signal(Signal::SIGTERM as i32),
-        (Some(code), _) => own_code(code),
-        (None, _) => exit::of_signal(Signal::SIGTERM as i32),
-    };
-    if we_asked {
-        return Ending::quiet(code);
-    }
-    Ending::said(code, with_detail(format!("killed: {}", why(reason)), status))
-}
-
-fn by_signal(signal: i32) -> Ending {
-    let name = Signal::try_from(signal).map_or("", Signal::as_str);
-    Ending::said(exit::of_signal(signal), format!("ended by signal {signal} {name}"))
+/// A program whose name has a space was probably meant as a line for a shell.
+fn shell_hint(message: &str) -> Option<Cow<'static, str>> {
+    let program = message.split('"').nth(1).filter(|_| message.contains("cannot execute"))?;
+    program.contains(' ').then_some("for a line of shell, use sh -c '...'".into())
 }
 
 fn why(reason: Reason) -> &'static str {
@@ -180,11 +145,6 @@ fn why(reason: Reason) -> &'static str {
 
 fn with_detail(message: String, status: &TaskStatus) -> String {
     if status.message.is_empty() { message } else { format!("{message} ({})", status.message) }
-}
-
-/// Exit codes have eight bits. A larger number is an error of the agent.
-fn own_code(code: i32) -> u8 {
-    u8::try_from(code).unwrap_or(exit::RUN_FAILED)
 }
 
 #[cfg(test)]

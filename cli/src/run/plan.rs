@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use headroom_agent::containers::local_proof;
 use headroom_framework::with_resources;
+use headroom_proto::jobs::RUN_PREFIX;
 use headroom_proto::v1::{
     Command, Constraint, ConstraintGroup, FrameworkInfo, Job, JobTask, Resources, TaskInfo, Uri,
     Wanted,
@@ -13,19 +14,19 @@ use headroom_proto::v1::{
 
 use super::args::{RunArgs, TaskArgs};
 use super::constraint;
-use super::folder;
 use super::name::{invent_name, named_after};
 use super::upload::{self, Upload};
 pub(crate) use super::user::current_user;
 use super::user::default_user;
 use super::variables;
+use super::{folder, lines};
 use crate::amount::{self, Cpus, Memory};
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::span;
 
 /// How long a detached task goes on without this command: 100 years, which means for ever.
-pub(crate) const AWAY_DETACHED: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
+const AWAY_DETACHED: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
 /// Maximum number of attempts with offers that expire before they are used.
 pub(crate) const MAX_PLACEMENTS: u32 = 20;
 /// More than any node has.
@@ -53,7 +54,11 @@ pub(crate) struct Plan {
 
 impl Plan {
     pub(crate) fn of(args: &RunArgs) -> Result<Self, Failure> {
-        let plan = Self::of_task(args.name.as_deref(), args.detach, &args.task)?;
+        let mut plan = Self::of_task(args.name.as_deref(), args.detach, &args.task)?;
+        plan.framework.outputs.clone_from(&args.outputs);
+        if let Some(command) = plan.task.command.as_mut().filter(|_| args.each_line.is_some()) {
+            command.argv = lines::command(std::mem::take(&mut command.argv))?;
+        }
         if args.task.revocable && plan.ports > 0 {
             let text = "lent resources have no ports; leave out --revocable, --ports or --publish";
             return Err(Failure::Usage(text.to_owned()));
@@ -70,8 +75,8 @@ impl Plan {
 
     /// Refuses a task that needs this command after it has left.
     pub(crate) fn check_without_files(&self) -> Result<(), Failure> {
-        let text = "a task that starts again can't get files from here, because this command is gone by then; \
-            name a file that the nodes have by its whole path, or use --uri or --docker";
+        let text = "a queued or restarting job can't get files from here; \
+            name a file that the nodes have by its whole path, or use --here, --uri or --docker";
         let has_files = self.reads_input || !self.uploads.is_empty();
         if has_files { Err(Failure::Usage(text.to_owned())) } else { Ok(()) }
     }
@@ -102,6 +107,7 @@ impl Plan {
             region_aware: false,
             constraints: constraint::group(&args.constraints, in_image),
             detached: detach,
+            login: current_user(),
             ..FrameworkInfo::default()
         };
         let (uploads, argv) = uploads(args)?;
@@ -241,13 +247,9 @@ pub(crate) fn in_directory(directory: String) -> [String; 4] {
     ["/bin/sh".to_owned(), "-c".to_owned(), IN_DIRECTORY.to_owned(), directory]
 }
 
-/// Before the names of frameworks of `headroom run`.
-pub(crate) const PREFIX: &str = "run-";
-pub(crate) const GANG_PREFIX: &str = "gang-";
-
 /// The framework of `headroom run` has one task, and is named after it.
 pub(crate) fn framework_name(task_id: &str) -> String {
-    format!("{PREFIX}{task_id}")
+    format!("{RUN_PREFIX}{task_id}")
 }
 
 fn uri(value: String) -> Uri {

@@ -50,6 +50,8 @@ impl Subjects {
             Record::Closing(..) | Record::Credential(..) | Record::Grant(..) => self.access = true,
             // It comes with a record about the agent or the framework.
             Record::Removed(_) => {}
+            // Only the effects of its own command rest on it, and readers, who wait for all records.
+            Record::Job(..) => {}
         }
     }
 

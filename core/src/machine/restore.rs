@@ -83,7 +83,8 @@ impl Machine {
             Record::FrameworkRemoved(_)
             | Record::AgentRemoved(_)
             | Record::QuotaRemoved(_)
-            | Record::RoleReset(_) => Ok(()),
+            | Record::RoleReset(_)
+            | Record::Job(..) => Ok(()),
         }
     }
 

@@ -23,12 +23,12 @@ use crate::{
         volume::VolumeName,
     },
 };
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::Arc};
 use thiserror::Error;
 
 /// The newest format of records that this allocator knows. Format 1 is read too: it stored quotas by
 /// the position of each kind. Up to format 3, the maintenance schedule was one record.
-pub const FORMAT: u64 = 5;
+pub const FORMAT: u64 = 6;
 
 /// Maximum size of a record's value. Every registry can store it.
 pub const MAX_RECORD_BYTES: usize = 256 << 10;
@@ -116,6 +116,9 @@ pub enum Record {
     Credential(String, Option<Credential>),
     /// What the principal with this name may do; none: nothing.
     Grant(String, Option<Box<Grant>>),
+    /// A record of the allocator's job table, which the core does not read: its whole key, whose kind is `job` or
+    /// begins with `job_`, and its JSON; none: it is removed.
+    Job(String, Option<Arc<str>>),
 }
 
 /// What the registry stores of an agent.
@@ -177,6 +180,7 @@ impl Record {
             Self::Closing(..) => "access/closing".to_owned(),
             Self::Credential(fingerprint, _) => format!("credential/{fingerprint}"),
             Self::Grant(name, _) => format!("grant/{name}"),
+            Self::Job(key, _) => key.clone(),
             Self::Lending(LendingScope::Cluster, _) => "lending/cluster".to_owned(),
             Self::Lending(LendingScope::Agent(id), _) => format!("lending/agent/{id}"),
             Self::Lending(LendingScope::Role(name), _) => format!("lending/role/{name}"),
@@ -221,7 +225,8 @@ impl Record {
             | Self::Maintenance(..)
             | Self::Closing(..)
             | Self::Credential(..)
-            | Self::Grant(..) => 0,
+            | Self::Grant(..)
+            | Self::Job(..) => 0,
             Self::Removed(ids) => ids.last().map_or(0, |id| ids::epoch(*id)),
         }
     }
@@ -241,7 +246,8 @@ impl Record {
             | Self::Removed(_)
             | Self::Closing(..)
             | Self::Credential(..)
-            | Self::Grant(..) => 4,
+            | Self::Grant(..)
+            | Self::Job(..) => 4,
         };
         match self {
             Self::Maintenance(part, _) => (kind, *part),

@@ -42,6 +42,8 @@ pub struct Task {
     pub is_scheduled: bool,
     /// It waits for the next one.
     pub awaits_time: bool,
+    /// No node can have it, so nobody has to be asked.
+    pub never_launched: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -77,6 +79,17 @@ pub(super) struct Track {
 }
 
 impl Track {
+    pub(super) const fn new(task: Task) -> Self {
+        let phase = match task.over {
+            Some(over) => Phase::Over(over),
+            None if task.awaits_time => Phase::Scheduled { from: None },
+            None if task.never_launched => Phase::Waiting { from: Duration::ZERO },
+            None => Phase::Unknown,
+        };
+        let restarts = Restarts::new(task.rule, task.failures);
+        Self { task, restarts, phase, is_unhealthy: None, has_failed: false }
+    }
+
     pub(super) fn place(&mut self, since: Option<Duration>, now_runs: bool, healthy: Option<bool>) {
         let (was_healthy, is_ending) = match self.phase {
             Phase::Placed { is_healthy, is_ending, .. } => (is_healthy, is_ending),

@@ -3256,6 +3256,12 @@ pub struct FrameworkInfo {
     /// starts them. Only in Subscribe.
     #[prost(message, optional, tag = "17")]
     pub job: ::core::option::Option<Job>,
+    /// The caller's user on its own machine. It owns the job if the cluster is open and cannot tell who calls.
+    #[prost(string, tag = "18")]
+    pub login: ::prost::alloc::string::String,
+    /// Paths in each task's sandbox that are the job's results, at most 64.
+    #[prost(string, repeated, tag = "19")]
+    pub outputs: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// What somebody wants to run until they say otherwise.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -3304,6 +3310,9 @@ pub struct Job {
     /// rights for them.
     #[prost(string, tag = "13")]
     pub submitter: ::prost::alloc::string::String,
+    /// Set by Jobs.PauseJob.
+    #[prost(bool, tag = "14")]
+    pub is_paused: bool,
 }
 /// All tasks need the same. Each gets the variables of `headroom gang`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3319,13 +3328,18 @@ pub struct JobGang {
     #[prost(bool, tag = "4")]
     pub is_launched: bool,
 }
+/// By `number`, or else by `framework_id`, or else by `name`, as in JobSelector.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct EarlierJob {
     #[prost(string, tag = "1")]
     pub framework_id: ::prost::alloc::string::String,
-    /// For people.
     #[prost(string, tag = "2")]
     pub name: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "3")]
+    pub number: u64,
+    /// The wait also ends when that job has failed or was cancelled.
+    #[prost(bool, tag = "4")]
+    pub any_result: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct JobTask {
@@ -3368,13 +3382,13 @@ pub struct JobTask {
     /// Set by the allocator: its next start by `schedule`, in milliseconds since 1970 (UTC). 0: it is running.
     #[prost(uint64, optional, tag = "13")]
     pub next_ms: ::core::option::Option<u64>,
-    /// It runs once for each number from the first to the last, at most 10,000. Each of these tasks has the number at
+    /// It runs once for each number from the first to the last, at most 100,000. Each of these tasks has the number at
     /// the end of its ID, behind a dash, and in HEADROOM_INDEX.
     #[prost(uint32, optional, tag = "14")]
     pub first_index: ::core::option::Option<u32>,
     #[prost(uint32, optional, tag = "15")]
     pub last_index: ::core::option::Option<u32>,
-    /// Set by the allocator: `end` and, as 128, `outdated` of each of these tasks.
+    /// Set by the allocator: `end`, `never_launched` as 64 and `outdated` as 128, of each of these tasks.
     #[prost(bytes = "vec", tag = "16")]
     pub ends: ::prost::alloc::vec::Vec<u8>,
     /// Hostnames of the nodes that will do. Empty: all.
@@ -3407,6 +3421,42 @@ pub struct JobTask {
     /// Set by the allocator.
     #[prost(message, optional, tag = "27")]
     pub recent_failures: ::core::option::Option<RecentFailures>,
+    /// With `first_index`: only these numbers, in ascending order.
+    #[prost(message, repeated, tag = "28")]
+    pub index_ranges: ::prost::alloc::vec::Vec<IndexRange>,
+    /// For a job that is one array, as is the next one: how many tasks may run at once. 0: any number.
+    #[prost(uint32, tag = "29")]
+    pub max_running: u32,
+    /// When more tasks have failed for good, the others are cancelled.
+    #[prost(uint32, optional, tag = "30")]
+    pub max_failures: ::core::option::Option<u32>,
+    /// Set by the allocator, as is the next one: no node can have this task, so it need not wait for silent nodes.
+    #[prost(bool, tag = "31")]
+    pub never_launched: bool,
+    /// The tasks of an array that have failed and start again.
+    #[prost(message, repeated, tag = "32")]
+    pub array_retries: ::prost::alloc::vec::Vec<ArrayRetry>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct IndexRange {
+    #[prost(uint32, tag = "1")]
+    pub first: u32,
+    #[prost(uint32, tag = "2")]
+    pub last: u32,
+    /// 0 stands for 1.
+    #[prost(uint32, tag = "3")]
+    pub step: u32,
+}
+#[derive(Clone, Copy, PartialEq, ::prost::Message)]
+pub struct ArrayRetry {
+    /// Among the array's tasks, from 0.
+    #[prost(uint32, tag = "1")]
+    pub position: u32,
+    /// As in JobTask.
+    #[prost(uint32, tag = "2")]
+    pub failures: u32,
+    #[prost(double, optional, tag = "3")]
+    pub memory_mib: ::core::option::Option<f64>,
 }
 /// How a task has failed since its job was last submitted, whether or not that counts against `retries`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3418,6 +3468,9 @@ pub struct RecentFailures {
     pub reason: i32,
     #[prost(int32, optional, tag = "3")]
     pub exit_code: ::core::option::Option<i32>,
+    /// When it starts again, in milliseconds since 1970 (UTC).
+    #[prost(uint64, optional, tag = "4")]
+    pub next_start_ms: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct After {
@@ -3823,6 +3876,9 @@ pub struct ReconcileRequest {
 pub struct TeardownRequest {
     #[prost(message, optional, tag = "1")]
     pub caller: ::core::option::Option<Caller>,
+    /// The result of its job, if its tasks have not decided that.
+    #[prost(uint32, optional, tag = "2")]
+    pub exit_code: ::core::option::Option<u32>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CallResponse {}
@@ -5580,6 +5636,9 @@ pub struct FrameworkState {
     /// With GetClusterRequest.jobs: the principal, or else the user of the allocator's machine who owns the job.
     #[prost(string, tag = "16")]
     pub job_owner: ::prost::alloc::string::String,
+    /// With GetClusterRequest.jobs, of an array of more than 10,000 tasks: how many of them `job_tasks` leaves out.
+    #[prost(uint32, tag = "17")]
+    pub job_tasks_omitted: u32,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct JobTaskState {
@@ -9498,6 +9557,1347 @@ pub mod access_server {
     /// Generated gRPC service name
     pub const SERVICE_NAME: &str = "headroom.v1.Access";
     impl<T> tonic::server::NamedService for AccessServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+/// Names a job, and perhaps one of its tasks.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct JobSelector {
+    /// What a user has typed: NUMBER, #NUMBER, NAME or USER/NAME, where NAME is that of a job or of one of its tasks.
+    /// Without USER it means the caller's own job: the live one, else the newest.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Either of the next two, instead of `name`.
+    #[prost(uint64, tag = "2")]
+    pub number: u64,
+    #[prost(string, tag = "3")]
+    pub framework_id: ::prost::alloc::string::String,
+    /// With one of those two: a task of the job.
+    #[prost(string, tag = "4")]
+    pub task_id: ::prost::alloc::string::String,
+    /// As in FrameworkInfo.
+    #[prost(string, tag = "5")]
+    pub login: ::prost::alloc::string::String,
+}
+/// All times are in milliseconds since 1970 (UTC).
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct JobRecord {
+    /// Never reused.
+    #[prost(uint64, tag = "1")]
+    pub number: u64,
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    /// Who submitted it.
+    #[prost(string, tag = "3")]
+    pub owner: ::prost::alloc::string::String,
+    #[prost(enumeration = "JobKind", tag = "4")]
+    pub kind: i32,
+    #[prost(enumeration = "JobState", tag = "5")]
+    pub state: i32,
+    #[prost(message, optional, tag = "6")]
+    pub counts: ::core::option::Option<JobCounts>,
+    /// Set once the state is final.
+    #[prost(message, optional, tag = "7")]
+    pub result: ::core::option::Option<JobResult>,
+    /// Its latest framework. A finished job gets a new one when it is retried.
+    #[prost(string, tag = "8")]
+    pub framework_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "9")]
+    pub role: ::prost::alloc::string::String,
+    /// As in FrameworkInfo and FrameworkState.
+    #[prost(string, tag = "10")]
+    pub user: ::prost::alloc::string::String,
+    #[prost(string, tag = "11")]
+    pub principal: ::prost::alloc::string::String,
+    /// The beginning of its command line. Only its owner and operators see it.
+    #[prost(string, tag = "12")]
+    pub command: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "13")]
+    pub submitted_ms: u64,
+    #[prost(uint64, optional, tag = "14")]
+    pub started_ms: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "15")]
+    pub finished_ms: ::core::option::Option<u64>,
+    /// By its schedule, or after a failure.
+    #[prost(uint64, optional, tag = "16")]
+    pub next_start_ms: ::core::option::Option<u64>,
+    /// The jobs that it still waits for.
+    #[prost(message, repeated, tag = "17")]
+    pub waits_for: ::prost::alloc::vec::Vec<EarlierJob>,
+    /// The attempt that exited last.
+    #[prost(message, optional, tag = "18")]
+    pub last_attempt: ::core::option::Option<TaskAttempt>,
+    /// Hostnames of nodes with its active tasks, at most 10.
+    #[prost(string, repeated, tag = "19")]
+    pub nodes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// As in FrameworkInfo.
+    #[prost(string, repeated, tag = "20")]
+    pub outputs: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, tag = "21")]
+    pub cancelled_by: ::prost::alloc::string::String,
+    /// How often its tasks have failed since it was submitted, also those that started again. Not for arrays.
+    #[prost(uint32, tag = "22")]
+    pub failures: u32,
+}
+/// Numbers of tasks.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct JobCounts {
+    #[prost(uint32, tag = "1")]
+    pub total: u32,
+    #[prost(uint32, tag = "2")]
+    pub waiting: u32,
+    #[prost(uint32, tag = "3")]
+    pub running: u32,
+    #[prost(uint32, tag = "4")]
+    pub succeeded: u32,
+    #[prost(uint32, tag = "5")]
+    pub failed: u32,
+    #[prost(uint32, tag = "6")]
+    pub cancelled: u32,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct JobResult {
+    /// As `headroom wait` returns it. 0 only if the job has succeeded.
+    #[prost(uint32, tag = "1")]
+    pub exit_code: u32,
+    /// The attempt that the exit code is of. Unset: it has none.
+    #[prost(message, optional, tag = "2")]
+    pub attempt: ::core::option::Option<TaskAttempt>,
+}
+/// One launch of a task.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TaskAttempt {
+    #[prost(string, tag = "1")]
+    pub task_id: ::prost::alloc::string::String,
+    /// With these two, Operator.ReadLog finds its output. `start_id` is empty if the launch was refused.
+    #[prost(string, tag = "2")]
+    pub framework_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub start_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub agent_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "5")]
+    pub hostname: ::prost::alloc::string::String,
+    /// Empty: it has no sandbox, or is still active.
+    #[prost(string, tag = "6")]
+    pub container_id: ::prost::alloc::string::String,
+    #[prost(uint64, optional, tag = "7")]
+    pub started_ms: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "8")]
+    pub finished_ms: ::core::option::Option<u64>,
+    /// As in TaskStatus. Only the job's owner and operators see the message.
+    #[prost(enumeration = "TaskState", tag = "9")]
+    pub state: i32,
+    #[prost(enumeration = "Reason", tag = "10")]
+    pub reason: i32,
+    #[prost(string, tag = "11")]
+    pub message: ::prost::alloc::string::String,
+    #[prost(int32, optional, tag = "12")]
+    pub exit_code: ::core::option::Option<i32>,
+    #[prost(int32, optional, tag = "13")]
+    pub signal: ::core::option::Option<i32>,
+    /// As in ContainerStatus.
+    #[prost(double, optional, tag = "14")]
+    pub cpu_seconds: ::core::option::Option<f64>,
+    #[prost(double, optional, tag = "15")]
+    pub peak_memory_mib: ::core::option::Option<f64>,
+    #[prost(uint64, tag = "16")]
+    pub memory_kills: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TaskRecord {
+    #[prost(string, tag = "1")]
+    pub task_id: ::prost::alloc::string::String,
+    /// In an array or a gang.
+    #[prost(uint32, optional, tag = "2")]
+    pub index: ::core::option::Option<u32>,
+    #[prost(string, tag = "3")]
+    pub service: ::prost::alloc::string::String,
+    #[prost(enumeration = "JobState", tag = "4")]
+    pub state: i32,
+    /// The oldest first, at most the latest 20.
+    #[prost(message, repeated, tag = "5")]
+    pub attempts: ::prost::alloc::vec::Vec<TaskAttempt>,
+    /// Set once the state is final.
+    #[prost(message, optional, tag = "6")]
+    pub result: ::core::option::Option<JobResult>,
+    /// As in JobRecord.
+    #[prost(uint64, optional, tag = "7")]
+    pub next_start_ms: ::core::option::Option<u64>,
+    #[prost(uint32, tag = "8")]
+    pub failures: u32,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SubmitJobRequest {
+    /// It needs `name` and `job`. With `framework_id` it updates that job.
+    #[prost(message, optional, tag = "1")]
+    pub specification: ::core::option::Option<FrameworkInfo>,
+    /// For an array, one for each task: it becomes HEADROOM_LINE, and replaces each argument that is `{}`.
+    #[prost(string, repeated, tag = "2")]
+    pub lines: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetJobRequest {
+    #[prost(message, optional, tag = "1")]
+    pub job: ::core::option::Option<JobSelector>,
+    #[prost(bool, tag = "2")]
+    pub with_specification: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GetJobResponse {
+    #[prost(message, optional, tag = "1")]
+    pub job: ::core::option::Option<JobRecord>,
+    /// The selected task, or else the job's only one.
+    #[prost(message, optional, tag = "2")]
+    pub task: ::core::option::Option<TaskRecord>,
+    /// The selector names `task`, not the whole job.
+    #[prost(bool, tag = "3")]
+    pub is_task: bool,
+    /// Unset if it is another user's, or if its client launches its tasks.
+    #[prost(message, optional, tag = "4")]
+    pub specification: ::core::option::Option<FrameworkInfo>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListJobsRequest {
+    /// Finished jobs too.
+    #[prost(bool, tag = "1")]
+    pub all: bool,
+    /// Filters. Empty: any.
+    #[prost(string, tag = "2")]
+    pub owner: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(enumeration = "JobState", repeated, tag = "4")]
+    pub states: ::prost::alloc::vec::Vec<i32>,
+    /// At most 10,000. 0: 100.
+    #[prost(uint32, tag = "5")]
+    pub page_size: u32,
+    /// `next_page` of the last answer.
+    #[prost(uint64, tag = "6")]
+    pub page: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListJobsResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub jobs: ::prost::alloc::vec::Vec<JobRecord>,
+    /// 0: there are no more.
+    #[prost(uint64, tag = "2")]
+    pub next_page: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListJobTasksRequest {
+    #[prost(message, optional, tag = "1")]
+    pub job: ::core::option::Option<JobSelector>,
+    /// Empty: any.
+    #[prost(enumeration = "JobState", repeated, tag = "2")]
+    pub states: ::prost::alloc::vec::Vec<i32>,
+    /// At most 1,000. 0: 100.
+    #[prost(uint32, tag = "3")]
+    pub page_size: u32,
+    /// `next_page` of the last answer.
+    #[prost(uint64, tag = "4")]
+    pub page: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListJobTasksResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub tasks: ::prost::alloc::vec::Vec<TaskRecord>,
+    /// 0: there are no more.
+    #[prost(uint64, tag = "2")]
+    pub next_page: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WaitJobRequest {
+    #[prost(message, optional, tag = "1")]
+    pub job: ::core::option::Option<JobSelector>,
+    /// Unset: none.
+    #[prost(uint64, optional, tag = "2")]
+    pub timeout_ms: ::core::option::Option<u64>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CancelJobRequest {
+    #[prost(message, optional, tag = "1")]
+    pub job: ::core::option::Option<JobSelector>,
+    /// Time between SIGTERM and SIGKILL. Unset: each task's own `kill_grace_ms`.
+    #[prost(uint64, optional, tag = "2")]
+    pub grace_ms: ::core::option::Option<u64>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RetryJobRequest {
+    #[prost(message, optional, tag = "1")]
+    pub job: ::core::option::Option<JobSelector>,
+    /// Only tasks that have failed or were cancelled.
+    #[prost(bool, tag = "2")]
+    pub only_failed: bool,
+    /// Only these tasks or services. Empty: all.
+    #[prost(string, repeated, tag = "3")]
+    pub names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RetryJobResponse {
+    #[prost(message, optional, tag = "1")]
+    pub job: ::core::option::Option<JobRecord>,
+    #[prost(string, repeated, tag = "2")]
+    pub task_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PauseJobRequest {
+    #[prost(message, optional, tag = "1")]
+    pub job: ::core::option::Option<JobSelector>,
+    /// False resumes it.
+    #[prost(bool, tag = "2")]
+    pub paused: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReadJobLogRequest {
+    #[prost(message, optional, tag = "1")]
+    pub job: ::core::option::Option<JobSelector>,
+    /// As in ReadLogRequest. Empty: "stdout".
+    #[prost(string, tag = "2")]
+    pub file: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "3")]
+    pub offset: u64,
+    #[prost(uint32, tag = "4")]
+    pub max_bytes: u32,
+    /// That of an attempt. Empty: the latest.
+    #[prost(string, tag = "5")]
+    pub start_id: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum JobKind {
+    Unspecified = 0,
+    Task = 1,
+    Service = 2,
+    Array = 3,
+    Cron = 4,
+    Gang = 5,
+    Compose = 6,
+}
+impl JobKind {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "JOB_KIND_UNSPECIFIED",
+            Self::Task => "JOB_KIND_TASK",
+            Self::Service => "JOB_KIND_SERVICE",
+            Self::Array => "JOB_KIND_ARRAY",
+            Self::Cron => "JOB_KIND_CRON",
+            Self::Gang => "JOB_KIND_GANG",
+            Self::Compose => "JOB_KIND_COMPOSE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "JOB_KIND_UNSPECIFIED" => Some(Self::Unspecified),
+            "JOB_KIND_TASK" => Some(Self::Task),
+            "JOB_KIND_SERVICE" => Some(Self::Service),
+            "JOB_KIND_ARRAY" => Some(Self::Array),
+            "JOB_KIND_CRON" => Some(Self::Cron),
+            "JOB_KIND_GANG" => Some(Self::Gang),
+            "JOB_KIND_COMPOSE" => Some(Self::Compose),
+            _ => None,
+        }
+    }
+}
+/// Of a job, or of one of its tasks. The last three are final.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum JobState {
+    Unspecified = 0,
+    Waiting = 1,
+    /// it waits for its next time
+    Scheduled = 2,
+    Paused = 3,
+    Running = 4,
+    /// a task has failed, and starts again after a delay
+    Failing = 5,
+    /// its tasks are being killed; its name is free
+    Cancelling = 6,
+    Succeeded = 7,
+    Failed = 8,
+    Cancelled = 9,
+}
+impl JobState {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "JOB_STATE_UNSPECIFIED",
+            Self::Waiting => "JOB_STATE_WAITING",
+            Self::Scheduled => "JOB_STATE_SCHEDULED",
+            Self::Paused => "JOB_STATE_PAUSED",
+            Self::Running => "JOB_STATE_RUNNING",
+            Self::Failing => "JOB_STATE_FAILING",
+            Self::Cancelling => "JOB_STATE_CANCELLING",
+            Self::Succeeded => "JOB_STATE_SUCCEEDED",
+            Self::Failed => "JOB_STATE_FAILED",
+            Self::Cancelled => "JOB_STATE_CANCELLED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "JOB_STATE_UNSPECIFIED" => Some(Self::Unspecified),
+            "JOB_STATE_WAITING" => Some(Self::Waiting),
+            "JOB_STATE_SCHEDULED" => Some(Self::Scheduled),
+            "JOB_STATE_PAUSED" => Some(Self::Paused),
+            "JOB_STATE_RUNNING" => Some(Self::Running),
+            "JOB_STATE_FAILING" => Some(Self::Failing),
+            "JOB_STATE_CANCELLING" => Some(Self::Cancelling),
+            "JOB_STATE_SUCCEEDED" => Some(Self::Succeeded),
+            "JOB_STATE_FAILED" => Some(Self::Failed),
+            "JOB_STATE_CANCELLED" => Some(Self::Cancelled),
+            _ => None,
+        }
+    }
+}
+/// Generated client implementations.
+pub mod jobs_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// The API for jobs: everything that `headroom run`, `gang` and `job run` start. Also served as JSON below /v1/jobs
+    /// (docs/job-api.md).
+    ///
+    /// Errors: NOT_FOUND (no such job), FAILED_PRECONDITION (only other users have a job of this name), INVALID_ARGUMENT
+    /// (the message says why), RESOURCE_EXHAUSTED (the registry cannot write).
+    #[derive(Debug, Clone)]
+    pub struct JobsClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl<T> JobsClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> JobsClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            JobsClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Stores a job that the allocator runs, or updates a live one. It is durable when the call returns.
+        pub async fn submit_job(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SubmitJobRequest>,
+        ) -> std::result::Result<tonic::Response<super::JobRecord>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/headroom.v1.Jobs/SubmitJob",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("headroom.v1.Jobs", "SubmitJob"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn get_job(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetJobRequest>,
+        ) -> std::result::Result<tonic::Response<super::GetJobResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/headroom.v1.Jobs/GetJob");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("headroom.v1.Jobs", "GetJob"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// The newest first.
+        pub async fn list_jobs(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListJobsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListJobsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/headroom.v1.Jobs/ListJobs",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("headroom.v1.Jobs", "ListJobs"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// In the job's order.
+        pub async fn list_job_tasks(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListJobTasksRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListJobTasksResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/headroom.v1.Jobs/ListJobTasks",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("headroom.v1.Jobs", "ListJobTasks"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Answers when the job, or the selected task, has finished, or at the timeout.
+        pub async fn wait_job(
+            &mut self,
+            request: impl tonic::IntoRequest<super::WaitJobRequest>,
+        ) -> std::result::Result<tonic::Response<super::GetJobResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/headroom.v1.Jobs/WaitJob");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("headroom.v1.Jobs", "WaitJob"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Sends the job at once and when it changes, until it or the selected task has finished.
+        pub async fn watch_job(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetJobRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::GetJobResponse>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/headroom.v1.Jobs/WatchJob",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("headroom.v1.Jobs", "WatchJob"));
+            self.inner.server_streaming(req, path, codec).await
+        }
+        /// Kills the job's tasks, or only the selected one. None of them starts again.
+        pub async fn cancel_job(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CancelJobRequest>,
+        ) -> std::result::Result<tonic::Response<super::GetJobResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/headroom.v1.Jobs/CancelJob",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("headroom.v1.Jobs", "CancelJob"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Starts tasks again, also of a finished job, which keeps its number. A scheduled job that is waiting runs now.
+        pub async fn retry_job(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RetryJobRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RetryJobResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/headroom.v1.Jobs/RetryJob",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("headroom.v1.Jobs", "RetryJob"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// No task of a paused job starts. Running ones go on.
+        pub async fn pause_job(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PauseJobRequest>,
+        ) -> std::result::Result<tonic::Response<super::JobRecord>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/headroom.v1.Jobs/PauseJob",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("headroom.v1.Jobs", "PauseJob"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Reads a part of the output of the selected task, or of the job's only task.
+        pub async fn read_job_log(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReadJobLogRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReadLogResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/headroom.v1.Jobs/ReadJobLog",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("headroom.v1.Jobs", "ReadJobLog"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod jobs_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with JobsServer.
+    #[async_trait]
+    pub trait Jobs: std::marker::Send + std::marker::Sync + 'static {
+        /// Stores a job that the allocator runs, or updates a live one. It is durable when the call returns.
+        async fn submit_job(
+            &self,
+            request: tonic::Request<super::SubmitJobRequest>,
+        ) -> std::result::Result<tonic::Response<super::JobRecord>, tonic::Status>;
+        async fn get_job(
+            &self,
+            request: tonic::Request<super::GetJobRequest>,
+        ) -> std::result::Result<tonic::Response<super::GetJobResponse>, tonic::Status>;
+        /// The newest first.
+        async fn list_jobs(
+            &self,
+            request: tonic::Request<super::ListJobsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListJobsResponse>,
+            tonic::Status,
+        >;
+        /// In the job's order.
+        async fn list_job_tasks(
+            &self,
+            request: tonic::Request<super::ListJobTasksRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListJobTasksResponse>,
+            tonic::Status,
+        >;
+        /// Answers when the job, or the selected task, has finished, or at the timeout.
+        async fn wait_job(
+            &self,
+            request: tonic::Request<super::WaitJobRequest>,
+        ) -> std::result::Result<tonic::Response<super::GetJobResponse>, tonic::Status>;
+        /// Server streaming response type for the WatchJob method.
+        type WatchJobStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::GetJobResponse, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Sends the job at once and when it changes, until it or the selected task has finished.
+        async fn watch_job(
+            &self,
+            request: tonic::Request<super::GetJobRequest>,
+        ) -> std::result::Result<tonic::Response<Self::WatchJobStream>, tonic::Status>;
+        /// Kills the job's tasks, or only the selected one. None of them starts again.
+        async fn cancel_job(
+            &self,
+            request: tonic::Request<super::CancelJobRequest>,
+        ) -> std::result::Result<tonic::Response<super::GetJobResponse>, tonic::Status>;
+        /// Starts tasks again, also of a finished job, which keeps its number. A scheduled job that is waiting runs now.
+        async fn retry_job(
+            &self,
+            request: tonic::Request<super::RetryJobRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RetryJobResponse>,
+            tonic::Status,
+        >;
+        /// No task of a paused job starts. Running ones go on.
+        async fn pause_job(
+            &self,
+            request: tonic::Request<super::PauseJobRequest>,
+        ) -> std::result::Result<tonic::Response<super::JobRecord>, tonic::Status>;
+        /// Reads a part of the output of the selected task, or of the job's only task.
+        async fn read_job_log(
+            &self,
+            request: tonic::Request<super::ReadJobLogRequest>,
+        ) -> std::result::Result<tonic::Response<super::ReadLogResponse>, tonic::Status>;
+    }
+    /// The API for jobs: everything that `headroom run`, `gang` and `job run` start. Also served as JSON below /v1/jobs
+    /// (docs/job-api.md).
+    ///
+    /// Errors: NOT_FOUND (no such job), FAILED_PRECONDITION (only other users have a job of this name), INVALID_ARGUMENT
+    /// (the message says why), RESOURCE_EXHAUSTED (the registry cannot write).
+    #[derive(Debug)]
+    pub struct JobsServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> JobsServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for JobsServer<T>
+    where
+        T: Jobs,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/headroom.v1.Jobs/SubmitJob" => {
+                    #[allow(non_camel_case_types)]
+                    struct SubmitJobSvc<T: Jobs>(pub Arc<T>);
+                    impl<T: Jobs> tonic::server::UnaryService<super::SubmitJobRequest>
+                    for SubmitJobSvc<T> {
+                        type Response = super::JobRecord;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SubmitJobRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Jobs>::submit_job(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SubmitJobSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/headroom.v1.Jobs/GetJob" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetJobSvc<T: Jobs>(pub Arc<T>);
+                    impl<T: Jobs> tonic::server::UnaryService<super::GetJobRequest>
+                    for GetJobSvc<T> {
+                        type Response = super::GetJobResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetJobRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Jobs>::get_job(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetJobSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/headroom.v1.Jobs/ListJobs" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListJobsSvc<T: Jobs>(pub Arc<T>);
+                    impl<T: Jobs> tonic::server::UnaryService<super::ListJobsRequest>
+                    for ListJobsSvc<T> {
+                        type Response = super::ListJobsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListJobsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Jobs>::list_jobs(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListJobsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/headroom.v1.Jobs/ListJobTasks" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListJobTasksSvc<T: Jobs>(pub Arc<T>);
+                    impl<T: Jobs> tonic::server::UnaryService<super::ListJobTasksRequest>
+                    for ListJobTasksSvc<T> {
+                        type Response = super::ListJobTasksResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListJobTasksRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Jobs>::list_job_tasks(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListJobTasksSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/headroom.v1.Jobs/WaitJob" => {
+                    #[allow(non_camel_case_types)]
+                    struct WaitJobSvc<T: Jobs>(pub Arc<T>);
+                    impl<T: Jobs> tonic::server::UnaryService<super::WaitJobRequest>
+                    for WaitJobSvc<T> {
+                        type Response = super::GetJobResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::WaitJobRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Jobs>::wait_job(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = WaitJobSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/headroom.v1.Jobs/WatchJob" => {
+                    #[allow(non_camel_case_types)]
+                    struct WatchJobSvc<T: Jobs>(pub Arc<T>);
+                    impl<
+                        T: Jobs,
+                    > tonic::server::ServerStreamingService<super::GetJobRequest>
+                    for WatchJobSvc<T> {
+                        type Response = super::GetJobResponse;
+                        type ResponseStream = T::WatchJobStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetJobRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Jobs>::watch_job(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = WatchJobSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.server_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/headroom.v1.Jobs/CancelJob" => {
+                    #[allow(non_camel_case_types)]
+                    struct CancelJobSvc<T: Jobs>(pub Arc<T>);
+                    impl<T: Jobs> tonic::server::UnaryService<super::CancelJobRequest>
+                    for CancelJobSvc<T> {
+                        type Response = super::GetJobResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CancelJobRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Jobs>::cancel_job(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CancelJobSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/headroom.v1.Jobs/RetryJob" => {
+                    #[allow(non_camel_case_types)]
+                    struct RetryJobSvc<T: Jobs>(pub Arc<T>);
+                    impl<T: Jobs> tonic::server::UnaryService<super::RetryJobRequest>
+                    for RetryJobSvc<T> {
+                        type Response = super::RetryJobResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RetryJobRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Jobs>::retry_job(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RetryJobSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/headroom.v1.Jobs/PauseJob" => {
+                    #[allow(non_camel_case_types)]
+                    struct PauseJobSvc<T: Jobs>(pub Arc<T>);
+                    impl<T: Jobs> tonic::server::UnaryService<super::PauseJobRequest>
+                    for PauseJobSvc<T> {
+                        type Response = super::JobRecord;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PauseJobRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Jobs>::pause_job(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PauseJobSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/headroom.v1.Jobs/ReadJobLog" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReadJobLogSvc<T: Jobs>(pub Arc<T>);
+                    impl<T: Jobs> tonic::server::UnaryService<super::ReadJobLogRequest>
+                    for ReadJobLogSvc<T> {
+                        type Response = super::ReadLogResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReadJobLogRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Jobs>::read_job_log(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReadJobLogSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for JobsServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "headroom.v1.Jobs";
+    impl<T> tonic::server::NamedService for JobsServer<T> {
         const NAME: &'static str = SERVICE_NAME;
     }
 }

@@ -9,7 +9,7 @@ use prost::Message as _;
 use prost_types::{DescriptorProto, EnumDescriptorProto, FileDescriptorSet};
 use std::{fs, path::Path};
 
-const HEADROOM: [&str; 12] = [
+const HEADROOM: [&str; 13] = [
     "resources",
     "container_options",
     "container",
@@ -22,6 +22,7 @@ const HEADROOM: [&str; 12] = [
     "scheduler",
     "operator",
     "access",
+    "jobs",
 ];
 const MESOS: [&str; 8] =
     ["mesos", "scheduler", "executor", "master", "agent", "allocator", "maintenance", "quota"];

@@ -60,10 +60,18 @@ impl Task {
         self.tell(state, reason, None);
     }
 
+    pub(crate) fn exit(&mut self, code: u32) {
+        self.end(if code == 0 { TaskState::Finished } else { TaskState::Failed }, Reason::None);
+        let updates = self.updates.back_mut().into_iter().chain(&mut self.newest);
+        updates.for_each(|update| update.exit_code = Some(code.cast_signed()));
+    }
+
     fn tell(&mut self, state: TaskState, reason: Reason, check: Option<i32>) {
         let number = u128::from(self.held.handle.number()) << 8 | u128::from(self.stage_number());
         self.held.state = state;
-        let container = ContainerStatus { can_overlap: self.can_overlap, ..Default::default() };
+        let container_id = self.held.handle.to_string();
+        let container =
+            ContainerStatus { can_overlap: self.can_overlap, container_id, ..Default::default() };
         self.updates.push_back(TaskStatus {
             uuid: Some(number.to_le_bytes()),
             check: check.map(|code| CheckResult::Command(Some(code))),

@@ -20,7 +20,7 @@ pub(crate) fn framework(id: Option<FrameworkId>, tasks: Vec<JobTask>) -> Framewo
     }
 }
 
-fn task(name: &str, command: &str) -> JobTask {
+pub(crate) fn task(name: &str, command: &str) -> JobTask {
     let command = Some(Command { shell: command.into(), ..Command::default() });
     let resources = Some(Resources { cpus: 0.1, memory_mib: 128.0, ..Resources::default() });
     JobTask {

@@ -1,38 +1,34 @@
-//! The allocator of one term: the real core and the real keepers, connected as in its `jobs/session.rs`.
+//! The allocator of one term: the real core and job table, connected as in its `driver`.
+
+mod keepers;
+
+pub(crate) use keepers::IS_TRACED;
 
 use crate::{Planted, Violation};
-use headroom_allocator::jobs::{Call, Keeper, Now, describe};
+use headroom_allocator::{
+    job_table::{JobTable, Submission},
+    jobs::{changes, describe},
+};
 use headroom_core::{
-    command::{Caller, Command, ExpectedAgent, FrameworkInfo},
+    command::{Caller, Command},
     effect::{AgentOrder, Effect, FrameworkEvent},
     ids::{AgentId, FrameworkId, TaskHandle},
-    machine::{Machine, Refusal, Reply, Settings},
+    machine::{Machine, Refusal, Reply, Settings, State},
     record::Record,
-    tasks::{Reason, TaskState, TaskStatus},
+    tasks::TaskStatus,
     time::Time,
 };
 use headroom_proto::v1;
-use std::{
-    collections::BTreeMap,
-    fmt::Debug,
-    sync::atomic::{AtomicBool, Ordering},
-    time::Duration,
-};
+use keepers::Session;
+use std::{collections::BTreeMap, time::Duration};
 
 /// Agents count as lost after this silence.
 pub(crate) const AGENT_TIMEOUT: Duration = Duration::from_secs(15);
-/// Whether all that keepers hear and call is printed.
-pub(crate) static IS_TRACED: AtomicBool = AtomicBool::new(false);
-
-#[derive(Debug)]
-struct Session {
-    keeper: Keeper,
-    began: Duration,
-}
 
 #[derive(Debug)]
 pub(crate) struct Leader {
     pub(crate) machine: Machine,
+    pub(crate) jobs: JobTable,
     /// Those that have passed the gate, and are on their way.
     pub(crate) orders: Vec<(AgentId, AgentOrder)>,
     /// It dies after so many more calls of keepers: the records of the last one are durable, and its orders are lost.
@@ -44,7 +40,17 @@ pub(crate) struct Leader {
     sessions: BTreeMap<FrameworkId, Session>,
     feeds: BTreeMap<FrameworkId, Vec<FrameworkEvent>>,
     last_session: u64,
-    planted: Option<Planted>,
+    pub(crate) planted: Option<Planted>,
+    disk: Disk,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Disk {
+    Free,
+    /// The next commit fails, and ends the term.
+    Full,
+    /// That has happened.
+    KnownFull,
 }
 
 impl Leader {
@@ -52,6 +58,7 @@ impl Leader {
         let settings = Settings { agent_timeout: AGENT_TIMEOUT, ..Settings::default() };
         Self {
             machine: Machine::new(settings, epoch),
+            jobs: JobTable::default(),
             orders: Vec::new(),
             calls_left: None,
             now: Duration::ZERO,
@@ -61,6 +68,7 @@ impl Leader {
             feeds: BTreeMap::new(),
             last_session: 0,
             planted,
+            disk: Disk::Free,
         }
     }
 
@@ -70,7 +78,13 @@ impl Leader {
         let records: Vec<_> = records.collect::<Result<_, _>>().map_err(Violation::refused)?;
         let mut next = Self::new(self.machine.epoch() + 1, self.planted);
         (next.now, next.registry) = (now, self.registry.clone());
-        next.machine.restore(Time::ZERO + now, records).map_err(Violation::refused)?;
+        next.machine.restore(Time::ZERO + now, records.clone()).map_err(Violation::refused)?;
+        let jobs =
+            JobTable::restore(next.machine.state(), &records, "root", now.as_millis() as u64);
+        (next.jobs, next.disk) = (jobs.map_err(Violation::refused)?, self.disk);
+        if next.disk == Disk::KnownFull {
+            next.decide(Command::RegistryWritable(false)).map_err(Violation::refused)?;
+        }
         Ok(next)
     }
 
@@ -78,14 +92,51 @@ impl Leader {
         self.calls_left == Some(0)
     }
 
+    pub(crate) fn set_full(&mut self, is_full: bool) {
+        let before =
+            std::mem::replace(&mut self.disk, if is_full { Disk::Full } else { Disk::Free });
+        if before == Disk::KnownFull {
+            let _ = self.decide(Command::RegistryWritable(true));
+        }
+    }
+
+    pub(crate) const fn fail_commit(&mut self) {
+        (self.disk, self.calls_left) = (Disk::KnownFull, Some(0));
+    }
+
     pub(crate) fn decide(&mut self, command: Command) -> Result<Reply, Refusal> {
         let forgets = self.planted == Some(Planted::NothingStored)
             && matches!(command, Command::UpdateFramework { .. });
         let mut effects = Vec::new();
         let reply = self.machine.decide(Time::ZERO + self.now, command, &mut effects);
-        effects.retain(|effect| !(forgets && matches!(effect, Effect::Persist(_))));
+        self.pass(effects, forgets).and(reply)
+    }
+
+    /// With one commit.
+    pub(crate) fn decide_all(&mut self, commands: Vec<Command>) -> Result<(), Refusal> {
+        let (now, mut effects) = (Time::ZERO + self.now, Vec::new());
+        let result = commands
+            .into_iter()
+            .try_for_each(|it| self.machine.decide(now, it, &mut effects).map(drop));
+        self.pass(effects, false).and(result)
+    }
+
+    /// Commits the records among the effects of a decision, and carries out the others.
+    fn pass(&mut self, mut effects: Vec<Effect>, forgets: bool) -> Result<(), Refusal> {
+        self.jobs.set_read_only(self.disk == Disk::KnownFull);
+        self.jobs.observe(self.machine.state(), &mut effects, self.now.as_millis() as u64);
+        if self.disk == Disk::Full && effects.iter().any(|it| matches!(it, Effect::Persist(_))) {
+            self.fail_commit();
+        }
+        if self.disk == Disk::KnownFull && self.is_dead() {
+            return Err(Refusal::RegistryReadOnly);
+        }
+        let loses_attempts = self.planted == Some(Planted::AttemptsNotStored);
+        let is_lost =
+            |record: &Record| forgets || loses_attempts && record.key().starts_with("job_attempts");
+        effects.retain(|effect| !matches!(effect, Effect::Persist(record) if is_lost(record)));
         self.carry_out(effects);
-        reply
+        Ok(())
     }
 
     fn carry_out(&mut self, effects: Vec<Effect>) {
@@ -121,110 +172,34 @@ impl Leader {
         &mut self,
         framework: v1::FrameworkInfo,
     ) -> Result<FrameworkId, Violation> {
-        let (id, info) = describe(self.machine.state(), framework).map_err(Violation::refused)?;
-        let caller = self.subscribe(id, info)?;
-        self.decide(Command::FrameworkGone(caller)).map_err(Violation::refused)?;
+        let change = describe(framework).map_err(Violation::refused)?;
+        let stored =
+            self.store(|state, jobs| changes::submit(state, jobs, change, Submission::default()));
+        stored.map_err(Violation::refused)
+    }
+
+    /// Stores a description, and leaves the job to its next keeper.
+    pub(crate) fn store(
+        &mut self,
+        change: impl FnOnce(&State, &mut JobTable) -> Result<changes::Change, Refusal>,
+    ) -> Result<FrameworkId, Refusal> {
+        let change = change(self.machine.state(), &mut self.jobs)?;
+        let caller = self.subscribe(change)?;
+        self.decide(Command::FrameworkGone(caller))?;
         self.sessions.remove(&caller.framework);
         Ok(caller.framework)
     }
 
-    fn subscribe(
-        &mut self,
-        framework: Option<FrameworkId>,
-        info: FrameworkInfo,
-    ) -> Result<Caller, Violation> {
+    fn subscribe(&mut self, (framework, info): changes::Change) -> Result<Caller, Refusal> {
         self.last_session += 1;
         let session = self.last_session;
-        if let Some(id) = framework {
-            self.feeds.remove(&id);
-        }
-        match self.decide(Command::Subscribe { framework, info, suppressed: vec![], session }) {
-            Ok(Reply::Framework(framework)) => Ok(Caller { framework, session }),
-            other => Err(Violation::refused(format!("{other:?}"))),
-        }
-    }
-
-    /// Gives each keeper the turn that is due.
-    pub(crate) fn run(&mut self) -> Result<(), Violation> {
-        let away = self.machine.state().frameworks.values().filter(|known| !known.connected);
-        for (id, info) in away.map(|known| (known.id, known.info.clone())).collect::<Vec<_>>() {
-            let keeper =
-                Keeper::new(id, &info, self.last_session + 1).map_err(Violation::refused)?;
-            self.subscribe(Some(id), keeper.info().clone())?;
-            self.sessions.insert(id, Session { keeper, began: self.now });
-        }
-        let mut sessions = std::mem::take(&mut self.sessions);
-        for (id, session) in &mut sessions {
-            let events = self.feeds.remove(id).unwrap_or_default();
-            if !events.is_empty() || self.now >= session.began + session.keeper.next_turn() {
-                self.turn(session, events)?;
+        let unread = framework.and_then(|id| self.feeds.get(&id)).map_or(0, Vec::len);
+        match self.decide(Command::Subscribe { framework, info, suppressed: vec![], session })? {
+            Reply::Framework(framework) => {
+                self.feeds.entry(framework).or_default().drain(..unread);
+                Ok(Caller { framework, session })
             }
-        }
-        sessions.retain(|_, session| !session.keeper.has_ended());
-        self.sessions = sessions;
-        let mut effects = Vec::new();
-        self.machine.make_offers(Time::ZERO + self.now, &mut effects);
-        self.carry_out(effects);
-        Ok(())
-    }
-
-    fn turn(
-        &mut self,
-        session: &mut Session,
-        events: Vec<FrameworkEvent>,
-    ) -> Result<(), Violation> {
-        let time = self.now.saturating_sub(session.began);
-        let id = session.keeper.caller().framework;
-        events.iter().for_each(|event| self.trace(id, event));
-        let sight = session.keeper.question(time).map(|asked| asked.answer(self.machine.state()));
-        let now = Now { time, unix_ms: self.now.as_millis() as u64 };
-        for call in session.keeper.turn(now, events, sight).map_err(Violation::refused)? {
-            let Call::Core(command) = call else { continue };
-            if self.is_dead() || self.is_sabotaged(&command) {
-                continue;
-            }
-            self.trace(id, &command);
-            self.calls_left = self.calls_left.map(|left| left - 1);
-            let is_told = matches!(
-                *command,
-                Command::Acknowledge { .. } | Command::Resize(..) | Command::OperatorKill(..)
-            );
-            let is_handover = matches!(*command, Command::HandOver(..));
-            match self.decide(*command) {
-                // The task has begun to exit. The session ends, and the next one begins with what is stored.
-                Err(_) if is_handover => {
-                    let gone = self.decide(Command::FrameworkGone(session.keeper.caller()));
-                    return gone.map(drop).map_err(Violation::refused);
-                }
-                Err(refusal) if !is_told => return Err(Violation::refused(refusal)),
-                _ => {}
-            }
-        }
-        Ok(())
-    }
-
-    fn trace(&self, id: FrameworkId, what: &dyn Debug) {
-        if IS_TRACED.load(Ordering::Relaxed) {
-            println!("{:?} leader {} {id} {what:?}", self.now, self.machine.epoch());
-        }
-    }
-
-    /// Whether a planted fault has taken the call's place.
-    fn is_sabotaged(&mut self, command: &Command) -> bool {
-        match (self.planted, command) {
-            (Some(Planted::Hasty), Command::Reconcile(caller, names))
-                if self.machine.epoch() > 1 =>
-            {
-                let lost = |(name, _): &(String, ExpectedAgent)| {
-                    let lost = TaskStatus::of(name, None, TaskState::Lost, Reason::Reconciliation);
-                    FrameworkEvent::Update(lost)
-                };
-                self.feeds.entry(caller.framework).or_default().extend(names.iter().map(lost));
-                true
-            }
-            (Some(Planted::NoKills), Command::Kill { .. })
-            | (Some(Planted::NoResizes), Command::Resize(..)) => true,
-            _ => false,
+            other => Err(Refusal::Invalid(format!("{other:?}"))),
         }
     }
 }

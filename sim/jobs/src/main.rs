@@ -5,6 +5,7 @@ mod agent;
 mod array;
 mod descriptions;
 mod leader;
+mod records;
 mod services;
 mod sizes;
 mod world;
@@ -48,6 +49,13 @@ enum Run {
         #[arg(long, default_value_t = 1_000)]
         seeds: u64,
     },
+    /// Random commands of two users, whose answers are compared with a model
+    Records {
+        #[arg(long, default_value_t = 0)]
+        first_seed: u64,
+        #[arg(long, default_value_t = 10_000)]
+        seeds: u64,
+    },
     /// 1,000 services of 3 on 100 agents are all changed, and leaders die
     Update,
     /// An array of 10,000 on 100 agents
@@ -77,6 +85,10 @@ enum Planted {
     NothingStored,
     /// Sizes stay as they were guessed
     NoResizes,
+    /// Attempts are not durable
+    AttemptsNotStored,
+    /// All users share the names of jobs
+    SharedNames,
 }
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -87,6 +99,8 @@ enum Violation {
     Twice { task: String, at: Duration },
     #[error("in the end, {right} tasks are as they should be; one that is not: {wrong:?}")]
     NotSettled { right: usize, wrong: Option<String> },
+    #[error("{difference}, after:\n{history}")]
+    WrongAnswer { difference: String, history: String },
     #[error("refused: {0}")]
     Refused(String),
 }
@@ -102,6 +116,7 @@ fn main() -> ExitCode {
     leader::IS_TRACED.store(verbose, std::sync::atomic::Ordering::Relaxed);
     let ran = match run {
         Run::Faults { first_seed, seeds } => faults(first_seed..first_seed + seeds, planted),
+        Run::Records { first_seed, seeds } => answers(first_seed..first_seed + seeds, planted),
         Run::Update => update(planted),
         Run::Array => placements(planted),
         Run::Sizes { trace, runs } => days(&trace, runs, planted),
@@ -121,6 +136,14 @@ fn faults(seeds: std::ops::Range<u64>, planted: Option<Planted>) -> Ran {
         array::Scenario::small(planted).run(seed).map_err(|it| failed("array", it))?;
     }
     println!("seeds {seeds:?}: no violation; services had {leaders} leaders");
+    Ok(())
+}
+
+fn answers(seeds: std::ops::Range<u64>, planted: Option<Planted>) -> Ran {
+    for seed in seeds.clone() {
+        records::run(seed, planted).map_err(|violation| format!("seed {seed}: {violation}"))?;
+    }
+    println!("seeds {seeds:?}: no wrong answer");
     Ok(())
 }
 

@@ -71,6 +71,19 @@ impl World {
                     Ok(Reply::Agent(id)) => (agent.id, agent.linked_at) = (Some(id), self.now),
                     other => return Err(Violation::refused(format!("{other:?}"))),
                 }
+                for (handle, task) in &agent.tasks {
+                    let (jobs, state) = (&mut self.leader.jobs, self.leader.machine.state());
+                    jobs.returned(state, *handle, None);
+                    if let Some((id, status)) = agent.id.zip(task.newest.as_ref()) {
+                        let launch = (task.held.framework, *handle, id);
+                        jobs.returned_after_exit(
+                            state,
+                            launch,
+                            status,
+                            self.now.as_millis() as u64,
+                        );
+                    }
+                }
             }
             let updates = agent.step(self.now);
             if agent.away_until.is_none() {

@@ -11,7 +11,7 @@ use headroom_proto::v1::{self, Apart};
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 /// For so many places it asks at once. Of thousands, the others would only be told again and again.
-const MOST_ASKED: usize = 200;
+pub(super) const MOST_ASKED: usize = 200;
 /// How long a task waits for a node without another instance of its service.
 const APART_FOR: Duration = Duration::from_secs(1);
 /// After so long without a place, the cluster has no room for a task as it is.
@@ -29,6 +29,9 @@ impl Keeper {
     /// The next tasks that need a place now.
     fn due(&self) -> Vec<usize> {
         let mut due = self.course.due(self.now);
+        if let Some(window) = &self.window {
+            due.sort_by_key(|at| window.position(*at));
+        }
         if self.job.gang.is_none() {
             due.truncate(MOST_ASKED);
         } else if !self.starts_gang() {
@@ -177,6 +180,9 @@ impl Keeper {
             self.has_changed = true;
         }
         self.has_changed |= times::begin(&mut self.job, &[at]);
+        // A window's tasks are stored as launched when they enter it.
+        let was_new = std::mem::take(&mut self.job.tasks[at].never_launched);
+        self.has_changed |= was_new && self.window.is_none();
         self.course.placed(self.now, at);
         let instance = &mut self.instances[at];
         (instance.place, instance.due_since) =

@@ -37,6 +37,7 @@ impl Keeper {
                 for one in &mut self.job.tasks {
                     // An agent may still repeat its last end, which must not count for the next one.
                     (one.end, one.outdated) = (JobTaskEnd::Unspecified.into(), true);
+                    one.never_launched = false;
                 }
             }
             (Step::GiveUp, _) => {
@@ -45,7 +46,7 @@ impl Keeper {
                 left.for_each(|one| one.set_end(JobTaskEnd::Stopped));
             }
         }
-        (self.has_changed, self.has_ended) = (true, false);
+        self.has_changed = true;
         self.store()?;
         self.begin();
         Ok(())

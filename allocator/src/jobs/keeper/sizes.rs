@@ -43,6 +43,14 @@ impl Keeper {
         }
     }
 
+    /// A task that ran out of memory gets at most what the largest node has: with more it could never start.
+    pub(super) fn limit_growth(&mut self, most_mib: f64) {
+        let grown = self.job.tasks.iter_mut().filter_map(|one| one.memory_mib.as_mut());
+        for mib in grown.filter(|mib| **mib > most_mib) {
+            (*mib, self.has_changed) = (most_mib, true);
+        }
+    }
+
     /// Stores new sizes in time. A task that finds no room by its learnt size starts with its first guess.
     pub(super) fn remember_sizes(&mut self) {
         self.has_changed |= self.resized_at.is_some_and(|at| self.now >= at + STORE_AFTER);

@@ -62,13 +62,14 @@ impl Keeper {
             one.outdated = former.outdated || !(one.outdated && serves);
             (one.task, one.wanted) = (former.task, former.wanted);
             (one.hostnames, one.after, one.apart) = (former.hostnames, former.after, former.apart);
+            one.outdated &= !one.never_launched;
             one.recent_failures = None;
             (one.always, one.retries) = (former.always, former.retries);
             one.cpus_follow_use = former.cpus_follow_use;
             one.memory_follows_use = former.memory_follows_use;
             (one.failures, one.end) = (0, JobTaskEnd::Unspecified.into());
         }
-        (self.job.undone, self.has_changed, self.has_ended) = (why, true, false);
+        (self.job.undone, self.has_changed) = (why, true);
         self.store()?;
         self.begin();
         Ok(())

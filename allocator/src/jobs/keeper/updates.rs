@@ -2,7 +2,7 @@
 
 use super::{Instance, Keeper};
 use crate::{
-    convert::task::status_out,
+    convert::{millis, task::status_out},
     jobs::{ending, news, places, sight::SeenTask},
 };
 use headroom_core::{
@@ -91,7 +91,8 @@ impl Keeper {
         }
         let count = one.recent_failures.map_or(0, |failures| failures.count).saturating_add(1);
         let (reason, exit_code) = (status.reason, status.exit_code);
-        one.recent_failures = Some(v1::RecentFailures { count, reason, exit_code });
+        one.recent_failures =
+            Some(v1::RecentFailures { count, reason, exit_code, next_start_ms: None });
         self.has_changed = true;
     }
 
@@ -116,6 +117,10 @@ impl Keeper {
         self.has_changed |= is_counted;
         news::remember(&self.course, at, &mut self.job.tasks[at]);
         if news::is_end(news) && !self.course.stage(self.now, at).has_place() {
+            let delay = self.course.starts_from(at).map(|from| from.saturating_sub(self.now));
+            if let Some(failures) = &mut self.job.tasks[at].recent_failures {
+                failures.next_start_ms = delay.map(|delay| self.unix_ms + millis(delay));
+            }
             let Instance { handle, ended, due_since, .. } = self.instances[at];
             let starts_again = self.job.tasks[at].end() == v1::JobTaskEnd::Unspecified;
             let counted = &mut self.job.counted_handles;

@@ -299,6 +299,7 @@ pub(super) fn write(record: &Record) -> Option<Vec<u8>> {
         Record::Removed(ids) if !ids.is_empty() => json(ids),
         Record::Closing(..) | Record::Credential(..) | Record::Grant(..) => write_access(record),
         Record::Lending(scope, mode) => write_switch(scope, *mode),
+        Record::Job(_, json) => json.as_ref().map(|json| json.as_bytes().to_vec()),
         Record::FrameworkRemoved(_)
         | Record::AgentRemoved(_)
         | Record::RoleReset(_)
@@ -363,8 +364,16 @@ pub(super) fn read(key: &str, value: &[u8]) -> Result<Option<Record>, String> {
             Record::Role { name: name.to_owned(), weight_milli, opportunistic, gpu_shares }
         }
         "quota" => Record::Quota(name.to_owned(), of::<StoredQuota>(value)?.try_into()?),
-        _ => return Ok(None),
+        _ => return read_job(kind, key, value),
     }))
+}
+
+fn read_job(kind: &str, key: &str, value: &[u8]) -> Result<Option<Record>, String> {
+    if kind != "job" && !kind.starts_with("job_") {
+        return Ok(None);
+    }
+    let json = str::from_utf8(value).map_err(|error| error.to_string())?;
+    Ok(Some(Record::Job(key.to_owned(), Some(json.into()))))
 }
 
 fn lending_scope(name: &str) -> Result<LendingScope, String> {

@@ -1,12 +1,11 @@
-//! The output of one start of a task.
+//! The output of one attempt of a task.
 
-use headroom_proto::v1::{TaskStart, TaskState, TaskStatus};
-use tonic::Status;
+use headroom_proto::v1::{TaskAttempt, TaskState, TaskStatus};
+use tonic::{Code, Status};
 
 use crate::client::{Client, Subject, Translate as _};
 use crate::failure::Failure;
-use crate::log::{LogReader, OutputSink, Stream};
-use crate::logs::{Tail, note_gap, write_failure};
+use crate::log::{LogReader, OutputSink, Stream, Tail, note_gap, write_failure};
 use crate::output::{self, Output, Tone, paint};
 use crate::run::ending;
 use crate::state;
@@ -18,18 +17,20 @@ const MAX_CHUNKS_A_TURN: usize = 16;
 #[derive(Clone, Copy)]
 pub(super) struct Format {
     pub(super) output: Output,
-    pub(super) only_stderr: bool,
+    /// `None`: both. A single one goes to standard output.
+    pub(super) stream: Option<Stream>,
     /// Each line begins with its task's ID.
     pub(super) has_prefix: bool,
 }
 
-/// The streams of one start.
-pub(super) struct StartLog {
+/// The streams of one attempt.
+pub(super) struct AttemptLog {
     client: Client,
-    start: TaskStart,
+    attempt: TaskAttempt,
     format: Format,
     streams: Vec<StreamLog>,
     is_done: bool,
+    is_unread: bool,
 }
 
 struct StreamLog {
@@ -47,13 +48,9 @@ enum Interrupted {
     Write(std::io::Error),
 }
 
-pub(super) fn reader(
-    client: &Client,
-    framework_id: &str,
-    start: &TaskStart,
-    stream: Stream,
-) -> LogReader {
-    LogReader::new(client, &start.task_id, framework_id, stream.name()).of_start(&start.start_id)
+pub(super) fn reader(client: &Client, attempt: &TaskAttempt, stream: Stream) -> LogReader {
+    let TaskAttempt { task_id, framework_id, start_id, .. } = attempt;
+    LogReader::new(client, task_id, framework_id, stream.name()).of_start(start_id)
 }
 
 /// Reads all that there is now, and keeps the last lines.
@@ -68,89 +65,96 @@ pub(super) async fn read_tail(reader: &mut LogReader, lines: u32) -> Result<Vec<
     }
 }
 
-/// Prints the starts of one task, the oldest first. With `follow`, returns those that still run.
+/// Prints the attempts of one task, the oldest first. With `follow`, those that still run are not done.
 pub(super) async fn print_all(
-    mut logs: Vec<StartLog>,
+    mut logs: Vec<AttemptLog>,
     tail: Option<u32>,
     follow: bool,
-) -> Result<Vec<StartLog>, Failure> {
+) -> Result<Vec<AttemptLog>, Failure> {
     if let Some(lines) = tail {
         keep_tails(&mut logs, lines).await;
     }
     for log in &mut logs {
         let printed = log.print(usize::MAX).await;
-        log.note_unread(printed)?;
-        if !follow || log.start.end.is_some() {
+        if !follow
+            || log.attempt.finished_ms.is_some()
+            || matches!(printed, Err(Interrupted::Write(_)))
+        {
+            log.note_unread(printed)?;
             log.finish()?;
         }
     }
-    logs.retain(|log| !log.is_done);
     Ok(logs)
 }
 
-/// Leaves the last `lines` of each stream over all starts, and drops the ended starts before them.
-async fn keep_tails(logs: &mut Vec<StartLog>, lines: u32) {
+/// Leaves the last `lines` of each stream over all attempts, and drops the finished ones before them.
+async fn keep_tails(logs: &mut Vec<AttemptLog>, lines: u32) {
     let mut left = [lines; 2];
     for at in (0..logs.len()).rev() {
         let log = &mut logs[at];
-        let count = if log.format.only_stderr { 1 } else { 2 };
-        if log.start.end.is_some() && left[..count].iter().all(|left| *left == 0) {
+        let count = if log.format.stream.is_some() { 1 } else { 2 };
+        if log.attempt.finished_ms.is_some() && left[..count].iter().all(|left| *left == 0) {
             logs.remove(at);
             continue;
         }
         for (stream, left) in log.streams.iter_mut().zip(&mut left) {
             // Printing meets the same error, and reports it.
             stream.tail = read_tail(&mut stream.reader, *left).await.unwrap_or_default();
+            stream.has_read = true;
             let found = stream.tail.split_inclusive(|byte| *byte == b'\n').count();
             *left = left.saturating_sub(u32::try_from(found).unwrap_or(u32::MAX));
         }
     }
 }
 
-impl StartLog {
-    pub(super) fn new(
-        client: &Client,
-        framework_id: &str,
-        start: &TaskStart,
-        format: Format,
-    ) -> Self {
-        let streams = [Stream::Stdout, Stream::Stderr].into_iter().filter(|stream| {
-            start.has_output && (*stream == Stream::Stderr || !format.only_stderr)
-        });
-        let streams = streams.map(|stream| {
-            let json = format.output.json.then(|| start.task_id.clone());
-            let mut sink = OutputSink::new(stream, json, format.only_stderr);
-            if format.has_prefix {
-                sink = sink.with_prefix(format!("{} | ", start.task_id));
-            }
-            let reader = reader(client, framework_id, start, stream);
-            StreamLog { reader, sink, tail: Vec::new(), has_read: false, has_ended: false }
-        });
-        let streams = streams.collect();
-        Self { client: client.clone(), start: start.clone(), format, streams, is_done: false }
+impl AttemptLog {
+    pub(super) fn new(client: &Client, attempt: &TaskAttempt, format: Format) -> Self {
+        let is_wanted =
+            |stream: &Stream| attempt.has_sandbox() && format.stream.is_none_or(|it| it == *stream);
+        let streams =
+            [Stream::Stdout, Stream::Stderr].into_iter().filter(is_wanted).map(|stream| {
+                let json = format.output.json.then(|| attempt.task_id.clone());
+                let mut sink = OutputSink::new(stream, json, format.stream.is_some());
+                if format.has_prefix {
+                    sink = sink.with_prefix(format!("{} | ", attempt.task_id));
+                }
+                let reader = reader(client, attempt, stream);
+                StreamLog { reader, sink, tail: Vec::new(), has_read: false, has_ended: false }
+            });
+        let (client, attempt, streams) = (client.clone(), attempt.clone(), streams.collect());
+        Self { client, attempt, format, streams, is_done: false, is_unread: false }
+    }
+
+    pub(super) const fn attempt(&self) -> &TaskAttempt {
+        &self.attempt
     }
 
     pub(super) const fn is_done(&self) -> bool {
         self.is_done
     }
 
-    /// Takes the end from a newer listing. Returns whether that has this start.
-    pub(super) fn update(&mut self, starts: &[TaskStart]) -> bool {
-        let listed = starts.iter().find(|start| start.start_id == self.start.start_id);
-        listed.map(|start| self.start.end.clone_from(&start.end)).is_some()
+    pub(super) const fn is_unread(&self) -> bool {
+        self.is_unread
+    }
+
+    /// Takes the attempt from a newer listing. Returns whether that has it.
+    pub(super) fn update(&mut self, listed: Option<&TaskAttempt>) -> bool {
+        listed.map(|attempt| self.attempt.clone_from(attempt)).is_some()
     }
 
     /// Prints what was written since the last call. A task that runs is read again after an error: its agent
     /// may come back.
     pub(super) async fn follow(&mut self) -> Result<(), Failure> {
-        let has_end = self.start.end.is_some();
+        let has_end = self.attempt.finished_ms.is_some();
         match self.print(if has_end { usize::MAX } else { MAX_CHUNKS_A_TURN }).await {
-            Err(Interrupted::Read(_)) if !has_end => return Ok(()),
+            Err(Interrupted::Read(status))
+                if !has_end && status.code() != Code::PermissionDenied =>
+            {
+                return Ok(());
+            }
             printed => self.note_unread(printed)?,
         }
-        // An older allocator lists no ends.
-        let is_read = self.start.start_id.is_empty() && self.streams.iter().all(|it| it.has_ended);
-        if has_end || is_read { self.finish() } else { Ok(()) }
+        if has_end { self.finish() } else { Ok(()) }
     }
 
     async fn print(&mut self, max_chunks: usize) -> Result<(), Interrupted> {
@@ -158,9 +162,7 @@ impl StartLog {
             stream.sink.write(&std::mem::take(&mut stream.tail)).map_err(Interrupted::Write)?;
             for _ in 0..max_chunks {
                 let piece = stream.reader.next().await.map_err(Interrupted::Read)?;
-                if std::mem::replace(&mut stream.has_read, true) {
-                    note_gap(&piece);
-                }
+                note_gap(&piece, !std::mem::replace(&mut stream.has_read, true));
                 stream.sink.write(&piece.data).map_err(Interrupted::Write)?;
                 stream.has_ended = piece.ended;
                 if piece.caught_up || piece.ended {
@@ -171,27 +173,36 @@ impl StartLog {
         Ok(())
     }
 
-    /// A start whose node or sandbox is gone does not hide the others.
-    fn note_unread(&self, printed: Result<(), Interrupted>) -> Result<(), Failure> {
+    /// An attempt whose node or sandbox is gone does not hide the others.
+    fn note_unread(&mut self, printed: Result<(), Interrupted>) -> Result<(), Failure> {
         match printed {
             Ok(()) => {}
             Err(Interrupted::Write(source)) => return Err(write_failure(source)),
             Err(Interrupted::Read(status)) => {
                 let failure = self.client.failure("cannot read it", &status, Subject::Nothing);
-                output::note(format!("{}: {failure}", self.start.task_id));
+                if status.code() == Code::PermissionDenied {
+                    return Err(failure);
+                }
+                output::note(format!(
+                    "{} on {}: {failure}",
+                    self.attempt.task_id, self.attempt.hostname
+                ));
+                self.is_unread = true;
             }
         }
         Ok(())
     }
 
-    /// Says how the start ended, unless it succeeded: the next lines may be those of another start.
+    /// Says how the attempt exited, unless it succeeded: the next lines may be those of another one.
     fn finish(&mut self) -> Result<(), Failure> {
         self.is_done = true;
         for stream in &mut self.streams {
             stream.sink.finish().map_err(write_failure)?;
         }
-        if let Some(end) = self.start.end.as_ref().filter(|it| it.state() != TaskState::Finished) {
-            let text = format!("headroom: {}{}", self.start.task_id, describe(end));
+        if let Some(end) =
+            self.attempt.terminal_status().filter(|it| it.state() != TaskState::Finished)
+        {
+            let text = format!("headroom: {}{}", self.attempt.task_id, describe(&end));
             output::note(paint(text, Tone::Faint, self.format.output.color_errors));
         }
         Ok(())

@@ -1,0 +1,135 @@
+//! The job API as JSON. A request's fields come from its path, its query and its body.
+
+use super::{JobService, MAX_SUBMISSION_BYTES};
+use crate::{convert::http_status, rights::Rights};
+use axum::{
+    Json, Router,
+    body::{Body, Bytes},
+    extract::{DefaultBodyLimit, FromRequest, RawPathParams, Request as HttpRequest, State},
+    http::header,
+    response::{IntoResponse, Response},
+    routing::{get, post},
+};
+use headroom_proto::{
+    json,
+    v1::{self, jobs_server::Jobs as _},
+};
+use prost::Message;
+use serde_json::{Map, Value, json};
+use std::convert::Infallible;
+use tokio_stream::StreamExt as _;
+use tonic::{Request, Status};
+
+pub(crate) fn routes(service: JobService) -> Router {
+    macro_rules! call {
+        ($method:ident) => {
+            async |State(service): State<JobService>, Call(request)| {
+                Ok::<_, Error>(Json(to_json(service.$method(request).await?.get_ref())?))
+            }
+        };
+    }
+    Router::new()
+        .route("/v1/jobs", get(call!(list_jobs)).post(call!(submit_job)))
+        .route("/v1/jobs/{job}", get(call!(get_job)))
+        .route("/v1/jobs/{job}/tasks", get(call!(list_job_tasks)))
+        .route("/v1/jobs/{job}/wait", get(call!(wait_job)))
+        .route("/v1/jobs/{job}/watch", get(watch))
+        .route("/v1/jobs/{job}/logs", get(logs))
+        .route("/v1/jobs/{job}/cancel", post(call!(cancel_job)))
+        .route("/v1/jobs/{job}/retry", post(call!(retry_job)))
+        .route("/v1/jobs/{job}/pause", post(call!(pause_job)))
+        .layer(DefaultBodyLimit::max(MAX_SUBMISSION_BYTES))
+        .with_state(service)
+}
+
+/// One line of JSON for each change.
+async fn watch(
+    State(service): State<JobService>,
+    Call(request): Call<v1::GetJobRequest>,
+) -> Result<Response, Error> {
+    let lines = service.watch_job(request).await?.into_inner().map(|update| {
+        let line = update.and_then(|update| to_json(&update));
+        Ok::<_, Infallible>(format!("{}\n", line.unwrap_or_else(|status| error_json(&status))))
+    });
+    Ok(([(header::CONTENT_TYPE, "application/x-ndjson")], Body::from_stream(lines)).into_response())
+}
+
+/// The bytes as they are. Headers say where the next ones begin, and whether there will be any.
+async fn logs(
+    State(service): State<JobService>,
+    Call(request): Call<v1::ReadJobLogRequest>,
+) -> Result<Response, Error> {
+    let v1::ReadLogResponse { data, next_offset, ended } =
+        service.read_job_log(request).await?.into_inner();
+    let headers = [
+        (header::CONTENT_TYPE.as_str(), "application/octet-stream".to_owned()),
+        (header::X_CONTENT_TYPE_OPTIONS.as_str(), "nosniff".to_owned()),
+        ("x-next-offset", next_offset.to_string()),
+        ("x-ended", ended.to_string()),
+    ];
+    Ok((headers, data).into_response())
+}
+
+fn to_json(message: &impl Message) -> Result<Value, Status> {
+    json::to_value(message, true).map_err(|error| Status::internal(error.to_string()))
+}
+
+/// A gRPC request with the rights of the HTTP request.
+struct Call<M>(Request<M>);
+
+impl<M: Message + Default, S: Send + Sync> FromRequest<S> for Call<M> {
+    type Rejection = Error;
+
+    async fn from_request(mut request: HttpRequest, state: &S) -> Result<Self, Error> {
+        let invalid = |error: &dyn std::fmt::Display| Status::invalid_argument(error.to_string());
+        let path = axum::RequestExt::extract_parts::<RawPathParams>(&mut request).await;
+        let job = path.ok().and_then(|path| Some(path.iter().next()?.1.to_owned()));
+        let query = form_urlencoded::parse(request.uri().query().unwrap_or_default().as_bytes());
+        let mut fields: Map<_, _> =
+            query.map(|(name, text)| (name.to_string(), value(&name, &text))).collect();
+        let rights = request.extensions().get::<Rights>().cloned();
+        let body = Bytes::from_request(request, state).await.map_err(|error| invalid(&error))?;
+        if !body.is_empty() {
+            fields.extend(
+                serde_json::from_slice::<Map<_, _>>(&body).map_err(|error| invalid(&error))?,
+            );
+        }
+        fields.extend(job.map(|name| ("job".to_owned(), json!({ "name": name }))));
+        let mut call =
+            Request::new(json::from_value(fields.into()).map_err(|error| invalid(&error))?);
+        rights.into_iter().for_each(|rights| _ = call.extensions_mut().insert(rights));
+        Ok(Self(call))
+    }
+}
+
+/// A field of a query. Protobuf's JSON takes numbers as strings, but neither booleans nor lists.
+fn value(name: &str, text: &str) -> Value {
+    let state =
+        |word: &str| format!("JOB_STATE_{}", word.to_uppercase().trim_start_matches("JOB_STATE_"));
+    match name {
+        "all" | "only_failed" | "paused" | "with_specification" => {
+            (text != "false" && text != "0").into()
+        }
+        "states" => text.split(',').map(state).collect(),
+        "names" => text.split(',').collect(),
+        _ => text.into(),
+    }
+}
+
+struct Error(Status);
+
+impl From<Status> for Error {
+    fn from(status: Status) -> Self {
+        Self(status)
+    }
+}
+
+fn error_json(status: &Status) -> Value {
+    json!({ "error": status.message() })
+}
+
+impl IntoResponse for Error {
+    fn into_response(self) -> Response {
+        (http_status(self.0.code()), Json(error_json(&self.0))).into_response()
+    }
+}

@@ -1,0 +1,198 @@
+//! `headroom inspect`: a job's record, or that of one of its tasks.
+
+use clap::Args;
+use headroom_proto::json;
+use headroom_proto::v1::{GetJobRequest, JobRecord, JobState, TaskAttempt, TaskRecord};
+use serde::Serialize;
+
+use crate::client::Client;
+use crate::failure::Failure;
+use crate::job::logs;
+use crate::job::summary::{self, Attempt, Summary};
+use crate::job_client::{self, Target, TaskPages};
+use crate::output::{Output, Tone};
+use crate::table::{self, Column, Item};
+use crate::{amount, span, state};
+
+/// Maximum number of failed tasks that are listed.
+const MAX_FAILED: usize = 10;
+const LAST_LINES: u32 = 5;
+
+/// Show a job's state, result and attempts, also after it has finished
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  headroom inspect crunch         your job of this name: the live one, else the newest
+  headroom inspect crunch-7       one of its tasks
+  headroom inspect ann/crunch     another user's
+  headroom inspect 412 --json     by number, with its specification")]
+pub(crate) struct InspectArgs {
+    /// A job, by name or number, or one of its tasks
+    #[arg(value_name = "JOB")]
+    name: String,
+}
+
+#[derive(Serialize)]
+struct Record<'a> {
+    name: &'a str,
+    owner: &'a str,
+    framework_id: &'a str,
+    role: &'a str,
+    user: &'a str,
+    command: &'a str,
+    outputs: &'a [String],
+    #[serde(flatten)]
+    summary: Summary,
+    /// The task that was named, or the only one, or else the first that have failed.
+    tasks: Vec<Task>,
+    specification: Option<serde_json::Value>,
+}
+
+#[derive(Serialize)]
+struct Task {
+    task_id: String,
+    index: Option<u32>,
+    state: String,
+    exit_code: Option<u32>,
+    attempts: Vec<Attempt>,
+}
+
+pub(crate) async fn inspect(
+    args: &InspectArgs,
+    client: &Client,
+    output: Output,
+) -> Result<(), Failure> {
+    let request =
+        GetJobRequest { job: Some(job_client::named(&args.name)), with_specification: output.json };
+    let found = client.jobs().get_job(request).await;
+    let found = found.map_err(|status| {
+        job_client::failure(client, "cannot find the job", &status, &args.name)
+    })?;
+    let mut found = found.into_inner();
+    let specification = found.specification.take().and_then(|it| json::to_value(&it, false).ok());
+    let target = Target::from(found);
+    let tasks = shown_tasks(&target, client).await?;
+    let job = &target.job;
+    if output.json {
+        let JobRecord { name, owner, framework_id, role, user, command, outputs, .. } = job;
+        let tasks = tasks.into_iter().map(task).collect();
+        let summary = job.into();
+        return output.json(&Record {
+            name,
+            owner,
+            framework_id,
+            role,
+            user,
+            command,
+            outputs,
+            summary,
+            tasks,
+            specification,
+        });
+    }
+    print(&target, &tasks, client, output).await
+}
+
+async fn print(
+    target: &Target,
+    tasks: &[TaskRecord],
+    client: &Client,
+    output: Output,
+) -> Result<(), Failure> {
+    for (label, text) in fields(target).into_iter().filter(|(_, text)| !text.is_empty()) {
+        output.line(format!(
+            "{} {}",
+            output.paint(format!("{label:10}"), Tone::Faint),
+            table::clean(&text)
+        ))?;
+    }
+    let rows: Vec<_> = tasks.iter().flat_map(|task| &task.attempts).map(row).collect();
+    if !rows.is_empty() {
+        output.line(format!("\n{}", table::print(&COLUMNS, rows, table::room(), output)))?;
+    }
+    let is_failure =
+        |task: &&TaskRecord| matches!(task.state(), JobState::Failed | JobState::Failing);
+    let Some(failed) = tasks.iter().find(is_failure) else { return Ok(()) };
+    let Some(text) = logs::last_failure_of(client, &failed.attempts, LAST_LINES).await else {
+        return Ok(());
+    };
+    output.line(output.paint(format!("\nlast lines of {}:", failed.task_id), Tone::Faint))?;
+    text.lines().try_for_each(|line| output.line(format!("  {}", table::clean(line))))
+}
+
+async fn shown_tasks(target: &Target, client: &Client) -> Result<Vec<TaskRecord>, Failure> {
+    let mut tasks = Vec::from_iter(target.task.clone());
+    let wanted = (target.job.counts.unwrap_or_default().failed as usize).min(MAX_FAILED);
+    let mut pages = TaskPages::new(target.selector(), &[JobState::Failed, JobState::Failing]);
+    while target.task.is_none()
+        && (tasks.len() < wanted || target.job.state() == JobState::Failing)
+        && let Some(page) = pages.next(client).await?
+    {
+        tasks.extend(page);
+    }
+    tasks.truncate(MAX_FAILED);
+    Ok(tasks)
+}
+
+fn task(task: TaskRecord) -> Task {
+    Task {
+        state: task.state().word(),
+        exit_code: task.result.map(|result| result.exit_code),
+        task_id: task.task_id,
+        index: task.index,
+        attempts: task.attempts.into_iter().map(Attempt::from).collect(),
+    }
+}
+
+fn fields(target: &Target) -> [(&'static str, String); 12] {
+    let job = &target.job;
+    let counts = job.counts.filter(|counts| counts.total > 1);
+    let time = |at_ms: Option<u64>| at_ms.map(span::local_time).unwrap_or_default();
+    let state = [job.state().word(), summary::details(job)];
+    let task = target.named_task().map(|task| format!("{}, {}", task.task_id, task.state().word()));
+    [
+        ("job", format!("{} (number {}, {})", job.name, job.number, summary::kind(job))),
+        ("state", state.join(": ").trim_end_matches(": ").to_owned()),
+        (
+            "tasks",
+            counts.map(|it| format!("{}: {}", it.total, summary::counts(it))).unwrap_or_default(),
+        ),
+        ("task", task.unwrap_or_default()),
+        ("command", job.command.clone()),
+        ("outputs", job.outputs.join(", ")),
+        ("owner", job.owner.clone()),
+        ("runs as", if job.user == job.owner { String::new() } else { job.user.clone() }),
+        ("role", if job.role == "*" { String::new() } else { job.role.clone() }),
+        ("submitted", time(Some(job.submitted_ms))),
+        ("started", time(job.started_ms)),
+        ("finished", time(job.finished_ms)),
+    ]
+}
+
+const COLUMNS: [Column; 8] = [
+    Column::name("ATTEMPT OF", 12, 0),
+    Column::word("STATE", 0),
+    Column::name("NODE", 8, 3),
+    Column::word("STARTED", 4),
+    Column::figure("RAN", 2),
+    Column::figure("CPU TIME", 5),
+    Column::figure("PEAK MEMORY", 2),
+    Column::sentence("EXIT", 14, 0),
+];
+
+fn row(attempt: &TaskAttempt) -> Vec<Item> {
+    let plain = |text: Option<String>| (text.unwrap_or_default(), Tone::Plain);
+    let ran_ms =
+        attempt.finished_ms.zip(attempt.started_ms).map(|(to, from)| to.saturating_sub(from));
+    let cells: [Item; COLUMNS.len()] = [
+        (attempt.task_id.clone(), Tone::Strong),
+        (state::state_word(attempt.state), state::tone(attempt.state)),
+        (attempt.hostname.clone(), Tone::Plain),
+        plain(attempt.started_ms.map(span::local_time)),
+        plain(ran_ms.map(span::print_millis)),
+        plain(attempt.cpu_seconds.map(|seconds| span::print_millis((seconds * 1e3) as u64))),
+        plain(attempt.peak_memory_mib.map(amount::memory)),
+        (summary::exit(attempt), Tone::Plain),
+    ];
+    cells.to_vec()
+}

@@ -1,0 +1,154 @@
+//! `headroom job list`.
+
+use clap::{Args, ValueEnum};
+use headroom_proto::v1::{JobRecord, JobState, ListJobsRequest};
+use serde::Serialize;
+
+use super::listing::{self, Known};
+use super::summary::{self, Summary};
+use crate::client::{Client, Subject, Translate as _};
+use crate::failure::Failure;
+use crate::output::{self, Output, Tone};
+use crate::table::{self, Column, Item};
+
+const JOBS_PER_PAGE: usize = 2_000;
+/// How many jobs are listed if finished ones are among them.
+const DEFAULT_LIMIT: usize = 100;
+
+/// List jobs that have not finished
+#[derive(Debug, Args)]
+pub(super) struct ListArgs {
+    /// Finished jobs too
+    #[arg(short, long)]
+    all: bool,
+    /// Only jobs of this user
+    #[arg(long, value_name = "USER")]
+    owner: Option<String>,
+    /// Only jobs in this state; may be given several times
+    #[arg(long, value_name = "STATE")]
+    state: Vec<StateFilter>,
+    /// Only the newest N [default: all, or 100 with finished jobs]
+    #[arg(short = 'n', long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
+    limit: Option<u32>,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum StateFilter {
+    Waiting = JobState::Waiting as isize,
+    Scheduled = JobState::Scheduled as isize,
+    Paused = JobState::Paused as isize,
+    Running = JobState::Running as isize,
+    Failing = JobState::Failing as isize,
+    Cancelling = JobState::Cancelling as isize,
+    Succeeded = JobState::Succeeded as isize,
+    Failed = JobState::Failed as isize,
+    Cancelled = JobState::Cancelled as isize,
+}
+
+#[derive(Serialize)]
+struct Listing {
+    jobs: Vec<Listed>,
+}
+
+#[derive(Serialize)]
+pub(super) struct Listed {
+    #[serde(flatten)]
+    pub(super) known: Known,
+    #[serde(flatten)]
+    pub(super) summary: Summary,
+}
+
+/// The highest rank leaves a narrow terminal first.
+const COLUMNS: [Column; 10] = [
+    Column::name("JOB", 12, 0),
+    Column::figure("NUMBER", 2),
+    Column::word("STATE", 0),
+    Column::figure("RUNNING", 1),
+    Column::figure("SUCCEEDED", 5),
+    Column::figure("FAILED", 3),
+    Column::figure("TASKS", 1),
+    Column::name("NODE", 8, 7),
+    Column::name("OWNER", 8, 4),
+    Column::sentence("DETAILS", 16, 6),
+];
+
+/// At most `limit` jobs, the newest first, and whether there are more.
+pub(crate) async fn read(
+    client: &Client,
+    mut request: ListJobsRequest,
+    limit: usize,
+) -> Result<(Vec<JobRecord>, bool), Failure> {
+    let mut jobs = Vec::new();
+    loop {
+        request.page_size = JOBS_PER_PAGE.min(limit - jobs.len()) as u32;
+        let page = client.jobs().list_jobs(request.clone()).await;
+        let page =
+            page.map_err(|status| client.failure("cannot list jobs", &status, Subject::Nothing))?;
+        let page = page.into_inner();
+        jobs.extend(page.jobs);
+        request.page = page.next_page;
+        if request.page == 0 || jobs.len() >= limit {
+            return Ok((jobs, request.page > 0));
+        }
+    }
+}
+
+pub(super) async fn list(args: &ListArgs, client: &Client, output: Output) -> Result<(), Failure> {
+    let states: Vec<_> = args.state.iter().map(|state| *state as i32).collect();
+    let all = args.all
+        || states.iter().any(|state| JobState::try_from(*state).is_ok_and(JobState::is_final));
+    let owner = args.owner.clone().unwrap_or_default();
+    let limit =
+        args.limit.map_or(if all { DEFAULT_LIMIT } else { usize::MAX }, |limit| limit as usize);
+    let (mut jobs, has_more) =
+        read(client, ListJobsRequest { all, owner, states, ..Default::default() }, limit).await?;
+    jobs.reverse();
+    if !all {
+        jobs.sort_by(|one, other| one.name.cmp(&other.name));
+    }
+    if output.json {
+        let mut live = listing::by_framework(&client.cluster_and_jobs().await?);
+        let listed = jobs.iter().map(|job| Listed {
+            known: Known::of_record(job, live.remove(&job.framework_id)),
+            summary: job.into(),
+        });
+        output.json(&Listing { jobs: listed.collect() })?;
+    } else if jobs.is_empty() {
+        output.line(if all {
+            "no jobs"
+        } else {
+            "no jobs; `headroom job list --all` has finished ones too"
+        })?;
+    } else {
+        output.line(table::print(
+            &COLUMNS,
+            jobs.iter().map(row).collect(),
+            table::room(),
+            output,
+        ))?;
+    }
+    if has_more && args.limit.is_none() {
+        output::note(format!("these are the newest {limit} jobs; --limit shows more"));
+    }
+    Ok(())
+}
+
+fn row(job: &JobRecord) -> Vec<Item> {
+    let counts = job.counts.unwrap_or_default();
+    let plain = |text: String| (text, Tone::Plain);
+    let of_many =
+        |count: u32| if count > 0 && counts.total > 1 { count.to_string() } else { String::new() };
+    let cells: [Item; COLUMNS.len()] = [
+        (job.name.clone(), Tone::Strong),
+        plain(job.number.to_string()),
+        (job.state().word(), summary::tone(job.state())),
+        plain(counts.running.to_string()),
+        plain(of_many(counts.succeeded)),
+        (of_many(counts.failed), Tone::Bad),
+        plain(counts.total.to_string()),
+        plain(job.nodes.join(", ")),
+        plain(job.owner.clone()),
+        plain(summary::details(job)),
+    ];
+    cells.to_vec()
+}

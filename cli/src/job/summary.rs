@@ -1,0 +1,154 @@
+//! A job's record in words and as JSON, for `job list`, `job status`, `inspect` and `wait`.
+
+use headroom_proto::v1::{JobCounts, JobRecord, JobState, TaskAttempt};
+use serde::Serialize;
+
+use crate::output::Tone;
+use crate::run::ending;
+use crate::{span, state};
+
+/// Times are in milliseconds since 1970.
+#[derive(Debug, Serialize)]
+pub(crate) struct Summary {
+    number: u64,
+    kind: String,
+    state: String,
+    /// Null: it has not finished.
+    exit_code: Option<u32>,
+    counts: Counts,
+    failures: u32,
+    submitted_ms: u64,
+    started_ms: Option<u64>,
+    finished_ms: Option<u64>,
+    next_start_ms: Option<u64>,
+    last_attempt: Option<Attempt>,
+}
+
+#[derive(Debug, Serialize)]
+struct Counts {
+    total: u32,
+    waiting: u32,
+    running: u32,
+    succeeded: u32,
+    failed: u32,
+    cancelled: u32,
+}
+
+#[derive(Debug, Serialize)]
+pub(crate) struct Attempt {
+    task_id: String,
+    framework_id: String,
+    start_id: String,
+    hostname: String,
+    container_id: String,
+    state: String,
+    reason: Option<String>,
+    message: String,
+    exit_code: Option<i32>,
+    signal: Option<i32>,
+    started_ms: Option<u64>,
+    finished_ms: Option<u64>,
+    cpu_seconds: Option<f64>,
+    peak_memory_mib: Option<f64>,
+}
+
+impl From<&JobRecord> for Summary {
+    fn from(job: &JobRecord) -> Self {
+        let JobCounts { total, waiting, running, succeeded, failed, cancelled } =
+            job.counts.unwrap_or_default();
+        Self {
+            number: job.number,
+            kind: kind(job),
+            state: job.state().word(),
+            exit_code: job.result.as_ref().map(|result| result.exit_code),
+            counts: Counts { total, waiting, running, succeeded, failed, cancelled },
+            failures: job.failures,
+            submitted_ms: job.submitted_ms,
+            started_ms: job.started_ms,
+            finished_ms: job.finished_ms,
+            next_start_ms: job.next_start_ms,
+            last_attempt: job.last_attempt.clone().map(Attempt::from),
+        }
+    }
+}
+
+impl From<TaskAttempt> for Attempt {
+    fn from(it: TaskAttempt) -> Self {
+        Self {
+            state: state::state_word(it.state),
+            reason: state::reason_word(it.reason),
+            task_id: it.task_id,
+            framework_id: it.framework_id,
+            start_id: it.start_id,
+            hostname: it.hostname,
+            container_id: it.container_id,
+            message: it.message,
+            exit_code: it.exit_code,
+            signal: it.signal,
+            started_ms: it.started_ms,
+            finished_ms: it.finished_ms,
+            cpu_seconds: it.cpu_seconds,
+            peak_memory_mib: it.peak_memory_mib,
+        }
+    }
+}
+
+pub(crate) fn kind(job: &JobRecord) -> String {
+    job.kind().as_str_name().trim_start_matches("JOB_KIND_").to_ascii_lowercase()
+}
+
+pub(crate) const fn tone(state: JobState) -> Tone {
+    match state {
+        JobState::Running => Tone::Good,
+        JobState::Failing | JobState::Failed => Tone::Bad,
+        JobState::Succeeded | JobState::Cancelled | JobState::Scheduled => Tone::Faint,
+        _ => Tone::Attention,
+    }
+}
+
+/// `4 succeeded, 1 failed`, without those of which there are none.
+pub(crate) fn counts(counts: JobCounts) -> String {
+    let JobCounts { waiting, running, succeeded, failed, cancelled, .. } = counts;
+    let all = [
+        (succeeded, "succeeded"),
+        (failed, "failed"),
+        (cancelled, "cancelled"),
+        (running, "running"),
+        (waiting, "waiting"),
+    ];
+    let some = all.into_iter().filter(|(count, _)| *count > 0);
+    some.map(|(count, word)| format!("{count} {word}")).collect::<Vec<_>>().join(", ")
+}
+
+/// How a finished attempt has exited: `exit code 3`.
+pub(crate) fn exit(attempt: &TaskAttempt) -> String {
+    let Some(status) = attempt.terminal_status() else { return String::new() };
+    let ending = ending::of(&status, false);
+    ending.message.unwrap_or_else(|| format!("exit code {}", ending.code))
+}
+
+/// What there is to know besides the state: `failed 15 times, last: exit code 3; next start in 40s`.
+pub(crate) fn details(job: &JobRecord) -> String {
+    let next = job.next_start_ms.map(|at_ms| match job.state() {
+        JobState::Failing => format!("next start in {}", span::until(at_ms)),
+        _ => format!("next start at {}", span::local_time(at_ms)),
+    });
+    let last = job.last_attempt.as_ref().map(exit);
+    let waits_for: Vec<_> = job.waits_for.iter().map(|earlier| &*earlier.name).collect();
+    let first = match (job.state(), &job.result) {
+        (JobState::Succeeded, _) => None,
+        (JobState::Cancelled, _) => {
+            Some(&job.cancelled_by).filter(|by| !by.is_empty()).map(|by| format!("by {by}"))
+        }
+        (_, Some(result)) => {
+            Some(result.attempt.as_ref().map_or(format!("exit code {}", result.exit_code), exit))
+        }
+        _ if !waits_for.is_empty() => Some(format!("after {}", waits_for.join(", "))),
+        (JobState::Scheduled | JobState::Paused, _) => last.map(|last| format!("last run: {last}")),
+        _ => last.filter(|_| job.failures > 0).map(|last| match job.failures {
+            1 => format!("failed once: {last}"),
+            count => format!("failed {count} times, last: {last}"),
+        }),
+    };
+    first.into_iter().chain(next).collect::<Vec<_>>().join("; ")
+}

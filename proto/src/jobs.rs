@@ -1,0 +1,56 @@
+//! What both sides of the job API need to know about its messages.
+
+use crate::v1::{ContainerStatus, JobState, TaskAttempt, TaskState, TaskStatus};
+
+/// Frameworks of jobs are named after the job, behind one of these.
+pub const RUN_PREFIX: &str = "run-";
+pub const GANG_PREFIX: &str = "gang-";
+pub const COMPOSE_PREFIX: &str = "job-";
+
+/// The job's name in the name of a framework. `None`: it has none of the prefixes.
+#[must_use]
+pub fn job_name(framework: &str) -> Option<&str> {
+    [RUN_PREFIX, GANG_PREFIX, COMPOSE_PREFIX].into_iter().find_map(|it| framework.strip_prefix(it))
+}
+
+impl JobState {
+    #[must_use]
+    pub const fn is_final(self) -> bool {
+        matches!(self, Self::Succeeded | Self::Failed | Self::Cancelled)
+    }
+
+    /// Such as `running`.
+    #[must_use]
+    pub fn word(self) -> String {
+        self.as_str_name().trim_start_matches("JOB_STATE_").to_ascii_lowercase()
+    }
+}
+
+impl TaskAttempt {
+    /// Its last update. `None`: it is still active.
+    #[must_use]
+    pub fn terminal_status(&self) -> Option<TaskStatus> {
+        let Self { state, reason, exit_code, signal, memory_kills, .. } = *self;
+        Some(TaskStatus {
+            timestamp_ms: self.finished_ms?,
+            task_id: self.task_id.clone(),
+            agent_id: self.agent_id.clone(),
+            message: self.message.clone(),
+            container: Some(ContainerStatus { memory_kills, ..ContainerStatus::default() }),
+            state,
+            reason,
+            exit_code,
+            signal,
+            ..TaskStatus::default()
+        })
+    }
+
+    /// Whether its node has, or had, a sandbox for it.
+    #[must_use]
+    pub fn has_sandbox(&self) -> bool {
+        match self.finished_ms {
+            None => self.state() != TaskState::Staging,
+            Some(_) => !self.container_id.is_empty() || self.started_ms.is_some(),
+        }
+    }
+}
