@@ -32,7 +32,7 @@ impl From<Option<&Guard>> for ProtectionRecord {
     fn from(guard: Option<&Guard>) -> Self {
         let named = |name: &String| (!name.is_empty()).then(|| name.clone());
         let record = |limit: &GuardLimit| LimitRecord {
-            resource: resource_word(limit.resource()),
+            resource: limit.resource().word(),
             device: named(&limit.device),
             owner: named(&limit.owner),
             age_ms: limit.age_ms,
@@ -47,16 +47,6 @@ impl From<Option<&Guard>> for ProtectionRecord {
             protection: guard.map(|guard| guard.protection.clone()),
             guard_limits: guard.iter().flat_map(|guard| &guard.limits).map(record).collect(),
         }
-    }
-}
-
-pub(crate) const fn resource_word(resource: GuardResource) -> &'static str {
-    match resource {
-        GuardResource::Unspecified => "other",
-        GuardResource::Cpu => "cpu",
-        GuardResource::Disk => "disk",
-        GuardResource::PageCache => "page_cache",
-        GuardResource::Network => "network",
     }
 }
 

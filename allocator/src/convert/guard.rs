@@ -50,17 +50,6 @@ pub(crate) fn hide_owners(guard: &mut v1::Guard) {
     named.for_each(|name| HIDDEN_OWNER.clone_into(name));
 }
 
-/// The word for a resource in metrics and the web UI.
-pub(crate) const fn resource_word(resource: v1::GuardResource) -> &'static str {
-    match resource {
-        v1::GuardResource::Cpu => "cpu",
-        v1::GuardResource::Disk => "disk",
-        v1::GuardResource::PageCache => "page_cache",
-        v1::GuardResource::Network => "network",
-        v1::GuardResource::Unspecified => "other",
-    }
-}
-
 fn owner_names(guard: &mut v1::Guard) -> impl Iterator<Item = &mut String> {
     let of_limits = guard.limits.iter_mut().map(|limit| &mut limit.owner);
     of_limits.chain(guard.counts.iter_mut().map(|count| &mut count.owner))

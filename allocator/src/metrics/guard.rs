@@ -1,7 +1,7 @@
 //! Metrics of the guards: their limits on lent work, and how often they have acted.
 
 use super::series::{Metric, counters, gauges};
-use crate::convert::guard::{guard_for, resource_word};
+use crate::convert::guard::guard_for;
 use headroom_core::{machine::State, resources::MIB};
 use headroom_proto::v1::{GuardCount, GuardLimit, GuardResource};
 use prometheus_client::{encoding::EncodeLabelSet, registry::Registry};
@@ -45,7 +45,7 @@ pub(super) fn register(registry: &mut Registry, state: &State, sees_owners: bool
         let label = |resource: GuardResource, owner: &str| CountLabel {
             hostname: agent.node.hostname.clone(),
             agent: agent.id.to_string(),
-            resource: resource_word(resource),
+            resource: resource.word(),
             owner: owner.to_owned(),
         };
         for limit in guard.limits.into_iter().take(MAX_GUARD_SERIES - limits.len()) {

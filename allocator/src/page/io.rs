@@ -1,7 +1,6 @@
 //! Disk, page cache and network metrics of a task or owner, and the guard's limits.
 
 use super::figure::Figure;
-use crate::convert::guard::resource_word;
 use headroom_proto::v1;
 use serde::Serialize;
 
@@ -69,7 +68,7 @@ struct Limit {
 impl Guard {
     pub(super) fn of(guard: v1::Guard) -> Self {
         let limit = |limit: v1::GuardLimit| Limit {
-            resource: resource_word(limit.resource()),
+            resource: limit.resource().word(),
             device: limit.device,
             owner: limit.owner,
             age_ms: limit.age_ms,
@@ -79,7 +78,7 @@ impl Guard {
             memory_mib: limit.memory_mib,
             frozen_share: limit.frozen_share,
         };
-        let count = |it: v1::GuardCount| (resource_word(it.resource()), it.owner, it.count);
+        let count = |it: v1::GuardCount| (it.resource().word(), it.owner, it.count);
         Self {
             protection: guard.protection,
             limits: guard.limits.into_iter().map(limit).collect(),

@@ -155,7 +155,7 @@ pub(super) async fn advise(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use headroom_proto::v1::Usage;
+    use headroom_proto::v1::{Resources, Usage};
 
     #[test]
     fn only_promises_of_tasks_that_are_old_enough_free_something() {
@@ -175,11 +175,6 @@ mod tests {
             None
         );
     }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
 
     #[test]
     fn memory_gets_no_advice_while_its_forecast_is_the_request() {

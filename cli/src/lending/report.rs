@@ -9,7 +9,6 @@ use serde::Serialize;
 use crate::client::{Client, Subject, Translate as _};
 use crate::failure::Failure;
 use crate::output::{Output, Tone, cell, figure};
-use crate::protection::resource_word;
 use crate::{amount, span};
 
 const HOUR: Duration = Duration::from_secs(3_600);
@@ -138,7 +137,7 @@ fn rows(rows: &[LendingRow]) -> Vec<Row<'_>> {
 fn record(report: &LendingReport) -> Record<'_> {
     let guard = report.guard.iter().map(|of| Actions {
         hostname: &of.hostname,
-        resource: resource_word(of.resource()),
+        resource: of.resource().word(),
         owner: (!of.owner.is_empty()).then_some(&of.owner),
         count: of.count,
     });
