@@ -8,6 +8,7 @@
 mod archive;
 mod budget;
 mod cache;
+mod cleanup;
 mod download;
 mod error;
 mod inside;
@@ -15,16 +16,17 @@ mod proxies;
 mod uri;
 
 pub use cache::{make_room, user_dir};
+pub use cleanup::remove_copies;
 pub use error::FetchError;
 pub use proxies::Proxies;
 pub use uri::Uri;
 
-use archive::Kind;
 use budget::Budget;
 use cache::Cache;
 use download::Client;
 use serde::{Deserialize, Serialize};
 use std::{
+    collections::BTreeMap,
     fs::{File, Permissions},
     io::{self, Seek as _},
     os::unix::fs::PermissionsExt as _,
@@ -52,13 +54,23 @@ pub struct Fetch {
     /// The node's proxies.
     #[serde(default)]
     pub proxies: Proxies,
+    /// The allocators of the agent's settings, which have the input files of jobs.
+    #[serde(default)]
+    pub allocators: Option<String>,
 }
 
 impl Default for Fetch {
     fn default() -> Self {
         // As in Mesos: 2 GB of cache, and a minute without data.
-        let (cache, proxies) = Default::default();
-        Self { cache, cache_bytes: 2 << 30, task_bytes: 16 << 30, stall_ms: 60_000, proxies }
+        let (cache, proxies, allocators) = Default::default();
+        Self {
+            cache,
+            cache_bytes: 2 << 30,
+            task_bytes: 16 << 30,
+            stall_ms: 60_000,
+            proxies,
+            allocators,
+        }
     }
 }
 
@@ -68,35 +80,40 @@ impl Fetch {
     }
 }
 
-/// Fetches `uris` into `sandbox`, one after the other. Calls `told` with a line for each.
+/// Fetches `uris` into `sandbox`, one after the other. Calls `told` with a line for each. `inputs`: the open files
+/// of `input:` URIs, by their position.
 ///
 /// # Errors
 /// The error names the URI and a solution.
 pub fn run(
     fetch: &Fetch,
     uris: &[Uri],
+    mut inputs: BTreeMap<usize, File>,
     sandbox: &Path,
     mut told: impl FnMut(&str),
 ) -> Result<(), FetchError> {
     let client = Client::new(fetch.stall(), fetch.proxies.clone());
     let mut budget = Budget::new(fetch.task_bytes);
-    for uri in uris {
+    for (at, uri) in uris.iter().enumerate() {
         let name = uri.file_name()?;
         let place = uri.place(sandbox)?;
         let create = || create(uri, sandbox, &place).map_err(|fault| uri.write(&place, fault));
-        let kind = Kind::of(&name).filter(|_| uri.extract && !uri.executable);
-        let packed = match fetch.cache.as_ref().filter(|_| uri.cache && uri.is_remote()) {
+        let kind = uri.archive_kind(&name);
+        let cached = match fetch.cache.as_ref().filter(|_| uri.cache && uri.is_remote()) {
             Some(dir) => {
                 let cache = Cache { dir, bytes: fetch.cache_bytes, stall: fetch.stall() };
-                let (path, kept) = cache.get(&client, uri, budget.clone())?;
-                // An archive is unpacked directly from the cache.
-                if kind.is_some() {
-                    kept
-                } else {
-                    let file = create()?;
-                    uri.copy(&path, &kept, &place, &file, &mut budget)?;
-                    file
-                }
+                Some(cache.get(&client, uri, budget.clone())?)
+            }
+            None => inputs.remove(&at).map(|file| (PathBuf::from(&name), file)),
+        };
+        let packed = match cached {
+            // An archive is unpacked directly from the cache.
+            Some((_, kept)) if kind.is_some() => kept,
+            Some((path, kept)) => {
+                let file = create()?;
+                uri.copy(&path, &kept, &place, &file, &mut budget)?;
+                let _ = uri.temporary.then(|| file.set_modified(cleanup::unchanged_time()));
+                file
             }
             None => {
                 let mut file = create()?;

@@ -23,6 +23,7 @@ pub mod gpus;
 pub mod guard;
 pub mod identity;
 pub mod init;
+mod inputs;
 pub mod io_meter;
 pub mod lending_switch;
 pub mod link;

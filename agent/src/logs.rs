@@ -9,7 +9,7 @@ use crate::{
         Layout,
         docker::{Daemon, DockerError},
     },
-    outputs::{Cuts, STREAMS, numbered},
+    outputs::{Cuts, STREAMS, TimeReader, numbered},
     supervisor::{EXIT_FILE, SupervisorError, SupervisorHandle},
     visit,
 };
@@ -69,15 +69,12 @@ pub fn read(layout: &Layout, request: &wire::ReadFile) -> wire::FileChunk {
         return wire::FileChunk { error: error.unwrap_or_default(), ..answer };
     }
     match chunk(layout, request) {
-        Ok((start, data, ended)) => {
-            let next_offset = start + data.len() as u64;
-            wire::FileChunk { data, next_offset, ended, ..answer }
-        }
+        Ok((next_offset, data, ended)) => wire::FileChunk { data, next_offset, ended, ..answer },
         Err(error) => wire::FileChunk { error: error.to_string(), ..answer },
     }
 }
 
-/// The offset of the piece, the piece, and whether the task has ended and this was all.
+/// The offset after the piece, the piece, and whether the task has ended and this was all.
 fn chunk(layout: &Layout, request: &wire::ReadFile) -> Result<(u64, Vec<u8>, bool), LogError> {
     let stream = request.file.as_str();
     let (sandbox, id) = find(layout, request)?;
@@ -87,7 +84,7 @@ fn chunk(layout: &Layout, request: &wire::ReadFile) -> Result<(u64, Vec<u8>, boo
     if !STREAMS.contains(&stream) {
         let data = part_of_file(layout, &sandbox, request, max_bytes)?;
         let all_sent = ended && data.is_empty();
-        return Ok((request.offset, data, all_sent));
+        return Ok((request.offset + data.len() as u64, data, all_sent));
     }
     for _ in 0..ATTEMPTS {
         let cuts = Cuts::load(layout, &id);
@@ -101,7 +98,14 @@ fn chunk(layout: &Layout, request: &wire::ReadFile) -> Result<(u64, Vec<u8>, boo
             let end = cuts.of(stream) + files.first().map_or(0, |(_, length)| *length);
             // The end of the output has never reached the disk. Readers notice a gap.
             let lost = cuts.lost.get(stream).filter(|_| all_sent && start <= end);
-            return Ok((start + lost.copied().unwrap_or_default(), data, all_sent));
+            if !request.timestamps || data.is_empty() {
+                return Ok((start + data.len() as u64 + lost.unwrap_or(&0), data, all_sent));
+            }
+            let before = piece(&files, cuts.of(stream), start.saturating_sub(1), 1);
+            let begins_line = before.is_none_or(|(at, byte)| at == start || byte == b"\n");
+            let times = TimeReader::open(layout, &id, stream);
+            let (text, used) = times.stamp((start, &data), begins_line, max_bytes);
+            return Ok((start + used as u64, text, false));
         }
         sleep(PAUSE);
     }

@@ -193,6 +193,14 @@ fn all_places(told: &str, former: &str) -> String {
     places.join(",")
 }
 
+/// The allocators as the agent finds them, for its supervisors.
+pub(crate) fn allocators(
+    meta: &Path,
+    given: Option<&Allocators>,
+) -> Result<Allocators, NoAllocators> {
+    find(Membership::load(meta)?.as_ref(), given, meta)
+}
+
 fn find(
     membership: Option<&Membership>,
     given: Option<&Allocators>,

@@ -6,10 +6,12 @@
 mod output;
 mod pace;
 mod series;
+mod times;
 
 pub(crate) use output::{Output, Outputs};
 pub(crate) use pace::{Pace, share_with_children};
 pub(crate) use series::numbered;
+pub(crate) use times::TimeReader;
 
 use crate::{checkpoint, containers::Layout};
 use serde::{Deserialize, Serialize};
@@ -85,6 +87,7 @@ impl Layout {
         for stream in STREAMS {
             let mut files = (0..).map(|at| self.output(id, stream, at));
             while files.next().is_some_and(|file| fs::remove_file(file).is_ok()) {}
+            self.output_times(id, stream).into_iter().for_each(|file| _ = fs::remove_file(file));
         }
         let _ = fs::remove_file(self.cuts(id));
     }

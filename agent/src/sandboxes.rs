@@ -9,7 +9,7 @@ mod leap;
 
 pub use age::{Collected, MIN_AGE, collect, max_age};
 
-use crate::{checkpoint, config::Config, containers::Layout, fetcher};
+use crate::{checkpoint, config::Config, containers::Layout, fetcher, inputs};
 use leap::Moment;
 use std::{
     fs,
@@ -66,6 +66,7 @@ impl SandboxCollector {
             );
         }
         self.layout.drop_old_links();
+        inputs::trim(&self.layout, self.cache_bytes);
         let users = fs::read_dir(self.layout.cache()).into_iter().flatten().flatten();
         let users: Vec<_> = users.map(|user| user.path()).collect();
         if let Err(fault) = fetcher::make_room(&users, self.cache_bytes) {

@@ -105,7 +105,7 @@ fn uri(value: &str) -> Uri {
 }
 
 fn fetch(uris: &[Uri], sandbox: &std::path::Path) -> Result<(), FetchError> {
-    fetcher::run(&Fetch { stall_ms: 3_000, ..Fetch::default() }, uris, sandbox, |_| {})
+    fetcher::run(&Fetch { stall_ms: 3_000, ..Fetch::default() }, uris, [].into(), sandbox, |_| {})
 }
 
 /// A tar archive with files by their names.
@@ -208,7 +208,7 @@ fn credentials_of_a_uri_reach_the_server_and_nobody_else() {
     let sandbox = tempfile::tempdir().expect("a sandbox");
     let value = server.put("/file", b"x", None).replace("http://", "http://a:b%2Fc%40d@");
     let mut told = Vec::new();
-    fetcher::run(&Fetch::default(), &[uri(&value)], sandbox.path(), |line| {
+    fetcher::run(&Fetch::default(), &[uri(&value)], [].into(), sandbox.path(), |line| {
         told.push(line.to_owned())
     })
     .expect("fetched");
@@ -254,7 +254,7 @@ fn files_come_through_the_nodes_proxy() {
             _ => None,
         });
         let settings = Fetch { proxies, ..Fetch::default() };
-        fetcher::run(&settings, &[uri(&file)], sandbox.path(), |_| {}).expect("fetched");
+        fetcher::run(&settings, &[uri(&file)], [].into(), sandbox.path(), |_| {}).expect("fetched");
         assert_eq!(fs::read(sandbox.path().join("file")).expect("there"), b"x");
         assert_eq!(std::mem::take(&mut *count.lock().expect("a count")), through, "{except}");
     }
@@ -348,7 +348,8 @@ fn a_bomb_is_stopped_at_the_tasks_bound() {
     ];
     for value in bombs {
         let bound = Fetch { task_bytes: 1 << 20, ..Fetch::default() };
-        let fault = fetcher::run(&bound, &[uri(&value)], sandbox.path(), |_| {}).expect_err(&value);
+        let fault = fetcher::run(&bound, &[uri(&value)], [].into(), sandbox.path(), |_| {})
+            .expect_err(&value);
         assert!(matches!(fault, FetchError::TooMuch { bytes, .. } if bytes == 1 << 20), "{fault}");
     }
 }
@@ -361,7 +362,7 @@ fn copies_are_kept_while_they_are_the_newest_and_there_is_room() {
         Fetch { cache: Some(cache.path().to_owned()), cache_bytes: 250_000, ..Fetch::default() };
     let get = |value: &str| {
         let uri = Uri { cache: true, ..uri(value) };
-        fetcher::run(&settings, &[uri], sandbox.path(), |_| {}).expect("fetched");
+        fetcher::run(&settings, &[uri], [].into(), sandbox.path(), |_| {}).expect("fetched");
         fs::read(sandbox.path().join(value.rsplit('/').next().expect("a name"))).expect("there")
     };
     let body = |of: u8| vec![of; 100_000];
@@ -405,7 +406,7 @@ fn a_file_counts_once_though_a_copy_is_kept() {
         let cache = Some(cache.path().to_owned());
         let settings = Fetch { cache, task_bytes, ..Fetch::default() };
         let uri = Uri { cache: true, ..uri(&value) };
-        let done = fetcher::run(&settings, &[uri], sandbox.path(), |_| {});
+        let done = fetcher::run(&settings, &[uri], [].into(), sandbox.path(), |_| {});
         assert_eq!(done.is_ok(), is_enough, "{done:?}");
     }
 }
@@ -421,7 +422,8 @@ fn many_at_once_fetch_one_copy() {
                 let sandbox = tempfile::tempdir().expect("a sandbox");
                 let settings = Fetch { cache: Some(cache.path().to_owned()), ..Fetch::default() };
                 let uri = Uri { cache: true, ..uri(&value) };
-                fetcher::run(&settings, &[uri], sandbox.path(), |_| {}).expect("fetched");
+                fetcher::run(&settings, &[uri], [].into(), sandbox.path(), |_| {})
+                    .expect("fetched");
                 let data = fs::read(sandbox.path().join("shared")).expect("there");
                 assert!(data.len() == 1 << 20 && data.iter().all(|byte| *byte == 5));
             });

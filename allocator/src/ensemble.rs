@@ -29,6 +29,7 @@
 mod campaign;
 pub(crate) mod candidacy;
 mod granted;
+mod input_copies;
 mod introduction;
 mod isolated;
 pub(crate) mod keyless;
@@ -38,6 +39,7 @@ mod standby_auth;
 use crate::{
     config::Config,
     door::Door,
+    inputs,
     lease::Lease,
     peers::{Election, Peers},
     registry::{Begun, Ensemble, RegistryError},
@@ -48,6 +50,7 @@ use crate::{
 use candidacy::Candidacy;
 use headroom_discovery::EnsembleUrl;
 use headroom_ensemble::{election::Candidates, isolation::Isolation};
+use input_copies::copy_inputs;
 use introduction::{follow_standbys, introduce};
 use isolated::is_isolated;
 use standby_auth::StandbyAuth;
@@ -120,8 +123,12 @@ impl Member<'_> {
             let mut door =
                 Door::open(&self.socket, routes, Lease::endless(), Some(CONNECTION_AGE))?;
             let mut candidacy = None;
+            let (socket, peers, auth) =
+                (Arc::clone(&self.socket), self.peers.clone(), self.auth.clone());
+            let (own, inputs) = (self.address, inputs::dir(&self.config.state_dir));
             let elected = tokio::select! {
                 elected = self.elect(&mut candidacy) => elected,
+                never = copy_inputs(&socket, &peers, &auth, (own, &inputs)) => match never {},
                 () = &mut shutdown => Ok(Turn::Over),
             };
             door.close();

@@ -8,6 +8,7 @@ mod watching;
 use crate::{
     convert::{task::grace_in, wrong},
     driver::Driver,
+    inputs::InputStore,
     job_table::{Cancellation, JobTable, ResolveError, Selected},
     jobs::{
         admission::check_retry,
@@ -37,6 +38,7 @@ pub(crate) struct JobService {
     pub(crate) driver: Driver,
     /// Reads output from the nodes.
     pub(crate) operator: OperatorService,
+    pub(crate) inputs: InputStore,
 }
 
 impl From<ResolveError> for Status {
@@ -155,6 +157,8 @@ impl Jobs for JobService {
             (false, false) => Retry::Tasks(names),
         };
         check_retry(&self.driver, &rights, number).await?;
+        let inputs = self.driver.peek_jobs(move |_, jobs| jobs.inputs_of(number).to_vec()).await?;
+        self.inputs.check(inputs.iter().map(String::as_str))?;
         let (retried, task_ids) = mpsc::sync_channel(1);
         let stored = self.store(rights.session(), move |state, jobs| {
             let (change, task_ids) = changes::retry(state, jobs, number, &which)?;

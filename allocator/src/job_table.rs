@@ -45,6 +45,8 @@ use storage::Key;
 pub struct Submission {
     pub owner: String,
     pub outputs: Vec<String>,
+    /// As in `FrameworkInfo`.
+    pub request_id: u64,
     pub lines: Arc<[String]>,
     /// The framework goes on with this finished job. The other fields do not count then.
     pub retried: Option<u64>,
@@ -143,6 +145,18 @@ impl JobTable {
         let live = self.live.iter().filter_map(|number| self.jobs.get(number));
         let own = live.filter(|entry| entry.record().owner == owner);
         own.flat_map(|entry| &*entry.lines).map(String::len).sum()
+    }
+
+    /// The URIs of a job's input files.
+    #[must_use]
+    pub fn inputs_of(&self, number: u64) -> &[String] {
+        self.jobs.get(&number).map_or(&[], |entry| &entry.stored.inputs)
+    }
+
+    #[must_use]
+    pub fn inputs(&self, only_live: bool) -> Vec<String> {
+        let jobs = self.jobs.values().filter(|entry| !only_live || !entry.is_finished());
+        jobs.flat_map(|entry| &entry.stored.inputs).cloned().collect()
     }
 
     fn touch(&mut self, number: u64) {

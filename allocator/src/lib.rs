@@ -15,6 +15,7 @@ pub mod driver;
 mod ensemble;
 pub mod frameworks;
 pub mod history;
+mod inputs;
 mod job_api;
 pub mod job_table;
 pub mod jobs;

@@ -171,6 +171,12 @@ impl Rights {
         }
     }
 
+    /// A role that the caller's grant names, or else the default one.
+    pub(crate) fn some_role(&self) -> Vec<String> {
+        let granted = self.principal.named().and_then(|named| named.grant.roles.first());
+        vec![granted.map_or("*", String::as_str).to_owned()]
+    }
+
     /// The user that the caller's tasks run as if nobody chooses one. `login`: its user on its own machine.
     pub(crate) async fn default_user(&self, login: String) -> String {
         if self.check_user(&login, Action::RunAs).await.is_ok() {

@@ -6,6 +6,8 @@ use crate::{
     door::Door,
     driver::{CoreThread, Driver, Seed, Seeds},
     history::{History, now_ms},
+    inputs::InputStore,
+    job_api::JobService,
     job_table::JobTable,
     jobs,
     lease::Lease,
@@ -133,13 +135,15 @@ pub(crate) async fn lead(
     let (address, directory) = (socket.address, Directory::default());
     let operator =
         OperatorService::new(&driver, &directory, peers, &config.state_dir, recorder.clone());
-    let routes =
-        services::routes(config, &driver, metrics, peers, socket, &directory, operator).await?;
+    let inputs = InputStore::open(&driver, &config.state_dir);
+    let service = JobService { driver: driver.clone(), operator, inputs: inputs.clone() };
+    let routes = services::routes(config, metrics, peers, socket, &directory, service).await?;
     tokio::spawn(members::part_with(driver.clone(), socket.table.clone()));
     let mut jobs = JoinSet::new();
     let rights = Settings::new(config.docker_socket.clone(), driver.clone(), Arc::clone(socket));
     jobs.spawn(jobs::keep(driver.clone(), directory.clone(), Arc::new(rights)));
     jobs.spawn(lending_report::keep_reading(driver.clone(), recorder));
+    jobs.spawn(inputs.sweep());
     let door = Door::open(socket, routes, lease, None)?;
     info!(%address, epoch, "listening");
     if socket.reaches_others() && !driver.access().is_closed() {

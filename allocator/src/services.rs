@@ -5,6 +5,7 @@ use crate::{
     config::Config,
     driver::Driver,
     frameworks::{self, MAX_CALL_BYTES},
+    inputs::service::InputService,
     job_api::{self, JobService, MAX_SUBMISSION_BYTES},
     members,
     mesos::master::hostname,
@@ -22,9 +23,9 @@ use headroom_core::machine::entry::MAX_ORDER_BYTES;
 use headroom_proto::{
     MAX_LINK_MESSAGE_BYTES,
     v1::{
-        access_server::AccessServer, agent_link_server::AgentLinkServer, jobs_server::JobsServer,
-        node_docker_server::NodeDockerServer, operator_server::OperatorServer,
-        scheduler_server::SchedulerServer,
+        access_server::AccessServer, agent_link_server::AgentLinkServer,
+        inputs_server::InputsServer, jobs_server::JobsServer, node_docker_server::NodeDockerServer,
+        operator_server::OperatorServer, scheduler_server::SchedulerServer,
     },
 };
 use std::sync::Arc;
@@ -37,16 +38,15 @@ const _: () = assert!(
 
 pub(crate) async fn routes(
     config: &Config,
-    driver: &Driver,
     metrics: Arc<DriverMetrics>,
     peers: &Peers,
     socket: &Arc<Socket>,
     directory: &Directory,
-    operator: operator::OperatorService,
+    jobs: JobService,
 ) -> Result<Routes, ServeError> {
-    let epoch = driver.epoch();
+    let JobService { driver, operator, inputs } = jobs.clone();
+    let (driver, epoch) = (&driver, driver.epoch());
     let page = page::routes(driver.clone(), directory.clone(), operator.clone(), config.step);
-    let jobs = JobService { driver: driver.clone(), operator: operator.clone() };
     let grpc = grpc(
         agents::AgentService::new(driver.clone(), directory.clone(), config.step),
         frameworks::grpc::SchedulerService::new(driver.clone()),
@@ -55,8 +55,13 @@ pub(crate) async fn routes(
         agents::DockerService { driver: driver.clone(), directory: directory.clone() },
     );
     let server = JobsServer::new(jobs.clone()).max_decoding_message_size(MAX_SUBMISSION_BYTES);
-    let router =
-        grpc.await?.add_service(server).into_axum_router().merge(job_api::http::routes(jobs));
+    let inputs = InputsServer::new(InputService { store: inputs, peers: peers.clone() });
+    let router = grpc
+        .await?
+        .add_service(server)
+        .add_service(inputs)
+        .into_axum_router()
+        .merge(job_api::http::routes(jobs));
     let router = router.merge(mesos(config, driver, directory, epoch));
     let router = web::add(router, driver.clone(), metrics, peers.clone());
     let router = router.merge(members::browser::routes(driver.clone())).merge(page);

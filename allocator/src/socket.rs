@@ -94,6 +94,12 @@ impl Socket {
         OwnKey::new(self.tls.authority().cluster().fingerprint(), &self.state_dir)
     }
 
+    /// Allocators prove the cluster's key to each other.
+    pub(crate) fn own_trust(&self) -> Result<headroom_trust::Trust, rustls::Error> {
+        let key = self.tls.authority().cluster();
+        headroom_trust::Trust::new(key.fingerprint(), key.clone())
+    }
+
     /// The same sockets with the key that an operator has put into the state directory. None: it is in use
     /// already, or can't be used.
     pub(crate) fn with_new_key(&self, config: &Config) -> Option<Self> {

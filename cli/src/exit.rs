@@ -43,11 +43,11 @@ Examples:
   zcat log.gz | headroom run --stdin --max-time 1h -- ./count
   headroom run --detach --name web -- ./serve     then: headroom logs -f web
 
-Ctrl-C asks the task to end and waits for it; a second Ctrl-C kills it at once. If this command is killed,
-its task is ended too. SIGUSR1 and SIGUSR2 reach the task. If this machine sleeps, or the allocator is
+Ctrl-C asks the task to end and waits for it; a second Ctrl-C kills it at once. If this command is killed, \
+its task is ended too. SIGUSR1 and SIGUSR2 reach the task. If this machine sleeps, or the allocator is \
 away, the task goes on for --away.
-When it waits longer than three seconds for a place, it says why. Without --stdin or -i, the task has
-no standard input. Unless set otherwise, its node keeps the last 320 MiB of its output. If you read more
+When it waits longer than three seconds for a place, it says why. Without --stdin or -i, the task has \
+no standard input. Unless set otherwise, its node keeps the last 320 MiB of its output. If you read more \
 slowly than that is written, some is lost: let it write large results into a file.
 
 Exit codes:

@@ -30,7 +30,7 @@ const GROUPS: &[(&str, &[(&str, &str)])] = &[
         &[
             ("status", "Show how full it is, and what is wrong"),
             ("top", "Watch nodes and tasks live"),
-            ("agents", "List nodes, as `headroom nodes` does"),
+            ("agents", "List nodes; also `headroom nodes`"),
             ("owners", "List programs that others started, and how long they wait"),
             ("lending", "Show what nodes lend, or switch lending on and off"),
         ],

@@ -4,13 +4,10 @@ mod advice;
 mod build;
 mod change;
 mod changes;
-mod container;
 mod data;
 pub(crate) mod fetch;
-mod health;
 mod history;
 mod images;
-mod instance;
 mod inventory;
 pub(crate) mod list;
 pub(crate) mod listing;
@@ -20,18 +17,15 @@ mod lookup;
 mod node_docker;
 pub(crate) mod past;
 mod plan;
-mod process;
 mod progress;
 mod proposal;
 pub(crate) mod remaining;
 pub(crate) mod service;
 pub(crate) mod source;
-mod spreading;
 pub(crate) mod start;
 mod status;
 pub(crate) mod stop;
 pub(crate) mod summary;
-mod tasks;
 
 use clap::{Args, Subcommand};
 use headroom_framework::Allocators;
@@ -143,20 +137,9 @@ async fn show_plan(args: &SourceArgs, address: &Allocators, output: Output) -> R
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
-    use std::io;
-    use std::path::Path;
+    use headroom_jobs::compose::{self, Project};
 
-    use headroom_jobs::compose::{self, Project, Request};
-
-    /// What a `compose.yaml` in the directory `/shop` says.
     pub(super) fn project(text: &str) -> Project {
-        let read_file = |path: &Path| match path.to_str() {
-            Some("compose.yaml") => Ok(text.to_owned()),
-            _ => Err(io::ErrorKind::NotFound.into()),
-        };
-        let environment = BTreeMap::new();
-        let request = Request::new(Path::new("/shop"), &environment, &read_file);
-        compose::read(&request).expect("a project")
+        compose::read_text("/shop".as_ref(), text).expect("a project")
     }
 }

@@ -63,6 +63,7 @@ pub(crate) struct LogReader {
     offset: u64,
     /// Set: reads this start of the task, and does not wait for more output.
     start_id: Option<String>,
+    timestamps: bool,
 }
 
 impl LogReader {
@@ -75,12 +76,18 @@ impl LogReader {
             file: file.into(),
             offset: 0,
             start_id: None,
+            timestamps: false,
         }
     }
 
     /// Reads one start of the task, for a caller that polls many.
     pub(crate) fn of_start(self, start_id: &str) -> Self {
         LogReader { start_id: Some(start_id.into()), ..self }
+    }
+
+    /// Has each line begin with the time when it was written.
+    pub(crate) fn with_timestamps(self, timestamps: bool) -> Self {
+        LogReader { timestamps, ..self }
     }
 
     /// Reads the output since the last call; empty if there is none.
@@ -93,6 +100,7 @@ impl LogReader {
             max_bytes: PIECE_BYTES,
             start_id: self.start_id.clone().unwrap_or_default(),
             no_wait: self.start_id.is_some(),
+            timestamps: self.timestamps,
         };
         let answer = self.client.operator().read_log(request).await?.into_inner();
         // Without progress, the same piece would be printed forever.

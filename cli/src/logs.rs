@@ -40,6 +40,9 @@ pub(crate) struct LogsArgs {
     /// Print earlier attempts too
     #[arg(short, long, conflicts_with = "file")]
     all_attempts: bool,
+    /// Begin each line with the time when it was written, in UTC
+    #[arg(short, long, conflicts_with = "file")]
+    timestamps: bool,
     /// Print this file instead; its path is relative to the task's sandbox
     #[arg(long, value_name = "PATH", conflicts_with = "stderr")]
     file: Option<String>,
@@ -82,9 +85,9 @@ async fn of_job(
     // Programs that read the JSON have always got one stream.
     let only_stdout = (args.stdout || output.json).then_some(Stream::Stdout);
     let stream = if args.stderr { Some(Stream::Stderr) } else { only_stdout };
-    let (follow, tail, latest) = (args.follow, args.tail, !args.all_attempts);
+    let (LogsArgs { follow, tail, timestamps, .. }, latest) = (args.clone(), !args.all_attempts);
     job_logs::print(
-        &Selection { target, service: None, stream, follow, latest, tail },
+        &Selection { target, service: None, stream, follow, latest, tail, timestamps },
         client,
         output,
     )
@@ -98,7 +101,8 @@ async fn of_task(args: &LogsArgs, client: &Client, output: Output) -> Result<(),
     // Another task may get the name.
     let framework =
         found.as_ref().map_or_else(|| args.framework(), |it| it.task.framework_id.as_str());
-    let mut reader = LogReader::new(client, &args.task, framework, file);
+    let mut reader =
+        LogReader::new(client, &args.task, framework, file).with_timestamps(args.timestamps);
     let sink = OutputSink::new(stream, output.json.then(|| args.task.clone()), true);
     let mut printer = Printer { sink, tail: args.tail.map(Tail::new) };
     let (mut patience, mut has_read) = (Patience::default(), false);

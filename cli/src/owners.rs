@@ -122,12 +122,13 @@ fn waited(wait_ms: f64, cpus: f64) -> f64 {
     if waited + cpus > 0.0 { waited / (waited + cpus) } else { 0.0 }
 }
 
-/// One line for `status`: what they use together, and how long they waited. `None`: nothing is measured.
+/// One line for `status`: what they use together, and how long they waited. `None`: they use no CPU, or
+/// that is not measured.
 pub(crate) fn summary(nodes: &[AgentState]) -> Option<String> {
     let owners: Vec<_> = nodes.iter().flat_map(records).collect();
     let sum =
         |of: fn(&OwnerRecord) -> Option<f64>| owners.iter().filter_map(of).reduce(|a, b| a + b);
-    let cpus = sum(|owner| owner.used_cpus)?;
+    let cpus = sum(|owner| owner.used_cpus).filter(|cpus| *cpus >= 0.005)?;
     let largest = owners
         .iter()
         .max_by(|a, b| a.used_cpus.unwrap_or(0.0).total_cmp(&b.used_cpus.unwrap_or(0.0)))?;

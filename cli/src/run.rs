@@ -20,6 +20,7 @@ pub(crate) mod passing;
 mod placement;
 pub(crate) mod plan;
 pub(crate) mod queued;
+mod stored_inputs;
 pub(crate) mod task_run;
 mod unread_input;
 pub(crate) mod upload;
@@ -63,6 +64,7 @@ async fn complete(
     }
     if args.starts_again() {
         learnt::size(plan, args, client).await;
+        plan.store_inputs(client, args.runs_many_times()).await?;
         plan.start_again(args.restart, args.retries.unwrap_or_default());
     }
     Ok(())

@@ -173,6 +173,7 @@ fn lent(cluster: &Cluster) -> String {
     };
     match amount::both(&lendable).as_str() {
         "-" => format!("lent    {lent}; no more can be lent now"),
+        _ if lendable.cpus == 0.0 => format!("lent    {lent}; no more CPUs are idle"),
         more => format!("lent    {lent}; another {more} can be lent"),
     }
 }

@@ -107,7 +107,8 @@ async fn of_job_or_other(subject: &str, client: &Client) -> Result<WhyAnswer, Fa
             return of_live(&target, client).await;
         }
         _ if state.is_final() => {
-            format!("{} does not wait: it has ended, {}", target.name(), state.word())
+            let how = if state == JobState::Cancelled { "was" } else { "has" };
+            format!("{} {how} {}", target.name(), state.word())
         }
         _ => format!("{} is {}", target.name(), state.word()),
     };
@@ -117,11 +118,22 @@ async fn of_job_or_other(subject: &str, client: &Client) -> Result<WhyAnswer, Fa
             logs::last_failure_of(client, &task.attempts, LAST_LINES).await.unwrap_or_default();
         lines.lines().for_each(|line| summary.extend(["\n  ", &table::clean(line)]));
     }
+    let is_due = job.next_start_ms.is_none_or(|next_ms| next_ms < now_ms());
+    let mut answer = WhyAnswer::default();
+    if state == JobState::Failing && is_due {
+        // Something else than its delay keeps it from starting.
+        answer = of_live(&target, client).await.unwrap_or_default();
+        summary.extend(["\n", &answer.summary].into_iter().filter(|_| answer.waiting));
+    }
     Ok(WhyAnswer {
         summary,
         waiting: matches!(state, JobState::Failing | JobState::Scheduled),
-        ..WhyAnswer::default()
+        ..answer
     })
+}
+
+fn now_ms() -> u64 {
+    jiff::Timestamp::now().as_millisecond().unsigned_abs()
 }
 
 /// The core knows a task by its ID only while that runs or asks for a place, and may know another user's by the same.
@@ -185,7 +197,7 @@ fn lines(Node { agent, is_subject }: &Node) -> Vec<String> {
 /// For an ended task that only `FindTask` remembers.
 fn settled(name: &str, end: &TaskStatus) -> WhyAnswer {
     let how = state::state_word(end.state);
-    let summary = format!("task {name} does not wait: it has ended, {how}");
+    let summary = format!("task {name} has ended: {how}");
     WhyAnswer { summary, ..WhyAnswer::default() }
 }
 

@@ -10,5 +10,6 @@ pub(crate) mod fairness;
 pub(crate) mod gang_hosts;
 pub(crate) mod gang_places;
 pub(crate) mod gpu_shares;
+pub(crate) mod large_tasks;
 pub(crate) mod overcommit;
 pub(crate) mod trial;

@@ -1,5 +1,5 @@
 //! What the allocator and the agent both do as daemons: they accept connections, ask who calls, refuse
-//! web pages of others, write messages, and keep a log.
+//! web pages of others, write messages, store input files, and keep a log.
 #![forbid(unsafe_code)]
 
 pub mod callers;
@@ -7,6 +7,7 @@ pub mod clock;
 pub mod connections;
 pub mod descriptors;
 pub mod file;
+pub mod inputs;
 pub mod log;
 pub mod mesos;
 pub mod origin;

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use headroom_discovery::{Allocators, root_cause};
 use headroom_proto::v1::access_client::AccessClient;
+use headroom_proto::v1::inputs_client::InputsClient;
 use headroom_proto::v1::jobs_client::JobsClient;
 use headroom_proto::v1::node_docker_client::NodeDockerClient;
 use headroom_proto::v1::operator_client::OperatorClient;
@@ -34,10 +35,7 @@ impl Client {
     /// # Errors
     /// No allocator answers.
     pub async fn connect(address: &Allocators) -> Result<Self, ClientError> {
-        let channel = address.connect(endpoint).await.map_err(|e| ClientError::Unreachable {
-            address: address.to_string(),
-            cause: root_cause(&e),
-        })?;
+        let channel = open(address, |to| endpoint(to).timeout(CALL_TIMEOUT)).await?;
         Ok(Client { address: address.clone(), channel })
     }
 
@@ -54,6 +52,14 @@ impl Client {
     #[must_use]
     pub fn jobs(&self) -> JobsClient<Channel> {
         JobsClient::new(self.channel.clone()).max_decoding_message_size(MAX_ANSWER_BYTES)
+    }
+
+    /// Has a connection of its own, because an upload can take longer than any other call.
+    ///
+    /// # Errors
+    /// No allocator answers.
+    pub async fn inputs(&self) -> Result<InputsClient<Channel>, ClientError> {
+        open(&self.address, endpoint).await.map(InputsClient::new)
     }
 
     #[must_use]
@@ -110,10 +116,19 @@ impl Client {
     }
 }
 
+async fn open(
+    address: &Allocators,
+    settings: fn(Endpoint) -> Endpoint,
+) -> Result<Channel, ClientError> {
+    address.connect(settings).await.map_err(|e| ClientError::Unreachable {
+        address: address.to_string(),
+        cause: root_cause(&e),
+    })
+}
+
 fn endpoint(endpoint: Endpoint) -> Endpoint {
     endpoint
         .connect_timeout(CONNECT_TIMEOUT)
-        .timeout(CALL_TIMEOUT)
         .tcp_nodelay(true)
         .http2_keep_alive_interval(KEEP_ALIVE)
         .keep_alive_while_idle(true)

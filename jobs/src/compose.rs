@@ -47,7 +47,11 @@ use fields::{Fields, Unread};
 use node::{Map, Node, Place};
 use reader::Reader;
 use service::Context;
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io,
+    path::Path,
+};
 use variables::Variables;
 
 /// Services with this profile start in any case.
@@ -68,6 +72,18 @@ pub fn read(request: &Request<'_>) -> Result<Project, Error> {
     let (selected, directory) =
         (selected(&project.services, request.services), request.directory.to_owned());
     Ok(Project { written_name, directory, selected, blank, warnings, ..project })
+}
+
+/// Reads the text of a `compose.yaml` in `directory` that needs no other file and no variable.
+///
+/// # Errors
+/// As [`read`].
+pub fn read_text(directory: &Path, text: &str) -> Result<Project, Error> {
+    let read_file = |path: &Path| match path.to_str() {
+        Some("compose.yaml") => Ok(text.to_owned()),
+        _ => Err(io::ErrorKind::NotFound.into()),
+    };
+    read(&Request::new(directory, &BTreeMap::new(), &read_file))
 }
 
 /// The name of a project, whose services may be wrong.

@@ -1,16 +1,47 @@
 //! What both sides of the job API need to know about its messages.
 
-use crate::v1::{ContainerStatus, JobState, TaskAttempt, TaskState, TaskStatus};
+use crate::v1::{AgentState, ContainerStatus, Job, JobState, TaskAttempt, TaskState, TaskStatus};
 
 /// Frameworks of jobs are named after the job, behind one of these.
 pub const RUN_PREFIX: &str = "run-";
 pub const GANG_PREFIX: &str = "gang-";
 pub const COMPOSE_PREFIX: &str = "job-";
 
+/// Begins the URI of a file that the allocator stores.
+pub const INPUT_SCHEME: &str = "input:";
+pub const MAX_INPUT_BYTES: u64 = 2 << 30;
+
+/// As a task's memory limit: more than any node has.
+pub const NO_LIMIT_MIB: f64 = 1e9;
+/// The attribute of nodes that can run Docker containers.
+pub const DOCKER_ATTRIBUTE: &str = "docker";
+
+/// The words before a command that runs in this directory.
+#[must_use]
+pub fn in_directory(directory: String) -> [String; 4] {
+    ["/bin/sh".to_owned(), "-c".to_owned(), "cd \"$0\" && exec \"$@\"".to_owned(), directory]
+}
+
 /// The job's name in the name of a framework. `None`: it has none of the prefixes.
 #[must_use]
 pub fn job_name(framework: &str) -> Option<&str> {
     [RUN_PREFIX, GANG_PREFIX, COMPOSE_PREFIX].into_iter().find_map(|it| framework.strip_prefix(it))
+}
+
+impl AgentState {
+    #[must_use]
+    pub fn has_docker(&self) -> bool {
+        self.attributes.contains_key(DOCKER_ATTRIBUTE)
+    }
+}
+
+impl Job {
+    /// The URIs of its tasks' files that the allocator stores.
+    pub fn inputs(&self) -> impl Iterator<Item = &str> {
+        let commands = self.tasks.iter().filter_map(|one| one.task.as_ref()?.command.as_ref());
+        let uris = commands.flat_map(|command| &command.uris).map(|uri| uri.value.as_str());
+        uris.filter(|uri| uri.starts_with(INPUT_SCHEME))
+    }
 }
 
 impl JobState {

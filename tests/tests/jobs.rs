@@ -4,6 +4,8 @@
 mod api;
 #[path = "jobs/arrays.rs"]
 mod arrays;
+#[path = "jobs/inputs.rs"]
+mod inputs;
 #[path = "jobs/results.rs"]
 mod results;
 

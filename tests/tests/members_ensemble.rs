@@ -60,6 +60,18 @@ fn an_allocator_joins_with_one_line_and_leads_its_members() {
     assert_eq!(hosts.headroom(first, &["revoke", "grafana"]).code, 0);
     wait_until("it refuses the token", || answers(Some(&token), "401"));
 
+    // The standby proves the cluster's key, and so gets the input files of jobs.
+    let file = hosts.dir(first).join("data");
+    std::fs::write(&file, "input").expect("a file");
+    let queue = ["run", "--queue", "--cpus", "999", "--upload", &file.to_string_lossy(), "true"];
+    assert_eq!(hosts.headroom(first, &queue).code, 0);
+    let copies = hosts.dir(second).join("allocator/inputs");
+    let is_copy =
+        |entry: std::fs::DirEntry| std::fs::read(entry.path()).is_ok_and(|it| it == b"input");
+    wait_until("it has the file", || {
+        std::fs::read_dir(&copies).into_iter().flatten().flatten().any(is_copy)
+    });
+
     // Somebody else has pasted the same line.
     let refused = hosts.join_allocator(node, &invitation).done();
     assert!(refused.code == 1 && refused.err.contains("it was used"), "{refused:?}");

@@ -105,7 +105,7 @@ fn a_task_starts_once_a_whole_array_has_ended_well() {
     let why = cluster.headroom(&["job", "status", "sum"]);
     assert!(why.out.contains("parts has ended"), "{why:?}");
     let why = cluster.headroom(&["why", "sum"]);
-    assert!(why.out.contains("sum starts once parts has ended well"), "{why:?}");
+    assert!(why.out.contains("sum starts once parts has succeeded"), "{why:?}");
     has_no_framework(&cluster);
     assert_eq!(fs::read_to_string(sum).expect("a sum").trim(), "5");
 
@@ -171,13 +171,7 @@ fn failures_are_counted_and_a_pause_can_be_ended() {
 
     start(&cluster, &["loop", "--restart"], &fails("loop"));
     let waits = |words: &str| cluster.headroom(&["why", "loop"]).out.contains(words);
-    wait_until("it pauses", || waits("starts again after a pause"));
+    wait_until("it pauses", || waits("loop is failing"));
     assert_eq!(cluster.headroom(&["kill", "loop"]).code, 0);
     has_no_framework(&cluster);
-
-    let line =
-        [&SMALL[..], &["x", "--restart", "--upload", "/etc/hostname", "--", "true"]].concat();
-    let refused = cluster.headroom(&line);
-    assert_eq!(refused.code, 2, "{refused:?}");
-    assert!(refused.err.contains("starts again"), "{refused:?}");
 }

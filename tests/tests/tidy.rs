@@ -21,7 +21,7 @@ use std::{
 };
 
 /// What each crate may depend on among ours. `core`, `node`, `ensemble` and `jobs` do no I/O.
-const OURS: [(&str, &[&str]); 18] = [
+const OURS: [(&str, &[&str]); 19] = [
     ("core", &[]),
     ("proto", &[]),
     ("ensemble", &[]),
@@ -31,6 +31,7 @@ const OURS: [(&str, &[&str]); 18] = [
     ("agent-ebpf", &[]),
     ("node", &["headroom-core"]),
     ("jobs", &[]),
+    ("crates/compose", &["headroom-core", "headroom-jobs", "headroom-proto"]),
     (
         "agent",
         &[

@@ -27,7 +27,7 @@ function Summary({ cluster }: { cluster: Cluster }): JSX.Element {
       .{" "}
       {lent > 0 ? (
         <>
-          <b class="green">{round(lent)}</b> are lent, worth{" "}
+          <b class="green">{round(lent)}</b> {lent.toFixed(1) === "1.0" ? "is" : "are"} lent, worth{" "}
           <b class="green">
             {round(worth)} {worth.toFixed(1) === "1.0" ? "machine" : "machines"}
           </b>

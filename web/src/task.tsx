@@ -113,7 +113,7 @@ function Waits({ task, beside }: { task: TaskRow; beside: TaskRow[] }): JSX.Elem
     <section class="panel">
       <h2>Did it wait for a CPU?</h2>
       <p class="verdict">{typeof task.wait_ms === "string" ? `Nobody knows: ${task.wait_ms}.` : waited(task.wait_ms)}</p>
-      <p class="note">In the last step; 99 of 100 waits were shorter.</p>
+      <p class="note">99th percentile of its waits in the last step.</p>
       {typeof task.throttled_ms === "number" && task.throttled_ms > 0 && (
         <p class="note">Its own limit stopped it for {wait(task.throttled_ms)} in the last step.</p>
       )}

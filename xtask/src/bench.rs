@@ -8,7 +8,7 @@ use std::{
 
 use anyhow::{Context, Result, bail};
 
-use crate::{demo, harm, workspace};
+use crate::{demo, harm, job_bench, workspace};
 
 /// Criterion's times for warming up and for measuring each benchmark, in seconds.
 const CRITERION: [&str; 4] = ["--warm-up-time", "1", "--measurement-time", "3"];
@@ -21,6 +21,7 @@ const PROGRAMS: &str = "HEADROOM_TEST_PROGRAMS";
 enum What {
     Allocate,
     Harm,
+    Jobs,
     #[value(hide = true)]
     Lending,
     #[value(hide = true)]
@@ -30,7 +31,7 @@ enum What {
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
     /// `allocate` measures only the core, at the sizes of Mesos' own benchmarks; `harm` measures
-    /// what lent work does to servers
+    /// what lent work does to servers; `jobs` measures large arrays beside HyperQueue
     #[arg(value_name = "WHAT")]
     what: Option<What>,
     /// Print one JSON object instead of a table
@@ -38,7 +39,8 @@ pub(crate) struct Arguments {
     json: bool,
     /// Run only this benchmark: allocation, loopback, polling, encryption, slow-clients, page,
     /// lending-off, mesos, restart, failover, agent-restart, criterion, switch or agent;
-    /// with `allocate`: cycles, forever, placements, mixed, quota, sorter, memory or why
+    /// with `allocate`: cycles, forever, placements, mixed, quota, sorter, memory or why;
+    /// with `jobs`: throughput, growth, queries or inputs
     #[arg(long, value_name = "NAME")]
     only: Option<String>,
     /// Take fewer samples in less time; the figures are not worth quoting
@@ -56,6 +58,10 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     match arguments.what {
         Some(What::Allocate) => return allocate(arguments),
         Some(What::Harm) => return harm(arguments, None),
+        Some(What::Jobs) => {
+            let Arguments { only, quick, json, .. } = arguments;
+            return job_bench::run(&programs()?, only.as_deref(), *quick, *json);
+        }
         Some(What::Lending) => return harm(arguments, Some(harm::Row::CpuTasks)),
         Some(What::Others) => return harm(arguments, Some(harm::Row::Cpu)),
         None => {}
@@ -103,14 +109,16 @@ fn harm(arguments: &Arguments, row: Option<harm::Row>) -> Result<()> {
         options.rounds.get_or_insert(1);
         options.seconds.get_or_insert(2);
     }
-    let programs = match env::var_os(PROGRAMS) {
-        Some(programs) => PathBuf::from(programs),
-        None => {
-            succeed(cargo("build").arg("--release").args(demo::PROGRAMS))?;
-            workspace::target().join("release")
-        }
-    };
-    harm::run(&options, &programs, arguments.json)
+    harm::run(&options, &programs()?, arguments.json)
+}
+
+/// The directory of the binaries to measure. Builds them, unless the user names one.
+fn programs() -> Result<PathBuf> {
+    if let Some(programs) = env::var_os(PROGRAMS) {
+        return Ok(PathBuf::from(programs));
+    }
+    succeed(cargo("build").arg("--release").args(demo::PROGRAMS))?;
+    Ok(workspace::target().join("release"))
 }
 
 fn cargo(chore: &str) -> Command {

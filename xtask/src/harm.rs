@@ -26,6 +26,7 @@ mod window;
 mod workload;
 
 pub(crate) use options::{Options, Row};
+pub(crate) use summary::Summary;
 pub(crate) use workload::Workload;
 
 use crate::demo::stop;

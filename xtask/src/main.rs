@@ -7,6 +7,7 @@ mod dist;
 mod harm;
 mod ignored_tests;
 mod install;
+mod job_bench;
 mod libmesos;
 mod prebuilt;
 mod setup;

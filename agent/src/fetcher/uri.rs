@@ -1,7 +1,7 @@
 //! One file to fetch: its source, its name in the sandbox, and whether it is unpacked.
 
-use super::{FetchError, budget::Budget};
-use headroom_proto::v1 as wire;
+use super::{FetchError, archive::Kind, budget::Budget};
+use headroom_proto::{jobs::INPUT_SCHEME, v1 as wire};
 use serde::{Deserialize, Serialize};
 use std::{
     fmt::{self, Display},
@@ -32,6 +32,12 @@ pub struct Uri {
     /// In PEM. It comes encrypted, from who proves this certificate, also from `http://`.
     #[serde(default)]
     pub certificate: Option<String>,
+    /// Whether unchanged copies of an input file are removed when the task exits.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub temporary: bool,
+    /// Except at or below these paths.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub keep: Vec<String>,
 }
 
 impl From<wire::Uri> for Uri {
@@ -45,6 +51,8 @@ impl From<wire::Uri> for Uri {
             mode: uri.mode,
             quiet: uri.quiet,
             certificate: Some(uri.certificate).filter(|pem| !pem.is_empty()),
+            temporary: uri.temporary,
+            keep: uri.keep,
         }
     }
 }
@@ -52,11 +60,25 @@ impl From<wire::Uri> for Uri {
 /// Without the user and the password that it may hold: people and logs see this.
 impl Display for Uri {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.split_credentials().0)
+        match self.output_file.as_ref().filter(|_| self.is_input()) {
+            Some(name) => f.write_str(name),
+            None => f.write_str(&self.split_credentials().0),
+        }
     }
 }
 
 impl Uri {
+    /// Whether the allocator stores it.
+    #[must_use]
+    pub fn is_input(&self) -> bool {
+        self.value.starts_with(INPUT_SCHEME)
+    }
+
+    /// How it is unpacked, if it is. `name`: its [`Self::file_name`].
+    pub(super) fn archive_kind(&self, name: &str) -> Option<Kind> {
+        Kind::of(name).filter(|_| self.extract && !self.executable)
+    }
+
     /// Whether it comes over the network.
     #[must_use]
     pub fn is_remote(&self) -> bool {

@@ -8,10 +8,12 @@
 use super::{
     Cuts, Pace, Rotation,
     series::{Access, Series},
+    times::TimeWriter,
 };
 use crate::{
     cgroup::in_idle_io_class,
     checkpoint,
+    clock::unix_ms,
     containers::{Launch, Layout},
 };
 use nix::{
@@ -76,8 +78,9 @@ impl Outputs {
                 Err(fault) => return Err(fault),
             };
             let (rotation, place) = (launch.rotation, place.clone());
-            let (pace, length, cut, lost) = Default::default();
-            let files = Files { name, rotation, place, kept, shown, pace, length, cut, lost };
+            let (pace, times, length, cut, lost) = Default::default();
+            let files =
+                Files { name, rotation, place, kept, shown, pace, times, length, cut, lost };
             Ok::<_, io::Error>(Output(Arc::new(Mutex::new(files))))
         };
         Ok(Outputs { stdout: output("stdout")?, stderr: output("stderr")? })
@@ -156,6 +159,7 @@ struct Files {
     shown: Option<Series>,
     /// Of a task that started on lent resources.
     pace: Option<Pace>,
+    times: TimeWriter,
     /// Number of bytes in the newest file.
     length: u64,
     /// Number of bytes written before the newest file.
@@ -173,6 +177,13 @@ impl Files {
         }
         if bound > 0 && self.length >= bound {
             self.rotate();
+        }
+        if let Some((layout, id)) = &self.place {
+            self.times.mark(
+                || layout.output_times(id, self.name),
+                self.cut + self.length,
+                unix_ms(),
+            );
         }
         let room = if bound > 0 { bound - self.length } else { u64::MAX };
         let part = &data[..usize::try_from(room).unwrap_or(usize::MAX).min(data.len())];

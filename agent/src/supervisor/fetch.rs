@@ -3,32 +3,89 @@
 
 use super::child::prepare;
 use super::plan::Plan;
-use crate::containers::Launch;
-use crate::fetcher;
+use super::signals;
+use crate::cgroup::enter_idle_io_class;
+use crate::containers::{Launch, Layout};
+use crate::fetcher::{self, Uri};
+use crate::inputs;
 use std::fs::File;
 use std::io::Write as _;
+use std::path::{Path, PathBuf};
 
-/// Fetches all that `launch` names and ends this process, a fork of the single-threaded supervisor;
-/// what went wrong is written where a task would tell that it can't be executed.
+const NO_SETTINGS: &str = "this agent's settings for fetching are missing";
+
+/// A supervisor works in the directory of its container.
+fn layout() -> Option<Layout> {
+    Layout::of_container(&std::env::current_dir().ok()?)
+}
+
+/// Whether the node's cache lacks one of the task's input files.
+pub(super) fn needs_download(launch: &Launch) -> bool {
+    let is_cached = |uri| layout().is_some_and(|layout| inputs::open(&layout, uri).is_some());
+    launch.spec.uris.iter().any(|uri| uri.is_input() && !is_cached(uri))
+}
+
+/// Downloads the task's input files into the node's cache, and exits. Other tasks may wait for that, so it does not
+/// join the task's cgroup, which can be frozen.
+pub(super) fn become_downloader(plan: &Plan<'_>, launch: &Launch) -> ! {
+    if plan.is_lent {
+        enter_idle_io_class();
+    }
+    let _ = signals::reset();
+    let found = launch.fetch.as_ref().zip(layout()).ok_or_else(|| NO_SETTINGS.to_owned());
+    let downloaded = found.and_then(|(fetch, layout)| {
+        inputs::download(&layout, fetch.allocators.as_deref(), &launch.spec.uris)
+    });
+    exit(plan, downloaded)
+}
+
+/// Fetches all that `launch` names, and exits.
 pub(super) fn become_fetcher(plan: &Plan<'_>, launch: &Launch) -> ! {
     let cache = launch.fetch.as_ref().and_then(|fetch| fetch.cache.as_deref());
+    // The task's user cannot open them.
+    let open = |(at, uri)| Some((at, inputs::open(&layout()?, uri)?));
+    let inputs = launch.spec.uris.iter().enumerate().filter_map(open).collect();
     let fetched = prepare(plan, cache).and_then(|()| {
-        let fetch =
-            launch.fetch.as_ref().ok_or("this agent's settings for fetching are missing")?;
+        let fetch = launch.fetch.as_ref().ok_or(NO_SETTINGS)?;
         // Standard error is the sandbox's file by now.
         let told = |line: &str| eprintln!("{line}");
-        fetcher::run(fetch, &launch.spec.uris, &launch.sandbox, told)
+        fetcher::run(fetch, &launch.spec.uris, inputs, &launch.sandbox, told)
             .map_err(|fault| fault.to_string())
     });
-    let code = match fetched {
-        Ok(()) => 0,
-        Err(reason) => {
-            if let Ok(failure) = plan.failure.try_clone() {
-                let _ = File::from(failure).write_all(reason.as_bytes());
-            }
-            1
-        }
-    };
+    exit(plan, fetched)
+}
+
+/// Ends this process, a fork of the supervisor. An error is written where a task would tell that it can't be executed.
+fn exit(plan: &Plan<'_>, result: Result<(), String>) -> ! {
+    if let (Err(reason), Ok(failure)) = (&result, plan.failure.try_clone()) {
+        let _ = File::from(failure).write_all(reason.as_bytes());
+    }
     // SAFETY: _exit ends this process without running what belongs to the supervisor.
-    unsafe { libc::_exit(code) }
+    unsafe { libc::_exit(result.is_err().into()) }
+}
+
+/// The input files of a task whose unchanged copies go when it has exited.
+pub(super) struct TemporaryInputs {
+    uris: Vec<Uri>,
+    sandbox: PathBuf,
+}
+
+impl TemporaryInputs {
+    pub(super) fn of(launch: &Launch) -> Self {
+        let uris = launch.spec.uris.iter().filter(|uri| uri.temporary).cloned().collect();
+        Self { uris, sandbox: launch.sandbox.clone() }
+    }
+
+    /// `dir`: that of the container. What cannot be removed goes with the sandbox.
+    pub(super) fn remove(self, dir: &Path) {
+        let Some(layout) = Layout::of_container(dir) else { return };
+        for uri in &self.uris {
+            if let (Some(input), Ok(sandbox)) =
+                (inputs::open(&layout, uri), layout.open_sandbox(&self.sandbox))
+                && let Err(error) = fetcher::remove_copies(uri, &input, &sandbox)
+            {
+                eprintln!("the copy of {uri} stays in the sandbox: {error}");
+            }
+        }
+    }
 }

@@ -16,6 +16,7 @@ use nix::sys::signalfd::SignalFd;
 use nix::sys::socket::{ControlMessage, MsgFlags, recv, sendmsg};
 use nix::unistd::{ForkResult, Pid, dup2_stderr, dup2_stdin, fork, setsid};
 
+use super::fetch::TemporaryInputs;
 use super::members::{Members, open_groups, reap};
 use super::orphans::Orphans;
 use super::watch::Watch;
@@ -152,13 +153,14 @@ fn supervise(dir: &Path, inherited: Inherited) -> Result<(), String> {
         }
     };
     let missing = launch.cgroup.is_some() && groups.is_empty();
+    let temporary = TemporaryInputs::of(&launch);
     let watch = Watch::new(dir, launch, Members::new(groups, outer), signals);
     match recorded {
         // The agent has removed the container: nothing may run.
         Err(_) if !dir.exists() => Ok(()),
         Err(fault) => watch.never_started(&fault.to_string()),
         Ok(()) if missing => watch.never_started("its control group is missing"),
-        Ok(()) => watch.run(),
+        Ok(()) => watch.run().map(|()| temporary.remove(dir)),
     }
 }
 

@@ -21,7 +21,7 @@ use nix::unistd::{ForkResult, Pid, fork, pipe2};
 
 use super::checks::Checks;
 use super::child::{NO_PROGRAM, NOT_EXECUTABLE, become_task};
-use super::fetch::become_fetcher;
+use super::fetch::{become_downloader, become_fetcher, needs_download};
 use super::isolation::{Init, hint};
 use super::members::{LEFTOVER_PATIENCE, Members, reap};
 use super::pipes::Pipes;
@@ -100,7 +100,7 @@ impl Watch {
             Ok(outputs) => outputs,
             Err(reason) => return self.never_started(&reason),
         };
-        if let Err(reason) = self.isolate().and_then(|()| self.fetch()) {
+        if let Err(reason) = self.isolate().and_then(|()| self.fetch_all()) {
             self.outcome = Some(Outcome::NotStarted(reason));
         }
         if self.outcome.is_none() && self.launch.spec.docker.is_some() {
@@ -163,13 +163,19 @@ impl Watch {
         self.finish()
     }
 
-    /// Fetches the task's files, if there are any. If this fails, the outcome contains the failure
-    /// of the task.
-    fn fetch(&mut self) -> Result<(), String> {
-        if self.launch.spec.uris.is_empty() {
-            return Ok(());
+    fn fetch_all(&mut self) -> Result<(), String> {
+        if needs_download(&self.launch) {
+            self.fetch(become_downloader)?;
         }
-        let failure = self.fork(become_fetcher)?;
+        if self.outcome.is_none() && !self.launch.spec.uris.is_empty() {
+            self.fetch(become_fetcher)?;
+        }
+        Ok(())
+    }
+
+    /// Runs a child that fetches files. If that fails, the outcome contains the failure of the task.
+    fn fetch(&mut self, child: fn(&Plan<'_>, &Launch) -> !) -> Result<(), String> {
+        let failure = self.fork(child)?;
         self.fetching = true;
         self.wait(failure);
         self.fetching = false;

@@ -228,7 +228,13 @@ fn read_end(container: &Container) -> End {
     if let Err(fault) = container.cleanup() {
         error!("{fault}");
     }
-    info!(task = container.spec().task, ?exit, "the task ended");
+    let (task, outcome) = (&container.spec().task, exit.as_ref().ok().and_then(Option::as_ref));
+    info!(
+        task,
+        outcome = outcome.map(|exit| tracing::field::debug(&exit.outcome)),
+        "the task ended"
+    );
+    tracing::debug!(task, ?exit, "its exit status");
     End {
         exit,
         checked: container.checked(),

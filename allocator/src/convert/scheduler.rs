@@ -5,7 +5,7 @@ use crate::{about, jobs::description};
 use headroom_core::{
     accept::{AcceptActions, MAX_OPERATIONS, Placed},
     capability::Capabilities,
-    command::{Caller, Command, ExpectedAgent, FrameworkInfo, Promotion, Want},
+    command::{Caller, Command, ExpectedAgent, FrameworkInfo, Promotion, Queue, Want},
     constraint::Constraints,
     frameworks::MAX_TASKS,
     gang::Gang,
@@ -17,7 +17,10 @@ use headroom_core::{
     seat::MAX_ROLES_A_FRAMEWORK,
     wants::MAX_WANTED,
 };
-use headroom_proto::v1;
+use headroom_proto::{
+    jobs::{GANG_PREFIX, RUN_PREFIX},
+    v1,
+};
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
@@ -41,7 +44,7 @@ pub(crate) fn framework_in(
     if info.name.is_empty() {
         return Err(wrong("framework.name", "is empty"));
     }
-    let job = description::encode(&info);
+    let (job, queue) = (description::encode(&info), queue_of(&info));
     let roles = roles_in(info.role, info.roles)?;
     let terms = terms_in(&roles, info.terms, (info.constraints, info.minimum))?;
     let info = FrameworkInfo {
@@ -65,10 +68,23 @@ pub(crate) fn framework_in(
         constraints: terms.0,
         minimums: terms.1,
         roles,
+        queue,
         payload: Vec::new(),
         job,
     };
     Ok((id, info))
+}
+
+/// A user's jobs are in one queue. Services are not: one that has crashed must not wait for its owner's batch work.
+pub(crate) fn queue_of(info: &v1::FrameworkInfo) -> Option<Queue> {
+    let is_batch = [RUN_PREFIX, GANG_PREFIX].iter().any(|prefix| info.name.starts_with(prefix))
+        && info.says_wants
+        && !info.job.iter().flat_map(|job| &job.tasks).any(|one| one.always);
+    // At equal priority, a command whose user is waiting comes before queued jobs.
+    let is_attended = info.job.as_ref().is_none_or(|job| !job.starts_at_once);
+    let priority = info.priority.saturating_mul(2).saturating_add(is_attended.into());
+    let name = if info.login.is_empty() { &info.user } else { &info.login };
+    is_batch.then(|| Queue { name: name.as_str().into(), priority })
 }
 
 /// One role, or several; none named: "*".

@@ -63,6 +63,11 @@ impl StandbyAuth {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    pub(super) async fn is_closed(&self) -> bool {
+        self.refresh(Record::Closing(Closing::Open, String::new())).await;
+        self.known().access.is_closed()
+    }
+
     /// Reads a record again. `absent`: what counts if the registry lacks it.
     async fn refresh(&self, absent: Record) {
         let Some(session) = self.known().session.clone() else { return };

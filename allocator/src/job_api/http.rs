@@ -3,7 +3,7 @@
 use super::{JobService, MAX_SUBMISSION_BYTES};
 use crate::{convert::http_status, rights::Rights};
 use axum::{
-    Json, Router,
+    Extension, Json, Router,
     body::{Body, Bytes},
     extract::{DefaultBodyLimit, FromRequest, RawPathParams, Request as HttpRequest, State},
     http::header,
@@ -38,8 +38,27 @@ pub(crate) fn routes(service: JobService) -> Router {
         .route("/v1/jobs/{job}/cancel", post(call!(cancel_job)))
         .route("/v1/jobs/{job}/retry", post(call!(retry_job)))
         .route("/v1/jobs/{job}/pause", post(call!(pause_job)))
+        .route("/v1/inputs", post(put_input))
         .layer(DefaultBodyLimit::max(MAX_SUBMISSION_BYTES))
         .with_state(service)
+}
+
+/// The body is the file.
+async fn put_input(
+    State(service): State<JobService>,
+    Extension(rights): Extension<Rights>,
+    request: HttpRequest,
+) -> Result<Json<Value>, Error> {
+    let length = request.headers().get(header::CONTENT_LENGTH);
+    let size_bytes = length.and_then(|length| length.to_str().ok()?.parse().ok());
+    let size_bytes =
+        size_bytes.ok_or_else(|| Status::invalid_argument("Content-Length is missing"))?;
+    let chunks = request.into_body().into_data_stream();
+    let chunks = chunks.map(|chunk| chunk.map_err(|error| Status::aborted(error.to_string())));
+    let header = v1::PutInputRequest { size_bytes, ..Default::default() };
+    let id = service.inputs.upload(&rights, &header, chunks).await?;
+    let id = id.ok_or_else(|| Status::invalid_argument("the file is missing"))?;
+    Ok(Json(json!({ "uri": id.uri() })))
 }
 
 /// One line of JSON for each change.
@@ -107,7 +126,7 @@ fn value(name: &str, text: &str) -> Value {
     let state =
         |word: &str| format!("JOB_STATE_{}", word.to_uppercase().trim_start_matches("JOB_STATE_"));
     match name {
-        "all" | "only_failed" | "paused" | "with_specification" => {
+        "all" | "only_failed" | "paused" | "timestamps" | "with_specification" => {
             (text != "false" && text != "0").into()
         }
         "states" => text.split(',').map(state).collect(),

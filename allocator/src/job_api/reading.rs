@@ -131,7 +131,7 @@ impl JobService {
         rights: &Rights,
         request: v1::ReadJobLogRequest,
     ) -> Result<v1::ReadLogResponse, Status> {
-        let v1::ReadJobLogRequest { job, file, offset, max_bytes, start_id } = request;
+        let v1::ReadJobLogRequest { job, file, offset, max_bytes, start_id, timestamps } = request;
         let task = self.find(rights, job, false).await?.1.task;
         let task = task.ok_or_else(|| wrong("job", "has several tasks; name one of them"))?;
         let mut attempts = task.attempts.into_iter().rev().filter(v1::TaskAttempt::has_sandbox);
@@ -149,6 +149,7 @@ impl JobService {
             max_bytes,
             start_id,
             no_wait: false,
+            timestamps,
         };
         self.operator.log_chunk(rights, request).await
     }

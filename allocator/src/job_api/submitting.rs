@@ -77,6 +77,7 @@ impl JobService {
     ) -> Result<v1::JobRecord, Status> {
         let info = complete(specification)?;
         check_lines(&info, &lines)?;
+        self.inputs.check(info.job.iter().flat_map(v1::Job::inputs))?;
         let Admitted { framework, submission, session } =
             admit(&self.driver, rights, Some(info)).await?;
         let submission = Submission { lines: lines.into(), ..submission };

@@ -1,6 +1,6 @@
 //! What a change of a job needs to know of the table, and how a job is cancelled.
 
-use super::{JobTable, Selected, entry::Entry, lifecycle::name_of};
+use super::{JobTable, Selected, Submission, entry::Entry, lifecycle::name_of};
 use crate::jobs::description;
 use headroom_core::{
     command::{Command, FrameworkInfo},
@@ -33,6 +33,17 @@ impl JobTable {
         let Some(name) = job_name(&info.name).and(name_of(info)) else { return Ok(()) };
         let is_project = info.name.starts_with(COMPOSE_PREFIX);
         self.check_free(name, (owner, &info.principal), is_project)
+    }
+
+    /// The framework of the live job that an earlier attempt of this submission has created.
+    #[must_use]
+    pub fn repeated(&self, info: &FrameworkInfo, submission: &Submission) -> Option<FrameworkId> {
+        let is_own =
+            |job: &JobRecord| job.owner == submission.owner && job.principal == info.principal;
+        let entry = self.named(name_of(info)?, &is_own).filter(|entry| entry.holds_name())?;
+        entry.framework.filter(|_| {
+            submission.request_id != 0 && entry.stored.request_id == submission.request_id
+        })
     }
 
     fn check_free(&self, name: &str, owner: (&str, &str), is_project: bool) -> Result<(), Refusal> {

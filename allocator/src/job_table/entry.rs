@@ -33,6 +33,11 @@ pub(super) struct Stored {
     /// Grows with each submission and retry of any job.
     #[prost(uint64, tag = "4")]
     pub(super) sequence: u64,
+    /// The URIs of its input files.
+    #[prost(string, repeated, tag = "5")]
+    pub(super) inputs: Vec<String>,
+    #[prost(uint64, tag = "6")]
+    pub(super) request_id: u64,
 }
 
 #[derive(Debug, Default)]
@@ -78,8 +83,10 @@ impl Entry {
     /// Takes over what its framework says now. Returns whether the record has to be stored.
     pub(super) fn describe(&mut self, info: &FrameworkInfo) -> bool {
         self.stored.description.clone_from(&info.job);
-        let job = self.job();
+        let (framework, job) = description::decode(&info.job).ok().unzip();
+        self.stored.inputs = job.iter().flat_map(Job::inputs).map(str::to_owned).collect();
         let record = &mut self.stored.record;
+        record.priority = framework.map_or(0, |framework| framework.priority);
         let before = (record.user.clone(), record.principal.clone());
         (record.user, record.principal) = (info.user.clone(), info.principal.clone());
         record.role = info.roles.join(", ");

@@ -60,9 +60,9 @@ impl JobTable {
             return;
         }
         let mut is_unsaved = entry.describe(info);
-        if let Some(Submission { owner, outputs, lines, retried: None }) = submission {
+        if let Some(Submission { owner, outputs, request_id, lines, retried: None }) = submission {
             (entry.stored.record.owner, entry.stored.record.outputs) = (owner, outputs);
-            is_unsaved = true;
+            (entry.stored.request_id, is_unsaved) = (request_id, true);
             self.set_lines(number, lines);
         }
         self.changed.insert(number);

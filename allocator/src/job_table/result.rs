@@ -45,6 +45,8 @@ pub(super) fn decide(entry: &mut Entry) {
         Some(_) if culprit.as_ref().is_some_and(|it| state_after(it) == JobState::Failed) => {
             JobState::Failed
         }
+        // The command of `run -it` has failed, and its task was killed afterwards.
+        Some(1..124) if entry.record().started_ms.is_some() => JobState::Failed,
         _ => JobState::Cancelled,
     };
     let only = || entry.attempts.last().filter(|_| counts.total == 1);

@@ -42,9 +42,12 @@ pub(crate) async fn admit(
     rights: &Rights,
     framework: Option<v1::FrameworkInfo>,
 ) -> Result<Admitted, Status> {
-    let v1::FrameworkInfo { login, user, outputs, .. } = &framework.clone().unwrap_or_default();
+    let v1::FrameworkInfo { login, user, outputs, request_id, .. } =
+        &framework.clone().unwrap_or_default();
     let viewer = rights.viewer(if login.is_empty() { user } else { login });
     check_outputs(outputs)?;
+    // It names the queue, so callers must not choose it.
+    let framework = framework.map(|info| v1::FrameworkInfo { login: viewer.name.clone(), ..info });
     let (id, mut info) = framework_in(framework)?;
     let session = rights.subscribe(driver, id, &mut info).await?;
     if !info.job.is_empty() {
@@ -60,8 +63,8 @@ pub(crate) async fn admit(
         framework.job = Some(job);
         info.job = description::encode(&framework);
     }
-    let submission =
-        Submission { owner: viewer.name, outputs: outputs.clone(), ..Submission::default() };
+    let (owner, outputs, request_id) = (viewer.name, outputs.clone(), *request_id);
+    let submission = Submission { owner, outputs, request_id, ..Submission::default() };
     Ok(Admitted { framework: (id, info), submission, session })
 }
 

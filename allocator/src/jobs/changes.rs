@@ -43,6 +43,7 @@ pub fn submit(
     (id, mut info): Change,
     submission: Submission,
 ) -> Result<Change, Refusal> {
+    let id = id.or_else(|| jobs.repeated(&info, &submission));
     let known = id.and_then(|id| state.frameworks.get(&id));
     if known.is_none() && id.is_none() {
         jobs.check_name(&info, &submission.owner)?;

@@ -13,8 +13,9 @@ pub(super) fn for_core(
 ) -> Result<FrameworkInfo, Wrong> {
     let mut framework = v1::FrameworkInfo { job: Some(job.clone()), ..framework };
     let stored = description::encode(&framework);
+    let queue = wire::queue_of(&framework);
     framework.job = None;
     let (_, said) = wire::framework_in(Some(description::on_node(framework, &job.hostname)))?;
     let FrameworkInfo { user, principal, .. } = known.clone();
-    Ok(FrameworkInfo { user, principal, job: stored, detached: false, ..said })
+    Ok(FrameworkInfo { user, principal, job: stored, queue, detached: false, ..said })
 }

@@ -84,6 +84,7 @@ impl OperatorService {
             offset: request.offset,
             max_bytes,
             container_id,
+            timestamps: request.timestamps,
             ..v1::ReadFile::default()
         };
         let until = Instant::now() + if request.no_wait { Duration::ZERO } else { LOG_WAIT };

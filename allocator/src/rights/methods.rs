@@ -62,7 +62,7 @@ const fn some(act: Act) -> Need {
 }
 
 /// All methods of `headroom.v1`.
-const METHODS: [(&str, Need); 63] = [
+const METHODS: [(&str, Need); 66] = [
     ("AgentLink/Connect", Need::Link),
     ("AgentLink/Attach", Need::Link),
     ("Access/Join", Need::Invitation),
@@ -73,6 +73,9 @@ const METHODS: [(&str, Need); 63] = [
     ("Access/SetGrant", Need::Admission),
     ("Access/GetAccess", Need::Admission),
     ("Access/Secure", Need::Admission),
+    ("Inputs/PutInput", Need::Ownership),
+    ("Inputs/GetInput", Need::Link),
+    ("Inputs/ListInputs", Need::Link),
     ("Jobs/SubmitJob", Need::Ownership),
     ("Jobs/GetJob", Need::Nothing),
     ("Jobs/ListJobs", Need::Nothing),
@@ -129,8 +132,8 @@ const METHODS: [(&str, Need); 63] = [
 ];
 
 /// Pages that show only sums, and the APIs of jobs and of Mesos, which check each call. Longer paths are below them.
-const PAGES: [&str; 6] =
-    ["/metrics", "/page", "/api/v1", "/v1/jobs", "/grpc.reflection", "/grpc.health"];
+const PAGES: [&str; 7] =
+    ["/metrics", "/page", "/api/v1", "/v1/jobs", "/v1/inputs", "/grpc.reflection", "/grpc.health"];
 
 /// What a path needs.
 pub(super) fn need(path: &str) -> Need {

@@ -36,6 +36,9 @@ pub(super) async fn recognise(
     now_s: u64,
 ) -> Result<Recognised, Denied> {
     let caller = peer.caller();
+    if caller.key().is_some_and(|key| *key == access.cluster) {
+        return Ok(node(&access.cluster, "a standby"));
+    }
     // Where everybody is an operator, nobody has less because of a key.
     let is_open = !caller.is_local() && !access.is_closed() && rules.acls.is_none();
     match prove(peer, headers, access, rules, now_s)? {
@@ -166,6 +169,11 @@ fn known(name: &str, grant: Grant, acls: Option<Arc<Acls>>) -> Recognised {
     }
 }
 
+fn node(fingerprint: &str, who: &str) -> Recognised {
+    let (principal, who) = (Principal::Node(fingerprint.to_owned()), who.to_owned());
+    Recognised { principal, who, has_proved: false, is_lasting: true, local_user: None }
+}
+
 fn by_secret(
     peer: &Peer,
     access: &Access,
@@ -190,11 +198,7 @@ fn by_fingerprint(
     now_s: u64,
 ) -> Option<(String, Recognised)> {
     let recognised = match &access.find(fingerprint, now_s)?.holder {
-        Holder::Node { hostname, .. } => {
-            let principal = Principal::Node(fingerprint.to_owned());
-            let who = hostname.clone();
-            Recognised { principal, who, has_proved: false, is_lasting: true, local_user: None }
-        }
+        Holder::Node { hostname, .. } => node(fingerprint, hostname),
         Holder::Person { name: own } | Holder::Token { name: own } => {
             if name.is_some_and(|name| name != own) {
                 return None;

@@ -76,7 +76,7 @@ async fn a_job_waits_until_another_one_has_ended_well() {
         let after = jobs.flat_map(|one| one.after.iter().map(|after| after.task_id.clone()));
         after.collect::<Vec<_>>()
     };
-    server.until("the second one waits", |cluster| waits(cluster) == ["first"]).await;
+    server.until("the second one waits", |cluster| waits(cluster) == ["f"]).await;
     // Whether its end was noted already or not, it runs again.
     let again = v1::Job { again: vec!["first".to_owned()], ..job(Vec::new()) };
     let again = v1::FrameworkInfo { framework_id: first, ..framework(again) };

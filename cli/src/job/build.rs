@@ -4,9 +4,9 @@ use std::process::{Command, Stdio};
 
 use headroom_jobs::compose::{Build, Project, PullPolicy};
 
-use super::container;
 use crate::failure::Failure;
 use crate::output;
+use headroom_compose::container;
 
 const DOCKER: &str = "docker";
 

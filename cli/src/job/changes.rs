@@ -6,9 +6,9 @@ use serde::Serialize;
 
 use super::plan::some;
 use super::proposal::{self, Options};
-use super::tasks;
 use crate::client::{Client, Subject, Translate as _};
 use crate::failure::Failure;
+use headroom_compose::tasks;
 
 /// Maximum number of tasks or nodes in a line.
 const MAX_NAMED: usize = 6;

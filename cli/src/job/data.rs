@@ -9,7 +9,7 @@ use headroom_proto::v1::{Job, JobTask, NodeVolume, ProjectOnNode};
 use super::inventory::{self, Inventory};
 use super::listing::Known;
 use super::plan::some;
-use super::{spreading, tasks};
+use headroom_compose::{spreading, tasks};
 
 /// Maximum number of containers in a message.
 const MAX_NAMED: usize = 3;
@@ -230,8 +230,8 @@ impl Situation<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::job::spreading::Spread;
     use crate::job::tests::project;
+    use headroom_compose::spreading::Spread;
     use headroom_proto::v1::NodeContainer;
 
     const SHOP: &str = "services:\n  db: {image: i, volumes: ['data:/d']}\n  cache: {image: i}\nvolumes: {data: }\n";

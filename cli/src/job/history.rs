@@ -119,7 +119,10 @@ pub(super) async fn history(
     }
     if tasks.is_empty() && !output.json {
         let what = if args.failed { "failed" } else { "ended" };
-        return output.line(format!("nothing has {what} in the last {}", span::print(args.since)));
+        return output.line(format!(
+            "nothing has {what} in the last {}",
+            span::print(args.since).replace("1day", "1 day")
+        ));
     }
     let rows = tasks.iter().map(row).collect();
     let text = || table::print(&COLUMNS, rows, table::room(), output);

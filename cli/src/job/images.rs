@@ -8,11 +8,11 @@ use headroom_proto::v1::{
 };
 
 use super::listing::Known;
+use super::login;
 use super::node_docker::{self, Answer, Request};
-use super::{login, tasks};
 use crate::client::Client;
 use crate::failure::Failure;
-use crate::run::constraint::has_docker;
+use headroom_compose::tasks;
 
 /// `--pull`
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -61,9 +61,9 @@ fn node_of<'a>(
     let name = [home].into_iter().chain(current).find(|name| !name.is_empty() && is_allowed(name));
     let mut able = nodes.iter().filter(|node| match name {
         Some(name) => {
-            node.hostname == name && node.connected && (known.is_some() || has_docker(node))
+            node.hostname == name && node.connected && (known.is_some() || node.has_docker())
         }
-        None => has_docker(node) && !node.lends_only && is_allowed(&node.hostname),
+        None => node.has_docker() && !node.lends_only && is_allowed(&node.hostname),
     });
     able.next().filter(|_| able.next().is_none())
 }

@@ -10,10 +10,10 @@ use headroom_proto::v1::{
 
 use super::listing::{self, Known};
 use super::node_docker::{self, Answer, Request};
-use super::{past, spreading};
+use super::past;
 use crate::client::Client;
 use crate::failure::Failure;
-use crate::run::constraint::has_docker;
+use headroom_compose::spreading;
 
 #[derive(Debug, Default)]
 pub(super) struct Inventory {
@@ -69,7 +69,7 @@ impl Inventory {
         }
         // An allocator that has restarted knows no attributes of a node until that returns.
         let may_have_docker =
-            |node: &&AgentState| has_docker(node) || !node.connected && node.attributes.is_empty();
+            |node: &&AgentState| node.has_docker() || !node.connected && node.attributes.is_empty();
         let nodes: Vec<_> = nodes.iter().filter(may_have_docker).collect();
         let find = &request(project, known, adopts);
         if let Some(current) = known.and_then(Known::node) {

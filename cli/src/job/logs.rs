@@ -50,6 +50,9 @@ pub(super) struct LogsArgs {
     /// Leave out earlier starts
     #[arg(long)]
     latest: bool,
+    /// Begin each line with the time when it was written, in UTC
+    #[arg(short, long)]
+    timestamps: bool,
     /// Begin with the last N lines of each task and stream
     #[arg(short = 'n', long, value_name = "N", value_parser = clap::value_parser!(u32).range(..=1_000_000))]
     tail: Option<u32>,
@@ -63,6 +66,7 @@ pub(crate) struct Selection {
     pub(crate) stream: Option<Stream>,
     pub(crate) follow: bool,
     pub(crate) latest: bool,
+    pub(crate) timestamps: bool,
     pub(crate) tail: Option<u32>,
 }
 
@@ -80,10 +84,10 @@ impl Selection {
 pub(super) async fn logs(args: &LogsArgs, client: &Client, output: Output) -> Result<(), Failure> {
     let (target, mut services) =
         with_services(client, args.job.as_ref(), args.service.as_slice()).await?;
-    let LogsArgs { follow, latest, tail, .. } = *args;
+    let LogsArgs { follow, latest, tail, timestamps, .. } = *args;
     let stream = args.stderr.then_some(Stream::Stderr);
     print(
-        &Selection { target, service: services.pop(), stream, follow, latest, tail },
+        &Selection { target, service: services.pop(), stream, follow, latest, tail, timestamps },
         client,
         output,
     )
@@ -104,10 +108,10 @@ pub(crate) async fn print(
     client: &Client,
     output: Output,
 ) -> Result<(), Failure> {
-    let Selection { follow, latest, tail, stream, .. } = *selection;
+    let Selection { follow, latest, tail, stream, timestamps, .. } = *selection;
     let tasks = selection.tasks(client).await?;
     let has_many = tasks.len() > 1;
-    let format = Format { output, stream, has_prefix: follow && has_many };
+    let format = Format { output, stream, timestamps, has_prefix: follow && has_many };
     let (mut open, mut seen, mut unread) = (Vec::new(), BTreeSet::new(), 0);
     for task in &tasks {
         if has_many && !follow && !output.json {

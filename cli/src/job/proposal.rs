@@ -1,19 +1,16 @@
 //! What a project would be on this cluster: on one node or on several, and where its data is.
 
-mod gpus;
-
 use headroom_jobs::compose::Project;
 use headroom_proto::v1::{AgentState, Cluster, Job, JobTask, Resources};
 
 use super::data::Situation;
 use super::inventory::Inventory;
 use super::listing::{self, Known};
-use super::spreading::{self, Spread};
-use super::{instance, process, tasks};
 use crate::client::Client;
 use crate::failure::Failure;
-use crate::run::constraint::has_docker;
 use crate::{amount, this_machine};
+use headroom_compose::spreading::{self, Spread};
+use headroom_compose::{gpus, instance, process, tasks};
 
 pub(super) struct Proposal {
     pub(super) job: Job,
@@ -166,7 +163,7 @@ fn for_all(job: &Job, spread: &Spread) -> Vec<String> {
 fn misfit(one: &JobTask, nodes: &[AgentState]) -> Option<String> {
     let (needs, is_image) =
         (needs(one), one.task.as_ref().is_some_and(|task| task.container.is_some()));
-    let mut able = nodes.iter().filter(|node| !is_image || has_docker(node)).peekable();
+    let mut able = nodes.iter().filter(|node| !is_image || node.has_docker()).peekable();
     let lacks = match able.peek() {
         None if is_image => "Docker".to_owned(),
         _ => amount::both(&needs),

@@ -12,11 +12,12 @@ use tokio::time::sleep;
 use tonic::Code;
 
 use super::listing::{Known, Task};
-use super::{lookup, tasks};
+use super::lookup;
 use crate::client::{Client, Subject, Translate as _};
 use crate::failure::Failure;
 use crate::job_client;
 use crate::output::{self, Output};
+use headroom_compose::tasks;
 
 const FIRST_POLL: Duration = Duration::from_millis(10);
 const LAST_POLL: Duration = Duration::from_millis(200);

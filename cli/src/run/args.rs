@@ -90,10 +90,13 @@ impl RunArgs {
         self.restart || self.retries.is_some() || self.is_queued()
     }
 
+    pub(super) fn runs_many_times(&self) -> bool {
+        self.array.is_some() || self.each_line.is_some() || self.cron.is_some()
+    }
+
     /// Whether this command leaves before it starts.
     pub(super) fn is_queued(&self) -> bool {
-        let is_many = self.array.is_some() || self.each_line.is_some();
-        self.queue || is_many || self.cron.is_some() || self.after.len() + self.after_any.len() > 0
+        self.queue || self.runs_many_times() || self.after.len() + self.after_any.len() > 0
     }
 }
 
@@ -132,6 +135,9 @@ pub(crate) struct TaskArgs {
     /// The role whose share it uses
     #[arg(short, long, value_name = "ROLE", default_value = "*")]
     pub(super) role: String,
+    /// Of your waiting jobs, those with a higher priority start first; it does not count against other users
+    #[arg(long, value_name = "N", default_value_t = 0, allow_negative_numbers = true)]
+    pub(super) priority: i16,
     /// Run on lent resources only; they may be taken back, and the task ended for it
     #[arg(long)]
     pub(crate) revocable: bool,

@@ -1,6 +1,7 @@
 //! `--constraint`: conditions on the node.
 
-use headroom_proto::v1::{AgentState, Constraint, ConstraintGroup, NodeFact, constraint};
+use headroom_proto::jobs::DOCKER_ATTRIBUTE;
+use headroom_proto::v1::{Constraint, ConstraintGroup, NodeFact, constraint};
 
 /// Creates a predicate from the text after its operator.
 type Make = fn(String) -> constraint::Predicate;
@@ -51,17 +52,10 @@ pub(crate) fn on_node(hostname: String) -> Constraint {
     }
 }
 
-/// Agents set this attribute where Docker works.
-const DOCKER: &str = "docker";
-
-pub(crate) fn has_docker(node: &AgentState) -> bool {
-    node.attributes.contains_key(DOCKER)
-}
-
 /// A group of constraints that must all hold.
 pub(crate) fn group(constraints: &[Constraint], in_docker: bool) -> Vec<ConstraintGroup> {
     let docker = in_docker.then(|| Constraint {
-        selector: Some(constraint::Selector::Attribute(DOCKER.to_owned())),
+        selector: Some(constraint::Selector::Attribute(DOCKER_ATTRIBUTE.to_owned())),
         predicate: Some(constraint::Predicate::Exists(true)),
     });
     let constraints: Vec<_> = constraints.iter().cloned().chain(docker).collect();

@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::{self, BufWriter, Write as _};
 use std::path::Path;
 
-use ignore::WalkBuilder;
+use ignore::{Walk, WalkBuilder};
 
 /// The archive's name in the sandbox.
 pub(super) const ARCHIVE: &str = ".headroom-folder.tar";
@@ -13,10 +13,7 @@ pub(super) const ARCHIVE: &str = ".headroom-folder.tar";
 pub(super) fn pack(folder: &Path, into: &mut File) -> io::Result<()> {
     let mut archive = tar::Builder::new(BufWriter::new(into));
     archive.follow_symlinks(false);
-    let mut walk = WalkBuilder::new(folder);
-    walk.hidden(false).require_git(false).parents(false).ignore(false).git_global(false);
-    walk.sort_by_file_name(Ord::cmp).filter_entry(|entry| entry.file_name() != ".git");
-    for entry in walk.build() {
+    for entry in walk(folder) {
         let entry = entry.map_err(io::Error::other)?;
         let Ok(name) = entry.path().strip_prefix(folder) else { continue };
         let kind = entry.file_type();
@@ -27,6 +24,19 @@ pub(super) fn pack(folder: &Path, into: &mut File) -> io::Result<()> {
         }
     }
     archive.into_inner()?.flush()
+}
+
+/// The bytes of the files that [`pack`] takes.
+pub(super) fn size(folder: &Path) -> io::Result<u64> {
+    let sizes = walk(folder)
+        .map(|entry| entry?.metadata().map(|it| if it.is_file() { it.len() } else { 0 }));
+    sizes.sum::<Result<u64, _>>().map_err(io::Error::other)
+}
+
+fn walk(folder: &Path) -> Walk {
+    let mut walk = WalkBuilder::new(folder);
+    walk.hidden(false).require_git(false).parents(false).ignore(false).git_global(false);
+    walk.sort_by_file_name(Ord::cmp).filter_entry(|entry| entry.file_name() != ".git").build()
 }
 
 /// The absolute path of a command's program that works only where it is: in a virtual environment of

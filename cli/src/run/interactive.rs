@@ -3,6 +3,8 @@
 use std::future::pending;
 use std::time::Duration;
 
+use headroom_proto::v1::SignalTaskRequest;
+use nix::sys::signal::Signal;
 use tokio::sync::watch;
 
 use super::args::RunArgs;
@@ -42,7 +44,11 @@ pub(super) async fn attend(
         return pending().await;
     };
     let code = session::attend(client, (&plan.task_id, &framework), streams, argv, None).await?;
-    if code > exit::SIGNAL_BASE {
+    // The task then exits by itself, and is recorded as finished and not as killed.
+    let (task_id, signal) = (plan.task_id.clone(), Signal::SIGALRM as i32);
+    let release = SignalTaskRequest { task_id, framework_id: framework, signal };
+    let is_released = code == exit::OK && client.operator().signal_task(release).await.is_ok();
+    if is_released || code > exit::SIGNAL_BASE {
         tokio::time::sleep(LAST_UPDATE).await;
     }
     Ok(Ending::quiet(code))

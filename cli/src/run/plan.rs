@@ -1,12 +1,12 @@
 //! Creates the task and its framework from the flags of `headroom run`.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use headroom_agent::containers::local_proof;
 use headroom_framework::with_resources;
-use headroom_proto::jobs::RUN_PREFIX;
+use headroom_proto::jobs::{NO_LIMIT_MIB, RUN_PREFIX, in_directory};
 use headroom_proto::v1::{
     Command, Constraint, ConstraintGroup, FrameworkInfo, Job, JobTask, Resources, TaskInfo, Uri,
     Wanted,
@@ -19,7 +19,7 @@ use super::upload::{self, Upload};
 pub(crate) use super::user::current_user;
 use super::user::default_user;
 use super::variables;
-use super::{folder, lines};
+use super::{folder, lines, stored_inputs};
 use crate::amount::{self, Cpus, Memory};
 use crate::client::Client;
 use crate::failure::Failure;
@@ -29,12 +29,8 @@ use crate::span;
 const AWAY_DETACHED: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
 /// Maximum number of attempts with offers that expire before they are used.
 pub(crate) const MAX_PLACEMENTS: u32 = 20;
-/// More than any node has.
-pub(crate) const NO_LIMIT_MIB: f64 = 1e9;
-/// Changes to a directory, then runs a command there.
-const IN_DIRECTORY: &str = "cd \"$0\" && exec \"$@\"";
-/// Waits, and ends on SIGTERM also as the first process of a container.
-const HOLD_PLACE: &str = "trap 'exit 0' TERM; while :; do sleep 86400 & wait $! || exit; done";
+/// Waits, and exits on SIGTERM and SIGALRM also as the first process of a container.
+const HOLD_PLACE: &str = "trap 'exit 0' TERM ALRM; while :; do sleep 86400 & wait $! || exit; done";
 /// The file with the task's standard input, beside its `stdout` and `stderr`.
 const STDIN: &str = "stdin";
 
@@ -54,6 +50,10 @@ pub(crate) struct Plan {
 
 impl Plan {
     pub(crate) fn of(args: &RunArgs) -> Result<Self, Failure> {
+        if let Some(path) = args.task.folder.as_ref().filter(|_| args.starts_again()) {
+            // Before it is packed, which would take long.
+            folder::size(path).and_then(upload::check_storable).map_err(|it| unsent(path, &it))?;
+        }
         let mut plan = Self::of_task(args.name.as_deref(), args.detach, &args.task)?;
         plan.framework.outputs.clone_from(&args.outputs);
         if let Some(command) = plan.task.command.as_mut().filter(|_| args.each_line.is_some()) {
@@ -67,18 +67,22 @@ impl Plan {
             let text = "--restart and --retries need --detach or --queue: nobody follows what starts again";
             return Err(Failure::Usage(text.to_owned()));
         }
-        if args.starts_again() {
-            plan.check_without_files()?;
-        }
         Ok(plan)
     }
 
-    /// Refuses a task that needs this command after it has left.
-    pub(crate) fn check_without_files(&self) -> Result<(), Failure> {
-        let text = "a queued or restarting job can't get files from here; \
-            name a file that the nodes have by its whole path, or use --here, --uri or --docker";
-        let has_files = self.reads_input || !self.uploads.is_empty();
-        if has_files { Err(Failure::Usage(text.to_owned())) } else { Ok(()) }
+    /// Has the allocator keep the task's files, so that it can start without this command. `is_temporary`: its sandbox
+    /// keeps only what it has changed, and its results.
+    pub(crate) async fn store_inputs(
+        &mut self,
+        client: &Client,
+        is_temporary: bool,
+    ) -> Result<(), Failure> {
+        let uris = stored_inputs::store(&std::mem::take(&mut self.uploads), client).await?;
+        let keep = if is_temporary { self.framework.outputs.clone() } else { Vec::new() };
+        let uris =
+            uris.into_iter().map(|uri| Uri { temporary: is_temporary, keep: keep.clone(), ..uri });
+        self.task.command.get_or_insert_default().uris.extend(uris);
+        Ok(())
     }
 
     /// The task's name is invented if it has none.
@@ -108,6 +112,8 @@ impl Plan {
             constraints: constraint::group(&args.constraints, in_image),
             detached: detach,
             login: current_user(),
+            request_id: uuid::Uuid::new_v4().as_u64_pair().1,
+            priority: args.priority.into(),
             ..FrameworkInfo::default()
         };
         let (uploads, argv) = uploads(args)?;
@@ -214,14 +220,10 @@ impl Plan {
 
 /// The uploaded files and the command's arguments, with the program's path in the sandbox.
 fn uploads(args: &TaskArgs) -> Result<(Vec<Upload>, Vec<String>), Failure> {
-    let one = |path: &PathBuf| {
-        let fault = |fault| Failure::Usage(format!("cannot send {}: {fault}", path.display()));
-        Upload::of_flag(path).map_err(fault)
-    };
+    let one = |path: &PathBuf| Upload::of_flag(path).map_err(|fault| unsent(path, &fault));
     let mut uploads = args.uploads.iter().map(one).collect::<Result<Vec<_>, _>>()?;
     if let Some(folder) = &args.folder {
-        let fault = |fault| Failure::Usage(format!("cannot send {}: {fault}", folder.display()));
-        uploads.insert(0, Upload::of_folder(folder).map_err(fault)?);
+        uploads.insert(0, Upload::of_folder(folder).map_err(|fault| unsent(folder, &fault))?);
     }
     let mut words = args.command.clone();
     let brings_program = args.is_in_image() || !args.uris.is_empty() || args.folder.is_some();
@@ -242,9 +244,8 @@ fn uploads(args: &TaskArgs) -> Result<(Vec<Upload>, Vec<String>), Failure> {
     Ok((uploads, words))
 }
 
-/// The words before a command that runs in this directory.
-pub(crate) fn in_directory(directory: String) -> [String; 4] {
-    ["/bin/sh".to_owned(), "-c".to_owned(), IN_DIRECTORY.to_owned(), directory]
+fn unsent(path: &Path, fault: &io::Error) -> Failure {
+    Failure::Usage(format!("cannot send {}: {fault}", path.display()))
 }
 
 /// The framework of `headroom run` has one task, and is named after it.

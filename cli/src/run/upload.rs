@@ -14,7 +14,7 @@ use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use headroom_proto::v1::Uri;
+use headroom_proto::{jobs::MAX_INPUT_BYTES, v1::Uri};
 use headroom_trust::{Authority, Key, Server, is_tls};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
@@ -23,6 +23,7 @@ use tokio::time::{sleep, timeout};
 use uuid::Uuid;
 
 use super::folder;
+use crate::amount;
 pub(crate) use own_ip::own_ip;
 
 /// Time for a node to begin, to encrypt, and to ask.
@@ -129,6 +130,27 @@ impl Upload {
         whole(path) == whole(&self.name)
     }
 
+    /// How a task gets it from `value`.
+    pub(super) fn uri(&self, value: String) -> Uri {
+        Uri {
+            value,
+            extract: Some(self.is_packed),
+            executable: self.mode & MAY_EXECUTE != 0,
+            output_file: self.name.clone(),
+            mode: Some(self.mode),
+            // Its address is a secret, and no news.
+            quiet: true,
+            ..Uri::default()
+        }
+    }
+
+    pub(super) fn open(&self) -> io::Result<File> {
+        match &self.source {
+            Source::File(path) => File::open(path),
+            Source::Text(text) => Upload::of_input(&self.name, text.as_bytes())?.open(),
+        }
+    }
+
     fn named(path: &Path, name: String) -> io::Result<Upload> {
         let found = fs::metadata(path)?;
         if !found.is_file() {
@@ -138,6 +160,17 @@ impl Upload {
         let source = Source::File(std::path::absolute(path)?);
         Ok(Upload { source, name, mode, is_packed: false })
     }
+}
+
+/// Refuses what is too large for the allocator to store.
+pub(super) fn check_storable(bytes: u64) -> io::Result<()> {
+    if bytes <= MAX_INPUT_BYTES {
+        return Ok(());
+    }
+    let [size, most] = [bytes, MAX_INPUT_BYTES].map(|it| amount::memory((it >> 20) as f64));
+    Err(io::Error::other(format!(
+        "it has {size}, and a queued job can take {most}; leave files out with .gitignore, or use --uri"
+    )))
 }
 
 /// Each file once. `taken`: a name that the command itself needs in the sandbox.
@@ -168,6 +201,7 @@ pub(super) fn distinct(
 impl fmt::Display for Upload {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.source {
+            _ if self.is_packed => f.write_str("the folder"),
             Source::File(path) => write!(f, "{}", path.display()),
             Source::Text(_) => f.write_str(&self.name),
         }
@@ -197,15 +231,8 @@ impl Uploads {
         let certificate = authority.pem().map_err(io::Error::other)?;
         let tls = Server::new(authority, None, |_| ()).map_err(io::Error::other)?;
         let uri = |(at, file): (usize, &Upload)| Uri {
-            value: format!("http://{place}/{secret}/{at}"),
-            extract: Some(file.is_packed),
-            executable: file.mode & MAY_EXECUTE != 0,
-            output_file: file.name.clone(),
-            mode: Some(file.mode),
-            // Its address is a secret, and no news.
-            quiet: true,
             certificate: certificate.clone(),
-            ..Uri::default()
+            ..file.uri(format!("http://{place}/{secret}/{at}"))
         };
         let uris = files.iter().enumerate().map(uri).collect();
         let files = files.iter().map(|file| file.source.clone()).collect();

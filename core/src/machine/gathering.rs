@@ -6,6 +6,9 @@
 //! never wait for what the other holds. After [`GATHER_FOR`] the gang joins the end of the queue, and
 //! nothing is gathered for as long. So others get at least half of the time on these agents, if
 //! something that never ends keeps gangs from starting. The gang's next turn gathers twice as many.
+//!
+//! While no gang needs it, the same is done for a large task that smaller ones overtake
+//! ([`crate::policy::large_tasks`]).
 
 use crate::{
     amounts::time::Time,
@@ -23,8 +26,8 @@ pub const GATHER_FOR: Duration = Duration::from_secs(600);
 impl Machine {
     /// Begins the turn of the next gang when the present one's is over. Runs once a step.
     pub(crate) fn gather(&mut self, now: Time) {
-        if let Some(Gathering { seat, until, .. }) = self.state.gathering {
-            if now < until {
+        if let Some(Gathering { seat, since, .. }) = self.state.gathering {
+            if now < since + GATHER_FOR {
                 return;
             }
             let wanted = self.state.seats.at_mut(seat).and_then(|seat| seat.wanted.as_mut());
@@ -49,15 +52,27 @@ impl Machine {
             let vain = self.state.gang_of(seat)?.vain;
             Some((seat, self.state.hosts_for_gang(seat, 1 << vain.min(20))?))
         });
-        if let Some((seat, agents)) = next {
-            self.state.gathering = Some(Gathering { seat, agents, until: now + GATHER_FOR });
-        }
+        let is_for_gang = next.is_some();
+        let next = next.or_else(|| {
+            self.orders.of_mut(false).refresh(&self.state);
+            let (seat, agent) = self.state.overtaken(self.orders.of(false), now, GATHER_AFTER)?;
+            Some((seat, [agent].into_iter().collect()))
+        });
+        self.state.gathering =
+            next.map(|(seat, agents)| Gathering { seat, agents, since: now, is_for_gang });
     }
 
-    /// Ends the gathering for a gang that waits no more.
+    /// Ends the gathering for a gang or task that waits no more.
     pub(crate) fn end_idle_gathering(&mut self) {
-        let seat = self.state.gathering.as_ref().map(|gathering| gathering.seat);
-        if seat.is_some_and(|seat| !self.gangs.contains(seat.at())) {
+        let Some(Gathering { seat, since, is_for_gang, .. }) = self.state.gathering else { return };
+        let waits = match is_for_gang {
+            true => self.gangs.contains(seat.at()),
+            false => {
+                self.orders.of(false).wanting().contains(seat.at())
+                    && self.state.seats.at(seat).is_some_and(|seat| seat.offered_at < since)
+            }
+        };
+        if !waits {
             self.stop_gathering();
         }
     }

@@ -53,9 +53,9 @@ impl Machine {
     pub(crate) fn forget_hunger(&mut self, slot: SeatSlot) {
         self.unplaced.remove(slot.at());
         self.gangs.remove(slot.at());
-        self.end_idle_gathering();
         for revocable in [false, true] {
             self.orders.of_mut(revocable).set_hunger(slot, None, false, false);
         }
+        self.end_idle_gathering();
     }
 }

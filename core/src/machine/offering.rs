@@ -153,6 +153,7 @@ impl Machine {
         };
         let Some(owner) = self.state.frameworks.at(to.framework_slot) else { return };
         to.offers.push_back(id);
+        to.offered_at = now;
         of.offers.push(id);
         if let Some(wanted) = &mut to.wanted {
             wants.iter().for_each(|name| wanted.offer(name, id));

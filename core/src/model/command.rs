@@ -21,7 +21,7 @@ use std::time::Duration;
 pub use crate::model::{
     accept::{Launch, Promotion},
     expected_agent::ExpectedAgent,
-    framework_info::{FrameworkInfo, MAX_FRAMEWORK_INFO_BYTES},
+    framework_info::{FrameworkInfo, MAX_FRAMEWORK_INFO_BYTES, Queue},
     hello::{AgentHello, HeldTask},
     report::{AgentReport, GpuUsage, TaskUsage, Usage},
     want::Want,

@@ -3,10 +3,18 @@
 use crate::model::{
     capability::Capabilities, constraint::Constraints, minimum::Minimum, reply::Refusal,
 };
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 /// Maximum size of a framework's description. It is one record, which every registry can store.
 pub const MAX_FRAMEWORK_INFO_BYTES: usize = 64 << 10;
+
+/// The frameworks of a role whose queues have one name get one fair share together.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Queue {
+    pub name: Arc<str>,
+    /// Within the queue, the highest is served first, and among equals the oldest.
+    pub priority: i32,
+}
 
 /// A framework's description of itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -39,6 +47,8 @@ pub struct FrameworkInfo {
     /// The least it wants to be offered at a time, by role; roles without:
     /// [`crate::model::minimum::SMALLEST`].
     pub minimums: BTreeMap<String, Minimum>,
+    /// `None`: it has a share of its own.
+    pub queue: Option<Queue>,
     /// The rest of its description, which the core stores unread.
     pub payload: Vec<u8>,
     /// What the allocator needs to start its task again while it is away, which the core stores unread.

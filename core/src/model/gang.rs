@@ -26,10 +26,11 @@ pub struct WaitingGang {
     pub(crate) vain: u32,
 }
 
-/// The agents that are kept free for one gang.
+/// The agents that are kept free for one gang, or for one large task.
 #[derive(Clone, Debug)]
 pub struct Gathering {
     pub(crate) seat: SeatSlot,
     pub(crate) agents: SlotSet,
-    pub(crate) until: Time,
+    pub(crate) since: Time,
+    pub(crate) is_for_gang: bool,
 }

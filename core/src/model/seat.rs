@@ -7,11 +7,12 @@ use crate::{
         resources::Amounts,
         slots::SlotSet,
         table::Table,
+        time::Time,
     },
     model::{
         capability::Capabilities,
         constraint::Constraints,
-        framework_info::FrameworkInfo,
+        framework_info::{FrameworkInfo, Queue},
         frameworks::Framework,
         minimum::{Minimum, SMALLEST},
         silence::{Answers, Silence},
@@ -49,6 +50,9 @@ pub struct Seat {
     pub(crate) user: String,
     /// The least it wants to be offered at a time.
     pub minimum: Option<Minimum>,
+    pub(crate) queue: Option<Queue>,
+    /// When it got its last offer.
+    pub(crate) offered_at: Time,
     /// On how many agents it has filters, counted by kind.
     pub filters: usize,
     /// Outstanding offers, in ascending order.
@@ -76,6 +80,8 @@ impl Seat {
             constraints: Constraints::default(),
             user: String::new(),
             minimum: None,
+            queue: None,
+            offered_at: Time::ZERO,
             filters: 0,
             offers: VecDeque::new(),
             held: Amounts::ZERO,
@@ -94,6 +100,7 @@ impl Seat {
         self.user = if info.user.is_empty() { "root".to_owned() } else { info.user.clone() };
         self.constraints = info.constraints.get(name).cloned().unwrap_or_default();
         self.minimum = info.minimums.get(name).cloned();
+        self.queue.clone_from(&info.queue);
     }
 
     /// Whether some offer could be of use to it, if its framework is there to take it.

@@ -298,7 +298,7 @@ impl State {
         let here = |agent| self.why_not_here(now, framework, request, agent);
         let reasons = named.map(|agent| (agent.id, agent.node.hostname.clone(), here(agent)));
         let summary = if let Some(barrier) = barriers.as_ref().and_then(|all| all.first()) {
-            format!("{name} waits: no agent with {request} is for it: {barrier}")
+            format!("{name} waits: no agent with {request} can take it: {barrier}")
         } else if possible {
             let roles = framework.info.roles.join(" or ");
             format!("{name} waits: no agent has {} free for role {roles}", sought(request))
@@ -409,7 +409,7 @@ impl State {
             let candidate =
                 self.agents.slot(agent.id).map(|agent| Candidate { seat: slot, agent, revocable });
             if candidate.is_some_and(|candidate| self.is_gathered(candidate)) {
-                reasons.push("a gang has waited long, and what is free here is for it".to_owned());
+                reasons.push("what is free here is held for a gang or a large task".to_owned());
             } else if !request.fits_in(&free) || free.is_empty() {
                 reasons.push(match self.why_not_lending(agent) {
                     Some(why) if revocable => format!("it does not lend: {why}"),

@@ -7,8 +7,11 @@
 //! the places are brought up to date when somebody next asks who comes first. Promised and lent
 //! resources have an order each, as not everybody may have both.
 
+mod queues;
+
 use crate::{
     amounts::{
+        resources::Amounts,
         scale::{Scale, Share},
         slots::SlotSet,
     },
@@ -18,8 +21,9 @@ use crate::{
         state::State,
     },
 };
+use queues::{Queues, Rank};
 use std::{
-    collections::{BTreeSet, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     ops::ControlFlow,
 };
 
@@ -75,10 +79,17 @@ impl ByShare {
         }
     }
 
+    const fn share(self) -> Share {
+        self.0 >> SLOT_BITS
+    }
+
     const fn slot(self) -> SeatSlot {
         SeatSlot((self.0 & ((1 << SLOT_BITS) - 1)) as u32)
     }
 }
+
+/// In place of the slot of a seat in a queue: at equal shares, it comes after those in none.
+const IN_QUEUE: u32 = u32::MAX;
 
 /// A role's place among its siblings: those that come first for their guarantee (`false`), then by
 /// share.
@@ -92,6 +103,8 @@ pub(crate) struct Order {
     /// By role: its hungry seats, by share and slot.
     /// Mostly the first one gets an offer and becomes the last, which a queue does at once.
     seats: Vec<VecDeque<ByShare>>,
+    /// The seats that are in a queue, and not in `seats`.
+    queues: Queues,
     /// By role, the root before them: the roles under it with somebody hungry. A role with roles
     /// under it stands among them itself, for its own seats.
     children: Vec<BTreeSet<(RoleKey, u32)>>,
@@ -112,6 +125,7 @@ impl Order {
             revocable,
             scale: Scale::default(),
             seats: Vec::new(),
+            queues: Queues::default(),
             children: vec![BTreeSet::new()],
             seat_keys: Vec::new(),
             role_keys: Vec::new(),
@@ -137,7 +151,11 @@ impl Order {
 
     /// Whether a role, or one under it, has hungry seats. Places must be up to date.
     pub(crate) fn has_hungry(&self, role: RoleSlot) -> bool {
-        !self.seats[role.at()].is_empty() || !self.children[role.at() + 1].is_empty()
+        self.has_hungry_seats(role) || !self.children[role.at() + 1].is_empty()
+    }
+
+    fn has_hungry_seats(&self, role: RoleSlot) -> bool {
+        !self.seats[role.at()].is_empty() || self.queues.has_hungry(role)
     }
 
     /// Enters a seat among those that accept any resources or that said what they want, or removes
@@ -178,7 +196,9 @@ impl Order {
 
     fn enter_seat(&mut self, slot: SeatSlot, seats: &Seats) {
         let is_in = self.open.contains(slot.at()) || self.wanting.contains(slot.at());
-        let seat = seats.at(slot).filter(|_| is_in);
+        let changed = self.queues.update(slot, seats.at(slot), is_in, &self.scale);
+        changed.into_iter().flatten().for_each(|role| self.stale_roles.mark(role.0));
+        let seat = seats.at(slot).filter(|seat| is_in && seat.queue.is_none());
         let place = seat.map(|of| (of.role, self.scale.share(of.held, WEIGHT_ONE)));
         if self.seat_keys.len() <= slot.at() {
             self.seat_keys.resize(slot.at() + 1, None);
@@ -203,7 +223,7 @@ impl Order {
 
     fn enter_role(&mut self, slot: RoleSlot, roles: &Roles) {
         let role = roles.get(slot);
-        let hungry = !self.seats[slot.at()].is_empty();
+        let hungry = self.has_hungry_seats(slot);
         let own =
             (role.has_children && hungry).then(|| (true, self.scale.share(role.own, WEIGHT_ONE)));
         self.stand(slot.at() + 1, slot.0, 1, own);
@@ -295,6 +315,9 @@ impl Order {
         without: &SlotSet,
         look: &mut impl FnMut(SeatSlot) -> ControlFlow<()>,
     ) -> ControlFlow<()> {
+        if self.queues.has_hungry(role) {
+            return self.walk_with_queues(role, without, look);
+        }
         let mut left_out = 0;
         for seat in &self.seats[role.at()] {
             if !without.contains(seat.slot().at()) {
@@ -308,6 +331,22 @@ impl Order {
             }
         }
         ControlFlow::Continue(())
+    }
+
+    fn walk_with_queues(
+        &self,
+        role: RoleSlot,
+        without: &SlotSet,
+        look: &mut impl FnMut(SeatSlot) -> ControlFlow<()>,
+    ) -> ControlFlow<()> {
+        let mut queued = self.queues.of_role(role).peekable();
+        let mut others = self.seats[role.at()].iter().peekable();
+        let merged = std::iter::from_fn(|| {
+            let first = queued.peek().map(|(share, _)| *share);
+            let other = others.next_if(|seat| first.is_none_or(|share| seat.share() <= share));
+            other.map(|seat| seat.slot()).or_else(|| Some(queued.next()?.1))
+        });
+        merged.filter(|slot| !without.contains(slot.at())).try_for_each(look)
     }
 
     /// Continues after `last`, without the excluded seats.
@@ -336,10 +375,13 @@ impl Order {
     /// A seat's place: where two differ first, there the lesser comes first. `None`: it has none,
     /// because it may have nothing or its role is full.
     pub(crate) fn place(&self, slot: SeatSlot, roles: &Roles) -> Option<Place> {
-        let (role, share) = (*self.seat_keys.get(slot.at())?)?;
+        let (role, share, tie, rank) = match self.queues.place(slot) {
+            Some((role, share, rank)) => (role, share, IN_QUEUE, Some(rank)),
+            None => (*self.seat_keys.get(slot.at())?).map(|it| (it.0, it.1, slot.0, None))?,
+        };
         let mut place = [((false, 0), 0); MAX_DEPTH + 2];
         let mut depth = 0;
-        place[depth] = ((false, share), slot.0);
+        place[depth] = ((false, share), tie);
         if let Some(own) = self.role_keys[role.at()][1] {
             depth += 1;
             place[depth] = (own, role.0);
@@ -349,12 +391,12 @@ impl Order {
             place[depth] = (self.role_keys[at.at()][0]?, at.0);
         }
         place[..=depth].reverse();
-        Some(place)
+        Some((place, rank))
     }
 }
 
 /// From the root down: a role's key and slot at each step, the seat's last.
-pub(crate) type Place = [(RoleKey, u32); MAX_DEPTH + 2];
+pub(crate) type Place = ([(RoleKey, u32); MAX_DEPTH + 2], Option<Rank>);
 
 /// The orders for promised and for lent resources.
 #[derive(Clone, Debug)]
@@ -404,10 +446,18 @@ impl State {
             let seat = self.seats.at(*slot);
             seat.is_some_and(|seat| seat.is_hungry() && self.takes(seat, order.revocable))
         });
+        let mut queues = BTreeMap::<_, Amounts>::new();
+        for seat in self.seats.slots().filter_map(|slot| self.seats.at(slot)) {
+            let held =
+                seat.queue.as_ref().map(|it| queues.entry((seat.role, &it.name)).or_default());
+            held.into_iter().for_each(|held| *held = held.plus(seat.held));
+        }
         let place = |slot: SeatSlot| {
             let seat = self.seats.at(slot)?;
             let (roles, role) = (&self.roles, self.roles.get(seat.role));
-            let mut place = vec![((false, order.scale.share(seat.held, WEIGHT_ONE)), slot.0)];
+            let queue = seat.queue.as_ref().and_then(|it| queues.get(&(seat.role, &it.name)));
+            let (held, tie) = queue.map_or((seat.held, slot.0), |held| (*held, IN_QUEUE));
+            let mut place = vec![((false, order.scale.share(held, WEIGHT_ONE)), tie)];
             if role.has_children {
                 let own = order.scale.share(role.own, WEIGHT_ONE);
                 place.push(((true, own), seat.role.0));
@@ -420,7 +470,7 @@ impl State {
                 place.push(((in_turn, order.scale.share(role.held, role.weight_milli)), at.0));
             }
             place.reverse();
-            Some((place, slot))
+            Some(((place, order.queues.place(slot).map(|(.., rank)| rank)), slot))
         };
         let mut places: Vec<_> = members.filter_map(place).collect();
         places.sort_unstable();

@@ -16,6 +16,7 @@ mod lost_registry;
 mod maintenance;
 mod members;
 mod promotion;
+mod queues;
 mod random_commands;
 mod record_sizes;
 mod reservations;

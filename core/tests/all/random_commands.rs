@@ -8,7 +8,7 @@ use headroom_core::{
     capability::Capabilities,
     command::{
         AgentHello, AgentReport, Caller, Command, ExpectedAgent, FrameworkInfo, HeldTask, Launch,
-        Promotion, TaskUsage, Usage, Want,
+        Promotion, Queue, TaskUsage, Usage, Want,
     },
     constraint::{Constraint, Constraints, Predicate, Selector},
     domain::Domain,
@@ -568,6 +568,8 @@ impl World {
             },
             constraints: constrained.into_iter().collect(),
             minimums: with_least.into_iter().collect(),
+            queue: (at % 9 < 4)
+                .then(|| Queue { name: role(at % 9).into(), priority: (at / 99).into() }),
             ..Default::default()
         };
         let old = old.map(|caller| caller.framework);

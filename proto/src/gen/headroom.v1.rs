@@ -1277,7 +1277,7 @@ pub struct Command {
 /// towards the task's limit.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Uri {
-    /// An <http://,> https:// or file:// URL, or an absolute path on the node.
+    /// An <http://,> https:// or file:// URL, an absolute path on the node, or what Inputs.PutInput has returned.
     #[prost(string, tag = "1")]
     pub value: ::prost::alloc::string::String,
     /// Whether to unpack archives: .tar .tar.gz .tgz .tar.bz2 .tbz2 .tar.xz .txz .zip .gz. Other files
@@ -1304,6 +1304,12 @@ pub struct Uri {
     /// before 0.3.0 ignore it.
     #[prost(string, tag = "8")]
     pub certificate: ::prost::alloc::string::String,
+    /// For an input file or a .tar of such: the copies that the task has not changed are removed when it exits.
+    #[prost(bool, tag = "9")]
+    pub temporary: bool,
+    /// Except those at or below these paths.
+    #[prost(string, repeated, tag = "10")]
+    pub keep: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// A periodic check of a running task.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -2732,6 +2738,9 @@ pub struct ReadFile {
     /// The container of one start of the task. Empty: the latest.
     #[prost(string, tag = "8")]
     pub container_id: ::prost::alloc::string::String,
+    /// As in ReadLogRequest.
+    #[prost(bool, tag = "9")]
+    pub timestamps: bool,
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -3262,6 +3271,13 @@ pub struct FrameworkInfo {
     /// Paths in each task's sandbox that are the job's results, at most 64.
     #[prost(string, repeated, tag = "19")]
     pub outputs: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Among the batch jobs of one owner and role, the highest gets resources first; among equals, the oldest.
+    #[prost(int32, tag = "20")]
+    pub priority: i32,
+    /// A random number, or 0. A caller that has lost the answer to its first subscription or submission repeats it with
+    /// the same one, and gets the same job.
+    #[prost(uint64, tag = "21")]
+    pub request_id: u64,
 }
 /// What somebody wants to run until they say otherwise.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -5929,6 +5945,10 @@ pub struct ReadLogRequest {
     /// Answers at once at the end of the output, and does not wait a moment for more.
     #[prost(bool, tag = "7")]
     pub no_wait: bool,
+    /// Each line of an output begins with the time when it was written. Offsets do not count these, and the chunk can
+    /// be larger than `max_bytes` by one line.
+    #[prost(bool, tag = "8")]
+    pub timestamps: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReadLogResponse {
@@ -9638,6 +9658,9 @@ pub struct JobRecord {
     /// How often its tasks have failed since it was submitted, also those that started again. Not for arrays.
     #[prost(uint32, tag = "22")]
     pub failures: u32,
+    /// As in FrameworkInfo. Only for jobs that the allocator runs.
+    #[prost(int32, tag = "23")]
+    pub priority: i32,
 }
 /// Numbers of tasks.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -9862,6 +9885,9 @@ pub struct ReadJobLogRequest {
     /// That of an attempt. Empty: the latest.
     #[prost(string, tag = "5")]
     pub start_id: ::prost::alloc::string::String,
+    /// As in ReadLogRequest.
+    #[prost(bool, tag = "6")]
+    pub timestamps: bool,
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -10898,6 +10924,511 @@ pub mod jobs_server {
     /// Generated gRPC service name
     pub const SERVICE_NAME: &str = "headroom.v1.Jobs";
     impl<T> tonic::server::NamedService for JobsServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+/// The first message has no data, and the others have only data.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PutInputRequest {
+    /// At most 2 GiB.
+    #[prost(uint64, tag = "1")]
+    pub size_bytes: u64,
+    /// In hexadecimal. If it is set and no data follows, the call only asks whether the file is stored.
+    #[prost(string, tag = "2")]
+    pub sha256: ::prost::alloc::string::String,
+    /// As in FrameworkInfo.
+    #[prost(string, tag = "3")]
+    pub login: ::prost::alloc::string::String,
+    #[prost(bytes = "vec", tag = "4")]
+    pub data: ::prost::alloc::vec::Vec<u8>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PutInputResponse {
+    /// For Uri.value: `input:ID`. Empty: the file is not stored.
+    #[prost(string, tag = "1")]
+    pub uri: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetInputRequest {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct InputChunk {
+    #[prost(bytes = "vec", tag = "1")]
+    pub data: ::prost::alloc::vec::Vec<u8>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListInputsRequest {
+    /// The caller's address in the election.
+    #[prost(string, tag = "1")]
+    pub standby: ::prost::alloc::string::String,
+    /// `sequence` of the last answer, once the caller has all its files. 0: list all.
+    #[prost(uint64, tag = "2")]
+    pub after: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListInputsResponse {
+    /// What was stored since `after`.
+    #[prost(string, repeated, tag = "1")]
+    pub ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(uint64, tag = "2")]
+    pub sequence: u64,
+    /// If all are listed: files that jobs name, and that this allocator lacks.
+    #[prost(string, repeated, tag = "3")]
+    pub missing: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// Generated client implementations.
+pub mod inputs_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Input files of jobs (docs/batch.md). The allocator stores each once for each user, and nodes download it once.
+    #[derive(Debug, Clone)]
+    pub struct InputsClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl<T> InputsClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InputsClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            InputsClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Stores a file. It is durable, and on the standbys, when the call returns. Unless a job names it, it is removed
+        /// after an hour. RESOURCE_EXHAUSTED: it is too large for the user's limit or for the disk.
+        pub async fn put_input(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<Message = super::PutInputRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PutInputResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/headroom.v1.Inputs/PutInput",
+            );
+            let mut req = request.into_streaming_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("headroom.v1.Inputs", "PutInput"));
+            self.inner.client_streaming(req, path, codec).await
+        }
+        /// For agents and standbys.
+        pub async fn get_input(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetInputRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::InputChunk>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/headroom.v1.Inputs/GetInput",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("headroom.v1.Inputs", "GetInput"));
+            self.inner.server_streaming(req, path, codec).await
+        }
+        /// For standbys. If nothing is new, it waits a few seconds.
+        pub async fn list_inputs(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListInputsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListInputsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/headroom.v1.Inputs/ListInputs",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("headroom.v1.Inputs", "ListInputs"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod inputs_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with InputsServer.
+    #[async_trait]
+    pub trait Inputs: std::marker::Send + std::marker::Sync + 'static {
+        /// Stores a file. It is durable, and on the standbys, when the call returns. Unless a job names it, it is removed
+        /// after an hour. RESOURCE_EXHAUSTED: it is too large for the user's limit or for the disk.
+        async fn put_input(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::PutInputRequest>>,
+        ) -> std::result::Result<
+            tonic::Response<super::PutInputResponse>,
+            tonic::Status,
+        >;
+        /// Server streaming response type for the GetInput method.
+        type GetInputStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::InputChunk, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// For agents and standbys.
+        async fn get_input(
+            &self,
+            request: tonic::Request<super::GetInputRequest>,
+        ) -> std::result::Result<tonic::Response<Self::GetInputStream>, tonic::Status>;
+        /// For standbys. If nothing is new, it waits a few seconds.
+        async fn list_inputs(
+            &self,
+            request: tonic::Request<super::ListInputsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListInputsResponse>,
+            tonic::Status,
+        >;
+    }
+    /// Input files of jobs (docs/batch.md). The allocator stores each once for each user, and nodes download it once.
+    #[derive(Debug)]
+    pub struct InputsServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> InputsServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for InputsServer<T>
+    where
+        T: Inputs,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/headroom.v1.Inputs/PutInput" => {
+                    #[allow(non_camel_case_types)]
+                    struct PutInputSvc<T: Inputs>(pub Arc<T>);
+                    impl<
+                        T: Inputs,
+                    > tonic::server::ClientStreamingService<super::PutInputRequest>
+                    for PutInputSvc<T> {
+                        type Response = super::PutInputResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                tonic::Streaming<super::PutInputRequest>,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Inputs>::put_input(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PutInputSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.client_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/headroom.v1.Inputs/GetInput" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetInputSvc<T: Inputs>(pub Arc<T>);
+                    impl<
+                        T: Inputs,
+                    > tonic::server::ServerStreamingService<super::GetInputRequest>
+                    for GetInputSvc<T> {
+                        type Response = super::InputChunk;
+                        type ResponseStream = T::GetInputStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetInputRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Inputs>::get_input(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetInputSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.server_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/headroom.v1.Inputs/ListInputs" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListInputsSvc<T: Inputs>(pub Arc<T>);
+                    impl<T: Inputs> tonic::server::UnaryService<super::ListInputsRequest>
+                    for ListInputsSvc<T> {
+                        type Response = super::ListInputsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListInputsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Inputs>::list_inputs(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListInputsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for InputsServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "headroom.v1.Inputs";
+    impl<T> tonic::server::NamedService for InputsServer<T> {
         const NAME: &'static str = SERVICE_NAME;
     }
 }

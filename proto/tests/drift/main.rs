@@ -9,7 +9,7 @@ use prost::Message as _;
 use prost_types::{DescriptorProto, EnumDescriptorProto, FileDescriptorSet};
 use std::{fs, path::Path};
 
-const HEADROOM: [&str; 13] = [
+const HEADROOM: [&str; 14] = [
     "resources",
     "container_options",
     "container",
@@ -23,6 +23,7 @@ const HEADROOM: [&str; 13] = [
     "operator",
     "access",
     "jobs",
+    "inputs",
 ];
 const MESOS: [&str; 8] =
     ["mesos", "scheduler", "executor", "master", "agent", "allocator", "maintenance", "quota"];

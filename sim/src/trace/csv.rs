@@ -2,8 +2,8 @@
 //!
 //! The header names the columns, in any order: `time_s` (seconds by any clock), `task` (a name),
 //! and the limit and usage of the resource. These are `cpu_limit` and `cpu_used`, or `memory_limit`
-//! and `memory_used`, in any unit. Other columns are ignored. Rows may have any order. An empty
-//! usage or limit is a missing sample.
+//! and `memory_used`, in any unit. Other columns are ignored. Rows may have any order, and empty ones are
+//! skipped. An empty usage or limit is a missing sample.
 //!
 //! Semicolons or tabs may separate the columns, as spreadsheets write them. Unix times may also count
 //! milliseconds, microseconds or nanoseconds.
@@ -41,7 +41,7 @@ fn open(path: &Path) -> Result<Table, TraceError> {
     // The last one of those that are equally frequent counts.
     let separator = [b'\t', b';', b','].into_iter().max_by_key(count).unwrap_or(b',');
     let mut reader = table::ReaderBuilder::new();
-    Ok(reader.trim(table::Trim::All).delimiter(separator).from_reader(content))
+    Ok(reader.trim(table::Trim::All).flexible(true).delimiter(separator).from_reader(content))
 }
 
 pub(crate) fn read(path: &Path, reading: &Reading) -> Result<Trace, TraceError> {
@@ -57,6 +57,16 @@ pub(crate) fn read(path: &Path, reading: &Reading) -> Result<Trace, TraceError> 
     while rows.read_record(&mut row).map_err(|error| fault(&file, line, error))? {
         line = row.position().map_or(line, table::Position::line);
         let place = Place { file: &file, line };
+        if row.iter().all(str::is_empty) {
+            continue;
+        }
+        if row.len() != header.len() {
+            return Err(place.fault(format_args!(
+                "{} fields instead of {}",
+                row.len(),
+                header.len()
+            )));
+        }
         let task = &row[columns.task];
         if task.is_empty() {
             return Err(place.fault("the task has no name"));
@@ -96,7 +106,7 @@ pub(super) fn has_memory(path: &Path) -> Result<bool, TraceError> {
     let file = path.display().to_string();
     let mut rows = open(path)?;
     let header = rows.headers().map_err(|error| fault(&file, 0, error))?;
-    let has = |wanted: &str| header.iter().any(|name| name == wanted);
+    let has = |wanted: &str| header.iter().any(|name| name.eq_ignore_ascii_case(wanted));
     // If only one of the two exists, the reader reports the missing one.
     Ok(has("memory_limit") || has("memory_used"))
 }
@@ -122,7 +132,7 @@ impl Columns {
             return Err(Place { file, line: 1 }.fault("the file is empty: no header"));
         }
         let find = |wanted: &str| {
-            header.iter().position(|name| name == wanted).ok_or_else(|| {
+            header.iter().position(|name| name.eq_ignore_ascii_case(wanted)).ok_or_else(|| {
                 let header: Vec<&str> = header.iter().collect();
                 let what = format!("no column `{wanted}` in the header `{}`", header.join(","));
                 Place { file, line: 1 }.fault(what)

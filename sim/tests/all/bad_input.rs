@@ -136,6 +136,9 @@ fn neither_order_nor_units_nor_separators_change_the_result() {
     (0..60).for_each(|at| shuffled[at] = samples[at * 7 % 60]);
     assert_eq!(run(&shuffled, ","), expected);
     assert_eq!((run(&samples, ";"), run(&samples, "\t")), (expected, expected));
+    let saved = fs::read_to_string(&path).expect("the last file");
+    fs::write(&path, saved.to_uppercase().replacen('\n', "\n  \n\t\t\t\n", 2)).expect("written");
+    assert_eq!(of("csv", &path).expect("upper case and empty rows").used_cpu_hours, expected.2);
     let start_s = 1_800_000_000;
     for per_s in [1, 1_000, 1_000_000, 1_000_000_000] {
         let unix = samples.iter().map(|[time, rest @ ..]| {

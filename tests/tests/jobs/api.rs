@@ -32,7 +32,7 @@ fn a_job_is_submitted_followed_cancelled_and_listed() {
     let read = |path: &str| get_json(cluster.address(), &format!("/v1/jobs{path}"));
     let submit = |body: Json| post(&cluster, "/v1/jobs", "", &body);
     let (status, first) = submit(job("a", "echo hello; exit 3"));
-    assert_eq!((status, &first["number"]), (200, &json!("1")), "{first}");
+    assert_eq!((status, &first["number"]), (200, &json!(1)), "{first}");
     let (_, lines) = get(cluster.address(), "/v1/jobs/1/watch");
     let last = String::from_utf8_lossy(&lines).lines().last().map(serde_json::from_str::<Json>);
     assert_eq!(last.expect("a line").expect("JSON")["job"]["result"]["exit_code"], 3);
@@ -40,13 +40,16 @@ fn a_job_is_submitted_followed_cancelled_and_listed() {
 
     assert_eq!(submit(job("b", "exec sleep 1000")).0, 200);
     assert_eq!(submit(job("b", "true")).0, 400, "its name is taken");
+    let mut once = job("c", "exec sleep 1000");
+    once["specification"]["request_id"] = 7.into();
+    assert_eq!(submit(once.clone()).1["number"], submit(once).1["number"], "the answer was lost");
     assert!(read("/b/wait?timeout_ms=100")["job"]["result"].is_null());
     assert_eq!(post(&cluster, "/v1/jobs/b/cancel", "", &json!({})).0, 200);
     assert_eq!(read("/b/wait")["job"]["state"], "JOB_STATE_CANCELLED");
 
     let newest = read("?all=true&page_size=1");
-    let next = read(&format!("?all=true&page={}", newest["next_page"].as_str().expect("a page")));
-    assert_eq!([&newest["jobs"][0]["name"], &next["jobs"][0]["name"]], ["b", "a"]);
+    let next = read(&format!("?all=true&page={}", newest["next_page"]));
+    assert_eq!([&newest["jobs"][0]["name"], &next["jobs"][0]["name"]], ["c", "b"]);
     assert_eq!(read("?all=true&states=failed")["jobs"].as_array().map(Vec::len), Some(1));
 }
 

@@ -66,3 +66,22 @@ fn result_files_come_back_and_missing_ones_are_named() {
     let away = in_workspace(&cluster, &["job", "fetch", "three-1", "later"]);
     assert!(away.code == 1 && read("later/result").is_none(), "{away:?}");
 }
+
+#[test]
+fn jobs_start_by_priority_and_then_in_the_order_of_submission() {
+    let Some(settings) = can_run().then(|| Settings::quick().agent("cpus = 0.01\n")) else {
+        return;
+    };
+    let cluster = Cluster::start_separately(&settings);
+    let dir = cluster.workspace.path().display().to_string();
+    submit(&cluster, "gate", "--detach", &format!("until [ -e {dir}/go ]; do sleep 0.05; done"));
+    let jobs =
+        [("z", "--array 1-2"), ("low", "--priority -1"), ("y", ""), ("high", "--priority 1")];
+    for (name, flags) in jobs {
+        submit(&cluster, name, &format!("--queue {flags}"), &format!("echo {name} >> {dir}/ran"));
+    }
+    wait_until("all ask for a place", || cluster.headroom(&["why", "high"]).out.contains("free"));
+    let _ = cluster.workspace.write("go", "");
+    assert_eq!(cluster.headroom(&["wait", "z", "low", "y", "high"]).code, 0);
+    assert_eq!(fs::read_to_string(format!("{dir}/ran")).expect("a file"), "high\nz\nz\ny\nlow\n");
+}

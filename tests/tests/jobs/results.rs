@@ -119,10 +119,32 @@ fn a_full_disk_refuses_a_submission_and_loses_no_result() {
     let lines: String = (0..40_000).map(|number| format!("{number:0100}\n")).collect();
     let _ = cluster.workspace.write("lines", &lines);
     let refused = try_submit(&cluster, "late", "--each-line lines", "echo $HEADROOM_LINE");
-    assert!(refused.code != 0 && refused.err.contains("registry"), "{refused:?}");
+    assert!(refused.code != 0 && refused.err.contains("is full"), "{refused:?}");
     let _ = cluster.workspace.write("go", "");
     wait_until("it has exited", || cluster.workspace.cgroups.task_pids().is_empty());
     disk.free();
     assert_eq!((exit_code(&cluster, "early"), exit_code(&cluster, "late")), (5, 4));
     cluster.kill_allocator();
+}
+
+#[test]
+fn lines_have_the_times_at_which_they_were_written() {
+    let Some(cluster) = Cluster::quick() else { return };
+    submit(&cluster, "slow", "", "printf 'one\\nt'; sleep 1; printf 'wo\\nthree\\n'");
+    let output = cluster.well(&["logs", "--timestamps", "slow"]);
+    let (times, texts): (Vec<_>, Vec<_>) =
+        output.lines().filter_map(|it| it.split_once("Z ")).unzip();
+    assert_eq!(texts, ["one", "two", "three"]);
+    assert!(times[0] == times[1] && times[1] < times[2], "{output}");
+}
+
+#[test]
+fn an_interactive_run_is_recorded_with_the_result_of_its_command() {
+    let Some(cluster) = Cluster::quick() else { return };
+    for (name, code, state) in [("good", 0, "succeeded"), ("bad", 3, "failed")] {
+        assert_eq!(super::try_submit(&cluster, name, "-i", &format!("exit {code}")).code, code);
+        assert_eq!(exit_code(&cluster, name), code);
+        assert_eq!(inspect(&cluster, name)["state"], state);
+    }
+    assert!(!cluster.well(&["job", "history", "--failed"]).contains("good"));
 }

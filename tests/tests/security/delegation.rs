@@ -120,7 +120,7 @@ fn a_job_starts_only_while_its_owner_has_the_rights() {
     let told = cluster.well(&["revoke", "spark"]);
     assert!(told.contains("job run-web, active tasks: 1") && told.contains("run-second"), "{told}");
     assert!(!told.contains("victim"), "{told}");
-    assert_refused(&cluster.headroom(&["job", "restart", "web"]), "has lost a right");
+    assert_refused(&cluster.headroom(&["job", "restart", "spark/web"]), "has lost a right");
     cluster.well(&["exec", "first", "touch", "go"]);
     assert!(machine.crash_until_held("web").contains("headroom grant spark --user nobody"));
     wait_until("both were offered a place", || {
@@ -166,7 +166,7 @@ fn a_token_gets_its_own_user_and_sees_only_its_own_messages() {
         machine.cluster.headroom(&["job", "list", "--json"]).json()["jobs"][0]["owner"],
         "spark"
     );
-    assert_refused(&machine.with_token("watch", &["job", "logs", "app"]), "belongs to spark");
+    assert_refused(&machine.with_token("watch", &["job", "logs", "spark/app"]), "belongs to spark");
 
     assert_ne!(machine.spark_runs(&["--name", "get", "--", "/secret-path"]).code, 0);
     assert!(machine.with_token("spark", &["why", "get"]).out.contains("secret-path"));

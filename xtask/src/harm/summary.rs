@@ -5,8 +5,8 @@ use serde::Serialize;
 const CONFIDENCE: f64 = 0.95;
 
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
-pub(super) struct Summary {
-    pub(super) median: f64,
+pub(crate) struct Summary {
+    pub(crate) median: f64,
     pub(super) low: f64,
     pub(super) high: f64,
     /// The probability that the true median is between `low` and `high`, whatever the distribution.
@@ -16,7 +16,7 @@ pub(super) struct Summary {
 
 impl Summary {
     /// Without values everything is NaN, which meets no target.
-    pub(super) fn of(values: impl IntoIterator<Item = f64>) -> Self {
+    pub(crate) fn of(values: impl IntoIterator<Item = f64>) -> Self {
         let mut sorted: Vec<_> = values.into_iter().collect();
         if sorted.is_empty() {
             sorted.push(f64::NAN);

@@ -62,11 +62,15 @@ fn block_io_matches_the_kernels_counters() {
         println!("skipped: needs the io controller on v2 or blkio on v1");
         return;
     }
-    let data = direct_file();
     if unified() {
         fs::write(Path::new(UNIFIED).join("cgroup.subtree_control"), "+io").unwrap();
     }
-    let cgroup = cgroup(BLKIO, "block");
+    // The kernel skips a program that would interrupt itself, so on a busy disk a completion can be missed.
+    assert!((0..3).any(counts_all_writes), "writes were missed in each attempt");
+}
+
+fn counts_all_writes(attempt: u32) -> bool {
+    let (data, cgroup) = (direct_file(), cgroup(BLKIO, &format!("block{attempt}")));
     if !unified() {
         // cgroup v1 counts only devices with a limit. This limit is never reached.
         let device = data.metadata().unwrap().dev();
@@ -80,12 +84,13 @@ fn block_io_matches_the_kernels_counters() {
     direct_writer(&cgroup, &data, BLOCKS).unwrap().wait().unwrap();
     let [ours] = of_kind(io, account, IoKind::Disk)[..] else { panic!("one disk was used") };
     println!("{}: {ours:?}", ours.device.name());
-    assert!(ours.write_bytes >= BYTES && ours.writes >= BLOCKS as u64);
-    assert_eq!(ours.write_bytes, kernel_bytes(&cgroup, " wbytes=", " Write "));
+    let expected = kernel_bytes(&cgroup, " wbytes=", " Write ");
+    assert!(expected >= BYTES && ours.write_bytes <= expected, "the kernel has {expected}");
     assert_eq!(ours.read_bytes, kernel_bytes(&cgroup, " rbytes=", " Read "));
     assert_eq!(written(io, IoClass::Lent), ours.write_bytes);
     assert!(Path::new("/sys/block").join(ours.device.name()).exists(), "a whole disk");
     assert!(io.owners().all(|(id, _)| id != account), "a lent task is no owner");
+    ours.write_bytes == expected && ours.writes >= BLOCKS as u64
 }
 
 /// As a service under systemd: its processes are in a cgroup without an I/O controller.

@@ -19,6 +19,7 @@ pub(super) struct Format {
     pub(super) output: Output,
     /// `None`: both. A single one goes to standard output.
     pub(super) stream: Option<Stream>,
+    pub(super) timestamps: bool,
     /// Each line begins with its task's ID.
     pub(super) has_prefix: bool,
 }
@@ -118,7 +119,7 @@ impl AttemptLog {
                 if format.has_prefix {
                     sink = sink.with_prefix(format!("{} | ", attempt.task_id));
                 }
-                let reader = reader(client, attempt, stream);
+                let reader = reader(client, attempt, stream).with_timestamps(format.timestamps);
                 StreamLog { reader, sink, tail: Vec::new(), has_read: false, has_ended: false }
             });
         let (client, attempt, streams) = (client.clone(), attempt.clone(), streams.collect());

@@ -17,7 +17,7 @@ use crate::{
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use std::{str::FromStr, time::Duration};
 
-/// Constraints, minimums and capabilities are not stored: a framework repeats them when it
+/// Constraints, minimums, the queue and capabilities are not stored: a framework repeats them when it
 /// subscribes, and gets no offers before.
 #[derive(PartialEq, Serialize, Deserialize)]
 pub(super) struct StoredFramework {

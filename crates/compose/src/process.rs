@@ -3,10 +3,10 @@
 use headroom_jobs::compose::{Project, Service};
 use headroom_proto::v1::{Command, DockerHost};
 
-use crate::run::plan::in_directory;
+use headroom_proto::jobs::in_directory;
 
 /// An error is a sentence about the service.
-pub(super) fn command(service: &Service, argv: &[String]) -> Result<Command, String> {
+pub fn command(service: &Service, argv: &[String]) -> Result<Command, String> {
     if !service.mounts.is_empty() || !service.files.is_empty() {
         return Err(
             "a process has no mounts, configs or secrets; it sees the files of its node".into()
@@ -28,7 +28,7 @@ pub(super) fn command(service: &Service, argv: &[String]) -> Result<Command, Str
 }
 
 /// Sentences about processes whose ports name an address.
-pub(super) fn warnings(project: &Project) -> impl Iterator<Item = String> {
+pub fn warnings(project: &Project) -> impl Iterator<Item = String> {
     let processes = project.services.iter().filter(|service| service.process.is_some());
     processes.filter_map(|service| {
         let address = service.ports.iter().find_map(|port| port.address.as_ref())?;
@@ -40,7 +40,7 @@ pub(super) fn warnings(project: &Project) -> impl Iterator<Item = String> {
 }
 
 /// On one node, a container reaches the processes of its project by their names.
-pub(super) fn hosts<'a>(
+pub fn hosts<'a>(
     project: &'a Project,
     container: &'a Service,
 ) -> impl Iterator<Item = DockerHost> + 'a {

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use crate::run::constraint::has_docker;
 use headroom_jobs::compose::{MountSource, Project, Scale, Service};
 use headroom_proto::v1::{AgentState, ReachedService, ServiceNames};
 
@@ -14,21 +13,21 @@ const COMMON_DEVICES: [&str; 2] = ["/dev/net/tun", "/dev/fuse"];
 
 /// The nodes of the cluster, for a project that may use several.
 #[derive(Debug, Default)]
-pub(super) struct Spread {
-    pub(super) nodes: Vec<AgentState>,
+pub struct Spread {
+    pub nodes: Vec<AgentState>,
     /// The hostname of this machine, if a service needs it.
-    pub(super) here: Option<String>,
+    pub here: Option<String>,
 }
 
 impl Spread {
     /// The nodes that will do for a service. An error is a sentence about it.
-    pub(super) fn nodes_for(&self, service: &Service) -> Result<Vec<&AgentState>, String> {
+    pub fn nodes_for(&self, service: &Service) -> Result<Vec<&AgentState>, String> {
         let mut nodes = Vec::new();
         let here = self.here.as_ref().filter(|_| of_this_machine(service).is_some());
         for node in &self.nodes {
             let met = service.constraints.iter().map(|constraint| meets(node, constraint));
             let is_met = met.collect::<Result<Vec<_>, _>>()?.into_iter().all(|is_met| is_met);
-            let can_run = service.process.is_some() || has_docker(node);
+            let can_run = service.process.is_some() || node.has_docker();
             if is_met
                 && can_run
                 && !node.lends_only
@@ -41,7 +40,7 @@ impl Spread {
     }
 
     /// Their hostnames. Empty: all will do, also those that join later.
-    pub(super) fn hostnames(&self, service: &Service) -> Result<Vec<String>, String> {
+    pub fn hostnames(&self, service: &Service) -> Result<Vec<String>, String> {
         if service.constraints.is_empty() && of_this_machine(service).is_none() {
             return Ok(Vec::new());
         }
@@ -79,7 +78,7 @@ fn meets(node: &AgentState, constraint: &str) -> Result<bool, String> {
 }
 
 /// What of a service only exists on this machine.
-pub(super) fn of_this_machine(service: &Service) -> Option<String> {
+pub fn of_this_machine(service: &Service) -> Option<String> {
     let mount = service.mounts.iter().find_map(|mount| match &mount.source {
         MountSource::Path(path) => Some(path.display().to_string()),
         _ => mount.options.bound_to.clone(),
@@ -103,7 +102,7 @@ fn local_setting(service: &Service) -> Option<String> {
     named.next().cloned().or_else(|| Some(own.seccomp_profile.as_ref()?.display().to_string()))
 }
 
-pub(super) fn volumes(service: &Service) -> impl Iterator<Item = &String> {
+pub fn volumes(service: &Service) -> impl Iterator<Item = &String> {
     service.mounts.iter().filter_map(|mount| match &mount.source {
         MountSource::Volume(name) => Some(name),
         _ => None,
@@ -111,7 +110,7 @@ pub(super) fn volumes(service: &Service) -> impl Iterator<Item = &String> {
 }
 
 /// One name for all volumes that have to be on one node with those of this service. Empty: it has none.
-pub(super) fn data(project: &Project, service: &Service) -> String {
+pub fn data(project: &Project, service: &Service) -> String {
     let mut shared: BTreeSet<_> = volumes(service).collect();
     loop {
         let shares = |other: &&Service| volumes(other).any(|name| shared.contains(name));
@@ -124,7 +123,7 @@ pub(super) fn data(project: &Project, service: &Service) -> String {
 }
 
 /// The services that share a network with this one. `None`: it has no network of the project's.
-pub(super) fn names(project: &Project, service: &Service) -> Option<ServiceNames> {
+pub fn names(project: &Project, service: &Service) -> Option<ServiceNames> {
     let reached = project
         .services
         .iter()
@@ -153,7 +152,7 @@ pub(super) fn names(project: &Project, service: &Service) -> Option<ServiceNames
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::job::tests::project;
+    use crate::tests::project;
 
     #[test]
     fn services_that_share_volumes_share_a_node_and_networks_keep_others_apart() {

@@ -4,7 +4,7 @@ use headroom_jobs::compose::Project;
 use headroom_proto::v1::{AgentState, Job, JobTask, Resources};
 
 /// Gives the instances that ask for `all` equal parts of what the largest node has left, and at least one each.
-pub(super) fn divide(job: &mut Job, project: &Project, nodes: &[AgentState]) {
+pub fn divide(job: &mut Job, project: &Project, nodes: &[AgentState]) {
     let asks_for_all = |one: &JobTask| {
         let service = project.services.iter().find(|service| service.name == one.service);
         service.and_then(|service| service.gpus.as_ref()).is_some_and(|gpus| gpus.count.is_none())
@@ -21,7 +21,7 @@ fn resources(one: &mut JobTask) -> Option<&mut Resources> {
 }
 
 /// A sentence, if the nodes have fewer GPUs than the job needs.
-pub(super) fn shortage(job: &Job, nodes: &[AgentState]) -> Option<String> {
+pub fn shortage(job: &Job, nodes: &[AgentState]) -> Option<String> {
     let wanted = job.tasks.iter().filter_map(|one| one.wanted.as_ref()?.resources.as_ref());
     let needed: f64 = wanted.map(|resources| resources.gpus).sum();
     let each = nodes.iter().filter_map(|node| Some(node.total.as_ref()?.gpus));
@@ -34,7 +34,7 @@ pub(super) fn shortage(job: &Job, nodes: &[AgentState]) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::job::{tasks, tests::project};
+    use crate::{tasks, tests::project};
 
     #[test]
     fn services_that_ask_for_all_divide_what_is_left() {

@@ -9,7 +9,7 @@ use headroom_proto::v1::{
 
 use super::spreading::{self, Spread};
 use super::{container, health, instance, process};
-use crate::run::plan::NO_LIMIT_MIB;
+use headroom_proto::jobs::NO_LIMIT_MIB;
 
 /// The first guess for a service that says no size.
 const USUAL_CPUS: f64 = 0.1;
@@ -18,7 +18,7 @@ const USUAL_MEMORY_MIB: f64 = 128.0;
 const GRACE_MS: u64 = 10_000;
 
 /// The job. `spread`: it may use several nodes. An error is a sentence that names the service.
-pub(super) fn job(project: &Project, spread: Option<&Spread>) -> Result<Job, String> {
+pub fn job(project: &Project, spread: Option<&Spread>) -> Result<Job, String> {
     let mut tasks = Vec::new();
     for service in &project.services {
         let made = instances(project, service, spread, &tasks);
@@ -86,15 +86,15 @@ fn numbered(mut one: JobTask, project: &Project, service: &Service, number: u32)
     one
 }
 
-pub(super) fn id(project: &Project, service: &str, number: u32) -> String {
+pub fn id(project: &Project, service: &str, number: u32) -> String {
     format!("{}-{service}-{number}", project.name)
 }
 
-pub(super) fn id_of(one: &JobTask) -> &str {
+pub fn id_of(one: &JobTask) -> &str {
     one.task.as_ref().map_or("", |task| &task.task_id)
 }
 
-pub(super) fn docker(one: &mut JobTask) -> Option<&mut DockerContainer> {
+pub fn docker(one: &mut JobTask) -> Option<&mut DockerContainer> {
     let Kind::Docker(docker) = one.task.as_mut()?.container.as_mut()?.kind.as_mut()?;
     Some(docker)
 }
@@ -198,7 +198,7 @@ fn resources(service: &Service) -> Resources {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::job::tests::project;
+    use crate::tests::project;
 
     #[test]
     fn the_files_own_directory_can_be_built_and_mounted() {

@@ -60,7 +60,7 @@ pub(super) fn check(health: &Health) -> Option<Check> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::job::tests::project;
+    use crate::tests::project;
 
     #[test]
     fn a_check_hurries_only_until_its_first_success() {

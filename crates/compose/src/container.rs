@@ -10,7 +10,7 @@ use headroom_proto::v1::DockerContainer;
 use super::process;
 
 /// The container. `is_spread`: the project may use several nodes. An error is a sentence about the service.
-pub(super) fn of(
+pub fn of(
     project: &Project,
     service: &Service,
     is_spread: bool,
@@ -35,7 +35,7 @@ pub(super) fn of(
 }
 
 /// Refuses what only one instance on a node can have. `count` of them share one.
-pub(super) fn check_replicas(service: &Service, count: u32) -> Result<(), String> {
+pub fn check_replicas(service: &Service, count: u32) -> Result<(), String> {
     let own = match &service.container.name {
         Some(_) => Some("`container_name`"),
         None => service.networks.iter().any(|it| it.has_fixed_address()).then_some("fixed address"),
@@ -47,7 +47,7 @@ pub(super) fn check_replicas(service: &Service, count: u32) -> Result<(), String
 }
 
 /// The first published port that `count` instances on one node cannot all have.
-pub(super) fn contested_port(service: &Service, count: u32) -> Option<u16> {
+pub fn contested_port(service: &Service, count: u32) -> Option<u16> {
     let mut published = service.ports.iter().filter_map(|port| port.published);
     let choices = |first: u16, last: u16| {
         if service.process.is_some() { 1 } else { u32::from(last - first) + 1 }
@@ -56,14 +56,14 @@ pub(super) fn contested_port(service: &Service, count: u32) -> Option<u16> {
 }
 
 /// What the file names, or what Compose calls a built one.
-pub(super) fn image(project: &Project, service: &Service) -> String {
+pub fn image(project: &Project, service: &Service) -> String {
     service.image.clone().unwrap_or_else(|| format!("{}-{}", project.name, service.name))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::job::tests::project;
+    use crate::tests::project;
 
     fn container(keys: &str, shared: &str) -> DockerContainer {
         let project = project(&format!("services:\n  web: {{image: a, {keys}}}\n{shared}"));

@@ -5,7 +5,7 @@ use headroom_proto::v1::{Overlap, ServiceInstance};
 
 use super::spreading;
 
-pub(super) fn of(project: &Project, service: &Service, number: u32) -> ServiceInstance {
+pub fn of(project: &Project, service: &Service, number: u32) -> ServiceInstance {
     let volumes = spreading::volumes(service).filter_map(|key| project.volumes.get(key));
     let overlap = match (service.update_order, obstacle(project, service)) {
         (Some(UpdateOrder::StopFirst), _) | (_, Some(_)) => Overlap::Unspecified,
@@ -23,7 +23,7 @@ pub(super) fn of(project: &Project, service: &Service, number: u32) -> ServiceIn
 }
 
 /// Sentences about services that ask for `start-first` in vain.
-pub(super) fn warnings(project: &Project) -> impl Iterator<Item = String> {
+pub fn warnings(project: &Project) -> impl Iterator<Item = String> {
     let asking =
         project.services.iter().filter(|it| it.update_order == Some(UpdateOrder::StartFirst));
     asking.filter_map(|service| {
@@ -73,7 +73,7 @@ fn is_doubtful(project: &Project, service: &Service) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::job::tests::project;
+    use crate::tests::project;
 
     #[test]
     fn ports_and_data_decide_the_order_of_a_replacement() {

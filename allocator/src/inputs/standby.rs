@@ -1,0 +1,48 @@
+//! A standby copies the leader's input files, so that it has them when it leads.
+
+use headroom_daemon::inputs::{self as files, InputError, InputId};
+use headroom_discovery::Allocators;
+use headroom_proto::v1::{ListInputsRequest, inputs_client::InputsClient};
+use std::{collections::BTreeSet, error::Error, fs, net::SocketAddr, path::Path, time::Duration};
+use tokio::time::Instant;
+use tonic::{Code, transport::Endpoint};
+
+/// After so long it lists all files again, and removes those that the leader has removed.
+const FULL_LIST_INTERVAL: Duration = Duration::from_secs(600);
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+const MAX_LIST_BYTES: usize = 256 << 20;
+
+/// Copies files into `dir` for a while. `own`: this allocator's address in the election.
+pub(crate) async fn follow(
+    leader: &Allocators,
+    own: SocketAddr,
+    dir: &Path,
+) -> Result<(), Box<dyn Error + Send + Sync>> {
+    let settings = |to: Endpoint| to.connect_timeout(CALL_TIMEOUT).timeout(CALL_TIMEOUT);
+    let channel = leader.connect(settings).await?;
+    let mut client = InputsClient::new(channel.clone()).max_decoding_message_size(MAX_LIST_BYTES);
+    let (began, mut after) = (Instant::now(), 0);
+    while began.elapsed() < FULL_LIST_INTERVAL {
+        let request = ListInputsRequest { standby: own.to_string(), after };
+        let list = client.list_inputs(request).await?.into_inner();
+        if after == 0 {
+            let kept: BTreeSet<_> = list.ids.iter().chain(&list.missing).collect();
+            let removed =
+                files::scan(dir).into_iter().filter(|it| !kept.contains(&it.id.to_string()));
+            removed.for_each(|file| _ = fs::remove_file(file.id.path_in(dir)));
+        }
+        for id in &list.ids {
+            let id: InputId = id.parse()?;
+            if id.path_in(dir).exists() {
+                continue;
+            }
+            match files::download(channel.clone(), &id, dir).await {
+                // The leader has removed it meanwhile.
+                Err(InputError::Call(status)) if status.code() == Code::NotFound => {}
+                downloaded => downloaded?,
+            }
+        }
+        after = list.sequence;
+    }
+    Ok(())
+}

@@ -1,0 +1,92 @@
+//! Files that a queued job takes along.
+
+use super::{SMALL, exit_code, in_workspace, submit, try_submit};
+use headroom_tests::{Allocators, Cluster, Settings, Started, Workspace, can_run};
+use std::{fs, os::unix::fs::PermissionsExt as _};
+
+fn stored_files(cluster: &Cluster) -> usize {
+    fs::read_dir(cluster.workspace.state().join("allocator/inputs")).map_or(0, Iterator::count)
+}
+
+#[test]
+fn an_array_gets_its_folder_once_and_keeps_only_what_it_changed() {
+    let Some(settings) = can_run().then(Settings::quick) else { return };
+    let cluster = Cluster::start_separately(&settings);
+    fs::create_dir_all(cluster.workspace.path().join("in/data")).expect("a folder");
+    for name in ["data/unchanged", "changed", "wanted"] {
+        let _ = cluster.workspace.write(&format!("in/{name}"), "sent\n");
+    }
+    for name in ["first", "second"] {
+        let flags = "--array 1-8 --dir in --output wanted --output changed";
+        submit(&cluster, name, flags, "cat data/unchanged changed; echo more >> changed");
+        assert_eq!(exit_code(&cluster, name), 0);
+    }
+    assert_eq!(cluster.well(&["logs", "second-8"]), "sent\nsent\n");
+    assert_eq!(stored_files(&cluster), 1);
+    assert_eq!(cluster.allocator().log().matches("sending an input file").count(), 1);
+    assert_eq!(cluster.sandbox_file("unchanged"), None);
+    assert_eq!(in_workspace(&cluster, &["job", "fetch", "second"]).code, 0);
+    let read = |name| fs::read_to_string(cluster.workspace.path().join("second/3").join(name));
+    assert_eq!(
+        ["wanted", "changed"].map(|name| read(name).expect(name)),
+        ["sent\n", "sent\nmore\n"]
+    );
+}
+
+#[test]
+fn a_script_and_its_input_outlast_their_sender_and_the_allocator() {
+    let Some(settings) = can_run().then(Settings::quick) else { return };
+    let mut cluster = Cluster::without_agent(&settings, Workspace::new());
+    let script = cluster.workspace.write("count.sh", "#!/bin/sh\nwc -l; cat extra\n");
+    fs::set_permissions(&script, fs::Permissions::from_mode(0o700)).expect("a script");
+    let input = cluster.workspace.write("extra", "a\nb\n");
+    let flags = ["--queue", "--stdin", "--upload", "extra", "--user", "nobody", "./count.sh"];
+    let mut command = cluster.command(&[&["run", "--name", "later"], &SMALL[..], &flags].concat());
+    command.current_dir(cluster.workspace.path()).stdin(fs::File::open(&input).expect("a file"));
+    let done = Started::new(command, cluster.workspace.path()).done();
+    assert_eq!(done.code, 0, "{done:?}");
+    [script, input].iter().for_each(|file| fs::remove_file(file).expect("removed"));
+    cluster.kill_allocator();
+    cluster.start_allocator(&settings);
+    cluster.start_agent(&settings, &[]);
+    assert_eq!(exit_code(&cluster, "later"), 0);
+    assert_eq!(cluster.well(&["logs", "later"]), "2\na\nb\n");
+}
+
+#[test]
+fn a_folder_above_the_limit_is_refused_and_a_lost_file_is_named() {
+    let Some(settings) = can_run().then(Settings::quick) else { return };
+    let mut cluster = Cluster::without_agent(&settings, Workspace::new());
+    let dir = cluster.workspace.path().to_owned();
+    fs::create_dir(dir.join("huge")).expect("a folder");
+    fs::File::create(dir.join("huge/sparse")).and_then(|it| it.set_len(1 << 40)).expect("a file");
+    let refused = try_submit(&cluster, "huge", "--queue --dir huge", "true");
+    assert!(refused.code == 2 && refused.err.contains("can take 2 GiB"), "{refused:?}");
+    assert_eq!(stored_files(&cluster), 0);
+
+    let _ = cluster.workspace.write("data", "");
+    submit(&cluster, "lost", "--queue --upload data", "true");
+    fs::remove_dir_all(cluster.workspace.state().join("allocator/inputs")).expect("removed");
+    cluster.start_agent(&settings, &[]);
+    for line in [&["wait", "lost"][..], &["job", "retry", "lost"]] {
+        let done = cluster.headroom(line);
+        assert!(
+            done.code != 0 && (done.out + &done.err).contains("submit the job again"),
+            "{line:?}"
+        );
+    }
+}
+
+#[test]
+fn the_next_leader_has_the_files() {
+    let Some(mut cluster) = can_run().then(Allocators::start).flatten() else { return };
+    cluster.kill_agent();
+    let file = cluster.workspace.write("data", "after the failover\n");
+    let flags = ["--queue", "--upload", &file.to_string_lossy(), "cat", "data"];
+    let done = cluster.headroom(&[&["run", "--name", "later"], &SMALL[..], &flags].concat());
+    assert_eq!(done.code, 0, "{done:?}");
+    let _ = cluster.kill_leader();
+    cluster.start_agent();
+    assert_eq!(cluster.headroom(&["wait", "later"]).code, 0);
+    assert_eq!(cluster.headroom(&["logs", "later"]).out, "after the failover\n");
+}

@@ -1,0 +1,112 @@
+//! `cargo xtask bench jobs`: what large arrays cost, beside HyperQueue. docs/performance.md describes the method.
+
+mod hyperqueue;
+mod inputs;
+mod node;
+
+use crate::{demo::stop, harm::Summary};
+use anyhow::{Result, bail};
+use headroom_harness::binaries;
+use node::Node;
+use serde::Serialize;
+use std::path::Path;
+
+const PARTS: [&str; 4] = ["throughput", "growth", "queries", "inputs"];
+const QUERIES: [&[&str]; 3] = [&["job", "list", "--all"], &["inspect", "big"], &["wait", "big"]];
+
+/// The median of some rounds.
+#[derive(Serialize)]
+struct Row {
+    what: String,
+    median: f64,
+    values: Vec<f64>,
+}
+
+fn row(what: impl Into<String>, values: Vec<f64>) -> Row {
+    let median = Summary::of(values.iter().copied()).median;
+    Row { what: what.into(), median, values }
+}
+
+fn ratios(above: &[f64], below: &[f64]) -> Vec<f64> {
+    above.iter().zip(below).map(|(above, below)| above / below).collect()
+}
+
+/// `is_quick`: a tenth of the tasks, in one round.
+pub(crate) fn run(
+    programs: &Path,
+    only: Option<&str>,
+    is_quick: bool,
+    as_json: bool,
+) -> Result<()> {
+    if let Some(only) = only.filter(|only| !PARTS.contains(only)) {
+        bail!("`--only {only}` is none of {}", PARTS.join(", "));
+    }
+    stop::listen()?;
+    binaries::take_from(&programs.canonicalize()?);
+    let (tasks, rounds) = if is_quick { (1_000, 1) } else { (10_000, 3) };
+    let mut rows = Vec::new();
+    for part in PARTS.into_iter().filter(|part| only.is_none_or(|only| only == *part)) {
+        eprintln!("measuring {part}");
+        rows.extend(match part {
+            "throughput" => throughput(tasks, rounds)?,
+            "growth" => growth(tasks, rounds)?,
+            "queries" => queries(tasks * 10)?,
+            _ => inputs::measure(tasks / 10)?,
+        });
+    }
+    if as_json {
+        println!("{}", serde_json::json!({ "rows": rows }));
+    } else {
+        for Row { what, median, values } in rows {
+            println!("{what:<62} {median:>9.3}   {values:.3?}");
+        }
+    }
+    Ok(())
+}
+
+/// Both run one task on each CPU at a time.
+fn throughput(tasks: u32, rounds: usize) -> Result<Vec<Row>> {
+    let (python, mut ours, mut theirs) = (hyperqueue::install()?, Vec::new(), Vec::new());
+    for _ in 0..rounds {
+        theirs.push(hyperqueue::seconds_for_array(&python, tasks)?);
+        ours.push(Node::start().seconds_for_array("big", tasks, &["--", "true"])?);
+    }
+    let ratio = row("Headroom / HyperQueue", ratios(&ours, &theirs));
+    let name = |who| format!("{tasks} tasks of `true`, {who}, s");
+    Ok(vec![row(name("Headroom"), ours), row(name("HyperQueue"), theirs), ratio])
+}
+
+fn growth(tasks: u32, rounds: usize) -> Result<Vec<Row>> {
+    let (mut cpu, mut logs) = ([Vec::new(), Vec::new()], [Vec::new(), Vec::new()]);
+    for (at, tasks) in [(0, tasks / 10), (1, tasks)].into_iter().cycle().take(2 * rounds) {
+        let node = Node::start();
+        let before = node.allocator_cpu_seconds()?;
+        node.seconds_for_array("big", tasks, &["--", "echo", "marker"])?;
+        cpu[at].push(node.allocator_cpu_seconds()? - before);
+        let (seconds, output) = node.time(&["job", "logs", "big"])?;
+        if output.lines().filter(|line| *line == "marker").count() != tasks as usize {
+            bail!("`job logs` has not printed the output of all {tasks} tasks");
+        }
+        logs[at].push(seconds);
+    }
+    let rows = [("allocator CPU", cpu), ("`job logs`", logs)].map(|(what, [few, many])| {
+        let ratio = row(format!("{what}, for 10 times the tasks"), ratios(&many, &few));
+        [
+            row(format!("{what}, {} tasks, s", tasks / 10), few),
+            row(format!("{what}, {tasks} tasks, s"), many),
+            ratio,
+        ]
+    });
+    Ok(rows.into_iter().flatten().collect())
+}
+
+fn queries(tasks: u32) -> Result<Vec<Row>> {
+    let node = Node::start();
+    let seconds = node.seconds_for_array("big", tasks, &["--", "true"])?;
+    let mut rows = vec![row(format!("{tasks} tasks of `true`, s"), vec![seconds])];
+    for line in QUERIES {
+        let times = (0..11).map(|_| Ok(node.time(line)?.0 * 1e3)).collect::<Result<_>>()?;
+        rows.push(row(format!("`{}` with {tasks} finished tasks, ms", line.join(" ")), times));
+    }
+    Ok(rows)
+}

@@ -1,0 +1,47 @@
+//! An allocator and an agent with default settings.
+
+use anyhow::{Context as _, Result, ensure};
+use headroom_harness::cluster::{Cluster, Settings};
+use std::{fs, time::Instant};
+
+/// The unit of times in /proc (proc_pid_stat(5)).
+const TICKS_PER_SECOND: f64 = 100.0;
+
+pub(super) struct Node {
+    pub(super) cluster: Cluster,
+}
+
+impl Node {
+    pub(super) fn start() -> Self {
+        Self { cluster: Cluster::start_separately(&Settings::default()) }
+    }
+
+    /// Runs `headroom`, which must succeed. Returns its seconds and its output.
+    pub(super) fn time(&self, line: &[&str]) -> Result<(f64, String)> {
+        crate::demo::stop::check()?;
+        let began = Instant::now();
+        let output = self.cluster.command(line).output()?;
+        let (seconds, errors) = (began.elapsed().as_secs_f64(), output.stderr);
+        ensure!(output.status.success(), "{line:?}: {}", String::from_utf8_lossy(&errors));
+        Ok((seconds, String::from_utf8(output.stdout)?))
+    }
+
+    /// From the submission until `wait` returns. `rest`: further flags, and the command.
+    pub(super) fn seconds_for_array(&self, name: &str, tasks: u32, rest: &[&str]) -> Result<f64> {
+        let indices = format!("1-{tasks}");
+        let submit = [&["run", "--name", name, "--array", &indices, "--cpus", "1"], rest].concat();
+        let seconds = self.time(&submit)?.0 + self.time(&["wait", name])?.0;
+        let record: serde_json::Value =
+            serde_json::from_str(&self.time(&["inspect", name, "--json"])?.1)?;
+        ensure!(record["counts"]["succeeded"] == tasks, "not all tasks have run: {record}");
+        Ok(seconds)
+    }
+
+    pub(super) fn allocator_cpu_seconds(&self) -> Result<f64> {
+        let stat = fs::read_to_string(format!("/proc/{}/stat", self.cluster.allocator().pid()))?;
+        let (_, fields) = stat.rsplit_once(')').context("a process has a name")?;
+        // utime and stime.
+        let ticks = fields.split_whitespace().skip(11).take(2).map(str::parse::<f64>);
+        Ok(ticks.sum::<Result<f64, _>>()? / TICKS_PER_SECOND)
+    }
+}
