@@ -50,6 +50,7 @@ pub use group::{Group, GroupDir};
 pub use hierarchy::{Controller, Hierarchy, Mode};
 pub use io::IoLimit;
 pub(crate) use io_class::{enter_idle_io_class, in_idle_io_class};
+pub(crate) use memory::MemoryPeak;
 pub use naming::{DEFAULT_PARENT, uses_slices};
 pub use owner::{Owner, OwnerError, Ownership};
 pub use slice::{Demotion, Slice};

@@ -541,7 +541,6 @@ impl Config {
             task_bytes: self.fetch_task_mib.saturating_mul(1 << 20),
             stall_ms: self.fetch_stall_s.saturating_mul(1_000),
             proxies: Proxies::of(|name| std::env::var(name).ok()),
-            allocators: self.allocator.as_ref().map(Allocators::reveal),
         }
     }
 

@@ -4,6 +4,7 @@
 //! runs, a process (`supervisor`) or a Docker container (`docker`), is all that differs. Does not
 //! decide what runs, and does not watch: the caller waits on the supervisor's pidfd.
 
+pub(crate) mod batch;
 mod discard;
 mod disk;
 pub mod docker;
@@ -22,6 +23,7 @@ mod short;
 mod spec;
 mod volume;
 
+pub use batch::BatchTask;
 pub use disk::{MIN_FREE_BYTES, MIN_FREE_INODES, free_for_launch};
 pub use duties::{Check, CheckKind, Duties, HealthCheck, Tolerance};
 pub use error::ContainerError;

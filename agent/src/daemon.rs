@@ -11,6 +11,7 @@ use crate::{
     former_outputs::FormerOutputs,
     gpus::{self, Gpu, GpuTable, Health},
     identity::IdentityFile,
+    inputs::downloads::Downloads,
     lending_switch::{self, LOCK_FILE},
     link::{DOCKER, Link},
     membership::{self, MemberFile},
@@ -194,6 +195,7 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> Result<(), D
     let switch = lending_switch::obey(config.state_dir.clone(), meter.clone(), tasks.clone());
     let janitor = SandboxCollector::new(&config);
     start_thread("headroom-sandboxes", move || janitor.run())?;
+    start_downloads(&config)?;
     let (registration, registered) = watch::channel(Registration::default());
     let former = FormerOutputs::find(config.layout(), config.rotation());
     if !former.is_empty() {
@@ -238,6 +240,16 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> Result<(), D
             launcher.stop();
             leave(own_tree.as_ref());
         }
+    }
+    Ok(())
+}
+
+fn start_downloads(config: &Config) -> Result<(), DaemonError> {
+    let downloads = Downloads::new(config.layout(), config.allocator.clone());
+    // On a full disk the agent has to start all the same.
+    match downloads.listen() {
+        Ok(listener) => _ = start_thread("headroom-inputs", move || downloads.serve(listener))?,
+        Err(error) => warn!("tasks cannot get input files until the agent is restarted: {error}"),
     }
     Ok(())
 }

@@ -54,23 +54,13 @@ pub struct Fetch {
     /// The node's proxies.
     #[serde(default)]
     pub proxies: Proxies,
-    /// The allocators of the agent's settings, which have the input files of jobs.
-    #[serde(default)]
-    pub allocators: Option<String>,
 }
 
 impl Default for Fetch {
     fn default() -> Self {
         // As in Mesos: 2 GB of cache, and a minute without data.
-        let (cache, proxies, allocators) = Default::default();
-        Self {
-            cache,
-            cache_bytes: 2 << 30,
-            task_bytes: 16 << 30,
-            stall_ms: 60_000,
-            proxies,
-            allocators,
-        }
+        let (cache, proxies) = Default::default();
+        Self { cache, cache_bytes: 2 << 30, task_bytes: 16 << 30, stall_ms: 60_000, proxies }
     }
 }
 

@@ -1,18 +1,26 @@
-//! The node's cache of jobs' input files. Supervisors download them from the allocator, so a download outlives the
-//! agent. Only the agent's user can read the cache: tasks get copies.
+//! The node's cache of jobs' input files. Only the agent's user can read it: tasks get copies.
+//!
+//! A supervisor asks the agent for a missing file, because the allocator does not trust it more than its task. If
+//! the agent exits meanwhile, the supervisor asks the next one.
 
-use crate::{containers::Layout, fetcher::Uri, link::keep_alive, membership, stranger};
-use headroom_daemon::inputs::{self as files, InputError, InputId, STALL_TIMEOUT, StoredInput};
-use headroom_discovery::{Allocators, root_cause};
+pub(crate) mod downloads;
+
+use crate::{containers::Layout, fetcher::Uri};
+use headroom_daemon::inputs::{self as files, InputId, StoredInput};
 use std::{
     fs::{self, File},
-    path::{Path, PathBuf},
+    io::{self, Read as _, Write as _},
+    os::{fd::AsRawFd as _, unix::net::UnixStream},
+    path::PathBuf,
+    thread::sleep,
     time::{Duration, Instant, SystemTime},
 };
-use tokio::time::sleep;
-use tonic::{Code, Status};
 
-const RETRY: Duration = Duration::from_millis(500);
+const RETRY: Duration = Duration::from_millis(200);
+/// How long a supervisor waits for an agent.
+const AGENT_TIMEOUT: Duration = Duration::from_secs(900);
+/// The answer if the file is there. Any other one is an error message.
+const DONE: &str = "done";
 /// A file that was used so recently stays, also above the cache's size: the next task of its job is likely to come.
 const IN_USE_FOR: Duration = Duration::from_secs(600);
 const KEPT_FOR: Duration = Duration::from_secs(24 * 3_600);
@@ -29,61 +37,30 @@ pub(crate) fn open(layout: &Layout, uri: &Uri) -> Option<File> {
     files::touch(&layout.inputs(), &InputId::of_uri(&uri.value)?.ok()?).ok()
 }
 
-/// Downloads the input files that the cache lacks. `given`: the allocators of the agent's settings. The error is a
-/// sentence for the task's owner.
-pub(crate) fn download(layout: &Layout, given: Option<&str>, uris: &[Uri]) -> Result<(), String> {
-    let given = given.map(str::parse::<Allocators>).transpose()?;
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(|error| error.to_string())?;
-    let allocators = membership::allocators(&layout.meta(), given.as_ref());
-    let (allocators, dir) = (allocators.map_err(|error| error.to_string())?, layout.inputs());
-    for uri in uris {
-        let Some(id) = InputId::of_uri(&uri.value) else { continue };
-        let downloaded = id.and_then(|id| {
-            let _lock = lock(&dir, &id)?;
-            if id.path_in(&dir).exists() {
-                return Ok(());
-            }
-            runtime.block_on(download_with_retries(&allocators, &id, &dir))
-        });
-        downloaded.map_err(|error| format!("cannot fetch {uri}: {error}"))?;
-    }
-    Ok(())
+/// Binds or connects the agent's socket. The state directory's own path may be too long for that.
+fn with_socket<T>(layout: &Layout, act: impl FnOnce(&str) -> io::Result<T>) -> io::Result<T> {
+    let meta = File::open(layout.meta())?;
+    act(&format!("/proc/self/fd/{}/inputs.sock", meta.as_raw_fd()))
 }
 
-/// Waits for another task that downloads the file.
-fn lock(dir: &Path, id: &InputId) -> Result<File, InputError> {
-    files::create_dir(dir)?;
-    let path = id.path_in(dir).with_extension("lock");
-    let locked = File::create(&path).and_then(|file| file.lock().map(|()| file));
-    locked.map_err(|source| InputError::Write { path, source })
-}
-
-/// Outlasts a restart or failover of the allocator.
-async fn download_with_retries(
-    allocators: &Allocators,
-    id: &InputId,
-    dir: &Path,
-) -> Result<(), InputError> {
-    let unavailable = |problem: String| Box::new(Status::unavailable(problem));
+/// Has the agent download the file of an `input:` URI. The error is a sentence for the task's owner.
+pub(crate) fn request(layout: &Layout, uri: &Uri) -> Result<(), String> {
+    let ask = || {
+        let (mut agent, mut answer) =
+            (with_socket(layout, |path| UnixStream::connect(path))?, String::new());
+        writeln!(agent, "{}", uri.value)?;
+        agent.read_to_string(&mut answer).map(|_| answer)
+    };
     let mut first_failure = None;
-    loop {
-        let attempt = async {
-            let channel = allocators.connect(keep_alive).await;
-            let channel = channel.map_err(|error| unavailable(root_cause(&error)))?;
-            stranger::check(allocators, true).await.map_err(|it| unavailable(it.to_string()))?;
-            files::download(channel, id, dir).await
-        };
-        match attempt.await {
-            Err(InputError::Call(status))
-                if status.code() != Code::NotFound
-                    && first_failure.get_or_insert_with(Instant::now).elapsed() < STALL_TIMEOUT =>
-            {
-                sleep(RETRY).await;
-            }
-            result => return result,
+    while first_failure.is_none_or(|since: Instant| since.elapsed() < AGENT_TIMEOUT) {
+        match ask().unwrap_or_default().as_str() {
+            DONE => return Ok(()),
+            "" => _ = first_failure.get_or_insert_with(Instant::now),
+            error => return Err(format!("cannot fetch {uri}: {error}")),
         }
+        sleep(RETRY);
     }
+    Err(format!("cannot fetch {uri}: the node's agent does not answer"))
 }
 
 /// Removes files that are old, or too much for a cache of `max_bytes`.

@@ -7,6 +7,7 @@ use crate::{
     beneath,
     containers::{
         Layout,
+        batch::container_of,
         docker::{Daemon, DockerError},
     },
     outputs::{Cuts, STREAMS, TimeReader, numbered},
@@ -137,8 +138,13 @@ fn sandbox_beside(newest: PathBuf, container: &str) -> Option<PathBuf> {
 /// Sends a signal to the task's main process.
 fn signal(layout: &Layout, request: &wire::ReadFile) -> Result<(), LogError> {
     let (_, id) = find(layout, request)?;
-    let dir = layout.container(&id);
+    let dir = layout.container(container_of(&id));
     let running = visit::running(&dir, &request.framework_id, &request.task_id);
+    if running.is_none() && container_of(&id) != id {
+        // Its container runs another task by now.
+        let (framework, task) = (request.framework_id.clone(), request.task_id.clone());
+        return Err(LogError::NoSuchTask { framework, task });
+    }
     if let Some(docker) = running.and_then(|launch| launch.docker) {
         let send =
             async { Daemon::connect(&docker.socket).await?.signal(&id, request.signal).await };
@@ -169,7 +175,7 @@ fn part_of_file(
 }
 
 fn has_ended(layout: &Layout, id: &str) -> bool {
-    let container = layout.container(id);
+    let container = layout.container(container_of(id));
     !container.exists() || container.join(EXIT_FILE).exists()
 }
 

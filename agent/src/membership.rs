@@ -193,7 +193,7 @@ fn all_places(told: &str, former: &str) -> String {
     places.join(",")
 }
 
-/// The allocators as the agent finds them, for its supervisors.
+/// The allocators by the present membership, for a connection beside the link.
 pub(crate) fn allocators(
     meta: &Path,
     given: Option<&Allocators>,

@@ -211,6 +211,7 @@ pub fn spec(
         task: task.task_id,
         command: command_of(command.shell, command.argv),
         uris: command.uris.into_iter().map(Uri::from).collect(),
+        batch: task.batch.into_iter().map(Into::into).collect(),
         one_output: command.one_output,
         env: command.environment,
         user,

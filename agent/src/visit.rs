@@ -8,7 +8,7 @@ use crate::{
     caller::{self, Caller},
     checkpoint,
     config::NodeAccess,
-    containers::{Launch, Layout, docker::Daemon},
+    containers::{Launch, Layout, batch::container_of, docker::Daemon},
     stranger,
     supervisor::{EXIT_FILE, SPEC_FILE, STARTING_FILE, visitor},
 };
@@ -81,7 +81,8 @@ async fn visit(
         command.arg(layout.state()).arg(&sandbox).arg(path);
         return process::run(command, None, caller).await;
     }
-    let dir = layout.container(&sandbox.file_name().unwrap_or_default().to_string_lossy());
+    let dir =
+        layout.container(container_of(&sandbox.file_name().unwrap_or_default().to_string_lossy()));
     let launch = running(&dir, &framework_id, &task_id)
         .ok_or("the task does not run now; only files of its sandbox can be copied")?;
     check_access(access, &launch, &action)?;
@@ -125,6 +126,6 @@ async fn enter(
 /// The container with the documents in `dir`, if it is this task's and runs.
 pub(crate) fn running(dir: &Path, framework: &str, task: &str) -> Option<Launch> {
     let runs = ![STARTING_FILE, EXIT_FILE].iter().any(|name| dir.join(name).exists());
-    let launch: Launch = checkpoint::load(&dir.join(SPEC_FILE)).ok()??;
+    let launch = checkpoint::load::<Launch>(&dir.join(SPEC_FILE)).ok()??.current(dir)?;
     (runs && launch.spec.task == task && launch.spec.framework == framework).then_some(launch)
 }

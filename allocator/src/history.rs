@@ -218,8 +218,14 @@ impl History {
             Effect::Agent(agent, order) => self.order(machine, *agent, order, now_ms),
             Effect::Framework(framework, event) => self.event(*framework, event, now_ms),
             Effect::Note(Fact::Ended(ended)) => {
+                for (ended, started_ms) in
+                    past::tasks_of(ended, &self.task_history(ended.task.handle))
+                {
+                    self.counts.over(&ended.status);
+                    self.outcomes.add(&ended);
+                    self.write_down(&ended, started_ms, now_ms);
+                }
                 self.ends(ended, now_ms);
-                self.write_down(ended, now_ms);
             }
             Effect::Note(Fact::Stored(_) | Fact::Returned(_)) => {}
             Effect::Note(Fact::Updated(_, status)) => self.updated(status, now_ms),
@@ -227,14 +233,15 @@ impl History {
         }
     }
 
-    fn write_down(&self, ended: &EndedTask, now_ms: u64) {
+    fn write_down(&self, ended: &EndedTask, started_ms: Option<u64>, now_ms: u64) {
         if self.past.is_none() && self.lending.is_none() {
             return;
         }
         let mut removed = self.ended_frameworks.iter().rev();
         let removed = removed.find(|known| known.id == ended.task.framework);
         let removed = removed.map(|removed| &*removed.known.info);
-        let row = past::describe(ended, removed, &self.task_history(ended.task.handle), now_ms);
+        let mut row = past::describe(ended, removed, &self.task_history(ended.task.handle), now_ms);
+        row.started_ms = started_ms.or(row.started_ms);
         if let (Some(lending), Some(reading)) = (&self.lending, past::last_reading(ended, &row)) {
             lending.add(vec![reading]);
         }
@@ -344,7 +351,6 @@ impl History {
     }
 
     fn ends(&mut self, ended: &Arc<EndedTask>, now_ms: u64) {
-        self.outcomes.add(ended);
         let handle = ended.task.handle;
         let last = self.tasks.get(&handle).and_then(|history| history.statuses.last());
         if last.is_none_or(|last| last.state != ended.status.state) {

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | the client, the allocator or the disk, during an upload | the upload fails, and its temporary file is removed |
 //! | the client, before it submits the job | the file is removed after an hour |
-//! | the leader, after an upload | the standbys that followed it have the file: the upload has waited for them |
+//! | the leader, after an upload | the standbys have the file: the upload has waited for them |
 //! | a standby, or its connection | uploads wait for it once, for a bounded time; it copies the rest when it is back |
 //! | the leader, before a new standby has copied all | tasks that need a missing file fail, and say so |
 //! | a node, during a download | it downloads again; a file has its name only when it is whole |
@@ -13,7 +13,10 @@ mod index;
 pub(crate) mod service;
 pub(crate) mod standby;
 
-use crate::driver::{CallError, Driver};
+use crate::{
+    driver::{CallError, Driver},
+    peers::Peers,
+};
 use headroom_daemon::inputs::{self as files, InputError, InputId, PartialFile, STALL_TIMEOUT};
 use index::Index;
 use nix::sys::statvfs::statvfs;
@@ -48,6 +51,7 @@ pub(crate) fn dir(state_dir: &Path) -> PathBuf {
 #[derive(Clone, Debug)]
 pub(crate) struct InputStore {
     driver: Driver,
+    peers: Peers,
     dir: PathBuf,
     index: Arc<Mutex<Index>>,
     /// The sequence number of the newest file.
@@ -77,11 +81,12 @@ fn to_status(error: InputError) -> Status {
 }
 
 impl InputStore {
-    pub(crate) fn open(driver: &Driver, state_dir: &Path) -> Self {
+    pub(crate) fn open(driver: &Driver, peers: &Peers, state_dir: &Path) -> Self {
         let (dir, mut index) = (dir(state_dir), Index::default());
         files::scan(&dir).into_iter().for_each(|file| _ = index.insert(file));
         let (newest, copied) = (watch::Sender::new(index.sequence()), watch::Sender::default());
-        Self { driver: driver.clone(), dir, index: Arc::new(Mutex::new(index)), newest, copied }
+        let (driver, peers) = (driver.clone(), peers.clone());
+        Self { driver, peers, dir, index: Arc::new(Mutex::new(index)), newest, copied }
     }
 
     fn index(&self) -> MutexGuard<'_, Index> {
@@ -137,16 +142,25 @@ impl InputStore {
     /// A standby that is too slow counts again once it has asked for more.
     async fn wait_for_standbys(&self, sequence: u64, bytes: u64) {
         let longest = COPY_TIMEOUT + Duration::from_secs(bytes / COPY_BYTES_PER_SECOND);
+        let lacking = |copied: &BTreeMap<String, u64>| {
+            let mut standbys = self.standbys();
+            standbys.retain(|standby| copied.get(standby).is_none_or(|had| *had < sequence));
+            standbys
+        };
         let mut copied = self.copied.subscribe();
-        let have_it = |copied: &BTreeMap<_, u64>| copied.values().all(|had| *had >= sequence);
-        if timeout(longest, copied.wait_for(have_it)).await.is_ok() {
+        if timeout(longest, copied.wait_for(|copied| lacking(copied).is_empty())).await.is_ok() {
             return;
         }
         self.copied.send_modify(|copied| {
-            for (standby, _) in copied.extract_if(.., |_, had| *had < sequence) {
+            for standby in lacking(copied) {
                 warn!(standby, "has not copied an input file; a failover to it would lose that");
+                copied.insert(standby, u64::MAX);
             }
         });
+    }
+
+    fn standbys(&self) -> Vec<String> {
+        self.peers.standbys().iter().flatten().map(ToString::to_string).collect()
     }
 
     async fn named_by_jobs(&self, only_live: bool) -> Result<BTreeSet<InputId>, CallError> {

@@ -15,6 +15,7 @@
 //! `sim/jobs` compares its answers with a model, under these faults.
 
 mod attempts;
+mod batches;
 mod control;
 mod entry;
 mod lifecycle;

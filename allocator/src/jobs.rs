@@ -19,6 +19,7 @@
 
 pub(crate) mod admission;
 pub(crate) mod array;
+pub(crate) mod batch;
 pub mod changes;
 pub(crate) mod description;
 pub(crate) mod earlier;

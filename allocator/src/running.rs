@@ -135,7 +135,7 @@ pub(crate) async fn lead(
     let (address, directory) = (socket.address, Directory::default());
     let operator =
         OperatorService::new(&driver, &directory, peers, &config.state_dir, recorder.clone());
-    let inputs = InputStore::open(&driver, &config.state_dir);
+    let inputs = InputStore::open(&driver, peers, &config.state_dir);
     let service = JobService { driver: driver.clone(), operator, inputs: inputs.clone() };
     let routes = services::routes(config, metrics, peers, socket, &directory, service).await?;
     tokio::spawn(members::part_with(driver.clone(), socket.table.clone()));

@@ -5,7 +5,6 @@ use crate::{
     config::Config,
     driver::Driver,
     frameworks::{self, MAX_CALL_BYTES},
-    inputs::service::InputService,
     job_api::{self, JobService, MAX_SUBMISSION_BYTES},
     members,
     mesos::master::hostname,
@@ -55,7 +54,7 @@ pub(crate) async fn routes(
         agents::DockerService { driver: driver.clone(), directory: directory.clone() },
     );
     let server = JobsServer::new(jobs.clone()).max_decoding_message_size(MAX_SUBMISSION_BYTES);
-    let inputs = InputsServer::new(InputService { store: inputs, peers: peers.clone() });
+    let inputs = InputsServer::new(inputs);
     let router = grpc
         .await?
         .add_service(server)

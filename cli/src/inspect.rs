@@ -144,7 +144,7 @@ fn task(task: TaskRecord) -> Task {
     }
 }
 
-fn fields(target: &Target) -> [(&'static str, String); 12] {
+fn fields(target: &Target) -> [(&'static str, String); 13] {
     let job = &target.job;
     let counts = job.counts.filter(|counts| counts.total > 1);
     let time = |at_ms: Option<u64>| at_ms.map(span::local_time).unwrap_or_default();
@@ -163,6 +163,7 @@ fn fields(target: &Target) -> [(&'static str, String); 12] {
         ("owner", job.owner.clone()),
         ("runs as", if job.user == job.owner { String::new() } else { job.user.clone() }),
         ("role", if job.role == "*" { String::new() } else { job.role.clone() }),
+        ("priority", if job.priority == 0 { String::new() } else { job.priority.to_string() }),
         ("submitted", time(Some(job.submitted_ms))),
         ("started", time(job.started_ms)),
         ("finished", time(job.finished_ms)),

@@ -114,15 +114,6 @@ impl Allocators {
         follow::connect(&leader, self.trust()).await
     }
 
-    /// The text that it was parsed from, with the password of an ensemble.
-    #[must_use]
-    pub fn reveal(&self) -> String {
-        match &self.places {
-            Places::Ensemble(follower) => follower.url.reveal(),
-            Places::One(_) | Places::Several(_) => self.to_string(),
-        }
-    }
-
     /// A `host:port` in the allocators' network.
     #[must_use]
     pub fn place(&self) -> String {

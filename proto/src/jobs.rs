@@ -1,6 +1,7 @@
 //! What both sides of the job API need to know about its messages.
 
 use crate::v1::{AgentState, ContainerStatus, Job, JobState, TaskAttempt, TaskState, TaskStatus};
+use std::time::Duration;
 
 /// Frameworks of jobs are named after the job, behind one of these.
 pub const RUN_PREFIX: &str = "run-";
@@ -10,6 +11,10 @@ pub const COMPOSE_PREFIX: &str = "job-";
 /// Begins the URI of a file that the allocator stores.
 pub const INPUT_SCHEME: &str = "input:";
 pub const MAX_INPUT_BYTES: u64 = 2 << 30;
+
+/// No task of a batch starts later than this after the first.
+pub const BATCH_TIME: Duration = Duration::from_millis(250);
+pub const MAX_BATCH_TASKS: usize = 128;
 
 /// As a task's memory limit: more than any node has.
 pub const NO_LIMIT_MIB: f64 = 1e9;

@@ -4,6 +4,8 @@
 mod api;
 #[path = "jobs/arrays.rs"]
 mod arrays;
+#[path = "jobs/batches.rs"]
+mod batches;
 #[path = "jobs/inputs.rs"]
 mod inputs;
 #[path = "jobs/results.rs"]

@@ -278,6 +278,7 @@ fn amount(cell: &str) -> Option<u64> {
         "" | "bytes" => 1,
         "KiB" => 1 << 10,
         "MiB" => 1 << 20,
+        "GiB" => 1 << 30,
         "h" => 3_600,
         "days" => 86_400,
         _ => return None,

@@ -66,14 +66,14 @@ pub(crate) fn run(
 
 /// Both run one task on each CPU at a time.
 fn throughput(tasks: u32, rounds: usize) -> Result<Vec<Row>> {
-    let (python, mut ours, mut theirs) = (hyperqueue::install()?, Vec::new(), Vec::new());
+    let (version, mut ours, mut theirs) = (hyperqueue::version()?, Vec::new(), Vec::new());
     for _ in 0..rounds {
-        theirs.push(hyperqueue::seconds_for_array(&python, tasks)?);
+        theirs.push(hyperqueue::seconds_for_array(tasks)?);
         ours.push(Node::start().seconds_for_array("big", tasks, &["--", "true"])?);
     }
     let ratio = row("Headroom / HyperQueue", ratios(&ours, &theirs));
-    let name = |who| format!("{tasks} tasks of `true`, {who}, s");
-    Ok(vec![row(name("Headroom"), ours), row(name("HyperQueue"), theirs), ratio])
+    let name = |who: &str| format!("{tasks} tasks of `true`, {who}, s");
+    Ok(vec![row(name("Headroom"), ours), row(name(&version), theirs), ratio])
 }
 
 fn growth(tasks: u32, rounds: usize) -> Result<Vec<Row>> {

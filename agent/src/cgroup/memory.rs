@@ -1,6 +1,6 @@
 //! Memory: the limit, the guarantee, and the kernel's own count of what happened at the limit.
 
-use std::path::PathBuf;
+use std::{fs::File, os::unix::fs::FileExt as _, path::PathBuf};
 
 use cgroups_rs::fs::memory::MemController;
 
@@ -86,16 +86,41 @@ impl Group {
 
     /// The most memory the group ever held.
     pub fn memory_peak_bytes(&self) -> Result<u64, CgroupError> {
-        let dir = self.need(Controller::Memory)?;
-        // memory.peak came with Linux 5.19.
-        let name = if dir.v2 { "memory.peak" } else { "memory.max_usage_in_bytes" };
-        knob::read_u64(&dir.path.join(name))
+        knob::read_u64(&peak_file(self.need(Controller::Memory)?))
+    }
+
+    pub(crate) fn open_memory_peak(&self) -> Result<MemoryPeak, CgroupError> {
+        let path = peak_file(self.need(Controller::Memory)?);
+        let file =
+            File::options().read(true).write(true).open(&path).or_else(|_| File::open(&path));
+        file.map(MemoryPeak).map_err(|error| CgroupError::file(&path, "open", error))
     }
 
     pub(crate) fn oom_file(&self) -> Result<PathBuf, CgroupError> {
         let dir = self.need(Controller::Memory)?;
         Ok(dir.path.join(if dir.v2 { "memory.events" } else { "memory.oom_control" }))
     }
+}
+
+/// A cgroup's peak since the last reset. On cgroup v2 a reset counts only for its own descriptor, and before Linux
+/// 6.12 it does nothing.
+pub(crate) struct MemoryPeak(File);
+
+impl MemoryPeak {
+    pub(crate) fn reset(&self) {
+        let _ = self.0.write_at(b"0", 0);
+    }
+
+    pub(crate) fn bytes(&self) -> Option<u64> {
+        let mut text = [0; 32];
+        let length = self.0.read_at(&mut text, 0).ok()?;
+        std::str::from_utf8(&text[..length]).ok()?.trim().parse().ok()
+    }
+}
+
+/// memory.peak came with Linux 5.19.
+fn peak_file(dir: &GroupDir) -> PathBuf {
+    dir.path.join(if dir.v2 { "memory.peak" } else { "memory.max_usage_in_bytes" })
 }
 
 fn limit_file(dir: &GroupDir) -> PathBuf {

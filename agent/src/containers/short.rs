@@ -22,7 +22,7 @@ impl Layout {
     }
 
     /// Links to the sandbox of the container `id`.
-    pub(super) fn make_short_way(&self, id: &str, sandbox: &Path) -> io::Result<PathBuf> {
+    pub(crate) fn make_short_way(&self, id: &str, sandbox: &Path) -> io::Result<PathBuf> {
         let way = self.short_way(id);
         symlink(sandbox, &way)?;
         Ok(way)

@@ -94,6 +94,9 @@ pub struct ContainerSpec {
     /// Whether it is inside another container, or contains others.
     #[serde(default)]
     pub nesting: Nesting,
+    /// The tasks that run in its place, one after the other.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub batch: Vec<super::BatchTask>,
     /// The caller's description of the task.
     #[serde(default)]
     pub payload: String,
@@ -185,6 +188,7 @@ impl ContainerSpec {
             return Err(SpecError::Id { which: "container", value, reason });
         }
         check_id("agent", &self.agent)?;
+        self.check_batch()?;
         if let Some(outer) = self.outer() {
             check_id("executor", &outer.executor)?;
             check_id("outer container", &outer.container)?;
@@ -206,6 +210,17 @@ impl ContainerSpec {
             return Err(SpecError::Quantity { what: "pids_limit", value, reason });
         }
         if self.shares_limits() { Ok(()) } else { self.check_memory() }
+    }
+
+    fn check_batch(&self) -> Result<(), SpecError> {
+        if !self.batch.is_empty() && !self.can_be_batch() {
+            let reason = "is that of a batch, which must be a guaranteed process without checks";
+            return Err(SpecError::Id { which: "task", value: self.task.clone(), reason });
+        }
+        self.batch.iter().try_for_each(|one| {
+            check_id("task", &one.task)?;
+            one.env.iter().try_for_each(|(name, value)| check_env(name, value))
+        })
     }
 
     fn check_memory(&self) -> Result<(), SpecError> {
@@ -289,6 +304,7 @@ pub(super) mod tests {
             name: "t".into(),
             command: Command::Shell("true".into()),
             uris: Vec::new(),
+            batch: Vec::new(),
             one_output: false,
             env: BTreeMap::new(),
             user: None,

@@ -59,7 +59,7 @@ impl Outputs {
             eprintln!("the output is only kept in the sandbox: {fault}");
             None
         });
-        let output = |name: &'static str| {
+        let files = |name: &'static str| {
             let id = place.as_ref().map(|(_, id)| id.as_str()).unwrap_or_default();
             let access = Access { owner: None, mode: KEPT };
             let kept = own_dir.as_ref().map(|dir| {
@@ -79,10 +79,9 @@ impl Outputs {
             };
             let (rotation, place) = (launch.rotation, place.clone());
             let (pace, times, length, cut, lost) = Default::default();
-            let files =
-                Files { name, rotation, place, kept, shown, pace, times, length, cut, lost };
-            Ok::<_, io::Error>(Output(Arc::new(Mutex::new(files))))
+            Ok(Files { name, rotation, place, kept, shown, pace, times, length, cut, lost })
         };
+        let output = |name| files(name).map(|files| Output(Arc::new(Mutex::new(files))));
         Ok(Outputs { stdout: output("stdout")?, stderr: output("stderr")? })
     }
 

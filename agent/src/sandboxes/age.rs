@@ -1,7 +1,7 @@
 //! Removes old sandboxes of ended tasks. The fuller the disk, the sooner they are removed.
 
 use crate::{
-    containers::{LATEST, Layout},
+    containers::{LATEST, Layout, batch::container_of},
     removal::remove_tree_gently,
 };
 use nix::sys::statvfs::statvfs;
@@ -60,7 +60,7 @@ pub fn collect(layout: &Layout, max_age: Duration, now: SystemTime) -> Collected
                 let runs = executor.join("runs");
                 for run in dirs(&runs) {
                     let id = run.file_name().unwrap_or_default().to_string_lossy().into_owned();
-                    if layout.container(&id).exists() || age(&run) <= max_age {
+                    if layout.container(container_of(&id)).exists() || age(&run) <= max_age {
                         continue;
                     }
                     for inner in Layout::inner_containers(&run) {

@@ -4,7 +4,6 @@
 use super::child::prepare;
 use super::plan::Plan;
 use super::signals;
-use crate::cgroup::enter_idle_io_class;
 use crate::containers::{Launch, Layout};
 use crate::fetcher::{self, Uri};
 use crate::inputs;
@@ -25,18 +24,12 @@ pub(super) fn needs_download(launch: &Launch) -> bool {
     launch.spec.uris.iter().any(|uri| uri.is_input() && !is_cached(uri))
 }
 
-/// Downloads the task's input files into the node's cache, and exits. Other tasks may wait for that, so it does not
-/// join the task's cgroup, which can be frozen.
+/// Waits until the node's cache has the task's input files, and exits.
 pub(super) fn become_downloader(plan: &Plan<'_>, launch: &Launch) -> ! {
-    if plan.is_lent {
-        enter_idle_io_class();
-    }
     let _ = signals::reset();
-    let found = launch.fetch.as_ref().zip(layout()).ok_or_else(|| NO_SETTINGS.to_owned());
-    let downloaded = found.and_then(|(fetch, layout)| {
-        inputs::download(&layout, fetch.allocators.as_deref(), &launch.spec.uris)
-    });
-    exit(plan, downloaded)
+    let mut uris = launch.spec.uris.iter().filter(|uri| uri.is_input());
+    let layout = layout().ok_or_else(|| NO_SETTINGS.to_owned());
+    exit(plan, layout.and_then(|layout| uris.try_for_each(|uri| inputs::request(&layout, uri))))
 }
 
 /// Fetches all that `launch` names, and exits.
@@ -57,11 +50,12 @@ pub(super) fn become_fetcher(plan: &Plan<'_>, launch: &Launch) -> ! {
 
 /// Ends this process, a fork of the supervisor. An error is written where a task would tell that it can't be executed.
 fn exit(plan: &Plan<'_>, result: Result<(), String>) -> ! {
-    if let (Err(reason), Ok(failure)) = (&result, plan.failure.try_clone()) {
+    let code = result.is_err().into();
+    if let (Err(reason), Ok(failure)) = (result, plan.failure.try_clone()) {
         let _ = File::from(failure).write_all(reason.as_bytes());
     }
     // SAFETY: _exit ends this process without running what belongs to the supervisor.
-    unsafe { libc::_exit(result.is_err().into()) }
+    unsafe { libc::_exit(code) }
 }
 
 /// The input files of a task whose unchanged copies go when it has exited.

@@ -18,7 +18,7 @@ use nix::unistd::Pid;
 
 use super::isolation::Namespaces;
 use crate::cgroup::{
-    CgroupError, Class, ContainerCgroup, Controller, Group, GroupDir, Hierarchy, Tree,
+    CgroupError, Class, ContainerCgroup, Controller, Group, GroupDir, Hierarchy, MemoryPeak, Tree,
 };
 use crate::containers::Launch;
 use crate::outputs::Pace;
@@ -144,6 +144,10 @@ impl Members {
             }
             sleep(PAUSE);
         }
+    }
+
+    pub(super) fn memory_peak(&self) -> Option<MemoryPeak> {
+        self.groups.first()?.open_memory_peak().ok()
     }
 
     /// The total usage. For a promoted container, the sum of both cgroups.

@@ -153,13 +153,14 @@ fn supervise(dir: &Path, inherited: Inherited) -> Result<(), String> {
         }
     };
     let missing = launch.cgroup.is_some() && groups.is_empty();
-    let temporary = TemporaryInputs::of(&launch);
+    let (temporary, is_batch) = (TemporaryInputs::of(&launch), !launch.spec.batch.is_empty());
     let watch = Watch::new(dir, launch, Members::new(groups, outer), signals);
     match recorded {
         // The agent has removed the container: nothing may run.
         Err(_) if !dir.exists() => Ok(()),
         Err(fault) => watch.never_started(&fault.to_string()),
         Ok(()) if missing => watch.never_started("its control group is missing"),
+        Ok(()) if is_batch => watch.run_batch(),
         Ok(()) => watch.run().map(|()| temporary.remove(dir)),
     }
 }

@@ -67,13 +67,14 @@ pub(super) fn run() -> Option<ExitCode> {
 /// Becomes the command. Returns only if that fails.
 fn enter(dir: &Path, term: &str, user: &str, argv: &[OsString]) -> Result<u8, String> {
     let launch = checkpoint::load::<Launch>(&dir.join(SPEC_FILE)).map_err(|e| e.to_string())?;
-    let mut launch = launch.ok_or("the task has ended")?;
+    let container = launch.ok_or("the task has ended")?;
+    let (groups, outer) = open_groups(&container, Hierarchy::detect())?;
+    let mut launch = container.current(dir).ok_or("the task has ended")?;
     let argv = argv.iter().map(|word| word.to_string_lossy().into_owned());
     (launch.spec.command, launch.spec.one_output) = (Command::Argv(argv.collect()), false);
     if !user.is_empty() {
         change_user(&mut launch, user)?;
     }
-    let (groups, outer) = open_groups(&launch, Hierarchy::detect())?;
     let (stdin, stdout, stderr) = (io::stdin(), io::stdout(), io::stderr());
     if !term.is_empty() {
         launch.spec.env.insert("TERM".to_owned(), term.to_owned());

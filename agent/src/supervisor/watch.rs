@@ -1,6 +1,8 @@
 //! The supervisor's main loop. It handles signals, outputs and deadlines until the container is
 //! empty.
 
+mod batch;
+
 use std::fs::{self, File};
 use std::io::{Read, Write as _};
 use std::os::fd::{AsFd, OwnedFd};
@@ -28,7 +30,7 @@ use super::pipes::Pipes;
 use super::plan::Plan;
 use super::{KILL_FILE, STARTING_FILE, TaskUser, requested_grace, signals, write_exit};
 use crate::clock::{now, unix_ms};
-use crate::containers::{Launch, docker};
+use crate::containers::{Launch, batch::container_of, docker};
 use crate::outputs::Outputs;
 
 /// Additional time for killing remaining processes before the supervisor gives up.
@@ -65,6 +67,8 @@ pub(super) struct Watch {
     /// Whether the main process is still fetching files.
     fetching: bool,
     started_unix_ms: u64,
+    /// Of a batch: it counts as starting until then.
+    starting_until: Option<Instant>,
 }
 
 impl Watch {
@@ -87,34 +91,36 @@ impl Watch {
             overdue: None,
             fetching: false,
             started_unix_ms: unix_ms(),
+            starting_until: None,
         }
     }
 
     /// Starts the task and runs until the container is empty.
     pub(super) fn run(mut self) -> Result<(), String> {
-        if self.dir.join(KILL_FILE).exists() {
-            self.end(None);
-            return self.never_started(KILLED_BEFORE);
-        }
-        let outputs = match self.open_outputs() {
+        let outputs = match self.start() {
             Ok(outputs) => outputs,
             Err(reason) => return self.never_started(&reason),
         };
-        if let Err(reason) = self.isolate().and_then(|()| self.fetch_all()) {
-            self.outcome = Some(Outcome::NotStarted(reason));
-        }
         if self.outcome.is_none() && self.launch.spec.docker.is_some() {
             self.pipes.iter_mut().for_each(Pipes::finish);
             // From here on, this process starts no others.
             let Watch { dir, launch, members, signals, .. } = self;
             return docker::supervise(&dir, launch, members, signals, outputs);
         }
-        if self.outcome.is_none()
-            && let Err(reason) = self.run_task()
-        {
+        if let Err(reason) = self.run_unless_failed() {
             self.outcome = Some(Outcome::NotStarted(reason));
         }
         self.finish()
+    }
+
+    /// Does all that comes before the task's program.
+    fn start(&mut self) -> Result<Outputs, String> {
+        if self.dir.join(KILL_FILE).exists() {
+            self.end(None);
+            return Err(KILLED_BEFORE.into());
+        }
+        let outputs = self.open_outputs()?;
+        self.isolate().and_then(|()| self.fetch_all()).map(|()| outputs)
     }
 
     fn open_outputs(&mut self) -> Result<Outputs, String> {
@@ -194,7 +200,10 @@ impl Watch {
         }
     }
 
-    fn run_task(&mut self) -> Result<(), String> {
+    fn run_unless_failed(&mut self) -> Result<(), String> {
+        if self.outcome.is_some() {
+            return Ok(());
+        }
         self.started_unix_ms = unix_ms();
         let failure = self.fork(|plan, _| become_task(plan))?;
         self.wait(failure);
@@ -230,6 +239,7 @@ impl Watch {
             }
             self.take_signals();
             self.do_duties();
+            self.end_batch_time();
             self.enforce_deadline();
         }
     }
@@ -265,7 +275,9 @@ impl Watch {
         let kill = grace.or(self.ending.is_requested().then_some(RETRY));
         let kill = kill.and_then(|pause| present.checked_add(pause));
         let checks = self.checks.as_ref().and_then(Checks::next);
-        let Some(next) = [kill, checks, self.overdue, paused].into_iter().flatten().min() else {
+        let Some(next) =
+            [kill, checks, self.overdue, paused, self.starting_until].into_iter().flatten().min()
+        else {
             return PollTimeout::NONE;
         };
         let wait = next.saturating_duration_since(present);
@@ -308,6 +320,8 @@ impl Watch {
             self.outcome = Some(Outcome::NotStarted(reason));
         } else if self.fetching {
             // The process has ended. Its exit status shows how.
+        } else if container_of(&self.launch.spec.id) != self.launch.spec.id {
+            // A batch counts as started when its time is over.
         } else if let Err(e) = fs::remove_file(self.dir.join(STARTING_FILE)) {
             eprintln!("cannot record that the task has started: {e}");
         }
@@ -379,6 +393,12 @@ impl Watch {
 
     /// Kills the remaining processes and writes the exit.
     fn finish(mut self) -> Result<(), String> {
+        let exit = self.exit();
+        self.record(&exit)
+    }
+
+    /// Kills the remaining processes, and closes the outputs.
+    fn exit(&mut self) -> Exit {
         // They hold the memory of its `/dev/shm`, which must not wait for the disk below.
         self.members.namespaces = None;
         // Without children there is nothing to kill. The agent kills processes that others have
@@ -398,8 +418,11 @@ impl Watch {
             .unwrap_or_else(|| Outcome::NotStarted("its end was not seen".into()));
         let times = [self.started_unix_ms, unix_ms()];
         let exit = Exit::new(outcome, &self.ending, times, usage, leftovers);
-        let exit = Exit { requested_by: self.requested_by, shell_code: self.shell_code, ..exit };
-        write_exit(&self.dir, &exit)?;
+        Exit { requested_by: self.requested_by.take(), shell_code: self.shell_code, ..exit }
+    }
+
+    fn record(&self, exit: &Exit) -> Result<(), String> {
+        write_exit(&self.dir, exit)?;
         if !exit.leftovers.is_empty() {
             let left = self.members.kill_all(LAST_PATIENCE, |_, _| {});
             if !left.is_empty() {

@@ -2,7 +2,7 @@
 
 use super::{TaskManager, documents};
 use crate::containers::{
-    Container,
+    Container, batch,
     docker::{InstanceStatus, Network},
 };
 use headroom_core::resources::MIB;
@@ -47,7 +47,15 @@ impl TaskManager {
         task: &Task,
         update: &StatusUpdate,
     ) -> Option<wire::ContainerStatus> {
-        let status = self.container(task)?.status(self.place.ip);
+        let container = self.container(task)?;
+        let mut status = container.status(self.place.ip);
+        // While a batch starts, its list would still grow.
+        if !container.spec().batch.is_empty() && (task.has_ended() || !container.is_starting()) {
+            status.batch = batch::status(container.dir(), container.spec());
+        }
+        if update.state == TaskState::Finished && task.place == Place::Alone {
+            status.run_ms = container.mean_run_ms(&status.batch);
+        }
         let usage = update.usage.as_deref().cloned().unwrap_or_default();
         Some(wire::ContainerStatus {
             memory_kills: update.memory_kills,
@@ -93,6 +101,13 @@ impl TaskManager {
 }
 
 impl Container {
+    /// `None`: it could not be a batch.
+    fn mean_run_ms(&self, batch: &[wire::BatchTaskStatus]) -> Option<u64> {
+        let exit = self.spec().can_be_batch().then(|| self.exit().ok())???;
+        let started_ms = batch.first().map_or(exit.started_unix_ms, |first| first.started_ms);
+        Some(exit.finished_unix_ms.saturating_sub(started_ms) / batch.len().max(1) as u64)
+    }
+
     /// The container, for frameworks; `node`: the node's address.
     fn status(&self, node: Option<IpAddr>) -> wire::ContainerStatus {
         let spec = self.spec();

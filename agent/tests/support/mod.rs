@@ -106,6 +106,7 @@ pub(crate) fn shell(line: &str) -> ContainerSpec {
         task: format!("t-{unique}"),
         name: "test".into(),
         command: Command::Shell(line.into()),
+        batch: Vec::new(),
         uris: Vec::new(),
         one_output: false,
         env: BTreeMap::new(),

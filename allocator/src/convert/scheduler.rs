@@ -45,6 +45,7 @@ pub(crate) fn framework_in(
         return Err(wrong("framework.name", "is empty"));
     }
     let (job, queue) = (description::encode(&info), queue_of(&info));
+    let capabilities = capabilities_of(&info);
     let roles = roles_in(info.role, info.roles)?;
     let terms = terms_in(&roles, info.terms, (info.constraints, info.minimum))?;
     let info = FrameworkInfo {
@@ -59,12 +60,7 @@ pub(crate) fn framework_in(
         says_wants: info.says_wants,
         // Who starts a task again hears of its end.
         detached: info.detached && job.is_empty(),
-        capabilities: Capabilities {
-            gpu_resources: info.gpu_resources,
-            region_aware: info.region_aware,
-            partition_aware: info.partition_aware,
-            task_killing: true,
-        },
+        capabilities,
         constraints: terms.0,
         minimums: terms.1,
         roles,
@@ -73,6 +69,11 @@ pub(crate) fn framework_in(
         job,
     };
     Ok((id, info))
+}
+
+const fn capabilities_of(info: &v1::FrameworkInfo) -> Capabilities {
+    let v1::FrameworkInfo { gpu_resources, region_aware, partition_aware, .. } = *info;
+    Capabilities { gpu_resources, region_aware, partition_aware, task_killing: true }
 }
 
 /// A user's jobs are in one queue. Services are not: one that has crashed must not wait for its owner's batch work.

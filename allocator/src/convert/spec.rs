@@ -15,7 +15,7 @@ use super::{
 use headroom_core::{
     command::Launch, executor::Executor, reservation::Parts, resources::Resources,
 };
-use headroom_proto::v1;
+use headroom_proto::{jobs::MAX_BATCH_TASKS, v1};
 use prost::Message as _;
 
 /// Maximum number of labels of a task. The bound is high because some tools store their configuration
@@ -39,6 +39,7 @@ pub(crate) fn task(name: String, request: Resources, info: v1::TaskInfo) -> Resu
         container(&field, &request, &info)?;
     }
     labels(&field, &info)?;
+    at_most(field("batch"), info.batch.len(), MAX_BATCH_TASKS)?;
     let payload = encoded(&name, &request, info);
     Ok(Launch { name, request, payload, ..Launch::default() })
 }

@@ -6,7 +6,7 @@ use headroom_core::{
     names::name_fault,
     tasks::{Reason, TaskState, TaskStatus},
 };
-use headroom_proto::v1;
+use headroom_proto::{jobs::MAX_BATCH_TASKS, v1};
 use prost::Message as _;
 use std::{fmt::Display, sync::Arc, time::Duration};
 
@@ -54,6 +54,8 @@ fn container_status_in(mut status: v1::ContainerStatus) -> Arc<[u8]> {
     status.network_name.truncate(status.network_name.floor_char_boundary(MAX_NAME_BYTES));
     status.peer_key.truncate(status.peer_key.floor_char_boundary(MAX_NAME_BYTES));
     status.image_id.truncate(status.image_id.floor_char_boundary(MAX_NAME_BYTES));
+    status.batch.truncate(MAX_BATCH_TASKS);
+    status.batch.retain(|one| one.task_id.len().max(one.container_id.len()) <= MAX_NAME_BYTES);
     status.encode_to_vec().into()
 }
 

@@ -117,7 +117,12 @@ impl Loop {
         let state = self.machine.state();
         for (handle, returned) in returned {
             if state.tasks.by_handle.contains_key(&handle) {
-                self.jobs.returned(state, handle, returned.since_ms);
+                self.jobs.returned(
+                    state,
+                    handle,
+                    (returned.since_ms, returned.status.as_ref()),
+                    now_ms(),
+                );
                 self.history.add_returned(handle, returned);
             } else if let Some((id, status)) = frameworks.get(&handle).zip(returned.status) {
                 self.jobs.returned_after_exit(state, (*id, handle, agent), &status, now_ms());

@@ -25,7 +25,7 @@ impl Loop {
                 self.heard = None;
                 info!(epoch = epoch.number, "a new epoch begins");
                 let why = "a later epoch has begun";
-                self.end_term(epoch, records, why);
+                self.end_term(epoch, &records, why);
                 // The new machine decides on everything again, so the next failure counts.
                 self.is_read_only = false;
                 self.end_trouble();
@@ -37,7 +37,7 @@ impl Loop {
                 // further failure loses nothing, and the term continues.
                 if !self.is_read_only {
                     match durable {
-                        Ok(records) => self.end_term(self.machine.term(), records, &text),
+                        Ok(records) => self.end_term(self.machine.term(), &records, &text),
                         Err(problem) => self.give_up(&problem),
                     }
                     self.is_read_only = true;
@@ -70,7 +70,7 @@ impl Loop {
         }
     }
 
-    fn end_term(&mut self, epoch: Epoch, records: Vec<Record>, why: &str) {
+    fn end_term(&mut self, epoch: Epoch, records: &[Record], why: &str) {
         let refusal = CallError::NotDurable(why.to_owned());
         for answer in self.gate.abandon() {
             answer.refuse(refusal.clone());
@@ -80,7 +80,7 @@ impl Loop {
         let keys = records.iter().map(Record::key).collect();
         let next =
             self.machine.next_term(now, epoch, records.iter().cloned()).and_then(|machine| {
-                Ok((self.jobs.next_term(machine.state(), &records, now_ms())?, machine))
+                Ok((self.jobs.next_term(machine.state(), records, now_ms())?, machine))
             });
         let _ = self.job_changes.send(0);
         match next {

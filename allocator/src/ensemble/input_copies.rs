@@ -8,9 +8,9 @@ use tokio::time::sleep;
 use tracing::warn;
 
 const LEADER_CHECK: Duration = Duration::from_millis(100);
-const RETRY: Duration = Duration::from_secs(1);
+const RETRY: Duration = Duration::from_millis(250);
 /// A new leader needs a moment until it serves.
-const FAILURES_BEFORE_WARNING: u32 = 10;
+const FAILURES_BEFORE_WARNING: u32 = 40;
 
 pub(super) async fn copy_inputs(
     socket: &Socket,

@@ -4,7 +4,7 @@
 use crate::frameworks::mesos::status::{Traits, state_out};
 use headroom_core::{
     command::{Caller, Command},
-    effect::{Effect, Fact, FrameworkEvent},
+    effect::{Effect, FrameworkEvent},
     ids::{AgentId, TaskHandle},
     machine::Machine,
     record::Record,
@@ -147,7 +147,6 @@ impl Counts {
     /// Counts an effect that leaves.
     pub(crate) fn effect(&mut self, effect: &Effect) {
         match effect {
-            Effect::Note(Fact::Ended(ended)) => self.over(&ended.status),
             Effect::Framework(_, FrameworkEvent::Update(status)) if never_launched(status) => {
                 self.over(status);
             }
@@ -185,7 +184,7 @@ impl Counts {
     }
 
     /// Counts an ended task by the state that operators see.
-    fn over(&mut self, status: &TaskStatus) {
+    pub(super) fn over(&mut self, status: &TaskStatus) {
         use v1::TaskState as Told;
         match state_out(status.state, status.reason, &Traits::all()) {
             Told::TaskFinished => self.tasks_finished += 1,

@@ -3,14 +3,39 @@
 use super::TaskHistory;
 use crate::{
     convert::task::{container_status, reason_out, state_out},
-    jobs,
+    jobs::{self, batch},
     lending_report::counter::{Phase, Reading, Subject},
     past::Past,
 };
 use headroom_core::{
-    command::FrameworkInfo, executor::Kind, ids::FrameworkId, machine::State, tasks::EndedTask,
+    command::FrameworkInfo,
+    executor::Kind,
+    ids::FrameworkId,
+    machine::State,
+    tasks::{EndedTask, Task},
 };
 use headroom_proto::v1::{Reason, TaskState};
+use std::sync::Arc;
+
+/// The tasks that have exited with a launch, each with its start if that is not the launch's: several for a batch.
+pub(super) fn tasks_of(
+    ended: &Arc<EndedTask>,
+    history: &TaskHistory,
+) -> Vec<(Arc<EndedTask>, Option<u64>)> {
+    let earlier = history.container();
+    let Some(updates) =
+        batch::split(&ended.status, !earlier.batch.is_empty(), batch::current(&earlier))
+    else {
+        return vec![(Arc::clone(ended), None)];
+    };
+    let of_task = |batch::TaskUpdate { status, started_ms }| {
+        let mut task = Task::clone(&ended.task);
+        (task.name, task.state) = (status.name.as_str().into(), status.state);
+        let (task, status) = (Arc::new(task), Arc::new(status));
+        (Arc::new(EndedTask { task, status, ..EndedTask::clone(ended) }), started_ms)
+    };
+    updates.into_iter().map(of_task).collect()
+}
 
 /// `removed`: its framework, if that was removed before the task exited.
 pub(super) fn describe(

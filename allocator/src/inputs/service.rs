@@ -1,7 +1,7 @@
 //! `headroom.v1.Inputs`, and uploads over HTTP.
 
 use super::{InputStore, to_status};
-use crate::{peers::Peers, rights::Rights};
+use crate::rights::Rights;
 use headroom_core::command::FrameworkInfo;
 use headroom_daemon::inputs::{self as files, CHUNK_BYTES, InputId};
 use headroom_proto::v1::{self, inputs_server::Inputs};
@@ -17,12 +17,6 @@ const LIST_WAIT: Duration = Duration::from_secs(2);
 const MAX_QUEUED_CHUNKS: usize = 2;
 
 const MISSING: &str = "the allocator does not have an input file of this job; submit the job again";
-
-#[derive(Clone, Debug)]
-pub(crate) struct InputService {
-    pub(crate) store: InputStore,
-    pub(crate) peers: Peers,
-}
 
 impl InputStore {
     /// Stores a file, or with a hash and no data only asks for it. `None`: it is not stored.
@@ -80,7 +74,7 @@ async fn send_file(mut file: File, to: mpsc::Sender<Result<v1::InputChunk, Statu
 }
 
 #[tonic::async_trait]
-impl Inputs for InputService {
+impl Inputs for InputStore {
     type GetInputStream = ReceiverStream<Result<v1::InputChunk, Status>>;
 
     async fn put_input(
@@ -90,7 +84,7 @@ impl Inputs for InputService {
         let (rights, mut messages) = (Rights::of(&request)?, request.into_inner());
         let header = messages.message().await?.unwrap_or_default();
         let chunks = messages.map(|message| message.map(|message| message.data));
-        let id = self.store.upload(&rights, &header, chunks).await?;
+        let id = self.upload(&rights, &header, chunks).await?;
         Ok(Response::new(v1::PutInputResponse { uri: id.map(|id| id.uri()).unwrap_or_default() }))
     }
 
@@ -99,7 +93,7 @@ impl Inputs for InputService {
         request: Request<v1::GetInputRequest>,
     ) -> Result<Response<Self::GetInputStream>, Status> {
         let id: InputId = request.get_ref().id.parse().map_err(to_status)?;
-        let file = File::open(id.path_in(&self.store.dir)).await;
+        let file = File::open(id.path_in(&self.dir)).await;
         let file = file.map_err(|_| Status::not_found(MISSING))?;
         let bytes = file.metadata().await.map_or(0, |metadata| metadata.len());
         info!(to = &*Rights::of(&request)?.who, bytes, "sending an input file");
@@ -112,17 +106,16 @@ impl Inputs for InputService {
         &self,
         request: Request<v1::ListInputsRequest>,
     ) -> Result<Response<v1::ListInputsResponse>, Status> {
-        let (v1::ListInputsRequest { standby, after }, store) = (request.into_inner(), &self.store);
-        let standbys = self.peers.standbys().unwrap_or_default();
-        store.copied.send_modify(|copied| {
-            let had = copied.entry(standby).or_default();
-            *had = after;
-            copied.retain(|name, _| standbys.iter().any(|it| it.to_string() == *name));
+        let v1::ListInputsRequest { standby, after } = request.into_inner();
+        let standbys = self.standbys();
+        self.copied.send_modify(|copied| {
+            copied.insert(standby, after);
+            copied.retain(|name, _| standbys.contains(name));
         });
-        let mut newest = store.newest.subscribe();
+        let mut newest = self.newest.subscribe();
         let _ = timeout(LIST_WAIT, newest.wait_for(|newest| *newest > after)).await;
-        let named = if after == 0 { store.named_by_jobs(false).await? } else { [].into() };
-        let index = store.index();
+        let named = if after == 0 { self.named_by_jobs(false).await? } else { [].into() };
+        let index = self.index();
         let missing = named.iter().filter(|id| !index.contains(id));
         Ok(Response::new(v1::ListInputsResponse {
             ids: index.after(after).map(InputId::to_string).collect(),

@@ -47,6 +47,8 @@ pub(super) struct Entry {
     pub(super) framework: Option<FrameworkId>,
     /// Its launches that have not exited, each with the time when it began to run.
     pub(super) active: BTreeMap<TaskHandle, Option<u64>>,
+    /// Of those that are batches: the task that runs.
+    pub(super) batch_tasks: BTreeMap<TaskHandle, String>,
     pub(super) attempts: Attempts,
     pub(super) lines: Arc<[String]>,
     /// What its client has reported as its result.
@@ -126,6 +128,9 @@ impl Entry {
     /// The launch of a task that has not exited. If it has several, the latest.
     pub(super) fn launch_of(&self, state: &State, task_id: &str) -> Option<TaskHandle> {
         let is_active = |handle: &TaskHandle| self.active.contains_key(handle);
+        if let Some((handle, _)) = self.batch_tasks.iter().find(|(_, id)| *id == task_id) {
+            return Some(*handle);
+        }
         match self.framework.and_then(|id| state.frameworks.get(&id)) {
             Some(framework) => framework.tasks.get(task_id).copied().filter(is_active),
             None => self.active.keys().rev().copied().find(|handle| {

@@ -24,6 +24,12 @@ pub(super) fn name_of(info: &FrameworkInfo) -> Option<&str> {
     }
 }
 
+/// An attempt that says only where it ran.
+fn on(state: &State, agent: AgentId) -> TaskAttempt {
+    let hostname = state.agents.get(agent).map(|it| it.node.hostname.clone()).unwrap_or_default();
+    TaskAttempt { agent_id: agent.to_string(), hostname, ..TaskAttempt::default() }
+}
+
 impl JobTable {
     pub(super) fn apply(&mut self, state: &State, effect: &Effect, now_ms: u64) {
         match effect {
@@ -32,9 +38,11 @@ impl JobTable {
             }
             Effect::Persist(Record::FrameworkRemoved(id)) => self.framework_removed(*id, now_ms),
             Effect::Agent(_, AgentOrder::Launch(order)) => self.launched(order, now_ms),
-            Effect::Note(Fact::Returned(handle)) => self.returned(state, *handle, None),
+            Effect::Note(Fact::Returned(handle)) => {
+                self.returned(state, *handle, (None, None), now_ms)
+            }
             Effect::Framework(id, FrameworkEvent::Update(status))
-            | Effect::Note(Fact::Updated(id, status)) => self.updated(*id, status, now_ms),
+            | Effect::Note(Fact::Updated(id, status)) => self.updated(state, *id, status, now_ms),
             Effect::Note(Fact::Ended(ended)) => self.exited(ended, now_ms),
             Effect::Note(Fact::Forgotten(handle)) => {
                 if let Some((number, _)) = self.deactivate(*handle) {
@@ -134,11 +142,25 @@ impl JobTable {
         }
     }
 
-    /// An agent has brought a task. `since_ms`: when it got that.
-    pub fn returned(&mut self, state: &State, handle: TaskHandle, since_ms: Option<u64>) {
-        let task = state.tasks.by_handle.get(&handle);
-        if let Some(entry) = task.and_then(|task| self.activate(task.framework, handle)) {
+    /// An agent has brought a task, perhaps with the time when it got that, and with its newest update.
+    pub fn returned(
+        &mut self,
+        state: &State,
+        handle: TaskHandle,
+        (since_ms, newest): (Option<u64>, Option<&TaskStatus>),
+        now_ms: u64,
+    ) {
+        let Some(task) = state.tasks.by_handle.get(&handle) else { return };
+        if let Some(entry) = self.activate(task.framework, handle) {
             entry.active.entry(handle).and_modify(|started| *started = started.or(since_ms));
+        }
+        if let Some(status) = newest.filter(|status| status.state == TaskState::Running) {
+            self.batch_updated(
+                (task.framework, Some(handle)),
+                status,
+                || on(state, task.agent),
+                now_ms,
+            );
         }
     }
 
@@ -152,17 +174,13 @@ impl JobTable {
     ) {
         let is_ignored = status.state.is_terminal() && !state.frameworks.contains_key(&id);
         let Some(number) = self.of_framework(id).filter(|_| is_ignored) else { return };
-        let attempt = TaskAttempt {
-            start_id: handle.to_string(),
-            agent_id: agent.to_string(),
-            hostname: state
-                .agents
-                .get(agent)
-                .map(|it| it.node.hostname.clone())
-                .unwrap_or_default(),
-            ..attempts::finished(id, status, now_ms)
-        };
-        self.add_attempt(number, &attempt, now_ms);
+        if !self.batch_updated((id, Some(handle)), status, || on(state, agent), now_ms) {
+            let (TaskAttempt { agent_id, hostname, .. }, start_id) =
+                (on(state, agent), handle.to_string());
+            let attempt = attempts::finished(id, status, now_ms);
+            self.add_attempt(number, &TaskAttempt { start_id, agent_id, hostname, ..attempt });
+        }
+        self.task_exited(number, &status.name, now_ms);
     }
 
     fn activate(&mut self, id: FrameworkId, handle: TaskHandle) -> Option<&mut Entry> {
@@ -178,22 +196,29 @@ impl JobTable {
     fn deactivate(&mut self, handle: TaskHandle) -> Option<(u64, Option<u64>)> {
         let number = self.launches.remove(&handle)?;
         self.changed.insert(number);
-        Some((number, self.jobs.get_mut(&number)?.active.remove(&handle)?))
+        let entry = self.jobs.get_mut(&number)?;
+        entry.batch_tasks.remove(&handle);
+        Some((number, entry.active.remove(&handle)?))
     }
 
-    fn updated(&mut self, id: FrameworkId, status: &TaskStatus, now_ms: u64) {
+    fn updated(&mut self, state: &State, id: FrameworkId, status: &TaskStatus, now_ms: u64) {
         let Some(number) = self.of_framework(id) else { return };
         let is_passing = || {
             status.reason == Reason::InvalidOffers || status.message.contains(Machine::ID_IN_USE)
         };
+        let node = || status.agent.map(|agent| on(state, agent)).unwrap_or_default();
         match (status.state, status.handle, self.jobs.get_mut(&number)) {
             (TaskState::Running, Some(handle), Some(entry)) => {
                 let at_ms = if status.timestamp_ms > 0 { status.timestamp_ms } else { now_ms };
                 entry.active.entry(handle).and_modify(|started| _ = started.get_or_insert(at_ms));
                 self.changed.insert(number);
+                self.batch_updated((id, Some(handle)), status, node, now_ms);
             }
             (TaskState::Error, None, _) if !is_passing() => {
-                self.add_attempt(number, &attempts::finished(id, status, now_ms), now_ms);
+                if !self.batch_updated((id, None), status, node, now_ms) {
+                    self.add_attempt(number, &attempts::finished(id, status, now_ms));
+                }
+                self.task_exited(number, &status.name, now_ms);
             }
             _ => {}
         }
@@ -202,31 +227,40 @@ impl JobTable {
     fn exited(&mut self, ended: &EndedTask, now_ms: u64) {
         let task = &ended.task;
         let Some(number) = self.of_framework(task.framework) else { return };
-        let attempt = TaskAttempt {
+        let mut attempt = TaskAttempt {
             task_id: task.name.to_string(),
             start_id: task.handle.to_string(),
             agent_id: task.agent.to_string(),
             hostname: ended.hostname.clone(),
-            started_ms: self.deactivate(task.handle).and_then(|(_, started_ms)| started_ms),
             ..attempts::finished(task.framework, &ended.status, now_ms)
         };
-        self.add_attempt(number, &attempt, now_ms);
+        let launch = (task.framework, Some(task.handle));
+        let is_batch = self.batch_updated(launch, &ended.status, || attempt.clone(), now_ms);
+        attempt.started_ms = self.deactivate(task.handle).and_then(|(_, started_ms)| started_ms);
+        if !is_batch {
+            self.add_attempt(number, &attempt);
+        }
+        self.task_exited(number, &attempt.task_id, now_ms);
         if !self.unsaved.is_empty() {
             self.unsaved_exits.entry(task.handle).or_default();
         }
     }
 
-    fn add_attempt(&mut self, number: u64, attempt: &TaskAttempt, now_ms: u64) {
-        let Some(entry) = self.jobs.get_mut(&number) else { return };
-        // Such a job has one launch, so its client need not come back to finish it.
-        let is_all = entry.stored.description.is_empty()
-            && entry.record().kind() == JobKind::Task
-            && entry.record().name == attempt.task_id;
-        if let Some(segment) = entry.attempts.add(attempt) {
+    pub(super) fn add_attempt(&mut self, number: u64, attempt: &TaskAttempt) {
+        if let Some(segment) = self.jobs.get_mut(&number).and_then(|it| it.attempts.add(attempt)) {
             self.unsaved.insert(Key::Attempts(number, segment));
             self.changed.insert(number);
             self.attempt_added(number);
         }
+    }
+
+    fn task_exited(&mut self, number: u64, task_id: &str, now_ms: u64) {
+        // Such a job has one launch, so its client need not come back to finish it.
+        let is_all = self.jobs.get(&number).is_some_and(|entry| {
+            entry.stored.description.is_empty()
+                && entry.record().kind() == JobKind::Task
+                && entry.record().name == task_id
+        });
         if is_all { self.finish(number, now_ms) } else { self.finish_if_done(number, now_ms) }
     }
 

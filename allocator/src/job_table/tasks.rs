@@ -137,7 +137,7 @@ fn launched_ids(entry: &Entry, state: Option<&State>) -> Vec<String> {
 fn active_attempt(entry: &Entry, state: &State, handle: TaskHandle) -> Option<TaskAttempt> {
     let task = state.tasks.by_handle.get(&handle)?;
     Some(TaskAttempt {
-        task_id: task.name.to_string(),
+        task_id: entry.batch_tasks.get(&handle).map_or(&*task.name, |id| id).to_owned(),
         framework_id: task.framework.to_string(),
         start_id: handle.to_string(),
         agent_id: task.agent.to_string(),

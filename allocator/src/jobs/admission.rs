@@ -181,6 +181,9 @@ fn check_one(at: usize, one: &v1::JobTask) -> Result<(), Wrong> {
     if one.memory_follows_use && !is_limited {
         return Err(wrong(field("memory_follows_use"), "needs `limit_memory_mib`, which stays"));
     }
+    if !one.batches.is_empty() || one.task.as_ref().is_some_and(|task| !task.batch.is_empty()) {
+        return Err(wrong(field("batches"), "are made by the allocator"));
+    }
     if let Some(Err(error)) = array::indices(one) {
         return Err(wrong(field("index_ranges"), error));
     }

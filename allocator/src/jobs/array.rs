@@ -1,13 +1,16 @@
 //! Tasks that run once for each index: stored as one description, with a byte of state for each task.
 
+mod batches;
+
 use headroom_jobs::array::{ArrayError, Indices, Range};
-use headroom_proto::v1::{ArrayRetry, IndexRange, Job, JobTask, JobTaskEnd};
+use headroom_proto::v1::{ArrayBatch, ArrayRetry, IndexRange, Job, JobTask, JobTaskEnd};
 use std::collections::BTreeMap;
 
 /// Maximum number of tasks that are held one by one. A job that is one array may have more ([`sole`]).
 pub(crate) const MAX_SPREAD_TASKS: usize = 10_000;
 /// Maximum number of tasks of an array that have failed and start again.
 pub(super) const MAX_RETRIES: usize = 1_000;
+pub(super) const INDEX_VARIABLE: &str = "HEADROOM_INDEX";
 /// Beside the end, in one byte.
 const OUTDATED: u8 = 0x80;
 const NEVER_LAUNCHED: u8 = 0x40;
@@ -45,6 +48,7 @@ pub(crate) struct Array {
     indices: Indices,
     states: Vec<u8>,
     retries: BTreeMap<u32, ArrayRetry>,
+    batches: Vec<ArrayBatch>,
 }
 
 impl Array {
@@ -56,7 +60,8 @@ impl Array {
         let retries = std::mem::take(&mut template.array_retries);
         let retries = retries.into_iter().map(|retry| (retry.position, retry)).collect();
         let ranges = std::mem::take(&mut template.index_ranges);
-        Some(Self { template, ranges, indices, states, retries })
+        let batches = std::mem::take(&mut template.batches);
+        Some(Self { template, ranges, indices, states, retries, batches })
     }
 
     pub(super) fn description(&self) -> JobTask {
@@ -64,6 +69,7 @@ impl Array {
             ends: self.states.clone(),
             index_ranges: self.ranges.clone(),
             array_retries: self.retries.values().copied().collect(),
+            batches: self.batches.clone(),
             ..self.template.clone()
         }
     }
@@ -120,6 +126,15 @@ impl Array {
     pub(super) fn queue(&mut self, position: usize, is_outdated: bool) {
         self.states[position] = NEVER_LAUNCHED | if is_outdated { OUTDATED } else { 0 };
         self.retries.remove(&(position as u32));
+        self.leave_batch(position);
+    }
+
+    pub(super) fn is_outdated(&self, position: usize) -> bool {
+        self.states[position] & OUTDATED != 0
+    }
+
+    pub(super) fn succeed(&mut self, position: usize) {
+        self.states[position] = JobTaskEnd::Succeeded as u8;
     }
 
     pub(super) fn member(&self, position: usize) -> JobTask {
@@ -136,7 +151,7 @@ impl Array {
             task.task_id = task_id;
             if let Some(command) = &mut task.command {
                 let index = self.index(position).to_string();
-                command.environment.insert("HEADROOM_INDEX".into(), index);
+                command.environment.insert(INDEX_VARIABLE.into(), index);
             }
         }
         one

@@ -65,14 +65,14 @@ pub fn submit(
     let running = running.filter_map(|handle| state.tasks.by_handle.get(handle));
     let running = running.filter(|task| task.state == TaskState::Running);
     let running = running.map(|task| task.name.to_string()).collect();
-    framework.job = Some(renew(before.map(|(_, before)| before), job, &running)?);
+    framework.job = Some(renew(before.as_ref().map(|(_, before)| before), job, &running)?);
     info.job = description::encode(&framework);
     jobs.expect(submission);
     Ok((id, info))
 }
 
 fn renew(
-    before: Option<v1::Job>,
+    before: Option<&v1::Job>,
     job: v1::Job,
     running: &BTreeSet<String>,
 ) -> Result<v1::Job, Wrong> {
@@ -89,10 +89,10 @@ fn renew(
             ..v1::Job::default()
         });
     }
-    for job in before.iter().chain([&job]) {
+    for job in before.into_iter().chain([&job]) {
         at_most("framework.job.tasks", array::size(job), array::MAX_SPREAD_TASKS)?;
     }
-    let mut all = renewal::renew(before.as_ref().map(array::spread), array::spread(&job), running)?;
+    let mut all = renewal::renew(before.map(array::spread), array::spread(&job), running)?;
     let mut stored = array::fold(&job, &mut all);
     // A large job has no room for two descriptions, and no way back.
     if stored.encoded_len() + ROOM_TO_LEARN > MAX_FRAMEWORK_INFO_BYTES {
@@ -123,7 +123,7 @@ pub fn retry(
 ) -> Result<(Change, Vec<String>), Refusal> {
     let (id, info) = jobs.framework_for_retry(state, number)?;
     let mut task_ids = Vec::new();
-    let info = edit(info, |job| {
+    let info = edit(&info, |job| {
         task_ids = select(job, which)?;
         if id.is_none() && task_ids.is_empty() {
             return Err(Refusal::Invalid("the job has finished".into()));
@@ -175,6 +175,9 @@ fn select(job: &v1::Job, which: &Retry) -> Result<Vec<String>, Refusal> {
 fn restart(job: &mut v1::Job, task_ids: &[String], is_live: bool) -> Result<(), Refusal> {
     (job.starts_at_once, job.is_paused) = (true, job.is_paused && is_live);
     if let Some(mut array) = array::sole(job).and_then(Array::of) {
+        if !is_live {
+            array.forget_batches();
+        }
         for position in task_ids.iter().filter_map(|id| array.position(id)).collect::<Vec<_>>() {
             if !is_live || array.end(position) != JobTaskEnd::Unspecified {
                 array.queue(position, is_live);
@@ -212,7 +215,7 @@ pub fn cancel_task(
     task_id: &str,
 ) -> Result<Change, Refusal> {
     let (id, info) = jobs.managed_framework(state, number)?;
-    let info = edit(info, |job| {
+    let info = edit(&info, |job| {
         array::stop(job, &|id| id == task_id);
         Ok(())
     })?;
@@ -223,7 +226,7 @@ pub fn cancel_task(
 /// The allocator does not run this job.
 pub fn pause(state: &State, jobs: &JobTable, number: u64, paused: bool) -> Result<Change, Refusal> {
     let (id, info) = jobs.managed_framework(state, number)?;
-    let info = edit(info, |job| {
+    let info = edit(&info, |job| {
         if std::mem::replace(&mut job.is_paused, paused) && !paused {
             // Times that have passed meanwhile are left out.
             job.tasks.iter_mut().for_each(|one| one.next_ms = one.next_ms.filter(|ms| *ms == 0));
@@ -234,11 +237,11 @@ pub fn pause(state: &State, jobs: &JobTable, number: u64, paused: bool) -> Resul
 }
 
 fn edit(
-    info: FrameworkInfo,
+    info: &FrameworkInfo,
     change: impl FnOnce(&mut v1::Job) -> Result<(), Refusal>,
 ) -> Result<FrameworkInfo, Refusal> {
     let (framework, mut job) = description::decode(&info.job)?;
     change(&mut job)?;
     job.starts_at_once = true;
-    Ok(super::framework::for_core(framework, &job, &info)?)
+    Ok(super::framework::for_core(framework, &job, info)?)
 }

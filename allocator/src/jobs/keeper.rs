@@ -2,6 +2,7 @@
 //! simulator runs it too.
 
 mod asking;
+mod batches;
 mod containers;
 mod gang;
 mod handover;
@@ -91,6 +92,7 @@ pub struct Keeper {
     has_ended: bool,
     /// Its owner lacks a right that its tasks need.
     is_held: bool,
+    may_borrow: bool,
     calls: Vec<Call>,
 }
 
@@ -123,9 +125,11 @@ impl Keeper {
             has_changed: false,
             has_ended: false,
             is_held: false,
+            may_borrow: true,
             calls: Vec::new(),
         };
         keeper.begin();
+        keeper.reconcile_batches();
         // All that the core knows: its job may have had other tasks before.
         keeper.call(Command::Reconcile(keeper.caller, Vec::new()));
         Ok(keeper)
@@ -204,14 +208,14 @@ impl Keeper {
         self.end_left();
         self.free_node();
         self.has_changed |= times::plan(&mut self.job, &mut self.course, now.time, now.unix_ms);
-        self.has_ended = self.course.is_over()
-            || self.window.as_ref().is_some_and(window::Window::has_too_many_failures);
+        self.has_ended = self.is_over();
         if self.has_ended {
             self.store()?;
             info!(job = self.info.name, "its tasks do not start again");
             self.call(Command::Unregister(self.caller));
         } else {
             self.choose(heard.offers)?;
+            self.fill_window();
             self.store()?;
             self.ask()?;
             self.tell_peers();
@@ -229,14 +233,17 @@ impl Keeper {
     }
 
     fn see(&mut self, sight: Sight) {
-        self.next_look = self.now + LOOK;
+        (self.next_look, self.may_borrow) = (self.now + LOOK, sight.may_borrow);
         if sight.pending.len() < self.job.earlier.len() {
             (self.job.earlier, self.has_changed) = (sight.pending, true);
         }
         sight.most_memory_mib.into_iter().for_each(|mib| self.limit_growth(mib));
         self.sync_replaced(&sight.handed_over);
         for seen in sight.tasks {
-            let Some(at) = self.by_name.get(&*seen.name).copied() else { continue };
+            let Some(at) = self.by_name.get(&*seen.name).copied() else {
+                self.drain_batch(&seen);
+                continue;
+            };
             // The look is older than the events of this turn.
             if Some(seen.handle) <= self.instances[at].ended {
                 continue;
@@ -250,15 +257,6 @@ impl Keeper {
             }
         }
         self.remember_sizes();
-    }
-
-    /// A job on one node may go to another one once none of its tasks is there.
-    fn free_node(&mut self) {
-        let is_bound = self.job.stays || self.job.hostname.is_empty();
-        if !is_bound && self.course.is_nowhere() && !self.is_redeploying() {
-            self.job.hostname.clear();
-            self.has_changed = true;
-        }
     }
 
     /// Stores the job if it has changed. The next leader goes on from there.

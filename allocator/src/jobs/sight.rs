@@ -30,6 +30,8 @@ pub struct Sight {
     pub(super) most_memory_mib: Option<f64>,
     pub(super) tasks: Vec<SeenTask>,
     pub(super) handed_over: Vec<HandedOver>,
+    /// Whether its offers can be lent resources.
+    pub(super) may_borrow: bool,
 }
 
 /// A launch that has given up its task's ID, and has not exited.
@@ -70,7 +72,11 @@ impl Question {
         let handed_over = given_up
             .filter(|task| task.state.holds_resources())
             .map(|task| HandedOver { name: Arc::clone(&task.name), handle: task.handle });
+        let may_borrow = state.frameworks.get(&self.id).is_none_or(|own| {
+            state.seats.of(own).any(|seat| own.takes(true, state.roles.is_opportunistic(seat.role)))
+        });
         Sight {
+            may_borrow,
             handed_over: handed_over.collect(),
             pending: self.earlier,
             most_memory_mib,

@@ -114,6 +114,11 @@ impl OperatorService {
         let found = self.driver.query_all(move |state, history, jobs| {
             find_attempt(jobs, framework, &name, &start_id)
                 .or_else(|| find_start(state, history, &name, handle))
+                // The task that a batch runs.
+                .or_else(|| {
+                    let task = state.tasks.by_handle.get(&jobs.launch(state, framework, &name)?)?;
+                    (task.handle == handle).then(|| (Found::of(task), String::new()))
+                })
         });
         let found = found.await?.filter(|(found, _)| found.framework == framework);
         found.ok_or_else(|| Status::not_found(format!("task {task:?} has no start {id}")))

@@ -21,7 +21,7 @@ use crate::run::event_writer::EventWriter;
 use crate::run::follow::{self, Followers};
 use crate::run::plan::{MAX_PLACEMENTS, Plan};
 use crate::run::task_run::has_output;
-use crate::run::upload::Uploads;
+use crate::run::upload::server::Uploads;
 
 #[derive(Debug)]
 pub(super) enum Phase {

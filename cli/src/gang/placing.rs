@@ -12,7 +12,7 @@ use super::gang_run::{GangRun, Phase};
 use super::pmi::PmiServer;
 use super::progress::Progress;
 use crate::failure::Failure;
-use crate::run::upload::{Upload, Uploads, own_ip};
+use crate::run::upload::{Upload, own_ip, server::Uploads};
 
 /// A gang that may be smaller starts when no further offer has come for this long. The allocator
 /// sends all its offers at once.

@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::plan::MAX_PLACEMENTS;
 use super::task_run::TaskRun;
-use super::upload::Uploads;
+use super::upload::server::Uploads;
 use crate::failure::Failure;
 
 impl TaskRun<'_> {

@@ -15,7 +15,7 @@ use super::ending::{self, Ending};
 use super::event_writer::EventWriter;
 use super::follow::{self, Followers};
 use super::plan::Plan;
-use super::upload::Uploads;
+use super::upload::server::Uploads;
 use crate::failure::Failure;
 use crate::log::OutputSink;
 use crate::state;

@@ -151,11 +151,11 @@ impl Order {
 
     /// Whether a role, or one under it, has hungry seats. Places must be up to date.
     pub(crate) fn has_hungry(&self, role: RoleSlot) -> bool {
-        self.has_hungry_seats(role) || !self.children[role.at() + 1].is_empty()
+        self.has_waiting_seats(role) || !self.children[role.at() + 1].is_empty()
     }
 
-    fn has_hungry_seats(&self, role: RoleSlot) -> bool {
-        !self.seats[role.at()].is_empty() || self.queues.has_hungry(role)
+    fn has_waiting_seats(&self, role: RoleSlot) -> bool {
+        !self.seats[role.at()].is_empty() || self.queues.has_waiting(role)
     }
 
     /// Enters a seat among those that accept any resources or that said what they want, or removes
@@ -223,7 +223,7 @@ impl Order {
 
     fn enter_role(&mut self, slot: RoleSlot, roles: &Roles) {
         let role = roles.get(slot);
-        let hungry = self.has_hungry_seats(slot);
+        let hungry = self.has_waiting_seats(slot);
         let own =
             (role.has_children && hungry).then(|| (true, self.scale.share(role.own, WEIGHT_ONE)));
         self.stand(slot.at() + 1, slot.0, 1, own);
@@ -315,7 +315,7 @@ impl Order {
         without: &SlotSet,
         look: &mut impl FnMut(SeatSlot) -> ControlFlow<()>,
     ) -> ControlFlow<()> {
-        if self.queues.has_hungry(role) {
+        if self.queues.has_waiting(role) {
             return self.walk_with_queues(role, without, look);
         }
         let mut left_out = 0;

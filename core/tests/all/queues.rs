@@ -47,7 +47,9 @@ impl Cluster {
             AgentHello { hostname: "n".into(), total: size(cpus).into(), ..AgentHello::default() };
         let reply = machine.apply(Time::ZERO, Command::AgentHello(hello), &mut Vec::new());
         let Ok(Reply::Agent(agent)) = reply else { panic!("{reply:?}") };
-        let (now, jobs, running, started) = Default::default();
+        // An offer at time zero could not be told from none.
+        let now = Time::ZERO + Duration::from_secs(1);
+        let (jobs, running, started) = Default::default();
         Self { machine, agent, now, jobs, running, started }
     }
 

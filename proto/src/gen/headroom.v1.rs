@@ -1214,6 +1214,10 @@ pub struct TaskInfo {
     /// capabilities, and only the system calls of Docker's containers.
     #[prost(bool, tag = "34")]
     pub confined: bool,
+    /// Set: these tasks run one after the other in its place, for a quarter of a second, and until one does not succeed.
+    /// Each has a sandbox of its own. At most 128, and only for what gets ContainerStatus.run_ms.
+    #[prost(message, repeated, tag = "35")]
+    pub batch: ::prost::alloc::vec::Vec<BatchTask>,
     /// Only for executors and their tasks, if a Mesos framework launched them.
     #[prost(message, optional, tag = "30")]
     pub mesos: ::core::option::Option<Mesos>,
@@ -1508,6 +1512,45 @@ pub struct ContainerStatus {
     /// is unhealthy.
     #[prost(bool, tag = "15")]
     pub reports_health: bool,
+    /// Only with the task's end, and if such a task could be in a TaskInfo.batch: how long it ran. Of a batch, the mean.
+    #[prost(uint64, optional, tag = "16")]
+    pub run_ms: ::core::option::Option<u64>,
+    /// The tasks of TaskInfo.batch that have started. No other one starts after an update. If the last one has not
+    /// succeeded, the update is about it.
+    #[prost(message, repeated, tag = "17")]
+    pub batch: ::prost::alloc::vec::Vec<BatchTaskStatus>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BatchTask {
+    #[prost(string, tag = "1")]
+    pub task_id: ::prost::alloc::string::String,
+    /// Empty: the command of the TaskInfo.
+    #[prost(string, repeated, tag = "2")]
+    pub argv: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Added to that command's.
+    #[prost(btree_map = "string, string", tag = "3")]
+    pub environment: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+}
+/// Times are in milliseconds since 1970.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BatchTaskStatus {
+    #[prost(string, tag = "1")]
+    pub task_id: ::prost::alloc::string::String,
+    /// Names its sandbox.
+    #[prost(string, tag = "2")]
+    pub container_id: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "3")]
+    pub started_ms: u64,
+    /// Set if it has exited with code 0, as are the next two.
+    #[prost(uint64, optional, tag = "4")]
+    pub succeeded_ms: ::core::option::Option<u64>,
+    #[prost(double, optional, tag = "5")]
+    pub cpu_seconds: ::core::option::Option<f64>,
+    #[prost(double, optional, tag = "6")]
+    pub peak_memory_mib: ::core::option::Option<f64>,
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -3452,6 +3495,21 @@ pub struct JobTask {
     /// The tasks of an array that have failed and start again.
     #[prost(message, repeated, tag = "32")]
     pub array_retries: ::prost::alloc::vec::Vec<ArrayRetry>,
+    /// Set by the allocator, as is the next one: the launches of an array that have a TaskInfo.batch.
+    #[prost(message, repeated, tag = "33")]
+    pub batches: ::prost::alloc::vec::Vec<ArrayBatch>,
+    #[prost(uint32, tag = "34")]
+    pub last_batch: u32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ArrayBatch {
+    #[prost(uint32, tag = "1")]
+    pub number: u32,
+    /// Positions in the array: of its first task, and of those that it may still run.
+    #[prost(uint32, tag = "2")]
+    pub first: u32,
+    #[prost(uint32, repeated, tag = "3")]
+    pub positions: ::prost::alloc::vec::Vec<u32>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct IndexRange {

@@ -7,7 +7,7 @@ use headroom_core::{
     resources::Amounts,
     tasks::{CheckResult, Reason, TaskState, TaskStatus},
 };
-use headroom_proto::v1::{ContainerStatus, TaskInfo};
+use headroom_proto::v1::{BatchTaskStatus, ContainerStatus, TaskInfo};
 use prost::Message as _;
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -40,6 +40,8 @@ pub(crate) struct Task {
     pub(crate) newest: Option<TaskStatus>,
     /// Its next launch may start while it runs.
     pub(crate) can_overlap: bool,
+    /// The tasks of its batch that start, which are not always all.
+    batch: Vec<BatchTaskStatus>,
     phase: Phase,
     next_step: Duration,
     updates: VecDeque<TaskStatus>,
@@ -70,8 +72,10 @@ impl Task {
         let number = u128::from(self.held.handle.number()) << 8 | u128::from(self.stage_number());
         self.held.state = state;
         let container_id = self.held.handle.to_string();
+        let run_ms = (self.command == BRIEF && state == TaskState::Finished).then_some(20);
+        let (can_overlap, batch) = (self.can_overlap, self.batch.clone());
         let container =
-            ContainerStatus { can_overlap: self.can_overlap, container_id, ..Default::default() };
+            ContainerStatus { can_overlap, container_id, run_ms, batch, ..Default::default() };
         self.updates.push_back(TaskStatus {
             uuid: Some(number.to_le_bytes()),
             check: check.map(|code| CheckResult::Command(Some(code))),
@@ -89,16 +93,32 @@ impl Task {
         }
     }
 
-    /// Returns whether it has just finished.
-    fn step(&mut self) -> bool {
+    /// Has the first `count` tasks of its batch succeed. Returns those that had not.
+    fn succeed(&mut self, count: usize) -> Vec<String> {
+        let open = self.batch.iter_mut().take(count).filter(|one| one.succeeded_ms.is_none());
+        let finish = |one: &mut BatchTaskStatus| {
+            one.succeeded_ms = Some(1);
+            one.task_id.clone()
+        };
+        open.map(finish).collect()
+    }
+
+    /// Returns the tasks that have just finished.
+    fn step(&mut self) -> Vec<String> {
         match self.phase {
             Phase::Starts => {
                 self.phase = Phase::Warms;
-                self.tell(TaskState::Running, Reason::None, None);
+                let finished = self.succeed(self.batch.len().saturating_sub(1));
+                // Most batches are over before anybody hears that they run.
+                if self.batch.is_empty() || self.held.handle.number().is_multiple_of(3) {
+                    self.tell(TaskState::Running, Reason::None, None);
+                }
+                return finished;
             }
             Phase::Warms if self.command == BRIEF => {
+                let finished = self.succeed(usize::MAX);
                 self.end(TaskState::Finished, Reason::None);
-                return true;
+                return if self.batch.is_empty() { vec![self.held.name.clone()] } else { finished };
             }
             Phase::Warms if self.command != SICK => {
                 self.phase = Phase::Serves;
@@ -107,7 +127,7 @@ impl Task {
             Phase::Ends(reason) => self.end(TaskState::Killed, reason),
             Phase::Warms | Phase::Serves | Phase::Over => {}
         }
-        false
+        Vec::new()
     }
 }
 
@@ -198,6 +218,9 @@ impl Agent {
             state: TaskState::Staging,
             kind: order.kind,
         };
+        let started = info.batch.into_iter().take(1 + order.handle.number() as usize % 16);
+        let batch =
+            started.map(|one| BatchTaskStatus { task_id: one.task_id, ..Default::default() });
         self.stored.push(order.handle);
         self.tasks.entry(order.handle).or_insert_with(|| Task {
             held,
@@ -205,6 +228,7 @@ impl Agent {
             usage: TaskUsage::default(),
             newest: None,
             can_overlap: info.container.is_some(),
+            batch: batch.collect(),
             phase: Phase::Starts,
             next_step: now + STEP,
             updates: VecDeque::new(),
@@ -220,9 +244,7 @@ impl Agent {
         for (handle, task) in &mut self.tasks {
             if now >= task.next_step {
                 task.next_step = now + STEP;
-                if task.step() {
-                    self.finished.push(task.held.name.clone());
-                }
+                self.finished.extend(task.step());
             }
             if let Some(update) = task.updates.front().filter(|_| now >= task.next_update) {
                 let latest = Some(task.held.state).filter(|latest| *latest != update.state);

@@ -2,7 +2,8 @@
 
 use crate::{Planted, Violation, descriptions, world::World};
 use headroom_core::resources::Amounts;
-use std::time::Duration;
+use headroom_proto::v1::{TaskRecord, TaskState};
+use std::{collections::BTreeSet, time::Duration};
 
 const LONGEST: Duration = Duration::from_secs(600);
 
@@ -17,7 +18,7 @@ pub(crate) struct Scenario {
 
 impl Scenario {
     pub(crate) const fn small(planted: Option<Planted>) -> Self {
-        Self { size: 60, agents: 2, deaths: 60, planted }
+        Self { size: 400, agents: 2, deaths: 60, planted }
     }
 
     /// Returns the real time that the leaders have taken.
@@ -38,7 +39,24 @@ impl Scenario {
         if names.len() != self.size as usize || world.now >= LONGEST {
             return Err(Violation::NotSettled { right: names.len(), wrong: None });
         }
+        self.check_record(&world)?;
         Ok(world.deciding)
+    }
+
+    /// Each task has one successful attempt, and some have shared a launch.
+    fn check_record(&self, world: &World) -> Result<(), Violation> {
+        let (jobs, state) = (&world.leader.jobs, world.leader.machine.state());
+        let tasks = jobs.tasks(state, 1, &[], (0, usize::MAX)).tasks;
+        let successes = |task: &TaskRecord| {
+            task.attempts.iter().filter(|it| it.state() == TaskState::Finished).count()
+        };
+        let launches = tasks.iter().flat_map(|task| &task.attempts).map(|it| &it.start_id);
+        let difference = match tasks.iter().find(|task| successes(task) != 1) {
+            Some(task) => format!("{task:?}"),
+            None if launches.collect::<BTreeSet<_>>().len() >= tasks.len() => "no batch".into(),
+            None => return Ok(()),
+        };
+        Err(Violation::WrongAnswer { difference, history: String::new() })
     }
 }
 

@@ -73,14 +73,14 @@ impl World {
                 }
                 for (handle, task) in &agent.tasks {
                     let (jobs, state) = (&mut self.leader.jobs, self.leader.machine.state());
-                    jobs.returned(state, *handle, None);
+                    let now_ms = self.now.as_millis() as u64;
+                    jobs.returned(state, *handle, (None, task.newest.as_ref()), now_ms);
                     if let Some((id, status)) = agent.id.zip(task.newest.as_ref()) {
-                        let launch = (task.held.framework, *handle, id);
                         jobs.returned_after_exit(
                             state,
-                            launch,
+                            (task.held.framework, *handle, id),
                             status,
-                            self.now.as_millis() as u64,
+                            now_ms,
                         );
                     }
                 }

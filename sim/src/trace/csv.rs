@@ -54,19 +54,8 @@ pub(crate) fn read(path: &Path, reading: &Reading) -> Result<Trace, TraceError> 
     let mut numbers: HashMap<String, usize> = HashMap::new();
     let mut row = table::StringRecord::new();
     let (mut line, mut per_s) = (1, None);
-    while rows.read_record(&mut row).map_err(|error| fault(&file, line, error))? {
-        line = row.position().map_or(line, table::Position::line);
+    while next_row(&mut rows, &mut row, header.len(), (&file, &mut line))? {
         let place = Place { file: &file, line };
-        if row.iter().all(str::is_empty) {
-            continue;
-        }
-        if row.len() != header.len() {
-            return Err(place.fault(format_args!(
-                "{} fields instead of {}",
-                row.len(),
-                header.len()
-            )));
-        }
         let task = &row[columns.task];
         if task.is_empty() {
             return Err(place.fault("the task has no name"));
@@ -91,6 +80,27 @@ pub(crate) fn read(path: &Path, reading: &Reading) -> Result<Trace, TraceError> 
         gatherer.close(name, samples);
     }
     gatherer.finish(&file, reading.resource)
+}
+
+/// Reads the next row that is not empty, and sets `line` to its number. False: there is none.
+fn next_row(
+    rows: &mut Table,
+    row: &mut table::StringRecord,
+    fields: usize,
+    (file, line): (&str, &mut u64),
+) -> Result<bool, TraceError> {
+    while rows.read_record(row).map_err(|error| fault(file, *line, error))? {
+        *line = row.position().map_or(*line, table::Position::line);
+        if row.iter().all(str::is_empty) {
+            continue;
+        }
+        let wrong = || {
+            Place { file, line: *line }
+                .fault(format_args!("{} fields instead of {fields}", row.len()))
+        };
+        return if row.len() == fields { Ok(true) } else { Err(wrong()) };
+    }
+    Ok(false)
 }
 
 /// Sorts by time, then by name, so that the order of the rows has no effect.

@@ -142,7 +142,7 @@ fn lines_have_the_times_at_which_they_were_written() {
 fn an_interactive_run_is_recorded_with_the_result_of_its_command() {
     let Some(cluster) = Cluster::quick() else { return };
     for (name, code, state) in [("good", 0, "succeeded"), ("bad", 3, "failed")] {
-        assert_eq!(super::try_submit(&cluster, name, "-i", &format!("exit {code}")).code, code);
+        assert_eq!(try_submit(&cluster, name, "-i", &format!("exit {code}")).code, code);
         assert_eq!(exit_code(&cluster, name), code);
         assert_eq!(inspect(&cluster, name)["state"], state);
     }

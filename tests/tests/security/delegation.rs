@@ -133,7 +133,7 @@ fn a_job_starts_only_while_its_owner_has_the_rights() {
 
     cluster.well(&GRANT);
     wait_until("it starts again", || starts() == 2);
-    cluster.well(&["wait", "second"]);
+    cluster.well(&["wait", "spark/second"]);
 }
 
 #[test]

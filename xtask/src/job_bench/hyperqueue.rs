@@ -1,44 +1,38 @@
-//! HyperQueue, from its makers' Python package, which has the server and the worker in it.
+//! The same array on HyperQueue, with one server and one worker.
 
-use crate::{install, workspace};
 use anyhow::{Context as _, Result, ensure};
-use std::{
-    fs,
-    path::{Path, PathBuf},
-    process::Command,
-};
+use headroom_harness::workspace::Workspace;
+use std::{fs, process::Command};
 
-const PACKAGE: &str = "hyperqueue==0.27.0";
-/// Prints the seconds from the submission until the wait returns. A failed task raises an exception.
-const ARRAY: &str = "
-import sys, time
-from hyperqueue import Job, LocalCluster
-with LocalCluster('server') as cluster:
-    cluster.start_worker()
-    client, job = cluster.client(), Job()
-    for _ in range(int(sys.argv[1])):
-        job.program(['true'])
-    began = time.monotonic()
-    client.wait_for_jobs([client.submit(job)])
-    print(time.monotonic() - began)
-";
+/// Its server listens on all addresses, so it gets a network of its own; the PID namespace kills what is left.
+const NAMESPACES: [&str; 5] = ["--net", "--uts", "--pid", "--fork", "--kill-child"];
+/// Prints the nanoseconds from the submission until the job has succeeded.
+const ARRAY: &str = r#"
+ip link set lo up && hostname localhost
+export HQ_SERVER_DIR=$PWD/server
+hq server start >&2 &
+until hq server info >&2; do sleep 0.1; done
+hq worker start >&2 &
+hq worker wait 1 >&2
+began=$(date +%s%N)
+hq submit --array "1-$0" --cpus 1 --wait true >&2
+echo $(($(date +%s%N) - began))
+"#;
 
-/// Returns the Python that has it.
-pub(super) fn install() -> Result<PathBuf> {
-    let dir = install::once(&workspace::target().join("hyperqueue"), PACKAGE, |dir| {
-        install::step(&mut install::venv(dir)?(&["install", PACKAGE]))
-    });
-    Ok(dir?.join("venv/bin/python"))
+pub(super) fn version() -> Result<String> {
+    let output = Command::new("hq").arg("--version").output();
+    let output = output.context("cannot run `hq`: put HyperQueue's binary on the PATH")?;
+    Ok(String::from_utf8(output.stdout)?.trim().to_owned())
 }
 
-pub(super) fn seconds_for_array(python: &Path, tasks: u32) -> Result<f64> {
-    let dir = headroom_harness::workspace::Workspace::new();
-    let mut command = Command::new(python);
-    let output =
-        command.args(["-c", ARRAY, &tasks.to_string()]).current_dir(dir.path()).output()?;
+pub(super) fn seconds_for_array(tasks: u32) -> Result<f64> {
+    let dir = Workspace::new();
+    let mut command = Command::new("timeout");
+    command.args(["--signal=KILL", "600", "unshare"]).args(NAMESPACES);
+    command.args(["--mount-proc", "sh", "-ec", ARRAY, &tasks.to_string()]);
+    let output = command.current_dir(dir.path()).output()?;
     ensure!(output.status.success(), "HyperQueue: {}", String::from_utf8_lossy(&output.stderr));
     let files = fs::read_dir(dir.path().join("job-1")).context("HyperQueue's outputs")?.count();
     ensure!(files == 2 * tasks as usize, "HyperQueue has written {files} output files");
-    let text = String::from_utf8(output.stdout)?;
-    Ok(text.lines().last().unwrap_or_default().parse()?)
+    Ok(String::from_utf8(output.stdout)?.trim().parse::<f64>()? / 1e9)
 }

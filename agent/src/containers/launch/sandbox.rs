@@ -1,7 +1,7 @@
 //! Makes what a container finds on the disk: its sandbox, its volumes and its user's cache.
 
 use super::{Containerizer, PASSABLE, io_error, make_dir, make_dirs};
-use crate::containers::{ContainerError, ContainerSpec, LATEST, Launch, LaunchCgroup};
+use crate::containers::{ContainerError, ContainerSpec, LATEST, Launch, LaunchCgroup, Layout};
 use crate::containers::{docker::DockerLaunch, layout::PRIVATE, nesting, volume};
 use crate::fetcher::{self, Fetch};
 use crate::supervisor::{TaskUser, boot_id};
@@ -15,9 +15,9 @@ const SANDBOX: u32 = 0o750;
 impl Containerizer {
     /// Makes the sandbox, and says what the supervisor needs.
     pub(super) fn describe(&self, spec: &ContainerSpec) -> Result<Launch, ContainerError> {
-        let sandbox = self.make_sandbox(spec)?;
-        // Few tasks need it, and those only for sockets.
-        let is_process = spec.docker.is_none() && !spec.is_outer();
+        let sandbox = self.layout.make_sandbox(spec)?;
+        // Few tasks need it, and those only for sockets. Those of a batch get their own.
+        let is_process = spec.docker.is_none() && !spec.is_outer() && spec.batch.is_empty();
         let home = || self.layout.make_short_way(&spec.id, &sandbox).ok();
         Ok(Launch {
             home: is_process.then(home).flatten(),
@@ -58,10 +58,12 @@ impl Containerizer {
         }
         Ok(Some(fetch))
     }
+}
 
-    fn make_sandbox(&self, spec: &ContainerSpec) -> Result<PathBuf, ContainerError> {
-        let sandbox = self.layout.sandbox(spec);
-        let parent = sandbox.parent().unwrap_or(self.layout.state());
+impl Layout {
+    pub(crate) fn make_sandbox(&self, spec: &ContainerSpec) -> Result<PathBuf, ContainerError> {
+        let sandbox = self.sandbox(spec);
+        let parent = sandbox.parent().unwrap_or(self.state());
         make_dir(&spec.id, parent, PASSABLE)?;
         // Those in it need not be of the same user.
         let mode = if spec.is_outer() { PASSABLE } else { SANDBOX };
@@ -71,7 +73,7 @@ impl Containerizer {
         let user = ids_of(spec);
         // Docker mounts them instead.
         if spec.docker.is_none() {
-            volume::link(&self.layout, spec, &sandbox, user)?;
+            volume::link(self, spec, &sandbox, user)?;
         }
         // Nothing runs in an outer container itself: its sandbox stays the agent's.
         let given = volume::give(&sandbox, user.filter(|_| !spec.is_outer()));
@@ -89,7 +91,7 @@ impl Containerizer {
                 make_dirs(&dir, PASSABLE)?;
             }
         }
-        point_latest(sandbox.parent().unwrap_or(self.layout.state()), &spec.id)
+        point_latest(sandbox.parent().unwrap_or(self.state()), &spec.id)
     }
 }
 

@@ -50,6 +50,15 @@ impl Keeper {
         self.job.on_one_node && self.job.hostname.is_empty()
     }
 
+    /// A job on one node may go to another one once none of its tasks is there.
+    pub(super) fn free_node(&mut self) {
+        let is_bound = self.job.stays || self.job.hostname.is_empty();
+        if !is_bound && self.course.is_nowhere() && !self.is_redeploying() {
+            self.job.hostname.clear();
+            self.has_changed = true;
+        }
+    }
+
     /// The nodes that will do for a task. `None`: all.
     fn nodes(&self, at: usize) -> Option<Nodes> {
         let one = &self.job.tasks[at];
@@ -160,6 +169,7 @@ impl Keeper {
         if self.job.on_one_node && self.job.hostname != offer.hostname {
             return tasks;
         }
+        tasks.extend(std::iter::from_fn(|| self.launch_batch(made, &mut offer, due)));
         due.retain(|at| {
             let is_right = self.nodes(*at).is_none_or(|nodes| nodes.include(&offer.hostname));
             let task = is_right.then(|| places::launch(&self.job.tasks[*at], &mut offer));

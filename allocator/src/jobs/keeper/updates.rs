@@ -44,12 +44,16 @@ impl Keeper {
         heard
     }
 
-    fn update(&mut self, status: TaskStatus, heard: &mut Heard) {
+    pub(super) fn update(&mut self, status: TaskStatus, heard: &mut Heard) {
         if let Some(uuid) = status.uuid {
             let (caller, task) = (self.caller, status.name.clone());
             heard.acknowledgements.push(Command::Acknowledge { caller, task, uuid });
         }
+        self.note_run_time(&status);
         let Some(at) = self.by_name.get(&status.name).copied() else {
+            if self.update_batch(&status, heard) {
+                return;
+            }
             if !status.state.is_terminal() {
                 self.kill_named(status.name, "its job has no such task any more");
             }

@@ -2,12 +2,13 @@
 
 use std::io;
 use std::net::IpAddr;
+use std::time::Duration;
 
 use headroom_daemon::route::own_ip_towards;
 use tokio::net::lookup_host;
 use tokio::time::timeout;
 
-use super::PATIENCE;
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The port `discard`. Connecting a UDP socket only selects the route and sends no packet.
 const ANY_PORT: u16 = 9;
@@ -23,6 +24,6 @@ pub(crate) async fn own_ip(node: &str, allocator: &str) -> io::Result<IpAddr> {
 
 /// This machine's address on the route to `place`.
 async fn own_address(place: impl tokio::net::ToSocketAddrs) -> io::Result<IpAddr> {
-    let found = timeout(PATIENCE, lookup_host(place)).await??.next();
+    let found = timeout(LOOKUP_TIMEOUT, lookup_host(place)).await??.next();
     own_ip_towards(found.ok_or(io::ErrorKind::NotFound)?)
 }

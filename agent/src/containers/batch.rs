@@ -1,0 +1,146 @@
+//! A batch: short tasks of an array that run one after the other in one container. Each has a sandbox and outputs of
+//! its own. The supervisor records them in one file, which the agent reads for the container's updates.
+
+use super::{Command, ContainerSpec, Launch, Layout};
+use crate::cgroup::Class;
+use headroom_core::resources::MIB;
+use headroom_proto::v1 as wire;
+use serde::{Deserialize, Serialize};
+use std::{
+    collections::BTreeMap,
+    fs::{self, File},
+    io,
+    os::unix::fs::FileExt as _,
+    path::Path,
+};
+
+const RESULTS_FILE: &str = "batch.results";
+const RESULT_BYTES: usize = 32;
+const UNKNOWN: u64 = u64::MAX;
+
+/// What a task of a batch has of its own.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BatchTask {
+    pub task: String,
+    /// Empty: the container's command.
+    pub argv: Vec<String>,
+    /// Added to the container's.
+    pub env: BTreeMap<String, String>,
+}
+
+impl From<wire::BatchTask> for BatchTask {
+    fn from(wire::BatchTask { task_id, argv, environment }: wire::BatchTask) -> Self {
+        Self { task: task_id, argv, env: environment }
+    }
+}
+
+/// The ID of the container that has written the sandbox with this name.
+pub(crate) fn container_of(sandbox: &str) -> &str {
+    sandbox.split_once('.').map_or(sandbox, |(container, _)| container)
+}
+
+impl ContainerSpec {
+    /// Whether tasks like this one can share a container. What the agent watches for each task rules that out.
+    pub(crate) fn can_be_batch(&self) -> bool {
+        self.class == Class::Guaranteed
+            && self.docker.is_none()
+            && self.isolation.is_none()
+            && self.nesting == super::Nesting::default()
+            && self.volumes.is_empty()
+            && self.duties.health.is_none()
+            && self.duties.check.is_none()
+    }
+
+    /// The name of the sandbox and the outputs of its task at `position`.
+    fn sandbox_name(&self, position: usize) -> String {
+        format!("{}.{position}", self.id)
+    }
+}
+
+impl Launch {
+    /// The task at `position` of this container's batch, as if it had been launched alone.
+    pub(crate) fn of_batch_task(&self, layout: &Layout, position: usize, one: &BatchTask) -> Self {
+        let mut own = self.clone();
+        let spec = &mut own.spec;
+        (spec.id, spec.task) = (self.spec.sandbox_name(position), one.task.clone());
+        if !one.argv.is_empty() {
+            spec.command = Command::Argv(one.argv.clone());
+        }
+        own.sandbox = layout.sandbox(spec);
+        let sandbox = own.sandbox.display().to_string();
+        for (name, value) in [
+            ("MESOS_EXECUTOR_ID", &one.task),
+            ("MESOS_DIRECTORY", &sandbox),
+            ("MESOS_SANDBOX", &sandbox),
+        ] {
+            spec.env.insert(name.to_owned(), value.clone());
+        }
+        spec.env.extend(one.env.clone());
+        own
+    }
+
+    /// What runs in the container at `dir` now: for a batch, its current task.
+    pub(crate) fn current(self, dir: &Path) -> Option<Self> {
+        if self.spec.batch.is_empty() {
+            return Some(self);
+        }
+        let position = read_results(dir).iter().position(|result| result.finished_ms.is_none())?;
+        Some(self.of_batch_task(
+            &Layout::of_container(dir)?,
+            position,
+            self.spec.batch.get(position)?,
+        ))
+    }
+}
+
+/// A task that has started.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct TaskResult {
+    pub(crate) started_ms: u64,
+    /// Set if it has succeeded. Any other end is that of the container.
+    pub(crate) finished_ms: Option<u64>,
+    pub(crate) cpu_ns: Option<u64>,
+    pub(crate) peak_bytes: Option<u64>,
+}
+
+pub(crate) struct ResultWriter(File);
+
+impl ResultWriter {
+    /// Takes the space for all results now, so that none is lost on a full disk.
+    pub(crate) fn create(dir: &Path, tasks: usize) -> io::Result<Self> {
+        let file = File::create(dir.join(RESULTS_FILE))?;
+        file.write_all_at(&vec![0; tasks * RESULT_BYTES], 0).map(|()| Self(file))
+    }
+
+    pub(crate) fn write(&self, position: usize, result: TaskResult) -> io::Result<()> {
+        let TaskResult { started_ms, finished_ms, cpu_ns, peak_bytes } = result;
+        let words = [Some(started_ms.max(1)), finished_ms, cpu_ns, peak_bytes];
+        let bytes = words.map(|word| word.unwrap_or(UNKNOWN).to_le_bytes());
+        self.0.write_all_at(bytes.as_flattened(), (position * RESULT_BYTES) as u64)
+    }
+}
+
+fn read_results(dir: &Path) -> Vec<TaskResult> {
+    let bytes = fs::read(dir.join(RESULTS_FILE)).unwrap_or_default();
+    let results = bytes.as_chunks::<8>().0.as_chunks::<4>().0.iter().map(|words| {
+        let [started_ms, finished_ms, cpu_ns, peak_bytes] =
+            words.map(|word| Some(u64::from_le_bytes(word)).filter(|word| *word != UNKNOWN));
+        TaskResult { started_ms: started_ms.unwrap_or(0), finished_ms, cpu_ns, peak_bytes }
+    });
+    results.take_while(|result| result.started_ms > 0).collect()
+}
+
+/// The tasks of the batch at `dir` that have started.
+pub(crate) fn status(dir: &Path, spec: &ContainerSpec) -> Vec<wire::BatchTaskStatus> {
+    let started = spec.batch.iter().zip(read_results(dir)).enumerate();
+    let status =
+        |(position, (one, result)): (usize, (&BatchTask, TaskResult))| wire::BatchTaskStatus {
+            task_id: one.task.clone(),
+            container_id: spec.sandbox_name(position),
+            started_ms: result.started_ms,
+            succeeded_ms: result.finished_ms,
+            cpu_seconds: result.cpu_ns.map(|ns| ns as f64 / 1e9),
+            peak_memory_mib: result.peak_bytes.map(|bytes| bytes as f64 / MIB),
+        };
+    started.map(status).collect()
+}

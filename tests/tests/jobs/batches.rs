@@ -1,0 +1,110 @@
+//! Short tasks of an array share launches. Users must not notice.
+
+use super::{exit_code, in_workspace, inspect, wait_for_state};
+use headroom_tests::{Cluster, Json, Settings, can_run, get_json, wait_until};
+use std::{collections::BTreeSet, fs};
+
+const TASKS: usize = 600;
+
+/// A cluster on which two tasks run at a time.
+fn start() -> Option<(Cluster, Settings)> {
+    let settings = can_run().then(|| Settings::quick().agent("cpus = 0.02\n"))?;
+    Some((Cluster::start_separately(&settings), settings))
+}
+
+/// Each task notes that it runs, prints its index, writes it to a file, and then does `more`.
+fn submit(cluster: &Cluster, flags: &str, more: &str) {
+    let ran = cluster.workspace.write("ran", "");
+    let script = format!(
+        "i=$HEADROOM_INDEX; echo $i >> {}; echo $i; echo $i > $HOME/out; {more}",
+        ran.display()
+    );
+    super::submit(cluster, "many", &format!("--array 1-{TASKS} --output out {flags}"), &script);
+}
+
+fn ran(cluster: &Cluster) -> Vec<usize> {
+    let text = fs::read_to_string(cluster.workspace.path().join("ran")).expect("a file");
+    let mut indices: Vec<_> = text.lines().filter_map(|line| line.parse().ok()).collect();
+    indices.sort_unstable();
+    indices
+}
+
+/// The attempts of all tasks. Some of them have shared a launch.
+fn attempts(cluster: &Cluster) -> Vec<Json> {
+    let listed = get_json(cluster.address(), "/v1/jobs/many/tasks?page_size=1000");
+    let tasks = listed["tasks"].as_array().expect("tasks").iter();
+    let all: Vec<_> =
+        tasks.flat_map(|it| it["attempts"].as_array().expect("a list").clone()).collect();
+    let launches: BTreeSet<_> = all.iter().map(|it| it["start_id"].to_string()).collect();
+    assert!(launches.len() < all.len(), "no batch was launched");
+    all
+}
+
+#[test]
+fn each_task_has_its_own_result_output_files_and_usage() {
+    let Some((cluster, _)) = start() else { return };
+    let more = "case $i in 200) exit 7;; 300) exec tail /dev/zero;; 400) sleep 1000 & ;; esac";
+    submit(&cluster, "", more);
+    assert_eq!(exit_code(&cluster, "many"), 7);
+    assert_eq!(ran(&cluster), Vec::from_iter(1..=TASKS));
+    let codes = ["199", "200", "201", "300", "301", "400"];
+    assert_eq!(codes.map(|it| exit_code(&cluster, &format!("many-{it}"))), [0, 7, 0, 137, 0, 0]);
+    let attempts = attempts(&cluster);
+    assert_eq!(attempts.len(), TASKS);
+    assert!(attempts.iter().all(|it| it["cpu_seconds"].as_f64().is_some_and(|it| it > 0.0)));
+    let output = cluster.headroom(&["job", "logs", "many"]).out;
+    assert!(
+        (1..=TASKS).all(|it| output.contains(&format!("==> many-{it} <==\n{it}\n"))),
+        "{output}"
+    );
+    assert_eq!(in_workspace(&cluster, &["job", "fetch", "many-250", "got"]).code, 0);
+    assert_eq!(
+        fs::read_to_string(cluster.workspace.path().join("got/out")).expect("a file"),
+        "250\n"
+    );
+    let history = || cluster.headroom(&["job", "history", "many", "--json", "-n", "1000"]).json();
+    wait_until("all are in the history", || {
+        history()["tasks"].as_array().map(Vec::len) == Some(TASKS)
+    });
+    cluster.wait_until_empty();
+}
+
+#[test]
+fn a_long_task_among_short_ones_is_seen_entered_and_killed_alone() {
+    let Some((mut cluster, settings)) = start() else { return };
+    submit(&cluster, "", "if [ $i = 200 ]; then exec sleep 1000; fi");
+    wait_until("the others have finished", || {
+        inspect(&cluster, "many")["counts"]["succeeded"] == TASKS - 1
+    });
+    cluster.kill_allocator();
+    cluster.start_allocator(&settings);
+    wait_until("it is seen again", || cluster.headroom(&["logs", "many-200"]).out == "200\n");
+    assert_eq!(cluster.well(&["exec", "many-200", "cat", "out"]), "200\n");
+    cluster.well(&["kill", "many-200"]);
+    assert_eq!(wait_for_state(&cluster, "many", "cancelled")["counts"]["cancelled"], 1);
+    assert_eq!((exit_code(&cluster, "many-200"), attempts(&cluster).len()), (143, TASKS));
+    assert_eq!(ran(&cluster), Vec::from_iter(1..=TASKS));
+}
+
+#[test]
+fn no_task_runs_twice_or_is_skipped_when_the_daemons_are_killed() {
+    let Some((mut cluster, settings)) = start() else { return };
+    submit(&cluster, "--retries 1", "if [ $i = 333 ]; then exit 3; fi");
+    for count in [100, 200, 300, 400] {
+        wait_until("more have run", || ran(&cluster).len() >= count);
+        if count % 200 == 0 {
+            cluster.kill_allocator();
+            cluster.start_allocator(&settings);
+        } else {
+            cluster.kill_agent();
+            cluster.start_agent(&settings, &[]);
+        }
+    }
+    assert_eq!(exit_code(&cluster, "many"), 3);
+    assert_eq!(ran(&cluster), Vec::from_iter((1..=333).chain(333..=TASKS)));
+    let attempts = attempts(&cluster);
+    assert_eq!(
+        attempts.iter().filter(|it| it["state"] == "TASK_STATE_FINISHED").count(),
+        TASKS - 1
+    );
+}
