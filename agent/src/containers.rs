@@ -27,7 +27,7 @@ pub use batch::BatchTask;
 pub use disk::{MIN_FREE_BYTES, MIN_FREE_INODES, free_for_launch};
 pub use duties::{Check, CheckKind, Duties, HealthCheck, Tolerance};
 pub use error::ContainerError;
-pub use headroom_node::disk_space::OVER_REQUEST;
+pub use headroom_agent_core::disk_space::OVER_REQUEST;
 pub use isolation::{Isolation, local_proof};
 pub(crate) use isolation::{IsolationPolicy, is_this_machine, private_dir};
 pub use launch::Containerizer;

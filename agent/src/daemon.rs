@@ -25,9 +25,9 @@ use crate::{
     tasks::{self, TaskManager},
     web,
 };
-use headroom_node::link::LinkSession;
+use headroom_agent_core::link::LinkSession;
 use headroom_proto::v1 as wire;
-use headroom_trust::Membership;
+use headroom_tls::Membership;
 use nix::fcntl::{Flock, FlockArg};
 use std::{
     convert::Infallible,
@@ -90,7 +90,7 @@ pub enum DaemonError {
     NoAllocators(#[from] membership::NoAllocators),
     /// The agent's own key can't be used.
     #[error(transparent)]
-    Key(#[from] headroom_trust::KeyError),
+    Key(#[from] headroom_tls::KeyError),
     /// The agent's own server can't listen.
     #[error(transparent)]
     Listen(#[from] web::ListenError),
@@ -107,7 +107,7 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> Result<(), D
     let _lock = lock(&config)?;
     checkpoint::replay(&config.layout())?;
     checkpoint::inspect(&config.layout())?;
-    match headroom_daemon::descriptors::raise() {
+    match headroom_server::descriptors::raise() {
         Ok(bound) => info!("the limit on file descriptors is {bound}"),
         Err(errno) => warn!("cannot raise the limit on file descriptors: {errno}"),
     }
@@ -399,7 +399,7 @@ fn hello(config: &Config, rung: char, absences: Vec<wire::Absence>) -> wire::Hel
             .chain(config.access().attributes())
             .collect(),
         domain: config.region.clone().zip(config.zone.clone()).map(domain),
-        reserved: headroom_daemon::wire::parts_out(&config.reservations().unwrap_or_default()),
+        reserved: headroom_server::wire::parts_out(&config.reservations().unwrap_or_default()),
         lends_only: config.lend_only,
         ..Default::default()
     }

@@ -1,6 +1,6 @@
 //! Whether enough of this process' descriptors are left for another task.
 
-use headroom_daemon::descriptors::bound;
+use headroom_server::descriptors::bound;
 use std::{fs::File, os::fd::AsRawFd as _};
 
 /// For connections, documents and threads, beside those of tasks.

@@ -1,7 +1,7 @@
 //! Executors of Mesos frameworks. An executor is a program that runs many tasks in one container.
 //!
 //! This module owns the endpoint for executors' calls ([`router`]) and the events for each executor
-//! ([`ExecutorSession`]). `headroom_node::tasks` decides about their tasks.
+//! ([`ExecutorSession`]). `headroom_agent_core::tasks` decides about their tasks.
 
 mod body;
 mod call;

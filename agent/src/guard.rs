@@ -1,5 +1,5 @@
 //! Measures the harm that lent work does to owners, and applies the limits that
-//! [`headroom_node::guard`] decides. It writes only to the cgroups of lent work.
+//! [`headroom_agent_core::guard`] decides. It writes only to the cgroups of lent work.
 
 mod cache;
 mod cores;
@@ -16,8 +16,8 @@ use crate::{
 use cache::CacheGuard;
 use cores::CoreGuard;
 use disk::DiskLimits;
-use headroom_core::time::Time;
-use headroom_node::guard::{ActiveLimit, Protection};
+use headroom_allocator_core::time::Time;
+use headroom_agent_core::guard::{ActiveLimit, Protection};
 use headroom_proto::v1 as wire;
 use network::NetworkGuard;
 use report::Counts;

@@ -1,7 +1,7 @@
 //! The document with the agent's id, in the state directory.
 
 use crate::checkpoint::{self, CheckpointError};
-use headroom_node::link::Identity;
+use headroom_agent_core::link::Identity;
 use std::path::{Path, PathBuf};
 use tracing::warn;
 

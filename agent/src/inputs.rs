@@ -6,7 +6,7 @@
 pub(crate) mod downloads;
 
 use crate::{containers::Layout, fetcher::Uri};
-use headroom_daemon::inputs::{self as files, InputId, StoredInput};
+use headroom_server::inputs::{self as files, InputId, StoredInput};
 use std::{
     fs::{self, File},
     io::{self, Read as _, Write as _},

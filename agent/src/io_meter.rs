@@ -1,7 +1,7 @@
 //! Turns the cumulative disk, page cache and network counters of a task or owner into metrics.
 
 use crate::probe::{AccountId, DeviceIo, IoKind, IoProbe, Probe};
-use headroom_core::time::Time;
+use headroom_allocator_core::time::Time;
 use headroom_proto::v1 as wire;
 
 /// Maximum number of disks in a report.

@@ -6,7 +6,7 @@ mod dir_watch;
 
 use crate::{meter, tasks};
 use dir_watch::DirWatch;
-use headroom_node::tasks::Input;
+use headroom_agent_core::tasks::Input;
 use nix::{
     errno::Errno,
     fcntl::{Flock, FlockArg},

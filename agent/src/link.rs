@@ -14,8 +14,8 @@ use crate::{
     stranger::{self, Stranger},
     tasks, visit, web,
 };
-use headroom_discovery::root_cause;
-use headroom_node::{
+use headroom_client::discovery::root_cause;
+use headroom_agent_core::{
     link::{LinkSession, OldEpoch, Outage},
     tasks::Input,
 };

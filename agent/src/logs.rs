@@ -14,7 +14,7 @@ use crate::{
     supervisor::{EXIT_FILE, SupervisorError, SupervisorHandle},
     visit,
 };
-use headroom_core::names::name_fault;
+use headroom_allocator_core::names::name_fault;
 use headroom_proto::v1 as wire;
 use nix::{
     errno::Errno,

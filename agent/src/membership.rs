@@ -17,10 +17,10 @@
 //! | all allocators, and the cluster's key with them | tasks run on; a line of the new cluster is pasted |
 
 use crate::config::{Config, JoinSettings};
-use headroom_daemon::ownership::keep_owner;
-use headroom_discovery::Allocators;
+use headroom_server::ownership::keep_owner;
+use headroom_client::discovery::Allocators;
 use headroom_proto::v1 as wire;
-use headroom_trust::{Membership, MembershipError, replace_private};
+use headroom_tls::{Membership, MembershipError, replace_private};
 use std::{
     fs,
     os::unix::fs::DirBuilderExt as _,

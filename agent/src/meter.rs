@@ -37,11 +37,11 @@ use crate::{
 };
 use cpu_watch::CpuWatch;
 use forecast::Forecast;
-use headroom_core::{
+use headroom_allocator_core::{
     command::{GpuUsage, Usage},
     resources::Amounts,
 };
-use headroom_node::{
+use headroom_agent_core::{
     reclaim::{Policy, Reclaimer},
     usage::Sample,
 };

@@ -1,8 +1,8 @@
 //! The resources of this node.
 
 use crate::{cgroup::Hierarchy, config::Config, files::memory_info};
-use headroom_core::resources::Amounts;
-use headroom_core::resources::MIB;
+use headroom_allocator_core::resources::Amounts;
+use headroom_allocator_core::resources::MIB;
 use headroom_proto::v1 as wire;
 use nix::{
     sched::{CpuSet, sched_getaffinity},

@@ -13,8 +13,8 @@ use crate::{
     fetcher::Uri,
     reserved,
 };
-use headroom_core::resources::Amounts;
-use headroom_node::{
+use headroom_allocator_core::resources::Amounts;
+use headroom_agent_core::{
     order::Order,
     task::{Place, Task},
 };
@@ -166,7 +166,7 @@ fn container_id(framework: &str, is_confined: bool) -> String {
     let random = uuid::Uuid::new_v4();
     match framework.parse() {
         Ok(framework) if is_confined => {
-            headroom_daemon::callers::confined_container_id(framework, random.as_u64_pair().1)
+            headroom_server::callers::confined_container_id(framework, random.as_u64_pair().1)
         }
         _ => random.to_string(),
     }

@@ -11,7 +11,7 @@ use crate::{
     files::{Cadence, Reader, TaskFiles, TaskSampler},
     probe::{CgroupInodes, IoClass, Probe, SchedKey},
 };
-use headroom_core::time::Time;
+use headroom_allocator_core::time::Time;
 use headroom_proto::v1 as wire;
 use names::Names;
 use owner_meter::OwnerMeter;

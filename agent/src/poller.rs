@@ -4,7 +4,7 @@
 mod ring;
 
 use crate::clock::now;
-use headroom_core::time::Time;
+use headroom_allocator_core::time::Time;
 use nix::{
     errno::Errno,
     poll::{PollFd, PollFlags, ppoll},

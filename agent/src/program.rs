@@ -5,7 +5,7 @@ use crate::{
     config::{Config, Flags},
     init,
 };
-use headroom_daemon::log::{self, Log, LogFormat};
+use headroom_server::log::{self, Log, LogFormat};
 use std::{path::PathBuf, process::ExitCode};
 use tokio::signal::unix::{SignalKind, signal};
 

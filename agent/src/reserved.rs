@@ -1,6 +1,6 @@
 //! Converts reserved resources from messages and from the configuration.
 
-use headroom_core::{
+use headroom_allocator_core::{
     ports::Ports,
     reservation::{Kind, Parts, Reservation, Tag, Volume},
     resources::{Amounts, Resources, text},
@@ -67,7 +67,7 @@ mod tests {
         let tag = Tag { stack: vec![Reservation::dynamic("web")], volume: Some(volume) };
         let disk = Resources::from(Amounts::ZERO.with_disk(5));
         all = all.plus(&[(tag, disk)].into_iter().collect());
-        assert_eq!(parts(headroom_daemon::wire::parts_out(&all)), all);
+        assert_eq!(parts(headroom_server::wire::parts_out(&all)), all);
         assert!(configured("cpus:2").unwrap_err().contains("reserved for nobody"));
         assert!(configured("cpus(web)=2").is_err());
         assert!(configured("cpus(a//b):2").is_err() && configured("cpus(*):2").is_err());

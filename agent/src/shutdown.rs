@@ -5,7 +5,7 @@
 //! all mounts, and the allocator hears of their ends at once.
 
 use crate::{meter, tasks};
-use headroom_node::tasks::Input;
+use headroom_agent_core::tasks::Input;
 use std::time::Duration;
 use tokio::{
     process::Command,

@@ -3,8 +3,8 @@
 //! While the allocator is away, every user could listen there. The agent would obey, and run
 //! whatever they want as root.
 
-use headroom_daemon::{callers::identify_listener, users};
-use headroom_discovery::Allocators;
+use headroom_server::{callers::identify_listener, users};
+use headroom_client::discovery::Allocators;
 use nix::unistd::geteuid;
 use std::net::SocketAddr;
 use thiserror::Error;

@@ -36,7 +36,7 @@ use crate::{
     meter, node, order,
     order_journal::OrderJournal,
 };
-use headroom_node::{
+use headroom_agent_core::{
     status_update::Kill,
     tasks::{Input, Now, Tasks},
 };

@@ -12,7 +12,7 @@ use crate::{
     stranger,
     supervisor::{EXIT_FILE, SPEC_FILE, STARTING_FILE, visitor},
 };
-use headroom_discovery::Allocators;
+use headroom_client::discovery::Allocators;
 use headroom_proto::v1::{
     self as wire, agent_link_client::AgentLinkClient, exec_output::Output, exec_start::Action,
 };

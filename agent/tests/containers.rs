@@ -12,7 +12,7 @@ use headroom_agent::cgroup::{Class, Controller};
 use headroom_agent::checkpoint::Condition;
 use headroom_agent::containers::{Command, Container, ContainerError, ContainerSpec};
 use headroom_agent::supervisor::SupervisorHandle;
-use headroom_node::exit::Outcome;
+use headroom_agent_core::exit::Outcome;
 
 use support::{Bench, can_run, exited, output, procs, shell, wait, wait_exit};
 

@@ -12,7 +12,7 @@ use headroom_agent::{
     tasks::Message,
     web::{self, About, Sources, WebListener},
 };
-use headroom_discovery::Allocators;
+use headroom_client::discovery::Allocators;
 use headroom_proto::{
     mesos::v1 as mesos,
     v1::{Hello, Launch, Mesos, TaskInfo, TaskState, launch::Kind},

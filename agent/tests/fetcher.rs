@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use headroom_agent::containers::ContainerSpec;
 use headroom_agent::fetcher::{self, Fetch, FetchError, Proxies, Uri};
-use headroom_node::exit::Outcome;
+use headroom_agent_core::exit::Outcome;
 use support::{Bench, can_run, exited, output, procs, shell, wait, wait_exit};
 
 /// The served files by path, each with an optional entity tag, and the received requests.

@@ -11,7 +11,7 @@ use headroom_agent::containers::{
     Container, ContainerError, ContainerSpec, Containerizer, Launch, LaunchCgroup, Layout,
 };
 use headroom_agent::supervisor::{KillRequest, Spawner};
-use headroom_node::exit::{Exit, Outcome};
+use headroom_agent_core::exit::{Exit, Outcome};
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;

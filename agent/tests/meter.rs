@@ -10,7 +10,7 @@ use headroom_agent::{
     poller::Poller,
     probe::{Probe, ProbeConfig},
 };
-use headroom_core::resources::Amounts;
+use headroom_allocator_core::resources::Amounts;
 use headroom_proto::v1::Report;
 use std::time::Duration;
 use support::{Bench, can_run, output, shell, wait};

@@ -8,7 +8,7 @@ use std::fs;
 use headroom_agent::cgroup::Controller;
 use headroom_agent::checkpoint::Condition;
 use headroom_agent::containers::{Command, Container, ContainerSpec, Nesting, Outer};
-use headroom_node::exit::Outcome;
+use headroom_agent_core::exit::Outcome;
 use support::{Bench, can_run, exited, output, procs, shell, wait, wait_exit};
 
 const MIB: u64 = 1 << 20;

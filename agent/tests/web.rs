@@ -7,7 +7,7 @@ use headroom_agent::containers::Layout;
 use headroom_agent::membership::Closed;
 use headroom_agent::registration::Registration;
 use headroom_agent::web::{self, About, Sources, WebListener};
-use headroom_discovery::Allocators;
+use headroom_client::discovery::Allocators;
 use headroom_proto::v1::Hello;
 use http::{Answer, get};
 use nix::sys::stat::Mode;

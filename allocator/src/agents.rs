@@ -17,8 +17,8 @@ use crate::{
     },
     driver::{AgentLink, CallError, Driver, Ended, Feed},
 };
-use headroom_core::{command::Command, effect::AgentOrder, machine::Refusal};
-use headroom_daemon::connections::Peer;
+use headroom_allocator_core::{command::Command, effect::AgentOrder, machine::Refusal};
+use headroom_server::connections::Peer;
 use headroom_proto::v1::{
     self, AgentMessage, AllocatorMessage, agent_link_server::AgentLink as Service,
     agent_message::Message as In, allocator_message::Message as Out,

@@ -15,8 +15,8 @@ pub use role::{RoleConfig, WEIGHT_RANGE, weight_milli};
 pub use text::{Advertise, find_address};
 
 use crate::log::Log;
-use headroom_core::{domain::Domain, lending::LendingMode, losses::LossLimit, machine::Settings};
-use headroom_discovery::{EnsembleUrl, settings_fault};
+use headroom_allocator_core::{domain::Domain, lending::LendingMode, losses::LossLimit, machine::Settings};
+use headroom_client::discovery::{EnsembleUrl, settings_fault};
 use serde::Deserialize;
 use std::{
     collections::BTreeMap,

@@ -4,7 +4,7 @@
 //! Nothing is written after the allocator's lease has ended: another one may lead then.
 
 use crate::{lease::Lease, serve_error::ServeError, socket::Socket};
-use headroom_daemon::connections::Incoming;
+use headroom_server::connections::Incoming;
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 use tokio::{sync::oneshot, task::JoinHandle, time::timeout};
 use tonic::{service::Routes, transport::Server};

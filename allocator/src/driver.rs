@@ -4,7 +4,7 @@
 //! wait while its queue is full. The thread decides on commands in batches, and passes the effects to
 //! the streams of agents and frameworks. A stream whose reader is too slow is ended, so that it does
 //! not delay the others. A second thread commits records to the registry. Meanwhile, effects and
-//! answers that depend on these records wait in the [gate](headroom_core::gate).
+//! answers that depend on these records wait in the [gate](headroom_allocator_core::gate).
 
 mod answer;
 mod event_bus;
@@ -30,7 +30,7 @@ use crate::{
 };
 use answer::{CallSender, Delivery, LinkSender};
 use feed::Outlet;
-use headroom_core::{
+use headroom_allocator_core::{
     access::Access,
     command::{AgentHello, Command, FrameworkInfo},
     effect::{AgentOrder, FrameworkEvent},

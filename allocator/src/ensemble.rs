@@ -1,13 +1,13 @@
 //! One of several allocators: a standby until it is elected, then the leader until its lease ends.
 //!
-//! The ensemble decides who leads, and holds the registry. `headroom-ensemble` has the rules of both;
+//! The ensemble decides who leads, and holds the registry. `headroom-zookeeper` has the rules of both;
 //! `candidacy` sends its requests. What may fail, and what each side then believes:
 //!
 //! | what fails | the leader | the others |
 //! |---|---|---|
 //! | the leader dies | | its node vanishes after the session timeout; the next one leads |
 //! | it is stopped or cut off | its lease ends first: it writes nothing more | the same |
-//! | no agent reaches it | lets the next one lead (`headroom_ensemble::isolation`) | the next one leads |
+//! | no agent reaches it | lets the next one lead (`headroom_zookeeper::isolation`) | the next one leads |
 //! | it wakes up later | its lease has ended: it becomes a standby | follow the next leader |
 //! | a write, without an answer | asks whether it was done, else repeats it | |
 //! | a member of the ensemble | goes on with another member | go on |
@@ -48,8 +48,8 @@ use crate::{
     socket::Socket,
 };
 use candidacy::Candidacy;
-use headroom_discovery::EnsembleUrl;
-use headroom_ensemble::{election::Candidates, isolation::Isolation};
+use headroom_client::discovery::EnsembleUrl;
+use headroom_zookeeper::{election::Candidates, isolation::Isolation};
 use input_copies::copy_inputs;
 use introduction::{follow_standbys, introduce};
 use isolated::is_isolated;

@@ -16,7 +16,7 @@ pub(crate) use task_history::TaskHistory;
 
 use crate::{lending_report::recorder::Recorder, past::Writer};
 use ended::EndedTasks;
-use headroom_core::{
+use headroom_allocator_core::{
     command::{Command, FrameworkInfo},
     effect::{AgentOrder, Effect, Fact, FrameworkEvent, LaunchOrder},
     ids::{AgentId, FrameworkId, TaskHandle},
@@ -25,7 +25,7 @@ use headroom_core::{
     roles::RoleSlot,
     tasks::{EndedTask, Task, TaskStatus},
 };
-use headroom_daemon::clock::since_1970;
+use headroom_server::clock::since_1970;
 use offers::Answer;
 use outcomes::Outcomes;
 use std::{
@@ -437,5 +437,5 @@ pub(crate) fn role_name(state: &State, slot: RoleSlot) -> Arc<str> {
 
 /// Milliseconds since 1970.
 pub(crate) fn now_ms() -> u64 {
-    headroom_core::time::millis(since_1970())
+    headroom_allocator_core::time::millis(since_1970())
 }

@@ -17,7 +17,7 @@ use crate::{
     driver::{CallError, Driver},
     peers::Peers,
 };
-use headroom_daemon::inputs::{self as files, InputError, InputId, PartialFile, STALL_TIMEOUT};
+use headroom_server::inputs::{self as files, InputError, InputId, PartialFile, STALL_TIMEOUT};
 use index::Index;
 use nix::sys::statvfs::statvfs;
 use std::{

@@ -17,13 +17,13 @@ use crate::{
     operator::OperatorService,
     rights::{Rights, owners::Owned},
 };
-use headroom_core::{
+use headroom_allocator_core::{
     authorize::Thing,
     command::{Caller, Command},
     ids::FrameworkId,
     machine::{Refusal, State},
 };
-use headroom_daemon::log::AUDIT;
+use headroom_server::log::AUDIT;
 use headroom_proto::v1::{self, jobs_server::Jobs};
 use std::sync::mpsc;
 use tonic::{Request, Response, Status};

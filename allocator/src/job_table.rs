@@ -29,7 +29,7 @@ pub use control::Cancellation;
 pub use resolve::{ResolveError, Selected, Viewer};
 
 use entry::Entry;
-use headroom_core::{
+use headroom_allocator_core::{
     effect::{AgentOrder, Effect},
     ids::{FrameworkId, TaskHandle},
     machine::State,

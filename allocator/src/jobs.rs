@@ -36,7 +36,7 @@ pub(crate) mod why;
 
 use crate::{agents::Directory, driver::Driver, rights::Settings};
 pub use admission::describe;
-use headroom_core::{command::FrameworkInfo, ids::FrameworkId, machine::State, time::Time};
+use headroom_allocator_core::{command::FrameworkInfo, ids::FrameworkId, machine::State, time::Time};
 use headroom_proto::v1;
 pub use keeper::{Call, Keeper, Now};
 use session::Session;

@@ -11,10 +11,10 @@ use crate::{
     config::{Config, REGISTRY_URL},
     registry::{CLUSTER_KEY, MEMBERS_PORT},
 };
-use headroom_daemon::{ownership::keep_owner, route::own_ip_towards};
-use headroom_discovery::{Allocators, EnsembleUrl, root_cause};
+use headroom_server::{ownership::keep_owner, route::own_ip_towards};
+use headroom_client::discovery::{Allocators, EnsembleUrl, root_cause};
 use headroom_proto::v1::{JoinRequest, JoinResponse, access_client::AccessClient};
-use headroom_trust::{BadInvitation, Guest, Invitation, Key, KeyError, Trust, replace_private};
+use headroom_tls::{BadInvitation, Guest, Invitation, Key, KeyError, Trust, replace_private};
 use std::{
     fs,
     io::{self, Read as _},

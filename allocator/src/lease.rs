@@ -1,7 +1,7 @@
 //! The lease of a leader, by the clock of this machine. Connections write nothing after it
 //! (`connections`).
 
-use headroom_ensemble::lease::{self, Moment};
+use headroom_zookeeper::lease::{self, Moment};
 use nix::time::{ClockId, clock_gettime};
 use std::time::Duration;
 use tokio::time::sleep;

@@ -1,8 +1,8 @@
-//! The allocator: the daemon round `headroom-core`.
+//! The allocator: the daemon round `headroom-allocator-core`.
 //!
 //! It owns the services (gRPC for agents, frameworks and operators; text for browsers and scrapers),
 //! the clock, the registry on disk and the thread that the core runs on. It decides nothing: every
-//! decision is `headroom_core::machine::Machine`'s.
+//! decision is `headroom_allocator_core::machine::Machine`'s.
 #![forbid(unsafe_code)]
 
 mod about;
@@ -43,6 +43,6 @@ pub mod web;
 pub use boxed::{Boxed, serve, start};
 pub use config::Config;
 pub use convert::Wrong;
-pub use headroom_daemon::log;
+pub use headroom_server::log;
 pub use running::Running;
 pub use serve_error::ServeError;

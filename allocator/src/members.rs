@@ -24,16 +24,16 @@ use crate::{
     rights::Rights,
     socket::Socket,
 };
-use headroom_core::{
+use headroom_allocator_core::{
     access::{AccessChange, Closing, Credential, Grant, Holder},
     command::Command,
     machine::Refusal,
 };
-use headroom_daemon::clock::since_1970;
-use headroom_daemon::log::AUDIT;
-use headroom_discovery::EnsembleUrl;
+use headroom_server::clock::since_1970;
+use headroom_server::log::AUDIT;
+use headroom_client::discovery::EnsembleUrl;
 use headroom_proto::v1::{self, access_server::Access as Service};
-use headroom_trust::Fingerprint;
+use headroom_tls::Fingerprint;
 use namesakes::Kind;
 use std::{
     net::SocketAddr,

@@ -8,7 +8,7 @@ mod series;
 mod task_io;
 
 use crate::view::{View, state_seen};
-use headroom_core::{
+use headroom_allocator_core::{
     agents::Agent,
     command::Usage,
     effect::{AgentOrder, Effect, FrameworkEvent},

@@ -35,7 +35,7 @@ use crate::{
         owners::{self, Owned},
     },
 };
-use headroom_core::{
+use headroom_allocator_core::{
     authorize::{Action, Thing},
     command::Command,
     ids::AgentId,
@@ -43,7 +43,7 @@ use headroom_core::{
     roles::is_role_name,
     standing::Drain,
 };
-use headroom_daemon::log::AUDIT;
+use headroom_server::log::AUDIT;
 use headroom_proto::v1::{
     self, allocator_message::Message, operator_server::Operator, set_lending_request::Scope,
 };

@@ -1,6 +1,6 @@
 //! The allocators of the cluster, as one of them sees them in the election.
 
-use headroom_ensemble::election::Candidates;
+use headroom_zookeeper::election::Candidates;
 use std::{
     net::SocketAddr,
     sync::{Arc, Mutex, MutexGuard, PoisonError},

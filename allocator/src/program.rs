@@ -21,7 +21,7 @@ pub struct Arguments {
 pub fn run(flags: &Arguments) -> anyhow::Result<()> {
     let mut config = Config::load(&flags.overrides)?;
     log::init(&config.log)?;
-    if let Err(error) = headroom_daemon::descriptors::raise() {
+    if let Err(error) = headroom_server::descriptors::raise() {
         tracing::warn!("cannot raise the limit on descriptors: {error}");
     }
     let runtime = tokio::runtime::Builder::new_multi_thread()

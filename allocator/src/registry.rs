@@ -13,11 +13,11 @@ pub(crate) use ensemble::Ensemble;
 pub(crate) use own_key::{CLUSTER_KEY, MEMBERS_PORT, OwnKey};
 pub use own_key::{replace_lost_key, restore_key};
 
-use headroom_core::{
+use headroom_allocator_core::{
     epoch::Epoch,
     record::{FORMAT, Newer, NotRestored, Record, Unreadable, Version, read_all},
 };
-use headroom_discovery::EnsembleUrl;
+use headroom_client::discovery::EnsembleUrl;
 use std::{collections::BTreeMap, io, path::PathBuf, time::SystemTime};
 use thiserror::Error;
 use tracing::warn;

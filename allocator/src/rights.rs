@@ -1,5 +1,5 @@
 //! What the caller of a request may do. Each request gets its [`Rights`] at the [`entrance`],
-//! before any service sees it. `headroom_core::authorize` has the rules.
+//! before any service sees it. `headroom_allocator_core::authorize` has the rules.
 
 mod bodies;
 mod commands;
@@ -23,14 +23,14 @@ use crate::{
     job_table::Viewer,
     socket::Socket,
 };
-use headroom_core::{
+use headroom_allocator_core::{
     access::ALL,
     authorize::{Account, Action, Denied, Owner, Principal, Thing, User},
     command::{Caller, Command, FrameworkInfo},
     ids::FrameworkId,
     names::name_fault,
 };
-use headroom_daemon::users;
+use headroom_server::users;
 use nix::unistd::geteuid;
 use owners::Owned;
 pub(crate) use presented::COOKIE;

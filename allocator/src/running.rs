@@ -23,14 +23,14 @@ use crate::{
     services,
     socket::Socket,
 };
-use headroom_core::{
+use headroom_allocator_core::{
     access::{AccessChange, Closing},
     command::Command,
     machine::Machine,
     record::Record,
     time::Time,
 };
-use headroom_daemon::log;
+use headroom_server::log;
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 use tokio::{task::JoinSet, time::timeout};
 use tracing::{info, warn};

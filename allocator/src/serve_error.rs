@@ -3,8 +3,8 @@
 use crate::{
     config::ConfigError, driver::CallError, registry::RegistryError, rights::rule_files::FileFault,
 };
-use headroom_core::machine::Refusal;
-use headroom_discovery::{EnsembleUrl, NoSession};
+use headroom_allocator_core::machine::Refusal;
+use headroom_client::discovery::{EnsembleUrl, NoSession};
 use std::{io, net::SocketAddr};
 use thiserror::Error;
 
@@ -19,13 +19,13 @@ pub enum ServeError {
     Rules(#[from] FileFault),
     /// The cluster's key can't be used.
     #[error(transparent)]
-    Key(#[from] headroom_trust::KeyError),
+    Key(#[from] headroom_tls::KeyError),
     /// A new cluster could not be closed.
     #[error("cannot close the new cluster: {0}")]
     NotClosed(CallError),
     /// The operator's own certificate can't be used.
     #[error(transparent)]
-    Certificate(#[from] headroom_trust::CertificateError),
+    Certificate(#[from] headroom_tls::CertificateError),
     /// Encrypted connections can't be accepted.
     #[error("cannot encrypt connections: {0}")]
     Tls(#[from] rustls::Error),

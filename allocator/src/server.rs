@@ -10,7 +10,7 @@ use crate::{
     serve_error::ServeError,
     socket::Socket,
 };
-use headroom_core::record::Record;
+use headroom_allocator_core::record::Record;
 use std::{pin::pin, sync::Arc, time::Duration};
 use tracing::warn;
 

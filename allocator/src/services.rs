@@ -18,7 +18,7 @@ use crate::{
     web,
 };
 use axum::Router;
-use headroom_core::machine::entry::MAX_ORDER_BYTES;
+use headroom_allocator_core::machine::entry::MAX_ORDER_BYTES;
 use headroom_proto::{
     MAX_LINK_MESSAGE_BYTES,
     v1::{

@@ -11,12 +11,12 @@ use crate::{
     rights::rule_files::RuleFiles,
     serve_error::ServeError,
 };
-use headroom_daemon::{
+use headroom_server::{
     callers::Callers,
     connections::{Listener, Table, certificate_fault},
     descriptors,
 };
-use headroom_trust::{Authority, Key, KeyError, OwnCertificate, Server};
+use headroom_tls::{Authority, Key, KeyError, OwnCertificate, Server};
 use std::{
     fs, io,
     net::SocketAddr,
@@ -95,9 +95,9 @@ impl Socket {
     }
 
     /// Allocators prove the cluster's key to each other.
-    pub(crate) fn own_trust(&self) -> Result<headroom_trust::Trust, rustls::Error> {
+    pub(crate) fn own_trust(&self) -> Result<headroom_tls::Trust, rustls::Error> {
         let key = self.tls.authority().cluster();
-        headroom_trust::Trust::new(key.fingerprint(), key.clone())
+        headroom_tls::Trust::new(key.fingerprint(), key.clone())
     }
 
     /// The same sockets with the key that an operator has put into the state directory. None: it is in use
@@ -150,7 +150,7 @@ fn listen(address: SocketAddr, shares_port: bool) -> io::Result<std::net::TcpLis
     // The port of an allocator that has just ended can be taken at once.
     socket.set_reuseaddr(true)?;
     socket.set_reuseport(shares_port)?;
-    headroom_daemon::task_access::open_to_tasks(&socket);
+    headroom_server::task_access::open_to_tasks(&socket);
     socket.bind(address)?;
     socket.listen(BACKLOG)?.into_std()
 }

@@ -4,7 +4,7 @@
 //! tables, but shares the tasks and their histories. Readers convert the view on their own threads.
 
 use crate::history::History;
-use headroom_core::{
+use headroom_allocator_core::{
     machine::{Machine, State},
     tasks::{Task, TaskState},
     time::Time,

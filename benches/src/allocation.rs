@@ -5,7 +5,7 @@ use crate::{
     fault::Fault,
     latency::{Latencies, Latency},
 };
-use headroom_core::{
+use headroom_allocator_core::{
     command::{Caller, Command, Launch},
     ids::OfferId,
     machine::DEFAULT_REFUSAL,

@@ -6,7 +6,7 @@
 //! second.
 
 use crate::fault::Fault;
-use headroom_core::{
+use headroom_allocator_core::{
     command::{
         AgentHello, AgentReport, Caller, Command, FrameworkInfo, HeldTask, TaskUsage, Usage, Want,
     },

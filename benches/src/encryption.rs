@@ -11,12 +11,12 @@ use crate::{
     runtime::start,
     wire::{Agent, Framework, LONG, next, resources},
 };
-use headroom_discovery::Allocators;
+use headroom_client::discovery::Allocators;
 use headroom_proto::v1::{
     self, AgentMessage, agent_message::Message as Said, allocator_message::Message as Order,
     event::Event,
 };
-use headroom_trust::{Key, Trust};
+use headroom_tls::{Key, Trust};
 use serde::Serialize;
 use std::{
     path::Path,

@@ -12,7 +12,7 @@ use crate::{
     wire::{LONG, resources},
 };
 use agents::SimulatedAgents;
-use headroom_framework::{Allocators as Leader, Client, Events, Framework};
+use headroom_client::{Allocators as Leader, Client, Events, Framework};
 use headroom_proto::v1::{self, TaskState, event::Event};
 use headroom_tests::{Allocators, MEASURED_SESSION};
 use humantime::parse_rfc3339;
@@ -69,7 +69,7 @@ pub struct Takeover {
 /// [`Fault::Absent`] without ZooKeeper. Otherwise a process did not start or did not answer.
 pub fn measure(quick: bool) -> Result<Measured, Fault> {
     let (agents, kills) = if quick { QUICK } else { (AGENTS, KILLS) };
-    let raised = headroom_daemon::descriptors::raise().map_err(std::io::Error::from);
+    let raised = headroom_server::descriptors::raise().map_err(std::io::Error::from);
     raised.map_err(Fault::io("cannot raise", "the limit on descriptors"))?;
     let cluster = Allocators::start_measured();
     let cluster = cluster.ok_or_else(|| Fault::Absent("ZooKeeper is not installed".to_owned()))?;

@@ -23,7 +23,7 @@ pub enum Fault {
     #[error("cannot connect to {address}: {source}")]
     Connect { address: String, source: tonic::transport::Error },
     #[error(transparent)]
-    Client(#[from] headroom_framework::ClientError),
+    Client(#[from] headroom_client::ClientError),
     /// A gRPC call failed.
     #[error("{call}: {status}")]
     Call { call: &'static str, status: Box<tonic::Status> },

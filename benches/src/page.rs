@@ -79,7 +79,7 @@ pub struct Answer {
 /// # Errors
 /// The allocator did not start, sent no offer, or refused a call of the page.
 pub fn measure(quick: bool) -> Result<Measured, Fault> {
-    let raised = headroom_daemon::descriptors::raise().map_err(std::io::Error::from);
+    let raised = headroom_server::descriptors::raise().map_err(std::io::Error::from);
     raised.map_err(Fault::io("cannot raise", "the limit on descriptors"))?;
     let whole = Effort {
         agents: AGENTS,
@@ -201,7 +201,7 @@ struct Browser {
 impl Browser {
     /// None: there is no browser, or the page's packages are not installed.
     fn open(url: &str) -> Option<Self> {
-        let web = Path::new(env!("CARGO_MANIFEST_DIR")).join("../web");
+        let web = Path::new(env!("CARGO_MANIFEST_DIR")).join("../allocator/web");
         let mut node = Command::new("node");
         node.args(["paint.mjs", url]).current_dir(web).stdin(Stdio::piped());
         let mut node = node.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().ok()?;

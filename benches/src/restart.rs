@@ -7,7 +7,7 @@ use crate::{
     wire::connect,
 };
 use headroom_allocator::registry::{Embedded, RegistryError, Store as _};
-use headroom_core::{
+use headroom_allocator_core::{
     epoch::Epoch,
     ids::{AgentId, number},
     record::{KnownAgent, Record},

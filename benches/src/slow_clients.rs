@@ -14,7 +14,7 @@ use crate::{
 };
 use flood::Flood;
 use headroom_tests::{Cluster, Settings, Workspace, wait_until};
-use headroom_trust::Trust;
+use headroom_tls::Trust;
 use serde::Serialize;
 use std::{
     net::SocketAddr,
@@ -71,7 +71,7 @@ pub struct Phase {
 /// # Errors
 /// The allocator did not start, or sent no offer.
 pub fn measure(quick: bool) -> Result<Measured, Fault> {
-    let raised = headroom_daemon::descriptors::raise().map_err(std::io::Error::from);
+    let raised = headroom_server::descriptors::raise().map_err(std::io::Error::from);
     raised.map_err(Fault::io("cannot raise", "the limit on descriptors"))?;
     if quick { rounds(1, 100, 100) } else { rounds(ROUNDS, SLOW, SAMPLES) }
 }

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-use headroom_core::resources::MIB;
+use headroom_allocator_core::resources::MIB;
 use headroom_proto::v1::Resources;
 use serde::{Serialize, Serializer};
 

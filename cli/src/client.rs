@@ -1,6 +1,6 @@
 //! Translates the errors of calls to the allocator for people.
 
-pub(crate) use headroom_framework::Client;
+pub(crate) use headroom_client::Client;
 use tonic::{Code, Status};
 
 use crate::failure::Failure;

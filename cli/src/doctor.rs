@@ -17,7 +17,7 @@ use clap::Args;
 use headroom_agent::cgroup::{Hierarchy, ping_systemd, uses_slices};
 use headroom_agent::config::{Config, Flags};
 use headroom_agent::containers::docker::{self, DockerError};
-use headroom_daemon::callers::identify_listener;
+use headroom_server::callers::identify_listener;
 use nix::unistd::geteuid;
 use serde::Serialize;
 

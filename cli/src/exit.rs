@@ -1,6 +1,6 @@
 //! The exit codes of the command line, and their description in `--help`.
 
-pub(crate) use headroom_framework::exit_code::{
+pub(crate) use headroom_client::exit_code::{
     SIGNAL_BASE, TIMED_OUT, UNKNOWN as RUN_FAILED, of_signal,
 };
 

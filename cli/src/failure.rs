@@ -4,9 +4,9 @@ use std::borrow::Cow;
 use std::io;
 use std::time::Duration;
 
-use headroom_framework::{ClientError, Framework};
+use headroom_client::{ClientError, Framework};
 use headroom_sim::{forecast::ForecastError, packing::PackError, schedule::ScheduleError};
-use headroom_yarn::YarnError;
+use headroom_hadoop::YarnError;
 
 use crate::{exit, span};
 

@@ -21,7 +21,7 @@ use crate::run::event_writer::EventWriter;
 use crate::run::passing;
 use crate::run::plan::Plan;
 use crate::signals::Signals;
-use headroom_framework::{Allocators, Framework, scheduler};
+use headroom_client::{Allocators, Framework, scheduler};
 use headroom_proto::jobs::GANG_PREFIX;
 
 pub(crate) async fn gang(

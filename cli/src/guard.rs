@@ -7,7 +7,7 @@ use std::os::fd::{AsRawFd as _, RawFd};
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use headroom_framework::{Allocators, Client};
+use headroom_client::{Allocators, Client};
 use headroom_proto::v1::TeardownFrameworkRequest;
 use nix::fcntl::OFlag;
 use nix::sys::signal::{SigHandler, Signal, signal};

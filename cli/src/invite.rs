@@ -2,7 +2,7 @@
 
 use clap::Args;
 use headroom_proto::v1;
-use headroom_trust::{Guest, Invitation, Secret};
+use headroom_tls::{Guest, Invitation, Secret};
 use serde::Serialize;
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -1,6 +1,6 @@
 //! Disk, page cache and network metrics of a task or owner, for `--json` and for tables.
 
-use headroom_core::resources::MIB;
+use headroom_allocator_core::resources::MIB;
 use headroom_proto::v1::{DiskMetrics, IoMetrics};
 use serde::Serialize;
 

@@ -28,8 +28,8 @@ pub(crate) mod stop;
 pub(crate) mod summary;
 
 use clap::{Args, Subcommand};
-use headroom_framework::Allocators;
-use headroom_jobs::compose::Project;
+use headroom_client::Allocators;
+use headroom_compose::file::Project;
 
 use self::source::{SourceArgs, read};
 use crate::client::Client;
@@ -137,9 +137,9 @@ async fn show_plan(args: &SourceArgs, address: &Allocators, output: Output) -> R
 
 #[cfg(test)]
 mod tests {
-    use headroom_jobs::compose::{self, Project};
+    use headroom_compose::file::{self, Project};
 
     pub(super) fn project(text: &str) -> Project {
-        compose::read_text("/shop".as_ref(), text).expect("a project")
+        file::read_text("/shop".as_ref(), text).expect("a project")
     }
 }

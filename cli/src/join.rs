@@ -10,10 +10,10 @@ use headroom_agent::daemon::DaemonError;
 use headroom_agent::membership::make_directory;
 use headroom_agent::node::hostname;
 use headroom_allocator::log;
-use headroom_daemon::ownership::keep_owner;
-use headroom_framework::{Allocators, Client};
+use headroom_server::ownership::keep_owner;
+use headroom_client::{Allocators, Client};
 use headroom_proto::v1;
-use headroom_trust::{Guest, Invitation, Membership, Trust};
+use headroom_tls::{Guest, Invitation, Membership, Trust};
 use serde::Serialize;
 
 use crate::failure::Failure;
@@ -156,7 +156,7 @@ async fn sign_in(invitation: &Invitation, output: Output) -> Result<(), Failure>
 /// Shows the invitation's secret only to who proves the cluster's key.
 async fn ask(
     invitation: &Invitation,
-    key: headroom_trust::Key,
+    key: headroom_tls::Key,
     request: v1::JoinRequest,
 ) -> Result<v1::JoinResponse, Failure> {
     let trust = Trust::new(invitation.cluster, key).map_err(failed)?;

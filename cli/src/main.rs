@@ -74,7 +74,7 @@ use std::process::ExitCode;
 
 use clap::Parser;
 use headroom_agent::{init, supervisor};
-use headroom_framework::Allocators;
+use headroom_client::Allocators;
 use nix::sys::signal::Signal;
 
 use crate::client::Client;

@@ -12,7 +12,7 @@ use headroom_proto::v1::{
     AccessState, CreateTokenRequest, GetAccessRequest, GetAuthorityRequest, Member, RevokeRequest,
     RevokeResponse, SetGrantRequest,
 };
-use headroom_trust::{Key, Secret};
+use headroom_tls::{Key, Secret};
 use rights::Rights;
 use serde::Serialize;
 

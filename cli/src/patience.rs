@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use headroom_framework::Allocators;
+use headroom_client::Allocators;
 
 use crate::client::Client;
 use crate::failure::Failure;

@@ -11,10 +11,10 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use clap::Args;
-use headroom_daemon::callers::Callers;
-use headroom_daemon::connections::{Incoming, Listener, Table, no_more};
-use headroom_daemon::descriptors;
-use headroom_framework::Allocators;
+use headroom_server::callers::Callers;
+use headroom_server::connections::{Incoming, Listener, Table, no_more};
+use headroom_server::descriptors;
+use headroom_client::Allocators;
 use tokio::net::{TcpListener, lookup_host};
 use tokio_stream::StreamExt as _;
 

@@ -3,7 +3,7 @@
 use clap::{Args, Subcommand};
 use headroom_allocator::registry::access::{ANY_ADDRESS, AccessReport};
 use headroom_allocator::registry::transfer::{self, Place, Summary, TransferError};
-use headroom_framework::Allocators;
+use headroom_client::Allocators;
 use headroom_proto::v1::{AccessState, CopyRegistryRequest, Granted};
 use serde::Serialize;
 use serde_json::json;

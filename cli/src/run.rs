@@ -45,7 +45,7 @@ use crate::job::fetch;
 use crate::output::{self, Output};
 use crate::patience;
 use crate::signals::Signals;
-use headroom_framework::{Allocators, Framework};
+use headroom_client::{Allocators, Framework};
 
 /// Adds to a plan what can't be known, or would be used up, before the allocator answers.
 async fn complete(

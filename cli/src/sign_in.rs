@@ -5,8 +5,8 @@ use std::io;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
-use headroom_framework::Allocators;
-use headroom_trust::{
+use headroom_client::Allocators;
+use headroom_tls::{
     Fingerprint, Key, Membership, MembershipError, Trust, fingerprint_of_certificate,
 };
 use serde::Deserialize;

@@ -10,7 +10,7 @@ use headroom_agent::config::{Config as AgentConfig, Flags as AgentFlags, Switch}
 use headroom_allocator::Config;
 use headroom_allocator::config::{Overrides, find_address};
 use headroom_allocator::log::{self, LogFormat};
-use headroom_framework::Allocators;
+use headroom_client::Allocators;
 use nix::unistd::geteuid;
 use serde::Serialize;
 

@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use clap::{Args, Subcommand};
-use headroom_framework::Allocators;
-use headroom_yarn::{Directory, Notice, Running, Settings, Status, YarnError, YarnStatus};
+use headroom_client::Allocators;
+use headroom_hadoop::{Directory, Notice, Running, Settings, Status, YarnError, YarnStatus};
 use serde_json::json;
 
 use crate::client::Client;
@@ -111,7 +111,7 @@ pub(crate) async fn yarn(
         }
         Action::Env => print_variables(&directory.running()?, &directory, output),
         Action::Down => {
-            headroom_yarn::down(&Client::connect(address).await?, &directory).await?;
+            headroom_hadoop::down(&Client::connect(address).await?, &directory).await?;
             output.either(&Notice::Ended, || Notice::Ended.to_string())
         }
     }
@@ -142,7 +142,7 @@ async fn start(
     };
     let (mut signals, _impatience) = Signals::listen()?;
     tokio::select! {
-        ended = headroom_yarn::up(client, &settings, &say) => Ok(ended?),
+        ended = headroom_hadoop::up(client, &settings, &say) => Ok(ended?),
         _ = signals.next() => Ok(()),
     }
 }
@@ -155,7 +155,7 @@ async fn status(
 ) -> Result<Status, YarnError> {
     let began = Instant::now();
     loop {
-        let status = headroom_yarn::status(client, directory).await;
+        let status = headroom_hadoop::status(client, directory).await;
         let is_starting = match &status {
             Ok(status) => status.applications.is_none(),
             Err(error) => matches!(error, YarnError::NotRunning { .. }),

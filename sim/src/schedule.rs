@@ -1,6 +1,6 @@
 //! `headroom simulate schedule`: replays a trace's jobs through the allocator's real decisions.
 //!
-//! [`headroom_core::machine::Machine`] makes offers, accounts for resources and promotes tasks. The
+//! [`headroom_allocator_core::machine::Machine`] makes offers, accounts for resources and promotes tasks. The
 //! simulated nodes use the agent's code: `core/reclaim` and `core/forecast`. Only the environment
 //! is simulated: time, nodes that share CPUs, and frameworks with queues.
 

@@ -31,7 +31,7 @@ pub(crate) fn build(spark_home: &Path) -> Result<PathBuf> {
         bail!("{} is not Spark's directory: it has no jars", spark_home.display());
     }
     let (source, built) =
-        (workspace::root().join("spark/src"), workspace::target().join("spark-jar"));
+        (workspace::root().join("integrations/spark/src"), workspace::target().join("spark-jar"));
     if built.exists() {
         fs::remove_dir_all(&built)?;
     }

@@ -1,5 +1,5 @@
 //! `cargo xtask test page`: checks the page's sources, drives it in Chromium against a real cluster, and leaves
-//! pictures in `web/pictures`.
+//! pictures in `allocator/web/pictures`.
 
 use std::{env, process::Command};
 
@@ -26,7 +26,7 @@ pub(crate) fn run() -> Result<()> {
         println!("skipped: {why}");
         return Ok(());
     }
-    let web = workspace::root().join("web");
+    let web = workspace::root().join("allocator/web");
     for line in [&["ci", "--no-audit", "--no-fund"][..], &["run", "check"]] {
         install::step(Command::new("npm").args(line).current_dir(&web))?;
     }

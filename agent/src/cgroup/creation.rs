@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use headroom_node::absence::Absence;
+use headroom_agent_core::absence::Absence;
 use nix::unistd::{AccessFlags, access};
 
 use super::group::make_dir;

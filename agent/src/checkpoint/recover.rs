@@ -6,7 +6,7 @@ use crate::{
     descriptors,
     supervisor::{EXIT_FILE, Identity, SPEC_FILE, SUPERVISOR_FILE, SupervisorHandle, boot_id},
 };
-use headroom_node::exit::Exit;
+use headroom_agent_core::exit::Exit;
 use std::{
     fs, io,
     path::{Path, PathBuf},

@@ -1,7 +1,7 @@
 //! Who may run on this node. The agent enforces it, whatever the allocator orders.
 
 use crate::containers::{CheckKind, ContainerSpec};
-use headroom_core::allowed_users;
+use headroom_allocator_core::allowed_users;
 use nix::unistd::{Uid, User};
 use std::collections::BTreeMap;
 

@@ -3,7 +3,7 @@
 //! They are in a file of their own, because they outlive the membership: opening a cluster ends that.
 
 use super::{Config, ConfigError, Flags};
-use headroom_trust::replace_private;
+use headroom_tls::replace_private;
 use std::{
     io,
     path::{Path, PathBuf},

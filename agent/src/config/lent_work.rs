@@ -2,7 +2,7 @@
 
 use super::access::NodeAccess;
 use crate::names::MAX_ATTRIBUTES;
-use headroom_core::allowed_users::PREFIX;
+use headroom_allocator_core::allowed_users::PREFIX;
 use serde::Deserialize;
 use std::{
     collections::BTreeMap,

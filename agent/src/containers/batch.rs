@@ -3,7 +3,7 @@
 
 use super::{Command, ContainerSpec, Launch, Layout};
 use crate::cgroup::Class;
-use headroom_core::resources::MIB;
+use headroom_allocator_core::resources::MIB;
 use headroom_proto::v1 as wire;
 use serde::{Deserialize, Serialize};
 use std::{

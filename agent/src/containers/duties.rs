@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use headroom_core::tasks::CheckResult;
+use headroom_allocator_core::tasks::CheckResult;
 use serde::{Deserialize, Serialize};
 
 use super::Command;

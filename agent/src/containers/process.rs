@@ -5,7 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use headroom_node::{exit::Exit, status_update::Checked};
+use headroom_agent_core::{exit::Exit, status_update::Checked};
 
 use super::launch::io_error;
 use super::{ContainerError, ContainerSpec, Launch, Layout, docker};

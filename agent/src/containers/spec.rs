@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use headroom_core::names::name_fault;
+use headroom_allocator_core::names::name_fault;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 

@@ -14,7 +14,7 @@ use axum::{
     response::{IntoResponse as _, Response},
     routing::post,
 };
-use headroom_daemon::mesos::read;
+use headroom_server::mesos::read;
 use headroom_proto::mesos::{
     format::Format,
     recordio,

@@ -6,7 +6,7 @@
 use super::CallError;
 use crate::{cgroup::ContainerCgroup, web::Peer};
 use axum::http::{HeaderMap, header};
-use headroom_daemon::callers::canonical;
+use headroom_server::callers::canonical;
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs,
@@ -138,7 +138,7 @@ fn address(text: &str) -> Option<SocketAddr> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use headroom_daemon::{callers::Callers, connections::Table};
+    use headroom_server::{callers::Callers, connections::Table};
     use std::net::{TcpListener, TcpStream};
 
     fn peer(client: SocketAddr, server: SocketAddr) -> Peer {

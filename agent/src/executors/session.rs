@@ -35,7 +35,7 @@ pub(crate) fn decode(executor: &[u8], framework: &[u8]) -> Result<Infos, String>
 }
 
 /// The agent's session with one executor. An event that the executor does not receive follows again from
-/// the state of its tasks, when it subscribes again ([`headroom_node::tasks`]). Messages of the framework
+/// the state of its tasks, when it subscribes again ([`headroom_agent_core::tasks`]). Messages of the framework
 /// wait here.
 #[derive(Debug)]
 pub struct ExecutorSession {

@@ -65,7 +65,7 @@ impl Reader {
             slots: Vec::new(),
             free: Vec::new(),
             kept: 0,
-            max_kept: headroom_daemon::descriptors::bound() / KEPT_SHARE,
+            max_kept: headroom_server::descriptors::bound() / KEPT_SHARE,
             ring,
             report,
             buffer: vec![0; BATCH_FILES * BUFFER_BYTES],

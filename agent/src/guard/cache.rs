@@ -1,5 +1,5 @@
 //! Measures the page cache of owners and of lent work, and applies the limit that
-//! [`headroom_node::guard::cache`] decides.
+//! [`headroom_agent_core::guard::cache`] decides.
 
 mod lent_group;
 
@@ -10,8 +10,8 @@ use crate::{
         parse::{MemInfo, high_watermark_pages, value_of},
     },
 };
-use headroom_core::time::Time;
-use headroom_node::guard::{
+use headroom_allocator_core::time::Time;
+use headroom_agent_core::guard::{
     ActiveLimit, Protection, Resource,
     cache::{CacheController, Capacity, Decision, Sample},
 };

@@ -8,8 +8,8 @@ use crate::{
     cpu_list::{self, Cpus, TOPOLOGY},
     probe::RunTimes,
 };
-use headroom_core::time::Time;
-use headroom_node::guard::{
+use headroom_allocator_core::time::Time;
+use headroom_agent_core::guard::{
     ActiveLimit, Protection,
     cores::{CoreGuard as Controller, OwnerSample},
 };

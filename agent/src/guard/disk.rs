@@ -1,4 +1,4 @@
-//! Applies what [`headroom_node::guard::disk`] decides for each disk.
+//! Applies what [`headroom_agent_core::guard::disk`] decides for each disk.
 //!
 //! Limits are set on the disks themselves, where latencies are measured. Requests keep their cgroup through
 //! partitions, LVM and btrfs.
@@ -19,8 +19,8 @@ use crate::{
     cgroup::{IoLimit, Slice, Tree},
     probe::{AccountId, Device, IoProbe},
 };
-use headroom_core::time::Time;
-use headroom_node::guard::{
+use headroom_allocator_core::time::Time;
+use headroom_agent_core::guard::{
     ActiveLimit, Protection, Resource,
     disk::{Decision, DiskGuard, Rate, dirty::BOUND_BYTES},
 };

@@ -1,4 +1,4 @@
-//! Applies [`headroom_node::guard::network`] to the lent cgroups.
+//! Applies [`headroom_agent_core::guard::network`] to the lent cgroups.
 //!
 //! The controllers need several samples a second, so they have a thread. It exists only while lent
 //! traffic flows or is limited.
@@ -18,7 +18,7 @@ use crate::{
     cgroup::{Controller, Tree},
     probe::{Pacing, Probe},
 };
-use headroom_node::guard::{ActiveLimit, Protection, network::MIN_BYTES_PER_S};
+use headroom_agent_core::guard::{ActiveLimit, Protection, network::MIN_BYTES_PER_S};
 use session::{Session, Shared};
 use std::{
     sync::Arc,

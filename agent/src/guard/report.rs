@@ -1,8 +1,8 @@
 //! Converts the guard's limits for the allocator, and counts them.
 
-use headroom_core::time::{Time, millis};
-use headroom_daemon::clock::since_1970;
-use headroom_node::guard::{ActiveLimit, Protection, Resource};
+use headroom_allocator_core::time::{Time, millis};
+use headroom_server::clock::since_1970;
+use headroom_agent_core::guard::{ActiveLimit, Protection, Resource};
 use headroom_proto::v1 as wire;
 use std::collections::{BTreeMap, BTreeSet};
 

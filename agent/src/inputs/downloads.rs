@@ -2,8 +2,8 @@
 
 use super::{DONE, RETRY, with_socket};
 use crate::{containers::Layout, link::keep_alive, membership, stranger};
-use headroom_daemon::inputs::{self as files, InputError, InputId, STALL_TIMEOUT};
-use headroom_discovery::{Allocators, root_cause};
+use headroom_server::inputs::{self as files, InputError, InputId, STALL_TIMEOUT};
+use headroom_client::discovery::{Allocators, root_cause};
 use std::{
     collections::BTreeMap,
     error::Error,

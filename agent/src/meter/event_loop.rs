@@ -2,8 +2,8 @@
 
 use super::{Message, Meter, now, pressure_events};
 use crate::{cgroup::Class, config::Switch, poller::Poller};
-use headroom_core::time::Time;
-use headroom_node::reclaim::MIN_CHECK_INTERVAL;
+use headroom_allocator_core::time::Time;
+use headroom_agent_core::reclaim::MIN_CHECK_INTERVAL;
 use std::{
     task::{Context, Poll},
     time::Duration,
@@ -57,7 +57,7 @@ impl Meter {
         runtime: &Handle,
     ) {
         let _context = runtime.enter();
-        headroom_daemon::log::never_block_this_thread();
+        headroom_server::log::never_block_this_thread();
         let tree = self.tree.iter().filter(|_| self.reclaim == Switch::On);
         tree.flat_map(pressure_events::open).for_each(|source| poller.add(source));
         let mut timers = Timers::new(step);

@@ -2,7 +2,7 @@
 //! agent.
 //!
 //! It uses the wall clock, so that daily patterns are recognised after a restart. If the clock is
-//! set back, time stands still (node/src/forecast/machine.rs). CPU usage is averaged over some
+//! set back, time stands still (crates/agent-core/src/forecast/machine.rs). CPU usage is averaged over some
 //! seconds first.
 
 use super::metered::TaskMeter;
@@ -13,8 +13,8 @@ use crate::{
     config::Config,
     node,
 };
-use headroom_core::{command::Usage, forecast::Warmup, resources::Amounts, time::Time};
-use headroom_node::forecast::{Averaging, NodeForecast, NodeTask};
+use headroom_allocator_core::{command::Usage, forecast::Warmup, resources::Amounts, time::Time};
+use headroom_agent_core::forecast::{Averaging, NodeForecast, NodeTask};
 use serde::{Deserialize, Serialize};
 use std::{
     path::{Path, PathBuf},
@@ -79,7 +79,7 @@ impl Forecast {
         system: Usage,
     ) {
         self.observe_at(
-            Time::ZERO + headroom_daemon::clock::since_1970(),
+            Time::ZERO + headroom_server::clock::since_1970(),
             clock::now(),
             meters,
             usages,

@@ -1,7 +1,7 @@
 //! What the meter is asked to do.
 
 use super::Metered;
-use headroom_core::{command::GpuUsage, resources::Amounts};
+use headroom_allocator_core::{command::GpuUsage, resources::Amounts};
 use std::time::Duration;
 use tokio::sync::oneshot;
 

@@ -6,8 +6,8 @@ use crate::{
     io_meter::{IoMeter, IoSample},
     probe::{AccountId, CgroupInodes, IoClass, Preemptor, Probe, SchedKey, WaitHistogram},
 };
-use headroom_core::{command::GpuUsage, ids::TaskHandle, resources::Amounts, time::Time};
-use headroom_node::{
+use headroom_allocator_core::{command::GpuUsage, ids::TaskHandle, resources::Amounts, time::Time};
+use headroom_agent_core::{
     forecast::Average,
     usage::{Rates, Sample, rates},
 };

@@ -8,7 +8,7 @@ use crate::{
     config::Config,
     owners::{Lent, Owners},
 };
-use headroom_core::{command::Usage, time::Time};
+use headroom_allocator_core::{command::Usage, time::Time};
 use headroom_proto::v1 as wire;
 use std::time::Duration;
 use tokio::task::JoinHandle;

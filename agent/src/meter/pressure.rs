@@ -1,4 +1,4 @@
-//! Checks for pressure and carries out what [`headroom_node::reclaim`] decides.
+//! Checks for pressure and carries out what [`headroom_agent_core::reclaim`] decides.
 
 use super::{Meter, metered::TaskMeter, now, report};
 use crate::{
@@ -9,9 +9,9 @@ use crate::{
     },
     tasks::message::Message,
 };
-use headroom_core::time::Time;
-use headroom_node::reclaim::{Action, LentTask, MAX_CHECK_INTERVAL, MIN_CHECK_INTERVAL, Signals};
-use headroom_node::tasks::Input;
+use headroom_allocator_core::time::Time;
+use headroom_agent_core::reclaim::{Action, LentTask, MAX_CHECK_INTERVAL, MIN_CHECK_INTERVAL, Signals};
+use headroom_agent_core::tasks::Input;
 use headroom_proto::v1 as wire;
 use std::time::Duration;
 use tracing::{debug, info, warn};

@@ -10,8 +10,8 @@ use crate::{
     files::{Cadence, FileSample, NodeFiles, NodeSample},
     probe::{SchedKey, WaitHistogram},
 };
-use headroom_core::{command::Usage, time::Time};
-use headroom_node::usage::{Rates, Sample, milli_mib, rates};
+use headroom_allocator_core::{command::Usage, time::Time};
+use headroom_agent_core::usage::{Rates, Sample, milli_mib, rates};
 use headroom_proto::v1 as wire;
 
 /// Expensive files are read every 5 steps.
@@ -33,7 +33,7 @@ impl Meter {
             (0..self.meters.len()).map(|at| self.step_task(at, now, cadence)).collect();
         let node = self.step_node(now, cadence, &tasks);
         for ((report, _), task) in tasks.iter_mut().zip(&self.meters) {
-            report.forecast = Some(headroom_daemon::wire::usage_out(self.forecast.of_task(task)));
+            report.forecast = Some(headroom_server::wire::usage_out(self.forecast.of_task(task)));
         }
         self.step_number += 1;
         let report = wire::Report {

@@ -5,7 +5,7 @@ use super::{
     testbed::{Testbed, bind_in, connect_from, run, send_from, socket_in},
 };
 use crate::cgroup::{Class, Group};
-use headroom_daemon::task_access::open_to_tasks;
+use headroom_server::task_access::open_to_tasks;
 use nix::sys::socket::{Backlog, SockaddrStorage, connect, listen};
 use std::{
     io::{self, ErrorKind},

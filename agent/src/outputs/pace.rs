@@ -4,7 +4,7 @@
 //! limits on lent work miss what it writes, and all supervisors of a spawner share one rate instead.
 
 use crate::{cgroup::GroupDir, clock::now};
-use headroom_core::time::Time;
+use headroom_allocator_core::time::Time;
 use nix::sys::mman::{MapFlags, ProtFlags, mmap_anonymous};
 use std::{
     fs,

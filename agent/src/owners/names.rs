@@ -1,7 +1,7 @@
 //! The names by which operators know containers, pods and users. Cgroups have only their numbers.
 
 use crate::containers::docker::Daemon;
-use headroom_node::owners::{Owner, OwnerKind, is_container_id, printable};
+use headroom_agent_core::owners::{Owner, OwnerKind, is_container_id, printable};
 use nix::unistd::{Uid, User};
 use serde::Deserialize;
 use std::{

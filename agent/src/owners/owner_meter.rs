@@ -6,8 +6,8 @@ use crate::{
     io_meter::{IoMeter, IoSample, add_metrics, add_times},
     probe::{AccountId, Preemptor, Probe, SchedCounters, SchedKey, WaitHistogram},
 };
-use headroom_core::time::Time;
-use headroom_node::{
+use headroom_allocator_core::time::Time;
+use headroom_agent_core::{
     owners::{Owner, OwnerKind},
     usage::{Rates, Sample, milli_mib, rates},
 };

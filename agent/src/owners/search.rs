@@ -1,7 +1,7 @@
 //! Finds the cgroups that others made.
 
 use super::is_own;
-use headroom_node::owners::{Owner, owner};
+use headroom_agent_core::owners::{Owner, owner};
 use std::{
     fs,
     os::unix::fs::MetadataExt as _,

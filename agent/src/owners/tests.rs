@@ -1,7 +1,7 @@
 //! Tests with directories in place of cgroups, and with real ones in [`crate::cgroup`].
 
 use super::*;
-use headroom_node::owners::OwnerKind;
+use headroom_agent_core::owners::OwnerKind;
 use std::{collections::BTreeSet, fs};
 
 #[test]

@@ -4,7 +4,7 @@
 //! once its container has taken the connection.
 
 use super::{Catcher, Peer, ServiceNames, load};
-use headroom_trust::{Authority, Key, Server, Trust};
+use headroom_tls::{Authority, Key, Server, Trust};
 use std::{
     collections::BTreeMap,
     io,
@@ -64,7 +64,7 @@ impl Forwarder {
             Ok(door) => door,
             Err(_) => TcpListener::bind((Ipv4Addr::UNSPECIFIED, names.port)).await?,
         };
-        let _ = headroom_daemon::descriptors::raise();
+        let _ = headroom_server::descriptors::raise();
         let (turn, silent) = Default::default();
         Ok(Self { door, shared: Shared { dir: dir.to_owned(), names, key, server, turn, silent } })
     }

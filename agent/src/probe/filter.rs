@@ -8,7 +8,7 @@ use aya_obj::generated::bpf_attach_type::{
     self, BPF_CGROUP_INET_EGRESS, BPF_CGROUP_INET4_CONNECT, BPF_CGROUP_INET6_CONNECT,
 };
 use headroom_agent_ebpf::network::{Rule, SocketClass};
-use headroom_daemon::task_access::OPEN_LISTENER;
+use headroom_server::task_access::OPEN_LISTENER;
 
 use super::{
     btf::{KERNEL_BTF, KernelBtf},

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::thread::sleep;
 use std::time::Duration;
 
-use headroom_node::exit::Exit;
+use headroom_agent_core::exit::Exit;
 use serde::{Deserialize, Serialize};
 
 use super::{EXIT_FILE, KILL_FILE};

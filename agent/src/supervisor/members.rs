@@ -23,7 +23,7 @@ use crate::cgroup::{
 use crate::containers::Launch;
 use crate::outputs::Pace;
 use crate::pidfd;
-use headroom_node::{absence::Absence, exit::FinalUsage};
+use headroom_agent_core::{absence::Absence, exit::FinalUsage};
 
 const PAUSE: Duration = Duration::from_millis(10);
 /// Time for killing remaining processes before the exit is written with a list of them.

@@ -140,7 +140,7 @@ impl Process {
         command.env_clear().current_dir("/");
         command.stdin(its).stdout(Stdio::null()).stderr(Stdio::null());
         // SAFETY: the closure makes only a system call between fork and exec.
-        unsafe { command.pre_exec(headroom_daemon::descriptors::restore) };
+        unsafe { command.pre_exec(headroom_server::descriptors::restore) };
         Ok(Process { socket: ours, child: command.spawn()? })
     }
 

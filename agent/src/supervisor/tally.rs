@@ -6,8 +6,8 @@
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use headroom_core::tasks::CheckResult;
-use headroom_node::status_update::Checked;
+use headroom_allocator_core::tasks::CheckResult;
+use headroom_agent_core::status_update::Checked;
 
 use super::CHECKS_FILE;
 use crate::checkpoint;

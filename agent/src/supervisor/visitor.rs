@@ -43,7 +43,7 @@ pub(crate) fn command(action: &str) -> Process {
     let mut command = Process::new("/proc/self/exe");
     command.arg0("headroom-visitor").args([SUBCOMMAND, action]).env_clear().current_dir("/");
     // SAFETY: the closure makes only a system call between fork and exec.
-    unsafe { command.pre_exec(headroom_daemon::descriptors::restore) };
+    unsafe { command.pre_exec(headroom_server::descriptors::restore) };
     command
 }
 

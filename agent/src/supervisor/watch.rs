@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use headroom_node::{
+use headroom_agent_core::{
     ending::{EndCause, Ending},
     exit::{Exit, Outcome},
 };

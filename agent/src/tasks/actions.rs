@@ -2,7 +2,7 @@
 
 use super::{Message, TaskManager, batch::at_once, documents};
 use crate::{cgroup::Class, containers::Container, meter, order};
-use headroom_node::{
+use headroom_agent_core::{
     task::{Place, Task},
     tasks::{Action, End, Input, JournalEntry},
 };

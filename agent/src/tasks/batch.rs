@@ -3,7 +3,7 @@
 //! They share one wait for the disk (`checkpoint/write_ahead`). Threads make and remove their cgroups.
 
 use super::{Message, TaskManager};
-use headroom_node::{task::Place, tasks::Input};
+use headroom_agent_core::{task::Place, tasks::Input};
 use std::{
     mem,
     sync::{Mutex, PoisonError},

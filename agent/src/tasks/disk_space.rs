@@ -9,7 +9,7 @@ use crate::{
     config::Config,
     containers::{ContainerError, private_dir},
 };
-use headroom_node::tasks::End;
+use headroom_agent_core::tasks::End;
 use std::sync::mpsc::Sender;
 use tokio::sync::mpsc::WeakSender;
 use watcher::{Change, Watched};

@@ -2,7 +2,7 @@
 
 use super::former_updates;
 use crate::checkpoint::{self, CheckpointError, WriteAhead};
-use headroom_node::{
+use headroom_agent_core::{
     order::Order,
     status_update::Kill,
     task::{Place, Task},

@@ -2,8 +2,8 @@
 
 use super::{TaskManager, documents};
 use crate::executors::{Call, CallError, CallKind, Credentials, ExecutorSession, TOKEN_VARIABLE};
-use headroom_core::tasks::TaskState;
-use headroom_node::tasks::{ExecutorUpdate, Input};
+use headroom_allocator_core::tasks::TaskState;
+use headroom_agent_core::tasks::{ExecutorUpdate, Input};
 use headroom_proto::{
     mesos::v1::{self as mesos, TaskInfo, TaskStatus},
     v1 as wire,

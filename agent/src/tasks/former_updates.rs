@@ -4,7 +4,7 @@ use crate::{
     checkpoint,
     supervisor::{SPEC_FILE, STARTING_FILE},
 };
-use headroom_node::{status_update::StatusUpdate, update_queue::UpdateQueue};
+use headroom_agent_core::{status_update::StatusUpdate, update_queue::UpdateQueue};
 use serde::Deserialize;
 use std::{fmt::Display, path::Path};
 use uuid::Uuid;
@@ -53,7 +53,7 @@ fn was_reported(dir: &Path) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use headroom_core::tasks::TaskState;
+    use headroom_allocator_core::tasks::TaskState;
     use std::fs;
 
     /// The executor's own data was lost, and FINISHED became FAILED.

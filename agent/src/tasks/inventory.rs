@@ -2,7 +2,7 @@
 
 use super::TaskManager;
 use crate::{containers::Container, order};
-use headroom_node::task::Place;
+use headroom_agent_core::task::Place;
 use headroom_proto::v1::{self as wire, held_task::Kind};
 use prost::Message as _;
 
@@ -31,7 +31,7 @@ impl TaskManager {
                 revocable: task.revocable,
                 state: task.state.into(),
                 role: task.order.role.clone(),
-                reserved: headroom_daemon::wire::parts_out(&task.order.reserved),
+                reserved: headroom_server::wire::parts_out(&task.order.reserved),
                 shared_gpu: task.order.shared_gpu,
                 gpus: container.map(|it| it.spec().gpus.clone()).unwrap_or_default(),
                 since_unix_ms: container.and_then(Container::created_unix_ms).unwrap_or_default(),

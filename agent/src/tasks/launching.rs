@@ -10,8 +10,8 @@ use crate::{
     meter::{self, Metered},
     order,
 };
-use headroom_core::tasks::Reason;
-use headroom_node::{
+use headroom_allocator_core::tasks::Reason;
+use headroom_agent_core::{
     status_update::StatusUpdate,
     task::{Place, Task},
     tasks::Input,

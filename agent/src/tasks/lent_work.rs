@@ -5,7 +5,7 @@ use crate::{
     cgroup::{CgroupError, Tree},
     containers::{ContainerSpec, is_this_machine},
 };
-use headroom_discovery::Allocators;
+use headroom_client::discovery::Allocators;
 use tracing::warn;
 
 impl TaskManager {

@@ -2,7 +2,7 @@
 
 use super::View;
 use crate::{executors, gpus::UsageByProcess};
-use headroom_node::{status_update::Kill, tasks::Input};
+use headroom_agent_core::{status_update::Kill, tasks::Input};
 use headroom_proto::v1 as wire;
 use std::net::IpAddr;
 use tokio::sync::oneshot;

@@ -5,7 +5,7 @@ use crate::{
     cgroup::{Class, ContainerCgroup},
     containers::{Container, ContainerError, ContainerSpec, Containerizer},
 };
-use headroom_node::{status_update::Kill, tasks::Input};
+use headroom_agent_core::{status_update::Kill, tasks::Input};
 
 impl TaskManager {
     /// Stores the reason if the meter has killed the task. Until then only its cgroup has it.

@@ -13,8 +13,8 @@ use crate::{
     executors::{ExecutorSession, decode},
     order,
 };
-use headroom_core::tasks::Reason;
-use headroom_node::{
+use headroom_allocator_core::tasks::Reason;
+use headroom_agent_core::{
     status_update::Kill,
     task::{Place, Task},
     tasks::Input,

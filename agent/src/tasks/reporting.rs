@@ -5,9 +5,9 @@ use crate::containers::{
     Container, batch,
     docker::{InstanceStatus, Network},
 };
-use headroom_core::resources::MIB;
-use headroom_core::tasks::TaskState;
-use headroom_node::{
+use headroom_allocator_core::resources::MIB;
+use headroom_allocator_core::tasks::TaskState;
+use headroom_agent_core::{
     status_update::StatusUpdate,
     task::{Place, Task},
 };
@@ -153,7 +153,7 @@ pub(super) fn status_out(update: &StatusUpdate, task: &str, uuid: Vec<u8>) -> wi
         timestamp_ms: update.timestamp_ms,
         mesos: update.executor_status.clone(),
         healthy: update.healthy,
-        check: update.check.map(headroom_daemon::wire::result_out),
+        check: update.check.map(headroom_server::wire::result_out),
         container: None,
     }
 }

@@ -2,7 +2,7 @@
 
 use super::TaskManager;
 use crate::{meter, order};
-use headroom_node::tasks::Input;
+use headroom_agent_core::tasks::Input;
 use tracing::warn;
 
 impl TaskManager {

@@ -6,8 +6,8 @@ use crate::{
     containers::{Command, Container},
     order,
 };
-use headroom_core::tasks::TaskState;
-use headroom_node::task::{Place, Task};
+use headroom_allocator_core::tasks::TaskState;
+use headroom_agent_core::task::{Place, Task};
 use headroom_proto::v1 as wire;
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -137,7 +137,7 @@ fn of(task: &Task, container: &Container) -> TaskView {
         user: spec.user.clone(),
         command: spec.command.clone(),
         resources: order::resources(&task.order),
-        reserved: headroom_daemon::wire::parts_out(&task.order.reserved),
+        reserved: headroom_server::wire::parts_out(&task.order.reserved),
         limit_cpus: spec.limit_cpus,
         limit_memory_bytes: spec.memory_bytes,
         state: task.state,

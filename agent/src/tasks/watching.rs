@@ -1,8 +1,8 @@
 //! Watches a container: its start, the results of its checks, its end.
 
 use super::{Message, TaskManager};
-use headroom_core::tasks::TaskState;
-use headroom_node::tasks::Input;
+use headroom_allocator_core::tasks::TaskState;
+use headroom_agent_core::tasks::Input;
 use std::{fs, os::fd::OwnedFd, path::Path, sync::Arc, time::Duration};
 use tokio::{
     io::{Interest, unix::AsyncFd},

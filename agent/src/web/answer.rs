@@ -5,7 +5,7 @@ use axum::{
     http::{HeaderName, StatusCode, header, request::Parts},
     response::{IntoResponse, Response},
 };
-use headroom_daemon::mesos::is_callback;
+use headroom_server::mesos::is_callback;
 use serde::{Deserialize, Serialize};
 use std::convert::Infallible;
 

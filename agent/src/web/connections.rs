@@ -3,7 +3,7 @@
 use super::{WebListener, entrance, peer::Peer, prefix};
 use crate::membership::Closed;
 use axum::{Router, body::Body};
-use headroom_daemon::{
+use headroom_server::{
     callers::Callers,
     connections::{Connection, Incoming, Listener, Table, no_more},
 };

@@ -7,8 +7,8 @@ use axum::{
     http::{Request, StatusCode},
     response::Response,
 };
-use headroom_core::authorize::Principal;
-use headroom_daemon::origin;
+use headroom_allocator_core::authorize::Principal;
+use headroom_server::origin;
 use std::sync::Arc;
 
 /// Paths that anybody may ask, whoever they are.

@@ -14,8 +14,8 @@ use axum::{
     response::{IntoResponse, Response},
     routing::any,
 };
-use headroom_core::authorize::Principal;
-use headroom_daemon::file::read_at;
+use headroom_allocator_core::authorize::Principal;
+use headroom_server::file::read_at;
 use headroom_proto::mesos::files::{
     MAX_READ_BYTES, NO_PATH, header_safe_name, parse_number, text_chunk,
 };

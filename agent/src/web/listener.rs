@@ -1,7 +1,7 @@
 //! The HTTP server's socket, and the address under which others reach it.
 
 use crate::checkpoint;
-use headroom_daemon::{route::own_ip_towards, task_access::open_to_tasks};
+use headroom_server::{route::own_ip_towards, task_access::open_to_tasks};
 use std::{
     io,
     net::{IpAddr, SocketAddr, TcpListener, ToSocketAddrs as _},

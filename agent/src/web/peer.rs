@@ -1,6 +1,6 @@
 //! The client of one connection.
 
-use headroom_daemon::connections;
+use headroom_server::connections;
 use std::{
     net::SocketAddr,
     sync::{Mutex, PoisonError},

@@ -1,6 +1,6 @@
 //! Formats resources as Mesos' endpoints do.
 
-use headroom_core::kind::ResourceKind;
+use headroom_allocator_core::kind::ResourceKind;
 use headroom_proto::v1 as wire;
 use serde_json::{Map, Value, json};
 use std::ops::{Add, Sub};

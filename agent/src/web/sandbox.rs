@@ -3,8 +3,8 @@
 
 use crate::beneath;
 use crate::containers::{LATEST, Layout};
-use headroom_core::authorize::{Account, Action, Denied, Owner, Principal, Thing};
-use headroom_daemon::users;
+use headroom_allocator_core::authorize::{Account, Action, Denied, Owner, Principal, Thing};
+use headroom_server::users;
 use nix::{
     dir::Dir,
     errno::Errno,

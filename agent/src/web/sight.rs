@@ -1,8 +1,8 @@
 //! What callers see of tasks that are not theirs: everything but the command.
 
 use crate::{containers::Command, tasks::View};
-use headroom_core::authorize::Principal;
-use headroom_daemon::users;
+use headroom_allocator_core::authorize::Principal;
+use headroom_server::users;
 use std::{collections::BTreeMap, sync::Arc};
 
 pub(super) fn seen_by(principal: &Principal, view: Arc<View>) -> Arc<View> {

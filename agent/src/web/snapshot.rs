@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{cgroup::Class, registration::Registration, tasks::View};
 use axum::{Router, extract::State, response::Response, routing::any};
-use headroom_daemon::clock::since_1970;
+use headroom_server::clock::since_1970;
 use headroom_proto::v1 as wire;
 use nix::sys::sysinfo::sysinfo;
 use std::collections::BTreeMap;
@@ -54,7 +54,7 @@ fn held(figures: &mut Figures, total: &wire::Resources, view: &View) {
 }
 
 fn tasks(figures: &mut Figures, view: &View) {
-    use headroom_core::tasks::TaskState::{
+    use headroom_allocator_core::tasks::TaskState::{
         Failed, Finished, Killed, Killing, Lost, Running, Staging,
     };
     for (state, name) in [(Staging, "staging"), (Running, "running"), (Killing, "killing")] {

@@ -6,8 +6,8 @@ use crate::{
     registration::Registration,
     tasks::{self, View},
 };
-use headroom_daemon::clock::since_1970;
-use headroom_discovery::Allocators;
+use headroom_server::clock::since_1970;
+use headroom_client::discovery::Allocators;
 use headroom_proto::v1 as wire;
 use std::{
     net::SocketAddr,

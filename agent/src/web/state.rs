@@ -18,7 +18,7 @@ use axum::{
     response::Response,
     routing::any,
 };
-use headroom_core::authorize::Principal;
+use headroom_allocator_core::authorize::Principal;
 use headroom_proto::{
     mesos::{
         json::MesosJson,

@@ -8,7 +8,7 @@ use headroom_agent::{
     fetcher::Uri,
     supervisor::landlock_abi,
 };
-use headroom_node::exit::Outcome;
+use headroom_agent_core::exit::Outcome;
 use std::{
     fs,
     io::{BufRead as _, BufReader, Write as _},

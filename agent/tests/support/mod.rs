@@ -11,7 +11,7 @@ use headroom_agent::containers::{
     Check, CheckKind, Command, Container, ContainerSpec, Containerizer, Duties, Layout, Nesting,
 };
 use headroom_agent::outputs::Rotation;
-use headroom_node::exit::{Exit, Outcome};
+use headroom_agent_core::exit::{Exit, Outcome};
 
 pub(crate) mod agent;
 

@@ -5,7 +5,7 @@ use super::{
     visits::Visits,
 };
 use crate::{convert::agent::Introduction, driver::AgentLink};
-use headroom_core::ids::AgentId;
+use headroom_allocator_core::ids::AgentId;
 use headroom_proto::v1::{self, allocator_message::Message as Out};
 use std::{
     collections::BTreeMap,

@@ -1,6 +1,6 @@
 //! Requests for parts of agents' files, and the callers that wait for the answers.
 
-use headroom_core::ids::AgentId;
+use headroom_allocator_core::ids::AgentId;
 use headroom_proto::v1::{FileChunk, allocator_message::Message as Out};
 use std::{
     collections::BTreeMap,

@@ -2,7 +2,7 @@
 
 use super::Directory;
 use crate::driver::{AgentLink, Driver};
-use headroom_core::{command::Command, effect::AgentOrder, volume::VolumeName};
+use headroom_allocator_core::{command::Command, effect::AgentOrder, volume::VolumeName};
 
 /// Represents an open stream. Dropping it tells the core that the stream has ended.
 #[derive(Debug)]

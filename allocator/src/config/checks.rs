@@ -2,7 +2,7 @@
 
 use super::{Config, ConfigError, SESSION_RANGE, STEP_RANGE, TIMEOUT_RANGE, weight_milli, wrong};
 use crate::history;
-use headroom_core::roles::is_role_name;
+use headroom_allocator_core::roles::is_role_name;
 use std::time::Duration;
 
 impl Config {

@@ -1,6 +1,6 @@
 //! `[grants.<name>]` of the configuration file.
 
-use headroom_core::{
+use headroom_allocator_core::{
     access::{ALL, Grant},
     roles::is_role_name,
 };

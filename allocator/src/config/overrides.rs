@@ -3,7 +3,7 @@
 use super::{Advertise, Config, find_address};
 use crate::log::LogFormat;
 use clap::Args;
-use headroom_core::lending::LendingMode;
+use headroom_allocator_core::lending::LendingMode;
 use std::{net::SocketAddr, path::PathBuf, time::Duration};
 
 /// Command-line flags and environment variables. They override the configuration file.

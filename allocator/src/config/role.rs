@@ -1,6 +1,6 @@
 //! `[roles.<name>]` of the configuration file.
 
-use headroom_core::{
+use headroom_allocator_core::{
     quota::{Quota, limit},
     resources::{Amounts, named::Units},
 };

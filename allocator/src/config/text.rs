@@ -1,6 +1,6 @@
 //! Values that the configuration file has as texts.
 
-use headroom_core::lending::LendingMode;
+use headroom_allocator_core::lending::LendingMode;
 use serde::{
     Deserialize, Deserializer,
     de::{Error, Visitor},

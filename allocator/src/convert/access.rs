@@ -1,8 +1,8 @@
 //! Credentials and rights, as operators see them.
 
-use headroom_core::access::{Credential, Grant, Guest, Holder, Terms};
+use headroom_allocator_core::access::{Credential, Grant, Guest, Holder, Terms};
 use headroom_proto::v1;
-use headroom_trust::Fingerprint;
+use headroom_tls::Fingerprint;
 use std::collections::BTreeSet;
 
 /// One entry for each key, token and invitation.

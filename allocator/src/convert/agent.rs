@@ -5,7 +5,7 @@ use super::{
     measured, millis, owners::owners_in, plain, quality, reserved, task, wrong,
 };
 use crate::{about, driver::ReturnedTasks, history::ReturnedTask};
-use headroom_core::{
+use headroom_allocator_core::{
     agents::MAX_TASKS_AN_AGENT,
     command::{AgentHello, AgentReport, Command, GpuUsage, HeldTask, TaskUsage},
     effect::{AgentOrder, LaunchOrder},

@@ -1,7 +1,7 @@
 //! Converts amounts: resources, usage, ports and quotas.
 
 use super::{Wrong, wrong};
-use headroom_core::{
+use headroom_allocator_core::{
     command::Usage,
     ports::Ports,
     quota::{self, Quota, UNLIMITED, limit_units},
@@ -10,7 +10,7 @@ use headroom_core::{
 use headroom_proto::v1;
 use std::fmt::Display;
 
-pub(crate) use headroom_daemon::wire::{amounts_out, resources_out, thousandths, usage_out};
+pub(crate) use headroom_server::wire::{amounts_out, resources_out, thousandths, usage_out};
 
 pub(crate) fn resources_in(
     field: impl Display,

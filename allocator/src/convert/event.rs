@@ -1,7 +1,7 @@
 //! Converts the events for frameworks.
 
 use super::{amounts, maintenance, millis, reserved, task};
-use headroom_core::{
+use headroom_allocator_core::{
     effect::{FrameworkEvent, OfferMade},
     ids::FrameworkId,
     inverse::InverseOffer,

@@ -1,7 +1,7 @@
 //! Converts the report of an agent's guard. The core keeps it encoded.
 
 use super::{MAX_NAME_BYTES, Wrong, at_most, measured, plain};
-use headroom_core::agents::Agent;
+use headroom_allocator_core::agents::Agent;
 use headroom_proto::v1;
 use prost::Message as _;
 use std::sync::Arc;

@@ -1,7 +1,7 @@
 //! Converts maintenance schedules, machines, and inverse offers with their answers.
 
 use super::{MAX_NAME_BYTES, Wrong, at_most, plain, scheduler, wrong};
-use headroom_core::{
+use headroom_allocator_core::{
     command::Command,
     inverse::{Answer, InverseOffer},
     maintenance::{MAX_MACHINES, MachineId, Unavailability, Window},

@@ -1,11 +1,11 @@
 //! Converts the accuracy of an agent's recent forecasts, and the peak that they rest on.
 
 use super::{Wrong, at_most, cut, measured, wrong};
-use headroom_core::forecast::{Accuracy, DayPeak, Quality, Resource, Warmup};
+use headroom_allocator_core::forecast::{Accuracy, DayPeak, Quality, Resource, Warmup};
 use headroom_proto::v1;
 use std::time::Duration;
 
-pub(crate) use headroom_daemon::wire::{day_peak_out, quality_out};
+pub(crate) use headroom_server::wire::{day_peak_out, quality_out};
 
 /// Maximum number of entries, one for each resource and horizon.
 const MAX_QUALITIES: usize = 16;

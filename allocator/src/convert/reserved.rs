@@ -2,7 +2,7 @@
 //! domains, constraints and minimums.
 
 use super::{MAX_NAME_BYTES, Wrong, amounts, at_most, plain, wrong};
-use headroom_core::{
+use headroom_allocator_core::{
     constraint::{Constraint, Constraints, MAX_CONSTRAINTS, MAX_GROUPS, Predicate, Selector},
     domain::Domain,
     minimum::{MAX_SETS, Minimum},
@@ -14,7 +14,7 @@ use headroom_core::{
 use headroom_proto::v1;
 use std::fmt::Display;
 
-pub(crate) use headroom_daemon::wire::parts_out;
+pub(crate) use headroom_server::wire::parts_out;
 
 pub(crate) fn parts_in(field: impl Display, given: Vec<v1::Reserved>) -> Result<Parts, Wrong> {
     at_most(&field, given.len(), MAX_PARTS)?;
@@ -142,7 +142,7 @@ pub(crate) fn minimum_in(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use headroom_core::resources::{Amounts, Resources};
+    use headroom_allocator_core::resources::{Amounts, Resources};
 
     #[test]
     fn what_is_reserved_comes_back_as_it_was_sent() {

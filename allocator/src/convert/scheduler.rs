@@ -2,7 +2,7 @@
 
 use super::{MAX_NAME_BYTES, Wrong, amounts, at_most, plain, reserved, spec, task, uuid, wrong};
 use crate::{about, jobs::description};
-use headroom_core::{
+use headroom_allocator_core::{
     accept::{AcceptActions, MAX_OPERATIONS, Placed},
     capability::Capabilities,
     command::{Caller, Command, ExpectedAgent, FrameworkInfo, Promotion, Queue, Want},

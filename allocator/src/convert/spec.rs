@@ -12,7 +12,7 @@ use super::{
     task::grace_in,
     wrong,
 };
-use headroom_core::{
+use headroom_allocator_core::{
     command::Launch, executor::Executor, reservation::Parts, resources::Resources,
 };
 use headroom_proto::{jobs::MAX_BATCH_TASKS, v1};

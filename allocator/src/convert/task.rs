@@ -1,7 +1,7 @@
 //! Converts the names, states and statuses of tasks.
 
 use super::{MAX_NAME_BYTES, Wrong, check, cut, uuid, wrong};
-use headroom_core::{
+use headroom_allocator_core::{
     ids::AgentId,
     names::name_fault,
     tasks::{Reason, TaskState, TaskStatus},

@@ -2,7 +2,7 @@
 
 use super::{AgentLink, CallError};
 use crate::history::{History, PendingCounts};
-use headroom_core::machine::Reply;
+use headroom_allocator_core::machine::Reply;
 use tokio::sync::oneshot;
 
 pub(super) type CallSender = oneshot::Sender<Result<Reply, CallError>>;

@@ -1,6 +1,6 @@
 //! Cluster events for the subscribers of the operator API.
 
-use headroom_core::{
+use headroom_allocator_core::{
     effect::{AgentOrder, Effect, Fact, FrameworkEvent, LaunchOrder},
     ids::{AgentId, FrameworkId, TaskHandle},
     record::Record,

@@ -10,7 +10,7 @@ use crate::{
     history::{History, now_ms},
     job_table::JobTable,
 };
-use headroom_core::{
+use headroom_allocator_core::{
     command::{Command, FrameworkInfo},
     effect::FrameworkEvent,
     ids::{AgentId, FrameworkId, TaskHandle},

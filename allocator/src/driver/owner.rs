@@ -15,7 +15,7 @@ use crate::{
     metrics::DriverMetrics,
     view::View,
 };
-use headroom_core::{
+use headroom_allocator_core::{
     access::Access,
     command::Command,
     effect::Effect,

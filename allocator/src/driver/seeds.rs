@@ -2,7 +2,7 @@
 //! changes that operators make at run time survive a restart. These settings are not recorded, so a
 //! change of the file takes effect at the next start.
 
-use headroom_core::{
+use headroom_allocator_core::{
     access::{AccessChange, Grant},
     command::Command,
     effect::Effect,

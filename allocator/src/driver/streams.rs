@@ -5,7 +5,7 @@ use super::{
     feed::{Ended, Outlet},
 };
 use crate::metrics::DriverMetrics;
-use headroom_core::{
+use headroom_allocator_core::{
     command::{Caller, Command},
     effect::{AgentOrder, Dismissal, Effect, FrameworkEvent, StreamEnd},
     ids::{AgentId, FrameworkId},
@@ -235,7 +235,7 @@ mod tests {
         history::{Bounds, History},
         registry::Embedded,
     };
-    use headroom_core::{
+    use headroom_allocator_core::{
         command::AgentHello,
         machine::{Machine, Settings},
     };

@@ -3,7 +3,7 @@
 
 use super::{CallError, Ended, owner::Loop, writer::Outcome};
 use crate::history::now_ms;
-use headroom_core::{command::Command, epoch::Epoch, record::Record};
+use headroom_allocator_core::{command::Command, epoch::Epoch, record::Record};
 use tracing::{error, info};
 
 impl Loop {
@@ -111,7 +111,7 @@ mod tests {
         history::{Bounds, History},
         registry::{Content, RegistryError, Store},
     };
-    use headroom_core::{
+    use headroom_allocator_core::{
         command::AgentHello,
         ids::AgentId,
         machine::{Machine, Settings},

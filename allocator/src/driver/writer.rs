@@ -5,7 +5,7 @@ use crate::{
     metrics::DriverMetrics,
     registry::{self, RegistryError, Store, export},
 };
-use headroom_core::{epoch::Epoch, record::Record};
+use headroom_allocator_core::{epoch::Epoch, record::Record};
 use std::{
     io,
     sync::{Arc, mpsc as blocking},

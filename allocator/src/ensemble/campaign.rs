@@ -11,8 +11,8 @@ use crate::{
     registry::{Ensemble, OwnKey, RegistryError},
     serve_error::ServeError,
 };
-use headroom_discovery::NoSession;
-use headroom_ensemble::{
+use headroom_client::discovery::NoSession;
+use headroom_zookeeper::{
     Failure,
     election::{self, Candidates},
 };

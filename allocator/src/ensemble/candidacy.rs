@@ -10,8 +10,8 @@ use crate::{
     mesos::master::Master,
     registry::OwnKey,
 };
-use headroom_discovery::{EnsembleUrl, NoSession};
-use headroom_ensemble::{
+use headroom_client::discovery::{EnsembleUrl, NoSession};
+use headroom_zookeeper::{
     Changed, Failure, Operation, Session, election,
     lease::{self, Moment},
     registry::{ROOT, demanded_key},

@@ -4,7 +4,7 @@
 //! the members are asked then. Until the answer is there, the old timeout counts: if the allocator is cut
 //! off within that time, the next one may lead before the lease ends.
 
-use headroom_discovery::EnsembleUrl;
+use headroom_client::discovery::EnsembleUrl;
 use std::{
     sync::{
         Arc,

@@ -2,7 +2,7 @@
 
 use super::standby_auth::StandbyAuth;
 use crate::{inputs::standby::follow, peers::Peers, socket::Socket};
-use headroom_discovery::Allocators;
+use headroom_client::discovery::Allocators;
 use std::{convert::Infallible, error::Error, net::SocketAddr, path::Path, time::Duration};
 use tokio::time::sleep;
 use tracing::warn;

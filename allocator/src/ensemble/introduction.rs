@@ -7,7 +7,7 @@ use crate::{
     driver::Driver,
     peers::{Election, Peers},
 };
-use headroom_ensemble::election;
+use headroom_zookeeper::election;
 use headroom_proto::v1;
 use std::{collections::BTreeSet, time::Duration};
 use tokio::time::sleep;

@@ -1,7 +1,7 @@
 //! A leader that no agent reaches lets another one lead.
 
 use crate::{driver::Driver, lease::now, peers::Peers};
-use headroom_ensemble::isolation::Isolation;
+use headroom_zookeeper::isolation::Isolation;
 use std::{future::pending, time::Duration};
 use tokio::time::sleep;
 use tracing::warn;

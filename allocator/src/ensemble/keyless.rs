@@ -8,11 +8,11 @@ use crate::{
     registry::{OwnKey, RegistryError},
     socket::Socket,
 };
-use headroom_ensemble::{
+use headroom_zookeeper::{
     Session as _,
     registry::{ROOT, demanded_key},
 };
-use headroom_trust::{Key, Trust};
+use headroom_tls::{Key, Trust};
 use std::{io, net::SocketAddr, time::Duration};
 use tokio::{
     net::TcpStream,

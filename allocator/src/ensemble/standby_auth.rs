@@ -11,12 +11,12 @@ use axum::{
     middleware::Next,
     response::{IntoResponse as _, Response},
 };
-use headroom_core::{
+use headroom_allocator_core::{
     access::{Access, Closing},
     record::Record,
 };
-use headroom_daemon::connections::Peer;
-use headroom_ensemble::{Failure, Session as _, registry::record_path};
+use headroom_server::connections::Peer;
+use headroom_zookeeper::{Failure, Session as _, registry::record_path};
 use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,

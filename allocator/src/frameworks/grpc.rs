@@ -10,7 +10,7 @@ use crate::{
     },
     rights::{Rights, RightsError},
 };
-use headroom_core::command::{Caller, Command};
+use headroom_allocator_core::command::{Caller, Command};
 use headroom_proto::v1::{self, CallResponse, event::Event as Kind, scheduler_server::Scheduler};
 use std::{
     pin::Pin,

@@ -32,7 +32,7 @@ use axum::{
 use call::{CallFault, commands_in};
 use event::EventEncoder;
 use framework::{Traits, framework_in};
-use headroom_core::{
+use headroom_allocator_core::{
     authorize::Denied,
     command::Caller,
     ids::FrameworkId,

@@ -4,7 +4,7 @@ use crate::{
     convert::event::heartbeats,
     driver::{Driver, Ended, Feed},
 };
-use headroom_core::{
+use headroom_allocator_core::{
     command::{Caller, Command},
     effect::FrameworkEvent,
 };

@@ -2,7 +2,7 @@
 //! the core, whichever API they used. Only counted figures are listed.
 
 use crate::frameworks::mesos::status::{Traits, state_out};
-use headroom_core::{
+use headroom_allocator_core::{
     command::{Caller, Command},
     effect::{Effect, FrameworkEvent},
     ids::{AgentId, TaskHandle},

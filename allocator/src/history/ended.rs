@@ -1,7 +1,7 @@
 //! Ended tasks and frameworks, within their bounds.
 
 use super::{Ended, Known, MAX_ENDED_TASKS};
-use headroom_core::ids::FrameworkId;
+use headroom_allocator_core::ids::FrameworkId;
 use std::collections::{BTreeMap, VecDeque};
 
 /// An ended framework.

@@ -1,6 +1,6 @@
 //! The outcomes of a framework's offers since this allocator started.
 
-use headroom_core::{
+use headroom_allocator_core::{
     command::{Caller, Command},
     ids::{FrameworkId, OfferId},
     machine::Machine,

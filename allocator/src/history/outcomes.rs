@@ -2,7 +2,7 @@
 //! have ended since, and though its framework is gone.
 
 use super::MAX_ENDED_TASKS;
-use headroom_core::{ids::FrameworkId, tasks::EndedTask};
+use headroom_allocator_core::{ids::FrameworkId, tasks::EndedTask};
 use std::{
     collections::{BTreeMap, VecDeque},
     sync::{Arc, Mutex, MutexGuard, PoisonError},

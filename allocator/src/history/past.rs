@@ -7,7 +7,7 @@ use crate::{
     lending_report::counter::{Phase, Reading, Subject},
     past::Past,
 };
-use headroom_core::{
+use headroom_allocator_core::{
     command::FrameworkInfo,
     executor::Kind,
     ids::FrameworkId,

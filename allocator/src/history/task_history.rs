@@ -1,7 +1,7 @@
 //! The history of one task.
 
 use crate::{about, convert::task::container_status};
-use headroom_core::tasks::{CheckResult, TaskState, TaskStatus};
+use headroom_allocator_core::tasks::{CheckResult, TaskState, TaskStatus};
 use headroom_proto::{mesos::v1 as mesos, v1};
 use prost::Message as _;
 use std::sync::Arc;
@@ -115,7 +115,7 @@ fn without_words(status: &TaskStatus) -> TaskStatus {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use headroom_core::tasks::Reason;
+    use headroom_allocator_core::tasks::Reason;
 
     fn status(state: TaskState, timestamp_ms: u64) -> TaskStatus {
         TaskStatus { timestamp_ms, ..TaskStatus::of("t", None, state, Reason::None) }

@@ -1,6 +1,6 @@
 //! Which input files there are, and which have to go. It does no I/O.
 
-use headroom_daemon::inputs::{InputId, StoredInput};
+use headroom_server::inputs::{InputId, StoredInput};
 use headroom_proto::jobs::MAX_INPUT_BYTES;
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -6,7 +6,7 @@ use crate::{
     job_table::{JobTable, Selected, Viewer},
     rights::Rights,
 };
-use headroom_core::machine::State;
+use headroom_allocator_core::machine::State;
 use headroom_proto::v1::{self, GetJobResponse, JobRecord, JobResult, TaskRecord};
 use tonic::Status;
 

@@ -10,7 +10,7 @@ use crate::{
     },
     rights::Rights,
 };
-use headroom_daemon::log::AUDIT;
+use headroom_server::log::AUDIT;
 use headroom_proto::{
     jobs::{RUN_PREFIX, job_name},
     v1,

@@ -1,7 +1,7 @@
 //! The finished attempts of a job's tasks, in the order of their exits.
 
 use crate::convert::task::{container_status, reason_out, state_out};
-use headroom_core::{ids::FrameworkId, tasks::TaskStatus};
+use headroom_allocator_core::{ids::FrameworkId, tasks::TaskStatus};
 use headroom_proto::v1::TaskAttempt;
 use prost::{DecodeError, Message as _};
 use std::collections::{BTreeMap, VecDeque};

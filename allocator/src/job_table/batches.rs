@@ -2,7 +2,7 @@
 
 use super::{JobTable, attempts};
 use crate::jobs::batch;
-use headroom_core::{
+use headroom_allocator_core::{
     ids::{FrameworkId, TaskHandle},
     tasks::TaskStatus,
 };

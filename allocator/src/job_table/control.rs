@@ -2,7 +2,7 @@
 
 use super::{JobTable, Selected, Submission, entry::Entry, lifecycle::name_of};
 use crate::jobs::description;
-use headroom_core::{
+use headroom_allocator_core::{
     command::{Command, FrameworkInfo},
     ids::FrameworkId,
     machine::{Refusal, State},

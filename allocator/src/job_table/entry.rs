@@ -2,7 +2,7 @@
 
 use super::attempts::Attempts;
 use crate::jobs::{array::Array, description};
-use headroom_core::{
+use headroom_allocator_core::{
     command::FrameworkInfo,
     ids::{FrameworkId, TaskHandle},
     machine::State,

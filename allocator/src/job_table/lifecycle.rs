@@ -2,7 +2,7 @@
 
 use super::{JobTable, Submission, attempts, entry::Entry, result, storage::Key};
 use crate::{about, jobs::description};
-use headroom_core::{
+use headroom_allocator_core::{
     command::FrameworkInfo,
     effect::{AgentOrder, Effect, Fact, FrameworkEvent, LaunchOrder},
     ids::{AgentId, FrameworkId, TaskHandle},

@@ -1,7 +1,7 @@
 //! Turns what a user has typed into a job or a task. Every command and API goes through [`JobTable::resolve`].
 
 use super::{JobTable, entry::Entry, tasks::Tasks};
-use headroom_core::{
+use headroom_allocator_core::{
     authorize::{Action, Principal},
     machine::State,
 };

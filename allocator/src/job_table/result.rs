@@ -5,7 +5,7 @@ use crate::jobs::{
     array::{self, Array},
     description,
 };
-use headroom_framework::exit_code;
+use headroom_client::exit_code;
 use headroom_proto::v1::{
     self, JobCounts, JobResult, JobState, JobTaskEnd, TaskAttempt, TaskState,
 };

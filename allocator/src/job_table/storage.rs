@@ -12,7 +12,7 @@ use super::{
     entry::{Entry, Stored},
 };
 use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
-use headroom_core::{
+use headroom_allocator_core::{
     machine::State,
     record::{NotRestored, Record},
 };

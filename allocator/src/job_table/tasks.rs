@@ -2,7 +2,7 @@
 
 use super::{JobTable, entry::Entry, result};
 use crate::{convert::task::state_out, jobs::array::Array, view::state_seen};
-use headroom_core::{
+use headroom_allocator_core::{
     ids::{FrameworkId, TaskHandle},
     machine::State,
 };

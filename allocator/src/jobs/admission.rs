@@ -12,13 +12,13 @@ use crate::{
     job_table::Submission,
     rights::{Rights, Settings, owners::Owned},
 };
-use headroom_core::{
+use headroom_allocator_core::{
     accept::{AcceptActions, Placed},
     authorize::Thing,
     command::FrameworkInfo,
     ids::FrameworkId,
 };
-use headroom_framework::with_resources;
+use headroom_client::with_resources;
 use headroom_proto::v1;
 use prost::Message as _;
 use std::{collections::BTreeSet, sync::Arc};

@@ -3,7 +3,7 @@
 //! history alike.
 
 use crate::convert::task::container_status;
-use headroom_core::tasks::{Reason, TaskState, TaskStatus};
+use headroom_allocator_core::tasks::{Reason, TaskState, TaskStatus};
 use headroom_proto::v1::{BatchTaskStatus, ContainerStatus};
 use prost::Message as _;
 

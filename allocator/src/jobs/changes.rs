@@ -11,7 +11,7 @@ use crate::{
     convert::{Wrong, at_most, wrong},
     job_table::{JobTable, Submission},
 };
-use headroom_core::{
+use headroom_allocator_core::{
     command::{FrameworkInfo, MAX_FRAMEWORK_INFO_BYTES},
     ids::FrameworkId,
     machine::{Refusal, State},

@@ -2,7 +2,7 @@
 
 use crate::convert::{Wrong, wrong};
 use flate2::{Compression, read::GzDecoder, write::GzEncoder};
-use headroom_core::command::MAX_FRAMEWORK_INFO_BYTES;
+use headroom_allocator_core::command::MAX_FRAMEWORK_INFO_BYTES;
 use headroom_proto::v1::{
     self, Constraint, ConstraintGroup, NodeFact,
     constraint::{Predicate, Selector},

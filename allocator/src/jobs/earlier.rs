@@ -11,7 +11,7 @@ use crate::{
     job_table::{JobTable, Viewer},
     rights::{Rights, owners, owners::Owned},
 };
-use headroom_core::{authorize::Thing, ids::FrameworkId, machine::State, tasks::TaskState};
+use headroom_allocator_core::{authorize::Thing, ids::FrameworkId, machine::State, tasks::TaskState};
 use headroom_proto::v1::{EarlierJob, Job, JobSelector, JobState};
 use tonic::Status;
 

@@ -1,6 +1,6 @@
 //! How a job's task has ended, as far as its next start depends on that.
 
-use headroom_core::machine::Machine;
+use headroom_allocator_core::machine::Machine;
 use headroom_jobs::restart::End;
 use headroom_proto::v1::{Reason, TaskState, TaskStatus};
 

@@ -2,7 +2,7 @@
 
 use super::description;
 use crate::convert::{Wrong, scheduler as wire};
-use headroom_core::command::FrameworkInfo;
+use headroom_allocator_core::command::FrameworkInfo;
 use headroom_proto::v1;
 
 /// The core stores no constraints: only the job has them.

@@ -21,7 +21,7 @@ use super::{
     times,
 };
 use crate::convert::{Wrong, event::session_out};
-use headroom_core::{
+use headroom_allocator_core::{
     command::{Caller, Command, ExpectedAgent, FrameworkInfo},
     effect::FrameworkEvent,
     ids::{AgentId, TaskHandle},

@@ -1,6 +1,6 @@
 //! The places that the tasks of a job need, and how they share an offer.
 
-use headroom_framework::{take, take_out, with_resources};
+use headroom_client::{take, take_out, with_resources};
 use headroom_jobs::sizing::GROWTH;
 use headroom_proto::v1::{Job, JobTask, JobTaskEnd, Offer, Resources, TaskInfo, Wanted};
 

@@ -11,7 +11,7 @@ use crate::{
     history::now_ms,
     rights::{RightsError, Settings},
 };
-use headroom_core::{
+use headroom_allocator_core::{
     command::{Caller, Command, FrameworkInfo},
     effect::FrameworkEvent,
     ids::FrameworkId,

@@ -2,7 +2,7 @@
 
 use super::earlier;
 use crate::job_table::JobTable;
-use headroom_core::{
+use headroom_allocator_core::{
     command::TaskUsage,
     ids::{AgentId, FrameworkId, TaskHandle},
     machine::State,

@@ -1,7 +1,7 @@
 //! Why a job waits, where the core can't know: for other jobs, for the node with its data, or for a dependency.
 
 use super::{description, news, places};
-use headroom_core::{frameworks::Framework, machine::State, tasks::TaskState};
+use headroom_allocator_core::{frameworks::Framework, machine::State, tasks::TaskState};
 use headroom_proto::v1::{After, EarlierJob, Job, JobTask, JobTaskEnd, Milestone};
 
 /// The jobs that `subject` names, or one of whose tasks it names. Of the latter, only that task is left.

@@ -4,8 +4,8 @@ use super::{
     counter::{Phase, Reading},
     store::Store,
 };
-use headroom_core::time::millis;
-use headroom_daemon::clock::since_1970;
+use headroom_allocator_core::time::millis;
+use headroom_server::clock::since_1970;
 use std::{
     io,
     path::Path,

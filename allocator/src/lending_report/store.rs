@@ -1,7 +1,7 @@
 //! The file `lending.redb` in the state directory. It is created when there is something to count.
 
 use super::counter::{Counter, HOUR_MS, Reading, Subject, Totals, count, hour_of};
-use headroom_daemon::ownership::open_flags;
+use headroom_server::ownership::open_flags;
 use redb::{
     Builder, Database, ReadableDatabase as _, ReadableTable as _, ReadableTableMetadata as _,
     TableDefinition, WriteTransaction, backends::FileBackend,

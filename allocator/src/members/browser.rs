@@ -10,12 +10,12 @@ use axum::{
     response::{Html, IntoResponse as _, Response},
     routing::get,
 };
-use headroom_core::{
+use headroom_allocator_core::{
     access::{AccessChange, Guest, Holder, Joining},
     command::Command,
 };
-use headroom_daemon::{connections::Peer, log::AUDIT};
-use headroom_trust::{Fingerprint, Secret};
+use headroom_server::{connections::Peer, log::AUDIT};
+use headroom_tls::{Fingerprint, Secret};
 use tracing::info;
 
 /// Where the link leads.

@@ -2,8 +2,8 @@
 
 use super::{AccessService, fingerprint_in, namesakes::Kind, now_s};
 use crate::{convert::access::credential_id, rights::Rights};
-use headroom_core::access::{AccessChange, Credential, Guest, Holder, Terms};
-use headroom_daemon::log::AUDIT;
+use headroom_allocator_core::access::{AccessChange, Credential, Guest, Holder, Terms};
+use headroom_server::log::AUDIT;
 use headroom_proto::v1;
 use std::net::SocketAddr;
 use tonic::Status;

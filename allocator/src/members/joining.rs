@@ -1,15 +1,15 @@
 //! A guest with an invitation becomes a node, another allocator, or a person.
 
 use super::{AccessService, now_s};
-use headroom_core::{
+use headroom_allocator_core::{
     access::{AccessChange, Credential, Guest, Holder, Joining},
     ids::AgentId,
     standing::Standing,
 };
-use headroom_daemon::{callers::canonical, connections::Peer, log::AUDIT};
-use headroom_discovery::EnsembleUrl;
+use headroom_server::{callers::canonical, connections::Peer, log::AUDIT};
+use headroom_client::discovery::EnsembleUrl;
 use headroom_proto::v1;
-use headroom_trust::Fingerprint;
+use headroom_tls::Fingerprint;
 use std::net::SocketAddr;
 use tonic::{Request, Status};
 use tracing::info;

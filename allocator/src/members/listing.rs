@@ -1,9 +1,9 @@
 //! Members, people and tokens, as operators see them.
 
 use crate::convert::access::{grant_out, members_out};
-use headroom_core::access::{Access, Closing, Grant};
+use headroom_allocator_core::access::{Access, Closing, Grant};
 use headroom_proto::v1;
-use headroom_trust::Fingerprint;
+use headroom_tls::Fingerprint;
 
 pub(super) fn closing_out(closing: Closing) -> v1::Closing {
     match closing {

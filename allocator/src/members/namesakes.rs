@@ -1,6 +1,6 @@
 //! People, tokens and users of the allocator's machine share one space of names, and so their rights.
 
-use headroom_core::access::{Access, Guest, Holder};
+use headroom_allocator_core::access::{Access, Guest, Holder};
 
 /// What a name is wanted for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

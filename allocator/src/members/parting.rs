@@ -1,7 +1,7 @@
 //! Closes the connections of those whose keys and secrets count no more.
 
 use crate::driver::Driver;
-use headroom_daemon::connections::Table;
+use headroom_server::connections::Table;
 use std::time::Duration;
 use tokio::time::sleep;
 

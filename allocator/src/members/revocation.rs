@@ -2,8 +2,8 @@
 
 use super::{AccessService, now_s};
 use crate::convert::access::{credential_id, guest_name, members_out};
-use headroom_core::access::{Access, AccessChange, Credential, Guest, Holder};
-use headroom_daemon::log::AUDIT;
+use headroom_allocator_core::access::{Access, AccessChange, Credential, Guest, Holder};
+use headroom_server::log::AUDIT;
 use headroom_proto::v1;
 use std::time::{Duration, UNIX_EPOCH};
 use tonic::Status;

@@ -15,12 +15,12 @@
 
 use super::AccessService;
 use crate::{agents::Directory, ensemble::keyless, rights::Rights};
-use headroom_core::{
+use headroom_allocator_core::{
     access::{Access, AccessChange, Closing, Holder},
     ids::AgentId,
 };
 use headroom_proto::v1;
-use headroom_trust::Fingerprint;
+use headroom_tls::Fingerprint;
 use std::{collections::BTreeSet, time::Duration};
 use tokio::time::{Instant, sleep};
 use tonic::Status;

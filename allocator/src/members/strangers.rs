@@ -2,7 +2,7 @@
 //! an open one wants to know them before.
 
 use axum::http::{HeaderMap, header};
-use headroom_daemon::connections::Peer;
+use headroom_server::connections::Peer;
 use headroom_proto::v1;
 use std::{
     collections::BTreeMap,

@@ -32,7 +32,7 @@ pub(crate) fn read<M: Message + Name + Default + Kind<Value = M>>(
     headers: &HeaderMap,
     body: &Bytes,
 ) -> Result<M, Box<Response>> {
-    headroom_daemon::mesos::read(headers, body).map_err(|(code, why)| refuse(code, why))
+    headroom_server::mesos::read(headers, body).map_err(|(code, why)| refuse(code, why))
 }
 
 /// The format that answers are wanted in.

@@ -1,7 +1,7 @@
 //! Describes the allocator as a Mesos master, and the addresses of agents.
 
 use crate::agents::Directory;
-use headroom_core::ids::AgentId;
+use headroom_allocator_core::ids::AgentId;
 use headroom_proto::mesos::v1::{
     Address, MasterInfo, Url, agent_info,
     master_info::{Capability, capability},

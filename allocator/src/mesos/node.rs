@@ -1,6 +1,6 @@
 //! Converts the domain and the planned downtime of a node.
 
-use headroom_core::{domain::Domain, maintenance::Unavailability};
+use headroom_allocator_core::{domain::Domain, maintenance::Unavailability};
 use headroom_proto::mesos::v1::{self, DomainInfo, DurationInfo, TimeInfo, domain_info};
 
 pub(crate) fn domain_out(domain: &Domain) -> DomainInfo {

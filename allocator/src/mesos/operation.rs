@@ -1,6 +1,6 @@
 //! Converts the results of operations to Mesos' form.
 
-use headroom_core::feedback::{OperationState, OperationStatus};
+use headroom_allocator_core::feedback::{OperationState, OperationStatus};
 use headroom_proto::mesos::v1::{self, AgentId, OperationId, Uuid};
 
 /// The status of an operation, as frameworks and operators get it.

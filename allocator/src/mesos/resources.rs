@@ -1,6 +1,6 @@
 //! Resources as Mesos writes them: an entry for each name, role and reservation.
 
-use headroom_core::{
+use headroom_allocator_core::{
     kind::ResourceKind,
     ports::{MAX_RANGES, Ports},
     reservation::{Kind, Parts, Reservation, Tag, Volume},

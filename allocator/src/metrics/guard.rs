@@ -2,7 +2,7 @@
 
 use super::series::{Metric, counters, gauges};
 use crate::convert::guard::guard_for;
-use headroom_core::{machine::State, resources::MIB};
+use headroom_allocator_core::{machine::State, resources::MIB};
 use headroom_proto::v1::{GuardCount, GuardLimit, GuardResource};
 use prometheus_client::{encoding::EncodeLabelSet, registry::Registry};
 

@@ -2,7 +2,7 @@
 
 use super::series::{Metric, counters, gauges};
 use crate::convert::owners::owners_out;
-use headroom_core::machine::State;
+use headroom_allocator_core::machine::State;
 use headroom_proto::v1::{DiskMetrics, Owner, OwnerKind, OwnerTimes};
 use prometheus_client::{encoding::EncodeLabelSet, registry::Registry};
 

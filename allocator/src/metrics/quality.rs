@@ -2,7 +2,7 @@
 //! Figures that an agent does not report are omitted.
 
 use super::FloatGauge;
-use headroom_core::{
+use headroom_allocator_core::{
     agents::Agent,
     forecast::{Accuracy, Quality, Resource},
     machine::State,

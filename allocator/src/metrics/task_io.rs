@@ -3,7 +3,7 @@
 
 use super::series::{Metric, gauges};
 use crate::convert::io::task_io_out;
-use headroom_core::machine::State;
+use headroom_allocator_core::machine::State;
 use headroom_proto::v1::{DiskMetrics, IoMetrics};
 use prometheus_client::{encoding::EncodeLabelSet, registry::Registry};
 

@@ -17,7 +17,7 @@ use crate::{
     jobs,
     view::{View, state_seen},
 };
-use headroom_core::{
+use headroom_allocator_core::{
     agents::Agent,
     command::Usage,
     executor::Kind,

@@ -10,7 +10,7 @@ use crate::{
     driver::Driver,
     history::{History, TaskHistory},
 };
-use headroom_core::{machine::State, tasks::TaskStatus, time::Time};
+use headroom_allocator_core::{machine::State, tasks::TaskStatus, time::Time};
 use headroom_proto::v1;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};

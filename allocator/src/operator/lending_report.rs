@@ -15,7 +15,7 @@ use crate::{
     },
     rights::owners,
 };
-use headroom_core::{
+use headroom_allocator_core::{
     agents::Agent,
     authorize::{Action, Principal},
     machine::State,

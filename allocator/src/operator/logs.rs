@@ -17,7 +17,7 @@ use crate::{
     },
     view::View,
 };
-use headroom_core::{
+use headroom_allocator_core::{
     authorize::Thing,
     ids::{FrameworkId, TaskHandle},
     machine::State,

@@ -39,8 +39,8 @@ use axum::{
     routing::post,
 };
 use files::Files;
-use headroom_core::authorize::{Action, Denied, Principal};
-use headroom_daemon::clock::since_1970;
+use headroom_allocator_core::authorize::{Action, Denied, Principal};
+use headroom_server::clock::since_1970;
 use metrics::ProcessMetrics;
 use snapshot::Snapshot;
 use std::{

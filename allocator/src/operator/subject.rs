@@ -1,7 +1,7 @@
 //! Finds the task that an operator refers to by its full name.
 
 use crate::{history::History, job_table::JobTable, rights::owners::Owned};
-use headroom_core::{
+use headroom_allocator_core::{
     ids::{AgentId, FrameworkId, TaskHandle},
     machine::State,
     tasks::{EndedTask, Task},

@@ -2,7 +2,7 @@
 
 use super::subject::ambiguous;
 use crate::{convert::amounts::resources_out, jobs};
-use headroom_core::{
+use headroom_allocator_core::{
     frameworks::Framework,
     machine::State,
     seat::Seat,

@@ -5,7 +5,7 @@ use crate::{
     jobs::{self, admission::missing_right},
     rights::{Rights, sight::Sight},
 };
-use headroom_core::{
+use headroom_allocator_core::{
     command::FrameworkInfo,
     explain::{Visibility, Why},
     machine::State,

@@ -12,7 +12,7 @@ use axum::{
     Json,
     extract::{Query, State},
 };
-use headroom_core::{agents::Agent, resources::Amounts};
+use headroom_allocator_core::{agents::Agent, resources::Amounts};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 

@@ -1,7 +1,7 @@
 //! What there is of each resource, what of it is promised, used, expected and lent.
 
 use super::figure::Figure;
-use headroom_core::{
+use headroom_allocator_core::{
     agents::Agent,
     kind::{KINDS, ResourceKind},
     resources::Amounts,

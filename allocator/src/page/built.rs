@@ -54,7 +54,7 @@ pub(crate) fn answer(headers: &HeaderMap) -> Response {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use headroom_trust::Fingerprint;
+    use headroom_tls::Fingerprint;
     use std::{fs, path::Path};
 
     /// All files below a folder, in the order of their names.
@@ -69,7 +69,7 @@ mod tests {
 
     #[test]
     fn the_built_page_is_as_new_as_its_sources() {
-        let web = Path::new(env!("CARGO_MANIFEST_DIR")).join("../web");
+        let web = Path::new(env!("CARGO_MANIFEST_DIR")).join("web");
         let mut sources = vec![web.join("build.mjs"), web.join("package-lock.json")];
         files(&web.join("src"), &mut sources);
         sources.sort();

@@ -10,7 +10,7 @@ use super::{
     unwell::{Introductions, Unwell, Ward},
 };
 use crate::view::View;
-use headroom_core::{losses::LossLimit, machine::State};
+use headroom_allocator_core::{losses::LossLimit, machine::State};
 use serde::Serialize;
 use std::cmp::Reverse;
 

@@ -2,7 +2,7 @@
 
 use super::{bars, owners::wait_ms};
 use crate::{driver::Driver, history::now_ms};
-use headroom_core::{agents::Agent, ids::AgentId, machine::State, resources::Amounts};
+use headroom_allocator_core::{agents::Agent, ids::AgentId, machine::State, resources::Amounts};
 use serde::Serialize;
 use std::{
     collections::{BTreeMap, VecDeque},

@@ -11,7 +11,7 @@ use axum::{
     http::header,
     response::{IntoResponse, Response},
 };
-use headroom_core::{
+use headroom_allocator_core::{
     acls::Act,
     authorize::{Action, Object},
 };

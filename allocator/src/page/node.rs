@@ -17,7 +17,7 @@ use axum::{
     Json,
     extract::{Extension, Query, State},
 };
-use headroom_core::{agents::Agent, ids::AgentId, lending::LendingMode};
+use headroom_allocator_core::{agents::Agent, ids::AgentId, lending::LendingMode};
 use headroom_proto::v1;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;

@@ -10,7 +10,7 @@ use axum::{
     http::header,
     response::{IntoResponse as _, Response},
 };
-use headroom_core::ids::AgentId;
+use headroom_allocator_core::ids::AgentId;
 use headroom_proto::v1::{self, operator_server::Operator as _};
 use serde::Deserialize;
 use std::sync::Arc;

@@ -2,7 +2,7 @@
 
 use super::{bars::Sums, figure::Figure, strip::LentUse, top::Top};
 use crate::view::View;
-use headroom_core::{
+use headroom_allocator_core::{
     command::TaskUsage,
     tasks::{Task, TaskState},
 };

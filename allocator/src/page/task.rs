@@ -16,7 +16,7 @@ use axum::{
     Json,
     extract::{Extension, Query, State},
 };
-use headroom_core::{ids::FrameworkId, tasks::TaskStatus};
+use headroom_allocator_core::{ids::FrameworkId, tasks::TaskStatus};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 

@@ -7,7 +7,7 @@ use crate::{
     history::now_ms,
     view::{View, state_seen},
 };
-use headroom_core::{
+use headroom_allocator_core::{
     command::TaskUsage,
     frameworks::Framework,
     ids::{AgentId, FrameworkId},

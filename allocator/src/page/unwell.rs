@@ -1,7 +1,7 @@
 //! Which nodes are not well, and why. In a large cluster, many have the same reason.
 
 use crate::convert::agent::Introduction;
-use headroom_core::{agents::Agent, ids::AgentId};
+use headroom_allocator_core::{agents::Agent, ids::AgentId};
 use serde::Serialize;
 use std::collections::BTreeMap;
 

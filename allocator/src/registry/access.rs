@@ -3,7 +3,7 @@
 
 use super::Content;
 use crate::convert::access::{grant_out, members_out};
-use headroom_core::{
+use headroom_allocator_core::{
     access::{Closing, Credential, Holder},
     record::Record,
 };
@@ -119,7 +119,7 @@ pub(super) fn members_port(restored: &Content, now_s: u64) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use headroom_core::record::Version;
+    use headroom_allocator_core::record::Version;
 
     const CLOSED: &str = r#"access/closing {"closing":"closed","cluster":"k"}"#;
     const NODE: &str = r#"credential/n {"holder":"node","hostname":"n1"}"#;

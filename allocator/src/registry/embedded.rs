@@ -7,7 +7,7 @@ use super::{
     lock::{Lock, Noted, directory_error},
 };
 use file::Meta;
-use headroom_core::{
+use headroom_allocator_core::{
     epoch::Epoch,
     record::{FORMAT, Newer, Record},
 };

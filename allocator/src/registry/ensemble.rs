@@ -1,4 +1,4 @@
-//! The registry on a ZooKeeper ensemble, for the thread that writes records. `headroom-ensemble` says
+//! The registry on a ZooKeeper ensemble, for the thread that writes records. `headroom-zookeeper` says
 //! how they are stored.
 
 mod cluster;
@@ -6,12 +6,12 @@ mod cluster;
 use super::{Content, OwnKey, RegistryError, Store, own_key::demanded};
 use crate::{ensemble::candidacy::Candidacy, lease::Lease};
 use cluster::Note;
-use headroom_core::{
+use headroom_allocator_core::{
     epoch::Epoch,
     record::{Newer, Record, Version},
 };
-use headroom_discovery::EnsembleUrl;
-use headroom_ensemble::{
+use headroom_client::discovery::EnsembleUrl;
+use headroom_zookeeper::{
     Failure,
     registry::{Demand, Fault, MAX_PART_BYTES, ROOT, Registry},
 };

@@ -2,7 +2,7 @@
 
 use super::{Content, Values};
 use flate2::{Compression, read::MultiGzDecoder, write::GzEncoder};
-use headroom_core::{
+use headroom_allocator_core::{
     epoch::Epoch,
     record::{FORMAT, Version},
 };

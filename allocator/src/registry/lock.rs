@@ -5,7 +5,7 @@
 //! it may lag behind.
 
 use super::RegistryError;
-use headroom_daemon::ownership::open_flags;
+use headroom_server::ownership::open_flags;
 use std::{
     fs::{File, Permissions, TryLockError},
     io::{self, Read},

@@ -1,9 +1,9 @@
 //! A closed cluster is only led by allocators that prove its key: members would refuse all others.
 
 use super::RegistryError;
-use headroom_core::{access::Closing, record::Record};
-use headroom_daemon::ownership::keep_owner;
-use headroom_trust::{Fingerprint, Key, KeyError, replace_private};
+use headroom_allocator_core::{access::Closing, record::Record};
+use headroom_server::ownership::keep_owner;
+use headroom_tls::{Fingerprint, Key, KeyError, replace_private};
 use std::{fs, path::Path};
 
 /// The file with the cluster's private key, in the state directory.

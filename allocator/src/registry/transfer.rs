@@ -7,10 +7,10 @@ use super::{
     export,
 };
 use crate::{config::Config, ensemble::candidacy::Candidacy};
-use headroom_core::{epoch::Epoch, machine::Machine, time::Time};
-use headroom_daemon::{clock::since_1970, ownership::keep_owner};
-use headroom_discovery::{EnsembleUrl, NoSession};
-use headroom_trust::replace_private;
+use headroom_allocator_core::{epoch::Epoch, machine::Machine, time::Time};
+use headroom_server::{clock::since_1970, ownership::keep_owner};
+use headroom_client::discovery::{EnsembleUrl, NoSession};
+use headroom_tls::replace_private;
 use std::{
     collections::BTreeMap,
     fmt, io,

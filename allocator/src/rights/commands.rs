@@ -1,7 +1,7 @@
 //! What an operator's change does to roles and principals, in the terms of Mesos' rules. The
 //! [entrance](super::entrance) has asked about all that has no name there.
 
-use headroom_core::{
+use headroom_allocator_core::{
     acls::Act,
     authorize::{Action, Denied, Object, Principal},
     command::Command,

@@ -5,8 +5,8 @@ use super::{
     Rights, Settings,
     recognise::{by_name, complete},
 };
-use headroom_core::authorize::{Named, Principal, User};
-use headroom_daemon::{callers::Confinement, users};
+use headroom_allocator_core::authorize::{Named, Principal, User};
+use headroom_server::{callers::Confinement, users};
 use std::sync::Arc;
 use tokio::task::spawn_blocking;
 

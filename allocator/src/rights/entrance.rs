@@ -17,12 +17,12 @@ use axum::{
     middleware::{Next, from_fn, from_fn_with_state},
     response::Response,
 };
-use headroom_core::{
+use headroom_allocator_core::{
     access::Access,
     authorize::{Action, Denied, Principal},
 };
-use headroom_daemon::{connections::Peer, log::AUDIT, origin};
-use headroom_trust::Fingerprint;
+use headroom_server::{connections::Peer, log::AUDIT, origin};
+use headroom_tls::Fingerprint;
 use std::{sync::Arc, time::Duration};
 use tokio::time::sleep;
 use tonic::{Status, transport::server::TcpConnectInfo};

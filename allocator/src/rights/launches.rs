@@ -2,12 +2,12 @@
 //! of callers from other machines are confined.
 
 use super::uid_of;
-use headroom_core::{
+use headroom_allocator_core::{
     accept::{AcceptActions, Launch},
     authorize::{Account, Action, Denied, Principal},
     executor::Executor,
 };
-use headroom_daemon::users;
+use headroom_server::users;
 use headroom_proto::v1;
 use prost::Message as _;
 use std::{path::Path, sync::Arc};
@@ -110,7 +110,7 @@ pub(super) fn run_as(principal: &Principal, name: &str) -> Result<(), Denied> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use headroom_core::{
+    use headroom_allocator_core::{
         access::Grant,
         authorize::{Named, User},
     };

@@ -2,7 +2,7 @@
 //! asked again where the object is known ([`super::commands`], [`super::Rights::own`]).
 
 use crate::{members::browser, operator::mesos::table::PATHS, page};
-use headroom_core::{
+use headroom_allocator_core::{
     acls::Act,
     authorize::{Action, Object},
 };

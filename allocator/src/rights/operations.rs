@@ -2,7 +2,7 @@
 //! Mesos' rules allow it. As in Mesos, a framework writes its own name, and another name is refused.
 
 use super::commands::reserved;
-use headroom_core::{
+use headroom_allocator_core::{
     accept::AcceptActions,
     acls::Acls,
     authorize::{Denied, Named, Object},
@@ -55,7 +55,7 @@ fn are_of(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use headroom_core::{
+    use headroom_allocator_core::{
         reservation::{Part, Reservation, Volume},
         resources::{Amounts, Resources},
     };

@@ -5,7 +5,7 @@
 
 use super::uid_of;
 use crate::{about, history::History};
-use headroom_core::{
+use headroom_allocator_core::{
     authorize::{Named, Principal},
     command::FrameworkInfo,
     ids::{FrameworkId, TaskHandle},

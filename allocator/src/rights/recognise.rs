@@ -6,13 +6,13 @@ use super::{
     rule_files::{Proof, Rules},
 };
 use axum::http::HeaderMap;
-use headroom_core::{
+use headroom_allocator_core::{
     access::{ALL, Access, Grant, Holder},
     acls::Acls,
     authorize::{Denied, Named, Principal},
 };
-use headroom_daemon::connections::Peer;
-use headroom_trust::Fingerprint;
+use headroom_server::connections::Peer;
+use headroom_tls::Fingerprint;
 use std::sync::Arc;
 
 /// A caller.

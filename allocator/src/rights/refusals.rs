@@ -2,7 +2,7 @@
 
 use crate::mesos::http::Why;
 use axum::{http::StatusCode, response::Response};
-use headroom_daemon::log::AUDIT;
+use headroom_server::log::AUDIT;
 use std::{
     sync::{Mutex, PoisonError},
     time::{Duration, Instant},

@@ -6,7 +6,7 @@ use super::{
     operations,
 };
 use crate::driver::CallError;
-use headroom_core::{
+use headroom_allocator_core::{
     accept::AcceptActions,
     authorize::Denied,
     command::{Caller, Command},

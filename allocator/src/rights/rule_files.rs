@@ -10,9 +10,9 @@ mod tests;
 pub(crate) use reading::FileFault;
 
 use crate::config::Config;
-use headroom_core::acls::Acls;
-use headroom_daemon::{connections::Table, log};
-use headroom_trust::Fingerprint;
+use headroom_allocator_core::acls::Acls;
+use headroom_server::{connections::Table, log};
+use headroom_tls::Fingerprint;
 use reading::{Stamp, read, stamp, warn_of_readers};
 use serde::Deserialize;
 use std::{

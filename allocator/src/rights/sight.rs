@@ -3,7 +3,7 @@
 
 use super::{Rights, owners};
 use crate::driver::Driver;
-use headroom_core::{
+use headroom_allocator_core::{
     acls::Act,
     authorize::{Action, Object, Principal},
     ids::FrameworkId,

@@ -4,8 +4,8 @@
 
 use super::{Socket, copy, listen};
 use crate::registry::MEMBERS_PORT;
-use headroom_daemon::{callers::Callers, route::own_ip};
-use headroom_trust::replace_private;
+use headroom_server::{callers::Callers, route::own_ip};
+use headroom_tls::replace_private;
 use nix::sys::socket::{Shutdown, setsockopt, shutdown, sockopt::ReusePort};
 use std::{
     fs, io,

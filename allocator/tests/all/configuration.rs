@@ -7,7 +7,7 @@ use headroom_allocator::{
     config::{ConfigError, Overrides},
     log::LogFormat,
 };
-use headroom_core::lending::LendingMode;
+use headroom_allocator_core::lending::LendingMode;
 use proptest::prelude::*;
 use std::{fs, path::PathBuf, process::Command, time::Duration};
 
@@ -72,7 +72,7 @@ fn a_file_sets_everything() {
 #[test]
 fn defaults_are_the_cores() {
     let ours = Config::default().settings();
-    let cores = headroom_core::machine::Settings::default();
+    let cores = headroom_allocator_core::machine::Settings::default();
     assert_eq!(format!("{ours:?}"), format!("{cores:?}"));
 }
 

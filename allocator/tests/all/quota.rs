@@ -2,7 +2,7 @@
 
 use crate::support::{self, Server, config, hello, info, resources};
 use headroom_allocator::{Config, config::RoleConfig};
-use headroom_core::resources::Amounts;
+use headroom_allocator_core::resources::Amounts;
 use headroom_proto::v1::{self, Limit, SetQuotaRequest};
 
 fn limit(cpus: f64) -> Option<Limit> {

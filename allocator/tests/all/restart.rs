@@ -7,7 +7,7 @@ use headroom_allocator::{
     registry::{Embedded, RegistryError, begin},
     start,
 };
-use headroom_core::epoch::Epoch;
+use headroom_allocator_core::epoch::Epoch;
 use headroom_proto::v1::{self, TaskState, allocator_message::Message as Told};
 use std::{
     fs,

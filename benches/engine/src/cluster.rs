@@ -1,7 +1,7 @@
 //! The core with a cluster, built as an allocator builds it after a restart.
 
 use crate::took::{self, Took};
-use headroom_core::{
+use headroom_allocator_core::{
     command::{AgentHello, Caller, Command, FrameworkInfo, HeldTask},
     effect::{Effect, FrameworkEvent, OfferMade},
     epoch::Epoch,
@@ -22,7 +22,7 @@ const FORMER_EPOCH: u32 = 1;
 /// Tasks of each agent where agents have several.
 pub(crate) const TASKS_AN_AGENT: usize = 10;
 /// The longest time for which a decline can refuse offers.
-pub(crate) const FOR_EVER: Duration = headroom_core::filter::MAX_REFUSAL;
+pub(crate) const FOR_EVER: Duration = headroom_allocator_core::filter::MAX_REFUSAL;
 
 /// The core's answer did not fit the workload.
 #[derive(Debug, Error)]

@@ -6,7 +6,7 @@ use crate::{
     figure::{Figures, histogram, quantiles},
     took::{Took, median, timed, worst},
 };
-use headroom_core::command::Command;
+use headroom_allocator_core::command::Command;
 use std::time::Duration;
 
 /// Time to take the first of 1,000 frameworks out of an ordered set and put it back, in ms.

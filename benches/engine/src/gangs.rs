@@ -6,7 +6,7 @@ use crate::{
     figure::{Figures, histogram, quantiles},
     placements::World,
 };
-use headroom_core::{
+use headroom_allocator_core::{
     command::{Command, Want},
     gang::Gang,
 };

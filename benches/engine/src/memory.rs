@@ -6,7 +6,7 @@ use crate::{
     heap,
     took::Took,
 };
-use headroom_core::command::{AgentHello, Command};
+use headroom_allocator_core::command::{AgentHello, Command};
 
 /// Length of an agent's host name, which is part of its memory.
 const HOSTNAME_BYTES: usize = "node-00000.example.com".len();

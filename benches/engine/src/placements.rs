@@ -6,7 +6,7 @@ use crate::{
     figure::{Figures, histogram, quantiles},
     took::Took,
 };
-use headroom_core::{
+use headroom_allocator_core::{
     command::{AgentHello, Caller, Command, FrameworkInfo, Launch, Want},
     effect::{AgentOrder, Effect},
     ids::{AgentId, TaskHandle},

@@ -6,7 +6,7 @@ use crate::{
     figure::Figures,
     took::{Took, median},
 };
-use headroom_core::{
+use headroom_allocator_core::{
     command::Command,
     quota::{Quota, UNLIMITED},
 };

@@ -5,7 +5,7 @@ use crate::{
     figure::Figures,
     took::{median, timed},
 };
-use headroom_core::{
+use headroom_allocator_core::{
     command::{AgentHello, Command, Want},
     time::Time,
 };

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::{Arg, Command, CommandFactory as _};
 use clap_complete::engine::{ArgValueCandidates, CompletionCandidate};
-use headroom_framework::{Client, ClientError};
+use headroom_client::{Client, ClientError};
 use headroom_proto::v1::Cluster;
 
 use crate::sign_in;

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use headroom_framework::Framework;
-use headroom_framework::scheduler::{Scheduler, Step};
+use headroom_client::Framework;
+use headroom_client::scheduler::{Scheduler, Step};
 use headroom_proto::v1::event::Event;
 use headroom_proto::v1::{Offer, TaskState, TaskStatus};
 use serde_json::json;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::time::{Duration, Instant};
 
-use headroom_framework::layout::{self, Layout};
+use headroom_client::layout::{self, Layout};
 use headroom_proto::v1::{Gang, Offer, TaskInfo, Uri, Wanted};
 use serde_json::json;
 

@@ -62,7 +62,7 @@ pub(super) struct PmiServer {
 impl PmiServer {
     pub(super) async fn serve(own: IpAddr, size: usize) -> io::Result<Self> {
         let listener = TcpListener::bind((own, 0)).await?;
-        headroom_daemon::task_access::open_to_tasks(&listener);
+        headroom_server::task_access::open_to_tasks(&listener);
         let address = listener.local_addr()?;
         let name = Uuid::new_v4().simple().to_string();
         let ids: Vec<_> = (0..size).map(|_| random_id()).collect();

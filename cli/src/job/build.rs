@@ -2,7 +2,7 @@
 
 use std::process::{Command, Stdio};
 
-use headroom_jobs::compose::{Build, Project, PullPolicy};
+use headroom_compose::file::{Build, Project, PullPolicy};
 
 use crate::failure::Failure;
 use crate::output;

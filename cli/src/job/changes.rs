@@ -1,6 +1,6 @@
 //! The end of `headroom job plan`: where a project would run, and what changes against what runs now.
 
-use headroom_jobs::compose::Project;
+use headroom_compose::file::Project;
 use headroom_proto::v1::{CompareJobRequest, CompareJobResponse, Job};
 use serde::Serialize;
 

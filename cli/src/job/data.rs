@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use headroom_jobs::compose::{MountSource, Project, Volume};
+use headroom_compose::file::{MountSource, Project, Volume};
 use headroom_jobs::data_location::{Conflict, NodeVolumes, Wanted, locate};
 use headroom_proto::v1::{Job, JobTask, NodeVolume, ProjectOnNode};
 

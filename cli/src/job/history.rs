@@ -1,6 +1,6 @@
 //! `headroom job history`: ended tasks, with what they used.
 
-use headroom_daemon::clock::since_1970;
+use headroom_server::clock::since_1970;
 use std::io;
 use std::time::Duration;
 

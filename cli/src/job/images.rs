@@ -1,7 +1,7 @@
 //! Pulls a project's images to its nodes before anything is replaced, and notes their IDs in the job.
 
 use clap::ValueEnum;
-use headroom_jobs::compose::{self, Project, Service};
+use headroom_compose::file::{self, Project, Service};
 use headroom_proto::v1::{
     AgentState, Job, JobTask, PrepareImage, PullPolicy, docker_reply::Result as Reply,
     docker_request::Kind,
@@ -34,10 +34,10 @@ fn policy(service: &Service, flag: Option<Pull>) -> PullPolicy {
     match (flag, service.pull) {
         _ if service.build.is_some() => PullPolicy::Unspecified,
         (Some(Pull::Always), _)
-        | (None, compose::PullPolicy::Always | compose::PullPolicy::Every { .. }) => {
+        | (None, file::PullPolicy::Always | file::PullPolicy::Every { .. }) => {
             PullPolicy::Always
         }
-        (Some(Pull::Never), _) | (None, compose::PullPolicy::Never) => PullPolicy::Never,
+        (Some(Pull::Never), _) | (None, file::PullPolicy::Never) => PullPolicy::Never,
         _ => PullPolicy::Unspecified,
     }
 }

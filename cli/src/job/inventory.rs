@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use headroom_jobs::compose::Project;
+use headroom_compose::file::Project;
 use headroom_proto::v1::{
     AgentState, EndedTask, FindProject, NodeVolume, ProjectOnNode, TaskState,
     docker_reply::Result as Reply, docker_request::Kind,

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use headroom_jobs::compose::Project;
+use headroom_compose::file::Project;
 use headroom_proto::v1::{Health, JobState, JobTaskEnd, Reason, TaskState};
 use serde_json::json;
 use tokio::time::sleep;

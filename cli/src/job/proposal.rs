@@ -1,6 +1,6 @@
 //! What a project would be on this cluster: on one node or on several, and where its data is.
 
-use headroom_jobs::compose::Project;
+use headroom_compose::file::Project;
 use headroom_proto::v1::{AgentState, Cluster, Job, JobTask, Resources};
 
 use super::data::Situation;

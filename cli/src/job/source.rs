@@ -6,7 +6,7 @@ use std::path::{Component, Path, PathBuf};
 use std::{env, fs, io};
 
 use clap::Args;
-use headroom_jobs::compose::{self, Fault, Project, Request};
+use headroom_compose::file::{self, Fault, Project, Request};
 
 use crate::failure::Failure;
 
@@ -39,17 +39,17 @@ pub(super) struct SourceArgs {
 
 /// The name of the project in the current directory.
 pub(crate) fn project_name() -> Result<String, Failure> {
-    with_request(&SourceArgs::default(), compose::name)
+    with_request(&SourceArgs::default(), file::name)
 }
 
 pub(super) fn read(args: &SourceArgs) -> Result<Project, Failure> {
-    let mut project = with_request(args, compose::read)?;
+    let mut project = with_request(args, file::read)?;
     if project.written_name.is_none() {
         // Earlier releases followed a symbolic link to the project's directory.
         let resolved = env::current_dir().ok().filter(|resolved| *resolved != project.directory);
         let name = |directory: PathBuf| {
             let name = |request: &Request<'_>| {
-                compose::name(&Request { directory: &directory, ..*request })
+                file::name(&Request { directory: &directory, ..*request })
             };
             with_request(args, name).ok()
         };
@@ -63,7 +63,7 @@ pub(super) fn read(args: &SourceArgs) -> Result<Project, Failure> {
 
 fn with_request<T>(
     args: &SourceArgs,
-    read: impl Fn(&Request<'_>) -> Result<T, compose::Error>,
+    read: impl Fn(&Request<'_>) -> Result<T, file::Error>,
 ) -> Result<T, Failure> {
     let (files, services) = files_and_services(args)?;
     // Variables that are no text cannot stand in a file either.

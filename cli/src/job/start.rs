@@ -1,7 +1,7 @@
 //! `headroom job run`: has the allocator start a project.
 
 use clap::Args;
-use headroom_jobs::compose::Project;
+use headroom_compose::file::Project;
 use headroom_proto::v1::{FrameworkInfo, JobRecord, SubmitJobRequest};
 use serde_json::json;
 

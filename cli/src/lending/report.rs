@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use headroom_daemon::clock::since_1970;
+use headroom_server::clock::since_1970;
 use headroom_proto::v1::{GetLendingReportRequest, LendingReport, LendingRow, LendingTotals};
 use serde::Serialize;
 

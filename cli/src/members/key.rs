@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use headroom_allocator::registry::restore_key;
-use headroom_trust::Key;
+use headroom_tls::Key;
 
 use crate::failure::Failure;
 use crate::output::Output;

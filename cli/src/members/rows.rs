@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use headroom_daemon::clock::since_1970;
+use headroom_server::clock::since_1970;
 use headroom_proto::v1::{AccessState, Grant, Granted};
 use serde::Serialize;
 

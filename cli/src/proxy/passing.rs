@@ -10,9 +10,9 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::{HeaderMap, HeaderValue, Request, Response, StatusCode, Version, header};
-use headroom_core::authorize::Principal;
-use headroom_daemon::{connections::Connection, origin};
-use headroom_framework::{Allocators, NoLeader, Stream};
+use headroom_allocator_core::authorize::Principal;
+use headroom_server::{connections::Connection, origin};
+use headroom_client::{Allocators, NoLeader, Stream};
 use hyper::body::Incoming;
 use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper::server::conn::http1;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 
-use headroom_core::names::name_fault;
+use headroom_allocator_core::names::name_fault;
 use headroom_jobs::array::Indices;
 use headroom_proto::v1::{Constraint, Resources};
 

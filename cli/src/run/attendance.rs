@@ -4,7 +4,7 @@ use std::future::pending;
 use std::io;
 use std::time::{Duration, Instant};
 
-use headroom_framework::Framework;
+use headroom_client::Framework;
 use serde_json::json;
 
 use super::ending::Ending;

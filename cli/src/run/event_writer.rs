@@ -1,6 +1,6 @@
 //! Writes the events of a run: sentences on standard error, or JSON lines on standard output.
 
-use headroom_framework::Framework;
+use headroom_client::Framework;
 use headroom_proto::v1::{TaskStatus, WhyAnswer, WhyRequest};
 use serde_json::{Value, json};
 

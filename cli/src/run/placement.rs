@@ -3,7 +3,7 @@
 
 use std::net::IpAddr;
 
-use headroom_framework::{self as framework, ClientError};
+use headroom_client::{self as framework, ClientError};
 use headroom_proto::v1::{Offer, Reason, Resources, TaskStatus, Uri};
 use serde_json::json;
 

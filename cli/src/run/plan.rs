@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use headroom_agent::containers::local_proof;
-use headroom_framework::with_resources;
+use headroom_client::with_resources;
 use headroom_proto::jobs::{NO_LIMIT_MIB, RUN_PREFIX, in_directory};
 use headroom_proto::v1::{
     Command, Constraint, ConstraintGroup, FrameworkInfo, Job, JobTask, Resources, TaskInfo, Uri,

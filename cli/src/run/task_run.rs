@@ -3,8 +3,8 @@
 use std::io;
 use std::time::Duration;
 
-use headroom_framework::scheduler::{self, Scheduler, Step};
-use headroom_framework::{ClientError, Framework};
+use headroom_client::scheduler::{self, Scheduler, Step};
+use headroom_client::{ClientError, Framework};
 use headroom_proto::v1::event::Event;
 use headroom_proto::v1::{Reason, TaskState, TaskStatus};
 use serde_json::json;

@@ -180,7 +180,7 @@ fn key(task: &TaskRecord) -> TaskName {
 #[cfg(test)]
 mod tests {
     use super::super::rows::tests::cluster;
-    use headroom_framework::ClientError;
+    use headroom_client::ClientError;
 
     use super::*;
 

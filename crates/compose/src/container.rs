@@ -4,7 +4,7 @@ mod mounts;
 mod networks;
 mod options;
 
-use headroom_jobs::compose::{Project, Service};
+use crate::file::{Project, Service};
 use headroom_proto::v1::DockerContainer;
 
 use super::process;

@@ -1,6 +1,6 @@
 //! The GPUs of services. Under Docker Compose all services can use the same ones; here each has its own.
 
-use headroom_jobs::compose::Project;
+use crate::file::Project;
 use headroom_proto::v1::{AgentState, Job, JobTask, Resources};
 
 /// Gives the instances that ask for `all` equal parts of what the largest node has left, and at least one each.

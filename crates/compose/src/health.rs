@@ -1,6 +1,6 @@
 //! The check of a service, with Docker's defaults.
 
-use headroom_jobs::compose::{Health, HealthTest};
+use crate::file::{Health, HealthTest};
 use headroom_proto::v1::{Check, CheckTolerance, Command, check::Kind};
 
 const INTERVAL_MS: u64 = 30_000;

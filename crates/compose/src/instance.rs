@@ -1,6 +1,6 @@
 //! What makes a container an instance of its service, and whether it is replaced start-first.
 
-use headroom_jobs::compose::{Condition, MountSource, Project, Service, UpdateOrder};
+use crate::file::{Condition, MountSource, Project, Service, UpdateOrder};
 use headroom_proto::v1::{Overlap, ServiceInstance};
 
 use super::spreading;

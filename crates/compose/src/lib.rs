@@ -1,9 +1,10 @@
-//! Translates a Docker Compose project, as `headroom_jobs::compose` reads it, into the specification of a job.
+//! Reads a Docker Compose project ([`mod@file`]) and translates it into the specification of a job.
 //! [`tasks::job`] is the entry point.
 
 #![forbid(unsafe_code)]
 
 pub mod container;
+pub mod file;
 pub mod gpus;
 mod health;
 pub mod instance;
@@ -13,9 +14,9 @@ pub mod tasks;
 
 #[cfg(test)]
 mod tests {
-    use headroom_jobs::compose::{self, Project};
+    use crate::file::{self, Project};
 
     pub(crate) fn project(text: &str) -> Project {
-        compose::read_text("/shop".as_ref(), text).expect("a project")
+        file::read_text("/shop".as_ref(), text).expect("a project")
     }
 }

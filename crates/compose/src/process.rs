@@ -1,6 +1,6 @@
 //! A service without an image: a process of its node.
 
-use headroom_jobs::compose::{Project, Service};
+use crate::file::{Project, Service};
 use headroom_proto::v1::{Command, DockerHost};
 
 use headroom_proto::jobs::in_directory;

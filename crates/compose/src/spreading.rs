@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use headroom_jobs::compose::{MountSource, Project, Scale, Service};
+use crate::file::{MountSource, Project, Scale, Service};
 use headroom_proto::v1::{AgentState, ReachedService, ServiceNames};
 
 /// Maximum number of nodes named for a task: a job's description has a bound.

@@ -1,6 +1,6 @@
 //! An agent as the core sees it. It repeats each update until that is acknowledged.
 
-use headroom_core::{
+use headroom_allocator_core::{
     command::{AgentHello, AgentReport, Command, HeldTask, TaskUsage},
     effect::{AgentOrder, LaunchOrder},
     ids::{AgentId, TaskHandle},

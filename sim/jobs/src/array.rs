@@ -1,7 +1,7 @@
 //! Each task of an array runs once, whichever leader dies.
 
 use crate::{Planted, Violation, descriptions, world::World};
-use headroom_core::resources::Amounts;
+use headroom_allocator_core::resources::Amounts;
 use headroom_proto::v1::{TaskRecord, TaskState};
 use std::{collections::BTreeSet, time::Duration};
 

@@ -1,7 +1,7 @@
 //! The jobs of the simulations, as the command line sends them.
 
 use crate::agent::BRIEF;
-use headroom_core::ids::FrameworkId;
+use headroom_allocator_core::ids::FrameworkId;
 use headroom_proto::v1::{
     Apart, Check, Command, Container, DockerContainer, FrameworkInfo, Job, JobTask, Overlap,
     Resources, ServiceInstance, TaskInfo, Wanted, check::Kind, container,

@@ -9,7 +9,7 @@ use headroom_allocator::{
     job_table::{JobTable, Submission},
     jobs::{changes, describe},
 };
-use headroom_core::{
+use headroom_allocator_core::{
     command::{Caller, Command},
     effect::{AgentOrder, Effect, FrameworkEvent},
     ids::{AgentId, FrameworkId, TaskHandle},

@@ -11,7 +11,7 @@ mod sizes;
 mod world;
 
 use clap::{Parser, Subcommand, ValueEnum};
-use headroom_core::resources::Amounts;
+use headroom_allocator_core::resources::Amounts;
 use headroom_sim::trace::{self, Format, Reading, Resource};
 use services::Weather;
 use std::{

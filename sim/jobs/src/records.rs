@@ -7,7 +7,7 @@ mod model;
 
 use crate::{Planted, Violation, world::World};
 use client::Client;
-use headroom_core::resources::Amounts;
+use headroom_allocator_core::resources::Amounts;
 use headroom_sim::seed::Seed;
 use model::{Model, Specification};
 use std::time::Duration;

@@ -7,7 +7,7 @@ use crate::{
     leader::AGENT_TIMEOUT,
     world::World,
 };
-use headroom_core::{
+use headroom_allocator_core::{
     command::Command,
     ids::FrameworkId,
     resources::Amounts,

@@ -6,13 +6,13 @@ use crate::{
     descriptions,
     world::World,
 };
-use headroom_core::{
+use headroom_allocator_core::{
     command::Usage,
     resources::Amounts,
     tasks::{Reason, TaskState},
     time::Time,
 };
-use headroom_node::forecast::{HeadroomSettings, NodeForecast, NodeTask};
+use headroom_agent_core::forecast::{HeadroomSettings, NodeForecast, NodeTask};
 use std::time::Duration;
 
 const NODES: usize = 3;

@@ -1,7 +1,7 @@
 //! A leader and its agents, in steps of simulated time. A message takes one step.
 
 use crate::{Planted, Violation, agent::Agent, leader::Leader};
-use headroom_core::{command::Command, machine::Reply, resources::Amounts};
+use headroom_allocator_core::{command::Command, machine::Reply, resources::Amounts};
 use headroom_sim::seed::Seed;
 use std::time::{Duration, Instant};
 

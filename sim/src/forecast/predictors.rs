@@ -7,7 +7,7 @@ use super::{
     },
 };
 use crate::trace::Resource;
-use headroom_node::forecast::{Headroom, HeadroomSettings, Predictor};
+use headroom_agent_core::forecast::{Headroom, HeadroomSettings, Predictor};
 use std::time::Duration;
 
 const HOUR: Duration = Duration::from_secs(3_600);

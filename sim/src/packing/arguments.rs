@@ -7,7 +7,7 @@ use super::{
 };
 use crate::trace::{self, TraceError};
 use comfy_table::{CellAlignment, ContentArrangement, Table, presets};
-use headroom_core::machine::Refusal;
+use headroom_allocator_core::machine::Refusal;
 use std::{fmt::Write as _, io, io::Write, path::PathBuf};
 use thiserror::Error;
 

@@ -1,7 +1,7 @@
 //! Allocation figures, by the requested share of the cluster's GPUs.
 
 use super::{Arrival, placer::Placer};
-use headroom_core::{machine::Refusal, resources::Amounts};
+use headroom_allocator_core::{machine::Refusal, resources::Amounts};
 use serde::Serialize;
 
 /// The rows to show, by the requested share of the cluster's GPUs in percent.

@@ -2,7 +2,7 @@
 
 use super::Arrival;
 use crate::{seed::Seed, trace::Node};
-use headroom_core::{
+use headroom_allocator_core::{
     agents::Agent,
     capability::Capabilities,
     command::{AgentHello, Caller, Command, FrameworkInfo, Launch, Want},

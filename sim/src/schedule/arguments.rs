@@ -12,7 +12,7 @@ use thiserror::Error;
 /// Maximum number of nodes.
 const MAX_NODES: usize = 100_000;
 /// The smallest offer that the core makes.
-const MIN_CPUS_MILLI: u64 = headroom_core::minimum::SMALLEST.cpus_milli();
+const MIN_CPUS_MILLI: u64 = headroom_allocator_core::minimum::SMALLEST.cpus_milli();
 /// Maximum number of frameworks.
 const MAX_FRAMEWORKS: usize = 10_000;
 

@@ -9,7 +9,7 @@ use super::{
     workload::Workload,
 };
 use crate::seed::Seed;
-use headroom_core::{
+use headroom_allocator_core::{
     command::{AgentHello, Caller, Command, FrameworkInfo},
     effect::{AgentOrder, Effect, FrameworkEvent},
     ids::{AgentId, FrameworkId, TaskHandle},
@@ -18,7 +18,7 @@ use headroom_core::{
     resources::Amounts,
     time::Time,
 };
-use headroom_node::reclaim;
+use headroom_agent_core::reclaim;
 use std::{
     cmp::Reverse,
     collections::{BTreeMap, BinaryHeap, VecDeque},

@@ -2,7 +2,7 @@
 //! request and how they proceed, but not how long they will run.
 
 use super::policy::{Policy, REFUSAL, least_lent_milli};
-use headroom_core::{
+use headroom_allocator_core::{
     command::Caller,
     effect::OfferMade,
     ids::{AgentId, OfferId},

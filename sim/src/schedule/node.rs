@@ -7,13 +7,13 @@
 //! is short of memory.
 
 use super::workload::{NS_PER_MS, Profile};
-use headroom_core::{
+use headroom_allocator_core::{
     command::{AgentReport, TaskUsage, Usage},
     ids::{AgentId, TaskHandle},
     resources::Amounts,
     time::Time,
 };
-use headroom_node::{
+use headroom_agent_core::{
     forecast::{Average, Averaging, NodeForecast, NodeTask, Settings},
     reclaim::{Action, LentTask, Policy, Reclaimer, Signals},
     usage::{Sample, rates},

@@ -3,9 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod bad_input;
-mod cluster;
 mod forecast;
-mod guard;
 mod packing;
 mod published;
 mod schedule;

@@ -12,8 +12,8 @@ use std::thread;
 use std::time::Duration;
 
 use bollard::models::ExecConfig;
-use headroom_core::tasks::CheckResult;
-use headroom_node::ending::EndCause;
+use headroom_allocator_core::tasks::CheckResult;
+use headroom_agent_core::ending::EndCause;
 use nix::sched::{CloneFlags, setns};
 use tokio::sync::oneshot;
 use tokio::time::sleep;

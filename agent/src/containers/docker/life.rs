@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bollard::models::ContainerState;
-use headroom_node::{
+use headroom_agent_core::{
     ending::{EndCause, Ending},
     exit::{Exit, Outcome},
 };

@@ -1,7 +1,7 @@
 //! Turns the cumulative counters of the eBPF programs into one window for each disk.
 
 use crate::probe::{AccountId, Device, DeviceIo, IoClass, IoKind, IoProbe};
-use headroom_node::guard::{
+use headroom_agent_core::guard::{
     disk::{WaitKind, Waits, Window},
     latency::Bucket,
 };

@@ -3,7 +3,7 @@
 
 use super::dirty_files::{changed_files, open_files};
 use crate::cgroup::Group;
-use headroom_node::guard::disk::Rate;
+use headroom_agent_core::guard::disk::Rate;
 use std::{
     fs::File,
     ops::ControlFlow,

@@ -1,7 +1,7 @@
 //! Names the owner of a cgroup that a kernel program has seen.
 
 use crate::cgroup::{Controller, Tree};
-use headroom_node::owners::{OwnerKind, is_container_id, owner};
+use headroom_agent_core::owners::{OwnerKind, is_container_id, owner};
 use std::{
     fs::{self, File},
     os::fd::{AsRawFd as _, FromRawFd as _, OwnedFd},

@@ -7,8 +7,8 @@ use crate::{
     probe::Pacing,
 };
 use headroom_agent_ebpf::network::{RECEIVED, SENT, SocketClass, Traffic};
-use headroom_core::time::Time;
-use headroom_node::guard::{
+use headroom_allocator_core::time::Time;
+use headroom_agent_core::guard::{
     ActiveLimit, Protection, Resource,
     network::{Direction, MIN_BYTES_PER_S, OwnerActivity, Pacer, Sample, queue_delay},
 };

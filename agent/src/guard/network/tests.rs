@@ -6,7 +6,7 @@ use crate::{
     network::testbed::{Testbed, connect_from, run, socket_in},
     probe::{Probe, ProbeConfig},
 };
-use headroom_node::guard::Protection;
+use headroom_agent_core::guard::Protection;
 use std::{
     io::{self, Read as _},
     net::{SocketAddr, TcpListener, TcpStream, UdpSocket},

@@ -13,7 +13,7 @@ use crate::{
     },
     supervisor::{KILL_FILE, STARTING_FILE, fetch::TemporaryInputs},
 };
-use headroom_node::exit::{Exit, Outcome};
+use headroom_agent_core::exit::{Exit, Outcome};
 use headroom_proto::jobs::BATCH_TIME;
 use std::{
     fs::{self, File},

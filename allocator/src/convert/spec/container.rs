@@ -1,7 +1,7 @@
 //! Checks a container. The agent checks the parts that only Docker can judge.
 
 use crate::convert::{MAX_NAME_BYTES, Wrong, at_most, plain, wrong};
-use headroom_core::{ports::Ports, resources::Resources};
+use headroom_allocator_core::{ports::Ports, resources::Resources};
 use headroom_proto::v1;
 use prost::Message as _;
 use std::net::IpAddr;

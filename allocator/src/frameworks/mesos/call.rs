@@ -8,7 +8,7 @@ use super::{
 };
 use crate::convert::{MAX_NAME_BYTES, plain, scheduler::MAX_NAMED};
 use crate::mesos::resources::resources_in;
-use headroom_core::{
+use headroom_allocator_core::{
     accept::{AcceptActions, MAX_OPERATIONS, Placed},
     command::{Caller, Command, ExpectedAgent},
     feedback::OperationId,

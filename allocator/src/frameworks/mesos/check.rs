@@ -1,7 +1,7 @@
 //! Converts the checks of tasks, and their results, between Mesos' API and Headroom's.
 
 use super::command::command_in;
-use headroom_core::tasks::CheckResult;
+use headroom_allocator_core::tasks::CheckResult;
 use headroom_proto::{
     mesos::v1::{
         CheckInfo, CheckStatusInfo, HealthCheck, check_info, check_status_info, health_check,

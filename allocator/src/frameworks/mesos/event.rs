@@ -9,7 +9,7 @@ use crate::mesos::{
     operation::operation_status_out,
     resources::{Style, resources_out},
 };
-use headroom_core::{
+use headroom_allocator_core::{
     effect::{FrameworkEvent, OfferMade, StreamEnd},
     ids::AgentId,
     inverse::InverseOffer,

@@ -1,7 +1,7 @@
 //! Converts and validates the description of a Mesos framework.
 
 use crate::convert::{MAX_NAME_BYTES, plain, scheduler::ROLE_RULE, task::task_name};
-use headroom_core::{
+use headroom_allocator_core::{
     capability::Capabilities,
     command::FrameworkInfo,
     constraint::{Constraint, Constraints, Predicate, Selector},

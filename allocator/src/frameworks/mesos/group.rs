@@ -12,7 +12,7 @@ use crate::{
     convert::{spec, task::task_name},
     mesos::resources::{Asked, resources_in},
 };
-use headroom_core::{accept::Placed, command::Launch, executor::Executor};
+use headroom_allocator_core::{accept::Placed, command::Launch, executor::Executor};
 use headroom_proto::{
     mesos::v1::{
         ContainerInfo, ExecutorInfo, TaskInfo, Volume, container_info, executor_info::Type,
@@ -224,7 +224,7 @@ fn plain_container(container: &ContainerInfo) -> Result<(), String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use headroom_core::ids::FrameworkId;
+    use headroom_allocator_core::ids::FrameworkId;
     use headroom_proto::mesos::v1::{
         CommandInfo, ContainerInfo, ExecutorId, FrameworkId as Id, LinuxInfo, NetworkInfo,
         Resource, TaskGroupInfo, TaskId, Volume, value::Scalar, volume::Source,

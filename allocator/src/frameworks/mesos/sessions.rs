@@ -6,7 +6,7 @@ use axum::{
     http::{HeaderMap, StatusCode},
     response::Response,
 };
-use headroom_core::{command::Caller, ids::FrameworkId};
+use headroom_allocator_core::{command::Caller, ids::FrameworkId};
 use std::{
     collections::HashMap,
     sync::{Arc, Mutex, MutexGuard, PoisonError},

@@ -3,8 +3,8 @@
 use super::check;
 pub(crate) use super::framework::Traits;
 use crate::convert::task::container_status;
-use headroom_core::tasks::{Reason, TaskState, TaskStatus};
-use headroom_daemon::clock::since_1970;
+use headroom_allocator_core::tasks::{Reason, TaskState, TaskStatus};
+use headroom_server::clock::since_1970;
 use headroom_proto::mesos::v1::{
     self, AgentId, ExecutorId, NetworkInfo, TaskId,
     network_info::{IpAddress, Protocol},

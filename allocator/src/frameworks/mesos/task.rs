@@ -8,7 +8,7 @@ use super::{
 use crate::about;
 use crate::convert::{spec, task::task_name};
 use crate::mesos::resources::{Asked, resources_in};
-use headroom_core::{
+use headroom_allocator_core::{
     accept::Placed,
     command::Launch,
     executor::Executor,

@@ -5,8 +5,8 @@ use crate::{
     convert::{Wrong, event::offer_out, scheduler as wire},
     jobs::{places, sight::Place, times},
 };
-use headroom_core::{command::Command, effect::OfferMade, request::Nodes};
-use headroom_framework::take;
+use headroom_allocator_core::{command::Command, effect::OfferMade, request::Nodes};
+use headroom_client::take;
 use headroom_proto::v1::{self, Apart};
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 

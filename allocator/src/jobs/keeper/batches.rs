@@ -17,7 +17,7 @@ use crate::{
     convert::task::container_status,
     jobs::{batch, places, sight::SeenTask},
 };
-use headroom_core::{
+use headroom_allocator_core::{
     command::{Command, ExpectedAgent},
     effect::OfferMade,
     ids::AgentId,

@@ -2,7 +2,7 @@
 
 use super::Keeper;
 use crate::jobs::{news, places};
-use headroom_core::command::MAX_FRAMEWORK_INFO_BYTES;
+use headroom_allocator_core::command::MAX_FRAMEWORK_INFO_BYTES;
 use headroom_proto::v1::ContainerStatus;
 
 /// A job that is nearer to the bound of its size does without image IDs. All its tasks may report one in one turn.

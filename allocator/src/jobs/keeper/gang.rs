@@ -5,8 +5,8 @@ use crate::{
     convert::{Wrong, event::offer_out},
     jobs::places,
 };
-use headroom_core::effect::OfferMade;
-use headroom_framework::{layout::Layout, with_resources};
+use headroom_allocator_core::effect::OfferMade;
+use headroom_client::{layout::Layout, with_resources};
 use headroom_jobs::gang::{self, Step};
 use headroom_proto::v1::{JobTaskEnd, TaskInfo, Wanted};
 use std::sync::Arc;

@@ -2,7 +2,7 @@
 
 use super::{Keeper, asking::NO_ROOM_AFTER};
 use crate::jobs::sight::SeenTask;
-use headroom_core::{
+use headroom_allocator_core::{
     command::Command,
     ids::{AgentId, TaskHandle},
 };

@@ -2,7 +2,7 @@
 
 use super::{Call, Keeper};
 use crate::jobs::news;
-use headroom_core::ids::AgentId;
+use headroom_allocator_core::ids::AgentId;
 use headroom_jobs::course::Stage;
 use headroom_proto::v1::{Peer, Peers};
 use std::time::Duration;

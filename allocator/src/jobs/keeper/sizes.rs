@@ -2,7 +2,7 @@
 
 use super::{Keeper, asking::NO_ROOM_AFTER};
 use crate::jobs::sight::SeenTask;
-use headroom_core::command::{Command, Usage};
+use headroom_allocator_core::command::{Command, Usage};
 use headroom_jobs::sizing::Seen;
 use std::time::Duration;
 

@@ -9,7 +9,7 @@
 
 use super::Keeper;
 use crate::jobs::{news, sight::HandedOver};
-use headroom_core::{
+use headroom_allocator_core::{
     command::Command,
     ids::{AgentId, TaskHandle},
 };

@@ -5,7 +5,7 @@ use crate::{
     convert::{millis, task::status_out},
     jobs::{ending, news, places, sight::SeenTask},
 };
-use headroom_core::{
+use headroom_allocator_core::{
     command::{Command, ExpectedAgent},
     effect::{FrameworkEvent, OfferMade},
     ids::TaskHandle,

@@ -8,7 +8,7 @@ use crate::jobs::{
     array::{self, Array, MAX_RETRIES},
     news,
 };
-use headroom_core::{
+use headroom_allocator_core::{
     command::{Command, ExpectedAgent},
     ids::AgentId,
 };

@@ -12,7 +12,7 @@ use crate::mesos::{
     master::{AGENT_CAPABILITIES, AGENT_PORT, Master, VERSION},
     resources::{Style, resources_out},
 };
-use headroom_core::{
+use headroom_allocator_core::{
     executor::Kind,
     feedback::Told,
     ids::{AgentId, FrameworkId, TaskHandle},

@@ -9,7 +9,7 @@ use axum::{
     middleware::Next,
     response::Response,
 };
-use headroom_core::{
+use headroom_allocator_core::{
     acls::Act,
     authorize::{Action, Object},
 };
@@ -124,7 +124,7 @@ pub(super) async fn check(request: Request, next: Next) -> Response {
 mod tests {
     use super::*;
     use crate::operator::mesos::table::CALLS;
-    use headroom_core::authorize::{Principal, User};
+    use headroom_allocator_core::authorize::{Principal, User};
 
     #[test]
     fn what_changes_something_is_for_operators() {

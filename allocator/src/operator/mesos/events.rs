@@ -22,7 +22,7 @@ use axum::{
     http::{StatusCode, header},
     response::{IntoResponse as _, Response},
 };
-use headroom_core::{
+use headroom_allocator_core::{
     ids::{AgentId, FrameworkId, TaskHandle},
     machine::State,
 };
@@ -154,7 +154,7 @@ impl Details {
             match one {
                 ClusterEvent::Launched(handle) => {
                     let Some(task) = TaskView::find(state, history, *handle) else { continue };
-                    if let headroom_core::executor::Kind::In(executor) = task.kind
+                    if let headroom_allocator_core::executor::Kind::In(executor) = task.kind
                         && let Some(executor) = TaskView::find(state, history, executor)
                     {
                         details.tasks.insert(executor.task.handle, executor);

@@ -1,6 +1,6 @@
 //! The master's files in Mesos' API: only its log, if it is written to a file.
 
-use headroom_daemon::file::read_at;
+use headroom_server::file::read_at;
 use headroom_proto::mesos::files::MAX_READ_BYTES;
 use std::{
     collections::BTreeMap,

@@ -2,7 +2,7 @@
 
 use super::framework_id::shown_id;
 use crate::history::History;
-use headroom_core::{
+use headroom_allocator_core::{
     agents::Agent, inverse::Answer, machine::State, maintenance::MachineId, time::Time,
 };
 use std::{sync::Arc, time::Duration};

@@ -107,7 +107,7 @@ fn json_response(json: impl Into<Bytes>, parameters: &Parameters) -> Response {
         let body = pieces::body(json.into());
         return ([(header::CONTENT_TYPE, "application/json")], body).into_response();
     };
-    if !headroom_daemon::mesos::is_callback(callback) {
+    if !headroom_server::mesos::is_callback(callback) {
         return *refuse(StatusCode::BAD_REQUEST, "'jsonp' is not a function name");
     }
     let script = [callback.as_bytes(), b"(", &json.into(), b");"].concat();
@@ -179,7 +179,7 @@ async fn summary(look: Look) -> Response {
 async fn slaves(look: Look) -> Response {
     let last = look.uri.path().trim_end_matches('/').rsplit('/').next();
     let selected = match look.parameters.slave_id.as_deref().filter(|id| !id.is_empty()) {
-        Some(id) => Some(id.parse().unwrap_or(headroom_core::ids::AgentId::from_number(0))),
+        Some(id) => Some(id.parse().unwrap_or(headroom_allocator_core::ids::AgentId::from_number(0))),
         None => last.and_then(|last| last.parse().ok()),
     };
     look.answer("", move |snapshot, master| to_json(&Slaves::of(snapshot, master, selected))).await

@@ -8,7 +8,7 @@ use axum::{
     http::StatusCode,
     response::{IntoResponse as _, Response},
 };
-use headroom_daemon::log::AUDIT;
+use headroom_server::log::AUDIT;
 use headroom_proto::mesos::v1::master::call::SetLoggingLevel;
 use std::time::Duration;
 use tracing::info;

@@ -2,11 +2,11 @@
 
 use super::{answers::framework_id, snapshot::Snapshot};
 use crate::mesos::node::unavailability_out;
-use headroom_core::{
+use headroom_allocator_core::{
     inverse::Answer,
     maintenance::{MachineId, Maintenance, Unavailability, Window},
 };
-use headroom_daemon::clock::since_1970;
+use headroom_server::clock::since_1970;
 use headroom_proto::mesos::v1::{
     self, TimeInfo,
     allocator::{InverseOfferStatus, inverse_offer_status::Status},

@@ -2,7 +2,7 @@
 
 use super::snapshot::{AgentView, FrameworkView, Snapshot};
 use form_urlencoded::byte_serialize;
-use headroom_core::{kind::ResourceKind, resources::Amounts};
+use headroom_allocator_core::{kind::ResourceKind, resources::Amounts};
 use headroom_proto::mesos::v1::TaskState;
 use std::collections::BTreeMap;
 

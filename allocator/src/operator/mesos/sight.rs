@@ -3,7 +3,7 @@
 
 use super::snapshot::{FrameworkView, Snapshot, TaskView};
 use crate::rights::sight::Sight;
-use headroom_core::quota::Quota;
+use headroom_allocator_core::quota::Quota;
 use std::sync::Arc;
 
 impl Snapshot {

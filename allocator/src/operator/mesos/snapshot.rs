@@ -8,7 +8,7 @@ use crate::history::{
     Counts, Ended, EndedFramework, History, Known, Offers, TaskHistory, Times, role_name,
 };
 use crate::view::View;
-use headroom_core::{
+use headroom_allocator_core::{
     agents::{Agent, Node},
     command::FrameworkInfo,
     effect::OfferMade,
@@ -186,7 +186,7 @@ impl AgentView {
 }
 
 impl FrameworkView {
-    pub(super) fn of(framework: &headroom_core::frameworks::Framework, history: &History) -> Self {
+    pub(super) fn of(framework: &headroom_allocator_core::frameworks::Framework, history: &History) -> Self {
         let (info, times) = match history.framework(framework.id) {
             Some(Known { info, times }) => (Arc::clone(info), *times),
             None => (Arc::new(framework.info.clone()), Times::default()),

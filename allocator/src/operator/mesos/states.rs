@@ -2,7 +2,7 @@
 
 use super::snapshot::{Snapshot, TaskView};
 use crate::frameworks::mesos::status::{Traits, state_out, status_out};
-use headroom_core::{
+use headroom_allocator_core::{
     executor::Kind,
     ids::TaskHandle,
     tasks::{Reason, TaskState, TaskStatus},

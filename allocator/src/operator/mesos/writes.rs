@@ -9,7 +9,7 @@ use crate::{
     rights::{Rights, owners},
 };
 use axum::{http::StatusCode, response::Response};
-use headroom_core::{
+use headroom_allocator_core::{
     authorize::{Denied, Thing},
     command::Command,
     ids::{AgentId, FrameworkId},
@@ -21,7 +21,7 @@ use headroom_core::{
     roles::is_role_name,
     standing::Drain,
 };
-use headroom_daemon::log::AUDIT;
+use headroom_server::log::AUDIT;
 use headroom_proto::mesos::v1::{
     self, Resource, WeightInfo, master::Call, master::call::Type, quota::QuotaConfig, value::Scalar,
 };

@@ -2,11 +2,11 @@
 
 use super::Values;
 use crate::registry::lock::PRIVATE;
-use headroom_core::{
+use headroom_allocator_core::{
     epoch::Epoch,
     record::{FORMAT, Version},
 };
-use headroom_daemon::ownership::open_flags;
+use headroom_server::ownership::open_flags;
 use redb::{
     Builder, Database, ReadableDatabase, ReadableTable, TableDefinition, TableError,
     backends::FileBackend,

@@ -4,7 +4,7 @@
 //! An allocator that went on there would have forgotten all roles, quotas and reservations.
 
 use super::{super::export, RegistryError};
-use headroom_discovery::EnsembleUrl;
+use headroom_client::discovery::EnsembleUrl;
 use std::{
     fs, io,
     path::{Path, PathBuf},

@@ -4,7 +4,7 @@ use std::io;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use headroom_daemon::route::own_ip_towards;
+use headroom_server::route::own_ip_towards;
 use tokio::net::lookup_host;
 use tokio::time::timeout;
 

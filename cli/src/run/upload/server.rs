@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use headroom_proto::v1::Uri;
-use headroom_trust::{Authority, Key, Server, is_tls};
+use headroom_tls::{Authority, Key, Server, is_tls};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{JoinHandle, JoinSet};
@@ -40,7 +40,7 @@ impl Uploads {
         allocator: &str,
     ) -> io::Result<Uploads> {
         let listener = TcpListener::bind((own_ip(node, allocator).await?, 0)).await?;
-        headroom_daemon::task_access::open_to_tasks(&listener);
+        headroom_server::task_access::open_to_tasks(&listener);
         // Requests without this secret get no file.
         let secret = Uuid::new_v4().simple().to_string();
         let place = listener.local_addr()?;

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use headroom_jobs::compose::{Content, Mount, MountSource, MountedFile, Project, Service};
+use crate::file::{Content, Mount, MountSource, MountedFile, Project, Service};
 use headroom_proto::v1::{
     DockerFile, DockerMountOptions, DockerOptions, DockerParameter, DockerVolume, MountPropagation,
     Words,

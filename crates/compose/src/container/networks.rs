@@ -1,6 +1,6 @@
 //! The networks and published ports of a service's container.
 
-use headroom_jobs::compose::{Attachment, Network, Port, Project, Service};
+use crate::file::{Attachment, Network, Port, Project, Service};
 use headroom_proto::v1::{
     DockerContainer, DockerEndpoint, DockerNetwork, DockerNetworkOptions, DockerOptions,
     DockerSubnet, JoinedNetwork, PortMapping,

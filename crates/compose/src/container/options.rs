@@ -1,6 +1,6 @@
 //! The settings of a service's container, as the agent gets them.
 
-use headroom_jobs::compose::{Health, HealthTest, Hook, Project, Service};
+use crate::file::{Health, HealthTest, Hook, Project, Service};
 use headroom_proto::v1::{
     DockerDevice, DockerExposedPorts, DockerHealthcheck, DockerHook, DockerHost, DockerLogging,
     DockerNamespace, DockerOptions, DockerUlimit, Words, docker_namespace::Kind,

@@ -3,7 +3,7 @@
 use super::Leader;
 use crate::{Planted, Violation};
 use headroom_allocator::jobs::{Call, Keeper, Now};
-use headroom_core::{
+use headroom_allocator_core::{
     command::{Caller, Command, ExpectedAgent},
     effect::FrameworkEvent,
     ids::FrameworkId,

@@ -10,7 +10,7 @@ use headroom_allocator::{
         describe,
     },
 };
-use headroom_core::authorize::Principal;
+use headroom_allocator_core::authorize::Principal;
 use headroom_proto::v1::{EarlierJob, JobSelector, JobTask};
 
 pub(super) struct Client<'a> {

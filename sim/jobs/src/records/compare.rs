@@ -6,7 +6,7 @@ use super::{
     texts,
 };
 use crate::{leader::Leader, world::World};
-use headroom_core::ids::TaskHandle;
+use headroom_allocator_core::ids::TaskHandle;
 use headroom_proto::v1::{JobRecord, JobState, ListJobsRequest, TaskAttempt};
 use std::{collections::BTreeMap, fmt::Debug};
 

@@ -1,6 +1,6 @@
 //! What users may expect of jobs, without nodes, time or faults.
 
-use headroom_core::ids::TaskHandle;
+use headroom_allocator_core::ids::TaskHandle;
 use headroom_proto::v1::JobState;
 
 #[derive(Clone, Debug)]

@@ -4,7 +4,7 @@
 //! C - C * (1 - threshold) - used`, with a threshold of 60 % for CPU and 65 % for memory. The
 //! capacity `C` is here the sum of the limits.
 
-use headroom_node::forecast::{Predictor, Step};
+use headroom_agent_core::forecast::{Predictor, Step};
 use std::time::Duration;
 
 /// Current usage plus a fixed share of the limits.

@@ -3,7 +3,7 @@
 //! Source: Bashir et al., *Take it to the Limit*, EuroSys 2021. Their "max predictor" combines
 //! N-sigma and RC-like.
 
-use headroom_node::forecast::{Predictor, Step};
+use headroom_agent_core::forecast::{Predictor, Step};
 use std::time::Duration;
 
 /// The largest of several predictions.

@@ -4,7 +4,7 @@
 //! simulator of Bashir et al., *Take it to the Limit*, EuroSys 2021: each machine sells 1/0.9 of
 //! its capacity.
 
-use headroom_node::forecast::{Predictor, Step};
+use headroom_agent_core::forecast::{Predictor, Step};
 use std::time::Duration;
 
 /// A fixed share of the sum of the limits.

@@ -5,7 +5,7 @@
 //! max predictor and save more.
 
 use super::window::MaximumWindow;
-use headroom_node::forecast::{Predictor, Step};
+use headroom_agent_core::forecast::{Predictor, Step};
 use std::time::Duration;
 
 /// The highest recent usage, times a factor.

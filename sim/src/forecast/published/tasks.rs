@@ -1,9 +1,9 @@
 //! State that a predictor keeps for each task while the task is present.
 
-use headroom_core::ids::TaskHandle;
-use headroom_node::forecast::TaskSample;
+use headroom_allocator_core::ids::TaskHandle;
+use headroom_agent_core::forecast::TaskSample;
 
-/// One state for each task, in the order of [`headroom_node::forecast::Step::present`].
+/// One state for each task, in the order of [`headroom_agent_core::forecast::Step::present`].
 #[derive(Clone, Debug)]
 pub struct Tasks<S> {
     handles: Vec<TaskHandle>,

@@ -5,7 +5,7 @@ use crate::schedule::{
     framework::Answer,
     policy::{REFUSAL, STANDS_BELOW_PPM},
 };
-use headroom_core::{
+use headroom_allocator_core::{
     command::{Caller, Command, ExpectedAgent, Launch, Promotion},
     effect::OfferMade,
     ids::{FrameworkId, OfferId},

@@ -2,7 +2,7 @@
 
 use super::{Cluster, ClusterError, Event};
 use crate::schedule::node::{CHECK_MS, ReclaimAction, Running};
-use headroom_core::{
+use headroom_allocator_core::{
     command::Command,
     ids::{AgentId, TaskHandle},
     tasks::{Reason, TaskState, TaskStatus},

@@ -11,7 +11,7 @@ use crate::operator::mesos::{
     seconds,
     snapshot::{FrameworkView, OfferView, Snapshot, TaskView},
 };
-use headroom_core::ids::{AgentId, FrameworkId, OfferId, TaskHandle};
+use headroom_allocator_core::ids::{AgentId, FrameworkId, OfferId, TaskHandle};
 use serde::Serialize;
 use std::collections::HashMap;
 

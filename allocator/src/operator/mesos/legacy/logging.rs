@@ -10,7 +10,7 @@ use axum::{
     http::StatusCode,
     response::{IntoResponse as _, Response},
 };
-use headroom_daemon::log::AUDIT;
+use headroom_server::log::AUDIT;
 use serde::Deserialize;
 use tracing::info;
 

@@ -1,7 +1,7 @@
 //! `/roles`, `/weights` and `/quota`.
 
 use crate::operator::mesos::snapshot::{RoleView, Snapshot};
-use headroom_core::{
+use headroom_allocator_core::{
     kind::ResourceKind,
     quota::{Quota, limit_units},
     resources::Amounts,

@@ -1,7 +1,7 @@
 //! Resources in the short format of the legacy endpoints:
 //! `{"cpus":1.5,...,"ports":"[31000-31005]"}`.
 
-use headroom_core::{
+use headroom_allocator_core::{
     kind::ResourceKind,
     resources::{Amounts, Resources},
 };
@@ -57,7 +57,7 @@ impl Serialize for ShortResources {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use headroom_core::ports::Ports;
+    use headroom_allocator_core::ports::Ports;
 
     #[test]
     fn every_kind_is_named_and_what_is_lent_apart() {

@@ -12,7 +12,7 @@ use crate::{
         snapshot::{AgentView, Snapshot, TaskView},
     },
 };
-use headroom_core::{ids::AgentId, reservation::Parts, resources::Resources};
+use headroom_allocator_core::{ids::AgentId, reservation::Parts, resources::Resources};
 use headroom_proto::mesos::{json::MesosJson, v1};
 use serde::Serialize;
 use std::collections::{BTreeMap, HashMap};

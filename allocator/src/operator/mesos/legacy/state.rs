@@ -9,7 +9,7 @@ use crate::{
     mesos::master::{CAPABILITIES, Master, VERSION},
     operator::mesos::snapshot::Snapshot,
 };
-use headroom_core::ids::{AgentId, FrameworkId};
+use headroom_allocator_core::ids::{AgentId, FrameworkId};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 

@@ -1,7 +1,7 @@
 //! Task updates in the format of the legacy endpoints.
 
 use crate::operator::mesos::states::wire_status;
-use headroom_core::tasks::TaskStatus;
+use headroom_allocator_core::tasks::TaskStatus;
 use headroom_proto::mesos::{json::MesosJson, v1};
 use serde::Serialize;
 

@@ -12,7 +12,7 @@ use crate::{
         snapshot::{Snapshot, TaskView},
     },
 };
-use headroom_core::ids::{AgentId, TaskHandle};
+use headroom_allocator_core::ids::{AgentId, TaskHandle};
 use headroom_proto::mesos::{json::MesosJson, v1};
 use serde::Serialize;
 use std::collections::HashMap;

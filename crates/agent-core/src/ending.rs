@@ -1,0 +1,101 @@
+//! How a supervisor ends its task: it asks the processes to end, and kills the rest after a grace period.
+//!
+//! The supervisors of processes and of Docker containers both decide by this.
+
+use headroom_allocator_core::time::Time;
+use serde::{Deserialize, Serialize};
+use std::time::Duration;
+
+/// The supervisor's own reasons to end a task.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum EndCause {
+    /// The task exceeded its time limit.
+    Overdue,
+    /// The health check failed too often.
+    Unhealthy,
+}
+
+/// The end of a task, from the first request on.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Ending {
+    /// The end of the grace period. `None`: nobody has asked for the end.
+    deadline: Option<Time>,
+    is_over: bool,
+    is_forced: bool,
+    cause: Option<EndCause>,
+}
+
+impl Ending {
+    /// Requests the end, for the supervisor's own `cause` or for the agent. Returns whether this is the
+    /// first request: the processes must be asked to end. A later one can only shorten the grace period.
+    pub fn request(&mut self, now: Time, grace: Duration, cause: Option<EndCause>) -> bool {
+        let is_first = self.deadline.is_none();
+        if is_first {
+            self.cause = cause;
+        }
+        // A task that ran for too long gets no more time.
+        let grace = if cause == Some(EndCause::Overdue) { Duration::ZERO } else { grace };
+        let deadline = now + grace;
+        self.deadline = Some(self.deadline.map_or(deadline, |earlier| earlier.min(deadline)));
+        is_first
+    }
+
+    /// Ends the grace period. `remain`: processes still run, and are killed now.
+    pub const fn force(&mut self, remain: bool) {
+        self.is_over = true;
+        self.is_forced |= remain;
+    }
+
+    /// Whether somebody has requested the end.
+    #[must_use]
+    pub const fn is_requested(&self) -> bool {
+        self.deadline.is_some()
+    }
+
+    /// The end of the grace period, until [`Self::force`].
+    #[must_use]
+    pub fn deadline(&self) -> Option<Time> {
+        self.deadline.filter(|_| !self.is_over)
+    }
+
+    /// Whether processes were killed at the end of the grace period.
+    #[must_use]
+    pub const fn is_forced(&self) -> bool {
+        self.is_forced
+    }
+
+    /// The supervisor's own reason, if the first request was its own.
+    #[must_use]
+    pub const fn cause(&self) -> Option<EndCause> {
+        self.cause
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    #[test]
+    fn a_later_request_only_shortens_the_grace_period() {
+        let (start, mut ending) = (Time::ZERO + SECOND, Ending::default());
+        assert!(!ending.is_requested() && ending.deadline().is_none());
+        assert!(ending.request(start, SECOND * 5, Some(EndCause::Unhealthy)));
+        assert!(!ending.request(start + SECOND, SECOND * 60, None));
+        assert_eq!(ending.deadline(), Some(start + SECOND * 5));
+        assert!(!ending.request(start + SECOND, Duration::ZERO, None));
+        assert_eq!(ending.deadline(), Some(start + SECOND));
+        ending.force(true);
+        assert_eq!((ending.deadline(), ending.is_forced()), (None, true));
+        assert_eq!(ending.cause(), Some(EndCause::Unhealthy));
+    }
+
+    #[test]
+    fn an_overdue_task_has_no_grace_period() {
+        let mut ending = Ending::default();
+        ending.request(Time::ZERO, SECOND, Some(EndCause::Overdue));
+        assert_eq!(ending.deadline(), Some(Time::ZERO));
+    }
+}

@@ -1,0 +1,225 @@
+//! Keeps lent work from evicting the page cache that owners live on.
+//!
+//! The kernel counts all page cache as available. This controller counts the owners' *hot* cache as used:
+//!
+//! 1. The cache of lent tasks may fill free memory, but for a reserve. On a node without free memory it gets
+//!    an *allowance* of the owners' cold cache, which grows slowly and is halved when owners refault.
+//! 2. Other memory of lent tasks cannot be dropped. So the reclaimer is told that memory is short before the
+//!    hot cache is all that is left, and it freezes and then kills them.
+
+use super::Protection;
+use crate::reclaim::{MAX_CHECK_INTERVAL, MIN_CHECK_INTERVAL, time_to_fill};
+use headroom_allocator_core::time::Time;
+use std::time::Duration;
+
+const MIB: u64 = 1 << 20;
+/// Memory that lent cache leaves free, in thousandths of the node's.
+const RESERVE_MILLI: u64 = 30;
+/// Lent tasks may always have this much cache, or 2 % of a small node. With less they would only sleep.
+const MIN_LENT_CACHE_BYTES: u64 = 256 * MIB;
+/// The reclaimer's thresholds move by this much when they apply to memory beside the hot cache: it freezes
+/// when 3 % of the node is left, and kills at 1 %.
+const THRESHOLD_SHIFT_MILLI: u64 = 40;
+/// The kernel deactivates hot pages under pressure. So the peak counts for this long.
+const PEAK_TIME: Duration = Duration::from_secs(60);
+/// The allowance grows by 1 % of the node's memory after this time without harm.
+const RAISE_INTERVAL: Duration = Duration::from_secs(10);
+/// Refaults are judged over at least this time.
+const WINDOW: Duration = Duration::from_secs(1);
+/// After so many harmful windows in a row without an allowance, all of the owners' cache counts as hot.
+const WINDOWS_TO_ESCALATE: u32 = 3;
+/// The interval of checks while lent tasks grow and next to no memory is free.
+const GROWTH_INTERVAL: Duration = Duration::from_millis(25);
+
+/// The node's memory at one moment.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Sample {
+    pub available_bytes: u64,
+    pub free_bytes: u64,
+    /// The page cache of everything but lent tasks.
+    pub owners_cache_bytes: u64,
+    /// The part of it that the kernel calls active, or that is mapped.
+    pub owners_active_bytes: u64,
+    /// What owners have read again after its eviction, since boot.
+    pub owners_refaulted_bytes: Option<u64>,
+    pub lent_cache_bytes: u64,
+    /// Memory of lent tasks that the kernel cannot drop.
+    pub lent_other_bytes: u64,
+    pub has_lent_tasks: bool,
+}
+
+/// What follows from a sample.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Decision {
+    /// The owners' cache that is not lendable.
+    pub hot_bytes: u64,
+    /// The most cache that all lent tasks together may have.
+    pub lent_cache_bytes: u64,
+    /// Whether they have reached that.
+    pub is_binding: bool,
+    /// What the reclaimer shall take for the available memory.
+    pub available_bytes: u64,
+    /// The time until the next sample.
+    pub interval: Duration,
+}
+
+/// The size of a node.
+#[derive(Clone, Copy, Debug)]
+pub struct Capacity {
+    pub cpus_milli: u64,
+    pub memory_bytes: u64,
+    /// The free memory at which kswapd stops evicting.
+    pub high_watermark_bytes: u64,
+}
+
+/// See the module.
+#[derive(Clone, Debug)]
+pub struct CacheController {
+    is_strict: bool,
+    capacity: Capacity,
+    peak: (Time, u64),
+    allowance_bytes: u64,
+    /// The last change of the allowance, or the last harm.
+    steered: Time,
+    /// The start of the window, and the owners' refaults then.
+    window: Option<(Time, u64)>,
+    /// What owners refault without lent tasks.
+    baseline_bytes_per_s: u64,
+    harmful_windows: u32,
+    last_harm: Option<Time>,
+    /// When lent tasks were last seen to grow, and their size at the last sample.
+    growth: (Option<Time>, u64),
+}
+
+impl CacheController {
+    /// `None` with [`Protection::CpuOnly`].
+    #[must_use]
+    pub fn new(protection: Protection, capacity: Capacity) -> Option<Self> {
+        (protection != Protection::CpuOnly).then_some(Self {
+            is_strict: protection == Protection::Strict,
+            capacity,
+            peak: (Time::ZERO, 0),
+            allowance_bytes: 0,
+            steered: Time::ZERO,
+            window: None,
+            baseline_bytes_per_s: 0,
+            harmful_windows: 0,
+            last_harm: None,
+            growth: (None, 0),
+        })
+    }
+
+    /// The cache that lent tasks may always have.
+    #[must_use]
+    pub fn min_lent_cache_bytes(&self) -> u64 {
+        MIN_LENT_CACHE_BYTES.min(self.share(20))
+    }
+
+    /// Whether owners have refaulted beside lent work in the last minute.
+    #[must_use]
+    pub fn is_harmed(&self, now: Time) -> bool {
+        self.last_harm.is_some_and(|at| now.since(at) < PEAK_TIME)
+    }
+
+    /// Takes the next sample.
+    pub fn decide(&mut self, now: Time, sample: &Sample) -> Decision {
+        self.judge_refaults(now, sample);
+        if sample.owners_active_bytes >= self.peak.1 || now.since(self.peak.0) >= PEAK_TIME {
+            self.peak = (now, sample.owners_active_bytes);
+        }
+        let hot_bytes = self.peak.1.min(sample.owners_cache_bytes);
+        let cache_bytes = sample.owners_cache_bytes + sample.lent_cache_bytes;
+        // Without reclaimable slabs: the kernel shrinks them only along with the page cache.
+        let spare_bytes = sample.available_bytes.min(sample.free_bytes + cache_bytes);
+        let spare_bytes = spare_bytes.saturating_sub(hot_bytes);
+        let lent_cache_bytes = self.lent_cache_limit(now, sample, spare_bytes);
+        // Killing lent tasks that hold less would give the owners next to nothing.
+        let tolerated_bytes = hot_bytes / 100 * if self.is_strict { 1 } else { 3 };
+        let is_to_blame = sample.lent_other_bytes > tolerated_bytes;
+        let beside_hot = is_to_blame.then(|| spare_bytes + self.share(THRESHOLD_SHIFT_MILLI));
+        Decision {
+            hot_bytes,
+            lent_cache_bytes,
+            is_binding: sample.has_lent_tasks && is_near(sample.lent_cache_bytes, lent_cache_bytes),
+            available_bytes: beside_hot.unwrap_or(u64::MAX).min(sample.available_bytes),
+            interval: self.interval(now, sample),
+        }
+    }
+
+    fn share(&self, milli: u64) -> u64 {
+        self.capacity.memory_bytes / 1_000 * milli
+    }
+
+    fn reserve_bytes(&self) -> u64 {
+        self.share(RESERVE_MILLI).max(2 * self.capacity.high_watermark_bytes)
+    }
+
+    fn lent_cache_limit(&mut self, now: Time, sample: &Sample, spare_bytes: u64) -> u64 {
+        let of_free =
+            (sample.lent_cache_bytes + sample.free_bytes).saturating_sub(self.reserve_bytes());
+        let floor = self.allowance_bytes.max(self.min_lent_cache_bytes());
+        let wants_more =
+            sample.has_lent_tasks && of_free <= floor && is_near(sample.lent_cache_bytes, floor);
+        if !wants_more || self.is_strict {
+            self.steered = now;
+        } else if now.since(self.steered) >= RAISE_INTERVAL {
+            (self.steered, self.allowance_bytes) = (now, floor + self.share(10));
+        }
+        // The other half keeps the kernel from deactivating hot pages.
+        self.allowance_bytes = self.allowance_bytes.min(spare_bytes / 2);
+        of_free.max(self.allowance_bytes).max(self.min_lent_cache_bytes())
+    }
+
+    fn judge_refaults(&mut self, now: Time, sample: &Sample) {
+        let Some(bytes_per_s) = self.refault_rate(now, sample) else { return };
+        if !sample.has_lent_tasks {
+            self.baseline_bytes_per_s = self.baseline_bytes_per_s / 4 * 3 + bytes_per_s / 4;
+        }
+        let budget =
+            (sample.owners_cache_bytes / if self.is_strict { 4_000 } else { 1_000 }).max(MIB);
+        // With memory to spare, it was not lent work that evicted the pages.
+        let is_harm = sample.has_lent_tasks
+            && sample.free_bytes < 2 * self.reserve_bytes()
+            && bytes_per_s > 2 * self.baseline_bytes_per_s + budget;
+        let has_allowance = self.allowance_bytes > self.min_lent_cache_bytes();
+        self.harmful_windows =
+            if is_harm && !has_allowance { self.harmful_windows.saturating_add(1) } else { 0 };
+        if is_harm {
+            (self.steered, self.last_harm) = (now, Some(now));
+            self.allowance_bytes /= 2;
+        }
+        // The multi-generation LRU does not call pages active that are only read.
+        if self.harmful_windows >= WINDOWS_TO_ESCALATE {
+            self.peak = (now, sample.owners_cache_bytes.max(self.peak.1));
+        }
+    }
+
+    /// The owners' refaults in bytes per second, at the end of each window.
+    fn refault_rate(&mut self, now: Time, sample: &Sample) -> Option<u64> {
+        let refaulted = sample.owners_refaulted_bytes?;
+        let (since, before) = *self.window.get_or_insert((now, refaulted));
+        if now.since(since) < WINDOW {
+            return None;
+        }
+        // It is the difference of two counters, and steps back when one of them lags.
+        self.window = Some((now, refaulted.max(before)));
+        Some((refaulted.saturating_sub(before) as f64 / now.since(since).as_secs_f64()) as u64)
+    }
+
+    fn interval(&mut self, now: Time, sample: &Sample) -> Duration {
+        let lent_bytes = sample.lent_cache_bytes + sample.lent_other_bytes;
+        let has_grown = lent_bytes > self.growth.1 + self.reserve_bytes() / 64;
+        self.growth = (if has_grown { Some(now) } else { self.growth.0 }, lent_bytes);
+        let is_growing = self.growth.0.is_some_and(|at| now.since(at) < WINDOW);
+        let shortest = if is_growing { GROWTH_INTERVAL } else { MIN_CHECK_INTERVAL };
+        let free_mib = sample.free_bytes.saturating_sub(self.reserve_bytes()) / MIB;
+        time_to_fill(free_mib, self.capacity.cpus_milli).clamp(shortest, MAX_CHECK_INTERVAL)
+    }
+}
+
+const fn is_near(bytes: u64, limit_bytes: u64) -> bool {
+    bytes >= limit_bytes / 4 * 3
+}
+
+#[cfg(test)]
+mod tests;

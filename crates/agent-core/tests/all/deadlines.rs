@@ -1,0 +1,78 @@
+//! Decisions that follow from the time alone.
+
+use headroom_allocator_core::{tasks::Reason, time::Time};
+use headroom_agent_core::{
+    order::Order,
+    status_update::Kill,
+    task::{Place, Task},
+    tasks::{Action, Input, Now, Tasks},
+};
+use std::{collections::BTreeSet, time::Duration};
+
+const PATIENCE_S: u64 = 60;
+
+/// One task, and the time in seconds.
+struct Agent(Tasks, u64);
+
+impl Agent {
+    /// Starts a task with a grace period of 5 s.
+    fn with(place: Place) -> Self {
+        let order = Order { handle: 1, ..Order::default() };
+        let mut task = Task::new(order, "f".into(), "t".into(), place);
+        task.grace_ms = Some(5_000);
+        let mut agent = Self(Tasks::new(Duration::from_secs(PATIENCE_S)), 0);
+        agent.apply(Input::Launch(Box::new(task)));
+        agent.apply(Input::Launched(1, "c".into()));
+        agent
+    }
+
+    fn apply(&mut self, input: Input) -> Vec<Action> {
+        let mut actions = Vec::new();
+        let time = Time::ZERO + Duration::from_secs(self.1);
+        self.0.apply(Now { time, unix_ms: 0 }, input, &mut actions);
+        actions
+    }
+
+    /// Whether the agent ends the task after this many seconds, and within which grace period.
+    fn ends_after(&mut self, seconds: u64) -> Option<Option<u64>> {
+        self.1 += seconds;
+        self.apply(Input::Tick).into_iter().find_map(|action| match action {
+            Action::Kill(1, grace_ms) => Some(grace_ms),
+            Action::Force(1) => Some(None),
+            _ => None,
+        })
+    }
+}
+
+/// F8: a task of root stops its supervisor.
+#[test]
+fn a_task_is_killed_by_force_if_its_supervisor_does_not_end_it() {
+    let mut agent = Agent::with(Place::Alone);
+    assert_eq!(agent.ends_after(1_000), None);
+    agent.apply(Input::Kill(1, Kill::new(Reason::KilledByFramework, "")));
+    assert_eq!(agent.ends_after(9), None, "the supervisor has 5 s more than the task");
+    assert_eq!(agent.ends_after(1), Some(None));
+}
+
+#[test]
+fn a_request_that_a_full_disk_kept_back_is_repeated_for_the_rest_of_its_time() {
+    let mut agent = Agent::with(Place::Alone);
+    agent.apply(Input::Kill(1, Kill::new(Reason::KilledByFramework, "")));
+    agent.apply(Input::Undelivered(1));
+    assert_eq!(agent.ends_after(2), Some(Some(3_000)));
+    assert_eq!(agent.ends_after(2), None);
+}
+
+/// G13: the time ran while the image was being pulled.
+#[test]
+fn an_executor_must_register_in_time_from_its_start_on() {
+    let mut agent = Agent::with(Place::Executor);
+    assert_eq!(agent.ends_after(PATIENCE_S * 10), None);
+    agent.apply(Input::Started(1));
+    assert_eq!(agent.ends_after(PATIENCE_S - 1), None);
+    assert_eq!(agent.ends_after(1), Some(Some(0)));
+    let mut agent = Agent::with(Place::Executor);
+    agent.apply(Input::Started(1));
+    agent.apply(Input::Subscribed(1, BTreeSet::new()));
+    assert_eq!(agent.ends_after(PATIENCE_S * 10), None);
+}

@@ -1,0 +1,19 @@
+//! The client side of the scheduler API: the connection to the allocator, and a framework with its
+//! session. This crate makes no decisions.
+#![forbid(unsafe_code)]
+
+mod backoff;
+mod client;
+pub mod discovery;
+mod error;
+pub mod exit_code;
+mod fit;
+pub mod layout;
+pub mod scheduler;
+mod session;
+
+pub use client::Client;
+pub use error::{ClientError, is_transport};
+pub use fit::{take, take_out, with_resources};
+pub use discovery::{Allocators, NoLeader, Stream};
+pub use session::{Events, Framework};

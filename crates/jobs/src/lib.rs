@@ -1,0 +1,13 @@
+//! The state machines of jobs: which tasks start, restart or are replaced, and at what size.
+//!
+//! Nothing here reads a file, a variable or a clock, but for the system's time zones.
+#![forbid(unsafe_code)]
+
+pub mod array;
+pub mod course;
+pub mod data_location;
+pub mod gang;
+pub mod probation;
+pub mod restart;
+pub mod schedule;
+pub mod sizing;

@@ -1,0 +1,4 @@
+//! Short runs of the fault simulations.
+
+mod cluster;
+mod guard;
