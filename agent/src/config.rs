@@ -18,10 +18,10 @@ use crate::{
     reserved,
 };
 use clap::{Args, ValueEnum};
-use headroom_allocator_core::reservation::Parts;
-use headroom_server::log::Log;
-use headroom_client::discovery::{Allocators, settings_fault};
 use headroom_agent_core::{forecast, guard::Protection};
+use headroom_allocator_core::reservation::Parts;
+use headroom_client::discovery::{Allocators, settings_fault};
+use headroom_server::log::Log;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use std::{
     collections::BTreeMap,

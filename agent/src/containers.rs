@@ -5,10 +5,10 @@
 //! decide what runs, and does not watch: the caller waits on the supervisor's pidfd.
 
 pub(crate) mod batch;
+mod checks;
 mod discard;
 mod disk;
 pub mod docker;
-mod duties;
 mod error;
 mod isolation;
 mod launch;
@@ -19,13 +19,13 @@ mod network_filter;
 mod process;
 mod promote;
 mod remover;
-mod short;
+mod short_paths;
 mod spec;
 mod volume;
 
 pub use batch::BatchTask;
+pub use checks::{Check, CheckKind, Duties, HealthCheck, Tolerance};
 pub use disk::{MIN_FREE_BYTES, MIN_FREE_INODES, free_for_launch};
-pub use duties::{Check, CheckKind, Duties, HealthCheck, Tolerance};
 pub use error::ContainerError;
 pub use headroom_agent_core::disk_space::OVER_REQUEST;
 pub use isolation::{Isolation, local_proof};

@@ -3,16 +3,16 @@
 //! This module owns the endpoint for executors' calls ([`router`]) and the events for each executor
 //! ([`ExecutorSession`]). `headroom_agent_core::tasks` decides about their tasks.
 
+mod authentication;
 mod body;
 mod call;
 mod endpoint;
-mod proof;
 mod session;
 
+pub use authentication::{Credentials, TOKEN_VARIABLE};
 pub use body::MAX_CALL_BYTES;
 pub use call::{Answer, Call, CallError, CallKind};
 pub use endpoint::{MAX_EVENTS, router};
-pub use proof::{Credentials, TOKEN_VARIABLE};
 pub(crate) use session::decode;
 pub use session::{ExecutorSession, Node};
 

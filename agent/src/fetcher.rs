@@ -11,8 +11,8 @@ mod cache;
 mod cleanup;
 mod download;
 mod error;
-mod inside;
 mod proxies;
+mod safe_create;
 mod uri;
 
 pub use cache::{make_room, user_dir};
@@ -129,7 +129,7 @@ pub fn run(
 
 /// Makes the file, with its permissions before anything is in it.
 fn create(uri: &Uri, sandbox: &Path, place: &Path) -> io::Result<File> {
-    let file = inside::create(sandbox, place)?;
+    let file = safe_create::create(sandbox, place)?;
     if let Some(mode) = uri.mode.or(uri.executable.then_some(EXECUTABLE)) {
         file.set_permissions(Permissions::from_mode(mode & PERMISSIONS))?;
     }

@@ -5,7 +5,7 @@
 //! cgroup v1 and v2. Callers decide when to read, and compute rates.
 
 mod activity;
-mod choice;
+mod backend;
 mod error;
 mod node;
 pub mod parse;
@@ -14,7 +14,7 @@ mod sampler;
 mod task;
 mod uring;
 
-pub use choice::{Backend, Choice, ChoiceReport};
+pub use backend::{Backend, Choice, ChoiceReport};
 pub use error::{FileError, ReadFailure};
 pub use node::{NodeFiles, NodeSample, memory_info};
 pub use reader::{FileId, MAX_FILES, Reader};

@@ -16,8 +16,8 @@ use crate::{
 use cache::CacheGuard;
 use cores::CoreGuard;
 use disk::DiskLimits;
-use headroom_allocator_core::time::Time;
 use headroom_agent_core::guard::{ActiveLimit, Protection};
+use headroom_allocator_core::time::Time;
 use headroom_proto::v1 as wire;
 use network::NetworkGuard;
 use report::Counts;

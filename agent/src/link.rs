@@ -2,8 +2,9 @@
 //! [`LinkSession`] decides whom the agent obeys and when it connects again.
 
 use crate::{
+    allocator_check::{self, Stranger},
     containers::{Layout, docker},
-    gpus,
+    exec_session, gpus,
     identity::IdentityFile,
     logs,
     membership::{Closed, MemberFile, NoAllocators},
@@ -11,14 +12,13 @@ use crate::{
     order_journal::OrderJournal,
     peers,
     registration::Registration,
-    stranger::{self, Stranger},
-    tasks, visit, web,
+    tasks, web,
 };
-use headroom_client::discovery::root_cause;
 use headroom_agent_core::{
     link::{LinkSession, OldEpoch, Outage},
     tasks::Input,
 };
+use headroom_client::discovery::root_cause;
 use headroom_proto::{
     MAX_LINK_MESSAGE_BYTES,
     v1::{
@@ -180,13 +180,13 @@ impl Link {
     > {
         self.members.refresh()?;
         let allocators = self.members.allocators();
-        stranger::check(allocators, false).await?;
+        allocator_check::check(allocators, false).await?;
         let channel = allocators
             .connect(keep_alive)
             .await
             .map_err(|source| LinkError::Connect { address: allocators.to_string(), source })?;
         // Somebody may have come and gone meanwhile.
-        stranger::check(allocators, true).await?;
+        allocator_check::check(allocators, true).await?;
         let (up, outgoing) = mpsc::channel(MAX_OUTGOING);
         send(&up, Up::Hello(self.hello().await?))?;
         // These were for the last stream. The hello names every task, and all updates follow the welcome.
@@ -361,7 +361,7 @@ impl Link {
             Down::OpenExec(order) if self.session.obeys(order.epoch) => {
                 let allocators = self.members.allocators().clone();
                 let node = (self.layout.clone(), self.access.clone());
-                tokio::spawn(visit::answer(order, allocators, keep_alive, node));
+                tokio::spawn(exec_session::answer(order, allocators, keep_alive, node));
                 Ok(())
             }
             Down::AskDocker(order) if self.session.obeys(order.epoch) => {

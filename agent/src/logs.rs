@@ -4,15 +4,15 @@
 //! dropped goes on at the oldest byte that is left.
 
 use crate::{
-    beneath,
     containers::{
         Layout,
         batch::container_of,
         docker::{Daemon, DockerError},
     },
+    exec_session,
     outputs::{Cuts, STREAMS, TimeReader, numbered},
+    safe_path,
     supervisor::{EXIT_FILE, SupervisorError, SupervisorHandle},
-    visit,
 };
 use headroom_allocator_core::names::name_fault;
 use headroom_proto::v1 as wire;
@@ -139,7 +139,7 @@ fn sandbox_beside(newest: PathBuf, container: &str) -> Option<PathBuf> {
 fn signal(layout: &Layout, request: &wire::ReadFile) -> Result<(), LogError> {
     let (_, id) = find(layout, request)?;
     let dir = layout.container(container_of(&id));
-    let running = visit::running(&dir, &request.framework_id, &request.task_id);
+    let running = exec_session::running(&dir, &request.framework_id, &request.task_id);
     if running.is_none() && container_of(&id) != id {
         // Its container runs another task by now.
         let (framework, task) = (request.framework_id.clone(), request.task_id.clone());
@@ -166,7 +166,7 @@ fn part_of_file(
     let name = &request.file;
     let read = |source| LogError::Read { path: sandbox.join(name), source };
     let dir = layout.open_sandbox(sandbox).map_err(|errno| read(errno.into()))?;
-    let found = own_file(&dir, beneath::open(&dir, Path::new(name), FIND)).map_err(read)?;
+    let found = own_file(&dir, safe_path::open(&dir, Path::new(name), FIND)).map_err(read)?;
     let (file, _) = found.ok_or_else(|| LogError::NoSuchFile(name.clone()))?;
     let mut data = vec![0; max_bytes];
     let length = file.read_at(&mut data, request.offset).map_err(read)?;
@@ -222,10 +222,10 @@ fn own_file(dir: &OwnedFd, opened: Result<OwnedFd, Errno>) -> io::Result<Option<
     };
     let found = fstat(&file)?;
     let is_file = SFlag::from_bits_truncate(found.st_mode) & SFlag::S_IFMT == SFlag::S_IFREG;
-    if !(is_file && beneath::is_shown(dir, &found)) {
+    if !(is_file && safe_path::is_shown(dir, &found)) {
         return Ok(None);
     }
-    Ok(Some((beneath::read(&file)?.into(), found.st_size.unsigned_abs())))
+    Ok(Some((safe_path::read(&file)?.into(), found.st_size.unsigned_abs())))
 }
 
 /// What the files hold from `offset` on: a piece that is shorter than `max_bytes` reaches the end. `cut`: where the

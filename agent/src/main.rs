@@ -2,7 +2,7 @@
 
 use clap::Parser;
 use headroom_agent::{
-    program::{self, Arguments},
+    command::{self, Arguments},
     supervisor,
 };
 use std::process::ExitCode;
@@ -20,7 +20,7 @@ fn main() -> ExitCode {
     if supervisor::is_spawner() {
         return supervisor::run_spawner();
     }
-    program::run(&Program::parse().arguments).unwrap_or_else(|error| {
+    command::run(&Program::parse().arguments).unwrap_or_else(|error| {
         eprintln!("headroom-agent: {error:#}");
         ExitCode::FAILURE
     })

@@ -17,9 +17,9 @@
 //! | all allocators, and the cluster's key with them | tasks run on; a line of the new cluster is pasted |
 
 use crate::config::{Config, JoinSettings};
-use headroom_server::ownership::keep_owner;
 use headroom_client::discovery::Allocators;
 use headroom_proto::v1 as wire;
+use headroom_server::ownership::keep_owner;
 use headroom_tls::{Membership, MembershipError, replace_private};
 use std::{
     fs,

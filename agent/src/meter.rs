@@ -37,13 +37,13 @@ use crate::{
 };
 use cpu_watch::CpuWatch;
 use forecast::Forecast;
-use headroom_allocator_core::{
-    command::{GpuUsage, Usage},
-    resources::Amounts,
-};
 use headroom_agent_core::{
     reclaim::{Policy, Reclaimer},
     usage::Sample,
+};
+use headroom_allocator_core::{
+    command::{GpuUsage, Usage},
+    resources::Amounts,
 };
 use headroom_proto::v1 as wire;
 use memory_low::MemoryLow;

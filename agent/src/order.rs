@@ -1,7 +1,7 @@
 //! Converts launch orders from the wire, to tasks and their containers.
 
+mod checks;
 mod container;
-mod duties;
 mod launch;
 
 pub use launch::Launch;
@@ -13,11 +13,11 @@ use crate::{
     fetcher::Uri,
     reserved,
 };
-use headroom_allocator_core::resources::Amounts;
 use headroom_agent_core::{
     order::Order,
     task::{Place, Task},
 };
+use headroom_allocator_core::resources::Amounts;
 use headroom_proto::v1::{self as wire, launch::Kind};
 use thiserror::Error;
 
@@ -202,7 +202,7 @@ pub fn spec(
         .map(|container| container::docker_in(container, &command.user))
         .transpose()?;
     let user = [command.user, launch.framework_user].into_iter().find(|user| !user.is_empty());
-    let duties = duties::duties(task.max_completion_ms, task.health_check, task.check)?;
+    let duties = checks::duties(task.max_completion_ms, task.health_check, task.check)?;
     Ok(ContainerSpec {
         id: container_id(&launch.framework_id, task.confined),
         agent: agent.to_owned(),

@@ -11,11 +11,11 @@
 //! | the list is old, and another task has the port | it can't prove the key, so it gets no byte |
 //! | the list is not there yet | the connection waits for it |
 
-mod catcher;
 mod forwarder;
+mod socket_lookup;
 
-pub(crate) use catcher::Catcher;
 pub(crate) use forwarder::Forwarder;
+pub(crate) use socket_lookup::Catcher;
 
 use crate::checkpoint::{self, CheckpointError};
 use headroom_proto::v1 as wire;

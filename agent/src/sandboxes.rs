@@ -4,13 +4,13 @@
 //! Running tasks are recognised by their checkpoint files, so tasks that an earlier agent has
 //! started are treated like any other.
 
-mod age;
-mod leap;
+mod clock_jump;
+mod gc;
 
-pub use age::{Collected, MIN_AGE, collect, max_age};
+pub use gc::{Collected, MIN_AGE, collect, max_age};
 
 use crate::{checkpoint, config::Config, containers::Layout, fetcher, inputs};
-use leap::Moment;
+use clock_jump::Moment;
 use std::{
     fs,
     time::{Duration, SystemTime},
@@ -82,7 +82,7 @@ impl SandboxCollector {
         if leap_ms != 0 {
             let hours = leap_ms / 3_600_000;
             warn!("the clock leapt by {hours} h, or the node was off; sandboxes keep their ages");
-            age::shift(&self.layout, leap_ms, SystemTime::now());
+            gc::shift(&self.layout, leap_ms, SystemTime::now());
         }
         if let Err(fault) = checkpoint::save_volatile(&path, &now) {
             warn!("a leap of the clock may go unnoticed: {fault}");

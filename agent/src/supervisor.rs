@@ -10,28 +10,28 @@
 //! `containers/docker` instead.
 
 mod check_log;
+mod check_results;
+mod check_run;
 mod checks;
 mod child;
 mod confinement;
 mod error;
+pub(crate) mod exec_helper;
 mod exit;
 mod fetch;
 mod handle;
 mod identity;
 mod inherited;
 mod isolation;
-mod look;
-mod members;
-mod mounting;
+mod mounts;
 mod orphans;
 mod pipes;
 mod plan;
+mod processes;
 mod signals;
 mod spawner;
 mod start;
-mod tally;
 mod user;
-pub(crate) mod visitor;
 mod watch;
 
 pub use error::SupervisorError;
@@ -43,10 +43,10 @@ pub use spawner::{Spawner, is_spawner};
 pub use start::run_spawner;
 
 pub(crate) use check_log::{CheckLog, MAX_CHECK_OUTPUT_BYTES};
+pub(crate) use check_results::Tally;
+pub(crate) use check_run::{look_at, patience};
 pub(crate) use exit::{keep_room, requested_grace, write_exit};
-pub(crate) use look::{look_at, patience};
-pub(crate) use members::{LEFTOVER_PATIENCE, Members, children};
-pub(crate) use tally::Tally;
+pub(crate) use processes::{LEFTOVER_PATIENCE, Members, children};
 pub(crate) use user::TaskUser;
 
 /// The container's specification, which the agent writes before it starts the supervisor.

@@ -3,22 +3,22 @@
 //!
 //! To add pages: a file here with a function that makes a [`Router`], merged in [`router`].
 
-mod answer;
 mod connections;
-mod entrance;
 mod files;
 mod listener;
 mod listing;
+mod middleware;
 mod peer;
 mod prefix;
 mod resources;
+mod response;
 mod sandbox;
-mod sight;
 mod snapshot;
 mod sources;
 mod state;
 mod statistics;
 mod status;
+mod visibility;
 
 pub use connections::{MAX_CONNECTIONS, run};
 pub use headroom_proto::mesos::files::MAX_READ_BYTES;

@@ -10,8 +10,8 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use headroom_agent::containers::{
     Check, CheckKind, Command, Container, ContainerSpec, Duties, HealthCheck,
 };
+use headroom_agent_core::{status_update::Checked, termination::EndCause};
 use headroom_allocator_core::tasks::CheckResult;
-use headroom_agent_core::{ending::EndCause, status_update::Checked};
 use support::{Bench, can_run, output, procs, shell, wait, wait_exit};
 
 fn check_often(kind: CheckKind) -> Check {

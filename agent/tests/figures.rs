@@ -9,8 +9,8 @@ use std::{
 
 use headroom_agent::containers::Container;
 use headroom_agent::files::{Cadence, Choice, Reader, TaskFiles, TaskSampler};
-use headroom_allocator_core::time::Time;
 use headroom_agent_core::usage::{Sample, rates};
+use headroom_allocator_core::time::Time;
 use nix::{
     sys::signal::{Signal, kill},
     unistd::Pid,

@@ -2,9 +2,9 @@
 
 mod directory;
 mod docker;
+mod exec_sessions;
 mod files;
 mod open_stream;
-mod visits;
 
 pub use directory::Directory;
 pub(crate) use docker::DockerService;
@@ -18,11 +18,11 @@ use crate::{
     driver::{AgentLink, CallError, Driver, Ended, Feed},
 };
 use headroom_allocator_core::{command::Command, effect::AgentOrder, machine::Refusal};
-use headroom_server::connections::Peer;
 use headroom_proto::v1::{
     self, AgentMessage, AllocatorMessage, agent_link_server::AgentLink as Service,
     agent_message::Message as In, allocator_message::Message as Out,
 };
+use headroom_server::connections::Peer;
 use open_stream::OpenStream;
 use std::{
     net::SocketAddr,

@@ -1,6 +1,6 @@
 //! The allocator as a future in a box. An `async fn` would be compiled again in each program that calls it.
 
-use crate::{config::Config, running::Running, serve_error::ServeError, server};
+use crate::{config::Config, leader::Running, serve_error::ServeError, server};
 use std::pin::Pin;
 
 /// A future in a box.

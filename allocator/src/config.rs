@@ -15,7 +15,9 @@ pub use role::{RoleConfig, WEIGHT_RANGE, weight_milli};
 pub use text::{Advertise, find_address};
 
 use crate::log::Log;
-use headroom_allocator_core::{domain::Domain, lending::LendingMode, losses::LossLimit, machine::Settings};
+use headroom_allocator_core::{
+    domain::Domain, lending::LendingMode, losses::LossLimit, machine::Settings,
+};
 use headroom_client::discovery::{EnsembleUrl, settings_fault};
 use serde::Deserialize;
 use std::{

@@ -6,12 +6,12 @@
 //! not delay the others. A second thread commits records to the registry. Meanwhile, effects and
 //! answers that depend on these records wait in the [gate](headroom_allocator_core::gate).
 
-mod answer;
 mod event_bus;
+mod event_loop;
 mod feed;
+mod initial_config;
 mod jobs;
-mod owner;
-mod seeds;
+mod replies;
 mod streams;
 mod term;
 mod writer;
@@ -19,7 +19,7 @@ mod writer;
 pub(crate) use event_bus::ClusterEvent;
 pub use event_bus::MAX_QUEUED_CLUSTER_EVENTS;
 pub use feed::{Ended, Feed};
-pub(crate) use seeds::{Seed, Seeds};
+pub(crate) use initial_config::{Seed, Seeds};
 
 use crate::{
     history::{History, ReturnedTask},
@@ -28,7 +28,6 @@ use crate::{
     registry::Store,
     view::View,
 };
-use answer::{CallSender, Delivery, LinkSender};
 use feed::Outlet;
 use headroom_allocator_core::{
     access::Access,
@@ -40,6 +39,7 @@ use headroom_allocator_core::{
     machine::{Machine, Refusal, Reply, State},
     time::Time,
 };
+use replies::{CallSender, Delivery, LinkSender};
 use std::{collections::BTreeSet, io, sync::Arc, thread, time::Instant};
 use thiserror::Error;
 use tokio::sync::{Notify, broadcast, mpsc, oneshot, watch};
@@ -191,7 +191,7 @@ impl Driver {
         let (writer, outcomes) = writer::Writer::start(store, Arc::clone(&metrics))?;
         let (shown, access) = watch::channel(Arc::clone(&machine.state().access));
         let (job_changes, job_left) = (broadcast::Sender::new(JOB_CHANGES), Arc::default());
-        let owner = owner::Loop {
+        let owner = event_loop::Loop {
             start: Instant::now(),
             machine,
             seeds,

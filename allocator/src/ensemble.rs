@@ -28,31 +28,30 @@
 
 mod campaign;
 pub(crate) mod candidacy;
-mod granted;
 mod input_copies;
-mod introduction;
-mod isolated;
-pub(crate) mod keyless;
+mod isolation;
+pub(crate) mod key_check;
+mod peer_list;
+mod session_timeout;
 mod standby;
 mod standby_auth;
 
 use crate::{
     config::Config,
-    door::Door,
-    inputs,
+    inputs, leader,
     lease::Lease,
+    listeners::Socket,
     peers::{Election, Peers},
     registry::{Begun, Ensemble, RegistryError},
-    running,
+    router::Door,
     serve_error::ServeError,
-    socket::Socket,
 };
 use candidacy::Candidacy;
 use headroom_client::discovery::EnsembleUrl;
 use headroom_zookeeper::{election::Candidates, isolation::Isolation};
 use input_copies::copy_inputs;
-use introduction::{follow_standbys, introduce};
-use isolated::is_isolated;
+use isolation::is_isolated;
+use peer_list::{follow_standbys, introduce};
 use standby_auth::StandbyAuth;
 use std::{
     net::SocketAddr,
@@ -188,7 +187,7 @@ impl Member<'_> {
         let lease = candidacy.lease();
         let Some(begun) = self.begin(candidacy, &lease).await? else { return Ok(false) };
         let Self { config, socket, peers, isolation, .. } = self;
-        let running = running::lead(config, socket, begun, lease.clone(), peers).await?;
+        let running = leader::lead(config, socket, begun, lease.clone(), peers).await?;
         let (driver, directory) = (running.driver(), running.directory.clone());
         let mut is_over = false;
         let ended = running

@@ -1,7 +1,6 @@
 //! The APIs for frameworks.
 
 pub mod grpc;
-pub mod mesos;
 mod subscription;
 
 /// Maximum size of a call from a framework, in bytes. Some frameworks send programs with their tasks.

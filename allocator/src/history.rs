@@ -2,20 +2,20 @@
 //! and frameworks. No decision uses it, so the core has none of it. The deciding thread fills it
 //! from effects as they leave, with wall-clock times.
 
+mod archived;
+mod completed;
 mod counts;
-mod ended;
 mod offers;
 mod outcomes;
-mod past;
 mod task_history;
 
+pub(crate) use completed::EndedFramework;
 pub(crate) use counts::Counts;
-pub(crate) use ended::EndedFramework;
 pub(crate) use offers::Offers;
 pub(crate) use task_history::TaskHistory;
 
-use crate::{lending_report::recorder::Recorder, past::Writer};
-use ended::EndedTasks;
+use crate::{lending_report::recorder::Recorder, task_archive::Writer};
+use completed::EndedTasks;
 use headroom_allocator_core::{
     command::{Command, FrameworkInfo},
     effect::{AgentOrder, Effect, Fact, FrameworkEvent, LaunchOrder},
@@ -77,7 +77,7 @@ pub(crate) struct Known {
 /// What an agent says of a task that it had before, for people only.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ReturnedTask {
-    /// The task's description ([`crate::about`]).
+    /// The task's description ([`crate::task_metadata`]).
     pub(crate) about: Option<Arc<[u8]>>,
     /// Its GPUs, by their ids.
     pub(crate) gpus: Vec<String>,
@@ -209,7 +209,7 @@ impl History {
                 if let (Record::FrameworkRemoved(id), Some(past)) = (&*record, &self.past)
                     && let Some(known) = self.frameworks.get(id)
                 {
-                    past::stranded(machine.state(), *id, &known.info, now_ms)
+                    archived::stranded(machine.state(), *id, &known.info, now_ms)
                         .into_iter()
                         .for_each(|row| past.add(row));
                 }
@@ -219,7 +219,7 @@ impl History {
             Effect::Framework(framework, event) => self.event(*framework, event, now_ms),
             Effect::Note(Fact::Ended(ended)) => {
                 for (ended, started_ms) in
-                    past::tasks_of(ended, &self.task_history(ended.task.handle))
+                    archived::tasks_of(ended, &self.task_history(ended.task.handle))
                 {
                     self.counts.over(&ended.status);
                     self.outcomes.add(&ended);
@@ -240,9 +240,11 @@ impl History {
         let mut removed = self.ended_frameworks.iter().rev();
         let removed = removed.find(|known| known.id == ended.task.framework);
         let removed = removed.map(|removed| &*removed.known.info);
-        let mut row = past::describe(ended, removed, &self.task_history(ended.task.handle), now_ms);
+        let mut row =
+            archived::describe(ended, removed, &self.task_history(ended.task.handle), now_ms);
         row.started_ms = started_ms.or(row.started_ms);
-        if let (Some(lending), Some(reading)) = (&self.lending, past::last_reading(ended, &row)) {
+        if let (Some(lending), Some(reading)) = (&self.lending, archived::last_reading(ended, &row))
+        {
             lending.add(vec![reading]);
         }
         if let Some(past) = &self.past {
@@ -297,7 +299,7 @@ impl History {
     fn launched(&mut self, machine: &Machine, order: &LaunchOrder) {
         // It may have ended while its order waited for a commit.
         let is_there = machine.state().tasks.by_handle.contains_key(&order.handle);
-        if let Some(about) = crate::about::within(&order.payload).filter(|_| is_there) {
+        if let Some(about) = crate::task_metadata::within(&order.payload).filter(|_| is_there) {
             let task_history = Arc::make_mut(self.tasks.entry(order.handle).or_default());
             task_history.about.get_or_insert(about);
         }

@@ -1,9 +1,9 @@
 //! The job API: `headroom.v1.Jobs`, and the same as JSON over HTTP.
 
 pub(crate) mod http;
-mod reading;
-mod submitting;
-mod watching;
+mod queries;
+mod submit;
+mod watch;
 
 use crate::{
     convert::{task::grace_in, wrong},
@@ -23,13 +23,13 @@ use headroom_allocator_core::{
     ids::FrameworkId,
     machine::{Refusal, State},
 };
-use headroom_server::log::AUDIT;
 use headroom_proto::v1::{self, jobs_server::Jobs};
+use headroom_server::log::AUDIT;
 use std::sync::mpsc;
 use tonic::{Request, Response, Status};
 use tracing::info;
 
-pub(crate) use submitting::MAX_SUBMISSION_BYTES;
+pub(crate) use submit::MAX_SUBMISSION_BYTES;
 
 type Answer<T> = Result<Response<T>, Status>;
 
@@ -81,7 +81,7 @@ impl JobService {
 
 #[tonic::async_trait]
 impl Jobs for JobService {
-    type WatchJobStream = watching::Updates;
+    type WatchJobStream = watch::Updates;
 
     async fn submit_job(&self, request: Request<v1::SubmitJobRequest>) -> Answer<v1::JobRecord> {
         self.submit(&Rights::of(&request)?, request.into_inner()).await.map(Response::new)
@@ -110,7 +110,7 @@ impl Jobs for JobService {
         self.wait(&Rights::of(&request)?, request.into_inner()).await.map(Response::new)
     }
 
-    async fn watch_job(&self, request: Request<v1::GetJobRequest>) -> Answer<watching::Updates> {
+    async fn watch_job(&self, request: Request<v1::GetJobRequest>) -> Answer<watch::Updates> {
         self.watch(&Rights::of(&request)?, request.into_inner().job).await.map(Response::new)
     }
 

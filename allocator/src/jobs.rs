@@ -21,26 +21,28 @@ pub(crate) mod admission;
 pub(crate) mod array;
 pub(crate) mod batch;
 pub mod changes;
+mod controller;
+mod cron;
+pub(crate) mod dependencies;
 pub(crate) mod description;
-pub(crate) mod earlier;
-mod ending;
 mod framework;
-mod keeper;
-mod news;
-mod places;
-mod renewal;
+mod placement;
+mod redeploy;
 mod session;
-mod sight;
-mod times;
+mod snapshot;
+mod task_exit;
+mod task_updates;
 pub(crate) mod why;
 
 use crate::{agents::Directory, driver::Driver, rights::Settings};
 pub use admission::describe;
-use headroom_allocator_core::{command::FrameworkInfo, ids::FrameworkId, machine::State, time::Time};
+pub use controller::{Call, Keeper, Now};
+use headroom_allocator_core::{
+    command::FrameworkInfo, ids::FrameworkId, machine::State, time::Time,
+};
 use headroom_proto::v1;
-pub use keeper::{Call, Keeper, Now};
 use session::Session;
-pub use sight::{Question, Sight};
+pub use snapshot::{Question, Sight};
 use std::{sync::Arc, time::Duration};
 use tokio::{task::JoinSet, time::timeout};
 use tracing::warn;
@@ -66,7 +68,7 @@ pub(crate) fn show(info: &FrameworkInfo, framework: &mut v1::FrameworkState) {
     });
     let earlier: Vec<_> = earlier.collect();
     let state = |one: &v1::JobTask| v1::JobTaskState {
-        task_id: news::name(one).to_owned(),
+        task_id: task_updates::name(one).to_owned(),
         service: one.service.clone(),
         after: [&earlier[..], &one.after].concat(),
         failures: one.failures,
@@ -77,7 +79,7 @@ pub(crate) fn show(info: &FrameworkInfo, framework: &mut v1::FrameworkState) {
         cpus_follow_use: one.cpus_follow_use,
         memory_follows_use: one.memory_follows_use,
         is_on_trial: one.former.is_some(),
-        home: places::home(&job, one).unwrap_or_default().to_owned(),
+        home: placement::home(&job, one).unwrap_or_default().to_owned(),
     };
     framework.job_tasks = job.tasks.iter().map(state).collect();
     (framework.job_is_spread, framework.job_undone) = (!job.on_one_node, job.undone);
@@ -87,7 +89,11 @@ pub(crate) fn show(info: &FrameworkInfo, framework: &mut v1::FrameworkState) {
 pub(crate) fn homes(stored: &[u8]) -> Vec<(String, String, bool)> {
     let job = description::decode(stored).map(|(_, job)| job).unwrap_or_default();
     let with_home = |one: &v1::JobTask| {
-        Some((news::name(one).to_owned(), places::home(&job, one)?.to_owned(), one.has_own_volumes))
+        Some((
+            task_updates::name(one).to_owned(),
+            placement::home(&job, one)?.to_owned(),
+            one.has_own_volumes,
+        ))
     };
     job.tasks.iter().filter_map(with_home).collect()
 }

@@ -5,44 +5,44 @@
 //! decision is `headroom_allocator_core::machine::Machine`'s.
 #![forbid(unsafe_code)]
 
-mod about;
 pub mod agents;
 mod boxed;
+pub mod command;
 pub mod config;
 mod convert;
-mod door;
 pub mod driver;
 mod ensemble;
 pub mod frameworks;
 pub mod history;
+pub mod http;
 mod inputs;
 mod job_api;
 pub mod job_table;
 pub mod jobs;
-pub mod joining;
+pub mod join;
+mod leader;
 mod lease;
 mod lending_report;
+mod listeners;
 mod members;
 mod mesos;
 pub mod metrics;
 pub mod operator;
-mod page;
-mod past;
 mod peers;
-pub mod program;
 pub mod registry;
 mod rights;
-mod running;
+mod router;
 mod serve_error;
 mod server;
 mod services;
-mod socket;
+mod task_archive;
+mod task_metadata;
 mod view;
-pub mod web;
+mod web_ui;
 
 pub use boxed::{Boxed, serve, start};
 pub use config::Config;
 pub use convert::Wrong;
 pub use headroom_server::log;
-pub use running::Running;
+pub use leader::Running;
 pub use serve_error::ServeError;

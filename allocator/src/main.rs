@@ -1,7 +1,7 @@
 //! `headroom allocator` as a separate program, as earlier releases had it.
 
 use clap::Parser;
-use headroom_allocator::program::{self, Arguments};
+use headroom_allocator::command::{self, Arguments};
 use std::process::ExitCode;
 
 #[global_allocator]
@@ -16,7 +16,7 @@ struct Program {
 }
 
 fn main() -> ExitCode {
-    match program::run(&Program::parse().arguments) {
+    match command::run(&Program::parse().arguments) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("headroom-allocator: {error:#}");

@@ -5,36 +5,36 @@
 //! allocator has proved the cluster's key.
 
 pub(crate) mod browser;
+mod disconnect;
 mod invitations;
-mod joining;
+mod join;
 mod listing;
-mod namesakes;
-mod parting;
+mod name_conflicts;
 mod revocation;
-mod securing;
-pub(crate) mod strangers;
+mod secure;
+pub(crate) mod unauthenticated;
 
-pub(crate) use parting::part_with;
+pub(crate) use disconnect::part_with;
 
 use crate::{
     agents::Directory,
     config::{Advertise, Config},
     driver::{CallError, Driver},
+    listeners::Socket,
     peers::Peers,
     rights::Rights,
-    socket::Socket,
 };
 use headroom_allocator_core::{
     access::{AccessChange, Closing, Credential, Grant, Holder},
     command::Command,
     machine::Refusal,
 };
-use headroom_server::clock::since_1970;
-use headroom_server::log::AUDIT;
 use headroom_client::discovery::EnsembleUrl;
 use headroom_proto::v1::{self, access_server::Access as Service};
+use headroom_server::clock::since_1970;
+use headroom_server::log::AUDIT;
 use headroom_tls::Fingerprint;
-use namesakes::Kind;
+use name_conflicts::Kind;
 use std::{
     net::SocketAddr,
     sync::Arc,
@@ -126,7 +126,8 @@ impl AccessService {
         }
         let in_file = self.socket.rules.file_of(name);
         let in_file = in_file.map(|file| format!("a principal in {}", file.display()));
-        if let Some(other) = in_file.or_else(|| namesakes::find(&access, name, kind, now_s())) {
+        if let Some(other) = in_file.or_else(|| name_conflicts::find(&access, name, kind, now_s()))
+        {
             return Err(Status::already_exists(format!(
                 "{name} is {other}, whose rights this would replace; choose another name, or set the rights \
                  of both with `headroom grant {name}` and repeat this without rights"

@@ -2,12 +2,14 @@
 //! the description of the allocator as a master.
 
 pub(crate) mod attribute;
-pub(crate) mod break_off;
+pub(crate) mod chunked;
 pub(crate) mod http;
 pub(crate) mod master;
 pub(crate) mod node;
 pub(crate) mod operation;
+pub mod operator;
 pub(crate) mod paths;
-pub(crate) mod pieces;
 pub(crate) mod resources;
+pub mod scheduler;
+pub(crate) mod stream_abort;
 pub(crate) mod support;

@@ -6,10 +6,9 @@ mod find;
 pub(crate) mod lending_report;
 mod logs;
 mod maintenance;
-pub mod mesos;
 mod missing_docker;
 mod signal;
-mod subject;
+mod task_lookup;
 mod waiting;
 mod why;
 
@@ -25,30 +24,30 @@ use crate::{
         wrong,
     },
     driver::{CallError, Driver},
-    ensemble::keyless,
+    ensemble::key_check,
     jobs,
     lending_report::recorder::Recorder,
-    past,
     peers::Peers,
     rights::{
         Rights, RightsError,
         owners::{self, Owned},
     },
+    task_archive,
 };
 use headroom_allocator_core::{
+    agent_status::Drain,
     authorize::{Action, Thing},
     command::Command,
     ids::AgentId,
     lending::{LendingMode, LendingScope},
     roles::is_role_name,
-    standing::Drain,
 };
-use headroom_server::log::AUDIT;
 use headroom_proto::v1::{
     self, allocator_message::Message, operator_server::Operator, set_lending_request::Scope,
 };
+use headroom_server::log::AUDIT;
 use std::path::{Path, PathBuf};
-use subject::{Found, find_in_job, find_task};
+use task_lookup::{Found, find_in_job, find_task};
 use tonic::{Request, Response, Status, Streaming};
 use tracing::info;
 
@@ -221,7 +220,7 @@ impl Operator for OperatorService {
         let left_out = self.peers.keyless().into_iter();
         cluster
             .warnings
-            .extend(left_out.map(|allocator| keyless::named(allocator, keyless::LACKS)));
+            .extend(left_out.map(|allocator| key_check::named(allocator, key_check::LACKS)));
         Ok(Response::new(cluster))
     }
 
@@ -436,7 +435,9 @@ impl Operator for OperatorService {
         let read = move || {
             let sees_all = rights.principal.may(Action::See).is_ok();
             let mut is_own = owners::owns(&rights.principal);
-            past::read(&state_dir, &request, |user, made_by| sees_all || is_own(user, made_by))
+            task_archive::read(&state_dir, &request, |user, made_by| {
+                sees_all || is_own(user, made_by)
+            })
         };
         let tasks = tokio::task::spawn_blocking(read).await.map_err(|_| CallError::Stopped)?;
         Ok(Response::new(v1::GetEndedResponse { tasks }))

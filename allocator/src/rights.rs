@@ -1,28 +1,30 @@
 //! What the caller of a request may do. Each request gets its [`Rights`] at the [`entrance`],
 //! before any service sees it. `headroom_allocator_core::authorize` has the rules.
 
+mod audit;
+mod authentication;
 mod bodies;
 mod commands;
+mod credentials;
 mod delegated;
-pub(crate) mod entrance;
+mod exec;
 mod launches;
 mod methods;
+pub(crate) mod middleware;
 mod operations;
 pub(crate) mod owners;
-mod presented;
-mod recognise;
-mod refusals;
 mod restriction;
 pub(crate) mod rule_files;
 mod session_key;
-pub(crate) mod sight;
-mod visits;
+pub(crate) mod visibility;
 
 use crate::{
     driver::{CallError, Driver},
     job_table::Viewer,
-    socket::Socket,
+    listeners::Socket,
 };
+use audit::Refusals;
+pub(crate) use credentials::COOKIE;
 use headroom_allocator_core::{
     access::ALL,
     authorize::{Account, Action, Denied, Owner, Principal, Thing, User},
@@ -33,8 +35,6 @@ use headroom_allocator_core::{
 use headroom_server::users;
 use nix::unistd::geteuid;
 use owners::Owned;
-pub(crate) use presented::COOKIE;
-use refusals::Refusals;
 use session_key::SessionKey;
 use std::{
     path::PathBuf,

@@ -3,12 +3,12 @@
 use crate::{
     config::Config,
     ensemble,
+    leader::{Running, lead},
     lease::Lease,
+    listeners::Socket,
     peers::Peers,
     registry::{Begun, Embedded, OwnKey, RegistryError, Store as _},
-    running::{Running, lead},
     serve_error::ServeError,
-    socket::Socket,
 };
 use headroom_allocator_core::record::Record;
 use std::{pin::pin, sync::Arc, time::Duration};

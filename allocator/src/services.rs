@@ -5,17 +5,17 @@ use crate::{
     config::Config,
     driver::Driver,
     frameworks::{self, MAX_CALL_BYTES},
+    http,
     job_api::{self, JobService, MAX_SUBMISSION_BYTES},
+    listeners::Socket,
     members,
     mesos::master::hostname,
     metrics::DriverMetrics,
     operator::{self, MAX_MESSAGE_BYTES},
-    page,
     peers::Peers,
-    rights::{self, entrance},
+    rights::{self, middleware},
     serve_error::ServeError,
-    socket::Socket,
-    web,
+    web_ui,
 };
 use axum::Router;
 use headroom_allocator_core::machine::entry::MAX_ORDER_BYTES;
@@ -45,7 +45,7 @@ pub(crate) async fn routes(
 ) -> Result<Routes, ServeError> {
     let JobService { driver, operator, inputs } = jobs.clone();
     let (driver, epoch) = (&driver, driver.epoch());
-    let page = page::routes(driver.clone(), directory.clone(), operator.clone(), config.step);
+    let page = web_ui::routes(driver.clone(), directory.clone(), operator.clone(), config.step);
     let grpc = grpc(
         agents::AgentService::new(driver.clone(), directory.clone(), config.step),
         frameworks::grpc::SchedulerService::new(driver.clone()),
@@ -62,19 +62,21 @@ pub(crate) async fn routes(
         .into_axum_router()
         .merge(job_api::http::routes(jobs));
     let router = router.merge(mesos(config, driver, directory, epoch));
-    let router = web::add(router, driver.clone(), metrics, peers.clone());
+    let router = http::add(router, driver.clone(), metrics, peers.clone());
     let router = router.merge(members::browser::routes(driver.clone())).merge(page);
     let settings =
         rights::Settings::new(config.docker_socket.clone(), driver.clone(), Arc::clone(socket));
-    Ok(entrance::guard(router, settings).into())
+    Ok(middleware::guard(router, settings).into())
 }
 
 /// Mesos' APIs, for frameworks and for operators.
 fn mesos(config: &Config, driver: &Driver, directory: &Directory, epoch: u32) -> Router {
     let (calls, known) = (driver.clone(), directory.clone());
-    let frameworks = frameworks::mesos::MesosSchedulerApi::new(calls, known, epoch, hostname());
+    let frameworks =
+        crate::mesos::scheduler::MesosSchedulerApi::new(calls, known, epoch, hostname());
     let (calls, known) = (driver.clone(), directory.clone());
-    let operators = operator::mesos::MesosOperatorApi::new(calls, known, epoch, hostname(), config);
+    let operators =
+        crate::mesos::operator::MesosOperatorApi::new(calls, known, epoch, hostname(), config);
     frameworks.routes().merge(operators.routes())
 }
 

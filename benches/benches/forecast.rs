@@ -1,8 +1,8 @@
 //! The cost of one step of a node's forecast. Its tasks are measured, and it has a week of history.
 
 use criterion::{Criterion, criterion_group, criterion_main};
-use headroom_allocator_core::{command::Usage, ids::TaskHandle, resources::Amounts, time::Time};
 use headroom_agent_core::forecast::{HeadroomSettings, NodeForecast, NodeTask};
+use headroom_allocator_core::{command::Usage, ids::TaskHandle, resources::Amounts, time::Time};
 use std::time::Duration;
 
 const WEEK_S: u64 = 7 * 86_400;

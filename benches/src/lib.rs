@@ -16,12 +16,12 @@ pub mod loopback;
 pub mod machine;
 pub mod mesos;
 pub mod outcome;
-pub mod page;
 pub mod polling;
 pub mod report;
 pub mod restart;
 pub mod slow_clients;
 pub mod switch_cost;
+pub mod web_ui;
 pub mod wire;
 
 mod others;

@@ -2,8 +2,10 @@
 
 use crate::{
     agent_cost, agent_restart, allocation, criterion, encryption, failover, lending_off, loopback,
-    machine, machine::Machine, mesos, outcome::Outcome, page, polling, restart, slow_clients,
-    switch_cost,
+    machine::{self, Machine},
+    mesos,
+    outcome::Outcome,
+    polling, restart, slow_clients, switch_cost, web_ui,
 };
 use clap::ValueEnum;
 use serde::Serialize;
@@ -77,7 +79,7 @@ pub struct Report {
     pub slow_clients: Option<Outcome<slow_clients::Measured>>,
     /// The page of a large cluster.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub page: Option<Outcome<page::Measured>>,
+    pub page: Option<Outcome<web_ui::Measured>>,
     /// Time to take back all lent resources.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lending_off: Option<Outcome<lending_off::Measured>>,
@@ -128,7 +130,7 @@ impl Report {
         let slow_clients = is_selected(Subject::SlowClients, "offers beside slow clients");
         let slow_clients = slow_clients.then(|| slow_clients::measure(selection.quick).into());
         let page = is_selected(Subject::Page, "the page of 10,000 nodes and 100,000 tasks");
-        let page = page.then(|| page::measure(selection.quick).into());
+        let page = page.then(|| web_ui::measure(selection.quick).into());
         let lending_off = is_selected(Subject::LendingOff, "lending off on 100 agents");
         let lending_off = lending_off.then(|| lending_off::measure(selection.quick).into());
         let mesos = is_selected(Subject::Mesos, "frameworks of Mesos' API, and 1,000 tasks of one");

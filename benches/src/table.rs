@@ -6,9 +6,9 @@ use crate::{
     latency::{Latency, ms},
     lending_off, loopback, mesos,
     outcome::Outcome,
-    page, polling,
+    polling,
     report::Report,
-    restart, slow_clients, switch_cost,
+    restart, slow_clients, switch_cost, web_ui,
 };
 use std::fmt::{Display, Formatter, Result};
 
@@ -38,7 +38,7 @@ fn write(report: &Report, f: &mut Formatter<'_>) -> Result {
     part(f, "The same, 10,000 tasks, /state polled, us", report.polling.as_ref(), polling)?;
     part(f, "Placements over gRPC, a second", report.encryption.as_ref(), encryption)?;
     part(f, "Status to offer beside slow clients, us", report.slow_clients.as_ref(), slow_clients)?;
-    part(f, "The page of a large cluster", report.page.as_ref(), page::print)?;
+    part(f, "The page of a large cluster", report.page.as_ref(), web_ui::print)?;
     part(
         f,
         "Lending switched off, until the last kill order, us",

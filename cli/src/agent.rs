@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use clap::Args;
-use headroom_agent::program;
+use headroom_agent::command;
 
 use crate::failure::Failure;
 
@@ -17,10 +17,10 @@ Examples:
   headroom agent --config /etc/headroom/agent.toml")]
 pub(crate) struct AgentArgs {
     #[command(flatten)]
-    flags: program::Arguments,
+    flags: command::Arguments,
 }
 
 pub(crate) fn agent(args: &AgentArgs) -> Result<ExitCode, Failure> {
-    let ended = program::run(&args.flags);
+    let ended = command::run(&args.flags);
     ended.map_err(|error| Failure::Call { action: "cannot run", message: format!("{error:#}") })
 }

@@ -12,11 +12,11 @@ use serde::Serialize;
 
 use crate::client::{Client, Subject, Translate as _};
 use crate::failure::Failure;
+use crate::json::AgentRecord;
 use crate::output::{Output, Tone, note};
-use crate::patience::Patience;
-use crate::record::AgentRecord;
+use crate::retry::Patience;
 use crate::table::{self, Column, Item};
-use crate::{amount, bar, span, state, words};
+use crate::{amount, bar, duration, state, words};
 
 /// Interval at which `--wait` asks the allocator.
 const LOOK: Duration = Duration::from_millis(500);
@@ -43,7 +43,7 @@ pub(crate) struct DrainArgs {
     #[arg(value_name = "NODE")]
     node: String,
     /// Maximum grace period of the tasks [default: as long as each task has]
-    #[arg(long, value_name = "TIME", value_parser = span::parse)]
+    #[arg(long, value_name = "TIME", value_parser = duration::parse)]
     max_grace: Option<Duration>,
     /// Mark the node gone for good when its tasks have ended
     #[arg(long)]
@@ -169,7 +169,7 @@ fn row(agent: &AgentState) -> [Item; COLUMNS.len()] {
 }
 
 fn standing(agent: &AgentState) -> Item {
-    let away = || format!("away {}", span::short(agent.last_report_ms_ago));
+    let away = || format!("away {}", duration::short(agent.last_report_ms_ago));
     match (agent.connected, words::standing(agent)) {
         (false, Some(word)) => (format!("{word}, {}", away()), Tone::Bad),
         (false, None) => (away(), Tone::Bad),
@@ -198,7 +198,7 @@ pub(crate) async fn drain(
     output: Output,
 ) -> Result<(), Failure> {
     let agent_id = find_id(&args.node, client).await?;
-    let max_grace_ms = args.max_grace.map(span::millis);
+    let max_grace_ms = args.max_grace.map(duration::millis);
     let drain = Some(Drain { max_grace_ms, mark_gone: args.mark_gone });
     let request = DrainAgentRequest { agent_id: agent_id.clone(), drain };
     let answer = client.operator().drain_agent(request).await;

@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use clap::Args;
-use headroom_allocator::program;
+use headroom_allocator::command;
 
 use crate::failure::Failure;
 
@@ -17,11 +17,11 @@ Examples:
   headroom allocator --config /etc/headroom/allocator.toml")]
 pub(crate) struct AllocatorArgs {
     #[command(flatten)]
-    flags: program::Arguments,
+    flags: command::Arguments,
 }
 
 pub(crate) fn allocator(args: &AllocatorArgs) -> Result<ExitCode, Failure> {
-    crate::heap::use_mimalloc();
-    let ended = program::run(&args.flags).map(|()| ExitCode::SUCCESS);
+    crate::malloc::use_mimalloc();
+    let ended = command::run(&args.flags).map(|()| ExitCode::SUCCESS);
     ended.map_err(|error| Failure::Call { action: "cannot run", message: format!("{error:#}") })
 }

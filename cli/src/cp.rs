@@ -10,10 +10,10 @@ use headroom_proto::v1::exec_start::Action;
 use tokio::task::spawn_blocking;
 
 use crate::client::Client;
+use crate::exec_stream::{PIECE_BYTES, Visit};
 use crate::exit;
 use crate::failure::Failure;
 use crate::job_client;
-use crate::visit::{PIECE_BYTES, Visit};
 
 const ACTION: &str = "cannot copy that";
 

@@ -11,8 +11,8 @@ use crate::exit;
 use crate::failure::Failure;
 use crate::job::service;
 use crate::job_client;
-use crate::naming;
 use crate::signals::Signals;
+use crate::task_lookup;
 use session::{Streams, attend};
 
 /// Run a command in a running task: as its user, with its variables, within its limits
@@ -63,7 +63,7 @@ async fn target(args: &ExecArgs, client: &Client) -> Result<(String, String), Fa
     if own.is_some_and(|target| !target.state().is_final() && target.task.is_some()) {
         return job_client::task_ids(client, &args.task, None).await;
     }
-    let found = naming::find(client, &args.task, "", Duration::ZERO).await?;
+    let found = task_lookup::find(client, &args.task, "", Duration::ZERO).await?;
     if found.is_some_and(|found| found.end().is_none()) {
         return Ok(named);
     }

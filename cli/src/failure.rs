@@ -5,10 +5,10 @@ use std::io;
 use std::time::Duration;
 
 use headroom_client::{ClientError, Framework};
-use headroom_sim::{forecast::ForecastError, packing::PackError, schedule::ScheduleError};
 use headroom_hadoop::YarnError;
+use headroom_sim::{forecast::ForecastError, packing::PackError, schedule::ScheduleError};
 
-use crate::{exit, span};
+use crate::{duration, exit};
 
 /// A command's error.
 #[derive(Debug, thiserror::Error)]
@@ -43,14 +43,14 @@ pub(crate) enum Failure {
 
 impl Failure {
     pub(crate) fn not_placed(task: &str, timeout: Option<Duration>) -> Self {
-        let waited = timeout.map(span::print).unwrap_or_default();
+        let waited = timeout.map(duration::print).unwrap_or_default();
         Failure::NotPlaced { task: task.to_owned(), waited }
     }
 
     /// The allocator was away for so long that it ends the framework when it returns.
     pub(crate) fn abandoned(framework: &Framework, task: &str, away: Duration) -> Self {
         let address = framework.client().address().to_string();
-        Failure::Abandoned { address, task: task.to_owned(), gone: span::print(away) }
+        Failure::Abandoned { address, task: task.to_owned(), gone: duration::print(away) }
     }
 
     /// The next step for the user.

@@ -7,8 +7,8 @@ use tonic::{Code, Status};
 
 use crate::client::{Client, Subject, Translate as _};
 use crate::failure::Failure;
+use crate::json::FrameworkRecord;
 use crate::output::{Output, Tone};
-use crate::record::FrameworkRecord;
 use crate::roles::percent;
 use crate::table::{self, Column, Item};
 

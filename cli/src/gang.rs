@@ -4,7 +4,7 @@
 pub(crate) mod args;
 mod detached;
 mod gang_run;
-mod placing;
+mod placement;
 mod pmi;
 mod progress;
 mod stopping;
@@ -12,15 +12,15 @@ mod stopping;
 use self::args::GangArgs;
 use self::gang_run::GangRun;
 use crate::failure::Failure;
-use crate::guard;
 use crate::output::Output;
-use crate::patience;
-use crate::run::attendance::Attendance;
-use crate::run::ending::Ending;
+use crate::retry;
 use crate::run::event_writer::EventWriter;
-use crate::run::passing;
+use crate::run::foreground::Attendance;
+use crate::run::outcome::Ending;
 use crate::run::plan::Plan;
+use crate::run::signal_forwarding;
 use crate::signals::Signals;
+use crate::watchdog;
 use headroom_client::{Allocators, Framework, scheduler};
 use headroom_proto::jobs::GANG_PREFIX;
 
@@ -33,7 +33,7 @@ pub(crate) async fn gang(
     let mut plan = Plan::of_task(args.name.as_deref(), args.detach, &args.task)?;
     plan.framework.name = format!("{GANG_PREFIX}{}", plan.task_id);
     plan.ports = plan.ports.max(1);
-    let client = patience::connect(address, args.task.timeout, output).await?;
+    let client = retry::connect(address, args.task.timeout, output).await?;
     plan.choose_user(&args.task, &client).await?;
     if args.detach {
         return detached::run(plan, args, &client, output).await;
@@ -47,14 +47,14 @@ pub(crate) async fn gang(
     let framework = Framework::new(&client, plan.framework.clone());
     let attendance = Attendance::new(&plan, &events, signals, args.task.timeout);
     let mut gang_run = GangRun::new(args, &plan, framework, &events, attendance);
-    passing::pass_on(&client, &plan, &gang_run.running, &events);
+    signal_forwarding::pass_on(&client, &plan, &gang_run.running, &events);
     let ended = tokio::select! {
         ended = scheduler::run(&mut gang_run) => ended,
         // Even where a call hangs.
         Ok(signal) = impatience => Ok(Ending::left(signal)),
     };
     if gang_run.framework.finish(ended.as_ref().ok().map(|it| it.code)).await {
-        guard::dismiss();
+        watchdog::dismiss();
     }
     let ending = ended?;
     events.ending(&ending);

@@ -12,7 +12,7 @@ use crate::job::summary::{self, Attempt, Summary};
 use crate::job_client::{self, Target, TaskPages};
 use crate::output::{Output, Tone};
 use crate::table::{self, Column, Item};
-use crate::{amount, span, state};
+use crate::{amount, duration, state};
 
 /// Maximum number of failed tasks that are listed.
 const MAX_FAILED: usize = 10;
@@ -147,7 +147,7 @@ fn task(task: TaskRecord) -> Task {
 fn fields(target: &Target) -> [(&'static str, String); 13] {
     let job = &target.job;
     let counts = job.counts.filter(|counts| counts.total > 1);
-    let time = |at_ms: Option<u64>| at_ms.map(span::local_time).unwrap_or_default();
+    let time = |at_ms: Option<u64>| at_ms.map(duration::local_time).unwrap_or_default();
     let state = [job.state().word(), summary::details(job)];
     let task = target.named_task().map(|task| format!("{}, {}", task.task_id, task.state().word()));
     [
@@ -189,9 +189,9 @@ fn row(attempt: &TaskAttempt) -> Vec<Item> {
         (attempt.task_id.clone(), Tone::Strong),
         (state::state_word(attempt.state), state::tone(attempt.state)),
         (attempt.hostname.clone(), Tone::Plain),
-        plain(attempt.started_ms.map(span::local_time)),
-        plain(ran_ms.map(span::print_millis)),
-        plain(attempt.cpu_seconds.map(|seconds| span::print_millis((seconds * 1e3) as u64))),
+        plain(attempt.started_ms.map(duration::local_time)),
+        plain(ran_ms.map(duration::print_millis)),
+        plain(attempt.cpu_seconds.map(|seconds| duration::print_millis((seconds * 1e3) as u64))),
         plain(attempt.peak_memory_mib.map(amount::memory)),
         (summary::exit(attempt), Tone::Plain),
     ];

@@ -8,13 +8,13 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use crate::client::{Client, Subject, Translate as _};
+use crate::duration;
 use crate::failure::Failure;
 use crate::members::{
     self,
     rights::{self, Rights},
 };
 use crate::output::{Output, note};
-use crate::span;
 
 /// Print an invitation: a command that adds a machine, or signs a person in
 ///
@@ -41,7 +41,7 @@ pub(crate) struct InviteArgs {
     #[arg(value_parser = clap::value_parser!(u32).range(1..))]
     count: Option<u32>,
     /// How long the invitation is valid, at most 30 days [default: 15m]
-    #[arg(long = "for", value_name = "TIME", value_parser = span::parse_positive)]
+    #[arg(long = "for", value_name = "TIME", value_parser = duration::parse_positive)]
     valid_for: Option<Duration>,
     /// The machines promise nothing, and only lend what their own services leave idle
     #[arg(long, conflicts_with_all = ["person", "allocator"])]
@@ -197,7 +197,7 @@ fn describe(args: &InviteArgs, invited: &Invited, rights: Option<String>) -> Str
         (_, 1) => "On the new machine".to_owned(),
         (_, count) => format!("On up to {count} new machines"),
     };
-    let time = args.valid_for.map_or("15 minutes".to_owned(), span::print);
+    let time = args.valid_for.map_or("15 minutes".to_owned(), duration::print);
     let command = format!("{place}, within {time}:\n\n  {}\n", invited.command);
     let link = invited.link.as_ref().map(|link| format!("Or in a browser:\n\n  {link}\n"));
     let lends = args.lend_only.then(|| "A machine that joins with it only lends.".to_owned());

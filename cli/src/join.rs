@@ -10,9 +10,9 @@ use headroom_agent::daemon::DaemonError;
 use headroom_agent::membership::make_directory;
 use headroom_agent::node::hostname;
 use headroom_allocator::log;
-use headroom_server::ownership::keep_owner;
 use headroom_client::{Allocators, Client};
 use headroom_proto::v1;
+use headroom_server::ownership::keep_owner;
 use headroom_tls::{Guest, Invitation, Membership, Trust};
 use serde::Serialize;
 

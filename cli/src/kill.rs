@@ -15,7 +15,7 @@ use crate::job::summary;
 use crate::job_client::{self, Target};
 use crate::output::{self, Output};
 use crate::run::plan;
-use crate::{naming, span, state};
+use crate::{duration, state, task_lookup};
 
 /// Cancel jobs, or kill tasks: SIGTERM, then SIGKILL when the grace has elapsed
 #[derive(Debug, Args)]
@@ -30,7 +30,7 @@ pub(crate) struct KillArgs {
     #[arg(value_name = "TASK", required = true)]
     tasks: Vec<String>,
     /// From SIGTERM to SIGKILL [default: what the task was started with]
-    #[arg(long, value_name = "SPAN", value_parser = span::parse)]
+    #[arg(long, value_name = "SPAN", value_parser = duration::parse)]
     grace: Option<Duration>,
     /// The framework's id, where several have a task of that name
     #[arg(long, value_name = "FRAMEWORK")]
@@ -71,8 +71,10 @@ async fn cancel(target: &Target, args: &KillArgs, client: &Client) -> Result<Str
         let message = format!("{name} has ended already");
         return Err(Failure::Call { action: "cannot kill it", message });
     }
-    let request =
-        CancelJobRequest { job: Some(target.selector()), grace_ms: args.grace.map(span::millis) };
+    let request = CancelJobRequest {
+        job: Some(target.selector()),
+        grace_ms: args.grace.map(duration::millis),
+    };
     let cancelled = client.jobs().cancel_job(request).await;
     cancelled.map_err(|status| job_client::failure(client, "cannot kill it", &status, name))?;
     Ok(match target.job.kind() {
@@ -86,7 +88,7 @@ async fn kill_one(task: &str, args: &KillArgs, client: &Client) -> Result<(), Fa
     let request = OperatorKillRequest {
         task_id: task.to_owned(),
         framework_id: args.framework.clone().unwrap_or_default(),
-        grace_ms: args.grace.map(span::millis),
+        grace_ms: args.grace.map(duration::millis),
     };
     let Err(fault) = client.operator().kill_task(request.clone()).await else { return Ok(()) };
     let failure = client.failure("cannot kill it", &fault, Subject::Task(task));
@@ -94,7 +96,7 @@ async fn kill_one(task: &str, args: &KillArgs, client: &Client) -> Result<(), Fa
         return Err(failure);
     }
     let framework = args.framework.as_deref().unwrap_or_default();
-    match naming::find(client, task, framework, Duration::ZERO).await? {
+    match task_lookup::find(client, task, framework, Duration::ZERO).await? {
         Some(found) if found.task.state() == TaskState::Unspecified => {
             withdraw(&found.task, client).await
         }
@@ -107,7 +109,7 @@ async fn kill_one(task: &str, args: &KillArgs, client: &Client) -> Result<(), Fa
             let again = client.operator().kill_task(request).await;
             again.map(drop).map_err(|e| client.failure("cannot kill it", &e, Subject::Task(task)))
         }
-        None => Err(naming::unknown(client, "task", task).await),
+        None => Err(task_lookup::unknown(client, "task", task).await),
     }
 }
 

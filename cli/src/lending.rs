@@ -16,10 +16,10 @@ use serde::Serialize;
 
 use crate::client::{Client, Subject, Translate as _};
 use crate::failure::Failure;
+use crate::json::AgentRecord;
 use crate::output::Output;
-use crate::record::AgentRecord;
 use crate::trial::{self, Wish};
-use crate::{agents, span, this_machine, up, words};
+use crate::{agents, duration, this_machine, up, words};
 
 /// Show what nodes lend, or switch lending on and off
 #[derive(Debug, Args)]
@@ -57,13 +57,13 @@ pub(crate) struct LendingArgs {
     #[arg(num_args = 0..=1, require_equals = true)]
     local: Option<Option<PathBuf>>,
     /// How long a trial takes [default: 10m]
-    #[arg(long = "for", value_name = "SPAN", value_parser = span::parse_positive)]
+    #[arg(long = "for", value_name = "SPAN", value_parser = duration::parse_positive)]
     time: Option<Duration>,
     /// An address (http or https) that a trial asks again and again, to compare how long the answers take
     #[arg(long, value_name = "URL")]
     probe: Option<String>,
     /// How far a report looks back, rounded to a full hour [default: 7d]
-    #[arg(long, value_name = "SPAN", value_parser = span::parse_positive)]
+    #[arg(long, value_name = "SPAN", value_parser = duration::parse_positive)]
     since: Option<Duration>,
     /// Add a row to the report for each period of this length, such as 1h or 1d
     #[arg(long, value_name = "SPAN", value_parser = report::whole_hours)]

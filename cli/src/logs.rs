@@ -11,10 +11,12 @@ use crate::client::{Client, Subject, Translate as _};
 use crate::failure::Failure;
 use crate::job::logs::{self as job_logs, Selection};
 use crate::job_client::{self, Target};
-use crate::log::{LogReader, OutputSink, POLL, Piece, Stream, Tail, note_gap, write_failure};
-use crate::naming::{self, Found};
+use crate::log_reader::{
+    LogReader, OutputSink, POLL, Piece, Stream, Tail, note_gap, write_failure,
+};
 use crate::output::Output;
-use crate::patience::Patience;
+use crate::retry::Patience;
+use crate::task_lookup::{self, Found};
 
 /// Print the output of a job or task
 #[derive(Clone, Debug, Args)]
@@ -151,7 +153,7 @@ impl LogsArgs {
     /// Why there is nothing to read. `is_known`: the task exists.
     async fn unread(&self, status: &Status, is_known: bool, client: &Client) -> Failure {
         match (status.code(), is_known) {
-            (Code::NotFound, false) => naming::unknown(client, "task", &self.task).await,
+            (Code::NotFound, false) => task_lookup::unknown(client, "task", &self.task).await,
             (Code::NotFound, true) => unreadable(status.message().to_owned()),
             _ => client.failure("cannot read it", status, Subject::Task(&self.task)),
         }
@@ -167,7 +169,7 @@ impl LogsArgs {
         let (mut patience, mut was_there) = (Patience::default(), false);
         let mut framework = self.framework().to_owned();
         loop {
-            match naming::find(client, &self.task, &framework, Duration::ZERO).await {
+            match task_lookup::find(client, &self.task, &framework, Duration::ZERO).await {
                 Ok(Some(found)) if !found.has_started() => {
                     if !self.follow {
                         let name = &self.task;

@@ -11,13 +11,13 @@ mod commands;
 mod completions;
 mod cp;
 mod doctor;
+mod duration;
 mod exec;
+mod exec_stream;
 mod exit;
 mod failure;
 mod frameworks;
 mod gang;
-mod guard;
-mod heap;
 mod help;
 mod inspect;
 mod invite;
@@ -25,45 +25,45 @@ mod io_record;
 mod job;
 mod job_client;
 mod join;
+mod json;
 mod kill;
 mod lending;
-mod links;
-mod log;
+mod log_reader;
 mod logs;
 mod maintenance;
+mod malloc;
 mod manual;
 mod members;
-mod naming;
 mod output;
 mod owner_record;
 mod owners;
-mod patience;
 mod protection;
 mod proxy;
 mod ps;
 mod quantities;
 mod quota;
-mod record;
 mod registry;
 mod reserve;
+mod retry;
 mod roles;
 mod run;
 mod secure;
 mod sign_in;
 mod signals;
 mod simulate;
-mod span;
 mod state;
 mod status;
+mod symlinks;
 mod table;
+mod task_lookup;
 mod this_machine;
 mod top;
 mod trial;
 mod up;
 mod version;
-mod visit;
 mod wait;
 mod waiting;
+mod watchdog;
 mod why;
 mod words;
 mod yarn;
@@ -113,7 +113,7 @@ fn main() -> ExitCode {
         return supervisor::run_spawner();
     }
     completions::answer();
-    let cli = help::parse(links::follow(env::args_os().collect()));
+    let cli = help::parse(symlinks::follow(env::args_os().collect()));
     let output = Output::new(cli.json, cli.color);
     let failed = |failure: Failure| {
         output::report(&failure, failure.code(), output);
@@ -137,7 +137,7 @@ fn main() -> ExitCode {
         Ok(address) => address,
         Err(failure) => return failed(failure),
     };
-    if has_task && guard::start(&address) {
+    if has_task && watchdog::start(&address) {
         return exit::OK.into();
     }
     let is_run = cli.command.has_exit_code_of_task();
@@ -216,8 +216,8 @@ async fn ask(command: Command, address: &Allocators, output: Output) -> Result<u
         _ => {}
     }
     let client = match &command {
-        Command::Wait(_) => patience::connect(address, None, output).await?,
-        Command::Logs(args) if args.follow => patience::connect(address, None, output).await?,
+        Command::Wait(_) => retry::connect(address, None, output).await?,
+        Command::Logs(args) if args.follow => retry::connect(address, None, output).await?,
         _ => Client::connect(address).await?,
     };
     match &command {

@@ -11,9 +11,9 @@ use headroom_proto::v1::{
 use serde::Serialize;
 
 use crate::client::{Client, Subject, Translate as _};
+use crate::duration;
 use crate::failure::Failure;
 use crate::output::{Output, Tone, cell};
-use crate::span;
 
 /// Show or change when machines are to be unavailable, and take them down and up
 #[derive(Debug, Args)]
@@ -47,10 +47,10 @@ struct ScheduleArgs {
     #[arg(conflicts_with = "from_now")]
     start: Option<SystemTime>,
     /// How long from now it begins
-    #[arg(long = "in", id = "from_now", value_name = "SPAN", value_parser = span::parse)]
+    #[arg(long = "in", id = "from_now", value_name = "SPAN", value_parser = duration::parse)]
     from_now: Option<Duration>,
     /// How long it lasts [default: nobody knows]
-    #[arg(long = "for", id = "lasting", value_name = "SPAN", value_parser = span::parse)]
+    #[arg(long = "for", id = "lasting", value_name = "SPAN", value_parser = duration::parse)]
     lasting: Option<Duration>,
 }
 
@@ -285,7 +285,7 @@ fn print_time(ms: i64) -> String {
 
 fn print_span(ms: Option<i64>) -> String {
     let span = ms.map(|ms| Duration::from_millis(u64::try_from(ms).unwrap_or(0)));
-    span.map_or_else(|| "?".into(), span::print)
+    span.map_or_else(|| "?".into(), duration::print)
 }
 
 #[cfg(test)]

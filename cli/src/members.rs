@@ -17,10 +17,10 @@ use rights::Rights;
 use serde::Serialize;
 
 use crate::client::{Client, Subject, Translate as _};
+use crate::duration;
 use crate::failure::Failure;
-use crate::job::remaining::{self, Remaining};
+use crate::job::revoked::{self, Remaining};
 use crate::output::{Output, Tone, cell, note};
-use crate::span;
 
 /// Make, list and revoke the credentials of frameworks
 #[derive(Debug, Args)]
@@ -144,7 +144,7 @@ async fn list(client: &Client, output: Output, kind: Option<&str>) -> Result<(),
             cell(&row.kind, Tone::Plain),
             cell(row.may(), Tone::Plain),
             cell(&row.by, Tone::Plain),
-            cell(row.since_unix_s.map(span::since).unwrap_or_default(), Tone::Faint),
+            cell(row.since_unix_s.map(duration::since).unwrap_or_default(), Tone::Faint),
             cell(&row.id, Tone::Faint),
         ]);
     }
@@ -172,7 +172,7 @@ pub(crate) async fn revoke(name: &str, client: &Client, output: Output) -> Resul
     let ids: Vec<_> = revoked.revoked.iter().map(|member| &member.id).collect();
     let mut left = Remaining::default();
     if !revoked.principal.is_empty() {
-        match remaining::of(name, client).await {
+        match revoked::of(name, client).await {
             Ok(found) => left = found,
             // Operators who revoke themselves have lost the right to ask.
             Err(failure) => note(format_args!("cannot list the jobs that remain: {failure}")),

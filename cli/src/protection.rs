@@ -3,7 +3,7 @@
 use headroom_proto::v1::{Guard, GuardLimit, GuardResource};
 use serde::Serialize;
 
-use crate::{amount, span};
+use crate::{amount, duration};
 
 #[derive(Debug, Default, Serialize)]
 pub(crate) struct ProtectionRecord {
@@ -79,7 +79,7 @@ pub(crate) fn sentence(limit: &GuardLimit) -> String {
         (_, device) => format!(" on {device}"),
     };
     let owner = if limit.owner.is_empty() { "the node's owners" } else { &limit.owner };
-    let age = span::print_millis(limit.age_ms.max(1_000));
+    let age = duration::print_millis(limit.age_ms.max(1_000));
     format!("for {age}, lent tasks have been {what}{place}, to protect {owner}")
 }
 

@@ -3,7 +3,7 @@
 //! It listens on loopback beside them, serves its own user alone, and passes their requests on to the
 //! leader, encrypted and with a key.
 
-mod passing;
+mod connection;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -11,10 +11,10 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use clap::Args;
+use headroom_client::Allocators;
 use headroom_server::callers::Callers;
 use headroom_server::connections::{Incoming, Listener, Table, no_more};
 use headroom_server::descriptors;
-use headroom_client::Allocators;
 use tokio::net::{TcpListener, lookup_host};
 use tokio_stream::StreamExt as _;
 
@@ -22,7 +22,7 @@ use crate::failure::Failure;
 use crate::output::Output;
 use crate::sign_in;
 use crate::signals::Signals;
-use passing::Passage;
+use connection::Passage;
 
 /// Descriptors that are no connections. Each client needs two.
 const RESERVED: usize = 32;
@@ -77,7 +77,7 @@ pub(crate) async fn proxy(
     let serving = async {
         let mut incoming = pin!(incoming);
         while let Some(Ok(connection)) = incoming.next().await {
-            tokio::spawn(passing::serve(connection, Passage::new(allocators.clone(), own)));
+            tokio::spawn(connection::serve(connection, Passage::new(allocators.clone(), own)));
         }
     };
     tokio::select! {

@@ -9,10 +9,10 @@ use serde::Serialize;
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::io_record::{self, HEADINGS, IoRecord};
+use crate::json::TaskRecord;
 use crate::output::{Output, Tone};
-use crate::record::TaskRecord;
 use crate::table::{self, Column, Item};
-use crate::{amount, span, state, waiting};
+use crate::{amount, duration, state, waiting};
 
 /// Enough of `GPU-0a1b2c3d-...` to tell a node's GPUs apart.
 const GPU_ID_LENGTH: usize = 12;
@@ -168,7 +168,7 @@ impl Show {
             disk,
             refaults,
             network,
-            plain(span::short(task.age_ms)),
+            plain(duration::short(task.age_ms)),
             when(self.all, ports(&requested)),
             when(self.all, task.user.clone()),
             plain(gpus(task)),

@@ -7,9 +7,9 @@ use tonic::Code;
 
 use crate::client::{Client, Subject, Translate as _};
 use crate::failure::Failure;
+use crate::json::{Amounts, ByKind, amounts};
 use crate::output::{Output, Tone, cell};
 use crate::quantities::{self, Quantities};
-use crate::record::{Amounts, ByKind, amounts};
 
 /// Show and set what roles are guaranteed and limited to
 #[derive(Debug, Args)]

@@ -11,9 +11,9 @@ use crate::agents::find;
 use crate::amount::Memory;
 use crate::client::{Client, Subject, Translate as _};
 use crate::failure::Failure;
+use crate::json::{Amounts, amounts};
 use crate::output::{Output, Tone, cell};
 use crate::quantities::{self, Quantities};
-use crate::record::{Amounts, amounts};
 
 /// Keep a part of a node for one role and those below it
 #[derive(Debug, Args)]

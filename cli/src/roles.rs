@@ -6,8 +6,8 @@ use serde::Serialize;
 
 use crate::client::{Client, Subject, Translate as _};
 use crate::failure::Failure;
+use crate::json::RoleRecord;
 use crate::output::{Output, Tone, cell, figure};
-use crate::record::RoleRecord;
 
 /// Change a role
 #[derive(Debug, Args)]

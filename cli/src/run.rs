@@ -2,24 +2,24 @@
 //! with one task.
 
 pub(crate) mod args;
-pub(crate) mod attendance;
 pub(crate) mod constraint;
+mod default_size;
 mod docker;
-pub(crate) mod ending;
 pub(crate) mod event_writer;
 mod folder;
 pub(crate) mod follow;
+pub(crate) mod foreground;
 mod here;
 mod interactive;
-mod learnt;
 mod lines;
-mod meanwhile;
-mod missing;
+mod missed_exit;
+mod missing_files;
 mod name;
-pub(crate) mod passing;
+pub(crate) mod outcome;
 mod placement;
 pub(crate) mod plan;
 pub(crate) mod queued;
+pub(crate) mod signal_forwarding;
 mod stored_inputs;
 pub(crate) mod task_run;
 mod unread_input;
@@ -32,20 +32,20 @@ use serde_json::json;
 use tokio::sync::watch;
 
 use self::args::RunArgs;
-use self::attendance::Attendance;
-use self::ending::Ending;
 use self::event_writer::EventWriter;
 use self::plan::Plan;
 use self::task_run::TaskRun;
 use crate::client::Client;
 use crate::exit;
 use crate::failure::Failure;
-use crate::guard;
 use crate::job::fetch;
 use crate::output::{self, Output};
-use crate::patience;
+use crate::retry;
 use crate::signals::Signals;
+use crate::watchdog;
+use foreground::Attendance;
 use headroom_client::{Allocators, Framework};
+use outcome::Ending;
 
 /// Adds to a plan what can't be known, or would be used up, before the allocator answers.
 async fn complete(
@@ -63,7 +63,7 @@ async fn complete(
         plan.join_outputs();
     }
     if args.starts_again() {
-        learnt::size(plan, args, client).await;
+        default_size::size(plan, args, client).await;
         plan.store_inputs(client, args.runs_many_times()).await?;
         plan.start_again(args.restart, args.retries.unwrap_or_default());
     }
@@ -78,7 +78,7 @@ pub(crate) async fn run(
     let mut plan = Plan::of(args)?;
     interactive::check(args)?;
     let lines = args.each_line.as_deref().map(lines::read).transpose()?;
-    let client = patience::connect(address, args.task.timeout, output).await?;
+    let client = retry::connect(address, args.task.timeout, output).await?;
     complete(&mut plan, args, &client, output).await?;
     let code = match args.is_queued() {
         true => queued::run(plan, args, lines.unwrap_or_default(), &client, output).await?,
@@ -112,7 +112,12 @@ async fn attend(
     let command = args.streams.are_wanted().then(|| plan.hold_place());
     let (signals, impatience) = Signals::listen()?;
     let events = EventWriter::new(output, args.task.verbose, &plan.task_id);
-    passing::pass_on(client, &plan, &watch::Sender::new([plan.task_id.clone()].into()), &events);
+    signal_forwarding::pass_on(
+        client,
+        &plan,
+        &watch::Sender::new([plan.task_id.clone()].into()),
+        &events,
+    );
     let framework = Framework::new(client, plan.framework.clone());
     let attendance = Attendance::new(&plan, &events, signals, args.task.timeout);
     let mut task_run = TaskRun::new(&plan, framework, &events, attendance, args.detach);
@@ -125,11 +130,11 @@ async fn attend(
     };
     let detached = args.detach && ended.as_ref().is_ok_and(|ending| ending.code == exit::OK);
     if !detached && task_run.framework().finish(ended.as_ref().ok().map(|it| it.code)).await {
-        guard::dismiss();
+        watchdog::dismiss();
     }
     let mut ending = ended?;
     if ending.hint.is_none() && task_run.has_failed(&ending) {
-        ending.hint = missing::hint(&args.task, &plan.uploads).map(Into::into);
+        ending.hint = missing_files::hint(&args.task, &plan.uploads).map(Into::into);
     }
     let task = (plan.task_id.as_str(), task_run.framework().id());
     if !args.detach && !running_id.borrow().is_empty() {

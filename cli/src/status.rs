@@ -6,9 +6,9 @@ use serde::Serialize;
 use crate::bar::{self, Amount};
 use crate::client::Client;
 use crate::failure::Failure;
+use crate::json::{AgentRecord, FrameworkRecord, LedgerRecord, RoleRecord};
 use crate::output::{Output, Tone};
-use crate::record::{AgentRecord, FrameworkRecord, LedgerRecord, RoleRecord};
-use crate::{amount, lending, owners, span, table, words};
+use crate::{amount, duration, lending, owners, table, words};
 
 /// Maximum number of problems on the page.
 const MAX_PROBLEMS: usize = 3;
@@ -122,7 +122,7 @@ fn headline(cluster: &Cluster, address: &str, output: Output) -> String {
     };
     let away = cluster.agents.iter().filter(|agent| !agent.connected).count();
     let away = if away > 0 { format!(", {away} of them away") } else { String::new() };
-    let up = span::print_millis(cluster.uptime_ms);
+    let up = duration::print_millis(cluster.uptime_ms);
     format!("{}  {nodes}{away}, up {up}", output.paint(address, Tone::Strong))
 }
 

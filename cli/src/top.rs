@@ -1,6 +1,5 @@
 //! `headroom top`: a live view of nodes and tasks.
 
-mod board;
 mod history;
 mod keys;
 mod once;
@@ -8,6 +7,7 @@ mod palette;
 mod popup;
 mod rows;
 mod screen;
+mod state;
 mod tables;
 mod view;
 
@@ -18,11 +18,11 @@ use clap::Args;
 use headroom_proto::v1::Cluster;
 use tokio::sync::mpsc;
 
-use self::board::Board;
 use crate::client::Client;
+use crate::duration;
 use crate::failure::Failure;
 use crate::output::Output;
-use crate::span;
+use state::Board;
 
 /// Watch nodes and tasks live: requests, usage, forecasts, lending and waiting
 #[derive(Debug, Args)]
@@ -54,7 +54,7 @@ pub(crate) struct TopArgs {
 const SHORTEST_INTERVAL: Duration = Duration::from_millis(100);
 
 fn interval(text: &str) -> Result<Duration, String> {
-    match span::parse(text)? {
+    match duration::parse(text)? {
         interval if interval < SHORTEST_INTERVAL => Err("must be at least 100ms".into()),
         interval => Ok(interval),
     }

@@ -5,10 +5,10 @@
 //! pair are compared, so that the time of day does not matter. Whatever ends this command, the agent lets
 //! lent tasks go on soon after.
 
-mod judgement;
-mod page;
 mod probe;
+mod report;
 mod resources;
+mod statistics;
 #[cfg(test)]
 mod tests;
 mod window;
@@ -20,7 +20,6 @@ use std::time::Duration;
 use headroom_proto::v1::{AgentState, Cluster, ObserveOwnersRequest, TaskInstance, TaskState};
 use tokio::time::sleep;
 
-use self::page::Report;
 use self::probe::Probe;
 use self::window::{Pair, Window};
 use crate::client::{Client, Subject, Translate as _};
@@ -28,7 +27,8 @@ use crate::failure::Failure;
 use crate::io_record::IoRecord;
 use crate::output::{Output, note};
 use crate::signals::Signals;
-use crate::{agents, span, this_machine};
+use crate::{agents, duration, this_machine};
+use report::Report;
 
 /// A trial has about this many windows, if they are neither too short nor too long.
 const WINDOWS: u32 = 120;
@@ -57,9 +57,11 @@ pub(crate) async fn trial(wish: &Wish<'_>, client: &Client, output: Output) -> R
     let length = (wish.time / WINDOWS).clamp(shortest, LONGEST.max(shortest));
     let pairs = u32::try_from(wish.time.as_millis() / (2 * length).as_millis()).unwrap_or(u32::MAX);
     if pairs < LEAST_PAIRS {
-        let least = span::print(2 * LEAST_PAIRS * shortest);
-        let text =
-            format!("{} is too short for a comparison; it needs {least}", span::print(wish.time));
+        let least = duration::print(2 * LEAST_PAIRS * shortest);
+        let text = format!(
+            "{} is too short for a comparison; it needs {least}",
+            duration::print(wish.time)
+        );
         return Err(Failure::Usage(text));
     }
     let node = find_node(wish.node, client).await?;
@@ -68,7 +70,7 @@ pub(crate) async fn trial(wish: &Wish<'_>, client: &Client, output: Output) -> R
     let mut trial = Trial { client, node, length, step, probe, last: None, pairs: Vec::new() };
     note(format_args!(
         "headroom: compares {pairs} pairs of windows of {} on {}; Ctrl-C ends it early",
-        span::print(length),
+        duration::print(length),
         trial.node.hostname
     ));
     let ended = tokio::select! {
@@ -145,7 +147,7 @@ impl Trial<'_> {
 
     async fn observe(&self, time: Duration, pause_lent: bool) -> Result<(), Failure> {
         let agent_id = self.node.agent_id.clone();
-        let request = ObserveOwnersRequest { agent_id, for_ms: span::millis(time), pause_lent };
+        let request = ObserveOwnersRequest { agent_id, for_ms: duration::millis(time), pause_lent };
         let answer = self.client.operator().observe_owners(request).await;
         let subject = Subject::Node(&self.node.hostname);
         answer.map_err(|e| self.client.failure("cannot try it", &e, subject)).map(|_| ())

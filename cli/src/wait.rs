@@ -13,10 +13,10 @@ use crate::client::{Client, Subject, Translate as _};
 use crate::failure::Failure;
 use crate::job_client::{self, Lookup, Target};
 use crate::output::Output;
-use crate::patience::Patience;
-use crate::run::ending::{self, Ending};
+use crate::retry::Patience;
 use crate::run::event_writer::EventWriter;
-use crate::{exit, naming, span};
+use crate::run::outcome::{self, Ending};
+use crate::{duration, exit, task_lookup};
 
 /// How long one call waits for a task that belongs to no job.
 const CALL: Duration = Duration::from_secs(15);
@@ -37,7 +37,7 @@ pub(crate) struct WaitArgs {
     #[arg(value_name = "JOB", required = true)]
     names: Vec<String>,
     /// Give up after this long; the jobs go on [default: wait for ever]
-    #[arg(long, value_name = "SPAN", value_parser = span::parse)]
+    #[arg(long, value_name = "SPAN", value_parser = duration::parse)]
     timeout: Option<Duration>,
     /// The framework's id, where several have a task of that name
     #[arg(long, value_name = "FRAMEWORK")]
@@ -135,19 +135,19 @@ async fn for_task(
 ) -> Result<Ending, Failure> {
     let (mut patience, mut was_there) = (Patience::default(), false);
     loop {
-        match naming::find(client, name, &framework, CALL).await {
+        match task_lookup::find(client, name, &framework, CALL).await {
             Ok(Some(found)) => {
                 // Another task may get the name.
                 framework.clone_from(&found.task.framework_id);
                 if let Some(status) = found.end() {
-                    return Ok(ending::of(&status, false));
+                    return Ok(outcome::of(&status, false));
                 }
                 (patience, was_there) = (Patience::default(), true);
                 continue;
             }
             // After a restart, the allocator knows the task again when its agent is back.
             Ok(None) if was_there && patience.bears(output) => {}
-            Ok(None) => return Err(naming::unknown(client, "task", name).await),
+            Ok(None) => return Err(task_lookup::unknown(client, "task", name).await),
             Err(failure) if failure.is_temporary() && patience.bears(output) => {}
             Err(failure) => return Err(failure),
         }

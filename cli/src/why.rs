@@ -12,10 +12,10 @@ use crate::client::{Client, Subject, Translate as _};
 use crate::failure::Failure;
 use crate::job::{logs, summary};
 use crate::job_client::{self, Target};
-use crate::naming;
+use crate::json::{AbsenceRecord, AgentRecord};
 use crate::output::{Output, Tone, cell};
 use crate::protection::ProtectionRecord;
-use crate::record::{AbsenceRecord, AgentRecord};
+use crate::task_lookup;
 use crate::{exit, lending, state, table};
 
 const LAST_LINES: u32 = 5;
@@ -71,13 +71,13 @@ pub(crate) async fn why(args: &WhyArgs, client: &Client, output: Output) -> Resu
     let subject = args.subject.as_str();
     let answer = match of_job_or_other(subject, client).await {
         Err(Failure::NotFound { kind, .. }) => {
-            match naming::find(client, subject, "", Duration::ZERO).await? {
+            match task_lookup::find(client, subject, "", Duration::ZERO).await? {
                 Some(found) => match found.end() {
                     Some(end) => settled(subject, &end),
                     // Its node has returned only now.
                     None => ask(subject, client).await?,
                 },
-                None => return Err(naming::unknown(client, kind, subject).await),
+                None => return Err(task_lookup::unknown(client, kind, subject).await),
             }
         }
         answer => answer?,
@@ -139,7 +139,8 @@ fn now_ms() -> u64 {
 /// The core knows a task by its ID only while that runs or asks for a place, and may know another user's by the same.
 async fn of_live(target: &Target, client: &Client) -> Result<WhyAnswer, Failure> {
     let is_unique = async |task: &&TaskRecord| {
-        let found = naming::find(client, &task.task_id, "", Duration::ZERO).await.ok().flatten();
+        let found =
+            task_lookup::find(client, &task.task_id, "", Duration::ZERO).await.ok().flatten();
         found.is_some_and(|found| {
             found.task.framework_id == target.job.framework_id && found.end().is_none()
         })

@@ -16,7 +16,7 @@ use crate::run::user::default_user;
 use crate::signals::Signals;
 use crate::{
     amount::{self, Memory},
-    span, up,
+    duration, up,
 };
 
 /// Pause between two looks at a YARN that is starting.
@@ -45,7 +45,7 @@ enum Action {
     /// Show its nodes and applications
     Status {
         /// Wait at most this long until it serves
-        #[arg(long, value_name = "TIME", value_parser = span::parse)]
+        #[arg(long, value_name = "TIME", value_parser = duration::parse)]
         wait: Option<Duration>,
     },
     Jar(JarArgs),

@@ -11,9 +11,9 @@
 
 mod arguments;
 mod arrivals;
-mod figures;
+mod metrics;
 mod placer;
 
 pub use arguments::{Arguments, PackError, RunContext, run, simulate};
 pub use arrivals::{Arrival, arrivals};
-pub use figures::{Packing, Row, Summary};
+pub use metrics::{Packing, Row, Summary};

@@ -62,7 +62,13 @@ const OURS: [(&str, &[&str]); 19] = [
     ("sim", &["headroom-allocator-core", "headroom-zookeeper", "headroom-agent-core"]),
     (
         "sim/jobs",
-        &["headroom-allocator", "headroom-allocator-core", "headroom-agent-core", "headroom-proto", "headroom-sim"],
+        &[
+            "headroom-allocator",
+            "headroom-allocator-core",
+            "headroom-agent-core",
+            "headroom-proto",
+            "headroom-sim",
+        ],
     ),
     ("libmesos", &[]),
     ("tests", &["headroom-harness", "headroom-proto"]),

@@ -11,8 +11,8 @@ mod batch;
 mod cluster;
 pub(crate) mod cpu;
 mod failover;
-mod figures;
 mod log;
+mod metrics;
 mod phase;
 mod service;
 pub(crate) mod stop;
@@ -25,7 +25,7 @@ pub(crate) use up::terminate;
 
 use crate::workspace;
 use anyhow::{Context as _, bail};
-use figures::Figures;
+use metrics::Figures;
 use phase::{Kind, Outcome, Phase};
 use std::{path::PathBuf, process::Stdio};
 

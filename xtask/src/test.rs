@@ -16,9 +16,9 @@ use anyhow::{Context as _, Result, bail};
 use crate::{
     prebuilt, test_closed, test_compose, test_java,
     test_mesos::{self, HA_KILLS},
-    test_ml, test_packages, test_page, test_programs, test_server,
+    test_ml, test_packages, test_programs, test_server,
     test_skips::Skips,
-    test_yarn, workspace,
+    test_web_ui, test_yarn, workspace,
 };
 
 #[derive(clap::Args)]
@@ -42,7 +42,7 @@ const OWN: [Own; 8] = [
     (test_mesos::WORD, test_mesos::run),
     (test_ml::WORD, test_ml::run),
     (test_packages::WORD, test_packages::run),
-    (test_page::WORD, test_page::run),
+    (test_web_ui::WORD, test_web_ui::run),
     (test_server::WORD, test_server::run),
     (test_yarn::WORD, test_yarn::run),
 ];

@@ -2,7 +2,7 @@
 
 use cgroups_rs::fs::cpu::CpuController;
 
-use super::{CgroupError, Controller, Group, GroupDir, Hierarchy, Tree, knob};
+use super::{CgroupError, Controller, Group, GroupDir, Hierarchy, Tree, control_file};
 
 /// Both defaults stand for one CPU: the kernel maps weight 100 to 1024 shares (sched.h).
 const SHARES_PER_CPU: f64 = 1024.0;
@@ -65,11 +65,12 @@ impl Group {
     pub(super) fn set_bandwidth(&self, bandwidth: Option<Bandwidth>) -> Result<(), CgroupError> {
         let dir = self.need(Controller::Cpu)?;
         match bandwidth {
-            None if dir.v2 => knob::write(&dir.path.join("cpu.max"), "max"),
-            None => knob::write(&dir.path.join(QUOTA_V1), NO_QUOTA_V1),
-            Some(b) if dir.v2 => {
-                knob::write(&dir.path.join("cpu.max"), &format!("{} {}", b.quota_us, b.period_us))
-            }
+            None if dir.v2 => control_file::write(&dir.path.join("cpu.max"), "max"),
+            None => control_file::write(&dir.path.join(QUOTA_V1), NO_QUOTA_V1),
+            Some(b) if dir.v2 => control_file::write(
+                &dir.path.join("cpu.max"),
+                &format!("{} {}", b.quota_us, b.period_us),
+            ),
             Some(b) => set_bandwidth_v1(dir, b),
         }?;
         self.record(|limits| limits.cpu_max_us = bandwidth.map(|b| (b.quota_us, b.period_us)));
@@ -79,7 +80,7 @@ impl Group {
     /// Puts the group into the idle class: it runs only when its siblings do not (Linux 5.15).
     pub(super) fn set_cpu_idle(&self, idle: bool) -> Result<(), CgroupError> {
         let dir = self.need(Controller::Cpu)?;
-        knob::write(&dir.path.join("cpu.idle"), if idle { "1" } else { "0" })?;
+        control_file::write(&dir.path.join("cpu.idle"), if idle { "1" } else { "0" })?;
         self.record(|limits| limits.is_idle = idle);
         Ok(())
     }
@@ -88,10 +89,10 @@ impl Group {
     pub fn cpu_usage_ns(&self) -> Result<u64, CgroupError> {
         let dir = self.need(Controller::Cpuacct)?;
         if dir.v2 {
-            let usage_us = knob::read_keyed(&dir.path.join("cpu.stat"), "usage_usec")?;
+            let usage_us = control_file::read_keyed(&dir.path.join("cpu.stat"), "usage_usec")?;
             Ok(usage_us.saturating_mul(1_000))
         } else {
-            knob::read_u64(&dir.path.join("cpuacct.usage"))
+            control_file::read_u64(&dir.path.join("cpuacct.usage"))
         }
     }
 }
@@ -102,10 +103,10 @@ impl Hierarchy {
     pub fn cpu_quota(&self) -> Option<f64> {
         let root = self.mount_point(Controller::Cpu)?;
         let of_v1 = || {
-            let read = |name| knob::read(&root.join(name)).ok();
+            let read = |name| control_file::read(&root.join(name)).ok();
             Some(format!("{} {}", read(QUOTA_V1)?, read(PERIOD_V1)?))
         };
-        let text = knob::read(&root.join("cpu.max")).ok().or_else(of_v1)?;
+        let text = control_file::read(&root.join("cpu.max")).ok().or_else(of_v1)?;
         // Without a quota, v2 has "max" and v1 -1.
         let numbers: Option<Vec<f64>> =
             text.split_whitespace().map(|word| word.parse().ok()).collect();
@@ -129,11 +130,11 @@ impl Tree {
 /// neither of the two steps can pass the parent's.
 fn set_bandwidth_v1(dir: &GroupDir, bandwidth: Bandwidth) -> Result<(), CgroupError> {
     let (quota, period) = (dir.path.join(QUOTA_V1), dir.path.join(PERIOD_V1));
-    if knob::read_u64(&period)? != bandwidth.period_us {
-        knob::write(&quota, NO_QUOTA_V1)?;
-        knob::write(&period, &bandwidth.period_us.to_string())?;
+    if control_file::read_u64(&period)? != bandwidth.period_us {
+        control_file::write(&quota, NO_QUOTA_V1)?;
+        control_file::write(&period, &bandwidth.period_us.to_string())?;
     }
-    knob::write(&quota, &bandwidth.quota_us.to_string())
+    control_file::write(&quota, &bandwidth.quota_us.to_string())
 }
 
 #[cfg(test)]

@@ -18,7 +18,7 @@ use nix::sys::utsname::uname;
 
 use super::creation::enable;
 use super::group::{children, make_dir, read_procs, subtree};
-use super::{CgroupError, Controller, Hierarchy, Tree, attribute, knob};
+use super::{CgroupError, Controller, Hierarchy, Tree, attribute, control_file};
 use crate::cpu_list::{self, Cpus};
 
 const CPUS: &str = "cpuset.cpus";
@@ -126,7 +126,7 @@ impl Tree {
 }
 
 fn narrow_v2(dir: &Path, cpus: &Cpus) -> Result<(), CgroupError> {
-    let noted = match attribute::create(dir, FORMER_CPUS, &knob::read(&dir.join(CPUS))?) {
+    let noted = match attribute::create(dir, FORMER_CPUS, &control_file::read(&dir.join(CPUS))?) {
         Err(error) if error.kind() != ErrorKind::AlreadyExists => Err(error),
         _ => attribute::read(dir, FORMER_CPUS),
     };
@@ -145,8 +145,8 @@ fn restore_v2(dir: &Path) -> Result<(), CgroupError> {
         match set(dir, &cpu_list::parse(&former).unwrap_or_default()) {
             // The list of a cgroup with processes may not become empty (validate_change).
             Err(error) if error.errno() == Some(libc::ENOSPC) => {
-                let of_parent = knob::read(&dir.with_file_name("cpuset.cpus.effective"))?;
-                knob::write(&dir.join(CPUS), &of_parent)?;
+                let of_parent = control_file::read(&dir.with_file_name("cpuset.cpus.effective"))?;
+                control_file::write(&dir.join(CPUS), &of_parent)?;
             }
             result => result?,
         }
@@ -162,8 +162,8 @@ fn create_v1(parent: &Path, name: impl AsRef<Path>) -> Result<(), CgroupError> {
         let dir = above.join(part);
         make_dir(&dir)?;
         for file in [MEMS, CPUS] {
-            if knob::read(&dir.join(file))?.trim().is_empty() {
-                knob::write(&dir.join(file), &knob::read(&above.join(file))?)?;
+            if control_file::read(&dir.join(file))?.trim().is_empty() {
+                control_file::write(&dir.join(file), &control_file::read(&above.join(file))?)?;
             }
         }
         above = dir;
@@ -180,7 +180,7 @@ fn narrow_v1(dir: &Path, cpus: &Cpus, pids: &BTreeSet<i32>) -> Result<(), Cgroup
     widen_v1(dir, cpus)?;
     subtree(dir)?.iter().rev().try_for_each(|dir| set(dir, cpus))?;
     for pid in pids.difference(&procs(dir)?) {
-        match knob::write(&dir.join("cgroup.procs"), &pid.to_string()) {
+        match control_file::write(&dir.join("cgroup.procs"), &pid.to_string()) {
             Err(error) if error.errno() == Some(libc::ESRCH) => {}
             moved => moved?,
         }
@@ -201,7 +201,7 @@ fn procs(dir: &Path) -> Result<BTreeSet<i32>, CgroupError> {
 }
 
 fn get(dir: &Path) -> Result<Cpus, CgroupError> {
-    Ok(cpu_list::parse(&knob::read(&dir.join(CPUS))?).unwrap_or_default())
+    Ok(cpu_list::parse(&control_file::read(&dir.join(CPUS))?).unwrap_or_default())
 }
 
 /// Writes only a change: the kernel may rebuild its scheduling domains.
@@ -209,11 +209,11 @@ fn set(dir: &Path, cpus: &Cpus) -> Result<(), CgroupError> {
     if get(dir)? == *cpus {
         return Ok(());
     }
-    knob::write(&dir.join(CPUS), &(cpu_list::format(cpus) + "\n"))
+    control_file::write(&dir.join(CPUS), &(cpu_list::format(cpus) + "\n"))
 }
 
 fn lists_cpuset(file: &Path) -> bool {
-    knob::read(file).is_ok_and(|text| text.split_whitespace().any(|word| word == "cpuset"))
+    control_file::read(file).is_ok_and(|text| text.split_whitespace().any(|word| word == "cpuset"))
 }
 
 fn is_harmless_to_enable(release: &str) -> bool {

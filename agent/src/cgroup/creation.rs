@@ -2,11 +2,11 @@
 
 use std::path::{Path, PathBuf};
 
-use headroom_agent_core::absence::Absence;
+use headroom_agent_core::unavailable::Absence;
 use nix::unistd::{AccessFlags, access};
 
 use super::group::make_dir;
-use super::{CgroupError, Class, Controller, Hierarchy, Tree, knob};
+use super::{CgroupError, Class, Controller, Hierarchy, Tree, control_file};
 
 impl Tree {
     /// Creates the tree, or uses the one of an earlier agent. Unusable controllers are left out and
@@ -96,13 +96,13 @@ impl Tree {
 /// Enables `controller` for the children of `dir`, if necessary.
 pub(super) fn enable(dir: &Path, controller: &str) -> Result<(), CgroupError> {
     let file = dir.join("cgroup.subtree_control");
-    if knob::read(&file)?.split_whitespace().any(|word| word == controller) {
+    if control_file::read(&file)?.split_whitespace().any(|word| word == controller) {
         return Ok(());
     }
     if has_own_processes(dir)? {
         return Err(CgroupError::InternalProcesses { path: dir.to_owned() });
     }
-    knob::write(&file, &format!("+{controller}"))
+    control_file::write(&file, &format!("+{controller}"))
 }
 
 /// Whether a cgroup other than the root has processes. The kernel then refuses to enable memory and
@@ -114,5 +114,5 @@ fn has_own_processes(dir: &Path) -> Result<bool, CgroupError> {
     if !dir.join("cgroup.type").exists() {
         return Ok(false);
     }
-    Ok(!knob::read(&dir.join("cgroup.procs"))?.trim().is_empty())
+    Ok(!control_file::read(&dir.join("cgroup.procs"))?.trim().is_empty())
 }

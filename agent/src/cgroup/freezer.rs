@@ -1,6 +1,6 @@
 //! Stopping and resuming all processes of a group.
 
-use super::{CgroupError, Controller, Group, knob};
+use super::{CgroupError, Controller, Group, control_file};
 
 impl Group {
     /// Stops every process of the group. Returns when asked, not when all have stopped.
@@ -16,6 +16,6 @@ impl Group {
     fn write_freezer(&self, v1: &str, v2: &str) -> Result<(), CgroupError> {
         let dir = self.need(Controller::Freezer)?;
         let (file, value) = if dir.v2 { ("cgroup.freeze", v2) } else { ("freezer.state", v1) };
-        knob::write(&dir.path.join(file), value)
+        control_file::write(&dir.path.join(file), value)
     }
 }

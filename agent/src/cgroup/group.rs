@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use super::hierarchy::Place;
 use super::naming::is_anchor;
 use super::systemd::Systemd;
-use super::{CgroupError, Controller, Hierarchy, knob};
+use super::{CgroupError, Controller, Hierarchy, control_file};
 
 /// Maximum depth of cgroups that a task can create. A level needs at least two bytes of a path, and
 /// a path has at most 4,096.
@@ -136,7 +136,9 @@ impl Group {
     pub(crate) fn admit(&self, pid: u32) -> Result<(), CgroupError> {
         let join = || {
             self.create()?;
-            self.procs_files().iter().try_for_each(|file| knob::write(file, &pid.to_string()))
+            self.procs_files()
+                .iter()
+                .try_for_each(|file| control_file::write(file, &pid.to_string()))
         };
         // systemd removes the cgroup of a scope whose last process has just exited.
         join().or_else(|_| join())?;

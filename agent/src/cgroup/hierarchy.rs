@@ -179,7 +179,7 @@ impl Hierarchy {
 
 /// Adds the controllers of the v2 tree at `root` that no v1 mount has.
 fn add_v2_places(root: &Path, places: &mut BTreeMap<Controller, Place>) -> Result<(), CgroupError> {
-    let offered = super::knob::read(&root.join("cgroup.controllers"))?;
+    let offered = super::control_file::read(&root.join("cgroup.controllers"))?;
     for controller in Controller::ALL {
         let given = match controller.v2_name() {
             Some(name) => offered.split_whitespace().any(|word| word == name),

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use super::group::{is_gone, subtree};
-use super::{CgroupError, Controller, Group, knob};
+use super::{CgroupError, Controller, Group, control_file};
 
 /// Those of bandwidth first.
 const V1_LIMITS: [&str; 4] = [
@@ -34,12 +34,12 @@ impl Group {
             let [bps, iops] =
                 values.map_or(["max"; 2].map(String::from), |of| of.map(|it| it.to_string()));
             let line = format!("{disk} rbps={bps} wbps={bps} riops={iops} wiops={iops}");
-            return knob::write(&dir.path.join("io.max"), &line);
+            return control_file::write(&dir.path.join("io.max"), &line);
         }
         let [bps, iops] = values.unwrap_or_default();
         for group in subtree(&dir.path)? {
             for (file, value) in V1_LIMITS.iter().zip([bps, bps, iops, iops]) {
-                match knob::write(&group.join(file), &format!("{disk} {value}")) {
+                match control_file::write(&group.join(file), &format!("{disk} {value}")) {
                     Err(error) if group == dir.path || !has_vanished(&error) => return Err(error),
                     _ => {}
                 }
@@ -51,7 +51,8 @@ impl Group {
     /// The disks on which this cgroup has a limit, as `MAJOR:MINOR`.
     pub fn io_limited_disks(&self) -> Result<Vec<String>, CgroupError> {
         let dir = self.need(Controller::Io)?;
-        let text = knob::read(&dir.path.join(if dir.v2 { "io.max" } else { V1_LIMITS[0] }))?;
+        let text =
+            control_file::read(&dir.path.join(if dir.v2 { "io.max" } else { V1_LIMITS[0] }))?;
         Ok(text.lines().filter_map(|line| Some(line.split(' ').next()?.to_owned())).collect())
     }
 
@@ -59,9 +60,9 @@ impl Group {
     pub fn io_totals(&self) -> Result<(u64, u64), CgroupError> {
         let dir = self.need(Controller::Io)?;
         if dir.v2 {
-            return Ok(v2_totals(&knob::read(&dir.path.join("io.stat"))?));
+            return Ok(v2_totals(&control_file::read(&dir.path.join("io.stat"))?));
         }
-        let total = |file: &str| knob::read_keyed(&dir.path.join(file), "Total");
+        let total = |file: &str| control_file::read_keyed(&dir.path.join(file), "Total");
         let bytes = total("blkio.throttle.io_service_bytes_recursive")?;
         Ok((bytes, total("blkio.throttle.io_serviced_recursive")?))
     }
@@ -80,7 +81,7 @@ fn has_vanished(error: &CgroupError) -> bool {
 fn dirty_bytes(dir: &Path, v2: bool) -> Result<u64, CgroupError> {
     let keys =
         if v2 { ["file_dirty", "file_writeback"] } else { ["total_dirty", "total_writeback"] };
-    let text = knob::read(&dir.join("memory.stat"))?;
+    let text = control_file::read(&dir.join("memory.stat"))?;
     Ok(sum(text.lines().filter_map(|line| line.split_once(' ')), &keys))
 }
 

@@ -5,7 +5,7 @@
 use std::fs;
 
 use super::group::subtree;
-use super::{Controller, Group, knob};
+use super::{Controller, Group, control_file};
 
 const WHO_THREAD: libc::c_int = 1;
 const CLASS_SHIFT: u32 = 13;
@@ -51,9 +51,9 @@ impl Group {
     pub(crate) fn force_idle_io_class(&self) {
         let Some(dir) = self.dir(Controller::Io) else { return };
         let name = if dir.v2 { "io.prio.class" } else { "blkio.prio.class" };
-        if knob::write(&dir.path.join(name), "idle").is_ok() {
+        if control_file::write(&dir.path.join(name), "idle").is_ok() {
             for group in subtree(&dir.path).unwrap_or_default().iter().skip(1) {
-                let _ = knob::write(&group.join(name), "idle");
+                let _ = control_file::write(&group.join(name), "idle");
             }
         }
     }

@@ -8,7 +8,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 use super::naming::supervisors_beside;
-use super::{CgroupError, Controller, Group, knob};
+use super::{CgroupError, Controller, Group, control_file};
 
 const FIRST_PAUSE: Duration = Duration::from_millis(1);
 const LONGEST_PAUSE: Duration = Duration::from_millis(50);
@@ -72,7 +72,7 @@ impl Group {
     /// from ending. They go to the supervisors' cgroup, which is never frozen.
     fn flee_frozen_ancestor(&self) -> Result<(), CgroupError> {
         let Some(dir) = self.dir(Controller::Freezer).filter(|dir| !dir.v2) else { return Ok(()) };
-        if knob::read_u64(&dir.path.join("freezer.parent_freezing"))? == 0 {
+        if control_file::read_u64(&dir.path.join("freezer.parent_freezing"))? == 0 {
             return Ok(());
         }
         let refuge = |class: &Path| Some(supervisors_beside(class)?.join("cgroup.procs"));
@@ -82,7 +82,7 @@ impl Group {
             return Ok(());
         };
         for pid in self.procs()? {
-            match knob::write(&refuge, &pid.to_string()) {
+            match control_file::write(&refuge, &pid.to_string()) {
                 Err(e) if e.errno() != Some(libc::ESRCH) => return Err(e),
                 _ => {}
             }
@@ -94,7 +94,7 @@ impl Group {
 /// Returns whether the kernel supports `cgroup.kill`.
 fn kill_v2(dir: &Path) -> Result<bool, CgroupError> {
     let file = dir.join("cgroup.kill");
-    match knob::write(&file, "1") {
+    match control_file::write(&file, "1") {
         Ok(()) => Ok(true),
         Err(e) if matches!(e.errno(), Some(libc::ENOENT | libc::EOPNOTSUPP)) => Ok(false),
         Err(e) => Err(e),

@@ -4,7 +4,7 @@ use std::{fs::File, os::unix::fs::FileExt as _, path::PathBuf};
 
 use cgroups_rs::fs::memory::MemController;
 
-use super::{CgroupError, Controller, Group, GroupDir, knob};
+use super::{CgroupError, Controller, Group, GroupDir, control_file};
 
 impl Group {
     /// The memory the group may never pass.
@@ -17,7 +17,7 @@ impl Group {
         self.record(|limits| limits.memory_max_bytes = Some(bytes));
         if dir.v2 {
             // One process of a task killed for memory leaves a broken task: end it as a whole.
-            knob::write(&dir.path.join("memory.oom.group"), "1")?;
+            control_file::write(&dir.path.join("memory.oom.group"), "1")?;
         }
         Ok(())
     }
@@ -26,14 +26,14 @@ impl Group {
     pub fn limit_oom_kill_to_one_process(&self) -> Result<(), CgroupError> {
         let dir = self.need(Controller::Memory)?;
         self.record(|limits| limits.oom_kills_one_process = true);
-        if dir.v2 { knob::write(&dir.path.join("memory.oom.group"), "0") } else { Ok(()) }
+        if dir.v2 { control_file::write(&dir.path.join("memory.oom.group"), "0") } else { Ok(()) }
     }
 
     /// Raises the limit of a running container and never lowers it, as Mesos does: below the memory in use
     /// v2 kills at once, and v1 refuses.
     pub fn raise_memory_limit(&self, bytes: u64) -> Result<(), CgroupError> {
         let dir = self.need(Controller::Memory)?;
-        let limit = knob::read(&limit_file(dir))?;
+        let limit = control_file::read(&limit_file(dir))?;
         // v2 writes "max" where there is no limit.
         match limit.trim().parse::<u64>() {
             Ok(limit) if limit < bytes => self.set_memory_limit(bytes),
@@ -44,7 +44,7 @@ impl Group {
     /// Memory that the kernel takes from others first, as long as they have some (`memory.low`).
     pub fn set_memory_low(&self, bytes: u64) -> Result<(), CgroupError> {
         let dir = self.need(Controller::Memory)?;
-        knob::write(&dir.path.join("memory.low"), &bytes.to_string())?;
+        control_file::write(&dir.path.join("memory.low"), &bytes.to_string())?;
         self.record(|limits| limits.memory_low_bytes = Some(bytes));
         Ok(())
     }
@@ -58,7 +58,7 @@ impl Group {
     /// that is done (Linux 5.19).
     pub fn reclaim_memory(&self, bytes: u64) -> Result<(), CgroupError> {
         let dir = self.need(Controller::Memory)?;
-        knob::write(&dir.path.join("memory.reclaim"), &bytes.to_string())
+        control_file::write(&dir.path.join("memory.reclaim"), &bytes.to_string())
     }
 
     fn only_v2(&self, file: &str) -> CgroupError {
@@ -71,7 +71,7 @@ impl Group {
 
     /// How many of the group's processes the kernel killed for memory.
     pub fn oom_kills(&self) -> Result<u64, CgroupError> {
-        knob::read_keyed(&self.oom_file()?, "oom_kill")
+        control_file::read_keyed(&self.oom_file()?, "oom_kill")
     }
 
     /// How often memory ran out at the limit of this group or of one below it; what the kernel kills
@@ -81,12 +81,12 @@ impl Group {
         if !dir.v2 {
             return Err(self.only_v2("memory.events"));
         }
-        knob::read_keyed(&dir.path.join("memory.events"), "oom")
+        control_file::read_keyed(&dir.path.join("memory.events"), "oom")
     }
 
     /// The most memory the group ever held.
     pub fn memory_peak_bytes(&self) -> Result<u64, CgroupError> {
-        knob::read_u64(&peak_file(self.need(Controller::Memory)?))
+        control_file::read_u64(&peak_file(self.need(Controller::Memory)?))
     }
 
     pub(crate) fn open_memory_peak(&self) -> Result<MemoryPeak, CgroupError> {

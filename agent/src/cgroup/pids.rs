@@ -4,7 +4,7 @@ use cgroups_rs::fs::{MaxValue, pid::PidController};
 
 use std::path::Path;
 
-use super::{CgroupError, Controller, Group, knob};
+use super::{CgroupError, Controller, Group, control_file};
 
 /// The kernel's bounds on all processes and threads of the node.
 const NODE_LIMITS: [&str; 2] = ["/proc/sys/kernel/pid_max", "/proc/sys/kernel/threads-max"];
@@ -12,8 +12,10 @@ const NODE_LIMITS: [&str; 2] = ["/proc/sys/kernel/pid_max", "/proc/sys/kernel/th
 impl Group {
     /// Leaves half of the node's processes and threads to others. A lower limit that an operator has set stays.
     pub fn limit_pids_to_half(&self) -> Result<(), CgroupError> {
-        let present = knob::read_u64(&self.need(Controller::Pids)?.path.join("pids.max")).ok();
-        let halves = NODE_LIMITS.iter().filter_map(|file| knob::read_u64(Path::new(file)).ok());
+        let present =
+            control_file::read_u64(&self.need(Controller::Pids)?.path.join("pids.max")).ok();
+        let halves =
+            NODE_LIMITS.iter().filter_map(|file| control_file::read_u64(Path::new(file)).ok());
         let limit = halves.map(|all| all / 2).chain(present).min();
         self.set_pids_limit(limit.and_then(|limit| limit.try_into().ok()))
     }

@@ -6,7 +6,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use super::group::{read_procs, subtree};
-use super::{CgroupError, Group, knob};
+use super::{CgroupError, Group, control_file};
 
 /// Processes can fork while they are moved. A child starts in its parent's current cgroup, so a few
 /// rounds suffice.
@@ -50,7 +50,7 @@ impl Group {
                 read_procs(&group, &mut pids)?;
             }
             for pid in pids {
-                match knob::write(&into, &pid.to_string()) {
+                match control_file::write(&into, &pid.to_string()) {
                     // The process has ended meanwhile.
                     Err(e) if e.errno() == Some(libc::ESRCH) => {}
                     moved => moved?,

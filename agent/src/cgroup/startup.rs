@@ -4,8 +4,8 @@ use std::path::Path;
 
 use tracing::{info, warn};
 
-use super::former::remove_former_parents;
 use super::naming::{effective_parent, is_managed_by_systemd};
+use super::previous_parents::remove_former_parents;
 use super::{Controller, Hierarchy, Owner, OwnerError, Ownership, Tree, systemd::Systemd};
 
 /// Creates or adopts the cgroups for the setting `cgroup_parent`. `meta`: the directory of the agent's own files.

@@ -29,7 +29,7 @@ use std::time::{Duration, Instant};
 use cgroups_rs::systemd::utils::expand_slice;
 use tracing::{info, warn};
 
-use super::{knob, naming};
+use super::{control_file, naming};
 use bus::{Bus, BusError};
 pub(super) use limits::Limits;
 
@@ -226,7 +226,7 @@ impl Worker {
             |limits: &Limits| limits.memory_max_bytes.is_some() && !limits.oom_kills_one_process;
         for (cgroup, _) in self.sent.iter().filter(|(_, limits)| is_killed_whole(limits)) {
             // The cgroup may have been removed meanwhile.
-            let _ = knob::write(&self.mount.join(cgroup).join("memory.oom.group"), "1");
+            let _ = control_file::write(&self.mount.join(cgroup).join("memory.oom.group"), "1");
         }
     }
 }

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use headroom_agent_core::unavailable::Absence;
 use headroom_allocator_core::names::name_fault;
-use headroom_agent_core::absence::Absence;
 
 use super::creation::enable;
 use super::group::children;

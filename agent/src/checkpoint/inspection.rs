@@ -4,7 +4,7 @@
 //! it is cut. Without the document the task would end, or its result would be lost. The person who starts the agent can
 //! bring the document back.
 
-use super::{CheckpointError, document::examine, load};
+use super::{CheckpointError, load, state_file::examine};
 use crate::{
     containers::Layout,
     identity,

@@ -15,7 +15,7 @@
 
 mod redo;
 
-use super::{CheckpointError, document};
+use super::{CheckpointError, state_file};
 use crate::{
     containers::Layout,
     supervisor::{SPEC_FILE, boot_id},
@@ -72,9 +72,9 @@ impl WriteAhead {
         let kept = replay_logs(layout).map_err(io::Error::other)?;
         let meta = layout.meta();
         let mut options = OpenOptions::new();
-        options.append(true).create(true).mode(document::MODE);
+        options.append(true).create(true).mode(state_file::MODE);
         let made = LOGS.iter().try_for_each(|name| options.open(meta.join(name)).map(drop));
-        if let Err(fault) = made.and_then(|()| document::sync(&meta)) {
+        if let Err(fault) = made.and_then(|()| state_file::sync(&meta)) {
             warn!("cannot make the logs in {}, so launches are slower: {fault}", meta.display());
         }
         let (wake, calls) = sync_channel(1);
@@ -89,7 +89,7 @@ impl WriteAhead {
         &self,
         documents: &[(PathBuf, T)],
     ) -> Vec<Result<(), CheckpointError>> {
-        let jsons: Vec<_> = documents.iter().map(|(at, of)| document::readable(at, of)).collect();
+        let jsons: Vec<_> = documents.iter().map(|(at, of)| state_file::readable(at, of)).collect();
         let paths = || documents.iter().map(|(path, _)| path);
         let is_short = |json: &[u8]| json.len() <= MAX_LOGGED_BYTES;
         let short = paths().zip(&jsons).filter_map(|(path, json)| {
@@ -104,15 +104,15 @@ impl WriteAhead {
                 if path.exists() {
                     log.empty_both(&self.layout);
                 }
-                document::save_bytes(path, &json)
+                state_file::save_bytes(path, &json)
             }
             // A starting supervisor may be reading its specification.
             json if !path.ends_with(SPEC_FILE)
-                && document::write_over(path, &json, 0..=PAGE_BYTES) =>
+                && state_file::write_over(path, &json, 0..=PAGE_BYTES) =>
             {
                 Ok(())
             }
-            json => document::save_bytes_volatile(path, &json),
+            json => state_file::save_bytes_volatile(path, &json),
         };
         paths().zip(jsons).map(write).collect()
     }

@@ -4,20 +4,24 @@
 //! pull to removal, which runs in the task's supervisor process. The container's control group is
 //! made below the task's, which carries all limits. Docker sets none.
 
+mod availability;
 mod body;
+mod checks;
 mod container_name;
 mod create;
 mod credentials;
 mod daemon;
-mod duties;
 mod error;
 mod exec;
+mod exec_session;
 mod files;
 mod flags;
+mod gc;
 mod hooks;
 mod image;
 mod instance;
-mod life;
+mod job_network;
+mod lifecycle;
 mod main_process;
 mod mounts;
 mod names;
@@ -26,33 +30,29 @@ mod network;
 mod network_options;
 mod options;
 mod output;
-mod own_network;
 mod parameter;
-mod presence;
 mod pull;
 mod requests;
 mod selinux;
 mod service;
 mod spec;
 mod start;
-mod sweep;
-mod visit;
 mod volume_check;
 
+pub use availability::{ATTRIBUTE, watch};
 pub use credentials::is_registry_of;
 pub use daemon::{DEFAULT_SOCKET, Daemon};
 pub use error::DockerError;
+pub use gc::{Sweeper, absence};
 pub use instance::{Instance, InstanceStatus};
-pub(crate) use life::supervise;
+pub(crate) use lifecycle::supervise;
 pub use namespaces::{PROJECT_LABEL, SERVICE_LABEL};
 pub use network::Addresses;
 pub use options::Options;
-pub use presence::{ATTRIBUTE, watch};
 pub use requests::Requests;
 pub use spec::{
     DockerSpec, DockerVolume, MAX_PARTS, Network, PortMapping, Propagation, SANDBOX, Volume,
 };
-pub use sweep::{Sweeper, absence};
 
 use std::path::{Path, PathBuf};
 

@@ -12,7 +12,7 @@ use nix::fcntl::{OFlag, open};
 use nix::sys::stat::Mode;
 
 use super::ContainerSpec;
-use crate::beneath;
+use crate::safe_path;
 
 /// The name in `runs` that leads to the newest one.
 pub const LATEST: &str = "latest";
@@ -131,7 +131,7 @@ impl Layout {
         let flags = OFlag::O_PATH | OFlag::O_DIRECTORY | OFlag::O_CLOEXEC;
         let slaves = self.slaves();
         let way = sandbox.strip_prefix(&slaves).map_err(|_| Errno::ENOENT)?;
-        match beneath::open(open(&slaves, flags, Mode::empty())?, way, flags) {
+        match safe_path::open(open(&slaves, flags, Mode::empty())?, way, flags) {
             // Before Linux 5.6. The way to other sandboxes is the agent's own.
             Err(Errno::ENOSYS) if sandbox.parent().is_some_and(|above| above.ends_with("runs")) => {
                 open(sandbox, flags | OFlag::O_NOFOLLOW, Mode::empty())

@@ -4,7 +4,7 @@
 //! a backslash, which no role has.
 
 use super::{ContainerError, ContainerSpec, Layout, Shared, layout::PRIVATE, nesting};
-use crate::beneath;
+use crate::safe_path;
 use nix::{
     errno::Errno,
     fcntl::AtFlags,
@@ -140,7 +140,7 @@ fn make_shared(
     let root = File::open(nesting::outer_sandbox(&sandbox).unwrap_or(&sandbox))?;
     let (above, user) = (path.parent().unwrap_or(Path::new("")), user.filter(|_| is_root()));
     // Only the directory itself is the task's.
-    let above = beneath::open_or_make(&root.into(), above, None)?;
+    let above = safe_path::open_or_make(&root.into(), above, None)?;
     let name = path.file_name().unwrap_or_default();
     match mkdirat(&above, name, Mode::from_bits_truncate(VOLUME)) {
         Ok(()) => {

@@ -1,9 +1,9 @@
 //! `POST /api/v1/executor`: calls of executors, and the stream of events to each.
 
 use super::{
+    authentication,
     body::{Bodies, Refusal},
     call::{Call, CallError, CallKind, kind},
-    proof,
 };
 use crate::{tasks, web::Peer};
 use axum::{
@@ -14,12 +14,12 @@ use axum::{
     response::{IntoResponse as _, Response},
     routing::post,
 };
-use headroom_server::mesos::read;
 use headroom_proto::mesos::{
     format::Format,
     recordio,
     v1::executor::{self, Event, event},
 };
+use headroom_server::mesos::read;
 use std::{
     convert::Infallible,
     pin::Pin,
@@ -107,7 +107,7 @@ impl ExecutorEndpoint {
         let credentials = credentials.map_err(|_| CallError::Busy("the agent is going"))?;
         // The answer to the call says that there is no such executor.
         let Some(credentials) = credentials else { return Ok(()) };
-        let (token, peer) = (proof::token(headers).map(str::to_owned), peer.cloned());
+        let (token, peer) = (authentication::token(headers).map(str::to_owned), peer.cloned());
         let checked = tokio::task::spawn_blocking(move || {
             let peer = peer.ok_or(CallError::Unproven)?;
             credentials.check(token.as_deref(), &peer)

@@ -1,6 +1,6 @@
 //! Unpacking, into the sandbox and never out of it.
 
-use super::{FetchError, Uri, budget::Budget, inside};
+use super::{FetchError, Uri, budget::Budget, safe_create};
 use bzip2::read::MultiBzDecoder;
 use flate2::read::MultiGzDecoder;
 use lzma_rust2::XzReader;
@@ -64,7 +64,8 @@ pub(super) fn unpack(
         Kind::Zip => unpacking.zip(file, budget),
         Kind::Gzip => {
             let to = sandbox.join(name.strip_suffix(".gz").unwrap_or(name));
-            let target = inside::create(sandbox, &to).map_err(|fault| uri.write(&to, fault))?;
+            let target =
+                safe_create::create(sandbox, &to).map_err(|fault| uri.write(&to, fault))?;
             let from = MultiGzDecoder::new(BufReader::new(file));
             let read = |fault| unpacking.damaged(fault);
             budget.copy(uri, from, target, read, |fault| uri.write(&to, fault)).map(|_| ())
@@ -113,18 +114,19 @@ impl Unpacking<'_> {
             self.check(&path)?;
             let to = self.sandbox.join(&path);
             if entry.is_dir() {
-                let made = inside::make_dirs(self.sandbox, &path);
+                let made = safe_create::make_dirs(self.sandbox, &path);
                 made.map_err(|fault| self.uri.write(&to, fault))?;
                 continue;
             }
             if !entry.is_file() {
                 return Err(self.refused(&path, "which is a link; pack it as a tar archive"));
             }
-            let target =
-                inside::create(self.sandbox, &to).map_err(|fault| match fault.raw_os_error() {
+            let target = safe_create::create(self.sandbox, &to).map_err(|fault| {
+                match fault.raw_os_error() {
                     Some(libc::EXDEV) => self.refused(&path, OUTSIDE),
                     _ => self.uri.write(&to, fault),
-                })?;
+                }
+            })?;
             let mode = entry.unix_mode();
             let write = |fault| self.uri.write(&to, fault);
             budget.copy(self.uri, &mut entry, &target, |fault| self.damaged(fault), write)?;

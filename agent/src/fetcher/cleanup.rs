@@ -4,7 +4,7 @@
 //! This runs as the agent's user, so every path is resolved beneath the sandbox.
 
 use super::{Uri, archive::Kind};
-use crate::beneath;
+use crate::safe_path;
 use nix::{
     fcntl::{AtFlags, OFlag},
     sys::stat::{SFlag, fstatat},
@@ -57,7 +57,7 @@ pub fn remove_copies(uri: &Uri, input: &File, sandbox: &OwnedFd) -> io::Result<(
 
 fn remove_if_unchanged(sandbox: &OwnedFd, path: &Path, bytes: u64, modified_s: u64) -> Option<()> {
     let (parent, name) = (Path::new(".").join(path.parent()?), path.file_name()?);
-    let parent = beneath::open(sandbox, &parent, OFlag::O_PATH | OFlag::O_DIRECTORY).ok()?;
+    let parent = safe_path::open(sandbox, &parent, OFlag::O_PATH | OFlag::O_DIRECTORY).ok()?;
     let found = fstatat(&parent, name, AtFlags::AT_SYMLINK_NOFOLLOW).ok()?;
     let is_unchanged = found.st_mode & SFlag::S_IFMT.bits() == SFlag::S_IFREG.bits()
         && u64::try_from(found.st_size) == Ok(bytes)

@@ -4,7 +4,7 @@ use std::{fs, path::Path};
 
 use super::parse::{self, CpuTimes, MemInfo};
 use super::{FileId, Reader};
-use headroom_agent_core::absence::Absence;
+use headroom_agent_core::unavailable::Absence;
 
 /// The node's counters at the last read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -6,7 +6,7 @@ use std::os::fd::{AsRawFd, RawFd};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-use super::choice::{Backend, Choice, ChoiceReport, choose, default_probes};
+use super::backend::{Backend, Choice, ChoiceReport, choose, default_probes};
 use super::error::{FileError, ReadFailure};
 use super::uring::{BATCH_FILES, BUFFER_BYTES, Ring};
 

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use super::parse;
 use super::{FileId, Reader, activity::Activity};
 use crate::cgroup::{Controller, Group, GroupDir};
-use headroom_agent_core::absence::Absence;
+use headroom_agent_core::unavailable::Absence;
 
 /// Counters and levels of a container at the last read. `None` means "not measured";
 /// [`TaskFiles::absences`] has the reason.

@@ -10,11 +10,11 @@ use crate::{
         parse::{MemInfo, high_watermark_pages, value_of},
     },
 };
-use headroom_allocator_core::time::Time;
 use headroom_agent_core::guard::{
     ActiveLimit, Protection, Resource,
     cache::{CacheController, Capacity, Decision, Sample},
 };
+use headroom_allocator_core::time::Time;
 use lent_group::LentGroup;
 use nix::unistd::{SysconfVar, sysconf};
 use std::{

@@ -8,11 +8,11 @@ use crate::{
     cpu_list::{self, Cpus, TOPOLOGY},
     probe::RunTimes,
 };
-use headroom_allocator_core::time::Time;
 use headroom_agent_core::guard::{
     ActiveLimit, Protection,
     cores::{CoreGuard as Controller, OwnerSample},
 };
+use headroom_allocator_core::time::Time;
 use nix::unistd::Pid;
 use std::{
     collections::BTreeMap,

@@ -19,11 +19,11 @@ use crate::{
     cgroup::{IoLimit, Slice, Tree},
     probe::{AccountId, Device, IoProbe},
 };
-use headroom_allocator_core::time::Time;
 use headroom_agent_core::guard::{
     ActiveLimit, Protection, Resource,
     disk::{Decision, DiskGuard, Rate, dirty::BOUND_BYTES},
 };
+use headroom_allocator_core::time::Time;
 use std::{collections::BTreeMap, time::Duration};
 use tasks::LentTasks;
 use throttle::{Limits, Throttle};

@@ -1,9 +1,9 @@
 //! Downloads input files from the allocator when supervisors ask for them, each only once.
 
 use super::{DONE, RETRY, with_socket};
-use crate::{containers::Layout, link::keep_alive, membership, stranger};
-use headroom_server::inputs::{self as files, InputError, InputId, STALL_TIMEOUT};
+use crate::{allocator_check, containers::Layout, link::keep_alive, membership};
 use headroom_client::discovery::{Allocators, root_cause};
+use headroom_server::inputs::{self as files, InputError, InputId, STALL_TIMEOUT};
 use std::{
     collections::BTreeMap,
     error::Error,
@@ -95,7 +95,7 @@ impl Downloads {
         let unavailable = |problem: String| Box::new(Status::unavailable(problem));
         let channel = allocators.connect(keep_alive).await;
         let channel = channel.map_err(|error| unavailable(root_cause(&error)))?;
-        stranger::check(allocators, true).await.map_err(|it| unavailable(it.to_string()))?;
+        allocator_check::check(allocators, true).await.map_err(|it| unavailable(it.to_string()))?;
         files::download(channel, id, &self.layout.inputs()).await
     }
 }

@@ -13,8 +13,8 @@ use crate::{
     config::Config,
     node,
 };
-use headroom_allocator_core::{command::Usage, forecast::Warmup, resources::Amounts, time::Time};
 use headroom_agent_core::forecast::{Averaging, NodeForecast, NodeTask};
+use headroom_allocator_core::{command::Usage, forecast::Warmup, resources::Amounts, time::Time};
 use serde::{Deserialize, Serialize};
 use std::{
     path::{Path, PathBuf},

@@ -6,11 +6,11 @@ use crate::{
     io_meter::{IoMeter, IoSample},
     probe::{AccountId, CgroupInodes, IoClass, Preemptor, Probe, SchedKey, WaitHistogram},
 };
-use headroom_allocator_core::{command::GpuUsage, ids::TaskHandle, resources::Amounts, time::Time};
 use headroom_agent_core::{
     forecast::Average,
     usage::{Rates, Sample, rates},
 };
+use headroom_allocator_core::{command::GpuUsage, ids::TaskHandle, resources::Amounts, time::Time};
 use tracing::info;
 
 /// A task to measure.

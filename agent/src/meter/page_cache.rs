@@ -2,8 +2,8 @@
 
 use super::Meter;
 use crate::{cgroup::Class, config::Config, files::parse::MemInfo, node};
-use headroom_allocator_core::{command::Usage, time::Time};
 use headroom_agent_core::usage::milli_mib;
+use headroom_allocator_core::{command::Usage, time::Time};
 use headroom_proto::v1 as wire;
 
 /// The memory that the node has beyond what it gives to tasks.

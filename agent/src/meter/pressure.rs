@@ -9,9 +9,11 @@ use crate::{
     },
     tasks::message::Message,
 };
-use headroom_allocator_core::time::Time;
-use headroom_agent_core::reclaim::{Action, LentTask, MAX_CHECK_INTERVAL, MIN_CHECK_INTERVAL, Signals};
+use headroom_agent_core::reclaim::{
+    Action, LentTask, MAX_CHECK_INTERVAL, MIN_CHECK_INTERVAL, Signals,
+};
 use headroom_agent_core::tasks::Input;
+use headroom_allocator_core::time::Time;
 use headroom_proto::v1 as wire;
 use std::time::Duration;
 use tracing::{debug, info, warn};

@@ -2,10 +2,10 @@
 
 use super::{Meter, metered::TaskMeter};
 use crate::{cgroup::Class, config::Switch};
-use headroom_allocator_core::command::Usage;
-use headroom_server::wire::{day_peak_out, quality_out, thousandths, usage_out, warmup_out};
 use headroom_agent_core::usage::Rates;
+use headroom_allocator_core::command::Usage;
 use headroom_proto::v1 as wire;
+use headroom_server::wire::{day_peak_out, quality_out, thousandths, usage_out, warmup_out};
 
 /// The forecast is filled in later, once all tasks of the node have been measured.
 pub(super) fn task(

@@ -10,8 +10,8 @@ use crate::{
     files::{Cadence, FileSample, NodeFiles, NodeSample},
     probe::{SchedKey, WaitHistogram},
 };
-use headroom_allocator_core::{command::Usage, time::Time};
 use headroom_agent_core::usage::{Rates, Sample, milli_mib, rates};
+use headroom_allocator_core::{command::Usage, time::Time};
 use headroom_proto::v1 as wire;
 
 /// Expensive files are read every 5 steps.

@@ -6,11 +6,11 @@ use crate::{
     io_meter::{IoMeter, IoSample, add_metrics, add_times},
     probe::{AccountId, Preemptor, Probe, SchedCounters, SchedKey, WaitHistogram},
 };
-use headroom_allocator_core::time::Time;
 use headroom_agent_core::{
     owners::{Owner, OwnerKind},
     usage::{Rates, Sample, milli_mib, rates},
 };
+use headroom_allocator_core::time::Time;
 use headroom_proto::v1 as wire;
 use std::path::PathBuf;
 

@@ -8,9 +8,9 @@ use nix::sys::wait::WaitStatus;
 use nix::unistd::Pid;
 
 use super::check_log::CheckLog;
-use super::look::Look;
-use super::members::Members;
-use super::tally::Tally;
+use super::check_results::Tally;
+use super::check_run::Look;
+use super::processes::Members;
 use crate::containers::{Check, HealthCheck, Launch};
 use crate::outputs::Output;
 

@@ -9,7 +9,7 @@ use nix::sys::stat::{Mode, umask};
 use nix::unistd::{chdir, dup2_stderr, dup2_stdout, execve, setsid};
 
 use super::confinement::Confinement;
-use super::mounting::mount_all;
+use super::mounts::mount_all;
 use super::plan::Plan;
 use super::user::TaskUser;
 use super::{inherited, signals};

@@ -10,7 +10,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 use super::isolation::is_init;
-use super::members::{children, descendants};
+use super::processes::{children, descendants};
 use super::{Identity, KILL_FILE, KillRequest, STARTING_FILE, SUPERVISOR_FILE, SupervisorError};
 use crate::{checkpoint, pidfd};
 

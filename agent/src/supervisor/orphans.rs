@@ -9,7 +9,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::sys::wait::WaitStatus;
 use nix::unistd::Pid;
 
-use super::members::children;
+use super::processes::children;
 use super::spawner::KILLS_ORPHANS;
 
 /// The supervisors that the spawner has forked, if it must kill orphans.

@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use super::confinement::Confinement;
 use super::isolation::Namespaces;
-use super::members::Members;
-use super::mounting;
+use super::mounts;
+use super::processes::Members;
 use super::user::TaskUser;
 use crate::containers::{Command, ContainerSpec, Launch, docker::Volume};
 
@@ -62,7 +62,7 @@ impl<'a> Plan<'a> {
             stdout,
             stderr: if spec.one_output { stdout } else { stderr },
             sandbox: launch.sandbox.clone(),
-            volumes: mounting::volumes(spec, &launch.sandbox),
+            volumes: mounts::volumes(spec, &launch.sandbox),
             programs: c_strings(&programs).map_err(nul)?,
             argv: c_strings(&argv).map_err(nul)?,
             env: c_strings(&environment(spec, home, path)).map_err(nul)?,

@@ -17,10 +17,10 @@ use nix::sys::socket::{ControlMessage, MsgFlags, recv, sendmsg};
 use nix::unistd::{ForkResult, Pid, dup2_stderr, dup2_stdin, fork, setsid};
 
 use super::fetch::TemporaryInputs;
-use super::members::{Members, open_groups, reap};
 use super::orphans::Orphans;
+use super::processes::{Members, open_groups, reap};
 use super::watch::Watch;
-use super::{Identity, LOG_FILE, SPEC_FILE, SUPERVISOR_FILE, inherited, signals, visitor};
+use super::{Identity, LOG_FILE, SPEC_FILE, SUPERVISOR_FILE, exec_helper, inherited, signals};
 use crate::cgroup::{CgroupError, Hierarchy};
 use crate::checkpoint::{self, CheckpointError};
 use crate::containers::Launch;
@@ -37,7 +37,7 @@ const PATH_MAX: usize = 4096;
 pub fn run_spawner() -> ExitCode {
     inherited::close_all();
     signals::forget_inherited();
-    if let Some(code) = visitor::run() {
+    if let Some(code) = exec_helper::run() {
         return code;
     }
     crate::outputs::share_with_children();

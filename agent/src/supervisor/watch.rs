@@ -11,8 +11,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use headroom_agent_core::{
-    ending::{EndCause, Ending},
     exit::{Exit, Outcome},
+    termination::{EndCause, Ending},
 };
 use nix::fcntl::OFlag;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
@@ -25,9 +25,9 @@ use super::checks::Checks;
 use super::child::{NO_PROGRAM, NOT_EXECUTABLE, become_task};
 use super::fetch::{become_downloader, become_fetcher, needs_download};
 use super::isolation::{Init, hint};
-use super::members::{LEFTOVER_PATIENCE, Members, reap};
 use super::pipes::Pipes;
 use super::plan::Plan;
+use super::processes::{LEFTOVER_PATIENCE, Members, reap};
 use super::{KILL_FILE, STARTING_FILE, TaskUser, requested_grace, signals, write_exit};
 use crate::clock::{now, unix_ms};
 use crate::containers::{Launch, batch::container_of, docker};

@@ -1,6 +1,6 @@
 //! Carries out the decisions about tasks.
 
-use super::{Message, TaskManager, batch::at_once, documents};
+use super::{Message, TaskManager, batch::at_once, state_files};
 use crate::{cgroup::Class, containers::Container, meter, order};
 use headroom_agent_core::{
     task::{Place, Task},
@@ -46,10 +46,10 @@ impl TaskManager {
             Action::StoreKill(handle) => {
                 let task = self.tasks.get(handle)?;
                 info!(task = task.name, reason = ?task.kill.as_ref()?.reason, "ending the task");
-                documents::store_kill(&self.dir(task)?, task.kill.as_ref()?);
+                state_files::store_kill(&self.dir(task)?, task.kill.as_ref()?);
             }
             Action::RemovePayload(handle, uuid) => {
-                documents::remove_payload(&self.dir(self.tasks.get(handle)?)?, &uuid);
+                state_files::remove_payload(&self.dir(self.tasks.get(handle)?)?, &uuid);
             }
             Action::Send(handle) => return (!self.send(handle)).then_some(Input::Unsent(handle)),
             Action::SendState(handle) => self.send_state(handle),
@@ -89,7 +89,7 @@ impl TaskManager {
         match task.place {
             Place::InExecutor(executor) => {
                 let executor = self.containers.get(&executor)?;
-                Some(documents::dir_in_executor(executor.dir(), task.handle()))
+                Some(state_files::dir_in_executor(executor.dir(), task.handle()))
             }
             _ => Some(self.containers.get(&task.handle())?.dir().to_owned()),
         }
@@ -102,7 +102,7 @@ impl TaskManager {
             let task = self.tasks.get(*handle)?;
             Some((*handle, self.dir(task)?, &task.updates))
         });
-        let results = documents::store_updates(&self.containerizer.durable, tasks.collect());
+        let results = state_files::store_updates(&self.containerizer.durable, tasks.collect());
         let warn =
             |fault| warn!("cannot store status updates, so they are in memory only: {fault}");
         let stored = |(handle, result): (u64, Result<(), _>)| {
@@ -204,7 +204,7 @@ impl TaskManager {
                 self.ended.note(task, container);
             }
             if let Some(dir) = self.dir(task)
-                && let Err(fault) = documents::forget_in_executor(&dir)
+                && let Err(fault) = state_files::forget_in_executor(&dir)
             {
                 warn!("cannot remove the files of a task: {fault}");
             }

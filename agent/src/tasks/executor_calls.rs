@@ -1,9 +1,9 @@
 //! Calls of executors: they register, report their tasks, and write to their frameworks.
 
-use super::{TaskManager, documents};
+use super::{TaskManager, state_files};
 use crate::executors::{Call, CallError, CallKind, Credentials, ExecutorSession, TOKEN_VARIABLE};
-use headroom_allocator_core::tasks::TaskState;
 use headroom_agent_core::tasks::{ExecutorUpdate, Input};
+use headroom_allocator_core::tasks::TaskState;
 use headroom_proto::{
     mesos::v1::{self as mesos, TaskInfo, TaskStatus},
     v1 as wire,
@@ -80,7 +80,7 @@ impl TaskManager {
         for task in handles.iter().filter_map(|handle| self.tasks.get(*handle)) {
             let Some(dir) = self.dir(task) else { continue };
             is_group = task.order.group.is_some();
-            let info = documents::info_in_executor(&dir).map_err(|fault| fault.to_string());
+            let info = state_files::info_in_executor(&dir).map_err(|fault| fault.to_string());
             let decode =
                 |info: Vec<u8>| TaskInfo::decode(&*info).map_err(|fault| fault.to_string());
             match info.and_then(decode) {

@@ -7,8 +7,8 @@ use crate::{
     gpus::{GpuRequest, UsageByProcess},
     meter,
 };
-use headroom_allocator_core::{command::GpuUsage, tasks::Reason};
 use headroom_agent_core::{status_update::Kill, task::Task, tasks::Input};
+use headroom_allocator_core::{command::GpuUsage, tasks::Reason};
 
 impl TaskManager {
     pub(super) fn observe_gpus(&mut self, used: &UsageByProcess) {

@@ -1,9 +1,10 @@
 //! Takes over the containers of an earlier agent, and removes the remains of launches that were cut short.
 
 use super::{
-    TaskManager, documents,
-    launching::{FRAMEWORK_FILE, INFO_FILE},
+    TaskManager,
+    launch::{FRAMEWORK_FILE, INFO_FILE},
     preemption::marked_kill,
+    state_files,
 };
 use crate::{
     cgroup::Class,
@@ -13,12 +14,12 @@ use crate::{
     executors::{ExecutorSession, decode},
     order,
 };
-use headroom_allocator_core::tasks::Reason;
 use headroom_agent_core::{
     status_update::Kill,
     task::{Place, Task},
     tasks::Input,
 };
+use headroom_allocator_core::tasks::Reason;
 use std::{collections::BTreeSet, fs};
 use tracing::{error, info, warn};
 
@@ -62,7 +63,7 @@ impl TaskManager {
             Ok((order::adopted(&spec, order), container.map_err(|fault| fault.to_string())?))
         });
         let (task, container) = adopted.inspect_err(|_| self.containerizer.quarantine(&dir))?;
-        let mut task = documents::recovered(&dir, &spec.id, task);
+        let mut task = state_files::recovered(&dir, &spec.id, task);
         if is_running {
             resume(&mut task, &container, policy);
         }
@@ -87,7 +88,7 @@ impl TaskManager {
     fn adopt_executor(&mut self, handle: u64, container: &Container) -> Result<(), String> {
         let (dir, spec) = (container.dir(), container.spec());
         // Before anything can fail: they end with the executor.
-        for task in documents::tasks_in_executor(dir, &spec.id, handle)? {
+        for task in state_files::tasks_in_executor(dir, &spec.id, handle)? {
             self.apply(Input::Adopt(Box::new(task)));
         }
         let read = |name: &str| {

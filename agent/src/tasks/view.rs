@@ -1,13 +1,13 @@
 //! The tasks as the agent's pages show them.
 
-use super::{TaskManager, reporting::status_out};
+use super::{TaskManager, reports::status_out};
 use crate::{
     cgroup::{Class, ContainerCgroup},
     containers::{Command, Container},
     order,
 };
-use headroom_allocator_core::tasks::TaskState;
 use headroom_agent_core::task::{Place, Task};
+use headroom_allocator_core::tasks::TaskState;
 use headroom_proto::v1 as wire;
 use std::{
     collections::{BTreeMap, VecDeque},

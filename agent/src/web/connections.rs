@@ -1,6 +1,6 @@
 //! The connections of the agent's server, and what each request passes first.
 
-use super::{WebListener, entrance, peer::Peer, prefix};
+use super::{WebListener, middleware, peer::Peer, prefix};
 use crate::membership::Closed;
 use axum::{Router, body::Body};
 use headroom_server::{
@@ -42,7 +42,7 @@ async fn serve(connection: Connection, router: Router, closed: Closed) {
         let (router, mut request) = (router.clone(), prefix::strip(request.map(Body::new)));
         let (peer, is_closed) = (Arc::clone(&peer), closed.is_set());
         async move {
-            Ok::<_, Infallible>(match entrance::enter(peer, &mut request, is_closed).await {
+            Ok::<_, Infallible>(match middleware::enter(peer, &mut request, is_closed).await {
                 Ok(()) => router.oneshot(request).await.unwrap_or_else(never),
                 Err(refusal) => *refusal,
             })

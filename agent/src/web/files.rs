@@ -1,8 +1,8 @@
 //! `/files/browse`, `/files/read` and `/files/download`: what tasks have in their sandboxes.
 
 use super::{
-    answer,
     listing::Names,
+    response,
     sandbox::{SandboxError, SandboxPath},
 };
 use crate::containers::Layout;
@@ -15,10 +15,10 @@ use axum::{
     routing::any,
 };
 use headroom_allocator_core::authorize::Principal;
-use headroom_server::file::read_at;
 use headroom_proto::mesos::files::{
     MAX_READ_BYTES, NO_PATH, header_safe_name, parse_number, text_chunk,
 };
+use headroom_server::file::read_at;
 use nix::sys::stat::FileStat;
 use serde::{Deserialize, Serialize};
 use std::{
@@ -75,7 +75,7 @@ async fn browse(
             |(name, found): (String, FileStat)| names.info(format!("{above}/{name}"), &found);
         Ok(entries.into_iter().map(info).collect::<Vec<_>>())
     });
-    Ok(answer::json(&listed.await?, asked.jsonp.as_deref()))
+    Ok(response::json(&listed.await?, asked.jsonp.as_deref()))
 }
 
 async fn read(
@@ -97,7 +97,7 @@ async fn read(
             .map_err(|fault| SandboxError::Invalid(format!("Failed to read '{path}': {fault}.")))?;
         Ok(Piece { data: text_chunk(data, offset, size), offset })
     });
-    Ok(answer::json(&piece.await?, asked.jsonp.as_deref()))
+    Ok(response::json(&piece.await?, asked.jsonp.as_deref()))
 }
 
 async fn download(
@@ -150,7 +150,7 @@ impl IntoResponse for SandboxError {
             Self::Invalid(_) => StatusCode::BAD_REQUEST,
             Self::System { .. } | Self::Stopping => StatusCode::INTERNAL_SERVER_ERROR,
         };
-        answer::plain(status, &self.to_string())
+        response::plain(status, &self.to_string())
     }
 }
 

@@ -1,8 +1,8 @@
 //! Opening what lies in a sandbox, and nothing else: the kernel itself refuses every path that would
 //! leave it, by `..` or by a link (openat2(2), RESOLVE_BENEATH), however the task changes it meanwhile.
 
-use crate::beneath;
 use crate::containers::{LATEST, Layout};
+use crate::safe_path;
 use headroom_allocator_core::authorize::{Account, Action, Denied, Owner, Principal, Thing};
 use headroom_server::users;
 use nix::{
@@ -97,11 +97,11 @@ impl SandboxPath {
         let opened = self.open(&self.rest, OFlag::O_PATH)?;
         let found = fstat(&opened).map_err(|source| fault(&self.asked, source))?;
         match kind(&found) {
-            SFlag::S_IFREG if !beneath::is_shown(&self.root, &found) => {
+            SFlag::S_IFREG if !safe_path::is_shown(&self.root, &found) => {
                 Err(SandboxError::Invalid(format!("'{}' is another user's secret.", self.asked)))
             }
             SFlag::S_IFREG => {
-                let file = beneath::read(&opened).map_err(|source| fault(&self.asked, source))?;
+                let file = safe_path::read(&opened).map_err(|source| fault(&self.asked, source))?;
                 Ok((file.into(), found.st_size.unsigned_abs()))
             }
             SFlag::S_IFDIR => Err(SandboxError::Invalid(format!("Cannot {verb} a directory."))),
@@ -145,7 +145,7 @@ impl SandboxPath {
     fn open(&self, path: &Path, flags: OFlag) -> Result<OwnedFd, SandboxError> {
         let here = Path::new(".");
         let path = if path.as_os_str().is_empty() { here } else { path };
-        beneath::open(&self.root, path, flags).map_err(|source| fault(&self.asked, source))
+        safe_path::open(&self.root, path, flags).map_err(|source| fault(&self.asked, source))
     }
 }
 

@@ -2,14 +2,14 @@
 //! Mesos has the same metric.
 
 use super::{
-    answer::{Jsonp, unready},
     resources::{scalars, sum},
+    response::{Jsonp, unready},
     sources::Sources,
 };
 use crate::{cgroup::Class, registration::Registration, tasks::View};
 use axum::{Router, extract::State, response::Response, routing::any};
-use headroom_server::clock::since_1970;
 use headroom_proto::v1 as wire;
+use headroom_server::clock::since_1970;
 use nix::sys::sysinfo::sysinfo;
 use std::collections::BTreeMap;
 

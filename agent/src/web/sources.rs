@@ -6,9 +6,9 @@ use crate::{
     registration::Registration,
     tasks::{self, View},
 };
-use headroom_server::clock::since_1970;
 use headroom_client::discovery::Allocators;
 use headroom_proto::v1 as wire;
+use headroom_server::clock::since_1970;
 use std::{
     net::SocketAddr,
     sync::Arc,

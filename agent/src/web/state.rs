@@ -1,11 +1,11 @@
 //! `/state`: the agent and its tasks, with the keys of Mesos' agents.
 
 use super::{
-    answer::{self, Jsonp},
     resources::{less, sum, summary},
-    sight::seen_by,
+    response::{self, Jsonp},
     sources::Sources,
     status::MESOS_VERSION,
+    visibility::seen_by,
 };
 use crate::{
     cgroup::Class,
@@ -41,7 +41,7 @@ async fn state(
 ) -> Response {
     match sources.view().await {
         Some(view) => jsonp.json(&whole(&sources, &seen_by(&principal, view))),
-        None => answer::unready(),
+        None => response::unready(),
     }
 }
 

@@ -2,7 +2,7 @@
 //! Mesos' `ResourceStatistics`. Counters that the kernel lacks are absent.
 
 use super::{
-    answer::{Jsonp, unready},
+    response::{Jsonp, unready},
     sources::Sources,
 };
 use crate::{

@@ -1,6 +1,6 @@
 //! `/health`, `/healthz` and `/version`.
 
-use super::{answer, sources::Sources};
+use super::{response, sources::Sources};
 use crate::registration::Registration;
 use axum::{Router, extract::State, http::StatusCode, response::Response, routing::any};
 use serde::Serialize;
@@ -20,27 +20,28 @@ struct Version {
 
 pub(super) fn router(sources: Sources) -> Router {
     Router::new()
-        .route("/health", any(|| async { answer::plain(StatusCode::OK, "") }))
+        .route("/health", any(|| async { response::plain(StatusCode::OK, "") }))
         .route("/healthz", any(healthz))
-        .route("/version", any(|query: answer::Jsonp| async move { query.json(&version()) }))
+        .route("/version", any(|query: response::Jsonp| async move { query.json(&version()) }))
         .with_state(sources)
 }
 
 /// Whether the node can run tasks. As in Mesos, `/health` says only that the agent answers.
 async fn healthz(State(sources): State<Sources>) -> Response {
     if sources.view().await.is_none() {
-        return answer::unready();
+        return response::unready();
     }
     if let Registration::Refused(reason) = &*sources.registration.borrow() {
         let text = format!("the cluster refuses this node: {reason}");
-        return answer::plain(StatusCode::SERVICE_UNAVAILABLE, &text);
+        return response::plain(StatusCode::SERVICE_UNAVAILABLE, &text);
     }
     let report = sources.report.borrow().clone().and_then(|report| report.node);
     match report.map(|node| node.refusing_work).filter(|reason| !reason.is_empty()) {
-        Some(reason) => {
-            answer::plain(StatusCode::SERVICE_UNAVAILABLE, &format!("it starts no tasks: {reason}"))
-        }
-        None => answer::plain(StatusCode::OK, "ok"),
+        Some(reason) => response::plain(
+            StatusCode::SERVICE_UNAVAILABLE,
+            &format!("it starts no tasks: {reason}"),
+        ),
+        None => response::plain(StatusCode::OK, "ok"),
     }
 }
 

@@ -1,8 +1,8 @@
 //! Details of connected agents that the core does not need, and requests for their files.
 
 use super::{
+    exec_sessions::Visits,
     files::{FileError, Reads},
-    visits::Visits,
 };
 use crate::{convert::agent::Introduction, driver::AgentLink};
 use headroom_allocator_core::ids::AgentId;

@@ -4,7 +4,7 @@ use super::{
     MAX_LABELS, MAX_NAME_BYTES, Wrong, amounts, at_most, cut, guard::guard_in, io::task_io_in,
     measured, millis, owners::owners_in, plain, quality, reserved, task, wrong,
 };
-use crate::{about, driver::ReturnedTasks, history::ReturnedTask};
+use crate::{driver::ReturnedTasks, history::ReturnedTask, task_metadata};
 use headroom_allocator_core::{
     agents::MAX_TASKS_AN_AGENT,
     command::{AgentHello, AgentReport, Command, GpuUsage, HeldTask, TaskUsage},
@@ -72,7 +72,7 @@ pub(crate) fn hello_in(
     }
     at_most("hello.tasks", hello.tasks.len(), MAX_AGENT_TASKS)?;
     let returned = hello.tasks.iter_mut().filter_map(|held| {
-        let about = about::returned(std::mem::take(&mut held.about));
+        let about = task_metadata::returned(std::mem::take(&mut held.about));
         let gpus: Vec<_> =
             std::mem::take(&mut held.gpus).into_iter().take(MAX_GPUS).map(cut).collect();
         // For people only: a status that cannot be read is left out.

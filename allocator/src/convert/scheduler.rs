@@ -1,7 +1,7 @@
 //! Converts frameworks' calls.
 
 use super::{MAX_NAME_BYTES, Wrong, amounts, at_most, plain, reserved, spec, task, uuid, wrong};
-use crate::{about, jobs::description};
+use crate::{jobs::description, task_metadata};
 use headroom_allocator_core::{
     accept::{AcceptActions, MAX_OPERATIONS, Placed},
     capability::Capabilities,
@@ -218,7 +218,7 @@ pub(crate) fn launch_in(at: usize, mut info: v1::TaskInfo) -> Result<Placed, Wro
     let reserved = std::mem::take(&mut info.reserved);
     let reserved = (!reserved.is_empty())
         .then(|| reserved::parts_in(format_args!("tasks[{at}].reserved"), reserved));
-    info.about = about::of_plain_task(&info);
+    info.about = task_metadata::of_plain_task(&info);
     // Only Mesos' API has executors.
     info.mesos = None;
     let name = std::mem::take(&mut info.task_id);

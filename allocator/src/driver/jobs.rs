@@ -2,9 +2,9 @@
 
 use super::{
     CallError, Driver, Feed, Input, ReturnedTasks, Subscribing,
-    answer::{Answer, CallSender},
+    event_loop::{Loop, unexpected},
     feed,
-    owner::{Loop, unexpected},
+    replies::{Answer, CallSender},
 };
 use crate::{
     history::{History, now_ms},

@@ -1,7 +1,7 @@
 //! Terms of the core. A term ends when a commit fails or a later epoch must begin. Then all streams
 //! end, waiting answers become errors, and the machine is restored from the durable records.
 
-use super::{CallError, Ended, owner::Loop, writer::Outcome};
+use super::{CallError, Ended, event_loop::Loop, writer::Outcome};
 use crate::history::now_ms;
 use headroom_allocator_core::{command::Command, epoch::Epoch, record::Record};
 use tracing::{error, info};

@@ -3,7 +3,7 @@
 use super::{
     Member, RETRY, Turn,
     candidacy::{Candidacy, Entry},
-    keyless::{is_shut_out, wait_for_key},
+    key_check::{is_shut_out, wait_for_key},
 };
 use crate::{
     lease::Lease,

@@ -4,19 +4,19 @@
 //! is refused without it, so it is the leader's lock. After any doubt about node or session, the
 //! candidacy ends, and the allocator enters again with a new session.
 
-use super::granted::GrantedTimeout;
+use super::session_timeout::GrantedTimeout;
 use crate::{
     lease::{Lease, now},
     mesos::master::Master,
     registry::OwnKey,
 };
 use headroom_client::discovery::{EnsembleUrl, NoSession};
+use headroom_proto::mesos::format::Format;
 use headroom_zookeeper::{
     Changed, Failure, Operation, Session, election,
     lease::{self, Moment},
     registry::{ROOT, demanded_key},
 };
-use headroom_proto::mesos::format::Format;
 use std::{
     net::{Ipv4Addr, SocketAddr},
     time::Duration,

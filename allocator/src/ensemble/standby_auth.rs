@@ -4,7 +4,7 @@
 //! that is away, what it read last counts: monitoring needs its metrics most at that time.
 
 use super::candidacy::Candidacy;
-use crate::rights::{entrance, rule_files::RuleFiles};
+use crate::rights::{middleware, rule_files::RuleFiles};
 use axum::{
     extract::{Request, State},
     http::StatusCode,
@@ -100,12 +100,12 @@ pub(super) async fn check(
     // Users of this machine may read sums in any case.
     if !peer.caller().is_on_this_machine() {
         auth.refresh(Record::Closing(Closing::Open, String::new())).await;
-        for fingerprint in entrance::fingerprints(&peer, &headers) {
+        for fingerprint in middleware::fingerprints(&peer, &headers) {
             auth.refresh(Record::Credential(fingerprint, None)).await;
         }
     }
     let access = auth.known().access.clone();
-    match entrance::refuse_stranger(&peer, &headers, &access, &rules.rules()).await {
+    match middleware::refuse_stranger(&peer, &headers, &access, &rules.rules()).await {
         Some(refusal) => refusal,
         None => next.run(request).await,
     }

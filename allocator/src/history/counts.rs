@@ -1,7 +1,7 @@
 //! Counters since this allocator started, by Mesos' names. Commands are counted where they reach
 //! the core, whichever API they used. Only counted figures are listed.
 
-use crate::frameworks::mesos::status::{Traits, state_out};
+use crate::mesos::scheduler::status::{Traits, state_out};
 use headroom_allocator_core::{
     command::{Caller, Command},
     effect::{Effect, FrameworkEvent},

@@ -1,6 +1,6 @@
 //! The history of one task.
 
-use crate::{about, convert::task::container_status};
+use crate::{convert::task::container_status, task_metadata};
 use headroom_allocator_core::tasks::{CheckResult, TaskState, TaskStatus};
 use headroom_proto::{mesos::v1 as mesos, v1};
 use prost::Message as _;
@@ -14,7 +14,7 @@ const MAX_SAID_BYTES: usize = 4 << 10;
 /// The history of one task.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct TaskHistory {
-    /// The framework's description of the task ([`crate::about`]).
+    /// The framework's description of the task ([`crate::task_metadata`]).
     pub(crate) about: Option<Arc<[u8]>>,
     /// The GPUs that its agent named when it registered.
     pub(super) gpus: Vec<String>,
@@ -78,7 +78,7 @@ impl TaskHistory {
 
     /// What everybody may see of it.
     pub(crate) fn public(&self, is_executor: bool) -> Self {
-        let about = self.about.as_deref().map(|of| about::public(of, is_executor).into());
+        let about = self.about.as_deref().map(|of| task_metadata::public(of, is_executor).into());
         let statuses = self.statuses.iter().map(without_words).collect();
         Self { about, statuses, gpus: self.gpus.clone(), ..*self }
     }

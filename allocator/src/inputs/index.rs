@@ -1,7 +1,7 @@
 //! Which input files there are, and which have to go. It does no I/O.
 
-use headroom_server::inputs::{InputId, StoredInput};
 use headroom_proto::jobs::MAX_INPUT_BYTES;
+use headroom_server::inputs::{InputId, StoredInput};
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::{Duration, SystemTime},

@@ -3,8 +3,8 @@
 use super::{InputStore, to_status};
 use crate::rights::Rights;
 use headroom_allocator_core::command::FrameworkInfo;
-use headroom_server::inputs::{self as files, CHUNK_BYTES, InputId};
 use headroom_proto::v1::{self, inputs_server::Inputs};
+use headroom_server::inputs::{self as files, CHUNK_BYTES, InputId};
 use std::time::Duration;
 use tokio::{fs::File, io::AsyncReadExt as _, sync::mpsc, time::timeout};
 use tokio_stream::{Stream, StreamExt as _, wrappers::ReceiverStream};

@@ -1,8 +1,8 @@
 //! A standby copies the leader's input files, so that it has them when it leads.
 
-use headroom_server::inputs::{self as files, InputError, InputId};
 use headroom_client::discovery::Allocators;
 use headroom_proto::v1::{ListInputsRequest, inputs_client::InputsClient};
+use headroom_server::inputs::{self as files, InputError, InputId};
 use std::{collections::BTreeSet, error::Error, fs, net::SocketAddr, path::Path, time::Duration};
 use tokio::time::Instant;
 use tonic::{Code, transport::Endpoint};

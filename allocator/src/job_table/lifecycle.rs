@@ -1,7 +1,7 @@
 //! What the core's effects mean for jobs: they are submitted, their tasks start and exit, and they finish.
 
 use super::{JobTable, Submission, attempts, entry::Entry, result, storage::Key};
-use crate::{about, jobs::description};
+use crate::{jobs::description, task_metadata};
 use headroom_allocator_core::{
     command::FrameworkInfo,
     effect::{AgentOrder, Effect, Fact, FrameworkEvent, LaunchOrder},
@@ -135,7 +135,8 @@ impl JobTable {
         if record.started_ms.is_none() {
             record.started_ms = Some(now_ms);
             if entry.stored.description.is_empty() {
-                record.command = about::shown(about::within(&order.payload).as_deref()).command;
+                record.command =
+                    task_metadata::shown(task_metadata::within(&order.payload).as_deref()).command;
             }
             let number = record.number;
             self.touch(number);

@@ -1,7 +1,7 @@
 //! Whether a job may start its tasks: checked for the caller when the framework subscribes, and for the job's
 //! owner before each start.
 
-use super::{array, description, earlier, renewal, times};
+use super::{array, cron, dependencies, description, redeploy};
 use crate::{
     convert::{
         Wrong, at_most,
@@ -57,7 +57,7 @@ pub(crate) async fn admit(
             let number = driver.peek_jobs(move |_, jobs| jobs.of_framework(id)).await?;
             check_retry(driver, rights, number.unwrap_or_default()).await?;
         }
-        earlier::check(driver, (rights, &viewer), &mut job).await?;
+        dependencies::check(driver, (rights, &viewer), &mut job).await?;
         confine_all(rights, &info.user, &mut job).await?;
         job.submitter = rights.local_user.clone().unwrap_or_default();
         framework.job = Some(job);
@@ -143,7 +143,7 @@ pub(crate) async fn compare(
     check(&job)?;
     at_most("job.tasks", array::size(&before).max(array::size(&job)), array::MAX_SPREAD_TASKS)?;
     confine_all(rights, &info.user, &mut job).await?;
-    Ok(renewal::compare(&array::spread(&before), &array::spread(&job)))
+    Ok(redeploy::compare(&array::spread(&before), &array::spread(&job)))
 }
 
 fn check(job: &v1::Job) -> Result<(), Wrong> {
@@ -165,7 +165,7 @@ fn check(job: &v1::Job) -> Result<(), Wrong> {
         }
         if !one.schedule.is_empty() {
             let field = format_args!("framework.job.tasks[{at}].schedule");
-            times::of(one).map_err(|error| wrong(field, format_args!("is wrong: {error}")))?;
+            cron::of(one).map_err(|error| wrong(field, format_args!("is wrong: {error}")))?;
         }
         check_one(at, one)?;
         if !known.insert(name) {

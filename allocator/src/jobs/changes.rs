@@ -5,7 +5,7 @@
 
 use super::{
     array::{self, Array},
-    description, news, renewal,
+    description, redeploy, task_updates,
 };
 use crate::{
     convert::{Wrong, at_most, wrong},
@@ -92,7 +92,7 @@ fn renew(
     for job in before.into_iter().chain([&job]) {
         at_most("framework.job.tasks", array::size(job), array::MAX_SPREAD_TASKS)?;
     }
-    let mut all = renewal::renew(before.map(array::spread), array::spread(&job), running)?;
+    let mut all = redeploy::renew(before.map(array::spread), array::spread(&job), running)?;
     let mut stored = array::fold(&job, &mut all);
     // A large job has no room for two descriptions, and no way back.
     if stored.encoded_len() + ROOM_TO_LEARN > MAX_FRAMEWORK_INFO_BYTES {
@@ -147,7 +147,7 @@ fn select(job: &v1::Job, which: &Retry) -> Result<Vec<String>, Refusal> {
             Some(array) => {
                 all.extend((0..array.count()).map(|at| (array.task_id(at), "", array.end(at))))
             }
-            None => all.push((news::name(one).to_owned(), &*one.service, one.end())),
+            None => all.push((task_updates::name(one).to_owned(), &*one.service, one.end())),
         }
     }
     let is_failed = |end| matches!(end, JobTaskEnd::Failed | JobTaskEnd::Stopped);
@@ -190,9 +190,9 @@ fn restart(job: &mut v1::Job, task_ids: &[String], is_live: bool) -> Result<(), 
         return Ok(());
     }
     let again = v1::Job { again: task_ids.to_vec(), ..v1::Job::default() };
-    let mut all = renewal::renew(Some(array::spread(job)), again, &BTreeSet::new())?;
+    let mut all = redeploy::renew(Some(array::spread(job)), again, &BTreeSet::new())?;
     let task_ids: BTreeSet<_> = task_ids.iter().map(String::as_str).collect();
-    for one in all.tasks.iter_mut().filter(|one| task_ids.contains(news::name(one))) {
+    for one in all.tasks.iter_mut().filter(|one| task_ids.contains(task_updates::name(one))) {
         if !is_live {
             (one.outdated, one.never_launched, one.next_ms, one.former) = (false, true, None, None);
         } else if !one.schedule.is_empty() && one.next_ms != Some(0) {

@@ -2,7 +2,7 @@
 
 use super::{
     admission,
-    keeper::{Call, Keeper, Now},
+    controller::{Call, Keeper, Now},
 };
 use crate::{
     agents::Directory,

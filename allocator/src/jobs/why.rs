@@ -1,6 +1,6 @@
 //! Why a job waits, where the core can't know: for other jobs, for the node with its data, or for a dependency.
 
-use super::{description, news, places};
+use super::{description, placement, task_updates};
 use headroom_allocator_core::{frameworks::Framework, machine::State, tasks::TaskState};
 use headroom_proto::v1::{After, EarlierJob, Job, JobTask, JobTaskEnd, Milestone};
 
@@ -12,7 +12,7 @@ pub(crate) fn named<'a>(
     state.frameworks.values().filter_map(move |framework| {
         let (_, mut job) = description::decode(&framework.info.job).ok()?;
         if framework.info.name != subject && framework.id.to_string() != subject {
-            job.tasks.retain(|one| news::name(one) == subject);
+            job.tasks.retain(|one| task_updates::name(one) == subject);
         }
         (!job.tasks.is_empty()).then_some((framework, job))
     })
@@ -34,7 +34,8 @@ pub(crate) fn why(
 /// Whether a task of the job is to start, and has no place.
 pub(crate) fn waits(framework: &Framework, job: &Job) -> bool {
     job.tasks.iter().any(|one| {
-        one.end() == JobTaskEnd::Unspecified && !framework.tasks.contains_key(news::name(one))
+        one.end() == JobTaskEnd::Unspecified
+            && !framework.tasks.contains_key(task_updates::name(one))
     })
 }
 
@@ -67,7 +68,7 @@ pub(crate) fn of_waiting(framework: &Framework, task_id: &str) -> Option<String>
 
 fn for_home(state: &State, framework: &Framework, job: &Job) -> Option<(String, Vec<String>)> {
     job.tasks.iter().find_map(|one| {
-        let (name, home) = (news::name(one), places::home(job, one)?);
+        let (name, home) = (task_updates::name(one), placement::home(job, one)?);
         let waits = one.end() == JobTaskEnd::Unspecified && !framework.tasks.contains_key(name);
         let mut agents = state.agents.iter();
         let is_there = agents.any(|agent| agent.node.hostname == home && agent.takes_work());
@@ -86,13 +87,13 @@ fn for_dependency(
     job: &Job,
 ) -> Option<(String, Vec<String>)> {
     let asks = |name: &str| state.seats.wanted_by(framework).any(|wants| wants.get(name).is_some());
-    if asks(&framework.info.name) || job.tasks.iter().any(|one| asks(news::name(one))) {
+    if asks(&framework.info.name) || job.tasks.iter().any(|one| asks(task_updates::name(one))) {
         return None;
     }
     let (_, whole) = description::decode(&framework.info.job).ok()?;
-    let has_place = |one: &JobTask| framework.tasks.contains_key(news::name(one));
+    let has_place = |one: &JobTask| framework.tasks.contains_key(task_updates::name(one));
     let is_met = |after: &&After| {
-        let needed = whole.tasks.iter().find(|one| news::name(one) == after.task_id);
+        let needed = whole.tasks.iter().find(|one| task_updates::name(one) == after.task_id);
         let launch =
             framework.tasks.get(&after.task_id).and_then(|it| state.tasks.by_handle.get(it));
         let runs = launch.is_some_and(|task| task.state == TaskState::Running);
@@ -112,6 +113,6 @@ fn for_dependency(
         });
         let unmet = unmet.reduce(|all, next| format!("{all} and {next}"))?;
         let hint = "`headroom job status` and `headroom job logs` show how far that is".to_owned();
-        Some((format!("{} waits until {unmet}", news::name(one)), vec![hint]))
+        Some((format!("{} waits until {unmet}", task_updates::name(one)), vec![hint]))
     })
 }

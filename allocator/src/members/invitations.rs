@@ -1,10 +1,10 @@
 //! Creates invitations, and says where their guests find the allocators.
 
-use super::{AccessService, fingerprint_in, namesakes::Kind, now_s};
+use super::{AccessService, fingerprint_in, name_conflicts::Kind, now_s};
 use crate::{convert::access::credential_id, rights::Rights};
 use headroom_allocator_core::access::{AccessChange, Credential, Guest, Holder, Terms};
-use headroom_server::log::AUDIT;
 use headroom_proto::v1;
+use headroom_server::log::AUDIT;
 use std::net::SocketAddr;
 use tonic::Status;
 use tracing::info;

@@ -3,8 +3,8 @@
 use super::{AccessService, now_s};
 use crate::convert::access::{credential_id, guest_name, members_out};
 use headroom_allocator_core::access::{Access, AccessChange, Credential, Guest, Holder};
-use headroom_server::log::AUDIT;
 use headroom_proto::v1;
+use headroom_server::log::AUDIT;
 use std::time::{Duration, UNIX_EPOCH};
 use tonic::Status;
 use tracing::info;

@@ -12,12 +12,12 @@ use crate::convert::{
     task::{reason_out, state_out},
 };
 use crate::{
-    about,
     history::{History, TaskHistory, now_ms},
-    jobs,
+    jobs, task_metadata,
     view::{View, state_seen},
 };
 use headroom_allocator_core::{
+    agent_status::{Drain, Standing},
     agents::Agent,
     command::Usage,
     executor::Kind,
@@ -29,7 +29,6 @@ use headroom_allocator_core::{
     machine::State,
     resources::Amounts,
     roles::Role,
-    standing::{Drain, Standing},
     tasks::{EndedTask, MAX_ENDED, Task, TaskStatus},
     time::Time,
     wants::Wants,
@@ -145,7 +144,7 @@ fn instance(
     now: Time,
 ) -> v1::TaskInstance {
     let (framework, agent) = (state.frameworks.get(&task.framework), state.agents.get(task.agent));
-    let shown = about::shown(task_history.about.as_deref());
+    let shown = task_metadata::shown(task_history.about.as_deref());
     v1::TaskInstance {
         task_id: task.name.to_string(),
         framework_id: task.framework.to_string(),
@@ -165,7 +164,8 @@ fn instance(
         gpus: if task.request.amounts.gpus_milli() > 0 { task_history.gpus() } else { Vec::new() },
         used_gpus: task.usage.gpus.map(|used| f64::from(used.busy_milli) / 1e3),
         used_gpu_memory_mib: task.usage.gpus.map(|used| used.memory_mib.into()),
-        name: about::name(task_history.about.as_deref()).unwrap_or_else(|| task.name.to_string()),
+        name: task_metadata::name(task_history.about.as_deref())
+            .unwrap_or_else(|| task.name.to_string()),
         user: shown.user,
         command: shown.command,
         health: task_history.health().into(),

@@ -3,8 +3,8 @@
 use super::OperatorService;
 use crate::{convert::wrong, rights::Rights};
 use headroom_allocator_core::authorize::Thing;
-use headroom_server::log::AUDIT;
 use headroom_proto::v1::{self, allocator_message::Message, exec_input::Input, exec_start::Action};
+use headroom_server::log::AUDIT;
 use prost::Message as _;
 use std::time::Duration;
 use tokio::time::timeout;

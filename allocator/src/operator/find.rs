@@ -2,7 +2,7 @@
 
 use super::{
     cluster,
-    subject::{Found, find_task},
+    task_lookup::{Found, find_task},
     waiting::find_waiting,
 };
 use crate::{

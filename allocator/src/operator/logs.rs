@@ -2,7 +2,7 @@
 
 use super::{
     OperatorService,
-    subject::{Found, find_attempt},
+    task_lookup::{Found, find_attempt},
 };
 use crate::{
     convert::{

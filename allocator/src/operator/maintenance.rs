@@ -1,7 +1,9 @@
 //! Converts the maintenance schedule to a message.
 
 use crate::convert::maintenance::{machine_out, window_out};
-use headroom_allocator_core::{agents::Agent, inverse::Answer, machine::State, maintenance::MachineId};
+use headroom_allocator_core::{
+    agents::Agent, inverse::Answer, machine::State, maintenance::MachineId,
+};
 use headroom_proto::v1;
 use std::collections::BTreeMap;
 

@@ -1,6 +1,6 @@
 //! `SignalTask`: passes a signal on to a task's agent.
 
-use super::subject::Found;
+use super::task_lookup::Found;
 use crate::{agents::Directory, convert::wrong};
 use headroom_proto::v1;
 use tonic::Status;

@@ -1,6 +1,6 @@
 //! Tasks that have no place yet, and why.
 
-use super::subject::ambiguous;
+use super::task_lookup::ambiguous;
 use crate::{convert::amounts::resources_out, jobs};
 use headroom_allocator_core::{
     frameworks::Framework,

@@ -3,7 +3,7 @@
 use crate::{
     driver::{CallError, Driver},
     jobs::{self, admission::missing_right},
-    rights::{Rights, sight::Sight},
+    rights::{Rights, visibility::Sight},
 };
 use headroom_allocator_core::{
     command::FrameworkInfo,

@@ -8,8 +8,8 @@ use super::{
 };
 use crate::{config::Config, ensemble::candidacy::Candidacy};
 use headroom_allocator_core::{epoch::Epoch, machine::Machine, time::Time};
-use headroom_server::{clock::since_1970, ownership::keep_owner};
 use headroom_client::discovery::{EnsembleUrl, NoSession};
+use headroom_server::{clock::since_1970, ownership::keep_owner};
 use headroom_tls::replace_private;
 use std::{
     collections::BTreeMap,

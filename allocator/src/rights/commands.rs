@@ -1,5 +1,5 @@
 //! What an operator's change does to roles and principals, in the terms of Mesos' rules. The
-//! [entrance](super::entrance) has asked about all that has no name there.
+//! [entrance](super::middleware) has asked about all that has no name there.
 
 use headroom_allocator_core::{
     acls::Act,

@@ -3,7 +3,7 @@
 
 use super::{
     Rights, Settings,
-    recognise::{by_name, complete},
+    authentication::{by_name, complete},
 };
 use headroom_allocator_core::authorize::{Named, Principal, User};
 use headroom_server::{callers::Confinement, users};

@@ -7,8 +7,8 @@ use headroom_allocator_core::{
     authorize::{Account, Action, Denied, Principal},
     executor::Executor,
 };
-use headroom_server::users;
 use headroom_proto::v1;
+use headroom_server::users;
 use prost::Message as _;
 use std::{path::Path, sync::Arc};
 

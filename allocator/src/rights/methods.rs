@@ -1,7 +1,7 @@
 //! What each call needs before it is carried out. What depends on the object that a request names is
 //! asked again where the object is known ([`super::commands`], [`super::Rights::own`]).
 
-use crate::{members::browser, operator::mesos::table::PATHS, page};
+use crate::{members::browser, mesos::operator::table::PATHS, web_ui};
 use headroom_allocator_core::{
     acls::Act,
     authorize::{Action, Object},
@@ -140,7 +140,7 @@ pub(super) fn need(path: &str) -> Need {
     if path.starts_with(browser::PATH) {
         return Need::Invitation;
     }
-    if path == page::LENDING {
+    if path == web_ui::LENDING {
         return OTHER;
     }
     let Some(method) = path.strip_prefix(OURS) else {

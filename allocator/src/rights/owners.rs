@@ -4,7 +4,7 @@
 //! task names is one of the image, so such a task belongs to its framework's user.
 
 use super::uid_of;
-use crate::{about, history::History};
+use crate::{history::History, task_metadata};
 use headroom_allocator_core::{
     authorize::{Named, Principal},
     command::FrameworkInfo,
@@ -45,7 +45,7 @@ pub(crate) fn of_task(
     let ended = || history.find_ended(handle).map(|ended| &ended.task_history);
     let task_history = history.task_histories().get(&handle).or_else(ended);
     let about = task_history.and_then(|task_history| task_history.about.as_deref());
-    let own = about.and_then(|about| about::user(about, is_executor));
+    let own = about.and_then(|about| task_metadata::user(about, is_executor));
     let remembered = || {
         let ended = state.tasks.ended.iter().find(|ended| ended.task.handle == handle);
         ended.map(|ended| Owned::of_ended(ended))

@@ -3,17 +3,17 @@
 //! They count as they are, and again as soon as they have changed. Their secrets may be weak, so they
 //! never reach the registry, and this process keeps only their fingerprints.
 
-mod reading;
+mod json_file;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use reading::FileFault;
+pub(crate) use json_file::FileFault;
 
 use crate::config::Config;
 use headroom_allocator_core::acls::Acls;
 use headroom_server::{connections::Table, log};
 use headroom_tls::Fingerprint;
-use reading::{Stamp, read, stamp, warn_of_readers};
+use json_file::{Stamp, read, stamp, warn_of_readers};
 use serde::Deserialize;
 use std::{
     collections::BTreeMap,

@@ -1,6 +1,6 @@
 //! The core with a cluster, built as an allocator builds it after a restart.
 
-use crate::took::{self, Took};
+use crate::timing::{self, Took};
 use headroom_allocator_core::{
     command::{AgentHello, Caller, Command, FrameworkInfo, HeldTask},
     effect::{Effect, FrameworkEvent, OfferMade},
@@ -192,7 +192,7 @@ impl Cluster {
         self.effects.clear();
         self.now = self.now + BETWEEN;
         let act = || black_box(act(&mut self.machine, self.now, &mut self.effects));
-        let (done, took) = took::timed(act);
+        let (done, took) = timing::timed(act);
         done?;
         for effect in self.effects.extract_if(.., |effect| {
             matches!(effect, Effect::Framework(_, FrameworkEvent::Offers(_)))

@@ -3,8 +3,8 @@
 
 use crate::{
     cluster::{Cluster, FOR_EVER, Fault, Shape},
-    figure::{Figures, histogram, quantiles},
-    took::{Took, median, timed, worst},
+    metric::{Figures, histogram, quantiles},
+    timing::{Took, median, timed, worst},
 };
 use headroom_allocator_core::command::Command;
 use std::time::Duration;

@@ -3,7 +3,7 @@
 
 use crate::{
     cluster::{Fault, Shape, amounts},
-    figure::{Figures, histogram, quantiles},
+    metric::{Figures, histogram, quantiles},
     placements::World,
 };
 use headroom_allocator_core::{

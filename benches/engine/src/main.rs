@@ -3,20 +3,20 @@
 
 mod cluster;
 mod cycles;
-mod figure;
 mod gangs;
 mod heap;
 mod memory;
+mod metric;
 mod mixed;
 mod placements;
 mod quota;
 mod sorter;
-mod took;
+mod timing;
 mod why;
 
 use crate::{
     cluster::{Fault, Shape},
-    figure::Figures,
+    metric::Figures,
 };
 use clap::{Parser, ValueEnum};
 use std::process::ExitCode;

@@ -2,9 +2,9 @@
 
 use crate::{
     cluster::{Cluster, Fault, Shape, TASKS_AN_AGENT, amounts, held, hello, info, total},
-    figure::Figures,
     heap,
-    took::Took,
+    metric::Figures,
+    timing::Took,
 };
 use headroom_allocator_core::command::{AgentHello, Command};
 

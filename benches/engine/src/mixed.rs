@@ -3,8 +3,8 @@
 
 use crate::{
     cluster::{Cluster, Fault, amounts, hello, info},
-    figure::Figures,
-    took::Took,
+    metric::Figures,
+    timing::Took,
 };
 use headroom_allocator_core::{
     command::{Command, Launch},

@@ -3,8 +3,8 @@
 
 use crate::{
     cluster::{Cluster, Fault, Shape, amounts, held, hello, info, total},
-    figure::{Figures, histogram, quantiles},
-    took::Took,
+    metric::{Figures, histogram, quantiles},
+    timing::Took,
 };
 use headroom_allocator_core::{
     command::{AgentHello, Caller, Command, FrameworkInfo, Launch, Want},

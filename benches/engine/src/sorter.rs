@@ -3,8 +3,8 @@
 
 use crate::{
     cluster::{Cluster, Fault, Shape},
-    figure::Figures,
-    took::{self, Took, median},
+    metric::Figures,
+    timing::{self, Took, median},
 };
 use std::{hint::black_box, time::Duration};
 
@@ -32,5 +32,5 @@ pub(crate) fn measure(
 }
 
 fn sort(cluster: &mut Cluster) -> Took {
-    took::timed(|| black_box(cluster.machine.hungry_in_order(false))).1
+    timing::timed(|| black_box(cluster.machine.hungry_in_order(false))).1
 }

@@ -2,8 +2,8 @@
 
 use crate::{
     cluster::{Cluster, Fault, Shape, TASKS_AN_AGENT, amounts, held, hello, info, total},
-    figure::Figures,
-    took::{median, timed},
+    metric::Figures,
+    timing::{median, timed},
 };
 use headroom_allocator_core::{
     command::{AgentHello, Command, Want},

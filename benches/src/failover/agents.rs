@@ -6,8 +6,8 @@ use crate::{
     wire::{LONG, resources},
 };
 use headroom_agent::link::keep_alive;
-use headroom_client::Allocators;
 use headroom_agent_core::link::{Identity, LinkSession};
+use headroom_client::Allocators;
 use headroom_proto::v1::{
     self, AgentMessage, TaskState, agent_link_client::AgentLinkClient,
     agent_message::Message as Said, allocator_message::Message as Order,

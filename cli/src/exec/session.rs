@@ -11,8 +11,8 @@ use headroom_proto::v1::{
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::client::Client;
+use crate::exec_stream::{PIECE_BYTES, Sender, Visit};
 use crate::failure::Failure;
-use crate::visit::{PIECE_BYTES, Sender, Visit};
 
 /// For a command whose output goes to no terminal.
 const USUAL_SIZE: (u16, u16) = (80, 24);

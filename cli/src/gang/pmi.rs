@@ -6,7 +6,7 @@
 //!
 //! A program begins with its id. Each task has a random one, so that nobody else joins the gang or ends it.
 
-mod board;
+mod key_value_store;
 
 use std::future::pending;
 use std::io;
@@ -22,7 +22,7 @@ use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 use uuid::Uuid;
 
-use board::{Board, field};
+use key_value_store::{Board, field};
 
 /// A longer line ends the connection.
 const LINE_BYTES: u64 = 2_048;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use headroom_proto::v1::{Reason, TaskState, TaskStatus};
 
 use super::pmi::Abort;
-use crate::run::ending::{self, Ending};
+use crate::run::outcome::{self, Ending};
 use crate::state;
 
 /// One start of the gang, from its launch to the end of its last task.
@@ -53,7 +53,7 @@ impl Progress {
             return Turn::GoesOn;
         }
         let Some(rank) = self.active.remove(&status.task_id) else { return Turn::GoesOn };
-        let ending = ending::of(status, stopping);
+        let ending = outcome::of(status, stopping);
         let is_first = ending.code != crate::exit::OK && self.failed.is_none();
         if is_first {
             let never_ran = [Reason::InvalidOffers, Reason::Reconciliation].map(|why| why as i32);

@@ -5,7 +5,7 @@ use serde_json::json;
 use super::gang_run::{GangRun, Phase};
 use super::pmi::Abort;
 use crate::failure::Failure;
-use crate::run::ending::Ending;
+use crate::run::outcome::Ending;
 
 impl GangRun<'_> {
     pub(super) async fn abort(&mut self, abort: Abort) -> Result<(), Failure> {

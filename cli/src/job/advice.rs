@@ -10,7 +10,7 @@ use crate::client::Client;
 use crate::failure::Failure;
 use crate::output::{Output, Tone};
 use crate::table::{self, Column, Item};
-use crate::{amount, span};
+use crate::{amount, duration};
 
 /// Until then a node takes a task's request for its peak, unless its settings say otherwise.
 const YOUNG_MS: u64 = 600_000;
@@ -95,7 +95,7 @@ impl Advice {
     }
 
     fn row(&self) -> Vec<Item> {
-        let sure = [span::short(self.measured_ms), self.confidence.to_owned()]
+        let sure = [duration::short(self.measured_ms), self.confidence.to_owned()]
             .map(|text| (text, Tone::Plain));
         let name = [(self.task_id.clone(), Tone::Strong)];
         [&name[..], &self.cpus.cells(amount::cpus), &self.memory_mib.cells(amount::memory), &sure]

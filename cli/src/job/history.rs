@@ -13,7 +13,7 @@ use crate::client::{Client, Subject, Translate as _};
 use crate::failure::Failure;
 use crate::output::{self, Output, Tone};
 use crate::table::{self, Column, Item};
-use crate::{span, state};
+use crate::{duration, state};
 
 /// Show ended tasks of the last 30 days: where they ran, how they ended and what they used
 #[derive(Debug, Args)]
@@ -27,7 +27,7 @@ pub(super) struct HistoryArgs {
     #[arg(value_name = "JOB")]
     job: Option<String>,
     /// How far to look back
-    #[arg(long, value_name = "SPAN", default_value = "1d", value_parser = span::parse_positive)]
+    #[arg(long, value_name = "SPAN", default_value = "1d", value_parser = duration::parse_positive)]
     since: Duration,
     /// Only those that did not end well
     #[arg(long)]
@@ -99,7 +99,7 @@ pub(super) async fn history(
     let now = since_1970();
     let request = GetEndedRequest {
         name: args.job.clone().unwrap_or_default(),
-        since_ms: span::millis(now.saturating_sub(args.since)),
+        since_ms: duration::millis(now.saturating_sub(args.since)),
         failed: args.failed,
         most: args.most,
     };
@@ -121,7 +121,7 @@ pub(super) async fn history(
         let what = if args.failed { "failed" } else { "ended" };
         return output.line(format!(
             "nothing has {what} in the last {}",
-            span::print(args.since).replace("1day", "1 day")
+            duration::print(args.since).replace("1day", "1 day")
         ));
     }
     let rows = tasks.iter().map(row).collect();
@@ -145,10 +145,10 @@ fn row(task: &Ended) -> Vec<Item> {
     let plain = |text: String| (text, Tone::Plain);
     let is_well = task.state == state::state_word(TaskState::Finished.into());
     let code = task.exit_code.map(|code| code.to_string());
-    let ran = task.started_ms.map(|started| span::short(task.ended_ms.saturating_sub(started)));
+    let ran = task.started_ms.map(|started| duration::short(task.ended_ms.saturating_sub(started)));
     let cpu = task.cpu_seconds.map(|seconds| match seconds {
         ..10.0 => format!("{seconds:.1}s"),
-        _ => span::short((seconds * 1_000.0) as u64),
+        _ => duration::short((seconds * 1_000.0) as u64),
     });
     let memory = amount::measured(task.peak_memory_mib, amount::memory_short);
     let cells: [Item; COLUMNS.len()] = [
@@ -156,7 +156,7 @@ fn row(task: &Ended) -> Vec<Item> {
         (task.state.clone(), if is_well { Tone::Faint } else { Tone::Attention }),
         plain(code.unwrap_or_default()),
         plain(task.hostname.clone()),
-        plain(span::local_time(task.ended_ms)),
+        plain(duration::local_time(task.ended_ms)),
         plain(ran.unwrap_or_default()),
         plain(cpu.unwrap_or_default()),
         plain(format!("{memory}/{}", amount::memory_short(task.memory_mib))),

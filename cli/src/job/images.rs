@@ -34,9 +34,7 @@ fn policy(service: &Service, flag: Option<Pull>) -> PullPolicy {
     match (flag, service.pull) {
         _ if service.build.is_some() => PullPolicy::Unspecified,
         (Some(Pull::Always), _)
-        | (None, file::PullPolicy::Always | file::PullPolicy::Every { .. }) => {
-            PullPolicy::Always
-        }
+        | (None, file::PullPolicy::Always | file::PullPolicy::Every { .. }) => PullPolicy::Always,
         (Some(Pull::Never), _) | (None, file::PullPolicy::Never) => PullPolicy::Never,
         _ => PullPolicy::Unspecified,
     }

@@ -10,7 +10,7 @@ use headroom_proto::v1::{
 
 use super::listing::{self, Known};
 use super::node_docker::{self, Answer, Request};
-use super::past;
+use super::past_runs;
 use crate::client::Client;
 use crate::failure::Failure;
 use headroom_compose::spreading;
@@ -82,7 +82,7 @@ impl Inventory {
         }
         let too_old = inventory.ask(client, find, &nodes).await?;
         if known.is_none() {
-            let ended = past::of(client, &listing::framework_name(&project.name)).await;
+            let ended = past_runs::of(client, &listing::framework_name(&project.name)).await;
             inventory.add_last_run(project, &ended.unwrap_or_default(), &too_old);
         }
         Ok(inventory)
@@ -128,7 +128,7 @@ impl Inventory {
             })
             .cloned()
             .collect();
-        for last in past::last_ends(&ran) {
+        for last in past_runs::last_ends(&ran) {
             let stem = last.task_id.rsplit_once('-').map(|(stem, _)| stem).unwrap_or_default();
             let service =
                 project.services.iter().find(|it| stem == format!("{}-{}", project.name, it.name));

@@ -14,9 +14,9 @@ use super::change::with_services;
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::job_client::{self, Target, TaskPages};
-use crate::log::Stream;
+use crate::log_reader::Stream;
 use crate::output::{self, Output};
-use crate::patience::Patience;
+use crate::retry::Patience;
 use attempt::{AttemptLog, Format};
 
 /// Pause between two reads of all running tasks.

@@ -48,9 +48,8 @@ pub(super) fn read(args: &SourceArgs) -> Result<Project, Failure> {
         // Earlier releases followed a symbolic link to the project's directory.
         let resolved = env::current_dir().ok().filter(|resolved| *resolved != project.directory);
         let name = |directory: PathBuf| {
-            let name = |request: &Request<'_>| {
-                file::name(&Request { directory: &directory, ..*request })
-            };
+            let name =
+                |request: &Request<'_>| file::name(&Request { directory: &directory, ..*request });
             with_request(args, name).ok()
         };
         let is_pipe =

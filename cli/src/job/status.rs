@@ -6,9 +6,9 @@ use super::list::Listed;
 use super::listing::{Task, health_word};
 use super::{lookup, summary};
 use crate::client::Client;
+use crate::duration;
 use crate::failure::Failure;
 use crate::output::{Output, Tone};
-use crate::span;
 use crate::table::{self, Column, Item};
 
 /// Show the tasks of a job: where they run, and what they wait for
@@ -44,7 +44,7 @@ pub(super) async fn status(
             (task.state.word() + &health, task.state.tone()),
             plain(task.hostname.clone()),
             plain(failures),
-            plain(task.next_ms.map_or_else(|| task.after.join(", "), span::local_time)),
+            plain(task.next_ms.map_or_else(|| task.after.join(", "), duration::local_time)),
         ];
         cells.to_vec()
     };

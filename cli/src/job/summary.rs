@@ -4,8 +4,8 @@ use headroom_proto::v1::{JobCounts, JobRecord, JobState, TaskAttempt};
 use serde::Serialize;
 
 use crate::output::Tone;
-use crate::run::ending;
-use crate::{span, state};
+use crate::run::outcome;
+use crate::{duration, state};
 
 /// Times are in milliseconds since 1970.
 #[derive(Debug, Serialize)]
@@ -123,15 +123,15 @@ pub(crate) fn counts(counts: JobCounts) -> String {
 /// How a finished attempt has exited: `exit code 3`.
 pub(crate) fn exit(attempt: &TaskAttempt) -> String {
     let Some(status) = attempt.terminal_status() else { return String::new() };
-    let ending = ending::of(&status, false);
+    let ending = outcome::of(&status, false);
     ending.message.unwrap_or_else(|| format!("exit code {}", ending.code))
 }
 
 /// What there is to know besides the state: `failed 15 times, last: exit code 3; next start in 40s`.
 pub(crate) fn details(job: &JobRecord) -> String {
     let next = job.next_start_ms.map(|at_ms| match job.state() {
-        JobState::Failing => format!("next start in {}", span::until(at_ms)),
-        _ => format!("next start at {}", span::local_time(at_ms)),
+        JobState::Failing => format!("next start in {}", duration::until(at_ms)),
+        _ => format!("next start at {}", duration::local_time(at_ms)),
     });
     let last = job.last_attempt.as_ref().map(exit);
     let waits_for: Vec<_> = job.waits_for.iter().map(|earlier| &*earlier.name).collect();

@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use headroom_server::clock::since_1970;
 use headroom_proto::v1::{GetLendingReportRequest, LendingReport, LendingRow, LendingTotals};
+use headroom_server::clock::since_1970;
 use serde::Serialize;
 
 use crate::client::{Client, Subject, Translate as _};
 use crate::failure::Failure;
 use crate::output::{Output, Tone, cell, figure};
-use crate::{amount, span};
+use crate::{amount, duration};
 
 const HOUR: Duration = Duration::from_secs(3_600);
 const DAY: Duration = Duration::from_secs(24 * 3_600);
@@ -80,7 +80,7 @@ struct Gap {
 
 /// Parses the length of a bucket.
 pub(super) fn whole_hours(text: &str) -> Result<Duration, String> {
-    let length = span::parse_positive(text)?;
+    let length = duration::parse_positive(text)?;
     let is_whole = length.as_nanos().is_multiple_of(HOUR.as_nanos()) && length <= DAY * 90;
     if is_whole {
         Ok(length)
@@ -96,8 +96,8 @@ pub(super) async fn report(
 ) -> Result<(), Failure> {
     let since = since_1970().saturating_sub(options.since.unwrap_or(DEFAULT_SINCE));
     let mut request = GetLendingReportRequest {
-        since_ms: span::millis(since),
-        bucket_ms: options.by.map_or(0, span::millis),
+        since_ms: duration::millis(since),
+        bucket_ms: options.by.map_or(0, duration::millis),
         hostname: options.node.unwrap_or_default().to_owned(),
     };
     let mut report = ask(request.clone(), client).await?;
@@ -180,7 +180,8 @@ fn text(record: &Record<'_>, by_time: bool, output: Output) -> String {
         parts.push(table.to_string());
     }
     if by_time {
-        let buckets = record.buckets.iter().map(|of| (span::local_time(of.start_ms), of.totals));
+        let buckets =
+            record.buckets.iter().map(|of| (duration::local_time(of.start_ms), of.totals));
         parts.push(table("FROM", buckets, output));
     }
     let notes = notes(record);
@@ -195,7 +196,7 @@ fn headline(record: &Record<'_>) -> String {
         "{} CPU-hours lent since {}{}\npreempted tasks: {preempted_tasks}, which lost {} CPU-hours\n\
          limits set by the guard: {guard_actions}",
         hours(cpu_hours),
-        span::local_time(record.from_ms),
+        duration::local_time(record.from_ms),
         if is_all { ", when this allocator's data begins" } else { "" },
         hours(lost_cpu_hours),
     )
@@ -227,7 +228,7 @@ fn table(heading: &str, rows: impl Iterator<Item = (String, Totals)>, output: Ou
 /// What the report lacks.
 fn notes(record: &Record<'_>) -> Vec<String> {
     let gaps_ms: u64 = record.gaps.iter().map(|gap| gap.to_ms.saturating_sub(gap.from_ms)).sum();
-    let away = span::print_millis(gaps_ms);
+    let away = duration::print_millis(gaps_ms);
     let mut notes = Vec::new();
     if record.one_of_several_allocators {
         let lacks = "it lacks tasks that started and finished while another one led";

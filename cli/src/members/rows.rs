@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use headroom_server::clock::since_1970;
 use headroom_proto::v1::{AccessState, Grant, Granted};
+use headroom_server::clock::since_1970;
 use serde::Serialize;
 
-use crate::span;
+use crate::duration;
 
 #[derive(Clone, Default, Serialize)]
 pub(crate) struct Row {
@@ -39,7 +39,7 @@ impl Row {
         let times = if uses == 1 { "once".to_owned() } else { format!("{uses} times") };
         format!(
             "join {times} within {}{how}{then}{}",
-            span::short(left_s.saturating_mul(1_000)),
+            duration::short(left_s.saturating_mul(1_000)),
             self.rights
         )
     }

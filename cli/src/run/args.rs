@@ -15,7 +15,7 @@ use super::values::{gpus, uri, variable};
 use crate::amount::{Cpus, Memory};
 use crate::exec::session::Streams;
 use crate::job::fetch::sandbox_path;
-use crate::{exit, span};
+use crate::{duration, exit};
 
 /// What a task gets if its user names no size.
 const USUAL_MEMORY_MIB: f64 = 128.0;
@@ -176,16 +176,16 @@ pub(crate) struct TaskArgs {
     #[arg(short, long, value_name = "USER")]
     pub(super) user: Option<String>,
     /// From SIGTERM to SIGKILL when it is to end
-    #[arg(long, value_name = "SPAN", default_value = "5s", value_parser = span::parse)]
+    #[arg(long, value_name = "SPAN", default_value = "5s", value_parser = duration::parse)]
     pub(super) grace: Duration,
     /// How long it goes on while this command or the allocator is away; then it is killed
-    #[arg(long, value_name = "SPAN", default_value = "10m", value_parser = span::parse_positive)]
+    #[arg(long, value_name = "SPAN", default_value = "10m", value_parser = duration::parse_positive)]
     pub(super) away: Duration,
     /// Give up when it has no place after this long [default: wait for ever]
-    #[arg(long, value_name = "SPAN", value_parser = span::parse_positive)]
+    #[arg(long, value_name = "SPAN", value_parser = duration::parse_positive)]
     pub(crate) timeout: Option<Duration>,
     /// Kill it at once when it has run for this long; the exit code is 124 [default: no limit]
-    #[arg(long, value_name = "SPAN", value_parser = span::parse_positive)]
+    #[arg(long, value_name = "SPAN", value_parser = duration::parse_positive)]
     pub(super) max_time: Option<Duration>,
     /// Say on standard error what happens
     #[arg(short, long)]

@@ -4,7 +4,7 @@ use headroom_client::Framework;
 use headroom_proto::v1::{TaskStatus, WhyAnswer, WhyRequest};
 use serde_json::{Value, json};
 
-use super::ending::Ending;
+use super::outcome::Ending;
 use crate::output::{Output, Tone, note, paint};
 use crate::state;
 

@@ -10,10 +10,10 @@ use serde_json::json;
 use tokio::sync::mpsc;
 use tokio::task::{JoinSet, block_in_place};
 
-use super::ending::Ending;
 use super::event_writer::EventWriter;
+use super::outcome::Ending;
 use crate::client::Client;
-use crate::log::{self, LogReader, OutputSink, POLL, Stream};
+use crate::log_reader::{self, LogReader, OutputSink, POLL, Stream};
 
 /// After the tasks' end, an output that can't be read for this long is given up. The next allocator
 /// leads before that.
@@ -110,7 +110,7 @@ impl Missing {
     fn in_words(self) -> Option<String> {
         let rest =
             self.unreadable.map(|why| format!("the rest of the output cannot be read: {why}"));
-        rest.or_else(|| (self.lost_bytes > 0).then(|| log::lost(self.lost_bytes)))
+        rest.or_else(|| (self.lost_bytes > 0).then(|| log_reader::lost(self.lost_bytes)))
     }
 }
 

@@ -8,7 +8,7 @@ use nix::sys::signal::Signal;
 use tokio::sync::watch;
 
 use super::args::RunArgs;
-use super::ending::Ending;
+use super::outcome::Ending;
 use super::plan::Plan;
 use crate::client::Client;
 use crate::exec::session::{self, Streams};

@@ -22,8 +22,8 @@ use super::variables;
 use super::{folder, lines, stored_inputs};
 use crate::amount::{self, Cpus, Memory};
 use crate::client::Client;
+use crate::duration;
 use crate::failure::Failure;
-use crate::span;
 
 /// How long a detached task goes on without this command: 100 years, which means for ever.
 const AWAY_DETACHED: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
@@ -102,7 +102,7 @@ impl Plan {
             name: framework_name(&task_id),
             role: args.role.clone(),
             user: user.clone(),
-            failover_timeout_ms: span::millis(away),
+            failover_timeout_ms: duration::millis(away),
             accepts_revocable: args.revocable,
             only_revocable: args.revocable,
             says_wants: true,
@@ -135,9 +135,9 @@ impl Plan {
                 .limit_memory
                 .map(Memory::mib)
                 .or(args.takes_all().then_some(NO_LIMIT_MIB)),
-            kill_grace_ms: Some(span::millis(args.grace)),
+            kill_grace_ms: Some(duration::millis(args.grace)),
             container: args.docker.container(),
-            max_completion_ms: args.max_time.map(span::millis),
+            max_completion_ms: args.max_time.map(duration::millis),
             ..TaskInfo::default()
         };
         let (wanted, away, reads_input) = (args.resources(), args.away, args.stdin);

@@ -13,8 +13,8 @@ use crate::exit;
 use crate::failure::Failure;
 use crate::job::start::submit;
 use crate::job_client::{self, Lookup};
-use crate::naming::{self, Found};
 use crate::output::Output;
+use crate::task_lookup::{self, Found};
 
 /// `lines`: those of `--each-line`.
 pub(super) async fn run(
@@ -102,9 +102,9 @@ async fn find_earlier(
             }));
         }
         Lookup::Unknown => {
-            match naming::find(client, name, "", Duration::ZERO).await?.and_then(Found::end) {
+            match task_lookup::find(client, name, "", Duration::ZERO).await?.and_then(Found::end) {
                 Some(end) => end.state() == TaskState::Finished,
-                None => return Err(naming::unknown(client, "job", name).await),
+                None => return Err(task_lookup::unknown(client, "job", name).await),
             }
         }
     };

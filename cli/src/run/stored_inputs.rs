@@ -2,8 +2,8 @@
 
 use std::io::{self, Read as _, Seek as _};
 
-use headroom_server::inputs::{CHUNK_BYTES, sha256};
 use headroom_proto::v1::{PutInputRequest, Uri, inputs_client::InputsClient};
+use headroom_server::inputs::{CHUNK_BYTES, sha256};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status, transport::Channel};

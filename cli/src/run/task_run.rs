@@ -10,14 +10,14 @@ use headroom_proto::v1::{Reason, TaskState, TaskStatus};
 use serde_json::json;
 use tokio::sync::watch;
 
-use super::attendance::{Attendance, Wake};
-use super::ending::{self, Ending};
 use super::event_writer::EventWriter;
 use super::follow::{self, Followers};
+use super::foreground::{Attendance, Wake};
+use super::outcome::{self, Ending};
 use super::plan::Plan;
 use super::upload::server::Uploads;
 use crate::failure::Failure;
-use crate::log::OutputSink;
+use crate::log_reader::OutputSink;
 use crate::state;
 
 /// The state of a run, from its first subscription to its end.
@@ -160,7 +160,7 @@ impl<'a> TaskRun<'a> {
         if has_ended && !returns {
             // While the end is not acknowledged, the next allocator knows the task too, so that the
             // rest of its output can be read. The framework's end acknowledges it.
-            return Ok(Some(ending::of(status, self.attendance.stops > 0)));
+            return Ok(Some(outcome::of(status, self.attendance.stops > 0)));
         }
         self.framework.acknowledge(status).await?;
         if is_own && status.state == TaskState::Running as i32 {

@@ -2,8 +2,8 @@
 
 use crossterm::event::{Event, KeyCode, KeyEvent, KeyEventKind, KeyModifiers};
 
-use super::board::{Board, Focus, TaskName};
 use super::rows::Sort;
+use super::state::{Board, Focus, TaskName};
 
 /// Number of rows that PageUp and PageDown move.
 const PAGE: isize = 10;

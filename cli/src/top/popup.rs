@@ -6,7 +6,7 @@ use tokio::sync::mpsc;
 
 use crate::client::Client;
 use crate::failure::Failure;
-use crate::log::{LogReader, POLL, Stream};
+use crate::log_reader::{LogReader, POLL, Stream};
 use crate::why;
 
 /// Maximum number of lines that a window keeps. The oldest ones are dropped.

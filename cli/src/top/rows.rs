@@ -6,7 +6,7 @@ use headroom_proto::v1::{AgentState, Cluster, TaskInstance};
 use serde::Serialize;
 
 use crate::amount::{cpus, measured, memory, millis};
-use crate::record::{AgentRecord, TaskRecord};
+use crate::json::{AgentRecord, TaskRecord};
 use crate::{state, waiting};
 
 /// The headings are short, so that those up to THR fit on 80 characters. `?` and `--help` explain them.

@@ -6,9 +6,9 @@ use ratatui::DefaultTerminal;
 use tokio::sync::mpsc;
 use tokio_stream::StreamExt;
 
-use super::board::Board;
 use super::keys::{self, Wish};
 use super::popup::Popup;
+use super::state::Board;
 use super::view;
 use crate::client::{Client, Subject, Translate as _};
 use crate::failure::Failure;

@@ -6,9 +6,9 @@ use ratatui::style::{Color, Modifier, Style};
 use ratatui::text::{Line, Span};
 use ratatui::widgets::{Block, Cell, Row, Table, TableState};
 
-use super::board::{Board, Focus};
 use super::palette::{Palette, bar};
 use super::rows::{NODE_HEADINGS, NodeRow, TASK_HEADINGS, node_cells, task_cells};
+use super::state::{Board, Focus};
 use crate::bar::Amount;
 use crate::table;
 

@@ -6,11 +6,11 @@ use ratatui::style::{Color, Modifier, Style};
 use ratatui::text::{Line, Span};
 use ratatui::widgets::{Block, Clear, Paragraph, Sparkline, Wrap};
 
-use super::board::Board;
 use super::keys::HELP;
 use super::palette::{Palette, bar};
 use super::popup::Popup;
 use super::rows::Sort;
+use super::state::Board;
 use super::tables::{draw_nodes, draw_tasks};
 use crate::amount;
 use crate::bar::Amount;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use serde::Serialize;
 
-use super::judgement::{self, Comparison, MATTERS, Verdict, mean};
+use super::statistics::{self, Comparison, MATTERS, Verdict, mean};
 use super::window::{Activity, Pair};
 
 /// A pair counts if the owner waited this often in one of its windows.
@@ -82,9 +82,9 @@ impl Resources {
         };
         let is_shared = lent_peak(pairs, Resource::Network) >= LEAST_LENT_BYTES_PER_S;
         Self {
-            cpu: judgement::owners(pairs),
-            disk: each(&|name| latency(pairs, name, DISK, &judgement::T_95)),
-            fsync: each(&|name| latency(pairs, name, FSYNC, &judgement::T_95)),
+            cpu: statistics::owners(pairs),
+            disk: each(&|name| latency(pairs, name, DISK, &statistics::T_95)),
+            fsync: each(&|name| latency(pairs, name, FSYNC, &statistics::T_95)),
             page_cache: each(&|name| refaults(pairs, name, window_s)),
             network: each(&|name| throughput(pairs, name, window_s).filter(|_| is_shared)),
         }
@@ -139,11 +139,11 @@ impl Resources {
 
 /// An owner that is clearly worse off, by a limit strict enough to be asked after each pair.
 pub(super) fn clearly_harmed(pairs: &[Pair]) -> Option<String> {
-    let of_owner = |name| [DISK, FSYNC].map(|of| latency(pairs, name, of, &judgement::T_99_9));
+    let of_owner = |name| [DISK, FSYNC].map(|of| latency(pairs, name, of, &statistics::T_99_9));
     let is_harmed =
-        |it: &Comparison| it.pairs >= judgement::LEAST_PAIRS && it.verdict == Verdict::Harmed;
+        |it: &Comparison| it.pairs >= statistics::LEAST_PAIRS && it.verdict == Verdict::Harmed;
     let on_disk = || names(pairs).flat_map(of_owner).flatten().find(is_harmed).map(|it| it.name);
-    judgement::clearly_harmed(pairs).or_else(on_disk)
+    statistics::clearly_harmed(pairs).or_else(on_disk)
 }
 
 fn names(pairs: &[Pair]) -> impl Iterator<Item = &str> {
@@ -198,7 +198,7 @@ fn latency(pairs: &[Pair], name: &str, of: Waits, t: &[f64; 30]) -> Option<Compa
     }
     let alone_ms = mean(latencies_ms.iter().map(|(_, alone)| *alone));
     let matters = (MATTERS * mean(busy_ms.into_iter())).max(MATTERS_TO_LATENCY * alone_ms);
-    (!latencies_ms.is_empty()).then(|| judgement::compare_ratios(name, &latencies_ms, matters, t))
+    (!latencies_ms.is_empty()).then(|| statistics::compare_ratios(name, &latencies_ms, matters, t))
 }
 
 /// A count of an owner for each second, in each pair.
@@ -215,7 +215,7 @@ fn rates(
 fn refaults(pairs: &[Pair], name: &str, window_s: f64) -> Option<Comparison> {
     let rates = rates(pairs, name, window_s, |it| it.refaults);
     let has_some = rates.iter().any(|(beside, alone)| beside.max(*alone) >= 1.0);
-    has_some.then(|| judgement::compare(name, &rates, MATTERS_REFAULTS_PER_S))
+    has_some.then(|| statistics::compare(name, &rates, MATTERS_REFAULTS_PER_S))
 }
 
 /// Here less is worse.
@@ -223,7 +223,7 @@ fn throughput(pairs: &[Pair], name: &str, window_s: f64) -> Option<Comparison> {
     let rates = rates(pairs, name, window_s, |it| it.network_bytes);
     let alone = mean(rates.iter().map(|(_, alone)| *alone));
     let swapped: Vec<_> = rates.iter().map(|(beside, alone)| (*alone, *beside)).collect();
-    let loss = judgement::compare(name, &swapped, MATTERS_TO_THROUGHPUT * alone);
+    let loss = statistics::compare(name, &swapped, MATTERS_TO_THROUGHPUT * alone);
     (alone >= LEAST_OWNER_BYTES_PER_S).then(|| Comparison {
         beside_lent: loss.alone,
         alone: loss.beside_lent,

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use headroom_proto::v1::Cluster;
 
-use super::page::Report;
+use super::report::Report;
 use super::resources::{Resource, Resources, clearly_harmed};
 use super::window::{Activity, Answers, Pair, Window};
 use crate::output::Output;

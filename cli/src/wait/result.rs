@@ -7,8 +7,8 @@ use indicatif::ProgressBar;
 
 use crate::job::summary;
 use crate::job_client::Target;
-use crate::run::ending::{self, Ending};
-use crate::{exit, span};
+use crate::run::outcome::{self, Ending};
+use crate::{duration, exit};
 
 /// Of a job or task in a final state.
 pub(super) fn ending(target: &Target) -> Ending {
@@ -17,7 +17,7 @@ pub(super) fn ending(target: &Target) -> Ending {
     let JobResult { exit_code, attempt } = result.clone().unwrap_or_default();
     let code = u8::try_from(exit_code).unwrap_or(exit::RUN_FAILED);
     let status = attempt.and_then(|attempt| attempt.terminal_status());
-    let of_attempt = status.as_ref().map(|status| (&status.task_id, ending::of(status, false)));
+    let of_attempt = status.as_ref().map(|status| (&status.task_id, outcome::of(status, false)));
     let by = if job.cancelled_by.is_empty() {
         String::new()
     } else {
@@ -48,8 +48,10 @@ pub(super) fn ending(target: &Target) -> Ending {
 }
 
 pub(super) fn timed_out(timeout: Option<Duration>) -> Ending {
-    let message =
-        format!("has not finished within {}; it goes on", span::print(timeout.unwrap_or_default()));
+    let message = format!(
+        "has not finished within {}; it goes on",
+        duration::print(timeout.unwrap_or_default())
+    );
     Ending { code: exit::TIMED_OUT, message: Some(message), hint: None }
 }
 

@@ -1,8 +1,8 @@
 //! The end of a container, as its supervisor writes it to `exit.json`.
 
 use crate::{
-    absence::Absence,
-    ending::{EndCause, Ending},
+    termination::{EndCause, Ending},
+    unavailable::Absence,
 };
 use serde::{Deserialize, Serialize};
 

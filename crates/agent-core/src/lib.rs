@@ -4,9 +4,7 @@
 //! supervisors do that, and ask here what follows.
 #![forbid(unsafe_code)]
 
-pub mod absence;
 pub mod disk_space;
-pub mod ending;
 pub mod exit;
 pub mod forecast;
 pub mod guard;
@@ -17,5 +15,7 @@ pub mod reclaim;
 pub mod status_update;
 pub mod task;
 pub mod tasks;
+pub mod termination;
+pub mod unavailable;
 pub mod update_queue;
 pub mod usage;

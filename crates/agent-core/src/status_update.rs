@@ -1,8 +1,8 @@
 //! A task status update, as the agent stores it.
 
 use crate::{
-    ending::EndCause,
     exit::{Exit, FinalUsage, Outcome},
+    termination::EndCause,
 };
 use base64::engine::general_purpose::STANDARD as BASE64;
 use headroom_allocator_core::tasks::{CheckResult, Reason, TaskState};
@@ -359,7 +359,7 @@ fn peak(exit: &Exit) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ending::Ending;
+    use crate::termination::Ending;
 
     /// B21, F21, G12: an earlier kill for memory hid the exit status of the main process.
     #[test]

@@ -19,12 +19,12 @@
 //! uuids that a repetition shares.
 
 mod action;
-mod ending;
 mod executors;
 mod input;
-mod launching;
+mod launch;
 mod recovery;
-mod reporting;
+mod reports;
+mod termination;
 
 pub use action::{Action, JournalEntry};
 pub use executors::{ExecutorUpdate, MAX_TASKS_PER_EXECUTOR};

@@ -23,15 +23,15 @@
 //! The machine is built again from the durable records, as after a crash
 //! ([`crate::machine::Machine::next_term`]).
 
+mod dependencies;
 mod launches;
-mod subjects;
 
 pub use launches::MAX_STORING_STEPS;
 
 use crate::model::{command::Command, effect::Effect, record::Record};
+use dependencies::Subjects;
 use launches::Launches;
 use std::collections::BTreeMap;
-use subjects::Subjects;
 
 /// Effects and answers that may wait. At this bound nothing more is decided until the commit ends.
 pub const MAX_WAITING: usize = 65_536;

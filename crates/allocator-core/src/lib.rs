@@ -16,9 +16,9 @@ mod policy;
 
 pub use amounts::{ids, kind, names, ports, resources, time};
 pub use model::{
-    accept, access, agents, allowed_users, capability, command, constraint, domain, effect, epoch,
-    executor, feedback, filter, fit, forecast, frameworks, gang, inverse, kept, ledger, lending,
-    losses, maintenance, minimum, offer, pattern, quota, record, request, reservation, roles, seat,
-    shared_gpus, standing, tasks, volume, wants,
+    accept, access, agent_status, agents, allocations, allowed_users, capability, command,
+    constraint, domain, effect, epoch, executor, feedback, filter, fit, forecast, frameworks, gang,
+    inverse, ledger, lending, losses, maintenance, minimum, offer, pattern, quota, record, request,
+    reservation, roles, seat, shared_gpus, tasks, volume, wants,
 };
 pub use policy::{acls, authorize, explain};

@@ -1,42 +1,42 @@
 //! The only place where state changes: `apply(now, command, effects)`.
 
 mod access_changes;
-mod copies;
+mod cloned_agents;
 pub mod deactivation;
 mod deadline;
 mod declines;
+mod demand;
 mod detached;
 pub mod draining;
 pub mod entry;
 mod executors;
 pub mod gang_placing;
-pub mod gathering;
+pub mod held_nodes;
 mod holdings;
-mod hunger;
 pub mod invariants;
 mod inventory;
 mod inverse_offers;
 mod launch;
 pub mod launch_orders;
-mod lendable;
+mod lending;
 mod lending_switches;
 mod lost_agents;
-mod maintenance_schedule;
+mod maintenance;
 mod membership;
 mod offer_answers;
-mod offering;
+mod offers;
 mod operation_results;
 mod outbox;
-mod picking;
+mod placement;
+mod prefetch;
 mod promote;
 mod quotas;
-mod reading_ahead;
 mod reconciliation;
 pub mod reservations;
 mod resizing;
 pub mod restore;
-mod role_settings;
-mod seating;
+mod roles;
+mod seats;
 mod status;
 mod subscription;
 pub mod volume_removal;
@@ -58,10 +58,10 @@ use crate::{
         time::Time,
     },
     machine::{
-        copies::Copied,
+        cloned_agents::Copied,
         deadline::{Deadline, Deadlines},
         outbox::Outbox,
-        picking::Picks,
+        placement::Picks,
         writable::Postponed,
     },
     model::{

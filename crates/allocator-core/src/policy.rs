@@ -2,14 +2,14 @@
 
 pub mod acls;
 pub(crate) mod admission;
-pub(crate) mod allowance;
 pub mod authorize;
 pub(crate) mod eligibility;
 pub mod explain;
 pub(crate) mod fairness;
 pub(crate) mod gang_hosts;
-pub(crate) mod gang_places;
+pub(crate) mod gang_search;
 pub(crate) mod gpu_shares;
 pub(crate) mod large_tasks;
 pub(crate) mod overcommit;
-pub(crate) mod trial;
+pub(crate) mod quota_limits;
+pub(crate) mod trial_offers;

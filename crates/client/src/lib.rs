@@ -13,7 +13,7 @@ pub mod scheduler;
 mod session;
 
 pub use client::Client;
+pub use discovery::{Allocators, NoLeader, Stream};
 pub use error::{ClientError, is_transport};
 pub use fit::{take, take_out, with_resources};
-pub use discovery::{Allocators, NoLeader, Stream};
 pub use session::{Events, Framework};

@@ -1,7 +1,7 @@
 //! The tasks that a project's services become.
 
-use headroom_allocator_core::resources::MIB;
 use crate::file::{Condition, Project, RestartWhen, Scale, Service};
+use headroom_allocator_core::resources::MIB;
 use headroom_proto::v1::{
     After, Apart, Command, Container, DockerContainer, Job, JobTask, Milestone, Resources,
     TaskInfo, Wanted, container::Kind,

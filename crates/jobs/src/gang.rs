@@ -1,6 +1,6 @@
 //! A job whose tasks start together, and end together when one of them does not end well.
 
-use crate::course::{Over, Stage};
+use crate::job_state::{Over, Stage};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {

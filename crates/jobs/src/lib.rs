@@ -4,10 +4,10 @@
 #![forbid(unsafe_code)]
 
 pub mod array;
-pub mod course;
 pub mod data_location;
 pub mod gang;
-pub mod probation;
+pub mod job_state;
 pub mod restart;
+pub mod rollout;
 pub mod schedule;
 pub mod sizing;

@@ -8,23 +8,23 @@ mod agent;
 mod allocator;
 mod auditor;
 mod candidate;
-mod chance;
 mod checks;
 mod clock;
 mod connection;
 mod disk;
 mod ensemble;
 mod environment;
+mod events;
 mod fault;
 mod faults;
 mod framework;
 mod gang;
-mod happenings;
 mod journal;
 mod message;
 mod network;
 mod options;
 mod planted;
+mod probabilities;
 mod registry;
 mod scenario;
 mod securing;
@@ -124,7 +124,7 @@ struct Cluster {
 
 impl Cluster {
     fn new(scenario: &Scenario) -> Self {
-        let options = Options::draw(&mut chance::numbers(scenario.seed, 6, 0), scenario);
+        let options = Options::draw(&mut probabilities::numbers(scenario.seed, 6, 0), scenario);
         let (checks, drawn) = (Checks::new(options.agent_timeout_ms), options.to_string());
         let mut env = Environment::new(scenario.clone(), options);
         let frameworks = (0..env.options.frameworks).map(|index| {

@@ -8,9 +8,9 @@
 mod checks;
 mod node;
 
-use headroom_sim::seed::Seed;
 use clap::ValueEnum;
 use headroom_agent_core::guard::{Protection, disk::Rate};
+use headroom_sim::seed::Seed;
 use node::{Node, Phase, TICKS_PER_S};
 
 const PHASE_S: u64 = 150;

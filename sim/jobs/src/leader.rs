@@ -1,10 +1,11 @@
 //! The allocator of one term: the real core and job table, connected as in its `driver`.
 
-mod keepers;
+mod controllers;
 
-pub(crate) use keepers::IS_TRACED;
+pub(crate) use controllers::IS_TRACED;
 
 use crate::{Planted, Violation};
+use controllers::Session;
 use headroom_allocator::{
     job_table::{JobTable, Submission},
     jobs::{changes, describe},
@@ -19,7 +20,6 @@ use headroom_allocator_core::{
     time::Time,
 };
 use headroom_proto::v1;
-use keepers::Session;
 use std::{collections::BTreeMap, time::Duration};
 
 /// Agents count as lost after this silence.

@@ -8,10 +8,10 @@ use crate::{
     world::World,
 };
 use headroom_allocator_core::{
+    agent_status::{Drain, Standing},
     command::Command,
     ids::FrameworkId,
     resources::Amounts,
-    standing::{Drain, Standing},
 };
 use std::{collections::BTreeMap, time::Duration};
 

@@ -6,13 +6,13 @@ use crate::{
     descriptions,
     world::World,
 };
+use headroom_agent_core::forecast::{HeadroomSettings, NodeForecast, NodeTask};
 use headroom_allocator_core::{
     command::Usage,
     resources::Amounts,
     tasks::{Reason, TaskState},
     time::Time,
 };
-use headroom_agent_core::forecast::{HeadroomSettings, NodeForecast, NodeTask};
 use std::time::Duration;
 
 const NODES: usize = 3;

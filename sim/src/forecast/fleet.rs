@@ -1,8 +1,8 @@
 //! The interface of predictors for all machines of a cluster. A predictor may learn from all of
 //! them together.
 
-use headroom_allocator_core::time::Time;
 use headroom_agent_core::forecast::{Predictor, Step};
+use headroom_allocator_core::time::Time;
 use std::time::Duration;
 
 /// A predictor for all machines. In each step the caller calls `observe` for each machine with

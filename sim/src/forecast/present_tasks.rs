@@ -1,8 +1,8 @@
 //! The tasks that are present on one machine in each step.
 
 use crate::trace::Trace;
-use headroom_allocator_core::ids::TaskHandle;
 use headroom_agent_core::forecast::TaskSample;
+use headroom_allocator_core::ids::TaskHandle;
 
 /// Iterates over the steps of one machine. The handle of a task is its number in the order of
 /// arrival.

@@ -28,8 +28,8 @@ pub use vpa_like::VpaLike;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use headroom_allocator_core::{ids::TaskHandle, time::Time};
     use headroom_agent_core::forecast::{Predictor, Step, TaskSample};
+    use headroom_allocator_core::{ids::TaskHandle, time::Time};
     use proptest::prelude::*;
     use std::time::Duration;
 

@@ -1,8 +1,8 @@
 //! Headroom's predictor on all machines of a cluster, with one calibration for all of them.
 
 use super::Fleet;
-use headroom_allocator_core::time::Time;
 use headroom_agent_core::forecast::{Calibrations, HeadroomSettings, MachineForecast, Step};
+use headroom_allocator_core::time::Time;
 use std::time::Duration;
 
 /// The forecasts of all machines, and their shared calibrations.

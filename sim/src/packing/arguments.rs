@@ -2,7 +2,7 @@
 
 use super::{
     Arrival, Packing, Summary, arrivals,
-    figures::pack,
+    metrics::pack,
     placer::{Chance, Core, amounts},
 };
 use crate::trace::{self, TraceError};

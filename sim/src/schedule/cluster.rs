@@ -9,6 +9,7 @@ use super::{
     workload::Workload,
 };
 use crate::seed::Seed;
+use headroom_agent_core::reclaim;
 use headroom_allocator_core::{
     command::{AgentHello, Caller, Command, FrameworkInfo},
     effect::{AgentOrder, Effect, FrameworkEvent},
@@ -18,7 +19,6 @@ use headroom_allocator_core::{
     resources::Amounts,
     time::Time,
 };
-use headroom_agent_core::reclaim;
 use std::{
     cmp::Reverse,
     collections::{BTreeMap, BinaryHeap, VecDeque},

@@ -7,16 +7,16 @@
 //! is short of memory.
 
 use super::workload::{NS_PER_MS, Profile};
+use headroom_agent_core::{
+    forecast::{Average, Averaging, NodeForecast, NodeTask, Settings},
+    reclaim::{Action, LentTask, Policy, Reclaimer, Signals},
+    usage::{Sample, rates},
+};
 use headroom_allocator_core::{
     command::{AgentReport, TaskUsage, Usage},
     ids::{AgentId, TaskHandle},
     resources::Amounts,
     time::Time,
-};
-use headroom_agent_core::{
-    forecast::{Average, Averaging, NodeForecast, NodeTask, Settings},
-    reclaim::{Action, LentTask, Policy, Reclaimer, Signals},
-    usage::{Sample, rates},
 };
 use std::{sync::Arc, time::Duration};
 

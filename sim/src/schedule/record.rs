@@ -1,6 +1,8 @@
 //! Records the history of each job, and sums over all steps.
 
-use headroom_allocator_core::{command::AgentReport, ids::TaskHandle, ledger::Ledger, tasks::Reason};
+use headroom_allocator_core::{
+    command::AgentReport, ids::TaskHandle, ledger::Ledger, tasks::Reason,
+};
 use std::collections::BTreeMap;
 
 /// The history of one job.

@@ -3,9 +3,9 @@
 #![no_main]
 
 #[allow(dead_code)]
-#[path = "../../../cli/src/gang/pmi/board.rs"]
+#[path = "../../../cli/src/gang/pmi/key_value_store.rs"]
 mod board;
-#[path = "../../../allocator/src/rights/presented.rs"]
+#[path = "../../../allocator/src/rights/credentials.rs"]
 mod presented;
 #[path = "../../../cli/src/run/upload/request.rs"]
 mod request;

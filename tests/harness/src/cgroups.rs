@@ -12,7 +12,7 @@ use nix::{
     unistd::Pid,
 };
 
-use crate::patience::wait_until;
+use crate::wait::wait_until;
 
 /// Mount points of cgroup v1 and v2 hierarchies.
 pub fn mount_points() -> Vec<PathBuf> {

@@ -1,9 +1,9 @@
 //! A cluster of one node, either as `headroom up` or as separate allocator and agent.
 
-mod asking;
+mod queries;
 mod settings;
 
-pub use asking::run_arguments;
+pub use queries::run_arguments;
 pub use settings::Settings;
 
 use std::{net::SocketAddr, os::unix::process::CommandExt as _, path::PathBuf, process::Command};
@@ -13,8 +13,8 @@ use nix::sys::signal::Signal;
 use crate::{
     can_run,
     daemon::{Daemon, program},
-    patience::wait_for,
     ports::free_port,
+    wait::wait_for,
     workspace::Workspace,
 };
 

@@ -11,7 +11,7 @@ use std::{
 
 use nix::sys::signal::Signal;
 
-use crate::{Json, daemon::Daemon, patience::PAUSE};
+use crate::{Json, daemon::Daemon, wait::PAUSE};
 
 /// The result of a command that has ended.
 #[derive(Debug)]

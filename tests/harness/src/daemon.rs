@@ -16,7 +16,7 @@ use nix::{
     unistd::Pid,
 };
 
-use crate::{binaries, patience::wait_for};
+use crate::{binaries, wait::wait_for};
 
 /// The command for one of the product's programs, without the variables of this shell that would
 /// configure it.

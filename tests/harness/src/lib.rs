@@ -7,8 +7,8 @@ pub mod cluster;
 pub mod command;
 pub mod daemon;
 mod guard;
-pub mod patience;
 pub mod ports;
+pub mod wait;
 pub mod workspace;
 
 /// The output of the command line with `--json`.

@@ -2,9 +2,7 @@
 
 use super::{Row, node::Node, row};
 use anyhow::{Result, ensure};
-use headroom_harness::{
-    cluster::Settings, daemon::Daemon, patience::wait_until, workspace::Workspace,
-};
+use headroom_harness::{cluster::Settings, daemon::Daemon, wait::wait_until, workspace::Workspace};
 use std::{
     fs::{self, File},
     io::{self, Read as _},

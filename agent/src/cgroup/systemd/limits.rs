@@ -6,7 +6,7 @@ use cgroups_rs::systemd::{
     CPU_QUOTA_PER_SEC_US, CPU_WEIGHT, MEMORY_LOW, MEMORY_MAX, Property, TASKS_MAX,
 };
 
-use crate::cgroup::knob;
+use crate::cgroup::control_file;
 
 /// `CPUWeight=idle` on the bus, since systemd 252.
 const IDLE_WEIGHT: u64 = 0;
@@ -41,7 +41,7 @@ impl Limits {
     }
 
     pub(in crate::cgroup) fn of_container(dir: &Path) -> Limits {
-        let cpu_max = knob::read(&dir.join("cpu.max")).unwrap_or_default();
+        let cpu_max = control_file::read(&dir.join("cpu.max")).unwrap_or_default();
         let mut words = cpu_max.split_whitespace().map(|word| word.parse().ok());
         Limits {
             cpu_max_us: words.next().flatten().zip(words.next().flatten()),
@@ -75,7 +75,7 @@ impl Limits {
 
 /// `None`: there is no such file, or it says `max`.
 fn number(dir: &Path, file: &str) -> Option<u64> {
-    knob::read_u64(&dir.join(file)).ok()
+    control_file::read_u64(&dir.join(file)).ok()
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! Makes the documents in the logs durable by themselves, so that the logs can be emptied.
 
 use crate::{
-    checkpoint::{CheckpointError, document},
+    checkpoint::{CheckpointError, state_file},
     containers::Layout,
     supervisor::{SPEC_FILE, boot_id},
 };
@@ -83,7 +83,7 @@ fn redo(entries: &[Entry], containers: &Path, method: Method) -> Result<(), Chec
 }
 
 fn empty(log: &Path, containers: &Path) -> Result<(), CheckpointError> {
-    if_present(containers, "sync", document::sync(containers))?;
+    if_present(containers, "sync", state_file::sync(containers))?;
     if_present(log, "empty", File::create(log).and_then(|file| file.sync_all()))
 }
 
@@ -106,19 +106,20 @@ impl Entry {
 
     fn redo(&self, path: &Path, method: Method) -> Result<(), CheckpointError> {
         let dir = path.parent().unwrap_or(path);
-        let sync =
-            || if_present(path, "sync", document::sync(path).and_then(|()| document::sync(dir)));
+        let sync = || {
+            if_present(path, "sync", state_file::sync(path).and_then(|()| state_file::sync(dir)))
+        };
         match (&self.text, self.is_of_this_boot()) {
             (None, true) => Ok(()),
             (Some(_), true) if method == Method::Sync => sync(),
-            (Some(text), true) if dir.exists() => document::save_bytes(path, text.as_bytes()),
+            (Some(text), true) if dir.exists() => state_file::save_bytes(path, text.as_bytes()),
             (None, false) => if_present(path, "remove", fs::remove_dir_all(path)),
             // That takes no space, which may be missing.
             (Some(text), false) if holds(path, text) => sync(),
             (Some(text), false) if path.ends_with(SPEC_FILE) || dir.exists() => {
                 let made = DirBuilder::new().recursive(true).mode(0o700).create(dir);
                 made.map_err(|error| CheckpointError::io(dir, "create", error))?;
-                document::save_bytes(path, text.as_bytes())
+                state_file::save_bytes(path, text.as_bytes())
             }
             // Its container is gone.
             (Some(_), _) => Ok(()),

@@ -7,7 +7,7 @@ use bollard::models::{ContainerCreateBody, EndpointSettings};
 use super::main_process::MainProcess;
 use super::namespaces::Joined;
 use super::start::Container;
-use super::{Daemon, DockerError, DockerSpec, own_network, selinux};
+use super::{Daemon, DockerError, DockerSpec, job_network, selinux};
 
 impl Container {
     /// Creates the container in all its networks. Returns the services whose namespaces it joins.
@@ -40,7 +40,7 @@ impl Container {
         docker: &DockerSpec,
         mut body: ContainerCreateBody,
     ) -> Result<(), DockerError> {
-        let aliases = own_network::aliases(&body);
+        let aliases = job_network::aliases(&body);
         if let (Some(routing), Some(first)) = (self.routing.get(), &docker.network_name) {
             let endpoints = &mut body.networking_config.get_or_insert_default().endpoints_config;
             routing.fix_address(

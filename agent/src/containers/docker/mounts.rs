@@ -18,7 +18,7 @@ use nix::unistd::{Gid, Uid};
 
 use super::options::{map, text};
 use super::spec::{DockerSpec, DockerVolume, Propagation, SANDBOX, Volume, below_sandbox};
-use crate::beneath;
+use crate::safe_path;
 
 /// All mounts of a container, with the directories of its volumes made where nothing was; the error is a sentence.
 pub(super) fn mounts(
@@ -98,7 +98,7 @@ impl<'a> View<'a> {
 
 fn open(root: &Path, path: &Path, owner: Option<(Uid, Gid)>) -> Result<OwnedFd, String> {
     let root = File::open(root).map_err(|fault| format!("{}: {fault}", root.display()))?;
-    beneath::open_or_make(&root.into(), path, owner).map_err(|fault| match fault {
+    safe_path::open_or_make(&root.into(), path, owner).map_err(|fault| match fault {
         Errno::EXDEV | Errno::ELOOP => "a link in it leads out of the sandbox".into(),
         Errno::EEXIST => "a link in it leads nowhere".into(),
         Errno::ENOTDIR => "a part of it is no directory".into(),

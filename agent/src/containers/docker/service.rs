@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bollard::models::{ContainerCreateBody, Mount, MountType};
 
-use super::duties::Looker;
+use super::checks::Looker;
 use super::instance::conflicts::{OVERLAP_LABEL, Starting};
 use super::instance::health::{Monitor, start_check};
 use super::instance::listing::Listed;

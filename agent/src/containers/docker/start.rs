@@ -8,7 +8,7 @@ use std::sync::{Arc, OnceLock};
 use bollard::models::ContainerCreateBody;
 
 use super::body::{body, name};
-use super::duties::{self, Duty, Looker};
+use super::checks::{self, Duty, Looker};
 use super::error::refused;
 use super::instance::routing::Routing;
 use super::main_process::{MainProcess, is_ending};
@@ -16,7 +16,7 @@ use super::mounts::mounts;
 use super::output::Copy;
 use super::service::Service;
 use super::{
-    Daemon, DockerError, DockerLaunch, DockerSpec, Network, credentials, image, names, own_network,
+    Daemon, DockerError, DockerLaunch, DockerSpec, Network, credentials, image, job_network, names,
 };
 use crate::containers::Launch;
 use crate::outputs::Outputs;
@@ -93,7 +93,7 @@ impl Container {
         if docker.is_unified {
             image::complete(&mut body, image.config);
         }
-        let _networks = own_network::prepare(&daemon, &self.dir, docker, &place.owner).await?;
+        let _networks = job_network::prepare(&daemon, &self.dir, docker, &place.owner).await?;
         if let Some(service) = &mut service {
             service
                 .route(&daemon, (&self.dir, &self.launch), docker, self.members.unified_dir())
@@ -176,11 +176,11 @@ impl Container {
             None => None,
         };
         let Some(monitor) = monitor else {
-            return Some(duties::begin(self.dir.clone(), asked, looker()?));
+            return Some(checks::begin(self.dir.clone(), asked, looker()?));
         };
         // Docker runs the same check.
         asked.check = None;
-        let others = duties::begin(self.dir.clone(), asked, looker()?);
+        let others = checks::begin(self.dir.clone(), asked, looker()?);
         Some(Box::pin(async move {
             tokio::select! {
                 cause = others => cause,

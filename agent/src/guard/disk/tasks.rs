@@ -2,8 +2,8 @@
 
 use super::writeback::Writeback;
 use crate::cgroup::{Controller, Group, Hierarchy, Slice, Tree};
-use headroom_allocator_core::time::Time;
 use headroom_agent_core::guard::disk::{MAX_FREEZE, QUIET, Rate, dirty::DirtyBound};
+use headroom_allocator_core::time::Time;
 use std::{collections::BTreeMap, time::Duration};
 use tracing::{debug, warn};
 

@@ -6,12 +6,12 @@ use crate::{
     clock::now,
     probe::Pacing,
 };
-use headroom_agent_ebpf::network::{RECEIVED, SENT, SocketClass, Traffic};
-use headroom_allocator_core::time::Time;
 use headroom_agent_core::guard::{
     ActiveLimit, Protection, Resource,
     network::{Direction, MIN_BYTES_PER_S, OwnerActivity, Pacer, Sample, queue_delay},
 };
+use headroom_agent_ebpf::network::{RECEIVED, SENT, SocketClass, Traffic};
+use headroom_allocator_core::time::Time;
 use std::{
     collections::BTreeSet,
     io,

@@ -15,7 +15,7 @@ use super::{
 };
 use crate::probe::{
     AccountId, CgroupInodes, Device, DeviceIo, IoClass, IoKind, IoProbe, ProbeConfig,
-    rung::CgroupLayout, workload::Cgroup,
+    mode::CgroupLayout, workload::Cgroup,
 };
 
 const BLOCKS: usize = 64;

@@ -11,11 +11,11 @@ use crate::{
     removal::remove_tree,
     tasks::Message,
 };
-use headroom_allocator_core::tasks::Reason;
 use headroom_agent_core::{
     disk_space::{MIN_POLL_PAUSE, OVER_REQUEST, Space, has_grown, poll_pause, scan_pause, victims},
     status_update::Kill,
 };
+use headroom_allocator_core::tasks::Reason;
 use nix::sys::{statfs, statvfs::statvfs};
 use std::{
     collections::BTreeMap,

@@ -5,9 +5,9 @@ use tonic::{Code, Status};
 
 use crate::client::{Client, Subject, Translate as _};
 use crate::failure::Failure;
-use crate::log::{LogReader, OutputSink, Stream, Tail, note_gap, write_failure};
+use crate::log_reader::{LogReader, OutputSink, Stream, Tail, note_gap, write_failure};
 use crate::output::{self, Output, Tone, paint};
-use crate::run::ending;
+use crate::run::outcome;
 use crate::state;
 
 /// Maximum number of chunks that are read of one stream while others wait for their turn.
@@ -212,7 +212,7 @@ impl AttemptLog {
 
 /// What follows the task's ID.
 fn describe(end: &TaskStatus) -> String {
-    let ending = ending::of(end, false);
+    let ending = outcome::of(end, false);
     match &ending.message {
         Some(message) => format!(": {message}"),
         None => format!(" {}{}", state::state_word(end.state), ending.how()),

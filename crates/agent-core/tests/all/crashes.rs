@@ -1,18 +1,18 @@
 //! The agent dies between any two of its steps. Still each task runs once and ends once, and in the end
 //! nothing is left.
 
-use headroom_allocator_core::{
-    tasks::{Reason, TaskState},
-    time::Time,
-};
 use headroom_agent_core::{
-    ending::Ending,
     exit::{Exit, FinalUsage, Outcome},
     order::Order,
     status_update::{Kill, StatusUpdate},
     task::{Place, Task},
     tasks::{Action, End, ExecutorUpdate, Input, JournalEntry, Now, Tasks},
+    termination::Ending,
     update_queue::UpdateQueue,
+};
+use headroom_allocator_core::{
+    tasks::{Reason, TaskState},
+    time::Time,
 };
 use proptest::prelude::*;
 use std::{

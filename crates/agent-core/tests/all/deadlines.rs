@@ -1,12 +1,12 @@
 //! Decisions that follow from the time alone.
 
-use headroom_allocator_core::{tasks::Reason, time::Time};
 use headroom_agent_core::{
     order::Order,
     status_update::Kill,
     task::{Place, Task},
     tasks::{Action, Input, Now, Tasks},
 };
+use headroom_allocator_core::{tasks::Reason, time::Time};
 use std::{collections::BTreeSet, time::Duration};
 
 const PATIENCE_S: u64 = 60;

@@ -1,10 +1,10 @@
 //! Tests Headroom's predictor as the agent and the simulator use it: bounds, calibration,
 //! checkpoints, and clocks that jump.
 
-use headroom_allocator_core::{ids::TaskHandle, time::Time};
 use headroom_agent_core::forecast::{
     Calibrations, Headroom, HeadroomSettings, MachineForecast, Predictor, Step, TaskSample,
 };
+use headroom_allocator_core::{ids::TaskHandle, time::Time};
 use proptest::prelude::*;
 use std::time::Duration;
 

@@ -7,12 +7,12 @@ use crate::{
     amounts::{ids::AgentId, time::Time},
     machine::Machine,
     model::{
+        agent_status::Standing,
         agents::Agent,
         effect::{AgentOrder, Dismissal, Effect},
         record::Record,
         reply::{Refusal, Reply},
         reservation::Parts,
-        standing::Standing,
         tasks::Reason,
     },
 };

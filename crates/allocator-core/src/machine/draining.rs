@@ -10,11 +10,11 @@ use crate::{
     },
     machine::{Machine, deadline::Deadline},
     model::{
+        agent_status::{Drain, Standing},
         agents::Agent,
         command::Caller,
         effect::{AgentOrder, Effect},
         reply::{Refusal, Reply},
-        standing::{Drain, Standing},
         tasks::{Reason, Task, TaskState},
     },
 };

@@ -1,7 +1,7 @@
 //! Places gangs, each on as few agents as it fits on.
 //!
 //! The offers of a gang are made once: what its framework does not accept it has to request again.
-//! [`super::gathering`] says how a gang gets its turn while small tasks take all that becomes free.
+//! [`super::held_nodes`] says how a gang gets its turn while small tasks take all that becomes free.
 
 use crate::{amounts::time::Time, machine::Machine, model::seat::SeatSlot};
 use std::ops::ControlFlow;

@@ -4,7 +4,7 @@ use crate::{
     amounts::resources::{Amounts, Resources},
     machine::Machine,
     model::{
-        kept::{Holder, Kept},
+        allocations::{Holder, Kept},
         peaks::Peaks,
         reservation::Parts,
         roles::RoleSlot,

@@ -2,7 +2,7 @@
 
 use crate::{
     amounts::{ids::OfferId, time::Time},
-    machine::{Machine, reading_ahead::TOGETHER},
+    machine::{Machine, prefetch::TOGETHER},
     model::{
         accept::AcceptActions,
         command::Caller,

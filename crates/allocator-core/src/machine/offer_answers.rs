@@ -3,7 +3,7 @@
 use crate::{
     amounts::time::Time,
     machine::{DEFAULT_REFUSAL, Machine},
-    model::{offer::Offer, seat::SeatSlot, silence::Answers},
+    model::{offer::Offer, offer_responses::Answers, seat::SeatSlot},
 };
 use std::time::Duration;
 

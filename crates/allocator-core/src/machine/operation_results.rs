@@ -10,13 +10,13 @@ use crate::{
     },
     machine::{Machine, deadline::Deadline},
     model::{
+        agent_status::Standing,
         command::Caller,
         effect::{Effect, FrameworkEvent},
         feedback::{
             FEEDBACK_RETRY, MAX_UNACKNOWLEDGED, OperationId, OperationState, OperationStatus, Told,
         },
         reply::{Refusal, Reply},
-        standing::Standing,
     },
 };
 use std::collections::BTreeSet;

@@ -12,10 +12,10 @@ use crate::{
     },
     machine::{Machine, holdings::Holding},
     model::{
+        allocations::Holder,
         command::{Caller, Promotion, TaskUsage, Usage},
         effect::{AgentOrder, Effect},
         executor::Kind,
-        kept::Holder,
         offer::Offer,
         offered_resources::OfferedResources,
         peaks::Peaks,

@@ -9,9 +9,9 @@ use crate::{
     machine::Machine,
     model::{
         accept::MAX_OPERATIONS,
+        allocations::Kept,
         command::{AgentHello, HeldTask},
         effect::Effect,
-        kept::Kept,
         offer::Offer,
         offered_resources::{OfferedResources, whole},
         record::Record,

@@ -10,11 +10,11 @@ use crate::{
     },
     machine::Machine,
     model::{
+        agent_status::Standing,
         command::{Caller, ExpectedAgent},
         effect::{AgentOrder, Effect, Fact, FrameworkEvent},
         pending_reconciliation::Request,
         reply::{Refusal, Reply},
-        standing::Standing,
         tasks::{EndedTask, Kill, Reason, Task, TaskState, TaskStatus},
     },
 };

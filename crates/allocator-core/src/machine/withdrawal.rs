@@ -4,8 +4,8 @@ use crate::{
     amounts::{ids::OfferId, time::Time},
     machine::{Machine, holdings::Holding},
     model::{
+        allocations::Holder,
         effect::{Effect, FrameworkEvent},
-        kept::Holder,
         offer::Offer,
         peaks::Peaks,
     },

@@ -18,7 +18,7 @@ use crate::{
 use std::{collections::BTreeMap, sync::Arc};
 
 mod agent;
-mod reading;
+mod prefetch;
 mod set_aside;
 mod shortfall;
 

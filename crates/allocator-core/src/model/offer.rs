@@ -1,5 +1,5 @@
 //! Offers: one agent, one framework in one role, one kind of resources, for a bounded time; how they end.
-//! Making them is in `machine/offering`.
+//! Making them is in `machine/offers`.
 
 use crate::{
     amounts::{

@@ -12,6 +12,7 @@ use crate::{
     amounts::ids::{self, AgentId, FrameworkId},
     model::{
         access::{Closing, Credential, Grant},
+        agent_status::Standing,
         command::AgentHello,
         framework_info::FrameworkInfo,
         lending::{LendingMode, LendingScope},
@@ -19,7 +20,6 @@ use crate::{
         quota::Quota,
         reply::Refusal,
         reservation::Parts,
-        standing::Standing,
         volume::VolumeName,
     },
 };

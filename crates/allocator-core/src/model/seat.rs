@@ -15,7 +15,7 @@ use crate::{
         framework_info::{FrameworkInfo, Queue},
         frameworks::Framework,
         minimum::{Minimum, SMALLEST},
-        silence::{Answers, Silence},
+        offer_responses::{Answers, Silence},
         slot::{FrameworkSlot, RoleSlot},
         wants::Wants,
     },

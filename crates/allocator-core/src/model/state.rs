@@ -4,6 +4,7 @@ use crate::{
     amounts::ids::AgentId,
     model::{
         access::Access,
+        agent_status::Standing,
         agents::{Agent, Agents},
         frameworks::Frameworks,
         gang::Gathering,
@@ -18,7 +19,6 @@ use crate::{
         seat::Seats,
         settings::Settings,
         slot::RoleSlot,
-        standing::Standing,
         tasks::Tasks,
         volume::VolumeName,
     },

@@ -17,7 +17,7 @@ use crate::{
         state::State,
         wants::{Wanted, Wants},
     },
-    policy::allowance::HeldBackBy,
+    policy::quota_limits::HeldBackBy,
 };
 use std::sync::Arc;
 

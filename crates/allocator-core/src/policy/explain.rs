@@ -12,7 +12,6 @@ use crate::{
         resources::{Amounts, Resources},
         time::Time,
     },
-    model::state::State,
     model::{
         agents::Agent,
         capability::Lack,
@@ -22,10 +21,11 @@ use crate::{
         offered_resources::OfferedResources,
         request::Request,
         seat::{Seat, SeatSlot},
+        state::State,
         tasks::TaskState,
         wants::{Wanted, Wants},
     },
-    policy::{admission::Barrier, allowance::HeldBackBy, eligibility::Candidate},
+    policy::{admission::Barrier, eligibility::Candidate, quota_limits::HeldBackBy},
 };
 
 /// What stands between a framework or a task and its resources.

@@ -5,7 +5,7 @@ use headroom_allocator_core::{
     effect::{AgentOrder, Effect, FrameworkEvent, OfferMade},
     gang::Gang,
     ids::{AgentId, FrameworkId, TaskHandle},
-    machine::{Machine, Reply, Settings, gathering::GATHER_AFTER},
+    machine::{Machine, Reply, Settings, held_nodes::GATHER_AFTER},
     ports::Ports,
     quota::{Quota, UNLIMITED},
     reservation::{Operation, Reservation, Tag},
@@ -37,7 +37,10 @@ impl Cluster {
             let ports = Ports::from_ranges(&[(31_000, 31_099)]).unwrap();
             let hello = AgentHello {
                 hostname: format!("n{at}"),
-                total: headroom_allocator_core::resources::Resources { amounts: slots(*size), ports },
+                total: headroom_allocator_core::resources::Resources {
+                    amounts: slots(*size),
+                    ports,
+                },
                 attributes: [("rack".to_owned(), format!("r{}", at / 2))].into(),
                 ..AgentHello::default()
             };

@@ -2,6 +2,7 @@
 
 use crate::support::{Cluster, hello, info};
 use headroom_allocator_core::{
+    agent_status::Drain,
     command::{AgentHello, Command, Launch},
     effect::{AgentOrder, Effect, FrameworkEvent},
     ids::{AgentId, InverseOfferId},
@@ -10,7 +11,6 @@ use headroom_allocator_core::{
     maintenance::{MachineId, Unavailability, Window},
     record::Record,
     resources::Amounts,
-    standing::Drain,
     tasks::{Reason, TaskState},
     time::Time,
 };

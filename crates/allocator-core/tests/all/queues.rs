@@ -4,7 +4,7 @@ use headroom_allocator_core::{
     command::{AgentHello, Caller, Command, FrameworkInfo, Launch, Queue, Want},
     effect::{AgentOrder, Effect, FrameworkEvent},
     ids::{AgentId, FrameworkId, TaskHandle},
-    machine::{Machine, Reply, Settings, gathering::GATHER_AFTER},
+    machine::{Machine, Reply, Settings, held_nodes::GATHER_AFTER},
     resources::Amounts,
     tasks::{Reason, TaskState, TaskStatus},
     time::Time,

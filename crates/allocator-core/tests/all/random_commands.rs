@@ -5,6 +5,7 @@ mod access;
 use access::{AccessStep, any_access_step};
 use headroom_allocator_core::{
     accept::AcceptActions,
+    agent_status::{Drain, Standing},
     capability::Capabilities,
     command::{
         AgentHello, AgentReport, Caller, Command, ExpectedAgent, FrameworkInfo, HeldTask, Launch,
@@ -28,7 +29,6 @@ use headroom_allocator_core::{
     request::Request,
     reservation::{Operation, Reservation, Tag, Volume},
     resources::{Amounts, Resources},
-    standing::{Drain, Standing},
     tasks::{Reason, TaskState, TaskStatus},
     time::Time,
 };

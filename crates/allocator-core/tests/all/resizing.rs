@@ -2,11 +2,11 @@
 
 use crate::support::{Cluster, hello, info};
 use headroom_allocator_core::{
+    agent_status::Drain,
     command::{AgentHello, Command, FrameworkInfo, Launch, Usage},
     effect::{AgentOrder, Effect},
     ids::TaskHandle,
     resources::Amounts,
-    standing::Drain,
     tasks::TaskState,
 };
 

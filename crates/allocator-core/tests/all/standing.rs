@@ -2,6 +2,7 @@
 
 use crate::support::{Cluster, hello, info};
 use headroom_allocator_core::{
+    agent_status::{Drain, Standing},
     command::{AgentHello, AgentReport, Command, FrameworkInfo, HeldTask, Launch, Usage},
     effect::{AgentOrder, Effect, FrameworkEvent},
     executor::{Executor, Kind},
@@ -9,7 +10,6 @@ use headroom_allocator_core::{
     machine::{Machine, Refusal, Settings, draining::DRAIN_RETRY},
     record::Record,
     resources::Amounts,
-    standing::{Drain, Standing},
     tasks::{Reason, TaskState},
     time::Time,
 };

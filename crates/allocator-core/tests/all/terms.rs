@@ -3,13 +3,13 @@
 
 use crate::support::{Cluster, held, hello, info};
 use headroom_allocator_core::{
+    agent_status::{Drain, Standing},
     command::{AgentHello, Caller, Command, FrameworkInfo, HeldTask},
     effect::{AgentOrder, Effect, FrameworkEvent},
     epoch::{Epoch, MAX_HEARD_EPOCH},
     ids::{self, AgentId, FrameworkId},
     machine::{Machine, Refusal, Reply, Settings},
     record::Record,
-    standing::{Drain, Standing},
     tasks::{Reason, TaskState, TaskStatus},
     time::Time,
 };

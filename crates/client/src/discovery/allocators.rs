@@ -2,8 +2,8 @@
 
 use crate::discovery::{
     address::Address,
-    follow::{self, NoLeader},
-    follower::Follower,
+    leader_watch::Follower,
+    redirects::{self, NoLeader},
     stream::Stream,
     url::EnsembleUrl,
 };
@@ -107,11 +107,11 @@ impl Allocators {
             Places::One(address) => address.place(),
             Places::Several(addresses) => {
                 let places = addresses.iter().map(Address::place).collect();
-                follow::first_of(places, self.trust()).await?
+                redirects::first_of(places, self.trust()).await?
             }
             Places::Ensemble(follower) => follower.leader(self.trust()).await?,
         };
-        follow::connect(&leader, self.trust()).await
+        redirects::connect(&leader, self.trust()).await
     }
 
     /// A `host:port` in the allocators' network.

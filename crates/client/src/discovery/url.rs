@@ -2,7 +2,7 @@
 //! `file:///path`, whose file has that URL, so that no process list shows the password.
 //! `zks://` encrypts the connections (`security`).
 
-use crate::discovery::security::Security;
+use crate::discovery::ensemble_tls::Security;
 use serde::{Deserialize, Deserializer, de::Error as _};
 use std::{fmt, fs, net::IpAddr, str::FromStr, sync::Arc};
 

@@ -14,7 +14,6 @@ use super::{
     planted::Planted,
 };
 use container::{Container, Process};
-use headroom_allocator_core::{ids::TaskHandle, resources::Resources, time::Time};
 use headroom_agent_core::{
     link::{Identity, LinkSession},
     order::Order as TaskOrder,
@@ -22,6 +21,7 @@ use headroom_agent_core::{
     task::{Place, Task},
     tasks::{End, Input, Now, Tasks},
 };
+use headroom_allocator_core::{ids::TaskHandle, resources::Resources, time::Time};
 use std::{
     collections::{BTreeMap, VecDeque},
     time::Duration,

@@ -253,7 +253,9 @@ impl Allocator {
             return;
         }
         if self.planted == Some(Planted::DyingTasksHidden) {
-            hello.tasks.retain(|held| held.state != headroom_allocator_core::tasks::TaskState::Killing);
+            hello
+                .tasks
+                .retain(|held| held.state != headroom_allocator_core::tasks::TaskState::Killing);
         }
         let refused = |result: &Result<Reply, Refusal>| {
             result.is_err().then_some(Answer::Refuse(connection, None))

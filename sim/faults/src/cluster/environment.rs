@@ -1,8 +1,7 @@
 //! What all parts of the simulated cluster share: time, chance, the network and the journal.
 
-pub(crate) use super::chance::Who;
+pub(crate) use super::probabilities::Who;
 use super::{
-    chance::{Chance, numbers},
     clock::Clock,
     connection::{Client, Connection, ConnectionId, SILENCE_MS, Side},
     ensemble::line::{Answer, Request},
@@ -11,6 +10,7 @@ use super::{
     message::Message,
     options::Options,
     planted::Planted,
+    probabilities::{Chance, numbers},
     scenario::Scenario,
 };
 use headroom_sim::seed::Seed;

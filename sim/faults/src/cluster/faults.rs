@@ -2,10 +2,10 @@
 
 use super::{
     Agent, Allocator, Cluster,
-    chance::Who,
     connection::{Client, SILENCE_MS, Side},
     fault::Fault,
     journal::Entry,
+    probabilities::Who,
 };
 use headroom_sim::seed::Seed;
 

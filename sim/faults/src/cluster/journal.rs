@@ -1,13 +1,13 @@
 //! A record of all events in the cluster, as they really happened. The checks read nothing else.
 
+mod display;
 mod subject;
-mod words;
 
 pub(crate) use subject::Subject;
 
 use super::{
-    chance::Who,
     connection::{Client, Side},
+    probabilities::Who,
 };
 use headroom_allocator_core::{
     ids::{AgentId, FrameworkId},

@@ -1,9 +1,9 @@
 //! What a seed draws before the first step: the size of the cluster, its time limits, and which
 //! faults it will see. Some seeds leave a kind of fault out, so that rare combinations come up too.
 
-use super::{chance::numbers, fault::Fault, planted::Planted, scenario::Scenario};
-use headroom_sim::seed::Seed;
+use super::{fault::Fault, planted::Planted, probabilities::numbers, scenario::Scenario};
 use clap::ValueEnum;
+use headroom_sim::seed::Seed;
 use headroom_zookeeper::registry::MAX_PART_BYTES;
 use std::{collections::BTreeMap, fmt};
 

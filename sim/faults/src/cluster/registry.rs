@@ -1,8 +1,8 @@
 //! The allocator's registry: redb, as in the product, on the simulated disk.
 
 use super::{disk::Disk, planted::Planted};
-use headroom_sim::seed::Seed;
 use headroom_allocator_core::{epoch::Epoch, record::Record};
+use headroom_sim::seed::Seed;
 use redb::{Builder, Database, ReadableTable, TableDefinition};
 use std::collections::BTreeMap;
 

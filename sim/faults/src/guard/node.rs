@@ -1,13 +1,13 @@
 //! The simulated disk, its kernel and the agent's shell around the real controller.
 
 use super::Planted;
-use headroom_sim::seed::Seed;
-use headroom_allocator_core::time::Time;
 use headroom_agent_core::guard::{
     Protection,
     disk::{Decision, DiskGuard, Rate, WaitKind, Waits, Window},
     latency::Bucket,
 };
+use headroom_allocator_core::time::Time;
+use headroom_sim::seed::Seed;
 
 pub(super) const TICKS_PER_S: u64 = 4;
 const TICK_S: f64 = 1.0 / TICKS_PER_S as f64;

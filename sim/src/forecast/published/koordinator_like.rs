@@ -11,8 +11,8 @@
 //! node's capacity. That capacity is here the sum of the limits.
 
 use super::{decayed_histogram::DecayedHistogram, tasks::Tasks};
-use headroom_allocator_core::time::Time;
 use headroom_agent_core::forecast::{Predictor, Step};
+use headroom_allocator_core::time::Time;
 use std::time::Duration;
 
 const MARGIN: f64 = 1.10;

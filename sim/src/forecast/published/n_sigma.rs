@@ -6,8 +6,8 @@
 //! and count with their limit. The deviation is that of a sample.
 
 use super::{rc_like::WARM_UP, tasks::Tasks, window::Window};
-use headroom_allocator_core::time::Time;
 use headroom_agent_core::forecast::{Predictor, Step};
+use headroom_allocator_core::time::Time;
 use std::time::Duration;
 
 /// The mean relative usage plus n standard deviations.

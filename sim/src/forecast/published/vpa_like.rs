@@ -7,8 +7,8 @@
 //! OOM kills, which is about limits. As in the original, a target may exceed the limit.
 
 use super::{decayed_histogram::DecayedHistogram, rc_like::WARM_UP, tasks::Tasks};
-use headroom_allocator_core::time::Time;
 use headroom_agent_core::forecast::{Predictor, Step};
+use headroom_allocator_core::time::Time;
 use std::time::Duration;
 
 const PERCENT: f64 = 90.0;

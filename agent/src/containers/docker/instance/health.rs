@@ -10,7 +10,7 @@ use tokio::time::sleep;
 
 use super::readiness;
 use super::routing::Routing;
-use crate::containers::docker::duties::Looker;
+use crate::containers::docker::checks::Looker;
 use crate::containers::{Check, CheckKind, Command};
 use crate::supervisor::{CheckLog, Tally};
 

@@ -8,15 +8,15 @@ use crate::{
         time::Time,
     },
     model::{
+        agent_status::Standing,
+        allocations::Kept,
         filter::{Filters, Hides},
-        kept::Kept,
         node::Node,
         peaks::Peaks,
         record::KnownAgent,
         report::{AgentReport, Usage},
         reservation::Parts,
         shared_gpus::{GpuNumber, SharedGpus},
-        standing::Standing,
     },
 };
 use smallvec::SmallVec;

@@ -1,6 +1,6 @@
 //! What operators have decided about an agent, for people.
 
-use crate::model::{agents::Agent, standing::Standing};
+use crate::model::{agent_status::Standing, agents::Agent};
 
 impl Agent {
     /// Whether it waits for an operator to let it have work again.

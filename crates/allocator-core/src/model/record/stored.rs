@@ -6,12 +6,12 @@ use crate::{
     amounts::resources::{Amounts, named::Units},
     model::{
         access::Closing,
+        agent_status::{Drain, Standing},
         capability::Capabilities,
         framework_info::FrameworkInfo,
         lending::{LendingMode, LendingScope},
         maintenance::{MachineId, Maintenance, Unavailability, Window},
         quota::{Quota, limit, limit_units},
-        standing::{Drain, Standing},
     },
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};

@@ -7,15 +7,15 @@ use crate::cluster::{
     message::{Report, Update},
     planted::Planted,
 };
+use headroom_agent_core::{
+    status_update::StatusUpdate,
+    tasks::{Action, Input, JournalEntry},
+};
 use headroom_allocator_core::{
     ids::TaskHandle,
     reservation::Parts,
     resources::Resources,
     tasks::{Reason, TaskState},
-};
-use headroom_agent_core::{
-    status_update::StatusUpdate,
-    tasks::{Action, Input, JournalEntry},
 };
 use uuid::Uuid;
 

@@ -1,13 +1,13 @@
 //! A task's process and its documents. They outlive the agent's process.
 
 use crate::cluster::{environment::Environment, message::Launch};
-use headroom_allocator_core::time::Time;
 use headroom_agent_core::{
-    ending::Ending,
     exit::{Exit, FinalUsage, Outcome},
     status_update::{Checked, Kill},
+    termination::Ending,
     update_queue::UpdateQueue,
 };
+use headroom_allocator_core::time::Time;
 use std::time::Duration;
 use uuid::Uuid;
 

@@ -7,11 +7,11 @@ use crate::cluster::{
     journal::Entry,
     planted::Planted,
 };
-use headroom_allocator_core::tasks::TaskState;
 use headroom_agent_core::{
     link::{Identity, LinkSession},
     tasks::{Input, Tasks},
 };
+use headroom_allocator_core::tasks::TaskState;
 use std::time::Duration;
 
 impl Agent {

@@ -2,8 +2,8 @@
 
 use super::{Absences, Check, Verdict, expect};
 use crate::cluster::{
-    chance::Who,
     journal::{Entry, Subject},
+    probabilities::Who,
 };
 use std::{collections::BTreeMap, sync::Arc};
 

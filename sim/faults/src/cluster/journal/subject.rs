@@ -1,7 +1,7 @@
 //! What an event is about.
 
 use super::Entry;
-use crate::cluster::{chance::Who, connection::Client};
+use crate::cluster::{connection::Client, probabilities::Who};
 use std::sync::Arc;
 
 /// What an event is about.

@@ -1,0 +1,159 @@
+//! Messages about tasks, on their way to the allocator.
+
+use super::{TaskManager, state_files};
+use crate::containers::{
+    Container, batch,
+    docker::{InstanceStatus, Network},
+};
+use headroom_agent_core::{
+    status_update::StatusUpdate,
+    task::{Place, Task},
+};
+use headroom_allocator_core::resources::MIB;
+use headroom_allocator_core::tasks::TaskState;
+use headroom_proto::v1 as wire;
+use std::net::IpAddr;
+use tracing::{error, warn};
+
+impl TaskManager {
+    /// Sends the oldest unacknowledged update of a task. Returns false if there is no room.
+    pub(super) fn send(&self, handle: u64) -> bool {
+        let Some(task) = self.tasks.get(handle) else { return true };
+        let Some(oldest) = task.updates.iter().next() else { return true };
+        let mut update = oldest.update.clone();
+        if oldest.has_status_file
+            && let Some(dir) = self.dir(task)
+        {
+            match state_files::read_payload(&dir, &oldest.uuid) {
+                Ok(payload) => update.executor_status = payload,
+                Err(fault) => error!(task = task.name, "lost an executor's status: {fault}"),
+            }
+        }
+        let uuid = oldest.uuid.parse::<uuid::Uuid>().unwrap_or_default();
+        let status = status_out(&update, &task.name, uuid.as_bytes().to_vec());
+        let container = self.container_status(task, &update);
+        self.report(task, task.state, Some(wire::TaskStatus { container, ..status }))
+    }
+
+    /// The newest update of a task, for a hello: an allocator that has just started knows none.
+    pub(super) fn newest_status(&self, task: &Task) -> Option<wire::TaskStatus> {
+        let newest = task.updates.newest()?;
+        let status = status_out(newest, &task.name, Vec::new());
+        Some(wire::TaskStatus { container: self.container_status(task, newest), ..status })
+    }
+
+    fn container_status(
+        &self,
+        task: &Task,
+        update: &StatusUpdate,
+    ) -> Option<wire::ContainerStatus> {
+        let container = self.container(task)?;
+        let mut status = container.status(self.place.ip);
+        // While a batch starts, its list would still grow.
+        if !container.spec().batch.is_empty() && (task.has_ended() || !container.is_starting()) {
+            status.batch = batch::status(container.dir(), container.spec());
+        }
+        if update.state == TaskState::Finished && task.place == Place::Alone {
+            status.run_ms = container.mean_run_ms(&status.batch);
+        }
+        let usage = update.usage.as_deref().cloned().unwrap_or_default();
+        Some(wire::ContainerStatus {
+            memory_kills: update.memory_kills,
+            peak_memory_mib: usage.memory_peak_bytes.map(|bytes| bytes as f64 / MIB),
+            cpu_seconds: usage.cpu_usage_ns.map(|ns| ns as f64 / 1e9),
+            ..status
+        })
+    }
+
+    /// The container that a task runs in.
+    pub(super) fn container(&self, task: &Task) -> Option<&Container> {
+        let host = match task.place {
+            Place::InExecutor(executor) => executor,
+            _ => task.handle(),
+        };
+        self.containers.get(&host)
+    }
+
+    /// Sends a task's newest state without an update.
+    pub(super) fn send_state(&self, handle: u64) {
+        if let Some(task) = self.tasks.get(handle) {
+            self.report(task, task.state, None);
+        }
+    }
+
+    /// Reports a launch that came to nothing. If the report is lost with the stream, the allocator repeats
+    /// the order.
+    pub(super) fn refuse(&self, task: &Task, update: &StatusUpdate) {
+        let Task { name, framework, .. } = task;
+        warn!(task = name, framework, "did not launch the task: {}", update.message);
+        self.report(task, update.state, Some(status_out(update, &task.name, Vec::new())));
+    }
+
+    fn report(&self, task: &Task, latest: TaskState, status: Option<wire::TaskStatus>) -> bool {
+        let update = wire::StatusUpdate {
+            handle: task.handle(),
+            framework_id: task.framework.clone(),
+            status,
+            latest_state: latest.into(),
+        };
+        self.outputs.statuses.try_send(update).is_ok()
+    }
+}
+
+impl Container {
+    /// `None`: it could not be a batch.
+    fn mean_run_ms(&self, batch: &[wire::BatchTaskStatus]) -> Option<u64> {
+        let exit = self.spec().can_be_batch().then(|| self.exit().ok())???;
+        let started_ms = batch.first().map_or(exit.started_unix_ms, |first| first.started_ms);
+        Some(exit.finished_unix_ms.saturating_sub(started_ms) / batch.len().max(1) as u64)
+    }
+
+    /// The container, for frameworks; `node`: the node's address.
+    fn status(&self, node: Option<IpAddr>) -> wire::ContainerStatus {
+        let spec = self.spec();
+        let shares_node = spec.docker.as_ref().is_none_or(|docker| docker.network == Network::Host);
+        let own = if shares_node { None } else { self.addresses() }.unwrap_or_default();
+        let of_node = node.iter().map(ToString::to_string).collect();
+        let ip_addresses = if shares_node { of_node } else { own.ip_addresses };
+        let names = spec.docker.as_ref().and_then(|docker| docker.names.as_ref());
+        let docker = spec.docker.as_ref().filter(|docker| docker.network == Network::User);
+        let network_name = docker.and_then(|docker| docker.network_name.clone());
+        let instance = spec.docker.as_ref().and_then(|docker| docker.instance.as_ref());
+        let instance = instance.and_then(|_| InstanceStatus::read(self.dir())).unwrap_or_default();
+        let has_tolerance = spec.duties.check.as_ref().is_some_and(|it| it.tolerance.is_some());
+        wire::ContainerStatus {
+            image_id: instance.image_id,
+            has_own_volumes: instance.has_own_volumes,
+            can_overlap: instance.can_overlap,
+            reports_health: instance.reports_health || has_tolerance,
+            container_id: spec.id.clone(),
+            ip_addresses,
+            executor_id: spec.executor().to_owned(),
+            parent_id: spec.outer().map(|outer| outer.container.clone()).unwrap_or_default(),
+            gpus: spec.gpus.clone(),
+            network_name: network_name.unwrap_or_default(),
+            peer_key: own.peer_key,
+            peer_port: names.map_or(0, |names| names.port.into()),
+            ..wire::ContainerStatus::default()
+        }
+    }
+}
+
+/// The message for the allocator; an empty `uuid` asks for no acknowledgement.
+pub(super) fn status_out(update: &StatusUpdate, task: &str, uuid: Vec<u8>) -> wire::TaskStatus {
+    wire::TaskStatus {
+        task_id: task.to_owned(),
+        agent_id: String::new(),
+        state: update.state.into(),
+        reason: update.reason.into(),
+        message: update.message.clone(),
+        exit_code: update.exit_code,
+        signal: update.signal,
+        uuid,
+        timestamp_ms: update.timestamp_ms,
+        mesos: update.executor_status.clone(),
+        healthy: update.healthy,
+        check: update.check.map(headroom_server::wire::result_out),
+        container: None,
+    }
+}
