@@ -6,9 +6,10 @@ use rustls::{
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _},
 };
 use std::{collections::BTreeMap, fs};
-use zookeeper_client::{Client, Connector, Error, SaslOptions, TlsOptions};
+use zookeeper_client::{Client, Connector, Error, SaslOptions};
 
 const FORM: &str = "write zks://HOST:2281,HOST:2281/PATH?ca=FILE, and &cert=FILE&key=FILE if the ensemble asks for a certificate";
+const NOT_BUILT: &str = "zks:// needs the feature `zookeeper-tls`: build without --no-default-features";
 
 /// What the URL says beside members, path and credentials.
 #[derive(PartialEq, Eq)]
@@ -70,7 +71,10 @@ impl Security {
             };
         }
         match &self.tls {
+            #[cfg(feature = "zookeeper-tls")]
             Some(tls) => connector.with_tls(tls.options()?).secure_connect(members).await,
+            #[cfg(not(feature = "zookeeper-tls"))]
+            Some(_) => Err(Error::BadArguments(&NOT_BUILT)),
             None => connector.connect(members).await,
         }
     }
@@ -86,8 +90,9 @@ impl Tls {
             _ => return Err(format!("a certificate needs its key; {FORM}")),
         };
         let tls = Self { ca, identity };
+        #[cfg(feature = "zookeeper-tls")]
         let _ = tls.options().map_err(|error| error.to_string())?;
-        Ok(tls)
+        cfg!(feature = "zookeeper-tls").then_some(tls).ok_or_else(|| NOT_BUILT.to_owned())
     }
 
     /// None: [`Self::options`] refuses the same texts.
@@ -100,11 +105,12 @@ impl Tls {
         config.with_client_auth_cert(certificates(cert).collect(), key).ok()
     }
 
-    fn options(&self) -> Result<TlsOptions, Error> {
+    #[cfg(feature = "zookeeper-tls")]
+    fn options(&self) -> Result<zookeeper_client::TlsOptions, Error> {
         // The client's library brings a second provider, so rustls would not choose one by itself.
         // An error means that one is installed.
         let _ = rustls::crypto::ring::default_provider().install_default();
-        let options = TlsOptions::new().with_pem_ca(&self.ca)?;
+        let options = zookeeper_client::TlsOptions::new().with_pem_ca(&self.ca)?;
         match &self.identity {
             Some((cert, key)) => options.with_pem_identity(cert, key),
             None => Ok(options),
