@@ -1,4 +1,4 @@
-//! Loads kernel programs of a few instructions. They need no compiler, and no figures of the running kernel.
+//! Loads kernel programs of a few instructions. They need no compiler, and no metrics of the running kernel.
 
 pub(crate) mod attached;
 

@@ -274,7 +274,7 @@ pub struct Flags {
     /// Settings file (TOML) [default: /etc/headroom/agent.toml, if it exists]
     #[arg(long, env = "HEADROOM_AGENT_CONFIG", value_name = "FILE")]
     pub config: Option<PathBuf>,
-    /// Address of the HTTP server for sandboxes and figures [default: 127.0.0.1:5051]; "": none
+    /// Address of the HTTP server for sandboxes and metrics [default: 127.0.0.1:5051]; "": none
     #[arg(long, env = "HEADROOM_AGENT_LISTEN", value_name = "ADDRESS")]
     pub listen: Option<String>,
     /// The allocator's address, or those of several with commas, or zk://HOST,HOST/PATH [default: that of

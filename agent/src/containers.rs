@@ -24,7 +24,7 @@ mod spec;
 mod volume;
 
 pub use batch::BatchTask;
-pub use checks::{Check, CheckKind, Duties, HealthCheck, Tolerance};
+pub use checks::{Check, CheckKind, HealthCheck, Monitoring, Tolerance};
 pub use disk::{MIN_FREE_BYTES, MIN_FREE_INODES, free_for_launch};
 pub use error::ContainerError;
 pub use headroom_agent_core::disk_space::OVER_REQUEST;

@@ -11,7 +11,7 @@ use crate::{
     gpus::{self, Gpu, GpuTable, Health},
     identity::IdentityFile,
     inputs::downloads::Downloads,
-    legacy_outputs::FormerOutputs,
+    legacy_outputs::LegacyOutputs,
     lending_switch::{self, LOCK_FILE},
     link::{DOCKER, Link},
     membership::{self, MemberFile},
@@ -49,7 +49,7 @@ use tracing::{info, warn};
 /// Until the allocator says otherwise.
 const FIRST_STEP: Duration = Duration::from_secs(1);
 /// At the stop, for a disk that is slow.
-const SAVE_PATIENCE: Duration = Duration::from_secs(2);
+const SAVE_TIMEOUT: Duration = Duration::from_secs(2);
 /// As [`DOCKER`], for NVIDIA's library.
 const GPUS: &str = "GPUs";
 
@@ -197,7 +197,7 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> Result<(), D
     start_thread("headroom-sandboxes", move || janitor.run())?;
     start_downloads(&config)?;
     let (registration, registered) = watch::channel(Registration::default());
-    let former = FormerOutputs::find(config.layout(), config.rotation());
+    let former = LegacyOutputs::find(config.layout(), config.rotation());
     if !former.is_empty() {
         start_thread("headroom-outputs", move || former.run())?;
     }
@@ -258,7 +258,7 @@ fn start_downloads(config: &Config) -> Result<(), DaemonError> {
 async fn save(meter: &mpsc::Sender<meter::Message>) {
     let (answer, saved) = oneshot::channel();
     if meter.try_send(meter::Message::Save(answer)).is_ok() {
-        let _ = timeout(SAVE_PATIENCE, saved).await;
+        let _ = timeout(SAVE_TIMEOUT, saved).await;
     }
 }
 

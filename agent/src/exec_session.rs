@@ -22,8 +22,8 @@ use tonic::transport::Endpoint;
 use tracing::warn;
 
 /// Maximum number of calls at once.
-const MAX_VISITS: usize = 64;
-static VISITS: Semaphore = Semaphore::const_new(MAX_VISITS);
+const MAX_SESSIONS: usize = 64;
+static SESSIONS: Semaphore = Semaphore::const_new(MAX_SESSIONS);
 /// Pieces of output that wait for the connection.
 const MAX_PIECES: usize = 4;
 const NO_DOCKER_RIGHT: &str =
@@ -39,9 +39,11 @@ pub(crate) async fn answer(
         Ok(caller) => caller,
         Err(fault) => return warn!("cannot answer `headroom exec`: {fault}"),
     };
-    let done = match VISITS.try_acquire() {
-        Ok(_place) => visit(order, (&layout, &access), &mut caller).await,
-        Err(_) => Err(format!("the node serves {MAX_VISITS} such calls already; try again later")),
+    let done = match SESSIONS.try_acquire() {
+        Ok(_place) => run_session(order, (&layout, &access), &mut caller).await,
+        Err(_) => {
+            Err(format!("the node serves {MAX_SESSIONS} such calls already; try again later"))
+        }
     };
     caller.end(done.map_or_else(Output::Error, Output::ExitCode)).await;
 }
@@ -60,7 +62,7 @@ async fn call_back(
 }
 
 /// Returns the exit code. The error is a sentence for the caller.
-async fn visit(
+async fn run_session(
     order: wire::OpenExec,
     (layout, access): (&Layout, &NodeAccess),
     caller: &mut Caller,
@@ -89,7 +91,7 @@ async fn visit(
         (Some(_), _) if !order.may_use_docker => Err(NO_DOCKER_RIGHT.into()),
         (Some(docker), action) => {
             let daemon = Daemon::connect(&docker.socket).await.map_err(|e| e.to_string())?;
-            daemon.visit(&launch.spec.id, action, caller).await.map_err(|e| e.to_string())
+            daemon.run_session(&launch.spec.id, action, caller).await.map_err(|e| e.to_string())
         }
         (None, Action::Command(asked)) => enter(command, &dir, (asked, ""), caller).await,
         (None, Action::CommandAsUser(_)) if !order.user_denied.is_empty() => Err(order.user_denied),
@@ -113,17 +115,13 @@ fn check_access(access: &NodeAccess, launch: &Launch, action: &Action) -> Result
 
 /// Runs a command in a task without a Docker container. An empty `user` is the task's.
 async fn enter(
-    mut visitor: Command,
+    mut helper: Command,
     dir: &Path,
     (asked, user): (wire::ExecCommand, &str),
     caller: &mut Caller,
 ) -> Result<i32, String> {
-    visitor
-        .arg(dir)
-        .arg(exec_streams::term(&asked).unwrap_or_default())
-        .arg(user)
-        .args(&asked.argv);
-    process::run(visitor, asked.terminal, caller).await
+    helper.arg(dir).arg(exec_streams::term(&asked).unwrap_or_default()).arg(user).args(&asked.argv);
+    process::run(helper, asked.terminal, caller).await
 }
 
 /// The container with the documents in `dir`, if it is this task's and runs.

@@ -1,7 +1,7 @@
 //! Reads counters from files: cgroups, PSI and /proc.
 //!
 //! Descriptors stay open, and many files are read in one batch: by a single io_uring submission, or
-//! by `pread` where that measured faster. This module knows which file contains which figure on
+//! by `pread` where that measured faster. This module knows which file contains which metric on
 //! cgroup v1 and v2. Callers decide when to read, and compute rates.
 
 mod activity;

@@ -36,14 +36,14 @@ const MODE: Mode = Mode::from_bits_truncate(0o644);
 
 /// The tasks whose outputs nobody else rotates.
 #[derive(Debug)]
-pub struct FormerOutputs {
+pub struct LegacyOutputs {
     layout: Layout,
     rotation: Rotation,
     /// Ids of containers, and their sandboxes.
     tasks: Vec<(String, PathBuf)>,
 }
 
-impl FormerOutputs {
+impl LegacyOutputs {
     /// Finds the tasks. No later one joins them.
     #[must_use]
     pub fn find(layout: Layout, rotation: Rotation) -> Self {
@@ -203,7 +203,7 @@ mod tests {
         fs::create_dir_all(&sandbox).expect("a sandbox");
         symlink("c1", runs.join("latest")).expect("a link");
         let rotation = Rotation { bytes: 50_000, files: 3 };
-        let outputs = FormerOutputs { layout: layout.clone(), rotation, tasks: Vec::new() };
+        let outputs = LegacyOutputs { layout: layout.clone(), rotation, tasks: Vec::new() };
         let mut task = File::options()
             .append(true)
             .create(true)

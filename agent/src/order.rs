@@ -202,7 +202,7 @@ pub fn spec(
         .map(|container| container::docker_in(container, &command.user))
         .transpose()?;
     let user = [command.user, launch.framework_user].into_iter().find(|user| !user.is_empty());
-    let duties = checks::duties(task.max_completion_ms, task.health_check, task.check)?;
+    let monitoring = checks::monitoring(task.max_completion_ms, task.health_check, task.check)?;
     Ok(ContainerSpec {
         id: container_id(&launch.framework_id, task.confined),
         agent: agent.to_owned(),
@@ -228,7 +228,7 @@ pub fn spec(
         gpus: Vec::new(),
         gpu_minors: None,
         docker,
-        duties,
+        monitoring,
         nesting: Nesting::default(),
         payload: document(&ordered.order),
     })

@@ -15,7 +15,7 @@ mod forwarder;
 mod socket_lookup;
 
 pub(crate) use forwarder::Forwarder;
-pub(crate) use socket_lookup::Catcher;
+pub(crate) use socket_lookup::SocketLookup;
 
 use crate::checkpoint::{self, CheckpointError};
 use headroom_proto::v1 as wire;

@@ -42,7 +42,7 @@ pub use histogram::WaitHistogram;
 use interrupt::Interrupters;
 pub use io::{AccountId, CgroupInodes, IoProbe};
 pub use key::{CgroupKey, Counters, MAX_CGROUPS_PER_TASK};
-pub use mode::{CgroupLayout, Rung};
+pub use mode::{CgroupLayout, MeasurementMode};
 use mover::Mover;
 use object::{Settings, Size};
 pub use sched::{NetworkBytes, RunTimes, SchedCounters, SchedHealth, SchedKey};
@@ -345,8 +345,8 @@ impl Probe {
     }
 
     /// The rung of this node.
-    pub fn rung(&self) -> Rung {
-        Rung::of(self.sched.is_some(), self.layout)
+    pub fn rung(&self) -> MeasurementMode {
+        MeasurementMode::of(self.sched.is_some(), self.layout)
     }
 }
 

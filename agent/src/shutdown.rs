@@ -15,13 +15,13 @@ use tokio::{
 use tracing::info;
 
 /// Systemd answers at once, even while it stops.
-const ANSWER_PATIENCE: Duration = Duration::from_secs(5);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The allocator hears in the next step that the node takes no new work.
 const STEP: Duration = Duration::from_secs(1);
 /// Systemd gives the agent 90 s to stop (docs/operations.md).
-const TASKS_PATIENCE: Duration = Duration::from_secs(75);
+const TASKS_TIMEOUT: Duration = Duration::from_secs(75);
 /// The longest wait for frameworks that have not acknowledged the ends.
-const UPDATES_PATIENCE: Duration = Duration::from_secs(5);
+const UPDATES_TIMEOUT: Duration = Duration::from_secs(5);
 const PAUSE: Duration = Duration::from_millis(200);
 
 /// Returns at once unless the machine shuts down, else when all tasks have ended.
@@ -35,7 +35,7 @@ pub(crate) async fn end_tasks(
     info!("the machine shuts down, so all tasks end");
     let _ = meter.try_send(meter::Message::RefuseWork("its machine shuts down"));
     sleep(STEP).await;
-    let mut until = Instant::now() + TASKS_PATIENCE;
+    let mut until = Instant::now() + TASKS_TIMEOUT;
     let mut have_ended = false;
     while Instant::now() < until {
         // Tasks that were launched meanwhile end too.
@@ -48,7 +48,7 @@ pub(crate) async fn end_tasks(
                 return;
             }
             if !have_ended && view.tasks.iter().all(|task| task.state.is_terminal()) {
-                (have_ended, until) = (true, until.min(Instant::now() + UPDATES_PATIENCE));
+                (have_ended, until) = (true, until.min(Instant::now() + UPDATES_TIMEOUT));
             }
         }
         sleep(PAUSE).await;
@@ -58,6 +58,6 @@ pub(crate) async fn end_tasks(
 /// Whether systemd is stopping the machine. Without systemd nobody can tell.
 async fn is_shutting_down() -> bool {
     let asked = Command::new("systemctl").arg("is-system-running").kill_on_drop(true).output();
-    let answer = timeout(ANSWER_PATIENCE, asked).await;
+    let answer = timeout(RESPONSE_TIMEOUT, asked).await;
     answer.is_ok_and(|said| said.is_ok_and(|said| said.stdout.trim_ascii() == b"stopping"))
 }

@@ -43,10 +43,10 @@ pub use spawner::{Spawner, is_spawner};
 pub use start::run_spawner;
 
 pub(crate) use check_log::{CheckLog, MAX_CHECK_OUTPUT_BYTES};
-pub(crate) use check_results::Tally;
-pub(crate) use check_run::{look_at, patience};
+pub(crate) use check_results::CheckResults;
+pub(crate) use check_run::{run_check, timeout};
 pub(crate) use exit::{keep_room, requested_grace, write_exit};
-pub(crate) use processes::{LEFTOVER_PATIENCE, Members, children};
+pub(crate) use processes::{LEFTOVER_TIMEOUT, Members, children};
 pub(crate) use user::TaskUser;
 
 /// The container's specification, which the agent writes before it starts the supervisor.

@@ -125,10 +125,10 @@ impl TaskManager {
         let AgentIdentity { agent_id, address } = identity.clone();
         let endpoint = address.map(|address| address.to_string()).unwrap_or_default();
         let port = address.map_or(0, |address| address.port());
-        let patience = Duration::from_secs(config.executor_registration_timeout_s);
+        let timeout = Duration::from_secs(config.executor_registration_timeout_s);
         let (containers, ordered, sessions, gpus, ended, weight) = Default::default();
         let mut manager = Self {
-            tasks: Tasks::new(patience),
+            tasks: Tasks::new(timeout),
             containers,
             ordered,
             sessions,

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use headroom_agent::containers::{
-    Check, CheckKind, Command, Container, ContainerSpec, Duties, HealthCheck,
+    Check, CheckKind, Command, Container, ContainerSpec, HealthCheck, Monitoring,
 };
 use headroom_agent_core::{status_update::Checked, termination::EndCause};
 use headroom_allocator_core::tasks::CheckResult;
@@ -24,17 +24,20 @@ fn command(line: &str) -> CheckKind {
 
 fn with_health(line: &str, check: Check) -> ContainerSpec {
     let health = HealthCheck { check, consecutive_failures: 3, grace_ms: 0 };
-    ContainerSpec { duties: Duties { health: Some(health), ..Duties::default() }, ..shell(line) }
+    ContainerSpec {
+        monitoring: Monitoring { health: Some(health), ..Monitoring::default() },
+        ..shell(line)
+    }
 }
 
 /// Failures count only after a success.
 fn only_after_a_success(spec: &mut ContainerSpec) {
-    spec.duties.health.as_mut().expect("a health check").grace_ms = 3_600_000;
+    spec.monitoring.health.as_mut().expect("a health check").grace_ms = 3_600_000;
 }
 
 fn with_check(line: &str, kind: CheckKind) -> ContainerSpec {
-    let duties = Duties { check: Some(check_often(kind)), ..Duties::default() };
-    ContainerSpec { duties, ..shell(line) }
+    let monitoring = Monitoring { check: Some(check_often(kind)), ..Monitoring::default() };
+    ContainerSpec { monitoring, ..shell(line) }
 }
 
 fn until(container: &Container, what: impl Fn(&Checked) -> bool) -> Checked {
@@ -54,13 +57,13 @@ fn a_task_is_killed_at_its_time_limit() {
         return;
     }
     let bench = Bench::new();
-    let duties = Duties { max_completion_ms: Some(200), ..Duties::default() };
+    let monitoring = Monitoring { max_completion_ms: Some(200), ..Monitoring::default() };
     let line = "trap '' TERM; while :; do sleep 0.05; done";
-    let (_, exit) = bench.run(&ContainerSpec { duties, ..shell(line) });
+    let (_, exit) = bench.run(&ContainerSpec { monitoring, ..shell(line) });
     assert_eq!(exit.cause, Some(EndCause::Overdue));
     assert!(exit.forced, "{exit:?}");
-    let duties = Duties { max_completion_ms: Some(600_000), ..Duties::default() };
-    let (_, exit) = bench.run(&ContainerSpec { duties, ..shell("true") });
+    let monitoring = Monitoring { max_completion_ms: Some(600_000), ..Monitoring::default() };
+    let (_, exit) = bench.run(&ContainerSpec { monitoring, ..shell("true") });
     assert_eq!((exit.cause, exit.kill_requested), (None, false));
 }
 
@@ -70,10 +73,10 @@ fn a_health_check_command_runs_inside_and_kills_an_unhealthy_task() {
         return;
     }
     let bench = Bench::new();
-    let look = "id -un > who; cat /proc/self/cgroup > where; echo looked >&2; test -e well";
+    let sample = "id -un > who; cat /proc/self/cgroup > where; echo looked >&2; test -e well";
     let mut spec = ContainerSpec {
         user: Some("nobody".into()),
-        ..with_health("touch well; sleep 1000", check_often(command(look)))
+        ..with_health("touch well; sleep 1000", check_often(command(sample)))
     };
     // The first checks can run before the task has created the file.
     only_after_a_success(&mut spec);

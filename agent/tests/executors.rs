@@ -82,7 +82,7 @@ fn post(address: SocketAddr, token: Option<&str>, body: &str) -> (u16, TcpStream
         body.len()
     );
     let mut stream = TcpStream::connect(address).expect("a connection");
-    stream.set_read_timeout(Some(http::PATIENCE)).expect("a timeout");
+    stream.set_read_timeout(Some(http::TIMEOUT)).expect("a timeout");
     stream.write_all(head.as_bytes()).expect("sent");
     stream.write_all(body.as_bytes()).expect("sent");
     let mut first = [0; 12];

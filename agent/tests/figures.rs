@@ -75,7 +75,7 @@ fn cpu_time_and_rate_match_the_schedulers_counters() {
     }
     let started = Instant::now();
     let mut sampler = TaskSampler::new();
-    let mut look = || {
+    let mut sample = || {
         containers.iter().for_each(stop);
         sampler.sample(&mut reader, &mut files, Cadence::All);
         let at = Time::ZERO + started.elapsed();
@@ -86,14 +86,14 @@ fn cpu_time_and_rate_match_the_schedulers_counters() {
         });
         (samples, containers.each_ref().map(ran_ns))
     };
-    let (before, ran_before) = look();
+    let (before, ran_before) = sample();
     containers.iter().for_each(|container| signal(container, Signal::SIGCONT));
     let have_run = || {
         let mut both = containers.iter().zip(ran_before);
         both.all(|(container, before)| ran_ns(container) > before + 500_000_000)
     };
     assert!(wait(have_run), "they hardly run");
-    let (after, ran_after) = look();
+    let (after, ran_after) = sample();
     for n in 0..2 {
         let ran = ran_after[n] - ran_before[n];
         let told = after[n].cpu_ns.expect("measured") - before[n].cpu_ns.expect("measured");

@@ -1,4 +1,4 @@
-//! The meter's report on a node, compared with the kernel's figures.
+//! The meter's report on a node, compared with the kernel's metrics.
 
 mod support;
 

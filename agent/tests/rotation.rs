@@ -130,8 +130,8 @@ fn what_a_task_puts_in_its_outputs_place_is_left_alone() {
          while [ ! -e go ]; do sleep 0.01; done; head -c 5000 /dev/zero; head -c 5000 /dev/zero >&2; exit 3",
         others.display()
     );
-    let duties = support::checked_by("echo looked >&2; touch looked");
-    let spec = ContainerSpec { duties, ..shell(&line) };
+    let monitoring = support::checked_by("echo looked >&2; touch looked");
+    let spec = ContainerSpec { monitoring, ..shell(&line) };
     let container = bench.containers.launch(&spec).expect("launch");
     assert!(wait(|| output(&container, "placed") == "done\n"));
     fs::remove_file(container.sandbox().join("looked")).unwrap_or_default();
@@ -145,9 +145,9 @@ fn what_a_task_puts_in_its_outputs_place_is_left_alone() {
 
     // Nor does it hang when it is asked to end.
     let line = "rm stdout; mkfifo stdout; echo done > placed; exec sleep 1000";
-    let duties = support::checked_by("true");
+    let monitoring = support::checked_by("true");
     let container =
-        bench.containers.launch(&ContainerSpec { duties, ..shell(line) }).expect("launch");
+        bench.containers.launch(&ContainerSpec { monitoring, ..shell(line) }).expect("launch");
     assert!(wait(|| output(&container, "placed") == "done\n"));
     assert!(fs::metadata(container.sandbox().join("stdout")).expect("there").file_type().is_fifo());
     container.kill(None).expect("kill");

@@ -70,7 +70,7 @@ fn it_is_well_and_says_what_it_speaks_with_and_without_the_actors_name() {
 fn at_the_bound_a_new_connection_takes_the_place_of_the_one_used_longest_ago() {
     let address = serve(nothing());
     let ask = |stream: &mut TcpStream| {
-        stream.set_read_timeout(Some(http::PATIENCE)).expect("a timeout");
+        stream.set_read_timeout(Some(http::TIMEOUT)).expect("a timeout");
         stream.write_all(b"GET /health HTTP/1.1\r\nHost: a\r\n\r\n").expect("sent");
         let mut first = [0; 12];
         stream.read_exact(&mut first).expect("an answer");

@@ -119,7 +119,7 @@ impl Service for AgentService {
         &self,
         request: Request<Streaming<v1::ExecOutput>>,
     ) -> Result<Response<Self::AttachStream>, Status> {
-        self.directory.visits.attach(request.into_inner()).await.map(Response::new)
+        self.directory.exec_sessions.attach(request.into_inner()).await.map(Response::new)
     }
 
     async fn connect(

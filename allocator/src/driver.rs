@@ -19,7 +19,7 @@ mod writer;
 pub(crate) use event_bus::ClusterEvent;
 pub use event_bus::MAX_QUEUED_CLUSTER_EVENTS;
 pub use feed::{Ended, Feed};
-pub(crate) use initial_config::{Seed, Seeds};
+pub(crate) use initial_config::{InitialConfig, InitialValue};
 
 use crate::{
     history::{History, ReturnedTask},
@@ -180,7 +180,7 @@ impl Driver {
     /// The system cannot start another thread.
     pub(crate) fn start(
         machine: Machine,
-        seeds: Seeds,
+        seeds: InitialConfig,
         (history, jobs): (History, JobTable),
         store: Box<dyn Store>,
         metrics: Arc<DriverMetrics>,

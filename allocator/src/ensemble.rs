@@ -43,7 +43,7 @@ use crate::{
     listeners::Socket,
     peers::{Election, Peers},
     registry::{Begun, Ensemble, RegistryError},
-    router::Door,
+    router::HttpServer,
     serve_error::ServeError,
 };
 use candidacy::Candidacy;
@@ -119,8 +119,8 @@ impl Member<'_> {
         loop {
             self.peers.set(Election::Outside(format!("it connects to {}", self.url)));
             let routes = standby::routes(&self.peers, &self.auth, &self.socket.rules);
-            let mut door =
-                Door::open(&self.socket, routes, Lease::endless(), Some(CONNECTION_AGE))?;
+            let mut server =
+                HttpServer::open(&self.socket, routes, Lease::endless(), Some(CONNECTION_AGE))?;
             let mut candidacy = None;
             let (socket, peers, auth) =
                 (Arc::clone(&self.socket), self.peers.clone(), self.auth.clone());
@@ -130,7 +130,7 @@ impl Member<'_> {
                 never = copy_inputs(&socket, &peers, &auth, (own, &inputs)) => match never {},
                 () = &mut shutdown => Ok(Turn::Over),
             };
-            door.close();
+            server.close();
             let is_over = match (elected, &candidacy) {
                 (Ok(Turn::Elected), Some(candidacy)) => {
                     info!("elected");

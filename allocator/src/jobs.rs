@@ -15,7 +15,7 @@
 //! | the owner loses a right | running tasks go on; none starts until the right is back |
 //! | the allocator, while it launches a gang | the next leader ends those that run, and starts all again |
 //!
-//! `sim/jobs` runs [`Keeper`] and the core under these faults.
+//! `sim/jobs` runs [`JobController`] and the core under these faults.
 
 pub(crate) mod admission;
 pub(crate) mod array;
@@ -36,19 +36,19 @@ pub(crate) mod why;
 
 use crate::{agents::Directory, driver::Driver, rights::Settings};
 pub use admission::describe;
-pub use controller::{Call, Keeper, Now};
+pub use controller::{Call, JobController, Now};
 use headroom_allocator_core::{
     command::FrameworkInfo, ids::FrameworkId, machine::State, time::Time,
 };
 use headroom_proto::v1;
 use session::Session;
-pub use snapshot::{Question, Sight};
+pub use snapshot::{CoreSnapshot, Question};
 use std::{sync::Arc, time::Duration};
 use tokio::{task::JoinSet, time::timeout};
 use tracing::warn;
 
 /// Longest pause between two looks for frameworks that have left.
-const LOOK: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Clients that lose their connection are back sooner.
 const LEFT_FOR: Duration = Duration::from_secs(3);
 /// Maximum number of frameworks that a look finds. The next one finds the others.
@@ -101,18 +101,18 @@ pub(crate) fn homes(stored: &[u8]) -> Vec<(String, String, bool)> {
 /// Acts for all frameworks that have a job and are away, until the allocator stops.
 pub(crate) async fn keep(driver: Driver, directory: Directory, rights: Arc<Settings>) {
     // They end with this function.
-    let mut keepers = JoinSet::new();
+    let mut controllers = JoinSet::new();
     while let Ok(away) = driver.peek(|machine, now| away(machine.state(), now)).await {
         for (id, info) in away {
             match Session::open(&driver, &directory, &rights, id, &info).await {
-                Ok(session) => drop(keepers.spawn(session.run())),
+                Ok(session) => drop(controllers.spawn(session.run())),
                 // Whoever has changed it tells when they have left.
                 Err(error) if error.is_superseded() => {}
                 Err(error) => warn!(framework = %id, "cannot start its tasks: {error}"),
             }
         }
-        while keepers.try_join_next().is_some() {}
-        let _ = timeout(LOOK, driver.job_left().notified()).await;
+        while controllers.try_join_next().is_some() {}
+        let _ = timeout(POLL_INTERVAL, driver.job_left().notified()).await;
     }
 }
 

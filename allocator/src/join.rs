@@ -29,7 +29,7 @@ use tracing::info;
 
 /// More than an invitation has.
 const MAX_INPUT: u64 = 64 << 10;
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 /// Files of a cluster that this machine's allocator has led alone, or served with others.
 const FORMER_REGISTRY: &str = "registry.redb";
 const FORMER_CLUSTER: &str = "cluster";
@@ -116,7 +116,7 @@ fn members_port(listen: SocketAddr, leader: Option<SocketAddr>) -> Option<Socket
 
 async fn ask(invitation: &Invitation, places: Allocators) -> Result<JoinResponse, JoinError> {
     let places = places.trusting(Some(Trust::new(invitation.cluster, Key::new()?)?));
-    let settings = |endpoint: Endpoint| endpoint.connect_timeout(PATIENCE).timeout(PATIENCE);
+    let settings = |endpoint: Endpoint| endpoint.connect_timeout(TIMEOUT).timeout(TIMEOUT);
     let channel = places.connect(settings).await.map_err(|error| JoinError::Unreachable {
         address: places.to_string(),
         cause: root_cause(&error),

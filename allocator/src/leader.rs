@@ -3,7 +3,7 @@
 use crate::{
     agents::Directory,
     config::{Config, ConfigError, RoleConfig, weight_milli},
-    driver::{CoreThread, Driver, Seed, Seeds},
+    driver::{CoreThread, Driver, InitialConfig, InitialValue},
     history::{History, now_ms},
     inputs::InputStore,
     job_api::JobService,
@@ -18,7 +18,7 @@ use crate::{
     peers::Peers,
     registry::{Begun, OwnKey, RegistryError},
     rights::{OPEN, Settings, own_user},
-    router::Door,
+    router::HttpServer,
     serve_error::ServeError,
     services, task_archive,
 };
@@ -46,7 +46,7 @@ pub struct Running {
     pub epoch: u32,
     driver: Driver,
     core_thread: CoreThread,
-    door: Door,
+    server: HttpServer,
     /// Ends with this value: it would keep the core's thread alive.
     _jobs: JoinSet<()>,
     /// The connected agents.
@@ -68,12 +68,12 @@ impl Running {
         let result = tokio::select! {
             () = shutdown => Ok(()),
             () = self.core_thread.ended() => Err(ServeError::CoreEnded),
-            ended = self.door.ended() => return ended,
+            ended = self.server.ended() => return ended,
         };
         info!("shutting down");
-        self.door.close();
+        self.server.close();
         self.driver.stop().await;
-        self.door.finish(SHUTDOWN_GRACE).await;
+        self.server.finish(SHUTDOWN_GRACE).await;
         if result.is_ok() && timeout(SHUTDOWN_GRACE, self.core_thread.ended()).await.is_err() {
             warn!("the core did not end in time");
         }
@@ -143,13 +143,13 @@ pub(crate) async fn lead(
     jobs.spawn(jobs::keep(driver.clone(), directory.clone(), Arc::new(rights)));
     jobs.spawn(lending_report::keep_reading(driver.clone(), recorder));
     jobs.spawn(inputs.sweep());
-    let door = Door::open(socket, routes, lease, None)?;
+    let server = HttpServer::open(socket, routes, lease, None)?;
     info!(%address, epoch, "listening");
     if socket.reaches_others() && !driver.access().is_closed() {
         warn!("{OPEN}");
     }
     record_changes(config);
-    Ok(Running { address, epoch, driver, core_thread, door, _jobs: jobs, directory })
+    Ok(Running { address, epoch, driver, core_thread, server, _jobs: jobs, directory })
 }
 
 /// Closes the cluster for all who don't trust this allocator's key.
@@ -167,11 +167,11 @@ fn record_changes(config: &Config) {
     }
 }
 
-fn seeds(config: &Config) -> Result<Seeds, ConfigError> {
+fn seeds(config: &Config) -> Result<InitialConfig, ConfigError> {
     let seed = |(name, role): (&String, &RoleConfig)| {
         let value = |key: String| move |problem| ConfigError::Value { key, problem };
         let weight = weight_milli(role.weight).map_err(value(format!("roles.{name}.weight")))?;
-        Ok(Seed {
+        Ok(InitialValue {
             role: name.clone(),
             weight_milli: weight,
             opportunistic: role.opportunistic,
@@ -181,5 +181,5 @@ fn seeds(config: &Config) -> Result<Seeds, ConfigError> {
     };
     let grants = config.grants.iter().map(|(name, grant)| (name.clone(), grant.grant()));
     let roles = config.roles.iter().map(seed).collect::<Result<_, _>>()?;
-    Ok(Seeds { roles, grants: grants.collect() })
+    Ok(InitialConfig { roles, grants: grants.collect() })
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 /// Interval of the checks in [`Lease::over`].
-const LOOK_INTERVAL: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Now, by the clock that also counts while the machine is suspended.
 pub(crate) fn now() -> Moment {
@@ -38,7 +38,7 @@ impl Lease {
     /// Returns when the lease has ended.
     pub(crate) async fn over(&self) {
         while self.holds() {
-            sleep(LOOK_INTERVAL).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 }

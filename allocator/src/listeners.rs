@@ -1,12 +1,12 @@
 //! The listening sockets of this process, and the cluster's key.
 //!
-//! They live as long as the process. Who answers on them changes with the allocator's role (`door`).
+//! They live as long as the process. Who answers on them changes with the allocator's role (`server`).
 
 mod members_port;
 
 use crate::{
     config::Config,
-    members::unauthenticated::Strangers,
+    members::unauthenticated::Unauthenticated,
     registry::{CLUSTER_KEY, OwnKey},
     rights::rule_files::RuleFiles,
     serve_error::ServeError,
@@ -51,11 +51,11 @@ pub(crate) struct Socket {
     pub(crate) table: Table,
     pub(crate) tls: Server,
     /// Who has called without a proof.
-    pub(crate) strangers: Strangers,
+    pub(crate) strangers: Unauthenticated,
     /// The principals and rules of Mesos' files.
     pub(crate) rules: RuleFiles,
     /// To the door that is open now.
-    door: Mutex<Option<mpsc::Sender<Listener>>>,
+    server: Mutex<Option<mpsc::Sender<Listener>>>,
     state_dir: PathBuf,
 }
 
@@ -77,8 +77,8 @@ impl Socket {
             rules: RuleFiles::open(config, table.clone())?,
             table,
             tls: tls(config)?,
-            strangers: Strangers::default(),
-            door: Mutex::default(),
+            strangers: Unauthenticated::default(),
+            server: Mutex::default(),
             state_dir: config.state_dir.clone(),
         };
         socket.reopen();
@@ -117,9 +117,9 @@ impl Socket {
             address: self.address,
             table: self.table.clone(),
             tls,
-            strangers: Strangers::default(),
+            strangers: Unauthenticated::default(),
             rules: self.rules.clone(),
-            door: Mutex::default(),
+            server: Mutex::default(),
             state_dir: self.state_dir.clone(),
         })
     }
@@ -132,7 +132,7 @@ impl Socket {
     /// The sockets for a door, and those that are opened while it is.
     pub(crate) fn share(&self) -> io::Result<(Vec<Listener>, mpsc::Receiver<Listener>)> {
         let (added, adding) = mpsc::channel(MAX_ADDED);
-        *self.door.lock().unwrap_or_else(PoisonError::into_inner) = Some(added);
+        *self.server.lock().unwrap_or_else(PoisonError::into_inner) = Some(added);
         let listeners = self.listeners();
         let shared = listeners.iter().map(|(socket, callers)| copy(socket, callers));
         Ok((shared.collect::<io::Result<_>>()?, adding))

@@ -174,7 +174,7 @@ impl Operator for OperatorService {
         request: Request<Streaming<v1::ExecInput>>,
     ) -> Result<Response<Self::ExecStream>, Status> {
         let rights = Rights::of(&request)?;
-        self.visit(&rights, request.into_inner()).await.map(Response::new)
+        self.open_session(&rights, request.into_inner()).await.map(Response::new)
     }
 
     async fn compare_job(

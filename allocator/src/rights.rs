@@ -109,7 +109,7 @@ impl Rights {
     /// The rights of a gRPC request.
     ///
     /// # Errors
-    /// The request did not pass the entrance.
+    /// The request did not pass the middleware.
     pub(crate) fn of<T>(request: &Request<T>) -> Result<Self, Status> {
         let rights = request.extensions().get::<Self>().cloned();
         rights.ok_or_else(|| Status::permission_denied(Denied::Unknown.to_string()))
@@ -156,7 +156,7 @@ impl Rights {
         Viewer { name: name.to_owned(), proved: proved.clone(), principal: self.principal.clone() }
     }
 
-    /// Whether the caller may change just this. For what names no role and no principal, the entrance has
+    /// Whether the caller may change just this. For what names no role and no principal, the middleware has
     /// asked.
     pub(crate) fn check(&self, command: &Command) -> Result<(), Denied> {
         commands::check(&self.principal, command)

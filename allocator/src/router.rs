@@ -19,13 +19,13 @@ const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Answers requests until it is closed.
 #[derive(Debug)]
-pub(crate) struct Door {
+pub(crate) struct HttpServer {
     address: SocketAddr,
     stop: Option<oneshot::Sender<()>>,
     serving: JoinHandle<Result<(), tonic::transport::Error>>,
 }
 
-impl Door {
+impl HttpServer {
     /// Begins to answer. Nothing is written after the lease has ended. Connections are closed after
     /// `connection_age`, if there is one.
     pub(crate) fn open(

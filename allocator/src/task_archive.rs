@@ -30,7 +30,7 @@ const MAX_TOLD: usize = 10_000;
 /// How a task has ended.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Past {
+pub(crate) struct TaskArchive {
     pub(crate) ended_ms: u64,
     pub(crate) started_ms: Option<u64>,
     pub(crate) task: String,
@@ -54,7 +54,7 @@ pub(crate) struct Past {
     pub(crate) has_own_volumes: bool,
 }
 
-impl Past {
+impl TaskArchive {
     fn state(&self) -> TaskState {
         TaskState::from_str_name(&self.state).unwrap_or_default()
     }
@@ -72,8 +72,8 @@ impl Past {
     }
 }
 
-impl From<Past> for v1::EndedTask {
-    fn from(past: Past) -> Self {
+impl From<TaskArchive> for v1::EndedTask {
+    fn from(past: TaskArchive) -> Self {
         Self {
             state: past.state().into(),
             reason: Reason::from_str_name(&past.reason).unwrap_or_default().into(),
@@ -99,10 +99,10 @@ impl From<Past> for v1::EndedTask {
 
 /// Takes ends from the deciding thread, and never keeps it waiting.
 #[derive(Clone, Debug)]
-pub(crate) struct Writer(SyncSender<Box<Past>>);
+pub(crate) struct Writer(SyncSender<Box<TaskArchive>>);
 
 impl Writer {
-    pub(crate) fn add(&self, past: Past) {
+    pub(crate) fn add(&self, past: TaskArchive) {
         // The disk is slower than the tasks end.
         if self.0.try_send(Box::new(past)).is_err() {
             warn!("an ended task is missing in `headroom job history`");
@@ -119,7 +119,7 @@ pub(crate) fn write(state_dir: &Path) -> io::Result<Writer> {
     Ok(Writer(writer))
 }
 
-fn write_all(state_dir: &Path, ends: &Receiver<Box<Past>>) {
+fn write_all(state_dir: &Path, ends: &Receiver<Box<TaskArchive>>) {
     // A disk that is full at the start may have space later.
     let mut opened = Files::open(state_dir);
     while let Ok(first) = ends.recv() {
@@ -139,23 +139,23 @@ fn write_all(state_dir: &Path, ends: &Receiver<Box<Past>>) {
 /// made.
 pub(crate) fn read(
     state_dir: &Path,
-    wish: &v1::GetEndedRequest,
+    query: &v1::GetEndedRequest,
     mut may_see: impl FnMut(&str, &str) -> bool,
 ) -> Vec<v1::EndedTask> {
-    let most = match wish.most as usize {
+    let most = match query.most as usize {
         0 => MAX_TOLD,
         most => most.min(MAX_TOLD),
     };
     let mut known = BTreeSet::new();
-    let mut is_wanted = |past: &Past| {
-        past.ended_ms >= wish.since_ms
-            && past.is_called(&wish.name)
-            && !(wish.failed && past.state() == TaskState::Finished)
+    let mut is_wanted = |past: &TaskArchive| {
+        past.ended_ms >= query.since_ms
+            && past.is_called(&query.name)
+            && !(query.failed && past.state() == TaskState::Finished)
             && may_see(&past.user, &past.principal)
             && known.insert((past.framework_id.clone(), past.task.clone(), past.ended_ms))
     };
     let mut found = Vec::new();
-    for day in files::since(state_dir, wish.since_ms) {
+    for day in files::since(state_dir, query.since_ms) {
         let of_day = files::read(&day, most - found.len(), &mut is_wanted);
         found.extend(of_day.into_iter().rev().map(v1::EndedTask::from));
         if found.len() == most {
@@ -169,10 +169,10 @@ pub(crate) fn read(
 mod tests {
     use super::*;
 
-    fn past(task: &str, ended_ms: u64, state: TaskState) -> Past {
+    fn past(task: &str, ended_ms: u64, state: TaskState) -> TaskArchive {
         let (task, framework) = (task.to_owned(), "run-crunch".to_owned());
         let state = state.as_str_name().to_owned();
-        Past { task, framework, state, ended_ms, ..Past::default() }
+        TaskArchive { task, framework, state, ended_ms, ..TaskArchive::default() }
     }
 
     #[test]
@@ -189,8 +189,8 @@ mod tests {
             files.add(&past(task, now, state)).expect("written");
         }
         files.flush().expect("written");
-        let told = |wish: &v1::GetEndedRequest| {
-            let all = read(dir.path(), wish, |_, _| true);
+        let told = |query: &v1::GetEndedRequest| {
+            let all = read(dir.path(), query, |_, _| true);
             all.into_iter().map(|one| one.task_id).collect::<Vec<_>>()
         };
         let all = v1::GetEndedRequest::default();

@@ -1,6 +1,6 @@
-//! The page for browsers, at `/`, and the calls that it makes, below `/page/`.
+//! the web UI, at `/`, and the calls that it makes, below `/page/`.
 //!
-//! Only the page of the same build uses these calls, so they change from one release to the next.
+//! Only the web UI of the same build uses these calls, so they change from one release to the next.
 //! Programs have gRPC and Mesos' API. Whole lists never leave the allocator: it searches, sorts and
 //! cuts them here. Everybody sees what they may see on the command line too.
 
@@ -29,24 +29,24 @@ use axum::{
     Router,
     routing::{get, post},
 };
-use snapshots::Looks;
+use snapshots::Snapshots;
 use std::{sync::Arc, time::Duration};
 
 pub(crate) use bundle::{answer, is_wanted};
 
-/// What the calls of the page share.
+/// What the calls of the web UI share.
 #[derive(Debug)]
 struct Page {
     driver: Driver,
     directory: Directory,
     /// What the command line calls too.
     operator: OperatorService,
-    looks: Looks,
+    snapshots: Snapshots,
     live: live::Live,
     history: history::Shared,
 }
 
-/// The calls of the page. They are no promise to anybody else, so the list of all paths leaves them
+/// The calls of the web UI. They are no promise to anybody else, so the list of all paths leaves them
 /// out.
 const CLUSTER: &str = "/page/cluster";
 const LIVE: &str = "/page/live";
@@ -66,7 +66,7 @@ pub(crate) fn routes(
     step: Duration,
 ) -> Router {
     let page = Arc::new(Page {
-        looks: Looks::new(driver.clone(), step),
+        snapshots: Snapshots::new(driver.clone(), step),
         live: live::Live::default(),
         history: history::Shared::default(),
         driver,

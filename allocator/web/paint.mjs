@@ -8,7 +8,7 @@ const LOADS = 7;
 const [address] = process.argv.slice(2);
 const browser = await chromium.launch({ executablePath, args: ["--no-sandbox"] });
 
-/** Milliseconds from the start of the navigation to the first paint, and to the first figures. */
+/** Milliseconds from the start of the navigation to the first paint, and to the first metrics. */
 async function load() {
   const context = await browser.newContext({ viewport: { width: 1280, height: 800 } });
   const page = await context.newPage();
@@ -16,16 +16,16 @@ async function load() {
   await page.waitForFunction(() => document.querySelector(".panel")?.textContent);
   return page.evaluate(() => {
     const [painted] = performance.getEntriesByName("first-contentful-paint");
-    return { painted_ms: painted?.startTime ?? null, figures_ms: performance.now() };
+    return { painted_ms: painted?.startTime ?? null, metrics_ms: performance.now() };
   });
 }
 
-const median = (figures) => figures.sort((one, other) => one - other)[Math.floor(figures.length / 2)];
+const median = (values) => values.sort((one, other) => one - other)[Math.floor(values.length / 2)];
 
 const loads = [];
 for (let at = 0; at < LOADS; at++) loads.push(await load());
 const of = (name) => median(loads.map((one) => one[name]));
-console.log(JSON.stringify({ painted_ms: of("painted_ms"), figures_ms: of("figures_ms") }));
+console.log(JSON.stringify({ painted_ms: of("painted_ms"), metrics_ms: of("metrics_ms") }));
 
 process.stdin.resume();
 process.stdin.on("end", () => browser.close());

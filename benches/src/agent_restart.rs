@@ -21,7 +21,7 @@ use tonic::Streaming;
 const CONTAINERS: usize = 200;
 const RESTARTS: usize = 10;
 const POLL: Duration = Duration::from_millis(5);
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const COUNTERS: [&str; 2] = ["cpus_user_time_secs", "cpus_system_time_secs"];
 
 /// The result of all restarts.
@@ -101,7 +101,7 @@ async fn launch(
 
 /// The cumulative counters of all containers, as soon as the agent has them.
 fn counters(address: &str, containers: usize) -> Result<BTreeMap<String, f64>, Fault> {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         let found = try_get(address, "/monitor/statistics").ok().and_then(|(_, body)| {
             let all: Vec<Json> = serde_json::from_slice(&body).ok()?;

@@ -81,9 +81,9 @@ pub fn measure(quick: bool) -> Result<Measured, Fault> {
     Ok(Measured { rounds, plain, encrypted, ratio, handshakes })
 }
 
-fn median(mut figures: Vec<f64>) -> f64 {
-    figures.sort_by(f64::total_cmp);
-    figures.get(figures.len() / 2).copied().unwrap_or(f64::NAN)
+fn median(mut metrics: Vec<f64>) -> f64 {
+    metrics.sort_by(f64::total_cmp);
+    metrics.get(metrics.len() / 2).copied().unwrap_or(f64::NAN)
 }
 
 /// Placements a second with a new allocator, and handshakes a second if connections are encrypted.

@@ -1,6 +1,6 @@
 //! Benchmarks of Headroom. Each subject has a module; [`report::Report`] collects their results.
 //!
-//! This crate owns clocks, workloads and figures. The product does not depend on it.
+//! This crate owns clocks, workloads and metrics. The product does not depend on it.
 
 pub mod agent_cost;
 pub mod agent_restart;

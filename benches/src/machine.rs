@@ -1,4 +1,4 @@
-//! The machine on which the figures were taken, and its load.
+//! The machine on which the metrics were taken, and its load.
 
 use serde::Serialize;
 use std::{fs, thread::available_parallelism};

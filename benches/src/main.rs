@@ -14,7 +14,7 @@ struct Arguments {
     /// Run only this benchmark
     #[arg(long, value_name = "NAME")]
     only: Option<Subject>,
-    /// Take fewer samples in less time; the figures are not worth quoting
+    /// Take fewer samples in less time; the metrics are not worth quoting
     #[arg(long)]
     quick: bool,
     /// Directory of criterion's estimates (target/criterion)

@@ -3,11 +3,11 @@
 use crate::fault::Fault;
 use serde::Serialize;
 
-/// The figures of a benchmark, or the reason why there are none.
+/// The metrics of a benchmark, or the reason why there are none.
 #[derive(Clone, Debug, Serialize)]
 #[serde(untagged)]
 pub enum Outcome<T> {
-    Figures(T),
+    Metrics(T),
     /// The machine lacks something that the benchmark needs.
     Absent {
         absent: String,
@@ -21,7 +21,7 @@ pub enum Outcome<T> {
 impl<T> From<Result<T, Fault>> for Outcome<T> {
     fn from(result: Result<T, Fault>) -> Self {
         match result {
-            Ok(figures) => Self::Figures(figures),
+            Ok(metrics) => Self::Metrics(metrics),
             Err(Fault::Absent(absent)) => Self::Absent { absent },
             Err(fault) => Self::Failed { failed: fault.to_string() },
         }

@@ -49,7 +49,7 @@ pub struct Selection {
     /// The only benchmark to run; all if none.
     pub only: Option<Subject>,
     /// Fewer samples in less time: enough to see that the benchmarks work, not for quotable
-    /// figures.
+    /// metrics.
     pub quick: bool,
     /// Directory of criterion's estimates.
     pub criterion: Option<PathBuf>,
@@ -60,7 +60,7 @@ pub struct Selection {
 pub struct Report {
     /// The machine, with its load at the start.
     pub machine: Machine,
-    /// The run took fewer samples than quotable figures need.
+    /// The run took fewer samples than quotable metrics need.
     pub quick: bool,
     /// Time from event to offer inside the core.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -31,7 +31,7 @@ const AGENTS: u64 = 10_000;
 const ROLES: u64 = 3_000;
 const STARTS: usize = 10;
 const POLL: Duration = Duration::from_millis(2);
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// Operators that send a command, and the next one after its answer.
 const CALLERS: usize = 64;
 const CALLERS_A_CONNECTION: usize = 8;
@@ -153,7 +153,7 @@ impl Place<'_> {
         command.args(["--listen", self.listen, "--state-dir"]).arg(self.state_dir);
         command.args(self.registry.iter().flat_map(|url| ["--registry", url]));
         let allocator = Daemon::start(command, &self.workspace.path().join("allocator.log"));
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         // A standby names the leader instead.
         while !try_get(self.listen, "/healthz").is_ok_and(|(_, said)| said == b"ok\n") {
             if Instant::now() > deadline {

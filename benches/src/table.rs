@@ -63,7 +63,7 @@ fn part<T>(
     let Some(found) = found else { return Ok(()) };
     writeln!(f, "\n{title}")?;
     match found {
-        Outcome::Figures(figures) => write(f, figures),
+        Outcome::Metrics(metrics) => write(f, metrics),
         Outcome::Absent { absent } => writeln!(f, "  not measured: {absent}"),
         Outcome::Failed { failed } => writeln!(f, "  failed: {failed}"),
     }
@@ -125,7 +125,7 @@ fn mesos(f: &mut Formatter<'_>, of: &mesos::Measured) -> Result {
     row(f, "subscribe at once", 0, waiting_times.frameworks, &waiting_times.subscribed)?;
     writeln!(f, "  all subscribed in {:.1} ms", waiting_times.all_subscribed_ms)?;
     match launches {
-        Outcome::Figures(launches) => {
+        Outcome::Metrics(launches) => {
             launches.iter().try_for_each(|mesos::Launch { tasks, state, seconds }| {
                 writeln!(f, "  {tasks} tasks on one agent are {state} after {seconds:.2} s")
             })
@@ -204,8 +204,8 @@ fn failover(f: &mut Formatter<'_>, of: &failover::Measured) -> Result {
         "  {} kills, {agents} agents, {tasks} tasks, {tasks_lost} lost; session timeout {session_timeout_s} s",
         takeovers.len()
     )?;
-    let all = |figure: fn(&Takeover) -> f64| takeovers.iter().map(figure).collect::<Vec<_>>();
-    let figures = [
+    let all = |metric: fn(&Takeover) -> f64| takeovers.iter().map(metric).collect::<Vec<_>>();
+    let metrics = [
         ("the next leader is elected", all(|of| of.elected_s)),
         ("it serves", all(|of| of.serving_s)),
         ("its first offer is used", all(|of| of.offer_s)),
@@ -213,7 +213,7 @@ fn failover(f: &mut Formatter<'_>, of: &failover::Measured) -> Result {
         ("CPU time of the next leader", all(|of| of.cpu_s)),
         ("memory of the next leader, MiB", all(|of| of.memory.rss_mib)),
     ];
-    for (what, mut all) in figures {
+    for (what, mut all) in metrics {
         all.sort_by(f64::total_cmp);
         // The nearest rank, as few as the samples are.
         let rank = |percent: usize| all.get((all.len() * percent).div_ceil(100).max(1) - 1);

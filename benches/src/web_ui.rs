@@ -62,7 +62,7 @@ pub struct Measured {
 #[derive(Clone, Copy, Debug, Deserialize, Serialize)]
 pub struct Shown {
     pub painted_ms: f64,
-    pub figures_ms: f64,
+    pub metrics_ms: f64,
 }
 
 /// One call of the page.
@@ -228,10 +228,10 @@ impl Drop for Browser {
 pub(crate) fn print(f: &mut Formatter<'_>, of: &Measured) -> fmt::Result {
     writeln!(f, "  {} nodes, {} tasks", of.agents, of.tasks)?;
     match &of.shown {
-        Some(Shown { painted_ms, figures_ms }) => {
+        Some(Shown { painted_ms, metrics_ms }) => {
             writeln!(
                 f,
-                "  first paint after {painted_ms:.0} ms, figures after {figures_ms:.0} ms"
+                "  first paint after {painted_ms:.0} ms, figures after {metrics_ms:.0} ms"
             )?;
         }
         None => writeln!(f, "  not shown: Chromium or `npm ci` in `web` is missing")?,

@@ -14,12 +14,12 @@ use crate::client::{Client, Subject, Translate as _};
 use crate::failure::Failure;
 use crate::json::AgentRecord;
 use crate::output::{Output, Tone, note};
-use crate::retry::Patience;
+use crate::retry::RetryWindow;
 use crate::table::{self, Column, Item};
 use crate::{amount, bar, duration, state, words};
 
 /// Interval at which `--wait` asks the allocator.
-const LOOK: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Maximum number of tasks that `--wait` lists.
 const MAX_NAMED: usize = 5;
 
@@ -130,15 +130,15 @@ pub(crate) async fn agents(client: &Client, output: Output) -> Result<(), Failur
 const COLUMNS: [Column; 13] = [
     Column::name("NODE", 12, 0),
     Column::word("STATE", 0),
-    Column::figure("TASKS", 4),
-    Column::figure("CPUS", 1),
-    Column::figure("USED", 1),
-    Column::figure("RESERVED", 2),
-    Column::figure("LENT", 5),
-    Column::figure("MEMORY", 3),
-    Column::figure("USED", 3),
-    Column::figure("RESERVED", 6),
-    Column::figure("GPUS", 7),
+    Column::number("TASKS", 4),
+    Column::number("CPUS", 1),
+    Column::number("USED", 1),
+    Column::number("RESERVED", 2),
+    Column::number("LENT", 5),
+    Column::number("MEMORY", 3),
+    Column::number("USED", 3),
+    Column::number("RESERVED", 6),
+    Column::number("GPUS", 7),
     Column::word("VERSION", 9),
     Column::word("AGENT", 8),
 ];
@@ -205,16 +205,16 @@ pub(crate) async fn drain(
     let subject = Subject::Node(&args.node);
     let agent = answer.map_err(|e| client.failure("cannot drain it", &e, subject))?;
     let mut agent = agent.into_inner();
-    let (mut told, mut patience) = (String::new(), Patience::default());
+    let (mut told, mut retry_window) = (String::new(), RetryWindow::default());
     while args.wait && agent.standing() == AgentStanding::Draining {
         let cluster = match client.cluster(false).await {
-            Err(error) if error.is_temporary() && patience.bears(output) => {
-                tokio::time::sleep(LOOK).await;
+            Err(error) if error.is_temporary() && retry_window.should_retry(output) => {
+                tokio::time::sleep(POLL_INTERVAL).await;
                 continue;
             }
             cluster => cluster?,
         };
-        patience = Patience::default();
+        retry_window = RetryWindow::default();
         let left = left_on(&agent_id, &cluster);
         if left != told && !output.json {
             note(format_args!("headroom: {} waits for {left}", agent.hostname));
@@ -223,7 +223,7 @@ pub(crate) async fn drain(
         let gone = AgentState { agent_id: agent_id.clone(), ..AgentState::default() };
         agent = cluster.agents.into_iter().find(|one| one.agent_id == agent_id).unwrap_or(gone);
         if agent.standing() == AgentStanding::Draining {
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
     tell(&agent, output)

@@ -10,7 +10,7 @@ use headroom_proto::v1::exec_start::Action;
 use tokio::task::spawn_blocking;
 
 use crate::client::Client;
-use crate::exec_stream::{PIECE_BYTES, Visit};
+use crate::exec_stream::{ExecStream, PIECE_BYTES};
 use crate::exit;
 use crate::failure::Failure;
 use crate::job_client;
@@ -79,11 +79,11 @@ pub(crate) async fn fetch(
     to: &str,
 ) -> Result<(), Failure> {
     let local = |source| Failure::Io { action: ACTION, source };
-    let visit = Visit::open(client, task, Action::Pack(text(from.as_ref()))).await?;
+    let exec = ExecStream::open(client, task, Action::Pack(text(from.as_ref()))).await?;
     let (reader, writer) = io::pipe().map_err(local)?;
     let (name, to) = (tidy(from.as_ref()).file_name().map(PathBuf::from), to.to_owned());
     let unpacked = spawn_blocking(move || receive(reader, name.as_deref(), &to));
-    let sent = finish(visit, writer).await;
+    let sent = finish(exec, writer).await;
     let unpacked = unpacked.await.map_err(io::Error::other).flatten().map_err(local);
     // Whichever side has failed first has made the other one fail.
     if sent.as_ref().is_err_and(Failure::is_closed_pipe) { unpacked } else { sent.and(unpacked) }
@@ -141,19 +141,19 @@ async fn send(client: &Client, task: (&str, &str), from: &str, to: &str) -> Resu
     let local = |source| Failure::Call { action: ACTION, message: format!("{from}: {source}") };
     let (source, target) = (PathBuf::from(from), tidy(to.as_ref()));
     fs::metadata(&source).map_err(local)?;
-    let asked = Visit::open(client, task, Action::IsFolder(text(&target))).await?;
+    let asked = ExecStream::open(client, task, Action::IsFolder(text(&target))).await?;
     let is_folder = asked.finish(io::sink(), io::sink()).await? == exit::OK || to.ends_with('/');
     let (folder, name) = match (target.parent(), target.file_name()) {
         (Some(folder), Some(name)) if !is_folder => (folder, name),
         _ => (&*target, source.file_name().unwrap_or(".".as_ref())),
     };
-    let visit = Visit::open(client, task, Action::Unpack(text(folder))).await?;
-    let (input, name) = (visit.input(), PathBuf::from(name));
+    let exec = ExecStream::open(client, task, Action::Unpack(text(folder))).await?;
+    let (input, name) = (exec.input(), PathBuf::from(name));
     let packed = spawn_blocking(move || {
         archive::pack(&source, &name, BufWriter::with_capacity(PIECE_BYTES, input.clone()))?;
         input.close()
     });
-    let mut received = std::pin::pin!(finish(visit, io::sink()));
+    let mut received = std::pin::pin!(finish(exec, io::sink()));
     tokio::select! {
         received = &mut received => received,
         packed = packed => match packed.map_err(io::Error::other).flatten() {
@@ -163,9 +163,9 @@ async fn send(client: &Client, task: (&str, &str), from: &str, to: &str) -> Resu
     }
 }
 
-async fn finish(visit: Visit, out: impl io::Write) -> Result<(), Failure> {
+async fn finish(exec: ExecStream, out: impl io::Write) -> Result<(), Failure> {
     let mut said = Vec::new();
-    if visit.finish(out, &mut said).await? == exit::OK {
+    if exec.finish(out, &mut said).await? == exit::OK {
         return Ok(());
     }
     let said = String::from_utf8_lossy(&said);

@@ -61,7 +61,7 @@ struct Finding {
     found: String,
     /// Empty if it is there.
     cost: &'static str,
-    mend: &'static str,
+    fix: &'static str,
     /// Whether no task can run without it.
     is_needed: bool,
 }
@@ -75,12 +75,12 @@ struct Report<'a> {
 
 impl Finding {
     fn new(what: &'static str, found: impl Into<String>) -> Self {
-        Finding { what, found: found.into(), cost: "", mend: "", is_needed: false }
+        Finding { what, found: found.into(), cost: "", fix: "", is_needed: false }
     }
 
     /// It is missing, unless `is_there`.
-    fn or(self, is_there: bool, cost: &'static str, mend: &'static str) -> Self {
-        if is_there { self } else { Finding { cost, mend, ..self } }
+    fn or(self, is_there: bool, cost: &'static str, fix: &'static str) -> Self {
+        if is_there { self } else { Finding { cost, fix, ..self } }
     }
 
     fn is_there(&self) -> bool {
@@ -129,13 +129,13 @@ pub(crate) async fn doctor(args: &DoctorArgs, output: Output) -> Result<u8, Fail
 
 fn page(report: &Report<'_>, output: Output) -> String {
     let mut lines = Vec::new();
-    for Finding { what, found, cost, mend, .. } in report.findings {
+    for Finding { what, found, cost, fix, .. } in report.findings {
         let (word, tone) =
             if cost.is_empty() { ("ok", Tone::Good) } else { ("lacks", Tone::Attention) };
         lines.push(format!("{} {what}: {found}", output.paint(format!("{word:6}"), tone)));
         if !cost.is_empty() {
             lines.push(format!("         costs: {cost}"));
-            lines.push(format!("         mend:  {mend}"));
+            lines.push(format!("         mend:  {fix}"));
         }
     }
     let verdict = match (report.can_run_tasks, report.can_lend) {
@@ -155,8 +155,8 @@ fn root(is_root: bool) -> Finding {
 
 fn kernel(release: &str) -> Finding {
     let cost = "no task can start";
-    let mend = "upgrade to a kernel of Linux 5.3 or later";
-    let finding = Finding::new("Linux", release).or(is_from(release, LEAST_LINUX), cost, mend);
+    let fix = "upgrade to a kernel of Linux 5.3 or later";
+    let finding = Finding::new("Linux", release).or(is_from(release, LEAST_LINUX), cost, fix);
     Finding { is_needed: true, ..finding }
 }
 
@@ -167,8 +167,8 @@ fn groups() -> Finding {
         Err(fault) => fault.to_string(),
     };
     let cost = "tasks run without limits, and nothing is lent";
-    let mend = "sudo mount -t cgroup2 none /sys/fs/cgroup";
-    Finding::new("control groups", found).or(hierarchy.is_ok(), cost, mend)
+    let fix = "sudo mount -t cgroup2 none /sys/fs/cgroup";
+    Finding::new("control groups", found).or(hierarchy.is_ok(), cost, fix)
 }
 
 fn event_loop() -> Finding {
@@ -178,8 +178,8 @@ fn event_loop() -> Finding {
         Err(error) => format!("the kernel refuses it: {error}"),
     };
     let cost = "next to nothing: the agent falls back to ppoll for the same events";
-    let mend = "sudo sysctl kernel.io_uring_disabled=0, or allow io_uring in the seccomp profile";
-    Finding::new("io_uring", found).or(checked.is_ok(), cost, mend)
+    let fix = "sudo sysctl kernel.io_uring_disabled=0, or allow io_uring in the seccomp profile";
+    Finding::new("io_uring", found).or(checked.is_ok(), cost, fix)
 }
 
 /// Whether the kernel says whose a connection on this machine is.
@@ -202,14 +202,14 @@ fn idle_class(release: &str) -> Finding {
     Finding::new("idle class", found).or(is_there, cost, "upgrade the kernel")
 }
 
-fn there(what: &'static str, path: &str, cost: &'static str, mend: &'static str) -> Finding {
+fn there(what: &'static str, path: &str, cost: &'static str, fix: &'static str) -> Finding {
     // Some kernels have the file and refuse to read it.
     let read = fs::File::open(path).and_then(|mut file| std::io::Read::read(&mut file, &mut [0]));
     let found = match &read {
         Ok(_) => path.to_owned(),
         Err(fault) => format!("{path}: {fault}"),
     };
-    Finding::new(what, found).or(read.is_ok(), cost, mend)
+    Finding::new(what, found).or(read.is_ok(), cost, fix)
 }
 
 /// The agent's settings. If they cannot be read: the defaults, and a finding that says so.
@@ -223,10 +223,10 @@ fn settings(args: &DoctorArgs) -> (Config, Option<Finding>) {
         Ok(config) => (config, None),
         Err(error) => {
             let cost = "the checks above assume the default settings";
-            let mend = "correct the file, or run `sudo headroom doctor` if you may not read it";
+            let fix = "correct the file, or run `sudo headroom doctor` if you may not read it";
             (
                 Config::default(),
-                Some(Finding::new("settings", error.to_string()).or(false, cost, mend)),
+                Some(Finding::new("settings", error.to_string()).or(false, cost, fix)),
             )
         }
     };
@@ -239,7 +239,7 @@ async fn docker(socket: &Path, has_slices: bool) -> Finding {
         return Finding::new("Docker", socket.display().to_string());
     };
     let cost = "no tasks in Docker containers; all others run";
-    let (cost, mend) = match &error {
+    let (cost, fix) = match &error {
         DockerError::Denied { .. } => (
             "nothing if the agent runs as root, but you cannot check Docker",
             "sudo headroom doctor",
@@ -250,7 +250,7 @@ async fn docker(socket: &Path, has_slices: bool) -> Finding {
         DockerError::Away { .. } => (cost, "sudo apt install docker.io"),
         _ => (cost, "change the setting that is named above"),
     };
-    Finding::new("Docker", error.to_string()).or(false, cost, mend)
+    Finding::new("Docker", error.to_string()).or(false, cost, fix)
 }
 
 fn has_dockerd() -> bool {
@@ -265,8 +265,8 @@ fn systemd() -> Finding {
     let found = answer.clone().err().unwrap_or_else(|| "the agent's cgroups are slices".to_owned());
     let cost =
         "no tasks in Docker containers if Docker uses the cgroup driver systemd; all others run";
-    let mend = "sudo systemctl start dbus (package: dbus)";
-    Finding::new("systemd", found).or(answer.is_ok(), cost, mend)
+    let fix = "sudo systemctl start dbus (package: dbus)";
+    Finding::new("systemd", found).or(answer.is_ok(), cost, fix)
 }
 
 /// Nothing if the machine has no GPU of NVIDIA.
@@ -274,8 +274,8 @@ fn gpus() -> Option<Finding> {
     let has_library = LIBRARIES.iter().any(|dir| Path::new(dir).join(NVIDIA_LIBRARY).exists());
     let found =
         if has_library { NVIDIA_LIBRARY.to_owned() } else { format!("no {NVIDIA_LIBRARY}") };
-    let mend = "install the whole driver, such as the package nvidia-driver";
-    let finding = Finding::new("GPUs", found).or(has_library, "its GPUs are not offered", mend);
+    let fix = "install the whole driver, such as the package nvidia-driver";
+    let finding = Finding::new("GPUs", found).or(has_library, "its GPUs are not offered", fix);
     Path::new(NVIDIA_DEVICE).exists().then_some(finding)
 }
 
@@ -311,7 +311,7 @@ mod tests {
         drop(std::os::unix::net::UnixListener::bind(&socket).unwrap());
         let stopped = docker(&socket, false).await;
         assert!(stopped.found.contains(socket.to_str().unwrap()), "{stopped:?}");
-        assert_eq!(stopped.mend, "sudo systemctl start docker");
+        assert_eq!(stopped.fix, "sudo systemctl start docker");
         fs::write(&file, "docker_socket = 7").unwrap();
         args.docker_socket = Some("/given".into());
         let (config, unreadable) = settings(&args);

@@ -18,7 +18,7 @@ const MAX_PIECES: usize = 4;
 pub(crate) const PIECE_BYTES: usize = 64 << 10;
 const ACTION: &str = "cannot do that in the task";
 
-pub(crate) struct Visit {
+pub(crate) struct ExecStream {
     input: Sender,
     output: Streaming<ExecOutput>,
 }
@@ -54,7 +54,7 @@ impl Write for Sender {
     }
 }
 
-impl Visit {
+impl ExecStream {
     /// `framework` is an ID, a name, or empty.
     pub(crate) async fn open(
         client: &Client,

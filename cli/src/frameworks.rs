@@ -37,10 +37,10 @@ const COLUMNS: [Column; 8] = [
     Column::name("NAME", 12, 0),
     Column::name("ROLE", 6, 3),
     Column::word("STATE", 1),
-    Column::figure("TASKS", 2),
-    Column::figure("WAITING", 2),
-    Column::figure("OFFERS", 5),
-    Column::figure("SHARE", 4),
+    Column::number("TASKS", 2),
+    Column::number("WAITING", 2),
+    Column::number("OFFERS", 5),
+    Column::number("SHARE", 4),
 ];
 
 fn row(framework: &FrameworkState) -> [Item; COLUMNS.len()] {

@@ -15,7 +15,7 @@ use crate::failure::Failure;
 use crate::output::Output;
 use crate::retry;
 use crate::run::event_writer::EventWriter;
-use crate::run::foreground::Attendance;
+use crate::run::foreground::Foreground;
 use crate::run::outcome::Ending;
 use crate::run::plan::Plan;
 use crate::run::signal_forwarding;
@@ -42,16 +42,16 @@ pub(crate) async fn gang(
     if output.is_joined() {
         plan.join_outputs();
     }
-    let (signals, impatience) = Signals::listen()?;
+    let (signals, third_signal) = Signals::listen()?;
     let events = EventWriter::new(output, args.task.verbose, &plan.task_id);
     let framework = Framework::new(&client, plan.framework.clone());
-    let attendance = Attendance::new(&plan, &events, signals, args.task.timeout);
-    let mut gang_run = GangRun::new(args, &plan, framework, &events, attendance);
+    let foreground = Foreground::new(&plan, &events, signals, args.task.timeout);
+    let mut gang_run = GangRun::new(args, &plan, framework, &events, foreground);
     signal_forwarding::pass_on(&client, &plan, &gang_run.running, &events);
     let ended = tokio::select! {
         ended = scheduler::run(&mut gang_run) => ended,
         // Even where a call hangs.
-        Ok(signal) = impatience => Ok(Ending::left(signal)),
+        Ok(signal) = third_signal => Ok(Ending::left(signal)),
     };
     if gang_run.framework.finish(ended.as_ref().ok().map(|it| it.code)).await {
         watchdog::dismiss();

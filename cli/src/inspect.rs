@@ -175,9 +175,9 @@ const COLUMNS: [Column; 8] = [
     Column::word("STATE", 0),
     Column::name("NODE", 8, 3),
     Column::word("STARTED", 4),
-    Column::figure("RAN", 2),
-    Column::figure("CPU TIME", 5),
-    Column::figure("PEAK MEMORY", 2),
+    Column::number("RAN", 2),
+    Column::number("CPU TIME", 5),
+    Column::number("PEAK MEMORY", 2),
     Column::sentence("EXIT", 14, 0),
 ];
 

@@ -169,7 +169,7 @@ async fn ask(
 
 async fn run(config: Config, has_new_settings: bool) -> Result<(), Failure> {
     log::init(&config.log).map_err(usage)?;
-    let (mut signals, _impatience) = Signals::listen()?;
+    let (mut signals, _third_signal) = Signals::listen()?;
     let stop = Box::pin(async move { _ = signals.next().await });
     match boxed::run(config, stop).await {
         Err(DaemonError::Locked(_)) => {

@@ -18,7 +18,7 @@ use crate::client::{Client, Subject, Translate as _};
 use crate::failure::Failure;
 use crate::json::AgentRecord;
 use crate::output::Output;
-use crate::trial::{self, Wish};
+use crate::trial::{self, TrialOptions};
 use crate::{agents, duration, this_machine, up, words};
 
 /// Show what nodes lend, or switch lending on and off
@@ -121,7 +121,7 @@ impl LendingArgs {
     }
 
     /// The trial that is asked for, if one is.
-    fn trial(&self) -> Result<Option<Wish<'_>>, Failure> {
+    fn trial(&self) -> Result<Option<TrialOptions<'_>>, Failure> {
         let is_trial = self.mode == Some(Mode::Trial);
         if !is_trial && (self.time.is_some() || self.probe.is_some()) {
             return Err(Failure::Usage(
@@ -134,7 +134,7 @@ impl LendingArgs {
         }
         let (node, probe) = (self.node.as_deref(), self.probe.as_deref());
         let time = self.time.unwrap_or(USUAL_TRIAL);
-        Ok(is_trial.then_some(Wish { node, time, probe }))
+        Ok(is_trial.then_some(TrialOptions { node, time, probe }))
     }
 
     /// Sets this machine's own switch, if that is asked for. Needs no allocator.
@@ -180,8 +180,8 @@ pub(crate) async fn lending(
     output: Output,
 ) -> Result<(), Failure> {
     args.check()?;
-    if let Some(wish) = args.trial()? {
-        return trial::trial(&wish, client, output).await;
+    if let Some(options) = args.trial()? {
+        return trial::trial(&options, client, output).await;
     }
     let (since, by, node) = (args.since, args.by, args.node.as_deref());
     match args.mode {

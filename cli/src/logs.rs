@@ -15,7 +15,7 @@ use crate::log_reader::{
     LogReader, OutputSink, POLL, Piece, Stream, Tail, note_gap, write_failure,
 };
 use crate::output::Output;
-use crate::retry::Patience;
+use crate::retry::RetryWindow;
 use crate::task_lookup::{self, Found};
 
 /// Print the output of a job or task
@@ -107,7 +107,7 @@ async fn of_task(args: &LogsArgs, client: &Client, output: Output) -> Result<(),
         LogReader::new(client, &args.task, framework, file).with_timestamps(args.timestamps);
     let sink = OutputSink::new(stream, output.json.then(|| args.task.clone()), true);
     let mut printer = Printer { sink, tail: args.tail.map(Tail::new) };
-    let (mut patience, mut has_read) = (Patience::default(), false);
+    let (mut retry_window, mut has_read) = (RetryWindow::default(), false);
     loop {
         let piece = match reader.next().await {
             Ok(piece) => piece,
@@ -116,7 +116,7 @@ async fn of_task(args: &LogsArgs, client: &Client, output: Output) -> Result<(),
                 // After a restart, the allocator knows a task again when its agent is back.
                 let may_come_back = status.code() == Code::NotFound && has_read;
                 let may_come_back = may_come_back || failure.is_temporary();
-                if !(args.follow && may_come_back && patience.bears(output)) {
+                if !(args.follow && may_come_back && retry_window.should_retry(output)) {
                     return Err(failure);
                 }
                 tokio::time::sleep(POLL * 10).await;
@@ -126,7 +126,7 @@ async fn of_task(args: &LogsArgs, client: &Client, output: Output) -> Result<(),
         if has_read || args.tail.is_none() {
             note_gap(&piece, !has_read);
         }
-        (patience, has_read) = (Patience::default(), true);
+        (retry_window, has_read) = (RetryWindow::default(), true);
         printer.print(&piece).map_err(write_failure)?;
         if piece.ended || (piece.caught_up && !args.follow) {
             return printer.sink.finish().map_err(write_failure);
@@ -166,7 +166,7 @@ impl LogsArgs {
     /// The task, which has started; with `--follow`, this waits for that. None if only reading can
     /// say whether it exists.
     async fn started(&self, client: &Client, output: Output) -> Result<Option<Found>, Failure> {
-        let (mut patience, mut was_there) = (Patience::default(), false);
+        let (mut retry_window, mut was_there) = (RetryWindow::default(), false);
         let mut framework = self.framework().to_owned();
         loop {
             match task_lookup::find(client, &self.task, &framework, Duration::ZERO).await {
@@ -178,12 +178,14 @@ impl LogsArgs {
                         )));
                     }
                     framework = found.task.framework_id;
-                    (patience, was_there) = (Patience::default(), true);
+                    (retry_window, was_there) = (RetryWindow::default(), true);
                 }
                 // For a moment, a task that has been launched is in no list.
-                Ok(None) if was_there && patience.bears(output) => {}
-                Err(failure) if self.follow && failure.is_temporary() && patience.bears(output) => {
-                }
+                Ok(None) if was_there && retry_window.should_retry(output) => {}
+                Err(failure)
+                    if self.follow
+                        && failure.is_temporary()
+                        && retry_window.should_retry(output) => {}
                 found => return found,
             }
             tokio::time::sleep(POLL * 10).await;

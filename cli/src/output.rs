@@ -145,7 +145,7 @@ pub(crate) fn cell(text: impl ToString, tone: Tone) -> Cell {
 }
 
 /// A table cell with a number.
-pub(crate) fn figure(text: impl ToString) -> Cell {
+pub(crate) fn number(text: impl ToString) -> Cell {
     Cell::new(text).set_alignment(CellAlignment::Right)
 }
 

@@ -71,7 +71,7 @@ pub(crate) async fn proxy(
     let listener = Listener { socket, callers: Callers::of(own) };
     let table = Table::new(|| (descriptors::bound().saturating_sub(RESERVED) / 2).max(1));
     let incoming = Incoming::new(vec![listener], no_more(), None, table, Arc::new(|| true));
-    let (mut signals, _impatience) = Signals::listen()?;
+    let (mut signals, _third_signal) = Signals::listen()?;
     let told = serde_json::json!({ "address": own.to_string() });
     output.either(&told, || format!("http://{own} leads to {allocators}; Ctrl-C ends it"))?;
     let serving = async {

@@ -44,13 +44,13 @@ pub(crate) async fn connect(
 
 /// Begins with the first question that nobody answers.
 #[derive(Debug, Default)]
-pub(crate) struct Patience {
+pub(crate) struct RetryWindow {
     away_since: Option<Instant>,
 }
 
-impl Patience {
+impl RetryWindow {
     /// Whether to ask again. Says so the first time.
-    pub(crate) fn bears(&mut self, output: Output) -> bool {
+    pub(crate) fn should_retry(&mut self, output: Output) -> bool {
         let since = *self.away_since.get_or_insert_with(|| {
             let text = "headroom: the allocator or the task's agent is away, trying again";
             output::note(paint(text, Tone::Faint, output.color_errors));

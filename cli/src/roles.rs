@@ -7,7 +7,7 @@ use serde::Serialize;
 use crate::client::{Client, Subject, Translate as _};
 use crate::failure::Failure;
 use crate::json::RoleRecord;
-use crate::output::{Output, Tone, cell, figure};
+use crate::output::{Output, Tone, cell, number};
 
 /// Change a role
 #[derive(Debug, Args)]
@@ -79,9 +79,9 @@ pub(crate) async fn roles(client: &Client, output: Output) -> Result<(), Failure
     for role in &roles {
         table.add_row([
             cell(&role.name, Tone::Strong),
-            figure(role.weight),
-            figure(percent(role.dominant_share)),
-            figure(role.frameworks),
+            number(role.weight),
+            number(percent(role.dominant_share)),
+            number(role.frameworks),
             cell(if role.opportunistic { "always" } else { "on request" }, Tone::Plain),
             cell(if role.gpu_shares { "yes" } else { "no" }, Tone::Plain),
         ]);

@@ -43,7 +43,7 @@ use crate::output::{self, Output};
 use crate::retry;
 use crate::signals::Signals;
 use crate::watchdog;
-use foreground::Attendance;
+use foreground::Foreground;
 use headroom_client::{Allocators, Framework};
 use outcome::Ending;
 
@@ -110,7 +110,7 @@ async fn attend(
     output: Output,
 ) -> Result<u8, Failure> {
     let command = args.streams.are_wanted().then(|| plan.hold_place());
-    let (signals, impatience) = Signals::listen()?;
+    let (signals, third_signal) = Signals::listen()?;
     let events = EventWriter::new(output, args.task.verbose, &plan.task_id);
     signal_forwarding::pass_on(
         client,
@@ -119,14 +119,14 @@ async fn attend(
         &events,
     );
     let framework = Framework::new(client, plan.framework.clone());
-    let attendance = Attendance::new(&plan, &events, signals, args.task.timeout);
-    let mut task_run = TaskRun::new(&plan, framework, &events, attendance, args.detach);
+    let foreground = Foreground::new(&plan, &events, signals, args.task.timeout);
+    let mut task_run = TaskRun::new(&plan, framework, &events, foreground, args.detach);
     let (running, running_id) = (task_run.running.subscribe(), task_run.running.subscribe());
     let ended = tokio::select! {
         ended = task_run.run() => ended,
         ended = interactive::attend(client, &plan, args.streams, command, running) => ended,
         // Even where a call hangs.
-        Ok(signal) = impatience => Ok(Ending::left(signal)),
+        Ok(signal) = third_signal => Ok(Ending::left(signal)),
     };
     let detached = args.detach && ended.as_ref().is_ok_and(|ending| ending.code == exit::OK);
     if !detached && task_run.framework().finish(ended.as_ref().ok().map(|it| it.code)).await {

@@ -91,13 +91,14 @@ struct Called {
     address: String,
     what: String,
     connections: u64,
-    mended_by: String,
+    #[serde(rename = "mended_by")]
+    fixed_by: String,
 }
 
 impl From<Stranger> for Called {
     fn from(stranger: Stranger) -> Self {
         let Stranger { address, what, connections, hint, .. } = stranger;
-        Self { address, what, connections, mended_by: hint }
+        Self { address, what, connections, fixed_by: hint }
     }
 }
 
@@ -165,8 +166,8 @@ fn details(secured: &Secured<'_>) -> String {
     if !secured.strangers.is_empty() {
         text += "Called recently without a key or token:\n";
         text.extend(secured.strangers.iter().map(|called| {
-            let Called { address, what, mended_by, .. } = called;
-            format!("  {address}  {what}: `{mended_by}`\n")
+            let Called { address, what, fixed_by, .. } = called;
+            format!("  {address}  {what}: `{fixed_by}`\n")
         }));
     }
     text

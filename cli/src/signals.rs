@@ -47,23 +47,23 @@ impl Signals {
             });
         }
         let (tell, heard) = mpsc::channel(QUEUE);
-        let (lose_patience, impatience) = oneshot::channel();
+        let (force_exit, third_signal) = oneshot::channel();
         tokio::spawn(async move {
             // Keeps the channel open though all signals are ignored.
             let _gather = gather;
-            let (mut lose_patience, mut count) = (Some(lose_patience), 0);
+            let (mut force_exit, mut count) = (Some(force_exit), 0);
             while let Some(signal) = gathered.recv().await {
                 count += 1;
                 // A full queue contains enough signals.
                 tell.try_send(signal).ok();
                 if count == IMPATIENT
-                    && let Some(tell) = lose_patience.take()
+                    && let Some(tell) = force_exit.take()
                 {
                     tell.send(signal).ok();
                 }
             }
         });
-        Ok((Signals { heard }, impatience))
+        Ok((Signals { heard }, third_signal))
     }
 
     /// Waits for the next signal and returns its number.

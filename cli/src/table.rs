@@ -18,8 +18,8 @@ const CUT: char = '…';
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Column {
     heading: &'static str,
-    is_figure: bool,
-    /// The width that it can be cut to. Figures are never cut: they would be wrong.
+    is_number: bool,
+    /// The width that it can be cut to. Metrics are never cut: they would be wrong.
     least: usize,
     /// Sentences lose their end, names their middle.
     is_sentence: bool,
@@ -29,20 +29,20 @@ pub(crate) struct Column {
 
 impl Column {
     pub(crate) const fn name(heading: &'static str, least: usize, rank: u8) -> Self {
-        Column { heading, is_figure: false, least, is_sentence: false, rank }
+        Column { heading, is_number: false, least, is_sentence: false, rank }
     }
 
     pub(crate) const fn sentence(heading: &'static str, least: usize, rank: u8) -> Self {
-        Column { heading, is_figure: false, least, is_sentence: true, rank }
+        Column { heading, is_number: false, least, is_sentence: true, rank }
     }
 
     /// One word that is never cut.
     pub(crate) const fn word(heading: &'static str, rank: u8) -> Self {
-        Column { is_figure: false, ..Column::figure(heading, rank) }
+        Column { is_number: false, ..Column::number(heading, rank) }
     }
 
-    pub(crate) const fn figure(heading: &'static str, rank: u8) -> Self {
-        Column { heading, is_figure: true, least: usize::MAX, is_sentence: false, rank }
+    pub(crate) const fn number(heading: &'static str, rank: u8) -> Self {
+        Column { heading, is_number: true, least: usize::MAX, is_sentence: false, rank }
     }
 }
 
@@ -90,7 +90,7 @@ fn line(columns: &[Column], row: &[Item], widths: &[Option<usize>], output: Outp
         let Some(room) = *room else { continue };
         let text = cut(text, room, column.is_sentence);
         let free = room.saturating_sub(width(&text));
-        let before = if column.is_figure { free } else { 0 };
+        let before = if column.is_number { free } else { 0 };
         // No line ends with spaces.
         if !text.is_empty() {
             line.push_str(&" ".repeat(owed + before));
@@ -162,7 +162,7 @@ mod tests {
 
     const COLUMNS: [Column; 4] = [
         Column::name("TASK", 16, 0),
-        Column::figure("CPU", 1),
+        Column::number("CPU", 1),
         Column::name("ROLE", 4, 2),
         Column::sentence("WHY", 8, 3),
     ];

@@ -14,7 +14,7 @@ use crate::{duration, state, waiting};
 /// Maximum number of tasks that a message suggests.
 const MAX_NAMED: usize = 5;
 /// Pause between two looks.
-const LOOK: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A task, with its last status if it has ended.
 #[derive(Debug, Clone)]
@@ -63,7 +63,7 @@ pub(crate) async fn find(
         if found.is_some() || !may_return(client).await {
             return Ok(found);
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -89,7 +89,7 @@ async fn look(
             if !wait.is_zero()
                 && found.as_ref().is_some_and(|it| !state::is_terminal(it.task.state))
             {
-                tokio::time::sleep(LOOK).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
             Ok(found)
         }

@@ -22,7 +22,7 @@ use crate::client::Client;
 use crate::duration;
 use crate::failure::Failure;
 use crate::output::Output;
-use state::Board;
+use state::TopState;
 
 /// Watch nodes and tasks live: requests, usage, forecasts, lending and waiting
 #[derive(Debug, Args)]
@@ -74,13 +74,13 @@ pub(crate) async fn top(args: &TopArgs, client: &Client, output: Output) -> Resu
         let text = "top needs a terminal; without one use `headroom top --once` or --json";
         return Err(Failure::Usage(text.into()));
     }
-    let board = Board::new(client.address().to_string(), client.cluster_and_owners().await?);
-    screen::show(board, &mut looks(client, args.interval), client, output.color).await
+    let board = TopState::new(client.address().to_string(), client.cluster_and_owners().await?);
+    screen::show(board, &mut snapshots(client, args.interval), client, output.color).await
 }
 
 /// Reads the cluster's state repeatedly. At most the two newest states are kept.
-fn looks(client: &Client, interval: Duration) -> mpsc::Receiver<Result<Cluster, Failure>> {
-    let (tell, looks) = mpsc::channel(2);
+fn snapshots(client: &Client, interval: Duration) -> mpsc::Receiver<Result<Cluster, Failure>> {
+    let (tell, snapshots) = mpsc::channel(2);
     let client = client.clone();
     tokio::spawn(async move {
         loop {
@@ -90,5 +90,5 @@ fn looks(client: &Client, interval: Duration) -> mpsc::Receiver<Result<Cluster, 
             }
         }
     });
-    looks
+    snapshots
 }

@@ -45,28 +45,33 @@ const REPORT: Duration = Duration::from_millis(500);
 
 /// What to try.
 #[derive(Debug)]
-pub(crate) struct Wish<'a> {
+pub(crate) struct TrialOptions<'a> {
     pub(crate) node: Option<&'a str>,
     pub(crate) time: Duration,
     pub(crate) probe: Option<&'a str>,
 }
 
-pub(crate) async fn trial(wish: &Wish<'_>, client: &Client, output: Output) -> Result<(), Failure> {
+pub(crate) async fn trial(
+    options: &TrialOptions<'_>,
+    client: &Client,
+    output: Output,
+) -> Result<(), Failure> {
     let step = step_of(&client.cluster(false).await?);
     let shortest = SHORTEST.max(step * STEPS);
-    let length = (wish.time / WINDOWS).clamp(shortest, LONGEST.max(shortest));
-    let pairs = u32::try_from(wish.time.as_millis() / (2 * length).as_millis()).unwrap_or(u32::MAX);
+    let length = (options.time / WINDOWS).clamp(shortest, LONGEST.max(shortest));
+    let pairs =
+        u32::try_from(options.time.as_millis() / (2 * length).as_millis()).unwrap_or(u32::MAX);
     if pairs < LEAST_PAIRS {
         let least = duration::print(2 * LEAST_PAIRS * shortest);
         let text = format!(
             "{} is too short for a comparison; it needs {least}",
-            duration::print(wish.time)
+            duration::print(options.time)
         );
         return Err(Failure::Usage(text));
     }
-    let node = find_node(wish.node, client).await?;
-    let probe = wish.probe.map(Probe::start).transpose()?;
-    let (mut signals, _impatience) = Signals::listen()?;
+    let node = find_node(options.node, client).await?;
+    let probe = options.probe.map(Probe::start).transpose()?;
+    let (mut signals, _third_signal) = Signals::listen()?;
     let mut trial = Trial { client, node, length, step, probe, last: None, pairs: Vec::new() };
     note(format_args!(
         "headroom: compares {pairs} pairs of windows of {} on {}; Ctrl-C ends it early",

@@ -23,7 +23,7 @@ use crate::signals::Signals;
 const USUAL: &str = "http://127.0.0.1:5050";
 /// How often, and after which pause, it looks whether the node is there.
 const MAX_LOOKS: u32 = 50;
-const LOOK: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Run a whole cluster of one node: allocator and agent in this process
 ///
@@ -99,7 +99,7 @@ pub(crate) async fn up(args: &UpArgs, output: Output) -> Result<(), Failure> {
     let mut agent = agent_config(args, state.join("agent"))?;
     config.docker_socket.clone_from(&agent.docker_socket);
     log::init(&config.log).map_err(usage)?;
-    let (mut signals, _impatience) = Signals::listen()?;
+    let (mut signals, _third_signal) = Signals::listen()?;
     let running = headroom_allocator::start(&config).await.map_err(start)?;
     let address: Allocators = running.address.to_string().parse().map_err(start)?;
     agent.allocator = Some(address.clone());
@@ -144,7 +144,7 @@ async fn welcome(address: Allocators, lends_only: bool, output: Output) {
         if cluster.is_some_and(|it| it.agents.iter().any(|agent| agent.connected)) {
             break;
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     // Whoever has closed the output misses nothing else.
     let _ = output.line(to_paste(&address.to_string(), geteuid().is_root(), lends_only));

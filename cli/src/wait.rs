@@ -13,7 +13,7 @@ use crate::client::{Client, Subject, Translate as _};
 use crate::failure::Failure;
 use crate::job_client::{self, Lookup, Target};
 use crate::output::Output;
-use crate::retry::Patience;
+use crate::retry::RetryWindow;
 use crate::run::event_writer::EventWriter;
 use crate::run::outcome::{self, Ending};
 use crate::{duration, exit, task_lookup};
@@ -73,12 +73,14 @@ async fn resolve(
     client: &Client,
     output: Output,
 ) -> Result<Option<Target>, Failure> {
-    let mut patience = Patience::default();
+    let mut retry_window = RetryWindow::default();
     while args.framework.is_none() {
         match job_client::look_up(client, name).await {
             Ok(Lookup::Found(target)) => return Ok(Some(*target)),
             Ok(Lookup::Unknown) => break,
-            Err(failure) if failure.is_temporary() && patience.bears(output) => sleep(RETRY).await,
+            Err(failure) if failure.is_temporary() && retry_window.should_retry(output) => {
+                sleep(RETRY).await
+            }
             Ok(Lookup::OfOther(failure)) | Err(failure) => return Err(failure),
         }
     }
@@ -87,13 +89,13 @@ async fn resolve(
 
 /// Follows the job across restarts of the allocator.
 async fn for_job(mut target: Target, client: &Client, output: Output) -> Result<Ending, Failure> {
-    let (bar, mut patience) = (progress_bar(&target, output), Patience::default());
+    let (bar, mut retry_window) = (progress_bar(&target, output), RetryWindow::default());
     let request = GetJobRequest { job: Some(target.selector()), with_specification: false };
     loop {
         let watched = async {
             let mut updates = client.jobs().watch_job(request.clone()).await?.into_inner();
             while let Some(update) = updates.message().await? {
-                (target, patience) = (update.into(), Patience::default());
+                (target, retry_window) = (update.into(), RetryWindow::default());
                 result::show_progress(&bar, &target.job);
             }
             Ok(())
@@ -108,7 +110,7 @@ async fn for_job(mut target: Target, client: &Client, output: Output) -> Result<
             matches!(status.code(), tonic::Code::NotFound | tonic::Code::PermissionDenied)
         };
         if let Err(status) = watched
-            && (is_final(&status) || !bar.suspend(|| patience.bears(output)))
+            && (is_final(&status) || !bar.suspend(|| retry_window.should_retry(output)))
         {
             return Err(client.failure("cannot wait for it", &status, Subject::Nothing));
         }
@@ -133,7 +135,7 @@ async fn for_task(
     client: &Client,
     output: Output,
 ) -> Result<Ending, Failure> {
-    let (mut patience, mut was_there) = (Patience::default(), false);
+    let (mut retry_window, mut was_there) = (RetryWindow::default(), false);
     loop {
         match task_lookup::find(client, name, &framework, CALL).await {
             Ok(Some(found)) => {
@@ -142,13 +144,13 @@ async fn for_task(
                 if let Some(status) = found.end() {
                     return Ok(outcome::of(&status, false));
                 }
-                (patience, was_there) = (Patience::default(), true);
+                (retry_window, was_there) = (RetryWindow::default(), true);
                 continue;
             }
             // After a restart, the allocator knows the task again when its agent is back.
-            Ok(None) if was_there && patience.bears(output) => {}
+            Ok(None) if was_there && retry_window.should_retry(output) => {}
             Ok(None) => return Err(task_lookup::unknown(client, "task", name).await),
-            Err(failure) if failure.is_temporary() && patience.bears(output) => {}
+            Err(failure) if failure.is_temporary() && retry_window.should_retry(output) => {}
             Err(failure) => return Err(failure),
         }
         sleep(RETRY).await;

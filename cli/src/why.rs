@@ -44,7 +44,7 @@ struct Answer<'a> {
     summary: &'a str,
     agents: Vec<AgentAnswer<'a>>,
     hints: &'a [String],
-    /// Of a node: the figures and programs that it lacks.
+    /// Of a node: the metrics and programs that it lacks.
     lacks: Vec<AbsenceRecord>,
     /// Of a node: what limits the CPUs that it lends, and until when.
     lending_notes: &'a [String],

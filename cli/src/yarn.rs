@@ -11,7 +11,7 @@ use serde_json::json;
 
 use crate::client::Client;
 use crate::failure::Failure;
-use crate::output::{Output, Tone, cell, figure, paint};
+use crate::output::{Output, Tone, cell, number, paint};
 use crate::run::user::default_user;
 use crate::signals::Signals;
 use crate::{
@@ -140,18 +140,18 @@ async fn start(
         // YARN runs on, also if nobody reads this.
         let _ = output.either(&notice, text);
     };
-    let (mut signals, _impatience) = Signals::listen()?;
+    let (mut signals, _third_signal) = Signals::listen()?;
     tokio::select! {
         ended = headroom_hadoop::up(client, &settings, &say) => Ok(ended?),
         _ = signals.next() => Ok(()),
     }
 }
 
-/// The state of YARN, as soon as it serves, or after `patience`.
+/// The state of YARN, as soon as it serves, or after `wait_time`.
 async fn status(
     client: &Client,
     directory: &Directory,
-    patience: Duration,
+    wait_time: Duration,
 ) -> Result<Status, YarnError> {
     let began = Instant::now();
     loop {
@@ -160,7 +160,7 @@ async fn status(
             Ok(status) => status.applications.is_none(),
             Err(error) => matches!(error, YarnError::NotRunning { .. }),
         };
-        if !is_starting || began.elapsed() >= patience {
+        if !is_starting || began.elapsed() >= wait_time {
             return status;
         }
         tokio::time::sleep(PAUSE).await;
@@ -190,10 +190,10 @@ fn show(status: &Status, output: Output) -> Result<(), Failure> {
         table.add_row([
             cell(&node.task_id, Tone::Plain),
             cell(state, Tone::Plain),
-            figure(amount::cpus(node.cpus)),
-            figure(amount::memory(node.memory_mib as f64)),
-            figure(yarn.map_or_else(|| "-".into(), |yarn| yarn.containers.to_string())),
-            figure(yarn.map_or_else(|| "-".into(), given)),
+            number(amount::cpus(node.cpus)),
+            number(amount::memory(node.memory_mib as f64)),
+            number(yarn.map_or_else(|| "-".into(), |yarn| yarn.containers.to_string())),
+            number(yarn.map_or_else(|| "-".into(), given)),
         ]);
     }
     output.line(table)?;

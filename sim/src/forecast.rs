@@ -1,8 +1,8 @@
 //! Evaluates forecasts on a trace: what they would have saved and risked.
 //!
 //! A [`Placement`] assigns the trace's tasks to machines. Each predictor ([`Fleet`]) receives the
-//! usage step by step, and its predictions are compared with what really followed ([`Figures`]).
-//! `docs/forecast.md` explains the figures.
+//! usage step by step, and its predictions are compared with what really followed ([`Metrics`]).
+//! `docs/forecast.md` explains the metrics.
 
 mod arguments;
 mod comparison;
@@ -24,7 +24,7 @@ pub use arguments::{Arguments, RunContext, run};
 pub use comparison::{Comparison, Row, Terms};
 pub use error::ForecastError;
 pub use fleet::{Fleet, Independent};
-pub use metrics::{AtTarget, Figures};
+pub use metrics::{AtTarget, Metrics};
 pub use placed_trace::{Grid, Horizon, PlacedTrace};
 pub use placement::{Placement, Rule};
 pub use predictors::{NamedPredictor, Setting, all, named};

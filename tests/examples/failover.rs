@@ -113,14 +113,14 @@ impl Witness {
 }
 
 /// What the demo shows.
-struct Figures {
+struct Metrics {
     gaps: Vec<Duration>,
     tasks: usize,
     lost: usize,
     ran_twice: usize,
 }
 
-impl Figures {
+impl Metrics {
     /// The nearest-rank quantile of the gaps, in seconds.
     fn gap_s(&self, percent: usize) -> f64 {
         let mut sorted = self.gaps.clone();
@@ -156,7 +156,7 @@ impl Figures {
     }
 }
 
-async fn show(cluster: &mut Allocators, kills: u32) -> Result<Figures, Box<dyn Error>> {
+async fn show(cluster: &mut Allocators, kills: u32) -> Result<Metrics, Box<dyn Error>> {
     let mut leader = cluster.wait_for_leader(None);
     let framework = Witness::subscribe(cluster.address(leader), "").await?;
     let file = cluster.workspace.path().join("witness");
@@ -195,7 +195,7 @@ async fn show(cluster: &mut Allocators, kills: u32) -> Result<Figures, Box<dyn E
     }
     let starts = fs::read_to_string(&witness.file)?;
     let tasks = witness.started.len();
-    Ok(Figures {
+    Ok(Metrics {
         gaps,
         tasks,
         lost: tasks - witness.finished.len(),
@@ -217,10 +217,10 @@ fn main() -> ExitCode {
     );
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     match runtime.block_on(show(&mut cluster, kills)) {
-        Ok(figures) => {
-            let shown = if json { figures.json() + "\n" } else { format!("\n{}", figures.table()) };
+        Ok(metrics) => {
+            let shown = if json { metrics.json() + "\n" } else { format!("\n{}", metrics.table()) };
             print!("{shown}");
-            if figures.lost + figures.ran_twice == 0 {
+            if metrics.lost + metrics.ran_twice == 0 {
                 ExitCode::SUCCESS
             } else {
                 ExitCode::FAILURE

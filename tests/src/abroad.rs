@@ -12,7 +12,7 @@ use crate::{
     cluster::{Cluster, Settings},
     command::{Done, Started},
     daemon::program,
-    patience::wait_until,
+    wait::wait_until,
 };
 
 /// The frameworks' machine.

@@ -18,8 +18,8 @@ use crate::{
     cluster::{find_file, logged_address, run_arguments},
     command::{Done, Started},
     daemon::{Daemon, program},
-    patience::{wait_for, wait_until},
     ports::free_port,
+    timeout::{wait_for, wait_until},
 };
 
 /// Session timeout of the allocators. A busy machine must not cost a leadership.

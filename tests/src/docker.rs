@@ -12,7 +12,7 @@ use nix::{
     sys::signal::Signal,
 };
 
-use crate::{Bridge, Settings, Workspace, daemon::Daemon, patience::wait_until};
+use crate::{Bridge, Settings, Workspace, daemon::Daemon, wait::wait_until};
 
 /// The daemon's only image: busybox and the file `/marker`.
 pub const IMAGE: &str = "headroom-test/busybox:1";

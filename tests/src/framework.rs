@@ -13,7 +13,7 @@ use tonic::{
     transport::{Channel, Endpoint},
 };
 
-use crate::patience::LONG;
+use crate::max_wait::LONG;
 
 /// A subscribed framework.
 #[derive(Debug)]

@@ -6,7 +6,7 @@ use std::{
     process::{Child, Command, Stdio},
 };
 
-use crate::{cgroups::mount_points, patience::wait_until};
+use crate::{cgroups::mount_points, wait::wait_until};
 
 /// The program ends, and its cgroups are removed, when this is dropped.
 #[derive(Debug)]

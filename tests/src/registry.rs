@@ -5,9 +5,7 @@ use std::{
     process::{Command, Stdio},
 };
 
-use crate::{
-    Workspace, daemon::Daemon, docker::is_installed, patience::wait_until, ports::free_port,
-};
+use crate::{Workspace, daemon::Daemon, docker::is_installed, ports::free_port, wait::wait_until};
 
 const USER: &str = "someone";
 /// The user name and the password `p~s?w>rd~~??>>`, in base64. The credentials that Docker gets

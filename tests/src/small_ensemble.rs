@@ -6,7 +6,7 @@ use nix::sys::signal::Signal;
 use tokio::runtime::Runtime;
 use zookeeper_client::Client;
 
-use crate::{Done, Started, Workspace, ZooKeeper, patience::wait_for, program};
+use crate::{Done, Started, Workspace, ZooKeeper, program, wait::wait_for};
 
 /// An ensemble, with a place for the files of allocators and commands.
 #[derive(Debug)]

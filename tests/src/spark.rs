@@ -15,7 +15,7 @@ use crate::{
 /// Directory of the Python environment with PySpark, set by `cargo xtask test spark`.
 const SPARK: &str = "HEADROOM_SPARK";
 /// Much longer than any job takes, also on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(180);
+const TIMEOUT: Duration = Duration::from_secs(180);
 
 /// Spark's directories.
 #[derive(Debug)]
@@ -92,7 +92,7 @@ impl Spark {
     /// # Panics
     /// It failed, or it does not end.
     pub fn passes(&self, cluster: &Cluster, application: Started) -> Done {
-        let done = application.done_within(PATIENCE);
+        let done = application.done_within(TIMEOUT);
         assert_eq!(done.code, 0, "{}{}{}", done.out, done.err, cluster.agent().log());
         done
     }

@@ -17,8 +17,8 @@ use crate::{
     Json,
     cluster::{Cluster, Settings},
     command::{Done, Started},
-    patience::{PAUSE, wait_until},
     ports::free_ports,
+    timeout::{PAUSE, wait_until},
 };
 
 /// Names the directory that keeps the fetched Hadoop. `cargo xtask test yarn` sets it.
@@ -32,7 +32,7 @@ const SUBMIT: &str = "\
 export PYSPARK_PYTHON=$0/python SPARK_LOCAL_IP=127.0.0.1
 exec $0/spark-submit --master yarn --conf spark.executor.instances=1 $1";
 /// Far above what a download or a job takes on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(300);
+const TIMEOUT: Duration = Duration::from_secs(300);
 
 /// A running YARN.
 #[derive(Debug)]
@@ -54,7 +54,7 @@ impl Yarn {
         let cluster = Cluster::up(settings);
         let port = free_ports(PORTS);
         let mut up = command(&cluster, &[&["up", "--port", &port.to_string()], flags].concat());
-        up.wait_for_output("YARN serves", PATIENCE);
+        up.wait_for_output("YARN serves", TIMEOUT);
         // Whoever reaches these ports can resize nodes and submit jobs.
         (port..port + PORTS).for_each(assert_only_loopback);
         Self { cluster, up }
@@ -93,7 +93,7 @@ impl Yarn {
     /// # Panics
     /// It does not within some minutes.
     pub fn wait_until(&self, what: &str, is_so: impl Fn(&Self) -> bool) {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         while !is_so(self) {
             assert!(Instant::now() < deadline, "timed out: {what}; {}", self.up.out());
             sleep(PAUSE);
@@ -181,7 +181,7 @@ pub fn has_spark() -> bool {
 /// # Panics
 /// It has failed.
 pub fn succeeded(command: Started) -> Done {
-    let done = command.done_within(PATIENCE);
+    let done = command.done_within(TIMEOUT);
     assert_eq!(done.code, 0, "{done:?}");
     done
 }

@@ -14,7 +14,7 @@ use std::{
 
 use nix::sys::signal::Signal;
 
-use crate::{daemon::Daemon, older_zookeeper, patience::wait_until, ports::free_port, slow_link};
+use crate::{daemon::Daemon, older_zookeeper, ports::free_port, slow_link, wait::wait_until};
 
 const CLASSES: &str = "/usr/share/java/zookeeper.jar";
 const JARS: &str = "HEADROOM_TEST_ZOOKEEPER";

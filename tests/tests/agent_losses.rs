@@ -56,8 +56,8 @@ fn a_switch_that_fails_does_not_kill_the_cluster() {
     assert_eq!(tasks(&cluster, "unreachable"), 2, "only one agent's task is lost");
     let mut ended = || runs.iter_mut().filter_map(|run| run.has_ended().then_some(())).count();
     wait_until("its framework has heard it", || ended() == 1);
-    let (_, figures) = get(cluster.address(), "/metrics");
-    assert!(String::from_utf8_lossy(&figures).contains("headroom_agents_overdue 2"));
+    let (_, metrics) = get(cluster.address(), "/metrics");
+    assert!(String::from_utf8_lossy(&metrics).contains("headroom_agents_overdue 2"));
     let silent = cluster.status()["agents"][0]["agent_id"].as_str().expect("an id").to_owned();
     let why = cluster.headroom(&["why", &silent]).out;
     assert!(why.contains("because many are silent"), "{why}");

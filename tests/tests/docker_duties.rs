@@ -26,7 +26,7 @@ fn inside(name: &str, network: DockerNetwork, line: &str) -> TaskInfo {
     TaskInfo { container: Some(container), ..task(name, small, line) }
 }
 
-fn look(kind: check::Kind) -> Check {
+fn check_of(kind: check::Kind) -> Check {
     Check {
         kind: Some(kind),
         delay_ms: Some(0),
@@ -76,7 +76,7 @@ async fn a_health_check_command_runs_in_the_container_and_kills_an_unhealthy_tas
     let Some((docker, cluster, mut framework)) = start(&[]).await else { return };
     let line = "echo well > $MESOS_SANDBOX/well; trap 'exit 3' TERM; while :; do sleep 0.1; done";
     let watch = command("echo looked >&2; test -e /marker && test -e $MESOS_SANDBOX/well");
-    let health_check = health(look(watch), 60_000);
+    let health_check = health(check_of(watch), 60_000);
     let web = TaskInfo { health_check, ..inside("web", DockerNetwork::None, line) };
     launch(&mut framework, web).await;
     until(&mut framework, |status| status.healthy == Some(true)).await;
@@ -91,7 +91,7 @@ async fn a_health_check_command_runs_in_the_container_and_kills_an_unhealthy_tas
     assert!(told.ends_with("check failed: looked\n") && told.lines().count() <= 2, "{told}");
 
     // A check that hangs counts as failed, and its process is killed.
-    let hangs = Check { timeout_ms: Some(300), ..look(command("sleep 1000")) };
+    let hangs = Check { timeout_ms: Some(300), ..check_of(command("sleep 1000")) };
     let slow = TaskInfo {
         health_check: health(hangs, 0),
         kill_grace_ms: Some(100),
@@ -113,8 +113,8 @@ async fn network_checks_run_in_the_containers_network() {
     let http = HttpCheck { port: 31_999, path: "/index.html".into(), ..Default::default() };
     let tcp = TcpCheck { port: 31_999, ..Default::default() };
     let web = TaskInfo {
-        check: Some(look(check::Kind::Http(http))),
-        health_check: health(look(check::Kind::Tcp(tcp)), 60_000),
+        check: Some(check_of(check::Kind::Http(http))),
+        health_check: health(check_of(check::Kind::Tcp(tcp)), 60_000),
         kill_grace_ms: Some(100),
         max_completion_ms: Some(15_000),
         ..inside("web", DockerNetwork::None, line)

@@ -27,7 +27,7 @@ use nix::{
 /// The node of the examples.
 const NODE: &str = "node7";
 /// All blocks of one document together; only a hang reaches it.
-const PATIENCE: Duration = Duration::from_secs(900);
+const TIMEOUT: Duration = Duration::from_secs(900);
 /// The cluster of a document that does not start one itself, and how it is known to be there.
 const UP: &str = "headroom up --allocator-config ../allocator.toml --agent-config ../agent.toml";
 const CONNECTED: &str = "until headroom status --json 2> /dev/null | grep '\"connected\": *true' > /dev/null; do sleep 0.1; done";
@@ -188,7 +188,7 @@ fn path(workspace: &Workspace) -> String {
 }
 
 fn wait(child: &mut Child) -> bool {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while Instant::now() < deadline {
         if let Some(status) = child.try_wait().expect("a child") {
             return status.success();

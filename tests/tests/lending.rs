@@ -18,7 +18,7 @@ const AGENT: &str =
 const SERVICE: &str = "echo ready; burn() { while [ -e busy ]; do :; done; }; \
     while :; do if [ -e busy ]; then \
     for cpu in $(seq $(nproc)); do burn & done; wait; fi; sleep 0.02; done";
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A cluster with a service that reserves most of the node and sleeps. The agent knows it long
 /// enough to forecast its usage.
@@ -45,7 +45,7 @@ impl Idle {
     /// Waits until a lent task uses a CPU. Returns false, and prints the reason, if other programs
     /// keep the machine too busy.
     fn is_used_by(&self, lent: &str) -> bool {
-        let until = Instant::now() + PATIENCE;
+        let until = Instant::now() + TIMEOUT;
         let mut elsewhere = Vec::new();
         while self.cluster.task(lent)["used"]["cpus"].as_f64() < Some(0.3) {
             elsewhere.push(self.used_elsewhere());
@@ -76,7 +76,7 @@ impl Idle {
     }
 }
 
-/// Checks the quality figures of forecasts. Those for 3 s ahead have been judged by now, those for
+/// Checks the quality metrics of forecasts. Those for 3 s ahead have been judged by now, those for
 /// an hour ahead have not.
 fn check_forecast_quality(cluster: &Cluster) {
     let of = |resource: &str, horizon_ms: u64| {
@@ -87,8 +87,8 @@ fn check_forecast_quality(cluster: &Cluster) {
     };
     wait_until("forecasts of CPU are judged", || of("cpus", 3_000)["forecasts"].is_number());
     let cpus = of("cpus", 3_000);
-    for figure in ["violation_rate", "severity", "savings", "held_per_used", "peak"] {
-        assert!(cpus[figure].is_number(), "{figure}: {cpus}");
+    for metric in ["violation_rate", "severity", "savings", "held_per_used", "peak"] {
+        assert!(cpus[metric].is_number(), "{metric}: {cpus}");
     }
     assert_eq!((&cpus["target"], &cpus["reason"]), (&0.01.into(), &Json::Null), "{cpus}");
     let memory = of("memory", 3_600_000);

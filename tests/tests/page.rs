@@ -79,16 +79,18 @@ fn the_page_learns_who_runs_who_waits_and_who_lends() {
     let address = cluster.address();
     let _web = cluster.run_named("web", &["--cpus", "2", "--", "sh", "-c", "echo hello; sleep 1h"]);
     let _huge = cluster.start(&["run", "--name", "huge", "--cpus", "1000", "--", "true"]);
-    let look = wait_for("a look with a waiting task", || {
+    let sample = wait_for("a look with a waiting task", || {
         let events = events(address, "cluster");
         assert_eq!(events[0].0, "reader");
         assert_eq!(events[0].1["may_switch"], true);
-        let (_, look) = events.into_iter().next_back()?;
-        (look["waiting"]["tasks"] == 1).then_some(look)
+        let (_, sample) = events.into_iter().next_back()?;
+        (sample["waiting"]["tasks"] == 1).then_some(sample)
     });
-    assert_eq!((&look["nodes"], &look["running"]), (&1.into(), &1.into()));
-    assert_eq!(look["bars"][0]["reserved"], 2.0);
-    assert!(look["waiting"]["longest"][0]["why"].as_str().is_some_and(|why| why.contains("1000")));
+    assert_eq!((&sample["nodes"], &sample["running"]), (&1.into(), &1.into()));
+    assert_eq!(sample["bars"][0]["reserved"], 2.0);
+    assert!(
+        sample["waiting"]["longest"][0]["why"].as_str().is_some_and(|why| why.contains("1000"))
+    );
     lists(address);
     switch(address);
 }

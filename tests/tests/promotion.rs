@@ -203,13 +203,13 @@ async fn a_running_task_is_promoted_even_if_the_agent_crashes_halfway() {
 }
 
 /// A Docker task whose health check writes down its own cgroup.
-fn contained(look: &str) -> TaskInfo {
+fn contained(sample: &str) -> TaskInfo {
     let docker = DockerContainer {
         image: IMAGE.into(),
         network: DockerNetwork::None.into(),
         ..Default::default()
     };
-    let command = Command { shell: look.into(), ..Default::default() };
+    let command = Command { shell: sample.into(), ..Default::default() };
     let check = Check {
         kind: Some(check::Kind::Command(command)),
         delay_ms: Some(0),
@@ -235,9 +235,9 @@ async fn a_running_docker_container_and_its_checks_are_promoted() {
     let lent = offer(&mut guest, 2.0, true).await;
     let service_pids = cluster.task_pids();
     // The pause gives the agent time to move the check's process.
-    let look = "sleep 0.3; cat /proc/self/cgroup > $MESOS_SANDBOX/new; \
+    let sample = "sleep 0.3; cat /proc/self/cgroup > $MESOS_SANDBOX/new; \
                 busybox mv $MESOS_SANDBOX/new $MESOS_SANDBOX/where";
-    guest.accept(&lent, vec![contained(look)]).await.expect("accepted");
+    guest.accept(&lent, vec![contained(sample)]).await.expect("accepted");
     running(&mut guest).await;
     let main = wait_for("its first process", || {
         docker.containers().first().map(|name| {

@@ -101,8 +101,8 @@ fn a_copied_agent_is_told_apart_though_its_node_has_the_same_name() {
     let (code, text) = page("/healthz");
     let text = String::from_utf8_lossy(&text);
     assert!(code == 503 && text.contains("a new --state-dir"), "{code} {text}");
-    let figures = String::from_utf8(page("/metrics/snapshot").1).expect("text");
-    assert!(figures.contains("\"slave/registered\":0"), "{figures}");
+    let metrics = String::from_utf8(page("/metrics/snapshot").1).expect("text");
+    assert!(metrics.contains("\"slave/registered\":0"), "{metrics}");
     let identity = fs::read(copy.join("meta/agent.json")).expect("an identity");
     let identity: serde_json::Value = serde_json::from_slice(&identity).expect("JSON");
     let start = identity["starts"][0].as_str().expect("a start");

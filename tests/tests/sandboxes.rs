@@ -79,9 +79,9 @@ fn the_agents_endpoints_show_a_task_and_its_sandbox() {
     // The shell, and now and then its `sleep`.
     assert!(own["statistics"]["processes"].as_u64() >= Some(1), "{own}");
     assert_eq!(get_json(&pages, "/containers")[0]["container_id"], container);
-    let figures = get_json(&pages, "/metrics/snapshot");
-    assert_eq!(figures["slave/tasks_running"], 1.0);
-    assert!(figures["slave/cpus_used"].as_f64() > Some(0.0), "{figures}");
+    let metrics = get_json(&pages, "/metrics/snapshot");
+    assert_eq!(metrics["slave/tasks_running"], 1.0);
+    assert!(metrics["slave/cpus_used"].as_f64() > Some(0.0), "{metrics}");
     // The pages still show the task after its end.
     fs::write(std::path::Path::new(place).join("go"), "").expect("go");
     assert_eq!(run.done().code, 0);
@@ -134,9 +134,9 @@ async fn health_checks_continue_without_the_agent_and_kill_the_task() {
     let settings = Settings::quick();
     let mut cluster = Cluster::start_separately(&settings);
     let mut framework = subscribed(&cluster).await;
-    let look = Command { shell: "test -e well".into(), ..Default::default() };
+    let check_of = Command { shell: "test -e well".into(), ..Default::default() };
     let check = Check {
-        kind: Some(check::Kind::Command(look)),
+        kind: Some(check::Kind::Command(check_of)),
         delay_ms: Some(0),
         interval_ms: Some(50),
         timeout_ms: None,
@@ -187,7 +187,7 @@ async fn check_results_are_reported_and_the_time_limit_fails_the_task() {
         .and_then(|port| port.parse().ok())
         .expect("a port");
     let http = HttpCheck { port, path: "/health".into(), ..Default::default() };
-    let look = Check {
+    let check_of = Check {
         kind: Some(check::Kind::Http(http)),
         delay_ms: Some(0),
         interval_ms: Some(50),
@@ -195,7 +195,7 @@ async fn check_results_are_reported_and_the_time_limit_fails_the_task() {
         tolerance: None,
     };
     let slow = TaskInfo {
-        check: Some(look),
+        check: Some(check_of),
         max_completion_ms: Some(6_000),
         ..task("slow", small(), "sleep 1000")
     };

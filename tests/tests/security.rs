@@ -32,7 +32,7 @@ const SHOWN: usize = 110;
 
 /// A line of the table.
 struct Row {
-    door: String,
+    api: String,
     caller: String,
     what: String,
     said: String,
@@ -40,11 +40,11 @@ struct Row {
 }
 
 impl Row {
-    fn new([door, caller, what]: [&str; 3], words: &str, answer: &Answer) -> Self {
-        let (door, caller, what) = (door.to_owned(), caller.to_owned(), what.to_owned());
+    fn new([api, caller, what]: [&str; 3], words: &str, answer: &Answer) -> Self {
+        let (api, caller, what) = (api.to_owned(), caller.to_owned(), what.to_owned());
         let said = answer.said.split_whitespace().collect::<Vec<_>>().join(" ");
         let is_refused = answer.is_refused && said.contains(words);
-        let row = Self { door, caller, what, said, is_refused };
+        let row = Self { api, caller, what, said, is_refused };
         row.print();
         row
     }
@@ -52,15 +52,15 @@ impl Row {
     fn of(world: &World, attempt: &Attempt) -> Self {
         let answer = attempt.caller.tries(world, attempt.what);
         let caller = attempt.caller.to_string();
-        Self::new([attempt.door, &caller, attempt.what], attempt.words, &answer)
+        Self::new([attempt.api, &caller, attempt.what], attempt.words, &answer)
     }
 
     /// Prints it at once: what comes later may hang.
     fn print(&self) {
-        let Self { door, caller, what, said, is_refused } = self;
+        let Self { api, caller, what, said, is_refused } = self;
         let said: String = said.chars().take(SHOWN).collect();
         let mark = if *is_refused { "refused" } else { "LET IN " };
-        println!("{mark}  {door:13} {caller:16} {what:60} {said}");
+        println!("{mark}  {api:13} {caller:16} {what:60} {said}");
     }
 }
 

@@ -13,7 +13,7 @@ use std::{
 use headroom_tests::{Cluster, Done, Spark, Started, Workspace, free_port, source};
 
 /// libmesos tries an unreachable master for a minute.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 fn start(dir: &Path, master: &str, what: &str) -> Started {
     let mut java = Command::new("java");
@@ -78,7 +78,7 @@ fn wrong_masters_are_named() {
     let started =
         cases.map(|(master, words)| (start(workspace.path(), &master, ""), master, words));
     for (started, master, words) in started {
-        let done = started.done_within(PATIENCE);
+        let done = started.done_within(TIMEOUT);
         ended_with(&done, "ABORTED");
         let error = done.out.lines().find(|line| line.starts_with("error: ")).unwrap_or_default();
         assert!(error.contains(words) && error.contains(&master), "no {words:?} in {done:?}");

@@ -58,9 +58,9 @@ fn a_visitor_of_a_process_can_do_what_the_task_can_and_no_more() {
     assert!(done.code != 0 && !cluster.workspace.path().join("stolen").exists(), "{done:?}");
 
     let alone = cluster.task_pids();
-    let visitor = cluster.start(&["exec", "host", "sleep", "1000"]);
+    let helper = cluster.start(&["exec", "host", "sleep", "1000"]);
     wait_until("it counts as the task's", || cluster.task_pids().len() > alone.len());
-    drop(visitor);
+    drop(helper);
     wait_until("it ends with its caller", || cluster.task_pids() == alone);
 
     cluster.well(&["kill", "host"]);

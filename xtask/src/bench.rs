@@ -43,7 +43,7 @@ pub(crate) struct Arguments {
     /// with `jobs`: throughput, growth, queries or inputs
     #[arg(long, value_name = "NAME")]
     only: Option<String>,
-    /// Take fewer samples in less time; the figures are not worth quoting
+    /// Take fewer samples in less time; the metrics are not worth quoting
     #[arg(long)]
     quick: bool,
     #[command(flatten, next_help_heading = "Options of `harm`")]

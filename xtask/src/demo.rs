@@ -4,7 +4,7 @@
 //! else here is the short demo:
 //!
 //! Three phases of the real product on this machine, each with the same bursty service: alone, with
-//! lending, and with lending but no reclaim. Nothing is simulated: the figures are the kernel's
+//! lending, and with lending but no reclaim. Nothing is simulated: the metrics are the kernel's
 //! (eBPF, /proc/stat), the service's own clock, and the count of files that the batch job compressed.
 
 mod batch;
@@ -25,7 +25,7 @@ pub(crate) use up::terminate;
 
 use crate::workspace;
 use anyhow::{Context as _, bail};
-use metrics::Figures;
+use metrics::Metrics;
 use phase::{Kind, Outcome, Phase};
 use std::{path::PathBuf, process::Stdio};
 
@@ -61,20 +61,20 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
     }
     let headroom = build(&PROGRAMS)?;
     let run = |kind| measure(&Phase { headroom: &headroom, bursts: arguments.bursts, kind });
-    let figures = Figures {
+    let metrics = Metrics {
         alone: run(Kind::Alone)?,
         lending: run(Kind::Lending)?,
         no_reclaim: run(Kind::NoReclaim)?,
     };
     if arguments.json {
-        println!("{}", serde_json::to_string_pretty(&figures)?);
+        println!("{}", serde_json::to_string_pretty(&metrics)?);
     } else {
-        println!("\n{figures}");
+        println!("\n{metrics}");
     }
     Ok(())
 }
 
-/// Runs a phase and prints its figures; once more if other programs disturbed it. The less disturbed
+/// Runs a phase and prints its metrics; once more if other programs disturbed it. The less disturbed
 /// of the two runs counts.
 fn measure(phase: &Phase<'_>) -> anyhow::Result<Outcome> {
     eprintln!("{}: {} bursts, about {} s", phase.kind, phase.bursts, phase.seconds());

@@ -48,7 +48,7 @@ enum Chore {
     Setup(setup::Arguments),
     /// Build the kernel programs and write agent-ebpf/prebuilt.
     BuildEbpf(build_ebpf::Arguments),
-    /// Show lending and reclaim on this machine, with figures: the first thing to run.
+    /// Show lending and reclaim on this machine, with metrics: the first thing to run.
     Demo(demo::Arguments),
     /// The service of the demo (it starts it itself).
     #[command(hide = true)]

@@ -7,7 +7,7 @@ use super::cpu::Bandwidth;
 use super::{CgroupError, Class, Group};
 
 /// How long `kill_all` goes on before it reports survivors.
-const KILL_PATIENCE: Duration = Duration::from_secs(5);
+const KILL_TIMEOUT: Duration = Duration::from_secs(5);
 const CPU_PERIOD_US: u64 = 100_000;
 
 /// A container's group across all hierarchies.
@@ -36,7 +36,7 @@ impl ContainerCgroup {
 
     /// Kills all its processes; an error names the survivors.
     pub fn kill_all(&self) -> Result<(), CgroupError> {
-        self.group.kill_all(KILL_PATIENCE)
+        self.group.kill_all(KILL_TIMEOUT)
     }
 
     /// Kills all processes of the group and removes it.

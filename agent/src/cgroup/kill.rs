@@ -26,8 +26,8 @@ impl Group {
         Ok(pids.len())
     }
 
-    /// Kills processes until the cgroup is empty, for at most `patience`.
-    pub fn kill_all(&self, patience: Duration) -> Result<(), CgroupError> {
+    /// Kills processes until the cgroup is empty, for at most `timeout`.
+    pub fn kill_all(&self, timeout: Duration) -> Result<(), CgroupError> {
         let started = Instant::now();
         let mut pause = FIRST_PAUSE;
         loop {
@@ -36,7 +36,7 @@ impl Group {
             if pids.is_empty() {
                 return Ok(());
             }
-            if started.elapsed() >= patience {
+            if started.elapsed() >= timeout {
                 return Err(CgroupError::NotEmpty {
                     group: self.name().to_owned(),
                     pids: pids.into_iter().take(SURVIVORS_NAMED).collect(),

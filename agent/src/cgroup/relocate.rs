@@ -10,7 +10,7 @@ use super::{CgroupError, Group, control_file};
 
 /// Processes can fork while they are moved. A child starts in its parent's current cgroup, so a few
 /// rounds suffice.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 const PAUSE: Duration = Duration::from_millis(1);
 /// Maximum number of remaining processes that an error lists.
 const NAMED: usize = 16;
@@ -32,7 +32,7 @@ impl Group {
             if pids.is_empty() {
                 return Ok(());
             }
-            if started.elapsed() >= PATIENCE {
+            if started.elapsed() >= TIMEOUT {
                 return Err(CgroupError::NotMoved {
                     group: self.name().to_owned(),
                     to: to.name().to_owned(),

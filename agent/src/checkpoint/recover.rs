@@ -16,7 +16,7 @@ use std::{
 
 /// A supervisor that the earlier agent has just started writes its record in this time. The scan waits no
 /// longer for all records together.
-const RECORD_PATIENCE: Duration = Duration::from_secs(1);
+const RECORD_TIMEOUT: Duration = Duration::from_secs(1);
 const RECORD_PAUSE: Duration = Duration::from_millis(5);
 
 /// The state of a container that an earlier agent left.
@@ -93,7 +93,7 @@ pub struct Recovery {
 pub fn recover(state: &Path) -> Result<Recovery, CheckpointError> {
     let layout = Layout::new(state);
     let root = layout.containers();
-    let (mut recovery, until) = (Recovery::default(), Instant::now() + RECORD_PATIENCE);
+    let (mut recovery, until) = (Recovery::default(), Instant::now() + RECORD_TIMEOUT);
     let entries = match fs::read_dir(&root) {
         Ok(entries) => entries,
         Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(recovery),

@@ -26,7 +26,7 @@ pub(super) fn readable<T: Serialize>(path: &Path, value: &T) -> Result<Vec<u8>, 
     serde_json::to_vec_pretty(value).map(format::with_format).map_err(|e| no_json(path, &e))
 }
 
-/// As [`save`], for many figures that nobody reads: without white space, and refused above `max_bytes`, so that
+/// As [`save`], for many metrics that nobody reads: without white space, and refused above `max_bytes`, so that
 /// it can be read again.
 pub fn save_compact<T: Serialize>(
     path: &Path,

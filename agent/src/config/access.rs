@@ -21,11 +21,12 @@ impl NodeAccess {
             // The users in there are the image's.
             return self.check_docker();
         }
-        let health = spec.duties.health.iter().map(|health| &health.check);
-        let of_checks = health.chain(&spec.duties.check).filter_map(|check| match &check.kind {
-            CheckKind::Command { user, .. } => user.as_deref(),
-            _ => None,
-        });
+        let health = spec.monitoring.health.iter().map(|health| &health.check);
+        let of_checks =
+            health.chain(&spec.monitoring.check).filter_map(|check| match &check.kind {
+                CheckKind::Command { user, .. } => user.as_deref(),
+                _ => None,
+            });
         self.check_user(spec.user.as_deref())?;
         of_checks.map(Some).try_for_each(|user| self.check_user(user))
     }

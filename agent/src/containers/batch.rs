@@ -47,8 +47,8 @@ impl ContainerSpec {
             && self.isolation.is_none()
             && self.nesting == super::Nesting::default()
             && self.volumes.is_empty()
-            && self.duties.health.is_none()
-            && self.duties.check.is_none()
+            && self.monitoring.health.is_none()
+            && self.monitoring.check.is_none()
     }
 
     /// The name of the sandbox and the outputs of its task at `position`.

@@ -7,9 +7,9 @@ use serde::{Deserialize, Serialize};
 
 use super::Command;
 
-/// Duties of a supervisor besides running the task.
+/// Monitoring of a supervisor besides running the task.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Duties {
+pub struct Monitoring {
     /// Time limit of the task, after which it is killed at once.
     pub max_completion_ms: Option<u64>,
     /// A check that kills the task after repeated failures.
@@ -92,7 +92,7 @@ impl CheckKind {
     }
 }
 
-impl Duties {
+impl Monitoring {
     /// Whether there is any check.
     #[must_use]
     pub fn checks(&self) -> bool {

@@ -37,7 +37,7 @@ pub struct Containerizer {
 
 impl Containerizer {
     /// `exe` is the program that becomes supervisors (see `supervisor::run_spawner`); without a
-    /// `tree` containers have neither limits nor figures.
+    /// `tree` containers have neither limits nor metrics.
     pub fn new(
         layout: Layout,
         exe: PathBuf,

@@ -109,7 +109,7 @@ impl Container {
         let spec = &self.launch.spec;
         // The image of a service may have a check.
         let is_service = spec.docker.as_ref().is_some_and(|docker| docker.instance.is_some());
-        (spec.duties.checks() || is_service).then(|| self.dir.join(CHECKS_FILE))
+        (spec.monitoring.checks() || is_service).then(|| self.dir.join(CHECKS_FILE))
     }
 
     /// The last results of checks, if there are any. An unreadable file counts as none.

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use super::docker::{DockerLaunch, DockerSpec, Volume};
-use super::{Duties, Isolation, LATEST, Nesting, VolumeSpec};
+use super::{Isolation, LATEST, Monitoring, Nesting, VolumeSpec};
 use crate::cgroup::{Class, Controller};
 use crate::fetcher::{Fetch, Uri};
 use crate::outputs::Rotation;
@@ -89,8 +89,8 @@ pub struct ContainerSpec {
     #[serde(default)]
     pub docker: Option<DockerSpec>,
     /// Its checks and its time limit.
-    #[serde(default)]
-    pub duties: Duties,
+    #[serde(default, rename = "duties")]
+    pub monitoring: Monitoring,
     /// Whether it is inside another container, or contains others.
     #[serde(default)]
     pub nesting: Nesting,
@@ -321,7 +321,7 @@ pub(super) mod tests {
             gpus: Vec::new(),
             gpu_minors: None,
             docker: None,
-            duties: Duties::default(),
+            monitoring: Monitoring::default(),
             nesting: Nesting::default(),
             payload: String::new(),
         }

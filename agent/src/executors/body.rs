@@ -14,7 +14,7 @@ pub const MAX_CALL_BYTES: usize = 8 << 20;
 const SMALL_BODY_BYTES: usize = 64 << 10;
 const LARGE_BODIES: usize = 4;
 /// An incomplete body is refused after this time.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The answer to a refused call.
 pub(super) type Refusal = (StatusCode, String);
@@ -30,22 +30,22 @@ pub(super) struct WholeBody {
 #[derive(Clone, Debug)]
 pub(super) struct Bodies {
     turns: Arc<Semaphore>,
-    patience: Duration,
+    max_wait: Duration,
 }
 
 impl Default for Bodies {
     fn default() -> Self {
-        Self { turns: Arc::new(Semaphore::new(LARGE_BODIES)), patience: PATIENCE }
+        Self { turns: Arc::new(Semaphore::new(LARGE_BODIES)), max_wait: TIMEOUT }
     }
 }
 
 impl Bodies {
     pub(super) async fn read(&self, body: Body) -> Result<WholeBody, Refusal> {
         let late = |_| {
-            let seconds = self.patience.as_secs();
+            let seconds = self.max_wait.as_secs();
             (StatusCode::REQUEST_TIMEOUT, format!("the call was not complete after {seconds} s"))
         };
-        timeout(self.patience, self.collect(body)).await.map_err(late)?
+        timeout(self.max_wait, self.collect(body)).await.map_err(late)?
     }
 
     async fn collect(&self, body: Body) -> Result<WholeBody, Refusal> {
@@ -98,9 +98,9 @@ mod tests {
         for _ in 0..LARGE_BODIES {
             held.push(bodies.read(pieces(2, 1 << 20)).await.expect("a turn"));
         }
-        bodies.patience = Duration::from_millis(10);
+        bodies.max_wait = Duration::from_millis(10);
         let (code, _) = bodies.read(pieces(2, 1 << 20)).await.expect_err("no turn in time");
-        bodies.patience = PATIENCE;
+        bodies.max_wait = TIMEOUT;
         assert_eq!(code, StatusCode::REQUEST_TIMEOUT);
         assert!(bodies.read(pieces(1, SMALL_BODY_BYTES)).await.is_ok());
         held.pop();
@@ -110,7 +110,7 @@ mod tests {
     #[tokio::test]
     async fn a_body_that_never_ends_is_refused() {
         let never = Body::from_stream(tokio_stream::pending::<Result<Vec<u8>, std::io::Error>>());
-        let bodies = Bodies { patience: Duration::from_millis(10), ..Bodies::default() };
+        let bodies = Bodies { max_wait: Duration::from_millis(10), ..Bodies::default() };
         let (code, _) = bodies.read(never).await.expect_err("late");
         assert_eq!(code, StatusCode::REQUEST_TIMEOUT);
     }

@@ -18,7 +18,7 @@ pub struct NodeSample {
 enum Kind {
     Cpu,
     Memory,
-    /// After the memory, whose figures it corrects.
+    /// After the memory, whose metrics it corrects.
     ZfsCache,
 }
 

@@ -134,19 +134,19 @@ impl Reader {
         self.len() == 0
     }
 
-    /// Reads all files and passes the content of each to `visit`, in order. Does not allocate
+    /// Reads all files and passes the content of each to `run_session`, in order. Does not allocate
     /// unless something fails.
     pub fn read(
         &mut self,
         ids: &[FileId],
-        mut visit: impl FnMut(FileId, Result<&[u8], ReadFailure>),
+        mut run_session: impl FnMut(FileId, Result<&[u8], ReadFailure>),
     ) {
         for chunk in ids.chunks(BATCH_FILES) {
             self.fill(chunk);
             for (position, id) in chunk.iter().enumerate() {
                 let outcome = self.outcome(*id, position);
                 let gone = matches!(outcome, Err(ReadFailure::Gone));
-                visit(*id, outcome);
+                run_session(*id, outcome);
                 if gone {
                     self.close(*id);
                 }

@@ -2,7 +2,7 @@
 //! their results to the wire.
 
 use super::{OrderError, command_of};
-use crate::containers::{Check, CheckKind, Duties, HealthCheck, Tolerance};
+use crate::containers::{Check, CheckKind, HealthCheck, Monitoring, Tolerance};
 use headroom_proto::v1 as wire;
 
 /// Mesos: CheckInfo and HealthCheck in mesos.proto.
@@ -12,11 +12,11 @@ const TIMEOUT_MS: u64 = 20_000;
 const CONSECUTIVE_FAILURES: u32 = 3;
 const GRACE_MS: u64 = 10_000;
 
-pub(super) fn duties(
+pub(super) fn monitoring(
     max_completion_ms: Option<u64>,
     health: Option<wire::HealthCheck>,
     given: Option<wire::Check>,
-) -> Result<Duties, OrderError> {
+) -> Result<Monitoring, OrderError> {
     let health = health.map(|health| {
         Ok(HealthCheck {
             check: check(health.check.ok_or(OrderError::Missing("check of health_check"))?)?,
@@ -25,7 +25,7 @@ pub(super) fn duties(
         })
     });
     let check = given.map(check).transpose()?;
-    Ok(Duties { max_completion_ms, health: health.transpose()?, check })
+    Ok(Monitoring { max_completion_ms, health: health.transpose()?, check })
 }
 
 fn check(given: wire::Check) -> Result<Check, OrderError> {

@@ -1,4 +1,4 @@
-//! One owner and its latest figures.
+//! One owner and its latest metrics.
 
 use super::{Lent, names::Names};
 use crate::{

@@ -3,7 +3,7 @@
 //! Both supervisors prove their keys by TLS. The caller then sends the port, and the other side answers with one byte
 //! once its container has taken the connection.
 
-use super::{Catcher, Peer, ServiceNames, load};
+use super::{Peer, ServiceNames, SocketLookup, load};
 use headroom_tls::{Authority, Key, Server, Trust};
 use std::{
     collections::BTreeMap,
@@ -27,7 +27,7 @@ use tokio::{
 /// Maximum number of connections of a container in each direction. Further ones wait.
 const MAX_FORWARDED: usize = 4_096;
 /// How long a connection waits for an instance that takes it.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// How long one instance may take to answer.
 const ATTEMPT: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_millis(100);
@@ -39,7 +39,7 @@ const TAKEN: u8 = 1;
 
 /// The supervisor's part, before its container runs.
 pub(crate) struct Forwarder {
-    door: TcpListener,
+    listener: TcpListener,
     shared: Shared,
 }
 
@@ -60,13 +60,16 @@ impl Forwarder {
         let key = Key::new().map_err(io::Error::other)?;
         let authority = Authority::new(key.clone()).map_err(io::Error::other)?;
         let server = Server::new(authority, None, |_| {}).map_err(io::Error::other)?;
-        let door = match TcpListener::bind((Ipv6Addr::UNSPECIFIED, names.port)).await {
-            Ok(door) => door,
+        let listener = match TcpListener::bind((Ipv6Addr::UNSPECIFIED, names.port)).await {
+            Ok(listener) => listener,
             Err(_) => TcpListener::bind((Ipv4Addr::UNSPECIFIED, names.port)).await?,
         };
         let _ = headroom_server::descriptors::raise();
         let (turn, silent) = Default::default();
-        Ok(Self { door, shared: Shared { dir: dir.to_owned(), names, key, server, turn, silent } })
+        Ok(Self {
+            listener,
+            shared: Shared { dir: dir.to_owned(), names, key, server, turn, silent },
+        })
     }
 
     /// The fingerprint of its key.
@@ -75,12 +78,12 @@ impl Forwarder {
     }
 
     /// Serves until the supervisor ends. `own`: the container's address on its network.
-    pub(crate) fn start(self, catcher: Catcher, own: IpAddr) -> io::Result<()> {
-        let Catcher { listener, held } = catcher;
+    pub(crate) fn start(self, catcher: SocketLookup, own: IpAddr) -> io::Result<()> {
+        let SocketLookup { listener, held } = catcher;
         listener.set_nonblocking(true)?;
         let (caught, shared) = (TcpListener::from_std(listener)?, Arc::new(self.shared));
         let inwards = Arc::clone(&shared);
-        tokio::spawn(serve(self.door, move |stream| Arc::clone(&inwards).let_in(stream, own)));
+        tokio::spawn(serve(self.listener, move |stream| Arc::clone(&inwards).let_in(stream, own)));
         tokio::spawn(async move {
             let _held = held;
             serve(caught, move |stream| Arc::clone(&shared).carry_out(stream)).await;
@@ -111,7 +114,7 @@ impl Shared {
         let wanted = inner.local_addr()?;
         let service = self.names.service_at(wanted).ok_or(io::ErrorKind::NotFound)?;
         inner.set_nodelay(true)?;
-        let until = Instant::now() + PATIENCE;
+        let until = Instant::now() + TIMEOUT;
         while Instant::now() < until {
             for peer in self.instances(service) {
                 match timeout(ATTEMPT, self.call(&peer, wanted.port())).await {
@@ -222,11 +225,11 @@ mod tests {
         crate::peers::store(dir.path(), &told).expect("stored");
         let container = TcpListener::bind((HERE, 0)).await.expect("a port");
         let port = container.local_addr().expect("an address").port();
-        let address = format!("{HERE}:{}", db.door.local_addr().expect("an address").port());
+        let address = format!("{HERE}:{}", db.listener.local_addr().expect("an address").port());
         let (task, service) = Default::default();
         let peer = Peer { task, service, address, key: db.key(), is_well: true };
         let shared = Arc::new(db.shared);
-        tokio::spawn(serve(db.door, move |stream| Arc::clone(&shared).let_in(stream, HERE)));
+        tokio::spawn(serve(db.listener, move |stream| Arc::clone(&shared).let_in(stream, HERE)));
 
         assert!(web.shared.call(&peer, port).await.is_ok());
         assert!(apart.shared.call(&peer, port).await.is_err());

@@ -32,13 +32,13 @@ const SK_PASS: i32 = 1;
 
 /// Catches connections until it is dropped.
 #[derive(Debug)]
-pub(crate) struct Catcher {
+pub(crate) struct SocketLookup {
     pub(super) listener: TcpListener,
     /// The program stays attached while its link is open, and the socket stays in the map while that is.
     pub(super) held: [OwnedFd; 2],
 }
 
-impl Catcher {
+impl SocketLookup {
     /// In the network of the process `pid`.
     pub(crate) fn attach(pid: i32) -> io::Result<Self> {
         let network = File::open(format!("/proc/{pid}/ns/net"))?;
@@ -113,7 +113,7 @@ mod tests {
             return println!("skipped: needs ip, of Debian's iproute2");
         };
         let own = TcpListener::bind("0.0.0.0:80").expect("a port");
-        let catcher = Catcher::attach(nix::unistd::gettid().as_raw()).expect("attached");
+        let catcher = SocketLookup::attach(nix::unistd::gettid().as_raw()).expect("attached");
         for (address, listener) in [
             ("127.77.0.1:5432", &catcher.listener),
             ("127.77.0.2:80", &catcher.listener),

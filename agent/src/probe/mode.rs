@@ -14,18 +14,18 @@ pub enum CgroupLayout {
 /// The level of measuring, from the best to the worst. Rungs A (BPF iterators) and D (no kernel
 /// BTF) are not implemented.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Rung {
+pub enum MeasurementMode {
     /// eBPF programs and cgroup v2.
     B,
     /// eBPF programs and cgroup v1.
     C,
     /// Only cgroup files and pressure files.
     E,
-    /// Only figures of the node.
+    /// Only metrics of the node.
     F,
 }
 
-impl Rung {
+impl MeasurementMode {
     /// The rung of a node. `programs`: whether the scheduler program is loaded.
     pub fn of(programs: bool, layout: CgroupLayout) -> Self {
         match (programs, layout) {
@@ -47,7 +47,7 @@ impl Rung {
     }
 }
 
-impl std::fmt::Display for Rung {
+impl std::fmt::Display for MeasurementMode {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{}", self.letter())
     }

@@ -55,7 +55,7 @@ fn both_programs_load_on_this_kernel() {
         return;
     }
     let probe = loaded(&ProbeConfig::default());
-    assert_eq!(probe.rung(), Rung::C);
+    assert_eq!(probe.rung(), MeasurementMode::C);
     assert!(probe.health().is_some());
 }
 
@@ -120,7 +120,7 @@ fn a_disabled_probe_reports_absences() {
     let config = ProbeConfig { sched: false, block: false, ..ProbeConfig::default() };
     let probe = Probe::load(&config);
     assert_eq!(probe.absences().len(), 4);
-    assert_eq!(probe.rung(), Rung::E);
+    assert_eq!(probe.rung(), MeasurementMode::E);
     assert!(probe.sched(&mut SchedKey::new(1)).is_none());
     assert!(probe.io().is_none());
 }
@@ -133,10 +133,10 @@ fn a_probe_can_be_shared_between_threads() {
 
 #[test]
 fn the_rung_depends_on_programs_and_cgroups() {
-    assert_eq!(Rung::of(true, CgroupLayout::Unified), Rung::B);
-    assert_eq!(Rung::of(true, CgroupLayout::Legacy), Rung::C);
-    assert_eq!(Rung::of(false, CgroupLayout::Unified), Rung::E);
-    assert_eq!(Rung::of(true, CgroupLayout::None), Rung::F);
+    assert_eq!(MeasurementMode::of(true, CgroupLayout::Unified), MeasurementMode::B);
+    assert_eq!(MeasurementMode::of(true, CgroupLayout::Legacy), MeasurementMode::C);
+    assert_eq!(MeasurementMode::of(false, CgroupLayout::Unified), MeasurementMode::E);
+    assert_eq!(MeasurementMode::of(true, CgroupLayout::None), MeasurementMode::F);
 }
 
 #[test]

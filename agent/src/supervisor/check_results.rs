@@ -11,11 +11,11 @@ use headroom_allocator_core::tasks::CheckResult;
 
 use super::CHECKS_FILE;
 use crate::checkpoint;
-use crate::containers::{Check, Duties, HealthCheck, Tolerance};
+use crate::containers::{Check, HealthCheck, Monitoring, Tolerance};
 
 /// The results of all checks of one task.
 #[derive(Debug)]
-pub(crate) struct Tally {
+pub(crate) struct CheckResults {
     path: PathBuf,
     since: Instant,
     health: Option<HealthCheck>,
@@ -25,16 +25,16 @@ pub(crate) struct Tally {
     failures: Option<u32>,
 }
 
-impl Tally {
+impl CheckResults {
     /// Starts without results.
-    pub(crate) fn new(dir: &Path, duties: &Duties) -> Tally {
-        let check = duties.check.as_ref().map(|check| check.kind.nothing());
-        Tally {
+    pub(crate) fn new(dir: &Path, monitoring: &Monitoring) -> CheckResults {
+        let check = monitoring.check.as_ref().map(|check| check.kind.nothing());
+        CheckResults {
             path: dir.join(CHECKS_FILE),
             since: Instant::now(),
-            health: duties.health.clone(),
+            health: monitoring.health.clone(),
             checked: Checked { check, ..Checked::default() },
-            tolerance: duties.check.as_ref().and_then(|check| check.tolerance),
+            tolerance: monitoring.check.as_ref().and_then(|check| check.tolerance),
             failures: None,
         }
     }

@@ -31,7 +31,7 @@ const MAX_WORD_BYTES: u64 = 4096;
 
 /// A running check.
 #[derive(Debug)]
-pub(super) struct Look {
+pub(super) struct CheckRun {
     child: Pid,
     word: OwnedFd,
     /// Where a command writes. A pipe would need a reader while it runs.
@@ -42,14 +42,18 @@ pub(super) struct Look {
     is_late: bool,
 }
 
-impl Look {
+impl CheckRun {
     /// Starts a check.
-    pub(super) fn start(check: &Check, launch: &Launch, members: &Members) -> Result<Look, String> {
+    pub(super) fn start(
+        check: &Check,
+        launch: &Launch,
+        members: &Members,
+    ) -> Result<CheckRun, String> {
         let output = memfd_create(c"check", MFdFlags::MFD_CLOEXEC);
         let output = File::from(output.map_err(|e| format!("cannot make a file in memory: {e}"))?);
         let (reader, writer) =
             pipe2(OFlag::O_CLOEXEC).map_err(|e| format!("cannot make a pipe: {e}"))?;
-        let patience = patience(check);
+        let timeout = timeout(check);
         let command = match &check.kind {
             CheckKind::Command { .. } => {
                 Some(plan(&check.kind, launch, members, output.as_fd(), &writer)?)
@@ -60,17 +64,17 @@ impl Look {
         let user = TaskUser::of(&launch.spec)?;
         // SAFETY: this process has a single thread, so the child can run any code.
         match unsafe { fork() }.map_err(|e| format!("cannot fork: {e}"))? {
-            ForkResult::Parent { child } => Ok(Look {
+            ForkResult::Parent { child } => Ok(CheckRun {
                 child,
                 word: reader,
                 output,
                 kind: check.kind.nothing(),
-                deadline: Instant::now() + patience,
+                deadline: Instant::now() + timeout,
                 is_late: false,
             }),
             ForkResult::Child => match command {
                 Some(plan) => become_task(&plan),
-                None => look_and_exit(&check.kind, patience, user.as_ref(), writer),
+                None => check_and_exit(&check.kind, timeout, user.as_ref(), writer),
             },
         }
     }
@@ -139,9 +143,9 @@ fn plan<'a>(
     Plan::new(&launch, TaskUser::of(&launch.spec)?, members, [output, output], word)
 }
 
-fn look_and_exit(
+fn check_and_exit(
     kind: &CheckKind,
-    patience: Duration,
+    timeout: Duration,
     user: Option<&TaskUser>,
     word: OwnedFd,
 ) -> ! {
@@ -149,7 +153,7 @@ fn look_and_exit(
     let _ = signals::reset();
     inherited::close_on_exec();
     let found = match user.map_or(Ok(()), TaskUser::become_it) {
-        Ok(()) => look_at(kind, patience),
+        Ok(()) => run_check(kind, timeout),
         Err(_) => kind.nothing(),
     };
     let code = match found {
@@ -164,7 +168,7 @@ fn look_and_exit(
 }
 
 /// The time limit of a check.
-pub(crate) fn patience(check: &Check) -> Duration {
+pub(crate) fn timeout(check: &Check) -> Duration {
     match check.timeout_ms {
         0 => FOR_EVER,
         ms => Duration::from_millis(ms),
@@ -173,14 +177,14 @@ pub(crate) fn patience(check: &Check) -> Duration {
 
 /// Runs a network check on the loopback address of this thread's network. Commands are not handled
 /// here.
-pub(crate) fn look_at(kind: &CheckKind, patience: Duration) -> CheckResult {
+pub(crate) fn run_check(kind: &CheckKind, timeout: Duration) -> CheckResult {
     match kind {
         CheckKind::Http { port, path, https, ipv6 } => {
-            let status = answer(place(*port, *ipv6), path, *https, patience);
+            let status = answer(place(*port, *ipv6), path, *https, timeout);
             CheckResult::Http(status.map(u32::from))
         }
         CheckKind::Tcp { port, ipv6 } => {
-            let connected = TcpStream::connect_timeout(&place(*port, *ipv6), patience);
+            let connected = TcpStream::connect_timeout(&place(*port, *ipv6), timeout);
             CheckResult::Tcp(Some(connected.is_ok()))
         }
         CheckKind::Command { .. } => CheckResult::Command(None),
@@ -191,13 +195,13 @@ fn place(port: u16, ipv6: bool) -> SocketAddr {
     if ipv6 { (Ipv6Addr::LOCALHOST, port).into() } else { (Ipv4Addr::LOCALHOST, port).into() }
 }
 
-fn answer(place: SocketAddr, path: &str, https: bool, patience: Duration) -> Option<u16> {
+fn answer(place: SocketAddr, path: &str, https: bool, timeout: Duration) -> Option<u16> {
     let scheme = if https { "https" } else { "http" };
     let slash = if path.starts_with('/') { "" } else { "/" };
     let config = ureq::Agent::config_builder()
         .tls_config(TlsConfig::builder().disable_verification(true).build())
         .http_status_as_error(false)
-        .timeout_global(Some(patience))
+        .timeout_global(Some(timeout))
         .build();
     let asked = config.new_agent().get(format!("{scheme}://{place}{slash}{path}")).call();
     Some(asked.ok()?.status().as_u16())

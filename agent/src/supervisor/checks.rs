@@ -8,8 +8,8 @@ use nix::sys::wait::WaitStatus;
 use nix::unistd::Pid;
 
 use super::check_log::CheckLog;
-use super::check_results::Tally;
-use super::check_run::Look;
+use super::check_results::CheckResults;
+use super::check_run::CheckRun;
 use super::processes::Members;
 use crate::containers::{Check, HealthCheck, Launch};
 use crate::outputs::Output;
@@ -19,7 +19,7 @@ use crate::outputs::Output;
 pub(super) struct Checks {
     health: Option<(HealthCheck, CheckState)>,
     check: Option<(Check, CheckState)>,
-    tally: Tally,
+    results: CheckResults,
     health_log: CheckLog,
     check_log: CheckLog,
 }
@@ -28,28 +28,34 @@ pub(super) struct Checks {
 #[derive(Debug)]
 enum CheckState {
     At(Instant),
-    Now(Look),
+    Now(CheckRun),
 }
 
 impl Checks {
     /// The checks of a task that starts now; `None` if it has none.
     pub(super) fn new(dir: &Path, launch: &Launch) -> Option<Checks> {
-        let duties = &launch.spec.duties;
-        if !duties.checks() {
+        let monitoring = &launch.spec.monitoring;
+        if !monitoring.checks() {
             return None;
         }
         let since = Instant::now();
         let first = |check: &Check| CheckState::At(after(since, check.delay_ms));
-        let health = duties.health.clone().map(|health| {
+        let health = monitoring.health.clone().map(|health| {
             let turn = first(&health.check);
             (health, turn)
         });
-        let check = duties.check.clone().map(|check| {
+        let check = monitoring.check.clone().map(|check| {
             let turn = first(&check);
             (check, turn)
         });
         let (health_log, check_log) = Default::default();
-        Some(Checks { health, check, tally: Tally::new(dir, duties), health_log, check_log })
+        Some(Checks {
+            health,
+            check,
+            results: CheckResults::new(dir, monitoring),
+            health_log,
+            check_log,
+        })
     }
 
     /// The time of the next start or time limit.
@@ -59,7 +65,7 @@ impl Checks {
         turns
             .map(|turn| match turn {
                 CheckState::At(at) => *at,
-                CheckState::Now(look) => look.deadline,
+                CheckState::Now(check_once) => check_once.deadline,
             })
             .min()
     }
@@ -68,16 +74,16 @@ impl Checks {
     /// task must be killed.
     pub(super) fn advance(&mut self, launch: &Launch, members: &Members) -> bool {
         let now = Instant::now();
-        let start = |check: &Check| Look::start(check, launch, members);
+        let start = |check: &Check| CheckRun::start(check, launch, members);
         if let Some((check, turn)) = &mut self.check
             && let Some(found) = step(check, turn, now, start)
         {
-            self.tally.found(found);
+            self.results.found(found);
         }
         if let Some((health, turn)) = &mut self.health
             && step(&health.check, turn, now, start).is_some()
         {
-            return self.tally.is_well(false);
+            return self.results.is_well(false);
         }
         false
     }
@@ -85,20 +91,20 @@ impl Checks {
     /// Handles the end of a child, which can be a check. Returns true if the task must be killed.
     pub(super) fn note(&mut self, pid: Pid, status: WaitStatus, stderr: &Output) -> bool {
         if let Some((check, turn)) = &mut self.check
-            && let CheckState::Now(look) = turn
-            && let Some(found) = look.note(pid, status)
+            && let CheckState::Now(check_once) = turn
+            && let Some(found) = check_once.note(pid, status)
         {
-            self.check_log.record(found.is_success(), &look.output(), stderr);
-            self.tally.found(found);
-            *turn = CheckState::At(after(Instant::now(), self.tally.interval_ms(check)));
+            self.check_log.record(found.is_success(), &check_once.output(), stderr);
+            self.results.found(found);
+            *turn = CheckState::At(after(Instant::now(), self.results.interval_ms(check)));
         }
         if let Some((health, turn)) = &mut self.health
-            && let CheckState::Now(look) = turn
-            && let Some(found) = look.note(pid, status)
+            && let CheckState::Now(check_once) = turn
+            && let Some(found) = check_once.note(pid, status)
         {
-            self.health_log.record(found.is_success(), &look.output(), stderr);
+            self.health_log.record(found.is_success(), &check_once.output(), stderr);
             *turn = CheckState::At(after(Instant::now(), health.check.interval_ms));
-            return self.tally.is_well(found.is_success());
+            return self.results.is_well(found.is_success());
         }
         false
     }
@@ -108,8 +114,8 @@ impl Checks {
         for turn in
             self.health.iter().map(|(_, turn)| turn).chain(self.check.iter().map(|(_, turn)| turn))
         {
-            if let CheckState::Now(look) = turn {
-                look.end();
+            if let CheckState::Now(check_once) = turn {
+                check_once.end();
             }
         }
     }
@@ -120,12 +126,12 @@ fn step(
     check: &Check,
     turn: &mut CheckState,
     now: Instant,
-    start: impl Fn(&Check) -> Result<Look, String>,
+    start: impl Fn(&Check) -> Result<CheckRun, String>,
 ) -> Option<CheckResult> {
     match turn {
-        CheckState::Now(look) => look.enforce(now),
+        CheckState::Now(check_once) => check_once.enforce(now),
         CheckState::At(at) if *at <= now => match start(check) {
-            Ok(look) => *turn = CheckState::Now(look),
+            Ok(check_once) => *turn = CheckState::Now(check_once),
             Err(reason) => {
                 eprintln!("cannot run a check: {reason}");
                 *turn = CheckState::At(after(now, check.interval_ms));

@@ -27,7 +27,7 @@ use headroom_agent_core::{exit::FinalUsage, unavailable::Absence};
 
 const PAUSE: Duration = Duration::from_millis(10);
 /// Time for killing remaining processes before the exit is written with a list of them.
-pub(crate) const LEFTOVER_PATIENCE: Duration = Duration::from_secs(10);
+pub(crate) const LEFTOVER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The cgroups of the container: first the initial one, then that of the other class. Empty without
 /// cgroups.
@@ -116,13 +116,13 @@ impl Members {
         }
     }
 
-    /// Kills all processes, for at most `patience`. Returns those that are left.
+    /// Kills all processes, for at most `timeout`. Returns those that are left.
     pub(crate) fn kill_all(
         &self,
-        patience: Duration,
+        timeout: Duration,
         mut reaped: impl FnMut(Pid, WaitStatus),
     ) -> Vec<i32> {
-        let deadline = Instant::now() + patience;
+        let deadline = Instant::now() + timeout;
         loop {
             for group in &self.groups {
                 match Group::kill_all(group, PAUSE) {

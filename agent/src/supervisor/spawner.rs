@@ -34,7 +34,7 @@ pub(super) const KILLS_ORPHANS: &str = "--kill-orphans";
 const NAME: &str = "headroom-supervisor";
 /// Timeout of a request, in seconds. A fork takes less than a millisecond, so a spawner without an
 /// answer is replaced.
-const PATIENCE_S: i64 = 10;
+const TIMEOUT_S: i64 = 10;
 
 /// Whether this process is a spawner.
 #[must_use]
@@ -134,7 +134,7 @@ impl Process {
     fn execute(exe: &Path, kills_orphans: bool) -> io::Result<Process> {
         let (ours, its) =
             socketpair(AddressFamily::Unix, SockType::SeqPacket, None, SockFlag::SOCK_CLOEXEC)?;
-        setsockopt(&ours, sockopt::ReceiveTimeout, &TimeVal::new(PATIENCE_S, 0))?;
+        setsockopt(&ours, sockopt::ReceiveTimeout, &TimeVal::new(TIMEOUT_S, 0))?;
         let mut command = Command::new(exe);
         command.arg0(NAME).arg(SUBCOMMAND).args(kills_orphans.then_some(KILLS_ORPHANS));
         command.env_clear().current_dir("/");

@@ -27,14 +27,14 @@ use super::fetch::{become_downloader, become_fetcher, needs_download};
 use super::isolation::{Init, hint};
 use super::pipes::Pipes;
 use super::plan::Plan;
-use super::processes::{LEFTOVER_PATIENCE, Members, reap};
+use super::processes::{LEFTOVER_TIMEOUT, Members, reap};
 use super::{KILL_FILE, STARTING_FILE, TaskUser, requested_grace, signals, write_exit};
 use crate::clock::{now, unix_ms};
 use crate::containers::{Launch, batch::container_of, docker};
 use crate::outputs::Outputs;
 
 /// Additional time for killing remaining processes before the supervisor gives up.
-const LAST_PATIENCE: Duration = Duration::from_secs(60);
+const FINAL_TIMEOUT: Duration = Duration::from_secs(60);
 /// Pause between attempts to kill processes that survive SIGKILL.
 const RETRY: Duration = Duration::from_millis(50);
 /// Maximum length of a child's error message, in bytes.
@@ -238,7 +238,7 @@ impl Watch {
                 pipes.copy();
             }
             self.take_signals();
-            self.do_duties();
+            self.monitor();
             self.end_batch_time();
             self.enforce_deadline();
         }
@@ -286,9 +286,9 @@ impl Watch {
     }
 
     /// Runs checks and enforces the time limit, unless the task is ending.
-    fn do_duties(&mut self) {
+    fn monitor(&mut self) {
         if self.ending.is_requested() || self.outcome.is_some() {
-            self.end_duties();
+            self.stop_monitoring();
         } else if self.overdue.is_some_and(|at| at <= Instant::now()) {
             self.end(Some(EndCause::Overdue));
         } else if let Some(checks) = &mut self.checks
@@ -298,7 +298,7 @@ impl Watch {
         }
     }
 
-    fn end_duties(&mut self) {
+    fn stop_monitoring(&mut self) {
         self.overdue = None;
         if let Some(checks) = self.checks.take() {
             checks.end();
@@ -326,7 +326,7 @@ impl Watch {
             eprintln!("cannot record that the task has started: {e}");
         }
         if self.outcome.is_none() && !self.fetching {
-            let most = self.launch.spec.duties.max_completion_ms.map(Duration::from_millis);
+            let most = self.launch.spec.monitoring.max_completion_ms.map(Duration::from_millis);
             self.overdue = most.and_then(|most| Instant::now().checked_add(most));
             self.checks = Checks::new(&self.dir, &self.launch);
         }
@@ -355,11 +355,11 @@ impl Watch {
         // Checks that end together with the task have no result.
         let Some(checks) = self.checks.as_mut().filter(|_| self.outcome.is_none()) else { return };
         let Some(pipes) = &self.pipes else { return };
-        let mut unwell = false;
+        let mut unhealthy = false;
         for (pid, status) in ended {
-            unwell |= checks.note(pid, status, pipes.stderr());
+            unhealthy |= checks.note(pid, status, pipes.stderr());
         }
-        if unwell && !self.ending.is_requested() {
+        if unhealthy && !self.ending.is_requested() {
             self.end(Some(EndCause::Unhealthy));
         }
     }
@@ -369,7 +369,7 @@ impl Watch {
     fn end(&mut self, cause: Option<EndCause>) {
         let grace = requested_grace(&self.dir, self.launch.spec.grace_ms);
         if self.ending.request(now(), grace, cause) {
-            self.end_duties();
+            self.stop_monitoring();
             self.members.terminate();
         }
     }
@@ -382,7 +382,7 @@ impl Watch {
         }
         self.ending.force(true);
         let (main, outcome) = (self.main, &mut self.outcome);
-        let left = self.members.kill_all(LEFTOVER_PATIENCE, |pid, status| {
+        let left = self.members.kill_all(LEFTOVER_TIMEOUT, |pid, status| {
             note_main(main, outcome, pid, status);
         });
         self.has_children = !left.is_empty();
@@ -404,7 +404,7 @@ impl Watch {
         // Without children there is nothing to kill. The agent kills processes that others have
         // moved into the cgroup.
         let leftovers = match self.has_children {
-            true => self.members.kill_all(LEFTOVER_PATIENCE, |_, _| {}),
+            true => self.members.kill_all(LEFTOVER_TIMEOUT, |_, _| {}),
             false => Vec::new(),
         };
         self.explain_failure();
@@ -424,7 +424,7 @@ impl Watch {
     fn record(&self, exit: &Exit) -> Result<(), String> {
         write_exit(&self.dir, exit)?;
         if !exit.leftovers.is_empty() {
-            let left = self.members.kill_all(LAST_PATIENCE, |_, _| {});
+            let left = self.members.kill_all(FINAL_TIMEOUT, |_, _| {});
             if !left.is_empty() {
                 return Err(format!("gave up on processes {left:?}, which outlive SIGKILL"));
             }

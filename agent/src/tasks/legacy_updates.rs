@@ -16,7 +16,7 @@ const STARTED_FILE: &str = "started";
 const KNOWN_FILE: &str = "known";
 
 #[derive(Deserialize)]
-struct FormerUpdate {
+struct LegacyUpdate {
     uuid: String,
     /// A [`StatusUpdate`] as JSON.
     payload: String,
@@ -25,7 +25,7 @@ struct FormerUpdate {
 /// Reads the unacknowledged updates of a task. Without the file there are none.
 pub(super) fn read(dir: &Path) -> Result<UpdateQueue, String> {
     let path = dir.join(FILE);
-    let Some(stored) = checkpoint::load_or_set_aside::<Vec<FormerUpdate>>(&path)? else {
+    let Some(stored) = checkpoint::load_or_set_aside::<Vec<LegacyUpdate>>(&path)? else {
         return Ok(UpdateQueue::default());
     };
     let mut queue = if was_reported(dir) {
@@ -34,7 +34,7 @@ pub(super) fn read(dir: &Path) -> Result<UpdateQueue, String> {
         UpdateQueue::default()
     };
     let odd = |fault: &dyn Display| format!("{}: {fault}", path.display());
-    for FormerUpdate { uuid, payload } in stored {
+    for LegacyUpdate { uuid, payload } in stored {
         let uuid = Uuid::parse_str(&uuid).map_err(|fault| odd(&fault))?;
         queue.push(uuid, serde_json::from_str(&payload).map_err(|fault| odd(&fault))?);
     }

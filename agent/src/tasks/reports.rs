@@ -120,7 +120,7 @@ impl Container {
         let network_name = docker.and_then(|docker| docker.network_name.clone());
         let instance = spec.docker.as_ref().and_then(|docker| docker.instance.as_ref());
         let instance = instance.and_then(|_| InstanceStatus::read(self.dir())).unwrap_or_default();
-        let has_tolerance = spec.duties.check.as_ref().is_some_and(|it| it.tolerance.is_some());
+        let has_tolerance = spec.monitoring.check.as_ref().is_some_and(|it| it.tolerance.is_some());
         wire::ContainerStatus {
             image_id: instance.image_id,
             has_own_volumes: instance.has_own_volumes,

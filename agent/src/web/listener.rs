@@ -17,7 +17,7 @@ pub const DEFAULT_LISTEN: &str = "127.0.0.1:5051";
 /// The file with the last address, in the state directory.
 const FILE: &str = "listened.json";
 /// Names of hosts are usually known by then. Otherwise the agent keeps the address that it had.
-const RESOLVER_PATIENCE: Duration = Duration::from_secs(1);
+const RESOLVER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The reason why the server can't start.
 #[derive(Debug, Error)]
@@ -125,7 +125,7 @@ pub async fn node_ip(server: Option<SocketAddr>, allocator: &str) -> Option<IpAd
     if let Some(server) = server.filter(|server| !server.ip().is_loopback()) {
         return Some(server.ip());
     }
-    let found = timeout(RESOLVER_PATIENCE, lookup_host(allocator)).await.ok()?;
+    let found = timeout(RESOLVER_TIMEOUT, lookup_host(allocator)).await.ok()?;
     own_ip_towards(found.ok()?.next()?).ok()
 }
 

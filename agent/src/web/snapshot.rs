@@ -19,25 +19,25 @@ pub(super) fn router(sources: Sources) -> Router {
 
 async fn snapshot(State(sources): State<Sources>, jsonp: Jsonp) -> Response {
     let Some(view) = sources.view().await else { return unready() };
-    let mut figures = Figures::new();
+    let mut metrics = Metrics::new();
     let about = &sources.about;
-    figures.insert("slave/uptime_secs".into(), since_1970().as_secs_f64() - about.start_time);
+    metrics.insert("slave/uptime_secs".into(), since_1970().as_secs_f64() - about.start_time);
     let is_registered = *sources.registration.borrow() == Registration::Registered;
-    figures.insert("slave/registered".into(), f64::from(u8::from(is_registered)));
-    held(&mut figures, &about.hello.total.clone().unwrap_or_default(), &view);
-    tasks(&mut figures, &view);
-    node(&mut figures);
+    metrics.insert("slave/registered".into(), f64::from(u8::from(is_registered)));
+    held(&mut metrics, &about.hello.total.clone().unwrap_or_default(), &view);
+    tasks(&mut metrics, &view);
+    node(&mut metrics);
     let report = sources.report.borrow().clone();
     if let Some(node) = report.and_then(|report| report.node) {
-        measured(&mut figures, &node);
+        measured(&mut metrics, &node);
     }
-    jsonp.json(&figures)
+    jsonp.json(&metrics)
 }
 
-type Figures = BTreeMap<String, f64>;
+type Metrics = BTreeMap<String, f64>;
 
 /// Total and allocated resources, separately for guaranteed and revocable ones.
-fn held(figures: &mut Figures, total: &wire::Resources, view: &View) {
+fn held(metrics: &mut Metrics, total: &wire::Resources, view: &View) {
     for (class, kind) in [(Class::Guaranteed, ""), (Class::Revocable, "_revocable")] {
         let own = view.tasks.iter().filter(|task| task.class == class);
         let used = sum(own.map(|task| &task.resources));
@@ -45,51 +45,51 @@ fn held(figures: &mut Figures, total: &wire::Resources, view: &View) {
             let name = format!("slave/{name}{kind}");
             if class == Class::Guaranteed {
                 let share = if all > 0.0 { used / all } else { 0.0 };
-                figures.insert(format!("{name}_total"), all);
-                figures.insert(format!("{name}_percent"), share);
+                metrics.insert(format!("{name}_total"), all);
+                metrics.insert(format!("{name}_percent"), share);
             }
-            figures.insert(format!("{name}_used"), used);
+            metrics.insert(format!("{name}_used"), used);
         }
     }
 }
 
-fn tasks(figures: &mut Figures, view: &View) {
+fn tasks(metrics: &mut Metrics, view: &View) {
     use headroom_allocator_core::tasks::TaskState::{
         Failed, Finished, Killed, Killing, Lost, Running, Staging,
     };
     for (state, name) in [(Staging, "staging"), (Running, "running"), (Killing, "killing")] {
         let tasks = view.tasks.iter().filter(|task| !task.is_executor);
         let count = tasks.filter(|task| task.state == state).count();
-        figures.insert(format!("slave/tasks_{name}"), count as f64);
+        metrics.insert(format!("slave/tasks_{name}"), count as f64);
     }
     for (state, name) in
         [(Finished, "finished"), (Failed, "failed"), (Killed, "killed"), (Lost, "lost")]
     {
         let count = view.ends.get(&state).copied().unwrap_or(0);
-        figures.insert(format!("slave/tasks_{name}"), count as f64);
+        metrics.insert(format!("slave/tasks_{name}"), count as f64);
     }
     let mut frameworks: Vec<_> = view.tasks.iter().map(|task| &task.framework).collect();
     frameworks.sort_unstable();
     frameworks.dedup();
-    figures.insert("slave/frameworks_active".into(), frameworks.len() as f64);
+    metrics.insert("slave/frameworks_active".into(), frameworks.len() as f64);
 }
 
-fn node(figures: &mut Figures) {
-    figures.insert("system/cpus_total".into(), crate::node::cpus());
+fn node(metrics: &mut Metrics) {
+    metrics.insert("system/cpus_total".into(), crate::node::cpus());
     let Ok(info) = sysinfo() else { return };
-    figures.insert("system/mem_total_bytes".into(), info.ram_total() as f64);
-    figures.insert("system/mem_free_bytes".into(), info.ram_unused() as f64);
+    metrics.insert("system/mem_total_bytes".into(), info.ram_total() as f64);
+    metrics.insert("system/mem_free_bytes".into(), info.ram_unused() as f64);
     let (one, five, fifteen) = info.load_average();
     for (name, load) in [("1min", one), ("5min", five), ("15min", fifteen)] {
-        figures.insert(format!("system/load_{name}"), load);
+        metrics.insert(format!("system/load_{name}"), load);
     }
 }
 
 /// Metrics that Mesos does not have: measurements of the node.
-fn measured(figures: &mut Figures, node: &wire::NodeReport) {
+fn measured(metrics: &mut Metrics, node: &wire::NodeReport) {
     let mut add = |name: &str, value: Option<f64>| {
         if let Some(value) = value {
-            figures.insert(format!("headroom/{name}"), value);
+            metrics.insert(format!("headroom/{name}"), value);
         }
     };
     let usage = node.usage.unwrap_or_default();

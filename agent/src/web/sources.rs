@@ -24,7 +24,7 @@ use tokio::{
 pub const MIN_AGE: Duration = Duration::from_millis(500);
 
 /// The task manager answers later than this only if its disk is blocked.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The sources of the endpoints' data.
 #[derive(Clone, Debug)]
@@ -105,7 +105,7 @@ impl Sources {
         }
         let (answer, view) = oneshot::channel();
         self.tasks.upgrade()?.try_send(tasks::Message::Look(answer)).ok()?;
-        let view = Arc::new(timeout(PATIENCE, view).await.ok()?.ok()?);
+        let view = Arc::new(timeout(TIMEOUT, view).await.ok()?.ok()?);
         *seen = Some((Instant::now(), Arc::clone(&view)));
         Some(view)
     }

@@ -90,8 +90,8 @@ fn checks_and_volumes_work_inside() {
     }
     let bench = Bench::new();
     let line = "touch /tmp/up /dev/shm/up; until test -e /tmp/seen; do sleep 0.02; done";
-    let duties = checked_by("test -e /tmp/up -a -e /dev/shm/up && touch /tmp/seen");
-    succeeds(&bench, &ContainerSpec { duties, ..isolated(line) });
+    let monitoring = checked_by("test -e /tmp/up -a -e /dev/shm/up && touch /tmp/seen");
+    succeeds(&bench, &ContainerSpec { monitoring, ..isolated(line) });
 
     let volume = VolumeSpec { role: "eng".into(), id: "v".into(), container_path: "data".into() };
     let with_volume = |line| ContainerSpec { volumes: vec![volume.clone()], ..isolated(line) };

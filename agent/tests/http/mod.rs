@@ -6,7 +6,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
 /// Much longer than any answer takes.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(180);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(180);
 
 /// An unparsed answer.
 #[derive(Debug)]
@@ -39,7 +39,7 @@ pub(crate) fn get(address: SocketAddr, path: &str) -> Answer {
 /// Sends a request exactly as given.
 pub(crate) fn send(address: SocketAddr, request: &str) -> Answer {
     let mut stream = TcpStream::connect(address).expect("a connection");
-    stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+    stream.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
     stream.write_all(request.as_bytes()).expect("sent");
     let mut all = Vec::new();
     stream.read_to_end(&mut all).expect("an answer");

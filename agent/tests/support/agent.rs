@@ -16,7 +16,7 @@ use tokio::{
 };
 
 /// Far above what any test needs.
-const PATIENCE: Duration = Duration::from_secs(180);
+const TIMEOUT: Duration = Duration::from_secs(180);
 
 /// Dropping it is the agent's death: its tasks run on.
 pub(crate) struct Agent {
@@ -67,7 +67,7 @@ impl Agent {
 
     /// The next message to the allocator.
     pub(crate) async fn update(&mut self) -> StatusUpdate {
-        let update = timeout(PATIENCE, self.updates.recv()).await;
+        let update = timeout(TIMEOUT, self.updates.recv()).await;
         update.expect("waited in vain").expect("the agent runs")
     }
 

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use headroom_agent::cgroup::{Class, Hierarchy, Tree};
 use headroom_agent::containers::{
-    Check, CheckKind, Command, Container, ContainerSpec, Containerizer, Duties, Layout, Nesting,
+    Check, CheckKind, Command, Container, ContainerSpec, Containerizer, Layout, Monitoring, Nesting,
 };
 use headroom_agent::outputs::Rotation;
 use headroom_agent_core::exit::{Exit, Outcome};
@@ -16,7 +16,7 @@ use headroom_agent_core::exit::{Exit, Outcome};
 pub(crate) mod agent;
 
 /// Far above the need of any test.
-const PATIENCE: Duration = Duration::from_secs(180);
+const TIMEOUT: Duration = Duration::from_secs(180);
 static COUNTER: AtomicU32 = AtomicU32::new(0);
 
 /// Whether the test can run here; says why not.
@@ -124,22 +124,22 @@ pub(crate) fn shell(line: &str) -> ContainerSpec {
         volumes: Vec::new(),
         mounts: Vec::new(),
         docker: None,
-        duties: Default::default(),
+        monitoring: Default::default(),
         nesting: Nesting::default(),
         payload: String::new(),
     }
 }
 
 /// A command that looks at the task again and again.
-pub(crate) fn checked_by(line: &str) -> Duties {
+pub(crate) fn checked_by(line: &str) -> Monitoring {
     let command = Command::Shell(line.into());
     let kind = CheckKind::Command { command, env: Default::default(), user: None };
     let check = Check { kind, delay_ms: 0, interval_ms: 30, timeout_ms: 5_000, tolerance: None };
-    Duties { check: Some(check), ..Duties::default() }
+    Monitoring { check: Some(check), ..Monitoring::default() }
 }
 
 pub(crate) fn wait(mut done: impl FnMut() -> bool) -> bool {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while Instant::now() < deadline {
         if done() {
             return true;

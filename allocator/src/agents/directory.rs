@@ -1,7 +1,7 @@
 //! Details of connected agents that the core does not need, and requests for their files.
 
 use super::{
-    exec_sessions::Visits,
+    exec_sessions::ExecSessions,
     files::{FileError, Reads},
 };
 use crate::{convert::agent::Introduction, driver::AgentLink};
@@ -27,7 +27,7 @@ struct Known {
 pub struct Directory {
     agents: Arc<Mutex<BTreeMap<AgentId, Known>>>,
     reads: Reads,
-    pub(crate) visits: Visits,
+    pub(crate) exec_sessions: ExecSessions,
 }
 
 impl Directory {

@@ -15,13 +15,13 @@ pub(crate) fn owners_in(mut given: v1::Owners) -> Result<Arc<[u8]>, Wrong> {
         owner.name = cut(std::mem::take(&mut owner.name));
         owner.io.iter().try_for_each(|io| check_io("report.node.owners.io", io))?;
     }
-    if !figures(&given).all(|figure| figure.is_finite() && figure >= 0.0) {
+    if !metrics(&given).all(|metric| metric.is_finite() && metric >= 0.0) {
         return Err(wrong(field, "has a figure that is negative, or no number"));
     }
     Ok(given.encode_to_vec().into())
 }
 
-fn figures(of: &v1::Owners) -> impl Iterator<Item = f64> + '_ {
+fn metrics(of: &v1::Owners) -> impl Iterator<Item = f64> + '_ {
     let of_owner = |owner: &v1::Owner| {
         let usage = owner.usage.unwrap_or_default();
         let times = [owner.beside_lent, owner.alone].map(Option::unwrap_or_default);

@@ -36,17 +36,17 @@ fn quality_in(given: v1::ForecastQuality) -> Result<Quality, Wrong> {
     })
 }
 
-/// All figures, or none: without one of them the others say little.
+/// All metrics, or none: without one of them the others say little.
 fn accuracy_in(given: &v1::ForecastQuality) -> Result<Option<Accuracy>, Wrong> {
     let savings = given.savings.filter(|savings| savings.is_finite());
-    let figures = (
+    let metrics = (
         measured(FIELD, given.forecasts)?,
         measured(FIELD, given.violation_rate)?,
         measured(FIELD, given.severity)?,
         savings,
     );
     let held_per_used = measured(FIELD, given.held_per_used)?;
-    let (Some(forecasts), Some(violation_rate), Some(severity), Some(savings)) = figures else {
+    let (Some(forecasts), Some(violation_rate), Some(severity), Some(savings)) = metrics else {
         return Ok(None);
     };
     Ok(Some(Accuracy { forecasts, violation_rate, severity, savings, held_per_used }))

@@ -4,7 +4,7 @@
 
 use super::{
     AgentLink, BATCH, CallError, Hello, Input, Status, Subscribing, ViewRequest,
-    initial_config::Seeds,
+    initial_config::InitialConfig,
     replies::Answer,
     streams::Streams,
     writer::{CopySender, Outcome, Writer},
@@ -42,7 +42,7 @@ const SLOW_COMMIT: Duration = Duration::from_secs(2);
 pub(super) struct Loop {
     pub(super) start: Instant,
     pub(super) machine: Machine,
-    pub(super) seeds: Seeds,
+    pub(super) seeds: InitialConfig,
     pub(super) history: History,
     pub(super) jobs: JobTable,
     pub(super) job_changes: broadcast::Sender<u64>,

@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The settings of one role.
 #[derive(Clone, Debug)]
-pub(crate) struct Seed {
+pub(crate) struct InitialValue {
     pub(crate) role: String,
     pub(crate) weight_milli: u64,
     pub(crate) opportunistic: bool,
@@ -23,7 +23,7 @@ pub(crate) struct Seed {
     pub(crate) quota: Option<Quota>,
 }
 
-impl Seed {
+impl InitialValue {
     fn commands(&self) -> impl Iterator<Item = (String, Command)> {
         let Self { role, weight_milli, opportunistic, gpu_shares, quota } = self.clone();
         let reset = Record::RoleReset(role.clone()).key();
@@ -42,13 +42,13 @@ impl Seed {
 
 /// The settings in the file.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Seeds {
-    pub(crate) roles: Vec<Seed>,
+pub(crate) struct InitialConfig {
+    pub(crate) roles: Vec<InitialValue>,
     /// By name.
     pub(crate) grants: BTreeMap<String, Grant>,
 }
 
-impl Seeds {
+impl InitialConfig {
     /// Applies the settings to a machine that was just restored, except those for which `records` has a
     /// key.
     ///

@@ -231,7 +231,7 @@ impl Streams {
 mod tests {
     use super::*;
     use crate::{
-        driver::{Driver, Seeds},
+        driver::{Driver, InitialConfig},
         history::{Bounds, History},
         registry::Embedded,
     };
@@ -251,7 +251,7 @@ mod tests {
         let metrics = Arc::new(DriverMetrics::default());
         let started = Driver::start(
             machine,
-            Seeds::default(),
+            InitialConfig::default(),
             (history, Default::default()),
             store,
             Arc::clone(&metrics),

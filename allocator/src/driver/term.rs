@@ -107,7 +107,7 @@ impl Loop {
 mod tests {
     use super::*;
     use crate::{
-        driver::{Driver, Seeds},
+        driver::{Driver, InitialConfig},
         history::{Bounds, History},
         registry::{Content, RegistryError, Store},
     };
@@ -155,8 +155,13 @@ mod tests {
         let bounds = Bounds { frameworks: 1, tasks_a_framework: 1 };
         let (machine, history) = (Machine::new(settings, 1), History::new(bounds));
         let (store, metrics) = (Box::new(Full::default()), Default::default());
-        let started =
-            Driver::start(machine, Seeds::default(), (history, Default::default()), store, metrics);
+        let started = Driver::start(
+            machine,
+            InitialConfig::default(),
+            (history, Default::default()),
+            store,
+            metrics,
+        );
         let (driver, _core_thread) = started.unwrap();
         let set = || driver.call(Command::SetWeights(vec![("a".into(), 2_000)]));
         assert!(matches!(set().await, Err(CallError::NotDurable(_))));

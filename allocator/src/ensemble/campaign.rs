@@ -22,7 +22,7 @@ use tracing::{info, warn};
 use zookeeper_client::Error;
 
 /// Interval at which a standby looks for the registry of a new cluster.
-const LOOK: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 impl Member<'_> {
     /// Returns when this allocator is elected, or has another key. It tries for as long as that takes.
@@ -109,7 +109,7 @@ impl Member<'_> {
         loop {
             match self.examine(candidacy, key).await {
                 Ok(true) => break,
-                Ok(false) => sleep(LOOK).await,
+                Ok(false) => sleep(POLL_INTERVAL).await,
                 Err(ServeError::Registry(RegistryError::OtherKey)) => return Ok(()),
                 Err(error) => return Err(error),
             }

@@ -23,7 +23,7 @@ use tracing::warn;
 
 /// Interval at which a standby asks which key the cluster demands, and one without it whether it has got
 /// it.
-const LOOK: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The problem of those that say it themselves, and of those that are asked.
 pub(crate) const LACKS: &str = "lacks the cluster's key";
@@ -34,7 +34,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Returns when the cluster demands another key than the standby's. Somebody has closed it.
 pub(super) async fn is_shut_out(candidacy: &Candidacy, key: &OwnKey) {
     loop {
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
         // Without an answer, the election notices that too.
         if let Ok(content) = candidacy.content(ROOT).await
             && !key.suffices(demanded_key(&content).as_deref())
@@ -88,6 +88,6 @@ pub(super) async fn wait_for_key(config: &Config, socket: &Socket, peers: &Peers
         warn!("cannot lead: {problem}");
         peers.set(Election::Outside(problem));
     }
-    sleep(LOOK).await;
+    sleep(POLL_INTERVAL).await;
     socket.with_new_key(config).map(|socket| Turn::NewKey(Box::new(socket)))
 }

@@ -13,13 +13,13 @@ use std::{collections::BTreeSet, time::Duration};
 use tokio::time::sleep;
 
 /// Interval at which the leader looks for new agents and allocators.
-const LOOK: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs until the term ends. An agent that misses a message hears the next one when it connects again.
 pub(super) async fn introduce(driver: &Driver, directory: &Directory, peers: &Peers) {
     let (mut told, mut known) = (v1::Membership::default(), BTreeSet::new());
     loop {
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
         let access = driver.access();
         let Some((leader, standbys)) = peers.leader().zip(peers.standbys()) else { continue };
         if !access.is_closed() {

@@ -73,11 +73,11 @@ async fn index(State(peers): State<Peers>) -> String {
 }
 
 async fn metrics(State(peers): State<Peers>) -> String {
-    let figures = [
+    let metrics = [
         ("leader", "Whether this allocator leads", 0),
         ("allocators", "Allocators that lead or can lead next; 0: this one cannot", peers.count()),
     ];
-    let lines = figures.map(|(name, help, value)| {
+    let lines = metrics.map(|(name, help, value)| {
         format!(
             "# HELP headroom_{name} {help}.\n# TYPE headroom_{name} gauge\nheadroom_{name} {value}\n"
         )

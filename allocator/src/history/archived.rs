@@ -5,7 +5,7 @@ use crate::{
     convert::task::{container_status, reason_out, state_out},
     jobs::{self, batch},
     lending_report::counter::{Phase, Reading, Subject},
-    task_archive::Past,
+    task_archive::TaskArchive,
 };
 use headroom_allocator_core::{
     command::FrameworkInfo,
@@ -43,10 +43,10 @@ pub(super) fn describe(
     removed: Option<&FrameworkInfo>,
     history: &TaskHistory,
     now_ms: u64,
-) -> Past {
+) -> TaskArchive {
     let (task, status) = (&ended.task, &ended.status);
     let container = container_status(status.container.as_deref()).unwrap_or_default();
-    Past {
+    TaskArchive {
         ended_ms: if status.timestamp_ms > 0 { status.timestamp_ms } else { now_ms },
         started_ms: history.started_ms(),
         task: task.name.to_string(),
@@ -70,7 +70,7 @@ pub(super) fn describe(
 }
 
 /// What the end of a lent task adds to the lending report.
-pub(super) fn last_reading(ended: &EndedTask, past: &Past) -> Option<Reading> {
+pub(super) fn last_reading(ended: &EndedTask, past: &TaskArchive) -> Option<Reading> {
     let task = &ended.task;
     // A default executor's CPU time is that of its tasks, which are counted themselves.
     if !task.revocable || matches!(task.kind, Kind::Executor { is_default: true, .. }) {
@@ -99,12 +99,12 @@ pub(super) fn stranded(
     id: FrameworkId,
     info: &FrameworkInfo,
     now_ms: u64,
-) -> Vec<Past> {
+) -> Vec<TaskArchive> {
     let mut homes = jobs::homes(&info.job);
     homes.retain(|(_, home, _)| {
         state.agents.iter().all(|agent| agent.node.hostname != *home || !agent.connected)
     });
-    let row = |(task, host, has_own_volumes)| Past {
+    let row = |(task, host, has_own_volumes)| TaskArchive {
         ended_ms: now_ms,
         task,
         framework_id: id.to_string(),
@@ -116,7 +116,7 @@ pub(super) fn stranded(
         state: TaskState::Lost.as_str_name().to_owned(),
         reason: Reason::AgentLost.as_str_name().to_owned(),
         has_own_volumes,
-        ..Past::default()
+        ..TaskArchive::default()
     };
     homes.into_iter().map(row).collect()
 }

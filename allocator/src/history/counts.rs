@@ -1,5 +1,5 @@
 //! Counters since this allocator started, by Mesos' names. Commands are counted where they reach
-//! the core, whichever API they used. Only counted figures are listed.
+//! the core, whichever API they used. Only counted metrics are listed.
 
 use crate::mesos::scheduler::status::{Traits, state_out};
 use headroom_allocator_core::{

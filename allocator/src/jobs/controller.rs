@@ -16,7 +16,7 @@ mod window;
 use super::{
     array, cron, description,
     framework::for_core,
-    snapshot::{Place, Question, Sight},
+    snapshot::{CoreSnapshot, Place, Question},
     task_updates,
 };
 use crate::convert::{Wrong, event::session_out};
@@ -25,15 +25,15 @@ use headroom_allocator_core::{
     effect::FrameworkEvent,
     ids::{AgentId, TaskHandle},
 };
-use headroom_jobs::{job_state::Course, rollout::Probation, sizing::Size};
+use headroom_jobs::{job_state::JobProgress, rollout::Rollout, sizing::Size};
 use headroom_proto::v1;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tracing::info;
 
 /// Pause between two looks at the core.
-pub(super) const LOOK: Duration = Duration::from_secs(1);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What a keeper wants done, in this order. A command's records are durable before the next call.
+/// What a controller wants done, in this order. A command's records are durable before the next call.
 #[derive(Debug)]
 pub enum Call {
     Core(Box<Command>),
@@ -42,7 +42,7 @@ pub enum Call {
 
 #[derive(Clone, Copy, Debug)]
 pub struct Now {
-    /// Since the keeper began.
+    /// Since the controller began.
     pub time: Duration,
     pub unix_ms: u64,
 }
@@ -58,7 +58,7 @@ struct Instance {
     unheard: Option<TaskHandle>,
     place: Option<Place>,
     /// The key and port at which the other tasks reach it.
-    door: Option<(String, u32)>,
+    endpoint: Option<(String, u32)>,
     due_since: Option<Duration>,
     /// Its agent lets the next launch start while this one runs.
     can_overlap: bool,
@@ -67,7 +67,7 @@ struct Instance {
 }
 
 #[derive(Debug)]
-pub struct Keeper {
+pub struct JobController {
     caller: Caller,
     /// As the core knows it.
     info: FrameworkInfo,
@@ -76,15 +76,15 @@ pub struct Keeper {
     window: Option<window::Window>,
     by_name: BTreeMap<String, usize>,
     instances: Vec<Instance>,
-    course: Course,
-    probation: Probation,
+    progress: JobProgress,
+    rollout: Rollout,
     asked: launch::Asked,
     left: Vec<drain::Left>,
     replaced: Vec<start_first::Replaced>,
     told: peers::Told,
     now: Duration,
     unix_ms: u64,
-    next_look: Duration,
+    next_poll: Duration,
     /// Since when it has sizes that are not stored.
     resized_at: Option<Duration>,
     has_changed: bool,
@@ -95,7 +95,7 @@ pub struct Keeper {
     calls: Vec<Call>,
 }
 
-impl Keeper {
+impl JobController {
     /// Takes the place of a framework that has left. It has to subscribe with [`Self::info`] and this session.
     ///
     /// # Errors
@@ -104,7 +104,7 @@ impl Keeper {
         let (framework, stored) = description::decode(&known.job)?;
         let (window, job) = window::Window::open(&stored, lines).unzip();
         let job = job.unwrap_or_else(|| array::spread(&stored));
-        let mut keeper = Self {
+        let mut controller = Self {
             caller,
             info: for_core(framework, &stored, known)?,
             by_name: job
@@ -114,17 +114,17 @@ impl Keeper {
                 .zip(0..)
                 .collect(),
             instances: job.tasks.iter().map(|_| Instance::default()).collect(),
-            course: Course::new(Vec::new()),
+            progress: JobProgress::new(Vec::new()),
             job,
             window,
-            probation: Probation::default(),
+            rollout: Rollout::default(),
             asked: launch::Asked::default(),
             left: Vec::new(),
             replaced: Vec::new(),
             told: peers::Told::default(),
             now: Duration::ZERO,
             unix_ms: 0,
-            next_look: Duration::ZERO,
+            next_poll: Duration::ZERO,
             resized_at: None,
             has_changed: false,
             has_ended: false,
@@ -132,11 +132,11 @@ impl Keeper {
             may_borrow: true,
             calls: Vec::new(),
         };
-        keeper.begin();
-        keeper.reconcile_batches();
+        controller.begin();
+        controller.reconcile_batches();
         // All that the core knows: its job may have had other tasks before.
-        keeper.call(Command::Reconcile(keeper.caller, Vec::new()));
-        Ok(keeper)
+        controller.call(Command::Reconcile(controller.caller, Vec::new()));
+        Ok(controller)
     }
 
     #[must_use]
@@ -167,7 +167,7 @@ impl Keeper {
     /// What the next turn needs to know of the core, if anything.
     #[must_use]
     pub fn question(&self, now: Duration) -> Option<Question> {
-        (now >= self.next_look).then(|| Question {
+        (now >= self.next_poll).then(|| Question {
             id: self.caller.framework,
             earlier: self.job.earlier.clone(),
             has_grown: self.job.tasks.iter().any(|one| one.memory_mib.is_some()),
@@ -178,21 +178,21 @@ impl Keeper {
     #[must_use]
     pub fn next_turn(&self) -> Duration {
         let is_asleep = self.job.earlier.is_empty()
-            && self.course.scheduled().len() == self.job.tasks.len()
-            && self.course.due(self.now).is_empty();
-        let look = if is_asleep { self.now + cron::LONGEST_PAUSE } else { self.next_look };
-        self.course.next(self.now).map_or(look, |pause| pause.min(look))
+            && self.progress.scheduled().len() == self.job.tasks.len()
+            && self.progress.due(self.now).is_empty();
+        let poll = if is_asleep { self.now + cron::LONGEST_PAUSE } else { self.next_poll };
+        self.progress.next(self.now).map_or(poll, |pause| pause.min(poll))
     }
 
     /// Takes all events that have come since the last turn.
     ///
     /// # Errors
-    /// The job's description is wrong. The keeper is of no further use then.
+    /// The job's description is wrong. The controller is of no further use then.
     pub fn turn(
         &mut self,
         now: Now,
         events: Vec<FrameworkEvent>,
-        sight: Option<Sight>,
+        snapshot: Option<CoreSnapshot>,
     ) -> Result<Vec<Call>, Wrong> {
         (self.now, self.unix_ms) = (now.time, now.unix_ms);
         let heard = self.hear(events);
@@ -200,8 +200,8 @@ impl Keeper {
         // Before anything is acknowledged, so that the next leader hears each end that is not stored.
         self.store()?;
         heard.acknowledgements.into_iter().for_each(|command| self.call(command));
-        if let Some(sight) = sight {
-            self.see(sight);
+        if let Some(snapshot) = snapshot {
+            self.see(snapshot);
         }
         self.judge_change(heard.failure)?;
         self.keep_gang()?;
@@ -211,7 +211,7 @@ impl Keeper {
         self.kill_replaced();
         self.end_left();
         self.free_node();
-        self.has_changed |= cron::plan(&mut self.job, &mut self.course, now.time, now.unix_ms);
+        self.has_changed |= cron::plan(&mut self.job, &mut self.progress, now.time, now.unix_ms);
         self.has_ended = self.is_over();
         if self.has_ended {
             self.store()?;
@@ -229,21 +229,21 @@ impl Keeper {
 
     /// Begins a course from what is stored, and asks what became of each task.
     fn begin(&mut self) {
-        self.course = Course::new(task_updates::tasks(&self.job));
-        self.probation = Probation::default();
+        self.progress = JobProgress::new(task_updates::tasks(&self.job));
+        self.rollout = Rollout::default();
         let unknown = self.by_name.iter().filter(|(_, at)| !self.job.tasks[**at].never_launched);
         let names = unknown.map(|(name, _)| (name.clone(), ExpectedAgent::Any));
         self.call(Command::Reconcile(self.caller, names.collect()));
     }
 
-    fn see(&mut self, sight: Sight) {
-        (self.next_look, self.may_borrow) = (self.now + LOOK, sight.may_borrow);
-        if sight.pending.len() < self.job.earlier.len() {
-            (self.job.earlier, self.has_changed) = (sight.pending, true);
+    fn see(&mut self, snapshot: CoreSnapshot) {
+        (self.next_poll, self.may_borrow) = (self.now + POLL_INTERVAL, snapshot.may_borrow);
+        if snapshot.pending.len() < self.job.earlier.len() {
+            (self.job.earlier, self.has_changed) = (snapshot.pending, true);
         }
-        sight.most_memory_mib.into_iter().for_each(|mib| self.limit_growth(mib));
-        self.sync_replaced(&sight.handed_over);
-        for seen in sight.tasks {
+        snapshot.most_memory_mib.into_iter().for_each(|mib| self.limit_growth(mib));
+        self.sync_replaced(&snapshot.handed_over);
+        for seen in snapshot.tasks {
             let Some(at) = self.by_name.get(&*seen.name).copied() else {
                 self.drain_batch(&seen);
                 continue;

@@ -1,7 +1,7 @@
 //! The times at which scheduled tasks start.
 
 use headroom_jobs::{
-    job_state::Course,
+    job_state::JobProgress,
     schedule::{Schedule, ScheduleError},
 };
 use headroom_proto::v1::{Job, JobTask};
@@ -16,9 +16,9 @@ pub(super) fn of(one: &JobTask) -> Result<Schedule, ScheduleError> {
 
 /// Tells the course when its tasks start. A time that has passed counts once: nobody was there to start it.
 /// Returns whether the job has changed.
-pub(super) fn plan(job: &mut Job, course: &mut Course, now: Duration, now_ms: u64) -> bool {
+pub(super) fn plan(job: &mut Job, progress: &mut JobProgress, now: Duration, now_ms: u64) -> bool {
     let mut has_changed = false;
-    for at in course.scheduled() {
+    for at in progress.scheduled() {
         let one = &mut job.tasks[at];
         let next_ms = of(one).ok().and_then(|schedule| schedule.next_ms(now_ms));
         // A later time was planned by a clock that was ahead.
@@ -26,7 +26,7 @@ pub(super) fn plan(job: &mut Job, course: &mut Course, now: Duration, now_ms: u6
             (one.next_ms, has_changed) = (next_ms, true);
         }
         if let Some(next_ms) = one.next_ms {
-            course.schedule(at, now + Duration::from_millis(next_ms.saturating_sub(now_ms)));
+            progress.schedule(at, now + Duration::from_millis(next_ms.saturating_sub(now_ms)));
         }
     }
     has_changed

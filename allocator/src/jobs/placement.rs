@@ -16,7 +16,7 @@ pub(super) fn of(job: &Job, tasks: impl Iterator<Item = usize>) -> Vec<Wanted> {
 pub(super) fn wanted(one: &JobTask) -> Option<Wanted> {
     let (mut wanted, task) = (one.wanted.clone()?, one.task.as_ref()?);
     let resources = wanted.resources.get_or_insert_default();
-    let within = |learnt: f64, limit: Option<f64>| learnt.min(limit.unwrap_or(learnt));
+    let within = |learned: f64, limit: Option<f64>| learned.min(limit.unwrap_or(learned));
     if let Some(cpus) = one.learnt_cpus.filter(|_| one.cpus_follow_use) {
         resources.cpus = within(cpus, task.limit_cpus);
     }

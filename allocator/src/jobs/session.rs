@@ -1,8 +1,8 @@
-//! Connects a keeper with the core's thread and the agents.
+//! Connects a controller with the core's thread and the agents.
 
 use super::{
     admission,
-    controller::{Call, Keeper, Now},
+    controller::{Call, JobController, Now},
 };
 use crate::{
     agents::Directory,
@@ -57,7 +57,7 @@ pub(super) struct Session {
     driver: Driver,
     directory: Directory,
     rights: Arc<Settings>,
-    keeper: Keeper,
+    controller: JobController,
     /// Whether the job's owner lacks a right that its tasks need.
     is_held: bool,
     feed: Feed<FrameworkEvent>,
@@ -74,8 +74,8 @@ impl Session {
     ) -> Result<Self, SessionError> {
         let (_, session) = Uuid::new_v4().as_u64_pair();
         let lines = driver.peek_jobs(move |_, jobs| jobs.lines(id)).await?;
-        let keeper = Keeper::new(Caller { framework: id, session }, known, lines)?;
-        let (info, read) = (keeper.info().clone(), known.job.clone());
+        let controller = JobController::new(Caller { framework: id, session }, known, lines)?;
+        let (info, read) = (controller.info().clone(), known.job.clone());
         let subscribed = driver.subscribe_with((Vec::new(), session), move |state, _| {
             // A user may have changed the job since it was read.
             let known = state.frameworks.get(&id).filter(|it| !it.connected && it.info.job == read);
@@ -83,24 +83,24 @@ impl Session {
         });
         let (_, feed) = subscribed.await?;
         let (driver, directory, rights) = (driver.clone(), directory.clone(), Arc::clone(rights));
-        Ok(Self { driver, directory, rights, keeper, is_held: false, feed })
+        Ok(Self { driver, directory, rights, controller, is_held: false, feed })
     }
 
     pub(super) async fn run(mut self) {
         if let Err(error) = self.follow().await
             && !error.is_superseded()
         {
-            warn!(job = self.keeper.info().name, "cannot start its tasks now: {error}");
+            warn!(job = self.controller.info().name, "cannot start its tasks now: {error}");
         }
         // If the framework has not ended, the next look finds it.
-        self.driver.tell(Command::FrameworkGone(self.keeper.caller())).await;
+        self.driver.tell(Command::FrameworkGone(self.controller.caller())).await;
     }
 
     async fn follow(&mut self) -> Result<(), SessionError> {
         let (began, mut events) = (Instant::now(), Vec::new());
         self.check_rights().await;
         loop {
-            let sight = match self.keeper.question(began.elapsed()) {
+            let snapshot = match self.controller.question(began.elapsed()) {
                 Some(question) => {
                     Some(self.driver.peek_jobs(|state, jobs| question.answer(state, jobs)).await?)
                 }
@@ -112,13 +112,13 @@ impl Session {
                 self.check_rights().await;
             }
             let now = Now { time: began.elapsed(), unix_ms: now_ms() };
-            for call in self.keeper.turn(now, std::mem::take(&mut events), sight)? {
+            for call in self.controller.turn(now, std::mem::take(&mut events), snapshot)? {
                 self.carry_out(call).await?;
             }
-            if self.keeper.has_ended() {
+            if self.controller.has_ended() {
                 return Ok(());
             }
-            let until = (began + self.keeper.next_turn()).into();
+            let until = (began + self.controller.next_turn()).into();
             match timeout_at(until, poll_fn(|context| self.feed.poll_next(context))).await {
                 Ok(Some(event)) => events.push(event),
                 Ok(None) => return Ok(()),
@@ -129,18 +129,18 @@ impl Session {
 
     /// Holds the job's starts back while its owner lacks a right. Running tasks go on.
     async fn check_rights(&mut self) {
-        let missing = admission::missing_right(&self.rights, self.keeper.info()).await;
+        let missing = admission::missing_right(&self.rights, self.controller.info()).await;
         if let Some(missing) = missing.as_ref().filter(|_| !self.is_held) {
-            warn!(job = self.keeper.info().name, "none of its tasks starts: {missing}");
+            warn!(job = self.controller.info().name, "none of its tasks starts: {missing}");
         }
         self.is_held = missing.is_some();
-        self.keeper.hold(self.is_held);
+        self.controller.hold(self.is_held);
     }
 
     /// Treats the launches as if the owner made them now. They can differ from what was checked: an undone
     /// change launches an earlier description, and the tasks of a former operator are confined.
     async fn restrict(&self, mut command: Command) -> Result<Command, RightsError> {
-        let info = self.keeper.info();
+        let info = self.controller.info();
         if let Command::Accept { actions, .. } = &mut command
             && let Some(owner) = admission::owner(&self.rights, info).await
         {
@@ -171,7 +171,7 @@ impl Session {
             },
             Call::Peers(agent, peers) => {
                 let peers = Peers { epoch: self.driver.epoch().into(), ..peers };
-                // The keeper repeats it.
+                // The controller repeats it.
                 let _ = self.directory.tell(agent, Message::Peers(peers));
             }
         }

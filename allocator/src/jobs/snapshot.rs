@@ -1,4 +1,4 @@
-//! What a keeper reads of the core besides its events.
+//! What a controller reads of the core besides its events.
 
 use super::dependencies;
 use crate::job_table::JobTable;
@@ -13,7 +13,7 @@ use headroom_allocator_core::{
 use headroom_proto::v1::EarlierJob;
 use std::sync::Arc;
 
-/// What a keeper wants to know.
+/// What a controller wants to know.
 #[derive(Debug)]
 pub struct Question {
     pub(super) id: FrameworkId,
@@ -23,7 +23,7 @@ pub struct Question {
 }
 
 #[derive(Debug, Default)]
-pub struct Sight {
+pub struct CoreSnapshot {
     /// The earlier jobs that have not ended well yet.
     pub(super) pending: Vec<EarlierJob>,
     /// The memory of the largest node, if a task has grown.
@@ -62,7 +62,7 @@ pub(super) struct Place {
 
 impl Question {
     #[must_use]
-    pub fn answer(mut self, state: &State, jobs: &JobTable) -> Sight {
+    pub fn answer(mut self, state: &State, jobs: &JobTable) -> CoreSnapshot {
         self.earlier.retain(|one| !dependencies::is_met(state, jobs, one));
         let handles = state.frameworks.get(&self.id).into_iter().flat_map(|own| own.tasks.values());
         let nodes = state.agents.iter().take_while(|_| self.has_grown);
@@ -75,7 +75,7 @@ impl Question {
         let may_borrow = state.frameworks.get(&self.id).is_none_or(|own| {
             state.seats.of(own).any(|seat| own.takes(true, state.roles.is_opportunistic(seat.role)))
         });
-        Sight {
+        CoreSnapshot {
             may_borrow,
             handed_over: handed_over.collect(),
             pending: self.earlier,

@@ -2,7 +2,7 @@
 
 use super::task_exit;
 use headroom_jobs::{
-    job_state::{Course, Milestone, News, Over, Task},
+    job_state::{JobProgress, Milestone, Over, Task, TaskEvent},
     restart::Rule,
 };
 use headroom_proto::v1::{
@@ -59,8 +59,8 @@ const fn over(end: JobTaskEnd) -> Option<Over> {
 }
 
 /// Takes over what has to be stored.
-pub(super) fn remember(course: &Course, at: usize, one: &mut JobTask) {
-    let Some(task) = course.task(at) else { return };
+pub(super) fn remember(progress: &JobProgress, at: usize, one: &mut JobTask) {
+    let Some(task) = progress.task(at) else { return };
     (one.failures, one.outdated) = (task.failures, task.is_outdated);
     if task.awaits_time && one.next_ms == Some(0) {
         one.next_ms = None;
@@ -74,8 +74,8 @@ pub(super) fn remember(course: &Course, at: usize, one: &mut JobTask) {
     one.end = end.into();
 }
 
-pub(super) const fn is_end(news: News) -> bool {
-    matches!(news, News::Ended(_))
+pub(super) const fn is_end(news: TaskEvent) -> bool {
+    matches!(news, TaskEvent::Ended(_))
 }
 
 /// Whether the task is unhealthy, if its agent judges that.
@@ -109,12 +109,12 @@ pub(super) fn failure(status: &TaskStatus) -> String {
 }
 
 /// `is_outdated`: it runs by an earlier description, which may have had no check.
-pub(super) fn of(status: &TaskStatus, is_outdated: bool) -> News {
+pub(super) fn of(status: &TaskStatus, is_outdated: bool) -> TaskEvent {
     if let Some(end) = task_exit::of(status) {
-        return News::Ended(end);
+        return TaskEvent::Ended(end);
     }
     if status.state() != TaskState::Running {
-        return News::Placed;
+        return TaskEvent::Placed;
     }
     let result = status.check.as_ref().and_then(|check| check.kind.as_ref());
     let checked = result.map(|result| match result {
@@ -125,5 +125,5 @@ pub(super) fn of(status: &TaskStatus, is_outdated: bool) -> News {
     // An agent with very many tasks returns without their last updates.
     let is_unknown = is_outdated && verdict(status).is_none() || status.container.is_none();
     let is_answer = status.reason() == v1::Reason::Reconciliation;
-    News::Runs { is_healthy: checked.or((is_answer && is_unknown).then_some(true)) }
+    TaskEvent::Runs { is_healthy: checked.or((is_answer && is_unknown).then_some(true)) }
 }

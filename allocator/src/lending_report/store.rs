@@ -118,7 +118,7 @@ impl Store {
     pub(crate) fn read(
         &self,
         from_ms: u64,
-        visit: &mut dyn FnMut(u64, Subject, Totals),
+        on_row: &mut dyn FnMut(u64, Subject, Totals),
     ) -> Result<Coverage, redb::Error> {
         let Some(database) = &self.database else {
             return Ok(Coverage { since_ms: self.term_ms, gaps: Vec::new() });
@@ -129,7 +129,7 @@ impl Store {
             let (hour, subject) = key.value();
             // A later release may know further subjects.
             if let Ok(subject) = serde_json::from_str(subject) {
-                visit(hour, subject, totals(value.value()));
+                on_row(hour, subject, totals(value.value()));
             }
         }
         let (mut gaps, mut last_ms) = (Vec::new(), None);

@@ -122,9 +122,9 @@ impl Socket {
             (listen_beside(&listeners, wanted).map_err(taken)?, Callers::of(wanted));
         let shared = copy(&listener, &callers).map_err(taken)?;
         self.store(listener.local_addr().map_err(taken)?)?;
-        if let Some(door) = &*self.door.lock().unwrap_or_else(PoisonError::into_inner) {
+        if let Some(server) = &*self.server.lock().unwrap_or_else(PoisonError::into_inner) {
             // A door that was just closed gets it from the table when it opens again.
-            let _ = door.try_send(shared);
+            let _ = server.try_send(shared);
         }
         for (former, _) in listeners.drain(1..) {
             // The server has a copy of the descriptor, and drops it when it no longer listens.

@@ -26,10 +26,10 @@ use tokio::time::{Instant, sleep};
 use tonic::Status;
 
 /// Time for all connected agents to prove their keys.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 /// Interval at which those that have not are told again.
 const REMINDER: Duration = Duration::from_secs(3);
-const LOOK: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A known agent, as far as its membership is concerned.
 struct Known {
@@ -116,7 +116,7 @@ impl AccessService {
                 ids.into_iter().filter(|id| !has_key(id)).collect::<BTreeSet<_>>()
             });
             let missing = missing.await?;
-            if missing.is_empty() || begun.elapsed() > PATIENCE {
+            if missing.is_empty() || begun.elapsed() > TIMEOUT {
                 let silent = members.iter().filter(|(_, id, _)| missing.contains(id));
                 let silent = silent.map(|(hostname, ..)| {
                     format!("{hostname}: its agent does not answer; paste a line of `headroom invite` there")
@@ -130,7 +130,7 @@ impl AccessService {
                 self.directory.tell_membership(&missing, &membership);
                 told = Some(Instant::now());
             }
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 }

@@ -17,7 +17,7 @@ const MAX_WHAT: usize = 80;
 
 /// By address and program.
 #[derive(Debug, Default)]
-pub(crate) struct Strangers(Mutex<BTreeMap<(IpAddr, String), Seen>>);
+pub(crate) struct Unauthenticated(Mutex<BTreeMap<(IpAddr, String), Seen>>);
 
 #[derive(Clone, Copy, Debug)]
 struct Seen {
@@ -26,7 +26,7 @@ struct Seen {
     last_s: u64,
 }
 
-impl Strangers {
+impl Unauthenticated {
     /// Notes the first request of a connection.
     pub(crate) fn note(&self, peer: &Peer, headers: &HeaderMap, is_agent: bool, now_s: u64) {
         if !peer.caller().is_new() {

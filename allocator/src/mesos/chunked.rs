@@ -22,15 +22,15 @@ pub(crate) fn body(text: Bytes) -> Body {
     if text.len() <= PIECE_BYTES {
         return Body::from(text);
     }
-    Body::new(Pieces { rest: text, others_had_their_turn: true })
+    Body::new(ChunkedBody { rest: text, others_had_their_turn: true })
 }
 
-struct Pieces {
+struct ChunkedBody {
     rest: Bytes,
     others_had_their_turn: bool,
 }
 
-impl HttpBody for Pieces {
+impl HttpBody for ChunkedBody {
     type Data = Bytes;
     type Error = Infallible;
 

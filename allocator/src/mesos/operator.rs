@@ -25,7 +25,7 @@ use crate::{
     config::Config,
     driver::{CallError, Driver},
     mesos::{http::refuse, master::Master, paths::at},
-    rights::{Rights, visibility::Sight},
+    rights::{Rights, visibility::Visibility},
     view::View,
 };
 use authorization::Api;
@@ -61,7 +61,7 @@ pub const MAX_SUBSCRIBERS: usize = 1_000;
 #[derive(Debug)]
 struct CachedResponse {
     request: String,
-    sight: Sight,
+    visibility: Visibility,
     /// When the view was asked for.
     asked_at: Instant,
     view: Arc<View>,
@@ -165,7 +165,7 @@ impl MesosOperatorApi {
     async fn encode(
         &self,
         request: String,
-        seen: fn(Snapshot, &Sight) -> Snapshot,
+        seen: fn(Snapshot, &Visibility) -> Snapshot,
         write: impl FnOnce(&Snapshot) -> Vec<u8> + Send + 'static,
     ) -> Result<Bytes, CallError> {
         let received_at = Instant::now();
@@ -178,14 +178,16 @@ impl MesosOperatorApi {
         };
         // The lock is held until the response is encoded, even if the client has disconnected.
         let encoding = tokio::task::spawn_blocking(move || {
-            let sight = Sight::of(&principal, &view.state);
+            let visibility = Visibility::of(&principal, &view.state);
             if let Some(last) = &*encoding_lock
-                && (last.asked_at, &last.request, &last.sight) == (asked_at, &request, &sight)
+                && (last.asked_at, &last.request, &last.visibility)
+                    == (asked_at, &request, &visibility)
             {
                 return last.text.clone();
             }
-            let text = Bytes::from(write(&seen(Snapshot::of(&view), &sight)));
-            let response = CachedResponse { request, sight, asked_at, view, text: text.clone() };
+            let text = Bytes::from(write(&seen(Snapshot::of(&view), &visibility)));
+            let response =
+                CachedResponse { request, visibility, asked_at, view, text: text.clone() };
             *encoding_lock = Some(response);
             text
         });

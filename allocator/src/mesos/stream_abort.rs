@@ -15,20 +15,20 @@ use tokio_stream::Stream;
 /// Makes the server close the connection without the end of the response.
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
 #[error("the event stream breaks off; subscribe again")]
-pub(crate) struct BrokenOff;
+pub(crate) struct StreamAborted;
 
 /// Follows the last record of a stream that breaks off.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct BreakOff {
+pub(crate) struct AbortableStream {
     others_were_sent: bool,
 }
 
-impl Stream for BreakOff {
-    type Item = Result<Bytes, BrokenOff>;
+impl Stream for AbortableStream {
+    type Item = Result<Bytes, StreamAborted>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         if std::mem::replace(&mut self.others_were_sent, true) {
-            return Poll::Ready(Some(Err(BrokenOff)));
+            return Poll::Ready(Some(Err(StreamAborted)));
         }
         // The server writes earlier records only when nothing more comes at once.
         context.waker().wake_by_ref();

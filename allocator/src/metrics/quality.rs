@@ -1,5 +1,5 @@
 //! Accuracy of forecasts, by node, resource and horizon: the risk and gain of overcommitting.
-//! Figures that an agent does not report are omitted.
+//! Metrics that an agent does not report are omitted.
 
 use super::FloatGauge;
 use headroom_allocator_core::{
@@ -17,13 +17,13 @@ struct Label {
     horizon_seconds: u64,
 }
 
-type Figure = fn(&Quality) -> Option<f64>;
+type Getter = fn(&Quality) -> Option<f64>;
 
-fn accuracy(of: &Quality, figure: fn(&Accuracy) -> f64) -> Option<f64> {
-    of.accuracy.as_ref().map(figure)
+fn accuracy(of: &Quality, getter: fn(&Accuracy) -> f64) -> Option<f64> {
+    of.accuracy.as_ref().map(getter)
 }
 
-const FIGURES: [(&str, &str, Figure); 6] = [
+const GAUGES: [(&str, &str, Getter); 6] = [
     ("agent_forecast_violation_rate", "Share of forecasts that the real peak exceeded", |of| {
         accuracy(of, |accuracy| accuracy.violation_rate)
     }),
@@ -45,11 +45,11 @@ const FIGURES: [(&str, &str, Figure); 6] = [
 ];
 
 pub(super) fn register(registry: &mut Registry, state: &State) {
-    for (name, help, figure) in FIGURES {
+    for (name, help, getter) in GAUGES {
         let family = Family::<Label, FloatGauge>::default();
         for agent in state.agents.iter().filter(|agent| agent.connected) {
             for quality in &agent.report.forecast_quality {
-                if let Some(value) = figure(quality) {
+                if let Some(value) = getter(quality) {
                     family.get_or_create(&label(agent, quality)).set(value);
                 }
             }

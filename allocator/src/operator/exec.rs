@@ -11,12 +11,12 @@ use tokio::time::timeout;
 use tonic::{Status, Streaming};
 use tracing::info;
 
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 /// As for the command of a task.
 const MAX_START_BYTES: usize = 128 << 10;
 
 impl OperatorService {
-    pub(super) async fn visit(
+    pub(super) async fn open_session(
         &self,
         rights: &Rights,
         mut input: Streaming<v1::ExecInput>,
@@ -53,7 +53,7 @@ impl OperatorService {
             Ok(self.directory.tell(found.agent, Message::OpenExec(order))?)
         };
         info!(target: AUDIT, task, framework = %found.framework, "somebody {what}");
-        self.directory.visits.open(input, send).await
+        self.directory.exec_sessions.open(input, send).await
     }
 }
 
@@ -65,7 +65,7 @@ async fn user_denied(rights: &Rights, start: &v1::ExecStart) -> String {
 }
 
 async fn start(input: &mut Streaming<v1::ExecInput>) -> Result<v1::ExecStart, Status> {
-    let first = timeout(PATIENCE, input.message()).await;
+    let first = timeout(TIMEOUT, input.message()).await;
     let first = first.map_err(|_| Status::deadline_exceeded("no start came"))??;
     match first.and_then(|first| first.input) {
         Some(Input::Start(start)) if start.encoded_len() <= MAX_START_BYTES => Ok(start),

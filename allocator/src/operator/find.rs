@@ -28,14 +28,14 @@ pub(super) async fn find(
 ) -> Result<v1::FindTaskResponse, Status> {
     let v1::FindTaskRequest { task_id, framework_id, wait_ms } = request;
     let until = Instant::now() + Duration::from_millis(wait_ms.into()).min(MAX_WAIT);
-    let mut answer = look(driver, task_id.clone(), framework_id).await?;
+    let mut answer = poll(driver, task_id.clone(), framework_id).await?;
     let mut pause = FIRST_PAUSE;
     while answer.status.is_none() && Instant::now() + pause < until {
         sleep(pause).await;
         pause = LAST_PAUSE.min(pause * 2);
         // From now on it is this task, whoever else has its name.
         let framework = answer.task.iter().map(|task| task.framework_id.clone()).collect();
-        match look(driver, task_id.clone(), framework).await {
+        match poll(driver, task_id.clone(), framework).await {
             // For a moment, a task that is being launched neither waits nor runs.
             Err(status) if status.code() == Code::NotFound => {}
             found => answer = found?,
@@ -44,7 +44,7 @@ pub(super) async fn find(
     Ok(answer)
 }
 
-async fn look(
+async fn poll(
     driver: &Driver,
     name: String,
     framework: String,

@@ -3,7 +3,7 @@
 use crate::{
     driver::{CallError, Driver},
     jobs::{self, admission::missing_right},
-    rights::{Rights, visibility::Sight},
+    rights::{Rights, visibility::Visibility},
 };
 use headroom_allocator_core::{
     command::FrameworkInfo,
@@ -22,12 +22,15 @@ pub(super) async fn why(
 ) -> Result<v1::WhyAnswer, Status> {
     let named = subject.clone();
     let (mut why, waiting_job) = if rights.are_all() {
-        driver.query(move |machine, now| explain(machine.state(), now, &named, &Sight::All)).await?
+        driver
+            .query(move |machine, now| explain(machine.state(), now, &named, &Visibility::All))
+            .await?
     } else {
         // Looking users up may be slow.
         let (view, principal) = (driver.view().await?, rights.principal.clone());
-        let explain =
-            move || explain(&view.state, view.now, &named, &Sight::of(&principal, &view.state));
+        let explain = move || {
+            explain(&view.state, view.now, &named, &Visibility::of(&principal, &view.state))
+        };
         spawn_blocking(explain).await.map_err(|_| CallError::Stopped)?
     };
     if let Some(info) = waiting_job
@@ -57,15 +60,16 @@ fn explain(
     state: &State,
     now: Time,
     subject: &str,
-    sight: &Sight,
+    visibility: &Visibility,
 ) -> (Option<Why>, Option<FrameworkInfo>) {
-    let visibility = |id| match (sight.is_whole(id), sight.lists(id)) {
+    let shown = |id| match (visibility.is_whole(id), visibility.lists(id)) {
         (true, _) => Visibility::Whole,
         (false, true) => Visibility::Listed,
         (false, false) => Visibility::Hidden,
     };
     let mut why = state.why_for(now, subject, &visibility);
-    let job = jobs::why::named(state, subject).find(|(framework, _)| sight.lists(framework.id));
+    let job =
+        jobs::why::named(state, subject).find(|(framework, _)| visibility.lists(framework.id));
     let Some((framework, job)) = job else { return (why, None) };
     if let Some((summary, hints)) = jobs::why::why(state, subject, framework, &job) {
         let known = why.unwrap_or(Why { waiting: true, ..Why::default() });

@@ -16,7 +16,7 @@ use tokio::time::timeout;
 
 /// Longer ones are read by who answers them.
 const SHORT: usize = 64 << 10;
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) async fn read_short_ones(mut request: Request, next: Next) -> Response {
     let length = request.headers().get(header::CONTENT_LENGTH);
@@ -24,7 +24,7 @@ pub(super) async fn read_short_ones(mut request: Request, next: Next) -> Respons
     let is_short = length.is_some_and(|length: usize| (1..=SHORT).contains(&length));
     if is_short && request.version() == Version::HTTP_2 {
         let body = std::mem::take(request.body_mut());
-        *request.body_mut() = match timeout(PATIENCE, to_bytes(body, SHORT)).await {
+        *request.body_mut() = match timeout(TIMEOUT, to_bytes(body, SHORT)).await {
             Ok(Ok(body)) => Body::from(body),
             _ => return *refuse(StatusCode::REQUEST_TIMEOUT, "the request was cut off"),
         };

@@ -33,7 +33,7 @@ const FREE: [&str; 4] = ["/health", "/healthz", "/redirect", "/version"];
 /// How long the answer to a wrong secret takes. Secrets of Mesos' files may be easy to guess.
 const WRONG_SECRET: Duration = Duration::from_secs(1);
 
-/// Puts the entrance before all services.
+/// Puts the middleware before all services.
 pub(crate) fn guard(services: Router, settings: Settings) -> Router {
     let guarded = services.layer(from_fn_with_state(Arc::new(settings), enter));
     guarded.layer(from_fn(read_short_ones))

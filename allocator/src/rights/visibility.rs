@@ -16,7 +16,7 @@ use tonic::Status;
 
 /// What one caller sees at one moment. Callers who see the same can share an answer.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Sight {
+pub(crate) enum Visibility {
     /// Everything.
     All,
     Part(Part),
@@ -39,7 +39,7 @@ fn name(user: &str) -> &str {
     if user.is_empty() { "root" } else { user }
 }
 
-impl Sight {
+impl Visibility {
     /// Looks users up, which may be slow.
     pub(crate) fn of(principal: &Principal, state: &State) -> Self {
         if *principal == Principal::Operator {
@@ -116,25 +116,26 @@ impl Rights {
 
     /// Leaves out what the caller may not see. Messages of others' tasks name programs and files.
     pub(crate) fn hide_others(&self, state: &State, cluster: &mut v1::Cluster) {
-        let sight = Sight::of(&self.principal, state);
-        if sight == Sight::All {
+        let visibility = Visibility::of(&self.principal, state);
+        if visibility == Visibility::All {
             return;
         }
         cluster.tasks.retain(|task| {
-            task.framework_id.parse().is_ok_and(|id| sight.lists_task(id, task.is_executor))
+            task.framework_id.parse().is_ok_and(|id| visibility.lists_task(id, task.is_executor))
         });
         if !self.see_others() {
             cluster.agents.iter_mut().for_each(|agent| agent.owners = None);
             let guards = cluster.agents.iter_mut().filter_map(|agent| agent.guard.as_mut());
             guards.for_each(crate::convert::guard::hide_owners);
         }
-        cluster.waiting.retain(|task| sight.lists_id(&task.framework_id));
-        cluster.frameworks.retain(|framework| sight.lists_id(&framework.framework_id));
-        cluster.roles.retain(|role| sight.lists_role(&role.name));
-        for role in cluster.roles.iter_mut().filter(|role| !sight.lists_quota(&role.name)) {
+        cluster.waiting.retain(|task| visibility.lists_id(&task.framework_id));
+        cluster.frameworks.retain(|framework| visibility.lists_id(&framework.framework_id));
+        cluster.roles.retain(|role| visibility.lists_role(&role.name));
+        for role in cluster.roles.iter_mut().filter(|role| !visibility.lists_quota(&role.name)) {
             (role.guarantee, role.limit) = (None, None);
         }
-        let others = cluster.tasks.iter_mut().filter(|task| !sight.is_whole_id(&task.framework_id));
+        let others =
+            cluster.tasks.iter_mut().filter(|task| !visibility.is_whole_id(&task.framework_id));
         others.for_each(|task| {
             task.message.clear();
             task.command.clear();
@@ -149,12 +150,12 @@ impl Rights {
     ) -> Result<(), Status> {
         let Some(task) = found.task.as_mut().filter(|_| !self.are_all()) else { return Ok(()) };
         let (view, principal) = (driver.view().await?, self.principal.clone());
-        let sight = spawn_blocking(move || Sight::of(&principal, &view.state)).await;
-        let sight = sight.map_err(|error| Status::internal(error.to_string()))?;
-        if sight.is_whole_id(&task.framework_id) {
+        let visibility = spawn_blocking(move || Visibility::of(&principal, &view.state)).await;
+        let visibility = visibility.map_err(|error| Status::internal(error.to_string()))?;
+        if visibility.is_whole_id(&task.framework_id) {
             return Ok(());
         }
-        if !sight.lists_id(&task.framework_id) {
+        if !visibility.lists_id(&task.framework_id) {
             return Err(Status::not_found(format!("no task {:?}", task.task_id)));
         }
         task.message.clear();

@@ -1,6 +1,6 @@
 //! The files of ended tasks: one a day, named after it.
 
-use super::Past;
+use super::TaskArchive;
 use std::{
     collections::VecDeque,
     fs::{self, DirBuilder, File, OpenOptions},
@@ -47,8 +47,8 @@ pub(super) fn since(state_dir: &Path, unix_ms: u64) -> Vec<PathBuf> {
 pub(super) fn read(
     path: &Path,
     most: usize,
-    mut is_wanted: impl FnMut(&Past) -> bool,
-) -> VecDeque<Past> {
+    mut is_wanted: impl FnMut(&TaskArchive) -> bool,
+) -> VecDeque<TaskArchive> {
     let mut found = VecDeque::new();
     let Ok(file) = File::open(path) else { return found };
     for line in BufReader::new(file).split(b'\n').map_while(Result::ok) {
@@ -93,7 +93,7 @@ impl Files {
         Ok(Self { state_dir, name, file: BufWriter::new(file), bytes })
     }
 
-    pub(super) fn add(&mut self, past: &Past) -> io::Result<()> {
+    pub(super) fn add(&mut self, past: &TaskArchive) -> io::Result<()> {
         if self.name != name(SystemTime::now()) {
             self.flush()?;
             *self = Self::open(&self.state_dir)?;

@@ -2,7 +2,7 @@
 
 use super::{
     Page, bars,
-    metric::Figure,
+    metric::Metric,
     requests::{Fault, run},
     task_list::PAGE_ROWS,
     unhealthy,
@@ -18,11 +18,12 @@ use std::sync::Arc;
 
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
-pub(super) struct Wish {
+pub(super) struct Params {
     /// Part of a name, or of why it is not well.
     search: String,
     /// Only those that are not well.
-    unwell: bool,
+    #[serde(rename = "unwell")]
+    unhealthy: bool,
     sort: Sort,
     turned: bool,
     from: usize,
@@ -53,11 +54,12 @@ pub(super) struct Answer {
 pub(super) struct Row {
     id: String,
     host: String,
-    why_unwell: Option<String>,
+    #[serde(rename = "why_unwell")]
+    why_unhealthy: Option<String>,
     cpus: [f64; 2],
-    used_cpus: Figure,
+    used_cpus: Metric,
     memory_mib: [f64; 2],
-    used_memory_mib: Figure,
+    used_memory_mib: Metric,
     lent_cpus: f64,
     why_not_lending: Option<String>,
     tasks: usize,
@@ -65,34 +67,34 @@ pub(super) struct Row {
 
 pub(super) async fn answer(
     State(page): State<Arc<Page>>,
-    Query(wish): Query<Wish>,
+    Query(params): Query<Params>,
 ) -> Result<Json<Answer>, Fault> {
-    let view = page.looks.shared().await?;
-    run(move || list(&view, &wish)).await
+    let view = page.snapshots.shared().await?;
+    run(move || list(&view, &params)).await
 }
 
-fn list(view: &View, wish: &Wish) -> Answer {
-    let search = wish.search.trim().to_lowercase();
+fn list(view: &View, params: &Params) -> Answer {
+    let search = params.search.trim().to_lowercase();
     let is_part = |text: &str| text.to_lowercase().contains(&search);
     let matches = |agent: &&Agent| {
         let why = unhealthy::grave(agent);
-        (why.is_some() || !wish.unwell)
+        (why.is_some() || !params.unhealthy)
             && (is_part(&agent.node.hostname) || why.is_some_and(|why| is_part(&why)))
     };
     let mut found: Vec<_> = view.state.agents.iter().filter(matches).collect();
     found.sort_by(|a, b| {
         let names = a.node.hostname.cmp(&b.node.hostname).then_with(|| a.id.cmp(&b.id));
-        let order = figure(b, wish.sort).cmp(&figure(a, wish.sort)).then(names);
-        if wish.turned { order.reverse() } else { order }
+        let order = metric(b, params.sort).cmp(&metric(a, params.sort)).then(names);
+        if params.turned { order.reverse() } else { order }
     });
     let total = found.len();
-    let from = wish.from.min(total.saturating_sub(1) / PAGE_ROWS * PAGE_ROWS);
+    let from = params.from.min(total.saturating_sub(1) / PAGE_ROWS * PAGE_ROWS);
     let rows = found.iter().skip(from).take(PAGE_ROWS).map(|agent| row(view, agent)).collect();
     Answer { total, from, rows }
 }
 
 /// In thousandths.
-fn figure(agent: &Agent, sort: Sort) -> Option<u64> {
+fn metric(agent: &Agent, sort: Sort) -> Option<u64> {
     match sort {
         Sort::Name => None,
         Sort::Cpus => Some(bars::reserved(agent).cpus_milli()),
@@ -107,12 +109,12 @@ fn figure(agent: &Agent, sort: Sort) -> Option<u64> {
 pub(super) fn row(view: &View, agent: &Agent) -> Row {
     let (all, reserved, usage) = (agent.total.amounts, bars::reserved(agent), agent.usage());
     let why_not = if agent.connected { "not measured" } else { "the node does not answer" };
-    let live = |value: Option<u64>| Figure::milli(value.filter(|_| agent.connected), why_not);
+    let live = |value: Option<u64>| Metric::milli(value.filter(|_| agent.connected), why_not);
     let both = |of: fn(Amounts) -> f64| [of(all), of(reserved)];
     Row {
         id: agent.id.to_string(),
         host: agent.node.hostname.clone(),
-        why_unwell: unhealthy::grave(agent),
+        why_unhealthy: unhealthy::grave(agent),
         cpus: both(Amounts::cpus),
         used_cpus: live(usage.cpus_milli),
         memory_mib: both(Amounts::memory_mib),

@@ -1,6 +1,6 @@
 //! What there is of each resource, what of it is promised, used, expected and lent.
 
-use super::metric::Figure;
+use super::metric::Metric;
 use headroom_allocator_core::{
     agents::Agent,
     kind::{KINDS, ResourceKind},
@@ -23,12 +23,12 @@ pub(super) struct Bar {
     /// Nobody else gets it: held by guaranteed tasks, or kept for roles.
     reserved: f64,
     /// By everything that runs there.
-    used: Figure,
+    used: Metric,
     /// The part of `used` that lent work uses.
-    used_by_lent: Figure,
+    used_by_lent: Metric,
     /// The peak that owners and system are expected to reach.
-    forecast: Figure,
-    lent: Figure,
+    forecast: Metric,
+    lent: Metric,
     lendable: f64,
     /// Nodes whose use is part of `used`.
     measured_nodes: usize,
@@ -47,8 +47,8 @@ impl Measured {
         self.count += usize::from(value.is_some());
     }
 
-    fn figure(self, why_not: &'static str) -> Figure {
-        Figure::milli((self.count > 0).then_some(self.sum), why_not)
+    fn metric(self, why_not: &'static str) -> Metric {
+        Metric::milli((self.count > 0).then_some(self.sum), why_not)
     }
 }
 
@@ -102,15 +102,15 @@ impl Sums {
         let units = |amounts: Amounts| amounts.units()[kind];
         let is_lent = kind == CPUS || kind == MEMORY;
         let by_lent = match self.lent.0[kind] {
-            0 => Figure::Known(0.0),
-            _ => self.used_by_lent[kind].figure(NOT_MEASURED),
+            0 => Metric::Known(0.0),
+            _ => self.used_by_lent[kind].metric(NOT_MEASURED),
         };
         let used = match self.used[kind] {
             // Who has no GPU uses none.
             Measured { count: 0, .. } if kind == GPUS && self.reserved.0[kind] == 0 => {
-                Figure::Known(0.0)
+                Metric::Known(0.0)
             }
-            used => used.figure(NOT_MEASURED),
+            used => used.metric(NOT_MEASURED),
         };
         Bar {
             kind: ResourceKind::FIELDS[kind],
@@ -118,8 +118,8 @@ impl Sums {
             reserved: units(self.reserved),
             used,
             used_by_lent: by_lent,
-            forecast: self.forecast[kind].figure(if is_lent { NOT_YET } else { NO_FORECAST }),
-            lent: Figure::of(is_lent.then(|| units(self.lent)), NEVER_LENT),
+            forecast: self.forecast[kind].metric(if is_lent { NOT_YET } else { NO_FORECAST }),
+            lent: Metric::of(is_lent.then(|| units(self.lent)), NEVER_LENT),
             lendable: units(self.lendable),
             measured_nodes: self.used[kind].count,
         }

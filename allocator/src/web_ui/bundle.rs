@@ -1,4 +1,4 @@
-//! The built page. `web/` has its sources, and `npm run build` there writes it.
+//! The bundled web UI. `web/` has its sources, and `npm run build` there writes it.
 
 use axum::{
     http::{HeaderMap, StatusCode, header},
@@ -9,7 +9,7 @@ use std::io::Read as _;
 
 /// One file with everything in it, so that its parts are never of different builds.
 const PAGE: &[u8] = include_bytes!("bundle/page.html.gz");
-/// Of all sources of the page.
+/// Of all sources of the web UI.
 const HASH: &str = include_str!("bundle/hash.txt");
 
 /// What names the build.
@@ -30,7 +30,7 @@ pub(crate) fn answer(headers: &HeaderMap) -> Response {
     };
     let common = [
         (header::ETAG, tag.clone()),
-        // Asks each time, so that nobody sees the page of an earlier release.
+        // Asks each time, so that nobody sees the web UI of an earlier release.
         (header::CACHE_CONTROL, "no-cache".to_owned()),
         (header::VARY, "accept, accept-encoding".to_owned()),
         (header::CONTENT_SECURITY_POLICY, "frame-ancestors 'none'".to_owned()),

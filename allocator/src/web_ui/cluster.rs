@@ -1,4 +1,4 @@
-//! What the first view of the page shows: the cluster in one look.
+//! What the first view of the web UI shows: the cluster in one look.
 
 use super::{
     bars::{Bar, Sums},
@@ -7,7 +7,7 @@ use super::{
     strip::Strip,
     task_row::{Entry, Row, all_wanted},
     top_k::Top,
-    unhealthy::{Introductions, Unwell, Ward},
+    unhealthy::{HealthSummary, Introductions, Unhealthy},
 };
 use crate::view::View;
 use headroom_allocator_core::{losses::LossLimit, machine::State};
@@ -30,7 +30,8 @@ pub(super) struct Cluster {
     lending: Lending,
     owners: Owners,
     waiting: Waiting,
-    unwell: Unwell,
+    #[serde(rename = "unwell")]
+    unhealthy: Unhealthy,
     running: usize,
     /// Problems of the whole cluster.
     troubles: Vec<String>,
@@ -65,9 +66,9 @@ struct Waiter {
 impl Cluster {
     pub(super) fn of(view: &View, said: &Introductions, trouble: Option<String>) -> Self {
         let state = &view.state;
-        let (mut sums, mut ward) = (Sums::default(), Ward::default());
+        let (mut sums, mut health) = (Sums::default(), HealthSummary::default());
         for agent in state.agents.iter() {
-            ward.examine(agent, said.get(&agent.id));
+            health.examine(agent, said.get(&agent.id));
             if agent.connected {
                 sums.add_agent(agent);
             }
@@ -89,7 +90,7 @@ impl Cluster {
             },
             owners: work.owners(view),
             waiting: waiting(view),
-            unwell: ward.report(),
+            unhealthy: health.report(),
             running: work.running,
             troubles: trouble.into_iter().chain(overdue(state)).collect(),
         }

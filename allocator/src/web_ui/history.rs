@@ -58,7 +58,7 @@ pub(super) struct Hours {
     nodes: BTreeMap<AgentId, Curves>,
 }
 
-/// The hour of one node, oldest first, for the page.
+/// The hour of one node, oldest first, for the web UI.
 #[derive(Clone, Debug, Default, Serialize)]
 pub(super) struct Hour {
     /// When the last point ends: milliseconds since 1970.

@@ -1,6 +1,6 @@
 //! Disk, page cache and network metrics of a task or owner, and the guard's limits.
 
-use super::metric::Figure;
+use super::metric::Metric;
 use headroom_proto::v1;
 use serde::Serialize;
 
@@ -8,17 +8,17 @@ use serde::Serialize;
 pub(super) struct Io {
     /// The slowest first.
     disks: Vec<Disk>,
-    fsync_ms: Figure,
-    refaults_per_s: Figure,
-    received_bytes_per_s: Figure,
-    sent_bytes_per_s: Figure,
+    fsync_ms: Metric,
+    refaults_per_s: Metric,
+    received_bytes_per_s: Metric,
+    sent_bytes_per_s: Metric,
 }
 
 #[derive(Debug, Serialize)]
 struct Disk {
     device: String,
-    latency_ms: Figure,
-    latency_p99_ms: Figure,
+    latency_ms: Metric,
+    latency_p99_ms: Metric,
     requests_per_s: f64,
     bytes_per_s: f64,
 }
@@ -26,7 +26,7 @@ struct Disk {
 impl Io {
     pub(super) fn of(io: Option<v1::IoMetrics>) -> Self {
         let io = io.unwrap_or_default();
-        let metric = |value| Figure::of(value, "none, or not measured");
+        let metric = |value| Metric::of(value, "none, or not measured");
         let disk = |disk: v1::DiskMetrics| Disk {
             device: disk.device,
             latency_ms: metric(disk.latency_ms),

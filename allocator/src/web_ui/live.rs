@@ -1,4 +1,4 @@
-//! The stream of looks at the cluster: server-sent events.
+//! The stream of snapshots of the cluster: server-sent events.
 //!
 //! One look is computed for all readers, and only while there are some. A slow reader misses looks,
 //! and gets the newest one next.
@@ -39,13 +39,13 @@ const SWITCH: Action<'_> = Action::Operate(Act::UpdateQuotas, Object::All);
 
 #[derive(Debug)]
 pub(super) struct Live {
-    looks: watch::Sender<Look>,
+    snapshots: watch::Sender<Snapshot>,
     /// A reader has come, or something was switched.
     hurry: Notify,
 }
 
 #[derive(Clone, Debug, Default)]
-enum Look {
+enum Snapshot {
     #[default]
     None,
     Taken(Arc<Events>),
@@ -62,7 +62,7 @@ struct Events {
 
 impl Default for Live {
     fn default() -> Self {
-        Self { looks: watch::Sender::new(Look::None), hurry: Notify::new() }
+        Self { snapshots: watch::Sender::new(Snapshot::None), hurry: Notify::new() }
     }
 }
 
@@ -86,24 +86,24 @@ struct Reader<'a> {
 /// Takes looks until the allocator ends.
 pub(super) async fn run(page: Arc<Page>) {
     loop {
-        if page.live.looks.receiver_count() == 0 {
+        if page.live.snapshots.receiver_count() == 0 {
             // The next reader must not get an old one first.
-            page.live.looks.send_replace(Look::None);
+            page.live.snapshots.send_replace(Snapshot::None);
         }
         // Who comes after this finds none, and says so.
-        if page.live.looks.receiver_count() == 0 {
+        if page.live.snapshots.receiver_count() == 0 {
             tokio::select! {
                 () = page.live.hurry.notified() => {}
                 () = page.driver.stopped() => break,
             }
         }
         let begun = Instant::now();
-        let Ok((cluster, pace)) = look(&page).await else { break };
+        let Ok((cluster, pace)) = snapshot(&page).await else { break };
         let events = Events {
             whole: event("cluster", &cluster),
             without_names: event("cluster", &cluster.without_names()),
         };
-        page.live.looks.send_replace(Look::Taken(Arc::new(events)));
+        page.live.snapshots.send_replace(Snapshot::Taken(Arc::new(events)));
         tokio::select! {
             () = sleep_until(begun + pace) => {}
             () = page.live.hurry.notified() => {}
@@ -111,20 +111,20 @@ pub(super) async fn run(page: Arc<Page>) {
         }
     }
     debug!("the page ends");
-    page.live.looks.send_replace(Look::Over);
+    page.live.snapshots.send_replace(Snapshot::Over);
 }
 
 /// A new look, and the time until the next one.
-async fn look(page: &Arc<Page>) -> Result<(Cluster, Duration), CallError> {
+async fn snapshot(page: &Arc<Page>) -> Result<(Cluster, Duration), CallError> {
     let view = loop {
-        match page.looks.anew().await {
+        match page.snapshots.anew().await {
             Err(CallError::Stopped) => return Err(CallError::Stopped),
             // Its records could not be stored: the next term begins at once.
             Err(_) => tokio::time::sleep(Duration::from_secs(1)).await,
             Ok(view) => break view,
         }
     };
-    let pace = page.looks.pace(&view);
+    let pace = page.snapshots.pace(&view);
     let (said, trouble) = (page.directory.snapshot(), page.driver.trouble());
     let cluster = spawn_blocking(move || {
         let begun = Instant::now();
@@ -158,20 +158,21 @@ pub(super) async fn stream(
     };
     let first = [RETRY.as_bytes(), &event("reader", &reader)].concat();
     let sees_names = sees_names(&rights);
-    let looks = WatchStream::new(page.live.looks.subscribe());
+    let snapshots = WatchStream::new(page.live.snapshots.subscribe());
     // A reader gets the newest look at once, if there is one.
-    if matches!(*page.live.looks.borrow(), Look::None) {
+    if matches!(*page.live.snapshots.borrow(), Snapshot::None) {
         page.live.hurry();
     }
-    let looks = looks.filter_map(move |look| match look {
-        Look::None => None,
-        Look::Taken(events) if sees_names => Some(events.whole.clone()),
-        Look::Taken(events) => Some(events.without_names.clone()),
-        Look::Over => Some(GONE),
+    let snapshots = snapshots.filter_map(move |snapshot| match snapshot {
+        Snapshot::None => None,
+        Snapshot::Taken(events) if sees_names => Some(events.whole.clone()),
+        Snapshot::Taken(events) => Some(events.without_names.clone()),
+        Snapshot::Over => Some(GONE),
     });
     let mut is_over = false;
-    let looks = looks.take_while(move |event| !std::mem::replace(&mut is_over, *event == GONE));
-    let events = once(Bytes::from(first)).chain(looks).map(Ok::<_, Infallible>);
+    let snapshots =
+        snapshots.take_while(move |event| !std::mem::replace(&mut is_over, *event == GONE));
+    let events = once(Bytes::from(first)).chain(snapshots).map(Ok::<_, Infallible>);
     let headers =
         [(header::CONTENT_TYPE, "text/event-stream"), (header::CACHE_CONTROL, "no-store")];
     (headers, Body::from_stream(events)).into_response()
@@ -182,6 +183,6 @@ pub(super) async fn once_only(
     State(page): State<Arc<Page>>,
     Extension(rights): Extension<Rights>,
 ) -> Result<axum::Json<Cluster>, Fault> {
-    let (cluster, _) = look(&page).await?;
+    let (cluster, _) = snapshot(&page).await?;
     Ok(axum::Json(if sees_names(&rights) { cluster } else { cluster.without_names() }))
 }

@@ -1,16 +1,16 @@
-//! Figures that may be absent. Then they carry the reason, and never become zero.
+//! Metrics that may be absent. Then they carry the reason, and never become zero.
 
 use serde::Serialize;
 
-/// For the page: a number, or a text that says why there is none.
+/// For the web UI: a number, or a text that says why there is none.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 #[serde(untagged)]
-pub(super) enum Figure {
+pub(super) enum Metric {
     Known(f64),
     Absent(&'static str),
 }
 
-impl Figure {
+impl Metric {
     pub(super) fn of(value: Option<f64>, why_not: &'static str) -> Self {
         value.map_or(Self::Absent(why_not), Self::Known)
     }

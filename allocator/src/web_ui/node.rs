@@ -5,7 +5,7 @@ use super::{
     bars::{Bar, Sums},
     history::Hour,
     io::{Guard, Io},
-    metric::Figure,
+    metric::Metric,
     requests::{Fault, run},
     unhealthy,
 };
@@ -23,7 +23,7 @@ use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
 #[derive(Clone, Debug, Deserialize)]
-pub(super) struct Wish {
+pub(super) struct Params {
     id: String,
 }
 
@@ -48,12 +48,12 @@ pub(super) struct Details {
 struct Program {
     name: String,
     kind: &'static str,
-    used_cpus: Figure,
-    used_memory_mib: Figure,
+    used_cpus: Metric,
+    used_memory_mib: Metric,
     /// Waits for a CPU, as a share of its computing and waiting time.
-    waited: Figure,
+    waited: Metric,
     /// How often in a second a lent task ran instead.
-    lent_first: Figure,
+    lent_first: Metric,
     io: Io,
 }
 
@@ -61,16 +61,16 @@ fn programs(agent: &Agent) -> Vec<Program> {
     let owners = owners_out(agent.report.owners.as_ref()).unwrap_or_default().owners;
     let program = |owner: v1::Owner| {
         let usage = owner.usage.unwrap_or_default();
-        let figure = |value| Figure::of(value, "not measured");
+        let metric = |value| Metric::of(value, "not measured");
         let wait_s = owner.wait_ms.map(|ms| ms / 1e3);
         let waited = wait_s.zip(usage.cpus).map(|(wait, cpus)| wait / (wait + cpus).max(1e-9));
         Program {
             kind: owner.kind().word(),
             name: owner.name,
-            used_cpus: figure(usage.cpus),
-            used_memory_mib: figure(usage.memory_mib),
-            waited: figure(waited),
-            lent_first: figure(owner.displaced_by_lent),
+            used_cpus: metric(usage.cpus),
+            used_memory_mib: metric(usage.memory_mib),
+            waited: metric(waited),
+            lent_first: metric(owner.displaced_by_lent),
             io: Io::of(owner.io),
         }
     };
@@ -80,11 +80,11 @@ fn programs(agent: &Agent) -> Vec<Program> {
 pub(super) async fn answer(
     State(page): State<Arc<Page>>,
     Extension(rights): Extension<Rights>,
-    Query(Wish { id }): Query<Wish>,
+    Query(Params { id }): Query<Params>,
 ) -> Result<Json<Details>, Fault> {
     let unknown = || Fault::unknown(format!("no node has the id {id:?}; it may have been removed"));
     let agent: AgentId = id.parse().map_err(|_| unknown())?;
-    let view = page.looks.shared().await?;
+    let view = page.snapshots.shared().await?;
     let (said, hour) = (page.directory.snapshot(), page.history.hour(agent));
     let Json(found) = run(move || {
         let state = &view.state;

@@ -24,7 +24,7 @@ const PIECE_BYTES: u32 = 128 << 10;
 const EXACT_BYTES: u64 = 4 << 10;
 
 #[derive(Clone, Debug, Deserialize)]
-pub(super) struct Wish {
+pub(super) struct Params {
     task: String,
     framework: String,
     /// `stdout` or `stderr`.
@@ -37,24 +37,24 @@ pub(super) struct Wish {
 pub(super) async fn answer(
     State(page): State<Arc<Page>>,
     Extension(rights): Extension<Rights>,
-    Query(wish): Query<Wish>,
+    Query(params): Query<Params>,
 ) -> Result<Response, Fault> {
     let read = |offset, max_bytes| {
         let request = v1::ReadLogRequest {
-            task_id: wish.task.clone(),
-            framework_id: wish.framework.clone(),
-            file: wish.file.clone(),
+            task_id: params.task.clone(),
+            framework_id: params.framework.clone(),
+            file: params.file.clone(),
             offset,
             max_bytes,
             ..v1::ReadLogRequest::default()
         };
         page.operator.read_log(with(&rights, request))
     };
-    let from = match wish.from {
+    let from = match params.from {
         Some(from) => from,
         // Also refuses whoever may not read it.
         None if read(0, 1).await?.into_inner().data.is_empty() => 0,
-        None => tail(&page, &rights, &wish).await?,
+        None => tail(&page, &rights, &params).await?,
     };
     let v1::ReadLogResponse { data, next_offset, ended } =
         read(from, PIECE_BYTES).await?.into_inner();
@@ -72,8 +72,8 @@ pub(super) async fn answer(
 
 /// Where the last [`TAIL_BYTES`] begin. Agents do not tell how long an output is, so its end is
 /// searched.
-async fn tail(page: &Page, rights: &Rights, wish: &Wish) -> Result<u64, Fault> {
-    let Wish { task, framework, file, .. } = wish.clone();
+async fn tail(page: &Page, rights: &Rights, params: &Params) -> Result<u64, Fault> {
+    let Params { task, framework, file, .. } = params.clone();
     let question =
         v1::FindTaskRequest { task_id: task.clone(), framework_id: framework.clone(), wait_ms: 0 };
     let found = page.operator.find_task(with(rights, question)).await?.into_inner().task;

@@ -1,6 +1,6 @@
 //! Whether owners wait for the CPUs that they reserved, and what lent work does meanwhile.
 
-use super::{bars::Sums, metric::Figure, strip::LentUse, top_k::Top};
+use super::{bars::Sums, metric::Metric, strip::LentUse, top_k::Top};
 use crate::view::View;
 use headroom_allocator_core::{
     command::TaskUsage,
@@ -17,7 +17,7 @@ const NOTICED_MS: f64 = 4.0;
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct Owners {
     /// The longest wait for a CPU, but for one in a hundred of each task.
-    wait_ms: Figure,
+    wait_ms: Metric,
     /// Tasks that waited so long that somebody could notice.
     waited: usize,
     noticed_ms: f64,
@@ -97,7 +97,7 @@ impl<'a> Work<'a> {
             wait_ms: wait_ms(&task.usage).unwrap_or_default(),
         });
         Owners {
-            wait_ms: Figure::of(self.waits.largest().copied(), why_not),
+            wait_ms: Metric::of(self.waits.largest().copied(), why_not),
             waited: self.waited,
             noticed_ms: NOTICED_MS,
             measured: self.measured,

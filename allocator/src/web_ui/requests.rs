@@ -1,4 +1,4 @@
-//! What all calls of the page have in common, and the one that changes something.
+//! What all calls of the web UI have in common, and the one that changes something.
 
 use super::Page;
 use crate::{convert::http_status, driver::CallError, mesos::http::refuse, rights::Rights};
@@ -49,7 +49,7 @@ pub(super) async fn run<T: Send + 'static>(
     Ok(Json(spawn_blocking(read).await.map_err(|_| CallError::Stopped)?))
 }
 
-/// A request to the service of the command line, with the rights of the page's reader.
+/// A request to the service of the command line, with the rights of the web UI's reader.
 pub(super) fn with<T>(rights: &Rights, message: T) -> Request<T> {
     let mut request = Request::new(message);
     request.extensions_mut().insert(rights.clone());

@@ -1,4 +1,4 @@
-//! One copy of the cluster's tables for all who look at the page.
+//! One copy of the cluster's tables for all who look at the web UI.
 //!
 //! The deciding thread makes a copy, which takes it some milliseconds in a large cluster. So copies
 //! are shared, and the larger the cluster, the rarer they are.
@@ -17,19 +17,19 @@ use tokio::time::{Instant, sleep};
 const ENTRIES_A_SECOND: f64 = 50_000.0;
 
 #[derive(Clone, Debug)]
-pub(super) struct Looks {
+pub(super) struct Snapshots {
     driver: Driver,
     step: Duration,
-    last: Arc<Mutex<Option<Look>>>,
+    last: Arc<Mutex<Option<Snapshot>>>,
 }
 
 #[derive(Clone, Debug)]
-struct Look {
+struct Snapshot {
     view: Arc<View>,
     taken: Instant,
 }
 
-impl Looks {
+impl Snapshots {
     pub(super) fn new(driver: Driver, step: Duration) -> Self {
         Self { driver, step, last: Arc::default() }
     }
@@ -59,7 +59,7 @@ impl Looks {
     pub(super) async fn anew(&self) -> Result<Arc<View>, CallError> {
         let view = self.driver.view().await?;
         let taken = Instant::now();
-        *self.lock() = Some(Look { view: Arc::clone(&view), taken });
+        *self.lock() = Some(Snapshot { view: Arc::clone(&view), taken });
         let (last, rest) = (Arc::clone(&self.last), self.pace(&view) * 2);
         // While somebody holds a copy, every task that changes is copied once more.
         tokio::spawn(async move {
@@ -72,7 +72,7 @@ impl Looks {
         Ok(view)
     }
 
-    fn lock(&self) -> MutexGuard<'_, Option<Look>> {
+    fn lock(&self) -> MutexGuard<'_, Option<Snapshot>> {
         self.last.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -9,7 +9,7 @@ use std::collections::HashMap;
 const MAX_COLUMNS: usize = 120;
 
 /// A node: its id and name, and the parts of its CPUs that are reserved, used by owners and system,
-/// and used by lent work. As a list, because the page gets many of them.
+/// and used by lent work. As a list, because the web UI gets many of them.
 #[derive(Clone, Debug, Serialize)]
 struct Column(String, String, f64, Option<f64>, f64);
 

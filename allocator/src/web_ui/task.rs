@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     convert::io::task_io_out,
-    rights::{Rights, visibility::Sight},
+    rights::{Rights, visibility::Visibility},
     view::View,
 };
 use axum::{
@@ -26,7 +26,7 @@ const MAX_BESIDE: usize = 5;
 const MAX_NODES: usize = 10;
 
 #[derive(Clone, Debug, Deserialize)]
-pub(super) struct Wish {
+pub(super) struct Params {
     id: String,
     framework: String,
 }
@@ -62,19 +62,20 @@ struct Outcome {
 pub(super) async fn answer(
     State(page): State<Arc<Page>>,
     Extension(rights): Extension<Rights>,
-    Query(wish): Query<Wish>,
+    Query(params): Query<Params>,
 ) -> Result<Json<Details>, Fault> {
-    let view = page.looks.shared().await?;
-    let name = wish.id.clone();
+    let view = page.snapshots.shared().await?;
+    let name = params.id.clone();
     let Json(found) =
-        run(move || details(&view, &Sight::of(&rights.principal, &view.state), &wish)).await?;
+        run(move || details(&view, &Visibility::of(&rights.principal, &view.state), &params))
+            .await?;
     let gone = || Fault::unknown(format!("nobody remembers a task {name:?}"));
     found.map(Json).ok_or_else(gone)
 }
 
-fn details(view: &View, sight: &Sight, wish: &Wish) -> Option<Details> {
-    let framework = wish.framework.parse().ok().filter(|id| sight.lists(*id))?;
-    let entry = find(view, framework, &wish.id)?;
+fn details(view: &View, visibility: &Visibility, params: &Params) -> Option<Details> {
+    let framework = params.framework.parse().ok().filter(|id| visibility.lists(*id))?;
+    let entry = find(view, framework, &params.id)?;
     let status = match entry {
         Entry::Ended(ended) => Some(&*ended.status),
         Entry::Placed(task) => task.unacknowledged.as_deref().filter(|_| task.state.is_terminal()),
@@ -82,9 +83,9 @@ fn details(view: &View, sight: &Sight, wish: &Wish) -> Option<Details> {
     };
     Some(Details {
         row: entry.row(view),
-        why: matches!(entry, Entry::Wanted(_)).then(|| why(view, &wish.id)).flatten(),
-        outcome: status.map(|status| outcome(status, sight.is_whole(framework))),
-        beside: beside(view, sight, &entry),
+        why: matches!(entry, Entry::Wanted(_)).then(|| why(view, &params.id)).flatten(),
+        outcome: status.map(|status| outcome(status, visibility.is_whole(framework))),
+        beside: beside(view, visibility, &entry),
         io: Io::of(entry.task().and_then(|task| task_io_out(&view.state, task))),
     })
 }
@@ -113,7 +114,7 @@ fn outcome(status: &TaskStatus, is_readable: bool) -> Outcome {
     Outcome { reason, message, exit_code: status.exit_code, signal: status.signal }
 }
 
-fn beside(view: &View, sight: &Sight, entry: &Entry<'_>) -> Vec<Row> {
+fn beside(view: &View, visibility: &Visibility, entry: &Entry<'_>) -> Vec<Row> {
     let Entry::Placed(own) = entry else { return Vec::new() };
     let Some(agent) = view.state.agents.get(own.agent).filter(|_| !own.revocable) else {
         return Vec::new();
@@ -121,7 +122,7 @@ fn beside(view: &View, sight: &Sight, entry: &Entry<'_>) -> Vec<Row> {
     let mut lent = Top::new(MAX_BESIDE);
     let tasks = agent.tasks.iter().filter_map(|handle| view.state.tasks.by_handle.get(handle));
     for task in tasks.filter(|task| task.revocable && !task.state.is_terminal()) {
-        if sight.lists(task.framework) {
+        if visibility.lists(task.framework) {
             lent.offer(task.usage.usage.cpus_milli.unwrap_or_default(), Entry::Placed(task));
         }
     }

@@ -7,7 +7,7 @@ use super::{
     task_row::{Entry, Row, all_wanted},
 };
 use crate::{
-    rights::{Rights, visibility::Sight},
+    rights::{Rights, visibility::Visibility},
     view::View,
 };
 use axum::{
@@ -23,7 +23,7 @@ pub(super) const PAGE_ROWS: usize = 50;
 
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
-pub(super) struct Wish {
+pub(super) struct Params {
     show: Show,
     /// Part of a name of the task, or of its framework, role or node.
     search: String,
@@ -70,18 +70,18 @@ pub(super) struct Answer {
 pub(super) async fn answer(
     State(page): State<Arc<Page>>,
     Extension(rights): Extension<Rights>,
-    Query(wish): Query<Wish>,
+    Query(params): Query<Params>,
 ) -> Result<Json<Answer>, Fault> {
-    let view = page.looks.shared().await?;
-    run(move || list(&view, &Sight::of(&rights.principal, &view.state), &wish)).await
+    let view = page.snapshots.shared().await?;
+    run(move || list(&view, &Visibility::of(&rights.principal, &view.state), &params)).await
 }
 
-pub(super) fn list(view: &View, sight: &Sight, wish: &Wish) -> Answer {
-    let mut found = matching(view, sight, wish);
+pub(super) fn list(view: &View, visibility: &Visibility, params: &Params) -> Answer {
+    let mut found = matching(view, visibility, params);
     let total = found.len();
-    let from = wish.from.min(total.saturating_sub(1) / PAGE_ROWS * PAGE_ROWS);
+    let from = params.from.min(total.saturating_sub(1) / PAGE_ROWS * PAGE_ROWS);
     let to = (from + PAGE_ROWS).min(total);
-    let order = |a: &Keyed<'_>, b: &Keyed<'_>| order(a, b, wish.turned);
+    let order = |a: &Keyed<'_>, b: &Keyed<'_>| order(a, b, params.turned);
     // Only this page has to be in order.
     if from > 0 {
         found.select_nth_unstable_by(from, order);
@@ -94,10 +94,10 @@ pub(super) fn list(view: &View, sight: &Sight, wish: &Wish) -> Answer {
     Answer { total, from, rows }
 }
 
-/// With the figure to sort by.
+/// With the metric to sort by.
 type Keyed<'a> = (Option<f64>, Entry<'a>);
 
-/// Large figures first, and names from A on. Absent figures come last, also when it is turned.
+/// Large metrics first, and names from A on. Absent metrics come last, also when it is turned.
 fn order(a: &Keyed<'_>, b: &Keyed<'_>, is_turned: bool) -> Ordering {
     let turn = |ordering: Ordering| if is_turned { ordering.reverse() } else { ordering };
     let names = || a.1.id().cmp(b.1.id()).then_with(|| a.1.framework().cmp(&b.1.framework()));
@@ -109,24 +109,24 @@ fn order(a: &Keyed<'_>, b: &Keyed<'_>, is_turned: bool) -> Ordering {
     }
 }
 
-fn matching<'a>(view: &'a View, sight: &Sight, wish: &Wish) -> Vec<Keyed<'a>> {
+fn matching<'a>(view: &'a View, visibility: &Visibility, params: &Params) -> Vec<Keyed<'a>> {
     let state = &view.state;
-    let search = wish.search.trim().to_lowercase();
+    let search = params.search.trim().to_lowercase();
     // A node that nobody knows has no tasks.
-    let node = wish.node.parse::<AgentId>().ok();
+    let node = params.node.parse::<AgentId>().ok();
     let mut found = Vec::new();
     let mut take = |entry: Entry<'a>| {
-        let is_there = wish.node.is_empty() || (node.is_some() && entry.agent() == node);
-        if is_there && sight.lists(entry.framework()) && has(&entry, view, &search) {
-            found.push((figure(&entry, view, wish.sort), entry));
+        let is_there = params.node.is_empty() || (node.is_some() && entry.agent() == node);
+        if is_there && visibility.lists(entry.framework()) && has(&entry, view, &search) {
+            found.push((metric(&entry, view, params.sort), entry));
         }
     };
-    match wish.show {
+    match params.show {
         Show::Waiting => all_wanted(state).for_each(|wanted| take(Entry::Wanted(wanted))),
         Show::Ended => state.tasks.ended.iter().for_each(|ended| take(Entry::Ended(ended))),
         Show::Running | Show::Lent => {
             let active = state.tasks.by_handle.in_order().filter(|task| !task.state.is_terminal());
-            let shown = active.filter(|task| wish.show == Show::Running || task.revocable);
+            let shown = active.filter(|task| params.show == Show::Running || task.revocable);
             shown.for_each(|task| take(Entry::Placed(task)));
         }
     }
@@ -142,7 +142,7 @@ fn has(entry: &Entry<'_>, view: &View, search: &str) -> bool {
         || entry.name(view).is_some_and(|name| is_part(&name))
 }
 
-fn figure(entry: &Entry<'_>, view: &View, sort: Sort) -> Option<f64> {
+fn metric(entry: &Entry<'_>, view: &View, sort: Sort) -> Option<f64> {
     let (asked, live) = (entry.asked(), entry.live());
     match sort {
         Sort::Name => None,

@@ -1,6 +1,6 @@
 //! A task as a row of a list: one that runs, waits for a place or has ended.
 
-use super::{metric::Figure, owners::wait_ms};
+use super::{metric::Metric, owners::wait_ms};
 use crate::{
     convert::millis,
     history::now_ms,
@@ -37,14 +37,14 @@ pub(super) struct Row {
     age_ms: u64,
     /// CPUs, MiB of memory, MiB of disk, GPUs.
     asked: [f64; 4],
-    used_cpus: Figure,
-    used_memory_mib: Figure,
-    forecast_cpus: Figure,
-    forecast_memory_mib: Figure,
+    used_cpus: Metric,
+    used_memory_mib: Metric,
+    forecast_cpus: Metric,
+    forecast_memory_mib: Metric,
     /// 99th percentile of its single waits for a CPU.
-    wait_ms: Figure,
+    wait_ms: Metric,
     /// Time stopped by its own limit in the last step.
-    throttled_ms: Figure,
+    throttled_ms: Metric,
 }
 
 /// A request whose task has no place.
@@ -200,12 +200,12 @@ impl<'a> Entry<'a> {
             is_executor: task.is_some_and(|task| task.kind.is_executor()),
             age_ms: self.age_ms(view),
             asked: self.asked().units(),
-            used_cpus: Figure::milli(live.usage.cpus_milli, why),
-            used_memory_mib: Figure::milli(live.usage.memory_milli_mib, why),
-            forecast_cpus: Figure::milli(live.forecast.cpus_milli, unforeseen),
-            forecast_memory_mib: Figure::milli(live.forecast.memory_milli_mib, unforeseen),
-            wait_ms: Figure::of(wait_ms(&live), why),
-            throttled_ms: Figure::of(live.throttled_ms, why),
+            used_cpus: Metric::milli(live.usage.cpus_milli, why),
+            used_memory_mib: Metric::milli(live.usage.memory_milli_mib, why),
+            forecast_cpus: Metric::milli(live.forecast.cpus_milli, unforeseen),
+            forecast_memory_mib: Metric::milli(live.forecast.memory_milli_mib, unforeseen),
+            wait_ms: Metric::of(wait_ms(&live), why),
+            throttled_ms: Metric::of(live.throttled_ms, why),
         }
     }
 }

@@ -13,7 +13,7 @@ const MAX_NAMED: usize = 3;
 const DOCKER: &str = "Docker";
 
 #[derive(Clone, Debug, Default, Serialize)]
-pub(super) struct Unwell {
+pub(super) struct Unhealthy {
     /// Nodes that take no new tasks.
     nodes: usize,
     reasons: Vec<Reason>,
@@ -38,9 +38,9 @@ struct Named {
 
 /// Collects the reasons of all nodes.
 #[derive(Debug, Default)]
-pub(super) struct Ward<'a>(BTreeMap<(bool, String), Vec<&'a Agent>>);
+pub(super) struct HealthSummary<'a>(BTreeMap<(bool, String), Vec<&'a Agent>>);
 
-impl<'a> Ward<'a> {
+impl<'a> HealthSummary<'a> {
     pub(super) fn examine(&mut self, agent: &'a Agent, said: Option<&Introduction>) {
         let grave = grave(agent).map(|why| (false, why));
         let reason = grave.or_else(|| minor(said?).map(|why| (true, why)));
@@ -49,11 +49,11 @@ impl<'a> Ward<'a> {
         }
     }
 
-    pub(super) fn report(&self) -> Unwell {
+    pub(super) fn report(&self) -> Unhealthy {
         let mut reasons: Vec<_> = self.0.iter().collect();
         reasons.sort_by_key(|((is_minor, _), agents)| (*is_minor, usize::MAX - agents.len()));
         let grave = reasons.iter().filter(|((is_minor, _), _)| !is_minor);
-        Unwell {
+        Unhealthy {
             nodes: grave.map(|(_, agents)| agents.len()).sum(),
             others: reasons.iter().skip(MAX_REASONS).map(|(_, agents)| agents.len()).sum(),
             reasons: reasons

@@ -1,4 +1,4 @@
-//! Every call of every door asks what its caller may do: here comes one who may do nothing. The lists are
+//! Every call of every API asks what its caller may do: here comes one who may do nothing. The lists are
 //! the API's own, so a new call is in them.
 
 use crate::jobs;
@@ -40,7 +40,7 @@ const OPEN: [&str; 6] = [
     "Access/GetAuthority",
 ];
 
-struct Doors {
+struct Apis {
     server: Server,
     agent: Agent,
     framework: Framework,
@@ -53,7 +53,7 @@ fn hidden_job() -> v1::FrameworkInfo {
     v1::FrameworkInfo { name: "run-hidden-job".into(), ..jobs::framework(job) }
 }
 
-impl Doors {
+impl Apis {
     /// An operator's framework has a task. Mesos' rules allow nothing to anybody else.
     async fn start() -> Self {
         let dir = tempfile::tempdir().unwrap();
@@ -215,10 +215,10 @@ fn methods() -> Vec<String> {
 
 #[tokio::test]
 async fn no_grpc_call_serves_who_has_no_right() {
-    let doors = Doors::start().await;
+    let apis = Apis::start().await;
     let mut faults = Vec::new();
     for method in methods() {
-        let is_right = match doors.call(&method).await {
+        let is_right = match apis.call(&method).await {
             Ok(answer) => {
                 let is_hidden = !String::from_utf8_lossy(&answer).contains(HIDDEN);
                 OPEN.contains(&method.as_str()) && is_hidden
@@ -236,19 +236,19 @@ async fn no_grpc_call_serves_who_has_no_right() {
         }
     }
     assert!(faults.is_empty(), "these calls don't ask what their caller may do: {faults:?}");
-    doors.server.running.stop().await.unwrap();
+    apis.server.running.stop().await.unwrap();
 }
 
 #[tokio::test]
 async fn no_call_of_mesos_operator_api_serves_who_has_no_right() {
-    let doors = Doors::start().await;
-    let framework = &doors.framework.caller.framework_id;
+    let apis = Apis::start().await;
+    let framework = &apis.framework.caller.framework_id;
     let calls = (1..100).filter_map(|number| master::call::Type::try_from(number).ok());
     let mut faults = Vec::new();
     for call in calls.map(|call| call.as_str_name()) {
         let teardown = format!(r#""teardown": {{"framework_id": {{"value": "{framework}"}}}}"#);
         let body = format!(r#"{{"type": "{call}", {teardown}}}"#);
-        let (status, text) = doors.ask("POST /api/v1", JSON, &body).await;
+        let (status, text) = apis.ask("POST /api/v1", JSON, &body).await;
         // 501: nobody is served.
         let is_refused = [403, 501].contains(&status);
         let is_read = call.starts_with("GET_") && status == 200 && !text.contains(HIDDEN);
@@ -257,7 +257,7 @@ async fn no_call_of_mesos_operator_api_serves_who_has_no_right() {
         }
     }
     assert!(faults.is_empty(), "{faults:#?}");
-    doors.server.running.stop().await.unwrap();
+    apis.server.running.stop().await.unwrap();
 }
 
 /// What the endpoints that change something get.
@@ -277,7 +277,7 @@ fn change(path: &str, agent: &str, framework: &str) -> Option<(&'static str, Str
 
 #[tokio::test]
 async fn no_path_serves_who_has_no_right() {
-    let doors = Doors::start().await;
+    let apis = Apis::start().await;
     let page = include_str!("../../../docs/mesos.md");
     let rows = page.lines().filter_map(|line| line.strip_prefix("| `/")?.split_once('`'));
     let paths = rows.map(|(path, _)| format!("/{path}"));
@@ -285,41 +285,41 @@ async fn no_path_serves_who_has_no_right() {
     let more =
         ["/logging/toggle?level=1&duration=1secs", "/v1/jobs", "/v1/jobs/1", "/v1/jobs/1/tasks"]
             .map(str::to_owned);
-    let (agent, framework) = (&doors.agent.id, &doors.framework.caller.framework_id);
+    let (agent, framework) = (&apis.agent.id, &apis.framework.caller.framework_id);
     let (mut faults, mut count) = (Vec::new(), 0);
     for path in paths.chain(ours).chain(more) {
         count += 1;
-        let (status, text) = doors.ask(&format!("GET {path}"), "", "").await;
+        let (status, text) = apis.ask(&format!("GET {path}"), "", "").await;
         if status != 403 && text.contains(HIDDEN) {
             faults.push(format!("GET {path}: {text}"));
         }
         if let Some((method, body)) = change(&path, agent, framework) {
-            let (status, text) = doors.ask(&format!("{method} {path}"), "", &body).await;
+            let (status, text) = apis.ask(&format!("{method} {path}"), "", &body).await;
             if status != 403 {
                 faults.push(format!("{method} {path}: {status} {text}"));
             }
         }
     }
     assert!(faults.is_empty() && count > 30, "{count}: {faults:#?}");
-    doors.server.running.stop().await.unwrap();
+    apis.server.running.stop().await.unwrap();
 }
 
 #[tokio::test]
 async fn nobody_speaks_for_anothers_framework_of_mesos() {
-    let doors = Doors::start().await;
+    let apis = Apis::start().await;
     let info = json!({ "user": "root", "name": "hidden-mesos" });
-    let known = mesos::Framework::subscribe(doors.address(), info.clone()).await;
+    let known = mesos::Framework::subscribe(apis.address(), info.clone()).await;
     let calls = (1..100).filter_map(|number| scheduler::call::Type::try_from(number).ok());
     for call in calls.filter(|call| *call != scheduler::call::Type::Subscribe) {
         let call = call.as_str_name();
         let body = json!({ "type": call, "framework_id": { "value": known.id } }).to_string();
         let headers = format!("{JSON}Mesos-Stream-Id: {}\r\n", known.stream_id);
-        let (status, text) = doors.ask("POST /api/v1/scheduler", &headers, &body).await;
+        let (status, text) = apis.ask("POST /api/v1/scheduler", &headers, &body).await;
         assert_eq!(status, 403, "{call}: {text}");
     }
     let guest = format!("Authorization: {GUEST}\r\n");
-    let (_, first) = mesos::Framework::try_with(doors.address(), &guest, info).await;
+    let (_, first) = mesos::Framework::try_with(apis.address(), &guest, info).await;
     let why = first["error"]["message"].as_str().unwrap_or_default();
     assert!(why.contains("register_frameworks"), "{first}");
-    doors.server.running.stop().await.unwrap();
+    apis.server.running.stop().await.unwrap();
 }

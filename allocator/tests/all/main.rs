@@ -4,7 +4,7 @@
 
 mod configuration;
 mod damage;
-mod doors;
+mod apis;
 mod find;
 mod full_disk;
 mod history;

@@ -14,13 +14,13 @@ use serde_json::{Value, json};
 async fn events_are_counted() {
     let mut cluster = Cluster::start().await;
     let address = cluster.address();
-    let figures = || async { get(address, "/metrics/snapshot").await.json() };
+    let metrics = || async { get(address, "/metrics/snapshot").await.json() };
     let of_framework = |what: &str| {
         format!("master/frameworks/f.{}/{what}", cluster.framework.caller.framework_id)
     };
     let [sent, accepted, declined, rescinded] = ["sent", "accepted", "declined", "rescinded"]
         .map(|of| of_framework(&format!("offers/{of}")));
-    let now = figures().await;
+    let now = metrics().await;
     for (name, count) in [
         ("messages_register_framework", 1.0),
         ("messages_reregister_framework", 0.0),
@@ -72,7 +72,7 @@ async fn events_are_counted() {
     let gone = json!({ "type": "MARK_AGENT_GONE", "mark_agent_gone": { "agent_id": { "value": second.id } } });
     assert_eq!(post(address, &gone).await.status, 200);
 
-    let now = figures().await;
+    let now = metrics().await;
     for (name, count) in [
         ("messages_status_update_acknowledgement", 3.0),
         ("valid_status_update_acknowledgements", 2.0),

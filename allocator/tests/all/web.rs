@@ -75,9 +75,9 @@ async fn metrics_contain_only_measured_values() {
     let text = get(server.running.address, "/metrics").await.1;
     assert!(text.contains(&format!("{} 0.5", of_agent("agent_used_cpus"))), "{text}");
     assert!(!text.contains(&of_agent("agent_used_memory_mib")), "{text}");
-    let figures = [("violation_rate", "0.02"), ("severity", "0.001"), ("savings", "0.5")];
-    for (figure, value) in figures {
-        let name = format!("headroom_agent_forecast_{figure}{{");
+    let metrics = [("violation_rate", "0.02"), ("severity", "0.001"), ("savings", "0.5")];
+    for (metric, value) in metrics {
+        let name = format!("headroom_agent_forecast_{metric}{{");
         let mut lines = text.lines().filter(|line| line.starts_with(&name));
         let line = lines.next().expect("the figure of the CPU");
         let told = line.contains("resource=\"cpus\",horizon_seconds=\"600\"");

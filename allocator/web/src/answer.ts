@@ -22,7 +22,7 @@ export async function call(url: string, options?: RequestInit): Promise<Response
   return response;
 }
 
-/** The answer to a GET, renewed while the cluster changes. `step`: of the newest look. */
+/** The answer to a GET, renewed while the cluster changes. `step`: of the newest snapshot. */
 export function useAnswer<T>(url: string, step: number | undefined): Answer<T> {
   const [answer, setAnswer] = useState<Answer<T>>({ data: null, fault: null });
   const last = useRef({ url: "", at: 0, isAsking: false });

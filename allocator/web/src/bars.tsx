@@ -4,12 +4,12 @@ import type { JSX } from "preact";
 import { KINDS, cpus, memory, plural } from "./format";
 import { Amount, Name } from "./parts";
 import { toNode } from "./route";
-import type { Bar, Column, Figure, Strip } from "./types";
+import type { Bar, Column, Metric, Strip } from "./types";
 
-const known = (figure: Figure): number => (typeof figure === "number" ? figure : 0);
+const known = (figure: Metric): number => (typeof figure === "number" ? figure : 0);
 
 /** What owners and the system use. */
-export const usedByOwners = (bar: Bar): Figure =>
+export const usedByOwners = (bar: Bar): Metric =>
   typeof bar.used === "number" ? Math.max(0, bar.used - known(bar.used_by_lent)) : bar.used;
 
 function Picture({ bar }: { bar: Bar }): JSX.Element {

@@ -54,11 +54,11 @@ function Panel(props: { title: string; verdict: ComponentChildren; tone?: string
 function useWorst(cluster: Cluster): Cluster["owners"] {
   const minute = useRef<{ at: number; owners: Cluster["owners"] }[]>([]);
   const now = Date.now();
-  const kept = minute.current.filter((look) => look.at > now - 60_000);
+  const kept = minute.current.filter((sample) => sample.at > now - 60_000);
   if (kept.at(-1)?.owners !== cluster.owners) kept.push({ at: now, owners: cluster.owners });
   minute.current = kept;
   const length = ({ wait_ms: wait }: Cluster["owners"]) => (typeof wait === "number" ? wait : -1);
-  return kept.map((look) => look.owners).reduce((worst, next) => (length(next) > length(worst) ? next : worst));
+  return kept.map((sample) => sample.owners).reduce((worst, next) => (length(next) > length(worst) ? next : worst));
 }
 
 function Owners({ cluster }: { cluster: Cluster }): JSX.Element {
@@ -82,7 +82,7 @@ function Owners({ cluster }: { cluster: Cluster }): JSX.Element {
               <Name>{task.id}</Name>
             </a>
             <span class="muted where">{task.host}</span>
-            <span class="figure">{wait(task.wait_ms)}</span>
+            <span class="value">{wait(task.wait_ms)}</span>
           </li>
         ))}
       </ul>
@@ -109,7 +109,7 @@ function Waiting({ cluster: { waiting } }: { cluster: Cluster }): JSX.Element {
             <span class="muted where">
               {cpus(task.asked[0])} CPU, {memory(task.asked[1])}
             </span>
-            <span class="figure">{span(task.age_ms)}</span>
+            <span class="value">{span(task.age_ms)}</span>
             {task.why && <span class="why">{task.why}</span>}
           </li>
         ))}
@@ -118,14 +118,14 @@ function Waiting({ cluster: { waiting } }: { cluster: Cluster }): JSX.Element {
   );
 }
 
-function Unwell({ cluster: { nodes, unwell } }: { cluster: Cluster }): JSX.Element {
-  const isWell = unwell.nodes === 0;
-  const all = nodes === 1 ? "The only node is well." : `All ${nodes} nodes are well.`;
-  const verdict = isWell ? all : <a href={link(["nodes"], { unwell: "true" })}>{`${unwell.nodes} of ${plural(nodes, "node")}.`}</a>;
+function Unhealthy({ cluster: { nodes, unwell: unhealthy } }: { cluster: Cluster }): JSX.Element {
+  const isHealthy = unhealthy.nodes === 0;
+  const all = nodes === 1 ? "The only node is well." : `All ${nodes} nodes are healthy.`;
+  const verdict = isHealthy ? all : <a href={link(["nodes"], { unwell: "true" })}>{`${unhealthy.nodes} of ${plural(nodes, "node")}.`}</a>;
   return (
-    <Panel title="Which nodes are not well?" verdict={nodes === 0 ? "There is none yet." : verdict} tone={isWell ? "good" : "bad"}>
+    <Panel title="Which nodes are not well?" verdict={nodes === 0 ? "There is none yet." : verdict} tone={isHealthy ? "good" : "bad"}>
       <ul class="rows">
-        {unwell.reasons.map((reason) => (
+        {unhealthy.reasons.map((reason) => (
           <li key={reason.why} class={reason.is_minor ? "minor" : ""}>
             {reason.named.map((node) => (
               <a key={node.id} href={toNode(node.id)}>
@@ -139,7 +139,7 @@ function Unwell({ cluster: { nodes, unwell } }: { cluster: Cluster }): JSX.Eleme
           </li>
         ))}
       </ul>
-      {unwell.others > 0 && <p class="note">{plural(unwell.others, "node")} with other reasons.</p>}
+      {unhealthy.others > 0 && <p class="note">{plural(unhealthy.others, "node")} with other reasons.</p>}
     </Panel>
   );
 }
@@ -155,7 +155,7 @@ export function ClusterView({ cluster, reader }: { cluster: Cluster; reader: Rea
       <div class="panels">
         <Owners cluster={cluster} />
         <Waiting cluster={cluster} />
-        <Unwell cluster={cluster} />
+        <Unhealthy cluster={cluster} />
       </div>
       <Command>headroom status</Command>
     </>

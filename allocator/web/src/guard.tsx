@@ -29,7 +29,7 @@ export function GuardPanel({ guard }: { guard: Guard }): JSX.Element {
         {guard.limits.map((limit) => (
           <li key={limit.resource + limit.device}>
             {label(limit.resource)} {limit.device}
-            <span class="figure">{amounts(limit)}</span>
+            <span class="value">{amounts(limit)}</span>
             <span class="why">
               For {span(limit.age_ms)}, {cause(limit.owner)}
             </span>

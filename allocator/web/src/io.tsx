@@ -3,23 +3,23 @@
 import type { JSX } from "preact";
 import { bandwidth, number, wait } from "./format";
 import { Amount, Name } from "./parts";
-import type { Figure, Io } from "./types";
+import type { Metric, Io } from "./types";
 
 const NONE = "none, or not measured";
 
 export const perSecond = (value: number): string => `${number(value)}/s`;
 
 /** The mean latency on its slowest disk. */
-export const diskLatency = (io: Io): Figure => io.disks[0]?.latency_ms ?? NONE;
+export const diskLatency = (io: Io): Metric => io.disks[0]?.latency_ms ?? NONE;
 
 /** Bytes received and sent. */
-export function traffic(io: Io): Figure {
+export function traffic(io: Io): Metric {
   const known = [io.received_bytes_per_s, io.sent_bytes_per_s].filter((rate) => typeof rate === "number");
   return known.length > 0 ? known.reduce((sum, rate) => sum + rate) : NONE;
 }
 
 export function IoPanel({ io }: { io: Io }): JSX.Element {
-  const lines: [string, Figure, (value: number) => string][] = [
+  const lines: [string, Metric, (value: number) => string][] = [
     ["Mean time of an fsync", io.fsync_ms, wait],
     ["Page cache refaults", io.refaults_per_s, perSecond],
     ["Received", io.received_bytes_per_s, bandwidth],
@@ -32,7 +32,7 @@ export function IoPanel({ io }: { io: Io }): JSX.Element {
         {io.disks.map((disk) => (
           <li key={disk.device}>
             <Name>{disk.device}</Name>
-            <span class="figure">
+            <span class="value">
               {bandwidth(disk.bytes_per_s)} in {number(disk.requests_per_s)} requests/s; latency <Amount value={disk.latency_ms} as={wait} />, p99{" "}
               <Amount value={disk.latency_p99_ms} as={wait} />
             </span>
@@ -41,7 +41,7 @@ export function IoPanel({ io }: { io: Io }): JSX.Element {
         {lines.map(([label, value, as]) => (
           <li key={label}>
             {label}
-            <span class="figure">
+            <span class="value">
               <Amount value={value} as={as} />
             </span>
           </li>

@@ -12,40 +12,40 @@ import type { List } from "./types";
 const TYPING_MS = 200;
 
 /** What a list shows, kept in the address. */
-export type Wish = Record<string, string>;
+export type Params = Record<string, string>;
 
-export const wishOf = (query: URLSearchParams): Wish => Object.fromEntries(query);
+export const paramsOf = (query: URLSearchParams): Params => Object.fromEntries(query);
 
 /** Changes the address, without a step for the browser's way back. */
-const go = (view: string, wish: Wish): void => location.replace(link([view], wish));
+const go = (view: string, params: Params): void => location.replace(link([view], params));
 
-export function useList<Row>(call: string, wish: Wish, step: number): Answer<List<Row>> {
-  return useAnswer<List<Row>>(`${call}?${new URLSearchParams(wish)}`, step);
+export function useList<Row>(call: string, params: Params, step: number): Answer<List<Row>> {
+  return useAnswer<List<Row>>(`${call}?${new URLSearchParams(params)}`, step);
 }
 
-export function Search({ view, wish, hint }: { view: string; wish: Wish; hint: string }): JSX.Element {
-  const [text, setText] = useState(wish.search ?? "");
+export function Search({ view, params, hint }: { view: string; params: Params; hint: string }): JSX.Element {
+  const [text, setText] = useState(params.search ?? "");
   const timer = useRef(0);
-  const address = wish.search ?? "";
+  const address = params.search ?? "";
   useEffect(() => setText(address), [address]);
   const type = (event: TargetedInputEvent<HTMLInputElement>) => {
     const search = event.currentTarget.value;
     setText(search);
     clearTimeout(timer.current);
-    timer.current = setTimeout(() => go(view, { ...wish, search, from: "" }), TYPING_MS);
+    timer.current = setTimeout(() => go(view, { ...params, search, from: "" }), TYPING_MS);
   };
   return <input type="search" id="search" value={text} onInput={type} placeholder={hint} aria-label={hint} spellcheck={false} />;
 }
 
 /** Which part of a list is shown. */
-export function Tabs({ view, wish, name, tabs }: { view: string; wish: Wish; name: string; tabs: [string, string][] }): JSX.Element {
+export function Tabs({ view, params, name, tabs }: { view: string; params: Params; name: string; tabs: [string, string][] }): JSX.Element {
   return (
     <nav class="tabs">
       {tabs.map(([value, label]) => (
         <a
           key={value}
-          href={link([view], { ...wish, [name]: value, from: "" })}
-          aria-current={(wish[name] ?? "") === value ? "true" : undefined}
+          href={link([view], { ...params, [name]: value, from: "" })}
+          aria-current={(params[name] ?? "") === value ? "true" : undefined}
         >
           {label}
         </a>
@@ -55,12 +55,12 @@ export function Tabs({ view, wish, name, tabs }: { view: string; wish: Wish; nam
 }
 
 /** The heading of a column that sorts. */
-export function Sorter(props: { view: string; wish: Wish; by: string; first: string; children: ComponentChildren; class?: string }): JSX.Element {
-  const { view, wish, by } = props;
-  const isOn = (wish.sort ?? props.first) === by;
-  const isTurned = isOn && wish.turned === "true";
-  const next = { ...wish, sort: by, turned: isOn && !isTurned ? "true" : "", from: "" };
-  // Names begin with A, figures with the largest.
+export function Sorter(props: { view: string; params: Params; by: string; first: string; children: ComponentChildren; class?: string }): JSX.Element {
+  const { view, params, by } = props;
+  const isOn = (params.sort ?? props.first) === by;
+  const isTurned = isOn && params.turned === "true";
+  const next = { ...params, sort: by, turned: isOn && !isTurned ? "true" : "", from: "" };
+  // Names begin with A, metrics with the largest.
   const order = isTurned === (by === "name") ? "descending" : "ascending";
   return (
     <th scope="col" class={props.class} aria-sort={isOn ? order : undefined}>
@@ -69,9 +69,9 @@ export function Sorter(props: { view: string; wish: Wish; by: string; first: str
   );
 }
 
-export function Pages<Row>({ view, wish, list, rows }: { view: string; wish: Wish; list: List<Row>; rows: number }): JSX.Element {
+export function Pages<Row>({ view, params, list, rows }: { view: string; params: Params; list: List<Row>; rows: number }): JSX.Element {
   const last = list.from + list.rows.length;
-  const to = (from: number) => link([view], { ...wish, from: from > 0 ? String(from) : "" });
+  const to = (from: number) => link([view], { ...params, from: from > 0 ? String(from) : "" });
   return (
     <p class="pages">
       {list.total > 0 && (

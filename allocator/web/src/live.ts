@@ -1,4 +1,4 @@
-// The stream of looks at the cluster. When it breaks, it is opened again, and the page says so.
+// The stream of snapshots of the cluster. When it breaks, it is opened again, and the page says so.
 
 import { useEffect, useState } from "preact/hooks";
 import type { Cluster, Reader } from "./types";
@@ -86,15 +86,15 @@ export function useLive(): Live {
       })),
     );
     let hidden = 0;
-    const look = () => {
+    const onVisibility = () => {
       clearTimeout(hidden);
       if (document.hidden) hidden = setTimeout(stream.close, HIDDEN_MS);
       else stream.open();
     };
     stream.open();
-    document.addEventListener("visibilitychange", look);
+    document.addEventListener("visibilitychange", onVisibility);
     return () => {
-      document.removeEventListener("visibilitychange", look);
+      document.removeEventListener("visibilitychange", onVisibility);
       stream.close();
     };
   }, []);

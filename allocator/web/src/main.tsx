@@ -45,7 +45,7 @@ function Notices({ live }: { live: Live }): JSX.Element {
     <div aria-live="polite">
       {live.broken && (
         <Fault>
-          The allocator does not answer since {clock(live.broken)}.{live.cluster && " All figures are older."} This page
+          The allocator does not answer since {clock(live.broken)}.{live.cluster && " All metrics are older."} This page
           tries again every second.
         </Fault>
       )}

@@ -71,7 +71,7 @@ export function NodeView({ id, step }: { id: string; step: number }): JSX.Elemen
       )}
       <h2>Tasks</h2>
       {tasks.data && tasks.data.total > 0 ? (
-        <TaskTable tasks={tasks.data.rows} wish={{ node: id, sort: "used_cpus" }} hasNode={false} />
+        <TaskTable tasks={tasks.data.rows} params={{ node: id, sort: "used_cpus" }} hasNode={false} />
       ) : (
         <p class="none">{tasks.fault ?? "No task runs here."}</p>
       )}

@@ -2,15 +2,15 @@
 
 import type { JSX } from "preact";
 import { count, cpus, memory } from "./format";
-import { Pages, Rows, Search, Sorter, Tabs, useList, wishOf } from "./list";
+import { Pages, Rows, Search, Sorter, Tabs, useList, paramsOf } from "./list";
 import { Amount, Command, Name } from "./parts";
 import { toNode } from "./route";
-import type { Figure, NodeRow } from "./types";
+import type { Metric, NodeRow } from "./types";
 
 const VIEW = "nodes";
 const PAGE_ROWS = 50;
 
-function Amounts(props: { all: [number, number]; used: Figure; as: (value: number) => string }): JSX.Element {
+function Amounts(props: { all: [number, number]; used: Metric; as: (value: number) => string }): JSX.Element {
   const [total, reserved] = props.all;
   return (
     <>
@@ -27,7 +27,7 @@ function Amounts(props: { all: [number, number]; used: Figure; as: (value: numbe
 }
 
 /** Reserved and used, as parts of the node. */
-function Load({ total, reserved, used }: { total: number; reserved: number; used: Figure }): JSX.Element {
+function Load({ total, reserved, used }: { total: number; reserved: number; used: Metric }): JSX.Element {
   const part = (value: number) => ({ width: `${Math.min(100, (100 * value) / (total || 1))}%` });
   return (
     <span class="gauge framed" aria-hidden="true">
@@ -57,10 +57,10 @@ function Line({ node }: { node: NodeRow }): JSX.Element {
 }
 
 export function NodesView({ query, step }: { query: URLSearchParams; step: number }): JSX.Element {
-  const wish = wishOf(query);
-  const answer = useList<NodeRow>("/page/nodes", wish, step);
-  const sorter = { view: VIEW, wish, first: "name" };
-  const none = wish.search ? `No node here matches “${wish.search}”.` : wish.unwell ? "All nodes are well." : "There is no node yet.";
+  const params = paramsOf(query);
+  const answer = useList<NodeRow>("/page/nodes", params, step);
+  const sorter = { view: VIEW, params, first: "name" };
+  const none = params.search ? `No node here matches “${params.search}”.` : params.unwell ? "All nodes are healthy." : "There is no node yet.";
   const tabs: [string, string][] = [
     ["", "All"],
     ["true", "Not well"],
@@ -68,9 +68,9 @@ export function NodesView({ query, step }: { query: URLSearchParams; step: numbe
   return (
     <>
       <div class="tools">
-        <Tabs view={VIEW} wish={wish} name="unwell" tabs={tabs} />
-        <Search view={VIEW} wish={wish} hint="Name of a node" />
-        {answer.data && <Pages view={VIEW} wish={wish} list={answer.data} rows={PAGE_ROWS} />}
+        <Tabs view={VIEW} params={params} name="unwell" tabs={tabs} />
+        <Search view={VIEW} params={params} hint="Name of a node" />
+        {answer.data && <Pages view={VIEW} params={params} list={answer.data} rows={PAGE_ROWS} />}
       </div>
       <Rows answer={answer} none={none}>
         {(list) => (

@@ -2,10 +2,10 @@
 
 import type { ComponentChildren, JSX } from "preact";
 import { useState } from "preact/hooks";
-import type { Figure } from "./types";
+import type { Metric } from "./types";
 
-/** A figure, or a dash with the reason why there is none. */
-export function Amount({ value, as }: { value: Figure; as: (value: number) => string }): JSX.Element {
+/** A metric, or a dash with the reason why there is none. */
+export function Amount({ value, as }: { value: Metric; as: (value: number) => string }): JSX.Element {
   if (typeof value === "number") return <>{as(value)}</>;
   return (
     <span class="absent" title={value}>
@@ -39,7 +39,7 @@ export function Command({ children }: { children: string }): JSX.Element {
 }
 
 /** Used within what was asked for. */
-export function Gauge({ asked, used, isLent }: { asked: number; used: Figure; isLent: boolean }): JSX.Element {
+export function Gauge({ asked, used, isLent }: { asked: number; used: Metric; isLent: boolean }): JSX.Element {
   const known = typeof used === "number" ? used : 0;
   const all = Math.max(asked, known) || 1;
   const width = (value: number) => ({ width: `${(100 * value) / all}%` });

@@ -4,12 +4,12 @@ import type { JSX } from "preact";
 import { bandwidth, cpus, memory, wait } from "./format";
 import { diskLatency, perSecond, traffic } from "./io";
 import { Amount, Name } from "./parts";
-import type { Figure, Io, Program } from "./types";
+import type { Metric, Io, Program } from "./types";
 
 const percent = (part: number): string => `${(100 * part).toFixed(1)} %`;
 const often = (count: number): string => `${count.toFixed(1)}/s`;
 
-const IO_COLUMNS: [string, string, (io: Io) => Figure, (value: number) => string][] = [
+const IO_COLUMNS: [string, string, (io: Io) => Metric, (value: number) => string][] = [
   ["Disk latency", "mean of reads and synchronous writes, on its slowest disk", diskLatency, wait],
   ["fsync", "mean time of a call", (io) => io.fsync_ms, wait],
   ["Refaults", "pages read again after their eviction from the page cache", (io) => io.refaults_per_s, perSecond],

@@ -7,9 +7,9 @@ import { IoPanel } from "./io";
 import { Output } from "./output";
 import { Amount, Command, Fault, Gauge, Name } from "./parts";
 import { toNode, toTask } from "./route";
-import type { Figure, TaskDetails, TaskRow } from "./types";
+import type { Metric, TaskDetails, TaskRow } from "./types";
 
-function Use(props: { label: string; asked: number; used: Figure; forecast: Figure; as: (value: number) => string; isLent: boolean }): JSX.Element {
+function Use(props: { label: string; asked: number; used: Metric; forecast: Metric; as: (value: number) => string; isLent: boolean }): JSX.Element {
   return (
     <tr>
       <th scope="row">{props.label}</th>
@@ -104,7 +104,7 @@ function Waits({ task, beside }: { task: TaskRow; beside: TaskRow[] }): JSX.Elem
       <a href={toTask(lent)}>
         <Name>{lent.name ?? lent.id}</Name>
       </a>
-      <span class="figure">
+      <span class="value">
         <Amount value={lent.used_cpus} as={(used) => `${cpus(used)} CPU`} />
       </span>
     </li>

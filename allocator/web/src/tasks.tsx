@@ -2,7 +2,7 @@
 
 import type { JSX } from "preact";
 import { cpus, memory, span, wait } from "./format";
-import { Pages, Rows, Search, Sorter, Tabs, useList, type Wish, wishOf } from "./list";
+import { Pages, Rows, Search, Sorter, Tabs, useList, type Params, paramsOf } from "./list";
 import { Amount, Command, Gauge, Name } from "./parts";
 import { toNode, toTask } from "./route";
 import type { TaskRow } from "./types";
@@ -68,9 +68,9 @@ function Line({ task, hasNode }: { task: TaskRow; hasNode: boolean }): JSX.Eleme
   );
 }
 
-export function TaskTable(props: { tasks: TaskRow[]; view?: string; wish?: Wish; hasNode?: boolean }): JSX.Element {
-  const { tasks, view = VIEW, wish = {}, hasNode = true } = props;
-  const sorter = { view, wish, first: "cpus" };
+export function TaskTable(props: { tasks: TaskRow[]; view?: string; params?: Params; hasNode?: boolean }): JSX.Element {
+  const { tasks, view = VIEW, params = {}, hasNode = true } = props;
+  const sorter = { view, params, first: "cpus" };
   return (
     <div class="scroll">
       <table class="list">
@@ -122,20 +122,20 @@ export function TaskTable(props: { tasks: TaskRow[]; view?: string; wish?: Wish;
 const COMMANDS: Record<string, string> = { ended: "headroom ps --all" };
 
 export function TasksView({ query, step }: { query: URLSearchParams; step: number }): JSX.Element {
-  const wish = wishOf(query);
-  const answer = useList<TaskRow>("/page/tasks", wish, step);
-  const none = wish.search ? `No task here matches “${wish.search}”.` : (NONE[wish.show ?? ""] ?? "No task runs.");
+  const params = paramsOf(query);
+  const answer = useList<TaskRow>("/page/tasks", params, step);
+  const none = params.search ? `No task here matches “${params.search}”.` : (NONE[params.show ?? ""] ?? "No task runs.");
   return (
     <>
       <div class="tools">
-        <Tabs view={VIEW} wish={wish} name="show" tabs={SHOWN} />
-        <Search view={VIEW} wish={wish} hint="Name of a task, framework or node" />
-        {answer.data && <Pages view={VIEW} wish={wish} list={answer.data} rows={PAGE_ROWS} />}
+        <Tabs view={VIEW} params={params} name="show" tabs={SHOWN} />
+        <Search view={VIEW} params={params} hint="Name of a task, framework or node" />
+        {answer.data && <Pages view={VIEW} params={params} list={answer.data} rows={PAGE_ROWS} />}
       </div>
       <Rows answer={answer} none={none}>
-        {(list) => <TaskTable tasks={list.rows} wish={wish} />}
+        {(list) => <TaskTable tasks={list.rows} params={params} />}
       </Rows>
-      <Command>{COMMANDS[wish.show ?? ""] ?? "headroom ps"}</Command>
+      <Command>{COMMANDS[params.show ?? ""] ?? "headroom ps"}</Command>
     </>
   );
 }

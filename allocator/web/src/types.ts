@@ -1,16 +1,16 @@
 // What the allocator answers (allocator/src/page).
 
 /** A number, or the reason why there is none. */
-export type Figure = number | string;
+export type Metric = number | string;
 
 export interface Bar {
   kind: "cpus" | "memory_mib" | "disk_mib" | "gpus";
   capacity: number;
   reserved: number;
-  used: Figure;
-  used_by_lent: Figure;
-  forecast: Figure;
-  lent: Figure;
+  used: Metric;
+  used_by_lent: Metric;
+  forecast: Metric;
+  lent: Metric;
   lendable: number;
   measured_nodes: number;
 }
@@ -58,7 +58,7 @@ export interface Cluster {
     reclaims: number;
     why_not: string | null;
   };
-  owners: { wait_ms: Figure; waited: number; noticed_ms: number; measured: number; longest: Wait[] };
+  owners: { wait_ms: Metric; waited: number; noticed_ms: number; measured: number; longest: Wait[] };
   waiting: { tasks: number; longest: (TaskRow & { why: string })[] | null };
   unwell: { nodes: number; reasons: Reason[]; others: number };
   running: number;
@@ -78,12 +78,12 @@ export interface TaskRow {
   is_executor: boolean;
   age_ms: number;
   asked: [number, number, number, number];
-  used_cpus: Figure;
-  used_memory_mib: Figure;
-  forecast_cpus: Figure;
-  forecast_memory_mib: Figure;
-  wait_ms: Figure;
-  throttled_ms: Figure;
+  used_cpus: Metric;
+  used_memory_mib: Metric;
+  forecast_cpus: Metric;
+  forecast_memory_mib: Metric;
+  wait_ms: Metric;
+  throttled_ms: Metric;
 }
 
 export interface TaskDetails {
@@ -96,11 +96,11 @@ export interface TaskDetails {
 
 export interface Io {
   /** The slowest first. */
-  disks: { device: string; latency_ms: Figure; latency_p99_ms: Figure; requests_per_s: number; bytes_per_s: number }[];
-  fsync_ms: Figure;
-  refaults_per_s: Figure;
-  received_bytes_per_s: Figure;
-  sent_bytes_per_s: Figure;
+  disks: { device: string; latency_ms: Metric; latency_p99_ms: Metric; requests_per_s: number; bytes_per_s: number }[];
+  fsync_ms: Metric;
+  refaults_per_s: Metric;
+  received_bytes_per_s: Metric;
+  sent_bytes_per_s: Metric;
 }
 
 export interface GuardLimit {
@@ -128,9 +128,9 @@ export interface NodeRow {
   host: string;
   why_unwell: string | null;
   cpus: [number, number];
-  used_cpus: Figure;
+  used_cpus: Metric;
   memory_mib: [number, number];
-  used_memory_mib: Figure;
+  used_memory_mib: Metric;
   lent_cpus: number;
   why_not_lending: string | null;
   tasks: number;
@@ -159,10 +159,10 @@ export interface NodeDetails {
 export interface Program {
   name: string;
   kind: string;
-  used_cpus: Figure;
-  used_memory_mib: Figure;
-  waited: Figure;
-  lent_first: Figure;
+  used_cpus: Metric;
+  used_memory_mib: Metric;
+  waited: Metric;
+  lent_first: Metric;
   io: Io;
 }
 

@@ -3,7 +3,7 @@
 
 use crate::{
     cluster::{Cluster, FOR_EVER, Fault, Shape},
-    metric::{Figures, histogram, quantiles},
+    metric::{Metrics, histogram, quantiles},
     timing::{Took, median, timed, worst},
 };
 use headroom_allocator_core::command::Command;
@@ -19,7 +19,7 @@ fn of<const N: usize>(shape: Shape, table: [(usize, f64); N]) -> Option<f64> {
     table.into_iter().find(|(agents, _)| *agents == shape.agents).map(|(_, ms)| ms)
 }
 
-pub(crate) fn measure(shape: Shape, rounds: usize, figures: &mut Figures) -> Result<(), Fault> {
+pub(crate) fn measure(shape: Shape, rounds: usize, metrics: &mut Metrics) -> Result<(), Fault> {
     let mut cluster = Cluster::with_one_role(shape)?;
     let (mut sum, mut each) = (Took::default(), histogram());
     for at in 0..shape.agents {
@@ -31,21 +31,21 @@ pub(crate) fn measure(shape: Shape, rounds: usize, figures: &mut Figures) -> Res
     if offers < shape.agents {
         return Err(Fault(format!("{offers} offers of {} agents", shape.agents)));
     }
-    figures
+    metrics
         .time("agents added one by one, with their offers", shape, sum)
         .target(of(shape, [(10_000, 50.0)]))
         .mesos(of(shape, [(1_000, 142.0), (5_000, 805.0), (10_000, 1_790.0), (20_000, 4_790.0)]));
     for (name, us) in quantiles(&each) {
-        figures.add(format!("- one of them, {name}"), shape, us, "us");
+        metrics.add(format!("- one of them, {name}"), shape, us, "us");
     }
     let steps: Vec<_> =
         (0..rounds).map(|_| cluster.apply(Command::Step)).collect::<Result<_, _>>()?;
-    figures
+    metrics
         .time("step, everything out in offers", shape, median(&steps))
         .target(0.1)
         .mesos(of(shape, [(1_000, 1.7), (5_000, 17.0), (10_000, 43.0), (20_000, 111.0)]));
     let copies: Vec<_> = (0..rounds).map(|_| timed(|| cluster.machine.state().clone()).1).collect();
-    figures.time("copy of the state for its readers", shape, median(&copies));
+    metrics.time("copy of the state for its readers", shape, median(&copies));
     let (mut declines, mut ends, mut cycles) = (Vec::new(), Vec::new(), Vec::new());
     for _ in 0..=rounds {
         declines.push(cluster.decline_all(Duration::ZERO)?);
@@ -54,25 +54,25 @@ pub(crate) fn measure(shape: Shape, rounds: usize, figures: &mut Figures) -> Res
     }
     let (declines, ends, cycles) = (declines.split_off(1), ends.split_off(1), cycles.split_off(1));
     let bound = REORDER_MS * offers as f64;
-    figures
+    metrics
         .time("full cycle, everything offered", shape, median(&cycles))
         .target(of(shape, [(10_000, 5.0), (20_000, 12.0), (50_000, 40.0)]))
         .bound(bound)
         .mesos(of(shape, [(1_000, 74.0), (5_000, 443.0), (10_000, 1_070.0), (20_000, 3_190.0)]));
     let one = median(&cycles).cpu.as_nanos() as f64 / offers as f64;
-    figures.add("- one offer, on the CPU", shape, one, "ns").bound(REORDER_MS * 1e6);
-    figures
+    metrics.add("- one offer, on the CPU", shape, one, "ns").bound(REORDER_MS * 1e6);
+    metrics
         .time("all declines of a round", shape, median(&declines))
         .target(of(shape, [(10_000, 10.0)]))
         .mesos(of(shape, [(1_000, 112.0), (5_000, 528.0), (10_000, 1_070.0), (20_000, 2_010.0)]));
-    figures.time("- a step later their filters end", shape, median(&ends));
+    metrics.time("- a step later their filters end", shape, median(&ends));
     let mut cycles = Vec::new();
     for _ in 0..rounds {
         cluster.decline_all(Duration::ZERO)?;
         cycles.push(cluster.offer()?);
     }
-    figures.time("full cycle, each agent just declined", shape, median(&cycles));
-    suppress(&mut cluster, shape, rounds, figures)
+    metrics.time("full cycle, each agent just declined", shape, median(&cycles));
+    suppress(&mut cluster, shape, rounds, metrics)
 }
 
 /// Suppresses the offers of 99 in 100 frameworks, then those of all.
@@ -80,7 +80,7 @@ fn suppress(
     cluster: &mut Cluster,
     shape: Shape,
     rounds: usize,
-    figures: &mut Figures,
+    metrics: &mut Metrics,
 ) -> Result<(), Fault> {
     for at in (0..shape.frameworks).filter(|at| at % NOT_SUPPRESSED != 0) {
         cluster.out[at].clear();
@@ -92,7 +92,7 @@ fn suppress(
         cluster.decline_all(Duration::ZERO)?;
         cycles.push(cluster.offer()?);
     }
-    figures.time("full cycle, 99 % suppressed", shape, median(&cycles));
+    metrics.time("full cycle, 99 % suppressed", shape, median(&cycles));
     for at in (0..shape.frameworks).step_by(NOT_SUPPRESSED) {
         cluster.out[at].clear();
         cluster.decide(Command::Suppress(cluster.callers[at], Vec::new()))?;
@@ -102,7 +102,7 @@ fn suppress(
         cluster.mark_all_changed()?;
         cycles.push(cluster.offer()?);
     }
-    figures
+    metrics
         .time("full cycle, all suppressed", shape, median(&cycles))
         .mesos(of(shape, [(1_000, 2.6), (5_000, 22.0), (10_000, 47.0), (20_000, 119.0)]));
     Ok(())
@@ -112,7 +112,7 @@ fn suppress(
 pub(crate) fn measure_forever(
     shape: Shape,
     rounds: usize,
-    figures: &mut Figures,
+    metrics: &mut Metrics,
 ) -> Result<(), Fault> {
     let mut cluster = Cluster::with_one_role(shape)?;
     for at in 0..shape.agents {
@@ -128,21 +128,21 @@ pub(crate) fn measure_forever(
     if filters != all {
         return Err(Fault(format!("{filters} offers were declined for ever, and not {all}")));
     }
-    figures
+    metrics
         .time("a round of declines for ever", shape, median(&declines))
         .target(of(shape, [(10_000, 10.0)]));
-    figures.time("- the slowest", shape, worst(&declines));
-    figures.time("cycle between rounds of declines", shape, median(&cycles));
-    figures.time("- the slowest", shape, worst(&cycles));
+    metrics.time("- the slowest", shape, worst(&declines));
+    metrics.time("cycle between rounds of declines", shape, median(&cycles));
+    metrics.time("- the slowest", shape, worst(&cycles));
     let steps: Vec<_> =
         (0..rounds).map(|_| cluster.apply(Command::Step)).collect::<Result<_, _>>()?;
-    figures.time("step, everything declined for ever", shape, median(&steps)).target(1.0);
+    metrics.time("step, everything declined for ever", shape, median(&steps)).target(1.0);
     let mut cycles = Vec::new();
     for _ in 0..rounds {
         cluster.mark_all_changed()?;
         cycles.push(cluster.offer()?);
     }
-    figures
+    metrics
         .time("cycle over all, everything declined for ever", shape, median(&cycles))
         .target(of(shape, [(10_000, 1.0)]))
         .mesos(of(shape, [(1_000, 1_050.0), (5_000, 30_600.0)]));

@@ -3,7 +3,7 @@
 
 use crate::{
     cluster::{Fault, Shape, amounts},
-    metric::{Figures, histogram, quantiles},
+    metric::{Metrics, histogram, quantiles},
     placements::World,
 };
 use headroom_allocator_core::{
@@ -14,7 +14,7 @@ use std::time::Duration;
 
 const SIZE: usize = 100;
 
-pub(crate) fn measure(shape: Shape, samples: usize, figures: &mut Figures) -> Result<(), Fault> {
+pub(crate) fn measure(shape: Shape, samples: usize, metrics: &mut Metrics) -> Result<(), Fault> {
     let mut world = World::new(shape)?;
     for (name, per_agent) in [("on few agents", None), ("on 100 agents", Some(1))] {
         let mut latencies = histogram();
@@ -26,9 +26,9 @@ pub(crate) fn measure(shape: Shape, samples: usize, figures: &mut Figures) -> Re
         }
         for (quantile, us) in quantiles(&latencies) {
             let case = format!("gang of {SIZE} {name}, {quantile}");
-            let figure = figures.add(case, shape, us / 1e3, "ms");
+            let metric = metrics.add(case, shape, us / 1e3, "ms");
             if quantile == "p99" {
-                figure.target(2.0);
+                metric.target(2.0);
             }
         }
     }

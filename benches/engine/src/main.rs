@@ -16,7 +16,7 @@ mod why;
 
 use crate::{
     cluster::{Fault, Shape},
-    metric::Figures,
+    metric::Metrics,
 };
 use clap::{Parser, ValueEnum};
 use std::process::ExitCode;
@@ -62,7 +62,7 @@ struct Arguments {
     /// Print one JSON object instead of a table
     #[arg(long)]
     json: bool,
-    /// Use small clusters and few rounds; the figures are not worth quoting
+    /// Use small clusters and few rounds; the metrics are not worth quoting
     #[arg(long)]
     quick: bool,
     /// Run only this benchmark
@@ -82,8 +82,8 @@ impl Arguments {
     }
 }
 
-fn measure(arguments: &Arguments) -> Result<Figures, Fault> {
-    let mut figures = Figures::default();
+fn measure(arguments: &Arguments) -> Result<Metrics, Fault> {
+    let mut metrics = Metrics::default();
     let rounds = if arguments.quick { 3 } else { arguments.rounds };
     let shapes = SHAPES.into_iter().filter(|shape| {
         let small = !arguments.quick || shape.agents <= 5_000;
@@ -95,14 +95,14 @@ fn measure(arguments: &Arguments) -> Result<Figures, Fault> {
     let wanted = |case| arguments.wants(case);
     for shape in &shapes {
         if wanted(Case::Cycles) {
-            cycles::measure(*shape, rounds, &mut figures)?;
+            cycles::measure(*shape, rounds, &mut metrics)?;
         }
         if wanted(Case::Forever) && shape.agents <= 10_000 {
-            cycles::measure_forever(*shape, rounds * 4, &mut figures)?;
+            cycles::measure_forever(*shape, rounds * 4, &mut metrics)?;
         }
     }
-    measure_once(arguments, large, rounds, &mut figures)?;
-    Ok(figures)
+    measure_once(arguments, large, rounds, &mut metrics)?;
+    Ok(metrics)
 }
 
 /// The benchmarks that run at one size only.
@@ -110,40 +110,40 @@ fn measure_once(
     arguments: &Arguments,
     large: Shape,
     rounds: usize,
-    figures: &mut Figures,
+    metrics: &mut Metrics,
 ) -> Result<(), Fault> {
     let wanted = |case| arguments.wants(case);
     if wanted(Case::Placements) {
-        placements::measure(large, if arguments.quick { 2_000 } else { 50_000 }, figures)?;
+        placements::measure(large, if arguments.quick { 2_000 } else { 50_000 }, metrics)?;
     }
     if wanted(Case::Gangs) {
-        gangs::measure(large, if arguments.quick { 100 } else { 2_000 }, figures)?;
+        gangs::measure(large, if arguments.quick { 100 } else { 2_000 }, metrics)?;
     }
     if wanted(Case::Mixed) {
-        mixed::measure(figures)?;
+        mixed::measure(metrics)?;
     }
     if wanted(Case::Quota) {
-        quota::measure(if arguments.quick { 300 } else { 3_000 }, rounds, figures)?;
+        quota::measure(if arguments.quick { 300 } else { 3_000 }, rounds, metrics)?;
     }
     if wanted(Case::Sorter) {
-        sorter::measure(if arguments.quick { 5_000 } else { 50_000 }, 1_000, rounds, figures)?;
+        sorter::measure(if arguments.quick { 5_000 } else { 50_000 }, 1_000, rounds, metrics)?;
     }
     if wanted(Case::Memory) {
-        memory::measure(large, figures)?;
+        memory::measure(large, metrics)?;
     }
     if wanted(Case::Why) {
-        why::measure(large, rounds, figures)?;
+        why::measure(large, rounds, metrics)?;
     }
     Ok(())
 }
 
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
-    let said = measure(&arguments).map_err(|fault| fault.to_string()).and_then(|figures| {
+    let said = measure(&arguments).map_err(|fault| fault.to_string()).and_then(|metrics| {
         if !arguments.json {
-            return Ok(figures.to_string());
+            return Ok(metrics.to_string());
         }
-        serde_json::to_string_pretty(&figures).map_err(|fault| fault.to_string())
+        serde_json::to_string_pretty(&metrics).map_err(|fault| fault.to_string())
     });
     match said {
         Ok(text) => {

@@ -3,7 +3,7 @@
 use crate::{
     cluster::{Cluster, Fault, Shape, TASKS_AN_AGENT, amounts, held, hello, info, total},
     heap,
-    metric::Figures,
+    metric::Metrics,
     timing::Took,
 };
 use headroom_allocator_core::command::{AgentHello, Command};
@@ -11,7 +11,7 @@ use headroom_allocator_core::command::{AgentHello, Command};
 /// Length of an agent's host name, which is part of its memory.
 const HOSTNAME_BYTES: usize = "node-00000.example.com".len();
 
-pub(crate) fn measure(shape: Shape, figures: &mut Figures) -> Result<(), Fault> {
+pub(crate) fn measure(shape: Shape, metrics: &mut Metrics) -> Result<(), Fault> {
     let mut cluster = Cluster::new(0, (0..shape.frameworks).map(|at| info(at, "role")))?;
     for at in 0..shape.frameworks {
         cluster.decide(Command::Suppress(cluster.callers[at], Vec::new()))?;
@@ -19,8 +19,8 @@ pub(crate) fn measure(shape: Shape, figures: &mut Figures) -> Result<(), Fault> 
     let alone = growth_per_agent(&mut cluster, shape, |cluster, at| {
         cluster.apply(Command::AgentHello(AgentHello { agent: None, ..hello(at, total()) }))
     })?;
-    figures.add("an agent alone", shape, alone, "bytes").target(2_048.0);
-    figures.add("- of which its name", shape, HOSTNAME_BYTES as f64, "bytes");
+    metrics.add("an agent alone", shape, alone, "bytes").target(2_048.0);
+    metrics.add("- of which its name", shape, HOSTNAME_BYTES as f64, "bytes");
     let ids: Vec<_> = cluster.machine.state().agents.iter().map(|agent| agent.id).collect();
     let with_tasks = growth_per_agent(&mut cluster, shape, |cluster, at| {
         let one = |n| {
@@ -32,13 +32,13 @@ pub(crate) fn measure(shape: Shape, figures: &mut Figures) -> Result<(), Fault> 
         cluster.apply(Command::AgentHello(hello))
     })?;
     let a_task = with_tasks / TASKS_AN_AGENT as f64;
-    figures.add("a task, with its name of 12 bytes", shape, a_task, "bytes").target(1_024.0);
+    metrics.add("a task, with its name of 12 bytes", shape, a_task, "bytes").target(1_024.0);
     for caller in cluster.callers.clone() {
         cluster.decide(Command::Revive(caller, Vec::new()))?;
     }
     let (offered, bytes) = heap::growth(|| cluster.offer());
     offered?;
-    figures.add("an offer", shape, bytes / shape.agents as f64, "bytes");
+    metrics.add("an offer", shape, bytes / shape.agents as f64, "bytes");
     Ok(())
 }
 

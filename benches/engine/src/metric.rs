@@ -1,14 +1,14 @@
-//! A measured figure beside its target, its lower bound and Mesos' figure.
+//! A measured metric beside its target, its lower bound and Mesos' metric.
 
 use crate::timing::Took;
 use hdrhistogram::Histogram;
 use serde::Serialize;
 use std::fmt::{self, Display};
 
-/// One measured figure. Target, bound and Mesos' figure have the same unit; each is absent if there
+/// One measured metric. Target, bound and Mesos' metric have the same unit; each is absent if there
 /// is none.
 #[derive(Clone, Debug, Serialize)]
-pub(crate) struct Figure {
+pub(crate) struct Metric {
     pub(crate) case: String,
     pub(crate) shape: String,
     pub(crate) value: f64,
@@ -18,26 +18,26 @@ pub(crate) struct Figure {
     pub(crate) target: Option<f64>,
     /// The least value that this machine allows, computed from the costs of single operations.
     pub(crate) bound: Option<f64>,
-    /// The figure of Mesos' own allocator at this shape, taken on another machine of the same kind
+    /// The metric of Mesos' own allocator at this shape, taken on another machine of the same kind
     /// (docs/performance.md).
     pub(crate) mesos: Option<f64>,
 }
 
 #[derive(Clone, Debug, Default, Serialize)]
-pub(crate) struct Figures(Vec<Figure>);
+pub(crate) struct Metrics(Vec<Metric>);
 
-impl Figures {
-    /// Adds a figure that has no target, bound or Mesos' figure yet.
+impl Metrics {
+    /// Adds a metric that has no target, bound or Mesos' metric yet.
     pub(crate) fn add(
         &mut self,
         case: impl Into<String>,
         shape: impl Display,
         value: f64,
         unit: &'static str,
-    ) -> &mut Figure {
+    ) -> &mut Metric {
         let (case, shape) = (case.into(), shape.to_string());
         let (on_cpu, target, bound, mesos) = (None, None, None, None);
-        self.0.push(Figure { case, shape, value, unit, on_cpu, target, bound, mesos });
+        self.0.push(Metric { case, shape, value, unit, on_cpu, target, bound, mesos });
         self.0.last_mut().expect("one was just added")
     }
 
@@ -46,14 +46,14 @@ impl Figures {
         case: impl Into<String>,
         shape: impl Display,
         took: Took,
-    ) -> &mut Figure {
-        let figure = self.add(case, shape, took.wall.as_secs_f64() * 1e3, "ms");
-        figure.on_cpu = Some(took.cpu.as_secs_f64() * 1e3);
-        figure
+    ) -> &mut Metric {
+        let metric = self.add(case, shape, took.wall.as_secs_f64() * 1e3, "ms");
+        metric.on_cpu = Some(took.cpu.as_secs_f64() * 1e3);
+        metric
     }
 }
 
-impl Figure {
+impl Metric {
     pub(crate) fn target(&mut self, target: impl Into<Option<f64>>) -> &mut Self {
         self.target = target.into();
         self
@@ -70,7 +70,7 @@ impl Figure {
     }
 }
 
-impl Display for Figures {
+impl Display for Metrics {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(
             f,
@@ -78,8 +78,8 @@ impl Display for Figures {
             "case", "shape", "value", "", "on CPU", "target", "bound", "Mesos"
         )?;
         let text = |of: Option<f64>| of.map_or_else(|| "-".to_owned(), format_value);
-        for figure in &self.0 {
-            let Figure { case, shape, value, unit, on_cpu, target, bound, mesos } = figure;
+        for metric in &self.0 {
+            let Metric { case, shape, value, unit, on_cpu, target, bound, mesos } = metric;
             writeln!(
                 f,
                 "{case:<46} {shape:>13} {:>10} {unit:<9} {:>9} {:>9} {:>9} {:>9}",

@@ -3,7 +3,7 @@
 
 use crate::{
     cluster::{Cluster, Fault, amounts, hello, info},
-    metric::Figures,
+    metric::Metrics,
     timing::Took,
 };
 use headroom_allocator_core::{
@@ -29,7 +29,7 @@ struct Demand {
     request: Amounts,
 }
 
-pub(crate) fn measure(figures: &mut Figures) -> Result<(), Fault> {
+pub(crate) fn measure(metrics: &mut Metrics) -> Result<(), Fault> {
     let roles = |(name, count, ..): (&'static str, usize, usize, usize, Amounts)| {
         // Each Marathon and each Spark dispatcher has its own role; all Jenkins share one.
         (0..count)
@@ -59,9 +59,9 @@ pub(crate) fn measure(figures: &mut Figures) -> Result<(), Fault> {
         sum += cluster.offer()?;
     }
     let shape = format!("{AGENTS} x {}", demands.len());
-    figures.time(format!("mixed frameworks, {all} tasks launched"), &shape, sum);
-    figures.add("- rounds of offers", &shape, f64::from(u32::try_from(rounds).unwrap_or(0)), "");
-    figures.add("- one task, on the CPU", &shape, sum.cpu.as_secs_f64() * 1e6 / all as f64, "us");
+    metrics.time(format!("mixed frameworks, {all} tasks launched"), &shape, sum);
+    metrics.add("- rounds of offers", &shape, f64::from(u32::try_from(rounds).unwrap_or(0)), "");
+    metrics.add("- one task, on the CPU", &shape, sum.cpu.as_secs_f64() * 1e6 / all as f64, "us");
     Ok(())
 }
 

@@ -3,7 +3,7 @@
 
 use crate::{
     cluster::{Cluster, Fault, Shape, amounts, held, hello, info, total},
-    metric::{Figures, histogram, quantiles},
+    metric::{Metrics, histogram, quantiles},
     timing::Took,
 };
 use headroom_allocator_core::{
@@ -33,7 +33,7 @@ pub(crate) struct World {
     running: Vec<Running>,
 }
 
-pub(crate) fn measure(shape: Shape, samples: usize, figures: &mut Figures) -> Result<(), Fault> {
+pub(crate) fn measure(shape: Shape, samples: usize, metrics: &mut Metrics) -> Result<(), Fault> {
     let mut world = World::new(shape)?;
     let mut latencies = histogram();
     for at in 0..samples + samples / 10 {
@@ -43,11 +43,11 @@ pub(crate) fn measure(shape: Shape, samples: usize, figures: &mut Figures) -> Re
         }
     }
     for (name, us) in quantiles(&latencies) {
-        let figure = figures.add(format!("want to offer, {name}"), shape, us, "us");
+        let metric = metrics.add(format!("want to offer, {name}"), shape, us, "us");
         match name {
-            "p50" => figure.target(10.0),
-            "p99" => figure.target(25.0),
-            _ => figure,
+            "p50" => metric.target(10.0),
+            "p99" => metric.target(25.0),
+            _ => metric,
         };
     }
     (0..samples / 10).try_for_each(|_| world.place_and_end().map(|_| ()))?;
@@ -59,21 +59,21 @@ pub(crate) fn measure(shape: Shape, samples: usize, figures: &mut Figures) -> Re
     let a_second = |of: fn(&Took) -> Duration| {
         samples as f64 / inside.iter().map(of).sum::<Duration>().as_secs_f64()
     };
-    let figure = figures.add(
+    let metric = metrics.add(
         "sustained placements, in the core",
         shape,
         a_second(|took| took.wall),
         "a second",
     );
-    figure.on_cpu = Some(a_second(|took| took.cpu));
-    figure.target(100_000.0);
+    metric.on_cpu = Some(a_second(|took| took.cpu));
+    metric.target(100_000.0);
     for (name, sum) in ["want", "accept", "end", "acknowledge"].into_iter().zip(inside) {
         let each = |of: Duration| of.as_secs_f64() * 1e6 / samples as f64;
-        let figure = figures.add(format!("- {name}"), shape, each(sum.wall), "us each");
-        figure.on_cpu = Some(each(sum.cpu));
+        let metric = metrics.add(format!("- {name}"), shape, each(sum.wall), "us each");
+        metric.on_cpu = Some(each(sum.cpu));
     }
     let a_second = samples as f64 / start.elapsed().as_secs_f64();
-    figures.add("- with the workload's own time", shape, a_second, "a second");
+    metrics.add("- with the workload's own time", shape, a_second, "a second");
     Ok(())
 }
 

@@ -3,7 +3,7 @@
 
 use crate::{
     cluster::{Cluster, Fault, amounts, hello, info},
-    metric::Figures,
+    metric::Metrics,
     timing::{Took, median},
 };
 use headroom_allocator_core::{
@@ -12,7 +12,7 @@ use headroom_allocator_core::{
 };
 use std::time::Duration;
 
-pub(crate) fn measure(agents: usize, rounds: usize, figures: &mut Figures) -> Result<(), Fault> {
+pub(crate) fn measure(agents: usize, rounds: usize, metrics: &mut Metrics) -> Result<(), Fault> {
     let role = |at: usize| format!("role-{at}");
     let mut cluster = Cluster::new(agents, [])?;
     for at in 0..agents {
@@ -30,7 +30,7 @@ pub(crate) fn measure(agents: usize, rounds: usize, figures: &mut Figures) -> Re
     }
     let shape = format!("{agents} x {agents}");
     let at_full = |ms: f64| (agents == 3_000).then_some(ms);
-    figures.time("quota: frameworks added", &shape, adding).mesos(at_full(51_500.0));
+    metrics.time("quota: frameworks added", &shape, adding).mesos(at_full(51_500.0));
     let (mut full, mut empty) = (Vec::new(), Vec::new());
     for _ in 0..rounds {
         cluster.decline_all(Duration::ZERO)?;
@@ -38,11 +38,11 @@ pub(crate) fn measure(agents: usize, rounds: usize, figures: &mut Figures) -> Re
         cluster.mark_all_changed()?;
         empty.push(cluster.offer()?);
     }
-    figures
+    metrics
         .time("quota: full cycle", &shape, median(&full))
         .target(at_full(20.0))
         .mesos(at_full(33_600.0));
-    figures
+    metrics
         .time("quota: cycle, nothing to offer", &shape, median(&empty))
         .target(at_full(0.2))
         .mesos(at_full(29_400.0));

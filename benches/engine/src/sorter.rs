@@ -3,7 +3,7 @@
 
 use crate::{
     cluster::{Cluster, Fault, Shape},
-    metric::Figures,
+    metric::Metrics,
     timing::{self, Took, median},
 };
 use std::{hint::black_box, time::Duration};
@@ -12,7 +12,7 @@ pub(crate) fn measure(
     agents: usize,
     frameworks: usize,
     rounds: usize,
-    figures: &mut Figures,
+    metrics: &mut Metrics,
 ) -> Result<(), Fault> {
     let shape = Shape { agents, frameworks };
     let mut cluster = Cluster::with_one_role(shape)?;
@@ -26,11 +26,11 @@ pub(crate) fn measure(
         same.push(sort(&mut cluster));
         cluster.offer()?;
     }
-    figures.time("order of all frameworks, all changed", shape, median(&changed)).bound(0.02);
-    figures.time("order of all frameworks, none changed", shape, median(&same));
+    metrics.time("order of all frameworks, all changed", shape, median(&changed)).bound(0.02);
+    metrics.time("order of all frameworks, none changed", shape, median(&same));
     Ok(())
 }
 
 fn sort(cluster: &mut Cluster) -> Took {
-    timing::timed(|| black_box(cluster.machine.hungry_in_order(false))).1
+    timing::timed(|| black_box(cluster.machine.demanding_in_order(false))).1
 }

@@ -2,7 +2,7 @@
 
 use crate::{
     cluster::{Cluster, Fault, Shape, TASKS_AN_AGENT, amounts, held, hello, info, total},
-    metric::Figures,
+    metric::Metrics,
     timing::{median, timed},
 };
 use headroom_allocator_core::{
@@ -30,7 +30,7 @@ fn cluster(shape: Shape) -> Result<Cluster, Fault> {
     Ok(cluster)
 }
 
-pub(crate) fn measure(shape: Shape, rounds: usize, figures: &mut Figures) -> Result<(), Fault> {
+pub(crate) fn measure(shape: Shape, rounds: usize, metrics: &mut Metrics) -> Result<(), Fault> {
     let cluster = cluster(shape)?;
     let caller = cluster.callers[shape.frameworks - 1];
     let last = shape.agents * TASKS_AN_AGENT - 1;
@@ -53,7 +53,7 @@ pub(crate) fn measure(shape: Shape, rounds: usize, figures: &mut Figures) -> Res
             timed(|| state.why(Time::ZERO, &subject)).1
         };
         let took: Vec<_> = (0..rounds).map(why).collect();
-        figures.time(format!("why: {what}"), shape, median(&took)).target(1.0);
+        metrics.time(format!("why: {what}"), shape, median(&took)).target(1.0);
     }
     Ok(())
 }

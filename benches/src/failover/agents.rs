@@ -34,7 +34,7 @@ const AGENTS_A_SESSION: usize = 20;
 /// Agents that start at once. A cluster does not come up within a second.
 const STARTING: usize = 200;
 const OUTGOING: usize = 64;
-const LOOK_EVERY: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// The tasks use half of their CPUs, so that the allocator has something to lend.
 const USAGE: v1::Usage = v1::Usage { cpus: Some(0.5), memory_mib: Some(100.0) };
 
@@ -92,7 +92,7 @@ impl SimulatedAgents {
                 let all = self.epochs.len();
                 return Err(Fault::Waited(format!("all agents: {linked} of {all} are linked")));
             }
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 }

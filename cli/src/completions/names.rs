@@ -10,7 +10,7 @@ use headroom_proto::v1::Cluster;
 use crate::sign_in;
 
 /// Whoever presses the tabulator waits at most so long.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum number of names for one word.
 const MAX_NAMES: usize = 1_000;
 
@@ -84,7 +84,7 @@ fn ask() -> Option<Cluster> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().ok()?;
     let asked = async { Client::connect(&address).await?.cluster(false).await };
     let answer: Result<Result<_, ClientError>, _> =
-        runtime.block_on(async { tokio::time::timeout(PATIENCE, asked).await });
+        runtime.block_on(async { tokio::time::timeout(TIMEOUT, asked).await });
     answer.ok()?.ok()
 }
 

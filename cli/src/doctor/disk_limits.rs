@@ -21,9 +21,9 @@ pub(super) fn check(state_dir: &Path) -> Finding {
     if !hierarchy.is_ok_and(|found| found.mount_point(Controller::Io).is_some()) {
         let cost =
             "lent work that harms an owner's disk is frozen in turns, which lets bursts through";
-        let mend =
+        let fix =
             "use a kernel with CONFIG_BLK_DEV_THROTTLING, and do not disable the io controller";
-        return Finding::new(WHAT, "no io controller").or(false, cost, mend);
+        return Finding::new(WHAT, "no io controller").or(false, cost, fix);
     }
     let dir = state_dir.ancestors().find(|dir| dir.exists()).unwrap_or(Path::new("/"));
     let Some(storage) = anonymous_file_system(dir).or_else(|| anonymous_device(dir)) else {

@@ -22,6 +22,6 @@ pub(super) fn check(release: &str) -> Finding {
         _ => format!("block latency, but no fsync time on {}", untimed.join(" and ")),
     };
     let cost = "an owner's waits for the journal of that file system go unnoticed";
-    let mend = "put the agent's state_dir on a disk that owners do not use";
-    Finding::new("disk metrics", found).or(untimed.is_empty(), cost, mend)
+    let fix = "put the agent's state_dir on a disk that owners do not use";
+    Finding::new("disk metrics", found).or(untimed.is_empty(), cost, fix)
 }

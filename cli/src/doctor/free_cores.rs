@@ -13,6 +13,6 @@ pub(super) fn check() -> Finding {
     let reason = reason.or(no_waits);
     let found = reason.unwrap_or("lent work leaves the cores of an owner that waits too long");
     let cost = "only the idle class protects owners on the CPU";
-    let mend = "use Linux 6.2 or later, with CONFIG_CPUSETS and CONFIG_DEBUG_INFO_BTF";
-    Finding::new("free cores", found).or(reason.is_none(), cost, mend)
+    let fix = "use Linux 6.2 or later, with CONFIG_CPUSETS and CONFIG_DEBUG_INFO_BTF";
+    Finding::new("free cores", found).or(reason.is_none(), cost, fix)
 }

@@ -11,6 +11,6 @@ pub(super) fn check() -> Finding {
         false => "the memory controller is not available",
     };
     let cost = "lent work can evict the files that services use often";
-    let mend = "boot with cgroup_enable=memory, and without cgroup_disable=memory";
-    Finding::new("page cache", found).or(is_there, cost, mend)
+    let fix = "boot with cgroup_enable=memory, and without cgroup_disable=memory";
+    Finding::new("page cache", found).or(is_there, cost, fix)
 }

@@ -11,7 +11,7 @@ use headroom_proto::v1::{
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::client::Client;
-use crate::exec_stream::{PIECE_BYTES, Sender, Visit};
+use crate::exec_stream::{ExecStream, PIECE_BYTES, Sender};
 use crate::failure::Failure;
 
 /// For a command whose output goes to no terminal.
@@ -64,10 +64,10 @@ pub(crate) async fn attend(
         Some(user) => Action::CommandAsUser(ExecCommandAsUser { command: Some(command), user }),
         None => Action::Command(command),
     };
-    let visit = Visit::open(client, task, action).await?;
+    let exec = ExecStream::open(client, task, action).await?;
     let is_raw = streams.interactive && streams.tty && terminal::enable_raw_mode().is_ok();
     let _raw = is_raw.then(|| RawTerminal);
-    let input = visit.input();
+    let input = exec.input();
     if streams.interactive {
         let input = input.clone();
         thread::spawn(move || send_input(input));
@@ -81,7 +81,7 @@ pub(crate) async fn attend(
         }
     };
     tokio::select! {
-        code = visit.finish(io::stdout(), io::stderr()) => code,
+        code = exec.finish(io::stdout(), io::stderr()) => code,
         never = async { (resize.await, std::future::pending().await).1 }, if streams.tty => never,
     }
 }

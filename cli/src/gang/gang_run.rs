@@ -17,7 +17,7 @@ use crate::failure::Failure;
 use crate::log_reader::OutputSink;
 use crate::run::event_writer::EventWriter;
 use crate::run::follow::{self, Followers};
-use crate::run::foreground::{Attendance, Wake, at};
+use crate::run::foreground::{Foreground, Wake, at};
 use crate::run::outcome::Ending;
 use crate::run::plan::{MAX_PLACEMENTS, Plan};
 use crate::run::task_run::has_output;
@@ -44,7 +44,7 @@ pub(super) struct GangRun<'a> {
     /// Number of starts, with those that came too late for their offers.
     pub(super) placements: u32,
     restarts: u32,
-    pub(super) attendance: Attendance<'a>,
+    pub(super) foreground: Foreground<'a>,
     /// The tasks whose output is followed.
     followed: BTreeSet<String>,
     /// The tasks that get signals.
@@ -69,12 +69,12 @@ impl Scheduler for GangRun<'_> {
         &mut self.framework
     }
 
-    fn outlasts(&self, failure: &Failure) -> bool {
+    fn is_retryable(&self, failure: &Failure) -> bool {
         failure.is_temporary()
     }
 
     async fn subscribed(&mut self) -> Step<Self> {
-        self.attendance.subscribed(self.framework.id());
+        self.foreground.subscribed(self.framework.id());
         match &self.phase {
             Phase::Placing { .. } => self.request().await?,
             Phase::Running(progress) if progress.active().next().is_none() => {
@@ -83,7 +83,7 @@ impl Scheduler for GangRun<'_> {
             Phase::Running(progress) => {
                 self.framework.reconcile(progress.active().cloned().collect()).await?;
                 // The order to end may have been lost with the stream.
-                if self.attendance.stops > 0 || progress.failed().is_some() {
+                if self.foreground.stops > 0 || progress.failed().is_some() {
                     self.kill().await?;
                 }
             }
@@ -106,7 +106,7 @@ impl Scheduler for GangRun<'_> {
             Phase::Running(_) => (None, true),
         };
         tokio::select! {
-            wake = self.attendance.wake(is_launched) => GangWake::Common(wake),
+            wake = self.foreground.wake(is_launched) => GangWake::Common(wake),
             () = at(start_at) => GangWake::Start,
             abort = aborted(&mut self.pmi) => GangWake::Abort(abort),
         }
@@ -115,7 +115,7 @@ impl Scheduler for GangRun<'_> {
     async fn woken(&mut self, wake: GangWake) -> Step<Self> {
         match wake {
             GangWake::Common(Wake::Signal(signal)) => return self.stop(signal).await,
-            GangWake::Common(Wake::Waits) => self.attendance.waits(&self.framework).await?,
+            GangWake::Common(Wake::Waits) => self.foreground.waits(&self.framework).await?,
             GangWake::Common(Wake::Unwritable(source)) => {
                 return Err(Failure::Io { action: "cannot write the output", source });
             }
@@ -127,7 +127,7 @@ impl Scheduler for GangRun<'_> {
 
     async fn away(&mut self, why: String, pause: Duration) -> Step<Self> {
         let launched = matches!(self.phase, Phase::Running(_)).then_some(["the tasks", "go on"]);
-        self.attendance.away(&self.framework, (why, pause), launched).await
+        self.foreground.away(&self.framework, (why, pause), launched).await
     }
 }
 
@@ -137,7 +137,7 @@ impl<'a> GangRun<'a> {
         plan: &'a Plan,
         framework: Framework,
         events: &'a EventWriter,
-        attendance: Attendance<'a>,
+        foreground: Foreground<'a>,
     ) -> Self {
         GangRun {
             args,
@@ -147,7 +147,7 @@ impl<'a> GangRun<'a> {
             phase: Phase::Placing { offers: Vec::new(), start_at: None },
             placements: 0,
             restarts: 0,
-            attendance,
+            foreground,
             followed: BTreeSet::new(),
             running: watch::Sender::default(),
             uploads: None,
@@ -173,7 +173,7 @@ impl<'a> GangRun<'a> {
         }
         // If the leader dies while it answers the acknowledgement, nobody else may know of the end.
         let turn = match &mut self.phase {
-            Phase::Running(progress) => progress.note(status, self.attendance.stops > 0),
+            Phase::Running(progress) => progress.note(status, self.foreground.stops > 0),
             Phase::Placing { .. } => Turn::GoesOn,
         };
         if turn == Turn::Over {
@@ -196,14 +196,14 @@ impl<'a> GangRun<'a> {
     fn follow(&mut self, rank: usize, task_id: &str) {
         let json = self.events.json_task().map(|_| task_id.to_owned());
         let sink = |of| OutputSink::new(of, json.clone(), false).with_prefix(format!("[{rank}] "));
-        let followers = self.attendance.followers.get_or_insert_with(Followers::new);
+        let followers = self.foreground.followers.get_or_insert_with(Followers::new);
         followers.add(self.framework.client(), task_id, self.framework.id(), sink);
     }
 
     /// No task is left: the gang ends or starts again.
     async fn over(&mut self) -> Result<Option<Ending>, Failure> {
         let finished =
-            follow::finish(self.attendance.followers.take(), Ending::finished(), self.events).await;
+            follow::finish(self.foreground.followers.take(), Ending::finished(), self.events).await;
         let action = "cannot write the output";
         let finished = finished.map_err(|source| Failure::Io { action, source })?;
         let Phase::Running(progress) = &self.phase else { return Ok(None) };
@@ -216,13 +216,13 @@ impl<'a> GangRun<'a> {
         } else {
             self.restarts < self.args.max_restarts
         };
-        if self.attendance.stops > 0 || !again {
+        if self.foreground.stops > 0 || !again {
             let message = ending.message.map(|message| format!("rank {rank}: {message}"));
             return Ok(Some(Ending { message, ..ending }));
         }
         if !misplaced {
             self.restarts += 1;
-            self.attendance.begin_to_wait();
+            self.foreground.begin_to_wait();
             let text = format!("starting again, {} of {}", self.restarts, self.args.max_restarts);
             self.events.say("restarting", &text, json!({ "restart": self.restarts }));
         }

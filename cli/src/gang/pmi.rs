@@ -29,7 +29,7 @@ const LINE_BYTES: u64 = 2_048;
 /// Maximum number of connections, for each task.
 const CONNECTIONS: usize = 4;
 /// Time for a program to say who it is.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// The pause after a connection that could not be accepted.
 const RETRY: Duration = Duration::from_millis(100);
 
@@ -133,7 +133,7 @@ async fn answer_all(stream: TcpStream, gang: &Gang) -> io::Result<()> {
         let line = match known {
             Some(_) => line.await?,
             // Strangers take no place from the tasks.
-            None => timeout(PATIENCE, line).await??,
+            None => timeout(TIMEOUT, line).await??,
         };
         let Some(line) = line.strip_suffix('\n') else { return Ok(()) };
         if let Some(id) = field(line, "pmiid") {

@@ -21,7 +21,7 @@ impl GangRun<'_> {
     pub(super) fn say_who_failed(&self) {
         if let Phase::Running(progress) = &self.phase
             && let Some((rank, ending)) = progress.failed()
-            && self.attendance.stops == 0
+            && self.foreground.stops == 0
         {
             let text = format!("rank {rank} failed{}; ending the others", ending.how());
             let fields = json!({ "rank": rank, "exit_code": ending.code });
@@ -32,11 +32,11 @@ impl GangRun<'_> {
     /// Handles a signal: the first one ends the tasks with their grace period, the second kills them
     /// at once.
     pub(super) async fn stop(&mut self, signal: i32) -> Result<Option<Ending>, Failure> {
-        self.attendance.stops += 1;
+        self.foreground.stops += 1;
         if matches!(self.phase, Phase::Placing { .. }) {
             return Ok(Some(Ending::withdrawn(signal)));
         }
-        let text = match self.attendance.stops {
+        let text = match self.foreground.stops {
             1 => "asked all tasks to end; Ctrl-C again kills them at once",
             _ => "killing all tasks; Ctrl-C again does not wait for them",
         };
@@ -46,7 +46,7 @@ impl GangRun<'_> {
 
     pub(super) async fn kill(&self) -> Result<(), Failure> {
         let Phase::Running(progress) = &self.phase else { return Ok(()) };
-        let grace_ms = self.attendance.grace_ms();
+        let grace_ms = self.foreground.grace_ms();
         for task_id in progress.active() {
             self.framework.kill(task_id, grace_ms).await?;
         }

@@ -106,11 +106,11 @@ impl Advice {
 /// The highest rank leaves a narrow terminal first.
 const COLUMNS: [Column; 7] = [
     Column::name("TASK", 12, 0),
-    Column::figure("CPUS", 2),
-    Column::figure("NEEDS", 2),
-    Column::figure("MEMORY", 0),
-    Column::figure("NEEDS", 0),
-    Column::figure("SEEN", 3),
+    Column::number("CPUS", 2),
+    Column::number("NEEDS", 2),
+    Column::number("MEMORY", 0),
+    Column::number("NEEDS", 0),
+    Column::number("SEEN", 3),
     Column::sentence("SURE", 9, 1),
 ];
 

@@ -133,12 +133,12 @@ pub(super) async fn history(
 const COLUMNS: [Column; 8] = [
     Column::name("TASK", 12, 0),
     Column::word("STATE", 0),
-    Column::figure("CODE", 1),
+    Column::number("CODE", 1),
     Column::name("NODE", 8, 4),
     Column::word("ENDED", 3),
-    Column::figure("RAN", 2),
-    Column::figure("CPU TIME", 2),
-    Column::figure("MEMORY", 1),
+    Column::number("RAN", 2),
+    Column::number("CPU TIME", 2),
+    Column::number("MEMORY", 1),
 ];
 
 fn row(task: &Ended) -> Vec<Item> {

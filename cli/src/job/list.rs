@@ -61,12 +61,12 @@ pub(super) struct Listed {
 /// The highest rank leaves a narrow terminal first.
 const COLUMNS: [Column; 10] = [
     Column::name("JOB", 12, 0),
-    Column::figure("NUMBER", 2),
+    Column::number("NUMBER", 2),
     Column::word("STATE", 0),
-    Column::figure("RUNNING", 1),
-    Column::figure("SUCCEEDED", 5),
-    Column::figure("FAILED", 3),
-    Column::figure("TASKS", 1),
+    Column::number("RUNNING", 1),
+    Column::number("SUCCEEDED", 5),
+    Column::number("FAILED", 3),
+    Column::number("TASKS", 1),
     Column::name("NODE", 8, 7),
     Column::name("OWNER", 8, 4),
     Column::sentence("DETAILS", 16, 6),

@@ -16,7 +16,7 @@ use crate::failure::Failure;
 use crate::job_client::{self, Target, TaskPages};
 use crate::log_reader::Stream;
 use crate::output::{self, Output};
-use crate::retry::Patience;
+use crate::retry::RetryWindow;
 use attempt::{AttemptLog, Format};
 
 /// Pause between two reads of all running tasks.
@@ -175,7 +175,7 @@ async fn follow_all(
     mut open: Vec<AttemptLog>,
     mut seen: BTreeSet<(String, String)>,
 ) -> Result<usize, Failure> {
-    let (mut patience, mut next_listing) = (Patience::default(), Instant::now());
+    let (mut retry_window, mut next_listing) = (RetryWindow::default(), Instant::now());
     let (mut has_finished, mut unread) = (false, 0);
     loop {
         if Instant::now() >= next_listing {
@@ -190,9 +190,10 @@ async fn follow_all(
                     update(&mut open, attempts.clone(), has_finished);
                     let new = attempts.filter(|attempt| seen.insert(key(attempt)));
                     open.extend(new.map(|attempt| AttemptLog::new(client, attempt, format)));
-                    patience = Patience::default();
+                    retry_window = RetryWindow::default();
                 }
-                Err(failure) if failure.is_temporary() && patience.bears(format.output) => {}
+                Err(failure)
+                    if failure.is_temporary() && retry_window.should_retry(format.output) => {}
                 Err(failure) => return Err(failure),
             }
         }

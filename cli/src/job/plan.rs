@@ -15,9 +15,9 @@ const COLUMNS: [Column; 7] = [
     Column::name("SERVICE", 12, 0),
     Column::sentence("AFTER", 12, 1),
     Column::sentence("PORTS", 10, 2),
-    Column::figure("COUNT", 3),
-    Column::figure("CPUS", 4),
-    Column::figure("MEMORY", 4),
+    Column::number("COUNT", 3),
+    Column::number("CPUS", 4),
+    Column::number("MEMORY", 4),
     Column::name("IMAGE", 12, 5),
 ];
 

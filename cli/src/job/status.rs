@@ -23,7 +23,7 @@ const TASKS: [Column; 5] = [
     Column::name("TASK", 12, 0),
     Column::word("STATE", 0),
     Column::name("NODE", 8, 2),
-    Column::figure("FAILURES", 3),
+    Column::number("FAILURES", 3),
     Column::sentence("AFTER", 12, 1),
 ];
 

@@ -2,7 +2,7 @@
 
 use headroom_proto::v1::{AgentState, Cluster, ForecastResource, LendingMode};
 
-use crate::output::{Output, Tone, cell, figure};
+use crate::output::{Output, Tone, cell, number};
 use crate::{amount, protection};
 
 /// A node is full if less than this share of its CPUs is idle.
@@ -34,10 +34,10 @@ pub(super) fn page(cluster: &Cluster, output: Output) -> String {
         table.add_row([
             cell(&agent.hostname, Tone::Strong),
             cell(word, tone),
-            figure(amount::both(&agent.revocable.clone().unwrap_or_default())),
-            figure(amount::both(&agent.lendable.clone().unwrap_or_default())),
-            figure(amount::both(&agent.would_lend.clone().unwrap_or_default())),
-            figure(exceeded(agent)),
+            number(amount::both(&agent.revocable.clone().unwrap_or_default())),
+            number(amount::both(&agent.lendable.clone().unwrap_or_default())),
+            number(amount::both(&agent.would_lend.clone().unwrap_or_default())),
+            number(exceeded(agent)),
             cell(agent.guard.as_ref().map_or("-", |guard| &guard.protection), Tone::Plain),
         ]);
         lines.extend(notes(agent));

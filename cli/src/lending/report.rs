@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use crate::client::{Client, Subject, Translate as _};
 use crate::failure::Failure;
-use crate::output::{Output, Tone, cell, figure};
+use crate::output::{Output, Tone, cell, number};
 use crate::{amount, duration};
 
 const HOUR: Duration = Duration::from_secs(3_600);
@@ -173,7 +173,7 @@ fn text(record: &Record<'_>, by_time: bool, output: Output) -> String {
                 words
                     .map(|word| cell(word, Tone::Plain))
                     .into_iter()
-                    .chain([figure(of.count)])
+                    .chain([number(of.count)])
                     .collect::<Vec<_>>(),
             );
         }
@@ -215,10 +215,10 @@ fn table(heading: &str, rows: impl Iterator<Item = (String, Totals)>, output: Ou
     for (name, of) in rows {
         let cells = [
             cell(name, Tone::Strong),
-            figure(hours(of.cpu_hours)),
-            figure(of.preempted_tasks),
-            figure(hours(of.lost_cpu_hours)),
-            figure(of.guard_actions),
+            number(hours(of.cpu_hours)),
+            number(of.preempted_tasks),
+            number(hours(of.lost_cpu_hours)),
+            number(of.guard_actions),
         ];
         table.add_row(cells[..columns].to_vec());
     }

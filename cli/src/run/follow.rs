@@ -17,7 +17,7 @@ use crate::log_reader::{self, LogReader, OutputSink, POLL, Stream};
 
 /// After the tasks' end, an output that can't be read for this long is given up. The next allocator
 /// leads before that.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// Pause between attempts to read an unreadable output.
 const RETRY: Duration = Duration::from_millis(500);
 
@@ -129,7 +129,7 @@ async fn follow(
             // The output does not exist yet, or the allocator or the node does not answer.
             Err(status) => {
                 if has_ended
-                    && unreadable_since.get_or_insert_with(Instant::now).elapsed() > PATIENCE
+                    && unreadable_since.get_or_insert_with(Instant::now).elapsed() > TIMEOUT
                 {
                     return Missing { unreadable: Some(status.message().into()), ..missing };
                 }

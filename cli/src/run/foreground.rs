@@ -28,7 +28,7 @@ pub(crate) enum Wake {
 }
 
 #[derive(Debug)]
-pub(crate) struct Attendance<'a> {
+pub(crate) struct Foreground<'a> {
     plan: &'a Plan,
     events: &'a EventWriter,
     pub(crate) signals: Signals,
@@ -41,7 +41,7 @@ pub(crate) struct Attendance<'a> {
     away_since: Option<Instant>,
 }
 
-impl<'a> Attendance<'a> {
+impl<'a> Foreground<'a> {
     pub(crate) fn new(
         plan: &'a Plan,
         events: &'a EventWriter,

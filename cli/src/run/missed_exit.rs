@@ -15,14 +15,14 @@ const WAIT: Duration = Duration::from_secs(15);
 impl TaskRun<'_> {
     /// The allocator does not know this framework any more: returns how the task ended, with the rest of
     /// its output. `failure`: what it said, if it does not know the task either.
-    pub(super) async fn ended_meanwhile(&mut self, failure: Failure) -> Result<Ending, Failure> {
+    pub(super) async fn exited_while_away(&mut self, failure: Failure) -> Result<Ending, Failure> {
         if !self.launched {
             return Err(failure);
         }
         let (client, id) = (self.framework.client(), self.framework.id());
         let found = task_lookup::find(client, &self.plan.task_id, id, WAIT).await;
         let Some(status) = found.ok().flatten().and_then(Found::end) else { return Err(failure) };
-        let mut ending = outcome::of(&status, self.attendance.stops > 0);
+        let mut ending = outcome::of(&status, self.foreground.stops > 0);
         if ending.code != exit::OK && ending.hint.is_none() {
             let text = "`--away 2h` lets a task go on while this command is away for so long";
             ending.hint = Some(text.into());
@@ -32,6 +32,6 @@ impl TaskRun<'_> {
 
     /// Whether the task itself has failed.
     pub(crate) fn has_failed(&self, ending: &Ending) -> bool {
-        self.launched && self.attendance.stops == 0 && ending.code != exit::OK
+        self.launched && self.foreground.stops == 0 && ending.code != exit::OK
     }
 }

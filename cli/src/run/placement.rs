@@ -14,7 +14,7 @@ use crate::failure::Failure;
 
 impl TaskRun<'_> {
     /// Requests the task's resources, or nothing once it has been launched.
-    pub(super) async fn wish(&self, placed: bool) -> Result<(), ClientError> {
+    pub(super) async fn request_resources(&self, placed: bool) -> Result<(), ClientError> {
         let wanted = if placed { Vec::new() } else { vec![self.plan.want()] };
         self.framework.request(wanted, None).await
     }
@@ -24,7 +24,7 @@ impl TaskRun<'_> {
         let mut declined = Vec::new();
         let mut taken = None;
         for offer in offers {
-            let free = !self.launched && self.attendance.stops == 0 && taken.is_none();
+            let free = !self.launched && self.foreground.stops == 0 && taken.is_none();
             let is_right = offer.revocable || !self.plan.framework.only_revocable;
             let taken_here = framework::take(&self.plan.wanted, self.plan.ports, &offer);
             match taken_here.filter(|_| free && is_right) {
@@ -51,7 +51,7 @@ impl TaskRun<'_> {
         let task = self.plan.task_with(resources, &self.serve_uploads(node_of(&offer)).await?);
         self.framework.accept(offer.offer_id, vec![task]).await?;
         self.launch_taken = true;
-        self.wish(true).await?;
+        self.request_resources(true).await?;
         Ok(self.framework.suppress().await?)
     }
 
@@ -75,8 +75,8 @@ impl TaskRun<'_> {
         let never_ran = reason == Reason::InvalidOffers
             || (reason == Reason::Reconciliation && !self.launch_taken);
         never_ran
-            && self.attendance.followers.is_none()
-            && self.attendance.stops == 0
+            && self.foreground.followers.is_none()
+            && self.foreground.stops == 0
             && self.placements < MAX_PLACEMENTS
     }
 }

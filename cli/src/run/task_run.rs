@@ -12,7 +12,7 @@ use tokio::sync::watch;
 
 use super::event_writer::EventWriter;
 use super::follow::{self, Followers};
-use super::foreground::{Attendance, Wake};
+use super::foreground::{Foreground, Wake};
 use super::outcome::{self, Ending};
 use super::plan::Plan;
 use super::upload::server::Uploads;
@@ -33,7 +33,7 @@ pub(crate) struct TaskRun<'a> {
     pub(super) placements: u32,
     /// The uuid of the last update that was printed.
     pub(super) told: Vec<u8>,
-    pub(super) attendance: Attendance<'a>,
+    pub(super) foreground: Foreground<'a>,
     /// The files that the task's node fetches from this process.
     pub(super) uploads: Option<Uploads>,
     /// The error if this process's output is closed or full, so that the task's output has no
@@ -52,18 +52,18 @@ impl Scheduler for TaskRun<'_> {
         &mut self.framework
     }
 
-    fn outlasts(&self, failure: &Failure) -> bool {
+    fn is_retryable(&self, failure: &Failure) -> bool {
         failure.is_temporary()
     }
 
     async fn subscribed(&mut self) -> Step<Self> {
-        self.attendance.subscribed(self.framework.id());
-        self.wish(self.launched).await?;
+        self.foreground.subscribed(self.framework.id());
+        self.request_resources(self.launched).await?;
         if self.launched {
             self.framework.suppress().await?;
             self.framework.reconcile(vec![self.plan.task_id.clone()]).await?;
         }
-        if self.launched && self.attendance.stops > 0 {
+        if self.launched && self.foreground.stops > 0 {
             self.kill().await?;
         }
         Ok(None)
@@ -89,20 +89,20 @@ impl Scheduler for TaskRun<'_> {
     }
 
     async fn wake(&mut self) -> Wake {
-        self.attendance.wake(self.launched).await
+        self.foreground.wake(self.launched).await
     }
 
     async fn woken(&mut self, wake: Wake) -> Step<Self> {
         match wake {
             Wake::Signal(signal) => Ok(self.stop(signal).await?),
-            Wake::Waits => self.attendance.waits(&self.framework).await.map(|()| None),
+            Wake::Waits => self.foreground.waits(&self.framework).await.map(|()| None),
             Wake::Unwritable(error) => Ok(self.give_up_output(error).await?),
         }
     }
 
     async fn away(&mut self, why: String, pause: Duration) -> Step<Self> {
         let launched = self.launched.then_some(["the task", "goes on"]);
-        self.attendance.away(&self.framework, (why, pause), launched).await
+        self.foreground.away(&self.framework, (why, pause), launched).await
     }
 }
 
@@ -111,7 +111,7 @@ impl<'a> TaskRun<'a> {
         plan: &'a Plan,
         framework: Framework,
         events: &'a EventWriter,
-        attendance: Attendance<'a>,
+        foreground: Foreground<'a>,
         detach: bool,
     ) -> Self {
         TaskRun {
@@ -123,7 +123,7 @@ impl<'a> TaskRun<'a> {
             launch_taken: false,
             placements: 0,
             told: Vec::new(),
-            attendance,
+            foreground,
             uploads: None,
             unwritable: None,
             running: watch::Sender::default(),
@@ -138,7 +138,7 @@ impl<'a> TaskRun<'a> {
     pub(crate) async fn run(&mut self) -> Result<Ending, Failure> {
         match scheduler::run(self).await {
             Ok(ending) => self.finish(ending).await,
-            Err(failure @ Failure::Client(_)) => self.ended_meanwhile(failure).await,
+            Err(failure @ Failure::Client(_)) => self.exited_while_away(failure).await,
             Err(failure) => Err(failure),
         }
     }
@@ -150,8 +150,8 @@ impl<'a> TaskRun<'a> {
                 self.events.state(status);
                 self.told.clone_from(&status.uuid);
             }
-            if has_output(status) && !self.detach && self.attendance.followers.is_none() {
-                self.attendance.followers = Some(self.follow());
+            if has_output(status) && !self.detach && self.foreground.followers.is_none() {
+                self.foreground.followers = Some(self.follow());
             }
         }
         let is_own = status.task_id == self.plan.task_id;
@@ -160,7 +160,7 @@ impl<'a> TaskRun<'a> {
         if has_ended && !returns {
             // While the end is not acknowledged, the next allocator knows the task too, so that the
             // rest of its output can be read. The framework's end acknowledges it.
-            return Ok(Some(outcome::of(status, self.attendance.stops > 0)));
+            return Ok(Some(outcome::of(status, self.foreground.stops > 0)));
         }
         self.framework.acknowledge(status).await?;
         if is_own && status.state == TaskState::Running as i32 {
@@ -172,7 +172,7 @@ impl<'a> TaskRun<'a> {
         if returns {
             self.launched = false;
             self.framework.revive().await?;
-            self.wish(false).await?;
+            self.request_resources(false).await?;
         }
         Ok(None)
     }
@@ -188,11 +188,11 @@ impl<'a> TaskRun<'a> {
     /// Handles a signal: the first one ends the task with its grace period, the second kills it at
     /// once.
     async fn stop(&mut self, signal: i32) -> Result<Option<Ending>, ClientError> {
-        self.attendance.stops += 1;
+        self.foreground.stops += 1;
         if !self.launched {
             return Ok(Some(Ending::withdrawn(signal)));
         }
-        let (event, text) = match self.attendance.stops {
+        let (event, text) = match self.foreground.stops {
             1 => ("stopping", "asked the task to end; Ctrl-C again kills it at once"),
             _ => ("killing", "killing the task; Ctrl-C again does not wait for it"),
         };
@@ -201,7 +201,7 @@ impl<'a> TaskRun<'a> {
     }
 
     async fn kill(&self) -> Result<(), ClientError> {
-        self.framework.kill(&self.plan.task_id, self.attendance.grace_ms()).await
+        self.framework.kill(&self.plan.task_id, self.foreground.grace_ms()).await
     }
 
     async fn give_up_output(&mut self, error: io::Error) -> Result<Option<Ending>, ClientError> {
@@ -215,13 +215,13 @@ impl<'a> TaskRun<'a> {
     /// Waits for the rest of the output.
     pub(super) async fn finish(&mut self, mut ending: Ending) -> Result<Ending, Failure> {
         tokio::select! {
-            finished = follow::finish(self.attendance.followers.take(), ending.clone(), self.events) => {
+            finished = follow::finish(self.foreground.followers.take(), ending.clone(), self.events) => {
                 match finished {
                     Ok(finished) => ending = finished,
                     Err(error) => self.unwritable = Some(error),
                 }
             }
-            _ = self.attendance.signals.next() => ending = ending.without_all_output(),
+            _ = self.foreground.signals.next() => ending = ending.without_all_output(),
         }
         match self.unwritable.take() {
             None => Ok(ending),

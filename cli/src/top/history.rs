@@ -57,21 +57,21 @@ fn push(curve: &mut VecDeque<Option<u64>>, value: Option<u64>) {
 
 #[cfg(test)]
 mod tests {
-    use super::super::rows::{Look, tests::cluster};
+    use super::super::rows::{Snapshot, tests::cluster};
     use super::*;
 
     #[test]
     fn bounded_with_gaps_and_forgetful() {
-        let mut look = Look::of(&cluster());
+        let mut snapshot = Snapshot::of(&cluster());
         let mut history = History::default();
         for _ in 0..LENGTH + 5 {
-            history.add(&look.nodes);
+            history.add(&snapshot.nodes);
         }
         let curves = history.of("a").expect("curves");
         assert_eq!((curves.used.len(), curves.used[0], curves.total), (LENGTH, Some(1500), 4000));
         assert_eq!(history.of("b").expect("curves").used[0], None);
-        look.nodes.remove(0);
-        history.add(&look.nodes);
+        snapshot.nodes.remove(0);
+        history.add(&snapshot.nodes);
         assert!(history.of("a").is_none());
     }
 }

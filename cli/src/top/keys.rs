@@ -3,7 +3,7 @@
 use crossterm::event::{Event, KeyCode, KeyEvent, KeyEventKind, KeyModifiers};
 
 use super::rows::Sort;
-use super::state::{Board, Focus, TaskName};
+use super::state::{Focus, TaskName, TopState};
 
 /// Number of rows that PageUp and PageDown move.
 const PAGE: isize = 10;
@@ -34,7 +34,7 @@ pub(crate) const HELP: &[(&str, &str)] = &[
 
 /// What a key asks for beyond the board.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Wish {
+pub(crate) enum KeyAction {
     Nothing,
     Quit,
     /// About a task or a node.
@@ -46,38 +46,48 @@ pub(crate) enum Wish {
 }
 
 /// Handles a key.
-pub(crate) fn press(board: &mut Board, event: &Event) -> Wish {
-    let Event::Key(KeyEvent { code, modifiers, kind, .. }) = event else { return Wish::Nothing };
+pub(crate) fn press(board: &mut TopState, event: &Event) -> KeyAction {
+    let Event::Key(KeyEvent { code, modifiers, kind, .. }) = event else {
+        return KeyAction::Nothing;
+    };
     if *kind == KeyEventKind::Release {
-        return Wish::Nothing;
+        return KeyAction::Nothing;
     }
     if modifiers.contains(KeyModifiers::CONTROL) {
-        return if matches!(code, KeyCode::Char('c' | 'd')) { Wish::Quit } else { Wish::Nothing };
+        return if matches!(code, KeyCode::Char('c' | 'd')) {
+            KeyAction::Quit
+        } else {
+            KeyAction::Nothing
+        };
     }
     if let Some(task) = board.to_end.take() {
-        return if *code == KeyCode::Char('y') { Wish::Kill(task) } else { Wish::Nothing };
+        return if *code == KeyCode::Char('y') {
+            KeyAction::Kill(task)
+        } else {
+            KeyAction::Nothing
+        };
     }
     if board.is_typing {
         type_filter(board, *code);
-        return Wish::Nothing;
+        return KeyAction::Nothing;
     }
     if board.help || board.popup.is_some() {
         (board.help, board.popup) = (false, None);
-        return if *code == KeyCode::Char('q') { Wish::Quit } else { Wish::Nothing };
+        return if *code == KeyCode::Char('q') { KeyAction::Quit } else { KeyAction::Nothing };
     }
     command(board, *code)
 }
 
-fn command(board: &mut Board, code: KeyCode) -> Wish {
+fn command(board: &mut TopState, code: KeyCode) -> KeyAction {
     match code {
         KeyCode::Esc if !board.filter.is_empty() => type_filter(board, code),
-        KeyCode::Char('q') | KeyCode::Esc => return Wish::Quit,
+        KeyCode::Char('q') | KeyCode::Esc => return KeyAction::Quit,
         KeyCode::Char('w') => return why(board),
-        KeyCode::Char('l') => return board.task().map_or(Wish::Nothing, Wish::Logs),
+        KeyCode::Char('l') => return board.task().map_or(KeyAction::Nothing, KeyAction::Logs),
         KeyCode::Char('o') => {
             return board
                 .node()
-                .map_or(Wish::Nothing, |row| Wish::Owners(row.node.agent_id.clone()));
+                .map_or(KeyAction::Nothing, |row| KeyAction::Owners(row.node.agent_id.clone()));
         }
         KeyCode::Char('k') => board.to_end = board.task(),
         KeyCode::Char('/') => board.is_typing = true,
@@ -101,19 +111,19 @@ fn command(board: &mut Board, code: KeyCode) -> Wish {
         }
         _ => {}
     }
-    Wish::Nothing
+    KeyAction::Nothing
 }
 
 /// About the selection in the list with the focus.
-fn why(board: &Board) -> Wish {
+fn why(board: &TopState) -> KeyAction {
     let subject = match board.focus {
         Focus::Nodes => board.node().map(|row| row.node.agent_id.clone()),
         Focus::Tasks => board.task().map(|task| task.task_id),
     };
-    subject.map_or(Wish::Nothing, Wish::Why)
+    subject.map_or(KeyAction::Nothing, KeyAction::Why)
 }
 
-fn type_filter(board: &mut Board, code: KeyCode) {
+fn type_filter(board: &mut TopState, code: KeyCode) {
     match code {
         KeyCode::Char(letter) => board.filter.push(letter),
         KeyCode::Backspace => _ = board.filter.pop(),
@@ -127,7 +137,7 @@ fn type_filter(board: &mut Board, code: KeyCode) {
     board.arrange();
 }
 
-fn sort(board: &mut Board, by: Sort) {
+fn sort(board: &mut TopState, by: Sort) {
     board.sort = by;
     board.reverse = false;
     board.arrange();
@@ -145,8 +155,8 @@ mod tests {
     use super::super::rows::tests::cluster;
     use super::*;
 
-    fn type_in(board: &mut Board, keys: &str) -> Wish {
-        let mut wish = Wish::Nothing;
+    fn type_in(board: &mut TopState, keys: &str) -> KeyAction {
+        let mut action = KeyAction::Nothing;
         for letter in keys.chars() {
             let code = match letter {
                 '\n' => KeyCode::Enter,
@@ -154,44 +164,48 @@ mod tests {
                 '\x1b' => KeyCode::Esc,
                 letter => KeyCode::Char(letter),
             };
-            wish = press(board, &Event::Key(KeyEvent::new(code, KeyModifiers::NONE)));
+            action = press(board, &Event::Key(KeyEvent::new(code, KeyModifiers::NONE)));
         }
-        wish
+        action
     }
 
     #[test]
     fn keys_do_what_the_help_says() {
-        let mut board = Board::new("http://a:1".into(), cluster());
-        assert_eq!(type_in(&mut board, "W"), Wish::Nothing);
+        let mut board = TopState::new("http://a:1".into(), cluster());
+        assert_eq!(type_in(&mut board, "W"), KeyAction::Nothing);
         assert_eq!(board.sort, Sort::Wait);
-        assert!(type_in(&mut board, "r") == Wish::Nothing && board.reverse);
-        assert!(type_in(&mut board, "?") == Wish::Nothing && board.help);
-        assert!(type_in(&mut board, "x") == Wish::Nothing && !board.help);
-        assert_eq!(type_in(&mut board, "w"), Wish::Why("a".into()), "the node");
-        assert_eq!(type_in(&mut board, "q"), Wish::Quit);
+        assert!(type_in(&mut board, "r") == KeyAction::Nothing && board.reverse);
+        assert!(type_in(&mut board, "?") == KeyAction::Nothing && board.help);
+        assert!(type_in(&mut board, "x") == KeyAction::Nothing && !board.help);
+        assert_eq!(type_in(&mut board, "w"), KeyAction::Why("a".into()), "the node");
+        assert_eq!(type_in(&mut board, "q"), KeyAction::Quit);
         let control_c = KeyEvent::new(KeyCode::Char('c'), KeyModifiers::CONTROL);
-        assert_eq!(press(&mut board, &Event::Key(control_c)), Wish::Quit);
+        assert_eq!(press(&mut board, &Event::Key(control_c)), KeyAction::Quit);
     }
 
     #[test]
     fn a_task_ends_only_after_a_yes() {
-        let mut board = Board::new("http://a:1".into(), cluster());
-        assert_eq!(type_in(&mut board, "/lent\n\tw"), Wish::Why("lent".into()));
-        assert!(matches!(type_in(&mut board, "l"), Wish::Logs(task) if task.task_id == "lent"));
-        assert_eq!(type_in(&mut board, "kn"), Wish::Nothing);
-        assert!(matches!(type_in(&mut board, "ky"), Wish::Kill(task) if task.task_id == "lent"));
-        assert_eq!(type_in(&mut board, "\x1b"), Wish::Nothing, "ends the filter");
+        let mut board = TopState::new("http://a:1".into(), cluster());
+        assert_eq!(type_in(&mut board, "/lent\n\tw"), KeyAction::Why("lent".into()));
+        assert!(
+            matches!(type_in(&mut board, "l"), KeyAction::Logs(task) if task.task_id == "lent")
+        );
+        assert_eq!(type_in(&mut board, "kn"), KeyAction::Nothing);
+        assert!(
+            matches!(type_in(&mut board, "ky"), KeyAction::Kill(task) if task.task_id == "lent")
+        );
+        assert_eq!(type_in(&mut board, "\x1b"), KeyAction::Nothing, "ends the filter");
         assert_eq!(board.tasks().len(), 2);
-        assert_eq!(type_in(&mut board, "/none\nk"), Wish::Nothing);
+        assert_eq!(type_in(&mut board, "/none\nk"), KeyAction::Nothing);
         assert!(board.to_end.is_none(), "nothing is selected");
     }
 
     #[test]
     fn home_and_end_stay_in_the_list() {
-        let mut board = Board::new("http://a:1".into(), cluster());
+        let mut board = TopState::new("http://a:1".into(), cluster());
         for code in [KeyCode::End, KeyCode::End, KeyCode::Home, KeyCode::Home, KeyCode::PageDown] {
             let event = Event::Key(KeyEvent::new(code, KeyModifiers::NONE));
-            assert_eq!(press(&mut board, &event), Wish::Nothing);
+            assert_eq!(press(&mut board, &event), KeyAction::Nothing);
             assert!(board.selected_node().is_some());
         }
     }

@@ -2,23 +2,23 @@
 
 use headroom_proto::v1::Cluster;
 
-use super::rows::{Look, NODE_HEADINGS, Sort, TASK_HEADINGS, node_cells, task_cells};
+use super::rows::{NODE_HEADINGS, Snapshot, Sort, TASK_HEADINGS, node_cells, task_cells};
 use crate::failure::Failure;
 use crate::output::{Output, Tone};
 use crate::table::{self, Column};
 
 pub(crate) fn print(cluster: &Cluster, output: Output) -> Result<(), Failure> {
-    let mut look = Look::of(cluster);
-    look.sort(Sort::Name, false);
+    let mut snapshot = Snapshot::of(cluster);
+    snapshot.sort(Sort::Name, false);
     if output.json {
-        return output.json(&look);
+        return output.json(&snapshot);
     }
-    let nodes = look.nodes.iter().map(|node| node_cells(node).to_vec());
+    let nodes = snapshot.nodes.iter().map(|node| node_cells(node).to_vec());
     output.line(list(&NODE_HEADINGS, nodes, output))?;
-    if look.tasks.is_empty() {
+    if snapshot.tasks.is_empty() {
         return output.line("\nno tasks");
     }
-    let tasks = look.tasks.iter().map(|task| task_cells(task).to_vec());
+    let tasks = snapshot.tasks.iter().map(|task| task_cells(task).to_vec());
     output.line(format!("\n{}", list(&TASK_HEADINGS, tasks, output)))
 }
 
@@ -31,7 +31,7 @@ fn list(
     let column = |(rank, heading): (u8, &&'static str)| match rank {
         0 => Column::name(heading, 16, 0),
         _ if *heading == "NODE" => Column::name(heading, 8, rank),
-        _ => Column::figure(heading, rank),
+        _ => Column::number(heading, rank),
     };
     let columns: Vec<_> = (0..).zip(headings).map(column).collect();
     let tone = |column: usize| if column == 0 { Tone::Strong } else { Tone::Plain };

@@ -29,7 +29,7 @@ pub(crate) struct NodeRow {
 
 /// The data of one request to the allocator.
 #[derive(Debug, Serialize)]
-pub(crate) struct Look {
+pub(crate) struct Snapshot {
     pub(crate) step: u64,
     pub(crate) nodes: Vec<NodeRow>,
     pub(crate) tasks: Vec<TaskRecord>,
@@ -45,12 +45,12 @@ pub(crate) enum Sort {
     Throttled,
 }
 
-impl Look {
+impl Snapshot {
     pub(crate) fn of(cluster: &Cluster) -> Self {
         let live = || cluster.tasks.iter().filter(|task| !state::is_terminal(task.state));
         let tasks = waiting::with_waiting(cluster);
         let listed = tasks.filter(|task| !state::is_terminal(task.state));
-        Look {
+        Snapshot {
             step: cluster.step,
             nodes: cluster.agents.iter().map(|agent| node_row(agent, live())).collect(),
             tasks: listed.map(|task| TaskRecord::from(&task)).collect(),
@@ -60,24 +60,24 @@ impl Look {
     /// Rows without a measurement come last in both directions.
     pub(crate) fn sort(&mut self, by: Sort, reverse: bool) {
         self.nodes.sort_by(|a, b| {
-            let figure = |row: &NodeRow| match by {
+            let number = |row: &NodeRow| match by {
                 Sort::Name => None,
                 Sort::Cpu => row.node.used.cpus,
                 Sort::Memory => row.node.used.memory_mib,
                 Sort::Wait => row.wait_ms,
                 Sort::Throttled => row.throttled_ms,
             };
-            order((&a.node.hostname, figure(a)), (&b.node.hostname, figure(b)), reverse)
+            order((&a.node.hostname, number(a)), (&b.node.hostname, number(b)), reverse)
         });
         self.tasks.sort_by(|a, b| {
-            let figure = |row: &TaskRecord| match by {
+            let number = |row: &TaskRecord| match by {
                 Sort::Name => None,
                 Sort::Cpu => row.used.cpus,
                 Sort::Memory => row.used.memory_mib,
                 Sort::Wait => row.wait_ms,
                 Sort::Throttled => row.throttled_ms,
             };
-            order((&a.task_id, figure(a)), (&b.task_id, figure(b)), reverse)
+            order((&a.task_id, number(a)), (&b.task_id, number(b)), reverse)
         });
     }
 }
@@ -200,31 +200,31 @@ pub(crate) mod tests {
 
     #[test]
     fn a_node_waits_as_long_as_its_live_tasks() {
-        let look = Look::of(&cluster());
-        assert_eq!(look.tasks.len(), 2);
-        assert_eq!((look.nodes[0].node.tasks, look.nodes[0].wait_ms), (2, Some(12.0)));
-        assert_eq!((look.nodes[1].node.tasks, look.nodes[1].wait_ms), (0, None));
+        let snapshot = Snapshot::of(&cluster());
+        assert_eq!(snapshot.tasks.len(), 2);
+        assert_eq!((snapshot.nodes[0].node.tasks, snapshot.nodes[0].wait_ms), (2, Some(12.0)));
+        assert_eq!((snapshot.nodes[1].node.tasks, snapshot.nodes[1].wait_ms), (0, None));
     }
 
     #[test]
     fn the_unmeasured_come_last_both_ways() {
-        let mut look = Look::of(&cluster());
+        let mut snapshot = Snapshot::of(&cluster());
         for reverse in [false, true] {
-            look.sort(Sort::Wait, reverse);
-            let names: Vec<_> = look.tasks.iter().map(|task| task.task_id.as_str()).collect();
+            snapshot.sort(Sort::Wait, reverse);
+            let names: Vec<_> = snapshot.tasks.iter().map(|task| task.task_id.as_str()).collect();
             assert_eq!(names, ["busy", "lent"]);
         }
-        look.sort(Sort::Name, true);
-        assert_eq!(look.nodes[0].node.hostname, "node-b");
+        snapshot.sort(Sort::Name, true);
+        assert_eq!(snapshot.nodes[0].node.hostname, "node-b");
     }
 
     #[test]
     fn json_has_null_for_the_unmeasured() {
-        let json = serde_json::to_value(Look::of(&cluster())).expect("json");
+        let json = serde_json::to_value(Snapshot::of(&cluster())).expect("json");
         assert_eq!(json["nodes"][0]["hostname"], "node-a");
         assert!(json["nodes"][1]["used"]["cpus"].is_null());
         assert!(json["nodes"][1]["wait_ms"].is_null());
-        let node = serde_json::to_string(&Look::of(&cluster()).nodes[0]).expect("json");
+        let node = serde_json::to_string(&Snapshot::of(&cluster()).nodes[0]).expect("json");
         assert_eq!(node.matches("\"tasks\":").count(), 1, "{node}");
     }
 }

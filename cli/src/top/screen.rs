@@ -6,9 +6,9 @@ use ratatui::DefaultTerminal;
 use tokio::sync::mpsc;
 use tokio_stream::StreamExt;
 
-use super::keys::{self, Wish};
+use super::keys::{self, KeyAction};
 use super::popup::Popup;
-use super::state::Board;
+use super::state::TopState;
 use super::view;
 use crate::client::{Client, Subject, Translate as _};
 use crate::failure::Failure;
@@ -41,8 +41,8 @@ impl Drop for Screen {
 
 /// Shows the live view until the user quits.
 pub(crate) async fn show(
-    mut board: Board,
-    looks: &mut mpsc::Receiver<Result<Cluster, Failure>>,
+    mut board: TopState,
+    snapshots: &mut mpsc::Receiver<Result<Cluster, Failure>>,
     client: &Client,
     color: bool,
 ) -> Result<(), Failure> {
@@ -55,16 +55,16 @@ pub(crate) async fn show(
         tokio::select! {
             event = events.next() => match event {
                 Some(Ok(event)) => match keys::press(&mut board, &event) {
-                    Wish::Quit => return Ok(()),
-                    Wish::Nothing => {}
-                    wish => board.popup = Some(answer(wish, client).await),
+                    KeyAction::Quit => return Ok(()),
+                    KeyAction::Nothing => {}
+                    action => board.popup = Some(answer(action, client).await),
                 },
                 Some(Err(source)) => {
                     return Err(Failure::Io { action: "cannot read the keyboard", source });
                 }
                 None => return Ok(()),
             },
-            Some(look) = looks.recv() => board.take(look),
+            Some(snapshot) = snapshots.recv() => board.take(snapshot),
             text = more(&mut board.popup) => {
                 if let Some(popup) = &mut board.popup {
                     popup.add(&text);
@@ -82,11 +82,11 @@ async fn more(popup: &mut Option<Popup>) -> String {
     }
 }
 
-async fn answer(wish: Wish, client: &Client) -> Popup {
-    match wish {
-        Wish::Why(subject) => Popup::why(&subject, client).await,
-        Wish::Logs(task) => Popup::logs(&task.task_id, &task.framework_id, client),
-        Wish::Owners(node) => match agents::find(&node, client).await {
+async fn answer(action: KeyAction, client: &Client) -> Popup {
+    match action {
+        KeyAction::Why(subject) => Popup::why(&subject, client).await,
+        KeyAction::Logs(task) => Popup::logs(&task.task_id, &task.framework_id, client),
+        KeyAction::Owners(node) => match agents::find(&node, client).await {
             Ok(node) => {
                 let plain = Output { json: false, color: false, color_errors: false };
                 let title = format!("programs on {}", node.hostname);
@@ -94,7 +94,7 @@ async fn answer(wish: Wish, client: &Client) -> Popup {
             }
             Err(failure) => Popup::failed(format!("programs on {node}"), &failure),
         },
-        Wish::Kill(task) => {
+        KeyAction::Kill(task) => {
             let title = format!("end {}", task.task_id);
             let request = OperatorKillRequest {
                 task_id: task.task_id.clone(),
@@ -111,6 +111,6 @@ async fn answer(wish: Wish, client: &Client) -> Popup {
                 }
             }
         }
-        Wish::Nothing | Wish::Quit => Popup::new(String::new(), ""),
+        KeyAction::Nothing | KeyAction::Quit => Popup::new(String::new(), ""),
     }
 }

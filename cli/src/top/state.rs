@@ -4,7 +4,7 @@ use headroom_proto::v1::Cluster;
 
 use super::history::{Curves, History};
 use super::popup::Popup;
-use super::rows::{Look, NodeRow, Sort};
+use super::rows::{NodeRow, Snapshot, Sort};
 use crate::bar::{self, Amount};
 use crate::failure::Failure;
 use crate::json::TaskRecord;
@@ -18,9 +18,9 @@ pub(crate) enum Focus {
 
 /// The state of the live view.
 #[derive(Debug)]
-pub(crate) struct Board {
+pub(crate) struct TopState {
     pub(crate) address: String,
-    pub(crate) look: Look,
+    pub(crate) snapshot: Snapshot,
     /// CPUs and memory of all nodes.
     pub(crate) totals: [Amount; 2],
     pub(crate) warnings: Vec<String>,
@@ -46,11 +46,11 @@ pub(crate) struct Board {
     history: History,
 }
 
-impl Board {
+impl TopState {
     pub(crate) fn new(address: String, cluster: Cluster) -> Self {
-        let mut board = Board {
+        let mut board = TopState {
             address,
-            look: Look { step: 0, nodes: Vec::new(), tasks: Vec::new() },
+            snapshot: Snapshot { step: 0, nodes: Vec::new(), tasks: Vec::new() },
             totals: [Amount::default(); 2],
             warnings: Vec::new(),
             waiting: 0,
@@ -73,8 +73,8 @@ impl Board {
     }
 
     /// Updates the data, or stores the error.
-    pub(crate) fn take(&mut self, look: Result<Cluster, Failure>) {
-        let cluster = match look {
+    pub(crate) fn take(&mut self, snapshot: Result<Cluster, Failure>) {
+        let cluster = match snapshot {
             Ok(cluster) => cluster,
             Err(failure) => {
                 self.trouble = Some(failure.to_string());
@@ -82,8 +82,8 @@ impl Board {
             }
         };
         self.trouble = None;
-        self.look = Look::of(&cluster);
-        self.history.add(&self.look.nodes);
+        self.snapshot = Snapshot::of(&cluster);
+        self.history.add(&self.snapshot.nodes);
         self.totals = bar::totals(&cluster.agents);
         self.waiting = cluster.frameworks.iter().map(|f| u64::from(f.wanted)).sum();
         self.warnings = cluster.warnings;
@@ -92,9 +92,9 @@ impl Board {
 
     /// Sorts the lists and keeps the selection on an existing row.
     pub(crate) fn arrange(&mut self) {
-        self.look.sort(self.sort, self.reverse);
+        self.snapshot.sort(self.sort, self.reverse);
         if self.selected_node().is_none() {
-            self.node = self.look.nodes.first().map(|row| row.node.agent_id.clone());
+            self.node = self.snapshot.nodes.first().map(|row| row.node.agent_id.clone());
         }
         if self.selected_task().is_none() {
             self.task = self.tasks().first().map(|task| key(task));
@@ -115,11 +115,11 @@ impl Board {
             self.only_node.as_ref().is_none_or(|agent_id| task.agent_id == *agent_id)
                 && names.iter().any(|name| name.contains(&self.filter))
         };
-        self.look.tasks.iter().filter(wanted).collect()
+        self.snapshot.tasks.iter().filter(wanted).collect()
     }
 
     pub(crate) fn selected_node(&self) -> Option<usize> {
-        self.look.nodes.iter().position(|row| Some(&row.node.agent_id) == self.node.as_ref())
+        self.snapshot.nodes.iter().position(|row| Some(&row.node.agent_id) == self.node.as_ref())
     }
 
     pub(crate) fn selected_task(&self) -> Option<usize> {
@@ -127,7 +127,7 @@ impl Board {
     }
 
     pub(crate) fn node(&self) -> Option<&NodeRow> {
-        self.selected_node().and_then(|at| self.look.nodes.get(at))
+        self.selected_node().and_then(|at| self.snapshot.nodes.get(at))
     }
 
     /// The selected task.
@@ -146,8 +146,8 @@ impl Board {
         };
         match self.focus {
             Focus::Nodes => {
-                let at = to(self.selected_node(), self.look.nodes.len());
-                self.node = self.look.nodes.get(at).map(|row| row.node.agent_id.clone());
+                let at = to(self.selected_node(), self.snapshot.nodes.len());
+                self.node = self.snapshot.nodes.get(at).map(|row| row.node.agent_id.clone());
             }
             Focus::Tasks => {
                 let at = to(self.selected_task(), self.tasks().len());
@@ -186,7 +186,7 @@ mod tests {
 
     #[test]
     fn the_selection_stays_on_its_node_and_within_the_list() {
-        let mut board = Board::new("http://a:1".into(), cluster());
+        let mut board = TopState::new("http://a:1".into(), cluster());
         assert_eq!(board.node().expect("one").node.agent_id, "a");
         board.step(1);
         assert_eq!(board.node().expect("one").node.agent_id, "b");
@@ -202,7 +202,7 @@ mod tests {
 
     #[test]
     fn one_node_s_tasks_only() {
-        let mut board = Board::new("http://a:1".into(), cluster());
+        let mut board = TopState::new("http://a:1".into(), cluster());
         board.step(1);
         board.toggle_node();
         assert!(board.tasks().is_empty());
@@ -217,14 +217,14 @@ mod tests {
 
     #[test]
     fn without_an_answer_the_old_look_stays() {
-        let mut board = Board::new("http://a:1".into(), cluster());
+        let mut board = TopState::new("http://a:1".into(), cluster());
         let gone = Failure::Client(ClientError::Unreachable {
             address: "http://a:1".into(),
             cause: "gone".into(),
         });
         board.take(Err(gone));
         assert!(board.trouble.as_ref().expect("trouble").contains("no allocator answers"));
-        assert_eq!(board.look.step, 7);
+        assert_eq!(board.snapshot.step, 7);
         board.take(Ok(Cluster::default()));
         assert_eq!((board.trouble.as_ref(), board.node().is_none()), (None, true));
         board.step(1);

@@ -8,7 +8,7 @@ use ratatui::widgets::{Block, Cell, Row, Table, TableState};
 
 use super::palette::{Palette, bar};
 use super::rows::{NODE_HEADINGS, NodeRow, TASK_HEADINGS, node_cells, task_cells};
-use super::state::{Board, Focus};
+use super::state::{Focus, TopState};
 use crate::bar::Amount;
 use crate::table;
 
@@ -19,8 +19,8 @@ const LEAST_NAMES: [usize; 2] = [20, 9];
 /// Width of the bar of a node or a task, in columns.
 const BAR: usize = 10;
 
-pub(super) fn draw_nodes(frame: &mut Frame<'_>, area: Rect, board: &Board, paint: Palette) {
-    let nodes = &board.look.nodes;
+pub(super) fn draw_nodes(frame: &mut Frame<'_>, area: Rect, board: &TopState, paint: Palette) {
+    let nodes = &board.snapshot.nodes;
     let cells: Vec<_> = nodes.iter().map(node_cells).collect();
     let widths = widths(&NODE_HEADINGS, &cells, 1, area.width);
     let rows = nodes.iter().zip(cells).map(|(row, cells)| {
@@ -52,7 +52,7 @@ fn node_style(row: &NodeRow, paint: Palette) -> Style {
     }
 }
 
-pub(super) fn draw_tasks(frame: &mut Frame<'_>, area: Rect, board: &Board, paint: Palette) {
+pub(super) fn draw_tasks(frame: &mut Frame<'_>, area: Rect, board: &TopState, paint: Palette) {
     let tasks = board.tasks();
     let cells: Vec<_> = tasks.iter().map(|task| task_cells(task)).collect();
     let widths = widths(&TASK_HEADINGS, &cells, 2, area.width);
@@ -78,9 +78,9 @@ pub(super) fn draw_tasks(frame: &mut Frame<'_>, area: Rect, board: &Board, paint
     frame.render_stateful_widget(table, area, &mut state);
 }
 
-fn task_title(board: &Board) -> String {
+fn task_title(board: &TopState) -> String {
     let shown = |row: &&NodeRow| Some(&row.node.agent_id) == board.only_node.as_ref();
-    let node = board.look.nodes.iter().find(shown);
+    let node = board.snapshot.nodes.iter().find(shown);
     let of = node.map_or_else(String::new, |row| format!(" of {}", row.node.hostname));
     let with = match board.filter.as_str() {
         "" => String::new(),
@@ -89,7 +89,7 @@ fn task_title(board: &Board) -> String {
     format!(" tasks{of}{with} (~ on lent resources) ")
 }
 
-/// The cells of a row: names, a bar, and right-aligned figures.
+/// The cells of a row: names, a bar, and right-aligned metrics.
 fn with_bar<const N: usize>(
     cells: [String; N],
     names: usize,
@@ -125,7 +125,7 @@ fn constraints(widths: &[usize], names: usize) -> Vec<Constraint> {
     all
 }
 
-/// The width of each column that fits. Figures get the width of the widest one, and names what they
+/// The width of each column that fits. Metrics get the width of the widest one, and names what they
 /// need of the rest. The last columns are left out if there is no space, because a truncated number
 /// would be misleading.
 fn widths<const N: usize>(
@@ -141,7 +141,7 @@ fn widths<const N: usize>(
     let least = |column: usize| width(column).min(LEAST_NAMES[column]);
     let least_names: usize = (0..names).map(|column| least(column) + 1).sum();
     let mut left = usize::from(room).saturating_sub(BORDERS + BAR + 1 + least_names);
-    let figures: Vec<_> = (names..N)
+    let metrics: Vec<_> = (names..N)
         .map(width)
         .map_while(|width| {
             left = left.checked_sub(width + 1)?;
@@ -154,7 +154,7 @@ fn widths<const N: usize>(
         least(column) + more
     };
     let names: Vec<_> = (0..names).map(name).collect();
-    [names, figures].concat()
+    [names, metrics].concat()
 }
 
 /// Reversed colours would turn the bars round.

@@ -10,7 +10,7 @@ use super::keys::HELP;
 use super::palette::{Palette, bar};
 use super::popup::Popup;
 use super::rows::Sort;
-use super::state::Board;
+use super::state::TopState;
 use super::tables::{draw_nodes, draw_tasks};
 use crate::amount;
 use crate::bar::Amount;
@@ -27,8 +27,8 @@ const MOST_NODE_ROWS: u16 = 12;
 const MOST_BAR: usize = 40;
 
 /// Draws the whole view.
-pub(crate) fn draw(frame: &mut Frame<'_>, board: &Board, color: bool) {
-    let node_rows = u16::try_from(board.look.nodes.len()).unwrap_or(u16::MAX);
+pub(crate) fn draw(frame: &mut Frame<'_>, board: &TopState, color: bool) {
+    let node_rows = u16::try_from(board.snapshot.nodes.len()).unwrap_or(u16::MAX);
     let has_curves = frame.area().height >= LEAST_HEIGHT_OF_CURVES;
     let [head, nodes, curves, tasks, foot] = Layout::vertical([
         Constraint::Length(3),
@@ -54,13 +54,13 @@ pub(crate) fn draw(frame: &mut Frame<'_>, board: &Board, color: bool) {
     }
 }
 
-fn heading(board: &Board, width: u16, paint: Palette) -> Paragraph<'static> {
+fn heading(board: &TopState, width: u16, paint: Palette) -> Paragraph<'static> {
     let bold = Style::new().add_modifier(Modifier::BOLD);
-    let tasks = board.look.tasks.iter().filter(|task| !task.is_executor);
+    let tasks = board.snapshot.tasks.iter().filter(|task| !task.is_executor);
     let lent = tasks.clone().filter(|task| task.revocable).count();
     let summary = format!(
         "  nodes: {}  tasks: {}  lent: {lent}  waiting: {}",
-        board.look.nodes.len(),
+        board.snapshot.nodes.len(),
         tasks.count(),
         board.waiting,
     );
@@ -95,7 +95,7 @@ fn totals([cpus, memory]: [Amount; 2], width: u16, paint: Palette) -> Line<'stat
     Line::from(spans)
 }
 
-fn draw_curves(frame: &mut Frame<'_>, area: Rect, board: &Board, paint: Palette) {
+fn draw_curves(frame: &mut Frame<'_>, area: Rect, board: &TopState, paint: Palette) {
     let (Some(row), Some(curves)) = (board.node(), board.curves()) else { return };
     let halves: [Rect; 2] =
         Layout::horizontal([Constraint::Percentage(50), Constraint::Percentage(50)]).areas(area);
@@ -119,7 +119,7 @@ fn draw_curves(frame: &mut Frame<'_>, area: Rect, board: &Board, paint: Palette)
     }
 }
 
-fn footer(board: &Board, paint: Palette) -> Paragraph<'static> {
+fn footer(board: &TopState, paint: Palette) -> Paragraph<'static> {
     if let Some(task) = &board.to_end {
         let question = format!("End {}? y ends it, any other key does not", task.task_id);
         return Paragraph::new(Line::styled(question, paint.fg(Color::Red)));
@@ -178,7 +178,7 @@ mod tests {
     use ratatui::Terminal;
     use ratatui::backend::TestBackend;
 
-    fn drawn(board: &Board, width: u16, height: u16) -> String {
+    fn drawn(board: &TopState, width: u16, height: u16) -> String {
         let mut terminal = Terminal::new(TestBackend::new(width, height)).expect("a terminal");
         terminal.draw(|frame| draw(frame, board, true)).expect("drawn");
         terminal.backend().to_string()
@@ -186,7 +186,7 @@ mod tests {
 
     #[test]
     fn nodes_tasks_and_curves_are_there() {
-        let board = Board::new("http://a:1".into(), cluster());
+        let board = TopState::new("http://a:1".into(), cluster());
         let screen = drawn(&board, 130, 30);
         for part in
             ["node-a", "node-b", "busy", "~lent", "CPUs used 1.5", "THR", "http://a:1", "1.5 of 8"]
@@ -200,7 +200,7 @@ mod tests {
     fn a_narrow_terminal_has_fewer_columns_and_whole_figures() {
         let mut cluster = cluster();
         cluster.agents[0].total.as_mut().expect("some").cpus = 1_234.5;
-        let board = Board::new("http://a:1".into(), cluster);
+        let board = TopState::new("http://a:1".into(), cluster);
         let screen = drawn(&board, 60, 30);
         assert!(screen.contains("1234.5") && !screen.contains("THR"), "{screen}");
         assert!(screen.contains("node-a"), "{screen}");
@@ -211,14 +211,14 @@ mod tests {
     fn long_names_keep_their_end() {
         let mut cluster = cluster();
         cluster.tasks[0].task_id = "nightly-report-of-the-accounting-team-1".into();
-        let board = Board::new("http://a:1".into(), cluster);
+        let board = TopState::new("http://a:1".into(), cluster);
         let screen = drawn(&board, 80, 24);
         assert!(screen.contains("-1 ") && !screen.contains("CPUs used"), "{screen}");
     }
 
     #[test]
     fn questions_and_answers_are_shown() {
-        let mut board = Board::new("http://a:1".into(), cluster());
+        let mut board = TopState::new("http://a:1".into(), cluster());
         board.to_end = board.task();
         assert!(drawn(&board, 80, 24).contains("End busy? y ends it"));
         board.popup = Some(Popup::new("why busy".into(), "it does not wait"));
@@ -227,7 +227,7 @@ mod tests {
 
     #[test]
     fn trouble_and_help_are_shown() {
-        let mut board = Board::new("http://a:1".into(), cluster());
+        let mut board = TopState::new("http://a:1".into(), cluster());
         board.trouble = Some("no allocator answers".into());
         board.help = true;
         let screen = drawn(&board, 100, 30);
@@ -237,7 +237,7 @@ mod tests {
 
     #[test]
     fn any_size_of_terminal_will_do() {
-        let mut board = Board::new("http://a:1".into(), cluster());
+        let mut board = TopState::new("http://a:1".into(), cluster());
         board.help = true;
         board.popup = Some(Popup::new("x".into(), "a\nb"));
         for (width, height) in [(1, 1), (5, 3), (20, 8), (300, 100)] {

@@ -15,7 +15,7 @@ use crate::failure::Failure;
 /// Between two requests.
 const PAUSE: Duration = Duration::from_millis(50);
 /// A later answer is a failure, and counts with this time.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// After a change, caches and queues need a moment.
 const SETTLING: Duration = Duration::from_secs(1);
 
@@ -36,7 +36,7 @@ impl Probe {
     /// The service does not answer the first request.
     pub(super) fn start(url: &str) -> Result<Self, Failure> {
         let agent: Agent = Agent::config_builder()
-            .timeout_global(Some(PATIENCE))
+            .timeout_global(Some(TIMEOUT))
             .http_status_as_error(true)
             .tls_config(TlsConfig::builder().root_certs(RootCerts::PlatformVerifier).build())
             .build()
@@ -58,7 +58,7 @@ impl Probe {
                         Ok(()) => heard.answers_ms.push(began.elapsed().as_secs_f64() * 1e3),
                         Err(_) => {
                             heard.failed += 1;
-                            heard.answers_ms.push(PATIENCE.as_secs_f64() * 1e3);
+                            heard.answers_ms.push(TIMEOUT.as_secs_f64() * 1e3);
                         }
                     }
                 }

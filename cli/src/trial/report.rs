@@ -132,9 +132,9 @@ fn explain(Cause { resource, owner, is_proven }: &Cause) -> String {
 
 const COLUMNS: [Column; 5] = [
     Column::name("", 16, 0),
-    Column::figure("BESIDE LENT", 0),
-    Column::figure("ALONE", 0),
-    Column::figure("DIFFERENCE (95 %)", 1),
+    Column::number("BESIDE LENT", 0),
+    Column::number("ALONE", 0),
+    Column::number("DIFFERENCE (95 %)", 1),
     Column::word("", 0),
 ];
 

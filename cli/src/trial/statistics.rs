@@ -37,7 +37,7 @@ pub(crate) enum Verdict {
     Unsure,
 }
 
-/// A figure beside lent tasks and alone, and the difference.
+/// A metric beside lent tasks and alone, and the difference.
 #[derive(Debug, Clone, Serialize)]
 pub(crate) struct Comparison {
     pub(crate) name: String,
@@ -54,7 +54,7 @@ pub(crate) struct Comparison {
 
 /// The waits of each owner, those who waited longest first.
 pub(crate) fn owners(pairs: &[Pair]) -> Vec<Comparison> {
-    let compared = waits(pairs).map(|(name, figures)| compare(name, &figures, MATTERS));
+    let compared = waits(pairs).map(|(name, metrics)| compare(name, &metrics, MATTERS));
     let mut compared: Vec<_> = compared.filter(|it| it.pairs > 0).collect();
     compared.sort_by(|a, b| b.beside_lent.total_cmp(&a.beside_lent));
     compared
@@ -62,19 +62,19 @@ pub(crate) fn owners(pairs: &[Pair]) -> Vec<Comparison> {
 
 /// The probe's median and its 95th percentile, in milliseconds.
 pub(crate) fn probe(pairs: &[Pair]) -> Vec<Comparison> {
-    let p50 = figures(pairs, |window| window.answers?.p50_ms);
-    let p95 = figures(pairs, |window| window.answers?.p95_ms);
+    let p50 = metrics(pairs, |window| window.answers?.p50_ms);
+    let p95 = metrics(pairs, |window| window.answers?.p95_ms);
     let compared = [("half of the answers within", p50), ("95 % of them within", p95)];
-    let compared = compared.into_iter().filter(|(_, figures)| !figures.is_empty());
+    let compared = compared.into_iter().filter(|(_, metrics)| !metrics.is_empty());
     let matters =
-        |figures: &[(f64, f64)]| MATTERS_TO_PROBE * mean(figures.iter().map(|(_, alone)| *alone));
-    compared.map(|(name, figures)| compare(name, &figures, matters(&figures))).collect()
+        |metrics: &[(f64, f64)]| MATTERS_TO_PROBE * mean(metrics.iter().map(|(_, alone)| *alone));
+    compared.map(|(name, metrics)| compare(name, &metrics, matters(&metrics))).collect()
 }
 
 /// An owner that is clearly worse off. The limit is strict, because this is asked after each pair.
 pub(crate) fn clearly_harmed(pairs: &[Pair]) -> Option<String> {
-    let is_harmed = |(_, figures): &(&String, Vec<_>)| {
-        let interval = interval(figures, &T_99_9).filter(|_| figures.len() >= LEAST_PAIRS);
+    let is_harmed = |(_, metrics): &(&String, Vec<_>)| {
+        let interval = interval(metrics, &T_99_9).filter(|_| metrics.len() >= LEAST_PAIRS);
         interval.is_some_and(|[low, _]| low > MATTERS)
     };
     waits(pairs).find(is_harmed).map(|(name, _)| name.clone())
@@ -83,21 +83,21 @@ pub(crate) fn clearly_harmed(pairs: &[Pair]) -> Option<String> {
 /// Each owner with its waits beside lent tasks and alone.
 fn waits(pairs: &[Pair]) -> impl Iterator<Item = (&String, Vec<(f64, f64)>)> {
     let names: BTreeSet<_> = pairs.iter().flat_map(|pair| pair.alone.waited.keys()).collect();
-    names.into_iter().map(|name| (name, figures(pairs, |window| window.waited.get(name).copied())))
+    names.into_iter().map(|name| (name, metrics(pairs, |window| window.waited.get(name).copied())))
 }
 
-/// Pairs where both windows have the figure.
-fn figures(pairs: &[Pair], of: impl Fn(&Window) -> Option<f64>) -> Vec<(f64, f64)> {
+/// Pairs where both windows have the metric.
+fn metrics(pairs: &[Pair], of: impl Fn(&Window) -> Option<f64>) -> Vec<(f64, f64)> {
     pairs.iter().filter_map(|pair| Some((of(&pair.beside_lent)?, of(&pair.alone)?))).collect()
 }
 
-pub(super) fn compare(name: &str, figures: &[(f64, f64)], matters: f64) -> Comparison {
-    let difference = interval(figures, &T_95);
+pub(super) fn compare(name: &str, metrics: &[(f64, f64)], matters: f64) -> Comparison {
+    let difference = interval(metrics, &T_95);
     Comparison {
         name: name.to_owned(),
-        pairs: figures.len(),
-        beside_lent: mean(figures.iter().map(|(beside, _)| *beside)),
-        alone: mean(figures.iter().map(|(_, alone)| *alone)),
+        pairs: metrics.len(),
+        beside_lent: mean(metrics.iter().map(|(beside, _)| *beside)),
+        alone: mean(metrics.iter().map(|(_, alone)| *alone)),
         difference,
         verdict: verdict(difference, matters),
         matters,
@@ -134,12 +134,12 @@ fn verdict(difference: Option<[f64; 2]>, matters: f64) -> Verdict {
 }
 
 /// Where the mean difference lies. `None`: there are too few pairs.
-fn interval(figures: &[(f64, f64)], t: &[f64; 30]) -> Option<[f64; 2]> {
-    let freedom = figures.len().checked_sub(1).filter(|freedom| *freedom > 0)?;
-    let differences = figures.iter().map(|(beside, alone)| beside - alone);
+fn interval(metrics: &[(f64, f64)], t: &[f64; 30]) -> Option<[f64; 2]> {
+    let freedom = metrics.len().checked_sub(1).filter(|freedom| *freedom > 0)?;
+    let differences = metrics.iter().map(|(beside, alone)| beside - alone);
     let middle = mean(differences.clone());
     let variance = differences.map(|it| (it - middle).powi(2)).sum::<f64>() / freedom as f64;
-    let error = (variance / figures.len() as f64).sqrt() * t[freedom.min(t.len()) - 1];
+    let error = (variance / metrics.len() as f64).sqrt() * t[freedom.min(t.len()) - 1];
     Some([middle - error, middle + error])
 }
 
@@ -200,8 +200,8 @@ mod tests {
         };
         let mut wrong = 0;
         for _ in 0..2_000 {
-            let figures: Vec<_> = (0..10).map(|_| (random(), random())).collect();
-            let [low, high] = interval(&figures, &T_95).expect("an interval");
+            let metrics: Vec<_> = (0..10).map(|_| (random(), random())).collect();
+            let [low, high] = interval(&metrics, &T_95).expect("an interval");
             wrong += u32::from(low > 0.0 || high < 0.0);
         }
         assert!((60..=140).contains(&wrong), "{wrong} of 2,000");

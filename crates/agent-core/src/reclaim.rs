@@ -40,7 +40,7 @@ pub struct Policy {
     pub kill_interval: Duration,
     /// Time that a killed task has to end before the next one is killed. Some tasks wait for a device
     /// for ever.
-    pub end_patience: Duration,
+    pub kill_timeout: Duration,
     /// Lent tasks that have had next to no CPU for this long are useless here, so they are killed.
     pub max_starvation: Duration,
 }
@@ -56,7 +56,7 @@ impl Default for Policy {
             max_frozen: Duration::from_secs(10),
             memory_kill_milli: 50,
             kill_interval: Duration::from_secs(1),
-            end_patience: Duration::from_secs(3),
+            kill_timeout: Duration::from_secs(3),
             max_starvation: Duration::from_secs(300),
         }
     }

@@ -67,19 +67,19 @@ pub struct Tasks {
     /// Orders in the journal, with their tasks that have not started.
     orders: BTreeMap<JournalEntry, BTreeSet<u64>>,
     /// How long an executor may take to register.
-    patience: Duration,
+    registration_timeout: Duration,
     is_linked: bool,
 }
 
 impl Tasks {
-    /// No tasks. `patience`: how long an executor may take to register.
+    /// No tasks. `registration_timeout`: how long an executor may take to register.
     #[must_use]
-    pub const fn new(patience: Duration) -> Self {
+    pub const fn new(registration_timeout: Duration) -> Self {
         Self {
             tasks: BTreeMap::new(),
             executors: BTreeMap::new(),
             orders: BTreeMap::new(),
-            patience,
+            registration_timeout,
             is_linked: false,
         }
     }

@@ -112,7 +112,7 @@ pub struct Machine {
     pub(crate) removed: BTreeSet<u64>,
     pub(crate) copied: Copied,
     /// Where the next step continues the round of [`RECHECKED_PER_STEP`].
-    next_look: usize,
+    next_sweep: usize,
 }
 
 impl Machine {
@@ -140,7 +140,7 @@ impl Machine {
             postponed: None,
             removed: BTreeSet::new(),
             copied: Copied::default(),
-            next_look: 0,
+            next_sweep: 0,
         }
     }
 
@@ -328,7 +328,7 @@ impl Machine {
             self.lending_changed(now, agent, effects);
         }
         self.gather(now);
-        self.next_look = self.state.agents.look_at_some(self.next_look, RECHECKED_PER_STEP);
+        self.next_sweep = self.state.agents.mark_some_dirty(self.next_sweep, RECHECKED_PER_STEP);
         Ok(Reply::Done)
     }
 

@@ -22,7 +22,7 @@ pub trait Scheduler {
     fn framework_mut(&mut self) -> &mut Framework;
 
     /// Whether it subscribes again after this error.
-    fn outlasts(&self, error: &Self::Error) -> bool;
+    fn is_retryable(&self, error: &Self::Error) -> bool;
 
     /// A subscription has begun. After a break, the allocator may know other things than the framework.
     fn subscribed(&mut self) -> impl Future<Output = Step<Self>>;
@@ -49,7 +49,7 @@ pub async fn run<S: Scheduler>(scheduler: &mut S) -> Result<S::End, S::Error> {
         let why = match session(scheduler).await {
             Ok(Some(end)) => return Ok(end),
             Ok(None) => "its stream broke".to_owned(),
-            Err(error) if scheduler.outlasts(&error) => error.to_string(),
+            Err(error) if scheduler.is_retryable(&error) => error.to_string(),
             Err(error) => return Err(error),
         };
         if let Some(end) = scheduler.away(why, backoff.after(began.elapsed())).await? {

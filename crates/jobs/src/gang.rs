@@ -54,8 +54,8 @@ mod tests {
         for (stages, is_launched, may_restart, step) in [
             ([Stage::Due, Stage::Unknown], false, true, Step::Wait),
             ([Stage::Due, Stage::Due], false, false, Step::Start),
-            ([Stage::Well, done], true, true, Step::Wait),
-            ([Stage::Well, failed], true, true, Step::EndAll),
+            ([Stage::Healthy, done], true, true, Step::Wait),
+            ([Stage::Healthy, failed], true, true, Step::EndAll),
             ([Stage::Unknown, Stage::Due], true, true, Step::EndAll),
             ([stopped, failed], true, true, Step::Again { has_failed: true }),
             ([stopped, failed], true, false, Step::Wait),

@@ -12,7 +12,7 @@ pub struct Changed {
     pub at: usize,
     /// `None`: the earlier one still runs.
     pub stage: Option<Stage>,
-    pub well_within: Duration,
+    pub healthy_within: Duration,
     /// Its agent's verdict, which is sure to come and takes the place of that time. `None`: there will be none.
     pub is_unhealthy: Option<bool>,
 }
@@ -22,18 +22,18 @@ pub enum Verdict {
     Open,
     Worked,
     /// This task has found no place in time.
-    NoRoom(usize),
+    NoCapacity(usize),
     /// This task has not got well in time.
-    Unwell(usize),
+    Unhealthy(usize),
     /// This task does not start again.
     Failed(usize),
 }
 
 /// Since when each changed task is at its stage.
 #[derive(Debug, Default)]
-pub struct Probation(BTreeMap<usize, (Stage, Duration)>);
+pub struct Rollout(BTreeMap<usize, (Stage, Duration)>);
 
-impl Probation {
+impl Rollout {
     pub fn judge(&mut self, now: Duration, changed: &[Changed]) -> Verdict {
         let mut verdict = Verdict::Worked;
         for task in changed {
@@ -44,12 +44,12 @@ impl Probation {
             }
             let lasts = now.saturating_sub(known.1);
             match stage {
-                Stage::Due if lasts > task.well_within => return Verdict::NoRoom(task.at),
-                Stage::Unwell if task.is_unhealthy.unwrap_or(lasts > task.well_within) => {
-                    return Verdict::Unwell(task.at);
+                Stage::Due if lasts > task.healthy_within => return Verdict::NoCapacity(task.at),
+                Stage::Unhealthy if task.is_unhealthy.unwrap_or(lasts > task.healthy_within) => {
+                    return Verdict::Unhealthy(task.at);
                 }
                 Stage::Over(Over::Failed) => return Verdict::Failed(task.at),
-                Stage::Well if lasts >= PROVEN_AFTER => {}
+                Stage::Healthy if lasts >= PROVEN_AFTER => {}
                 Stage::Over(Over::Succeeded | Over::Stopped) => {}
                 _ => verdict = Verdict::Open,
             }
@@ -63,33 +63,35 @@ mod tests {
     use super::*;
 
     fn verdicts(stages: &[(u64, Option<Stage>)]) -> Vec<Verdict> {
-        let (mut probation, well_within) = (Probation::default(), Duration::from_secs(30));
+        let (mut rollout, healthy_within) = (Rollout::default(), Duration::from_secs(30));
         let judge = |(second, stage): &(u64, Option<Stage>)| {
-            let changed = Changed { at: 0, stage: *stage, well_within, is_unhealthy: None };
-            probation.judge(Duration::from_secs(*second), &[changed])
+            let changed = Changed { at: 0, stage: *stage, healthy_within, is_unhealthy: None };
+            rollout.judge(Duration::from_secs(*second), &[changed])
         };
         stages.iter().map(judge).collect()
     }
 
     #[test]
     fn an_agent_s_verdict_counts_whenever_it_comes() {
-        let (mut probation, stage) = (Probation::default(), Some(Stage::Unwell));
+        let (mut rollout, stage) = (Rollout::default(), Some(Stage::Unhealthy));
         let verdicts = [(0, false), (900, false), (901, true)].map(|(second, is_unhealthy)| {
             let is_unhealthy = Some(is_unhealthy);
-            let changed = Changed { at: 0, stage, well_within: Duration::ZERO, is_unhealthy };
-            probation.judge(Duration::from_secs(second), &[changed])
+            let changed = Changed { at: 0, stage, healthy_within: Duration::ZERO, is_unhealthy };
+            rollout.judge(Duration::from_secs(second), &[changed])
         });
-        assert_eq!(verdicts, [Verdict::Open, Verdict::Open, Verdict::Unwell(0)]);
+        assert_eq!(verdicts, [Verdict::Open, Verdict::Open, Verdict::Unhealthy(0)]);
     }
 
     #[test]
     fn only_the_task_s_own_time_counts() {
-        let [pulls, unwell, well] = [Stage::Starting, Stage::Unwell, Stage::Well].map(Some);
-        let slow = [(0, None), (99, pulls), (500, unwell), (530, unwell), (531, well), (535, well)];
+        let [pulls, unhealthy, well] =
+            [Stage::Starting, Stage::Unhealthy, Stage::Healthy].map(Some);
+        let slow =
+            [(0, None), (99, pulls), (500, unhealthy), (530, unhealthy), (531, well), (535, well)];
         assert_eq!(verdicts(&slow), [Verdict::Open; 6]);
         assert_eq!(verdicts(&[(0, well), (5, well)])[1], Verdict::Worked);
-        assert_eq!(verdicts(&[(0, unwell), (31, unwell)])[1], Verdict::Unwell(0));
+        assert_eq!(verdicts(&[(0, unhealthy), (31, unhealthy)])[1], Verdict::Unhealthy(0));
         let due = Some(Stage::Due);
-        assert_eq!(verdicts(&[(0, due), (31, due)])[1], Verdict::NoRoom(0));
+        assert_eq!(verdicts(&[(0, due), (31, due)])[1], Verdict::NoCapacity(0));
     }
 }

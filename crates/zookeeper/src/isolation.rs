@@ -17,7 +17,7 @@ const MAX_GROWTHS: u32 = 2;
 #[derive(Clone, Debug)]
 pub struct Isolation {
     /// The first waiting time.
-    patience: Duration,
+    max_wait: Duration,
     /// The beginning of the time without agents in this term.
     since: Option<Moment>,
     /// Terms that have ended so since it heard an agent.
@@ -25,10 +25,10 @@ pub struct Isolation {
 }
 
 impl Isolation {
-    /// `patience`: time that a leader first waits for an agent.
+    /// `max_wait`: time that a leader first waits for an agent.
     #[must_use]
-    pub const fn new(patience: Duration) -> Self {
-        Self { patience, since: None, attempts: 0 }
+    pub const fn new(max_wait: Duration) -> Self {
+        Self { max_wait, since: None, attempts: 0 }
     }
 
     /// A term begins.
@@ -52,7 +52,7 @@ impl Isolation {
             return false;
         }
         let since = *self.since.get_or_insert(now);
-        let is_isolated = now >= since + self.patience * GROWTH.pow(self.attempts);
+        let is_isolated = now >= since + self.max_wait * GROWTH.pow(self.attempts);
         if is_isolated {
             self.attempts = (self.attempts + 1).min(MAX_GROWTHS);
         }
@@ -64,7 +64,7 @@ impl Isolation {
 mod tests {
     use super::*;
 
-    const PATIENCE: Duration = Duration::from_secs(10);
+    const TIMEOUT: Duration = Duration::from_secs(10);
 
     /// The second in which the term ends, if it ends within an hour.
     fn lead(isolation: &mut Isolation, agents: (usize, usize), has_standby: bool) -> Option<u64> {
@@ -75,7 +75,7 @@ mod tests {
 
     #[test]
     fn a_leader_without_agents_gives_way_ever_more_rarely() {
-        let mut isolation = Isolation::new(PATIENCE);
+        let mut isolation = Isolation::new(TIMEOUT);
         let terms: Vec<_> = (0..4).map(|_| lead(&mut isolation, (3, 0), true)).collect();
         assert_eq!(terms, [Some(10), Some(40), Some(160), Some(160)]);
         assert_eq!(lead(&mut isolation, (3, 1), true), None, "it hears an agent");
@@ -85,7 +85,7 @@ mod tests {
     #[test]
     fn a_leader_stays_if_nobody_else_could_do_better() {
         for (agents, has_standby) in [((3, 0), false), ((0, 0), true)] {
-            assert_eq!(lead(&mut Isolation::new(PATIENCE), agents, has_standby), None);
+            assert_eq!(lead(&mut Isolation::new(TIMEOUT), agents, has_standby), None);
         }
     }
 }

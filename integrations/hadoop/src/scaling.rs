@@ -20,7 +20,7 @@ const LONG_IDLE: Duration = Duration::from_secs(60);
 
 /// A daemon that YARN needs.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub(crate) struct Wish {
+pub(crate) struct Demand {
     pub(crate) is_manager: bool,
     pub(crate) least: Size,
     pub(crate) most: Size,
@@ -29,14 +29,14 @@ pub(crate) struct Wish {
 
 /// The next daemon to start, if any. NodeManagers run on lent resources if `lent`, and have at least
 /// `memory_mib`.
-pub(crate) fn wish(view: &View, lent: bool, memory_mib: u64) -> Option<Wish> {
+pub(crate) fn demand(view: &View, lent: bool, memory_mib: u64) -> Option<Demand> {
     if !view.has_manager {
-        return Some(Wish { is_manager: true, least: MANAGER, most: MANAGER, revocable: false });
+        return Some(Demand { is_manager: true, least: MANAGER, most: MANAGER, revocable: false });
     }
     let metrics = view.metrics.unwrap_or_default();
     let least = SMALLEST_NODE.at_least(Size { cpus: 0.0, memory_mib });
     let most = demand(metrics).at_least(least);
-    let node = Wish { is_manager: false, least, most, revocable: lent };
+    let node = Demand { is_manager: false, least, most, revocable: lent };
     // The first one starts while the ResourceManager does.
     if view.nodes.is_empty() {
         return Some(node);
@@ -73,14 +73,14 @@ pub(crate) fn surplus(view: &View) -> &[Node] {
 
 /// The offer from `hostname` with the most for a wish, and what to take of it.
 pub(crate) fn choose<'a>(
-    wish: Wish,
+    demand: Demand,
     offers: &'a [Offer],
     hostname: &str,
 ) -> Option<(&'a Offer, Size)> {
     let here = offers.iter().filter(|offer| offer.hostname == hostname);
-    let fitting = here.filter(|offer| offer.revocable == wish.revocable).filter_map(|offer| {
+    let fitting = here.filter(|offer| offer.revocable == demand.revocable).filter_map(|offer| {
         let offered = Size::of(offer.resources.as_ref());
-        wish.least.fits_into(offered).then(|| (offer, offered.at_most(wish.most)))
+        demand.least.fits_into(offered).then(|| (offer, offered.at_most(demand.most)))
     });
     fitting.max_by(|(_, a), (_, b)| a.memory_mib.cmp(&b.memory_mib).then(a.cpus.total_cmp(&b.cpus)))
 }
@@ -116,25 +116,25 @@ mod tests {
     #[test]
     fn first_the_manager_then_a_node() {
         let mut view = View::default();
-        assert!(wish(&view, true, 0).expect("a wish").is_manager);
-        assert!(!wish(&view, true, 0).expect("a wish").revocable, "it must stay");
+        assert!(demand(&view, true, 0).expect("a wish").is_manager);
+        assert!(!demand(&view, true, 0).expect("a wish").revocable, "it must stay");
         view.has_manager = true;
-        let node = wish(&view, true, 0).expect("a wish");
+        let node = demand(&view, true, 0).expect("a wish");
         assert_eq!((node.is_manager, node.revocable, node.most), (false, true, SMALLEST_NODE));
     }
 
     #[test]
     fn a_node_comes_for_what_does_not_fit() {
-        assert_eq!(wish(&view(&[node(1000)], Metrics::default()), false, 0), None);
-        assert_eq!(wish(&view(&[node(1000)], pending(512)), false, 0), None, "it fits");
-        let more = wish(&view(&[node(256)], pending(4096)), false, 0).expect("a wish");
+        assert_eq!(demand(&view(&[node(1000)], Metrics::default()), false, 0), None);
+        assert_eq!(demand(&view(&[node(1000)], pending(512)), false, 0), None, "it fits");
+        let more = demand(&view(&[node(256)], pending(4096)), false, 0).expect("a wish");
         assert_eq!(more.most.memory_mib, 4096 + OVERHEAD_MIB);
         let starting = Node { yarn: None, ..node(0) };
-        assert_eq!(wish(&view(&[node(256), starting], pending(4096)), false, 0), None);
+        assert_eq!(demand(&view(&[node(256), starting], pending(4096)), false, 0), None);
         let scattered = View { pending_for: LONG_PENDING, ..view(&[node(1000)], pending(512)) };
-        assert!(wish(&scattered, false, 0).is_some());
+        assert!(demand(&scattered, false, 0).is_some());
         let dead = View { dead: vec![20_001], ..view(&[node(1000)], Metrics::default()) };
-        assert!(wish(&dead, false, 0).is_some());
+        assert!(demand(&dead, false, 0).is_some());
     }
 
     #[test]
@@ -163,9 +163,9 @@ mod tests {
             offer("good", "here", 3000.5, false),
         ];
         let most = Size { cpus: 1.0, memory_mib: 4096 };
-        let wish = Wish { is_manager: false, least: SMALLEST_NODE, most, revocable: false };
-        let (offer, size) = choose(wish, &offers, "here").expect("an offer");
+        let demand = Demand { is_manager: false, least: SMALLEST_NODE, most, revocable: false };
+        let (offer, size) = choose(demand, &offers, "here").expect("an offer");
         assert_eq!((&*offer.offer_id, size.cpus, size.memory_mib), ("good", 1.0, 3000));
-        assert_eq!(choose(wish, &offers[..3], "here"), None);
+        assert_eq!(choose(demand, &offers[..3], "here"), None);
     }
 }

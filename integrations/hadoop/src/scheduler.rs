@@ -14,7 +14,7 @@ use crate::manager::Manager;
 use crate::notice::Notice;
 use crate::resizing;
 use crate::running::Running;
-use crate::scaling::{self, Wish};
+use crate::scaling::{self, Demand};
 use crate::settings::Settings;
 use crate::shortage;
 use crate::view::{self, View};
@@ -24,7 +24,7 @@ const FAILOVER: Duration = Duration::from_secs(24 * 3600);
 /// After this many failures of the ResourceManager in a row, YARN gives up.
 const MAX_FAILURES: u32 = 3;
 /// A wish that no offer fulfils for this long is reported.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 const REPORT_AGAIN: Duration = Duration::from_secs(60);
 
 /// Whether the allocator knows the framework, also if it is disconnected.
@@ -49,7 +49,7 @@ pub(crate) struct Scheduler<'a> {
     idle: Spell,
     /// The time from which on an unfulfilled wish is reported.
     report_at: Option<Instant>,
-    look_at: Instant,
+    poll_at: Instant,
 }
 
 impl<'a> Scheduler<'a> {
@@ -81,7 +81,7 @@ impl<'a> Scheduler<'a> {
             pending: Spell::default(),
             idle: Spell::default(),
             report_at: None,
-            look_at: Instant::now(),
+            poll_at: Instant::now(),
         }
     }
 
@@ -130,7 +130,7 @@ impl<'a> Scheduler<'a> {
     }
 
     /// Compares what YARN has with what it needs, and acts.
-    async fn look(&mut self) -> Result<(), YarnError> {
+    async fn poll(&mut self) -> Result<(), YarnError> {
         let cluster = self.framework.client().cluster(false).await?;
         let view = self.view(&cluster).await;
         if view.has_manager && view.metrics.is_some() {
@@ -143,11 +143,11 @@ impl<'a> Scheduler<'a> {
             (self.say)(Notice::Ending { task_id: node.task_id.clone() });
             self.framework.kill(&node.task_id, None).await?;
         }
-        let launched = match scaling::wish(&view, self.settings.lent, self.settings.node_memory_mib)
-        {
-            Some(wish) => self.fulfil(wish, &view, &cluster).await?,
-            None => self.rest().await?,
-        };
+        let launched =
+            match scaling::demand(&view, self.settings.lent, self.settings.node_memory_mib) {
+                Some(demand) => self.fulfil(demand, &view, &cluster).await?,
+                None => self.rest().await?,
+            };
         let declined = std::mem::take(&mut self.offers);
         let declined = declined.into_iter().map(|offer| offer.offer_id).collect();
         self.framework.decline(declined).await?;
@@ -193,7 +193,7 @@ impl<'a> Scheduler<'a> {
     /// Starts a daemon on the best offer, or waits for one. Returns whether it has started one.
     async fn fulfil(
         &mut self,
-        wish: Wish,
+        demand: Demand,
         view: &View,
         cluster: &Cluster,
     ) -> Result<bool, YarnError> {
@@ -201,15 +201,15 @@ impl<'a> Scheduler<'a> {
             self.framework.revive().await?;
             self.is_offered = true;
         }
-        let chosen = scaling::choose(wish, &self.offers, &self.settings.hostname);
+        let chosen = scaling::choose(demand, &self.offers, &self.settings.hostname);
         let Some((offer_id, size)) = chosen.map(|(offer, size)| (offer.offer_id.clone(), size))
         else {
-            self.report_shortage(wish, cluster)?;
+            self.report_shortage(demand, cluster)?;
             return Ok(false);
         };
         self.report_at = None;
         self.offers.retain(|offer| offer.offer_id != offer_id);
-        let daemon = if wish.is_manager { Daemon::Manager } else { Daemon::new_node(&view.dead) };
+        let daemon = if demand.is_manager { Daemon::Manager } else { Daemon::new_node(&view.dead) };
         let environment = Environment {
             java: self.running.java.display().to_string(),
             classpath: self.running.classpath.clone(),
@@ -221,19 +221,19 @@ impl<'a> Scheduler<'a> {
             hostname: self.settings.hostname.clone(),
             cpus: size.cpus,
             memory_mib: size.memory_mib,
-            revocable: wish.revocable,
+            revocable: demand.revocable,
         });
         self.framework.accept(offer_id, vec![task]).await?;
         Ok(true)
     }
 
-    fn report_shortage(&mut self, wish: Wish, cluster: &Cluster) -> Result<(), YarnError> {
-        let report_at = *self.report_at.get_or_insert_with(|| Instant::now() + PATIENCE);
+    fn report_shortage(&mut self, demand: Demand, cluster: &Cluster) -> Result<(), YarnError> {
+        let report_at = *self.report_at.get_or_insert_with(|| Instant::now() + TIMEOUT);
         if Instant::now() < report_at {
             return Ok(());
         }
         self.report_at = Some(Instant::now() + REPORT_AGAIN);
-        let why = shortage::explain(wish, &cluster.agents, &self.settings.hostname)?;
+        let why = shortage::explain(demand, &cluster.agents, &self.settings.hostname)?;
         (self.say)(Notice::Waiting { why });
         Ok(())
     }

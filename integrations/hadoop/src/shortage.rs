@@ -3,25 +3,25 @@
 use headroom_proto::v1::AgentState;
 
 use crate::error::YarnError;
-use crate::scaling::Wish;
+use crate::scaling::Demand;
 use crate::size::Size;
 
 /// What this machine lacks for a wish; an error if it can never fulfil it.
 pub(crate) fn explain(
-    wish: Wish,
+    demand: Demand,
     agents: &[AgentState],
     hostname: &str,
 ) -> Result<String, YarnError> {
-    let daemon = if wish.is_manager { "the ResourceManager" } else { "a NodeManager" };
-    let needs = format!("{daemon} needs {}", wish.least);
+    let daemon = if demand.is_manager { "the ResourceManager" } else { "a NodeManager" };
+    let needs = format!("{daemon} needs {}", demand.least);
     let Some(agent) = agents.iter().find(|agent| agent.hostname == hostname) else {
         return Ok(format!("{needs} on this machine, and no node is called {hostname}"));
     };
     let total = Size::of(agent.total.as_ref());
-    if !wish.least.fits_into(total) {
+    if !demand.least.fits_into(total) {
         return Err(YarnError::TooSmall(format!("{needs}, and {hostname} has {total}")));
     }
-    if !wish.revocable {
+    if !demand.revocable {
         let free = total.minus(Size::of(agent.guaranteed.as_ref()));
         return Ok(format!("{needs}, and {hostname} has {free} free"));
     }
@@ -50,14 +50,14 @@ mod tests {
             ..AgentState::default()
         };
         let least = Size { cpus: 0.5, memory_mib: 2048 };
-        let wish = Wish { is_manager: false, least, most: least, revocable: false };
-        let why = |wish, hostname| explain(wish, std::slice::from_ref(&agent), hostname);
-        let busy = why(wish, "here").expect("it can wait");
+        let demand = Demand { is_manager: false, least, most: least, revocable: false };
+        let why = |demand, hostname| explain(demand, std::slice::from_ref(&agent), hostname);
+        let busy = why(demand, "here").expect("it can wait");
         assert!(busy.ends_with("here has 0.1 CPUs and 3072 MiB free"), "{busy}");
-        let lent = why(Wish { revocable: true, ..wish }, "here").expect("it can wait");
+        let lent = why(Demand { revocable: true, ..demand }, "here").expect("it can wait");
         assert!(lent.ends_with("lends nothing: it learns"), "{lent}");
-        assert!(why(wish, "there").expect("it can wait").contains("no node is called there"));
+        assert!(why(demand, "there").expect("it can wait").contains("no node is called there"));
         let large = Size { cpus: 3.0, memory_mib: 2048 };
-        assert!(why(Wish { least: large, ..wish }, "here").is_err());
+        assert!(why(Demand { least: large, ..demand }, "here").is_err());
     }
 }

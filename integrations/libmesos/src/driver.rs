@@ -28,7 +28,7 @@ const CALLS_MAX: usize = 10_000;
 /// Events that may wait for the framework. Then the master has to wait, too.
 const NOTICES_MAX: usize = 100;
 /// How long `stop` waits until the master has all calls and the TEARDOWN.
-const STOP_PATIENCE: Duration = Duration::from_secs(5);
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// `Protos.Status`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -159,7 +159,7 @@ impl Driver {
             teardown.store(!failover, Ordering::SeqCst);
             drop(calls);
             // An error means that the link has ended or that the time has elapsed.
-            ended.recv_timeout(STOP_PATIENCE).ok();
+            ended.recv_timeout(STOP_TIMEOUT).ok();
             abandon.notify_one();
         }
         if before == Status::Aborted { before } else { Status::Stopped }

@@ -22,9 +22,9 @@ use crate::{
     wire::{Call, Envelope, Event},
 };
 
-const CONNECT_PATIENCE: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// A master may have to write to its disk before it answers.
-const ANSWER_PATIENCE: Duration = Duration::from_secs(30);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 const REDIRECTS_MAX: usize = 5;
 /// The longest event that is read; offers of 100,000 agents are smaller.
 const EVENT_BYTES_MAX: usize = 256 << 20;
@@ -90,7 +90,7 @@ impl Http {
     /// `credential`: an encoded Credential. `encrypts`: some masters are asked encrypted.
     pub(crate) fn new(credential: Option<&[u8]>, encrypts: bool) -> io::Result<Self> {
         let mut connector = HttpConnector::new();
-        connector.set_connect_timeout(Some(CONNECT_PATIENCE));
+        connector.set_connect_timeout(Some(CONNECT_TIMEOUT));
         connector.set_nodelay(true);
         let connector = Connector::new(connector, encrypts)?;
         let authorization = credential::authorization(credential)?;
@@ -165,7 +165,7 @@ impl Http {
         let unreachable = |reason: String| Failure::Unreachable(master.to_owned(), reason);
         let request = request.body(Full::from(call.encode_to_vec()));
         let request = request.map_err(|error| unreachable(error.to_string()))?;
-        match timeout(ANSWER_PATIENCE, self.client.request(request)).await {
+        match timeout(RESPONSE_TIMEOUT, self.client.request(request)).await {
             Ok(Ok(answer)) => Ok(answer),
             Ok(Err(error)) => {
                 let cause = innermost(&error);
@@ -178,7 +178,7 @@ impl Http {
                     _ => unreachable(cause),
                 })
             }
-            Err(_) => Err(unreachable(format!("no answer within {ANSWER_PATIENCE:?}"))),
+            Err(_) => Err(unreachable(format!("no answer within {RESPONSE_TIMEOUT:?}"))),
         }
     }
 }
@@ -226,14 +226,14 @@ fn redirection(from: &str, answer: &Response<Incoming>) -> Option<String> {
 
 impl Stream {
     /// Waits for the next event; `None` is a heartbeat, or an event that Java does not know.
-    pub(crate) async fn next(&mut self, patience: Duration) -> Result<Option<Event>, Failure> {
+    pub(crate) async fn next(&mut self, max_wait: Duration) -> Result<Option<Event>, Failure> {
         loop {
             if let Some(record) = self.record()? {
                 let envelope = Envelope::decode(&*record);
                 return envelope.map(|it| it.event).map_err(|error| self.garbled(&error));
             }
-            let Ok(frame) = timeout(patience, self.body.frame()).await else {
-                return Err(Failure::Silent(self.master.clone(), patience));
+            let Ok(frame) = timeout(max_wait, self.body.frame()).await else {
+                return Err(Failure::Silent(self.master.clone(), max_wait));
             };
             match frame {
                 Some(Ok(frame)) => self.received.extend(frame.into_data().unwrap_or_default()),

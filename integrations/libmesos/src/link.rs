@@ -27,7 +27,7 @@ use crate::{
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 /// How long the first subscription is tried. Later ones are tried until the driver stops.
-const FIRST_PATIENCE: Duration = Duration::from_secs(60);
+const FIRST_CONNECT_TIMEOUT: Duration = Duration::from_secs(60);
 /// A connection is lost after this many missed heartbeats.
 const HEARTBEATS_MISSED_MAX: f64 = 5.0;
 /// Of masters that do not name their interval; Mesos' default.
@@ -65,9 +65,9 @@ impl Link {
         // Those that do not lead redirect to the one that does.
         for master in masters.iter().cycle() {
             let failure = match self.subscribe(master).await {
-                Ok((stream, patience)) => {
+                Ok((stream, timeout)) => {
                     let since = Instant::now();
-                    let Err(failure) = self.serve(stream, patience).await else { return };
+                    let Err(failure) = self.serve(stream, timeout).await else { return };
                     // A master that breaks each connection at once is asked ever less often.
                     if since.elapsed() > PAUSE_MAX {
                         pause = PAUSE_MIN;
@@ -77,7 +77,7 @@ impl Link {
                 }
                 Err(failure) => failure,
             };
-            let is_late = self.framework_id.is_none() && start.elapsed() > FIRST_PATIENCE;
+            let is_late = self.framework_id.is_none() && start.elapsed() > FIRST_CONNECT_TIMEOUT;
             if failure.is_final() || is_late {
                 let message = failure.to_string();
                 let error = Event::Error(ErrorMessage { message });

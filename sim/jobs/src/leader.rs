@@ -31,7 +31,7 @@ pub(crate) struct Leader {
     pub(crate) jobs: JobTable,
     /// Those that have passed the gate, and are on their way.
     pub(crate) orders: Vec<(AgentId, AgentOrder)>,
-    /// It dies after so many more calls of keepers: the records of the last one are durable, and its orders are lost.
+    /// It dies after so many more calls of controllers: the records of the last one are durable, and its orders are lost.
     pub(crate) calls_left: Option<usize>,
     pub(crate) now: Duration,
     /// As the allocator's history, which adds a task's last check to the core's answers.
@@ -178,7 +178,7 @@ impl Leader {
         stored.map_err(Violation::refused)
     }
 
-    /// Stores a description, and leaves the job to its next keeper.
+    /// Stores a description, and leaves the job to its next controller.
     pub(crate) fn store(
         &mut self,
         change: impl FnOnce(&State, &mut JobTable) -> Result<changes::Change, Refusal>,

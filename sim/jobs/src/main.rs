@@ -1,4 +1,4 @@
-//! `cargo xtask sim jobs`: the allocator's real keepers and its real core, with simulated agents and time.
+//! `cargo xtask sim jobs`: the allocator's real controllers and its real core, with simulated agents and time.
 #![forbid(unsafe_code)]
 
 mod agent;
@@ -35,7 +35,7 @@ struct Arguments {
     /// Break something, to see a check fail
     #[arg(long, global = true)]
     plant: Option<Planted>,
-    /// Print all that keepers hear and call
+    /// Print all that controllers hear and call
     #[arg(long, global = true)]
     verbose: bool,
 }
@@ -81,7 +81,7 @@ enum Planted {
     NoKills,
     /// A change that does not get well stays
     NoWayBack,
-    /// What keepers store is not durable
+    /// What controllers store is not durable
     NothingStored,
     /// Sizes stay as they were guessed
     NoResizes,

@@ -1,6 +1,6 @@
 //! Compares several predictors on one trace.
 
-use super::{Figures, ForecastError, NamedPredictor, PlacedTrace, Placement, Rule, Setting};
+use super::{ForecastError, Metrics, NamedPredictor, PlacedTrace, Placement, Rule, Setting};
 use crate::trace::{Repairs, Resource, Trace};
 use std::{
     sync::{
@@ -39,7 +39,8 @@ pub struct Row {
     pub predictor: &'static str,
     pub horizon_s: u64,
     /// Absent if the trace is too short for the horizon.
-    pub figures: Option<Figures>,
+    #[serde(rename = "figures")]
+    pub metrics: Option<Metrics>,
 }
 
 /// The results of all predictors, with the trace's properties.
@@ -99,14 +100,14 @@ impl Comparison {
         let results = evaluate.all(predictors, &setting, terms.threads, after_step);
         let mut rows = Vec::new();
         for (number, horizon) in terms.horizons.iter().enumerate() {
-            let row = |predictor, figures: &[Option<Figures>]| Row {
+            let row = |predictor, metrics: &[Option<Metrics>]| Row {
                 predictor,
                 horizon_s: horizon.as_secs(),
-                figures: figures[number].clone(),
+                metrics: metrics[number].clone(),
             };
             rows.push(row("oracle", &evaluate.oracle()));
             let named = predictors.iter().zip(&results);
-            rows.extend(named.map(|(predictor, figures)| row(predictor.name, figures)));
+            rows.extend(named.map(|(predictor, metrics)| row(predictor.name, metrics)));
         }
         let (used, limit): (f64, f64) =
             (placed_trace.used.iter().sum(), placed_trace.limit.iter().sum());
@@ -147,20 +148,20 @@ impl Evaluation<'_> {
         self.skip_steps..end.max(self.skip_steps)
     }
 
-    fn figures(&self, grids: &[&Vec<f64>]) -> Vec<Option<Figures>> {
+    fn metrics(&self, grids: &[&Vec<f64>]) -> Vec<Option<Metrics>> {
         let horizons = self.placed_trace.horizons.iter().zip(grids);
         horizons
             .map(|(horizon, grid)| {
                 let steps = self.steps(horizon.length);
-                Figures::evaluate(self.placed_trace, horizon, grid, steps, self.target)
+                Metrics::evaluate(self.placed_trace, horizon, grid, steps, self.target)
             })
             .collect()
     }
 
-    fn oracle(&self) -> Vec<Option<Figures>> {
+    fn oracle(&self) -> Vec<Option<Metrics>> {
         let grids: Vec<_> =
             self.placed_trace.horizons.iter().map(|horizon| &horizon.oracle).collect();
-        self.figures(&grids)
+        self.metrics(&grids)
     }
 
     /// Runs one predictor per thread, because a predictor may learn from all machines.
@@ -170,7 +171,7 @@ impl Evaluation<'_> {
         setting: &Setting,
         threads: Option<usize>,
         after_step: &(dyn Fn() + Sync),
-    ) -> Vec<Vec<Option<Figures>>> {
+    ) -> Vec<Vec<Option<Metrics>>> {
         let usual = || thread::available_parallelism().map_or(1, usize::from);
         let threads = threads.unwrap_or_else(usual).clamp(1, predictors.len().max(1));
         let next = AtomicUsize::new(0);
@@ -179,11 +180,11 @@ impl Evaluation<'_> {
             while let Some(predictor) = predictors.get(next.fetch_add(1, Ordering::Relaxed)) {
                 let mut fleet = predictor.make(setting);
                 let grids = self.placed_trace.predict(fleet.as_mut(), after_step);
-                let figures = self.figures(&grids.iter().collect::<Vec<_>>());
+                let metrics = self.metrics(&grids.iter().collect::<Vec<_>>());
                 let number = predictors.iter().position(|other| std::ptr::eq(other, predictor));
                 let mut results = results.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
                 if let Some(result) = number.and_then(|number| results.get_mut(number)) {
-                    *result = figures;
+                    *result = metrics;
                 }
             }
         };

@@ -1,4 +1,4 @@
-//! Figures that show what forecasts save and risk.
+//! Metrics that show what forecasts save and risk.
 
 use super::{Horizon, PlacedTrace, placed_trace::Grid};
 use std::ops::Range;
@@ -7,9 +7,9 @@ use std::ops::Range;
 const ROUNDING: f64 = 1e-9;
 
 /// The accuracy of one predictor at one horizon. All ratios are between 0 and 1. `docs/forecast.md`
-/// explains each figure.
+/// explains each metric.
 #[derive(Clone, Debug, PartialEq, serde::Serialize)]
-pub struct Figures {
+pub struct Metrics {
     /// Number of evaluated steps, summed over all machines.
     pub machine_steps: u64,
     /// Share of steps whose real peak exceeded the forecast: the mean over machines.
@@ -39,7 +39,7 @@ pub struct Figures {
     pub at_target: Option<AtTarget>,
 }
 
-/// See [`Figures::at_target`].
+/// See [`Metrics::at_target`].
 #[derive(Clone, Copy, Debug, PartialEq, serde::Serialize)]
 pub struct AtTarget {
     /// The common factor.
@@ -57,7 +57,7 @@ struct Machine {
     overloads: u64,
 }
 
-impl Figures {
+impl Metrics {
     /// Evaluates `predictions` in `steps`. `None` if no machine had tasks then.
     #[must_use]
     pub fn evaluate(
@@ -113,19 +113,19 @@ fn judge_machines(
     let count = placed_trace.machines();
     let mut machines = vec![Machine::default(); count];
     for step in steps {
-        for (machine, figures) in machines.iter_mut().enumerate() {
+        for (machine, metrics) in machines.iter_mut().enumerate() {
             let at = step * count + machine;
             let (limit, peak, oracle) =
                 (placed_trace.limit[at], predictions[at], horizon.oracle[at]);
             if limit <= 0.0 {
                 continue;
             }
-            figures.steps += 1;
-            figures.savings += (limit - peak) / limit;
-            figures.overloads += u64::from(above(placed_trace.used[at], peak));
+            metrics.steps += 1;
+            metrics.savings += (limit - peak) / limit;
+            metrics.overloads += u64::from(above(placed_trace.used[at], peak));
             if above(oracle, peak) {
-                figures.violations += 1;
-                figures.severity += (oracle - peak) / oracle;
+                metrics.violations += 1;
+                metrics.severity += (oracle - peak) / oracle;
             }
         }
     }
@@ -209,20 +209,20 @@ mod tests {
         let placed_trace = PlacedTrace::new(&trace, &placement, &horizons).expect("a cell");
         let predictions = vec![4.0, 6.0, 3.0, 8.0, 0.0, 0.0];
         let horizon = &placed_trace.horizons[0];
-        let figures =
-            Figures::evaluate(&placed_trace, horizon, &predictions, 0..4, 0.25).expect("figures");
+        let metrics =
+            Metrics::evaluate(&placed_trace, horizon, &predictions, 0..4, 0.25).expect("figures");
         let close = |a: f64, b: f64| assert!((a - b).abs() < 1e-12, "{a} is not {b}");
-        assert_eq!(figures.machine_steps, 4);
-        close(figures.violations, 0.5);
-        close(figures.severity, (2.0 / 8.0 + 5.0 / 8.0) / 4.0);
-        close(figures.severity_when_violated.expect("some"), (2.0 / 8.0 + 5.0 / 8.0) / 2.0);
-        close(figures.savings, (6.0 + 4.0 + 7.0 + 2.0) / 40.0);
-        close(figures.oracle_savings, (6.0 + 2.0 + 2.0 + 2.0) / 40.0);
-        close(figures.now_overload, 0.25);
-        close(figures.held_per_used.expect("some"), 21.0 / 17.0);
+        assert_eq!(metrics.machine_steps, 4);
+        close(metrics.violations, 0.5);
+        close(metrics.severity, (2.0 / 8.0 + 5.0 / 8.0) / 4.0);
+        close(metrics.severity_when_violated.expect("some"), (2.0 / 8.0 + 5.0 / 8.0) / 2.0);
+        close(metrics.savings, (6.0 + 4.0 + 7.0 + 2.0) / 40.0);
+        close(metrics.oracle_savings, (6.0 + 2.0 + 2.0 + 2.0) / 40.0);
+        close(metrics.now_overload, 0.25);
+        close(metrics.held_per_used.expect("some"), 21.0 / 17.0);
         // One of four steps may be violated, so the factor is the second largest of 1, 8/6, 8/3 and
         // 1.
-        let at = figures.at_target.expect("a factor");
+        let at = metrics.at_target.expect("a factor");
         close(at.factor, 8.0 / 6.0);
         close(at.savings, (40.0 - 16.0 / 3.0 - 8.0 - 4.0 - 10.0) / 40.0);
     }

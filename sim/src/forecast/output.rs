@@ -1,6 +1,6 @@
 //! Formats a comparison as a table, JSON or CSV.
 
-use super::{Comparison, Figures, NamedPredictor, Row};
+use super::{Comparison, Metrics, NamedPredictor, Row};
 use comfy_table::{CellAlignment, ContentArrangement, Table, presets};
 use std::{fmt::Write as _, time::Duration};
 
@@ -29,20 +29,20 @@ const COLUMNS: [&str; 15] = [
     "savings_at_target",
 ];
 
-/// A header and one line for each row. Absent figures are empty.
+/// A header and one line for each row. Absent metrics are empty.
 pub(super) fn csv(comparison: &Comparison) -> String {
     let mut text = COLUMNS.join(",");
     text.push('\n');
     for row in &comparison.rows {
         let _ = write!(text, "{},{}", row.horizon_s, row.predictor);
-        match &row.figures {
+        match &row.metrics {
             None => text.push_str(&",".repeat(COLUMNS.len() - 2)),
-            Some(figures) => {
-                let _ = write!(text, ",{}", figures.machine_steps);
-                for figure in numbers(figures) {
+            Some(metrics) => {
+                let _ = write!(text, ",{}", metrics.machine_steps);
+                for metric in numbers(metrics) {
                     text.push(',');
-                    if let Some(figure) = figure {
-                        let _ = write!(text, "{figure:.6}");
+                    if let Some(metric) = metric {
+                        let _ = write!(text, "{metric:.6}");
                     }
                 }
             }
@@ -52,20 +52,20 @@ pub(super) fn csv(comparison: &Comparison) -> String {
     text
 }
 
-fn numbers(figures: &Figures) -> [Option<f64>; 12] {
+fn numbers(metrics: &Metrics) -> [Option<f64>; 12] {
     [
-        Some(figures.violations),
-        Some(figures.violations_median),
-        Some(figures.violations_p90),
-        Some(figures.severity),
-        figures.severity_when_violated,
-        Some(figures.savings),
-        Some(figures.savings_machine_mean),
-        Some(figures.oracle_savings),
-        figures.oracle_share,
-        Some(figures.now_overload),
-        figures.held_per_used,
-        figures.at_target.map(|at| at.savings),
+        Some(metrics.violations),
+        Some(metrics.violations_median),
+        Some(metrics.violations_p90),
+        Some(metrics.severity),
+        metrics.severity_when_violated,
+        Some(metrics.savings),
+        Some(metrics.savings_machine_mean),
+        Some(metrics.oracle_savings),
+        metrics.oracle_share,
+        Some(metrics.now_overload),
+        metrics.held_per_used,
+        metrics.at_target.map(|at| at.savings),
     ]
 }
 
@@ -78,12 +78,12 @@ pub(super) fn table(comparison: &Comparison, predictors: &[NamedPredictor]) -> S
         let rows: Vec<&Row> =
             comparison.rows.iter().filter(|row| row.horizon_s == horizon_s).collect();
         let span = humantime::format_duration(Duration::from_secs(horizon_s));
-        if rows.iter().all(|row| row.figures.is_none()) {
+        if rows.iter().all(|row| row.metrics.is_none()) {
             let _ = writeln!(text, "\nhorizon {span}: the trace is too short");
             continue;
         }
-        let oracle = rows.first().and_then(|row| row.figures.as_ref());
-        let oracle = oracle.map_or(0.0, |figures| figures.oracle_savings);
+        let oracle = rows.first().and_then(|row| row.metrics.as_ref());
+        let oracle = oracle.map_or(0.0, |metrics| metrics.oracle_savings);
         let _ = writeln!(text, "\nhorizon {span}: a perfect forecast saves {oracle:.3}");
         let _ = writeln!(text, "{}", one_horizon(&rows, comparison.target));
     }
@@ -128,20 +128,20 @@ fn one_horizon(rows: &[&Row], target: f64) -> Table {
         &at_target,
     ]);
     for row in rows {
-        let Some(figures) = &row.figures else { continue };
-        let maybe = |figure: Option<f64>, digits: usize| {
-            figure.map_or_else(|| "-".to_owned(), |figure| format!("{figure:.digits$}"))
+        let Some(metrics) = &row.metrics else { continue };
+        let maybe = |metric: Option<f64>, digits: usize| {
+            metric.map_or_else(|| "-".to_owned(), |metric| format!("{metric:.digits$}"))
         };
         table.add_row([
             row.predictor.to_owned(),
-            format!("{:.4}", figures.violations),
-            format!("{:.4}", figures.violations_p90),
-            format!("{:.4}", figures.severity),
-            format!("{:.3}", figures.savings),
-            maybe(figures.oracle_share, 2),
-            format!("{:.4}", figures.now_overload),
-            maybe(figures.held_per_used, 2),
-            maybe(figures.at_target.map(|at| at.savings), 3),
+            format!("{:.4}", metrics.violations),
+            format!("{:.4}", metrics.violations_p90),
+            format!("{:.4}", metrics.severity),
+            format!("{:.3}", metrics.savings),
+            maybe(metrics.oracle_share, 2),
+            format!("{:.4}", metrics.now_overload),
+            maybe(metrics.held_per_used, 2),
+            maybe(metrics.at_target.map(|at| at.savings), 3),
         ]);
     }
     for column in table.column_iter_mut().skip(1) {

@@ -95,10 +95,10 @@ fn draw_panel<'a>(
         y(1.0)
     );
     for row in rows {
-        let Some(figures) = &row.figures else { continue };
+        let Some(metrics) = &row.metrics else { continue };
         let number = names.iter().position(|name| *name == row.predictor).unwrap_or(0);
         let (at, up, color) =
-            (x(figures.violations), y(figures.savings), COLORS[number % COLORS.len()]);
+            (x(metrics.violations), y(metrics.savings), COLORS[number % COLORS.len()]);
         let _ = writeln!(
             svg,
             "<circle cx=\"{at:.1}\" cy=\"{up:.1}\" r=\"4\" fill=\"{color}\"><title>{}</title></circle>",

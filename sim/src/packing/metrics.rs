@@ -1,4 +1,4 @@
-//! Allocation figures, by the requested share of the cluster's GPUs.
+//! Allocation metrics, by the requested share of the cluster's GPUs.
 
 use super::{Arrival, placer::Placer};
 use headroom_allocator_core::{machine::Refusal, resources::Amounts};
@@ -12,7 +12,7 @@ const MARKS: [u64; 7] = [50, 70, 80, 90, 100, 110, 130];
 pub struct Row {
     /// Requested GPUs, placed or not, divided by the cluster's GPUs.
     pub asked: f64,
-    /// Requested GPUs of placed pods, divided by the cluster's GPUs. This is the paper's figure.
+    /// Requested GPUs of placed pods, divided by the cluster's GPUs. This is the paper's metric.
     pub allocated: f64,
     /// Held GPUs divided by the cluster's GPUs.
     pub held: f64,

@@ -28,7 +28,7 @@ pub enum Switch {
 ///
 /// Frameworks submit the jobs at the times in the trace to simulated nodes. These report and
 /// reclaim with the code of the real agent. Run times are unknown in advance. docs/simulate.md
-/// explains the figures, and how to write your own trace.
+/// explains the metrics, and how to write your own trace.
 #[derive(Clone, Debug, clap::Args)]
 pub struct Arguments {
     /// The trace: a file (plain, .xz, .gz); for surf NAME-tasks.csv, with its usage file beside it

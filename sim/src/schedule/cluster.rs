@@ -65,7 +65,7 @@ enum Event {
 struct SimulatedNode {
     node: Node,
     generation: u64,
-    look_due: bool,
+    sample_due: bool,
 }
 
 /// The simulated cluster.
@@ -157,7 +157,7 @@ impl<'a> Cluster<'a> {
         let Reply::Agent(agent) = reply else { return Err(ClusterError::Unexpected(reply)) };
         self.by_agent.insert(agent, number);
         let node = Node::new(agent, self.setup.node(), reclaim::Policy::default());
-        self.nodes.push(SimulatedNode { node, generation: 0, look_due: false });
+        self.nodes.push(SimulatedNode { node, generation: 0, sample_due: false });
         self.drain()
     }
 

@@ -1,6 +1,6 @@
 //! Formats a summary as JSON or as tables.
 
-use super::summary::{Bounds, Distribution, MemoryFigures, Summary};
+use super::summary::{Bounds, Distribution, MemoryMetrics, Summary};
 use comfy_table::{CellAlignment, ContentArrangement, Table, presets};
 use std::fmt::Write as _;
 
@@ -31,7 +31,7 @@ pub(super) fn table(summary: &Summary, [unit, memory_unit]: [&str; 2]) -> String
         summary.repairs,
     );
     let _ =
-        writeln!(text, "{}\n\n{}\n\n{}", times(summary), figures(summary), bounds(&summary.bounds));
+        writeln!(text, "{}\n\n{}\n\n{}", times(summary), metrics(summary), bounds(&summary.bounds));
     match memory {
         Some(memory) => drop(writeln!(text, "{}\n", of_memory(memory, memory_unit))),
         None => drop(writeln!(text, "memory: missing in the trace, or disabled\n")),
@@ -72,11 +72,11 @@ fn times(summary: &Summary) -> Table {
     table
 }
 
-fn figures(summary: &Summary) -> Table {
+fn metrics(summary: &Summary) -> Table {
     let mut table = new_table(&["FIGURE", "VALUE"]);
     let maybe =
-        |figure: Option<f64>| figure.map_or("-".to_owned(), |figure| format!("{figure:.3}"));
-    let hours = |figure: f64| format!("{figure:.0}");
+        |metric: Option<f64>| metric.map_or("-".to_owned(), |metric| format!("{metric:.3}"));
+    let hours = |metric: f64| format!("{metric:.0}");
     let percent = |share: f64| format!("{:.2} %", share * 100.0);
     for (what, value) in [
         ("held (CPU-hours)", hours(summary.held_cpu_hours)),
@@ -101,9 +101,9 @@ fn figures(summary: &Summary) -> Table {
     table
 }
 
-fn of_memory(memory: &MemoryFigures, unit: &str) -> Table {
+fn of_memory(memory: &MemoryMetrics, unit: &str) -> Table {
     let mut table = new_table(&[&format!("MEMORY ({unit})"), "VALUE"]);
-    let hours = |figure: f64| format!("{figure:.0}");
+    let hours = |metric: f64| format!("{metric:.0}");
     let ratio = memory.held_over_used.map_or("-".to_owned(), |ratio| format!("{ratio:.3}"));
     for (what, value) in [
         ("held (amount-hours)", hours(memory.held_hours)),
@@ -123,8 +123,8 @@ fn of_memory(memory: &MemoryFigures, unit: &str) -> Table {
 
 fn bounds(bounds: &Bounds) -> Table {
     let mut table = new_table(&["BOUND OR REFERENCE", "VALUE"]);
-    let seconds = |figure: Option<f64>| figure.map_or("-".to_owned(), |s| format!("{s:.1} s"));
-    let hours = |figure: f64| format!("{figure:.0} CPU-hours");
+    let seconds = |metric: Option<f64>| metric.map_or("-".to_owned(), |s| format!("{s:.1} s"));
+    let hours = |metric: f64| format!("{metric:.0} CPU-hours");
     for (what, value) in [
         ("held: sum of usage".to_owned(), hours(bounds.used_cpu_hours)),
         (

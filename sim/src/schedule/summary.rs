@@ -123,7 +123,7 @@ pub struct Summary {
     /// CPU-hours lent.
     pub lent_cpu_hours: f64,
     /// The results for memory. Absent if the trace has none.
-    pub memory: Option<MemoryFigures>,
+    pub memory: Option<MemoryMetrics>,
     /// Used share of all nodes' CPUs, until the end of the last job.
     pub utilisation: f64,
     /// Time from submission to the first launch.
@@ -161,7 +161,7 @@ pub struct Summary {
 
 /// Results for memory, in the trace's unit.
 #[derive(Clone, Debug, PartialEq, Serialize)]
-pub struct MemoryFigures {
+pub struct MemoryMetrics {
     /// Memory of each node.
     pub node: f64,
     /// Amount-hours held, by the core's ledger.
@@ -245,7 +245,7 @@ fn memory(
     workload: &Workload,
     record: &Record,
     horizon: Duration,
-) -> Option<MemoryFigures> {
+) -> Option<MemoryMetrics> {
     let node = setup.node_memory_milli? as f64 / 1e3;
     let step_h = setup.step.as_secs_f64() / 3_600.0;
     let hours = |mib_steps: f64| setup.from_core_memory(mib_steps) * step_h;
@@ -253,7 +253,7 @@ fn memory(
     let peaks = record.memory_series.iter().map(|node| peak::held(node.values(), steps));
     let used = workload.jobs.iter().filter_map(|job| Some(job.memory.as_ref()?.profile.work()));
     let span_h = record.ended_ms.max(1) as f64 / 3_600e3;
-    Some(MemoryFigures {
+    Some(MemoryMetrics {
         node,
         held_hours: hours(ledger.held_memory_mib),
         used_hours: hours(ledger.used_memory_mib),

@@ -171,7 +171,7 @@ pub struct Repairs {
 
 impl fmt::Display for Repairs {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mended = [
+        let repaired = [
             (self.capped, "jobs or samples cut to their request"),
             (self.instant, "jobs dropped: no run time"),
             (self.too_large, "jobs dropped: larger than a node"),
@@ -184,8 +184,8 @@ impl fmt::Display for Repairs {
             (self.gaps, "missing steps counted as unused"),
             (self.no_use, "tasks dropped: no usable sample, or a limit of zero"),
         ];
-        let mended = mended.into_iter().filter(|(count, _)| *count > 0);
-        let texts: Vec<_> = mended.map(|(count, what)| format!("{count} {what}")).collect();
+        let repaired = repaired.into_iter().filter(|(count, _)| *count > 0);
+        let texts: Vec<_> = repaired.map(|(count, what)| format!("{count} {what}")).collect();
         f.write_str(&if texts.is_empty() { "nothing".to_owned() } else { texts.join("; ") })
     }
 }

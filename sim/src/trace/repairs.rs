@@ -36,7 +36,7 @@ impl Repairs {
 impl fmt::Display for Repairs {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(out, "{} samples", self.samples)?;
-        let mended = [
+        let repaired = [
             (self.capped, "cut to their limit"),
             (self.not_a_use, "dropped: usage negative or not a number"),
             (self.not_a_limit, "dropped: limit negative or not a number"),
@@ -46,7 +46,7 @@ impl fmt::Display for Repairs {
             (self.tasks_without_samples, "tasks dropped: no samples"),
             (self.tasks_without_limit, "tasks dropped: limit zero"),
         ];
-        for (count, what) in mended.into_iter().filter(|(count, _)| *count > 0) {
+        for (count, what) in repaired.into_iter().filter(|(count, _)| *count > 0) {
             write!(out, "; {count} {what}")?;
         }
         Ok(())

@@ -1,9 +1,9 @@
-//! Compares the published rules on real traces with the figures that another program measured.
+//! Compares the published rules on real traces with the metrics that another program measured.
 //!
 //! The traces are not part of the project. `HEADROOM_TRACES` names their folder (docs/forecast.md).
 
 use headroom_sim::{
-    forecast::{Comparison, Figures, Rule, Terms, named},
+    forecast::{Comparison, Metrics, Rule, Terms, named},
     trace::{self, Format, Reading, Resource, Trace},
 };
 use std::{path::PathBuf, time::Duration};
@@ -40,9 +40,9 @@ fn reproduces(
         })
         .collect();
     for (number, (name, violations, savings)) in rows.iter().enumerate() {
-        let mean = |of: &dyn Fn(&Figures) -> f64| {
+        let mean = |of: &dyn Fn(&Metrics) -> f64| {
             let all =
-                runs.iter().map(|run| run.rows[number + 1].figures.as_ref().map_or(f64::NAN, of));
+                runs.iter().map(|run| run.rows[number + 1].metrics.as_ref().map_or(f64::NAN, of));
             all.sum::<f64>() / runs.len() as f64
         };
         let (violated, saved) = (mean(&|one| one.violations), mean(&|one| one.savings));

@@ -78,9 +78,9 @@ impl Started {
     /// Waits until the command has printed these words on standard output.
     ///
     /// # Panics
-    /// It ended before that, or `patience` has elapsed.
-    pub fn wait_for_output(&mut self, words: &str, patience: Duration) {
-        let deadline = Instant::now() + patience;
+    /// It ended before that, or `timeout` has elapsed.
+    pub fn wait_for_output(&mut self, words: &str, timeout: Duration) {
+        let deadline = Instant::now() + timeout;
         while !self.out().contains(words) {
             let waits = !self.has_ended() && Instant::now() < deadline;
             assert!(waits || self.out().contains(words), "{words:?}: {}{}", self.out(), self.err());
@@ -90,8 +90,8 @@ impl Started {
 
     /// Waits until the command ends, for longer than most commands take.
     #[must_use]
-    pub fn done_within(mut self, patience: Duration) -> Done {
-        let deadline = Instant::now() + patience;
+    pub fn done_within(mut self, timeout: Duration) -> Done {
+        let deadline = Instant::now() + timeout;
         while !self.has_ended() && Instant::now() < deadline {
             sleep(PAUSE);
         }

@@ -5,9 +5,7 @@ use std::{fs::File, path::PathBuf, process::Command};
 use nix::sys::signal::Signal;
 
 use super::{Allocators, SESSION};
-use crate::{
-    Done, Json, Link, Network, Started, Workspace, ZooKeeper, patience::wait_for, program,
-};
+use crate::{Done, Json, Link, Network, Started, Workspace, ZooKeeper, program, wait::wait_for};
 
 /// Where allocators listen.
 const PORT: u16 = 5050;

@@ -6,7 +6,7 @@ use super::callers::Caller::{
 
 /// An attempt: a command, a request, or the line of an invitation.
 pub(crate) struct Attempt {
-    pub(crate) door: &'static str,
+    pub(crate) api: &'static str,
     pub(crate) caller: Caller,
     pub(crate) what: &'static str,
     /// Words of the refusal: why, and what to do.
@@ -27,11 +27,11 @@ const NO_INVITATION: &str = "`headroom invite` makes a new one";
 
 const fn row(
     caller: Caller,
-    door: &'static str,
+    api: &'static str,
     what: &'static str,
     words: &'static str,
 ) -> Attempt {
-    Attempt { door, caller, what, words }
+    Attempt { api, caller, what, words }
 }
 
 pub(crate) const ATTEMPTS: &[Attempt] = &[

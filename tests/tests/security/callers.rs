@@ -13,7 +13,7 @@ use std::{
 /// The system's user without rights.
 const NOBODY: u32 = 65_534;
 /// Longer than any refusal takes.
-const PATIENCE: &str = "20";
+const TIMEOUT: &str = "20";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Caller {
@@ -121,7 +121,7 @@ impl Caller {
             None => ("https", address.to_owned(), path),
         };
         let mut curl = Command::new("curl");
-        curl.args(["-s", "-S", "-i", "--max-time", PATIENCE, "-X", method]);
+        curl.args(["-s", "-S", "-i", "--max-time", TIMEOUT, "-X", method]);
         curl.arg("--cacert").arg(world.path("ca.pem")).arg(format!("{scheme}://{place}{path}"));
         let is_json = body.starts_with(['{', '[']);
         if !body.is_empty() {

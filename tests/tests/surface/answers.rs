@@ -36,14 +36,14 @@ pub(crate) fn is_one(line: &str) -> bool {
     line.starts_with(METRIC) || line.starts_with(FIELD)
 }
 
-/// Asks until all of `known` has come: some figures need a few steps.
+/// Asks until all of `known` has come: some metrics need a few steps.
 pub(crate) fn all(known: &Surface) -> Surface {
     let cluster = Cluster::start_separately(&Settings::quick().agent("hostname = \"node7\"\n"));
     for line in OPERATORS {
         let done = cluster.headroom(line);
         assert_eq!(done.code, 0, "{line:?}: {done:?}");
     }
-    // One stays while the other one is killed. They use a little CPU: some figures are ratios of that.
+    // One stays while the other one is killed. They use a little CPU: some metrics are ratios of that.
     let busy = "while :; do sleep 0.01; done";
     for name in ["long", "short"] {
         let line = [&RUN[..], &["--name", name, "--", "sh", "-c", busy]].concat();
@@ -76,11 +76,11 @@ fn ask(cluster: &Cluster) -> Surface {
         for path in paths {
             fields(&format!("{name}{path}"), &get_json(address, path), 0, &mut found);
         }
-        let figures = get_json(address, "/metrics/snapshot");
-        let names = figures.as_object().expect("figures").keys();
+        let metrics = get_json(address, "/metrics/snapshot");
+        let names = metrics.as_object().expect("figures").keys();
         // Those of single frameworks have their names.
         let names = names.filter(|name| !name.contains("/frameworks/"));
-        found.extend(names.map(|figure| format!("{METRIC}{name} {figure}")));
+        found.extend(names.map(|metric| format!("{METRIC}{name} {metric}")));
     }
     let (_, text) = get(cluster.address(), "/metrics");
     let text = String::from_utf8(text).expect("a text");

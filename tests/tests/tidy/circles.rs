@@ -144,8 +144,8 @@ fn imports_run_in_no_circles() {
             }
         }
     }
-    let mended = known.iter();
-    faults.extend(mended.map(|file| format!("{file} is in no circle: take it out of {LIST}")));
+    let repaired = known.iter();
+    faults.extend(repaired.map(|file| format!("{file} is in no circle: take it out of {LIST}")));
     none(&faults);
 }
 

@@ -23,9 +23,9 @@ const WANTED: f64 = 0.6;
 /// With less it would not get anywhere.
 const LEAST_CPUS: f64 = 0.05;
 /// The node lends more as it forgets other work on the machine; after this time the job takes what there is.
-const PATIENCE: Duration = Duration::from_secs(12);
+const TIMEOUT: Duration = Duration::from_secs(12);
 /// For a place once the node lends enough; what it lends may have shrunk meanwhile.
-const PLACE_PATIENCE: Duration = Duration::from_secs(3);
+const PLACEMENT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A running batch job.
 pub(super) struct Batch {
@@ -37,9 +37,9 @@ impl Batch {
     /// Starts the job on what the node lends; `None` if that is next to nothing.
     pub(super) fn start(cluster: &Cluster, cpus: usize) -> anyhow::Result<Option<Self>> {
         let wanted = cpus as f64 * WANTED;
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
-            let lendable = stop::wait("what the node lends", PATIENCE * 2, || {
+            let lendable = stop::wait("what the node lends", TIMEOUT * 2, || {
                 let lendable = cluster.agent()?["lendable"]["cpus"].as_f64().unwrap_or(0.0);
                 Ok((lendable >= wanted || Instant::now() > deadline).then_some(lendable))
             })?;
@@ -51,7 +51,7 @@ impl Batch {
             if let Some(batch) = Self::place(cluster, asks, cpus)? {
                 return Ok(Some(batch));
             }
-            if Instant::now() > deadline + PATIENCE {
+            if Instant::now() > deadline + TIMEOUT {
                 return Ok(None);
             }
         }
@@ -62,8 +62,8 @@ impl Batch {
         let flags = ["--name", NAME, "--role", BATCH_ROLE, "--cpus", &asks, "--memory", "256MiB"];
         let mut run = cluster.run(&[&flags[..], &["--", "sh", "-c", &script]].concat())?;
         let output = run.stdout.take().context("the batch job has no output")?;
-        let deadline = Instant::now() + PLACE_PATIENCE;
-        let runs = stop::wait("the batch job's place", PLACE_PATIENCE * 2, || {
+        let deadline = Instant::now() + PLACEMENT_TIMEOUT;
+        let runs = stop::wait("the batch job's place", PLACEMENT_TIMEOUT * 2, || {
             let runs = cluster.runs(NAME)?;
             Ok((runs || Instant::now() > deadline).then_some(runs))
         });

@@ -15,7 +15,7 @@ pub(super) mod web;
 use phase::Phase;
 use programs::Programs;
 use std::thread::available_parallelism;
-use table::Figures;
+use table::Metrics;
 
 #[derive(clap::Args)]
 pub(super) struct Arguments {
@@ -29,11 +29,11 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<()> {
     let nodes = nodes::layout()?;
     let run = |lending| Phase { programs: &programs, nodes: &nodes, lending }.run();
     let phases = [run(false)?, run(true)?];
-    let figures = Figures::new(available_parallelism()?.get(), nodes, phases);
+    let metrics = Metrics::new(available_parallelism()?.get(), nodes, phases);
     if arguments.json {
-        println!("{}", serde_json::to_string_pretty(&figures)?);
+        println!("{}", serde_json::to_string_pretty(&metrics)?);
     } else {
-        println!("\n{figures}");
+        println!("\n{metrics}");
     }
     Ok(())
 }

@@ -1,11 +1,11 @@
-//! The demo's figures: for a newcomer as a table, for a program as one JSON object.
+//! The demo's metrics: for a newcomer as a table, for a program as one JSON object.
 
 use super::phase::Outcome;
 use serde::Serialize;
 use std::fmt;
 
 #[derive(Serialize)]
-pub(super) struct Figures {
+pub(super) struct Metrics {
     pub(super) alone: Outcome,
     pub(super) lending: Outcome,
     pub(super) no_reclaim: Outcome,
@@ -33,13 +33,13 @@ fn ms(ms: Option<f64>) -> Option<String> {
     ms.map(|ms| format!("{ms:.1} ms"))
 }
 
-impl Figures {
+impl Metrics {
     fn phases(&self) -> [(&'static str, &Outcome); 3] {
         [("alone", &self.alone), ("lending", &self.lending), ("no reclaim", &self.no_reclaim)]
     }
 }
 
-impl fmt::Display for Figures {
+impl fmt::Display for Metrics {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(
             f,

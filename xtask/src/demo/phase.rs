@@ -53,7 +53,7 @@ const BURST_MS: u64 = 600;
 const DISTURBED: f64 = 0.1;
 const SERVICE: &str = "service";
 /// Seconds on an idle machine take a minute on one that others keep busy.
-const START_PATIENCE: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// Between two looks at how much is lent.
 const LENT_PAUSE: Duration = Duration::from_millis(950);
 
@@ -71,7 +71,7 @@ pub(super) struct Burst {
     pub(super) request_ns: Vec<u64>,
 }
 
-/// The figures of a phase. What was not measured is absent.
+/// The metrics of a phase. What was not measured is absent.
 #[derive(Serialize)]
 pub(super) struct Outcome {
     pub(super) node_cpus: f64,
@@ -94,7 +94,7 @@ pub(super) struct Outcome {
 }
 
 impl Outcome {
-    /// Whether other programs used enough to spoil the figures.
+    /// Whether other programs used enough to spoil the metrics.
     pub(super) fn is_disturbed(&self) -> bool {
         self.others_cpus > self.node_cpus * DISTURBED
     }
@@ -169,7 +169,7 @@ impl Phase<'_> {
         let program = [xtask, "demo-service", "--start", start, "--bursts", &bursts];
         let times = ["--every-ms", &every, "--burst-ms", &burst];
         let service = cluster.run(&[&task[..], &program, &times].concat())?;
-        stop::wait("the service to run", START_PATIENCE, || {
+        stop::wait("the service to run", START_TIMEOUT, || {
             Ok(cluster.runs(SERVICE)?.then_some(()))
         })?;
         Ok(service)
@@ -183,11 +183,11 @@ impl Phase<'_> {
         batch: Option<&Batch>,
         told: &mpsc::Receiver<Burst>,
     ) -> anyhow::Result<Measured> {
-        let first = stop::wait("the first burst", START_PATIENCE, || Ok(told.try_recv().ok()))?;
+        let first = stop::wait("the first burst", START_TIMEOUT, || Ok(told.try_recv().ok()))?;
         let (mut bursts, mut lent) = (vec![first], Vec::new());
         let before = (cluster.cpu_times()?, batch.map_or(0, Batch::files));
-        let patience = Duration::from_secs(self.seconds()) + START_PATIENCE;
-        stop::wait("the service's last burst", patience, || {
+        let timeout = Duration::from_secs(self.seconds()) + START_TIMEOUT;
+        stop::wait("the service's last burst", timeout, || {
             let ended = service.try_wait()?;
             bursts.extend(told.try_iter());
             if bursts.len() >= self.bursts as usize {

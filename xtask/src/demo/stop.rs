@@ -9,7 +9,7 @@ use std::{
 };
 
 static ASKED: AtomicBool = AtomicBool::new(false);
-const LOOK: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 extern "C" fn note(_: i32) {
     ASKED.store(true, Ordering::Relaxed);
@@ -33,13 +33,13 @@ pub(crate) fn check() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Polls until `done` returns something; an error on Ctrl-C, or after `patience`.
+/// Polls until `done` returns something; an error on Ctrl-C, or after `timeout`.
 pub(crate) fn wait<T>(
     what: &str,
-    patience: Duration,
+    timeout: Duration,
     mut done: impl FnMut() -> anyhow::Result<Option<T>>,
 ) -> anyhow::Result<T> {
-    wait_through(what, patience, || match done()? {
+    wait_through(what, timeout, || match done()? {
         None => check().map(|()| None),
         found => Ok(found),
     })
@@ -48,23 +48,23 @@ pub(crate) fn wait<T>(
 /// Sleeps; an error on Ctrl-C.
 pub(crate) fn pause(time: Duration) -> anyhow::Result<()> {
     let until = Instant::now() + time;
-    wait("a pause", time * 2 + LOOK, || Ok((Instant::now() >= until).then_some(())))
+    wait("a pause", time * 2 + POLL_INTERVAL, || Ok((Instant::now() >= until).then_some(())))
 }
 
 /// Like [`wait`], for cleaning up: Ctrl-C does not end it.
 pub(crate) fn wait_through<T>(
     what: &str,
-    patience: Duration,
+    timeout: Duration,
     mut done: impl FnMut() -> anyhow::Result<Option<T>>,
 ) -> anyhow::Result<T> {
-    let deadline = Instant::now() + patience;
+    let deadline = Instant::now() + timeout;
     loop {
         if let Some(found) = done()? {
             return Ok(found);
         }
         if Instant::now() > deadline {
-            bail!("waited {} s in vain for {what}", patience.as_secs());
+            bail!("waited {} s in vain for {what}", timeout.as_secs());
         }
-        sleep(LOOK);
+        sleep(POLL_INTERVAL);
     }
 }

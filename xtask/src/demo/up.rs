@@ -32,9 +32,9 @@ pub(super) enum Reclaim {
 pub(super) const BATCH_ROLE: &str = "batch";
 /// The demo's time is short: a task is young for 3 s, and its next 5 s are forecast (else 10 min each).
 const FORECAST: &str = "forecast_young_s = 3\nforecast_horizon_s = 5\n";
-const STOP_PATIENCE: Duration = Duration::from_secs(10);
+const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 /// Seconds on an idle machine take a minute on one that others keep busy.
-const START_PATIENCE: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// The kernel checks a node's limit this often.
 const PERIOD_US: u32 = 20_000;
 
@@ -116,7 +116,7 @@ impl Cluster {
     }
 
     fn wait_for_agents(&self) -> anyhow::Result<()> {
-        stop::wait("the agents' first figures", START_PATIENCE, || {
+        stop::wait("the agents' first figures", START_TIMEOUT, || {
             let measured = |agent: &Value| agent["used"]["cpus"].is_number();
             let measured = self.agents()?.iter().filter(|agent| measured(agent)).count();
             Ok((measured == self.agents.len()).then_some(()))
@@ -212,7 +212,7 @@ impl Cluster {
             let _ = self.ask(&["kill", task, "--grace", "1s"]);
         }
         let none_runs = || Ok(self.ask(&["ps", "-q"])?.trim().is_empty().then_some(()));
-        stop::wait("the tasks' end", STOP_PATIENCE, none_runs)?;
+        stop::wait("the tasks' end", STOP_TIMEOUT, none_runs)?;
         let logs = self.agents.iter_mut().map(|(agent, _)| {
             agent.signal(Signal::SIGTERM);
             agent.wait();
@@ -238,7 +238,7 @@ pub(crate) fn terminate(child: &mut Child) {
     }
     let pid = Pid::from_raw(child.id() as i32);
     let _ = kill(pid, Signal::SIGTERM);
-    let ended = stop::wait_through("a process to end", STOP_PATIENCE, || Ok(child.try_wait()?));
+    let ended = stop::wait_through("a process to end", STOP_TIMEOUT, || Ok(child.try_wait()?));
     if ended.is_err() {
         let _ = child.kill();
         let _ = child.wait();

@@ -20,15 +20,15 @@ use tokio::time::sleep;
 
 use super::main_process::is_ending;
 use super::{Daemon, DockerError};
-use crate::containers::{Check, CheckKind, Command, Duties, HealthCheck};
+use crate::containers::{Check, CheckKind, Command, HealthCheck, Monitoring};
 use crate::outputs::Output;
-use crate::supervisor::{CheckLog, Members, Tally, look_at, patience};
+use crate::supervisor::{CheckLog, CheckResults, Members, run_check, timeout};
 
 /// Is over when the container must end, for this reason.
 pub(super) type Duty = Pin<Box<dyn Future<Output = EndCause>>>;
 
 /// Who looks at a container.
-pub(super) struct Looker {
+pub(super) struct CheckRunner {
     pub(super) daemon: Daemon,
     /// The container's.
     pub(super) name: String,
@@ -42,13 +42,13 @@ pub(super) struct Looker {
 }
 
 /// The duties for a container that has just started; `dir`: its documents.
-pub(super) fn begin(dir: PathBuf, duties: Duties, looker: Looker) -> Duty {
+pub(super) fn begin(dir: PathBuf, monitoring: Monitoring, runner: CheckRunner) -> Duty {
     Box::pin(async move {
-        let tally = RefCell::new(Tally::new(&dir, &duties));
+        let results = RefCell::new(CheckResults::new(&dir, &monitoring));
         tokio::select! {
-            () = overdue(duties.max_completion_ms) => EndCause::Overdue,
-            () = until_unwell(&looker, duties.health.as_ref(), &tally) => EndCause::Unhealthy,
-            never = look_on(&looker, duties.check.as_ref(), &tally) => match never {},
+            () = overdue(monitoring.max_completion_ms) => EndCause::Overdue,
+            () = until_unhealthy(&runner, monitoring.health.as_ref(), &results) => EndCause::Unhealthy,
+            never = check_forever(&runner, monitoring.check.as_ref(), &results) => match never {},
         }
     })
 }
@@ -60,13 +60,17 @@ async fn overdue(most_ms: Option<u64>) {
     }
 }
 
-async fn until_unwell(looker: &Looker, health: Option<&HealthCheck>, tally: &RefCell<Tally>) {
+async fn until_unhealthy(
+    runner: &CheckRunner,
+    health: Option<&HealthCheck>,
+    results: &RefCell<CheckResults>,
+) {
     let Some(health) = health else { return pending().await };
     let (mut pause_ms, mut log) = (health.check.delay_ms, CheckLog::default());
     loop {
         sleep(Duration::from_millis(pause_ms)).await;
-        if let Some(found) = looker.look(&health.check, &mut log).await
-            && tally.borrow_mut().is_well(found.is_success())
+        if let Some(found) = runner.check_once(&health.check, &mut log).await
+            && results.borrow_mut().is_well(found.is_success())
         {
             return;
         }
@@ -74,26 +78,34 @@ async fn until_unwell(looker: &Looker, health: Option<&HealthCheck>, tally: &Ref
     }
 }
 
-async fn look_on(looker: &Looker, check: Option<&Check>, tally: &RefCell<Tally>) -> Infallible {
+async fn check_forever(
+    runner: &CheckRunner,
+    check: Option<&Check>,
+    results: &RefCell<CheckResults>,
+) -> Infallible {
     let Some(check) = check else { return pending().await };
     let (mut pause_ms, mut log) = (check.delay_ms, CheckLog::default());
     loop {
         sleep(Duration::from_millis(pause_ms)).await;
-        if let Some(found) = looker.look(check, &mut log).await {
-            tally.borrow_mut().found(found);
+        if let Some(found) = runner.check_once(check, &mut log).await {
+            results.borrow_mut().found(found);
         }
-        pause_ms = tally.borrow().interval_ms(check);
+        pause_ms = results.borrow().interval_ms(check);
     }
 }
 
-impl Looker {
+impl CheckRunner {
     /// The result of one check. `None`: the check says nothing about the task, because Docker did not answer or the
     /// container ended meanwhile.
-    pub(super) async fn look(&self, check: &Check, log: &mut CheckLog) -> Option<CheckResult> {
-        let (patience, mut output) = (patience(check), Vec::new());
+    pub(super) async fn check_once(
+        &self,
+        check: &Check,
+        log: &mut CheckLog,
+    ) -> Option<CheckResult> {
+        let (timeout, mut output) = (timeout(check), Vec::new());
         let found = match &check.kind {
-            CheckKind::Command { .. } => self.run(&check.kind, patience, &mut output).await,
-            kind => Some(self.look_from_within(kind, patience).await),
+            CheckKind::Command { .. } => self.run(&check.kind, timeout, &mut output).await,
+            kind => Some(self.check_from_within(kind, timeout).await),
         };
         let found = found.filter(|found| found.is_success() || !is_ending(self.main))?;
         log.record(found.is_success(), &output, &self.stderr);
@@ -103,12 +115,12 @@ impl Looker {
     async fn run(
         &self,
         kind: &CheckKind,
-        patience: Duration,
+        timeout: Duration,
         output: &mut Vec<u8>,
     ) -> Option<CheckResult> {
         let command = command_of(kind);
         let group = self.members.promoted_to(self.main);
-        match self.daemon.exec(&self.name, command, output, patience, group).await {
+        match self.daemon.exec(&self.name, command, output, timeout, group).await {
             Ok(code) => Some(CheckResult::Command(code)),
             Err(fault @ DockerError::Away { .. }) => {
                 eprintln!("a check can't be made: {fault}");
@@ -122,7 +134,7 @@ impl Looker {
     }
 
     /// Runs on a new thread, because a thread that has entered a network stays in it.
-    async fn look_from_within(&self, kind: &CheckKind, patience: Duration) -> CheckResult {
+    async fn check_from_within(&self, kind: &CheckKind, timeout: Duration) -> CheckResult {
         let nothing = kind.nothing();
         let Ok(network) = self.network.as_ref().map(File::try_clone).transpose() else {
             return nothing;
@@ -132,7 +144,7 @@ impl Looker {
         let looking = thread::Builder::new().spawn(move || {
             let entered = network.map(|network| setns(network.as_fd(), CloneFlags::CLONE_NEWNET));
             let _ = match entered.transpose() {
-                Ok(_) => found.send(look_at(&kind, patience)),
+                Ok(_) => found.send(run_check(&kind, timeout)),
                 Err(fault) => {
                     eprintln!("a check can't be made: cannot enter the network: {fault}");
                     found.send(nothing)

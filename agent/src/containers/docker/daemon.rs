@@ -206,14 +206,14 @@ impl Daemon {
 }
 
 /// The answer to a request, or the failure to `what`. Even a daemon that hangs in the middle of an answer is not waited
-/// for longer than `patience`.
+/// for longer than `max_wait`.
 async fn ask<T>(
     socket: &Path,
     what: &str,
-    patience: Duration,
+    max_wait: Duration,
     request: impl Future<Output = Result<T, Error>>,
 ) -> Result<T, DockerError> {
-    let answer = timeout(patience, request).await.unwrap_or(Err(Error::RequestTimeoutError));
+    let answer = timeout(max_wait, request).await.unwrap_or(Err(Error::RequestTimeoutError));
     answer.map_err(|fault| DockerError::of(socket, what, &fault))
 }
 

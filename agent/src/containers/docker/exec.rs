@@ -19,20 +19,20 @@ const PAUSE: Duration = Duration::from_millis(10);
 
 impl Daemon {
     /// Runs a command in the container `name`, keeps its first output in `output`, and returns its exit code. `None`: it took
-    /// longer than `patience`, and its session was killed. Docker starts the command in the control group that it made
+    /// longer than `max_wait`, and its session was killed. Docker starts the command in the control group that it made
     /// for the container; the processes of a promoted container have moved to `group`.
     pub(super) async fn exec(
         &self,
         name: &str,
         command: ExecConfig,
         output: &mut Vec<u8>,
-        patience: Duration,
+        max_wait: Duration,
         group: Option<&ContainerCgroup>,
     ) -> Result<Option<i32>, DockerError> {
         let made = self.quick.create_exec(name, command);
         let id = self.quickly("make a command in the container", made).await?.id;
         let run = async { tokio::join!(self.run_exec(&id, output), self.move_exec(&id, group)).0 };
-        match timeout(patience, run).await {
+        match timeout(max_wait, run).await {
             Ok(ended) => ended,
             Err(_) => self.kill_exec(&id).await.map(|()| None),
         }

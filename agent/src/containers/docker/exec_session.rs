@@ -24,7 +24,7 @@ const IS_FOLDER: u32 = 1 << 31;
 
 impl Daemon {
     /// Returns the exit code. `id`: the agent's for the container.
-    pub(crate) async fn visit(
+    pub(crate) async fn run_session(
         &self,
         id: &str,
         action: Action,

@@ -15,7 +15,7 @@ use crate::containers::Layout;
 use crate::supervisor::SupervisorHandle;
 
 /// How long an agent's start waits for Docker's answer.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// Attempts of one sweep while Docker does not answer; the end of the next task starts another sweep. An endless sweep
 /// would have systemd start a Docker that somebody has stopped.
 const ATTEMPTS: u32 = 30;
@@ -30,11 +30,11 @@ pub async fn absence(socket: &Path, has_slices: bool) -> Option<DockerError> {
 /// Whether Docker can run our containers; none: it does not answer in time.
 pub(super) async fn check(socket: &Path, has_slices: bool) -> Option<Result<(), DockerError>> {
     let checked = async { Daemon::connect(socket).await?.check_for(has_slices).await };
-    timeout(PATIENCE, checked).await.ok()
+    timeout(TIMEOUT, checked).await.ok()
 }
 
 pub(super) fn silence(socket: &Path) -> DockerError {
-    away(socket, &format!("no answer within {} s", PATIENCE.as_secs()))
+    away(socket, &format!("no answer within {} s", TIMEOUT.as_secs()))
 }
 
 /// Removes containers that an agent's end, a crash or a slow daemon left.
@@ -58,12 +58,12 @@ impl Sweeper {
         }
         let sweeper = self.clone();
         tokio::spawn(async move {
-            sweeper.sweep_with_patience().await;
+            sweeper.sweep_with_timeout().await;
             sweeper.is_busy.store(false, Ordering::Release);
         });
     }
 
-    async fn sweep_with_patience(&self) {
+    async fn sweep_with_timeout(&self) {
         for _ in 0..ATTEMPTS {
             match self.sweep().await {
                 // A node without Docker has said so at its start.

@@ -28,16 +28,16 @@ use super::start::{Container, Running};
 use crate::clock::{now, unix_ms, until};
 use crate::containers::Launch;
 use crate::outputs::Outputs;
-use crate::supervisor::{KILL_FILE, LEFTOVER_PATIENCE, Members, requested_grace, write_exit};
+use crate::supervisor::{KILL_FILE, LEFTOVER_TIMEOUT, Members, requested_grace, write_exit};
 
 /// Time that Docker has to report how a container ended. After that, the kernel's report counts.
-const ANSWER_PATIENCE: Duration = Duration::from_secs(10);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How much longer it may take on kernels before 6.15: there only Docker knows the exit code, and it may be restarting.
-const AWAY_PATIENCE: Duration = Duration::from_secs(60);
+const DAEMON_DOWN_TIMEOUT: Duration = Duration::from_secs(60);
 /// Time between two requests to a Docker daemon that does not answer.
 const AWAY_PAUSE: Duration = Duration::from_secs(1);
 /// How long the container's removal may delay the report of its end; the agent removes leftovers.
-const REMOVE_PATIENCE: Duration = Duration::from_secs(10);
+const REMOVE_TIMEOUT: Duration = Duration::from_secs(10);
 const KILLED_BEFORE: &str = "it was killed before it was started";
 
 /// How the container ended.
@@ -170,8 +170,8 @@ impl Life {
     /// How the container ended, as reported by Docker, or by the kernel if Docker does not answer in time.
     async fn learn_end(&self, daemon: &Daemon, main: Option<&MainProcess>) -> End {
         let by_kernel = || main.and_then(MainProcess::exit_code).map(Outcome::Exited);
-        for patience in [ANSWER_PATIENCE, AWAY_PATIENCE] {
-            if let Ok(state) = timeout(patience, self.ended_state(daemon)).await {
+        for max_wait in [RESPONSE_TIMEOUT, DAEMON_DOWN_TIMEOUT] {
+            if let Ok(state) = timeout(max_wait, self.ended_state(daemon)).await {
                 let unknown = || End::of(by_kernel().unwrap_or_else(removed));
                 return state.as_ref().map_or_else(unknown, end_by);
             }
@@ -233,7 +233,7 @@ impl Life {
         if !remain {
             return;
         }
-        let left = self.container.members.kill_all(LEFTOVER_PATIENCE, |_, _| {});
+        let left = self.container.members.kill_all(LEFTOVER_TIMEOUT, |_, _| {});
         if !left.is_empty() {
             eprintln!("processes {left:?} outlive SIGKILL");
         }
@@ -241,7 +241,7 @@ impl Life {
 
     /// Kills the remaining processes and writes down how the container ended.
     fn tell(&mut self, end: End) -> Result<(), String> {
-        let leftovers = self.container.members.kill_all(LEFTOVER_PATIENCE, |_, _| {});
+        let leftovers = self.container.members.kill_all(LEFTOVER_TIMEOUT, |_, _| {});
         let mut usage = self.container.members.usage();
         if end.oom_killed {
             // On v1 the kernel counts where the process was: in Docker's group, which is gone.
@@ -260,7 +260,7 @@ impl Life {
             own.stop_routing().await;
             job_network::clear_up(own.name(), &own.dir, docker, place).await
         };
-        match timeout(REMOVE_PATIENCE, removed).await {
+        match timeout(REMOVE_TIMEOUT, removed).await {
             Ok(Ok(())) => {}
             Ok(Err(fault)) => eprintln!("{fault}; the agent will"),
             Err(_) => eprintln!("Docker is slow to remove the container; the agent will see"),

@@ -8,19 +8,19 @@ use tokio::time::sleep;
 
 use super::error::refused;
 use super::{Addresses, DockerError};
-use crate::peers::{Catcher, Forwarder};
+use crate::peers::{Forwarder, SocketLookup};
 use crate::supervisor::Members;
 
 /// Docker takes tens of milliseconds from the container's first process to its program.
-const LOOK: Duration = Duration::from_millis(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// Waits for the container's first process, and catches the connections of its network.
-pub(super) async fn catch_early(members: &Members) -> io::Result<Catcher> {
+pub(super) async fn catch_early(members: &Members) -> io::Result<SocketLookup> {
     loop {
         if let Some(pid) = members.pids().into_iter().find(|pid| is_first_of_its_namespace(*pid)) {
-            return Catcher::attach(pid);
+            return SocketLookup::attach(pid);
         }
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -34,7 +34,7 @@ fn is_first_of_its_namespace(pid: i32) -> bool {
 /// Begins to forward, and adds what the others need to know to `addresses`.
 pub(super) fn forward(
     forwarder: Forwarder,
-    catcher: io::Result<Catcher>,
+    catcher: io::Result<SocketLookup>,
     addresses: &mut Addresses,
 ) -> Result<(), DockerError> {
     // Without an address it has ended already.

@@ -15,7 +15,7 @@ use super::main_process::MainProcess;
 use super::options::Options;
 use super::{Daemon, DockerError};
 use crate::outputs::Output;
-use crate::supervisor::{LEFTOVER_PATIENCE, Members};
+use crate::supervisor::{LEFTOVER_TIMEOUT, Members};
 
 /// Programs such as Traefik group containers by these labels.
 pub const PROJECT_LABEL: &str = "com.docker.compose.project";
@@ -92,7 +92,7 @@ impl Joined {
         let _ = (&stderr).write_all(note.as_bytes());
         own.stop();
         if timeout(grace, own.ended()).await.is_err() {
-            members.kill_all(LEFTOVER_PATIENCE, |_, _| {});
+            members.kill_all(LEFTOVER_TIMEOUT, |_, _| {});
         }
     }
 }

@@ -12,7 +12,7 @@ use super::daemon::OutputStream;
 use crate::outputs::Outputs;
 
 /// After a container's end, how long to wait for output that does not come.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 /// In the task's stderr, where its owner looks for missing lines.
 const GAP: &[u8] = b"headroom: Docker has restarted; output from that time may be missing here\n";
 
@@ -58,8 +58,8 @@ impl Copy {
 
     /// Waits for the rest; not for ever.
     pub(super) async fn finish(mut self) {
-        if timeout(PATIENCE, &mut self.0).await.is_err() {
-            eprintln!("the rest of the output did not come within {} s", PATIENCE.as_secs());
+        if timeout(TIMEOUT, &mut self.0).await.is_err() {
+            eprintln!("the rest of the output did not come within {} s", TIMEOUT.as_secs());
             self.0.abort();
         }
     }

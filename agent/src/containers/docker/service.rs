@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bollard::models::{ContainerCreateBody, Mount, MountType};
 
-use super::checks::Looker;
+use super::checks::CheckRunner;
 use super::instance::conflicts::{OVERLAP_LABEL, Starting};
 use super::instance::health::{Monitor, start_check};
 use super::instance::listing::Listed;
@@ -14,8 +14,8 @@ use super::instance::routing::Routing;
 use super::instance::{Instance, InstanceStatus, Overlap, volumes};
 use super::pull::Image;
 use super::{Daemon, DockerError, DockerSpec, Network, SANDBOX};
-use crate::containers::{Check, Duties, Launch, Layout};
-use crate::supervisor::Tally;
+use crate::containers::{Check, Launch, Layout, Monitoring};
+use crate::supervisor::CheckResults;
 
 /// A container that may be created now.
 pub(super) struct Service<'a> {
@@ -59,7 +59,7 @@ impl<'a> Service<'a> {
         labels.extend(instance.labels());
         labels.extend(can_overlap.then(|| (OVERLAP_LABEL.to_owned(), String::new())));
         let check = start_check(body.healthcheck.as_ref(), image.config.healthcheck.as_ref());
-        let has_own_check = launch.spec.duties.check.is_some() && check.is_none();
+        let has_own_check = launch.spec.monitoring.check.is_some() && check.is_none();
         let reports_health = (check.is_some() || predecessor.is_some()) && !has_own_check;
         let image_id = image.id.clone();
         let status = InstanceStatus { image_id, has_own_volumes, can_overlap, reports_health };
@@ -99,9 +99,9 @@ impl<'a> Service<'a> {
         mut self,
         dir: &Path,
         cgroup: Option<&Path>,
-        looker: Option<Looker>,
+        runner: Option<CheckRunner>,
     ) -> Option<Monitor> {
-        let pid = looker.as_ref().map(|looker| looker.main);
+        let pid = runner.as_ref().map(|runner| runner.main);
         let is_seamless =
             cgroup.zip(pid).is_some_and(|(cgroup, pid)| self.routing.is_seamless(cgroup, pid));
         self.status.can_overlap &= is_seamless || self.instance.overlap == Overlap::Always;
@@ -109,9 +109,9 @@ impl<'a> Service<'a> {
             eprintln!("cannot record the container's image and volumes: {error}");
         }
         // One that has exited already must not take over.
-        let looker = looker?;
+        let runner = runner?;
         if self.status.has_own_volumes {
-            looker.daemon.release_volumes(self.instance).await;
+            runner.daemon.release_volumes(self.instance).await;
         }
         if !self.status.reports_health {
             self.routing.take_over();
@@ -120,10 +120,10 @@ impl<'a> Service<'a> {
         let mut predecessor = None;
         if let Some(Listed { name, .. }) = &self.predecessor {
             // One that has exited since has no ports to wait for.
-            let state = looker.daemon.state(name).await.ok().flatten();
+            let state = runner.daemon.state(name).await.ok().flatten();
             predecessor = Some(state.and_then(|state| i32::try_from(state.pid?).ok()).unwrap_or(0));
         }
-        let tally = Tally::new(dir, &Duties::default());
-        Some(Monitor { looker, tally, check: self.check, predecessor, routing: self.routing })
+        let results = CheckResults::new(dir, &Monitoring::default());
+        Some(Monitor { runner, results, check: self.check, predecessor, routing: self.routing })
     }
 }

@@ -8,7 +8,7 @@ use std::sync::{Arc, OnceLock};
 use bollard::models::ContainerCreateBody;
 
 use super::body::{body, name};
-use super::checks::{self, Duty, Looker};
+use super::checks::{self, CheckRunner, Duty};
 use super::error::refused;
 use super::instance::routing::Routing;
 use super::main_process::{MainProcess, is_ending};
@@ -20,7 +20,7 @@ use super::{
 };
 use crate::containers::Launch;
 use crate::outputs::Outputs;
-use crate::peers::{Catcher, Forwarder};
+use crate::peers::{Forwarder, SocketLookup};
 use crate::supervisor::{Members, STARTING_FILE, TaskUser};
 
 /// A container, as its supervisor knows it.
@@ -152,7 +152,7 @@ impl Container {
         }
         let mut addresses = daemon.addresses(self.name()).await?;
         if let (Some(forwarder), Some(main)) = (forwarder, &main) {
-            let catcher = catcher.map_or_else(|| Catcher::attach(main.pid), Ok);
+            let catcher = catcher.map_or_else(|| SocketLookup::attach(main.pid), Ok);
             names::forward(forwarder, catcher, &mut addresses)?;
         }
         if let Err(e) = addresses.write(&self.dir) {
@@ -169,18 +169,18 @@ impl Container {
         pid: Option<i32>,
         service: Option<Service<'_>>,
     ) -> Option<Duty> {
-        let looker = || self.looker(daemon, docker, pid?);
-        let mut asked = self.launch.spec.duties.clone();
+        let runner = || self.runner(daemon, docker, pid?);
+        let mut asked = self.launch.spec.monitoring.clone();
         let monitor = match service {
-            Some(service) => service.started(&self.dir, self.members.unified_dir(), looker()).await,
+            Some(service) => service.started(&self.dir, self.members.unified_dir(), runner()).await,
             None => None,
         };
         let Some(monitor) = monitor else {
-            return Some(checks::begin(self.dir.clone(), asked, looker()?));
+            return Some(checks::begin(self.dir.clone(), asked, runner()?));
         };
         // Docker runs the same check.
         asked.check = None;
-        let others = checks::begin(self.dir.clone(), asked, looker()?);
+        let others = checks::begin(self.dir.clone(), asked, runner()?);
         Some(Box::pin(async move {
             tokio::select! {
                 cause = others => cause,
@@ -189,13 +189,13 @@ impl Container {
         }))
     }
 
-    fn looker(&self, daemon: &Daemon, docker: &DockerSpec, pid: i32) -> Option<Looker> {
+    fn runner(&self, daemon: &Daemon, docker: &DockerSpec, pid: i32) -> Option<CheckRunner> {
         let network = match docker.network {
             Network::Host => None,
             // It has ended already.
             _ => Some(File::open(format!("/proc/{pid}/ns/net")).ok()?),
         };
-        Some(Looker {
+        Some(CheckRunner {
             daemon: daemon.clone(),
             name: self.name().to_owned(),
             main: pid,

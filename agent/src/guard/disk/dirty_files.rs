@@ -21,10 +21,10 @@ const MAX_ENTRIES: usize = 50_000;
 const MAX_DEPTH: usize = 16;
 
 /// Gets each file with its size, in a description of its own: a write error is still reported to the task.
-pub(super) type Visitor<'a> = &'a mut dyn FnMut(&File, u64) -> ControlFlow<()>;
+pub(super) type OnFile<'a> = &'a mut dyn FnMut(&File, u64) -> ControlFlow<()>;
 
 /// The files that the task has open for writing.
-pub(super) fn open_files(task: &Group, visit: Visitor<'_>) -> ControlFlow<()> {
+pub(super) fn open_files(task: &Group, on_file: OnFile<'_>) -> ControlFlow<()> {
     let pids = task.procs().unwrap_or_default().into_iter();
     let links = pids.filter_map(|pid| fs::read_dir(format!("/proc/{pid}/fd")).ok()).flatten();
     for link in links.flatten().take(MAX_DESCRIPTORS) {
@@ -32,18 +32,18 @@ pub(super) fn open_files(task: &Group, visit: Visitor<'_>) -> ControlFlow<()> {
         if link.metadata().is_ok_and(|meta| meta.mode() & libc::S_IWUSR != 0)
             && let Some((pinned, meta)) = pin(&link.path(), 0)
         {
-            visit_if_stored(&pinned, &meta, visit)?;
+            report_if_stored(&pinned, &meta, on_file)?;
         }
     }
     ControlFlow::Continue(())
 }
 
 /// The files below the task's working directories that have changed since this second of the Unix epoch.
-pub(super) fn changed_files(task: &Group, since_s: i64, visit: Visitor<'_>) -> ControlFlow<()> {
+pub(super) fn changed_files(task: &Group, since_s: i64, on_file: OnFile<'_>) -> ControlFlow<()> {
     let mut search = Search { since_s, entries: 0, seen: BTreeSet::new() };
     for pid in task.procs().unwrap_or_default() {
         if let Some((dir, meta)) = pin(Path::new(&format!("/proc/{pid}/cwd")), 0) {
-            search.descend(&dir, &meta, 0, visit)?;
+            search.descend(&dir, &meta, 0, on_file)?;
         }
     }
     ControlFlow::Continue(())
@@ -62,7 +62,7 @@ impl Search {
         dir: &File,
         of_dir: &Metadata,
         depth: usize,
-        visit: Visitor<'_>,
+        on_file: OnFile<'_>,
     ) -> ControlFlow<()> {
         if depth > MAX_DEPTH || !self.seen.insert((of_dir.dev(), of_dir.ino())) {
             return ControlFlow::Continue(());
@@ -77,9 +77,9 @@ impl Search {
         for path in changed.map(|entry| entry.path()).collect::<Vec<_>>() {
             match pin(&path, libc::O_NOFOLLOW) {
                 Some((child, meta)) if meta.is_dir() => {
-                    self.descend(&child, &meta, depth + 1, visit)?
+                    self.descend(&child, &meta, depth + 1, on_file)?
                 }
-                Some((child, meta)) => visit_if_stored(&child, &meta, visit)?,
+                Some((child, meta)) => report_if_stored(&child, &meta, on_file)?,
                 None => {}
             }
         }
@@ -94,14 +94,14 @@ fn pin(path: &Path, flags: i32) -> Option<(File, Metadata)> {
 }
 
 /// Files of /proc and /sys have no blocks, and nothing is gained by writing a deleted file.
-fn visit_if_stored(pinned: &File, meta: &Metadata, visit: Visitor<'_>) -> ControlFlow<()> {
+fn report_if_stored(pinned: &File, meta: &Metadata, on_file: OnFile<'_>) -> ControlFlow<()> {
     let is_stored = meta.is_file() && meta.blocks() > 0 && meta.nlink() > 0;
     let open =
         || File::options().read(true).custom_flags(libc::O_NONBLOCK).open(path_of(pinned)).ok();
     is_stored
         .then(open)
         .flatten()
-        .map_or(ControlFlow::Continue(()), |file| visit(&file, meta.len()))
+        .map_or(ControlFlow::Continue(()), |file| on_file(&file, meta.len()))
 }
 
 fn path_of(pinned: &File) -> PathBuf {

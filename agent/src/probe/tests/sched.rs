@@ -15,7 +15,7 @@ use crate::probe::{
 
 const PAUSE: Duration = Duration::from_millis(100);
 /// The pauses after which a test gives up: three minutes, which only a fault reaches.
-const PATIENCE: u32 = 1_800;
+const MAX_POLLS: u32 = 1_800;
 
 #[test]
 fn cpu_time_and_waits_match_the_kernels_counters() {
@@ -27,11 +27,11 @@ fn cpu_time_and_waits_match_the_kernels_counters() {
     let first = [busy_loop(&one.cgroups(), Some(0)).unwrap()];
     let second = [busy_loop(&two.cgroups(), Some(0)).unwrap()];
     let third = ping_pong(&three.cgroups(), 0).unwrap();
-    let figures = run_two_seconds(
+    let metrics = run_two_seconds(
         &probe,
         &[("busy_loop", &one, &first), ("busy_loop", &two, &second), ("ping-pong", &three, &third)],
     );
-    assert!(figures[0].1 > 100_000_000, "processes that share a CPU must wait");
+    assert!(metrics[0].1 > 100_000_000, "processes that share a CPU must wait");
     println!("health {:?}", probe.health());
 }
 
@@ -111,7 +111,7 @@ fn preemptions_are_attributed_by_parent_cgroup() {
     let mut rise = |by: Preemptor, rival: Process| {
         let start = preempted();
         let mut end = start;
-        for _ in 0..PATIENCE {
+        for _ in 0..MAX_POLLS {
             sleep(PAUSE);
             end = preempted();
             if end[by as usize] > start[by as usize] + 3 {
@@ -159,7 +159,7 @@ fn waiting_threads_move_to_the_cpus_of_lent_ones_and_stay_free() {
     sleep(Duration::from_secs(1));
     assert_eq!(probe.moves(), 0, "nobody searches yet");
     probe.set_lending(true);
-    let moved = (0..PATIENCE).any(|_| {
+    let moved = (0..MAX_POLLS).any(|_| {
         sleep(PAUSE);
         probe.moves() > 5
     });
@@ -201,7 +201,7 @@ fn in_a_cgroup_without_real_time_lent_threads_are_interrupted_and_nobody_is_move
     let absent: Vec<_> = probe.absences().iter().map(|absence| absence.signal).collect();
     assert_eq!(absent, [SIGNAL_MOVE], "{:?}", probe.absences());
     let _loads = [&owner, &lent].map(|cgroup| busy_loop(&[cgroup], Some(0)).unwrap());
-    let interrupted = (0..PATIENCE).any(|_| {
+    let interrupted = (0..MAX_POLLS).any(|_| {
         sleep(PAUSE);
         probe.interrupts() > 0
     });
@@ -216,7 +216,7 @@ fn a_task_without_a_row_has_no_counters_instead_of_zeros() {
     let container = Container::create("beyond");
     let probe = loaded(&ProbeConfig { slots: 2, ..ProbeConfig::default() });
     let _load = busy_loop(&container.cgroups(), None).unwrap();
-    let overflowed = (0..PATIENCE).any(|_| {
+    let overflowed = (0..MAX_POLLS).any(|_| {
         sleep(PAUSE);
         probe.health().unwrap().overflow > 0
     });
@@ -246,7 +246,7 @@ fn a_task_includes_all_its_cgroups_even_deleted_ones() {
         assert!(key.add(inode));
         let worker = busy_loop(&[&inner], None).unwrap();
         // On a busy machine it may take long until the process gets a CPU.
-        for _ in 0..PATIENCE {
+        for _ in 0..MAX_POLLS {
             sleep(PAUSE);
             if ran_ns(&worker) > 20_000_000 {
                 break;

@@ -73,7 +73,7 @@ impl Watch {
             }
             Err(error) => self.outcome = Some(Outcome::NotStarted(error.to_string())),
         }
-        self.end_duties();
+        self.stop_monitoring();
         let exit = self.exit();
         TemporaryInputs::of(&self.launch).remove(&self.dir);
         self.launch.home.iter().for_each(|link| _ = fs::remove_file(link));

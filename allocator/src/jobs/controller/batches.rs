@@ -12,7 +12,7 @@
 //! | the supervisor | its current task is lost; the earlier ones have succeeded |
 //! | the node | tasks whose success it has not reported run again: those of a quarter of a second |
 
-use super::{Keeper, updates::Heard};
+use super::{JobController, updates::Heard};
 use crate::{
     convert::task::container_status,
     jobs::{batch, placement, snapshot::SeenTask},
@@ -40,7 +40,7 @@ const MAX_BYTES: usize = 64 << 10;
 /// A longer name of an array leaves no room for that of a batch.
 const MAX_STEM_BYTES: usize = 200;
 
-impl Keeper {
+impl JobController {
     /// Asks what became of the batches that an earlier controller has stored.
     pub(super) fn reconcile_batches(&mut self) {
         let names = self.window.iter().flat_map(|window| window.array.batch_names());

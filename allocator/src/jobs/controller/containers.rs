@@ -1,6 +1,6 @@
 //! What only a running container tells of a service: its image, and whether it keeps data on its node.
 
-use super::Keeper;
+use super::JobController;
 use crate::jobs::{placement, task_updates};
 use headroom_allocator_core::command::MAX_FRAMEWORK_INFO_BYTES;
 use headroom_proto::v1::ContainerStatus;
@@ -8,7 +8,7 @@ use headroom_proto::v1::ContainerStatus;
 /// A job that is nearer to the bound of its size does without image IDs. All its tasks may report one in one turn.
 const BYTES_FOR_IMAGE_IDS: usize = 12 << 10;
 
-impl Keeper {
+impl JobController {
     pub(super) fn note_container(&mut self, at: usize, container: &ContainerStatus) {
         self.instances[at].can_overlap = container.can_overlap;
         // It is no instance of a service, or has not started.

@@ -1,6 +1,6 @@
 //! A job whose tasks get their places together.
 
-use super::Keeper;
+use super::JobController;
 use crate::{
     convert::{Wrong, event::offer_out},
     jobs::placement,
@@ -11,10 +11,10 @@ use headroom_jobs::gang::{self, Step};
 use headroom_proto::v1::{JobTaskEnd, TaskInfo, Wanted};
 use std::sync::Arc;
 
-impl Keeper {
+impl JobController {
     fn gang_step(&self) -> Step {
         let Some(gang) = &self.job.gang else { return Step::Wait };
-        let stages = (0..self.job.tasks.len()).map(|at| self.course.stage(self.now, at));
+        let stages = (0..self.job.tasks.len()).map(|at| self.progress.stage(self.now, at));
         gang::next(&stages.collect::<Vec<_>>(), gang.is_launched, gang.restarts < gang.max_restarts)
     }
 
@@ -28,7 +28,7 @@ impl Keeper {
             (Step::Wait | Step::Start, _) | (_, None) => return Ok(()),
             (Step::EndAll, _) => {
                 let ending: Vec<_> =
-                    (0..self.job.tasks.len()).filter(|at| self.course.end(*at)).collect();
+                    (0..self.job.tasks.len()).filter(|at| self.progress.end(*at)).collect();
                 ending.into_iter().for_each(|at| self.kill(at, "another task of its gang has"));
                 return Ok(());
             }

@@ -1,6 +1,6 @@
-//! The places that a keeper asks for, and what it launches on offers.
+//! The places that a controller asks for, and what it launches on offers.
 
-use super::Keeper;
+use super::JobController;
 use crate::{
     convert::{Wrong, event::offer_out, scheduler as wire},
     jobs::{cron, placement, snapshot::Place},
@@ -25,10 +25,10 @@ pub(super) struct Asked {
     pauses: bool,
 }
 
-impl Keeper {
+impl JobController {
     /// The next tasks that need a place now.
     fn due(&self) -> Vec<usize> {
-        let mut due = self.course.due(self.now);
+        let mut due = self.progress.due(self.now);
         if let Some(window) = &self.window {
             due.sort_by_key(|at| window.position(*at));
         }
@@ -53,7 +53,7 @@ impl Keeper {
     /// A job on one node may go to another one once none of its tasks is there.
     pub(super) fn free_node(&mut self) {
         let is_bound = self.job.stays || self.job.hostname.is_empty();
-        if !is_bound && self.course.is_nowhere() && !self.is_redeploying() {
+        if !is_bound && self.progress.is_nowhere() && !self.is_redeploying() {
             self.job.hostname.clear();
             self.has_changed = true;
         }
@@ -79,7 +79,7 @@ impl Keeper {
         let due = self.due();
         let pauses = due.is_empty() || !self.may_launch();
         due.iter().for_each(|at| _ = self.instances[*at].due_since.get_or_insert(self.now));
-        let mut tasks = if due.is_empty() { self.course.pausing(self.now) } else { due };
+        let mut tasks = if due.is_empty() { self.progress.pausing(self.now) } else { due };
         if pauses {
             tasks.truncate(MOST_ASKED);
         }
@@ -193,7 +193,7 @@ impl Keeper {
         // A window's tasks are stored as launched when they enter it.
         let was_new = std::mem::take(&mut self.job.tasks[at].never_launched);
         self.has_changed |= was_new && self.window.is_none();
-        self.course.placed(self.now, at);
+        self.progress.placed(self.now, at);
         let instance = &mut self.instances[at];
         (instance.place, instance.due_since) =
             (Some(Place { agent: made.agent, hostname, ip }), None);

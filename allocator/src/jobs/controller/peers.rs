@@ -1,6 +1,6 @@
 //! Tells the nodes of a job where its tasks are, so that they reach one another by name.
 
-use super::{Call, Keeper};
+use super::{Call, JobController};
 use crate::jobs::task_updates;
 use headroom_allocator_core::ids::AgentId;
 use headroom_jobs::job_state::Stage;
@@ -14,10 +14,10 @@ const REPEAT: Duration = Duration::from_secs(5);
 #[derive(Debug, Default)]
 pub(super) struct Told(Peers, Duration);
 
-impl Keeper {
+impl JobController {
     pub(super) fn peer(&self, at: usize) -> Option<(AgentId, Peer)> {
         let (one, instance) = (&self.job.tasks[at], &self.instances[at]);
-        let (place, (key, port)) = (instance.place.as_ref()?, instance.door.as_ref()?);
+        let (place, (key, port)) = (instance.place.as_ref()?, instance.endpoint.as_ref()?);
         let address = match place.ip.as_str() {
             "" => format!("{}:{port}", place.hostname),
             ip if ip.contains(':') => format!("[{ip}]:{port}"),
@@ -28,7 +28,7 @@ impl Keeper {
             service: one.service.clone(),
             address,
             key: key.clone(),
-            is_well: self.course.stage(self.now, at) == Stage::Well,
+            is_well: self.progress.stage(self.now, at) == Stage::Healthy,
         };
         Some((place.agent, peer))
     }
@@ -42,7 +42,7 @@ impl Keeper {
         if peers.is_empty() {
             return;
         }
-        let is_unknown = |at: &usize| match self.course.stage(self.now, *at) {
+        let is_unknown = |at: &usize| match self.progress.stage(self.now, *at) {
             Stage::Unknown => true,
             stage => stage.has_place() && stage != Stage::Starting && self.peer(*at).is_none(),
         };

@@ -1,6 +1,6 @@
 //! Goes back to the earlier descriptions when a change does not get well.
 
-use super::Keeper;
+use super::JobController;
 use crate::{convert::Wrong, jobs::task_updates};
 use headroom_jobs::{
     job_state::Stage,
@@ -11,7 +11,7 @@ use humantime::format_duration;
 use std::time::Duration;
 use tracing::warn;
 
-impl Keeper {
+impl JobController {
     /// `failure`: why a task has just failed by its new description.
     pub(super) fn judge_change(&mut self, failure: Option<String>) -> Result<(), Wrong> {
         let changed = self.job.tasks.iter().enumerate().filter(|(_, one)| one.former.is_some());
@@ -21,13 +21,13 @@ impl Keeper {
             let time = format_duration(Duration::from_millis(one.well_within_ms.unwrap_or(0)));
             Some(format!("{} {what} within {time}", task_updates::name(one)))
         };
-        let why = match self.probation.judge(self.now, &changed) {
+        let why = match self.rollout.judge(self.now, &changed) {
             Verdict::Open => failure,
-            Verdict::NoRoom(at) => late(at, "found no place"),
-            Verdict::Unwell(at) if self.course.is_unhealthy(at).is_some() => {
+            Verdict::NoCapacity(at) => late(at, "found no place"),
+            Verdict::Unhealthy(at) if self.progress.is_unhealthy(at).is_some() => {
                 Some(format!("{} is unhealthy", task_updates::name(&self.job.tasks[at])))
             }
-            Verdict::Unwell(at) => late(at, "did not get well"),
+            Verdict::Unhealthy(at) => late(at, "did not get well"),
             Verdict::Failed(at) => failure.or_else(|| {
                 Some(format!("{} has failed", task_updates::name(&self.job.tasks[at])))
             }),
@@ -42,14 +42,14 @@ impl Keeper {
     }
 
     fn changed(&self, at: usize) -> Changed {
-        let (one, stage) = (&self.job.tasks[at], self.course.stage(self.now, at));
+        let (one, stage) = (&self.job.tasks[at], self.progress.stage(self.now, at));
         // The capacity that it waits for may be its predecessor's.
         let has_begun = !(one.outdated || stage == Stage::Due && self.has_predecessor(at));
         Changed {
             at,
             stage: has_begun.then_some(stage),
-            well_within: Duration::from_millis(one.well_within_ms.unwrap_or(u64::MAX)),
-            is_unhealthy: self.course.is_unhealthy(at),
+            healthy_within: Duration::from_millis(one.well_within_ms.unwrap_or(u64::MAX)),
+            is_unhealthy: self.progress.is_unhealthy(at),
         }
     }
 
@@ -58,7 +58,8 @@ impl Keeper {
         for (at, one) in self.job.tasks.iter_mut().enumerate() {
             let Some(former) = one.former.take() else { continue };
             // One whose end may have been ordered has to start again in any case.
-            let serves = matches!(self.course.stage(self.now, at), Stage::Well | Stage::Unwell);
+            let serves =
+                matches!(self.progress.stage(self.now, at), Stage::Healthy | Stage::Unhealthy);
             one.outdated = former.outdated || !(one.outdated && serves);
             (one.task, one.wanted) = (former.task, former.wanted);
             (one.hostnames, one.after, one.apart) = (former.hostnames, former.after, former.apart);

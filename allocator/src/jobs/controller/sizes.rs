@@ -1,6 +1,6 @@
 //! Has the sizes of running tasks follow their use.
 
-use super::{Keeper, launch::NO_ROOM_AFTER};
+use super::{JobController, launch::NO_ROOM_AFTER};
 use crate::jobs::snapshot::SeenTask;
 use headroom_allocator_core::command::{Command, Usage};
 use headroom_jobs::sizing::Seen;
@@ -9,7 +9,7 @@ use std::time::Duration;
 /// Sizes change often, and a lost one is soon learnt again.
 const STORE_AFTER: Duration = Duration::from_secs(60);
 
-impl Keeper {
+impl JobController {
     pub(super) fn resize(&mut self, at: usize, task: &SeenTask) {
         let one = &mut self.job.tasks[at];
         let Some(info) = one.task.as_ref().filter(|_| task.runs && !one.outdated) else { return };
@@ -33,9 +33,9 @@ impl Keeper {
                 .and_then(|seen| memory_size.memory_mib(self.now, seen).map(milli)),
         };
         // What it has got, not what it wanted: a node has had room for that.
-        let learnt = (one.cpus_follow_use.then_some(cpus), one.memory_follows_use.then_some(mib));
-        if learnt != (one.learnt_cpus, one.learnt_memory_mib) {
-            (one.learnt_cpus, one.learnt_memory_mib) = learnt;
+        let learned = (one.cpus_follow_use.then_some(cpus), one.memory_follows_use.then_some(mib));
+        if learned != (one.learnt_cpus, one.learnt_memory_mib) {
+            (one.learnt_cpus, one.learnt_memory_mib) = learned;
             self.resized_at.get_or_insert(self.now);
         }
         if size != Usage::default() {

@@ -7,14 +7,14 @@
 //! | somebody submits the job again | the core lists the old launch, and the next controller goes on with it |
 //! | the allocator | the next leader kills the old launch at once, as for a stop-first replacement |
 
-use super::Keeper;
+use super::JobController;
 use crate::jobs::{snapshot::HandedOver, task_updates};
 use headroom_allocator_core::{
     command::Command,
     ids::{AgentId, TaskHandle},
 };
 use headroom_jobs::{
-    job_state::{News, Stage},
+    job_state::{Stage, TaskEvent},
     restart::End,
 };
 use headroom_proto::v1::{Overlap, Peer};
@@ -37,13 +37,13 @@ pub(super) struct Replaced {
     is_killed: bool,
 }
 
-impl Keeper {
+impl JobController {
     /// Begins to replace the tasks whose turn it is.
     pub(super) fn replace_outdated(&mut self) {
-        let is_healthy = |at: &usize| self.course.stage(self.now, *at) == Stage::Well;
+        let is_healthy = |at: &usize| self.progress.stage(self.now, *at) == Stage::Healthy;
         let overlapping = (0..self.instances.len()).filter(|at| self.instances[*at].can_overlap);
         let serving: Vec<_> = overlapping.filter(is_healthy).collect();
-        while let Some(at) = self.course.replace_next(self.now) {
+        while let Some(at) = self.progress.replace_next(self.now) {
             match self.instances[at]
                 .handle
                 .filter(|_| serving.contains(&at) && self.may_overlap(at))
@@ -74,7 +74,7 @@ impl Keeper {
             self.caller,
             task_updates::name(&self.job.tasks[at]).to_owned(),
         ));
-        self.note(at, News::Ended(End::Displaced), false);
+        self.note(at, TaskEvent::Ended(End::Displaced), false);
     }
 
     /// Follows the core's list, which also has the launches that an earlier controller has handed over.
@@ -97,9 +97,9 @@ impl Keeper {
     pub(super) fn kill_replaced(&mut self) {
         let mut replaced = std::mem::take(&mut self.replaced);
         for old in replaced.iter_mut().filter(|old| !old.is_killed) {
-            let stage = old.at.map(|at| self.course.stage(self.now, at));
+            let stage = old.at.map(|at| self.progress.stage(self.now, at));
             old.relieved_at =
-                (stage == Some(Stage::Well)).then(|| old.relieved_at.unwrap_or(self.now));
+                (stage == Some(Stage::Healthy)).then(|| old.relieved_at.unwrap_or(self.now));
             let is_in_the_way =
                 |at| !self.may_overlap(at) || self.has_waited(at) >= CAPACITY_TIMEOUT;
             old.is_killed = old.relieved_at.is_some_and(|since| self.now >= since + DRAIN)

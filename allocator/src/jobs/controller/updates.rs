@@ -1,6 +1,6 @@
-//! What a keeper hears: offers, and updates of its tasks.
+//! What a controller hears: offers, and updates of its tasks.
 
-use super::{Instance, Keeper};
+use super::{Instance, JobController};
 use crate::{
     convert::{millis, task::status_out},
     jobs::{placement, snapshot::SeenTask, task_exit, task_updates},
@@ -11,7 +11,7 @@ use headroom_allocator_core::{
     ids::TaskHandle,
     tasks::TaskStatus,
 };
-use headroom_jobs::{job_state::News, restart::End};
+use headroom_jobs::{job_state::TaskEvent, restart::End};
 use headroom_proto::v1;
 use std::sync::Arc;
 use tracing::info;
@@ -28,7 +28,7 @@ pub(super) struct Heard {
     pub(super) failure: Option<String>,
 }
 
-impl Keeper {
+impl JobController {
     pub(super) fn hear(&mut self, events: Vec<FrameworkEvent>) -> Heard {
         let mut heard = Heard::default();
         for event in events {
@@ -68,17 +68,17 @@ impl Keeper {
         }
         instance.handle = handle.or(instance.handle);
         let status = status_out(status);
-        let door = status.container.iter().filter(|container| !container.peer_key.is_empty());
-        door.for_each(|it| instance.door = Some((it.peer_key.clone(), it.peer_port)));
+        let endpoint = status.container.iter().filter(|container| !container.peer_key.is_empty());
+        endpoint.for_each(|it| instance.endpoint = Some((it.peer_key.clone(), it.peer_port)));
         if let Some(container) = &status.container {
             self.note_container(at, container);
         }
         task_updates::verdict(&status)
             .into_iter()
-            .for_each(|verdict| self.course.note_verdict(at, verdict));
+            .for_each(|verdict| self.progress.note_verdict(at, verdict));
         let news = task_updates::of(&status, self.job.tasks[at].outdated);
         if !self.job.tasks[at].outdated
-            && (news == News::Ended(End::Failed) || task_exit::is_refusal(&status))
+            && (news == TaskEvent::Ended(End::Failed) || task_exit::is_refusal(&status))
         {
             self.note_failure(at, &status, heard);
         }
@@ -100,7 +100,7 @@ impl Keeper {
         self.has_changed = true;
     }
 
-    /// An update of a launch whose end an earlier keeper has counted.
+    /// An update of a launch whose end an earlier controller has counted.
     fn repeated(&mut self, status: TaskStatus, heard: &mut Heard) {
         if !status.state.is_terminal() {
             // It was lost or handed over, and has returned to a later leader. Its name may be its successor's by now.
@@ -110,18 +110,18 @@ impl Keeper {
                 .into_iter()
                 .for_each(|handle| self.call(Command::OperatorKill(handle, None)));
         } else if status.uuid.is_some() {
-            // That keeper may have launched it again since. Only the core can tell.
+            // That controller may have launched it again since. Only the core can tell.
             let named = vec![(status.name, ExpectedAgent::Any)];
             heard.acknowledgements.push(Command::Reconcile(self.caller, named));
         }
     }
 
-    pub(super) fn note(&mut self, at: usize, news: News, is_answer: bool) {
-        let is_counted = self.course.note(self.now, at, news, is_answer);
+    pub(super) fn note(&mut self, at: usize, news: TaskEvent, is_answer: bool) {
+        let is_counted = self.progress.note(self.now, at, news, is_answer);
         self.has_changed |= is_counted;
-        task_updates::remember(&self.course, at, &mut self.job.tasks[at]);
-        if task_updates::is_end(news) && !self.course.stage(self.now, at).has_place() {
-            let delay = self.course.starts_from(at).map(|from| from.saturating_sub(self.now));
+        task_updates::remember(&self.progress, at, &mut self.job.tasks[at]);
+        if task_updates::is_end(news) && !self.progress.stage(self.now, at).has_place() {
+            let delay = self.progress.starts_from(at).map(|from| from.saturating_sub(self.now));
             if let Some(failures) = &mut self.job.tasks[at].recent_failures {
                 failures.next_start_ms = delay.map(|delay| self.unix_ms + millis(delay));
             }
@@ -142,7 +142,7 @@ impl Keeper {
         let unheard =
             Some(seen.handle).filter(|handle| seen.runs && Some(*handle) > instance.handle);
         if std::mem::replace(&mut instance.unheard, unheard) == unheard && unheard.is_some() {
-            self.course.doubt(at);
+            self.progress.doubt(at);
             let named = vec![(seen.name.to_string(), ExpectedAgent::Any)];
             self.call(Command::Reconcile(self.caller, named));
         }

@@ -3,7 +3,7 @@
 //!
 //! A task is stored as taken up before it is launched. The next leader asks what became of those, and of no others.
 
-use super::{Instance, Keeper, launch::MOST_ASKED};
+use super::{Instance, JobController, launch::MOST_ASKED};
 use crate::jobs::{
     array::{self, Array, MAX_RETRIES},
     task_updates,
@@ -163,15 +163,15 @@ fn free_places(stages: &[Stage]) -> impl Iterator<Item = usize> {
     (0..stages.len()).filter(|at| matches!(stages[*at], Stage::Over(_))).chain(stages.len()..)
 }
 
-impl Keeper {
+impl JobController {
     /// Whether no task starts again.
     pub(super) fn is_over(&self) -> bool {
-        let Some(window) = &self.window else { return self.course.is_over() };
-        self.course.is_over() && !window.array.has_batches() || window.has_too_many_failures()
+        let Some(window) = &self.window else { return self.progress.is_over() };
+        self.progress.is_over() && !window.array.has_batches() || window.has_too_many_failures()
     }
 
     fn stages(&self) -> Vec<Stage> {
-        (0..self.job.tasks.len()).map(|at| self.course.stage(self.now, at)).collect()
+        (0..self.job.tasks.len()).map(|at| self.progress.stage(self.now, at)).collect()
     }
 
     /// Takes up the next tasks of an array, in the places of those that are over.
@@ -196,7 +196,7 @@ impl Keeper {
     pub(super) fn leave_window(&mut self, at: usize) -> Option<usize> {
         self.by_name.remove(task_updates::name(&self.job.tasks[at]));
         self.job.tasks[at].set_end(JobTaskEnd::Succeeded);
-        self.course.insert(at, task_updates::task(&self.job, at));
+        self.progress.insert(at, task_updates::task(&self.job, at));
         self.window.as_mut()?.positions[at].take()
     }
 
@@ -216,7 +216,7 @@ impl Keeper {
             self.instances.push(Instance::default());
         }
         self.by_name.insert(name, at);
-        self.course.insert(at, task_updates::task(&self.job, at));
+        self.progress.insert(at, task_updates::task(&self.job, at));
         self.has_changed = true;
     }
 }

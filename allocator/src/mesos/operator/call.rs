@@ -46,8 +46,8 @@ impl MesosOperatorApi {
         match call.r#type() {
             Type::Subscribe => return events::subscribe(self, format, master).await,
             Type::SetLoggingLevel => {
-                let wish = call.set_logging_level.ok_or_else(|| missing("set_logging_level"))?;
-                return logging::set(&wish);
+                let query = call.set_logging_level.ok_or_else(|| missing("set_logging_level"))?;
+                return logging::set(&query);
             }
             Type::ListFiles | Type::ReadFile => return self.files(format, call).await,
             _ => {}

@@ -15,7 +15,7 @@ use crate::{
     mesos::{
         http::{Format, refuse},
         master::Master,
-        stream_abort::BreakOff,
+        stream_abort::AbortableStream,
     },
 };
 use axum::{
@@ -52,7 +52,7 @@ use tokio_stream::{StreamExt as _, wrappers::ReceiverStream};
 use tracing::{debug, warn};
 
 /// How long a subscriber may take to make room for an event.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum number of queued events for a subscriber. One more ends the stream.
 pub(super) const MAX_QUEUED_EVENTS: usize = 1_024;
 /// Maximum number of events to process in one batch.
@@ -112,7 +112,7 @@ pub(super) async fn subscribe(
 
 /// The records, without a regular end.
 fn body(queue: mpsc::Receiver<Bytes>) -> Body {
-    Body::from_stream(ReceiverStream::new(queue).map(Ok).chain(BreakOff::default()))
+    Body::from_stream(ReceiverStream::new(queue).map(Ok).chain(AbortableStream::default()))
 }
 
 /// What the subscriber already knows.
@@ -247,7 +247,7 @@ impl EventStream {
         for one in events {
             if let Some(event) = self.event(one, &details, &executors) {
                 // An agent may have come back with thousands of tasks.
-                let _ = timeout(PATIENCE, self.records.reserve()).await;
+                let _ = timeout(TIMEOUT, self.records.reserve()).await;
                 self.send(&event)?;
             }
         }

@@ -127,14 +127,14 @@ fn respond(body: Result<Bytes, CallError>, parameters: &Parameters) -> Response 
 }
 
 /// A request for a part of the cluster's state.
-struct Look {
+struct ReadRequest {
     api: MesosOperatorApi,
     master: Master,
     uri: Uri,
     parameters: Parameters,
 }
 
-impl FromRequestParts<MesosOperatorApi> for Look {
+impl FromRequestParts<MesosOperatorApi> for ReadRequest {
     type Rejection = QueryRejection;
 
     async fn from_request_parts(
@@ -148,7 +148,7 @@ impl FromRequestParts<MesosOperatorApi> for Look {
     }
 }
 
-impl Look {
+impl ReadRequest {
     /// Equal requests share one answer. `beside`: what else than the request the answer depends on.
     async fn answer(
         self,
@@ -161,52 +161,54 @@ impl Look {
     }
 }
 
-async fn whole_state(look: Look) -> Response {
-    let (of, none) = (look.api.clone(), BTreeMap::new());
+async fn whole_state(reading: ReadRequest) -> Response {
+    let (of, none) = (reading.api.clone(), BTreeMap::new());
     let sees_flags = of.check(action_of(Type::GetFlags)).is_ok();
     let write = move |snapshot: &Snapshot, master: &Master| {
         let flags = if sees_flags { &of.0.flags } else { &none };
         to_json(&WholeState::of(snapshot, master, of.started_s(), flags))
     };
-    look.answer(sees_flags, write).await
+    reading.answer(sees_flags, write).await
 }
 
-async fn summary(look: Look) -> Response {
-    look.answer("", |snapshot, master| to_json(&StateSummary::of(snapshot, master))).await
+async fn summary(reading: ReadRequest) -> Response {
+    reading.answer("", |snapshot, master| to_json(&StateSummary::of(snapshot, master))).await
 }
 
 /// `/slaves/ID` and `/slaves?slave_id=ID` select one agent. An invalid ID selects none.
-async fn slaves(look: Look) -> Response {
-    let last = look.uri.path().trim_end_matches('/').rsplit('/').next();
-    let selected = match look.parameters.slave_id.as_deref().filter(|id| !id.is_empty()) {
+async fn slaves(reading: ReadRequest) -> Response {
+    let last = reading.uri.path().trim_end_matches('/').rsplit('/').next();
+    let selected = match reading.parameters.slave_id.as_deref().filter(|id| !id.is_empty()) {
         Some(id) => {
             Some(id.parse().unwrap_or(headroom_allocator_core::ids::AgentId::from_number(0)))
         }
         None => last.and_then(|last| last.parse().ok()),
     };
-    look.answer("", move |snapshot, master| to_json(&Slaves::of(snapshot, master, selected))).await
+    reading
+        .answer("", move |snapshot, master| to_json(&Slaves::of(snapshot, master, selected)))
+        .await
 }
 
-async fn frameworks(look: Look) -> Response {
-    let id = look.parameters.framework_id.clone().filter(|id| !id.is_empty());
+async fn frameworks(reading: ReadRequest) -> Response {
+    let id = reading.parameters.framework_id.clone().filter(|id| !id.is_empty());
     let selected = |snapshot: &Snapshot| id.map(|id| snapshot.framework_named(&id));
-    look.answer("", |snapshot, _| to_json(&Frameworks::of(snapshot, selected(snapshot)))).await
+    reading.answer("", |snapshot, _| to_json(&Frameworks::of(snapshot, selected(snapshot)))).await
 }
 
-async fn tasks(look: Look, Query(selected): Query<TaskQuery>) -> Response {
-    look.answer("", move |snapshot, _| to_json(&Tasks::of(snapshot, &selected))).await
+async fn tasks(reading: ReadRequest, Query(selected): Query<TaskQuery>) -> Response {
+    reading.answer("", move |snapshot, _| to_json(&Tasks::of(snapshot, &selected))).await
 }
 
-async fn roles(look: Look) -> Response {
-    look.answer("", |snapshot, _| to_json(&Roles::of(snapshot))).await
+async fn roles(reading: ReadRequest) -> Response {
+    reading.answer("", |snapshot, _| to_json(&Roles::of(snapshot))).await
 }
 
-async fn all_weights(look: Look) -> Response {
-    look.answer("", |snapshot, _| to_json(&weights(snapshot))).await
+async fn all_weights(reading: ReadRequest) -> Response {
+    reading.answer("", |snapshot, _| to_json(&weights(snapshot))).await
 }
 
-async fn quota(look: Look) -> Response {
-    look.answer("", |snapshot, _| to_json(&QuotaStatus::of(snapshot))).await
+async fn quota(reading: ReadRequest) -> Response {
+    reading.answer("", |snapshot, _| to_json(&QuotaStatus::of(snapshot))).await
 }
 
 async fn all_metrics(Api(api): Api, uri: Uri, Query(parameters): Query<Parameters>) -> Response {
@@ -232,13 +234,14 @@ async fn health(Api(api): Api) -> StatusCode {
     }
 }
 
-async fn schedule(look: Look) -> Response {
-    look.answer("", |all, _| mesos_json::to_string(&maintenance::schedule(&all.maintenance)).into())
+async fn schedule(reading: ReadRequest) -> Response {
+    reading
+        .answer("", |all, _| mesos_json::to_string(&maintenance::schedule(&all.maintenance)).into())
         .await
 }
 
-async fn maintenance_status(look: Look) -> Response {
-    look.answer("", |all, _| mesos_json::to_string(&maintenance::status(all)).into()).await
+async fn maintenance_status(reading: ReadRequest) -> Response {
+    reading.answer("", |all, _| mesos_json::to_string(&maintenance::status(all)).into()).await
 }
 
 /// Redirects to the leader, which is this allocator. The URL has no scheme, as in Mesos.

@@ -2,47 +2,48 @@
 //! out, or all of it.
 
 use super::snapshot::{FrameworkView, Snapshot, TaskView};
-use crate::rights::visibility::Sight;
+use crate::rights::visibility::Visibility;
 use headroom_allocator_core::quota::Quota;
 use std::sync::Arc;
 
 impl Snapshot {
     /// The same for sums, which everybody may see. Only names of frameworks are left out.
-    pub(super) fn summed_for(mut self, sight: &Sight) -> Self {
+    pub(super) fn summed_for(mut self, visibility: &Visibility) -> Self {
         let frameworks = self.frameworks.iter().chain(&self.gone);
-        let hidden = frameworks.filter(|framework| !sight.lists(framework.id));
+        let hidden = frameworks.filter(|framework| !visibility.lists(framework.id));
         self.hidden = hidden.map(FrameworkView::shown_id).collect();
         self
     }
 
     /// As callers with this sight see it.
-    pub(super) fn seen_with(self, sight: &Sight) -> Self {
-        if *sight == Sight::All {
+    pub(super) fn seen_with(self, visibility: &Visibility) -> Self {
+        if *visibility == Visibility::All {
             return self;
         }
-        let mut seen = self.summed_for(sight);
-        seen.leave_out(sight);
+        let mut seen = self.summed_for(visibility);
+        seen.leave_out(visibility);
         seen
     }
 
-    fn leave_out(&mut self, sight: &Sight) {
+    fn leave_out(&mut self, visibility: &Visibility) {
         let hidden = &self.hidden;
-        self.frameworks.retain(|framework| sight.lists(framework.id));
-        self.gone.retain(|framework| sight.lists(framework.id));
-        let is_listed = |task: &TaskView| sight.lists_task(task.framework, task.kind.is_executor());
+        self.frameworks.retain(|framework| visibility.lists(framework.id));
+        self.gone.retain(|framework| visibility.lists(framework.id));
+        let is_listed =
+            |task: &TaskView| visibility.lists_task(task.framework, task.kind.is_executor());
         self.tasks.retain(is_listed);
         self.ended.retain(is_listed);
-        self.offers.retain(|offer| sight.lists(offer.framework));
+        self.offers.retain(|offer| visibility.lists(offer.framework));
         self.answers.retain(|answer| !hidden.contains(&answer.framework_id));
-        self.roles.retain(|role| sight.lists_role(&role.name));
+        self.roles.retain(|role| visibility.lists_role(&role.name));
         for role in &mut self.roles {
             role.frameworks.retain(|framework| !hidden.contains(framework));
-            if !sight.lists_quota(&role.name) {
+            if !visibility.lists_quota(&role.name) {
                 role.quota = Quota::default();
             }
         }
         let tasks = self.tasks.iter_mut().chain(&mut self.ended);
-        tasks.filter(|task| !sight.is_whole(task.framework)).for_each(TaskView::hide);
+        tasks.filter(|task| !visibility.is_whole(task.framework)).for_each(TaskView::hide);
     }
 }
 

@@ -9,7 +9,7 @@ use crate::{
     frameworks::subscription::Subscription,
     mesos::{
         http::Format,
-        stream_abort::{BreakOff, BrokenOff},
+        stream_abort::{AbortableStream, StreamAborted},
     },
 };
 use axum::body::Bytes;
@@ -24,7 +24,7 @@ use std::{
 pub(super) struct Records {
     pub(super) subscription: Subscription<Event>,
     /// Set at the end, with a break if the client must not take the end for a regular one.
-    pub(super) end: Option<Option<BreakOff>>,
+    pub(super) end: Option<Option<AbortableStream>>,
     pub(super) format: Format,
     pub(super) encoder: EventEncoder,
     pub(super) stream: Stream,
@@ -37,7 +37,7 @@ pub(super) fn record(format: Format, event: &Event) -> Bytes {
 }
 
 impl tokio_stream::Stream for Records {
-    type Item = Result<Bytes, BrokenOff>;
+    type Item = Result<Bytes, StreamAborted>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let Self { subscription, end, format, encoder, .. } = &mut *self;
@@ -52,7 +52,7 @@ impl tokio_stream::Stream for Records {
                 // The core has already sent an error event.
                 Err(Some(Ended::Told)) => *end = Some(None),
                 Err(Some(Ended::NewTerm(_) | Ended::Stopping) | None) => {
-                    *end = Some(Some(BreakOff::default()));
+                    *end = Some(Some(AbortableStream::default()));
                 }
             }
         }

@@ -203,10 +203,10 @@ impl Calibration {
     /// The forecast for a machine: at least its current usage, at most the sum of its limits.
     #[must_use]
     pub fn peak(&self, features: &Features) -> f64 {
-        let learnt = self.margin.map(|margin| features.base + margin * features.scale);
-        let peak = match learnt {
+        let learned = self.margin.map(|margin| features.base + margin * features.scale);
+        let peak = match learned {
             Some(peak) if self.is_warm() => peak,
-            learnt => uncalibrated_peak(features, self.horizon).max(learnt.unwrap_or(0.0)),
+            learned => uncalibrated_peak(features, self.horizon).max(learned.unwrap_or(0.0)),
         };
         // Rounding can lift a sum above the limits, and a limit can be lowered below the usage.
         if self.has_enough_history(features) {

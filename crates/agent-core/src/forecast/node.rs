@@ -322,10 +322,10 @@ mod tests {
         let mut same = node.clone();
         let aim = HeadroomSettings { target: 0.2, ..settings.clone() };
         same.adapt(&aim, &settings);
-        let learnt = |node: &NodeForecast| node.qualities().next().unwrap();
-        assert_eq!(learnt(&same), Quality { target: 0.2, ..learnt(&node) });
+        let learned = |node: &NodeForecast| node.qualities().next().unwrap();
+        assert_eq!(learned(&same), Quality { target: 0.2, ..learned(&node) });
         same.adapt(&HeadroomSettings { horizons: vec![SHORT * 2], ..settings.clone() }, &settings);
-        assert!(learnt(&same).accuracy.is_none());
+        assert!(learned(&same).accuracy.is_none());
         same.observe(minutes(3_000), &[task(1, Some(100))], system, TOTAL);
         assert!(same.peak(SHORT).cpus_milli < Some(2_000), "the observed usage is kept");
     }

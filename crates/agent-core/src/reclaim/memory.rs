@@ -61,7 +61,7 @@ impl Reclaimer {
         let lent = signals.lent;
         self.killed.retain(|killed, _| lent.iter().any(|task| task.handle == *killed));
         let killed = |task: &LentTask| self.killed.get(&task.handle).copied();
-        let may_end = |at| now.since(at) < self.policy.end_patience;
+        let may_end = |at| now.since(at) < self.policy.kill_timeout;
         if lent.iter().filter_map(killed).any(may_end) {
             return None;
         }

@@ -182,7 +182,7 @@ impl Tasks {
         }
         // An executor cannot register before its image is pulled and its files are fetched.
         if let Some(executor) = self.executors.get_mut(&handle) {
-            executor.expect_registration(turn.now.time + self.patience);
+            executor.expect_registration(turn.now.time + self.registration_timeout);
         }
         if waits {
             turn.act(Action::Promote(handle));

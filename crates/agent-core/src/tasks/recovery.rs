@@ -19,7 +19,7 @@ impl Tasks {
                 self.kill(turn, handle, kill);
             }
             if is_running_executor && let Some(executor) = self.executors.get_mut(&handle) {
-                executor.expect_registration(turn.now.time + self.patience);
+                executor.expect_registration(turn.now.time + self.registration_timeout);
             }
         }
         let outer = self.tasks.values().filter(|task| task.place == Place::DefaultExecutor);

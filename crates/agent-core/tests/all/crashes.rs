@@ -21,7 +21,7 @@ use std::{
 };
 use uuid::Uuid;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// What the disk and the kernel have of one task.
 #[derive(Clone, Debug)]
@@ -68,7 +68,7 @@ struct World {
 impl World {
     fn new() -> Self {
         let mut world = Self {
-            tasks: Tasks::new(PATIENCE),
+            tasks: Tasks::new(TIMEOUT),
             time: Time::ZERO,
             journal: BTreeMap::new(),
             stored: BTreeMap::new(),
@@ -106,7 +106,7 @@ impl World {
     /// The next agent finds the disk, the processes and the executors.
     fn restart(&mut self) {
         self.dies_after = None;
-        self.tasks = Tasks::new(PATIENCE);
+        self.tasks = Tasks::new(TIMEOUT);
         self.executors.values_mut().for_each(|executor| executor.is_connected = false);
         for stored in self.stored.values().cloned().collect::<Vec<_>>() {
             let updates = serde_json::from_str::<UpdateQueue>(&stored.updates).expect("updates");

@@ -9,7 +9,7 @@ use headroom_agent_core::{
 use headroom_allocator_core::{tasks::Reason, time::Time};
 use std::{collections::BTreeSet, time::Duration};
 
-const PATIENCE_S: u64 = 60;
+const TIMEOUT_S: u64 = 60;
 
 /// One task, and the time in seconds.
 struct Agent(Tasks, u64);
@@ -20,7 +20,7 @@ impl Agent {
         let order = Order { handle: 1, ..Order::default() };
         let mut task = Task::new(order, "f".into(), "t".into(), place);
         task.grace_ms = Some(5_000);
-        let mut agent = Self(Tasks::new(Duration::from_secs(PATIENCE_S)), 0);
+        let mut agent = Self(Tasks::new(Duration::from_secs(TIMEOUT_S)), 0);
         agent.apply(Input::Launch(Box::new(task)));
         agent.apply(Input::Launched(1, "c".into()));
         agent
@@ -67,12 +67,12 @@ fn a_request_that_a_full_disk_kept_back_is_repeated_for_the_rest_of_its_time() {
 #[test]
 fn an_executor_must_register_in_time_from_its_start_on() {
     let mut agent = Agent::with(Place::Executor);
-    assert_eq!(agent.ends_after(PATIENCE_S * 10), None);
+    assert_eq!(agent.ends_after(TIMEOUT_S * 10), None);
     agent.apply(Input::Started(1));
-    assert_eq!(agent.ends_after(PATIENCE_S - 1), None);
+    assert_eq!(agent.ends_after(TIMEOUT_S - 1), None);
     assert_eq!(agent.ends_after(1), Some(Some(0)));
     let mut agent = Agent::with(Place::Executor);
     agent.apply(Input::Started(1));
     agent.apply(Input::Subscribed(1, BTreeSet::new()));
-    assert_eq!(agent.ends_after(PATIENCE_S * 10), None);
+    assert_eq!(agent.ends_after(TIMEOUT_S * 10), None);
 }

@@ -57,13 +57,13 @@ impl Copies {
         }
     }
 
-    /// The agent reports. So what was refused `patience` ago is not its next start. Returns whether there
+    /// The agent reports. So what was refused `timeout` ago is not its next start. Returns whether there
     /// is a new copy.
-    fn convict(&mut self, now: Time, patience: Duration) -> bool {
+    fn convict(&mut self, now: Time, timeout: Duration) -> bool {
         let before = self.known.len();
         let known = &mut self.known;
         self.suspects.retain(|(start, refused)| {
-            let is_copy = now.since(*refused) >= patience;
+            let is_copy = now.since(*refused) >= timeout;
             if is_copy {
                 known.push(start.clone());
             }
@@ -130,13 +130,13 @@ impl Machine {
     /// After this, an unknown start may be the agent's own: its disk was full, or an old copy of it was
     /// restored.
     fn may_return(&self, agent: &Agent, now: Time) -> bool {
-        let patience = self.state.settings.agent_timeout / 2;
-        agent.gone_since.is_some_and(|since| now.since(since) < patience)
+        let timeout = self.state.settings.agent_timeout / 2;
+        agent.gone_since.is_some_and(|since| now.since(since) < timeout)
     }
 
     fn is_silent(&self, agent: &Agent, now: Time) -> bool {
-        let patience = self.state.settings.step * SILENT_STEPS;
-        agent.reported.is_some_and(|last| now.since(last) >= patience)
+        let timeout = self.state.settings.step * SILENT_STEPS;
+        agent.reported.is_some_and(|last| now.since(last) >= timeout)
     }
 
     /// Records which of several copies is the agent, so that the next allocator knows it too. Most

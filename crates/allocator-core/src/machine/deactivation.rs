@@ -68,7 +68,7 @@ impl Machine {
             self.rescind_all(id, "an operator lets this agent have no new work", effects);
         }
         self.lending_changed(now, slot, effects);
-        self.state.agents.look_at(id);
+        self.state.agents.mark_dirty(id);
     }
 
     fn note_absent(&mut self, id: AgentId, standing: Standing, effects: &mut Vec<Effect>) {

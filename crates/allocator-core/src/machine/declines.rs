@@ -76,7 +76,7 @@ impl Machine {
             agent.has_filters[hides as usize] = false;
         }
         if has_ended {
-            self.state.agents.to_look_at.insert(slot);
+            self.state.agents.dirty.insert(slot);
         }
     }
 
@@ -90,7 +90,7 @@ impl Machine {
                 seat.filters -= 1;
             }
         }
-        self.state.agents.to_look_at.insert(slot);
+        self.state.agents.dirty.insert(slot);
     }
 
     /// Ends all filters of a seat.

@@ -7,7 +7,7 @@ impl Machine {
     /// The frameworks that an offer of this kind could be of use to, the most entitled first; each
     /// as often as it has roles for which that is so.
     #[must_use]
-    pub fn hungry_in_order(&mut self, revocable: bool) -> Vec<FrameworkId> {
+    pub fn demanding_in_order(&mut self, revocable: bool) -> Vec<FrameworkId> {
         let order = self.orders.of_mut(revocable);
         order.refresh(&self.state);
         let mut all = Vec::new();
@@ -18,43 +18,43 @@ impl Machine {
         all
     }
 
-    /// Brings all places of a framework among the hungry up to date.
-    pub(crate) fn refresh_hunger(&mut self, id: FrameworkId) {
-        self.seats_of(id).into_iter().for_each(|slot| self.refresh_hunger_at(slot));
+    /// Brings all places of a framework among the demanding up to date.
+    pub(crate) fn refresh_demand(&mut self, id: FrameworkId) {
+        self.seats_of(id).into_iter().for_each(|slot| self.refresh_demand_at(slot));
     }
 
-    /// Updates a seat's place among the hungry, and marks agents for it. Called whenever the seat
+    /// Updates a seat's place among the demanding, and marks agents for it. Called whenever the seat
     /// may want or get more than before.
-    pub(crate) fn refresh_hunger_at(&mut self, slot: SeatSlot) {
+    pub(crate) fn refresh_demand_at(&mut self, slot: SeatSlot) {
         self.state.seats.refresh(slot);
         let seat = self.state.seats.at(slot);
-        let hungry = seat.filter(|seat| seat.is_hungry());
-        let gang = hungry.and_then(|seat| seat.wanted.as_ref()?.gang.as_ref());
+        let demanding = seat.filter(|seat| seat.has_demand());
+        let gang = demanding.and_then(|seat| seat.wanted.as_ref()?.gang.as_ref());
         self.gangs.set(slot.at(), gang.is_some());
         for revocable in [false, true] {
-            let may = hungry.filter(|seat| self.state.takes(seat, revocable));
+            let may = demanding.filter(|seat| self.state.takes(seat, revocable));
             let (open, wanting) = (
                 may.is_some_and(|seat| seat.wanted.is_none()),
                 may.is_some_and(|seat| seat.wanted.is_some()),
             );
             let order = self.orders.of_mut(revocable);
             if open && !order.open().contains(slot.at()) {
-                self.state.agents.look_at_free(revocable);
+                self.state.agents.mark_free_dirty(revocable);
             }
             if wanting && !order.wanting().contains(slot.at()) {
                 self.unplaced.insert(slot.at());
             }
-            order.set_hunger(slot, seat.map(|seat| seat.role), open, wanting);
+            order.set_demand(slot, seat.map(|seat| seat.role), open, wanting);
         }
         self.end_idle_gathering();
     }
 
     /// Removes a seat from the order.
-    pub(crate) fn forget_hunger(&mut self, slot: SeatSlot) {
+    pub(crate) fn forget_demand(&mut self, slot: SeatSlot) {
         self.unplaced.remove(slot.at());
         self.gangs.remove(slot.at());
         for revocable in [false, true] {
-            self.orders.of_mut(revocable).set_hunger(slot, None, false, false);
+            self.orders.of_mut(revocable).set_demand(slot, None, false, false);
         }
         self.end_idle_gathering();
     }

@@ -121,7 +121,7 @@ impl Machine {
         self.hold_for_task(&left);
         self.state.tasks.by_handle.insert(left.handle, left);
         self.check_inverse_offers(task.agent);
-        self.refresh_hunger(caller.framework);
+        self.refresh_demand(caller.framework);
         Ok(Reply::Done)
     }
 

@@ -11,7 +11,7 @@ use std::ops::ControlFlow;
 pub const MAX_GANGS_TRIED: usize = 16;
 
 impl Machine {
-    /// Places the gangs that are more entitled than everybody else who is hungry. They may have
+    /// Places the gangs that are more entitled than everybody else who is demanding. They may have
     /// what has just become free.
     pub(crate) fn place_entitled_gangs(&mut self, now: Time) {
         if self.gangs.is_empty() {
@@ -68,7 +68,7 @@ impl Machine {
                 for (candidate, offered) in places {
                     self.offer(now, candidate, (offered, Vec::new()));
                 }
-                self.refresh_hunger_at(seat);
+                self.refresh_demand_at(seat);
             }
             Some(Err(shortage)) if shortage.by.is_some() => self.note_held_back(seat),
             Some(Err(_)) => {}

@@ -80,7 +80,7 @@ impl Machine {
     /// Lets everybody have the gathered agents again.
     fn stop_gathering(&mut self) {
         if let Some(gathering) = self.state.gathering.take() {
-            self.state.agents.to_look_at.add_all(&gathering.agents);
+            self.state.agents.dirty.add_all(&gathering.agents);
         }
     }
 }

@@ -209,7 +209,7 @@ impl Machine {
 
     /// What is free and could be of use has been offered; unless a batch is still being decided.
     fn check_nothing_is_missed(&self) -> Result<(), Violation> {
-        if !self.unplaced.is_empty() || !self.state.agents.to_look_at.is_empty() {
+        if !self.unplaced.is_empty() || !self.state.agents.dirty.is_empty() {
             return Ok(());
         }
         if let Some(seat) = self.missed_gang() {

@@ -60,7 +60,7 @@ impl Machine {
             let mut offered: Few<_> =
                 of_kind(false).into_iter().chain(of_kind(true)).zip(rests).collect();
             self.launch_on(now, &mut offered, actions, refusal, effects);
-            self.refresh_hunger_at(first.seat);
+            self.refresh_demand_at(first.seat);
             self.lending_changed(now, first.agent_slot as usize, effects);
         }
         taken.iter().for_each(|offer| self.wait_again(offer));

@@ -47,7 +47,7 @@ impl Machine {
             self.lending_changed(now, agent, effects);
         }
         if let LendingScope::Role(name) = scope {
-            self.refresh_hunger_of_role(&name);
+            self.refresh_demand_of_role(&name);
         }
         Ok(Reply::Done)
     }
@@ -83,12 +83,12 @@ impl Machine {
         }
     }
 
-    fn refresh_hunger_of_role(&mut self, name: &str) {
+    fn refresh_demand_of_role(&mut self, name: &str) {
         let Some(top) = self.state.roles.find(name) else { return };
         for role in self.state.roles.subtree(top) {
             let frameworks = &self.state.roles.get(role).frameworks;
             for id in frameworks.iter().copied().collect::<Vec<_>>() {
-                self.refresh_hunger(id);
+                self.refresh_demand(id);
             }
         }
     }

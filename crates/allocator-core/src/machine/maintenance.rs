@@ -83,7 +83,7 @@ impl Machine {
             self.rescind_all(id, "the maintenance of this agent has changed", effects);
             self.settle_node(id);
             self.inverse_offer_check.insert(id);
-            self.state.agents.look_at(id);
+            self.state.agents.mark_dirty(id);
         }
     }
 

@@ -100,7 +100,7 @@ impl Machine {
             self.end_lending(slot, effects);
         }
         // What it is may have changed even if no more of it is free.
-        self.state.agents.look_at(id);
+        self.state.agents.mark_dirty(id);
         Ok(Reply::Agent(id))
     }
 

@@ -23,7 +23,7 @@ impl Machine {
         });
         if was_crowded {
             // It may have whole offers now, and so may all if it was the last of a crowd.
-            self.state.agents.look_at_all();
+            self.state.agents.mark_all_dirty();
         }
     }
 

@@ -4,7 +4,7 @@
 //! each command, or batch of commands, the allocator examines the marked ones. A framework that
 //! said what it wants gets the best-fitting agents. Other resources of an agent go to the most
 //! entitled framework that can use them. Resources that nobody can use stay unmarked until
-//! something changes: more of the agent is free, a filter ends, a framework becomes hungry, or a
+//! something changes: more of the agent is free, a filter ends, a framework becomes demanding, or a
 //! limit or guarantee leaves room.
 
 use crate::{
@@ -29,14 +29,14 @@ impl Machine {
     /// [`Machine::apply`] does so by itself; after [`Machine::decide`] it is left to the caller, so
     /// that a batch of commands is weighed together.
     pub fn make_offers(&mut self, now: Time, effects: &mut Vec<Effect>) {
-        if !self.has_to_look() {
+        if !self.has_dirty_agents() {
             return;
         }
         // Once more when reservations have met a guarantee: others may get more then.
-        while self.has_to_look() {
+        while self.has_dirty_agents() {
             self.place_entitled_gangs(now);
             self.place_wants(now);
-            self.look_at_agents(now);
+            self.offer_dirty_agents(now);
             self.place_other_gangs(now);
         }
         self.outbox.send(effects);
@@ -44,24 +44,24 @@ impl Machine {
     }
 
     /// Whether anything is marked. What guarantees kept back is, when they leave more.
-    fn has_to_look(&mut self) -> bool {
+    fn has_dirty_agents(&mut self) -> bool {
         if !self.kept_back.is_empty() && !self.state.spare().fits_in(self.kept_back_at) {
-            self.state.agents.to_look_at.add_all(&self.kept_back);
+            self.state.agents.dirty.add_all(&self.kept_back);
             self.kept_back.clear();
         }
-        !self.unplaced.is_empty() || !self.state.agents.to_look_at.is_empty()
+        !self.unplaced.is_empty() || !self.state.agents.dirty.is_empty()
     }
 
     /// Offers what the marked agents have free.
-    fn look_at_agents(&mut self, now: Time) {
+    fn offer_dirty_agents(&mut self, now: Time) {
         let (mut from, mut read) = (0, 0);
-        while let Some(agent) = self.state.agents.to_look_at.next(from) {
+        while let Some(agent) = self.state.agents.dirty.next(from) {
             read = self.read_marked(agent, read);
             if self.orders.of(false).is_empty() && self.orders.of(true).is_empty() {
-                self.state.agents.to_look_at.clear();
+                self.state.agents.dirty.clear();
                 return;
             }
-            self.state.agents.to_look_at.remove(agent);
+            self.state.agents.dirty.remove(agent);
             from = agent;
             self.offer_kept(now, agent);
             self.offer_agent(now, agent, false);
@@ -74,7 +74,7 @@ impl Machine {
     fn offer_kept(&mut self, now: Time, agent: usize) {
         while self.state.agents.keeping().contains(agent) && !self.orders.of(false).is_empty() {
             self.orders.of_mut(false).refresh(&self.state);
-            if !self.is_kept_for_hungry(agent) {
+            if !self.is_kept_for_demand(agent) {
                 return;
             }
             let (state, mut found) = (&self.state, None);
@@ -88,15 +88,15 @@ impl Machine {
         }
     }
 
-    /// Whether an agent has idle reservations of a role with hungry frameworks. Each report of the
+    /// Whether an agent has idle reservations of a role with demanding frameworks. Each report of the
     /// agent asks this, before it asks for each of them.
-    fn is_kept_for_hungry(&self, agent: usize) -> bool {
-        let is_hungry = |(tag, _): (&Tag, &Resources)| {
+    fn is_kept_for_demand(&self, agent: usize) -> bool {
+        let has_demand = |(tag, _): (&Tag, &Resources)| {
             let role = tag.role().and_then(|role| self.state.roles.find(role));
-            role.is_some_and(|role| self.orders.of(false).has_hungry(role))
+            role.is_some_and(|role| self.orders.of(false).has_demanding(role))
         };
         self.state.agents.at(agent).is_some_and(|agent| {
-            agent.kept.all().iter().any(is_hungry) && agent.kept.idle().iter().any(is_hungry)
+            agent.kept.all().iter().any(has_demand) && agent.kept.idle().iter().any(has_demand)
         })
     }
 
@@ -196,7 +196,7 @@ impl Machine {
             wants,
         });
         if says_wants {
-            self.refresh_hunger_at(slot);
+            self.refresh_demand_at(slot);
         }
     }
 
@@ -204,14 +204,14 @@ impl Machine {
     /// [`Machine::make_offers`].
     pub(crate) fn missed_offer(&self) -> Option<(usize, SeatSlot)> {
         [false, true].into_iter().find_map(|revocable| {
-            let hungry = self.state.sorted(self.orders.of(revocable));
+            let demanding = self.state.sorted(self.orders.of(revocable));
             self.state.agents.taken().find_map(|agent| {
                 let could = |slot: &&SeatSlot| {
                     let candidate = Candidate { seat: **slot, agent, revocable };
                     self.state.useful(candidate, None).0.is_some()
                         || !revocable && self.state.useful_kept(candidate, None).is_some()
                 };
-                hungry.iter().find(could).map(|slot| (agent, *slot))
+                demanding.iter().find(could).map(|slot| (agent, *slot))
             })
         })
     }

@@ -56,13 +56,13 @@ impl Machine {
         if let Some(mut few) = few {
             few.sort_by_cached_key(|slot| order.place(*slot, &state.roles));
             few.retain(|slot| order.place(*slot, &state.roles).is_some());
-            let _ = few.into_iter().try_for_each(|slot| pick.look(order, slot));
+            let _ = few.into_iter().try_for_each(|slot| pick.try_seat(order, slot));
         } else {
-            order.walk_without(hidden, |slot| pick.look(order, slot));
+            order.walk_without(hidden, |slot| pick.try_seat(order, slot));
         }
         if pick.is_over && state.roles.lacking_in_turn > 0 {
             let in_turn = |role| state.roles.get(role).lacks_in_turn();
-            order.walk_some(in_turn, hidden, |slot| pick.look(order, slot));
+            order.walk_some(in_turn, hidden, |slot| pick.try_seat(order, slot));
         }
         pick.picks
     }
@@ -70,7 +70,7 @@ impl Machine {
 
 /// The seats in `open` or `wanting`, without the `hidden` ones. `None`: there are more than [`FEW`].
 fn few(open: &SlotSet, wanting: &SlotSet, hidden: &SlotSet) -> Option<Vec<SeatSlot>> {
-    // Not all who are hidden need be hungry, so at least this many are left.
+    // Not all who are hidden need be demanding, so at least this many are left.
     if open.len() + wanting.len() > hidden.len() + FEW {
         return None;
     }
@@ -79,7 +79,7 @@ fn few(open: &SlotSet, wanting: &SlotSet, hidden: &SlotSet) -> Option<Vec<SeatSl
     Some(some).filter(|some| some.len() <= FEW)
 }
 
-/// The walk over those who are hungry, for one agent.
+/// The walk over those who are demanding, for one agent.
 struct Picking<'a> {
     machine: &'a Machine,
     agent: usize,
@@ -93,7 +93,7 @@ struct Picking<'a> {
 }
 
 impl Picking<'_> {
-    fn look(&mut self, order: &Order, seat: SeatSlot) -> ControlFlow<()> {
+    fn try_seat(&mut self, order: &Order, seat: SeatSlot) -> ControlFlow<()> {
         let state = &self.machine.state;
         let candidate = Candidate { seat, agent: self.agent, revocable: self.revocable };
         let (room, by) = state.room(candidate, self.amounts);

@@ -24,7 +24,7 @@ impl Machine {
         if from < read {
             return read;
         }
-        let marked = &self.state.agents.to_look_at;
+        let marked = &self.state.agents.dirty;
         if marked.len() < TOGETHER || self.state.agents.len() < MANY {
             return usize::MAX;
         }

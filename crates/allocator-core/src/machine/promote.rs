@@ -53,7 +53,7 @@ impl Machine {
         if !self.says_wants(first.seat) {
             self.refuse(now, first, rest.resources.amounts, &rest.reserved, refusal);
         }
-        self.refresh_hunger_at(first.seat);
+        self.refresh_demand_at(first.seat);
         self.lending_changed(now, first.agent_slot as usize, effects);
         Ok(Reply::Done)
     }

@@ -38,14 +38,14 @@ impl Machine {
     pub(crate) fn let_go(&mut self, let_go: LetGo) {
         if let_go.limit {
             // There is room below it again.
-            self.state.agents.look_at_free(false);
+            self.state.agents.mark_free_dirty(false);
         }
         if let_go.guarantee {
-            self.state.agents.to_look_at.add_all(&self.kept_back);
+            self.state.agents.dirty.add_all(&self.kept_back);
             self.kept_back.clear();
             // It may come first now, and may then have what is gathered for a gang.
             let gathered = self.state.gathering.as_ref().map(|gathering| &gathering.agents);
-            gathered.into_iter().for_each(|agents| self.state.agents.to_look_at.add_all(agents));
+            gathered.into_iter().for_each(|agents| self.state.agents.dirty.add_all(agents));
         }
     }
 
@@ -89,7 +89,7 @@ impl Machine {
                 roles.set_quota(*slot, quota);
             }
             // The roles have forgotten that their limits held agents back.
-            self.state.agents.look_at_all();
+            self.state.agents.mark_all_dirty();
             return Err(Refusal::Invalid(fault));
         }
         for (slot, (name, quota)) in slots.into_iter().zip(quotas) {
@@ -102,7 +102,7 @@ impl Machine {
             self.orders.holdings_changed(None, slot, &self.state.roles);
         }
         // A raised limit or a lower guarantee may help any framework.
-        self.state.agents.look_at_all();
+        self.state.agents.mark_all_dirty();
         Ok(Reply::Done)
     }
 

@@ -167,7 +167,7 @@ impl Machine {
         let offers: Vec<_> = agent.offers.iter().copied().filter(promised).collect();
         self.rescind(&offers, "an operator changes the agent's reservations", effects);
         self.rearrange(id, &all, effects);
-        self.state.agents.look_at(id);
+        self.state.agents.mark_dirty(id);
         Ok(Reply::Done)
     }
 }

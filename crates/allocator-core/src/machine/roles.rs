@@ -57,7 +57,7 @@ impl Machine {
         for slot in self.state.roles.subtree(slot) {
             let frameworks: Vec<_> =
                 self.state.roles.get(slot).frameworks.iter().copied().collect();
-            frameworks.into_iter().for_each(|id| self.refresh_hunger(id));
+            frameworks.into_iter().for_each(|id| self.refresh_demand(id));
         }
         Ok(Reply::Done)
     }

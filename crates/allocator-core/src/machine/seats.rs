@@ -99,10 +99,10 @@ impl Machine {
         let Some(framework) = self.state.frameworks.get_mut(&id) else { return };
         framework.seats.retain(|other| *other != slot);
         self.clear_filters(slot);
-        self.forget_hunger(slot);
+        self.forget_demand(slot);
         if self.state.seats.silence.is_crowded() {
             // Without it the others may be no crowd any more.
-            self.state.agents.look_at_all();
+            self.state.agents.mark_all_dirty();
         }
         self.state.seats.remove(id, role);
         self.state.roles.get_mut(role).frameworks.remove(&id);
@@ -154,7 +154,7 @@ impl Machine {
             if roles.contains(&role) {
                 seat.inform(&self.state.roles.get(role).name, &info);
                 // All agents are examined for it, as for a new framework.
-                self.forget_hunger(slot);
+                self.forget_demand(slot);
             } else {
                 self.rescind_of_seat(slot, "the framework has left the role", effects);
                 self.give_up_seat(id, role);
@@ -171,7 +171,7 @@ impl Machine {
         if !is_recorded {
             effects.push(Effect::Persist(Record::Framework(id, info.into())));
         }
-        self.refresh_hunger(id);
+        self.refresh_demand(id);
         Ok(Reply::Done)
     }
 
@@ -213,7 +213,7 @@ impl Machine {
                 seat.suppressed = false;
             }
             self.clear_filters(slot);
-            self.refresh_hunger_at(slot);
+            self.refresh_demand_at(slot);
             self.unplaced.insert(slot.at());
         }
         Ok(Reply::Done)
@@ -225,7 +225,7 @@ impl Machine {
             if let Some(seat) = self.state.seats.at_mut(slot) {
                 seat.suppressed = true;
             }
-            self.refresh_hunger_at(slot);
+            self.refresh_demand_at(slot);
         }
         Ok(Reply::Done)
     }

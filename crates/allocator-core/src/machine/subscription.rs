@@ -72,7 +72,7 @@ impl Machine {
         self.repeat_unacknowledged(id, effects);
         self.repeat_operations(id, effects);
         self.check_inverse_offers_of(id);
-        self.refresh_hunger(id);
+        self.refresh_demand(id);
         Ok(Reply::Framework(id))
     }
 
@@ -174,7 +174,7 @@ impl Machine {
         let id = caller.framework;
         self.check_inverse_offers_of(id);
         self.offers_of(id).into_iter().for_each(|offer| drop(self.withdraw(offer)));
-        self.refresh_hunger(id);
+        self.refresh_demand(id);
         if timeout.is_zero() {
             self.end_framework(id, effects);
         } else {
@@ -277,7 +277,7 @@ impl Machine {
                 (name, Wanted { request, since_step, since: now, offered: None })
             }));
             wanted.place_together(now, gang, before);
-            self.refresh_hunger_at(slot);
+            self.refresh_demand_at(slot);
             // The search for agents begins again for all of its wants.
             self.unplaced.insert(slot.at());
         }

@@ -115,8 +115,8 @@ impl Machine {
         let (state, mut left_out) = (&self.state, false);
         let best = state.agents.columns(revocable).best(request.amounts, |agent| {
             let candidate = Candidate { seat, agent, revocable };
-            if state.agents.to_look_at.contains(agent) {
-                // Its turn comes when all that are hungry have been asked.
+            if state.agents.dirty.contains(agent) {
+                // Its turn comes when all that are demanding have been asked.
                 return false;
             }
             let may = !tried.contains(agent)
@@ -134,8 +134,8 @@ impl Machine {
     /// What an agent keeps for the seat's role and would do for what it wants.
     fn kept_for_want(&self, seat: SeatSlot, name: &str) -> Option<(Candidate, Useful)> {
         let agents = &self.state.agents;
-        // The turn of those marked comes when all that are hungry have been asked.
-        let mut keeping = agents.keeping().iter().filter(|at| !agents.to_look_at.contains(*at));
+        // The turn of those marked comes when all that are demanding have been asked.
+        let mut keeping = agents.keeping().iter().filter(|at| !agents.dirty.contains(*at));
         keeping.find_map(|agent| {
             let candidate = Candidate { seat, agent, revocable: false };
             let useful = self.state.useful_kept(candidate, Some(name))?;

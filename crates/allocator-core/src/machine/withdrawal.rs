@@ -25,7 +25,7 @@ impl Machine {
         let Some(wanted) = seat.and_then(|seat| seat.wanted.as_mut()) else { return };
         if offer.wants.iter().filter(|name| wanted.withdraw(name, offer.made.offer)).count() > 0 {
             self.unplaced.insert(offer.seat.at());
-            self.refresh_hunger_at(offer.seat);
+            self.refresh_demand_at(offer.seat);
         }
     }
 
@@ -34,7 +34,7 @@ impl Machine {
         let offer = self.state.offers.remove(id)?;
         if self.state.seats.silence.is_crowded() {
             // Its framework may be tried with another agent now.
-            self.state.agents.look_at_all();
+            self.state.agents.mark_all_dirty();
         }
         let (slot, agent, revocable) = (offer.seat, offer.agent_slot as usize, offer.revocable);
         if let Some(of) = self.state.agents.at_mut(agent) {

@@ -40,8 +40,8 @@ pub struct Agents {
     /// When each that lends last reported.
     lending_since: Vec<Option<Time>>,
     /// Agents to re-examine: more of them is free than at the last look, a filter has ended, or a
-    /// framework is hungry again.
-    pub(crate) to_look_at: SlotSet,
+    /// framework is demanding again.
+    pub(crate) dirty: SlotSet,
     /// Agents with reservations.
     keeping: SlotSet,
     /// Agents that only some frameworks may use: they have GPUs, or are in a fault domain.
@@ -76,7 +76,7 @@ impl Agents {
             column.set(slot, Amounts::ZERO);
         }
         self.lending_since[slot] = None;
-        self.to_look_at.remove(slot);
+        self.dirty.remove(slot);
         self.keeping.remove(slot);
         self.special.remove(slot);
         Some(agent)
@@ -146,7 +146,7 @@ impl Agents {
             more |= lendable.set(slot, agent.free_revocable());
         }
         if more || self.keeping.contains(slot) {
-            self.to_look_at.insert(slot);
+            self.dirty.insert(slot);
         }
     }
 
@@ -156,7 +156,7 @@ impl Agents {
         self.lending_since[slot] = agent.lends_by_report();
         self.keeping.set(slot, !agent.kept.is_empty());
         if self.columns[1].set(slot, lendable) {
-            self.to_look_at.insert(slot);
+            self.dirty.insert(slot);
         }
         self.refresh_free(slot);
         let Some(agent) = self.table.at(slot) else { return };
@@ -188,7 +188,7 @@ impl Agents {
         for (slot, agent) in self.table.iter_mut() {
             for filters in agent.filters.iter_mut().flatten() {
                 if filters.remove(seat) {
-                    self.to_look_at.insert(slot);
+                    self.dirty.insert(slot);
                 }
             }
         }
@@ -200,34 +200,34 @@ impl Agents {
     }
 
     /// Marks an agent for re-examination.
-    pub(crate) fn look_at(&mut self, id: AgentId) {
+    pub(crate) fn mark_dirty(&mut self, id: AgentId) {
         if let Some(slot) = self.slot(id) {
-            self.to_look_at.insert(slot);
+            self.dirty.insert(slot);
         }
     }
 
     /// Marks all agents with free resources of one kind for re-examination.
-    pub(crate) fn look_at_free(&mut self, revocable: bool) {
-        self.to_look_at.add_all(self.columns[usize::from(revocable)].some());
+    pub(crate) fn mark_free_dirty(&mut self, revocable: bool) {
+        self.dirty.add_all(self.columns[usize::from(revocable)].some());
         if !revocable {
-            self.to_look_at.add_all(&self.keeping);
+            self.dirty.add_all(&self.keeping);
         }
     }
 
     /// Marks all agents with free resources for re-examination.
-    pub(crate) fn look_at_all(&mut self) {
-        self.look_at_free(false);
-        self.look_at_free(true);
+    pub(crate) fn mark_all_dirty(&mut self) {
+        self.mark_free_dirty(false);
+        self.mark_free_dirty(true);
     }
 
     /// Marks up to `count` agents with free resources, starting at slot `from`; returns the slot to
     /// continue at.
-    pub(crate) fn look_at_some(&mut self, from: usize, count: usize) -> usize {
+    pub(crate) fn mark_some_dirty(&mut self, from: usize, count: usize) -> usize {
         let mut next = from;
         for _ in 0..count {
             let free = self.columns.iter().filter_map(|columns| columns.some().next(next)).min();
             let Some(slot) = free else { return 0 };
-            self.to_look_at.insert(slot);
+            self.dirty.insert(slot);
             next = slot + 1;
         }
         next

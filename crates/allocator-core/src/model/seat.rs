@@ -105,7 +105,7 @@ impl Seat {
 
     /// Whether some offer could be of use to it, if its framework is there to take it.
     #[must_use]
-    pub fn is_hungry(&self) -> bool {
+    pub fn has_demand(&self) -> bool {
         !self.suppressed && self.wanted.as_ref().is_none_or(Wants::is_waiting)
     }
 

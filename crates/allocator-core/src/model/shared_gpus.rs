@@ -4,7 +4,7 @@
 //! its agent, so that its shares never add up to more than all of it. The task keeps its number to
 //! its end, through all restarts.
 //!
-//! An agent's free GPUs are one figure: its whole ones, plus the largest free part of a shared one.
+//! An agent's free GPUs are one metric: its whole ones, plus the largest free part of a shared one.
 //! A request for whole GPUs or for a share fits on the agent exactly if it is no larger than that.
 
 use crate::amounts::resources::Amounts;

@@ -1,4 +1,4 @@
-//! Who may do what. Every door asks here, and refuses in these words.
+//! Who may do what. Every API asks here, and refuses in these words.
 //!
 //! Operators may do everything. Every other user of the machine runs and ends tasks as themselves,
 //! and sees names, labels, addresses and amounts of all. Users are compared by number: `0`, `+0`

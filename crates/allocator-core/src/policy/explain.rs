@@ -363,11 +363,11 @@ impl State {
         if !request.fits_in(&agent.total) {
             return format!("it has only {} in all", agent.total);
         }
-        let hungry = framework.seats.iter().filter_map(|slot| {
+        let demanding = framework.seats.iter().filter_map(|slot| {
             let seat = self.seats.at(*slot).filter(|seat| !seat.suppressed)?;
             Some((*slot, seat))
         });
-        let reasons = hungry.map(|(slot, seat)| {
+        let reasons = demanding.map(|(slot, seat)| {
             let reason = self.why_not_in_role(now, (slot, seat), request, agent);
             let role = &self.roles.get(seat.role).name;
             if framework.seats.len() > 1 { format!("role {role}: {reason}") } else { reason }

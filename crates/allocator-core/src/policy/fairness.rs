@@ -2,8 +2,8 @@
 //! (Ghodsi et al., NSDI'11; weights and tree as in Mesos).
 //!
 //! What stands in order is a framework in one of its roles (`seat`).
-//! The order is kept, not sorted: each role has the set of its hungry seats and the set of the
-//! roles under it with somebody hungry, both by share. What changes marks its own place as stale;
+//! The order is kept, not sorted: each role has the set of its demanding seats and the set of the
+//! roles under it with somebody demanding, both by share. What changes marks its own place as stale;
 //! the places are brought up to date when somebody next asks who comes first. Promised and lent
 //! resources have an order each, as not everybody may have both.
 
@@ -28,7 +28,7 @@ use std::{
 };
 
 /// After this many excluded seats in a row, the search goes over the others only.
-const PATIENCE: usize = 16;
+const MAX_EXCLUDED_IN_A_ROW: usize = 16;
 
 /// What is to be brought up to date, each once.
 #[derive(Clone, Debug, Default)]
@@ -100,12 +100,12 @@ type RoleKey = (bool, Share);
 pub(crate) struct Order {
     revocable: bool,
     scale: Scale,
-    /// By role: its hungry seats, by share and slot.
+    /// By role: its demanding seats, by share and slot.
     /// Mostly the first one gets an offer and becomes the last, which a queue does at once.
     seats: Vec<VecDeque<ByShare>>,
     /// The seats that are in a queue, and not in `seats`.
     queues: Queues,
-    /// By role, the root before them: the roles under it with somebody hungry. A role with roles
+    /// By role, the root before them: the roles under it with somebody demanding. A role with roles
     /// under it stands among them itself, for its own seats.
     children: Vec<BTreeSet<(RoleKey, u32)>>,
     /// By seat: where it is entered.
@@ -149,8 +149,8 @@ impl Order {
         &self.wanting
     }
 
-    /// Whether a role, or one under it, has hungry seats. Places must be up to date.
-    pub(crate) fn has_hungry(&self, role: RoleSlot) -> bool {
+    /// Whether a role, or one under it, has demanding seats. Places must be up to date.
+    pub(crate) fn has_demanding(&self, role: RoleSlot) -> bool {
         self.has_waiting_seats(role) || !self.children[role.at() + 1].is_empty()
     }
 
@@ -160,7 +160,7 @@ impl Order {
 
     /// Enters a seat among those that accept any resources or that said what they want, or removes
     /// it. Its place and that of its `role` are brought up to date later.
-    pub(crate) fn set_hunger(
+    pub(crate) fn set_demand(
         &mut self,
         slot: SeatSlot,
         role: Option<RoleSlot>,
@@ -223,17 +223,17 @@ impl Order {
 
     fn enter_role(&mut self, slot: RoleSlot, roles: &Roles) {
         let role = roles.get(slot);
-        let hungry = self.has_waiting_seats(slot);
-        let own =
-            (role.has_children && hungry).then(|| (true, self.scale.share(role.own, WEIGHT_ONE)));
+        let demanding = self.has_waiting_seats(slot);
+        let own = (role.has_children && demanding)
+            .then(|| (true, self.scale.share(role.own, WEIGHT_ONE)));
         self.stand(slot.at() + 1, slot.0, 1, own);
         let full = !self.revocable && roles.is_full(slot);
-        let present = !full && (hungry || !self.children[slot.at() + 1].is_empty());
+        let present = !full && (demanding || !self.children[slot.at() + 1].is_empty());
         let in_turn = self.revocable || roles.with_quota == 0 || !role.comes_first();
         let siblings = role.parent.map_or(0, |parent| parent.at() + 1);
         let key = present.then(|| (in_turn, self.scale.share(role.held, role.weight_milli)));
         let came_or_went = self.stand(siblings, slot.0, 0, key);
-        // Whether the one above has somebody hungry may have changed.
+        // Whether the one above has somebody demanding may have changed.
         if let Some(parent) = role.parent.filter(|_| came_or_went) {
             self.stale_roles.mark(parent.0);
         }
@@ -260,18 +260,18 @@ impl Order {
         old.is_some() != key.is_some()
     }
 
-    /// Shows all who are hungry, the most entitled first, until `look` has seen enough.
-    pub(crate) fn walk(&self, mut look: impl FnMut(SeatSlot) -> ControlFlow<()>) {
-        let _ = self.walk_under(0, &SlotSet::NONE, &mut look);
+    /// Shows all who are demanding, the most entitled first, until `try_seat` has seen enough.
+    pub(crate) fn walk(&self, mut try_seat: impl FnMut(SeatSlot) -> ControlFlow<()>) {
+        let _ = self.walk_under(0, &SlotSet::NONE, &mut try_seat);
     }
 
     /// As [`Self::walk`], except for the seats in `without`.
     pub(crate) fn walk_without(
         &self,
         without: &SlotSet,
-        mut look: impl FnMut(SeatSlot) -> ControlFlow<()>,
+        mut try_seat: impl FnMut(SeatSlot) -> ControlFlow<()>,
     ) {
-        let _ = self.walk_under(0, without, &mut look);
+        let _ = self.walk_under(0, without, &mut try_seat);
     }
 
     /// As [`Self::walk_without`], for `some` of the roles without one above.
@@ -279,15 +279,15 @@ impl Order {
         &self,
         some: impl Fn(RoleSlot) -> bool,
         without: &SlotSet,
-        mut look: impl FnMut(SeatSlot) -> ControlFlow<()>,
+        mut try_seat: impl FnMut(SeatSlot) -> ControlFlow<()>,
     ) {
         let roles = self.children[0].iter().map(|(_, role)| RoleSlot(*role));
         let _ = roles.filter(|role| some(*role)).try_for_each(|role| {
             let under = role.at() + 1;
             if self.children[under].is_empty() {
-                self.walk_role(role, without, &mut look)
+                self.walk_role(role, without, &mut try_seat)
             } else {
-                self.walk_under(under, without, &mut look)
+                self.walk_under(under, without, &mut try_seat)
             }
         });
     }
@@ -296,14 +296,14 @@ impl Order {
         &self,
         at: usize,
         without: &SlotSet,
-        look: &mut impl FnMut(SeatSlot) -> ControlFlow<()>,
+        try_seat: &mut impl FnMut(SeatSlot) -> ControlFlow<()>,
     ) -> ControlFlow<()> {
         for (_, role) in &self.children[at] {
             let under = *role as usize + 1;
             if under == at || self.children[under].is_empty() {
-                self.walk_role(RoleSlot(*role), without, look)?;
+                self.walk_role(RoleSlot(*role), without, try_seat)?;
             } else {
-                self.walk_under(under, without, look)?;
+                self.walk_under(under, without, try_seat)?;
             }
         }
         ControlFlow::Continue(())
@@ -313,21 +313,21 @@ impl Order {
         &self,
         role: RoleSlot,
         without: &SlotSet,
-        look: &mut impl FnMut(SeatSlot) -> ControlFlow<()>,
+        try_seat: &mut impl FnMut(SeatSlot) -> ControlFlow<()>,
     ) -> ControlFlow<()> {
         if self.queues.has_waiting(role) {
-            return self.walk_with_queues(role, without, look);
+            return self.walk_with_queues(role, without, try_seat);
         }
         let mut left_out = 0;
         for seat in &self.seats[role.at()] {
             if !without.contains(seat.slot().at()) {
-                look(seat.slot())?;
+                try_seat(seat.slot())?;
                 continue;
             }
             left_out += 1;
             let most = self.seats[role.at()].len() * 2 > self.open.len() + self.wanting.len();
-            if left_out == PATIENCE && most {
-                return self.walk_few(role, *seat, without, look);
+            if left_out == MAX_EXCLUDED_IN_A_ROW && most {
+                return self.walk_few(role, *seat, without, try_seat);
             }
         }
         ControlFlow::Continue(())
@@ -337,7 +337,7 @@ impl Order {
         &self,
         role: RoleSlot,
         without: &SlotSet,
-        look: &mut impl FnMut(SeatSlot) -> ControlFlow<()>,
+        try_seat: &mut impl FnMut(SeatSlot) -> ControlFlow<()>,
     ) -> ControlFlow<()> {
         let mut queued = self.queues.of_role(role).peekable();
         let mut others = self.seats[role.at()].iter().peekable();
@@ -346,7 +346,7 @@ impl Order {
             let other = others.next_if(|seat| first.is_none_or(|share| seat.share() <= share));
             other.map(|seat| seat.slot()).or_else(|| Some(queued.next()?.1))
         });
-        merged.filter(|slot| !without.contains(slot.at())).try_for_each(look)
+        merged.filter(|slot| !without.contains(slot.at())).try_for_each(try_seat)
     }
 
     /// Continues after `last`, without the excluded seats.
@@ -355,7 +355,7 @@ impl Order {
         role: RoleSlot,
         last: ByShare,
         without: &SlotSet,
-        look: &mut impl FnMut(SeatSlot) -> ControlFlow<()>,
+        try_seat: &mut impl FnMut(SeatSlot) -> ControlFlow<()>,
     ) -> ControlFlow<()> {
         let after = |last: ByShare| {
             let some = self.open.either_without(&self.wanting, without).filter_map(move |at| {
@@ -366,10 +366,10 @@ impl Order {
         };
         // Mostly the first takes all there is.
         let Some(first) = after(last).min() else { return ControlFlow::Continue(()) };
-        look(first.slot())?;
+        try_seat(first.slot())?;
         let mut rest: Vec<_> = after(first).collect();
         rest.sort_unstable();
-        rest.into_iter().try_for_each(|seat| look(seat.slot()))
+        rest.into_iter().try_for_each(|seat| try_seat(seat.slot()))
     }
 
     /// A seat's place: where two differ first, there the lesser comes first. `None`: it has none,
@@ -444,7 +444,7 @@ impl State {
     pub(crate) fn sorted(&self, order: &Order) -> Vec<SeatSlot> {
         let members = self.seats.slots().filter(|slot| {
             let seat = self.seats.at(*slot);
-            seat.is_some_and(|seat| seat.is_hungry() && self.takes(seat, order.revocable))
+            seat.is_some_and(|seat| seat.has_demand() && self.takes(seat, order.revocable))
         });
         let mut queues = BTreeMap::<_, Amounts>::new();
         for seat in self.seats.slots().filter_map(|slot| self.seats.at(slot)) {

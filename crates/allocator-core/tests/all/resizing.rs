@@ -47,8 +47,8 @@ fn drain(cluster: &mut Cluster) -> Vec<Effect> {
 #[test]
 fn a_task_grows_as_far_as_its_agent_has_room() {
     let (mut cluster, _) = running();
-    for (wish, granted) in [(3_000, 3_000), (20_000, 8_000), (10, 10)] {
-        let size = Usage { cpus_milli: Some(wish), memory_milli_mib: None };
+    for (want, granted) in [(3_000, 3_000), (20_000, 8_000), (10, 10)] {
+        let size = Usage { cpus_milli: Some(want), memory_milli_mib: None };
         let effects = cluster.apply(Command::Resize(cluster.caller, "t".into(), size));
         let Some(Effect::Agent(_, AgentOrder::Promote { request, .. })) = effects.first() else {
             panic!("{effects:?}")

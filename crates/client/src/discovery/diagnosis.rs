@@ -11,7 +11,7 @@ use std::{
 };
 
 /// Time for each step of the conversation with a member.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 /// More than the answer has.
 const MAX_ANSWER_BYTES: u64 = 4_096;
 
@@ -55,9 +55,9 @@ pub(crate) fn examine(place: &str, tls: Option<ClientConfig>) -> Finding {
 fn connect(place: &str) -> io::Result<TcpStream> {
     let unknown = || io::Error::other("has no address");
     let address = place.to_socket_addrs()?.next().ok_or_else(unknown)?;
-    let stream = TcpStream::connect_timeout(&address, PATIENCE)?;
-    stream.set_read_timeout(Some(PATIENCE))?;
-    stream.set_write_timeout(Some(PATIENCE))?;
+    let stream = TcpStream::connect_timeout(&address, TIMEOUT)?;
+    stream.set_read_timeout(Some(TIMEOUT))?;
+    stream.set_write_timeout(Some(TIMEOUT))?;
     Ok(stream)
 }
 

@@ -9,7 +9,8 @@ use std::{collections::BTreeMap, fs};
 use zookeeper_client::{Client, Connector, Error, SaslOptions};
 
 const FORM: &str = "write zks://HOST:2281,HOST:2281/PATH?ca=FILE, and &cert=FILE&key=FILE if the ensemble asks for a certificate";
-const NOT_BUILT: &str = "zks:// needs the feature `zookeeper-tls`: build without --no-default-features";
+const NOT_BUILT: &str =
+    "zks:// needs the feature `zookeeper-tls`: build without --no-default-features";
 
 /// What the URL says beside members, path and credentials.
 #[derive(PartialEq, Eq)]

@@ -29,7 +29,7 @@ const SESSION: Duration = Duration::from_secs(40);
 /// Time for the ensemble to answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(4);
 /// Longest wait for the next leader. Callers then say why they wait, and try again.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 /// Pause before a leader that does not serve yet is asked again.
 const RETRY: Duration = Duration::from_millis(100);
 /// All agents hear of a new leader at once. They ask it within this time, so that frameworks and
@@ -56,7 +56,7 @@ impl Follower {
 
     /// The leader's address. Without one, waits for the next leader for a while.
     pub(crate) async fn leader(&self, trust: Option<&Trust>) -> Result<String, NoLeader> {
-        let until = Instant::now() + PATIENCE;
+        let until = Instant::now() + TIMEOUT;
         loop {
             let client = self.session().await?;
             let listed = self.answer(client.list_and_watch_children("/")).await;

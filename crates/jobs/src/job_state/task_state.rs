@@ -38,7 +38,7 @@ pub struct Task {
     pub over: Option<Over>,
     /// It runs by an earlier description.
     pub is_outdated: bool,
-    /// It starts at certain times ([`super::Course::schedule`]).
+    /// It starts at certain times ([`super::JobProgress::schedule`]).
     pub is_scheduled: bool,
     /// It waits for the next one.
     pub awaits_time: bool,
@@ -68,7 +68,7 @@ pub(super) enum Phase {
 }
 
 #[derive(Debug)]
-pub(super) struct Track {
+pub(super) struct TaskProgress {
     pub(super) task: Task,
     pub(super) restarts: Restarts,
     pub(super) phase: Phase,
@@ -78,7 +78,7 @@ pub(super) struct Track {
     pub(super) has_failed: bool,
 }
 
-impl Track {
+impl TaskProgress {
     pub(super) const fn new(task: Task) -> Self {
         let phase = match task.over {
             Some(over) => Phase::Over(over),

@@ -13,7 +13,7 @@ use crate::error::YarnError;
 use crate::notice::Notice;
 
 /// Pause between two looks at YARN's state. The scheduler handles offers when they arrive.
-const LOOK: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 impl scheduler::Scheduler for Scheduler<'_> {
     type End = Infallible;
@@ -24,13 +24,13 @@ impl scheduler::Scheduler for Scheduler<'_> {
         &mut self.framework
     }
 
-    fn outlasts(&self, error: &YarnError) -> bool {
+    fn is_retryable(&self, error: &YarnError) -> bool {
         let is_temporary = matches!(error, YarnError::Client(error) if error.is_temporary());
         is_temporary && !self.framework.id().is_empty()
     }
 
     async fn subscribed(&mut self) -> Step<Self> {
-        (self.offers, self.is_offered, self.look_at) = (Vec::new(), true, Instant::now());
+        (self.offers, self.is_offered, self.poll_at) = (Vec::new(), true, Instant::now());
         let framework_id = self.framework.id().to_owned();
         if self.running.framework_id == framework_id {
             (self.say)(Notice::Reconnected { framework_id });
@@ -45,7 +45,7 @@ impl scheduler::Scheduler for Scheduler<'_> {
         match event {
             Event::Offers(offers) => {
                 self.offers.extend(offers.offers);
-                self.look().await?;
+                self.poll().await?;
             }
             Event::Rescind(rescind) => {
                 self.offers.retain(|offer| offer.offer_id != rescind.offer_id)
@@ -57,12 +57,12 @@ impl scheduler::Scheduler for Scheduler<'_> {
     }
 
     async fn wake(&mut self) {
-        sleep_until(self.look_at.into()).await;
+        sleep_until(self.poll_at.into()).await;
     }
 
     async fn woken(&mut self, (): ()) -> Step<Self> {
-        self.look_at = Instant::now() + LOOK;
-        self.look().await.map(|()| None)
+        self.poll_at = Instant::now() + POLL_INTERVAL;
+        self.poll().await.map(|()| None)
     }
 
     async fn away(&mut self, why: String, pause: Duration) -> Step<Self> {

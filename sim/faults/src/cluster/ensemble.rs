@@ -129,7 +129,7 @@ impl Ensemble {
             }
             Request::Write(node, edits) => self.write(env, number, node, edits),
             Request::Watch(change) => {
-                let (member, applied) = self.look(env, number);
+                let (member, applied) = self.read_through(env, number);
                 if applied < self.nodes.newest() {
                     // The member will apply the rest soon.
                     self.tell_of_change(env, number, change);
@@ -212,18 +212,18 @@ impl Ensemble {
 
     /// A member answers a session, which has perhaps seen more than the member. Returns the member, and
     /// how much of the log it has applied.
-    fn look(&mut self, env: &mut Environment, number: u64) -> (usize, usize) {
+    fn read_through(&mut self, env: &mut Environment, number: u64) -> (usize, usize) {
         let Some(session) = self.sessions.get_mut(&number) else { return (0, 0) };
         session.seen = self.nodes.catch_up(session.member, session.seen, &mut env.seed);
         (session.member, session.seen)
     }
 
-    /// As [`Self::look`], for the registry.
+    /// As [`Self::read_through`], for the registry.
     fn read(&mut self, env: &mut Environment, number: u64) -> usize {
         if self.planted == Some(Planted::StaleRead) {
             return env.seed.below(nodes::MEMBERS);
         }
-        self.look(env, number).0
+        self.read_through(env, number).0
     }
 
     /// The ensemble hears from a session.

@@ -203,8 +203,8 @@ impl Framework {
                 self.call(env, Call::Acknowledge(name, uuid));
             }
         }
-        self.look_after_tasks(env);
-        self.look_for_work(env);
+        self.manage_tasks(env);
+        self.request_work(env);
         self.use_offers(env);
     }
 
@@ -224,7 +224,7 @@ impl Framework {
         false
     }
 
-    fn look_after_tasks(&mut self, env: &mut Environment) {
+    fn manage_tasks(&mut self, env: &mut Environment) {
         let names: Vec<_> = self.launched.keys().cloned().collect();
         let mut silent = Vec::new();
         for name in names {
@@ -253,7 +253,7 @@ impl Framework {
         }
     }
 
-    fn look_for_work(&mut self, env: &mut Environment) {
+    fn request_work(&mut self, env: &mut Environment) {
         let jobs = self.waiting.len() + self.launched.len();
         if !self.is_finishing && jobs < MAX_JOBS && env.one_in(3) {
             let job = self.new_job(env);

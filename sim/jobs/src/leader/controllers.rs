@@ -1,8 +1,8 @@
-//! Runs the real keepers of a leader, as the allocator's `jobs/session.rs` does.
+//! Runs the real controllers of a leader, as the allocator's `jobs/session.rs` does.
 
 use super::Leader;
 use crate::{Planted, Violation};
-use headroom_allocator::jobs::{Call, Keeper, Now};
+use headroom_allocator::jobs::{Call, JobController, Now};
 use headroom_allocator_core::{
     command::{Caller, Command, ExpectedAgent},
     effect::FrameworkEvent,
@@ -17,25 +17,25 @@ use std::{
     time::Duration,
 };
 
-/// Whether all that keepers hear and call is printed.
+/// Whether all that controllers hear and call is printed.
 pub(crate) static IS_TRACED: AtomicBool = AtomicBool::new(false);
 
 #[derive(Debug)]
 pub(super) struct Session {
-    keeper: Keeper,
+    controller: JobController,
     began: Duration,
 }
 
 impl Leader {
-    /// Gives each keeper the turn that is due.
+    /// Gives each controller the turn that is due.
     pub(crate) fn run(&mut self) -> Result<(), Violation> {
         let away = self.machine.state().frameworks.values().filter(|known| !known.connected);
         for (id, info) in away.map(|known| (known.id, known.info.clone())).collect::<Vec<_>>() {
             let caller = Caller { framework: id, session: self.last_session + 1 };
-            let keeper =
-                Keeper::new(caller, &info, self.jobs.lines(id)).map_err(Violation::refused)?;
-            match self.subscribe((Some(id), keeper.info().clone())) {
-                Ok(_) => _ = self.sessions.insert(id, Session { keeper, began: self.now }),
+            let controller = JobController::new(caller, &info, self.jobs.lines(id))
+                .map_err(Violation::refused)?;
+            match self.subscribe((Some(id), controller.info().clone())) {
+                Ok(_) => _ = self.sessions.insert(id, Session { controller, began: self.now }),
                 Err(Refusal::RegistryReadOnly) => {}
                 Err(refusal) => return Err(Violation::refused(refusal)),
             }
@@ -45,11 +45,11 @@ impl Leader {
         let mut sessions = std::mem::take(&mut self.sessions);
         for (id, session) in &mut sessions {
             let events = self.feeds.remove(id).unwrap_or_default();
-            if !events.is_empty() || self.now >= session.began + session.keeper.next_turn() {
+            if !events.is_empty() || self.now >= session.began + session.controller.next_turn() {
                 self.turn(session, events)?;
             }
         }
-        sessions.retain(|_, session| !session.keeper.has_ended());
+        sessions.retain(|_, session| !session.controller.has_ended());
         self.sessions = sessions;
         for teardown in self.jobs.due_teardowns(self.machine.state()) {
             let _ = self.decide(teardown);
@@ -67,14 +67,14 @@ impl Leader {
         events: Vec<FrameworkEvent>,
     ) -> Result<(), Violation> {
         let time = self.now.saturating_sub(session.began);
-        let id = session.keeper.caller().framework;
+        let id = session.controller.caller().framework;
         events.iter().for_each(|event| self.trace(id, event));
-        let sight = session
-            .keeper
+        let snapshot = session
+            .controller
             .question(time)
             .map(|asked| asked.answer(self.machine.state(), &self.jobs));
         let now = Now { time, unix_ms: self.now.as_millis() as u64 };
-        for call in session.keeper.turn(now, events, sight).map_err(Violation::refused)? {
+        for call in session.controller.turn(now, events, snapshot).map_err(Violation::refused)? {
             let Call::Core(command) = call else { continue };
             if self.is_dead() || self.is_sabotaged(&command) {
                 continue;
@@ -90,7 +90,7 @@ impl Leader {
                 // The task has begun to exit, or the disk is full. The session ends, and the next one begins with
                 // what is stored.
                 Err(refusal) if is_handover || !is_told && refusal == Refusal::RegistryReadOnly => {
-                    let _ = self.decide(Command::FrameworkGone(session.keeper.caller()));
+                    let _ = self.decide(Command::FrameworkGone(session.controller.caller()));
                     return Ok(());
                 }
                 Err(refusal) if !is_told => return Err(Violation::refused(refusal)),

@@ -99,14 +99,14 @@ impl Cluster<'_> {
         if let Some(at) = place.node.next_change_ms() {
             self.events.push(Reverse((at, Event::Change(node, place.generation))));
         }
-        if !place.look_due && !place.node.is_at_rest(self.now_ms) {
-            place.look_due = true;
+        if !place.sample_due && !place.node.is_at_rest(self.now_ms) {
+            place.sample_due = true;
             self.events.push(Reverse((self.now_ms + CHECK_MS, Event::PressureCheck(node))));
         }
     }
 
     pub(super) fn check_pressure(&mut self, node: usize) -> Result<(), ClusterError> {
-        self.nodes[node].look_due = false;
+        self.nodes[node].sample_due = false;
         let ended = self.nodes[node].node.advance(self.now_ms);
         debug_assert!(ended.is_empty(), "ends come before looks");
         let actions = self.nodes[node].node.check_pressure(self.now_ms);

@@ -27,7 +27,7 @@ const PRIMES_BELOW: &str = "3000000";
 const PI_STEPS: &str = "60000000";
 /// Exits with 0 if the checksum is right.
 const CHECKSUM: &str = "seq 100000000 | md5sum | grep --quiet 6168c3def05b133416812cdb4682ad89";
-const STOP_PATIENCE: Duration = Duration::from_secs(10);
+const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A running job. Dropping it ends all its processes on this side of the cluster.
 pub(super) struct Job {
@@ -130,7 +130,7 @@ impl Drop for Job {
         let group = Pid::from_raw(self.child.id() as i32);
         let _ = killpg(group, Signal::SIGTERM);
         let ended = || Ok(self.child.try_wait()?);
-        let _ = stop::wait_through("a job to end", STOP_PATIENCE, ended);
+        let _ = stop::wait_through("a job to end", STOP_TIMEOUT, ended);
         let _ = killpg(group, Signal::SIGKILL);
         let _ = self.child.wait();
     }

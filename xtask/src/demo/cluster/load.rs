@@ -17,8 +17,8 @@ use std::{
 const PER_SECOND: u32 = 50;
 /// Number of senders; each sends every 25th request.
 const SENDERS: u32 = 25;
-const PATIENCE: Duration = Duration::from_secs(5);
-const START_PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(5);
+const START_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A request's due time, and its latency if it was answered.
 type Answer = (Instant, Option<Duration>);
@@ -41,7 +41,7 @@ pub(super) struct Service {
 impl Load {
     /// Starts when the service answers.
     pub(super) fn start(address: SocketAddr) -> anyhow::Result<Self> {
-        stop::wait("the web service to answer", START_PATIENCE, || Ok(request(address)))?;
+        stop::wait("the web service to answer", START_TIMEOUT, || Ok(request(address)))?;
         let (ends, begin) = (Arc::new(AtomicBool::new(false)), Instant::now());
         let sender = |first| {
             let ends = Arc::clone(&ends);
@@ -91,8 +91,8 @@ fn send(address: SocketAddr, begin: Instant, first: u32, ends: &AtomicBool) -> V
 
 /// Gets the page. `None` if it did not come whole and well.
 fn request(address: SocketAddr) -> Option<()> {
-    let mut connection = TcpStream::connect_timeout(&address, PATIENCE).ok()?;
-    connection.set_read_timeout(Some(PATIENCE)).ok()?;
+    let mut connection = TcpStream::connect_timeout(&address, TIMEOUT).ok()?;
+    connection.set_read_timeout(Some(TIMEOUT)).ok()?;
     let request =
         "GET /page.txt HTTP/1.1\r\nHost: web\r\nAccept-Encoding: gzip\r\nConnection: close\r\n\r\n";
     connection.write_all(request.as_bytes()).ok()?;

@@ -21,9 +21,9 @@ use std::{
 /// For the service to be known as idle before anything is lent.
 const LEAD: Duration = Duration::from_secs(10);
 /// Several times what the jobs take on two cores.
-const PATIENCE: Duration = Duration::from_secs(600);
+const TIMEOUT: Duration = Duration::from_secs(600);
 /// Between two looks at Spark's executors.
-const LOOK: Duration = Duration::from_millis(950);
+const POLL_INTERVAL: Duration = Duration::from_millis(950);
 
 pub(super) struct Phase<'a> {
     pub(super) programs: &'a Programs,
@@ -31,7 +31,7 @@ pub(super) struct Phase<'a> {
     pub(super) lending: bool,
 }
 
-/// The figures of a phase. All averages are over the time of the Spark job.
+/// The metrics of a phase. All averages are over the time of the Spark job.
 #[derive(Serialize)]
 pub(super) struct Outcome {
     pub(super) spark_s: f64,
@@ -70,7 +70,7 @@ impl Phase<'_> {
             job::mpi(&cluster, self.programs, science_node)?,
             job::mesos(&cluster)?,
         ];
-        stop::wait("the jobs' ends", PATIENCE, || watch.look(&mut jobs))?;
+        stop::wait("the jobs' ends", TIMEOUT, || watch.sample(&mut jobs))?;
         let [spark_s, mpi_s, mesos_s] = jobs.each_ref().map(|job| job.took_s.unwrap_or_default());
         let cores = available_parallelism()?.get() as f64;
         let CpuUse { utilization, others_cpus, .. } = watch.end.1.since(watch.begin.1, cores);
@@ -102,23 +102,23 @@ impl<'a> Watch<'a> {
     }
 
     /// Something once all jobs have ended. The first one is Spark's.
-    fn look(&mut self, jobs: &mut [Job; 3]) -> anyhow::Result<Option<()>> {
+    fn sample(&mut self, jobs: &mut [Job; 3]) -> anyhow::Result<Option<()>> {
         let spark_ran = jobs[0].took_s.is_none();
         let mut all_ended = true;
         for job in jobs.iter_mut() {
             all_ended &= job.check()?;
         }
         let spark_ended = spark_ran && jobs[0].took_s.is_some();
-        if spark_ended || (spark_ran && self.end.0.elapsed() >= LOOK) {
+        if spark_ended || (spark_ran && self.end.0.elapsed() >= POLL_INTERVAL) {
             self.end = (Instant::now(), self.cluster.cpu_times()?);
-            self.executors.look(self.cluster)?;
+            self.executors.sample(self.cluster)?;
         }
         Ok(all_ended.then_some(()))
     }
 }
 
 impl Executors {
-    fn look(&mut self, cluster: &Cluster) -> anyhow::Result<()> {
+    fn sample(&mut self, cluster: &Cluster) -> anyhow::Result<()> {
         let mut tasks = cluster.tasks()?;
         tasks.retain(|task| task["role"] == BATCH_ROLE);
         let lent = tasks.iter().filter(|task| task["revocable"] == true).count();

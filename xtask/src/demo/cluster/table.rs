@@ -1,4 +1,4 @@
-//! The figures of both phases: as a table, or as one JSON object.
+//! The metrics of both phases: as a table, or as one JSON object.
 
 use super::{nodes::Share, phase::Outcome};
 use serde::Serialize;
@@ -8,7 +8,7 @@ use std::fmt;
 const DISTURBED: f64 = 0.1;
 
 #[derive(Serialize)]
-pub(super) struct Figures {
+pub(super) struct Metrics {
     cores: usize,
     nodes: [Share; 3],
     without_lending: Outcome,
@@ -34,7 +34,7 @@ const ROWS: [Row; 8] = [
     ("the web service answers, 99th percentile", |of| format!("{:.1} ms", of.web.latency_ms_p99)),
 ];
 
-impl Figures {
+impl Metrics {
     pub(super) fn new(
         cores: usize,
         nodes: [Share; 3],
@@ -45,7 +45,7 @@ impl Figures {
     }
 }
 
-impl fmt::Display for Figures {
+impl fmt::Display for Metrics {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let [web, batch, science] = self.nodes.map(|node| node.cores);
         writeln!(

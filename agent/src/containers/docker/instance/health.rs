@@ -10,9 +10,9 @@ use tokio::time::sleep;
 
 use super::readiness;
 use super::routing::Routing;
-use crate::containers::docker::checks::Looker;
+use crate::containers::docker::checks::CheckRunner;
 use crate::containers::{Check, CheckKind, Command};
-use crate::supervisor::{CheckLog, Tally};
+use crate::supervisor::{CheckLog, CheckResults};
 
 /// Docker's default for both the interval and the timeout.
 const DEFAULT_MS: u64 = 30_000;
@@ -24,8 +24,8 @@ const STARTING_POLL: Duration = Duration::from_millis(250);
 const RUNNING_POLL: Duration = Duration::from_secs(2);
 
 pub(crate) struct Monitor {
-    pub(crate) looker: Looker,
-    pub(crate) tally: Tally,
+    pub(crate) runner: CheckRunner,
+    pub(crate) results: CheckResults,
     /// `None`: Docker has no check for it.
     pub(crate) check: Option<Check>,
     /// The first process of the container that it replaces, if that runs on meanwhile.
@@ -67,7 +67,7 @@ impl Monitor {
     pub(crate) async fn run<T>(mut self) -> T {
         let Some(check) = self.check.take() else {
             if let Some(predecessor) = self.predecessor {
-                readiness::wait(self.looker.main, predecessor).await;
+                readiness::wait(self.runner.main, predecessor).await;
                 self.report(true);
             }
             return pending().await;
@@ -88,13 +88,18 @@ impl Monitor {
         if is_healthy && self.predecessor.take().is_some() {
             self.routing.take_over();
         }
-        self.tally.found(CheckResult::Command(Some(i32::from(!is_healthy))));
+        self.results.found(CheckResult::Command(Some(i32::from(!is_healthy))));
     }
 
     async fn first_success(&self, check: &Check) {
         sleep(Duration::from_millis(check.delay_ms)).await;
         let mut log = CheckLog::default();
-        while !self.looker.look(check, &mut log).await.is_some_and(|result| result.is_success()) {
+        while !self
+            .runner
+            .check_once(check, &mut log)
+            .await
+            .is_some_and(|result| result.is_success())
+        {
             sleep(Duration::from_millis(check.interval_ms)).await;
         }
     }
@@ -103,7 +108,7 @@ impl Monitor {
     async fn verdict(&self, interval: Duration) -> bool {
         loop {
             sleep(interval).await;
-            let state = self.looker.daemon.state(&self.looker.name).await.ok().flatten();
+            let state = self.runner.daemon.state(&self.runner.name).await.ok().flatten();
             // Docker calls a container unhealthy once it has exited.
             let running = state.filter(|state| state.running == Some(true));
             match running.and_then(|state| state.health?.status) {

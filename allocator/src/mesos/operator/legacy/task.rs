@@ -30,12 +30,12 @@ pub(super) struct Task<'a> {
     role: &'a str,
     statuses: Vec<Status>,
     #[serde(flatten)]
-    about: AboutTask,
+    about: TaskMetadata,
 }
 
 /// The framework's description of the task.
 #[derive(Serialize)]
-struct AboutTask {
+struct TaskMetadata {
     #[serde(skip_serializing_if = "Option::is_none")]
     user: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -61,7 +61,7 @@ impl<'a> Task<'a> {
             resources: holding(task),
             role: &task.role,
             statuses: task.statuses().iter().map(Status::of).collect(),
-            about: AboutTask {
+            about: TaskMetadata {
                 user: about.user,
                 labels: about.labels.map(labels),
                 discovery: about.discovery.map(MesosJson),
