@@ -4,7 +4,6 @@
 //! by `pread` where that measured faster. This module knows which file contains which metric on
 //! cgroup v1 and v2. Callers decide when to read, and compute rates.
 
-mod activity;
 mod backend;
 mod error;
 mod node;

@@ -11,7 +11,6 @@ mod cpu_watch;
 mod event_loop;
 mod forecast;
 mod memory_low;
-mod message;
 mod metered;
 mod nested;
 mod observation;
@@ -23,7 +22,6 @@ mod report;
 mod scheduler;
 mod step;
 
-pub use message::Message;
 pub use metered::Metered;
 
 use crate::{
@@ -53,8 +51,8 @@ use observation::Observation;
 use preemption::LentKiller;
 use pressure::ClassUsage;
 use scheduler::demote_lent;
-use std::{mem, path::PathBuf};
-use tokio::sync::{mpsc, watch};
+use std::{mem, path::PathBuf, time::Duration};
+use tokio::sync::{mpsc, oneshot, watch};
 use tracing::{info, warn};
 
 /// Maximum number of queued messages. It exceeds the tasks of one agent, which may all be added at
@@ -253,4 +251,32 @@ fn new_reader(wanted: FileReader) -> Reader {
     let reader = Reader::new(choice, &[]);
     info!("cgroup files are read with {}", reader.choice_report());
     reader
+}
+
+/// A message to the meter.
+#[derive(Debug)]
+pub enum Message {
+    /// Starts measuring a task.
+    Add(Box<Metered>),
+    /// Stops measuring a task, by handle.
+    Remove(u64),
+    /// Changes the request of a task: an executor grows and shrinks with the tasks inside it.
+    Resize(u64, Amounts),
+    /// Changes the request of a task whose size follows its use. What is known of that use still holds.
+    Follow(u64, Amounts),
+    /// What tasks use of the GPUs, by handle.
+    Gpus(Vec<(u64, GpuUsage)>),
+    /// Sets the length of a step, as received from the allocator.
+    Step(Duration),
+    /// Sets the node's own switch for lending.
+    Lending(bool),
+    /// Measures owners in each step for this long, without lent tasks if `pause_lent` is set.
+    ObserveOwners { time: Duration, pause_lent: bool },
+    /// Forecasts CPU usage without the peaks so far.
+    ForgetCpuPeaks,
+    /// The node takes no new tasks until the agent stops, for this reason.
+    RefuseWork(&'static str),
+    /// Moves no more threads and saves the forecast, before the agent stops. Answers when that is
+    /// done.
+    Save(oneshot::Sender<()>),
 }

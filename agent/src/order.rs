@@ -2,9 +2,6 @@
 
 mod checks;
 mod container;
-mod launch;
-
-pub use launch::Launch;
 
 use crate::{
     cgroup::Class,
@@ -238,4 +235,21 @@ pub fn spec(
 fn command_of(shell: String, argv: Vec<String>) -> Command {
     let is_shell = argv.is_empty() && !shell.is_empty();
     if is_shell { Command::Shell(shell) } else { Command::Argv(argv) }
+}
+
+/// A launch order with the description of its task.
+#[derive(Clone, Debug, Default)]
+pub struct Launch {
+    /// As the allocator sent it, without the description.
+    pub order: wire::Launch,
+    /// The description. One that is not understood has no parts, so its start fails.
+    pub info: wire::TaskInfo,
+}
+
+impl From<wire::Launch> for Launch {
+    fn from(mut order: wire::Launch) -> Self {
+        let info = order.task_info().unwrap_or_default();
+        order.task.clear();
+        Self { order, info }
+    }
 }

@@ -9,7 +9,6 @@ mod listener;
 mod listing;
 mod middleware;
 mod peer;
-mod prefix;
 mod resources;
 mod response;
 mod sandbox;
@@ -18,7 +17,6 @@ mod sources;
 mod state;
 mod statistics;
 mod status;
-mod visibility;
 
 pub use connections::{MAX_CONNECTIONS, run};
 pub use headroom_proto::mesos::files::MAX_READ_BYTES;

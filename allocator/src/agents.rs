@@ -4,7 +4,6 @@ mod directory;
 mod docker;
 mod exec_sessions;
 mod files;
-mod open_stream;
 
 pub use directory::Directory;
 pub(crate) use docker::DockerService;
@@ -17,13 +16,14 @@ use crate::{
     },
     driver::{AgentLink, CallError, Driver, Ended, Feed},
 };
-use headroom_allocator_core::{command::Command, effect::AgentOrder, machine::Refusal};
+use headroom_allocator_core::{
+    command::Command, effect::AgentOrder, machine::Refusal, volume::VolumeName,
+};
 use headroom_proto::v1::{
     self, AgentMessage, AllocatorMessage, agent_link_server::AgentLink as Service,
     agent_message::Message as In, allocator_message::Message as Out,
 };
 use headroom_server::connections::Peer;
-use open_stream::OpenStream;
 use std::{
     net::SocketAddr,
     pin::Pin,
@@ -289,5 +289,41 @@ impl Stream for Outgoing {
             }
         }
         Poll::Pending
+    }
+}
+
+/// Represents an open stream. Dropping it tells the core that the stream has ended.
+#[derive(Debug)]
+struct OpenStream {
+    link: AgentLink,
+    driver: Driver,
+    directory: Directory,
+    /// Whether the agent reports deleted volumes. For others the order itself is the end of a volume.
+    confirms_removals: bool,
+}
+
+impl OpenStream {
+    /// Notes an order that is on its way to the agent.
+    fn note_sent(&self, order: &AgentOrder) {
+        if let AgentOrder::DestroyVolume { role, volume } = order
+            && !self.confirms_removals
+        {
+            let name = VolumeName { role: role.clone(), id: volume.clone() };
+            self.tell(Command::VolumeRemoved(self.link.agent, name));
+        }
+    }
+
+    fn tell(&self, command: Command) {
+        let (driver, link) = (self.driver.clone(), self.link);
+        if let Ok(runtime) = tokio::runtime::Handle::try_current() {
+            runtime.spawn(async move { driver.from_agent(link, command).await });
+        }
+    }
+}
+
+impl Drop for OpenStream {
+    fn drop(&mut self) {
+        self.directory.leave(self.link);
+        self.tell(Command::AgentGone(self.link.agent));
     }
 }

@@ -2,21 +2,22 @@
 //! override the TOML file, which overrides the defaults.
 
 mod checks;
-mod completed;
-mod grant;
 mod overrides;
 mod role;
 mod text;
 
-pub use completed::Completed;
-pub use grant::GrantConfig;
 pub use overrides::Overrides;
 pub use role::{RoleConfig, WEIGHT_RANGE, weight_milli};
 pub use text::{Advertise, find_address};
 
-use crate::log::Log;
+use crate::{history, log::Log};
 use headroom_allocator_core::{
-    domain::Domain, lending::LendingMode, losses::LossLimit, machine::Settings,
+    access::{ALL, Grant},
+    domain::Domain,
+    lending::LendingMode,
+    losses::LossLimit,
+    machine::Settings,
+    roles::is_role_name,
 };
 use headroom_client::discovery::{EnsembleUrl, settings_fault};
 use serde::Deserialize;
@@ -281,4 +282,62 @@ impl Config {
 
 fn wrong(key: &str, problem: impl Into<String>) -> ConfigError {
     ConfigError::Value { key: key.to_owned(), problem: problem.into() }
+}
+
+/// `[completed]`
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Completed {
+    /// Number of ended frameworks to remember.
+    pub frameworks: usize,
+    /// Number of ended tasks to remember for each framework. The total never exceeds 50,000.
+    pub tasks_per_framework: usize,
+}
+
+impl Default for Completed {
+    fn default() -> Self {
+        let history::Bounds { frameworks, tasks_a_framework } = history::DEFAULT_BOUNDS;
+        Self { frameworks, tasks_per_framework: tasks_a_framework }
+    }
+}
+
+impl Completed {
+    pub(crate) const fn bounds(self) -> history::Bounds {
+        let Self { frameworks, tasks_per_framework: tasks_a_framework } = self;
+        history::Bounds { frameworks, tasks_a_framework }
+    }
+}
+
+/// `[grants.<name>]`
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct GrantConfig {
+    /// Everything.
+    pub operator: bool,
+    /// See the tasks and frameworks of others.
+    pub viewer: bool,
+    /// Run Docker containers. That equals root on the nodes.
+    pub docker: bool,
+    /// Run frameworks in these roles and those below them.
+    pub roles: Vec<String>,
+    /// Run tasks as these users; the first one if a task names none.
+    pub users: Vec<String>,
+}
+
+impl GrantConfig {
+    fn check(&self) -> Result<(), String> {
+        let wrong = self.roles.iter().find(|role| *role != ALL && !is_role_name(role));
+        match wrong {
+            Some(role) => Err(format!("{role:?} in `roles` is not a valid role name")),
+            None if self.users.iter().any(String::is_empty) => {
+                Err("a name in `users` is empty; write one, or \"*\" for all users".to_owned())
+            }
+            None => Ok(()),
+        }
+    }
+
+    pub(crate) fn grant(&self) -> Grant {
+        let Self { operator, viewer, docker, roles, users } = self.clone();
+        Grant { operator, viewer, docker, roles, users }
+    }
 }

@@ -3,7 +3,6 @@
 pub(crate) mod access;
 pub(crate) mod agent;
 pub(crate) mod amounts;
-mod check;
 pub(crate) mod event;
 pub(crate) mod guard;
 pub(crate) mod io;

@@ -14,7 +14,6 @@ mod interactive;
 mod lines;
 mod missed_exit;
 mod missing_files;
-mod name;
 pub(crate) mod outcome;
 mod placement;
 pub(crate) mod plan;
@@ -25,8 +24,6 @@ pub(crate) mod task_run;
 mod unread_input;
 pub(crate) mod upload;
 pub(crate) mod user;
-mod values;
-mod variables;
 
 use serde_json::json;
 use tokio::sync::watch;

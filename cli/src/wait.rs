@@ -1,22 +1,24 @@
 //! `headroom wait`: waits until jobs or tasks have finished, and returns the same exit code as `run`.
 
-mod result;
-
-use std::time::Duration;
-
+use crate::{
+    client::{Client, Subject, Translate as _},
+    duration, exit,
+    failure::Failure,
+    job::summary,
+    job_client::{self, Lookup, Target},
+    output::Output,
+    retry::RetryWindow,
+    run::{
+        event_writer::EventWriter,
+        outcome::{self, Ending},
+    },
+    task_lookup,
+};
 use clap::Args;
-use headroom_proto::v1::GetJobRequest;
+use headroom_proto::v1::{GetJobRequest, JobCounts, JobRecord, JobResult, JobState};
 use indicatif::{ProgressBar, ProgressStyle};
+use std::time::Duration;
 use tokio::time::{sleep, timeout};
-
-use crate::client::{Client, Subject, Translate as _};
-use crate::failure::Failure;
-use crate::job_client::{self, Lookup, Target};
-use crate::output::Output;
-use crate::retry::RetryWindow;
-use crate::run::event_writer::EventWriter;
-use crate::run::outcome::{self, Ending};
-use crate::{duration, exit, task_lookup};
 
 /// How long one call waits for a task that belongs to no job.
 const CALL: Duration = Duration::from_secs(15);
@@ -55,11 +57,11 @@ pub(crate) async fn wait(args: &WaitArgs, client: &Client, output: Output) -> Re
         let left = args.timeout.map_or(Duration::MAX, |all| all.saturating_sub(started.elapsed()));
         let framework = args.framework.clone().unwrap_or_default();
         let ending = match target {
-            Some(target) if target.state().is_final() => Ok(Ok(result::ending(&target))),
+            Some(target) if target.state().is_final() => Ok(Ok(ending(&target))),
             Some(target) => timeout(left, for_job(target, client, output)).await,
             None => timeout(left.max(RETRY), for_task(name, framework, client, output)).await,
         };
-        let ending = ending.unwrap_or_else(|_| Ok(result::timed_out(args.timeout)))?;
+        let ending = ending.unwrap_or_else(|_| Ok(timed_out(args.timeout)))?;
         EventWriter::new(output, false, name).ending(&ending);
         code = if code == exit::OK { ending.code } else { code };
     }
@@ -96,14 +98,14 @@ async fn for_job(mut target: Target, client: &Client, output: Output) -> Result<
             let mut updates = client.jobs().watch_job(request.clone()).await?.into_inner();
             while let Some(update) = updates.message().await? {
                 (target, retry_window) = (update.into(), RetryWindow::default());
-                result::show_progress(&bar, &target.job);
+                show_progress(&bar, &target.job);
             }
             Ok(())
         };
         let watched: Result<(), tonic::Status> = watched.await;
         if target.state().is_final() {
             bar.finish_and_clear();
-            return Ok(result::ending(&target));
+            return Ok(ending(&target));
         }
         // A stream that breaks may have any code.
         let is_final = |status: &tonic::Status| {
@@ -155,4 +157,55 @@ async fn for_task(
         }
         sleep(RETRY).await;
     }
+}
+
+/// Of a job or task in a final state.
+fn ending(target: &Target) -> Ending {
+    let (job, counts) = (&target.job, target.job.counts.unwrap_or_default());
+    let result = target.named_task().map_or(&job.result, |task| &task.result);
+    let JobResult { exit_code, attempt } = result.clone().unwrap_or_default();
+    let code = u8::try_from(exit_code).unwrap_or(exit::RUN_FAILED);
+    let status = attempt.and_then(|attempt| attempt.terminal_status());
+    let of_attempt = status.as_ref().map(|status| (&status.task_id, outcome::of(status, false)));
+    let by = if job.cancelled_by.is_empty() {
+        String::new()
+    } else {
+        format!(" by {}", job.cancelled_by)
+    };
+    let message = |message: String| Ending { code, message: Some(message), hint: None };
+    let has_many = counts.total > 1 && !target.is_task;
+    match (target.state(), of_attempt) {
+        (JobState::Cancelled, _) if has_many => {
+            message(format!("was cancelled{by}: {}", summary::counts(counts)))
+        }
+        (JobState::Cancelled, Some(_)) if !by.is_empty() => message(format!("was killed{by}")),
+        (JobState::Cancelled, None) => message(format!("was cancelled{by}")),
+        (JobState::Failed, Some((task, ending))) if has_many => Ending {
+            hint: Some(format!("`headroom inspect {}` lists what failed", job.number).into()),
+            ..message(format!(
+                "has a task that failed: {task}{}; {}",
+                ending.how(),
+                summary::counts(counts)
+            ))
+        },
+        (_, Some((_, ending))) => Ending { code, ..ending },
+        (JobState::Failed, None) if code == exit::RUN_FAILED => {
+            message("failed: no node has reported its exit".into())
+        }
+        (_, None) => Ending { code, message: None, hint: None },
+    }
+}
+
+fn timed_out(timeout: Option<Duration>) -> Ending {
+    let message = format!(
+        "has not finished within {}; it goes on",
+        duration::print(timeout.unwrap_or_default())
+    );
+    Ending { code: exit::TIMED_OUT, message: Some(message), hint: None }
+}
+
+fn show_progress(bar: &ProgressBar, job: &JobRecord) {
+    let counts = job.counts.unwrap_or_default();
+    bar.set_position((counts.succeeded + counts.failed + counts.cancelled).into());
+    bar.set_message(summary::counts(JobCounts { succeeded: 0, waiting: 0, ..counts }));
 }

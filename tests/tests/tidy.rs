@@ -5,81 +5,49 @@
 mod circles;
 #[path = "tidy/copies.rs"]
 mod copies;
-#[path = "tidy/features.rs"]
-mod features;
-#[path = "tidy/lengths.rs"]
-mod lengths;
+#[path = "tidy/layers.rs"]
+mod layers;
 #[path = "tidy/required_crates.rs"]
 mod required_crates;
-#[path = "tidy/rooms.rs"]
-mod rooms;
 
-use rooms::ROOMS;
+use layers::LAYERS;
 use std::{
     fs,
     path::{Path, PathBuf},
 };
 
-/// What each crate may depend on among ours. `core`, `node`, `ensemble` and `jobs` do no I/O.
-const OURS: [(&str, &[&str]); 19] = [
-    ("core", &[]),
-    ("proto", &[]),
-    ("ensemble", &[]),
-    ("trust", &[]),
-    ("discovery", &["headroom-zookeeper", "headroom-tls"]),
-    ("daemon", &["headroom-allocator-core", "headroom-proto", "headroom-tls"]),
+/// What each crate may depend on among ours, without the prefix `headroom-`.
+const OURS: [(&str, &[&str]); 21] = [
+    ("agent", &["agent-core", "agent-ebpf", "allocator-core", "client", "proto", "server", "tls"]),
     ("agent-ebpf", &[]),
-    ("node", &["headroom-allocator-core"]),
-    ("jobs", &[]),
-    ("crates/compose", &["headroom-allocator-core", "headroom-jobs", "headroom-proto"]),
-    (
-        "agent",
-        &[
-            "headroom-allocator-core",
-            "headroom-agent-core",
-            "headroom-proto",
-            "headroom-discovery",
-            "headroom-server",
-            "headroom-tls",
-            "headroom-agent-ebpf",
-        ],
-    ),
-    (
-        "allocator",
-        &[
-            "headroom-allocator-core",
-            "headroom-proto",
-            "headroom-discovery",
-            "headroom-server",
-            "headroom-tls",
-            "headroom-zookeeper",
-            "headroom-client",
-            "headroom-jobs",
-        ],
-    ),
-    ("framework", &["headroom-discovery", "headroom-proto"]),
-    ("yarn", &["headroom-client", "headroom-proto"]),
-    ("sim", &["headroom-allocator-core", "headroom-zookeeper", "headroom-agent-core"]),
-    (
-        "sim/jobs",
-        &[
-            "headroom-allocator",
-            "headroom-allocator-core",
-            "headroom-agent-core",
-            "headroom-proto",
-            "headroom-sim",
-        ],
-    ),
-    ("libmesos", &[]),
-    ("tests", &["headroom-harness", "headroom-proto"]),
-    ("tests/harness", &[]),
+    ("allocator", &["allocator-core", "client", "jobs", "proto", "server", "tls", "zookeeper"]),
+    ("crates/agent-core", &["allocator-core"]),
+    ("crates/allocator-core", &[]),
+    ("crates/client", &["proto", "tls", "zookeeper"]),
+    ("crates/compose", &["allocator-core", "jobs", "proto"]),
+    ("crates/jobs", &[]),
+    ("crates/server", &["allocator-core", "proto", "tls"]),
+    ("crates/tls", &[]),
+    ("crates/trial", &["proto"]),
+    ("crates/zookeeper", &[]),
+    ("integrations/hadoop", &["client", "proto"]),
+    ("integrations/libmesos", &[]),
+    ("integrations/mpi", &["client", "proto", "server"]),
+    ("proto", &[]),
+    ("sim", &["agent-core", "allocator-core"]),
+    ("sim/faults", &["agent-core", "allocator-core", "sim", "zookeeper"]),
+    ("sim/jobs", &["agent-core", "allocator", "allocator-core", "proto", "sim"]),
+    ("tests", &["harness", "proto", "test-skip"]),
+    ("tests/harness", &["test-skip"]),
 ];
+/// These do no I/O.
+const PURE_CRATES: [&str; 4] =
+    ["crates/agent-core", "crates/allocator-core", "crates/jobs", "crates/zookeeper"];
 /// All other crates that these four may use: neither tokio, nor sockets, files or clocks. `jiff` reads the
 /// system's time zones.
-const PURE: [&str; 11] = [
+const PURE: [&str; 10] = [
     "base64",
     "croner",
-    "granit-parser",
     "jiff",
     "percent-encoding",
     "regex-lite",
@@ -118,9 +86,9 @@ fn read(path: &Path) -> String {
     fs::read_to_string(root().join(path)).expect("a text")
 }
 
-/// Fails with all faults at once.
-fn none(faults: &[String]) {
-    assert!(faults.is_empty(), "\n{}", faults.join("\n"));
+/// Fails with all errors at once.
+fn none(errors: &[String]) {
+    assert!(errors.is_empty(), "\n{}", errors.join("\n"));
 }
 
 /// `tests/NAME/mod.rs` has to be: cargo would take `tests/NAME.rs` for a test.
@@ -132,8 +100,8 @@ fn is_helper_of_tests(path: &Path) -> bool {
 fn modules_stand_beside_their_folders() {
     let old = files(".rs").into_iter().filter(|path| path.ends_with("mod.rs"));
     let old = old.filter(|path| !is_helper_of_tests(path));
-    let faults = old.map(|path| format!("{}: name it as its folder, beside it", path.display()));
-    none(&faults.collect::<Vec<_>>());
+    let errors = old.map(|path| format!("{}: name it as its folder, beside it", path.display()));
+    none(&errors.collect::<Vec<_>>());
 }
 
 /// The names in one section of a Cargo.toml.
@@ -145,28 +113,20 @@ fn dependencies(manifest: &str, section: &str) -> Vec<String> {
 
 #[test]
 fn crates_depend_only_downwards() {
-    let mut faults = Vec::new();
+    let mut errors = Vec::new();
     for (name, allowed) in OURS {
         let manifest = read(&Path::new(name).join("Cargo.toml"));
         for dependency in dependencies(&manifest, "[dependencies]") {
-            let ours = dependency.starts_with("headroom");
-            let is_allowed = match name {
-                // They have no code.
-                _ if dependency == "headroom-features" => true,
-                "core" | "node" | "ensemble" | "jobs" if dependency == "headroom-features-io" => {
-                    false
-                }
-                _ if dependency == "headroom-features-io" => true,
-                _ if ours => allowed.contains(&dependency.as_str()),
-                "core" | "node" | "ensemble" | "jobs" => PURE.contains(&dependency.as_str()),
-                _ => true,
+            let is_allowed = match dependency.strip_prefix("headroom-") {
+                Some(ours) => allowed.contains(&ours),
+                None => !PURE_CRATES.contains(&name) || PURE.contains(&dependency.as_str()),
             };
             if !is_allowed {
-                faults.push(format!("{name} must not depend on {dependency} (ARCHITECTURE.md)"));
+                errors.push(format!("{name} must not depend on {dependency} (ARCHITECTURE.md)"));
             }
         }
     }
-    none(&faults);
+    none(&errors);
 }
 
 /// Prose of a document with its line numbers: no fenced blocks.
@@ -204,41 +164,44 @@ fn leads_somewhere(document: &Path, link: &str) -> bool {
         || prose(&read(&target)).any(|(_, line)| line.starts_with('#') && anchor(line) == wanted)
 }
 
-/// Whether `core/machine` or `core/src/machine.rs` is there; a path outside of our folders passes. A
-/// room of the core may stand for itself: `policy/fairness`.
+/// Whether a file or module exists: `agent/src/meter.rs`, or `agent/meter` without `src`. A path outside of our
+/// folders passes. A layer of the allocator's core stands for itself: `policy/fairness`.
 fn names_a_place(path: &str) -> bool {
-    let Some((room, rest)) = path.split_once('/') else { return true };
-    if ROOMS.iter().any(|(name, _)| *name == room) {
-        return names_a_place(&format!("core/{path}"));
+    let Some((top, _)) = path.split_once('/') else { return true };
+    if LAYERS.iter().any(|(name, _)| *name == top) {
+        return names_a_place(&format!("crates/allocator-core/{path}"));
     }
     let is_path = path.chars().all(|c| c.is_ascii_alphanumeric() || "/._-".contains(c));
-    if !is_path || room.is_empty() || room == "target" || !root().join(room).is_dir() {
+    if !is_path || top.is_empty() || top == "target" || !root().join(top).is_dir() {
         return true;
     }
-    let places = [path.to_owned(), format!("{room}/src/{rest}"), format!("{room}/src/{rest}.rs")];
-    places.iter().any(|place| root().join(place).exists())
+    let in_src = path.match_indices('/').flat_map(|(at, _)| {
+        let (package, module) = path.split_at(at);
+        [format!("{package}/src{module}"), format!("{package}/src{module}.rs")]
+    });
+    in_src.chain([path.to_owned()]).any(|place| root().join(place).exists())
 }
 
 #[test]
 fn documents_point_to_what_is_there() {
-    let mut faults = Vec::new();
+    let mut errors = Vec::new();
     for document in files(".md") {
         let text = read(&document);
         for (number, line) in prose(&text) {
             let place = format!("{}:{number}", document.display());
             let links = between(line, "](", ')').filter(|link| !link.contains("://"));
             let broken = links.filter(|link| !leads_somewhere(&document, link));
-            faults.extend(broken.map(|link| format!("{place}: the link {link} leads nowhere")));
+            errors.extend(broken.map(|link| format!("{place}: the link {link} leads nowhere")));
             let code = line.split('`').skip(1).step_by(2).filter(|code| !names_a_place(code));
-            faults.extend(code.map(|code| format!("{place}: there is no {code}")));
+            errors.extend(code.map(|code| format!("{place}: there is no {code}")));
         }
     }
-    none(&faults);
+    none(&errors);
 }
 
 #[test]
 fn documents_can_be_read_in_a_terminal() {
-    let mut faults = Vec::new();
+    let mut errors = Vec::new();
     for document in files(".md") {
         for (number, line) in (1..).zip(read(&document).lines()) {
             let longest = match line.strip_prefix('|') {
@@ -248,11 +211,11 @@ fn documents_can_be_read_in_a_terminal() {
             if longest > Some(WIDTH) {
                 let what = if line.starts_with('|') { "a cell" } else { "a line" };
                 let place = format!("{}:{number}", document.display());
-                faults.push(format!("{place}: {what} is wider than {WIDTH} characters"));
+                errors.push(format!("{place}: {what} is wider than {WIDTH} characters"));
             }
         }
     }
-    none(&faults);
+    none(&errors);
 }
 
 /// The fields of `pub struct Config` in a source file: the keys of its TOML file.
@@ -267,14 +230,14 @@ fn settings(source: &str) -> Vec<String> {
 fn every_setting_is_documented() {
     let pages =
         ["docs/operations.md", "docs/sandboxes.md"].map(|page| read(Path::new(page))).concat();
-    let mut faults = Vec::new();
+    let mut errors = Vec::new();
     for config in ["allocator/src/config.rs", "agent/src/config.rs"] {
         let settings = settings(&read(Path::new(config)));
         assert!(settings.len() > 5, "{config} has no settings where this test looks");
         let missing = settings.into_iter().filter(|key| !pages.contains(&format!("`{key}")));
-        faults.extend(missing.map(|key| format!("docs/operations.md lacks `{key}` of {config}")));
+        errors.extend(missing.map(|key| format!("docs/operations.md lacks `{key}` of {config}")));
     }
-    none(&faults);
+    none(&errors);
 }
 
 /// A number as documents have it, in its smallest unit: `1,000`, `32 MiB`, `24 h`.
@@ -316,16 +279,16 @@ fn documented_bounds_are_those_of_the_code() {
         let found = lines.filter_map(|line| line.trim().split_once(&start)?.1.split_once(" = "));
         found.filter_map(|(_, text)| value(text.trim_end_matches(';'))).collect::<Vec<_>>()
     };
-    let mut faults = Vec::new();
+    let mut errors = Vec::new();
     let page = read(Path::new("docs/limits.md"));
     let rows = page.lines().filter(|line| line.contains("| `MAX_"));
     for row in rows {
         let cells: Vec<_> = row.split('|').map(str::trim).collect();
         let (documented, name) = (amount(cells[2]), cells[4].trim_matches('`'));
         if documented.is_none_or(|documented| !values(name).contains(&documented)) {
-            faults.push(format!("docs/limits.md: {name} is not {} in the code", cells[2]));
+            errors.push(format!("docs/limits.md: {name} is not {} in the code", cells[2]));
         }
     }
     assert!(page.contains("| `MAX_"), "the page has no bounds where this test looks");
-    none(&faults);
+    none(&errors);
 }

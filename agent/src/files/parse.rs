@@ -1,19 +1,11 @@
 //! Parsers for counter files. They return `None` for what they do not understand, never zero, and
 //! never panic.
 
-mod cpu;
-mod io;
-mod memory;
 mod node;
-mod pressure;
 
-pub use cpu::{CpuStat, cpu_stat, cpu_usage_ns};
-pub use io::{io_stat, throttle_table};
-pub use memory::memory_stat;
 pub use node::{
     CacheInfo, CpuTimes, MemInfo, arc_shrinkable_bytes, cpu_times, high_watermark_pages, mem_info,
 };
-pub use pressure::pressure_us;
 
 /// Parses a file that contains one number.
 pub fn number(text: &[u8]) -> Option<u64> {
@@ -50,8 +42,103 @@ fn keyed(line: &[u8]) -> Option<(&[u8], u64)> {
     Some((words.next()?, digits(words.next()?)?))
 }
 
+/// The values in the file. v1 has no usage. v2 without the cpu controller has only usage.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct CpuStat {
+    /// CPU time (v2).
+    pub usage_ns: Option<u64>,
+    /// Enforcement periods of the quota.
+    pub periods: Option<u64>,
+    /// Periods during which the quota stopped the cgroup.
+    pub throttled_periods: Option<u64>,
+    /// Time for which the quota stopped the cgroup, summed over all CPUs.
+    pub throttled_ns: Option<u64>,
+}
+
+pub fn cpu_stat(text: &[u8]) -> CpuStat {
+    let mut stat = CpuStat::default();
+    for (key, value) in lines(text).filter_map(keyed) {
+        match key {
+            b"usage_usec" => stat.usage_ns = value.checked_mul(1_000),
+            b"nr_periods" => stat.periods = Some(value),
+            b"nr_throttled" => stat.throttled_periods = Some(value),
+            b"throttled_usec" => stat.throttled_ns = value.checked_mul(1_000),
+            // cgroup v1 uses nanoseconds and another name.
+            b"throttled_time" => stat.throttled_ns = Some(value),
+            _ => {}
+        }
+    }
+    stat
+}
+
+/// CPU time in nanoseconds, from `cpu.stat` (v2) or `cpuacct.usage` (v1).
+pub fn cpu_usage_ns(text: &[u8]) -> Option<u64> {
+    cpu_stat(text).usage_ns.or_else(|| number(text))
+}
+
+/// v2: one line `8:0 rbytes=1 wbytes=2 rios=3 wios=4 dbytes=0 dios=0` for each device. A cgroup without I/O
+/// has none, which means zero, not unknown. Returns the bytes (read, written).
+pub fn io_stat(text: &[u8]) -> Option<(u64, u64)> {
+    let (mut read, mut written) = (0_u64, 0_u64);
+    for line in lines(text) {
+        for word in words(line).skip(1) {
+            let sum = match word.split_at_checked(b"rbytes=".len()) {
+                Some((b"rbytes=", value)) => (&mut read, value),
+                Some((b"wbytes=", value)) => (&mut written, value),
+                _ => continue,
+            };
+            *sum.0 = sum.0.checked_add(digits(sum.1)?)?;
+        }
+    }
+    Some((read, written))
+}
+
+/// v1: lines `8:0 Read 1`, `8:0 Write 2` and others for each device, then `Total 3`. Returns (read,
+/// write).
+pub fn throttle_table(text: &[u8]) -> Option<(u64, u64)> {
+    let (mut read, mut write) = (0_u64, 0_u64);
+    let mut total = false;
+    for line in lines(text) {
+        let mut words = words(line);
+        let (first, second) = (words.next(), words.next());
+        total |= first == Some(b"Total");
+        let sum = match second {
+            Some(b"Read") => &mut read,
+            Some(b"Write") => &mut write,
+            _ => continue,
+        };
+        *sum = sum.checked_add(digits(words.next()?)?)?;
+    }
+    // This kind of file always ends with a total.
+    total.then_some((read, write))
+}
+
+/// A value of memory.stat, such as `inactive_file`. v1 has that of the cgroup alone under the plain name,
+/// and that of the subtree (as in v2) under `total_`.
+pub fn memory_stat(text: &[u8], name: &str) -> Option<u64> {
+    let mut plain = None;
+    for (key, value) in lines(text).filter_map(keyed) {
+        if key.strip_prefix(b"total_") == Some(name.as_bytes()) {
+            return Some(value);
+        } else if key == name.as_bytes() {
+            plain = Some(value);
+        }
+    }
+    plain
+}
+
+/// Time for which at least one thread waited, in microseconds since the cgroup was made.
+pub fn pressure_us(text: &[u8]) -> Option<u64> {
+    let mut some = lines(text).map(words).find_map(|mut words| {
+        let is_some = words.next() == Some(b"some");
+        is_some.then_some(words)
+    })?;
+    some.find_map(|word| word.strip_prefix(b"total=")).and_then(digits)
+}
+
 #[cfg(test)]
 mod tests {
+
     use super::*;
     use proptest::prelude::*;
 
@@ -97,5 +184,45 @@ mod tests {
         assert_eq!(number(b"18446744073709551616"), None);
         assert_eq!(number(b""), None);
         assert_eq!(number(b"max\n"), None);
+    }
+
+    #[test]
+    fn v1_and_v2_give_the_same_units() {
+        let v1 = cpu_stat(b"nr_periods 10\nnr_throttled 2\nthrottled_time 3000\nnr_bursts 0\n");
+        let v2 = cpu_stat(
+            b"usage_usec 7\nuser_usec 1\nnr_periods 10\nnr_throttled 2\nthrottled_usec 3\n",
+        );
+        assert_eq!(v1, CpuStat { usage_ns: None, ..v2 });
+        assert_eq!((v2.usage_ns, v2.throttled_ns), (Some(7_000), Some(3_000)));
+        assert_eq!(cpu_stat(b"usage_usec 18446744073709551615\n"), CpuStat::default());
+    }
+
+    #[test]
+    fn totals_include_all_devices() {
+        let v2 = b"8:16 rbytes=10 wbytes=20 rios=1 wios=2 dbytes=9 dios=9\n8:0 rbytes=1 wbytes=2 rios=1 wios=1\n8:32 \n";
+        assert_eq!(io_stat(v2), Some((11, 22)));
+        assert_eq!(io_stat(b""), Some((0, 0)));
+        assert_eq!(io_stat(b"8:0 rbytes=x"), None);
+        let v1 = b"8:0 Read 4096\n8:0 Write 8192\n8:0 Sync 1\n8:0 Total 12288\n8:16 Read 1\nTotal 12289\n";
+        assert_eq!(throttle_table(v1), Some((4097, 8192)));
+        assert_eq!(throttle_table(b"Total 0\n"), Some((0, 0)));
+        assert_eq!(throttle_table(b""), None);
+    }
+
+    #[test]
+    fn values_of_the_subtree_are_preferred() {
+        let v1 = b"cache 1\ninactive_file 5\ntotal_cache 2\ntotal_inactive_file 9\n";
+        assert_eq!(memory_stat(v1, "inactive_file"), Some(9));
+        assert_eq!(memory_stat(b"anon 1\ninactive_file 5\n", "inactive_file"), Some(5));
+        assert_eq!(memory_stat(b"inactive_file five\n", "inactive_file"), None);
+    }
+
+    #[test]
+    fn the_total_is_parsed_and_a_missing_one_is_none() {
+        let text =
+            b"full avg10=0.00 total=7\nsome avg10=0.18 avg60=0.11 avg300=1.26 total=19323137\n";
+        assert_eq!(pressure_us(text), Some(19_323_137));
+        assert_eq!(pressure_us(b"full avg10=0.00 total=7\n"), None);
+        assert_eq!(pressure_us(b"some total=-1\n"), None);
     }
 }

@@ -1,11 +1,16 @@
 //! Carries out the decisions about tasks.
 
 use super::{Message, TaskManager, batch::at_once, state_files};
-use crate::{cgroup::Class, containers::Container, meter, order};
+use crate::{
+    cgroup::Class,
+    containers::{Container, destroy_volume},
+    meter, order, peers,
+};
 use headroom_agent_core::{
     task::{Place, Task},
     tasks::{Action, End, Input, JournalEntry},
 };
+use headroom_proto::v1 as wire;
 use std::{path::PathBuf, time::Duration};
 use tokio::time::sleep;
 use tracing::{error, info, warn};
@@ -240,5 +245,70 @@ fn read_end(container: &Container) -> End {
         checked: container.checked(),
         has_started: !container.is_starting(),
         node_restarted: container.is_of_earlier_boot(),
+    }
+}
+
+impl TaskManager {
+    /// If it fails or the agent dies first, the next hello has the earlier size, and the allocator repeats the order.
+    pub(super) fn resize_task(&mut self, handle: u64) -> Option<Input> {
+        let task = self.tasks.get(handle)?;
+        let (size, container) = (task.promotion.as_ref()?, self.containers.get_mut(&handle)?);
+        let resized =
+            self.containerizer.resize(container, size.amounts.cpus(), order::document(size));
+        if let Err(fault) = &resized {
+            warn!(task = task.name, "cannot resize the task yet: {fault}");
+        } else if self.outputs.meter.try_send(meter::Message::Follow(handle, size.amounts)).is_err()
+        {
+            warn!(task = task.name, "the meter is overloaded: it keeps the task's earlier size");
+        }
+        let memory_bytes = resized.is_ok().then_some(task.memory_bytes);
+        Some(Input::Promoted { handle, memory_bytes, is_done: resized.is_ok() })
+    }
+}
+
+/// After so many ticks, documents are deleted even while further tasks end.
+const MAX_REMOVAL_WAITS: u32 = 5;
+
+impl TaskManager {
+    /// Deleting waits for a tick in which no task was forgotten: it would slow down a burst of launches.
+    pub(super) fn remove_forgotten(&mut self) {
+        if std::mem::take(&mut self.has_forgotten) && self.removal_waits < MAX_REMOVAL_WAITS {
+            self.removal_waits += 1;
+        } else if std::mem::take(&mut self.removal_waits) > 0 {
+            self.remover.wake();
+        }
+    }
+
+    pub(super) fn destroy_volume(&self, order: wire::DestroyVolume) {
+        let wire::DestroyVolume { role, volume_id, .. } = order;
+        match destroy_volume(self.containerizer.layout(), &role, &volume_id) {
+            Ok(()) => {
+                info!(role, volume = volume_id, "destroyed a volume");
+                let destroyed = wire::VolumeDestroyed { role, volume_id };
+                // Without this answer the allocator repeats the order when the agent reconnects.
+                let destroyed = wire::agent_message::Message::VolumeDestroyed(destroyed);
+                let _ = self.outputs.messages.try_send(destroyed);
+            }
+            Err(fault) => error!(role, volume = volume_id, "cannot destroy a volume: {fault}"),
+        }
+        self.remover.wake();
+    }
+}
+
+impl TaskManager {
+    pub(super) fn tell_peers(&self, told: &wire::Peers) {
+        for container in self.containers.values() {
+            let spec = container.spec();
+            let has_names = spec.docker.as_ref().is_some_and(|docker| docker.names.is_some());
+            if has_names
+                && spec.framework == told.framework_id
+                && let Err(fault) = peers::store(container.dir(), told)
+            {
+                warn!(
+                    task = spec.task,
+                    "it does not learn where the others of its job are: {fault}"
+                );
+            }
+        }
     }
 }

@@ -1,6 +1,6 @@
 //! The connections of the agent's server, and what each request passes first.
 
-use super::{WebListener, middleware, peer::Peer, prefix};
+use super::{WebListener, middleware, peer::Peer};
 use crate::membership::Closed;
 use axum::{Router, body::Body};
 use headroom_server::{
@@ -39,7 +39,7 @@ pub async fn run(listener: WebListener, router: Router, closed: Closed) {
 async fn serve(connection: Connection, router: Router, closed: Closed) {
     let peer = Arc::new(Peer::new(connection.peer().clone()));
     let service = service_fn(move |request: hyper::Request<hyper::body::Incoming>| {
-        let (router, mut request) = (router.clone(), prefix::strip(request.map(Body::new)));
+        let (router, mut request) = (router.clone(), middleware::strip(request.map(Body::new)));
         let (peer, is_closed) = (Arc::clone(&peer), closed.is_set());
         async move {
             Ok::<_, Infallible>(match middleware::enter(peer, &mut request, is_closed).await {

@@ -5,7 +5,6 @@ use super::{
     response::{self, Jsonp},
     sources::Sources,
     status::MESOS_VERSION,
-    visibility::seen_by,
 };
 use crate::{
     cgroup::Class,
@@ -26,9 +25,10 @@ use headroom_proto::{
     },
     v1 as wire,
 };
+use headroom_server::users;
 use prost::Message as _;
 use serde_json::{Map, Value, json};
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 pub(super) fn router(sources: Sources) -> Router {
     Router::new().route("/state", any(state)).with_state(sources)
@@ -231,4 +231,24 @@ fn program(command: &Command) -> String {
         Command::Shell(line) => format!("Command: sh -c '{line}'"),
         Command::Argv(words) => format!("Command: {}", words.join(" ")),
     }
+}
+
+pub(super) fn seen_by(principal: &Principal, view: Arc<View>) -> Arc<View> {
+    if *principal == Principal::Operator {
+        return view;
+    }
+    let uid = principal.own_user().map(|user| user.uid);
+    let mut seen = View::clone(&view);
+    // Many tasks have the same user, and looking one up may be slow.
+    let mut known = BTreeMap::new();
+    for task in seen.tasks.iter_mut().chain(&mut seen.ended) {
+        let user = task.user.clone().unwrap_or_default();
+        let is_own = known
+            .entry(user)
+            .or_insert_with_key(|user| uid.is_some() && users::uid_of(user) == uid);
+        if !*is_own {
+            task.command = Command::Argv(Vec::new());
+        }
+    }
+    Arc::new(seen)
 }

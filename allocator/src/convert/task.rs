@@ -1,12 +1,15 @@
 //! Converts the names, states and statuses of tasks.
 
-use super::{MAX_NAME_BYTES, Wrong, check, cut, uuid, wrong};
+use super::{MAX_NAME_BYTES, Wrong, cut, uuid, wrong};
 use headroom_allocator_core::{
     ids::AgentId,
     names::name_fault,
-    tasks::{Reason, TaskState, TaskStatus},
+    tasks::{CheckResult, Reason, TaskState, TaskStatus},
 };
-use headroom_proto::{jobs::MAX_BATCH_TASKS, v1};
+use headroom_proto::{
+    jobs::MAX_BATCH_TASKS,
+    v1::{self, check_status::Kind as Found},
+};
 use prost::Message as _;
 use std::{fmt::Display, sync::Arc, time::Duration};
 
@@ -78,7 +81,7 @@ pub(crate) fn status_in(agent: AgentId, status: v1::TaskStatus) -> Result<TaskSt
         timestamp_ms: status.timestamp_ms,
         payload: status.mesos,
         healthy: status.healthy,
-        check: status.check.and_then(check::result_in),
+        check: status.check.and_then(result_in),
         handle: None,
         container: status.container.map(container_status_in),
     })
@@ -97,9 +100,19 @@ pub(crate) fn status_out(status: TaskStatus) -> v1::TaskStatus {
         timestamp_ms: status.timestamp_ms,
         mesos: status.payload,
         healthy: status.healthy,
-        check: status.check.map(check::result_out),
+        check: status.check.map(result_out),
         container: container_status(status.container.as_deref()),
     }
+}
+
+pub(super) use headroom_server::wire::result_out;
+
+pub(super) fn result_in(status: v1::CheckStatus) -> Option<CheckResult> {
+    Some(match status.kind? {
+        Found::Command(found) => CheckResult::Command(found.exit_code),
+        Found::Http(found) => CheckResult::Http(found.status_code),
+        Found::Tcp(found) => CheckResult::Tcp(found.succeeded),
+    })
 }
 
 #[cfg(test)]

@@ -8,7 +8,6 @@ mod events;
 mod files;
 mod framework_id;
 mod framework_info;
-mod inverse_offers;
 mod legacy;
 mod logging;
 mod maintenance;

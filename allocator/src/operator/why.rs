@@ -67,7 +67,7 @@ fn explain(
         (false, true) => Visibility::Listed,
         (false, false) => Visibility::Hidden,
     };
-    let mut why = state.why_for(now, subject, &visibility);
+    let mut why = state.why_for(now, subject, &shown);
     let job =
         jobs::why::named(state, subject).find(|(framework, _)| visibility.lists(framework.id));
     let Some((framework, job)) = job else { return (why, None) };

@@ -2,9 +2,9 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod apis;
 mod configuration;
 mod damage;
-mod apis;
 mod find;
 mod full_disk;
 mod history;

@@ -1,29 +1,36 @@
 //! Creates the task and its framework from the flags of `headroom run`.
 
-use std::io;
-use std::path::{Path, PathBuf};
-use std::time::Duration;
-
+use super::{
+    args::{RunArgs, TaskArgs},
+    constraint, folder, lines, stored_inputs,
+    upload::{self, Upload},
+    user::default_user,
+};
+use crate::{
+    amount::{self, Cpus, Memory},
+    client::Client,
+    duration,
+    failure::Failure,
+};
 use headroom_agent::containers::local_proof;
 use headroom_client::with_resources;
-use headroom_proto::jobs::{NO_LIMIT_MIB, RUN_PREFIX, in_directory};
-use headroom_proto::v1::{
-    Command, Constraint, ConstraintGroup, FrameworkInfo, Job, JobTask, Resources, TaskInfo, Uri,
-    Wanted,
+use headroom_proto::{
+    jobs::{NO_LIMIT_MIB, RUN_PREFIX, in_directory},
+    v1::{
+        Command, Constraint, ConstraintGroup, FrameworkInfo, Job, JobTask, Resources, TaskInfo,
+        Uri, Wanted,
+    },
+};
+use std::{
+    collections::BTreeMap,
+    env,
+    hash::{BuildHasher, Hasher, RandomState},
+    io,
+    path::{Path, PathBuf},
+    time::Duration,
 };
 
-use super::args::{RunArgs, TaskArgs};
-use super::constraint;
-use super::name::{invent_name, named_after};
-use super::upload::{self, Upload};
 pub(crate) use super::user::current_user;
-use super::user::default_user;
-use super::variables;
-use super::{folder, lines, stored_inputs};
-use crate::amount::{self, Cpus, Memory};
-use crate::client::Client;
-use crate::duration;
-use crate::failure::Failure;
 
 /// How long a detached task goes on without this command: 100 years, which means for ever.
 const AWAY_DETACHED: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
@@ -120,7 +127,7 @@ impl Plan {
         let command = Command {
             shell: String::new(),
             argv,
-            environment: variables::of(args),
+            environment: of(args),
             // The user of this command does not exist in an image.
             user: if in_image { args.user.clone().unwrap_or_default() } else { user },
             uris: args.uris.iter().cloned().map(uri).collect(),
@@ -269,6 +276,45 @@ fn check_limits(args: &TaskArgs) -> Result<(), Failure> {
         return Err(Failure::Usage(text));
     }
     Ok(())
+}
+
+/// The name of the command's program, or the last part of the image's name without its tag.
+pub(super) fn named_after(args: &TaskArgs) -> &str {
+    let image = args.docker.image.as_deref().map(|image| {
+        let last = image.rsplit('/').next().unwrap_or(image);
+        last.split([':', '@']).next().unwrap_or(last)
+    });
+    image.or(args.command.first().map(String::as_str)).unwrap_or_default()
+}
+
+/// Creates a name from the program's name and a random number, such as `sleep-3f9a01`.
+pub(super) fn invent_name(program: &str) -> String {
+    const LONGEST: usize = 40;
+    let stem = Path::new(program).file_name().map(|n| n.to_string_lossy().into_owned());
+    let stem: String = stem
+        .unwrap_or_default()
+        .chars()
+        .map(|c| if c.is_alphanumeric() || "._-".contains(c) { c } else { '-' })
+        .take(LONGEST)
+        .collect();
+    let stem = if stem.is_empty() { "task".into() } else { stem };
+    // The system seeds RandomState. This suffices for a name and needs no other dependency.
+    let random = RandomState::new().build_hasher().finish() & 0xff_ffff;
+    format!("{stem}-{random:06x}")
+}
+
+/// Variables that a shell sets for itself.
+const OF_SHELLS: [&str; 4] = ["_", "OLDPWD", "PWD", "SHLVL"];
+/// The beginning of functions that bash exports.
+const FUNCTION: &str = "BASH_FUNC_";
+
+pub(super) fn of(args: &TaskArgs) -> BTreeMap<String, String> {
+    let all = env::vars_os().filter(|_| args.here || args.env_all);
+    // Others could not be passed on.
+    let all =
+        all.filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
+    let is_own = |name: &str| OF_SHELLS.contains(&name) || name.starts_with(FUNCTION);
+    all.filter(|(name, _)| !is_own(name)).chain(args.env.iter().cloned()).collect()
 }
 
 #[cfg(test)]

@@ -4,8 +4,8 @@
 //! are arguments, effects are values. That is what makes it testable, simulable and fast. The
 //! allocator drives [`machine::Machine`], and [`gate`] says when its effects may leave.
 //!
-//! There are four rooms: `amounts`, `model`, `policy` and `machine`. Each uses only those before it.
-//! Other crates name the modules of the first two without their room.
+//! There are four layers: `amounts`, `model`, `policy` and `machine`. Each uses only those before it.
+//! Other crates name the modules of the first two without their layer.
 #![forbid(unsafe_code)]
 
 mod amounts;

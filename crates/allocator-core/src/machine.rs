@@ -2,46 +2,30 @@
 
 mod access_changes;
 mod cloned_agents;
-pub mod deactivation;
 mod deadline;
-mod declines;
 mod demand;
-mod detached;
 pub mod draining;
 pub mod entry;
 mod executors;
-pub mod gang_placing;
 pub mod held_nodes;
 mod holdings;
 pub mod invariants;
 mod inventory;
-mod inverse_offers;
 mod launch;
-pub mod launch_orders;
 mod lending;
-mod lending_switches;
 mod lost_agents;
 mod maintenance;
 mod membership;
-mod offer_answers;
 mod offers;
-mod operation_results;
-mod outbox;
 mod placement;
 mod prefetch;
-mod promote;
-mod quotas;
 mod reconciliation;
 pub mod reservations;
-mod resizing;
 pub mod restore;
 mod roles;
 mod seats;
 mod status;
 mod subscription;
-pub mod volume_removal;
-mod want_placing;
-mod withdrawal;
 mod writable;
 
 pub use crate::model::{
@@ -60,7 +44,7 @@ use crate::{
     machine::{
         cloned_agents::Copied,
         deadline::{Deadline, Deadlines},
-        outbox::Outbox,
+        offers::Outbox,
         placement::Picks,
         writable::Postponed,
     },

@@ -134,19 +134,19 @@ fn imports_run_in_no_circles() {
     }
     let list = read(Path::new(LIST));
     let mut known: BTreeSet<_> = list.lines().map(str::to_owned).collect();
-    let mut faults = Vec::new();
+    let mut errors = Vec::new();
     for (root, sources) in &crates {
         for (module, used) in circles(sources) {
             let file = format!("{}/{}.rs", root.display(), module.join("/"));
             if !known.remove(&file) {
                 let used = used.join("::");
-                faults.push(format!("{file} uses {used}, which uses it, perhaps through others"));
+                errors.push(format!("{file} uses {used}, which uses it, perhaps through others"));
             }
         }
     }
     let repaired = known.iter();
-    faults.extend(repaired.map(|file| format!("{file} is in no circle: take it out of {LIST}")));
-    none(&faults);
+    errors.extend(repaired.map(|file| format!("{file} is in no circle: take it out of {LIST}")));
+    none(&errors);
 }
 
 #[test]

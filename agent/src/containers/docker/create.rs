@@ -1,13 +1,11 @@
 //! Creates a container, and does for its options what takes requests of its own.
 
+use super::{
+    Daemon, DockerError, DockerSpec, job_network, main_process::MainProcess, namespaces::Joined,
+    start::Container,
+};
+use bollard::models::{ContainerCreateBody, EndpointSettings, HostConfig};
 use std::time::Duration;
-
-use bollard::models::{ContainerCreateBody, EndpointSettings};
-
-use super::main_process::MainProcess;
-use super::namespaces::Joined;
-use super::start::Container;
-use super::{Daemon, DockerError, DockerSpec, job_network, selinux};
 
 impl Container {
     /// Creates the container in all its networks. Returns the services whose namespaces it joins.
@@ -24,7 +22,7 @@ impl Container {
         daemon.check_volumes(docker).await?;
         let host = body.host_config.get_or_insert_default();
         let joined = daemon.join_namespaces(options, owner, host).await?;
-        selinux::relabel(docker, host);
+        relabel(docker, host);
         self.create_in_networks(daemon, docker, body).await?;
         daemon.copy_files(self.name(), &options.files).await?;
         if !options.container_name.is_empty() {
@@ -78,5 +76,30 @@ impl Container {
             }
         }
         daemon.run_hooks(self.name(), &options.post_start, &self.outputs.stderr).await
+    }
+}
+
+/// Turns the mounts that need a label into binds. It is the last change before the container is created.
+pub(super) fn relabel(docker: &DockerSpec, host: &mut HostConfig) {
+    for volume in &docker.volumes {
+        let asked = docker.mount_options(volume);
+        // A bind has no place for these options. Docker labels a volume by itself.
+        let has_options = volume.named.as_ref().is_some_and(|named| {
+            !(named.driver.is_empty()
+                && named.options.is_empty()
+                && asked.labels.is_empty()
+                && asked.subpath.is_empty())
+        });
+        if asked.selinux.is_empty() || has_options {
+            continue;
+        }
+        let (mounts, target) = (host.mounts.get_or_insert_default(), volume.target());
+        let at = mounts.iter().position(|mount| mount.target.as_ref() == Some(&target));
+        let Some(mount) = at.map(|at| mounts.remove(at)) else { continue };
+        let mut flags = vec![if volume.read_only { "ro" } else { "rw" }.to_owned(), asked.selinux];
+        flags.extend(mount.bind_options.and_then(|it| it.propagation).map(|it| it.to_string()));
+        flags.extend(asked.no_copy.then(|| "nocopy".to_owned()));
+        let bind = format!("{}:{target}:{}", mount.source.unwrap_or_default(), flags.join(","));
+        host.binds.get_or_insert_default().push(bind);
     }
 }

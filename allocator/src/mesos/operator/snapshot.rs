@@ -1,13 +1,12 @@
 //! A view of the cluster, in the terms of Mesos' API.
 
-use super::{
-    framework_id::{id_of, shown_id},
-    inverse_offers::InverseAnswer,
+use super::framework_id::{id_of, shown_id};
+use crate::{
+    history::{
+        Counts, Ended, EndedFramework, History, Known, Offers, TaskHistory, Times, role_name,
+    },
+    view::View,
 };
-use crate::history::{
-    Counts, Ended, EndedFramework, History, Known, Offers, TaskHistory, Times, role_name,
-};
-use crate::view::View;
 use headroom_allocator_core::{
     agent_status::Standing,
     agents::{Agent, Node},
@@ -16,11 +15,13 @@ use headroom_allocator_core::{
     effect::OfferMade,
     feedback::Told,
     ids::{AgentId, FrameworkId, TaskHandle},
+    inverse::Answer,
     machine::State,
-    maintenance::Maintenance,
+    maintenance::{MachineId, Maintenance},
     quota::Quota,
     resources::{Amounts, Resources},
     tasks::{Task, TaskStatus},
+    time::Time,
 };
 use headroom_proto::mesos::v1::{DrainConfig, DrainInfo, DrainState, DurationInfo};
 use std::{
@@ -298,4 +299,29 @@ fn running(state: &State, history: &History) -> Vec<TaskView> {
         });
     }
     view
+}
+
+/// A framework's answer to an inverse offer.
+pub(super) struct InverseAnswer {
+    pub(super) machine: MachineId,
+    pub(super) framework_id: Arc<str>,
+    pub(super) answer: Answer,
+    pub(super) age: Duration,
+}
+
+impl InverseAnswer {
+    pub(super) fn all(state: &State, history: &History, now: Time) -> Vec<Self> {
+        let of = |agent: &Agent| {
+            let machine = state.maintenance.machine(&agent.node)?.clone();
+            Some((agent.id, machine))
+        };
+        let answers = state.agents.iter().filter_map(of).flat_map(|(id, machine)| {
+            state.inverse.of(id).filter_map(move |(framework, inverse_offer)| {
+                let (answer, at) = inverse_offer.answer?;
+                let (machine, framework_id) = (machine.clone(), shown_id(history, framework));
+                Some(Self { machine, framework_id, answer, age: now.since(at) })
+            })
+        });
+        answers.collect()
+    }
 }

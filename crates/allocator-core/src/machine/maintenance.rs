@@ -1,24 +1,33 @@
 //! Operators schedule maintenance, and take machines down and up.
 //!
 //! A machine in the schedule works on; its offers say when it will not, and frameworks are asked to
-//! leave by then ([`super::inverse_offers`]). Once it is down its agent is dismissed and refused until
+//! leave by then ([`super::maintenance`]). Once it is down its agent is dismissed and refused until
 //! an operator takes it up, which takes it out of the schedule. Times are the operators' own: nothing
 //! here happens by itself when they come.
 
 use crate::{
-    amounts::{ids::AgentId, time::Time},
-    machine::Machine,
+    amounts::{
+        ids::{AgentId, FrameworkId, InverseOfferId},
+        time::Time,
+    },
+    machine::{Machine, deadline::Deadline, invariants::Violation},
     model::{
         agents::Node,
-        command::AgentHello,
-        effect::{AgentOrder, Dismissal, Effect},
+        command::{AgentHello, Caller},
+        effect::{AgentOrder, Dismissal, Effect, FrameworkEvent},
+        filter::MAX_REFUSAL,
+        inverse::{Answer, InverseOffer, InverseOfferState, MAX_KEPT_ANSWERS},
         maintenance::{MAX_MACHINES, MachineId, Maintenance, Window},
         record::Record,
         reply::{Refusal, Reply},
         tasks::Reason,
     },
 };
-use std::sync::Arc;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 impl Machine {
     /// An agent's node, with the unavailability of its machine.
@@ -147,5 +156,196 @@ impl Machine {
         down.retain(|machine| !machines.contains(machine));
         self.schedule_changed(Maintenance::new(windows, down), effects);
         Ok(Reply::Done)
+    }
+}
+
+// Makes inverse offers: a framework with tasks on an agent that will be unavailable gets one, and
+// another one when the time in its answer has elapsed.
+
+impl Machine {
+    /// Checks the inverse offers of an agent at the end of this command.
+    pub(crate) fn check_inverse_offers(&mut self, id: AgentId) {
+        if !self.state.maintenance.windows().is_empty()
+            && self.state.agents.get(id).is_some_and(|agent| agent.node.unavailability.is_some())
+        {
+            self.inverse_offer_check.insert(id);
+        }
+    }
+
+    /// Checks the inverse offers of all agents with tasks of a framework.
+    pub(crate) fn check_inverse_offers_of(&mut self, id: FrameworkId) {
+        if self.state.maintenance.windows().is_empty() {
+            return;
+        }
+        let framework = self.state.frameworks.get(&id);
+        let handles = framework.into_iter().flat_map(|framework| framework.launches());
+        let tasks = handles.filter_map(|handle| self.state.tasks.by_handle.get(handle));
+        for agent in tasks.map(|task| task.agent).collect::<BTreeSet<_>>() {
+            self.check_inverse_offers(agent);
+        }
+    }
+
+    /// Makes missing inverse offers and rescinds obsolete ones.
+    pub(crate) fn make_inverse_offers(&mut self, now: Time, effects: &mut Vec<Effect>) {
+        if self.inverse_offer_check.is_empty() {
+            return;
+        }
+        let mut made: BTreeMap<FrameworkId, Vec<InverseOffer>> = BTreeMap::new();
+        while let Some(id) = self.inverse_offer_check.pop_first() {
+            self.make_inverse_offers_at(now, id, &mut made, effects);
+        }
+        effects.extend(
+            made.into_iter()
+                .map(|(id, made)| Effect::Framework(id, FrameworkEvent::InverseOffers(made))),
+        );
+    }
+
+    fn make_inverse_offers_at(
+        &mut self,
+        now: Time,
+        id: AgentId,
+        made: &mut BTreeMap<FrameworkId, Vec<InverseOffer>>,
+        effects: &mut Vec<Effect>,
+    ) {
+        let there = self.to_be_asked(id);
+        let node = self.state.agents.get(id).map(|agent| Arc::clone(&agent.node));
+        let inverse = &mut self.state.inverse;
+        let known: Vec<_> =
+            inverse.of(id).map(|(framework, inverse_offer)| (framework, *inverse_offer)).collect();
+        for (framework, inverse_offer) in known {
+            if there.contains(&framework) {
+                continue;
+            }
+            if let Some(asked) = inverse.remove((id, framework)) {
+                effects.push(Effect::Framework(framework, FrameworkEvent::RescindInverse(asked)));
+            }
+            let is_there = self.state.frameworks.contains_key(&framework)
+                && node.as_ref().is_some_and(|node| node.unavailability.is_some());
+            if inverse_offer.answer.is_some() && is_there && inverse.pairs.len() < MAX_KEPT_ANSWERS
+            {
+                inverse
+                    .pairs
+                    .insert((id, framework), InverseOfferState { asked: None, ..inverse_offer });
+            }
+        }
+        let Some(node) = node else { return };
+        for framework in there {
+            let inverse_offer = inverse.pairs.entry((id, framework)).or_default();
+            let is_quiet = inverse_offer.quiet_until.is_some_and(|until| until > now);
+            if inverse_offer.asked.is_some() || is_quiet {
+                continue;
+            }
+            let asked = InverseOfferId::from_number(self.ids.give());
+            inverse_offer.asked = Some(asked);
+            inverse.asked.insert(asked, (id, framework));
+            let offer = InverseOffer { id: asked, agent: id, node: Arc::clone(&node) };
+            made.entry(framework).or_default().push(offer);
+        }
+    }
+
+    /// Connected frameworks with tasks on an agent that will be unavailable.
+    fn to_be_asked(&self, id: AgentId) -> BTreeSet<FrameworkId> {
+        let agent = self.state.agents.get(id);
+        let agent = agent.filter(|agent| agent.connected && agent.node.unavailability.is_some());
+        let handles = agent.into_iter().flat_map(|agent| &agent.tasks);
+        let tasks = handles.filter_map(|handle| self.state.tasks.by_handle.get(handle));
+        let held = tasks.filter(|task| !task.state.is_terminal() && !task.is_orphan);
+        let held = held.map(|task| task.framework);
+        let connected =
+            |id: &FrameworkId| self.state.frameworks.get(id).is_some_and(|of| of.connected);
+        held.filter(connected).collect()
+    }
+
+    /// Withdraws the inverse offers of a framework's old stream; the new stream gets new ones.
+    pub(crate) fn unask(&mut self, id: FrameworkId, effects: &mut Vec<Effect>) {
+        let inverse = &mut self.state.inverse;
+        let asked = inverse.asked.iter().filter(|(_, pair)| pair.1 == id);
+        for (asked, pair) in asked.map(|(asked, pair)| (*asked, *pair)).collect::<Vec<_>>() {
+            inverse.asked.remove(&asked);
+            if let Some(inverse_offer) = inverse.pairs.get_mut(&pair) {
+                inverse_offer.asked = None;
+            }
+            effects.push(Effect::Framework(id, FrameworkEvent::RescindInverse(asked)));
+        }
+    }
+
+    /// A framework has ended, and all that it answered with it.
+    pub(crate) fn forget_answers(&mut self, id: FrameworkId) {
+        let inverse = &mut self.state.inverse;
+        inverse.pairs.retain(|pair, _| pair.1 != id);
+        inverse.asked.retain(|_, pair| pair.1 != id);
+    }
+
+    /// All about an agent is void.
+    pub(crate) fn forget_inverse_offers(&mut self, id: AgentId, effects: &mut Vec<Effect>) {
+        let known: Vec<_> = self.state.inverse.of(id).map(|(framework, _)| framework).collect();
+        for framework in known {
+            if let Some(asked) = self.state.inverse.remove((id, framework)) {
+                effects.push(Effect::Framework(framework, FrameworkEvent::RescindInverse(asked)));
+            }
+        }
+    }
+
+    /// A framework answers. One that stands no more is passed over, as in Mesos.
+    pub(crate) fn answer_inverse(
+        &mut self,
+        now: Time,
+        caller: Caller,
+        ids: &[InverseOfferId],
+        answer: Answer,
+        refusal: Duration,
+    ) -> Result<Reply, Refusal> {
+        self.caller(caller)?;
+        // Not at once: who answers by itself would be asked without end.
+        let until = now + refusal.clamp(self.state.settings.step, MAX_REFUSAL);
+        for id in ids {
+            let Some(pair) = self.state.inverse.get(*id).filter(|pair| pair.1 == caller.framework)
+            else {
+                continue;
+            };
+            let inverse = &mut self.state.inverse;
+            inverse.asked.remove(id);
+            if let Some(inverse_offer) = inverse.pairs.get_mut(&pair) {
+                let quiet_until = Some(until);
+                *inverse_offer =
+                    InverseOfferState { asked: None, answer: Some((answer, now)), quiet_until };
+                self.deadlines.add(until, Deadline::InverseOffers(pair.0));
+            }
+        }
+        Ok(Reply::Done)
+    }
+
+    /// Who is to be asked has been, and nobody else; both tables agree.
+    pub(crate) fn check_inverse(&self, now: Time) -> Result<(), Violation> {
+        let inverse = &self.state.inverse;
+        let asked = inverse.pairs.iter().filter_map(|(pair, of)| Some((of.asked?, *pair)));
+        if inverse.asked != asked.collect() {
+            return Err(Violation::Derived("the table of inverse offers"));
+        }
+        if !self.inverse_offer_check.is_empty() {
+            return Ok(());
+        }
+        let maintained =
+            self.state.agents.iter().filter(|agent| agent.node.unavailability.is_some());
+        let mut asked = 0;
+        for agent in maintained {
+            for framework in self.to_be_asked(agent.id) {
+                let inverse_offer = inverse.pairs.get(&(agent.id, framework));
+                let is_quiet = |inverse_offer: &InverseOfferState| {
+                    inverse_offer.quiet_until.is_some_and(|at| at > now)
+                };
+                if !inverse_offer.is_some_and(|of| of.asked.is_some() || is_quiet(of)) {
+                    return Err(Violation::Unasked(agent.id, framework));
+                }
+                asked += usize::from(
+                    inverse_offer.is_some_and(|inverse_offer| inverse_offer.asked.is_some()),
+                );
+            }
+        }
+        if asked == inverse.asked.len() {
+            Ok(())
+        } else {
+            Err(Violation::Derived("the number of inverse offers"))
+        }
     }
 }

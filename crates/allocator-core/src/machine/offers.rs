@@ -8,20 +8,28 @@
 //! limit or guarantee leaves room.
 
 use crate::{
-    amounts::{resources::Resources, time::Time},
-    machine::{Machine, holdings::Holding},
+    amounts::{
+        ids::{AgentId, FrameworkId, OfferId},
+        resources::{Amounts, Resources},
+        time::Time,
+    },
+    machine::{DEFAULT_REFUSAL, Machine, deadline::Deadline, holdings::Holding},
     model::{
         allocations::Holder,
-        effect::Effect,
+        effect::{Effect, FrameworkEvent, OfferMade},
+        filter::{Hides, MAX_REFUSAL},
+        frameworks::FrameworkSlot,
         offer::{NewOffer, Offer},
+        offer_responses::Answers,
         offered_resources::OfferedResources,
         peaks::Peaks,
-        reservation::Tag,
+        reservation::{Parts, Tag},
         seat::SeatSlot,
     },
     policy::eligibility::{Candidate, Useful},
 };
-use std::{ops::ControlFlow, sync::Arc};
+use smallvec::SmallVec;
+use std::{ops::ControlFlow, sync::Arc, time::Duration};
 
 impl Machine {
     /// Makes every offer that can be made.
@@ -214,5 +222,246 @@ impl Machine {
                 demanding.iter().find(could).map(|slot| (agent, *slot))
             })
         })
+    }
+}
+
+/// Offers made and not sent yet, in the order they were made.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Outbox {
+    made: Vec<(FrameworkSlot, Arc<OfferMade>)>,
+    /// How many to each framework, by slot, and who has any.
+    counts: Vec<u32>,
+    to: Vec<(FrameworkId, FrameworkSlot)>,
+}
+
+impl Outbox {
+    pub(super) fn add(&mut self, id: FrameworkId, slot: FrameworkSlot, offer: Arc<OfferMade>) {
+        if self.counts.len() <= slot.at() {
+            self.counts.resize(slot.at() + 1, 0);
+        }
+        let count = &mut self.counts[slot.at()];
+        if *count == 0 {
+            self.to.push((id, slot));
+        }
+        *count += 1;
+        self.made.push((slot, offer));
+    }
+
+    /// One effect a framework.
+    pub(super) fn send(&mut self, effects: &mut Vec<Effect>) {
+        self.to.sort_unstable();
+        let mut boxes = SmallVec::<[_; 2]>::with_capacity(self.to.len());
+        for (at, (id, slot)) in self.to.drain(..).enumerate() {
+            let count = std::mem::replace(&mut self.counts[slot.at()], at as u32);
+            boxes.push((id, slot, Vec::with_capacity(count as usize)));
+        }
+        for (slot, offer) in self.made.drain(..) {
+            boxes[self.counts[slot.at()] as usize].2.push(offer);
+        }
+        effects.extend(boxes.into_iter().map(|(id, slot, offers)| {
+            self.counts[slot.at()] = 0;
+            Effect::Framework(id, FrameworkEvent::Offers(offers))
+        }));
+    }
+}
+
+impl Machine {
+    /// Takes an offer out of all tables; its wants have none any more.
+    pub(crate) fn withdraw(&mut self, id: OfferId) -> Option<Offer> {
+        let offer = self.take_back(id)?;
+        self.wait_again(&offer);
+        Some(offer)
+    }
+
+    /// The wants that are left of an offer wait for the next one.
+    pub(super) fn wait_again(&mut self, offer: &Offer) {
+        let seat = self.state.seats.at_mut(offer.seat).filter(|_| !offer.wants.is_empty());
+        let Some(wanted) = seat.and_then(|seat| seat.wanted.as_mut()) else { return };
+        if offer.wants.iter().filter(|name| wanted.withdraw(name, offer.made.offer)).count() > 0 {
+            self.unplaced.insert(offer.seat.at());
+            self.refresh_demand_at(offer.seat);
+        }
+    }
+
+    /// Frees the resources of an offer. [`Self::wait_again`] has to follow.
+    pub(super) fn take_back(&mut self, id: OfferId) -> Option<Offer> {
+        let offer = self.state.offers.remove(id)?;
+        if self.state.seats.silence.is_crowded() {
+            // Its framework may be tried with another agent now.
+            self.state.agents.mark_all_dirty();
+        }
+        let (slot, agent, revocable) = (offer.seat, offer.agent_slot as usize, offer.revocable);
+        if let Some(of) = self.state.agents.at_mut(agent) {
+            of.offer_is_gone(id);
+        }
+        if let Some(seat) = self.state.seats.at_mut(slot) {
+            seat.offer_is_gone(id);
+            let role = seat.role;
+            let (resources, reserved) = (&offer.made.resources, &offer.made.reserved);
+            let seat = Some(slot);
+            let peaks = Peaks::default();
+            let shared_gpu = offer.shared_gpu;
+            let holding =
+                Holding { seat, role, agent, resources, reserved, revocable, shared_gpu, peaks };
+            self.release(holding, Holder::Offer);
+        }
+        Some(offer)
+    }
+
+    /// Takes offers back and tells their frameworks why.
+    pub(crate) fn rescind(&mut self, ids: &[OfferId], why: &str, effects: &mut Vec<Effect>) {
+        for id in ids {
+            if let Some(offer) = self.withdraw(*id) {
+                effects.push(Effect::Framework(
+                    offer.framework,
+                    FrameworkEvent::Rescind { offer: *id, reason: why.to_owned() },
+                ));
+                if ids.len() > 1 {
+                    self.state.offers.keep(offer);
+                }
+            }
+        }
+    }
+
+    /// Ends expired offers; their frameworks are not offered the same for a while.
+    pub(crate) fn expire_offers(&mut self, now: Time, effects: &mut Vec<Effect>) {
+        while let Some((when, id)) = self.state.offers.next_expiry()
+            && when <= now
+        {
+            let Some(offer) = self.withdraw(id) else { break };
+            let refusal = self.note_silence(now, &offer);
+            let made = &offer.made;
+            self.refuse(now, &offer, made.resources.amounts, &made.reserved, refusal);
+            effects.push(Effect::Framework(
+                offer.framework,
+                FrameworkEvent::Rescind { offer: id, reason: "the offer has expired".to_owned() },
+            ));
+        }
+    }
+}
+
+/// The number of times that the wait after an expired offer doubles: 5 s become 10 minutes.
+const MAX_DOUBLINGS: u32 = 7;
+
+impl Machine {
+    /// A framework has answered an offer that was made to this seat.
+    pub(crate) fn note_answer(&mut self, slot: SeatSlot) {
+        let answers = self.state.seats.at(slot).map(|seat| seat.answers);
+        if answers.is_none_or(|answers| answers.any && answers.ignored == 0) {
+            return;
+        }
+        let was_crowded = self.state.seats.silence.is_crowded();
+        self.state.seats.change_answers(slot, |answers| {
+            *answers = Answers { any: true, ..Answers::default() };
+        });
+        if was_crowded {
+            // It may have whole offers now, and so may all if it was the last of a crowd.
+            self.state.agents.mark_all_dirty();
+        }
+    }
+
+    /// A framework has let an offer expire: says how long it is not offered the same again.
+    pub(crate) fn note_silence(&mut self, now: Time, offer: &Offer) -> Duration {
+        let made_at =
+            offer.expires.since(Time::ZERO).saturating_sub(self.state.settings.offer_timeout);
+        self.state.seats.change_answers(offer.seat, |answers| {
+            // Offers that stood side by side are one round.
+            if answers.ignored == 0 || Time::ZERO + made_at >= answers.ignored_at {
+                answers.ignored += 1;
+                answers.ignored_at = now;
+            }
+        });
+        let ignored = self.state.seats.at(offer.seat).map_or(1, |seat| seat.answers.ignored);
+        DEFAULT_REFUSAL * 2_u32.pow(ignored.saturating_sub(1).min(MAX_DOUBLINGS))
+    }
+}
+
+impl Machine {
+    /// Hides offers of this agent and kind, up to what was `declined`, from the seat for `refusal`.
+    /// `reserved` is a part of that.
+    pub(crate) fn refuse(
+        &mut self,
+        now: Time,
+        offer: &Offer,
+        declined: Amounts,
+        reserved: &Parts,
+        refusal: Duration,
+    ) {
+        if reserved.is_empty() {
+            return self.hide(now, offer, Hides::of(offer.revocable), declined, refusal);
+        }
+        self.hide(now, offer, Hides::Reserved, declined, refusal);
+        let rest = declined.minus(reserved.sum().amounts);
+        self.hide(now, offer, Hides::Promised, rest, refusal);
+    }
+
+    fn hide(
+        &mut self,
+        now: Time,
+        offer: &Offer,
+        hides: Hides,
+        declined: Amounts,
+        refusal: Duration,
+    ) {
+        if refusal.is_zero() || declined.is_zero() {
+            return;
+        }
+        let until = now + refusal.min(MAX_REFUSAL);
+        let (agent, agent_slot) = (offer.made.agent, offer.agent_slot as usize);
+        let (Some(seat), Some(filters)) =
+            (self.state.seats.at_mut(offer.seat), self.state.agents.filters_mut(agent_slot, hides))
+        else {
+            return;
+        };
+        seat.filters += usize::from(filters.add(offer.seat, declined, until));
+        if let Some(later) = filters.wake_at(until) {
+            let what = Deadline::Filters(agent, hides);
+            later.into_iter().for_each(|later| self.deadlines.remove(later, what));
+            self.deadlines.add(until, what);
+        }
+    }
+
+    /// Ends the filters on an agent's offers whose time has come.
+    pub(crate) fn filters_due(&mut self, now: Time, agent: AgentId, hides: Hides) {
+        let Some(slot) = self.state.agents.slot(agent) else { return };
+        let Some(filters) = self.state.agents.filters_mut(slot, hides) else { return };
+        let mut has_ended = false;
+        let next = filters.expire(now, |filter| {
+            has_ended = true;
+            if filter.was_last
+                && let Some(seat) = self.state.seats.at_mut(filter.seat)
+            {
+                seat.filters -= 1;
+            }
+        });
+        if let Some(next) = next {
+            self.deadlines.add(next, Deadline::Filters(agent, hides));
+        } else if let Some(agent) = self.state.agents.at_mut(slot) {
+            agent.has_filters[hides as usize] = false;
+        }
+        if has_ended {
+            self.state.agents.dirty.insert(slot);
+        }
+    }
+
+    /// An agent's reservations have changed: earlier declines do not apply to the new ones.
+    pub(crate) fn clear_filters_on_reserved(&mut self, id: AgentId) {
+        let Some(slot) = self.state.agents.slot(id) else { return };
+        let Some(filters) = self.state.agents.filters_mut(slot, Hides::Reserved) else { return };
+        for seat in filters.seats().clone().iter().map(|at| SeatSlot(at as u32)) {
+            filters.remove(seat);
+            if let Some(seat) = self.state.seats.at_mut(seat) {
+                seat.filters -= 1;
+            }
+        }
+        self.state.agents.dirty.insert(slot);
+    }
+
+    /// Ends all filters of a seat.
+    pub(crate) fn clear_filters(&mut self, slot: SeatSlot) {
+        let Some(seat) = self.state.seats.at_mut(slot) else { return };
+        if std::mem::take(&mut seat.filters) > 0 {
+            self.state.agents.clear_filters(slot);
+        }
     }
 }

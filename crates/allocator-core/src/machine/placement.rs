@@ -4,16 +4,18 @@ use crate::{
     amounts::{
         resources::{Amounts, Resources},
         slots::SlotSet,
+        time::Time,
     },
     machine::Machine,
-    model::{filter::Hides, minimum::SMALLEST, roles::RoleSlot, seat::SeatSlot},
+    model::{filter::Hides, minimum::SMALLEST, request::Request, roles::RoleSlot, seat::SeatSlot},
     policy::{
         eligibility::{Candidate, Useful},
         fairness::Order,
         quota_limits::HeldBackBy,
     },
 };
-use std::ops::ControlFlow;
+use smallvec::SmallVec;
+use std::{collections::BTreeSet, ops::ControlFlow, sync::Arc};
 
 /// Up to this many frameworks are sorted; for more, the walk goes over all of them in order.
 const FEW: usize = 32;
@@ -158,5 +160,226 @@ impl Picking<'_> {
             spare.cpus_milli() == 0 && spare.memory_milli_mib() == 0
         };
         nothing && top.is_some_and(|(_, role)| !role.lacks_work())
+    }
+}
+
+/// What became of the search for an agent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Search {
+    Placed,
+    /// An agent has room, but is not for this framework or this request.
+    NotForIt,
+    /// No agent has room.
+    NoRoom,
+}
+
+impl Machine {
+    /// Finds places for what frameworks said they want, the most entitled first.
+    pub(super) fn place_wants(&mut self, now: Time) {
+        if self.unplaced.is_empty() {
+            return;
+        }
+        self.state.agents.rescale();
+        let mut seats: SmallVec<[_; 4]> =
+            self.unplaced.iter().map(|at| SeatSlot(at as u32)).collect();
+        self.unplaced.clear();
+        if seats.len() > 1 {
+            let orders = &mut self.orders;
+            orders.of_mut(false).refresh(&self.state);
+            orders.of_mut(true).refresh(&self.state);
+            let place = |revocable, slot| orders.of(revocable).place(slot, &self.state.roles);
+            seats.sort_by_cached_key(|slot| place(false, *slot).or_else(|| place(true, *slot)));
+        }
+        for seat in seats {
+            self.place_wants_of(now, seat, false);
+            self.place_wants_of(now, seat, true);
+        }
+    }
+
+    fn place_wants_of(&mut self, now: Time, slot: SeatSlot, revocable: bool) {
+        if !self.orders.of(revocable).wanting().contains(slot.at()) {
+            return;
+        }
+        let (mut after, mut too_large): (Option<Arc<str>>, Option<Amounts>) = (None, None);
+        // Each search may look at all agents, so there is one for equal requests.
+        let mut in_vain = BTreeSet::<Request>::new();
+        while self.orders.of(revocable).wanting().contains(slot.at()) {
+            let seat = self.state.seats.at(slot);
+            let wants = seat.and_then(|seat| seat.wanted.as_ref());
+            let Some(wants) = wants.filter(|wants| wants.gang.is_none()) else { return };
+            let next = wants.waiting_after(after.as_ref()).find(|(_, want)| {
+                too_large.is_none_or(|large| !large.fits_in(want.request.amounts))
+                    && !in_vain.contains(&want.request)
+            });
+            let Some((name, want)) = next else { return };
+            let (name, request) = (Arc::clone(name), want.request.clone());
+            match self.place_want(now, slot, revocable, &name, &request) {
+                Search::Placed => {}
+                Search::NotForIt => _ = in_vain.insert(request),
+                Search::NoRoom => too_large = Some(request.amounts),
+            }
+            after = Some(name);
+        }
+    }
+
+    /// Offers the best agent for one wanted thing, with room for more of them if there is.
+    fn place_want(
+        &mut self,
+        now: Time,
+        seat: SeatSlot,
+        revocable: bool,
+        name: &str,
+        request: &Request,
+    ) -> Search {
+        if !revocable && let Some((candidate, useful)) = self.kept_for_want(seat, name) {
+            self.offer(now, candidate, useful);
+            return Search::Placed;
+        }
+        let mut tried = SlotSet::default();
+        loop {
+            let agent = match self.best_for_want(seat, revocable, request, &tried) {
+                Ok(agent) => agent,
+                Err(search) => return search,
+            };
+            let candidate = Candidate { seat, agent, revocable };
+            let (useful, by) = self.state.useful(candidate, Some(name));
+            if by.is_some() {
+                self.note_held_back(seat);
+            }
+            if let Some(useful) = useful {
+                self.offer(now, candidate, useful);
+                return Search::Placed;
+            }
+            if by.is_some() {
+                // Limits and guarantees are the same everywhere.
+                return Search::NotForIt;
+            }
+            tried.insert(agent);
+        }
+    }
+
+    /// The agent that a request fits best, except those that were `tried`.
+    fn best_for_want(
+        &self,
+        seat: SeatSlot,
+        revocable: bool,
+        request: &Request,
+        tried: &SlotSet,
+    ) -> Result<usize, Search> {
+        let (state, mut left_out) = (&self.state, false);
+        let best = state.agents.columns(revocable).best(request.amounts, |agent| {
+            let candidate = Candidate { seat, agent, revocable };
+            if state.agents.dirty.contains(agent) {
+                // Its turn comes when all that are demanding have been asked.
+                return false;
+            }
+            let may = !tried.contains(agent)
+                && !state.hides(candidate, request.amounts)
+                && state.has_ports(candidate, request)
+                && state.is_at_right_node(candidate, request)
+                && state.may_have(candidate)
+                && !state.is_gathered(candidate);
+            left_out |= !may;
+            may
+        });
+        best.ok_or(if left_out { Search::NotForIt } else { Search::NoRoom })
+    }
+
+    /// What an agent keeps for the seat's role and would do for what it wants.
+    fn kept_for_want(&self, seat: SeatSlot, name: &str) -> Option<(Candidate, Useful)> {
+        let agents = &self.state.agents;
+        // The turn of those marked comes when all that are demanding have been asked.
+        let mut keeping = agents.keeping().iter().filter(|at| !agents.dirty.contains(*at));
+        keeping.find_map(|agent| {
+            let candidate = Candidate { seat, agent, revocable: false };
+            let useful = self.state.useful_kept(candidate, Some(name))?;
+            useful.1.iter().any(|placed| &**placed == name).then_some((candidate, useful))
+        })
+    }
+}
+
+// Places gangs, each on as few agents as it fits on.
+//
+// The offers of a gang are made once: what its framework does not accept it has to request again.
+// [`super::held_nodes`] says how a gang gets its turn while small tasks take all that becomes free.
+
+/// Up to this many gangs are tried each time that something is free. The others are tried when
+/// agents are gathered for them.
+pub const MAX_GANGS_TRIED: usize = 16;
+
+impl Machine {
+    /// Places the gangs that are more entitled than everybody else who is demanding. They may have
+    /// what has just become free.
+    pub(crate) fn place_entitled_gangs(&mut self, now: Time) {
+        if self.gangs.is_empty() {
+            return;
+        }
+        self.state.agents.rescale();
+        for revocable in [false, true] {
+            self.orders.of_mut(revocable).refresh(&self.state);
+            let mut first = Vec::new();
+            self.orders.of(revocable).walk(|seat| {
+                if !self.gangs.contains(seat.at()) || first.len() == MAX_GANGS_TRIED {
+                    return ControlFlow::Break(());
+                }
+                first.push(seat);
+                ControlFlow::Continue(())
+            });
+            first.into_iter().for_each(|seat| self.place_gang(now, seat, revocable));
+        }
+    }
+
+    /// Places gangs on what nobody else could use.
+    pub(crate) fn place_other_gangs(&mut self, now: Time) {
+        if self.gangs.is_empty() {
+            return;
+        }
+        for revocable in [false, true] {
+            let orders = &mut self.orders;
+            orders.of_mut(revocable).refresh(&self.state);
+            let place = |slot: &SeatSlot| orders.of(revocable).place(*slot, &self.state.roles);
+            let mut gangs: Vec<_> = self.gangs.iter().map(|at| SeatSlot(at as u32)).collect();
+            gangs.retain(|slot| place(slot).is_some());
+            gangs.sort_by_cached_key(place);
+            gangs.truncate(MAX_GANGS_TRIED);
+            // What is kept for a gang nobody else can have, so it is always tried.
+            let gathering = self.state.gathering.as_ref().map(|gathering| gathering.seat);
+            gangs.extend(gathering.filter(|seat| !gangs.contains(seat)));
+            gangs.into_iter().for_each(|seat| self.place_gang(now, seat, revocable));
+        }
+    }
+
+    /// Offers a gang all its places, if there are enough.
+    fn place_gang(&mut self, now: Time, seat: SeatSlot, revocable: bool) {
+        if !self.orders.of(revocable).wanting().contains(seat.at()) {
+            return;
+        }
+        match self.state.places_for_gang(seat, revocable) {
+            None => {}
+            Some(Ok(places)) => {
+                let placed = self.state.seats.at_mut(seat).and_then(|seat| seat.wanted.as_mut());
+                let steps = self.state.ledger.steps;
+                for want in placed.into_iter().flat_map(|wanted| wanted.remove_gang()) {
+                    self.state.ledger.placed(steps.saturating_sub(want.since_step));
+                }
+                for (candidate, offered) in places {
+                    self.offer(now, candidate, (offered, Vec::new()));
+                }
+                self.refresh_demand_at(seat);
+            }
+            Some(Err(shortage)) if shortage.by.is_some() => self.note_held_back(seat),
+            Some(Err(_)) => {}
+        }
+    }
+
+    /// A seat whose gang could be placed; there is none after [`Machine::make_offers`].
+    pub(crate) fn missed_gang(&self) -> Option<SeatSlot> {
+        let gangs = self.gangs.iter().take(MAX_GANGS_TRIED).map(|at| SeatSlot(at as u32));
+        let could = |seat: &SeatSlot, revocable: bool| {
+            self.orders.of(revocable).place(*seat, &self.state.roles).is_some()
+                && self.state.places_for_gang(*seat, revocable).is_some_and(|found| found.is_ok())
+        };
+        let mut gangs = gangs.filter(|_| self.gangs.len() <= MAX_GANGS_TRIED);
+        gangs.find(|seat| could(seat, false) || could(seat, true))
     }
 }

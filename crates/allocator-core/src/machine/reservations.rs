@@ -3,22 +3,29 @@
 
 use crate::{
     amounts::{
-        ids::{AgentId, OfferId},
+        ids::{AgentId, FrameworkId, OfferId},
         resources::Resources,
+        time::Time,
     },
-    machine::Machine,
+    machine::{Machine, deadline::Deadline},
     model::{
         accept::MAX_OPERATIONS,
+        agent_status::Standing,
         allocations::Kept,
-        command::{AgentHello, HeldTask},
-        effect::Effect,
+        command::{AgentHello, Caller, HeldTask},
+        effect::{AgentOrder, Effect, FrameworkEvent},
+        feedback::{
+            FEEDBACK_RETRY, MAX_UNACKNOWLEDGED, OperationId, OperationState, OperationStatus, Told,
+        },
         offer::Offer,
         offered_resources::{OfferedResources, whole},
         record::Record,
         reply::{Refusal, Reply},
         reservation::{Fault, Operation, Parts},
+        volume::VolumeName,
     },
 };
+use std::collections::BTreeSet;
 
 /// The bound on removed agents with stored reservations; then the oldest go.
 pub const MAX_ABANDONED: usize = 10_000;
@@ -178,4 +185,287 @@ fn check_size(agent: AgentId, operations: &[Operation], all: &Parts) -> Result<(
         return Record::Reservations(agent, all.clone()).check_size();
     }
     Ok(())
+}
+
+// Results of operations are sent again until the framework acknowledges them.
+//
+// Operations take effect at once, so there are only results. A new allocator does not know them: a
+// framework that asks gets OPERATION_UNKNOWN and reads its offers.
+
+fn status(
+    id: &str,
+    agent: Option<AgentId>,
+    state: OperationState,
+    message: &str,
+) -> OperationStatus {
+    let (id, message) = (id.to_owned(), message.to_owned());
+    OperationStatus { id, agent, state, message, uuid: None }
+}
+
+impl Machine {
+    /// Refuses ids that could not be told apart.
+    pub(crate) fn check_operation_ids(
+        &self,
+        id: FrameworkId,
+        operation_ids: &[OperationId],
+    ) -> Result<(), Refusal> {
+        let framework = self.state.frameworks.get(&id).ok_or(Refusal::UnknownFramework(id))?;
+        let mut seen = BTreeSet::new();
+        for OperationId { id, .. } in operation_ids {
+            if !seen.insert(id) || framework.operations.contains_key(id) {
+                return Err(Refusal::Invalid(format!("operation id {id:?} is in use already")));
+            }
+        }
+        Ok(())
+    }
+
+    /// Operations could not be done: told once, as there is nothing to forget.
+    pub(crate) fn tell_undone(
+        id: FrameworkId,
+        operation_ids: &[OperationId],
+        why: &str,
+        effects: &mut Vec<Effect>,
+    ) {
+        let told = operation_ids.iter().map(|operation| {
+            Effect::Framework(
+                id,
+                FrameworkEvent::Operation(status(&operation.id, None, OperationState::Error, why)),
+            )
+        });
+        effects.extend(told);
+    }
+
+    /// Operations were done on an agent.
+    pub(crate) fn tell_done(
+        &mut self,
+        now: Time,
+        id: FrameworkId,
+        agent: AgentId,
+        operation_ids: Vec<OperationId>,
+        effects: &mut Vec<Effect>,
+    ) {
+        if operation_ids.is_empty() {
+            return;
+        }
+        for operation in operation_ids {
+            let mut status = status(&operation.id, Some(agent), OperationState::Finished, "");
+            let number = self.ids.give();
+            let Some(framework) = self.state.frameworks.get_mut(&id) else { return };
+            if framework.operations.len() < MAX_UNACKNOWLEDGED {
+                status.uuid = Some(uuid(number));
+                let told = Told { payload: operation.payload, status: status.clone() };
+                framework.operations.insert(operation.id, told);
+            }
+            effects.push(Effect::Framework(id, FrameworkEvent::Operation(status)));
+        }
+        self.tell_again_later(now, id);
+    }
+
+    fn tell_again_later(&mut self, now: Time, id: FrameworkId) {
+        let Some(framework) = self.state.frameworks.get_mut(&id) else { return };
+        if framework.operations.is_empty() || framework.tells_again {
+            return;
+        }
+        framework.tells_again = true;
+        self.deadlines.add(now + FEEDBACK_RETRY, Deadline::Feedback(id));
+    }
+
+    /// Sends unacknowledged results again.
+    pub(crate) fn feedback_due(&mut self, now: Time, id: FrameworkId, effects: &mut Vec<Effect>) {
+        let Some(framework) = self.state.frameworks.get_mut(&id) else { return };
+        framework.tells_again = false;
+        if framework.connected {
+            self.repeat_operations(id, effects);
+        }
+        self.tell_again_later(now, id);
+    }
+
+    /// Tells a framework all that it has not acknowledged.
+    pub(crate) fn repeat_operations(&self, id: FrameworkId, effects: &mut Vec<Effect>) {
+        let framework = self.state.frameworks.get(&id);
+        let told = framework.into_iter().flat_map(|framework| framework.operations.values());
+        effects.extend(
+            told.map(|told| Effect::Framework(id, FrameworkEvent::Operation(told.status.clone()))),
+        );
+    }
+
+    pub(crate) fn acknowledge_operation(
+        &mut self,
+        caller: Caller,
+        id: &str,
+        uuid: [u8; 16],
+    ) -> Result<Reply, Refusal> {
+        let operations = &mut self.caller(caller)?.operations;
+        // A second acknowledgement finds nothing, and that is well.
+        if operations.get(id).is_some_and(|told| told.status.uuid == Some(uuid)) {
+            operations.remove(id);
+        }
+        Ok(Reply::Done)
+    }
+
+    /// Tells how operations are; none named: all that are known.
+    pub(crate) fn reconcile_operations(
+        &mut self,
+        caller: Caller,
+        named: &[(String, Option<AgentId>)],
+        effects: &mut Vec<Effect>,
+    ) -> Result<Reply, Refusal> {
+        let operations = self.caller(caller)?.operations.clone();
+        // Not told again: answers have no uuid.
+        let known = |told: &Told| OperationStatus { uuid: None, ..told.status.clone() };
+        let answers: Vec<_> = if named.is_empty() {
+            operations.values().map(known).collect()
+        } else {
+            let answer = |(id, agent): &(String, Option<AgentId>)| {
+                operations
+                    .get(id)
+                    .map(known)
+                    .unwrap_or_else(|| self.unknown_operation(caller.framework, id, *agent))
+            };
+            named.iter().map(answer).collect()
+        };
+        effects.extend(
+            answers
+                .into_iter()
+                .map(|one| Effect::Framework(caller.framework, FrameworkEvent::Operation(one))),
+        );
+        Ok(Reply::Done)
+    }
+
+    fn unknown_operation(
+        &self,
+        framework: FrameworkId,
+        id: &str,
+        agent: Option<AgentId>,
+    ) -> OperationStatus {
+        let gone = |id| self.state.absent.get(&id) == Some(&Standing::Gone);
+        let (state, message) = match agent {
+            Some(_) if self.may_run(framework, agent) => {
+                (OperationState::Recovering, "its agent has not come back to this allocator yet")
+            }
+            Some(agent) if gone(agent) => (OperationState::GoneByOperator, "its agent is gone"),
+            _ => (OperationState::Unknown, "no such operation is known"),
+        };
+        status(id, agent, state, message)
+    }
+}
+
+/// Sixteen bytes that no other operation has: a number that is given once, and letters.
+fn uuid(number: u64) -> [u8; 16] {
+    let mut bytes = *b"operatio________";
+    bytes[8..].copy_from_slice(&number.to_be_bytes());
+    bytes
+}
+
+// Destroyed volumes, until their agents have deleted them.
+//
+// The order to delete a volume is lost if the link breaks. So the allocator stores it and repeats it
+// when the agent returns. Until the agent confirms, no new volume may have the same name: it would
+// show the old content, or a repeated order would delete it.
+
+/// The bound on volumes that one agent has not deleted yet. No further one can be destroyed there.
+pub const MAX_PENDING_REMOVALS: usize = 1_000;
+
+fn volumes(parts: &Parts) -> impl Iterator<Item = VolumeName> {
+    parts.keys().filter_map(|tag| {
+        let (role, id) = (tag.role()?.to_owned(), tag.volume.as_ref()?.id.clone());
+        Some(VolumeName { role, id })
+    })
+}
+
+impl Machine {
+    /// Checks that no operation creates a volume under a name whose old content is not deleted yet.
+    pub(crate) fn check_volume_names(
+        &self,
+        agent: AgentId,
+        operations: &[Operation],
+    ) -> Result<(), Refusal> {
+        let pending = self.state.removing.get(&agent);
+        let mut destroyed = BTreeSet::new();
+        for operation in operations {
+            match operation {
+                Operation::Destroy(parts) => destroyed.extend(volumes(parts)),
+                Operation::Create(parts) => {
+                    let is_pending = |name: &VolumeName| {
+                        destroyed.contains(name) || pending.is_some_and(|all| all.contains(name))
+                    };
+                    if let Some(VolumeName { role, id }) = volumes(parts).find(is_pending) {
+                        return Err(Refusal::Invalid(format!(
+                            "agent {agent} still has to delete the destroyed volume {id} of role {role}; try again in a few seconds, or use another id"
+                        )));
+                    }
+                }
+                Operation::Reserve(_) | Operation::Unreserve(_) => {}
+            }
+        }
+        if destroyed.is_empty() {
+            return Ok(());
+        }
+        destroyed.extend(pending.into_iter().flatten().cloned());
+        if destroyed.len() > MAX_PENDING_REMOVALS {
+            let hint = "see the agent's log why it does not delete them";
+            let what = "destroyed volumes that an agent has not deleted";
+            return Err(Refusal::Bound { what, bound: MAX_PENDING_REMOVALS, hint });
+        }
+        Record::Removing(agent, destroyed).check_size()
+    }
+
+    /// Orders an agent to delete the volumes that are in `before` and not in `after`.
+    pub(crate) fn remove_volumes(
+        &mut self,
+        agent: AgentId,
+        before: &Parts,
+        after: &Parts,
+        effects: &mut Vec<Effect>,
+    ) {
+        let ends = |name: &VolumeName| after.volume(&name.role, &name.id).is_none();
+        let ended: Vec<_> = volumes(before).filter(ends).collect();
+        if ended.is_empty() {
+            return;
+        }
+        let removing = self.state.removing.entry(agent).or_default();
+        removing.extend(ended.iter().cloned());
+        effects.push(Effect::Persist(Record::Removing(agent, removing.clone())));
+        effects.extend(ended.into_iter().map(|name| order(agent, name)));
+        if self.state.removing.len() > MAX_ABANDONED
+            && let Some((oldest, _)) = self.state.removing.pop_first()
+        {
+            effects.push(Effect::Persist(Record::Removing(oldest, BTreeSet::new())));
+        }
+    }
+
+    /// An agent has returned: it may have missed orders.
+    pub(crate) fn repeat_removals(&self, agent: AgentId, effects: &mut Vec<Effect>) {
+        let names = self.state.removing.get(&agent).into_iter().flatten().cloned();
+        effects.extend(names.map(|name| order(agent, name)));
+    }
+
+    /// An agent has deleted a volume.
+    pub(crate) fn volume_removed(
+        &mut self,
+        agent: AgentId,
+        name: &VolumeName,
+        effects: &mut Vec<Effect>,
+    ) -> Result<Reply, Refusal> {
+        if let Some(removing) = self.state.removing.get_mut(&agent)
+            && removing.remove(name)
+        {
+            effects.push(Effect::Persist(Record::Removing(agent, removing.clone())));
+            if removing.is_empty() {
+                self.state.removing.remove(&agent);
+            }
+        }
+        Ok(Reply::Done)
+    }
+
+    /// The agent never returns.
+    pub(crate) fn forget_removals(&mut self, agent: AgentId, effects: &mut Vec<Effect>) {
+        if self.state.removing.remove(&agent).is_some() {
+            effects.push(Effect::Persist(Record::Removing(agent, BTreeSet::new())));
+        }
+    }
+}
+
+fn order(agent: AgentId, VolumeName { role, id }: VolumeName) -> Effect {
+    Effect::Agent(agent, AgentOrder::DestroyVolume { role, volume: id })
 }

@@ -19,8 +19,6 @@ use std::{collections::BTreeMap, sync::Arc};
 
 mod agent;
 mod prefetch;
-mod set_aside;
-mod shortfall;
 
 pub use crate::model::node::Node;
 pub use agent::{Agent, MAX_TASKS_AN_AGENT, Sums};

@@ -20,7 +20,7 @@ impl SeatSlot {
     }
 }
 
-/// Index of a role; valid while anything uses the role (see [`crate::model::roles::unused`]).
+/// Index of a role; valid while anything uses the role (see [`crate::model::roles`]).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RoleSlot(pub(crate) u32);
 

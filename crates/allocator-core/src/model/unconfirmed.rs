@@ -1,4 +1,4 @@
-//! Launch orders that an agent has not confirmed. [`crate::machine::launch_orders`] repeats them.
+//! Launch orders that an agent has not confirmed. [`crate::machine::launch`] repeats them.
 
 use crate::model::effect::order::{AgentOrder, LaunchOrder};
 use std::sync::Arc;

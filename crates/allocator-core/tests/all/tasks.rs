@@ -9,7 +9,7 @@ use headroom_allocator_core::{
     effect::{AgentOrder, Effect, FrameworkEvent},
     executor::{Executor, Kind},
     ids::TaskHandle,
-    machine::{entry::MAX_ORDER_BYTES, launch_orders::MAX_REPEATS},
+    machine::{entry::MAX_ORDER_BYTES, launch::MAX_REPEATS},
     resources::Amounts,
     tasks::{Reason, TaskState},
 };

@@ -9,6 +9,7 @@ use crate::{
     },
     model::{
         agent_status::Standing,
+        agents::Agent,
         allocations::Kept,
         filter::{Filters, Hides},
         node::Node,
@@ -284,5 +285,56 @@ impl Sums {
         self.held = self.held.minus(old.held).plus(new.held);
         self.lent = self.lent.minus(old.lent).plus(new.lent);
         self.used = self.used.minus(old.used).plus(new.used);
+    }
+}
+
+impl Agent {
+    /// Whether it waits for an operator to let it have work again.
+    #[must_use]
+    pub fn can_be_reactivated(&self) -> bool {
+        self.refuses_work && matches!(self.standing, Standing::Deactivated | Standing::Drained(_))
+    }
+
+    /// Why operators let it have no new work, for people.
+    #[must_use]
+    pub fn set_aside(&self) -> Option<String> {
+        Some(match self.standing {
+            Standing::Active => return None,
+            Standing::Deactivated => "an operator has deactivated it".to_owned(),
+            Standing::Draining(_) => {
+                format!("an operator is draining it, {} tasks are left", self.tasks.len())
+            }
+            Standing::Drained(_) => "an operator has drained it".to_owned(),
+            Standing::Gone => "an operator has declared it gone".to_owned(),
+        })
+    }
+}
+
+// An agent that has less than is promised of it: its machine came back smaller, or its configuration
+// reserves too much. It keeps its tasks, and of what it lacks nothing is offered.
+
+impl Agent {
+    /// What it lacks, and what to do about it, for people.
+    #[must_use]
+    pub fn shortfall(&self) -> Option<String> {
+        if !self.connected {
+            // Nobody knows what it will have when it returns.
+            return None;
+        }
+        let total = self.total.amounts;
+        let held = self.held.amounts.minus(total);
+        if !held.is_zero() {
+            return Some(format!(
+                "its tasks hold {held} more than it has; nothing of that is offered until some end"
+            ));
+        }
+        let reserved = self.kept.all().sum().amounts;
+        let lacking = reserved.minus(total);
+        (!lacking.is_zero()).then(|| {
+            format!(
+                "{reserved} are reserved on it, {lacking} more than it has; reservations that do not fit \
+                 are not offered: reserve less, or give it more"
+            )
+        })
     }
 }

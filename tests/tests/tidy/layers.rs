@@ -1,10 +1,10 @@
-//! The rooms of `core`: each uses only those before it.
+//! The layers of `core`: each uses only those before it.
 
 use super::{files, none, read};
 use std::collections::BTreeSet;
 
-/// The rooms of `core`, and which others each may use.
-pub(super) const ROOMS: [(&str, &[&str]); 5] = [
+/// The layers of `core`, and which others each may use.
+pub(super) const LAYERS: [(&str, &[&str]); 5] = [
     ("amounts", &[]),
     ("model", &["amounts"]),
     ("policy", &["amounts", "model"]),
@@ -42,35 +42,35 @@ fn modules_used(source: &str) -> BTreeSet<String> {
     found
 }
 
-/// What a file of `room` uses and must not.
-fn strangers(room: &str, source: &str) -> Vec<String> {
-    let allowed = ROOMS.iter().find(|(name, _)| *name == room).map_or(&[][..], |(_, may)| may);
+/// What a file of `layer` uses and must not.
+fn forbidden(layer: &str, source: &str) -> Vec<String> {
+    let allowed = LAYERS.iter().find(|(name, _)| *name == layer).map_or(&[][..], |(_, may)| may);
     let used = modules_used(source).into_iter();
-    used.filter(|name| name != room && !allowed.contains(&name.as_str())).collect()
+    used.filter(|name| name != layer && !allowed.contains(&name.as_str())).collect()
 }
 
 #[test]
-fn rooms_of_the_core_use_only_those_before_them() {
-    let mut faults = Vec::new();
+fn layers_of_the_core_use_only_those_before_them() {
+    let mut errors = Vec::new();
     for file in files(".rs") {
-        let Ok(inside) = file.strip_prefix("core/src") else { continue };
-        let room = inside.iter().next().map(|room| room.to_string_lossy()).unwrap_or_default();
-        let room = room.trim_end_matches(".rs");
-        if room != "lib" {
-            let strangers = strangers(room, &read(&file)).into_iter();
-            faults.extend(strangers.map(|used| {
-                format!("{}: `{room}` must not use `{used}` (ARCHITECTURE.md)", file.display())
+        let Ok(inside) = file.strip_prefix("crates/allocator-core/src") else { continue };
+        let layer = inside.iter().next().map(|layer| layer.to_string_lossy()).unwrap_or_default();
+        let layer = layer.trim_end_matches(".rs");
+        if layer != "lib" {
+            let forbidden = forbidden(layer, &read(&file)).into_iter();
+            errors.extend(forbidden.map(|used| {
+                format!("{}: `{layer}` must not use `{used}` (ARCHITECTURE.md)", file.display())
             }));
         }
     }
-    none(&faults);
+    none(&errors);
 }
 
 #[test]
-fn a_forbidden_use_of_a_room_is_found() {
+fn a_forbidden_use_of_a_layer_is_found() {
     let source = "//! See crate::machine.\nuse crate::{\n    amounts::{ids::Ids, time},\n    policy,\n    \
                   model::tasks,\n};\nfn f() { crate::machine::f() }";
-    assert_eq!(strangers("model", source), ["machine", "policy"]);
-    assert_eq!(strangers("machine", source), [""; 0]);
-    assert_eq!(strangers("policy", "use crate::tasks::Task;"), ["tasks"], "it names no room");
+    assert_eq!(forbidden("model", source), ["machine", "policy"]);
+    assert_eq!(forbidden("machine", source), [""; 0]);
+    assert_eq!(forbidden("policy", "use crate::tasks::Task;"), ["tasks"], "it names no layer");
 }
