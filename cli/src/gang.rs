@@ -3,14 +3,10 @@
 
 pub(crate) mod args;
 mod detached;
-mod gang_run;
-mod placement;
-mod pmi;
-mod progress;
-mod stopping;
+mod foreground;
 
 use self::args::GangArgs;
-use self::gang_run::GangRun;
+use self::foreground::GangRun;
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::retry;

@@ -7,21 +7,17 @@
 
 mod probe;
 mod report;
-mod resources;
-mod statistics;
-#[cfg(test)]
-mod tests;
-mod window;
 
 use std::hash::{BuildHasher as _, RandomState};
 use std::ops::Add as _;
 use std::time::Duration;
 
 use headroom_proto::v1::{AgentState, Cluster, ObserveOwnersRequest, TaskInstance, TaskState};
+use headroom_trial::resources;
+use headroom_trial::window::{Pair, Window};
 use tokio::time::sleep;
 
 use self::probe::Probe;
-use self::window::{Pair, Window};
 use crate::client::{Client, Subject, Translate as _};
 use crate::failure::Failure;
 use crate::io_record::IoRecord;
@@ -216,4 +212,17 @@ fn cannot_pause(node: &str) -> Failure {
          shows how long each program waits, and how often a lent task ran instead"
     );
     Failure::Call { action: "cannot compare", message }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_step_of_a_second_allows_a_trial_of_30_seconds() {
+        for (step, uptime_ms) in [(0, 900), (3, 3_950), (1_000, 1_001_700)] {
+            let step = step_of(&Cluster { step, uptime_ms, ..Cluster::default() });
+            assert!(step * STEPS <= SHORTEST && step.as_millis() >= 700, "{step:?}");
+        }
+    }
 }

@@ -9,8 +9,8 @@ use ureq::{
     tls::{RootCerts, TlsConfig},
 };
 
-use super::window::Answers;
 use crate::failure::Failure;
+use headroom_trial::window::Answers;
 
 /// Between two requests.
 const PAUSE: Duration = Duration::from_millis(50);

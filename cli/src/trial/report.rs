@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use super::resources::{Cause, Resources};
-use super::statistics::{self, Comparison, Verdict};
-use super::window::Pair;
 use crate::output::{Output, Tone};
 use crate::table::{self, Column, Item};
 use crate::{amount, duration};
+use headroom_trial::resources::{Cause, Resources};
+use headroom_trial::statistics::{self, Comparison, Verdict};
+use headroom_trial::window::Pair;
 
 #[derive(Debug, Serialize)]
 pub(super) struct Report<'a> {
@@ -166,4 +166,24 @@ fn table(
         output.paint(heading, Tone::Strong),
         table::print(&COLUMNS, rows, table::room(), output)
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use headroom_trial::window::{Answers, Window};
+
+    use super::*;
+
+    #[test]
+    fn a_probe_is_reported_without_any_owner() {
+        let window = |ms| Window {
+            answers: Some(Answers { count: 80, failed: 0, p50_ms: Some(ms), p95_ms: Some(ms) }),
+            lent_disk_bytes_per_s: 2e8,
+            ..Window::default()
+        };
+        let pairs = [9.0, 9.5, 9.2].map(|ms| Pair { beside_lent: window(ms), alone: window(1.0) });
+        let output = Output { json: false, color: false, color_errors: false };
+        let page = Report::of("node7", Duration::from_secs(5), &pairs, None).page(output);
+        assert!(page.contains("RESPONSE") && page.contains("probably the disk"), "{page}");
+    }
 }

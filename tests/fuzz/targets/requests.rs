@@ -3,7 +3,7 @@
 #![no_main]
 
 #[allow(dead_code)]
-#[path = "../../../cli/src/gang/pmi/key_value_store.rs"]
+#[path = "../../../integrations/mpi/src/pmi/key_value_store.rs"]
 mod board;
 #[path = "../../../allocator/src/rights/credentials.rs"]
 mod presented;
@@ -46,7 +46,7 @@ fn upload(mut bytes: &[u8]) {
 /// Each line of a task gets one answer, but for the first one.
 fn play(bytes: &[u8]) {
     let Ok(text) = str::from_utf8(bytes) else { return };
-    let board = board::Board::new("gang".to_owned(), 1);
+    let board = board::KeyValueStore::new("gang".to_owned(), 1);
     for line in text.lines() {
         let Some(Some(answer)) = at_once(board.answer(line, 0)) else { return };
         assert!(!answer.contains('\n') || answer.starts_with("cmd=initack"), "{answer}");

@@ -10,38 +10,38 @@ const LEAST_WANTED_S: f64 = 0.005;
 
 /// Two neighbouring windows.
 #[derive(Debug, Clone, Serialize)]
-pub(crate) struct Pair {
-    pub(crate) beside_lent: Window,
-    pub(crate) alone: Window,
+pub struct Pair {
+    pub beside_lent: Window,
+    pub alone: Window,
 }
 
 #[derive(Debug, Clone, Default, Serialize)]
-pub(crate) struct Window {
+pub struct Window {
     /// Each owner's waits for a CPU, as a share of its computing and waiting time.
-    pub(crate) waited: BTreeMap<String, f64>,
+    pub waited: BTreeMap<String, f64>,
     /// What each owner did.
-    pub(crate) activity: BTreeMap<String, Activity>,
+    pub activity: BTreeMap<String, Activity>,
     /// Of all lent tasks, in the last five steps or so.
-    pub(crate) lent_disk_bytes_per_s: f64,
-    pub(crate) lent_network_bytes_per_s: f64,
+    pub lent_disk_bytes_per_s: f64,
+    pub lent_network_bytes_per_s: f64,
     /// CPU time that lent tasks used, and what owners left idle.
-    pub(crate) lent_cpu_s: f64,
-    pub(crate) idle_cpu_s: f64,
+    pub lent_cpu_s: f64,
+    pub idle_cpu_s: f64,
     /// The probe's answers. Null: there is no probe.
-    pub(crate) answers: Option<Answers>,
+    pub answers: Option<Answers>,
 }
 
 /// The growth of an owner's [`OwnerTimes`]. Null: not measured.
 #[derive(Debug, Clone, Copy, Serialize)]
-pub(crate) struct Activity {
-    pub(crate) cpu_s: f64,
-    pub(crate) wait_s: Option<f64>,
-    pub(crate) disk_wait_s: Option<f64>,
-    pub(crate) disk_requests: Option<f64>,
-    pub(crate) fsync_wait_s: Option<f64>,
-    pub(crate) fsyncs: Option<f64>,
-    pub(crate) refaults: Option<f64>,
-    pub(crate) network_bytes: Option<f64>,
+pub struct Activity {
+    pub cpu_s: f64,
+    pub wait_s: Option<f64>,
+    pub disk_wait_s: Option<f64>,
+    pub disk_requests: Option<f64>,
+    pub fsync_wait_s: Option<f64>,
+    pub fsyncs: Option<f64>,
+    pub refaults: Option<f64>,
+    pub network_bytes: Option<f64>,
 }
 
 impl Activity {
@@ -71,19 +71,19 @@ impl Activity {
 
 /// What a probe saw.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize)]
-pub(crate) struct Answers {
-    pub(crate) count: usize,
+pub struct Answers {
+    pub count: usize,
     /// They count with 5 s.
-    pub(crate) failed: usize,
+    pub failed: usize,
     /// Null: nobody answered.
-    pub(crate) p50_ms: Option<f64>,
-    pub(crate) p95_ms: Option<f64>,
+    pub p50_ms: Option<f64>,
+    pub p95_ms: Option<f64>,
 }
 
 impl Window {
     /// The agent counts apart what happens beside lent tasks and alone, so what it still counts for the last
     /// window does not disturb this one.
-    pub(super) fn between(
+    pub fn between(
         before: Option<&AgentState>,
         after: &AgentState,
         alone: bool,

@@ -23,7 +23,7 @@ const LEAST_OWNER_BYTES_PER_S: f64 = 1e4;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum Resource {
+pub enum Resource {
     Cpu,
     Disk,
     PageCache,
@@ -31,7 +31,7 @@ pub(super) enum Resource {
 }
 
 impl Resource {
-    pub(super) const fn name(self) -> &'static str {
+    pub const fn name(self) -> &'static str {
         match self {
             Self::Cpu => "the CPU",
             Self::Disk => "the disk",
@@ -43,28 +43,28 @@ impl Resource {
 
 /// The resource on which lent work hurts most.
 #[derive(Debug, Clone, PartialEq, Serialize)]
-pub(super) struct Cause {
-    pub(super) resource: Resource,
+pub struct Cause {
+    pub resource: Resource,
     /// Null: only the probe shows harm.
-    pub(super) owner: Option<String>,
+    pub owner: Option<String>,
     /// False: it is the likeliest one, but its own metric does not prove harm.
-    pub(super) is_proven: bool,
+    pub is_proven: bool,
 }
 
 /// The comparisons of all owners.
 #[derive(Debug, Serialize)]
-pub(super) struct Resources {
+pub struct Resources {
     /// Waits for a CPU, as shares of an owner's computing and waiting time.
     #[serde(rename = "owners")]
-    pub(super) cpu: Vec<Comparison>,
+    pub cpu: Vec<Comparison>,
     /// Mean latency of reads and synchronous writes, in milliseconds.
-    pub(super) disk: Vec<Comparison>,
+    pub disk: Vec<Comparison>,
     /// Mean duration of fsync, in milliseconds.
-    pub(super) fsync: Vec<Comparison>,
+    pub fsync: Vec<Comparison>,
     /// Refaults a second.
-    pub(super) page_cache: Vec<Comparison>,
+    pub page_cache: Vec<Comparison>,
     /// Bytes a second. Empty if lent tasks hardly used the network.
-    pub(super) network: Vec<Comparison>,
+    pub network: Vec<Comparison>,
 }
 
 /// How often an owner waited for something, and for how many seconds.
@@ -76,7 +76,7 @@ const FSYNC: Waits = |it| it.fsyncs.zip(it.fsync_wait_s);
 type LostTime = fn(&Activity, &Activity) -> Option<f64>;
 
 impl Resources {
-    pub(super) fn of(pairs: &[Pair], window_s: f64) -> Self {
+    pub fn of(pairs: &[Pair], window_s: f64) -> Self {
         let each = |compare: &dyn Fn(&str) -> Option<Comparison>| {
             names(pairs).filter_map(compare).collect()
         };
@@ -90,13 +90,13 @@ impl Resources {
         }
     }
 
-    pub(super) fn all(&self) -> impl Iterator<Item = &Comparison> {
+    pub fn all(&self) -> impl Iterator<Item = &Comparison> {
         [&self.cpu, &self.disk, &self.fsync, &self.page_cache, &self.network].into_iter().flatten()
     }
 
     /// `None`: nobody is shown to be harmed. Any resource can lower an owner's throughput, so the network is
     /// named only if no other one is.
-    pub(super) fn cause(&self, pairs: &[Pair], is_probe_harmed: bool) -> Option<Cause> {
+    pub fn cause(&self, pairs: &[Pair], is_probe_harmed: bool) -> Option<Cause> {
         let is_harmed = |it: &Comparison| it.verdict == Verdict::Harmed;
         let proven = self.costliest(pairs, is_harmed);
         let slowed = self.network.iter().find(|it| is_harmed(it));
@@ -138,7 +138,7 @@ impl Resources {
 }
 
 /// An owner that is clearly worse off, by a limit strict enough to be asked after each pair.
-pub(super) fn clearly_harmed(pairs: &[Pair]) -> Option<String> {
+pub fn clearly_harmed(pairs: &[Pair]) -> Option<String> {
     let of_owner = |name| [DISK, FSYNC].map(|of| latency(pairs, name, of, &statistics::T_99_9));
     let is_harmed =
         |it: &Comparison| it.pairs >= statistics::LEAST_PAIRS && it.verdict == Verdict::Harmed;
@@ -230,4 +230,83 @@ fn throughput(pairs: &[Pair], name: &str, window_s: f64) -> Option<Comparison> {
         difference: loss.difference.map(|[low, high]| [-high, -low]),
         ..loss
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use super::*;
+    use crate::window::Window;
+
+    /// A database in a window of 5 s.
+    const QUIET: Activity = Activity {
+        cpu_s: 0.5,
+        wait_s: Some(0.005),
+        disk_wait_s: Some(0.3),
+        disk_requests: Some(1_000.0),
+        fsync_wait_s: Some(0.5),
+        fsyncs: Some(500.0),
+        refaults: Some(0.0),
+        network_bytes: Some(5e6),
+    };
+
+    fn window(activity: Activity) -> Window {
+        let wait_s = activity.wait_s.unwrap_or_default();
+        Window {
+            waited: BTreeMap::from([("db".to_owned(), wait_s / (wait_s + activity.cpu_s))]),
+            activity: BTreeMap::from([("db".to_owned(), activity)]),
+            ..Window::default()
+        }
+    }
+
+    /// `beside` gets a factor that differs between the pairs.
+    fn pairs(beside: impl Fn(f64) -> Activity) -> Vec<Pair> {
+        let pair = |noise| Pair { beside_lent: window(beside(noise)), alone: window(QUIET) };
+        [1.0, 0.8, 1.3, 0.9, 1.1, 1.2].map(pair).to_vec()
+    }
+
+    fn cause(pairs: &[Pair], is_probe_harmed: bool) -> Option<(Resource, bool)> {
+        let cause = Resources::of(pairs, 5.0).cause(pairs, is_probe_harmed)?;
+        Some((cause.resource, cause.is_proven))
+    }
+
+    #[test]
+    fn the_resource_that_costs_most_time_is_named() {
+        assert_eq!(cause(&pairs(|_| QUIET), false), None);
+        let cpu = pairs(|noise| Activity { wait_s: Some(0.3 * noise), ..QUIET });
+        assert_eq!(cause(&cpu, false), Some((Resource::Cpu, true)));
+
+        let slow = |noise: f64| Activity {
+            cpu_s: 0.05,
+            wait_s: Some(0.03 * noise),
+            fsync_wait_s: Some(4.5),
+            fsyncs: Some(40.0 * noise),
+            ..QUIET
+        };
+        assert_eq!(
+            cause(&pairs(slow), false),
+            Some((Resource::Disk, true)),
+            "though it waits for CPUs"
+        );
+        let only_disk = pairs(|noise| Activity { wait_s: Some(0.0), ..slow(noise) });
+        assert_eq!(clearly_harmed(&only_disk).as_deref(), Some("db"));
+
+        let evicted = pairs(|noise| Activity {
+            refaults: Some(20_000.0 * noise),
+            disk_requests: Some(9_000.0),
+            disk_wait_s: Some(3.5),
+            ..QUIET
+        });
+        assert_eq!(cause(&evicted, false), Some((Resource::PageCache, true)));
+    }
+
+    #[test]
+    fn the_network_is_suspected_only_if_lent_tasks_use_it() {
+        let mut slowed = pairs(|noise| Activity { network_bytes: Some(2e6 * noise), ..QUIET });
+        assert_eq!(cause(&slowed, false), None);
+        assert_eq!(cause(&slowed, true), Some((Resource::Cpu, false)));
+        slowed[0].beside_lent.lent_network_bytes_per_s = 5e7;
+        assert_eq!(cause(&slowed, false), Some((Resource::Network, false)));
+    }
 }

@@ -22,7 +22,7 @@ use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 use uuid::Uuid;
 
-use key_value_store::{Board, field};
+use key_value_store::{KeyValueStore, field};
 
 /// A longer line ends the connection.
 const LINE_BYTES: u64 = 2_048;
@@ -36,7 +36,7 @@ const RETRY: Duration = Duration::from_millis(100);
 /// What all connections know.
 #[derive(Debug)]
 struct Gang {
-    board: Board,
+    store: KeyValueStore,
     /// By rank.
     ids: Vec<u32>,
     /// Takes the first `MPI_Abort`.
@@ -45,14 +45,14 @@ struct Gang {
 
 /// A task has called `MPI_Abort`: all tasks have to end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Abort {
-    pub(super) rank: usize,
-    pub(super) exit_code: i32,
+pub struct Abort {
+    pub rank: usize,
+    pub exit_code: i32,
 }
 
 /// The server for one start of a gang. Dropping it ends the server.
 #[derive(Debug)]
-pub(super) struct PmiServer {
+pub struct PmiServer {
     address: SocketAddr,
     ids: Vec<u32>,
     server: JoinHandle<()>,
@@ -60,20 +60,20 @@ pub(super) struct PmiServer {
 }
 
 impl PmiServer {
-    pub(super) async fn serve(own: IpAddr, size: usize) -> io::Result<Self> {
+    pub async fn serve(own: IpAddr, size: usize) -> io::Result<Self> {
         let listener = TcpListener::bind((own, 0)).await?;
         headroom_server::task_access::open_to_tasks(&listener);
         let address = listener.local_addr()?;
         let name = Uuid::new_v4().simple().to_string();
         let ids: Vec<_> = (0..size).map(|_| random_id()).collect();
         let (sender, aborts) = mpsc::channel(1);
-        let gang = Gang { board: Board::new(name, size), ids: ids.clone(), aborts: sender };
+        let gang = Gang { store: KeyValueStore::new(name, size), ids: ids.clone(), aborts: sender };
         let server = tokio::spawn(accept(listener, Arc::new(gang)));
         Ok(PmiServer { address, ids, server, aborts })
     }
 
     /// Waits until a task aborts the program.
-    pub(super) async fn aborted(&mut self) -> Abort {
+    pub async fn aborted(&mut self) -> Abort {
         match self.aborts.recv().await {
             Some(abort) => abort,
             None => pending().await,
@@ -81,7 +81,7 @@ impl PmiServer {
     }
 
     /// The variables by which a program finds the server.
-    pub(super) fn environment(&self, rank: usize) -> [(String, String); 2] {
+    pub fn environment(&self, rank: usize) -> [(String, String); 2] {
         let id = self.ids.get(rank).map(ToString::to_string).unwrap_or_default();
         [("PMI_PORT".into(), self.address.to_string()), ("PMI_ID".into(), id)]
     }
@@ -99,7 +99,7 @@ fn random_id() -> u32 {
 }
 
 /// As [`PmiServer::aborted`], if there is a server.
-pub(super) async fn aborted(server: &mut Option<PmiServer>) -> Abort {
+pub async fn aborted(server: &mut Option<PmiServer>) -> Abort {
     match server {
         Some(server) => server.aborted().await,
         None => pending().await,
@@ -109,9 +109,9 @@ pub(super) async fn aborted(server: &mut Option<PmiServer>) -> Abort {
 async fn accept(listener: TcpListener, gang: Arc<Gang>) {
     let mut connections = JoinSet::new();
     loop {
-        let has_room = connections.len() < gang.ids.len() * CONNECTIONS;
+        let has_capacity = connections.len() < gang.ids.len() * CONNECTIONS;
         tokio::select! {
-            accepted = listener.accept(), if has_room => match accepted {
+            accepted = listener.accept(), if has_capacity => match accepted {
                 Ok((stream, _)) => {
                     let gang = Arc::clone(&gang);
                     // A program that loses its connection ends, and its gang with it.
@@ -146,7 +146,7 @@ async fn answer_all(stream: TcpStream, gang: &Gang) -> io::Result<()> {
             // The program expects to be killed, and crashes if it is answered.
             return pending().await;
         }
-        let Some(answer) = gang.board.answer(line, rank).await else { return Ok(()) };
+        let Some(answer) = gang.store.answer(line, rank).await else { return Ok(()) };
         write.write_all(format!("{answer}\n").as_bytes()).await?;
     }
 }

@@ -13,7 +13,7 @@ const VALUES: usize = 1_000;
 
 /// For one start of a gang.
 #[derive(Debug)]
-pub(super) struct Board {
+pub(super) struct KeyValueStore {
     /// MPICH names the memory that tasks of one node share after it. So no two starts have the same.
     name: String,
     size: usize,
@@ -21,7 +21,7 @@ pub(super) struct Board {
     barrier: Barrier,
 }
 
-impl Board {
+impl KeyValueStore {
     pub(super) fn new(name: String, size: usize) -> Self {
         Self { name, size, values: Mutex::default(), barrier: Barrier::new(size) }
     }
@@ -82,8 +82,8 @@ mod tests {
     use std::task::{Context, Poll, Waker};
 
     /// `None`: it waits for other tasks.
-    fn answer(board: &Board, line: &str) -> Option<Option<String>> {
-        match pin!(board.answer(line, 0)).poll(&mut Context::from_waker(Waker::noop())) {
+    fn answer(store: &KeyValueStore, line: &str) -> Option<Option<String>> {
+        match pin!(store.answer(line, 0)).poll(&mut Context::from_waker(Waker::noop())) {
             Poll::Ready(answer) => Some(answer),
             Poll::Pending => None,
         }
@@ -97,12 +97,12 @@ mod tests {
             key in "[^ \n]{1,64}", value in "[^\n]{0,200}",
             noise in "(cmd=(put|get|init|barrier_in|get_my_kvsname)|key=|value=|[^\n]| ){0,9}",
         ) {
-            let board = Board::new("gang".into(), 2);
-            let put = answer(&board, &format!("cmd=put kvsname=gang key={key} value={value}")).flatten();
+            let store = KeyValueStore::new("gang".into(), 2);
+            let put = answer(&store, &format!("cmd=put kvsname=gang key={key} value={value}")).flatten();
             prop_assert_eq!(put.as_deref(), Some("cmd=put_result rc=0 msg=success"));
-            let told = answer(&board, &format!("cmd=get kvsname=gang key={key}")).flatten();
+            let told = answer(&store, &format!("cmd=get kvsname=gang key={key}")).flatten();
             prop_assert_eq!(told, Some(format!("cmd=get_result rc=0 msg=success value={value}")));
-            let told = answer(&board, &noise).flatten().unwrap_or_default();
+            let told = answer(&store, &noise).flatten().unwrap_or_default();
             prop_assert!(!told.contains('\n'), "{}", told);
         }
     }

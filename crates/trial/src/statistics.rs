@@ -7,20 +7,20 @@ use serde::Serialize;
 use super::window::{Pair, Window};
 
 /// An owner is harmed if it waits longer by more than this part of its computing and waiting time.
-pub(super) const MATTERS: f64 = 0.05;
+pub(crate) const MATTERS: f64 = 0.05;
 /// And a response that takes this much longer, in parts of the time alone.
 const MATTERS_TO_PROBE: f64 = 0.1;
 /// The trial ends early only after this many pairs.
-pub(super) const LEAST_PAIRS: usize = 5;
+pub(crate) const LEAST_PAIRS: usize = 5;
 
 /// Student's t for 95 % and 99.9 %, two-sided, by degrees of freedom from 1 on. The last one counts for all
 /// more, which makes intervals a little too wide.
-pub(super) const T_95: [f64; 30] = [
+pub(crate) const T_95: [f64; 30] = [
     12.706, 4.303, 3.182, 2.776, 2.571, 2.447, 2.365, 2.306, 2.262, 2.228, 2.201, 2.179, 2.160,
     2.145, 2.131, 2.120, 2.110, 2.101, 2.093, 2.086, 2.080, 2.074, 2.069, 2.064, 2.060, 2.056,
     2.052, 2.048, 2.045, 2.042,
 ];
-pub(super) const T_99_9: [f64; 30] = [
+pub(crate) const T_99_9: [f64; 30] = [
     636.619, 31.599, 12.924, 8.610, 6.869, 5.959, 5.408, 5.041, 4.781, 4.587, 4.437, 4.318, 4.221,
     4.140, 4.073, 4.015, 3.965, 3.922, 3.883, 3.850, 3.819, 3.792, 3.768, 3.745, 3.725, 3.707,
     3.690, 3.674, 3.659, 3.646,
@@ -29,7 +29,7 @@ pub(super) const T_99_9: [f64; 30] = [
 /// What can be said of an owner.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum Verdict {
+pub enum Verdict {
     /// If there is a difference, it is too small to matter.
     Unharmed,
     Harmed,
@@ -39,21 +39,21 @@ pub(crate) enum Verdict {
 
 /// A metric beside lent tasks and alone, and the difference.
 #[derive(Debug, Clone, Serialize)]
-pub(crate) struct Comparison {
-    pub(crate) name: String,
-    pub(crate) pairs: usize,
-    pub(crate) beside_lent: f64,
-    pub(crate) alone: f64,
+pub struct Comparison {
+    pub name: String,
+    pub pairs: usize,
+    pub beside_lent: f64,
+    pub alone: f64,
     /// Its 95 % interval. Null: there are too few pairs.
-    pub(crate) difference: Option<[f64; 2]>,
-    pub(crate) verdict: Verdict,
+    pub difference: Option<[f64; 2]>,
+    pub verdict: Verdict,
     /// The difference from which on it is harm.
     #[serde(skip)]
-    pub(crate) matters: f64,
+    pub matters: f64,
 }
 
 /// The waits of each owner, those who waited longest first.
-pub(crate) fn owners(pairs: &[Pair]) -> Vec<Comparison> {
+pub fn owners(pairs: &[Pair]) -> Vec<Comparison> {
     let compared = waits(pairs).map(|(name, metrics)| compare(name, &metrics, MATTERS));
     let mut compared: Vec<_> = compared.filter(|it| it.pairs > 0).collect();
     compared.sort_by(|a, b| b.beside_lent.total_cmp(&a.beside_lent));
@@ -61,7 +61,7 @@ pub(crate) fn owners(pairs: &[Pair]) -> Vec<Comparison> {
 }
 
 /// The probe's median and its 95th percentile, in milliseconds.
-pub(crate) fn probe(pairs: &[Pair]) -> Vec<Comparison> {
+pub fn probe(pairs: &[Pair]) -> Vec<Comparison> {
     let p50 = metrics(pairs, |window| window.answers?.p50_ms);
     let p95 = metrics(pairs, |window| window.answers?.p95_ms);
     let compared = [("half of the answers within", p50), ("95 % of them within", p95)];
@@ -72,7 +72,7 @@ pub(crate) fn probe(pairs: &[Pair]) -> Vec<Comparison> {
 }
 
 /// An owner that is clearly worse off. The limit is strict, because this is asked after each pair.
-pub(crate) fn clearly_harmed(pairs: &[Pair]) -> Option<String> {
+pub fn clearly_harmed(pairs: &[Pair]) -> Option<String> {
     let is_harmed = |(_, metrics): &(&String, Vec<_>)| {
         let interval = interval(metrics, &T_99_9).filter(|_| metrics.len() >= LEAST_PAIRS);
         interval.is_some_and(|[low, _]| low > MATTERS)
@@ -91,7 +91,7 @@ fn metrics(pairs: &[Pair], of: impl Fn(&Window) -> Option<f64>) -> Vec<(f64, f64
     pairs.iter().filter_map(|pair| Some((of(&pair.beside_lent)?, of(&pair.alone)?))).collect()
 }
 
-pub(super) fn compare(name: &str, metrics: &[(f64, f64)], matters: f64) -> Comparison {
+pub(crate) fn compare(name: &str, metrics: &[(f64, f64)], matters: f64) -> Comparison {
     let difference = interval(metrics, &T_95);
     Comparison {
         name: name.to_owned(),
@@ -105,7 +105,7 @@ pub(super) fn compare(name: &str, metrics: &[(f64, f64)], matters: f64) -> Compa
 }
 
 /// As [`compare`], with geometric means and the interval of their ratio. All values must be positive.
-pub(super) fn compare_ratios(
+pub(crate) fn compare_ratios(
     name: &str,
     values: &[(f64, f64)],
     matters: f64,
@@ -143,7 +143,7 @@ fn interval(metrics: &[(f64, f64)], t: &[f64; 30]) -> Option<[f64; 2]> {
     Some([middle - error, middle + error])
 }
 
-pub(super) fn mean(values: impl Iterator<Item = f64>) -> f64 {
+pub(crate) fn mean(values: impl Iterator<Item = f64>) -> f64 {
     let (count, sum) = values.fold((0, 0.0), |(count, sum), value| (count + 1, sum + value));
     if count == 0 { 0.0 } else { sum / f64::from(count) }
 }
