@@ -37,5 +37,5 @@ pub use nesting::{Nesting, Outer, Shared};
 pub(crate) use network_filter::load_network_filter;
 pub use process::Container;
 pub use remover::Remover;
-pub use spec::{Command, ContainerSpec, Launch, LaunchCgroup, SpecError};
+pub use spec::{Command, ContainerSpec, SpecError, SupervisorCgroup, SupervisorSpec};
 pub use volume::{VolumeSpec, destroy as destroy_volume};

@@ -7,7 +7,7 @@ mod process;
 use crate::{
     allocator_check, checkpoint,
     config::NodeAccess,
-    containers::{Launch, Layout, batch::container_of, docker::Daemon},
+    containers::{Layout, SupervisorSpec, batch::container_of, docker::Daemon},
     exec_streams::{self, Caller},
     supervisor::{EXIT_FILE, SPEC_FILE, STARTING_FILE, exec_helper},
 };
@@ -103,7 +103,11 @@ async fn run_session(
 }
 
 /// The task itself may be older than the node's settings.
-fn check_access(access: &NodeAccess, launch: &Launch, action: &Action) -> Result<(), String> {
+fn check_access(
+    access: &NodeAccess,
+    launch: &SupervisorSpec,
+    action: &Action,
+) -> Result<(), String> {
     match action {
         _ if launch.docker.is_some() => access.check_docker(),
         Action::CommandAsUser(asked) if !asked.user.is_empty() => {
@@ -125,8 +129,8 @@ async fn enter(
 }
 
 /// The container with the documents in `dir`, if it is this task's and runs.
-pub(crate) fn running(dir: &Path, framework: &str, task: &str) -> Option<Launch> {
+pub(crate) fn running(dir: &Path, framework: &str, task: &str) -> Option<SupervisorSpec> {
     let runs = ![STARTING_FILE, EXIT_FILE].iter().any(|name| dir.join(name).exists());
-    let launch = checkpoint::load::<Launch>(&dir.join(SPEC_FILE)).ok()??.current(dir)?;
+    let launch = checkpoint::load::<SupervisorSpec>(&dir.join(SPEC_FILE)).ok()??.current(dir)?;
     (runs && launch.spec.task == task && launch.spec.framework == framework).then_some(launch)
 }

@@ -7,7 +7,7 @@
 
 use crate::{
     checkpoint,
-    containers::{Launch, Layout},
+    containers::{Layout, SupervisorSpec},
     outputs::{Cuts, Rotation, STREAMS},
     supervisor::SPEC_FILE,
 };
@@ -49,7 +49,7 @@ impl LegacyOutputs {
     pub fn find(layout: Layout, rotation: Rotation) -> Self {
         let entries = fs::read_dir(layout.containers()).into_iter().flatten().flatten();
         let tasks = entries.filter_map(|entry| {
-            let launch: Launch = checkpoint::load(&entry.path().join(SPEC_FILE)).ok()??;
+            let launch: SupervisorSpec = checkpoint::load(&entry.path().join(SPEC_FILE)).ok()??;
             // Later supervisors got the bounds with the launch.
             let is_former = launch.rotation == Rotation::default() && !launch.spec.is_outer();
             let sandbox = is_former.then(|| fs::canonicalize(launch.sandbox).ok())??;

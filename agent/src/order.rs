@@ -11,7 +11,7 @@ use crate::{
     reserved,
 };
 use headroom_agent_core::{
-    order::Order,
+    order::StoredOrder,
     task::{Place, Task},
 };
 use headroom_allocator_core::resources::Amounts;
@@ -49,20 +49,20 @@ pub enum OrderError {
 ///
 /// # Errors
 /// It was not written by an agent of this version.
-pub fn of(spec: &ContainerSpec) -> Result<Order, OrderError> {
+pub fn of(spec: &ContainerSpec) -> Result<StoredOrder, OrderError> {
     serde_json::from_str(&spec.payload)
         .map_err(|source| OrderError::Damaged { id: spec.id.clone(), source })
 }
 
 /// An order as it is stored in a container's description.
 #[must_use]
-pub fn document(order: &Order) -> String {
+pub fn document(order: &StoredOrder) -> String {
     serde_json::to_string(order).unwrap_or_default()
 }
 
 /// The task that a launch orders. Starting it fails if the message lacks a part.
 #[must_use]
-pub fn task(Launch { order: launch, info }: &Launch) -> Task {
+pub fn task(DecodedOrder { order: launch, info }: &DecodedOrder) -> Task {
     let place = match launch.kind {
         Some(Kind::IsExecutor(true)) => Place::Executor,
         Some(Kind::IsDefaultExecutor(true)) => Place::DefaultExecutor,
@@ -76,7 +76,7 @@ pub fn task(Launch { order: launch, info }: &Launch) -> Task {
         Place::Executor | Place::DefaultExecutor => Some(name.clone()),
         _ => None,
     };
-    let order = Order {
+    let order = StoredOrder {
         handle: launch.handle,
         role: launch.role.clone(),
         framework_given_id: launch.framework_given_id.clone(),
@@ -100,7 +100,7 @@ pub fn task(Launch { order: launch, info }: &Launch) -> Task {
 
 /// The task of a container that an earlier agent left.
 #[must_use]
-pub fn adopted(spec: &ContainerSpec, order: Order) -> Task {
+pub fn adopted(spec: &ContainerSpec, order: StoredOrder) -> Task {
     let place = match (&order.executor, order.group) {
         (Some(_), _) if spec.is_outer() => Place::DefaultExecutor,
         (Some(_), _) => Place::Executor,
@@ -114,18 +114,18 @@ pub fn adopted(spec: &ContainerSpec, order: Order) -> Task {
     task
 }
 
-fn amounts(resources: &wire::Resources) -> Order {
-    Order {
+fn amounts(resources: &wire::Resources) -> StoredOrder {
+    StoredOrder {
         // The allocator has checked them.
         amounts: Amounts::from_units(resources.amounts()).unwrap_or_default(),
         ports: resources.ports.iter().map(|range| (range.first, range.last)).collect(),
-        ..Order::default()
+        ..StoredOrder::default()
     }
 }
 
 /// What the task of an order holds, on the wire.
 #[must_use]
-pub fn resources(order: &Order) -> wire::Resources {
+pub fn resources(order: &StoredOrder) -> wire::Resources {
     let port = |(first, last): &(u32, u32)| wire::PortRange { first: *first, last: *last };
     wire::Resources {
         ports: order.ports.iter().map(port).collect(),
@@ -135,14 +135,14 @@ pub fn resources(order: &Order) -> wire::Resources {
 
 /// What a promoted task holds. `None`: the message lacks its resources.
 #[must_use]
-pub fn promotion(ordered: wire::PromoteTask) -> Option<Order> {
+pub fn promotion(ordered: wire::PromoteTask) -> Option<StoredOrder> {
     let (handle, reserved) = (ordered.handle, reserved::parts(ordered.reserved));
-    Some(Order { handle, reserved, ..amounts(&ordered.resources?) })
+    Some(StoredOrder { handle, reserved, ..amounts(&ordered.resources?) })
 }
 
 /// The container of a promoted task, which held `held` and holds what `order` says.
 #[must_use]
-pub fn promoted(spec: &ContainerSpec, held: &Order, order: &Order) -> ContainerSpec {
+pub fn promoted(spec: &ContainerSpec, held: &StoredOrder, order: &StoredOrder) -> ContainerSpec {
     // A limit that differs from the request stays.
     let own_limit = spec.memory_bytes != memory_bytes(held.amounts.memory_mib());
     ContainerSpec {
@@ -178,7 +178,7 @@ fn memory_bytes(mib: f64) -> u64 {
 /// # Errors
 /// The message lacks a part.
 pub fn spec(
-    Launch { order: launch, info: task }: Launch,
+    DecodedOrder { order: launch, info: task }: DecodedOrder,
     ordered: &Task,
     agent: &str,
     pids_limit: u32,
@@ -239,14 +239,14 @@ fn command_of(shell: String, argv: Vec<String>) -> Command {
 
 /// A launch order with the description of its task.
 #[derive(Clone, Debug, Default)]
-pub struct Launch {
+pub struct DecodedOrder {
     /// As the allocator sent it, without the description.
     pub order: wire::Launch,
     /// The description. One that is not understood has no parts, so its start fails.
     pub info: wire::TaskInfo,
 }
 
-impl From<wire::Launch> for Launch {
+impl From<wire::Launch> for DecodedOrder {
     fn from(mut order: wire::Launch) -> Self {
         let info = order.task_info().unwrap_or_default();
         order.task.clear();

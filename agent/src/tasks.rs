@@ -82,7 +82,7 @@ pub struct TaskManager {
     /// Containers by task. A task in a framework's executor has none.
     containers: BTreeMap<u64, Container>,
     /// Launch orders of tasks that have not started.
-    ordered: BTreeMap<u64, order::Launch>,
+    ordered: BTreeMap<u64, order::DecodedOrder>,
     sessions: BTreeMap<u64, ExecutorSession>,
     node: Node,
     pids_limit: u32,
@@ -233,14 +233,14 @@ impl TaskManager {
     fn input(&mut self, message: Message) -> Option<Input> {
         Some(match message {
             Message::Launch(launch) => {
-                let launch = order::Launch::from(*launch);
+                let launch = order::DecodedOrder::from(*launch);
                 let task = order::task(&launch);
                 self.ordered.insert(launch.order.handle, launch);
                 Input::Launch(Box::new(task))
             }
             Message::LaunchGroup(group) => {
                 let launches: Vec<_> =
-                    group.launches.into_iter().map(order::Launch::from).collect();
+                    group.launches.into_iter().map(order::DecodedOrder::from).collect();
                 let tasks = launches.iter().map(order::task).collect();
                 self.ordered
                     .extend(launches.into_iter().map(|launch| (launch.order.handle, launch)));

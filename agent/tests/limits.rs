@@ -8,7 +8,8 @@ use std::time::{Duration, Instant};
 
 use headroom_agent::checkpoint;
 use headroom_agent::containers::{
-    Container, ContainerError, ContainerSpec, Containerizer, Launch, LaunchCgroup, Layout,
+    Container, ContainerError, ContainerSpec, Containerizer, Layout, SupervisorCgroup,
+    SupervisorSpec,
 };
 use headroom_agent::supervisor::{KillRequest, Spawner};
 use headroom_agent_core::exit::{Exit, Outcome};
@@ -185,7 +186,7 @@ fn a_kill_that_came_before_the_supervisor_is_obeyed() {
         return;
     }
     let dir = tempfile::tempdir().expect("temp dir");
-    let launch = Launch {
+    let launch = SupervisorSpec {
         spec: shell("touch ran"),
         sandbox: dir.path().to_owned(),
         home: None,
@@ -215,11 +216,11 @@ fn a_task_never_runs_outside_the_groups_it_was_promised() {
         (bench.tree.parent().to_owned(), Vec::new()),
     ] {
         let dir = tempfile::tempdir().expect("temp dir");
-        let launch = Launch {
+        let launch = SupervisorSpec {
             spec: shell("touch ran"),
             sandbox: dir.path().to_owned(),
             home: None,
-            cgroup: Some(LaunchCgroup { parent, controllers }),
+            cgroup: Some(SupervisorCgroup { parent, controllers }),
             docker: None,
             fetch: None,
             rotation: Default::default(),
@@ -233,7 +234,7 @@ fn a_task_never_runs_outside_the_groups_it_was_promised() {
 }
 
 /// Runs a supervisor on a document of the test's own.
-fn supervise(dir: &Path, launch: &Launch) -> Exit {
+fn supervise(dir: &Path, launch: &SupervisorSpec) -> Exit {
     checkpoint::save(&dir.join("spec.json"), launch).expect("spec");
     let spawner = Spawner::new(exe(), None).expect("spawner");
     spawner.start(dir).expect("a supervisor");

@@ -6,7 +6,7 @@ use std::fs;
 use std::path::PathBuf;
 
 use headroom_agent::checkpoint::{self, Condition};
-use headroom_agent::containers::{ContainerSpec, Containerizer, Launch, Layout};
+use headroom_agent::containers::{ContainerSpec, Containerizer, Layout, SupervisorSpec};
 use headroom_agent::supervisor::Spawner;
 use support::{exited, shell, wait, wait_exit};
 
@@ -23,7 +23,7 @@ fn a_task_of_an_older_agent_runs_on_and_is_found_in_the_new_place() {
         fs::create_dir_all(path).expect("directories");
     }
     // As an older agent started it.
-    let launch = Launch {
+    let launch = SupervisorSpec {
         spec,
         sandbox: sandbox.clone(),
         cgroup: None,

@@ -12,7 +12,7 @@ use crate::output::Output;
 use crate::retry;
 use crate::run::event_writer::EventWriter;
 use crate::run::foreground::Foreground;
-use crate::run::outcome::Ending;
+use crate::run::outcome::RunOutcome;
 use crate::run::plan::Plan;
 use crate::run::signal_forwarding;
 use crate::signals::Signals;
@@ -47,7 +47,7 @@ pub(crate) async fn gang(
     let ended = tokio::select! {
         ended = scheduler::run(&mut gang_run) => ended,
         // Even where a call hangs.
-        Ok(signal) = third_signal => Ok(Ending::left(signal)),
+        Ok(signal) = third_signal => Ok(RunOutcome::left(signal)),
     };
     if gang_run.framework.finish(ended.as_ref().ok().map(|it| it.code)).await {
         watchdog::dismiss();

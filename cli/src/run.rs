@@ -42,7 +42,7 @@ use crate::signals::Signals;
 use crate::watchdog;
 use foreground::Foreground;
 use headroom_client::{Allocators, Framework};
-use outcome::Ending;
+use outcome::RunOutcome;
 
 /// Adds to a plan what can't be known, or would be used up, before the allocator answers.
 async fn complete(
@@ -89,11 +89,11 @@ pub(crate) async fn run(
 
 /// Brings the task's results to this directory. If one is missing, the run is no success.
 async fn fetch_outputs(
-    ending: Ending,
+    ending: RunOutcome,
     task: (&str, &str),
     paths: &[String],
     client: &Client,
-) -> Ending {
+) -> RunOutcome {
     let missing = fetch::copy(client, task, paths, ".".as_ref()).await;
     missing.iter().for_each(|why| output::note(format_args!("headroom: {why}")));
     if missing.is_empty() { ending } else { ending.without_all_output() }
@@ -123,7 +123,7 @@ async fn attend(
         ended = task_run.run() => ended,
         ended = interactive::attend(client, &plan, args.streams, command, running) => ended,
         // Even where a call hangs.
-        Ok(signal) = third_signal => Ok(Ending::left(signal)),
+        Ok(signal) = third_signal => Ok(RunOutcome::left(signal)),
     };
     let detached = args.detach && ended.as_ref().is_ok_and(|ending| ending.code == exit::OK);
     if !detached && task_run.framework().finish(ended.as_ref().ok().map(|it| it.code)).await {

@@ -10,7 +10,7 @@ use crate::{
     retry::RetryWindow,
     run::{
         event_writer::EventWriter,
-        outcome::{self, Ending},
+        outcome::{self, RunOutcome},
     },
     task_lookup,
 };
@@ -90,7 +90,11 @@ async fn resolve(
 }
 
 /// Follows the job across restarts of the allocator.
-async fn for_job(mut target: Target, client: &Client, output: Output) -> Result<Ending, Failure> {
+async fn for_job(
+    mut target: Target,
+    client: &Client,
+    output: Output,
+) -> Result<RunOutcome, Failure> {
     let (bar, mut retry_window) = (progress_bar(&target, output), RetryWindow::default());
     let request = GetJobRequest { job: Some(target.selector()), with_specification: false };
     loop {
@@ -136,7 +140,7 @@ async fn for_task(
     mut framework: String,
     client: &Client,
     output: Output,
-) -> Result<Ending, Failure> {
+) -> Result<RunOutcome, Failure> {
     let (mut retry_window, mut was_there) = (RetryWindow::default(), false);
     loop {
         match task_lookup::find(client, name, &framework, CALL).await {
@@ -160,7 +164,7 @@ async fn for_task(
 }
 
 /// Of a job or task in a final state.
-fn ending(target: &Target) -> Ending {
+fn ending(target: &Target) -> RunOutcome {
     let (job, counts) = (&target.job, target.job.counts.unwrap_or_default());
     let result = target.named_task().map_or(&job.result, |task| &task.result);
     let JobResult { exit_code, attempt } = result.clone().unwrap_or_default();
@@ -172,7 +176,7 @@ fn ending(target: &Target) -> Ending {
     } else {
         format!(" by {}", job.cancelled_by)
     };
-    let message = |message: String| Ending { code, message: Some(message), hint: None };
+    let message = |message: String| RunOutcome { code, message: Some(message), hint: None };
     let has_many = counts.total > 1 && !target.is_task;
     match (target.state(), of_attempt) {
         (JobState::Cancelled, _) if has_many => {
@@ -180,7 +184,7 @@ fn ending(target: &Target) -> Ending {
         }
         (JobState::Cancelled, Some(_)) if !by.is_empty() => message(format!("was killed{by}")),
         (JobState::Cancelled, None) => message(format!("was cancelled{by}")),
-        (JobState::Failed, Some((task, ending))) if has_many => Ending {
+        (JobState::Failed, Some((task, ending))) if has_many => RunOutcome {
             hint: Some(format!("`headroom inspect {}` lists what failed", job.number).into()),
             ..message(format!(
                 "has a task that failed: {task}{}; {}",
@@ -188,20 +192,20 @@ fn ending(target: &Target) -> Ending {
                 summary::counts(counts)
             ))
         },
-        (_, Some((_, ending))) => Ending { code, ..ending },
+        (_, Some((_, ending))) => RunOutcome { code, ..ending },
         (JobState::Failed, None) if code == exit::RUN_FAILED => {
             message("failed: no node has reported its exit".into())
         }
-        (_, None) => Ending { code, message: None, hint: None },
+        (_, None) => RunOutcome { code, message: None, hint: None },
     }
 }
 
-fn timed_out(timeout: Option<Duration>) -> Ending {
+fn timed_out(timeout: Option<Duration>) -> RunOutcome {
     let message = format!(
         "has not finished within {}; it goes on",
         duration::print(timeout.unwrap_or_default())
     );
-    Ending { code: exit::TIMED_OUT, message: Some(message), hint: None }
+    RunOutcome { code: exit::TIMED_OUT, message: Some(message), hint: None }
 }
 
 fn show_progress(bar: &ProgressBar, job: &JobRecord) {

@@ -2,7 +2,7 @@
 
 use super::{CheckpointError, load_or_set_aside};
 use crate::{
-    containers::{ContainerSpec, Launch, Layout},
+    containers::{ContainerSpec, Layout, SupervisorSpec},
     descriptors,
     supervisor::{EXIT_FILE, Identity, SPEC_FILE, SUPERVISOR_FILE, SupervisorHandle, boot_id},
 };
@@ -114,7 +114,7 @@ pub fn recover(state: &Path) -> Result<Recovery, CheckpointError> {
 
 impl Recovery {
     fn scan(&mut self, layout: &Layout, dir: &Path, until: Instant) {
-        let launch = match load_or_set_aside::<Launch>(&dir.join(SPEC_FILE)) {
+        let launch = match load_or_set_aside::<SupervisorSpec>(&dir.join(SPEC_FILE)) {
             Ok(Some(launch)) => launch,
             Ok(None) => return self.remove(layout, dir, None, until),
             Err(reason) => return self.quarantine(layout, dir, &reason),
@@ -133,7 +133,12 @@ impl Recovery {
 
     /// `None`: nothing of the container ever ran. A supervisor writes its record before it starts
     /// anything; a record may also be missing because the node crashed, which the boot's id shows.
-    fn condition(&mut self, dir: &Path, launch: &Launch, until: Instant) -> Option<Condition> {
+    fn condition(
+        &mut self,
+        dir: &Path,
+        launch: &SupervisorSpec,
+        until: Instant,
+    ) -> Option<Condition> {
         if launch.spec.is_outer() {
             return Some(Condition::Outer);
         }
@@ -174,7 +179,13 @@ impl Recovery {
 
     /// Removes the documents of a launch that was cut short, in one step. A supervisor that the earlier
     /// agent has just started can't write its record any more, and so starts nothing.
-    fn remove(&mut self, layout: &Layout, dir: &Path, launch: Option<Launch>, until: Instant) {
+    fn remove(
+        &mut self,
+        layout: &Layout,
+        dir: &Path,
+        launch: Option<SupervisorSpec>,
+        until: Instant,
+    ) {
         let id = id_of(dir);
         let removed = match layout.remove(dir) {
             Ok(removed) => removed,

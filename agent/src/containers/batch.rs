@@ -1,7 +1,7 @@
 //! A batch: short tasks of an array that run one after the other in one container. Each has a sandbox and outputs of
 //! its own. The supervisor records them in one file, which the agent reads for the container's updates.
 
-use super::{Command, ContainerSpec, Launch, Layout};
+use super::{Command, ContainerSpec, Layout, SupervisorSpec};
 use crate::cgroup::Class;
 use headroom_allocator_core::resources::MIB;
 use headroom_proto::v1 as wire;
@@ -57,7 +57,7 @@ impl ContainerSpec {
     }
 }
 
-impl Launch {
+impl SupervisorSpec {
     /// The task at `position` of this container's batch, as if it had been launched alone.
     pub(crate) fn of_batch_task(&self, layout: &Layout, position: usize, one: &BatchTask) -> Self {
         let mut own = self.clone();

@@ -74,7 +74,7 @@ impl Default for Settings {
 
 /// What the supervisor of a Docker container must know besides.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct DockerLaunch {
+pub struct DockerContext {
     /// Where Docker listens.
     pub socket: PathBuf,
     /// Whose container it is.
@@ -86,10 +86,10 @@ pub struct DockerLaunch {
     pub volumes: Vec<(PathBuf, String)>,
 }
 
-impl DockerLaunch {
+impl DockerContext {
     pub(super) fn new(settings: &Settings, state: &Path, volumes: Vec<(PathBuf, String)>) -> Self {
         let Settings { socket, config } = settings.clone();
-        DockerLaunch { socket, config, owner: body::owner(state), volumes }
+        DockerContext { socket, config, owner: body::owner(state), volumes }
     }
 }
 

@@ -11,7 +11,9 @@ use std::sync::Arc;
 use tracing::warn;
 
 use super::docker::{self, Sweeper};
-use super::{Container, ContainerError, ContainerSpec, Launch, Layout, disk, layout::PRIVATE};
+use super::{
+    Container, ContainerError, ContainerSpec, Layout, SupervisorSpec, disk, layout::PRIVATE,
+};
 use crate::cgroup::{CgroupError, Class, ContainerCgroup, Tree};
 use crate::checkpoint::{self, Recovery, WriteAhead};
 use crate::supervisor::{
@@ -181,7 +183,7 @@ impl Containerizer {
         supervisor: Option<SupervisorHandle>,
     ) -> Result<Container, ContainerError> {
         let id = dir.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        let mut launch: Launch = checkpoint::load(&dir.join(SPEC_FILE))
+        let mut launch: SupervisorSpec = checkpoint::load(&dir.join(SPEC_FILE))
             .map_err(|source| ContainerError::Checkpoint { id, source })?
             .ok_or_else(|| ContainerError::NoContainer { dir: dir.to_owned() })?;
         // An older agent's sandbox has been moved, and a link is in its place.
@@ -221,7 +223,7 @@ impl Containerizer {
     }
 
     /// The tree in which a container was launched.
-    pub(super) fn tree_of(&self, launch: &Launch) -> Option<&Tree> {
+    pub(super) fn tree_of(&self, launch: &SupervisorSpec) -> Option<&Tree> {
         let tree = self.tree()?;
         Some(launch.cgroup.as_ref().map_or(tree, |place| tree.of_parent(&place.parent)))
     }

@@ -8,7 +8,7 @@ use std::time::SystemTime;
 use headroom_agent_core::{exit::Exit, status_update::Checked};
 
 use super::launch::io_error;
-use super::{ContainerError, ContainerSpec, Launch, Layout, docker};
+use super::{ContainerError, ContainerSpec, Layout, SupervisorSpec, docker};
 use crate::cgroup::{CgroupError, ContainerCgroup};
 use crate::supervisor::{CHECKS_FILE, STARTING_FILE, SupervisorHandle, boot_id};
 
@@ -16,7 +16,7 @@ use crate::supervisor::{CHECKS_FILE, STARTING_FILE, SupervisorHandle, boot_id};
 #[derive(Debug)]
 pub struct Container {
     pub(super) dir: PathBuf,
-    pub(super) launch: Launch,
+    pub(super) launch: SupervisorSpec,
     pub(super) cgroup: Option<ContainerCgroup>,
     /// The cgroup in the other class. It exists only if the container was promoted from that class.
     pub(super) other: Option<ContainerCgroup>,
@@ -26,7 +26,7 @@ pub struct Container {
 impl Container {
     pub(super) fn new(
         dir: &Path,
-        launch: Launch,
+        launch: SupervisorSpec,
         [cgroup, other]: [Option<ContainerCgroup>; 2],
         supervisor: Option<SupervisorHandle>,
     ) -> Container {

@@ -5,7 +5,7 @@
 //! charged there, and its counters are part of the container's totals.
 
 use super::launch::{groups_in, limited_group, tolerate_absent};
-use super::{Container, ContainerError, ContainerSpec, Containerizer, Launch};
+use super::{Container, ContainerError, ContainerSpec, Containerizer, SupervisorSpec};
 use crate::supervisor::SPEC_FILE;
 use crate::{cgroup::Class, checkpoint::CheckpointError};
 
@@ -26,7 +26,7 @@ impl Containerizer {
         let to = tree.map(|tree| limited_group(tree, &spec)).transpose();
         let to = to.map_err(|source| ContainerError::Cgroup { id: id.clone(), source })?;
         self.filter_network(&spec, to.as_ref())?;
-        let launch = Launch { spec, ..container.launch.clone() };
+        let launch = SupervisorSpec { spec, ..container.launch.clone() };
         if let Err(source) = self.save(container, &launch) {
             // The new cgroup is still empty.
             let _ = to.map(|to| to.remove());
@@ -47,7 +47,7 @@ impl Containerizer {
         let spec = ContainerSpec { request_cpus, payload, ..container.launch.spec.clone() };
         let weighed =
             container.cgroup().map_or(Ok(()), |own| own.set_cpu_weight(spec.weight_cpus()));
-        let launch = Launch { spec, ..container.launch.clone() };
+        let launch = SupervisorSpec { spec, ..container.launch.clone() };
         tolerate_absent(weighed)
             .map_err(|source| ContainerError::Cgroup { id: container.id(), source })?;
         self.save(container, &launch)
@@ -57,7 +57,7 @@ impl Containerizer {
     }
 
     /// Through the write-ahead log, which may still hold the specification of the launch.
-    fn save(&self, container: &Container, launch: &Launch) -> Result<(), CheckpointError> {
+    fn save(&self, container: &Container, launch: &SupervisorSpec) -> Result<(), CheckpointError> {
         self.durable.save_all(&[(container.dir.join(SPEC_FILE), launch)]).into_iter().collect()
     }
 }

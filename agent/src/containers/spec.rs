@@ -7,7 +7,7 @@ use headroom_allocator_core::names::name_fault;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-use super::docker::{DockerLaunch, DockerSpec, Volume};
+use super::docker::{DockerContext, DockerSpec, Volume};
 use super::{Isolation, LATEST, Monitoring, Nesting, VolumeSpec};
 use crate::cgroup::{Class, Controller};
 use crate::fetcher::{Fetch, Uri};
@@ -104,7 +104,7 @@ pub struct ContainerSpec {
 
 /// `spec.json`: the spec and further settings for the supervisor.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Launch {
+pub struct SupervisorSpec {
     /// The container.
     pub spec: ContainerSpec,
     /// The task's working directory.
@@ -114,10 +114,10 @@ pub struct Launch {
     pub home: Option<PathBuf>,
     /// The agent's cgroups, if it has any.
     #[serde(default)]
-    pub cgroup: Option<LaunchCgroup>,
+    pub cgroup: Option<SupervisorCgroup>,
     /// For a Docker container.
     #[serde(default)]
-    pub docker: Option<DockerLaunch>,
+    pub docker: Option<DockerContext>,
     /// How its files are fetched, if it names any.
     #[serde(default)]
     pub fetch: Option<Fetch>,
@@ -132,7 +132,7 @@ pub struct Launch {
 
 /// Where the container's group is: the supervisor joins exactly these, or starts nothing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LaunchCgroup {
+pub struct SupervisorCgroup {
     /// The parent of all the agent's groups.
     pub parent: String,
     /// The controllers it uses.

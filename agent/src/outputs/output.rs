@@ -14,7 +14,7 @@ use crate::{
     cgroup::in_idle_io_class,
     checkpoint,
     clock::unix_ms,
-    containers::{Launch, Layout},
+    containers::{Layout, SupervisorSpec},
 };
 use nix::{
     fcntl::{OFlag, open},
@@ -46,7 +46,7 @@ impl Outputs {
     /// Creates the output files before the task runs. The task's user owns the copies.
     pub(crate) fn create(
         container: &Path,
-        launch: &Launch,
+        launch: &SupervisorSpec,
         owner: Option<(Uid, Gid)>,
     ) -> io::Result<Outputs> {
         // The directories above a sandbox belong to the agent, so no task can replace the sandbox

@@ -22,7 +22,7 @@ use super::plan::Plan;
 use super::processes::Members;
 use super::user::TaskUser;
 use super::{inherited, signals};
-use crate::containers::{Check, CheckKind, Launch};
+use crate::containers::{Check, CheckKind, SupervisorSpec};
 
 /// Time limit of checks without one: a day.
 const FOR_EVER: Duration = Duration::from_secs(86_400);
@@ -46,7 +46,7 @@ impl CheckRun {
     /// Starts a check.
     pub(super) fn start(
         check: &Check,
-        launch: &Launch,
+        launch: &SupervisorSpec,
         members: &Members,
     ) -> Result<CheckRun, String> {
         let output = memfd_create(c"check", MFdFlags::MFD_CLOEXEC);
@@ -128,7 +128,7 @@ impl CheckRun {
 /// The check's command, run as the task itself would be.
 fn plan<'a>(
     kind: &CheckKind,
-    launch: &Launch,
+    launch: &SupervisorSpec,
     members: &Members,
     output: BorrowedFd<'a>,
     word: &OwnedFd,

@@ -11,7 +11,7 @@ use super::check_log::CheckLog;
 use super::check_results::CheckResults;
 use super::check_run::CheckRun;
 use super::processes::Members;
-use crate::containers::{Check, HealthCheck, Launch};
+use crate::containers::{Check, HealthCheck, SupervisorSpec};
 use crate::outputs::Output;
 
 /// All checks of one task.
@@ -33,7 +33,7 @@ enum CheckState {
 
 impl Checks {
     /// The checks of a task that starts now; `None` if it has none.
-    pub(super) fn new(dir: &Path, launch: &Launch) -> Option<Checks> {
+    pub(super) fn new(dir: &Path, launch: &SupervisorSpec) -> Option<Checks> {
         let monitoring = &launch.spec.monitoring;
         if !monitoring.checks() {
             return None;
@@ -72,7 +72,7 @@ impl Checks {
 
     /// Starts checks that are due, and kills those that exceed their time limit. Returns true if the
     /// task must be killed.
-    pub(super) fn advance(&mut self, launch: &Launch, members: &Members) -> bool {
+    pub(super) fn advance(&mut self, launch: &SupervisorSpec, members: &Members) -> bool {
         let now = Instant::now();
         let start = |check: &Check| CheckRun::start(check, launch, members);
         if let Some((check, turn)) = &mut self.check

@@ -22,7 +22,7 @@ use super::processes::{Members, open_groups};
 use super::spawner::SUBCOMMAND;
 use super::{SPEC_FILE, SupervisorHandle, TaskUser};
 use crate::cgroup::Hierarchy;
-use crate::containers::{Command, Launch, Layout};
+use crate::containers::{Command, Layout, SupervisorSpec};
 use crate::{archive, checkpoint};
 
 /// Followed by the directory of the container's documents, TERM or nothing, a user or nothing, and the command.
@@ -66,7 +66,8 @@ pub(super) fn run() -> Option<ExitCode> {
 
 /// Becomes the command. Returns only if that fails.
 fn enter(dir: &Path, term: &str, user: &str, argv: &[OsString]) -> Result<u8, String> {
-    let launch = checkpoint::load::<Launch>(&dir.join(SPEC_FILE)).map_err(|e| e.to_string())?;
+    let launch =
+        checkpoint::load::<SupervisorSpec>(&dir.join(SPEC_FILE)).map_err(|e| e.to_string())?;
     let container = launch.ok_or("the task has ended")?;
     let (groups, outer) = open_groups(&container, Hierarchy::detect())?;
     let mut launch = container.current(dir).ok_or("the task has ended")?;
@@ -104,7 +105,7 @@ fn enter(dir: &Path, term: &str, user: &str, argv: &[OsString]) -> Result<u8, St
 }
 
 /// `None`: the task is not isolated.
-fn open_namespaces(dir: &Path, launch: &Launch) -> Result<Option<Namespaces>, String> {
+fn open_namespaces(dir: &Path, launch: &SupervisorSpec) -> Result<Option<Namespaces>, String> {
     let Some(isolation) = &launch.spec.isolation else { return Ok(None) };
     let supervisor = SupervisorHandle::open(dir).map_err(|e| e.to_string())?;
     let init = supervisor.init().ok_or("the task has ended")?;
@@ -128,7 +129,7 @@ fn fork_into(namespaces: &Namespaces) -> nix::Result<Option<u8>> {
 
 /// The task's owner chose its variables and owns its home. With LD_PRELOAD, PATH or a shell's startup file,
 /// they could run code as the other user.
-fn change_user(launch: &mut Launch, user: &str) -> Result<(), String> {
+fn change_user(launch: &mut SupervisorSpec, user: &str) -> Result<(), String> {
     let uid = |user: Option<TaskUser>| user.map(|user| user.ids().0);
     if uid(TaskUser::resolve(user)?) != uid(TaskUser::of(&launch.spec)?) {
         launch.spec.env.clear();

@@ -4,7 +4,7 @@
 use super::child::prepare;
 use super::plan::Plan;
 use super::signals;
-use crate::containers::{Launch, Layout};
+use crate::containers::{Layout, SupervisorSpec};
 use crate::fetcher::{self, Uri};
 use crate::inputs;
 use std::fs::File;
@@ -19,13 +19,13 @@ fn layout() -> Option<Layout> {
 }
 
 /// Whether the node's cache lacks one of the task's input files.
-pub(super) fn needs_download(launch: &Launch) -> bool {
+pub(super) fn needs_download(launch: &SupervisorSpec) -> bool {
     let is_cached = |uri| layout().is_some_and(|layout| inputs::open(&layout, uri).is_some());
     launch.spec.uris.iter().any(|uri| uri.is_input() && !is_cached(uri))
 }
 
 /// Waits until the node's cache has the task's input files, and exits.
-pub(super) fn become_downloader(plan: &Plan<'_>, launch: &Launch) -> ! {
+pub(super) fn become_downloader(plan: &Plan<'_>, launch: &SupervisorSpec) -> ! {
     let _ = signals::reset();
     let mut uris = launch.spec.uris.iter().filter(|uri| uri.is_input());
     let layout = layout().ok_or_else(|| NO_SETTINGS.to_owned());
@@ -33,7 +33,7 @@ pub(super) fn become_downloader(plan: &Plan<'_>, launch: &Launch) -> ! {
 }
 
 /// Fetches all that `launch` names, and exits.
-pub(super) fn become_fetcher(plan: &Plan<'_>, launch: &Launch) -> ! {
+pub(super) fn become_fetcher(plan: &Plan<'_>, launch: &SupervisorSpec) -> ! {
     let cache = launch.fetch.as_ref().and_then(|fetch| fetch.cache.as_deref());
     // The task's user cannot open them.
     let open = |(at, uri)| Some((at, inputs::open(&layout()?, uri)?));
@@ -65,7 +65,7 @@ pub(super) struct TemporaryInputs {
 }
 
 impl TemporaryInputs {
-    pub(super) fn of(launch: &Launch) -> Self {
+    pub(super) fn of(launch: &SupervisorSpec) -> Self {
         let uris = launch.spec.uris.iter().filter(|uri| uri.temporary).cloned().collect();
         Self { uris, sandbox: launch.sandbox.clone() }
     }

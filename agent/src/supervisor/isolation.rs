@@ -32,7 +32,7 @@ use nix::sys::wait::wait;
 use nix::unistd::{ForkResult, chroot, dup2_stdin, fchdir, fork};
 
 use super::inherited;
-use crate::containers::{Isolation, Launch};
+use crate::containers::{Isolation, SupervisorSpec};
 
 /// Init's answer when the namespaces are complete. Anything else is an error message.
 const READY: u8 = 0;
@@ -58,7 +58,7 @@ impl Init {
     /// a single thread, are in the PID namespace.
     pub(super) fn start(
         dir: &Path,
-        launch: &Launch,
+        launch: &SupervisorSpec,
         isolation: &Isolation,
     ) -> Result<(Init, Namespaces), String> {
         let failed = |error: io::Error| format!("cannot create its namespaces: {error}");
@@ -108,7 +108,11 @@ pub(super) fn is_init(pid: i32) -> bool {
 
 impl Namespaces {
     /// Those of the init process `pid`.
-    pub(super) fn open(pid: i32, launch: &Launch, isolation: &Isolation) -> io::Result<Namespaces> {
+    pub(super) fn open(
+        pid: i32,
+        launch: &SupervisorSpec,
+        isolation: &Isolation,
+    ) -> io::Result<Namespaces> {
         let open = |name| File::open(format!("/proc/{pid}/{name}"));
         Ok(Namespaces {
             pid: open("ns/pid")?,

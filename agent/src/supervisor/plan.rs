@@ -10,7 +10,7 @@ use super::isolation::Namespaces;
 use super::mounts;
 use super::processes::Members;
 use super::user::TaskUser;
-use crate::containers::{Command, ContainerSpec, Launch, docker::Volume};
+use crate::containers::{Command, ContainerSpec, SupervisorSpec, docker::Volume};
 
 const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
@@ -37,7 +37,7 @@ pub(super) struct Plan<'a> {
 impl<'a> Plan<'a> {
     /// Prepares `launch`, with its outputs; the error is a sentence for the task's owner.
     pub(super) fn new(
-        launch: &Launch,
+        launch: &SupervisorSpec,
         user: Option<TaskUser>,
         members: &Members,
         [stdout, stderr]: [BorrowedFd<'a>; 2],

@@ -20,7 +20,7 @@ use super::isolation::Namespaces;
 use crate::cgroup::{
     CgroupError, Class, ContainerCgroup, Controller, Group, GroupDir, Hierarchy, MemoryPeak, Tree,
 };
-use crate::containers::Launch;
+use crate::containers::SupervisorSpec;
 use crate::outputs::Pace;
 use crate::pidfd;
 use headroom_agent_core::{exit::FinalUsage, unavailable::Absence};
@@ -175,7 +175,7 @@ impl Members {
 type Groups = (Vec<ContainerCgroup>, Option<ContainerCgroup>);
 
 pub(super) fn open_groups(
-    launch: &Launch,
+    launch: &SupervisorSpec,
     hierarchy: Result<Hierarchy, CgroupError>,
 ) -> Result<Groups, String> {
     let Some(place) = &launch.cgroup else { return Ok(Groups::default()) };

@@ -23,7 +23,7 @@ use super::watch::Watch;
 use super::{Identity, LOG_FILE, SPEC_FILE, SUPERVISOR_FILE, exec_helper, inherited, signals};
 use crate::cgroup::{CgroupError, Hierarchy};
 use crate::checkpoint::{self, CheckpointError};
-use crate::containers::Launch;
+use crate::containers::SupervisorSpec;
 use crate::pidfd;
 
 /// The kernel prefers almost everything else when the machine runs out of memory.
@@ -139,7 +139,7 @@ fn supervise(dir: &Path, inherited: Inherited) -> Result<(), String> {
     // Whoever looks for the container's processes finds this one by its directory.
     std::env::set_current_dir(dir).map_err(|e| format!("cannot enter {}: {e}", dir.display()))?;
     let spec = dir.join(SPEC_FILE);
-    let launch = checkpoint::load::<Launch>(&spec).map_err(|e| e.to_string())?;
+    let launch = checkpoint::load::<SupervisorSpec>(&spec).map_err(|e| e.to_string())?;
     let mut launch = launch.ok_or_else(|| format!("{} is missing", spec.display()))?;
     // The agent's, and perhaps long.
     launch.spec.payload = String::new();

@@ -30,7 +30,7 @@ use super::plan::Plan;
 use super::processes::{LEFTOVER_TIMEOUT, Members, reap};
 use super::{KILL_FILE, STARTING_FILE, TaskUser, requested_grace, signals, write_exit};
 use crate::clock::{now, unix_ms};
-use crate::containers::{Launch, batch::container_of, docker};
+use crate::containers::{SupervisorSpec, batch::container_of, docker};
 use crate::outputs::Outputs;
 
 /// Additional time for killing remaining processes before the supervisor gives up.
@@ -44,7 +44,7 @@ const KILLED_BEFORE: &str = "it was killed before it was started";
 /// The state of a supervised container.
 pub(super) struct Watch {
     dir: PathBuf,
-    launch: Launch,
+    launch: SupervisorSpec,
     /// Known once the outputs are open.
     user: Option<TaskUser>,
     members: Members,
@@ -72,7 +72,12 @@ pub(super) struct Watch {
 }
 
 impl Watch {
-    pub(super) fn new(dir: &Path, launch: Launch, members: Members, signals: SignalFd) -> Watch {
+    pub(super) fn new(
+        dir: &Path,
+        launch: SupervisorSpec,
+        members: Members,
+        signals: SignalFd,
+    ) -> Watch {
         Watch {
             dir: dir.to_owned(),
             launch,
@@ -180,7 +185,7 @@ impl Watch {
     }
 
     /// Runs a child that fetches files. If that fails, the outcome contains the failure of the task.
-    fn fetch(&mut self, child: fn(&Plan<'_>, &Launch) -> !) -> Result<(), String> {
+    fn fetch(&mut self, child: fn(&Plan<'_>, &SupervisorSpec) -> !) -> Result<(), String> {
         let failure = self.fork(child)?;
         self.fetching = true;
         self.wait(failure);
@@ -211,7 +216,7 @@ impl Watch {
     }
 
     /// Forks the main process. Returns a pipe with its error message if it fails.
-    fn fork(&mut self, child: fn(&Plan<'_>, &Launch) -> !) -> Result<OwnedFd, String> {
+    fn fork(&mut self, child: fn(&Plan<'_>, &SupervisorSpec) -> !) -> Result<OwnedFd, String> {
         let (reader, writer) =
             pipe2(OFlag::O_CLOEXEC).map_err(|e| format!("cannot make a pipe: {e}"))?;
         let outputs = self.pipes.as_ref().ok_or("its outputs are closed")?.writers();

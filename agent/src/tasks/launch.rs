@@ -30,7 +30,7 @@ const RECOVERY_TIMEOUT: &str = "15mins";
 const BACKOFF_MAX: &str = "2secs";
 
 /// A container before its start.
-struct Launching {
+struct PendingStart {
     handle: u64,
     spec: ContainerSpec,
     mesos: wire::Mesos,
@@ -58,14 +58,14 @@ impl TaskManager {
             answers.extend(prepared.err().map(|update| Input::NotLaunched(handle, update.into())));
         }
         let containerizer = &self.containerizer;
-        let prepared = at_once(&mut launching, |Launching { spec, mesos, .. }| {
+        let prepared = at_once(&mut launching, |PendingStart { spec, mesos, .. }| {
             let infos =
                 [(INFO_FILE, &*mesos.executor_info), (FRAMEWORK_FILE, &mesos.framework_info)];
             let count = if mesos.executor_info.is_empty() { 0 } else { infos.len() };
             containerizer.prepare(spec, &infos[..count])
         });
         let started = containerizer.start_all(prepared);
-        for (Launching { handle, .. }, started) in launching.into_iter().zip(started) {
+        for (PendingStart { handle, .. }, started) in launching.into_iter().zip(started) {
             answers.push(match started {
                 Ok(container) => Input::Launched(handle, self.enter(handle, container)),
                 Err(fault) => {
@@ -92,8 +92,8 @@ impl TaskManager {
     fn prepare(
         &mut self,
         task: &Task,
-        mut launch: order::Launch,
-    ) -> Result<Launching, StatusUpdate> {
+        mut launch: order::DecodedOrder,
+    ) -> Result<PendingStart, StatusUpdate> {
         let (handle, role) = (launch.order.handle, launch.order.role.clone());
         let info = &mut launch.info;
         let mesos = info.mesos.take().unwrap_or_default();
@@ -120,11 +120,11 @@ impl TaskManager {
                 self.prepare_executor(&mut spec, &id, &role).map_err(failed)?;
                 let session = ExecutorSession::new(id, infos, spec.id.clone());
                 self.sessions.insert(handle, session);
-                return Ok(Launching { handle, spec, mesos });
+                return Ok(PendingStart { handle, spec, mesos });
             }
             _ => self.place.tell_task(&mut spec, self.containerizer.layout(), &role),
         }
-        Ok(Launching { handle, spec, mesos: wire::Mesos::default() })
+        Ok(PendingStart { handle, spec, mesos: wire::Mesos::default() })
     }
 
     /// Places a container in that of a default executor.
@@ -150,7 +150,11 @@ impl TaskManager {
     }
 
     /// The container that an order asks for.
-    fn spec(&mut self, task: &Task, launch: order::Launch) -> Result<ContainerSpec, StatusUpdate> {
+    fn spec(
+        &mut self,
+        task: &Task,
+        launch: order::DecodedOrder,
+    ) -> Result<ContainerSpec, StatusUpdate> {
         let gpus = GpuRequest::of(task.order.amounts.gpus(), task.order.shared_gpu);
         let (agent_id, pids_limit) = (&self.place.agent_id, self.pids_limit);
         let mut spec = order::spec(launch, task, agent_id, pids_limit).map_err(failed)?;
@@ -212,7 +216,7 @@ impl TaskManager {
         &self,
         task: &Task,
         executor: u64,
-        launch: &order::Launch,
+        launch: &order::DecodedOrder,
     ) -> Result<String, StatusUpdate> {
         let container = self.containers.get(&executor).ok_or_else(StatusUpdate::dropped)?;
         let info = launch.info.mesos.as_ref().map(|mesos| &mesos.task_info[..]).unwrap_or_default();

@@ -3,7 +3,7 @@
 use super::legacy_updates;
 use crate::checkpoint::{self, CheckpointError, WriteAhead};
 use headroom_agent_core::{
-    order::Order,
+    order::StoredOrder,
     status_update::Kill,
     task::{Place, Task},
     update_queue::UpdateQueue,
@@ -84,7 +84,7 @@ struct Document {
     framework: String,
     name: String,
     revocable: bool,
-    order: Order,
+    order: StoredOrder,
     #[serde(default)]
     memory_bytes: u64,
     #[serde(default)]

@@ -4,7 +4,7 @@ use std::fs;
 
 use headroom_agent::cgroup::Class;
 use headroom_agent::checkpoint;
-use headroom_agent::containers::{ContainerSpec, Launch};
+use headroom_agent::containers::{ContainerSpec, SupervisorSpec};
 use headroom_agent::supervisor::{SPEC_FILE, boot_id};
 
 use crate::support::{Bench, can_run, shell, wait};
@@ -28,7 +28,8 @@ fn a_replay_keeps_a_promotion_and_a_new_size() {
         fs::write(log, text.replace(&boot_id().expect("a boot"), "earlier")).expect("a log");
     }
     checkpoint::replay(layout).expect("replay");
-    let stored = checkpoint::load::<Launch>(&container.dir().join(SPEC_FILE)).expect("readable");
+    let stored =
+        checkpoint::load::<SupervisorSpec>(&container.dir().join(SPEC_FILE)).expect("readable");
     let stored = stored.expect("a specification").spec;
     assert_eq!((stored.class, stored.request_cpus), (Class::Guaranteed, 0.75));
 }

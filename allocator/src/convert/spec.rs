@@ -13,7 +13,7 @@ use super::{
     wrong,
 };
 use headroom_allocator_core::{
-    command::Launch, executor::Executor, reservation::Parts, resources::Resources,
+    command::RequestedTask, executor::Executor, reservation::Parts, resources::Resources,
 };
 use headroom_proto::{jobs::MAX_BATCH_TASKS, v1};
 use prost::Message as _;
@@ -25,7 +25,11 @@ pub(crate) const MAX_TASK_LABELS: usize = 1_024;
 pub(crate) const MAX_LABEL_BYTES: usize = 64 << 10;
 
 /// A task to launch. The core gets its name and resources, the agent the whole description.
-pub(crate) fn task(name: String, request: Resources, info: v1::TaskInfo) -> Result<Launch, Wrong> {
+pub(crate) fn task(
+    name: String,
+    request: Resources,
+    info: v1::TaskInfo,
+) -> Result<RequestedTask, Wrong> {
     let field = |part: &str| format!("task {name:?}, {part}");
     if request.is_empty() {
         return Err(wrong(field("resources"), "ask for something"));
@@ -41,7 +45,7 @@ pub(crate) fn task(name: String, request: Resources, info: v1::TaskInfo) -> Resu
     labels(&field, &info)?;
     at_most(field("batch"), info.batch.len(), MAX_BATCH_TASKS)?;
     let payload = encoded(&name, &request, info);
-    Ok(Launch { name, request, payload, ..Launch::default() })
+    Ok(RequestedTask { name, request, payload, ..RequestedTask::default() })
 }
 
 /// An executor of a framework. Mesos' default executor has no command.

@@ -3,7 +3,7 @@
 
 use super::uid_of;
 use headroom_allocator_core::{
-    accept::{AcceptActions, Launch},
+    accept::{AcceptActions, RequestedTask},
     authorize::{Account, Action, Denied, Principal},
     executor::Executor,
 };
@@ -25,7 +25,7 @@ pub(super) struct Launcher<'a> {
 
 /// Gives each launch that is not allowed its reason. Of a group all get it.
 pub(super) fn check(launcher: &Launcher<'_>, actions: &mut AcceptActions) {
-    let denied = |launch: &Launch| launch_is_allowed(launcher, launch).err();
+    let denied = |launch: &RequestedTask| launch_is_allowed(launcher, launch).err();
     for (launch, _) in &mut actions.launches {
         if let Some(denied) = denied(launch) {
             launch.fault.get_or_insert(denied.to_string());
@@ -43,14 +43,14 @@ pub(super) fn check(launcher: &Launcher<'_>, actions: &mut AcceptActions) {
     }
 }
 
-fn launch_is_allowed(launcher: &Launcher<'_>, launch: &Launch) -> Result<(), Denied> {
+fn launch_is_allowed(launcher: &Launcher<'_>, launch: &RequestedTask) -> Result<(), Denied> {
     launcher.roles.iter().try_for_each(|role| launcher.principal.may(Action::UseRole(role)))?;
     is_allowed(launcher, &launch.payload)?;
     let executor = launch.executor.as_deref();
     executor.map_or(Ok(()), |Executor { payload, .. }| is_allowed(launcher, payload))
 }
 
-fn confine(launch: &mut Launch) {
+fn confine(launch: &mut RequestedTask) {
     let confined = |payload: &[u8]| {
         let info = v1::TaskInfo::decode(payload).ok()?;
         Some(v1::TaskInfo { confined: true, ..info }.encode_to_vec())
@@ -66,7 +66,7 @@ fn confine(launch: &mut Launch) {
     }
 }
 
-/// `payload`: a description that this allocator has encoded.
+/// Reads the bytes that the agent will get, so no API or conversion can pass on what was not checked.
 fn is_allowed(launcher: &Launcher<'_>, payload: &[u8]) -> Result<(), Denied> {
     let info = v1::TaskInfo::decode(payload).map_err(|_| Denied::Unknown)?;
     if info.container.is_some() {
@@ -128,8 +128,8 @@ mod tests {
         Some(v1::Check { kind, ..v1::Check::default() })
     }
 
-    fn launch(info: &v1::TaskInfo) -> Launch {
-        Launch { payload: info.encode_to_vec(), ..Launch::default() }
+    fn launch(info: &v1::TaskInfo) -> RequestedTask {
+        RequestedTask { payload: info.encode_to_vec(), ..RequestedTask::default() }
     }
 
     fn check_as_caller(principal: &Principal, actions: &mut AcceptActions) {
@@ -163,7 +163,7 @@ mod tests {
         let mut own = vec![launch(&task), launch(&plain)].into();
         assert_eq!(faults(54_321, &mut own), [false, false]);
         let executor = Executor { payload: others[0].encode_to_vec(), ..Executor::default() };
-        let inside = Launch { executor: Some(Arc::new(executor)), ..launch(&task) };
+        let inside = RequestedTask { executor: Some(Arc::new(executor)), ..launch(&task) };
         assert_eq!(faults(54_321, &mut vec![inside].into()), [true]);
     }
 
@@ -182,7 +182,7 @@ mod tests {
         let spark = Principal::Named(Arc::new(Named { name, grant, acls: None }));
         let info = v1::TaskInfo { command: Some(command("alice")), ..v1::TaskInfo::default() };
         let executor = Executor { payload: info.encode_to_vec(), ..Executor::default() };
-        let inside = Launch { executor: Some(Arc::new(executor)), ..launch(&info) };
+        let inside = RequestedTask { executor: Some(Arc::new(executor)), ..launch(&info) };
         let root = v1::TaskInfo { command: Some(command("root")), ..v1::TaskInfo::default() };
         let mut actions = vec![inside, launch(&root)].into();
         check_as_caller(&spark, &mut actions);

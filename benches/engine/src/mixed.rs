@@ -7,7 +7,7 @@ use crate::{
     timing::Took,
 };
 use headroom_allocator_core::{
-    command::{Command, Launch},
+    command::{Command, RequestedTask},
     resources::Amounts,
 };
 use std::time::Duration;
@@ -74,7 +74,7 @@ fn answer(cluster: &mut Cluster, at: usize, demand: &mut Demand) -> Result<Took,
             free = free.minus(demand.request);
             demand.left -= 1;
             let (name, request) = (cluster.new_name(), demand.request.into());
-            launches.push(Launch { name, request, ..Launch::default() });
+            launches.push(RequestedTask { name, request, ..RequestedTask::default() });
         }
         sum += cluster.decide(Command::Accept {
             caller,

@@ -7,7 +7,7 @@ use crate::{
     timing::Took,
 };
 use headroom_allocator_core::{
-    command::{AgentHello, Caller, Command, FrameworkInfo, Launch, Want},
+    command::{AgentHello, Caller, Command, FrameworkInfo, RequestedTask, Want},
     effect::{AgentOrder, Effect},
     ids::{AgentId, TaskHandle},
     tasks::{Reason, TaskState, TaskStatus},
@@ -102,11 +102,11 @@ impl World {
         Ok(Self { cluster, running })
     }
 
-    fn want(&mut self, framework: usize) -> (Command, Launch) {
+    fn want(&mut self, framework: usize) -> (Command, RequestedTask) {
         let name = self.cluster.new_name();
         let request = amounts(self.cluster.random_below(3) as u64 + 1, 256, 256);
         let want = Want { name: name.clone(), role: None, request: request.into() };
-        let launch = Launch { name, request: request.into(), ..Launch::default() };
+        let launch = RequestedTask { name, request: request.into(), ..RequestedTask::default() };
         (Command::Want(self.cluster.callers[framework], vec![want]), launch)
     }
 

@@ -21,7 +21,7 @@ use crate::run::event_writer::EventWriter;
 use crate::run::follow::{self, Followers};
 use crate::run::foreground::{Foreground, Wake, at};
 use crate::run::outcome;
-use crate::run::outcome::Ending;
+use crate::run::outcome::RunOutcome;
 use crate::run::plan::{MAX_PLACEMENTS, Plan};
 use crate::run::task_run::has_output;
 use crate::run::upload::server::Uploads;
@@ -35,7 +35,7 @@ pub(super) struct GangRun<'a> {
     plan: &'a Plan,
     pub(super) framework: Framework,
     events: &'a EventWriter,
-    gang: Gang<Ending>,
+    gang: Gang<RunOutcome>,
     foreground: Foreground<'a>,
     /// The tasks whose output is followed.
     followed: BTreeSet<String>,
@@ -53,7 +53,7 @@ pub(super) enum GangWake {
 }
 
 impl Scheduler for GangRun<'_> {
-    type End = Ending;
+    type End = RunOutcome;
     type Error = Failure;
     type Wake = GangWake;
 
@@ -150,7 +150,7 @@ impl<'a> GangRun<'a> {
         }
     }
 
-    async fn update(&mut self, status: &TaskStatus) -> Result<Option<Ending>, Failure> {
+    async fn update(&mut self, status: &TaskStatus) -> Result<Option<RunOutcome>, Failure> {
         if let Some(rank) = self.gang.attempt().and_then(|attempt| attempt.rank(&status.task_id)) {
             self.events.state(status);
             self.running.send_modify(|running| match status.state() {
@@ -199,9 +199,10 @@ impl<'a> GangRun<'a> {
     }
 
     /// No task is left: the gang ends or starts again.
-    async fn over(&mut self) -> Result<Option<Ending>, Failure> {
+    async fn over(&mut self) -> Result<Option<RunOutcome>, Failure> {
         let finished =
-            follow::finish(self.foreground.followers.take(), Ending::finished(), self.events).await;
+            follow::finish(self.foreground.followers.take(), RunOutcome::finished(), self.events)
+                .await;
         let action = "cannot write the output";
         let finished = finished.map_err(|source| Failure::Io { action, source })?;
         match self.gang.next(self.foreground.stops > 0) {
@@ -209,7 +210,7 @@ impl<'a> GangRun<'a> {
             Some(Next::Succeeded) => return Ok(Some(finished)),
             Some(Next::Failed(rank, ending)) => {
                 let message = ending.message.map(|message| format!("rank {rank}: {message}"));
-                return Ok(Some(Ending { message, ..ending }));
+                return Ok(Some(RunOutcome { message, ..ending }));
             }
             Some(Next::PlaceAgain) => {}
             Some(Next::Restart(restart)) => {
@@ -294,7 +295,7 @@ impl<'a> GangRun<'a> {
         if self
             .gang
             .attempt_mut()
-            .is_some_and(|attempt| attempt.fail(rank, Ending::aborted(exit_code)))
+            .is_some_and(|attempt| attempt.fail(rank, RunOutcome::aborted(exit_code)))
         {
             self.say_who_failed();
             self.kill().await?;
@@ -314,10 +315,10 @@ impl<'a> GangRun<'a> {
 
     /// Handles a signal: the first one ends the tasks with their grace period, the second kills them
     /// at once.
-    async fn stop(&mut self, signal: i32) -> Result<Option<Ending>, Failure> {
+    async fn stop(&mut self, signal: i32) -> Result<Option<RunOutcome>, Failure> {
         self.foreground.stops += 1;
         if self.gang.attempt().is_none() {
-            return Ok(Some(Ending::withdrawn(signal)));
+            return Ok(Some(RunOutcome::withdrawn(signal)));
         }
         let text = match self.foreground.stops {
             1 => "asked all tasks to end; Ctrl-C again kills them at once",

@@ -4,7 +4,7 @@ use headroom_client::Framework;
 use headroom_proto::v1::{TaskStatus, WhyAnswer, WhyRequest};
 use serde_json::{Value, json};
 
-use super::outcome::Ending;
+use super::outcome::RunOutcome;
 use crate::output::{Output, Tone, note, paint};
 use crate::state;
 
@@ -95,7 +95,7 @@ impl EventWriter {
     }
 
     /// Writes the end of the run.
-    pub(crate) fn ending(&self, ending: &Ending) {
+    pub(crate) fn ending(&self, ending: &RunOutcome) {
         if self.output.json {
             let fields = json!({
                 "exit_code": ending.code, "message": ending.message, "hint": ending.hint,

@@ -11,7 +11,7 @@ use tokio::sync::mpsc;
 use tokio::task::{JoinSet, block_in_place};
 
 use super::event_writer::EventWriter;
-use super::outcome::Ending;
+use super::outcome::RunOutcome;
 use crate::client::Client;
 use crate::log_reader::{self, LogReader, OutputSink, POLL, Stream};
 
@@ -97,9 +97,9 @@ impl Followers {
 /// The output can't be written.
 pub(crate) async fn finish(
     followers: Option<Followers>,
-    ending: Ending,
+    ending: RunOutcome,
     events: &EventWriter,
-) -> io::Result<Ending> {
+) -> io::Result<RunOutcome> {
     let Some(followers) = followers else { return Ok(ending) };
     let Some(missing) = followers.drain().await? else { return Ok(ending) };
     events.say("output_incomplete", &missing, json!({ "reason": missing }));

@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::event_writer::EventWriter;
 use super::follow::Followers;
-use super::outcome::Ending;
+use super::outcome::RunOutcome;
 use super::plan::Plan;
 use crate::failure::Failure;
 use crate::signals::Signals;
@@ -108,7 +108,7 @@ impl<'a> Foreground<'a> {
         framework: &Framework,
         (why, pause): (String, Duration),
         launched: Option<[&str; 2]>,
-    ) -> Result<Option<Ending>, Failure> {
+    ) -> Result<Option<RunOutcome>, Failure> {
         let since = self.away_since.get_or_insert_with(|| {
             let effect =
                 launched.map(|[what, goes]| format!("; {what} {goes}")).unwrap_or_default();
@@ -128,7 +128,7 @@ impl<'a> Foreground<'a> {
             signal = self.signals.next() => signal,
         };
         self.stops += 1;
-        let Some([what, _]) = launched else { return Ok(Some(Ending::withdrawn(signal))) };
+        let Some([what, _]) = launched else { return Ok(Some(RunOutcome::withdrawn(signal))) };
         if self.stops > 1 {
             return Err(abandoned);
         }

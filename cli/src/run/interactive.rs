@@ -8,7 +8,7 @@ use nix::sys::signal::Signal;
 use tokio::sync::watch;
 
 use super::args::RunArgs;
-use super::outcome::Ending;
+use super::outcome::RunOutcome;
 use super::plan::Plan;
 use crate::client::Client;
 use crate::exec::session::{self, Streams};
@@ -38,7 +38,7 @@ pub(super) async fn attend(
     streams: Streams,
     command: Option<Vec<String>>,
     mut running: watch::Receiver<String>,
-) -> Result<Ending, Failure> {
+) -> Result<RunOutcome, Failure> {
     let Some(argv) = command else { return pending().await };
     let Ok(framework) = running.wait_for(|id| !id.is_empty()).await.map(|id| id.clone()) else {
         return pending().await;
@@ -51,5 +51,5 @@ pub(super) async fn attend(
     if is_released || code > exit::SIGNAL_BASE {
         tokio::time::sleep(LAST_UPDATE).await;
     }
-    Ok(Ending::quiet(code))
+    Ok(RunOutcome::quiet(code))
 }

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use super::outcome::{self, Ending};
+use super::outcome::{self, RunOutcome};
 use super::task_run::TaskRun;
 use crate::exit;
 use crate::failure::Failure;
@@ -15,7 +15,10 @@ const WAIT: Duration = Duration::from_secs(15);
 impl TaskRun<'_> {
     /// The allocator does not know this framework any more: returns how the task ended, with the rest of
     /// its output. `failure`: what it said, if it does not know the task either.
-    pub(super) async fn exited_while_away(&mut self, failure: Failure) -> Result<Ending, Failure> {
+    pub(super) async fn exited_while_away(
+        &mut self,
+        failure: Failure,
+    ) -> Result<RunOutcome, Failure> {
         if !self.launched {
             return Err(failure);
         }
@@ -31,7 +34,7 @@ impl TaskRun<'_> {
     }
 
     /// Whether the task itself has failed.
-    pub(crate) fn has_failed(&self, ending: &Ending) -> bool {
+    pub(crate) fn has_failed(&self, ending: &RunOutcome) -> bool {
         self.launched && self.foreground.stops == 0 && ending.code != exit::OK
     }
 }

@@ -14,7 +14,7 @@ const MORE_MEMORY: &str = "ask for more with --memory, or allow more with --limi
 
 /// The end of a run.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Ending {
+pub(crate) struct RunOutcome {
     pub(crate) code: u8,
     /// The message for standard error; none if the exit code suffices.
     pub(crate) message: Option<String>,
@@ -22,18 +22,18 @@ pub(crate) struct Ending {
     pub(crate) hint: Option<Cow<'static, str>>,
 }
 
-impl Ending {
+impl RunOutcome {
     pub(super) fn quiet(code: u8) -> Self {
-        Ending { code, message: None, hint: None }
+        RunOutcome { code, message: None, hint: None }
     }
 
     fn said(code: u8, message: String) -> Self {
-        Ending { code, message: Some(message), hint: None }
+        RunOutcome { code, message: Some(message), hint: None }
     }
 
     /// All tasks have succeeded.
     pub(crate) fn finished() -> Self {
-        Ending::quiet(exit::OK)
+        RunOutcome::quiet(exit::OK)
     }
 
     /// A task of an MPI program has ended all of them.
@@ -41,18 +41,18 @@ impl Ending {
         // Nobody may take an abort for a success.
         let code =
             if exit_code == 0 { exit::FAILURE } else { exit_code::of_exit(exit_code & 0xff) };
-        Ending::said(code, format!("called MPI_Abort({exit_code})"))
+        RunOutcome::said(code, format!("called MPI_Abort({exit_code})"))
     }
 
     /// A signal ended the run while the task was waiting for a node.
     pub(crate) fn withdrawn(signal: i32) -> Self {
-        Ending::said(exit::of_signal(signal), "withdrawn before it had a place".into())
+        RunOutcome::said(exit::of_signal(signal), "withdrawn before it had a place".into())
     }
 
     /// After repeated signals of the user, the run did not wait for the task's end.
     pub(crate) fn left(signal: i32) -> Self {
         let message = "did not wait for its end; it is killed with its framework".into();
-        Ending::said(exit::of_signal(signal), message)
+        RunOutcome::said(exit::of_signal(signal), message)
     }
 
     /// Part of the output is missing here, so nobody may take the run for a success.
@@ -60,7 +60,7 @@ impl Ending {
         match self.code {
             exit::OK => {
                 let message = "ended well, but its output is incomplete here".into();
-                Ending::said(exit::RUN_FAILED, message)
+                RunOutcome::said(exit::RUN_FAILED, message)
             }
             _ => self,
         }
@@ -76,13 +76,13 @@ impl Ending {
 
     /// The task keeps running without this process.
     pub(crate) fn detached() -> Self {
-        Ending::quiet(exit::OK)
+        RunOutcome::quiet(exit::OK)
     }
 }
 
 /// Converts the task's last status to the end of the run. `we_asked`: whether this run killed the
 /// task.
-pub(crate) fn of(status: &TaskStatus, we_asked: bool) -> Ending {
+pub(crate) fn of(status: &TaskStatus, we_asked: bool) -> RunOutcome {
     let ending = of_main_process(status, we_asked);
     let kills = status.container.as_ref().map_or(0, |container| container.memory_kills);
     if kills == 0 || ending.message.is_some() {
@@ -91,38 +91,42 @@ pub(crate) fn of(status: &TaskStatus, we_asked: bool) -> Ending {
     // The main process may not even know that its results are incomplete.
     let processes = if kills == 1 { "one of its processes" } else { "some of its processes" };
     let message = format!("the kernel killed {processes} for lack of memory");
-    Ending { message: Some(message), hint: Some(MORE_MEMORY.into()), ..ending }
+    RunOutcome { message: Some(message), hint: Some(MORE_MEMORY.into()), ..ending }
 }
 
-fn of_main_process(status: &TaskStatus, we_asked: bool) -> Ending {
+fn of_main_process(status: &TaskStatus, we_asked: bool) -> RunOutcome {
     let (code, reason) = (exit_code::of(status, we_asked), status.reason());
-    let said = |message: String| Ending::said(code, message);
+    let said = |message: String| RunOutcome::said(code, message);
     match (status.state(), reason, status.signal.filter(|signal| *signal > 0)) {
         (_, Reason::MemoryLimit, _) => {
             let message = match status.message.as_str() {
                 "" => "the kernel killed it for passing its memory limit",
                 message => message,
             };
-            Ending { hint: Some(MORE_MEMORY.into()), ..said(format!("out of memory: {message}")) }
+            RunOutcome {
+                hint: Some(MORE_MEMORY.into()),
+                ..said(format!("out of memory: {message}"))
+            }
         }
-        (TaskState::Failed, ..) if status.message.starts_with(OVER_REQUEST) => {
-            Ending { hint: Some("ask for more with --disk".into()), ..said(status.message.clone()) }
-        }
+        (TaskState::Failed, ..) if status.message.starts_with(OVER_REQUEST) => RunOutcome {
+            hint: Some("ask for more with --disk".into()),
+            ..said(status.message.clone())
+        },
         (_, Reason::MaxCompletionTime, _) => {
             said("killed: it ran for longer than its --max-time".into())
         }
         (_, Reason::LaunchFailed, _) if code != exit::RUN_FAILED || status.exit_code.is_some() => {
-            Ending { hint: shell_hint(&status.message), ..said(status.message.clone()) }
+            RunOutcome { hint: shell_hint(&status.message), ..said(status.message.clone()) }
         }
-        (TaskState::Finished, ..) => Ending::quiet(code),
+        (TaskState::Finished, ..) => RunOutcome::quiet(code),
         (TaskState::Failed, _, None) if status.exit_code.is_some_and(|code| code != 0) => {
-            Ending::quiet(code)
+            RunOutcome::quiet(code)
         }
         (TaskState::Failed, _, Some(signal)) => {
             let name = Signal::try_from(signal).map_or("", Signal::as_str);
             said(format!("ended by signal {signal} {name}"))
         }
-        (TaskState::Killed, ..) if we_asked => Ending::quiet(code),
+        (TaskState::Killed, ..) if we_asked => RunOutcome::quiet(code),
         _ => said(with_detail(
             format!("{}: {}", state::state_word(status.state), why(reason)),
             status,
@@ -164,7 +168,7 @@ mod tests {
             (TaskState::Failed, Some(3), 3),
             (TaskState::Failed, Some(255), 255),
         ] {
-            assert_eq!(of(&status(state, code, None), false), Ending::quiet(want));
+            assert_eq!(of(&status(state, code, None), false), RunOutcome::quiet(want));
         }
     }
 
@@ -207,7 +211,7 @@ mod tests {
     #[test]
     fn a_kill_by_others_is_no_success() {
         let mut killed = status(TaskState::Killed, Some(0), None);
-        assert_eq!(of(&killed, true), Ending::quiet(0));
+        assert_eq!(of(&killed, true), RunOutcome::quiet(0));
         killed.reason = Reason::Preempted as i32;
         let ending = of(&killed, false);
         assert_eq!(ending.code, 143);

@@ -13,7 +13,7 @@ use tokio::sync::watch;
 use super::event_writer::EventWriter;
 use super::follow::{self, Followers};
 use super::foreground::{Foreground, Wake};
-use super::outcome::{self, Ending};
+use super::outcome::{self, RunOutcome};
 use super::plan::Plan;
 use super::upload::server::Uploads;
 use crate::failure::Failure;
@@ -44,7 +44,7 @@ pub(crate) struct TaskRun<'a> {
 }
 
 impl Scheduler for TaskRun<'_> {
-    type End = Ending;
+    type End = RunOutcome;
     type Error = Failure;
     type Wake = Wake;
 
@@ -135,7 +135,7 @@ impl<'a> TaskRun<'a> {
     }
 
     /// Runs the task until it ends, across restarts of the allocator.
-    pub(crate) async fn run(&mut self) -> Result<Ending, Failure> {
+    pub(crate) async fn run(&mut self) -> Result<RunOutcome, Failure> {
         match scheduler::run(self).await {
             Ok(ending) => self.finish(ending).await,
             Err(failure @ Failure::Client(_)) => self.exited_while_away(failure).await,
@@ -143,7 +143,7 @@ impl<'a> TaskRun<'a> {
         }
     }
 
-    async fn update(&mut self, status: &TaskStatus) -> Result<Option<Ending>, ClientError> {
+    async fn update(&mut self, status: &TaskStatus) -> Result<Option<RunOutcome>, ClientError> {
         if status.task_id == self.plan.task_id {
             // The allocator repeats an update until it is acknowledged.
             if status.uuid.is_empty() || status.uuid != self.told {
@@ -165,7 +165,7 @@ impl<'a> TaskRun<'a> {
         self.framework.acknowledge(status).await?;
         if is_own && status.state == TaskState::Running as i32 {
             if self.detach {
-                return Ok(Some(Ending::detached()));
+                return Ok(Some(RunOutcome::detached()));
             }
             self.running.send_replace(self.framework.id().to_owned());
         }
@@ -187,10 +187,10 @@ impl<'a> TaskRun<'a> {
 
     /// Handles a signal: the first one ends the task with its grace period, the second kills it at
     /// once.
-    async fn stop(&mut self, signal: i32) -> Result<Option<Ending>, ClientError> {
+    async fn stop(&mut self, signal: i32) -> Result<Option<RunOutcome>, ClientError> {
         self.foreground.stops += 1;
         if !self.launched {
-            return Ok(Some(Ending::withdrawn(signal)));
+            return Ok(Some(RunOutcome::withdrawn(signal)));
         }
         let (event, text) = match self.foreground.stops {
             1 => ("stopping", "asked the task to end; Ctrl-C again kills it at once"),
@@ -204,7 +204,10 @@ impl<'a> TaskRun<'a> {
         self.framework.kill(&self.plan.task_id, self.foreground.grace_ms()).await
     }
 
-    async fn give_up_output(&mut self, error: io::Error) -> Result<Option<Ending>, ClientError> {
+    async fn give_up_output(
+        &mut self,
+        error: io::Error,
+    ) -> Result<Option<RunOutcome>, ClientError> {
         if self.unwritable.is_none() {
             self.unwritable = Some(error);
             self.kill().await?;
@@ -213,7 +216,7 @@ impl<'a> TaskRun<'a> {
     }
 
     /// Waits for the rest of the output.
-    pub(super) async fn finish(&mut self, mut ending: Ending) -> Result<Ending, Failure> {
+    pub(super) async fn finish(&mut self, mut ending: RunOutcome) -> Result<RunOutcome, Failure> {
         tokio::select! {
             finished = follow::finish(self.foreground.followers.take(), ending.clone(), self.events) => {
                 match finished {

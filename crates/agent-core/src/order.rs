@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 /// A launch order, as it is stored with the task's documents.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Order {
+pub struct StoredOrder {
     /// The allocator's number for the launch.
     pub handle: u64,
     /// The role that the task counts for.
@@ -48,7 +48,7 @@ pub struct Group {
     pub first: u64,
 }
 
-impl Order {
+impl StoredOrder {
     /// Stores the allocator's description of the task.
     #[must_use]
     pub fn with_about(self, bytes: &[u8]) -> Self {
@@ -69,7 +69,7 @@ mod tests {
     #[test]
     fn an_order_of_an_earlier_agent_is_read_and_written_alike() {
         let text = r#"{"handle":7,"role":"*","cpus":0.5,"memory_mib":64.0,"disk_mib":0.0,"gpus":2.0,"ports":[[31000,31001]],"reserved":[]}"#;
-        let order: Order = serde_json::from_str(text).unwrap();
+        let order: StoredOrder = serde_json::from_str(text).unwrap();
         assert_eq!(order.amounts, Amounts::of(500, 64_000).with_gpus(2_000));
         assert_eq!(serde_json::to_string(&order).unwrap(), text);
     }

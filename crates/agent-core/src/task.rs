@@ -1,7 +1,7 @@
 //! One task, wherever it runs.
 
 use crate::{
-    order::Order,
+    order::StoredOrder,
     status_update::{Checked, Kill, StatusUpdate},
     update_queue::UpdateQueue,
 };
@@ -47,7 +47,7 @@ pub(crate) struct KillRequest {
 #[derive(Clone, Debug)]
 pub struct Task {
     /// What the allocator ordered.
-    pub order: Order,
+    pub order: StoredOrder,
     /// The framework's id.
     pub framework: String,
     /// The framework's name for the task.
@@ -71,7 +71,7 @@ pub struct Task {
     /// The results of its checks that were reported last.
     pub(crate) checked: Option<Checked>,
     /// What it will hold on guaranteed resources. The promotion is ordered, and not carried out yet.
-    pub promotion: Option<Order>,
+    pub promotion: Option<StoredOrder>,
     /// Whether the disk has the newest updates.
     pub(crate) is_stored: bool,
     /// Whether its executor may have received its launch.
@@ -85,7 +85,7 @@ pub struct Task {
 impl Task {
     /// A task before its start.
     #[must_use]
-    pub fn new(order: Order, framework: String, name: String, place: Place) -> Self {
+    pub fn new(order: StoredOrder, framework: String, name: String, place: Place) -> Self {
         Self {
             order,
             framework,

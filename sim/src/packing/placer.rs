@@ -5,7 +5,7 @@ use crate::{seed::Seed, trace::Node};
 use headroom_allocator_core::{
     agents::Agent,
     capability::Capabilities,
-    command::{AgentHello, Caller, Command, FrameworkInfo, Launch, Want},
+    command::{AgentHello, Caller, Command, FrameworkInfo, RequestedTask, Want},
     effect::{Effect, FrameworkEvent},
     ids::AgentId,
     lending::LendingMode,
@@ -106,7 +106,8 @@ impl Placer for Core {
             self.apply(Command::Want(self.caller, Vec::new()))?;
             return Ok(None);
         };
-        let launch = Launch { name, request: pod.request.into(), ..Launch::default() };
+        let launch =
+            RequestedTask { name, request: pod.request.into(), ..RequestedTask::default() };
         let accept = Command::Accept {
             caller: self.caller,
             offers: vec![offer.offer],

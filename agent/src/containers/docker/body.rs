@@ -11,9 +11,9 @@ use nix::unistd::{SysconfVar, sysconf};
 
 use super::options::text;
 use super::spec::{DockerSpec, SANDBOX};
-use super::{DockerLaunch, flags, parameter};
+use super::{DockerContext, flags, parameter};
 use crate::cgroup::Class;
-use crate::containers::{Command, ContainerSpec, Launch};
+use crate::containers::{Command, ContainerSpec, SupervisorSpec};
 
 /// Whose container it is: the state directory, which one agent alone uses.
 pub(super) const OWNER_LABEL: &str = "headroom.agent";
@@ -37,9 +37,9 @@ pub(super) fn owner(state: &Path) -> String {
 
 /// Describes the container of `launch`; the error is a sentence.
 pub(super) fn body(
-    launch: &Launch,
+    launch: &SupervisorSpec,
     docker: &DockerSpec,
-    place: &DockerLaunch,
+    place: &DockerContext,
     cgroup_parent: &str,
     mounts: Vec<Mount>,
 ) -> Result<ContainerCreateBody, String> {
@@ -135,7 +135,7 @@ fn environment(spec: &ContainerSpec) -> Vec<String> {
     env.into_iter().map(|(name, value)| format!("{name}={value}")).collect()
 }
 
-fn labels(spec: &ContainerSpec, place: &DockerLaunch) -> HashMap<String, String> {
+fn labels(spec: &ContainerSpec, place: &DockerContext) -> HashMap<String, String> {
     let own = [
         (OWNER_LABEL, &place.owner),
         (CONTAINER_LABEL, &spec.id),
@@ -170,7 +170,7 @@ mod tests {
     use crate::containers::spec::tests::spec;
 
     fn made(spec: ContainerSpec, docker: &DockerSpec) -> ContainerCreateBody {
-        let launch = Launch {
+        let launch = SupervisorSpec {
             spec,
             sandbox: "/state/sandboxes/f/t/c".into(),
             home: None,
@@ -180,7 +180,7 @@ mod tests {
             rotation: Default::default(),
             boot_id: String::new(),
         };
-        let place = DockerLaunch {
+        let place = DockerContext {
             socket: "/s".into(),
             owner: "/state".into(),
             config: None,

@@ -1,7 +1,7 @@
 //! Networks that the agent makes: the containers of one job find each other there by name.
 
 use super::{
-    Daemon, DockerError, DockerLaunch, DockerSpec,
+    Daemon, DockerContext, DockerError, DockerSpec,
     body::OWNER_LABEL,
     daemon::found,
     error::refused,
@@ -75,7 +75,7 @@ pub(super) async fn clear_up(
     name: &str,
     dir: &Path,
     docker: Option<&DockerSpec>,
-    place: &DockerLaunch,
+    place: &DockerContext,
 ) -> Result<(), DockerError> {
     let daemon = Daemon::connect(&place.socket).await?;
     daemon.remove(name).await?;

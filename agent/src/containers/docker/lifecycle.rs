@@ -26,7 +26,7 @@ use super::main_process::MainProcess;
 use super::output::Copy;
 use super::start::{Container, Running};
 use crate::clock::{now, unix_ms, until};
-use crate::containers::Launch;
+use crate::containers::SupervisorSpec;
 use crate::outputs::Outputs;
 use crate::supervisor::{KILL_FILE, LEFTOVER_TIMEOUT, Members, requested_grace, write_exit};
 
@@ -68,7 +68,7 @@ struct Life {
 /// Runs the container of `launch`, and returns when its end is written down.
 pub(crate) fn supervise(
     dir: &Path,
-    launch: Launch,
+    launch: SupervisorSpec,
     members: Members,
     signals: SignalFd,
     outputs: Outputs,

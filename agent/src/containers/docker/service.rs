@@ -14,7 +14,7 @@ use super::instance::routing::Routing;
 use super::instance::{Instance, InstanceStatus, Overlap, volumes};
 use super::pull::Image;
 use super::{Daemon, DockerError, DockerSpec, Network, SANDBOX};
-use crate::containers::{Check, Launch, Layout, Monitoring};
+use crate::containers::{Check, Layout, Monitoring, SupervisorSpec};
 use crate::supervisor::CheckResults;
 
 /// A container that may be created now.
@@ -31,7 +31,7 @@ impl<'a> Service<'a> {
     pub(super) async fn admit(
         daemon: &Daemon,
         instance: &'a Instance,
-        launch: &Launch,
+        launch: &SupervisorSpec,
         image: &Image,
         body: &mut ContainerCreateBody,
     ) -> Result<Self, DockerError> {
@@ -70,7 +70,7 @@ impl<'a> Service<'a> {
     pub(super) async fn route(
         &mut self,
         daemon: &Daemon,
-        (dir, launch): (&Path, &Launch),
+        (dir, launch): (&Path, &SupervisorSpec),
         docker: &DockerSpec,
         cgroup: Option<&Path>,
     ) -> Result<(), DockerError> {

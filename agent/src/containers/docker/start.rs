@@ -16,9 +16,9 @@ use super::mounts::mounts;
 use super::output::Copy;
 use super::service::Service;
 use super::{
-    Daemon, DockerError, DockerLaunch, DockerSpec, Network, credentials, image, job_network, names,
+    Daemon, DockerContext, DockerError, DockerSpec, Network, credentials, image, job_network, names,
 };
-use crate::containers::Launch;
+use crate::containers::SupervisorSpec;
 use crate::outputs::Outputs;
 use crate::peers::{Forwarder, SocketLookup};
 use crate::supervisor::{Members, STARTING_FILE, TaskUser};
@@ -26,7 +26,7 @@ use crate::supervisor::{Members, STARTING_FILE, TaskUser};
 /// A container, as its supervisor knows it.
 pub(super) struct Container {
     pub(super) dir: PathBuf,
-    pub(super) launch: Launch,
+    pub(super) launch: SupervisorSpec,
     pub(super) members: Members,
     pub(super) outputs: Outputs,
     /// The name that it is created with.
@@ -47,7 +47,12 @@ pub(super) struct Running {
 }
 
 impl Container {
-    pub(super) fn new(dir: PathBuf, launch: Launch, members: Members, outputs: Outputs) -> Self {
+    pub(super) fn new(
+        dir: PathBuf,
+        launch: SupervisorSpec,
+        members: Members,
+        outputs: Outputs,
+    ) -> Self {
         let (first_name, (docker_id, routing)) = (name(&launch.spec.id), Default::default());
         Self { dir, launch, members, outputs, first_name, docker_id, routing }
     }
@@ -76,7 +81,7 @@ impl Container {
     async fn bring_up(
         &self,
         docker: &DockerSpec,
-        place: &DockerLaunch,
+        place: &DockerContext,
         mut body: ContainerCreateBody,
     ) -> Result<Running, DockerError> {
         let daemon = Daemon::connect(&place.socket).await?;

@@ -1,8 +1,10 @@
 //! Makes what a container finds on the disk: its sandbox, its volumes and its user's cache.
 
 use super::{Containerizer, PASSABLE, io_error, make_dir, make_dirs};
-use crate::containers::{ContainerError, ContainerSpec, LATEST, Launch, LaunchCgroup, Layout};
-use crate::containers::{docker::DockerLaunch, layout::PRIVATE, nesting, volume};
+use crate::containers::{
+    ContainerError, ContainerSpec, LATEST, Layout, SupervisorCgroup, SupervisorSpec,
+};
+use crate::containers::{docker::DockerContext, layout::PRIVATE, nesting, volume};
 use crate::fetcher::{self, Fetch};
 use crate::supervisor::{TaskUser, boot_id};
 use nix::unistd::{Gid, Uid};
@@ -14,14 +16,14 @@ const SANDBOX: u32 = 0o750;
 
 impl Containerizer {
     /// Makes the sandbox, and says what the supervisor needs.
-    pub(super) fn describe(&self, spec: &ContainerSpec) -> Result<Launch, ContainerError> {
+    pub(super) fn describe(&self, spec: &ContainerSpec) -> Result<SupervisorSpec, ContainerError> {
         let sandbox = self.layout.make_sandbox(spec)?;
         // Few tasks need it, and those only for sockets. Those of a batch get their own.
         let is_process = spec.docker.is_none() && !spec.is_outer() && spec.batch.is_empty();
         let home = || self.layout.make_short_way(&spec.id, &sandbox).ok();
-        Ok(Launch {
+        Ok(SupervisorSpec {
             home: is_process.then(home).flatten(),
-            cgroup: self.tree.as_ref().map(|tree| LaunchCgroup {
+            cgroup: self.tree.as_ref().map(|tree| SupervisorCgroup {
                 parent: tree.parent().to_owned(),
                 controllers: tree.controllers(),
             }),
@@ -34,10 +36,10 @@ impl Containerizer {
         })
     }
 
-    fn docker_launch(&self, spec: &ContainerSpec) -> Result<DockerLaunch, ContainerError> {
+    fn docker_launch(&self, spec: &ContainerSpec) -> Result<DockerContext, ContainerError> {
         let user = ids_of(spec);
         let volumes = volume::make_all(&self.layout, spec, user)?;
-        Ok(DockerLaunch::new(&self.docker, self.layout.state(), volumes))
+        Ok(DockerContext::new(&self.docker, self.layout.state(), volumes))
     }
 
     /// How this task's files are fetched: its user's copies are that user's own.

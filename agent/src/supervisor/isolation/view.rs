@@ -13,7 +13,7 @@ use nix::sched::{CloneFlags, unshare};
 use nix::sys::stat::{Mode, umask};
 
 use super::mount_api::{attach, can_isolate, clone_tree, set_read_only};
-use crate::containers::{Isolation, Launch, Layout, outer_sandbox, private_dir};
+use crate::containers::{Isolation, Layout, SupervisorSpec, outer_sandbox, private_dir};
 
 const NONE: Option<&str> = None;
 /// Stay visible in a hidden `/run`: the lookup of hosts and users, NVIDIA's daemons, and the programs of NixOS.
@@ -60,7 +60,11 @@ struct View {
 }
 
 /// Moves this process into new mount and IPC namespaces, and fills them. The error is a sentence.
-pub(super) fn build(dir: &Path, launch: &Launch, isolation: &Isolation) -> Result<(), String> {
+pub(super) fn build(
+    dir: &Path,
+    launch: &SupervisorSpec,
+    isolation: &Isolation,
+) -> Result<(), String> {
     if !can_isolate() {
         return Err("its node isolates lent tasks, which needs Linux 5.12; the node's operator \
                     can set isolation = \"off\""
@@ -72,20 +76,20 @@ pub(super) fn build(dir: &Path, launch: &Launch, isolation: &Isolation) -> Resul
 }
 
 /// Where the task may connect to sockets of other processes, such as its own checks to the task.
-pub(super) fn socket_dirs(launch: &Launch, isolation: &Isolation) -> Vec<PathBuf> {
+pub(super) fn socket_dirs(launch: &SupervisorSpec, isolation: &Isolation) -> Vec<PathBuf> {
     let fixed = NODE_SERVICES.iter().chain(&TEMPORARY).chain(&[SHARED_MEMORY]).map(PathBuf::from);
     fixed.chain([own_dir(launch).to_owned()]).chain(isolation.writable_paths.clone()).collect()
 }
 
 /// The tasks of a group share their executor's sandbox.
-fn own_dir(launch: &Launch) -> &Path {
+fn own_dir(launch: &SupervisorSpec) -> &Path {
     let outer = launch.spec.outer().and_then(|_| outer_sandbox(&launch.sandbox));
     outer.unwrap_or(&launch.sandbox)
 }
 
 impl View {
     /// Collects the layers, and makes all else read-only.
-    fn of(dir: &Path, launch: &Launch, isolation: &Isolation) -> io::Result<View> {
+    fn of(dir: &Path, launch: &SupervisorSpec, isolation: &Isolation) -> io::Result<View> {
         let propagate = |kind| mount(NONE, "/", NONE, MsFlags::MS_REC | kind, NONE);
         unshare(CloneFlags::CLONE_NEWNS | CloneFlags::CLONE_NEWIPC)?;
         propagate(MsFlags::MS_SLAVE)?;
@@ -149,7 +153,7 @@ impl View {
         Ok(())
     }
 
-    fn mount(mut self, launch: &Launch) -> io::Result<()> {
+    fn mount(mut self, launch: &SupervisorSpec) -> io::Result<()> {
         // The most specific path wins, and among equal ones the later layer.
         self.layers.sort_by_key(|layer| layer.real.components().count());
         let mut hidden = Vec::new();

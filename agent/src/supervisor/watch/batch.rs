@@ -8,7 +8,7 @@ use crate::{
     cgroup::MemoryPeak,
     clock::unix_ms,
     containers::{
-        Launch, Layout,
+        Layout, SupervisorSpec,
         batch::{ResultWriter, TaskResult},
     },
     supervisor::{KILL_FILE, STARTING_FILE, fetch::TemporaryInputs},
@@ -61,7 +61,7 @@ impl Watch {
         last.map_or(Ok(()), |exit| self.record(&exit))
     }
 
-    fn run_one(&mut self, layout: &Layout, launch: Launch) -> Exit {
+    fn run_one(&mut self, layout: &Layout, launch: SupervisorSpec) -> Exit {
         self.launch = launch;
         (self.main, self.outcome, self.shell_code) = (None, None, None);
         match layout.make_sandbox(&self.launch.spec) {

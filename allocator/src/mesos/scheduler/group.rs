@@ -12,7 +12,7 @@ use crate::{
     convert::{spec, task::task_name},
     mesos::resources::{Asked, resources_in},
 };
-use headroom_allocator_core::{accept::Placed, command::Launch, executor::Executor};
+use headroom_allocator_core::{accept::Placed, command::RequestedTask, executor::Executor};
 use headroom_proto::{
     mesos::v1::{
         ContainerInfo, ExecutorInfo, TaskInfo, Volume, container_info, executor_info::Type,
@@ -40,7 +40,15 @@ pub(super) fn group_in(framework: &str, group: &LaunchGroup) -> Vec<Placed> {
         Err(fault) => {
             let refused = |task: &TaskInfo| {
                 let (name, agent) = (task.task_id.value.clone(), Some(agent_of(task)));
-                (Launch { name, agent, fault: Some(fault.clone()), ..Launch::default() }, None)
+                (
+                    RequestedTask {
+                        name,
+                        agent,
+                        fault: Some(fault.clone()),
+                        ..RequestedTask::default()
+                    },
+                    None,
+                )
             };
             tasks.iter().map(refused).collect()
         }
@@ -98,7 +106,7 @@ fn try_task(
     };
     let launch = spec::task(name, request, given).map_err(|wrong| wrong.to_string())?;
     let (agent, executor) = (Some(agent_of(task)), Some(Arc::clone(executor)));
-    let launch = Launch { agent, executor, revocable, ..launch };
+    let launch = RequestedTask { agent, executor, revocable, ..launch };
     Ok((launch, Some(parts.reserved())))
 }
 
@@ -299,7 +307,7 @@ mod tests {
         group_in(&framework().to_string(), &LaunchGroup { executor, task_group })
     }
 
-    fn given(launch: &Launch) -> v1::TaskInfo {
+    fn given(launch: &RequestedTask) -> v1::TaskInfo {
         v1::TaskInfo::decode(launch.payload.as_slice()).unwrap()
     }
 

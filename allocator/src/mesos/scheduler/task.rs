@@ -10,7 +10,7 @@ use crate::mesos::resources::{Asked, resources_in};
 use crate::task_metadata;
 use headroom_allocator_core::{
     accept::Placed,
-    command::Launch,
+    command::RequestedTask,
     executor::Executor,
     ids::AgentId,
     resources::{MAX_AMOUNT, Resources},
@@ -32,10 +32,10 @@ pub(super) const LEAST_MEMORY_MIB: f64 = 32.0;
 pub(super) fn launch_in(framework: &str, info: &TaskInfo) -> Placed {
     let name = info.task_id.value.clone();
     match try_launch(framework, info) {
-        Ok((launch, parts)) => (Launch { agent: Some(agent_of(info)), ..launch }, parts),
+        Ok((launch, parts)) => (RequestedTask { agent: Some(agent_of(info)), ..launch }, parts),
         Err(fault) => {
             let (agent, fault) = (Some(agent_of(info)), Some(fault));
-            (Launch { name, agent, fault, ..Launch::default() }, None)
+            (RequestedTask { name, agent, fault, ..RequestedTask::default() }, None)
         }
     }
 }
@@ -67,7 +67,7 @@ fn try_launch(framework: &str, info: &TaskInfo) -> Result<Placed, String> {
         }
     };
     let launch = spec::task(name, request, task).map_err(|wrong| wrong.to_string())?;
-    Ok((Launch { revocable, executor, ..launch }, parts))
+    Ok((RequestedTask { revocable, executor, ..launch }, parts))
 }
 
 /// Mesos never limits a container's memory to less than 32 MiB, whatever its task requests.

@@ -3,7 +3,7 @@
 use super::ExecutorUpdate;
 use crate::{
     exit::Exit,
-    order::Order,
+    order::StoredOrder,
     status_update::{Checked, Kill, StatusUpdate},
     task::Task,
 };
@@ -44,7 +44,7 @@ pub enum Input {
     /// An executor has not ended by itself in its grace period.
     GraceOver(u64),
     /// A task on lent resources holds guaranteed ones from now on, by this order.
-    Promote(Box<Order>),
+    Promote(Box<StoredOrder>),
     /// A promotion was tried. With a memory limit, the task is guaranteed its resources now. `is_done`:
     /// nothing of it is left to be repeated.
     Promoted {

@@ -2,7 +2,7 @@
 
 use super::{Action, Executor, JournalEntry, MAX_TASKS_PER_EXECUTOR, Tasks, Turn};
 use crate::{
-    order::{Group, Order},
+    order::{Group, StoredOrder},
     status_update::StatusUpdate,
     task::{Place, Task},
 };
@@ -191,14 +191,14 @@ impl Tasks {
 
     /// A promotion waits until the task has started: before that, the task is about to join the cgroups
     /// that it was launched for.
-    pub(super) fn promote(&mut self, turn: &mut Turn<'_>, order: Order) {
+    pub(super) fn promote(&mut self, turn: &mut Turn<'_>, order: StoredOrder) {
         let handle = order.handle;
         let Some(task) = self.alive(handle) else { return };
         if matches!(task.place, Place::InExecutor(_)) {
             return;
         }
-        let Order { amounts, ports, reserved, .. } = order;
-        task.promotion = Some(Order { amounts, ports, reserved, ..task.order.clone() });
+        let StoredOrder { amounts, ports, reserved, .. } = order;
+        task.promotion = Some(StoredOrder { amounts, ports, reserved, ..task.order.clone() });
         if task.state != TaskState::Staging {
             turn.act(Action::Promote(handle));
         }

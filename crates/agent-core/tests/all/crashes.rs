@@ -3,7 +3,7 @@
 
 use headroom_agent_core::{
     exit::{Exit, FinalUsage, Outcome},
-    order::Order,
+    order::StoredOrder,
     status_update::{Kill, StatusUpdate},
     task::{Place, Task},
     tasks::{Action, End, ExecutorUpdate, Input, JournalEntry, Now, Tasks},
@@ -368,7 +368,7 @@ fn step() -> impl Strategy<Value = Step> {
 fn task(handle: u64, place: Place) -> Task {
     let executor = matches!(place, Place::Executor | Place::DefaultExecutor);
     let executor = executor.then(|| format!("e{handle}"));
-    let order = Order { handle, executor, ..Order::default() };
+    let order = StoredOrder { handle, executor, ..StoredOrder::default() };
     Task::new(order, "f".into(), format!("t{handle}"), place)
 }
 

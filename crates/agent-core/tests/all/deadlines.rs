@@ -1,7 +1,7 @@
 //! Decisions that follow from the time alone.
 
 use headroom_agent_core::{
-    order::Order,
+    order::StoredOrder,
     status_update::Kill,
     task::{Place, Task},
     tasks::{Action, Input, Now, Tasks},
@@ -17,7 +17,7 @@ struct Agent(Tasks, u64);
 impl Agent {
     /// Starts a task with a grace period of 5 s.
     fn with(place: Place) -> Self {
-        let order = Order { handle: 1, ..Order::default() };
+        let order = StoredOrder { handle: 1, ..StoredOrder::default() };
         let mut task = Task::new(order, "f".into(), "t".into(), place);
         task.grace_ms = Some(5_000);
         let mut agent = Self(Tasks::new(Duration::from_secs(TIMEOUT_S)), 0);

@@ -6,7 +6,7 @@ use crate::{
     model::{
         accept::Placed,
         agents::MAX_TASKS_AN_AGENT,
-        command::{Launch, TaskUsage},
+        command::{RequestedTask, TaskUsage},
         effect::{Effect, FrameworkEvent, LaunchOrder},
         executor::{Executor, Host, Kind},
         frameworks::{Framework, MAX_TASKS},
@@ -32,7 +32,7 @@ struct Drawn {
 }
 
 /// A task or an executor, as it is entered.
-struct Entry {
+struct AdmittedTask {
     name: Arc<str>,
     request: Resources,
     reserved: Parts,
@@ -171,7 +171,7 @@ impl Machine {
                 else {
                     return orders;
                 };
-                let entry = Entry {
+                let entry = AdmittedTask {
                     name: executor.id.as_str().into(),
                     request: executor.request.clone(),
                     reserved: drawn.of_executor,
@@ -184,10 +184,10 @@ impl Machine {
             }
         }
         for ((launch, _), reserved) in placed.iter_mut().zip(drawn.parts) {
-            let Launch { name, request, payload, .. } = std::mem::take(launch);
+            let RequestedTask { name, request, payload, .. } = std::mem::take(launch);
             let name: Arc<str> = name.into();
             self.placed(offer.seat, &name);
-            let entry = Entry { name, request, reserved, kind, payload };
+            let entry = AdmittedTask { name, request, reserved, kind, payload };
             orders.extend(self.enter(now, offer, entry));
         }
         orders
@@ -203,8 +203,8 @@ impl Machine {
     }
 
     /// Enters a task or an executor with what it holds, and orders it.
-    fn enter(&mut self, now: Time, offer: &Offer, entry: Entry) -> Option<LaunchOrder> {
-        let Entry { name, request, reserved, kind, payload } = entry;
+    fn enter(&mut self, now: Time, offer: &Offer, entry: AdmittedTask) -> Option<LaunchOrder> {
+        let AdmittedTask { name, request, reserved, kind, payload } = entry;
         let Offer { framework, seat, revocable, .. } = *offer;
         let agent = offer.made.agent;
         let role = self.state.seats.at(seat)?.role;
@@ -267,7 +267,7 @@ fn order_bytes(framework: &Framework, placed: &[Placed]) -> usize {
 }
 
 /// Checks everything but the resources.
-fn launch_fault(framework: &Framework, offer: &Offer, launch: &Launch) -> Option<String> {
+fn launch_fault(framework: &Framework, offer: &Offer, launch: &RequestedTask) -> Option<String> {
     if launch.fault.is_some() {
         return launch.fault.clone();
     }
@@ -318,6 +318,6 @@ fn asks(placed: &[Placed], at: usize, new: Option<&Arc<Executor>>) -> String {
 }
 
 /// Says which one a fault is of, where there are several.
-fn of_several(placed: &[Placed], launch: &Launch, fault: String) -> String {
+fn of_several(placed: &[Placed], launch: &RequestedTask, fault: String) -> String {
     if placed.len() > 1 { format!("task {:?}: {fault}", launch.name) } else { fault }
 }

@@ -15,14 +15,14 @@ pub const MAX_OPERATIONS: usize = 1_000;
 
 /// A task to launch on accepted offers.
 #[derive(Clone, Debug, Default)]
-pub struct Launch {
+pub struct RequestedTask {
     /// The framework's name for it.
     pub name: String,
     /// The agent where the framework expects it, if it names one.
     pub agent: Option<AgentId>,
     /// What it holds.
     pub request: Resources,
-    /// The door's reason why it can't be launched. The task's own update carries it.
+    /// The API's reason why it can't be launched. The task's own update carries it.
     pub fault: Option<String>,
     /// Whether it asks for lent resources as such; none: it takes either.
     pub revocable: Option<bool>,
@@ -57,10 +57,10 @@ pub struct AcceptActions {
 }
 
 /// A launch, and on which reserved parts (`None`: see [`Parts::draw`]).
-pub type Placed = (Launch, Option<Parts>);
+pub type Placed = (RequestedTask, Option<Parts>);
 
-impl From<Vec<Launch>> for AcceptActions {
-    fn from(launches: Vec<Launch>) -> Self {
+impl From<Vec<RequestedTask>> for AcceptActions {
+    fn from(launches: Vec<RequestedTask>) -> Self {
         let launches = launches.into_iter().map(|launch| (launch, None)).collect();
         Self { launches, ..Self::default() }
     }

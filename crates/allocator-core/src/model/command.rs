@@ -19,7 +19,7 @@ use crate::{
 use std::time::Duration;
 
 pub use crate::model::{
-    accept::{Launch, Promotion},
+    accept::{Promotion, RequestedTask},
     expected_agent::ExpectedAgent,
     framework_info::{FrameworkInfo, MAX_FRAMEWORK_INFO_BYTES, Queue},
     hello::{AgentHello, HeldTask},

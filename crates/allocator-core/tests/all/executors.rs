@@ -5,7 +5,7 @@ use crate::support::{Cluster, UUID, hello, info};
 use headroom_allocator_core::{
     accept::AcceptActions,
     command::{
-        AgentHello, AgentReport, Command, FrameworkInfo, HeldTask, Launch, TaskUsage, Usage,
+        AgentHello, AgentReport, Command, FrameworkInfo, HeldTask, RequestedTask, TaskUsage, Usage,
     },
     effect::{AgentOrder, Effect, FrameworkEvent, LaunchOrder},
     executor::{Executor, Kind},
@@ -23,7 +23,7 @@ fn cluster() -> Cluster {
 }
 
 impl Cluster {
-    fn launch_group(&mut self, tasks: Vec<Launch>) -> Vec<Effect> {
+    fn launch_group(&mut self, tasks: Vec<RequestedTask>) -> Vec<Effect> {
         let offer = self.offer();
         let group = tasks.into_iter().map(|task| (task, None)).collect();
         let actions = AcceptActions { groups: vec![group], ..AcceptActions::default() };
@@ -46,9 +46,14 @@ fn executor(payload: &[u8]) -> Arc<Executor> {
     Arc::new(Executor { id, request, payload, ..Executor::default() })
 }
 
-fn task(name: &str, executor: Arc<Executor>) -> Launch {
+fn task(name: &str, executor: Arc<Executor>) -> RequestedTask {
     let request = Amounts::of(500, 100_000).into();
-    Launch { name: name.into(), request, executor: Some(executor), ..Launch::default() }
+    RequestedTask {
+        name: name.into(),
+        request,
+        executor: Some(executor),
+        ..RequestedTask::default()
+    }
 }
 
 fn orders(effects: &[Effect]) -> Vec<(TaskHandle, Kind)> {
@@ -120,7 +125,7 @@ fn an_executor_leaves_its_tasks_the_reserved_parts_that_it_does_not_name() {
     let mut cluster = Cluster::of(hello, info("eng"));
     let executor = Executor { reserved: Some(Parts::default()), ..(*executor(b"1")).clone() };
     let request = Amounts::of(2_000, 100_000).into();
-    let task = Launch { request, ..task("a", Arc::new(executor)) };
+    let task = RequestedTask { request, ..task("a", Arc::new(executor)) };
     let actions = AcceptActions { launches: vec![(task, Some(named))], ..AcceptActions::default() };
     let (caller, offers, refusal) = (cluster.caller, vec![cluster.offer()], Duration::ZERO);
     let effects = cluster.apply(Command::Accept { caller, offers, actions, refusal });
@@ -167,12 +172,13 @@ fn a_group_and_its_executor_are_launched_by_one_order() {
 #[test]
 fn an_invalid_task_prevents_the_launch_of_its_whole_group() {
     let mut cluster = cluster();
-    let wrong = || Launch { fault: Some("no".into()), ..task("b", executor(b"1")) };
+    let wrong = || RequestedTask { fault: Some("no".into()), ..task("b", executor(b"1")) };
     let large =
-        || Launch { request: Amounts::of(7_500, 1_000).into(), ..task("b", executor(b"1")) };
-    let elsewhere = || Launch { agent: Some(AgentId::from_number(9)), ..task("b", executor(b"1")) };
+        || RequestedTask { request: Amounts::of(7_500, 1_000).into(), ..task("b", executor(b"1")) };
+    let elsewhere =
+        || RequestedTask { agent: Some(AgentId::from_number(9)), ..task("b", executor(b"1")) };
     let other = || task("b", executor(b"2"));
-    let alone = || Launch { executor: None, ..task("b", executor(b"1")) };
+    let alone = || RequestedTask { executor: None, ..task("b", executor(b"1")) };
     for (second, why) in [
         (wrong(), "no"),
         (large(), "task \"b\": it asks for 7.5 cpus, 1 MiB of memory, its group for 8 cpus"),

@@ -1,7 +1,7 @@
 //! Gangs are placed all or none, and none of them starves.
 
 use headroom_allocator_core::{
-    command::{AgentHello, Caller, Command, FrameworkInfo, Launch, Want},
+    command::{AgentHello, Caller, Command, FrameworkInfo, RequestedTask, Want},
     effect::{AgentOrder, Effect, FrameworkEvent, OfferMade},
     gang::Gang,
     ids::{AgentId, FrameworkId, TaskHandle},
@@ -91,11 +91,13 @@ impl Cluster {
     fn launch(&mut self, caller: Caller, offer: &OfferMade) -> Vec<Effect> {
         let count = offer.resources.amounts.cpus_milli() / 1_000;
         let launches =
-            self.wants(count as usize).into_iter().map(|Want { name, request, .. }| Launch {
-                payload: name.clone().into_bytes(),
-                name,
-                request: request.named(),
-                ..Launch::default()
+            self.wants(count as usize).into_iter().map(|Want { name, request, .. }| {
+                RequestedTask {
+                    payload: name.clone().into_bytes(),
+                    name,
+                    request: request.named(),
+                    ..RequestedTask::default()
+                }
             });
         let (launches, offers) = (launches.collect::<Vec<_>>(), vec![offer.offer]);
         self.apply(Command::Accept {

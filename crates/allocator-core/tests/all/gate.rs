@@ -2,7 +2,7 @@
 
 use crate::support::{Cluster, hello, info};
 use headroom_allocator_core::{
-    command::{AgentHello, Caller, Command, HeldTask, Launch},
+    command::{AgentHello, Caller, Command, HeldTask, RequestedTask},
     effect::{AgentOrder, Effect, FrameworkEvent},
     executor::Kind,
     gate::{Gate, Leaving, MAX_STORING_STEPS, MAX_WAITING, Ticket},
@@ -198,7 +198,7 @@ fn launch(gated: &mut Gated) -> (TaskHandle, Out) {
     let caller = gated.cluster.caller;
     let offer = gated.cluster.machine.state().offers.iter().next().unwrap().made.offer;
     let request = Amounts::of(1_000, 1_000).into();
-    let launches = vec![Launch { name: "t".into(), request, ..Launch::default() }];
+    let launches = vec![RequestedTask { name: "t".into(), request, ..RequestedTask::default() }];
     let refusal = Duration::ZERO;
     let accept = Command::Accept { caller, offers: vec![offer], actions: launches.into(), refusal };
     let out = gated.call(accept, "accepted");

@@ -2,7 +2,7 @@
 
 use crate::support::{Cluster, hello, info};
 use headroom_allocator_core::{
-    command::{AgentHello, Caller, Command, FrameworkInfo, HeldTask, Launch, Want},
+    command::{AgentHello, Caller, Command, FrameworkInfo, HeldTask, RequestedTask, Want},
     effect::{AgentOrder, Effect, FrameworkEvent, LaunchOrder, OfferMade},
     executor::Kind,
     gang::Gang,
@@ -32,9 +32,14 @@ fn allow(role: &str) -> Command {
     Command::SetRole { role: role.into(), weight_milli, opportunistic, gpu_shares: Some(true) }
 }
 
-fn launch(name: &str, milli: u64) -> Launch {
+fn launch(name: &str, milli: u64) -> RequestedTask {
     let payload = name.as_bytes().to_vec();
-    Launch { name: name.to_owned(), request: gpus(milli).into(), payload, ..Launch::default() }
+    RequestedTask {
+        name: name.to_owned(),
+        request: gpus(milli).into(),
+        payload,
+        ..RequestedTask::default()
+    }
 }
 
 fn offers(effects: &[Effect]) -> Vec<Arc<OfferMade>> {

@@ -2,8 +2,8 @@
 
 use headroom_allocator_core::{
     command::{
-        AgentHello, AgentReport, Caller, Command, ExpectedAgent, FrameworkInfo, HeldTask, Launch,
-        TaskUsage, Usage, Want,
+        AgentHello, AgentReport, Caller, Command, ExpectedAgent, FrameworkInfo, HeldTask,
+        RequestedTask, TaskUsage, Usage, Want,
     },
     effect::{AgentOrder, Effect, Fact, FrameworkEvent, OfferMade},
     forecast::{DayPeak, Warmup},
@@ -96,10 +96,10 @@ impl Cluster {
     }
 
     fn launch(&mut self, caller: Caller, offer: &OfferMade, name: &str, cpus: u64) -> TaskHandle {
-        let launch = Launch {
+        let launch = RequestedTask {
             name: name.to_owned(),
             request: Amounts::of(cpus, cpus * 1_000).into(),
-            ..Launch::default()
+            ..RequestedTask::default()
         };
         let refusal = Duration::from_secs(5);
         let effects = self.apply(Command::Accept {
@@ -480,10 +480,10 @@ fn a_task_larger_than_its_offer_is_refused_and_the_others_launch() {
     cluster.agent(2);
     let (one, effects) = cluster.framework("one", FrameworkInfo::default());
     let offer = offers(&effects, one.framework)[0].offer;
-    let launch = |name: &str, cpus| Launch {
+    let launch = |name: &str, cpus| RequestedTask {
         name: name.into(),
         request: Amounts::of(cpus, 1_000).into(),
-        ..Launch::default()
+        ..RequestedTask::default()
     };
     let launches =
         vec![launch("big", 2_500), launch("a", 1_000), launch("a", 500), launch("nil", 0)];
@@ -541,10 +541,10 @@ fn promised_and_lent_offers_of_one_agent_are_accepted_together() {
     let (caller, effects) = cluster.framework("batch", role);
     let promised = offers(&effects, caller.framework)[0].offer;
     let lent = offers(&cluster.report(agent, &[(service, 200)], true), caller.framework)[0].offer;
-    let task = |name: &str, cpus| Launch {
+    let task = |name: &str, cpus| RequestedTask {
         name: name.into(),
         request: Amounts::of(cpus, 1_000).into(),
-        ..Launch::default()
+        ..RequestedTask::default()
     };
     let launches = vec![task("small", 100), task("large", 2_000)];
     let refusal = Duration::from_secs(5);

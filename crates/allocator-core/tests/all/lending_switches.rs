@@ -2,7 +2,7 @@
 
 use crate::support::{Cluster, hello, info};
 use headroom_allocator_core::{
-    command::{AgentReport, Command, FrameworkInfo, HeldTask, Launch, Usage},
+    command::{AgentReport, Command, FrameworkInfo, HeldTask, RequestedTask, Usage},
     effect::{AgentOrder, Effect, FrameworkEvent, OfferMade},
     ids::TaskHandle,
     lending::{
@@ -53,7 +53,7 @@ impl Lent {
         let mut cluster = Cluster::of(hello(), scavenger());
         let offer = offers(&report(&mut cluster))[0].offer;
         let request = Amounts::of(1_000, 100_000).into();
-        let launch = Launch { name: "t".into(), request, ..Launch::default() };
+        let launch = RequestedTask { name: "t".into(), request, ..RequestedTask::default() };
         let effects = cluster.apply(Command::Accept {
             caller: cluster.caller,
             offers: vec![offer],

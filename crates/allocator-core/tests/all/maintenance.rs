@@ -3,7 +3,7 @@
 use crate::support::{Cluster, hello, info};
 use headroom_allocator_core::{
     agent_status::Drain,
-    command::{AgentHello, Command, Launch},
+    command::{AgentHello, Command, RequestedTask},
     effect::{AgentOrder, Effect, FrameworkEvent},
     ids::{AgentId, InverseOfferId},
     inverse::Answer,
@@ -28,7 +28,7 @@ impl Cluster {
     fn launch_one(&mut self) -> Vec<Effect> {
         let offer = self.machine.state().offers.iter().next().unwrap().made.offer;
         let request = Amounts::of(1_000, 100_000).into();
-        let launch = Launch { name: "t".into(), request, ..Launch::default() };
+        let launch = RequestedTask { name: "t".into(), request, ..RequestedTask::default() };
         self.apply(Command::Accept {
             caller: self.caller,
             offers: vec![offer],

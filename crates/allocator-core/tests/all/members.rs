@@ -3,7 +3,7 @@
 use crate::support::{Cluster, held, hello, info};
 use headroom_allocator_core::{
     access::{AccessChange, Credential, Guest, Holder, Joining, Terms},
-    command::{AgentHello, Command, HeldTask, Launch},
+    command::{AgentHello, Command, HeldTask, RequestedTask},
     machine::Refusal,
     resources::Amounts,
     tasks::TaskState,
@@ -25,7 +25,7 @@ fn no_member_takes_the_place_of_an_agent_without_a_key() {
 fn no_agent_changes_what_runs_on_another_one() {
     let mut cluster = Cluster::of(hello(), info("a"));
     let request = Amounts::of(1_000, 1_000).into();
-    cluster.launch(vec![Launch { name: "t".into(), request, ..Launch::default() }]);
+    cluster.launch(vec![RequestedTask { name: "t".into(), request, ..RequestedTask::default() }]);
     let task = *cluster.machine.state().tasks.by_handle.keys().next().unwrap();
     cluster.status(task, TaskState::Running);
     let false_end =

@@ -2,8 +2,8 @@
 
 use headroom_allocator_core::{
     command::{
-        AgentHello, AgentReport, Caller, Command, FrameworkInfo, HeldTask, Launch, Promotion,
-        TaskUsage, Usage,
+        AgentHello, AgentReport, Caller, Command, FrameworkInfo, HeldTask, Promotion,
+        RequestedTask, TaskUsage, Usage,
     },
     effect::{AgentOrder, Effect},
     ids::{AgentId, OfferId, TaskHandle},
@@ -85,7 +85,7 @@ impl Node {
 
     fn launch(&mut self, by: Caller, offer: OfferId, name: &str, cpus: u64) -> Option<TaskHandle> {
         let request = Amounts::of(cpus, 1_000).into();
-        let launch = Launch { name: name.into(), request, ..Launch::default() };
+        let launch = RequestedTask { name: name.into(), request, ..RequestedTask::default() };
         let effects = self
             .apply(Command::Accept {
                 caller: by,

@@ -1,7 +1,7 @@
 //! Frameworks in queues: first come, first served within one, fair between them, and no large task starves.
 
 use headroom_allocator_core::{
-    command::{AgentHello, Caller, Command, FrameworkInfo, Launch, Queue, Want},
+    command::{AgentHello, Caller, Command, FrameworkInfo, Queue, RequestedTask, Want},
     effect::{AgentOrder, Effect, FrameworkEvent},
     ids::{AgentId, FrameworkId, TaskHandle},
     machine::{Machine, Reply, Settings, held_nodes::GATHER_AFTER},
@@ -89,11 +89,11 @@ impl Cluster {
                 let launches = (0..cpus / 1_000 / job.cpus).map(|_| {
                     job.left -= 1;
                     let (name, request) = (format!("t{:03}", job.left), size(job.cpus).into());
-                    Launch {
+                    RequestedTask {
                         payload: name.clone().into_bytes(),
                         name,
                         request,
-                        ..Launch::default()
+                        ..RequestedTask::default()
                     }
                 });
                 let actions = launches.collect::<Vec<_>>().into();

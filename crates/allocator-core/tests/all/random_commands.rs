@@ -8,8 +8,8 @@ use headroom_allocator_core::{
     agent_status::{Drain, Standing},
     capability::Capabilities,
     command::{
-        AgentHello, AgentReport, Caller, Command, ExpectedAgent, FrameworkInfo, HeldTask, Launch,
-        Promotion, Queue, TaskUsage, Usage, Want,
+        AgentHello, AgentReport, Caller, Command, ExpectedAgent, FrameworkInfo, HeldTask,
+        Promotion, Queue, RequestedTask, TaskUsage, Usage, Want,
     },
     constraint::{Constraint, Constraints, Predicate, Selector},
     domain::Domain,
@@ -668,7 +668,7 @@ impl World {
             let is_inside = is_group || (cpus.is_multiple_of(3) && n > 0);
             let executor = is_inside.then(|| executor(at, n));
             let payload = name.clone().into_bytes();
-            Launch { payload, name, request, executor, ..Launch::default() }
+            RequestedTask { payload, name, request, executor, ..RequestedTask::default() }
         });
         let offers = [offer].into_iter().chain(second).collect();
         let refusal = Duration::from_secs(cpus % 9);
@@ -700,7 +700,7 @@ impl World {
         let name = format!("op{}", self.next);
         let request = Amounts::of(amount / 4 + 1, 1_000).min(amounts).into();
         let payload = name.clone().into_bytes();
-        let launch = Launch { payload, name, request, ..Launch::default() };
+        let launch = RequestedTask { payload, name, request, ..RequestedTask::default() };
         let launches = [(launch, None)].into_iter().filter(|_| tag.is_multiple_of(2)).collect();
         let payload = Arc::from([tag]);
         let operation_ids = vec![OperationId { id: format!("op{}", amount % 5), payload }];

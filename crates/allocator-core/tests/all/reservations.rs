@@ -4,7 +4,7 @@ use crate::cluster::Cluster;
 use headroom_allocator_core::{
     accept::AcceptActions,
     capability::Capabilities,
-    command::{AgentHello, Caller, Command, FrameworkInfo, HeldTask, Launch, Want},
+    command::{AgentHello, Caller, Command, FrameworkInfo, HeldTask, RequestedTask, Want},
     constraint::{Constraint, Constraints, Predicate, Selector},
     domain::Domain,
     effect::{AgentOrder, Effect, FrameworkEvent, OfferMade},
@@ -76,8 +76,8 @@ fn offers(effects: &[Effect], to: Caller) -> Vec<Arc<OfferMade>> {
     made.flatten().collect()
 }
 
-fn launch(name: &str, request: Resources) -> Launch {
-    Launch { name: name.into(), request, ..Launch::default() }
+fn launch(name: &str, request: Resources) -> RequestedTask {
+    RequestedTask { name: name.into(), request, ..RequestedTask::default() }
 }
 
 fn orders(effects: &[Effect]) -> Vec<(Parts, AgentId)> {

@@ -3,7 +3,7 @@
 use crate::support::{Cluster, hello, info};
 use headroom_allocator_core::{
     agent_status::Drain,
-    command::{AgentHello, Command, FrameworkInfo, Launch, Usage},
+    command::{AgentHello, Command, FrameworkInfo, RequestedTask, Usage},
     effect::{AgentOrder, Effect},
     ids::TaskHandle,
     resources::Amounts,
@@ -14,7 +14,7 @@ use headroom_allocator_core::{
 fn running() -> (Cluster, TaskHandle) {
     let mut cluster = Cluster::of(hello(), FrameworkInfo { job: vec![1], ..info("a") });
     let request = Amounts::of(1_000, 1_000).into();
-    cluster.launch(vec![Launch { name: "t".into(), request, ..Launch::default() }]);
+    cluster.launch(vec![RequestedTask { name: "t".into(), request, ..RequestedTask::default() }]);
     cluster.apply(Command::Suppress(cluster.caller, vec![]));
     let offers = cluster.machine.state().offers.iter().map(|offer| offer.made.offer).collect();
     let _ = cluster.try_apply(Command::Decline {

@@ -2,7 +2,7 @@
 
 use crate::support::{Cluster, held, hello, info};
 use headroom_allocator_core::{
-    command::{AgentHello, AgentReport, Command, HeldTask, Launch},
+    command::{AgentHello, AgentReport, Command, HeldTask, RequestedTask},
     effect::Effect,
     ids::AgentId,
     machine::{Machine, Refusal, Reply, Settings},
@@ -125,7 +125,11 @@ fn an_agent_that_comes_back_smaller_keeps_its_tasks_and_offers_nothing_that_it_l
     let mut cluster = Cluster::of(hello(), info("a"));
     let agent = cluster.agent;
     let size = Amounts::of(4_000, 4_000_000);
-    cluster.launch(vec![Launch { name: "t".into(), request: size.into(), ..Launch::default() }]);
+    cluster.launch(vec![RequestedTask {
+        name: "t".into(),
+        request: size.into(),
+        ..RequestedTask::default()
+    }]);
     let handle = *cluster.machine.state().tasks.by_handle.keys().next().unwrap();
     let task = HeldTask { handle, request: size.into(), ..held(cluster.caller.framework) };
     let small = Amounts::of(3_000, 8_000_000);

@@ -2,7 +2,7 @@
 
 use crate::cluster::Cluster;
 use headroom_allocator_core::{
-    command::{AgentHello, Caller, Command, FrameworkInfo, HeldTask, Launch, Want},
+    command::{AgentHello, Caller, Command, FrameworkInfo, HeldTask, RequestedTask, Want},
     constraint::{Constraint, Constraints, Predicate, Selector},
     effect::{AgentOrder, Effect, FrameworkEvent, OfferMade},
     frameworks::Framework,
@@ -66,7 +66,11 @@ impl Cluster {
 
     /// Launches one task on these offers. The rest can be offered to the framework again at once.
     fn launch(&mut self, caller: Caller, offers: &[OfferId], name: &str, size: u64) -> Vec<Effect> {
-        let launch = Launch { name: name.into(), request: cpus(size).into(), ..Launch::default() };
+        let launch = RequestedTask {
+            name: name.into(),
+            request: cpus(size).into(),
+            ..RequestedTask::default()
+        };
         let command = Command::Accept {
             caller,
             offers: offers.to_vec(),

@@ -3,7 +3,7 @@
 use crate::support::{Cluster, hello, info};
 use headroom_allocator_core::{
     agent_status::{Drain, Standing},
-    command::{AgentHello, AgentReport, Command, FrameworkInfo, HeldTask, Launch, Usage},
+    command::{AgentHello, AgentReport, Command, FrameworkInfo, HeldTask, RequestedTask, Usage},
     effect::{AgentOrder, Effect, FrameworkEvent},
     executor::{Executor, Kind},
     ids::{AgentId, TaskHandle},
@@ -34,7 +34,7 @@ impl Cluster {
     }
 
     /// The handles of newly launched tasks.
-    fn start(&mut self, launches: Vec<Launch>) -> Vec<TaskHandle> {
+    fn start(&mut self, launches: Vec<RequestedTask>) -> Vec<TaskHandle> {
         let orders = self.launch(launches).into_iter().filter_map(|effect| match effect {
             Effect::Agent(_, AgentOrder::Launch(order)) => Some(order.handle),
             _ => None,
@@ -51,9 +51,9 @@ impl Cluster {
     }
 }
 
-fn task(name: &str) -> Launch {
+fn task(name: &str) -> RequestedTask {
     let request = Amounts::of(1_000, 100_000).into();
-    Launch { name: name.into(), request, ..Launch::default() }
+    RequestedTask { name: name.into(), request, ..RequestedTask::default() }
 }
 
 fn kills(effects: &[Effect]) -> Vec<(TaskHandle, Option<Duration>, Reason)> {
@@ -133,7 +133,7 @@ fn a_drain_ends_executors_after_their_tasks() {
     let mut cluster = cluster();
     let request = Amounts::of(100, 32_000).into();
     let executor = Arc::new(Executor { id: "e".into(), request, ..Executor::default() });
-    let handles = cluster.start(vec![Launch { executor: Some(executor), ..task("a") }]);
+    let handles = cluster.start(vec![RequestedTask { executor: Some(executor), ..task("a") }]);
     let [host, inside] = handles[..] else { panic!("{handles:?}") };
     let ended = |effects: &[Effect]| kills(effects).iter().map(|kill| kill.0).collect::<Vec<_>>();
     assert_eq!(ended(&cluster.drain(DRAIN)), [inside]);

@@ -1,7 +1,7 @@
 //! A cluster of one agent and one framework.
 
 use headroom_allocator_core::{
-    command::{AgentHello, Caller, Command, FrameworkInfo, HeldTask, Launch},
+    command::{AgentHello, Caller, Command, FrameworkInfo, HeldTask, RequestedTask},
     effect::Effect,
     ids::{self, AgentId, FrameworkId, OfferId, TaskHandle},
     machine::{Machine, Refusal, Reply, Settings},
@@ -78,7 +78,7 @@ impl Cluster {
     }
 
     /// Launches tasks on the only offer.
-    pub(crate) fn launch(&mut self, launches: Vec<Launch>) -> Vec<Effect> {
+    pub(crate) fn launch(&mut self, launches: Vec<RequestedTask>) -> Vec<Effect> {
         let offers = vec![self.offer()];
         let refusal = Duration::ZERO;
         self.apply(Command::Accept {

@@ -5,7 +5,7 @@ use headroom_allocator_core::{
     accept::AcceptActions,
     agents::MAX_TASKS_AN_AGENT,
     capability::Capabilities,
-    command::{AgentHello, Caller, Command, ExpectedAgent, FrameworkInfo, HeldTask, Launch},
+    command::{AgentHello, Caller, Command, ExpectedAgent, FrameworkInfo, HeldTask, RequestedTask},
     effect::{AgentOrder, Effect, FrameworkEvent},
     executor::{Executor, Kind},
     ids::TaskHandle,
@@ -24,9 +24,9 @@ fn aware() -> Cluster {
     Cluster::of(hello(), FrameworkInfo { capabilities, ..info("*") })
 }
 
-fn task(name: &str) -> Launch {
+fn task(name: &str) -> RequestedTask {
     let request = Amounts::of(5_000, 5_000_000).into();
-    Launch { name: name.into(), request, ..Launch::default() }
+    RequestedTask { name: name.into(), request, ..RequestedTask::default() }
 }
 
 /// The states and reasons in the status updates.
@@ -69,7 +69,7 @@ fn offered(effects: &[Effect]) -> u64 {
 
 impl Cluster {
     /// Launches tasks on the only offer, and declines the rest of it for a while.
-    fn accept(&mut self, launches: Vec<Launch>) -> Vec<Effect> {
+    fn accept(&mut self, launches: Vec<RequestedTask>) -> Vec<Effect> {
         let offers = vec![self.offer()];
         let refusal = Duration::from_secs(5);
         self.apply(Command::Accept {
@@ -145,7 +145,7 @@ fn a_call_that_comes_twice_loses_no_task() {
     let offer = cluster.machine.state().offers.iter().next().unwrap().made.offer;
     let agent = cluster.agent;
     let mut accept = |name: &str| {
-        let launches = vec![Launch { agent: Some(agent), ..task(name) }];
+        let launches = vec![RequestedTask { agent: Some(agent), ..task(name) }];
         let (caller, offers) = (cluster.caller, vec![offer]);
         cluster.apply(Command::Accept {
             caller,
@@ -213,7 +213,7 @@ fn a_lost_task_that_returns_is_killed_and_uses_resources_until_it_ends() {
     let effects = cluster.agent_returns(&[(old, "t", TaskState::Running)]);
     assert_eq!(killed(&effects), [old]);
     assert_eq!(offered(&effects), 3_000, "5 of 8 CPUs are in use");
-    let fits = Launch { request: Amounts::of(1_000, 1_000).into(), ..task("t") };
+    let fits = RequestedTask { request: Amounts::of(1_000, 1_000).into(), ..task("t") };
     let new = launched(&cluster.accept(vec![fits]))[0][0];
     let effects = cluster.status(old, TaskState::Killed);
     assert_eq!(told(&effects), [], "its framework has another task of that name");
@@ -328,7 +328,7 @@ fn the_launch_order_of_a_group_is_repeated_as_a_whole() {
     let executor = Some(Arc::new(executor));
     let one = |name: &str| {
         let request = Amounts::of(1_000, 1_000).into();
-        Launch { request, executor: executor.clone(), ..task(name) }
+        RequestedTask { request, executor: executor.clone(), ..task(name) }
     };
     let group = vec![(one("a"), None), (one("b"), None)];
     let offer = cluster.machine.state().offers.iter().next().unwrap().made.offer;
@@ -351,7 +351,8 @@ fn the_launch_order_of_a_group_is_repeated_as_a_whole() {
 
 #[test]
 fn tasks_beyond_the_bounds_of_agents_and_messages_are_refused() {
-    let small = |name: String| Launch { name, request: Amounts::of(0, 1).into(), ..task("") };
+    let small =
+        |name: String| RequestedTask { name, request: Amounts::of(0, 1).into(), ..task("") };
     let mut cluster = plain();
     let effects = cluster.accept((0..MAX_TASKS_AN_AGENT).map(|n| small(n.to_string())).collect());
     assert_eq!(launched(&effects).len(), MAX_TASKS_AN_AGENT - 1);
@@ -359,7 +360,7 @@ fn tasks_beyond_the_bounds_of_agents_and_messages_are_refused() {
 
     let mut cluster = plain();
     let effects =
-        cluster.accept(vec![Launch { payload: vec![0; MAX_ORDER_BYTES + 1], ..task("t") }]);
+        cluster.accept(vec![RequestedTask { payload: vec![0; MAX_ORDER_BYTES + 1], ..task("t") }]);
     assert_eq!(told(&effects), [(TaskState::Error, Reason::InvalidTask)]);
     assert!(cluster.machine.state().tasks.by_handle.is_empty());
 }

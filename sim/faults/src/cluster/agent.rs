@@ -16,7 +16,7 @@ use super::{
 use container::{Container, Process};
 use headroom_agent_core::{
     link::{Identity, LinkSession},
-    order::Order as TaskOrder,
+    order::StoredOrder,
     status_update::Kill,
     task::{Place, Task},
     tasks::{End, Input, Now, Tasks},
@@ -270,7 +270,7 @@ impl Agent {
 }
 
 fn task(launch: &Launch) -> Task {
-    let order = TaskOrder { handle: launch.handle.number(), ..TaskOrder::default() };
+    let order = StoredOrder { handle: launch.handle.number(), ..StoredOrder::default() };
     Task::new(order, launch.framework.to_string(), launch.task.name.to_string(), Place::Alone)
 }
 

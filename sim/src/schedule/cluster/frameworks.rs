@@ -6,7 +6,7 @@ use crate::schedule::{
     policy::{REFUSAL, STANDS_BELOW_PPM},
 };
 use headroom_allocator_core::{
-    command::{Caller, Command, ExpectedAgent, Launch, Promotion},
+    command::{Caller, Command, ExpectedAgent, Promotion, RequestedTask},
     effect::OfferMade,
     ids::{FrameworkId, OfferId},
     resources::Amounts,
@@ -145,11 +145,11 @@ impl Cluster<'_> {
         job: usize,
         cpus_milli: u64,
     ) -> Result<(), ClusterError> {
-        let launch = Launch {
+        let launch = RequestedTask {
             name: self.record.new_name(job),
             request: Amounts::of(cpus_milli, self.requests[job].memory_milli_mib()).into(),
             payload: (job as u64).to_le_bytes().to_vec(),
-            ..Launch::default()
+            ..RequestedTask::default()
         };
         let (offers, launches) = (vec![offer], vec![launch]);
         let refusal = REFUSAL;

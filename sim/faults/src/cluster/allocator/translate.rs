@@ -111,7 +111,10 @@ fn operate(caller: Caller, accept: Accept) -> Command {
         let description = (&*task.name, &task.request, task.seconds, task.flaps);
         let payload = serde_json::to_vec(&description).unwrap_or_default();
         let (name, request) = (task.name.to_string(), task.request);
-        (command::Launch { name, request, payload, ..command::Launch::default() }, named)
+        (
+            command::RequestedTask { name, request, payload, ..command::RequestedTask::default() },
+            named,
+        )
     });
     let actions = AcceptActions {
         operations,
