@@ -1,5 +1,6 @@
 //! A network bridge for the containers of a test's Docker daemon.
 
+use headroom_test_skip::skip;
 use std::{
     fs,
     process::Command,
@@ -36,7 +37,7 @@ impl Bridge {
             })
             .and_then(|_| ip(&["link", "set", &bridge.name, "up"]));
         if made.is_none() {
-            println!("skipped: no network bridge can be made here (ip, of Debian's iproute2)");
+            skip!("no network bridge can be made here (ip, of Debian's iproute2)");
         }
         made.map(|_| bridge)
     }

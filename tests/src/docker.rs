@@ -1,5 +1,6 @@
 //! A Docker daemon for one test, with one small image. Dropping it removes everything.
 
+use headroom_test_skip::skip;
 use std::{
     fs,
     os::unix::fs::symlink,
@@ -47,7 +48,7 @@ impl Docker {
         let busybox = BUSYBOX.iter().find(|path| Path::new(path).is_file());
         let (Some(busybox), true) = (busybox, is_installed("dockerd") && is_installed("docker"))
         else {
-            println!("skipped: Debian's packages docker.io and busybox-static are not installed");
+            skip!("Debian's packages docker.io and busybox-static are not installed");
             return None;
         };
         let mut docker =

@@ -1,5 +1,6 @@
 //! An image registry that requires a login (Debian's package docker-registry).
 
+use headroom_test_skip::skip;
 use std::{
     path::{Path, PathBuf},
     process::{Command, Stdio},
@@ -30,7 +31,7 @@ impl Registry {
     #[must_use]
     pub fn start() -> Option<Self> {
         if !is_installed("docker-registry") {
-            println!("skipped: Debian's package docker-registry is not installed");
+            skip!("Debian's package docker-registry is not installed");
             return None;
         }
         let workspace = Workspace::new();

@@ -1,5 +1,6 @@
 //! A small file system in memory, which a test fills.
 
+use headroom_test_skip::skip;
 use std::{
     fs::{self, File},
     io,
@@ -29,7 +30,7 @@ impl SmallDisk {
         match mount(none, &path, Some("tmpfs"), MsFlags::empty(), Some(options.as_str())) {
             Ok(()) => Some(Self { path }),
             Err(e) => {
-                println!("skipped: a tmpfs cannot be mounted: {e}");
+                skip!("a tmpfs cannot be mounted: {e}");
                 None
             }
         }

@@ -1,5 +1,6 @@
 //! A cluster of one node with Hadoop YARN on it.
 
+use headroom_test_skip::skip;
 use std::{
     env, fs,
     path::{Path, PathBuf},
@@ -171,7 +172,7 @@ impl Yarn {
 pub fn has_spark() -> bool {
     let is_there = env::var_os(SPARK).is_some();
     if !is_there {
-        println!("skipped: {SPARK} names no directory with PySpark in its `venv`");
+        skip!("{SPARK} names no directory with PySpark in its `venv`");
     }
     is_there
 }

@@ -1,6 +1,7 @@
 //! A ZooKeeper ensemble of the test's own, from Debian's package. `HEADROOM_TEST_ZOOKEEPER` may name a
 //! directory with the jars of another version.
 
+use headroom_test_skip::skip;
 use std::{
     env,
     ffi::OsString,
@@ -46,9 +47,7 @@ impl ZooKeeper {
         let is_there = env::var_os(JARS).is_some() || Path::new(CLASSES).exists();
         let is_installed = is_there && java.is_ok_and(|status| status.success());
         if !is_installed {
-            println!(
-                "skipped: ZooKeeper is not installed (Debian: zookeeper default-jre-headless)"
-            );
+            skip!("ZooKeeper is not installed (Debian: zookeeper default-jre-headless)");
         }
         is_installed
     }

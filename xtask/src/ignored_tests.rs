@@ -2,30 +2,33 @@
 
 use std::path::PathBuf;
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, ensure};
 
-use crate::workspace;
+use crate::test_binaries;
 
-/// Runs those tests of one file that `cargo test` ignores and whose names contain `filter`. The
-/// variables say where the tests find what they need.
+/// Runs those tests of one module of `tests/tests/product` that `cargo test` ignores and whose names contain
+/// `filter`. The variables say where the tests find what they need.
 pub(crate) fn run(
-    name: &str,
+    module: &str,
     filter: &str,
     threads: u32,
     variables: &[(&str, PathBuf)],
 ) -> Result<()> {
-    // Both commands select the same packages as `cargo xtask test`. Otherwise cargo would build
-    // everything again with other features.
-    let (target, threads) = (["--test", name], threads.to_string());
-    let flags = ["--", "--ignored", "--show-output", "--test-threads", &threads, filter];
-    for arguments in [&[&["build", "--bins"][..], &target], &[&["test"][..], &target, &flags][..]] {
-        let mut cargo = workspace::cargo();
-        cargo.args(arguments.concat());
-        cargo.envs(variables.iter().map(|(name, value)| (name, value)));
-        cargo.env("HEADROOM_TEST_PROGRAMS", workspace::target().join("debug"));
-        if !cargo.status().context("cannot run cargo")?.success() {
-            bail!("cargo {} failed", arguments.concat().join(" "));
-        }
-    }
+    let binaries = test_binaries::build(&["--test", test_binaries::PRODUCT])?;
+    let product = binaries.first().context("cargo has built no tests")?;
+    let list = product.command().args(["--list", "--ignored", "--format=terse"]).output()?;
+    let list = String::from_utf8(list.stdout)?;
+    let prefix = format!("{module}::");
+    let is_wanted = |name: &&str| name.strip_prefix(&prefix).is_some_and(|it| it.contains(filter));
+    let names = list.lines().filter_map(|line| line.strip_suffix(": test")).filter(is_wanted);
+    let names: Vec<_> = names.collect();
+    ensure!(!names.is_empty(), "no ignored test of `{module}` has `{filter}` in its name");
+    let mut tests = product.command();
+    tests.args(["--ignored", "--show-output", "--exact"]).args(names);
+    tests.env("RUST_TEST_THREADS", threads.to_string()).envs(variables.iter().cloned());
+    ensure!(
+        tests.status().context("cannot run the tests")?.success(),
+        "tests of `{module}` failed"
+    );
     Ok(())
 }

@@ -1,24 +1,14 @@
 //! Runs all tests: unit tests, property tests, tests of kernel features, and tests of the whole
 //! product.
-//!
-//! A single `cargo test` builds the tests of the workspace's default members, so everything is built once. The
-//! output names each skipped test with the reason.
 
-use std::{
-    env,
-    io::{BufRead as _, BufReader},
-    path::Path,
-    process::Stdio,
-};
+use std::{env, path::Path};
 
 use anyhow::{Context as _, Result, bail};
 
 use crate::{
-    prebuilt, test_closed, test_compose, test_java,
+    prebuilt, test_binaries, test_closed, test_compose, test_java,
     test_mesos::{self, HA_KILLS},
-    test_ml, test_packages, test_programs, test_server,
-    test_skips::Skips,
-    test_web_ui, test_yarn, workspace,
+    test_ml, test_packages, test_server, test_web_ui, test_yarn, workspace,
 };
 
 #[derive(clap::Args)]
@@ -52,13 +42,10 @@ const DRILL: &str = "drill";
 const DRILL_KILLS: &str = "25";
 /// Selects the tests of several allocators, in their long form. Many names contain it.
 const HA: &str = "ha";
-const HA_TESTS: [&str; 5] = [HA, "ha_cuts", "ha_slow", "ha_followers", "ha_jobs"];
+const HA_TESTS: [&str; 5] = ["ha::", "ha_cuts::", "ha_slow::", "ha_followers::", "ha_jobs::"];
 const MANY_KILLS: &str = "100";
 /// Selects the attempts without a right, whose table is printed.
 const SECURITY: &str = "security";
-
-/// The tests start real daemons and busy loops. With more threads, they only slow each other down.
-const THREADS: &str = "2";
 
 pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     let mut own = OWN.iter().filter(|(word, _)| arguments.filter.as_deref() == Some(*word));
@@ -72,54 +59,29 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     }
     prebuilt::check()?;
     say_what_this_machine_lacks();
-    if arguments.filter.is_none() {
-        return run_all();
-    }
-    let mut command = workspace::cargo();
-    command.args(["test", "--no-fail-fast"]);
-    let kills = env::var(HA_KILLS).unwrap_or_else(|_| MANY_KILLS.to_owned());
+    let product = || test_binaries::build(&["--test", test_binaries::PRODUCT]);
+    let kills = |variable, many: &str| env::var(variable).unwrap_or_else(|_| many.to_owned());
     match arguments.filter.as_deref() {
+        None => run_all(),
         Some(HA) => {
-            command.args(HA_TESTS.iter().flat_map(|name| ["--test", name]));
-            command.env(HA_KILLS, &kills);
+            let kills = kills(HA_KILLS, MANY_KILLS);
+            test_binaries::run(product()?, &HA_TESTS, &[(HA_KILLS, kills.clone())])?;
+            test_mesos::run_jobs(&kills)
         }
-        Some(SECURITY) => _ = command.args(["--test", SECURITY]),
-        filter => {
-            command.args(filter);
-            // The whole-product tests start these programs. Cargo has built them by then.
-            command.env("HEADROOM_TEST_PROGRAMS", workspace::target().join("debug"));
+        Some(DRILL) => {
+            let variable = "HEADROOM_DRILL_KILLS";
+            test_binaries::run(product()?, &[DRILL], &[(variable, kills(variable, DRILL_KILLS))])
         }
-    }
-    command.args(["--", "--show-output"]);
-    command.stdout(Stdio::piped());
-    command.env("RUST_TEST_THREADS", THREADS);
-    if arguments.filter.as_deref() == Some(DRILL) && env::var_os("HEADROOM_DRILL_KILLS").is_none() {
-        command.env("HEADROOM_DRILL_KILLS", DRILL_KILLS);
-    }
-    let mut cargo = command.spawn().context("cannot run cargo")?;
-    let output = cargo.stdout.take().context("cargo has no output")?;
-    let mut skips = Skips::default();
-    for line in BufReader::new(output).lines() {
-        if let Some(line) = skips.pass(&line?) {
-            println!("{line}");
+        Some(SECURITY) => {
+            test_binaries::run(product()?, &["security::"], &[("RUST_TEST_NOCAPTURE", "1".into())])
         }
+        Some(filter) => test_binaries::run(test_binaries::build(&["--tests"])?, &[filter], &[]),
     }
-    let status = cargo.wait()?;
-    if !status.success() {
-        bail!("cargo test failed ({status})");
-    }
-    if arguments.filter.as_deref() == Some(HA) {
-        test_mesos::run_jobs(&kills)?;
-    }
-    Ok(())
 }
 
-/// Runs all test programs, then the examples in the documentation of crates.
+/// Runs all test binaries, then the examples in the documentation of crates.
 fn run_all() -> Result<()> {
-    let programs = test_programs::build()?;
-    let folder = workspace::target().join("debug").display().to_string();
-    let threads = ("RUST_TEST_THREADS", THREADS.to_owned());
-    let ran = test_programs::run(programs, &[("HEADROOM_TEST_PROGRAMS", folder), threads]);
+    let ran = test_binaries::run(test_binaries::build(&["--tests"])?, &[], &[]);
     let status = workspace::cargo().args(["test", "--doc"]).status().context("cannot run cargo")?;
     ran?;
     if !status.success() {

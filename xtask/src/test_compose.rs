@@ -1,5 +1,5 @@
 //! `cargo xtask test compose`: runs small projects under Docker Compose and under Headroom, and compares their
-//! containers (`tests/tests/compose/differential.rs`).
+//! containers (`tests/tests/product/compose/differential.rs`).
 
 use std::{env, path::PathBuf, process::Command};
 

@@ -32,7 +32,7 @@ apache-flink==1.13.6 --hash=sha256:2fe887ec30c988164aca6e16cab4c96dce0f616ceded9
 pub(crate) fn run(word: &str) -> Result<bool> {
     // Each file of tests, and a part of the tests' names.
     let tests: &[(&str, &str)] = match word {
-        "spark" => &[("spark", ""), ("spark_faults", ""), ("documents", "spark")],
+        "spark" => &[("spark", ""), ("spark_faults", ""), ("docs", "spark")],
         _ if word.starts_with("flink") => &[("flink", word)],
         _ if word.starts_with("spark4") => &[("spark4", word)],
         _ if word.starts_with("spark_") => &[("spark", word)],

@@ -30,5 +30,5 @@ pub(crate) fn run() -> Result<()> {
     for line in [&["ci", "--no-audit", "--no-fund"][..], &["run", "check"]] {
         install::step(Command::new("npm").args(line).current_dir(&web))?;
     }
-    ignored_tests::run(WORD, "", 1, &[("HEADROOM_PAGE", web)])
+    ignored_tests::run("web_ui", "", 1, &[("HEADROOM_PAGE", web)])
 }

@@ -17,7 +17,7 @@ const PROGRAMS: [&str; 2] = ["java", "mvn"];
 
 pub(crate) fn run() -> Result<()> {
     with_hadoop(|variables| {
-        for (name, filter) in [("yarn", ""), ("documents", "hadoop")] {
+        for (name, filter) in [("yarn", ""), ("docs", "hadoop")] {
             // A download and several JVMs at once only slow each other down.
             ignored_tests::run(name, filter, 1, variables)?;
         }

@@ -2,6 +2,7 @@
 
 mod memory;
 
+use headroom_test_skip::skip;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
@@ -20,7 +21,7 @@ pub(super) struct Own(pub(super) Tree);
 impl Own {
     fn new(change: impl Fn(Hierarchy) -> Option<Hierarchy>) -> Option<Own> {
         if !nix::unistd::geteuid().is_root() {
-            println!("skipped: only root can make cgroups");
+            skip!("only root can make cgroups");
             return None;
         }
         let unique = COUNTER.fetch_add(1, Ordering::Relaxed);
@@ -130,12 +131,12 @@ fn a_group_with_nested_groups_and_forking_processes_is_emptied() {
 #[test]
 fn groups_that_can_only_be_read_are_not_used() {
     if !nix::unistd::geteuid().is_root() {
-        return println!("skipped: only root can mount");
+        return skip!("only root can mount");
     }
     let dir = tempfile::tempdir().expect("temp dir");
     let bind = |flags| mount(Some(dir.path()), dir.path(), None::<&str>, flags, None::<&str>);
     if let Err(e) = bind(MsFlags::MS_BIND) {
-        return println!("skipped: nothing can be mounted: {e}");
+        return skip!("nothing can be mounted: {e}");
     }
     let line = format!("32 31 0:29 / {} rw - cgroup cgroup rw,cpu,memory", dir.path().display());
     let hierarchy = Hierarchy::from_mountinfo(&line).expect("v1");
@@ -281,7 +282,7 @@ fn weights_limits_and_idle_reach_the_kernel() {
 fn on_v2_a_parent_below_a_group_with_processes_gets_no_controllers_and_says_why() {
     let Some(own) = Own::any() else { return };
     if own.0.hierarchy().mode() != Mode::V2 {
-        println!("skipped: the rule is v2's");
+        skip!("the rule is v2's");
         return;
     }
     let outer = own.0.container(Class::Guaranteed, "outer").expect("container");
@@ -571,7 +572,7 @@ fn a_lent_task_of_release_0_1_0_keeps_its_cgroup_and_loses_the_quota() {
     container.create().expect("its container");
     let limit = |cpus| former.set_bandwidth(Some(cpu::Bandwidth::new(cpus, 100_000)));
     if let Err(fault) = limit(0.05) {
-        return println!("skipped: no quota can be set here: {fault}");
+        return skip!("no quota can be set here: {fault}");
     }
     let again = Tree::create(tree.hierarchy(), tree.parent()).expect("the next agent's tree");
     let v2 = former.dir(Controller::Cpu).expect("a CPU controller").v2;

@@ -7,6 +7,7 @@ mod loads;
 mod network;
 mod sched;
 
+use headroom_test_skip::skip;
 use std::{fs, os::unix::process::CommandExt, path::Path, process::Command};
 
 use super::{btf::KERNEL_BTF, *};
@@ -33,7 +34,7 @@ fn skip() -> bool {
     } else {
         return false;
     };
-    println!("skipped: {reason}");
+    skip!("{reason}");
     true
 }
 

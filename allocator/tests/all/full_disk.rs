@@ -4,6 +4,7 @@ use crate::support::{self, Server, config, hello, info, resources, task};
 use headroom_proto::v1::{
     self, TaskState, allocator_message::Message as Order, operation::Operation as Kind,
 };
+use headroom_test_skip::skip;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use std::{fs, io::Write, path::Path, time::Duration};
 use tonic::Code;
@@ -25,7 +26,7 @@ impl Small {
         match mounted {
             Ok(()) => Some(Self(dir)),
             Err(error) => {
-                eprintln!("skipped: cannot mount a tmpfs ({error}); this test needs root");
+                skip!("cannot mount a tmpfs ({error}); this test needs root");
                 None
             }
         }

@@ -2,6 +2,7 @@
 
 use crate::support::{self, Server, config, hello, info, task};
 use headroom_proto::v1;
+use headroom_test_skip::skip;
 use std::{
     path::Path,
     process::{Command, Stdio},
@@ -24,9 +25,7 @@ impl Disk {
         if is_mounted && disk.freeze(true) && disk.freeze(false) {
             return Some(disk);
         }
-        eprintln!(
-            "skipped: no file system of our own can be frozen here; this needs root and loop devices"
-        );
+        skip!("no file system of our own can be frozen here; this needs root and loop devices");
         None
     }
 

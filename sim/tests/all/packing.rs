@@ -2,6 +2,7 @@
 
 use clap::Parser;
 use headroom_sim::packing::{Arguments, PackError, Packing, Summary, simulate};
+use headroom_test_skip::skip;
 use std::{fs, path::Path};
 
 #[derive(Parser)]
@@ -94,13 +95,11 @@ const ORDERS: u32 = 10;
 #[test]
 fn openb() {
     let Some(traces) = std::env::var_os("HEADROOM_TRACES") else {
-        println!("skipped: set HEADROOM_TRACES to the folder with the traces");
+        skip!("set HEADROOM_TRACES to the folder with the traces");
         return;
     };
     if cfg!(debug_assertions) {
-        println!(
-            "skipped: a debug build checks all invariants after each of many thousand commands"
-        );
+        skip!("a debug build checks all invariants after each of many thousand commands");
         return;
     }
     let of = |name: &str| Path::new(&traces).join("alibaba").join(name).display().to_string();

@@ -6,6 +6,7 @@ use headroom_sim::{
     forecast::{Comparison, Metrics, Rule, Terms, named},
     trace::{self, Format, Reading, Resource, Trace},
 };
+use headroom_test_skip::skip;
 use std::{path::PathBuf, time::Duration};
 
 const HOUR: Duration = Duration::from_secs(3_600);
@@ -13,7 +14,7 @@ const CLOSE: f64 = 0.02;
 
 fn trace_of(file: &str, format: Format, resource: Resource, only: Option<&str>) -> Option<Trace> {
     let Some(folder) = std::env::var_os("HEADROOM_TRACES") else {
-        println!("skipped: set HEADROOM_TRACES to the folder with the traces");
+        skip!("set HEADROOM_TRACES to the folder with the traces");
         return None;
     };
     let reading = Reading { format, resource, step: None, only: only.map(str::to_owned) };

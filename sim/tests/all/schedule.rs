@@ -3,6 +3,7 @@
 
 use clap::Parser;
 use headroom_sim::schedule::{Arguments, RunContext, ScheduleError, Summary, run, simulate};
+use headroom_test_skip::skip;
 use std::{fmt::Write as _, fs, path::Path};
 
 #[derive(Parser)]
@@ -141,11 +142,11 @@ fn a_csv_trace_runs_and_its_errors_are_reported() {
 #[test]
 fn the_surf_week_on_125_nodes() {
     let Some(traces) = std::env::var_os("HEADROOM_TRACES") else {
-        println!("skipped: set HEADROOM_TRACES to the folder with the traces");
+        skip!("set HEADROOM_TRACES to the folder with the traces");
         return;
     };
     if cfg!(debug_assertions) {
-        println!("skipped: a debug build checks all invariants after each of millions of commands");
+        skip!("a debug build checks all invariants after each of millions of commands");
         return;
     }
     let trace = Path::new(&traces).join("surf/surf_week-tasks.csv.xz").display().to_string();

@@ -27,11 +27,10 @@ fn build() -> PathBuf {
     let folder = own.ancestors().nth(2).expect("target/<profile>/deps/<test>").to_owned();
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("a workspace");
     let mut cargo = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    cargo.args(["build", "--quiet", "--bins"]).current_dir(root);
+    // With a test among the targets, the features are those that `cargo test` has just built.
+    cargo.args(["build", "--quiet", "--bins", "--test", "product"]).current_dir(root);
     cargo.env("CARGO_TARGET_DIR", folder.parent().expect("a target folder"));
-    if folder.ends_with("release") {
-        cargo.arg("--release");
-    }
+    cargo.arg(if folder.ends_with("release") { "--release" } else { "--profile=test" });
     // These describe the tests' package. Build scripts of other packages would see a change, and run again.
     let names = env::vars_os().map(|(name, _)| name.to_string_lossy().into_owned());
     let own = |name: &String| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_");

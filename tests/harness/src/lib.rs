@@ -14,16 +14,27 @@ pub mod workspace;
 /// The output of the command line with `--json`.
 pub type Json = serde_json::Value;
 
-/// Whether a cluster can run here. If not, prints the reason.
+/// Whether a cluster can run here. If not, reports a skip.
 #[must_use]
 pub fn can_run() -> bool {
     if !nix::unistd::geteuid().is_root() {
-        println!("skipped: needs root");
+        headroom_test_skip::skip!("needs root");
         return false;
     }
     if cgroups::mount_points().is_empty() {
-        println!("skipped: no cgroups are mounted");
+        headroom_test_skip::skip!("no cgroups are mounted");
         return false;
     }
     true
+}
+
+/// Whether the allocator can tell a task of root from root here. If not, reports a skip.
+#[must_use]
+pub fn can_identify_tasks() -> bool {
+    let mounts = std::fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
+    let has_v2 = mounts.contains(" - cgroup2 ");
+    if !has_v2 {
+        headroom_test_skip::skip!("only a cgroup v2 hierarchy tells tasks from their users");
+    }
+    has_v2
 }

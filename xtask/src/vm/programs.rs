@@ -1,6 +1,6 @@
 //! The programs for the virtual machine: test programs and the product, from a normal debug build.
 
-use std::{path::PathBuf, process::Stdio};
+use std::{fs, path::PathBuf, process::Stdio};
 
 use anyhow::{Context, Result, bail};
 use serde_json::Value;
@@ -10,12 +10,14 @@ use crate::workspace;
 /// Filters for the agent's unit tests that use the kernel.
 const AGENT_FILTERS: [&str; 6] =
     ["cgroup::", "files::", "network::", "pressure_events::", "probe::", "supervisor::"];
+/// Modules of `agent/tests/all` without tests.
+const AGENT_HELPERS: [&str; 3] = ["http", "main", "support"];
 /// Whole-product tests that depend on the kernel.
 const PRODUCT: [&str; 10] = [
-    "ends",
-    "figures",
+    "task_exit",
+    "metrics",
     "lending",
-    "less",
+    "degraded",
     "limits",
     "memory",
     "promotion",
@@ -25,7 +27,7 @@ const PRODUCT: [&str; 10] = [
 ];
 /// Filters for the Docker tests that depend on the kernel. There are few, because a Docker daemon
 /// starts slowly in emulation.
-const DOCKER_FILTERS: [&str; 2] = ["a_command_runs", "exceeding_the_memory_limit"];
+const DOCKER_FILTERS: [&str; 2] = ["docker::a_command_runs", "docker::exceeding_the_memory_limit"];
 
 /// A test program with its arguments.
 #[derive(Debug)]
@@ -43,12 +45,9 @@ pub(super) fn folder() -> PathBuf {
 
 /// Builds everything and lists the programs to run.
 pub(super) fn build(only: Option<&str>, filter: Option<&str>) -> Result<Vec<Run>> {
-    let programs = ["headroom-agent", "headroom-allocator", "headroom"];
-    let programs = programs.iter().flat_map(|name| ["--bin", name]);
-    cargo(&["build"].into_iter().chain(programs).collect::<Vec<_>>())?;
-    let built = cargo(&["test", "--no-run", "-p", "headroom-agent", "-p", "headroom-tests"])?;
-    let mut runs: Vec<Run> = built.lines().filter_map(|line| run_of(line, filter)).collect();
-    runs.retain(|run| only.is_none_or(|only| run.name.contains(only)));
+    let built = cargo(&["build", "--profile=test", "--bins", "--tests"])?;
+    let mut runs: Vec<Run> =
+        built.lines().flat_map(|line| runs_of(line, only, filter).unwrap_or_default()).collect();
     runs.sort_by(|a, b| a.name.cmp(&b.name));
     Ok(runs)
 }
@@ -65,8 +64,8 @@ fn cargo(arguments: &[&str]) -> Result<String> {
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
-/// Converts cargo's message `compiler-artifact` to a run, if it belongs to a selected test program.
-fn run_of(message: &str, filter: Option<&str>) -> Option<Run> {
+/// Converts cargo's message `compiler-artifact` to runs, one for each selected module of a test binary.
+fn runs_of(message: &str, only: Option<&str>, filter: Option<&str>) -> Option<Vec<Run>> {
     let message: Value = serde_json::from_str(message).ok()?;
     if message["profile"]["test"] != true {
         return None;
@@ -74,17 +73,35 @@ fn run_of(message: &str, filter: Option<&str>) -> Option<Run> {
     let program = PathBuf::from(message["executable"].as_str()?);
     let target = &message["target"];
     let (name, kind) = (target["name"].as_str()?, target["kind"][0].as_str()?);
-    let is_product = message["package_id"].as_str()?.contains("/tests#");
-    let filters = |own: &[&str]| match filter {
-        Some(filter) => vec![filter.to_owned()],
-        None => own.iter().map(|&own| own.to_owned()).collect(),
+    let package = PathBuf::from(message["manifest_path"].as_str()?).parent()?.to_owned();
+    let run = |name: String, module: &str, own: &[&str]| {
+        let arguments = match (filter, own) {
+            // Filters add up, so a second one cannot narrow the module.
+            (Some(filter), _) => vec![filter.to_owned()],
+            (None, []) => vec![format!("{module}::")],
+            (None, own) => own.iter().map(|&own| own.to_owned()).collect(),
+        };
+        Run { name, program: program.clone(), arguments }
     };
-    let (name, arguments) = match (kind, is_product) {
-        ("lib", false) => ("agent/unit".to_owned(), filters(&AGENT_FILTERS)),
-        ("test", false) => (format!("agent/{name}"), filters(&[])),
-        ("test", true) if name == "docker" => (format!("product/{name}"), filters(&DOCKER_FILTERS)),
-        ("test", true) if PRODUCT.contains(&name) => (format!("product/{name}"), filters(&[])),
+    let mut runs: Vec<_> = match (package.strip_prefix(workspace::root()).ok()?.to_str()?, kind) {
+        ("agent", "lib") => vec![run("agent/unit".to_owned(), "", &AGENT_FILTERS)],
+        ("agent", "test") => {
+            let files = fs::read_dir(package.join("tests/all")).ok()?.flatten();
+            let names = files.filter_map(|file| file.file_name().into_string().ok());
+            let modules = names.filter_map(|name| Some(name.strip_suffix(".rs")?.to_owned()));
+            let modules = modules.filter(|module| !AGENT_HELPERS.contains(&module.as_str()));
+            modules.map(|module| run(format!("agent/{module}"), &module, &[])).collect()
+        }
+        ("tests", "test") if name == "product" => {
+            let modules = PRODUCT.map(|module| run(format!("product/{module}"), module, &[]));
+            modules
+                .into_iter()
+                .chain([run("product/docker".to_owned(), "", &DOCKER_FILTERS)])
+                .collect()
+        }
         _ => return None,
     };
-    Some(Run { name, program, arguments })
+    runs.retain(|run| only.is_none_or(|only| run.name.contains(only)));
+    runs.truncate(if filter.is_some() { 1 } else { usize::MAX });
+    Some(runs)
 }

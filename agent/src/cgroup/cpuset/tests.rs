@@ -1,5 +1,6 @@
 //! Cpusets against the running kernel, with the cgroup version that it has.
 
+use headroom_test_skip::skip;
 use std::process::Child;
 
 use nix::{
@@ -38,7 +39,7 @@ fn only_lent_tasks_are_confined_until_they_are_promoted_or_released() {
     let all = cpu_list::allowed(Pid::from_raw(0));
     if let Some(reason) = own.0.hierarchy.why_no_cpusets().or((all.len() < 2).then_some("one CPU"))
     {
-        return println!("skipped: {reason}");
+        return skip!("{reason}");
     }
     let [first, last] = [all.first(), all.last()].map(|cpu| Cpus::from_iter(cpu.copied()));
     let (_, pinned) = sleeper(&own, Class::Guaranteed, "pinned");
@@ -72,7 +73,7 @@ fn only_lent_tasks_are_confined_until_they_are_promoted_or_released() {
 fn an_operators_cpus_bound_the_limit_and_come_back() {
     let Some(own) = Own::any() else { return };
     let Ok(Mount::V2(mount)) = own.0.hierarchy.cpusets() else {
-        return println!("skipped: needs cpusets on cgroup v2");
+        return skip!("needs cpusets on cgroup v2");
     };
     let (all, dir) = (cpu_list::allowed(Pid::from_raw(0)), mount.join(own.0.revocable().name()));
     let first = Cpus::from_iter(all.first().copied());

@@ -1,5 +1,6 @@
 //! Tests the counters of block I/O and fsync.
 
+use headroom_test_skip::skip;
 use std::{
     fs::{self, File},
     os::unix::fs::{MetadataExt, OpenOptionsExt},
@@ -59,7 +60,7 @@ fn block_io_matches_the_kernels_counters() {
         return;
     }
     if !unified() && !Path::new(BLKIO).exists() {
-        println!("skipped: needs the io controller on v2 or blkio on v1");
+        skip!("needs the io controller on v2 or blkio on v1");
         return;
     }
     if unified() {
