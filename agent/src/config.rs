@@ -72,7 +72,7 @@ pub enum ConfigError {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub enum FileReader {
-    /// The way that a measurement at start finds faster.
+    /// Whichever is faster in a measurement at startup
     #[default]
     Auto,
     /// One io_uring submission for each batch.
@@ -85,10 +85,10 @@ pub enum FileReader {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub enum Recover {
-    /// They continue.
+    /// Adopt the running tasks
     #[default]
     Adopt,
-    /// The agent kills them.
+    /// Kill the running tasks
     Kill,
 }
 
@@ -277,16 +277,16 @@ pub struct Flags {
     /// Address of the HTTP server for sandboxes and metrics [default: 127.0.0.1:5051]; "": none
     #[arg(long, env = "HEADROOM_AGENT_LISTEN", value_name = "ADDRESS")]
     pub listen: Option<String>,
-    /// The allocator's address, or those of several with commas, or zk://HOST,HOST/PATH [default: that of
-    /// `headroom join`, else http://127.0.0.1:5050]
+    /// Allocator address: one URL, several separated by commas, or zk://HOST,HOST/PATH [default: that of `headroom
+    /// join`, else http://127.0.0.1:5050]
     #[arg(long, env = "HEADROOM_ALLOCATOR", hide_env_values = true, value_name = "URL")]
     #[serde(skip)]
     pub allocator: Option<Allocators>,
-    /// Directory for all that must survive a restart, and sandboxes [default: /var/lib/headroom/agent]
+    /// State directory, which also holds the sandboxes [default: /var/lib/headroom/agent]
     #[arg(long, env = "HEADROOM_AGENT_STATE_DIR", value_name = "DIR")]
     #[serde(skip)]
     pub state_dir: Option<PathBuf>,
-    /// Parent of the agent's control groups [default: headroom]
+    /// Parent of the agent's cgroups [default: headroom]
     #[arg(long, env = "HEADROOM_CGROUP_PARENT", value_name = "NAME")]
     pub cgroup_parent: Option<String>,
     /// The node's name [default: the system's]
@@ -304,7 +304,7 @@ pub struct Flags {
     /// GPUs to offer [default: those that NVIDIA's library finds]
     #[arg(long, env = "HEADROOM_GPUS", value_name = "COUNT")]
     pub gpus: Option<u32>,
-    /// Promise nothing as guaranteed; only lend what the node's other programs leave idle
+    /// Offer no guaranteed resources; only lend what the node's other processes leave idle
     #[arg(long, env = "HEADROOM_LEND_ONLY")]
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub lend_only: bool,
@@ -323,7 +323,7 @@ pub struct Flags {
     /// Measure with eBPF where the kernel allows it [default: on]
     #[arg(long, env = "HEADROOM_EBPF", value_name = "SWITCH")]
     pub ebpf: Option<Switch>,
-    /// Take lent resources back under pressure; off only for measurements [default: on]
+    /// Reclaim lent resources under pressure; turn off only for benchmarks [default: on]
     #[arg(long, env = "HEADROOM_RECLAIM", value_name = "SWITCH")]
     pub reclaim: Option<Switch>,
     /// How much lent work is limited to protect the node's services: strict, balanced or cpu-only [default:
@@ -331,7 +331,7 @@ pub struct Flags {
     #[arg(long, env = "HEADROOM_PROTECTION", value_name = "LEVEL")]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub protection: Option<Protection>,
-    /// Whether running tasks continue when the agent starts [default: adopt]
+    /// What to do with running tasks when the agent starts [default: adopt]
     #[arg(long, env = "HEADROOM_RECOVER", value_name = "CHOICE")]
     pub recover: Option<Recover>,
     /// Share of forecasts that may be too low [default: 0.01]

@@ -83,7 +83,7 @@ pub enum DaemonError {
     #[error("cannot start a thread: {0}")]
     Thread(io::Error),
     /// A thread that the agent can't work without.
-    #[error("the thread {0} has ended; its tasks run on, so start the agent again")]
+    #[error("the thread {0} has exited; tasks keep running, so start the agent again")]
     ThreadEnded(&'static str),
     /// The allocators can't be found, or not trusted.
     #[error(transparent)]
@@ -108,7 +108,7 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> Result<(), D
     checkpoint::replay(&config.layout())?;
     checkpoint::inspect(&config.layout())?;
     match headroom_server::descriptors::raise() {
-        Ok(bound) => info!("the limit on file descriptors is {bound}"),
+        Ok(bound) => tracing::debug!("the limit on file descriptors is {bound}"),
         Err(errno) => warn!("cannot raise the limit on file descriptors: {errno}"),
     }
     let members = MemberFile::read(&config)?;
@@ -145,10 +145,10 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> Result<(), D
     let (reports, report) = watch::channel(None);
     let (lending, lending_change) = watch::channel(None);
 
-    let rung = probe.rung();
+    let mode = probe.mode();
     let outputs = meter::Outputs { reports, lending, tasks: tasks.clone() };
     let metering = Meter::new(&config, tree, probe, outputs);
-    let hello = hello(&config, rung.letter(), metering.absences());
+    let hello = hello(&config, mode.letter(), metering.absences());
     let mut hello = wire::Hello { address, key, ..hello };
     for absence in &hello.absences {
         warn!("{} is not measured: {}", absence.signal, absence.reason);
@@ -164,7 +164,9 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> Result<(), D
     }
     if let Some(total) = &hello.total {
         let wire::Resources { cpus, memory_mib, disk_mib, .. } = total;
-        info!("measures on rung {rung}; gives {cpus} CPUs, {memory_mib} MiB, disk {disk_mib} MiB");
+        info!(
+            "offering {cpus} CPUs, {memory_mib} MiB of memory and {disk_mib} MiB of disk; measurement mode {mode}"
+        );
     }
     let gpus = find_gpus(&config, own_tree.as_ref(), &mut hello);
     let inbox = tasks.downgrade();
@@ -202,7 +204,7 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> Result<(), D
         start_thread("headroom-outputs", move || former.run())?;
     }
     if let Some(listener) = listener {
-        info!("sandboxes and figures are on http://{}", listener.address());
+        info!("serving sandboxes and metrics on http://{}", listener.address());
         let about = web::About::new(&config, &allocators, &hello, listener.address());
         let sources = web::Sources::new(about, tasks.downgrade(), report.clone(), registered);
         let shut = closed.clone();
@@ -364,7 +366,7 @@ fn find_gpus(config: &Config, tree: Option<&Tree>, hello: &mut wire::Hello) -> V
                 found.iter_mut().for_each(|gpu| gpu.minor = None);
             }
             for Gpu { uuid, name, memory_mib, .. } in &found {
-                info!("gives GPU {uuid}, {name} with {memory_mib} MiB");
+                info!("offering GPU {uuid}, {name} with {memory_mib} MiB");
             }
             if let Some(total) = &mut hello.total {
                 total.gpus = found.len() as f64;
@@ -385,12 +387,12 @@ fn find_gpus(config: &Config, tree: Option<&Tree>, hello: &mut wire::Hello) -> V
     }
 }
 
-fn hello(config: &Config, rung: char, absences: Vec<wire::Absence>) -> wire::Hello {
+fn hello(config: &Config, mode_letter: char, absences: Vec<wire::Absence>) -> wire::Hello {
     wire::Hello {
         hostname: node::hostname(config),
         total: Some(node::total(config)),
         version: env!("CARGO_PKG_VERSION").to_owned(),
-        rung: rung.to_string(),
+        rung: mode_letter.to_string(),
         absences,
         attributes: config
             .attributes

@@ -27,7 +27,7 @@ static SESSIONS: Semaphore = Semaphore::const_new(MAX_SESSIONS);
 /// Pieces of output that wait for the connection.
 const MAX_PIECES: usize = 4;
 const NO_DOCKER_RIGHT: &str =
-    "only who may use Docker may enter a container; an operator grants that with --docker";
+    "entering a container needs the right to use Docker; an operator grants that with --docker";
 
 pub(crate) async fn answer(
     order: wire::OpenExec,

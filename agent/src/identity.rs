@@ -32,7 +32,7 @@ impl IdentityFile {
         let stored: Option<Identity> = match checkpoint::load_or_quarantine(&file.0)? {
             Ok(stored) => stored,
             Err(reason) => {
-                warn!("{} was set aside: {reason}", file.0.display());
+                warn!("{} was quarantined: {reason}", file.0.display());
                 None
             }
         };

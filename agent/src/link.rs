@@ -92,7 +92,7 @@ pub enum LinkError {
     #[error("the agent itself does not keep up: {0}")]
     Behind(&'static str),
     /// The cluster was closed or opened, or somebody has joined again.
-    #[error("the agent's membership has changed, so it connects anew")]
+    #[error("the agent's membership has changed, so it reconnects")]
     MembershipChanged,
     /// The agent can't do what the allocator says about its membership.
     #[error("the agent can't become a member: {0}")]
@@ -164,9 +164,9 @@ impl Link {
             let lasted = self.session.is_welcome().then(|| began.elapsed());
             let pause = self.session.disconnect(uuid::Uuid::new_v4().as_bytes()[0]);
             if outage.is_news(&ended.to_string(), lasted) {
-                warn!("{ended}; again in {} ms, then every second", pause.as_millis());
+                warn!("{ended}; retrying in {} ms, then every second", pause.as_millis());
             } else {
-                debug!("{ended}; again in {} ms", pause.as_millis());
+                debug!("{ended}; retrying in {} ms", pause.as_millis());
             }
             sleep(pause).await;
         }
@@ -254,7 +254,7 @@ impl Link {
                         self.obey(&up, message)
                     }
                     Ok(Some(_)) => Ok(()),
-                    Ok(None) => Err(LinkError::Broken("the allocator ended it".into())),
+                    Ok(None) => Err(LinkError::Broken("the allocator closed it".into())),
                     Err(status) => Err(LinkError::Broken(status.message().to_owned())),
                 },
                 passed = pass(&mut self.statuses, &up, status), if is_welcome => passed,
@@ -266,7 +266,7 @@ impl Link {
                         room.send(wire::AgentMessage { message: Some(stored) });
                         Ok(())
                     }
-                    Err(_) => Err(LinkError::Broken("the allocator reads no more".into())),
+                    Err(_) => Err(LinkError::Broken("the allocator has stopped reading".into())),
                 },
                 Ok(()) = self.reports.changed(), if is_welcome => {
                     let report = self.reports.borrow_and_update().clone();
@@ -282,7 +282,7 @@ impl Link {
                 },
                 Ok(()) = self.gpu_faults.changed() => return LinkError::GpusChanged,
                 Ok(()) = self.docker_absence.changed() => return LinkError::DockerChanged,
-                () = up.closed() => Err(LinkError::Broken("the allocator reads no more".into())),
+                () = up.closed() => Err(LinkError::Broken("the allocator has stopped reading".into())),
             };
             match done {
                 Ok(()) => {}
@@ -414,7 +414,13 @@ impl Link {
         self.registration.send_replace(Registration::Registered);
         self.closed.set(welcome.is_closed || self.members.allocators().trust().is_some());
         let (epoch, attempts) = (welcome.epoch, self.session.attempts());
-        info!(agent = welcome.agent_id, epoch, attempts, "linked to {}", self.members.allocators());
+        info!(
+            agent = welcome.agent_id,
+            epoch,
+            attempts,
+            "connected to {}",
+            self.members.allocators()
+        );
         let step = Duration::from_millis(welcome.step_ms.max(10));
         self.meter
             .try_send(meter::Message::Step(step))
@@ -449,7 +455,7 @@ async fn pass<T>(
     message: impl FnOnce(T) -> Up,
 ) -> Result<(), LinkError> {
     let Ok(room) = up.reserve().await else {
-        return Err(LinkError::Broken("the allocator reads no more".into()));
+        return Err(LinkError::Broken("the allocator has stopped reading".into()));
     };
     match queue.recv().await {
         Some(one) => room.send(wire::AgentMessage { message: Some(message(one)) }),

@@ -63,7 +63,7 @@ const FORMER_ALLOCATORS: &str = "allocators";
 pub enum NoAllocators {
     #[error(transparent)]
     Membership(#[from] MembershipError),
-    #[error("the membership names no allocators: {0}; paste a new line of `headroom invite`")]
+    #[error("the membership names no allocators: {0}; join again with a new `headroom invite`")]
     Places(String),
 }
 

@@ -249,7 +249,7 @@ fn new_reader(wanted: FileReader) -> Reader {
         FileReader::Pread => Choice::Pread,
     };
     let reader = Reader::new(choice, &[]);
-    info!("cgroup files are read with {}", reader.choice_report());
+    tracing::debug!("cgroup files are read with {}", reader.choice_report());
     reader
 }
 

@@ -149,7 +149,7 @@ impl Owners {
     pub fn rows(&mut self, probe: &mut Probe) -> Vec<wire::Owner> {
         let names = &mut self.names;
         let mut rows: Vec<_> = self.meters.iter().map(|meter| meter.row(names)).collect();
-        names.look_up();
+        names.resolve();
         if let Some(io) = probe.io_mut() {
             for (meter, row) in self.meters.iter().zip(&rows) {
                 meter.account.into_iter().for_each(|account| io.rename(account, &row.name));

@@ -76,7 +76,7 @@ pub struct ProbeConfig {
     pub guaranteed_parent_inode: Option<u64>,
     /// Inode number of the parent cgroup of containers on lent resources.
     pub revocable_parent_inode: Option<u64>,
-    /// The layout of cgroups, which determines the rung.
+    /// The layout of cgroups, which determines the mode.
     pub layout: CgroupLayout,
     /// Whether to measure scheduling.
     pub sched: bool,
@@ -344,8 +344,8 @@ impl Probe {
         &self.absences
     }
 
-    /// The rung of this node.
-    pub fn rung(&self) -> MeasurementMode {
+    /// The mode of this node.
+    pub fn mode(&self) -> MeasurementMode {
         MeasurementMode::of(self.sched.is_some(), self.layout)
     }
 }

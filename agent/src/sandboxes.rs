@@ -81,11 +81,11 @@ impl SandboxCollector {
         let leap_ms = before.map_or(0, |before| now.leap_since(&before));
         if leap_ms != 0 {
             let hours = leap_ms / 3_600_000;
-            warn!("the clock leapt by {hours} h, or the node was off; sandboxes keep their ages");
+            warn!("the clock jumped by {hours} h, or the node was off; sandboxes keep their ages");
             gc::shift(&self.layout, leap_ms, SystemTime::now());
         }
         if let Err(fault) = checkpoint::save_volatile(&path, &now) {
-            warn!("a leap of the clock may go unnoticed: {fault}");
+            warn!("a clock jump may go unnoticed: {fault}");
         }
     }
 }

@@ -32,7 +32,7 @@ pub(crate) async fn end_tasks(
     if !is_shutting_down().await {
         return;
     }
-    info!("the machine shuts down, so all tasks end");
+    info!("the machine shuts down, so all tasks are stopped");
     let _ = meter.try_send(meter::Message::RefuseWork("its machine shuts down"));
     sleep(STEP).await;
     let mut until = Instant::now() + TASKS_TIMEOUT;
@@ -41,7 +41,7 @@ pub(crate) async fn end_tasks(
         // Tasks that were launched meanwhile end too.
         let _ = tasks.try_send(tasks::Message::Input(Input::EndWithNode));
         let (answer, view) = oneshot::channel();
-        if tasks.try_send(tasks::Message::Look(answer)).is_ok()
+        if tasks.try_send(tasks::Message::Snapshot(answer)).is_ok()
             && let Ok(view) = view.await
         {
             if view.tasks.is_empty() {

@@ -214,7 +214,7 @@ impl TaskManager {
                 self.apply(Input::Unlinked);
                 let _ = answer.send(self.inventory());
             }
-            Message::Look(answer) => {
+            Message::Snapshot(answer) => {
                 let _ = answer.send(self.view());
             }
             Message::Linked(agent_id) => {

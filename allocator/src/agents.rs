@@ -185,7 +185,7 @@ impl Listening {
             match message {
                 Ok(Some(message)) => {
                     if let Err(wrong) = self.take(message).await {
-                        warn!(%agent, "{wrong}; ended its stream");
+                        warn!(%agent, "{wrong}; closed its stream");
                         self.trouble.send_replace(Some(wrong.into()));
                         break;
                     }

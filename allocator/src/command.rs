@@ -9,7 +9,7 @@ use tokio::signal::unix::{SignalKind, signal};
 pub struct Arguments {
     #[command(flatten)]
     overrides: Overrides,
-    /// First become an allocator of a cluster: reads a line of `headroom invite --allocator`
+    /// Join a cluster first: read an invitation of `headroom invite --allocator` from standard input
     #[arg(long)]
     join: bool,
 }

@@ -101,7 +101,7 @@ pub(crate) fn plain(field: impl Display, text: String, most: usize) -> Result<St
     if text.len() > most {
         return Err(wrong(
             field,
-            format_args!("has {} bytes, at most {most} are taken", text.len()),
+            format_args!("has {} bytes, at most {most} are allowed", text.len()),
         ));
     }
     if text.contains(char::is_control) {
@@ -119,7 +119,7 @@ pub(crate) fn cut(mut text: String) -> String {
 /// Checks that there are at most `most` items.
 pub(crate) fn at_most(field: impl Display, count: usize, most: usize) -> Result<(), Wrong> {
     if count > most {
-        return Err(wrong(field, format_args!("{count} are too many, at most {most} are taken")));
+        return Err(wrong(field, format_args!("{count} are too many, at most {most} are allowed")));
     }
     Ok(())
 }

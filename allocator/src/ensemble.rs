@@ -197,7 +197,7 @@ impl Member<'_> {
                     () = shutdown.as_mut() => is_over = true,
                     () = is_isolated(isolation, peers, &driver) => {}
                     () = introduce(&driver, &directory, peers) => {}
-                    () = follow_standbys(candidacy, peers) => warn!("the session has ended"),
+                    () = follow_standbys(candidacy, peers) => warn!("the session has expired"),
                 }
             })
             .await;

@@ -20,7 +20,7 @@ const INDEX: &str = concat!(
     "Headroom allocator ",
     env!("CARGO_PKG_VERSION"),
     "\n\nThis port serves gRPC (headroom.v1, with reflection) to agents, frameworks and the\n\
-      command line. To look around, run `headroom top`, `headroom ps` or `headroom why`.\n\n\
+      command line. For an overview, run `headroom top`, `headroom ps` or `headroom why`.\n\n\
       /api/v1    Mesos' HTTP API, with its legacy endpoints (/state, /metrics/snapshot, ...)\n\
       /metrics   metrics for Prometheus\n\
       /healthz   200 if the allocator is healthy, otherwise 503 and the reason\n"

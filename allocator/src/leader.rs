@@ -75,7 +75,7 @@ impl Running {
         self.driver.stop().await;
         self.server.finish(SHUTDOWN_GRACE).await;
         if result.is_ok() && timeout(SHUTDOWN_GRACE, self.core_thread.ended()).await.is_err() {
-            warn!("the core did not end in time");
+            warn!("the core did not stop in time");
         }
         result
     }
@@ -104,7 +104,7 @@ pub(crate) async fn lead(
     let Begun { store, epoch, records } = begun;
     let mut machine = Machine::new(config.settings(), epoch);
     let epoch = epoch.number;
-    info!(epoch, records = records.len(), registry = config.registry_name(), "restored");
+    info!(epoch, records = records.len(), registry = config.registry_name(), "loaded the registry");
     let mut history = History::new(config.completed.bounds());
     history.restore(&records);
     history.write_to(task_archive::write(&config.state_dir).map_err(ServeError::Thread)?);

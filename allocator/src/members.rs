@@ -84,7 +84,7 @@ impl AccessService {
                     humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_secs(seconds))
                 };
                 Err(Status::failed_precondition(format!(
-                    "the invitation ended at {}, and it is {} here; `headroom invite` makes a new one",
+                    "the invitation expired at {}, and it is {} here; `headroom invite` makes a new one",
                     text(until_s),
                     text(now_s)
                 )))

@@ -453,7 +453,7 @@ impl Operator for OperatorService {
         let found = self.find(task_id.clone(), framework_id).await?;
         self.check_owner(&rights, Thing::Task(&task_id), &found).await?;
         if found.ended {
-            return Err(Status::not_found(format!("task {task_id:?} has ended already")));
+            return Err(Status::not_found(format!("task {task_id:?} has finished already")));
         }
         self.driver.call(Command::OperatorKill(found.handle, grace)).await?;
         info!(target: AUDIT, task = task_id, framework = %found.framework, "an operator killed a task");

@@ -224,7 +224,7 @@ pub enum RegistryError {
     /// The cluster is closed, and belongs to another key.
     #[error(
         "the cluster is closed, and this allocator lacks its key: `headroom key restore FILE` brings it back, or \
-         `headroom allocator --join` with a line of `headroom invite --allocator` from the leader's machine; if \
+         `headroom allocator --join` with an invitation of `headroom invite --allocator` from the leader's machine; if \
          all allocators have lost it, `headroom secure --new-key`"
     )]
     OtherKey,

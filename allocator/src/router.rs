@@ -74,7 +74,7 @@ impl HttpServer {
     pub(crate) async fn finish(mut self, grace: Duration) {
         self.close();
         if timeout(grace, &mut self.serving).await.is_err() {
-            warn!("closed connections that did not end in time");
+            warn!("closed connections that did not finish in time");
             self.serving.abort();
         }
     }

@@ -82,6 +82,6 @@ pub enum ServeError {
         source: NoSession,
     },
     /// The core's thread ended unexpectedly. The log has the reason.
-    #[error("the core ended by itself; start the allocator again, it goes on from the registry")]
+    #[error("the core has stopped; start the allocator again, it recovers from the registry")]
     CoreEnded,
 }

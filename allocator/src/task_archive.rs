@@ -105,7 +105,7 @@ impl Writer {
     pub(crate) fn add(&self, past: TaskArchive) {
         // The disk is slower than the tasks end.
         if self.0.try_send(Box::new(past)).is_err() {
-            warn!("an ended task is missing in `headroom job history`");
+            warn!("a finished task is missing in `headroom job history`");
         }
     }
 }
@@ -130,7 +130,7 @@ fn write_all(state_dir: &Path, ends: &Receiver<Box<TaskArchive>>) {
             Err(error) => Err(error.kind().into()),
         };
         if let Err(error) = written {
-            warn!("ended tasks are missing in `headroom job history`: {error}");
+            warn!("finished tasks are missing in `headroom job history`: {error}");
         }
     }
 }

@@ -8,12 +8,12 @@ fn order(criterion: &mut Criterion) {
     let mut cluster = Cluster::occupied(shape, |_| SLOTS).expect("a full cluster");
     for caller in cluster.frameworks.clone() {
         let command = cluster.one_more(caller, slot());
-        cluster.apply(command).expect("a wish");
+        cluster.apply(command).expect("a demand");
     }
     let machine = cluster.machine_mut();
     assert_eq!(machine.demanding_in_order(false).len(), shape.frameworks);
     let mut group = criterion.benchmark_group("fairness");
-    group.bench_function("1000 hungry frameworks", |bencher| {
+    group.bench_function("1000 waiting frameworks", |bencher| {
         bencher.iter(|| machine.demanding_in_order(false));
     });
     group.finish();

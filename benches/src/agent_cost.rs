@@ -58,7 +58,7 @@ pub struct Measured {
     /// Running tasks on guaranteed resources.
     pub tasks: usize,
     /// The agent's source of measurements (docs/measuring.md).
-    pub rung: String,
+    pub measurement_mode: String,
     /// The measurement without, then the one with, a task on revocable resources.
     pub windows: Vec<Window>,
     /// Number of supervisor processes; each container has one.
@@ -112,7 +112,7 @@ async fn measure_on(cluster: &Cluster, quick: bool) -> Result<Measured, Fault> {
     let beside = Window { services: SERVICES, ..measure_window(cluster, 1, window).await? };
     drop(services);
 
-    let (rung, lent_tasks) = agent_state(&url).await?;
+    let (measurement_mode, lent_tasks) = agent_state(&url).await?;
     if lent_tasks != 1 {
         return Err(Fault::Core(format!("{lent_tasks} tasks run on lent resources, not 1")));
     }
@@ -130,7 +130,7 @@ async fn measure_on(cluster: &Cluster, quick: bool) -> Result<Measured, Fault> {
     wait_until_none_runs(&url).await?;
     Ok(Measured {
         tasks: TASKS,
-        rung,
+        measurement_mode,
         windows: vec![without, with, beside],
         supervisors: supervisors.len(),
         supervisors_memory,
@@ -242,8 +242,9 @@ async fn cluster(address: &str) -> Result<v1::Cluster, Fault> {
 /// The agent's source of measurements, and the number of tasks on revocable resources.
 async fn agent_state(address: &str) -> Result<(String, usize), Fault> {
     let cluster = cluster(address).await?;
-    let rung = cluster.agents.first().map(|agent| agent.rung.clone()).unwrap_or_default();
-    Ok((rung, cluster.tasks.iter().filter(|task| task.revocable).count()))
+    let measurement_mode = cluster.agents.first().map_or("", |agent| &agent.rung);
+    let measurement_mode = headroom_proto::measurement_mode(measurement_mode).to_owned();
+    Ok((measurement_mode, cluster.tasks.iter().filter(|task| task.revocable).count()))
 }
 
 async fn wait_until_none_runs(address: &str) -> Result<(), Fault> {

@@ -6,7 +6,7 @@ use std::{fs, path::Path};
 
 /// Criterion's names of the benchmarks, which are also the names of their directories.
 pub const BENCHES: [&str; 3] =
-    ["fit/10000 agents", "fit/10000 agents, none fits", "fairness/1000 hungry frameworks"];
+    ["fit/10000 agents", "fit/10000 agents, none fits", "fairness/1000 waiting frameworks"];
 
 #[derive(Clone, Debug, Serialize)]
 pub struct Measured {

@@ -27,7 +27,7 @@ fn write(report: &Report, f: &mut Formatter<'_>) -> Result {
         machine.cores, machine.cpu, machine.kernel
     )?;
     if report.quick {
-        writeln!(f, "quick: fewer samples than figures to quote need")?;
+        writeln!(f, "quick: too few samples to quote the results")?;
     }
     part(f, "Event to offer inside the core, us", report.allocation.as_ref(), |f, all| {
         allocation(f, all)
@@ -273,11 +273,11 @@ fn agent(f: &mut Formatter<'_>, of: &agent_cost::Measured) -> Result {
     }
     writeln!(
         f,
-        "  beside it: {} supervisors, RSS {:.1} MiB together (Pss {}); allocator RSS {:.1} MiB; rung {}",
+        "  beside it: {} supervisors, RSS {:.1} MiB together (Pss {}); allocator RSS {:.1} MiB; measurement mode {}",
         of.supervisors,
         of.supervisors_memory.rss_mib,
         mib(of.supervisors_memory.pss_mib),
         of.allocator_memory.rss_mib,
-        of.rung
+        of.measurement_mode
     )
 }

@@ -231,7 +231,7 @@ pub(crate) fn print(f: &mut Formatter<'_>, of: &Measured) -> fmt::Result {
         Some(Shown { painted_ms, metrics_ms }) => {
             writeln!(
                 f,
-                "  first paint after {painted_ms:.0} ms, figures after {metrics_ms:.0} ms"
+                "  first paint after {painted_ms:.0} ms, metrics after {metrics_ms:.0} ms"
             )?;
         }
         None => writeln!(f, "  not shown: Chromium or `npm ci` in `web` is missing")?,

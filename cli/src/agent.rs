@@ -7,9 +7,9 @@ use headroom_agent::command;
 
 use crate::failure::Failure;
 
-/// Run this machine's agent: it runs the tasks, and measures what they really use
+/// Run the agent, which starts and measures this node's tasks
 ///
-/// It works for an allocator, on this machine or another. `headroom up` is both in one process.
+/// It connects to an allocator on this machine or another. `headroom up` runs both in one process.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:

@@ -23,50 +23,50 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Maximum number of tasks that `--wait` lists.
 const MAX_NAMED: usize = 5;
 
-/// Give a node no new tasks; running ones continue
+/// Stop scheduling tasks on a node; running tasks continue
 #[derive(Debug, Args)]
 pub(crate) struct DeactivateArgs {
-    /// The node: its agent's id or its name
+    /// Node name or agent ID
     #[arg(value_name = "NODE")]
     node: String,
 }
 
-/// Give a node no new tasks, and end the running ones
+/// Stop scheduling tasks on a node, and kill the running ones
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
-  headroom drain NODE --wait            come back when nothing runs there any more
-  headroom drain NODE --max-grace 30s   force what has not ended half a minute after it was asked to
-  headroom reactivate NODE              give it work again")]
+  headroom drain NODE --wait            return when the node is empty
+  headroom drain NODE --max-grace 30s   SIGKILL what still runs 30 s after SIGTERM
+  headroom reactivate NODE              schedule tasks on it again")]
 pub(crate) struct DrainArgs {
-    /// The node: its agent's id or its name
+    /// Node name or agent ID
     #[arg(value_name = "NODE")]
     node: String,
-    /// Maximum grace period of the tasks [default: as long as each task has]
+    /// Upper limit on the tasks' grace periods [default: each task's own]
     #[arg(long, value_name = "TIME", value_parser = duration::parse)]
     max_grace: Option<Duration>,
-    /// Mark the node gone for good when its tasks have ended
+    /// Mark the node as gone when its tasks have exited
     #[arg(long)]
     mark_gone: bool,
-    /// Wait until all tasks have ended and their frameworks have acknowledged it
+    /// Wait until all tasks have exited and their frameworks have acknowledged it
     #[arg(long)]
     wait: bool,
 }
 
-/// Give a deactivated or drained node new tasks again
+/// Schedule tasks on a deactivated or drained node again
 #[derive(Debug, Args)]
 pub(crate) struct ReactivateArgs {
-    /// The node: its agent's id or its name
+    /// Node name or agent ID
     #[arg(value_name = "NODE")]
     node: String,
 }
 
-/// Mark a node gone for good: its tasks are lost, and its agent can never return
+/// Remove a node permanently: its tasks are lost, and its agent cannot register again
 #[derive(Debug, Args)]
 #[command(after_help = "\
 It can't be undone. To use the machine again start its agent with a new state directory.")]
 pub(crate) struct GoneArgs {
-    /// The node: its agent's id or its name
+    /// Node name or agent ID
     #[arg(value_name = "NODE")]
     node: String,
 }
@@ -120,7 +120,7 @@ pub(crate) async fn agents(client: &Client, output: Output) -> Result<(), Failur
         return output.json(&Listing { agents: agents.iter().map(AgentRecord::from).collect() });
     }
     if agents.is_empty() {
-        return output.line("no nodes; `headroom invite` prints a line that adds one");
+        return output.line("no nodes; `headroom invite` prints a command that adds one");
     }
     let rows = agents.iter().map(|agent| row(agent).to_vec()).collect();
     output.line(table::print(&COLUMNS, rows, table::room(), output))
@@ -188,7 +188,7 @@ pub(crate) async fn deactivate(
     let agent_id = find_id(&args.node, client).await?;
     let answer = client.operator().deactivate_agent(DeactivateAgentRequest { agent_id }).await;
     let subject = Subject::Node(&args.node);
-    let agent = answer.map_err(|e| client.failure("cannot deactivate it", &e, subject))?;
+    let agent = answer.map_err(|e| client.failure("cannot deactivate the node", &e, subject))?;
     tell(&agent.into_inner(), output)
 }
 
@@ -203,7 +203,7 @@ pub(crate) async fn drain(
     let request = DrainAgentRequest { agent_id: agent_id.clone(), drain };
     let answer = client.operator().drain_agent(request).await;
     let subject = Subject::Node(&args.node);
-    let agent = answer.map_err(|e| client.failure("cannot drain it", &e, subject))?;
+    let agent = answer.map_err(|e| client.failure("cannot drain the node", &e, subject))?;
     let mut agent = agent.into_inner();
     let (mut told, mut retry_window) = (String::new(), RetryWindow::default());
     while args.wait && agent.standing() == AgentStanding::Draining {
@@ -236,7 +236,7 @@ fn left_on(agent_id: &str, cluster: &Cluster) -> String {
         left.map(|task| format!("{} ({})", task.task_id, state::state_word(task.state))).collect();
     let more = left.len().saturating_sub(MAX_NAMED);
     match left.len() {
-        0 => "the last tasks' ends to be confirmed".into(),
+        0 => "the last tasks' exits to be acknowledged".into(),
         count if more > 0 => {
             format!("{count} tasks: {} and {more} more", left[..MAX_NAMED].join(", "))
         }
@@ -252,7 +252,7 @@ pub(crate) async fn reactivate(
     let agent_id = find_id(&args.node, client).await?;
     let answer = client.operator().reactivate_agent(ReactivateAgentRequest { agent_id }).await;
     let subject = Subject::Node(&args.node);
-    let agent = answer.map_err(|e| client.failure("cannot reactivate it", &e, subject))?;
+    let agent = answer.map_err(|e| client.failure("cannot reactivate the node", &e, subject))?;
     tell(&agent.into_inner(), output)
 }
 
@@ -261,18 +261,20 @@ pub(crate) async fn gone(args: &GoneArgs, client: &Client, output: Output) -> Re
     let request = MarkAgentGoneRequest { agent_id: agent_id.clone() };
     let answer = client.operator().mark_agent_gone(request).await;
     let subject = Subject::Node(&args.node);
-    answer.map_err(|e| client.failure("cannot declare it gone", &e, subject))?;
+    answer.map_err(|e| client.failure("cannot mark the node as gone", &e, subject))?;
     let record = serde_json::json!({ "agent_id": agent_id, "gone": true });
-    output.either(&record, || format!("agent {agent_id} is gone for good"))
+    output.either(&record, || format!("agent {agent_id} was removed permanently"))
 }
 
 fn tell(agent: &AgentState, output: Output) -> Result<(), Failure> {
     output.either(&AgentRecord::from(agent), || {
         let AgentState { agent_id, hostname, tasks, .. } = agent;
         match agent.standing() {
-            AgentStanding::Active => format!("{hostname} ({agent_id}) takes work again"),
+            AgentStanding::Active => format!("{hostname} ({agent_id}) accepts tasks again"),
             AgentStanding::Deactivated => {
-                format!("{hostname} ({agent_id}) has no new work; {tasks} tasks run on there")
+                format!(
+                    "{hostname} ({agent_id}) gets no new tasks; {tasks} tasks keep running there"
+                )
             }
             AgentStanding::Draining => {
                 format!("{hostname} ({agent_id}) is draining; {tasks} tasks are left there")

@@ -7,7 +7,7 @@ use headroom_allocator::command;
 
 use crate::failure::Failure;
 
-/// Run the cluster's allocator, which decides which work gets which resources
+/// Run the allocator, which assigns resources to jobs and frameworks
 ///
 /// Each node runs `headroom agent`. `headroom up` is both in one process.
 #[derive(Debug, Args)]

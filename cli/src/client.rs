@@ -33,7 +33,9 @@ impl Translate for Client {
 
 fn not_found(subject: Subject<'_>) -> Option<Failure> {
     let (kind, name, next) = match subject {
-        Subject::Task(name) => ("task", name, "`headroom ps -a` lists them, ended ones too"),
+        Subject::Task(name) => {
+            ("task", name, "`headroom ps -a` lists them, including finished ones")
+        }
         Subject::Framework(name) => ("framework", name, "`headroom frameworks` lists them"),
         Subject::Role(name) => ("role", name, "`headroom roles` lists them"),
         Subject::Node(name) => ("node", name, "`headroom agents` lists them"),

@@ -16,14 +16,14 @@ pub(crate) enum Command {
     Invite(invite::InviteArgs),
     Join(Box<join::JoinArgs>),
     Doctor(doctor::DoctorArgs),
-    /// List members, people and tokens, and what they may do
+    /// List member nodes, users and tokens, with their rights
     Members,
     Grant(members::GrantArgs),
     Revoke(members::RevokeArgs),
     Token(members::TokenArgs),
     Secure(secure::SecureArgs),
     Proxy(proxy::ProxyArgs),
-    /// Print the cluster's certificate, for tools that speak https
+    /// Print the cluster's CA certificate, for HTTPS clients
     Ca,
     Key(members::KeyArgs),
     Run(Box<run::args::RunArgs>),
@@ -40,7 +40,7 @@ pub(crate) enum Command {
     #[command(aliases = ["stop", "cancel"])]
     Kill(kill::KillArgs),
     Why(why::WhyArgs),
-    /// Show the cluster on one page: how full it is, and what is wrong
+    /// Show the cluster's utilization and problems
     #[command(aliases = ["info", "cluster"])]
     Status,
     Top(top::TopArgs),
@@ -51,12 +51,12 @@ pub(crate) enum Command {
     Roles,
     Role(roles::RoleArgs),
     Quota(quota::QuotaArgs),
-    /// List what nodes keep for roles
+    /// List the resources that are reserved for roles
     Reservations,
     Reserve(reserve::ReserveArgs),
     Unreserve(reserve::UnreserveArgs),
     Volume(reserve::VolumeArgs),
-    /// List nodes: how full they are, and what operators have decided about them
+    /// List nodes with their utilization and status
     #[command(aliases = ["nodes", "node"])]
     Agents,
     Deactivate(agents::DeactivateArgs),

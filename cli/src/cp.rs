@@ -17,7 +17,7 @@ use crate::job_client;
 
 const ACTION: &str = "cannot copy that";
 
-/// Copy a file or folder to or from a task, also one that has ended
+/// Copy a file or directory to or from a running or finished task
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -27,14 +27,13 @@ Examples:
 
 A path is relative to the task's sandbox. An absolute one is in its running Docker container.")]
 pub(crate) struct CpArgs {
-    /// TASK:PATH, or a path of this machine
+    /// Source: TASK:PATH or a local path
     #[arg(value_name = "FROM")]
     from: String,
-    /// The other one of the two. A folder that exists gets the copy; otherwise this is the copy's name.
-    /// `-` prints a file
+    /// Destination: a local path or TASK:PATH. An existing directory receives the copy; `-` prints a file
     #[arg(value_name = "TO")]
     to: String,
-    /// The framework's id, where several have a task of that name
+    /// Framework ID, if several frameworks have a task of that name
     #[arg(long, value_name = "FRAMEWORK")]
     framework: Option<String>,
 }

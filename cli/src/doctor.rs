@@ -39,10 +39,10 @@ const NVIDIA_LIBRARY: &str = "libnvidia-ml.so.1";
 const LIBRARIES: [&str; 4] =
     ["/usr/lib/x86_64-linux-gnu", "/usr/lib/aarch64-linux-gnu", "/usr/lib64", "/usr/lib"];
 
-/// Say what this machine has and lacks, what each absence costs, and the command that mends it
+/// Check this machine for what Headroom needs, and show how to fix what is missing
 #[derive(Debug, Args)]
 #[command(after_help = "\
-It looks at this machine only, and changes nothing. `headroom why NODE` asks a running agent.
+It checks only this machine, and changes nothing. `headroom why NODE` asks a running agent.
 
 Exit code 1 if tasks can't run here, 0 otherwise.")]
 pub(crate) struct DoctorArgs {
@@ -100,7 +100,7 @@ pub(crate) async fn doctor(args: &DoctorArgs, output: Output) -> Result<u8, Fail
         there(
             "kernel types",
             BTF,
-            "no figures of how long tasks wait for a CPU",
+            "no metrics of how long tasks wait for a CPU",
             "install your distribution's own kernel: it has CONFIG_DEBUG_INFO_BTF",
         ),
         event_loop(),
@@ -135,7 +135,7 @@ fn page(report: &Report<'_>, output: Output) -> String {
         lines.push(format!("{} {what}: {found}", output.paint(format!("{word:6}"), tone)));
         if !cost.is_empty() {
             lines.push(format!("         costs: {cost}"));
-            lines.push(format!("         mend:  {fix}"));
+            lines.push(format!("         fix:   {fix}"));
         }
     }
     let verdict = match (report.can_run_tasks, report.can_lend) {
@@ -187,9 +187,12 @@ fn callers() -> Finding {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0));
     let address = listener.as_ref().ok().and_then(|listener| listener.local_addr().ok());
     let is_there = address.is_some_and(|address| identify_listener(address).is_some());
-    let found =
-        if is_there { "the kernel names them" } else { "the kernel module tcp_diag is missing" };
-    let cost = "agents and commands on this machine are taken for strangers";
+    let found = if is_there {
+        "the kernel identifies them"
+    } else {
+        "the kernel module tcp_diag is missing"
+    };
+    let cost = "agents and commands on this machine cannot be identified";
     let finding = Finding::new("callers", found).or(is_there, cost, "sudo modprobe tcp_diag");
     Finding { is_needed: true, ..finding }
 }
@@ -301,7 +304,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn docker_is_looked_for_where_the_agent_looks() {
+    async fn docker_is_checked_at_the_agents_socket() {
         let dir = tempfile::tempdir().unwrap();
         let (file, socket) = (dir.path().join("agent.toml"), dir.path().join("docker.sock"));
         fs::write(&file, format!("docker_socket = {socket:?}")).unwrap();
@@ -325,7 +328,7 @@ mod tests {
         let output = Output { json: false, color: false, color_errors: false };
         let page = page(&report, output);
         assert!(page.contains("sudo headroom up") && page.contains("no task can start"), "{page}");
-        assert_eq!(page.matches("mend:").count(), 3, "{page}");
+        assert_eq!(page.matches("fix:").count(), 3, "{page}");
         assert!(page.contains("ok     rights: root"), "{page}");
     }
 }

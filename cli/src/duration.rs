@@ -8,7 +8,7 @@ use std::time::Duration;
 /// Parses spans such as `5s`, `10m` or `1h 30m`.
 pub(crate) fn parse(text: &str) -> Result<Duration, String> {
     humantime::parse_duration(text)
-        .map_err(|_| "not a span of time; write it as 5s, 10m or 1h30m".into())
+        .map_err(|_| "not a duration; write it as 5s, 10m or 1h30m".into())
 }
 
 /// As [`parse`], but not zero.

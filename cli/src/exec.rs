@@ -15,7 +15,7 @@ use crate::signals::Signals;
 use crate::task_lookup;
 use session::{Streams, attend};
 
-/// Run a command in a running task: as its user, with its variables, within its limits
+/// Run a command in a running task, with its user, environment and limits
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -24,20 +24,20 @@ Examples:
   headroom exec -it -u root web sh      a service of the compose.yaml in this directory
   headroom exec shop/web ls             a service of the job shop
 
-The exit code is the command's, or as of `headroom run`. The command ends with this one.")]
+The exit code is the command's, or as of `headroom run`. The command is killed when this one exits.")]
 pub(crate) struct ExecArgs {
     #[command(flatten)]
     streams: Streams,
-    /// The framework's id, where several have a task of that name
+    /// Framework ID, if several frameworks have a task of that name
     #[arg(long, value_name = "FRAMEWORK")]
     framework: Option<String>,
-    /// Run it as this user: one of the container's image, or else one that you may run tasks as
+    /// Run as this user: one in the container's image, or one that you may run tasks as
     #[arg(short, long, value_name = "USER", value_parser = NonEmptyStringValueParser::new())]
     user: Option<String>,
-    /// The task's id, JOB/SERVICE, or a service of the project in this directory
+    /// Task ID, JOB/SERVICE, or a service of the Compose project in this directory
     #[arg(value_name = "TASK")]
     task: String,
-    /// The command and its arguments; all that follows belongs to it
+    /// The command and its arguments
     #[arg(value_name = "COMMAND", required = true, trailing_var_arg = true)]
     command: Vec<String>,
 }

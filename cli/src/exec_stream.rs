@@ -81,7 +81,7 @@ impl ExecStream {
     ) -> Result<u8, Failure> {
         let failed = |message: String| Failure::Call { action: ACTION, message };
         let broken =
-            || failed("the connection to its node broke, which has ended the command".into());
+            || failed("the connection to its node broke, which has killed the command".into());
         loop {
             let message = self.output.message().await.ok().flatten().ok_or_else(broken)?;
             let written = match message.output {

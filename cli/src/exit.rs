@@ -19,18 +19,18 @@ pub(crate) const WAITING: u8 = 5;
 /// The end of `headroom --help`.
 pub(crate) const HELP: &str = "\
 Exit codes:
-  0    all went well
-  1    it did not work; standard error says what, and what to do next
-  2    the command line was wrong
+  0    success
+  1    failure; standard error has the cause and the next step
+  2    usage error
   3    no allocator answers at the address
   4    no such task, framework or role
-  5    why: it waits, or no node could ever satisfy it
+  5    why: it is pending, or fits on no node
   run, exec and wait return the task's own exit code, or
-  124  the task ran for longer than it may (--max-time)
-  125  headroom itself failed (refused, lost, not placed in time, output incomplete)
+  124  the task exceeded --max-time
+  125  headroom itself failed (refused, lost, not scheduled in time, output incomplete)
   126  the task's program cannot be executed
   127  there is no such program
-  128+n  signal n ended the task; 137 is also said of a task that passed its memory limit";
+  128+n  signal n killed the task; 137 also means that it exceeded its memory limit";
 
 /// The end of `headroom run --help`.
 pub(crate) const RUN_HELP: &str = "\
@@ -43,23 +43,23 @@ Examples:
   zcat log.gz | headroom run --stdin --max-time 1h -- ./count
   headroom run --detach --name web -- ./serve     then: headroom logs -f web
 
-Ctrl-C asks the task to end and waits for it; a second Ctrl-C kills it at once. If this command is killed, \
-its task is ended too. SIGUSR1 and SIGUSR2 reach the task. If this machine sleeps, or the allocator is \
-away, the task goes on for --away.
-When it waits longer than three seconds for a place, it says why. Without --stdin or -i, the task has \
+Ctrl-C sends the task SIGTERM and waits for it; a second Ctrl-C sends SIGKILL. If this command is killed, \
+its task is killed too. SIGUSR1 and SIGUSR2 reach the task. If this machine sleeps, or the allocator is \
+unreachable, the task keeps running for --away.
+When it is pending for longer than three seconds, it says why. Without --stdin or -i, the task has \
 no standard input. Unless set otherwise, its node keeps the last 320 MiB of its output. If you read more \
 slowly than that is written, some is lost: let it write large results into a file.
 
 Exit codes:
   the task's own, or
-  2      the command line was wrong
+  2      usage error
   124    the task ran for longer than --max-time
-  125    headroom itself failed: no allocator, refused, lost, not placed in time; or the task ended
-         well, but part of its output is missing here
+  125    headroom itself failed: no allocator, refused, lost, not scheduled in time; or the task
+         succeeded, but part of its output is missing here
   126    the program cannot be executed
   127    there is no such program where it runs
-  128+n  signal n ended the task (143: it was asked to stop)
-  137    the task passed its memory limit; standard error says so";
+  128+n  signal n killed the task (143: SIGTERM)
+  137    the task exceeded its memory limit; standard error says so";
 
 /// The end of `headroom gang --help`.
 pub(crate) const GANG_HELP: &str = "\
@@ -70,4 +70,4 @@ Examples:
 Each task finds RANK, WORLD_SIZE, LOCAL_RANK, LOCAL_WORLD_SIZE, GROUP_RANK, MASTER_ADDR, MASTER_PORT,
 HEADROOM_GANG_HOSTS (address:port of each rank), PET_* for torchrun, and PMI_* for MPI.
 SIGUSR1 and SIGUSR2 reach every task.
-When one task fails, the others are ended. The exit code is that of the first failure, or as of run.";
+When one task fails, the others are killed. The exit code is that of the first failure, or as of run.";

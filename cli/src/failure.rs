@@ -23,10 +23,10 @@ pub(crate) enum Failure {
     Call { action: &'static str, message: String },
     #[error("cannot guarantee that to role {role}: {message}")]
     Overpromised { role: String, message: String },
-    #[error("task {task:?} found no place within {waited}")]
+    #[error("task {task:?} was not scheduled within {waited}")]
     NotPlaced { task: String, waited: String },
     #[error(
-        "the allocator at {address} has been away for {gone}; this command no longer waits for task {task:?}"
+        "the allocator at {address} has been unreachable for {gone}; this command no longer waits for task {task:?}"
     )]
     Abandoned { address: String, task: String, gone: String },
     #[error("{action}: {source}")]

@@ -66,14 +66,14 @@ fn state(framework: &FrameworkState) -> (&'static str, Tone) {
     }
 }
 
-/// End a framework: its tasks are killed and it is forgotten
+/// Remove a framework and kill its tasks
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
   headroom frameworks                 find the id
   headroom teardown F45057-3")]
 pub(crate) struct TeardownArgs {
-    /// The framework's id, or its name where only one has it
+    /// Framework ID, or its name if that is unique
     #[arg(value_name = "FRAMEWORK")]
     framework: String,
 }
@@ -93,7 +93,7 @@ pub(crate) async fn teardown(
     answer.map_err(|e| match e.code() {
         // A text that is no valid id is no existing name either.
         Code::InvalidArgument => client.failure("", &Status::not_found(""), subject),
-        _ => client.failure("cannot tear it down", &e, subject),
+        _ => client.failure("cannot tear the framework down", &e, subject),
     })?;
     let record = serde_json::json!({ "framework_id": framework_id, "torn_down": true });
     output.either(&record, || format!("{framework_id} was torn down, its tasks are being killed"))
@@ -108,7 +108,7 @@ fn find(frameworks: &[FrameworkState], wanted: &str) -> Result<String, Failure> 
     match (named.next(), named.count()) {
         (Some(one), 0) => Ok(one.framework_id.clone()),
         (Some(_), more) => Err(Failure::Call {
-            action: "cannot tear it down",
+            action: "cannot tear the framework down",
             message: format!("{} frameworks are named {wanted:?}; give the id instead", more + 1),
         }),
         // The allocator can know more frameworks than the listing has, so it decides.

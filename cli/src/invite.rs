@@ -16,10 +16,10 @@ use crate::members::{
 };
 use crate::output::{Output, note};
 
-/// Print an invitation: a command that adds a machine, or signs a person in
+/// Print an invitation: a command that adds a node or signs a user in
 ///
-/// Paste it on that machine. By default it works once, for 15 minutes; `headroom revoke ID` cancels
-/// it. If only this machine reaches the allocator, the first invitation opens a port for members.
+/// Paste it on the other machine. By default it works once, for 15 minutes; `headroom revoke ID` cancels it. If the
+/// allocator listens only on loopback, the first invitation opens a port for members.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -33,7 +33,7 @@ pub(crate) struct InviteArgs {
     /// Invite another allocator, which gets the cluster's key
     #[arg(long, conflicts_with = "person")]
     allocator: bool,
-    /// Invite somebody to use the command line from their own machine
+    /// Invite a user to use the command line from their own machine
     #[arg(long, value_name = "NAME")]
     person: Option<String>,
     /// Admit up to N machines [default: 1]
@@ -43,12 +43,12 @@ pub(crate) struct InviteArgs {
     /// How long the invitation is valid, at most 30 days [default: 15m]
     #[arg(long = "for", value_name = "TIME", value_parser = duration::parse_positive)]
     valid_for: Option<Duration>,
-    /// The machines promise nothing, and only lend what their own services leave idle
+    /// The nodes offer no guaranteed resources, and only lend what their own services leave idle
     #[arg(long, conflicts_with_all = ["person", "allocator"])]
     lend_only: bool,
     #[command(flatten)]
     rights: Rights,
-    /// Open the port for members at this address, or move it there [default: this machine's address]
+    /// Listen for members at this address [default: this machine's address]
     #[arg(long, value_name = "IP:PORT")]
     listen: Option<SocketAddr>,
 }

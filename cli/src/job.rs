@@ -37,7 +37,7 @@ use crate::exit;
 use crate::failure::Failure;
 use crate::output::{self, Output};
 
-/// Run Docker Compose files; list and change all jobs
+/// Manage jobs, and run Docker Compose projects
 #[derive(Debug, Args)]
 pub(crate) struct JobArgs {
     #[command(subcommand)]
@@ -58,15 +58,15 @@ enum JobCommand {
     Advise(advice::AdviseArgs),
     #[command(visible_alias = "retry")]
     Restart(change::RestartArgs),
-    /// Start no further tasks of a job, such as a scheduled one; running tasks go on
+    /// Pause a job: it starts no further tasks, and running tasks continue
     Pause(change::PauseArgs),
-    /// Let a paused job start tasks again
+    /// Resume a paused job
     Resume(change::PauseArgs),
     #[command(visible_alias = "down")]
     Stop(stop::StopArgs),
 }
 
-/// Show what a Docker Compose file would start or change, and what of it Headroom does not read
+/// Show what a Docker Compose file would start or change, and which keys are ignored
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:

@@ -91,7 +91,7 @@ pub(crate) enum Lookup {
     Unknown,
 }
 
-pub(crate) async fn look_up(client: &Client, name: &str) -> Result<Lookup, Failure> {
+pub(crate) async fn lookup(client: &Client, name: &str) -> Result<Lookup, Failure> {
     let status = match ask(client, named(name)).await {
         Ok(target) => return Ok(Lookup::Found(target.into())),
         Err(status) => status,
@@ -114,7 +114,7 @@ pub(crate) async fn find(
     if framework.is_some() {
         return Ok(None);
     }
-    Ok(if let Lookup::Found(target) = look_up(client, name).await? { Some(*target) } else { None })
+    Ok(if let Lookup::Found(target) = lookup(client, name).await? { Some(*target) } else { None })
 }
 
 /// The IDs of one task and of its framework, which is empty if the name is no job's.

@@ -25,14 +25,14 @@ use crate::signals::Signals;
 const MAX_INPUT: u64 = 64 << 10;
 const ACTION: &str = "cannot join";
 
-/// Take an invitation: make this machine a member, or sign in
+/// Join a cluster with an invitation, as a node or as a user
 ///
-/// Reads the line of `headroom invite` from standard input, so that its secret stands in no list of
-/// processes. A machine that joins then runs the agent, until Ctrl-C; tasks run on, and
-/// `headroom agent` starts it again. The agent's flags are stored, and apply to every later start.
+/// Reads the output of `headroom invite` from standard input, which keeps its secret out of the process list. A node
+/// then runs the agent until Ctrl-C; its tasks keep running, and `headroom agent` starts it again. The agent's flags
+/// are stored, and apply to every later start.
 #[derive(Debug, Args)]
 pub(crate) struct JoinArgs {
-    /// Only become a member; something else starts the agent
+    /// Join without starting the agent
     #[arg(long)]
     no_start: bool,
     #[command(flatten)]
@@ -65,7 +65,7 @@ fn read() -> Result<Invitation, Failure> {
     let failed = |source| Failure::Io { action: "cannot read the invitation", source };
     let mut text = String::new();
     if io::stdin().is_terminal() {
-        eprintln!("Paste the line of `headroom invite`:");
+        eprintln!("Paste the output of `headroom invite`:");
         io::stdin().read_line(&mut text).map_err(failed)?;
     } else {
         io::stdin().take(MAX_INPUT).read_to_string(&mut text).map_err(failed)?;
@@ -82,7 +82,7 @@ async fn join_node(
     let flags = Flags { lend_only, ..args.agent.clone() };
     let config = Config::load(&flags).map_err(usage)?;
     let directory = make_directory(&config)
-        .map_err(|source| Failure::Io { action: "cannot make the agent's directory", source })?;
+        .map_err(|source| Failure::Io { action: "cannot create the agent's directory", source })?;
     let (agent_id, instance) = headroom_agent::identity::known(&directory);
     let hostname = hostname(&config);
     let request = v1::JoinRequest { secret: String::new(), hostname, agent_id, instance };
@@ -90,7 +90,7 @@ async fn join_node(
     let joined = ask(invitation, key.map_err(failed)?.map_err(failed)?, request).await?;
     if joined.is_gone {
         return Err(usage(format_args!(
-            "an operator has removed this agent for good: stop it, remove {}, and paste the invitation again",
+            "an operator has removed this agent permanently: stop it, remove {}, and paste the invitation again",
             config.state_dir.display()
         )));
     }
@@ -139,7 +139,7 @@ fn describe(args: &JoinArgs, config: &Config, joined: &Joined, file: &Path) -> S
 
 async fn sign_in(invitation: &Invitation, output: Output) -> Result<(), Failure> {
     let directory = sign_in::make_directory().map_err(|source| Failure::Io {
-        action: "cannot make the directory for the key",
+        action: "cannot create the directory for the key",
         source,
     })?;
     let key = Membership::key(&directory).map_err(failed)?;

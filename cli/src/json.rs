@@ -113,6 +113,8 @@ pub(crate) struct AgentRecord {
     /// Null: lent tasks yield, they have no quota.
     pub(crate) revocable_quota_cpus: Option<f64>,
     pub(crate) reclaim_ms_max: Option<f64>,
+    pub(crate) measurement_mode: &'static str,
+    /// The same as a letter.
     pub(crate) rung: String,
     pub(crate) absences: Vec<AbsenceRecord>,
     pub(crate) refusing_work: Option<String>,
@@ -284,6 +286,7 @@ impl From<&AgentState> for AgentRecord {
             reclaims: a.reclaims,
             revocable_quota_cpus: a.revocable_quota_cpus,
             reclaim_ms_max: a.reclaim_ms_max,
+            measurement_mode: headroom_proto::measurement_mode(&a.rung),
             rung: a.rung.clone(),
             absences: absences
                 .map(|x| AbsenceRecord { signal: x.signal.clone(), reason: x.reason.clone() })

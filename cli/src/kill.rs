@@ -24,15 +24,15 @@ Examples:
   headroom kill web-3f9a01 crunch
   headroom kill web-3f9a01 --grace 0s     at once
 
-It returns when the allocator has taken the order; `headroom ps -a` shows the end.")]
+It returns when the allocator has accepted the request; `headroom ps -a` shows the result.")]
 pub(crate) struct KillArgs {
     /// Jobs, by name or number, or tasks
     #[arg(value_name = "TASK", required = true)]
     tasks: Vec<String>,
-    /// From SIGTERM to SIGKILL [default: what the task was started with]
-    #[arg(long, value_name = "SPAN", value_parser = duration::parse)]
+    /// Grace period between SIGTERM and SIGKILL [default: the task's own]
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     grace: Option<Duration>,
-    /// The framework's id, where several have a task of that name
+    /// Framework ID, if several frameworks have a task of that name
     #[arg(long, value_name = "FRAMEWORK")]
     framework: Option<String>,
 }
@@ -49,7 +49,7 @@ pub(crate) async fn kill(args: &KillArgs, client: &Client, output: Output) -> Re
     for task in &args.tasks {
         let text = match job_client::find(client, task, args.framework.as_deref()).await {
             Ok(Some(target)) => cancel(&target, args, client).await,
-            Ok(None) => kill_one(task, args, client).await.map(|()| format!("ending {task}")),
+            Ok(None) => kill_one(task, args, client).await.map(|()| format!("killing {task}")),
             Err(failure) => Err(failure),
         };
         let one =
@@ -68,7 +68,7 @@ pub(crate) async fn kill(args: &KillArgs, client: &Client, output: Output) -> Re
 async fn cancel(target: &Target, args: &KillArgs, client: &Client) -> Result<String, Failure> {
     let (name, counts) = (target.name(), target.job.counts.unwrap_or_default());
     if target.state().is_final() {
-        let message = format!("{name} has ended already");
+        let message = format!("{name} has finished already");
         return Err(Failure::Call { action: "cannot kill it", message });
     }
     let request = CancelJobRequest {
@@ -80,7 +80,7 @@ async fn cancel(target: &Target, args: &KillArgs, client: &Client) -> Result<Str
     Ok(match target.job.kind() {
         JobKind::Cron => format!("cancelling {name} and its schedule"),
         _ if target.task.is_none() => format!("cancelling {name}: {}", summary::counts(counts)),
-        _ => format!("ending {name}"),
+        _ => format!("killing {name}"),
     })
 }
 
@@ -101,7 +101,7 @@ async fn kill_one(task: &str, args: &KillArgs, client: &Client) -> Result<(), Fa
             withdraw(&found.task, client).await
         }
         Some(found) if state::is_terminal(found.task.state) => {
-            let message = format!("{task} has ended already");
+            let message = format!("{task} has finished already");
             Err(Failure::Call { action: "cannot kill it", message })
         }
         // Its node has returned only now.
@@ -119,8 +119,8 @@ async fn withdraw(task: &TaskInstance, client: &Client) -> Result<(), Failure> {
     let framework_id = task.framework_id.clone();
     if task.framework_name != plan::framework_name(&task.task_id) {
         let message = format!(
-            "{} has no place yet, and its framework asks for one; `headroom teardown {framework_id}` \
-             ends the framework",
+            "{} is pending, and its framework still requests it; `headroom teardown {framework_id}` \
+             removes the framework",
             task.task_id
         );
         return Err(Failure::Call { action: "cannot kill it", message });

@@ -38,35 +38,36 @@ Examples:
   headroom lending off --node node7      node7 lends nothing
   headroom lending off --role batch      the frameworks of role batch are lent nothing
   headroom lending off --local           on the node itself, without the allocator, as the agent's user
-  headroom lending trial --for 30m       do this machine's other programs wait longer beside lent tasks?")]
+  headroom lending trial --for 30m       do this machine's other processes wait longer beside lent tasks?")]
 pub(crate) struct LendingArgs {
-    /// The new position of the switch, or a command
+    /// New lending mode, or a subcommand
     #[arg(value_enum)]
     mode: Option<Mode>,
-    /// The switch of the whole cluster; this is the default
+    /// Apply to the whole cluster (the default)
     #[arg(long, requires = "mode", group = "scope")]
     all: bool,
-    /// Only this node: its agent's id or its name
+    /// Apply to this node, by name or agent ID
     #[arg(long, value_name = "NODE", requires = "mode", group = "scope")]
     node: Option<String>,
-    /// The switch of a role and the roles under it
+    /// Apply to this role and its subroles
     #[arg(long, value_name = "ROLE", requires = "mode", group = "scope")]
     role: Option<String>,
-    /// This machine's own switch, by its agent's state directory [default: as of `headroom up`]
+    /// Apply to this machine without the allocator, through its agent's state directory [default: as of `headroom
+    /// up`]
     #[arg(long, value_name = "DIR", requires = "mode", group = "scope")]
     #[arg(num_args = 0..=1, require_equals = true)]
     local: Option<Option<PathBuf>>,
-    /// How long a trial takes [default: 10m]
-    #[arg(long = "for", value_name = "SPAN", value_parser = duration::parse_positive)]
+    /// Duration of a trial [default: 10m]
+    #[arg(long = "for", value_name = "DURATION", value_parser = duration::parse_positive)]
     time: Option<Duration>,
-    /// An address (http or https) that a trial asks again and again, to compare how long the answers take
+    /// URL that a trial requests repeatedly, to compare response times
     #[arg(long, value_name = "URL")]
     probe: Option<String>,
-    /// How far a report looks back, rounded to a full hour [default: 7d]
-    #[arg(long, value_name = "SPAN", value_parser = duration::parse_positive)]
+    /// Period of a report, rounded to full hours [default: 7d]
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse_positive)]
     since: Option<Duration>,
     /// Add a row to the report for each period of this length, such as 1h or 1d
-    #[arg(long, value_name = "SPAN", value_parser = report::whole_hours)]
+    #[arg(long, value_name = "DURATION", value_parser = report::whole_hours)]
     by: Option<Duration>,
 }
 
@@ -76,11 +77,11 @@ enum Mode {
     Off,
     /// Lend nothing, and show what would be lent
     Shadow,
-    /// Change nothing, and measure whether other programs wait longer beside lent tasks
+    /// Measure whether the node's services wait longer beside lent tasks
     Trial,
     /// Show the CPU-hours lent by node and user, work lost to preemption, and the guard's actions
     Report,
-    /// Have a node forget its CPU peaks, so that it lends more again
+    /// Reset a node's CPU peak history, so that it lends more again
     Forget,
 }
 
@@ -159,7 +160,9 @@ fn set_locally(state_dir: PathBuf, mode: Mode, output: Output) -> Result<(), Fai
         return Err(Failure::Usage("a node's own switch has no shadow mode; use --node".into()));
     }
     let agent_runs = lending_switch::agent_runs(&state_dir).map_err(|fault| {
-        Failure::Usage(format!("{dir} is no state directory of an agent: {fault}; use --local=DIR"))
+        Failure::Usage(format!(
+            "{dir} is not the state directory of an agent: {fault}; use --local=DIR"
+        ))
     })?;
     lending_switch::set(&state_dir, mode == Mode::On)
         .map_err(|source| Failure::Io { action: "cannot set this node's switch", source })?;
@@ -168,8 +171,8 @@ fn set_locally(state_dir: PathBuf, mode: Mode, output: Output) -> Result<(), Fai
         (Mode::On, _) => {
             "this node lends again, as far as the allocator's switches allow it".into()
         }
-        (_, true) => "this node lends nothing; its lent tasks end within a second".into(),
-        (_, false) => format!("no agent runs in {dir}: lent tasks end when it is started"),
+        (_, true) => "this node lends nothing; its lent tasks are killed within a second".into(),
+        (_, false) => format!("no agent runs in {dir}: lent tasks are killed when it starts"),
     };
     output.either(&Local { state_dir, lending, agent_runs }, || text)
 }

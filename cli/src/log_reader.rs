@@ -127,7 +127,7 @@ pub(crate) fn note_gap(piece: &Piece, is_first: bool) {
     match piece.lost_bytes {
         0 => {}
         _ if is_first => output::note(format_args!(
-            "headroom: the first {size} of the output are gone: the node keeps only its end"
+            "headroom: the first {size} of the output are gone: the node keeps only the newest output"
         )),
         bytes => output::note(format_args!("headroom: {}", lost(bytes))),
     }

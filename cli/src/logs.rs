@@ -23,14 +23,14 @@ use crate::task_lookup::{self, Found};
 #[command(after_help = "\
 Examples:
   headroom logs web-3f9a01                 what it has written so far
-  headroom logs -f --tail 20 web-3f9a01    the last 20 lines, then all that comes until it ends
+  headroom logs -f --tail 20 web-3f9a01    the last 20 lines, then follow until it exits
   headroom logs --stderr web-3f9a01
   headroom logs --file out/result.csv job > result.csv")]
 pub(crate) struct LogsArgs {
     /// A job, by name or number, or a task
     #[arg(value_name = "TASK")]
     task: String,
-    /// Go on until it has finished, also across restarts
+    /// Follow the output across restarts until the job has finished
     #[arg(short, long)]
     pub(crate) follow: bool,
     /// Print only standard error, on standard output
@@ -39,19 +39,19 @@ pub(crate) struct LogsArgs {
     /// Print only standard output
     #[arg(long, conflicts_with_all = ["stderr", "file"])]
     stdout: bool,
-    /// Print earlier attempts too
+    /// Include earlier attempts
     #[arg(short, long, conflicts_with = "file")]
     all_attempts: bool,
-    /// Begin each line with the time when it was written, in UTC
+    /// Prefix each line with its timestamp, in UTC
     #[arg(short, long, conflicts_with = "file")]
     timestamps: bool,
     /// Print this file instead; its path is relative to the task's sandbox
     #[arg(long, value_name = "PATH", conflicts_with = "stderr")]
     file: Option<String>,
-    /// Begin with the last N lines
+    /// Start with the last N lines
     #[arg(short = 'n', long, value_name = "N", value_parser = clap::value_parser!(u32).range(..=1_000_000))]
     tail: Option<u32>,
-    /// The framework's id, where several have a task of that name
+    /// Framework ID, if several frameworks have a task of that name
     #[arg(long, value_name = "FRAMEWORK")]
     framework: Option<String>,
 }

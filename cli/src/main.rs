@@ -85,17 +85,17 @@ use crate::output::{ColorChoice, Output};
 /// Heading of the common flags in `--help`.
 const GLOBAL: &str = "Global options";
 
-/// Share one cluster by what its tasks really use
+/// A cluster resource manager that lends reserved but idle resources
 #[derive(Debug, Parser)]
 #[command(name = "headroom", version, after_long_help = exit::HELP, max_term_width = 100)]
 #[command(propagate_version = true, disable_help_subcommand = true, subcommand_required = true)]
 struct Cli {
-    /// The allocator's address, or those of several with commas, or zk://HOST,HOST/PATH [default: where
-    /// you are signed in, else http://127.0.0.1:5050]
+    /// Allocator address: one URL, several separated by commas, or zk://HOST,HOST/PATH [default: where you are signed
+    /// in, else http://127.0.0.1:5050]
     #[arg(long, global = true, help_heading = GLOBAL, env = "HEADROOM_ADDRESS")]
     #[arg(value_name = "ADDRESS", hide_env_values = true)]
     address: Option<Allocators>,
-    /// Print JSON: one object, or lines of them where the command streams
+    /// Print JSON, or JSON lines if the command streams
     #[arg(long, global = true, help_heading = GLOBAL)]
     json: bool,
     /// Colour: auto (on a terminal, unless NO_COLOR is set), always or never

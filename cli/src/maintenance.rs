@@ -15,14 +15,14 @@ use crate::duration;
 use crate::failure::Failure;
 use crate::output::{Output, Tone, cell};
 
-/// Show or change when machines are to be unavailable, and take them down and up
+/// Show or change the maintenance schedule, and take machines down and up
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
   headroom maintenance                                  the schedule, and what frameworks said to it
-  headroom maintenance schedule node7 --in 2h --for 30m ask frameworks to be off it by then
-  headroom maintenance down node7                       end what is left, and let its agent in no more
-  headroom maintenance up node7                         have it back, and out of the schedule")]
+  headroom maintenance schedule node7 --in 2h --for 30m ask frameworks to leave it by then
+  headroom maintenance down node7                       kill the remaining tasks, and refuse its agent
+  headroom maintenance up node7                         accept its agent again, and remove it from the schedule")]
 pub(crate) struct MaintenanceArgs {
     #[command(subcommand)]
     change: Option<Change>,
@@ -36,44 +36,44 @@ enum Change {
     Up(UpArgs),
 }
 
-/// Say when machines will be unavailable; this replaces their earlier windows
+/// Schedule a maintenance window; it replaces the machines' earlier ones
 #[derive(Debug, Args)]
 struct ScheduleArgs {
-    /// Machines, each by its name or IPv4 address
+    /// Host names or IPv4 addresses
     #[arg(value_name = "MACHINE", required = true)]
     machines: Vec<String>,
-    /// When it begins, in UTC: 2030-01-31T22:00:00Z
+    /// Start time in UTC, such as 2030-01-31T22:00:00Z
     #[arg(long, value_name = "TIME", value_parser = time, required_unless_present = "from_now")]
     #[arg(conflicts_with = "from_now")]
     start: Option<SystemTime>,
-    /// How long from now it begins
-    #[arg(long = "in", id = "from_now", value_name = "SPAN", value_parser = duration::parse)]
+    /// Start after this delay
+    #[arg(long = "in", id = "from_now", value_name = "DURATION", value_parser = duration::parse)]
     from_now: Option<Duration>,
-    /// How long it lasts [default: nobody knows]
-    #[arg(long = "for", id = "lasting", value_name = "SPAN", value_parser = duration::parse)]
+    /// Duration [default: unlimited]
+    #[arg(long = "for", id = "lasting", value_name = "DURATION", value_parser = duration::parse)]
     lasting: Option<Duration>,
 }
 
-/// Take machines out of the schedule
+/// Remove machines from the schedule
 #[derive(Debug, Args)]
 struct CancelArgs {
-    /// Machines, each by its name or IPv4 address
+    /// Host names or IPv4 addresses
     #[arg(value_name = "MACHINE", required = true)]
     machines: Vec<String>,
 }
 
-/// Take machines of the schedule down: their agents end all tasks and are refused
+/// Start the maintenance of scheduled machines: their tasks are killed and their agents refused
 #[derive(Debug, Args)]
 struct DownArgs {
-    /// Machines, each by its name or IPv4 address
+    /// Host names or IPv4 addresses
     #[arg(value_name = "MACHINE", required = true)]
     machines: Vec<String>,
 }
 
-/// Let the agents of machines that are down in again
+/// Finish the maintenance of machines, so that their agents can register again
 #[derive(Debug, Args)]
 struct UpArgs {
-    /// Machines, each by its name or IPv4 address
+    /// Host names or IPv4 addresses
     #[arg(value_name = "MACHINE", required = true)]
     machines: Vec<String>,
 }

@@ -10,7 +10,7 @@ use crate::output::Output;
 
 pub(crate) fn manual(output: Output) -> Result<(), Failure> {
     let page = page(crate::Cli::command())
-        .map_err(|source| Failure::Io { action: "cannot write the page", source })?;
+        .map_err(|source| Failure::Io { action: "cannot write the manual page", source })?;
     output.either(&serde_json::json!({ "page": page }), || page.clone())
 }
 

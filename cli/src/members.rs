@@ -22,7 +22,7 @@ use crate::failure::Failure;
 use crate::job::revoked::{self, Remaining};
 use crate::output::{Output, Tone, cell, note};
 
-/// Make, list and revoke the credentials of frameworks
+/// Create, list and revoke tokens for frameworks
 #[derive(Debug, Args)]
 pub(crate) struct TokenArgs {
     #[command(subcommand)]
@@ -31,9 +31,9 @@ pub(crate) struct TokenArgs {
 
 #[derive(Debug, Subcommand)]
 enum TokenCommand {
-    /// Print a new credential, in the form of Mesos' credential files
+    /// Create a token, and print it in the format of a Mesos credentials file
     ///
-    /// Frameworks send it as HTTP Basic. It is shown only once.
+    /// Frameworks send it with HTTP Basic authentication. It is shown only once.
     Create {
         /// The framework's name, which is Mesos' principal
         name: String,
@@ -42,17 +42,17 @@ enum TokenCommand {
     },
     /// List tokens
     List,
-    /// Take all tokens and rights of a framework back
+    /// Revoke all tokens and rights of a framework
     Revoke { name: String },
 }
 
-/// Say what a person, a framework or a user of the allocator's machine may do
+/// Set the rights of a person, a framework or a local user of the allocator's machine
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
   headroom grant spark --role analytics --user spark
   headroom grant alice --operator
-  headroom grant alice                          look around, nothing else")]
+  headroom grant alice                          no rights beyond the cluster's overview")]
 pub(crate) struct GrantArgs {
     /// The person's or framework's name
     name: String,
@@ -60,7 +60,7 @@ pub(crate) struct GrantArgs {
     rights: Rights,
 }
 
-/// Take back all keys, tokens and rights of a name, or one key, token or invitation by its id
+/// Revoke all keys, tokens and rights of a name, or one key, token or invitation by its ID
 ///
 /// Their connections are closed. `headroom members` lists names and ids.
 #[derive(Debug, Args)]
@@ -99,7 +99,7 @@ async fn create_token(
     client: &Client,
     output: Output,
 ) -> Result<(), Failure> {
-    const ACTION: &str = "cannot make a token";
+    const ACTION: &str = "cannot create a token";
     let secret = Secret::new().map_err(|source| Failure::Io { action: ACTION, source })?;
     let key =
         Key::of_secret(&secret.reveal()).map_err(|error| Failure::Usage(error.to_string()))?;
@@ -160,7 +160,7 @@ pub(crate) async fn grant(
     let may = describe(&grant);
     let request = SetGrantRequest { name: args.name.clone(), grant: Some(grant) };
     let set = client.access().set_grant(request).await;
-    set.map_err(|status| client.failure("cannot grant that", &status, Subject::Nothing))?;
+    set.map_err(|status| client.failure("cannot grant the rights", &status, Subject::Nothing))?;
     let told = serde_json::json!({ "name": args.name, "rights": may });
     output.either(&told, || format!("{} may: {may}", args.name))
 }
@@ -188,16 +188,16 @@ fn describe_revoked(name: &str, answer: &RevokeResponse) -> String {
         match member.kind.as_str() {
             "invitation" => format!("invitation {id} for {name} is cancelled"),
             "node" => format!(
-                "node {name} is out: its key {id} counts no more. This does not stop its tasks"
+                "node {name} is revoked: its key {id} is invalid. This does not stop its tasks"
             ),
-            kind => format!("{id} of {kind} {name} counts no more"),
+            kind => format!("{id} of {kind} {name} is no longer valid"),
         }
     };
     let mut lines: Vec<_> = answer.revoked.iter().map(one).collect();
     // Allocators of earlier releases only count.
     if !answer.principal.is_empty() || lines.is_empty() {
         lines =
-            vec![format!("{name} is out: {} keys and tokens count no more", answer.credentials)];
+            vec![format!("{name} is revoked: {} keys and tokens are invalid", answer.credentials)];
     } else if let Some(Member { name, .. }) =
         answer.revoked.iter().find(|member| member.kind != "node" && !member.name.contains(' '))
     {
@@ -220,8 +220,9 @@ impl RevokeArgs {
 /// Prints the certificate for tools that speak https.
 pub(crate) async fn authority(client: &Client, output: Output) -> Result<(), Failure> {
     let authority = client.access().get_authority(GetAuthorityRequest {}).await;
-    let authority =
-        authority.map_err(|status| client.failure("cannot get it", &status, Subject::Nothing))?;
+    let authority = authority.map_err(|status| {
+        client.failure("cannot get the certificate", &status, Subject::Nothing)
+    })?;
     let pem = authority.into_inner().pem;
     output.either(&serde_json::json!({ "pem": pem }), || pem.trim_end().to_owned())
 }

@@ -15,8 +15,8 @@ use crate::{agents, amount};
 /// List the services, containers and logins of a node, and how long they wait for a CPU or a disk
 #[derive(Debug, Args)]
 #[command(after_help = "\
-WAITED is the part of the time in which a program wanted a CPU that it had none. LENT FIRST says how often
-in a second a lent task ran although the program could have gone on.
+WAITED is the share of a service's runnable time that it waited for a CPU. LENT FIRST says how often
+in a second a lent task ran although the service was runnable.
 
 DISK ms is the mean latency of reads and synchronous writes on its slowest disk, FSYNC ms the mean time of
 an fsync. DISK/s and NET/s are bytes. REFAULT/s counts pages read again after their eviction from the page
@@ -24,7 +24,7 @@ cache. Columns without values are left out; --json has each disk.
 
 `headroom lending trial` tells whether lent tasks are the reason of a wait.")]
 pub(crate) struct OwnersArgs {
-    /// The node: its agent's id or its name [default: all]
+    /// Node name or agent ID [default: all]
     #[arg(value_name = "NODE")]
     node: Option<String>,
 }
@@ -85,7 +85,7 @@ pub(crate) fn page(nodes: &[AgentState], room: Option<usize>, output: Output) ->
     };
     let mut rows: Vec<_> = nodes.iter().flat_map(of_node).collect();
     if rows.is_empty() {
-        return "no program was measured yet; `headroom why NODE` says what a node cannot measure"
+        return "no service was measured yet; `headroom why NODE` says what a node cannot measure"
             .into();
     }
     rows.sort_by(|(_, a), (_, b)| {

@@ -27,10 +27,10 @@ use connection::Passage;
 /// Descriptors that are no connections. Each client needs two.
 const RESERVED: usize = 32;
 
-/// Let programs that speak only http reach a closed cluster
+/// Run a local proxy, so that plain HTTP clients can reach a closed cluster
 ///
-/// It listens on this machine, serves only the user that started it, and follows the leading
-/// allocator. Frameworks take its address as their Mesos master.
+/// It listens on this machine, serves only the user that started it, and follows the leading allocator. Frameworks
+/// take its address as their Mesos master.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -39,10 +39,10 @@ Examples:
   headroom proxy --address node1 --credential spark.json --ca cluster.pem
                                                 with those of a framework")]
 pub(crate) struct ProxyArgs {
-    /// Where to listen, on this machine only
+    /// Loopback address to listen on
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:5050")]
     listen: SocketAddr,
-    /// Have the rights of a framework: the file that `headroom token create` printed
+    /// Authenticate as a framework, with the file that `headroom token create` printed
     #[arg(long, value_name = "FILE")]
     credential: Option<PathBuf>,
     /// The cluster's certificate, as `headroom ca` prints it [default: that of HEADROOM_CA, or of the
@@ -73,7 +73,7 @@ pub(crate) async fn proxy(
     let incoming = Incoming::new(vec![listener], no_more(), None, table, Arc::new(|| true));
     let (mut signals, _third_signal) = Signals::listen()?;
     let told = serde_json::json!({ "address": own.to_string() });
-    output.either(&told, || format!("http://{own} leads to {allocators}; Ctrl-C ends it"))?;
+    output.either(&told, || format!("http://{own} leads to {allocators}; Ctrl-C stops it"))?;
     let serving = async {
         let mut incoming = pin!(incoming);
         while let Some(Ok(connection)) = incoming.next().await {

@@ -21,9 +21,9 @@ const GPU_ID_LENGTH: usize = 12;
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
-  headroom ps                         what runs now, and what waits for a place
+  headroom ps                         what runs now, and what is pending
   headroom ps -l                      more columns: framework, role, ports, user, command
-  headroom ps -a --role batch         ended tasks too, of one role
+  headroom ps -a --role batch         also finished tasks, of one role
   headroom ps -q --node NAME          only the task ids
   headroom ps --json | jq -r '.tasks[] | select(.revocable) | .task_id'
 
@@ -31,10 +31,10 @@ CPU and MEMORY are used/requested; a dash is what could not be measured. The sta
 lent resources. The tasks of a large array share a row, unless -l, -q or a filter asks for them. A terminal shows one line a task and cuts long names in their middle; a pipe has all.
 `headroom owners --help` explains the columns for disk, page cache and network.")]
 pub(crate) struct PsArgs {
-    /// Ended tasks too (the newest 1,000)
+    /// Include the newest 1,000 finished tasks
     #[arg(short, long)]
     all: bool,
-    /// More columns: node, framework, role, ports, user, command, waits for a CPU, disk, page cache, network
+    /// Show more columns: node, framework, role, ports, user, command, CPU wait, disk, page cache, network
     #[arg(short, long, conflicts_with_all = ["json", "quiet"])]
     long: bool,
     /// Print only task ids
@@ -78,7 +78,7 @@ pub(crate) async fn ps(args: &PsArgs, client: &Client, output: Output) -> Result
         return tasks.iter().try_for_each(|task| output.line(&task.task_id));
     }
     if tasks.is_empty() {
-        let hint = if args.all { "" } else { "; `headroom ps -a` lists ended ones too" };
+        let hint = if args.all { "" } else { "; `headroom ps -a` includes finished ones" };
         return output.line(format!("no tasks{hint}"));
     }
     if !args.long && args.framework.is_none() && args.node.is_none() {

@@ -61,7 +61,7 @@ impl FromStr for Quantities {
             })?;
             let wrong = |problem: String| format!("{name}: {problem}");
             if all.0[at].replace((KINDS[at].parse)(amount).map_err(wrong)?).is_some() {
-                return Err(wrong("is there twice".into()));
+                return Err(wrong("appears twice".into()));
             }
         }
         Ok(all)

@@ -11,7 +11,7 @@ use crate::json::{Amounts, ByKind, amounts};
 use crate::output::{Output, Tone, cell};
 use crate::quantities::{self, Quantities};
 
-/// Show and set what roles are guaranteed and limited to
+/// Show and set the guarantees and limits of roles
 #[derive(Debug, Args)]
 pub(crate) struct QuotaArgs {
     #[command(subcommand)]
@@ -20,7 +20,7 @@ pub(crate) struct QuotaArgs {
 
 #[derive(Debug, Subcommand)]
 enum Action {
-    /// List the roles that have a quota, and what they hold of it
+    /// List quotas, and how much of them is allocated
     List,
     Set(SetArgs),
     Remove(RemoveArgs),
@@ -36,18 +36,18 @@ Examples:
 struct SetArgs {
     /// The role's name
     role: String,
-    /// What is kept free for it while it holds less
+    /// Resources that are kept free for the role
     #[arg(long, value_name = "KIND=AMOUNT,...", required_unless_present = "limit")]
     guarantee: Option<Quantities>,
-    /// What it may hold at most, with all roles below it
+    /// Maximum for the role and its subroles together
     #[arg(long, value_name = "KIND=AMOUNT,...")]
     limit: Option<Quantities>,
-    /// Guarantee it even if all guarantees together exceed what the cluster has
+    /// Set the guarantee even if all guarantees together exceed the cluster's capacity
     #[arg(long, requires = "guarantee")]
     force: bool,
 }
 
-/// Take a role's quota away
+/// Remove a role's quota
 #[derive(Debug, Args)]
 struct RemoveArgs {
     /// The role's name

@@ -37,25 +37,25 @@ pub(crate) struct RegistryArgs {
 enum Action {
     /// Save the registry of the running cluster to a file
     Save {
-        /// The file: its name ends in .jsonl, .json or .gz
+        /// Backup file: .jsonl, .json or .gz
         file: Place,
-        /// Replace a file of this name
+        /// Overwrite an existing file
         #[arg(long)]
         replace: bool,
     },
-    /// Read it as an allocator would, and count its records
+    /// Check that an allocator can load a registry, and count its records
     Check {
-        /// Where it is
+        /// State directory, backup file or zk:// URL
         place: Place,
     },
-    /// Copy it to another place, or restore it there from a file
+    /// Copy a registry to another location, or restore it from a backup
     #[command(visible_alias = "restore")]
     Copy {
-        /// Where it is
+        /// State directory, backup file or zk:// URL
         from: Place,
-        /// Where it shall be
+        /// Destination, in the same form
         to: Place,
-        /// Replace the registry there
+        /// Overwrite an existing registry
         #[arg(long)]
         replace: bool,
     },

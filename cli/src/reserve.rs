@@ -15,21 +15,21 @@ use crate::json::{Amounts, amounts};
 use crate::output::{Output, Tone, cell};
 use crate::quantities::{self, Quantities};
 
-/// Keep a part of a node for one role and those below it
+/// Reserve resources of a node for a role and its subroles
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
   headroom reserve node7 db cpus=2,memory=8GiB,disk=100GiB
-  headroom reserve node7 eng/web cpus=1 --of eng     narrow what is kept for eng")]
+  headroom reserve node7 eng/web cpus=1 --of eng     refine the reservation of eng")]
 pub(crate) struct ReserveArgs {
     #[command(flatten)]
     what: ReservationArgs,
-    /// Take it from the reservation of this parent role
+    /// Refine the reservation of this parent role
     #[arg(long, value_name = "ROLE")]
     of: Option<String>,
 }
 
-/// Keep it for nobody any more
+/// Release a reservation
 #[derive(Debug, Args)]
 pub(crate) struct UnreserveArgs {
     #[command(flatten)]
@@ -38,17 +38,17 @@ pub(crate) struct UnreserveArgs {
 
 #[derive(Debug, Args)]
 struct ReservationArgs {
-    /// The node: its agent's id or its name
+    /// Node name or agent ID
     #[arg(value_name = "NODE")]
     node: String,
     /// The role
     role: String,
-    /// How much
+    /// Amounts, such as cpus=2,memory=1GiB
     #[arg(value_name = "KIND=AMOUNT,...")]
     amounts: Quantities,
 }
 
-/// Make and end persistent volumes: disk kept for a role, whose content outlives its tasks
+/// Create and destroy persistent volumes: reserved disk space that outlives tasks
 #[derive(Debug, Args)]
 pub(crate) struct VolumeArgs {
     #[command(subcommand)]
@@ -61,27 +61,27 @@ enum VolumeAction {
     Destroy(DestroyArgs),
 }
 
-/// Make a volume of disk that is kept for a role
+/// Create a volume on a role's reserved disk
 #[derive(Debug, Args)]
 struct CreateArgs {
-    /// The node: its agent's id or its name
+    /// Node name or agent ID
     #[arg(value_name = "NODE")]
     node: String,
     /// The role
     role: String,
     /// The volume's id
     id: String,
-    /// How much of the disk kept for the role
+    /// Size, taken from the role's reserved disk
     size: Memory,
-    /// Where tasks see it, from their sandbox [default: its id]
+    /// Mount path, relative to the sandbox [default: its id]
     #[arg(long)]
     path: Option<String>,
 }
 
-/// End a volume and all that is in it
+/// Destroy a volume and delete its data
 #[derive(Debug, Args)]
 struct DestroyArgs {
-    /// The node: its agent's id or its name
+    /// Node name or agent ID
     #[arg(value_name = "NODE")]
     node: String,
     /// The role
@@ -126,8 +126,9 @@ pub(crate) async fn reservations(client: &Client, output: Output) -> Result<(), 
         return output.json(&Listing { reservations });
     }
     if agents.iter().all(|agent| agent.reserved.is_empty()) {
-        return output
-            .line("nothing is reserved; `headroom reserve` keeps a part of a node for a role");
+        return output.line(
+            "nothing is reserved; `headroom reserve` reserves resources of a node for a role",
+        );
     }
     let mut table = output.table(&["NODE", "ROLE", "RESERVED", "VOLUME", "BY"]);
     for agent in &agents {
@@ -225,8 +226,8 @@ async fn change(
     let operation = Some(Operation { operation: Some(operation) });
     let request = ReserveRequest { agent_id: agent.agent_id, operation };
     let answer = client.operator().reserve(request).await;
-    let answer =
-        answer.map_err(|e| client.failure("cannot change what it keeps", &e, Subject::Nothing))?;
+    let answer = answer
+        .map_err(|e| client.failure("cannot change the reservation", &e, Subject::Nothing))?;
     let agent = answer.into_inner();
     output.either(&Listing { reservations: records(&agent) }, || {
         let parts = agent.reserved.iter().map(|part| {

@@ -52,7 +52,7 @@ impl RetryWindow {
     /// Whether to ask again. Says so the first time.
     pub(crate) fn should_retry(&mut self, output: Output) -> bool {
         let since = *self.away_since.get_or_insert_with(|| {
-            let text = "headroom: the allocator or the task's agent is away, trying again";
+            let text = "headroom: the allocator or the task's agent is unreachable, trying again";
             output::note(paint(text, Tone::Faint, output.color_errors));
             Instant::now()
         });

@@ -22,7 +22,7 @@ enum RoleChange {
     Reset(ResetArgs),
 }
 
-/// Create a role or change it; flags that you leave out change nothing
+/// Create or update a role; omitted flags change nothing
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -43,7 +43,7 @@ struct SetArgs {
     gpu_shares: Option<bool>,
 }
 
-/// Put a role back to weight 1 and no rights
+/// Reset a role to weight 1 and no rights
 #[derive(Debug, Args)]
 struct ResetArgs {
     /// The role's name

@@ -16,35 +16,34 @@ use crate::up;
 
 const OPEN: &str = "everybody who reaches the allocator gets in, and is root on all nodes";
 
-/// Close the cluster: callers from other machines must prove who they are
+/// Require authentication of callers from other machines
 ///
-/// Shows who is connected, who else has called, and all keys, tokens and rights, and asks once.
-/// Connected nodes become members
-/// over their standing connections, and all tasks run on.
+/// Shows who is connected, who else has called, and all keys, tokens and rights, and asks for confirmation. Connected
+/// nodes become members over their open connections, and all tasks keep running.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
   headroom secure --warn      everybody gets in as before, and whom a closed cluster would refuse is listed
   headroom secure             close it
   headroom secure --off       open it again
-  headroom secure --new-key   lead on with another key, because the cluster's is lost for good")]
+  headroom secure --new-key   replace the cluster's key, which is lost")]
 pub(crate) struct SecureArgs {
-    /// Refuse nobody yet, only list who would be refused
+    /// Only list who would be refused
     #[arg(long, conflicts_with = "off")]
     warn: bool,
-    /// Let everybody in again who reaches the allocator
+    /// Turn authentication off again
     #[arg(long)]
     off: bool,
-    /// Let this machine's allocator lead with its own key, because the cluster's is lost for good
+    /// Replace a lost cluster key with that of this machine's allocator
     ///
-    /// All members refuse it until a new line of `headroom invite` is pasted on each. Their tasks run on.
-    /// `headroom key restore` brings a saved key back without that.
+    /// Every member needs a new invitation afterwards; its tasks keep running. If you have a backup of the key, use
+    /// `headroom key restore` instead.
     #[arg(long, conflicts_with_all = ["warn", "off"])]
     new_key: bool,
     /// The allocator's state directory [default: /var/lib/headroom/allocator]
     #[arg(long, value_name = "DIR", requires = "new_key")]
     state_dir: Option<PathBuf>,
-    /// Don't ask
+    /// Do not ask for confirmation
     #[arg(long, short)]
     yes: bool,
 }
@@ -62,15 +61,14 @@ pub(crate) fn replace_key(args: &SecureArgs, output: Output) -> Result<(), Failu
     let state_dir = args.state_dir.clone().unwrap_or_else(own);
     if !args.yes {
         confirm(
-            "All members refuse the new key until a new line of `headroom invite` is pasted on each.",
+            "All members refuse the new key until each has joined again with a new `headroom invite`.",
             "Give the cluster's key up?",
         )?;
     }
     let key = replace_lost_key(&state_dir).map_err(|error| Failure::Usage(error.to_string()))?;
     let told = serde_json::json!({ "state_dir": state_dir, "cluster": key.to_string() });
     output.either(&told, || {
-        "the allocator of this machine leads with its own key from its next start on; then paste a line of \
-         `headroom invite` on each member"
+        "the allocator of this machine leads with its own key from its next start on; then let each member join again with `headroom invite`"
             .to_owned()
     })
 }
@@ -144,8 +142,9 @@ pub(crate) async fn secure(
 async fn ask(client: &Client, closing: Closing, preview: bool) -> Result<SecureResponse, Failure> {
     let request = SecureRequest { closing: closing.into(), preview };
     let answer = client.access().secure(request).await;
-    let answer =
-        answer.map_err(|status| client.failure("cannot change that", &status, Subject::Nothing));
+    let answer = answer.map_err(|status| {
+        client.failure("cannot change the cluster's authentication", &status, Subject::Nothing)
+    });
     answer.map(tonic::Response::into_inner)
 }
 
@@ -180,7 +179,7 @@ fn list(names: &[String]) -> String {
 fn confirm(text: &str, question: &str) -> Result<(), Failure> {
     eprintln!("{text}");
     if !io::stdin().is_terminal() {
-        return Err(Failure::Usage("nobody can be asked here; say --yes if you are sure".into()));
+        return Err(Failure::Usage("standard input is not a terminal; confirm with --yes".into()));
     }
     eprint!("{question} [y/N] ");
     let mut answer = String::new();

@@ -34,7 +34,8 @@ impl Signals {
                 return Ok(None);
             }
             let listening = signal(kind).map(Some);
-            listening.map_err(|source| Failure::Io { action: "cannot hear signals", source })
+            listening
+                .map_err(|source| Failure::Io { action: "cannot install signal handlers", source })
         };
         let (gather, mut gathered) = mpsc::channel(QUEUE);
         for kind in ENDING.map(|kind| kind()) {

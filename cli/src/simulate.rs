@@ -8,7 +8,7 @@ use headroom_sim::{forecast, packing, schedule};
 use crate::failure::Failure;
 use crate::output::Output;
 
-/// Replay a trace: what lending would win and risk
+/// Replay a trace, to estimate the gain and risk of lending
 #[derive(Debug, Args)]
 pub(crate) struct SimulateArgs {
     #[command(subcommand)]

@@ -96,7 +96,7 @@ fn page(cluster: &Cluster, address: &str, room: Option<usize>, output: Output) -
     }
     lines.extend(problems(cluster, output));
     if cluster.agents.is_empty() {
-        let start = "`headroom invite` prints a line that adds a machine";
+        let start = "`headroom invite` prints a command that adds a node";
         lines.push(format!("no nodes; {start}, and `headroom up` makes a cluster of this one"));
         return lines.join("\n");
     }
@@ -121,7 +121,7 @@ fn headline(cluster: &Cluster, address: &str, output: Output) -> String {
         count => format!("{count} nodes"),
     };
     let away = cluster.agents.iter().filter(|agent| !agent.connected).count();
-    let away = if away > 0 { format!(", {away} of them away") } else { String::new() };
+    let away = if away > 0 { format!(", {away} of them unreachable") } else { String::new() };
     let up = duration::print_millis(cluster.uptime_ms);
     format!("{}  {nodes}{away}, up {up}", output.paint(address, Tone::Strong))
 }
@@ -187,7 +187,7 @@ fn tasks(cluster: &Cluster) -> String {
         }
     };
     say(counts.lent, "of them on lent resources");
-    say(counts.changing, "start or end");
+    say(counts.changing, "start or stop");
     say(counts.unreachable, "are on nodes that do not answer");
     say(usize::try_from(counts.waiting).unwrap_or(usize::MAX), "wait");
     if let Some(first) = cluster.waiting.first() {
@@ -259,7 +259,7 @@ mod tests {
         ] {
             assert!(page.contains(part), "no {part:?} in\n{page}");
         }
-        assert!(!page.contains("rung") && !page.contains("Docker"), "{page}");
+        assert!(!page.contains("Docker"), "{page}");
         assert!(page.lines().count() <= 10, "{page}");
     }
 

@@ -59,7 +59,7 @@ pub(crate) async fn find(
     wait: Duration,
 ) -> Result<Option<Found>, Failure> {
     loop {
-        let found = look(client, name, framework, wait).await?;
+        let found = poll(client, name, framework, wait).await?;
         if found.is_some() || !may_return(client).await {
             return Ok(found);
         }
@@ -67,7 +67,7 @@ pub(crate) async fn find(
     }
 }
 
-async fn look(
+async fn poll(
     client: &Client,
     name: &str,
     framework: &str,
@@ -122,14 +122,14 @@ async fn may_return(client: &Client) -> bool {
 
 /// The error for a name that no task has. It suggests those that begin like it.
 pub(crate) async fn unknown(client: &Client, kind: &'static str, name: &str) -> Failure {
-    if let Ok(Lookup::OfOther(failure)) = job_client::look_up(client, name).await {
+    if let Ok(Lookup::OfOther(failure)) = job_client::lookup(client, name).await {
         return failure;
     }
     let listed = client.cluster(true).await;
     let tasks: Vec<_> = listed.iter().flat_map(waiting::with_waiting).collect();
     let next = match suggestion(name, tasks.iter().map(|task| task.task_id.as_str())) {
         Some(likely) => format!("give a full name, such as {likely}"),
-        None => "`headroom ps -a` lists tasks, ended ones too".to_owned(),
+        None => "`headroom ps -a` lists tasks, including finished ones".to_owned(),
     };
     Failure::NotFound { kind, name: name.to_owned(), next: next.into() }
 }

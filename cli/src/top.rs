@@ -29,11 +29,11 @@ use state::TopState;
 #[command(after_help = "\
 Examples:
   headroom top
-  headroom top --once                     one look, for a script or a ticket
+  headroom top --once                     one snapshot, for a script or a ticket
   headroom top --json --interval 5s       a line of JSON every five seconds
 
 Keys: arrows select, Tab changes the list, / filters tasks, l shows a task's output, w says why it
-waits, k ends it after a question, Enter shows one node's tasks, c m t n sort, ? explains, q quits.
+waits, k kills it after confirmation, Enter shows one node's tasks, c m t n sort, ? explains, q quits.
 
 Columns: CPU and MEMORY are what there is (nodes) or was requested (tasks); REQ requested, LENT lent,
 USED measured, FCST the forecast peak, of nodes without lent work; in milliseconds of the last second:
@@ -45,8 +45,8 @@ pub(crate) struct TopArgs {
     /// Print once and return
     #[arg(long)]
     once: bool,
-    /// Between two looks
-    #[arg(long, value_name = "SPAN", default_value = "1s", value_parser = interval)]
+    /// Refresh interval
+    #[arg(long, value_name = "DURATION", default_value = "1s", value_parser = interval)]
     interval: Duration,
 }
 

@@ -70,13 +70,13 @@ pub(crate) async fn trial(
     let (mut signals, _third_signal) = Signals::listen()?;
     let mut trial = Trial { client, node, length, step, probe, last: None, pairs: Vec::new() };
     note(format_args!(
-        "headroom: compares {pairs} pairs of windows of {} on {}; Ctrl-C ends it early",
+        "headroom: compares {pairs} pairs of windows of {} on {}; Ctrl-C stops it early",
         duration::print(length),
         trial.node.hostname
     ));
     let ended = tokio::select! {
         ended = trial.run(pairs) => ended,
-        _ = signals.next() => Ok(Some("you ended it".to_owned())),
+        _ = signals.next() => Ok(Some("you stopped it".to_owned())),
     };
     let resumed = trial.observe(Duration::ZERO, false).await;
     let why = ended?;
@@ -151,7 +151,7 @@ impl Trial<'_> {
         let request = ObserveOwnersRequest { agent_id, for_ms: duration::millis(time), pause_lent };
         let answer = self.client.operator().observe_owners(request).await;
         let subject = Subject::Node(&self.node.hostname);
-        answer.map_err(|e| self.client.failure("cannot try it", &e, subject)).map(|_| ())
+        answer.map_err(|e| self.client.failure("cannot run the trial", &e, subject)).map(|_| ())
     }
 
     /// The node, and the I/O of each lent task that runs there.
@@ -203,13 +203,16 @@ async fn find_node(name: Option<&str>, client: &Client) -> Result<AgentState, Fa
 }
 
 fn away(node: &str) -> Failure {
-    Failure::Call { action: "cannot try it", message: format!("node {node} does not answer") }
+    Failure::Call {
+        action: "cannot run the trial",
+        message: format!("node {node} does not answer"),
+    }
 }
 
 fn cannot_pause(node: &str) -> Failure {
     let message = format!(
         "{node} did not pause its lent tasks; its agent's log has the reason. `headroom owners` still \
-         shows how long each program waits, and how often a lent task ran instead"
+         shows how long each service waits, and how often a lent task ran instead"
     );
     Failure::Call { action: "cannot compare", message }
 }

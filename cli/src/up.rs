@@ -22,13 +22,13 @@ use crate::signals::Signals;
 /// Where commands look for a cluster by default.
 const USUAL: &str = "http://127.0.0.1:5050";
 /// How often, and after which pause, it looks whether the node is there.
-const MAX_LOOKS: u32 = 50;
+const MAX_POLLS: u32 = 50;
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Run a whole cluster of one node: allocator and agent in this process
+/// Run a single-node cluster: allocator and agent in one process
 ///
-/// Tasks outlive it: stop it with Ctrl-C and start it again with the same state directory, and
-/// they are still there. Settings beyond these flags go into files (docs/operations.md).
+/// Tasks keep running when you stop it with Ctrl-C, and are adopted when it starts again with the same state
+/// directory. Further settings go into files (docs/reference/settings.md).
 #[derive(Debug, Args)]
 #[command(
     after_help = "Examples:\n  headroom up\n  headroom up --state-dir /tmp/hr --listen 127.0.0.1:6060"
@@ -37,7 +37,7 @@ pub(crate) struct UpArgs {
     /// Directory for all state [default: /var/lib/headroom as root, else ~/.local/state/headroom]
     #[arg(long, env = "HEADROOM_STATE_DIR", value_name = "DIR")]
     state_dir: Option<PathBuf>,
-    /// Address and port to serve everything on [default: 127.0.0.1:5050]
+    /// Address and port for all services [default: 127.0.0.1:5050]
     #[arg(long, env = "HEADROOM_LISTEN", value_name = "ADDRESS", value_parser = find_address)]
     listen: Option<SocketAddr>,
     /// Settings of the allocator (TOML)
@@ -46,19 +46,19 @@ pub(crate) struct UpArgs {
     /// Settings of the agent (TOML)
     #[arg(long, value_name = "FILE")]
     agent_config: Option<PathBuf>,
-    /// The parent of all control groups that Headroom makes
+    /// Parent of Headroom's cgroups
     #[arg(long, env = "HEADROOM_CGROUP_PARENT", value_name = "NAME")]
     cgroup_parent: Option<String>,
-    /// Leave this machine to the programs that it has, and only lend what they leave idle
+    /// Offer no guaranteed resources; only lend what this machine's other processes leave idle
     #[arg(long, env = "HEADROOM_LEND_ONLY")]
     lend_only: bool,
-    /// CPUs to give [default: all]
+    /// CPUs to offer [default: all]
     #[arg(long, env = "HEADROOM_CPUS", value_parser = some_cpus)]
     cpus: Option<f64>,
     /// Measure with eBPF where the kernel allows it [default: on]
     #[arg(long, env = "HEADROOM_EBPF")]
     ebpf: Option<Switch>,
-    /// Take lent resources back under pressure; off only for measurements [default: on]
+    /// Reclaim lent resources under pressure; turn off only for benchmarks [default: on]
     #[arg(long, env = "HEADROOM_RECLAIM")]
     reclaim: Option<Switch>,
     /// How long a task counts with its full request before its idle CPUs are lent [default: 10m]
@@ -70,17 +70,17 @@ pub(crate) struct UpArgs {
     /// The share of forecasts that may be violated [default: 0.01]
     #[arg(long, env = "HEADROOM_FORECAST_TARGET", value_name = "SHARE")]
     forecast_target: Option<f64>,
-    /// How to write the log [default: text]
+    /// Format of the log [default: text]
     #[arg(long, env = "HEADROOM_LOG_FORMAT", value_enum)]
     log_format: Option<LogFormat>,
-    /// What to log: error, warn, info, debug, trace, also by module [default: info]
+    /// Minimum log level: error, warn, info, debug or trace; modules can differ [default: info]
     #[arg(long, env = "HEADROOM_LOG")]
     log_level: Option<String>,
 }
 
 fn some_cpus(text: &str) -> Result<f64, String> {
     let cpus = text.parse::<f64>().ok().filter(|cpus| *cpus > 0.0 && cpus.is_finite());
-    cpus.ok_or_else(|| "a node gives more than 0 CPUs, such as 1.5".to_owned())
+    cpus.ok_or_else(|| "a node offers more than 0 CPUs, such as 1.5".to_owned())
 }
 
 /// The message when the cluster is ready.
@@ -106,7 +106,7 @@ pub(crate) async fn up(args: &UpArgs, output: Output) -> Result<(), Failure> {
     let serving = Serving { address: address.to_string(), state_dir: state };
     output.either(&serving, || {
         format!(
-            "headroom serves on {}; state in {}; Ctrl-C stops it, tasks run on",
+            "headroom serves on {}; state in {}; Ctrl-C stops it, and tasks keep running",
             serving.address,
             serving.state_dir.display()
         )
@@ -136,7 +136,7 @@ async fn welcome(address: Allocators, lends_only: bool, output: Output) {
     if output.json {
         return;
     }
-    for _ in 0..MAX_LOOKS {
+    for _ in 0..MAX_POLLS {
         let cluster = match Client::connect(&address).await {
             Ok(client) => client.cluster(false).await.ok(),
             Err(_) => None,
@@ -162,8 +162,7 @@ fn to_paste(address: &str, is_root: bool, lends_only: bool) -> String {
     let invite = format!("{sudo}headroom{at} invite");
     let width = run.len();
     format!(
-        "\nReady. In another terminal:\n  {run}    # runs something\n  {invite:width$}    # adds a \
-         machine: prints a line to paste there\n"
+        "\nReady. In another terminal:\n  {run}    # runs a task\n  {invite:width$}    # prints a command that adds a node\n"
     )
 }
 

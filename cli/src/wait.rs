@@ -38,10 +38,10 @@ pub(crate) struct WaitArgs {
     /// Jobs, by name or number, or tasks
     #[arg(value_name = "JOB", required = true)]
     names: Vec<String>,
-    /// Give up after this long; the jobs go on [default: wait for ever]
-    #[arg(long, value_name = "SPAN", value_parser = duration::parse)]
+    /// Give up after this long; the jobs keep running [default: no limit]
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     timeout: Option<Duration>,
-    /// The framework's id, where several have a task of that name
+    /// Framework ID, if several frameworks have a task of that name
     #[arg(long, value_name = "FRAMEWORK")]
     framework: Option<String>,
 }
@@ -77,7 +77,7 @@ async fn resolve(
 ) -> Result<Option<Target>, Failure> {
     let mut retry_window = RetryWindow::default();
     while args.framework.is_none() {
-        match job_client::look_up(client, name).await {
+        match job_client::lookup(client, name).await {
             Ok(Lookup::Found(target)) => return Ok(Some(*target)),
             Ok(Lookup::Unknown) => break,
             Err(failure) if failure.is_temporary() && retry_window.should_retry(output) => {
@@ -202,7 +202,7 @@ fn ending(target: &Target) -> RunOutcome {
 
 fn timed_out(timeout: Option<Duration>) -> RunOutcome {
     let message = format!(
-        "has not finished within {}; it goes on",
+        "has not finished within {}; it keeps running",
         duration::print(timeout.unwrap_or_default())
     );
     RunOutcome { code: exit::TIMED_OUT, message: Some(message), hint: None }

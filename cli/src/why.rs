@@ -20,7 +20,7 @@ use crate::{exit, lending, state, table};
 
 const LAST_LINES: u32 = 5;
 
-/// Say why a task or a framework waits, or a node has no new work, and what to do about it
+/// Explain why a task or framework is pending, or why a node gets no tasks
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -29,9 +29,9 @@ Examples:
 
 Of a node or a running lent task, it also shows the protection and the limits that the guard has set.
 
-Exit code 5 when it waits or can never be placed, 0 when it does not wait.")]
+Exit code 5 when it is pending or can never be scheduled, 0 otherwise.")]
 pub(crate) struct WhyArgs {
-    /// A task's, a framework's or an agent's id, or a framework's or a node's name
+    /// ID of a task, framework or agent, or name of a framework or node
     #[arg(value_name = "SUBJECT")]
     subject: String,
 }

@@ -44,41 +44,40 @@ enum Action {
     Up(UpArgs),
     /// Show its nodes and applications
     Status {
-        /// Wait at most this long until it serves
+        /// Wait at most this long for YARN to be ready
         #[arg(long, value_name = "TIME", value_parser = duration::parse)]
         wait: Option<Duration>,
     },
     Jar(JarArgs),
-    /// Print the variables with which Spark and other clients find it: eval "$(headroom yarn env)"
+    /// Print the environment for Spark and other clients: eval "$(headroom yarn env)"
     Env,
-    /// End it, with all its applications
+    /// Stop YARN and all its applications
     Down,
 }
 
-/// Start it, and add NodeManagers while containers wait
+/// Start YARN, and add NodeManagers while containers are pending
 ///
-/// Ctrl-C leaves YARN running; `headroom yarn up` manages it again, and `headroom yarn down` ends
-/// it.
+/// Ctrl-C leaves YARN running; `headroom yarn up` manages it again, and `headroom yarn down` stops it.
 #[derive(Debug, Args)]
 struct UpArgs {
-    /// The role that its resources count for
+    /// Role that the resources are allocated to
     #[arg(long, default_value = "*", hide_default_value = true)]
     role: String,
-    /// Run NodeManagers on lent resources: idle ones that their owners may take back
+    /// Run NodeManagers on lent resources; they can be preempted
     #[arg(long)]
     lent: bool,
-    /// The least memory of a NodeManager; YARN refuses containers larger than its largest one, less 512 MiB
+    /// Minimum memory of a NodeManager; the largest one, less 512 MiB, bounds the size of containers
     #[arg(long, value_name = "SIZE", default_value = "2GiB")]
     node_memory: Memory,
     /// An unpacked Hadoop 3.4 [default: fetched from Maven Central]
     #[arg(long, env = "HADOOP_HOME", value_name = "DIR")]
     hadoop_home: Option<PathBuf>,
-    /// The ResourceManager's page and REST interface; the next four ports are its own too
+    /// Port of the ResourceManager's web UI and REST API; it also uses the next four
     #[arg(long, default_value_t = 8088, value_parser = clap::value_parser!(u16).range(1..65_000))]
     port: u16,
 }
 
-/// Run a jar on it, as `hadoop jar` does
+/// Run a jar on YARN, as `hadoop jar` does
 #[derive(Debug, Args)]
 struct JarArgs {
     /// A file, or the name of one of Hadoop's jars without its version

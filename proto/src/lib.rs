@@ -53,3 +53,14 @@ impl v1::DockerContainer {
 
 /// The encoded `FileDescriptorSet` of `headroom.v1`, for server reflection.
 pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!("gen/headroom.v1.bin");
+
+/// The measurement mode that a letter in `Hello.rung` stands for.
+#[must_use]
+pub fn measurement_mode(letter: &str) -> &'static str {
+    match letter {
+        "B" | "C" => "ebpf",
+        "E" => "cgroup",
+        "F" => "none",
+        _ => "unknown",
+    }
+}

@@ -1,4 +1,4 @@
-"""A teardown ends the framework's tasks, one of them with an executor."""
+"""A teardown removes the framework's tasks, one of them with an executor."""
 
 from executor_tasks import info, work
 from framework import Framework, command

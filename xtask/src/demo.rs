@@ -83,7 +83,7 @@ fn measure(phase: &Phase<'_>) -> anyhow::Result<Outcome> {
     if !first.is_disturbed() {
         return Ok(first);
     }
-    eprintln!("     other programs disturbed this phase; once more");
+    eprintln!("     other processes disturbed this phase; once more");
     let second = phase.run()?;
     eprintln!("     {}", second.summary());
     Ok(if second.others_cpus < first.others_cpus { second } else { first })

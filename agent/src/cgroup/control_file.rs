@@ -32,7 +32,7 @@ pub(super) fn read_keyed(path: &Path, key: &str) -> Result<u64, CgroupError> {
         .filter_map(|line| line.split_once(' '))
         .find(|(name, _)| *name == key)
         .and_then(|(_, value)| value.trim().parse().ok())
-        .ok_or_else(|| content(path, &text, "a list with the key looked for"))
+        .ok_or_else(|| content(path, &text, "a list with the expected key"))
 }
 
 fn content(path: &Path, text: &str, expected: &'static str) -> CgroupError {

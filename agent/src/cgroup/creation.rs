@@ -51,7 +51,7 @@ impl Tree {
         let Some(mount) = self.hierarchy.mount_point(controller) else { return Ok(()) };
         self.members(mount).iter().try_for_each(|dir| {
             let answer = access(dir, AccessFlags::W_OK);
-            answer.map_err(|errno| CgroupError::file(dir, "make groups in", errno.into()))
+            answer.map_err(|errno| CgroupError::file(dir, "create cgroups in", errno.into()))
         })
     }
 

@@ -30,7 +30,7 @@ pub enum CgroupError {
     },
     /// Neither v1 controllers nor a v2 tree are mounted.
     #[error(
-        "no cgroup hierarchy is mounted (looked in {looked_in}); mount cgroup2 at /sys/fs/cgroup"
+        "no cgroup hierarchy is mounted (searched {looked_in}); mount cgroup2 at /sys/fs/cgroup"
     )]
     NotMounted {
         /// The file that lists the mounts.

@@ -83,7 +83,7 @@ impl Group {
         self.dir(controller).ok_or_else(|| CgroupError::NoController {
             controller: controller.name(),
             group: self.name.clone(),
-            reason: "it is not mounted or could not be enabled (see the tree's absences)".into(),
+            reason: "it is not mounted or could not be enabled (see `headroom doctor`)".into(),
         })
     }
 
@@ -179,7 +179,7 @@ impl Group {
 pub(super) fn make_dir(dir: &Path) -> Result<(), CgroupError> {
     match fs::create_dir(dir) {
         Err(e) if e.kind() == io::ErrorKind::AlreadyExists => Ok(()),
-        Err(e) => Err(CgroupError::file(dir, "make the directory", e)),
+        Err(e) => Err(CgroupError::file(dir, "create the directory", e)),
         Ok(()) => Ok(()),
     }
 }

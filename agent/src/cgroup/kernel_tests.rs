@@ -213,7 +213,7 @@ fn a_frozen_group_uses_no_cpu_and_goes_on_when_thawed() {
 }
 
 #[test]
-fn the_figures_agree_with_proc() {
+fn the_metrics_agree_with_proc() {
     let Some(own) = Own::any() else { return };
     let container = own.0.container(Class::Guaranteed, "c1").expect("container");
     let mut child = spawn_in(&container, "while :; do :; done");
@@ -413,7 +413,7 @@ fn the_quota_of_the_container_around_the_agent_is_read() {
 }
 
 #[test]
-fn what_runs_is_moved_to_the_other_class_whatever_it_does_meanwhile() {
+fn what_runs_is_moved_to_the_other_class_whatever_it_does() {
     for own in [Own::any(), Own::v1()].into_iter().flatten() {
         let from = own.0.container(Class::Revocable, "c1").expect("container");
         let to = own.0.container(Class::Guaranteed, "c1").expect("container");

@@ -75,7 +75,7 @@ impl WriteAhead {
         options.append(true).create(true).mode(state_file::MODE);
         let made = LOGS.iter().try_for_each(|name| options.open(meta.join(name)).map(drop));
         if let Err(fault) = made.and_then(|()| state_file::sync(&meta)) {
-            warn!("cannot make the logs in {}, so launches are slower: {fault}", meta.display());
+            warn!("cannot create the logs in {}, so launches are slower: {fault}", meta.display());
         }
         let (wake, calls) = sync_channel(1);
         let ahead = Self { layout: layout.clone(), log: Arc::new(kept.into()), wake };

@@ -17,7 +17,7 @@ pub(super) fn check(id: &str, state: &Path) -> Result<(), ContainerError> {
     let found = statvfs(state).map_err(|errno| ContainerError::Io {
         id: id.to_owned(),
         path: state.to_owned(),
-        operation: "look at the free space of",
+        operation: "read the free space of",
         source: errno.into(),
     })?;
     let free_bytes = found.blocks_available().saturating_mul(found.fragment_size());

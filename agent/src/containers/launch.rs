@@ -120,7 +120,7 @@ impl Containerizer {
             Err(e) if e.kind() == io::ErrorKind::AlreadyExists => {
                 return Err(ContainerError::Exists { id: id.clone(), dir });
             }
-            Err(e) => return Err(io_error(id, &dir, "make the directory")(e)),
+            Err(e) => return Err(io_error(id, &dir, "create the directory")(e)),
         }
         let make = || {
             for (name, bytes) in documents {
@@ -165,7 +165,11 @@ impl Containerizer {
         // Only the name counts, and a second name costs less than a new file.
         let made = fs::hard_link(dir.join(SPEC_FILE), &starting);
         made.or_else(|_| fs::write(&starting, "")).map_err(io_error(id, &starting, "write"))?;
-        supervisor::keep_room(dir).map_err(io_error(id, dir, "keep room for the exit in"))?;
+        supervisor::keep_room(dir).map_err(io_error(
+            id,
+            dir,
+            "reserve space for the exit status in",
+        ))?;
         self.spawner.start(dir).map(Some).map_err(supervisor_error(id))
     }
 
@@ -274,7 +278,7 @@ pub(super) fn make_dirs(dir: &Path, mode: u32) -> io::Result<()> {
 }
 
 pub(super) fn make_dir(id: &str, dir: &Path, mode: u32) -> Result<(), ContainerError> {
-    make_dirs(dir, mode).map_err(io_error(id, dir, "make the directory"))
+    make_dirs(dir, mode).map_err(io_error(id, dir, "create the directory"))
 }
 
 fn has_descriptors(id: &str) -> Result<(), ContainerError> {

@@ -79,19 +79,19 @@ pub(super) fn make_all(
     };
     let kept = spec.volumes.iter().map(|volume| {
         let (dir, inside) = one(layout.volume(&volume.role, &volume.id), &volume.container_path)?;
-        make(&dir, user).map_err(|source| fault(&dir, "make the volume", source))?;
+        make(&dir, user).map_err(|source| fault(&dir, "create the volume", source))?;
         // As in Mesos, the volume itself is the user's that has it now, and the files in it stay what
         // they are. No task can put a link in its place: the directory above is the agent's.
         // An image's own user is unknown here, so what somebody has set for it stays.
         let user = user.filter(|_| spec.docker.as_ref().is_none_or(|docker| docker.user.is_some()));
-        give(&dir, user).map_err(|source| fault(&dir, "give away the volume", source))?;
+        give(&dir, user).map_err(|source| fault(&dir, "change the owner of the volume", source))?;
         Ok((dir, inside))
     });
     let shared = spec.outer().map(|outer| &outer.shared[..]).unwrap_or_default().iter();
     let shared = shared.map(|shared| {
         let (dir, inside) = one(layout.shared(spec, shared), &shared.container_path)?;
         make_shared(layout, spec, shared, user)
-            .map_err(|source| fault(&dir, "make the shared directory", source))?;
+            .map_err(|source| fault(&dir, "create the shared directory", source))?;
         Ok((dir, inside))
     });
     kept.chain(shared).collect()

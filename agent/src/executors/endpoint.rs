@@ -104,7 +104,7 @@ impl ExecutorEndpoint {
         let (framework, executor) = (framework.to_owned(), executor.to_owned());
         let question = tasks::Message::Credentials { framework, executor, answer };
         let credentials = self.ask(question, answered).await;
-        let credentials = credentials.map_err(|_| CallError::Busy("the agent is going"))?;
+        let credentials = credentials.map_err(|_| CallError::Busy("the agent is shutting down"))?;
         // The answer to the call says that there is no such executor.
         let Some(credentials) = credentials else { return Ok(()) };
         let (token, peer) = (authentication::token(headers).map(str::to_owned), peer.cloned());
@@ -120,7 +120,7 @@ impl ExecutorEndpoint {
         question: tasks::Message,
         answered: oneshot::Receiver<T>,
     ) -> Result<T, Refusal> {
-        let gone = || (StatusCode::SERVICE_UNAVAILABLE, "the agent is going".to_owned());
+        let gone = || (StatusCode::SERVICE_UNAVAILABLE, "the agent is shutting down".to_owned());
         let tasks = self.tasks.upgrade().ok_or_else(gone)?;
         tasks.send(question).await.map_err(|_| gone())?;
         drop(tasks);

@@ -130,7 +130,7 @@ pub(super) fn receive(
     let received = budget.copy(uri, body, target, read, |fault| uri.write(to, fault))?;
     match version.length {
         Some(length) if length != received => {
-            let problem = format!("it broke off after {received} of {length} bytes");
+            let problem = format!("the connection closed after {received} of {length} bytes");
             Err(FetchError::Network { uri: uri.to_string(), problem })
         }
         _ => Ok(()),

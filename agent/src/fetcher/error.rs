@@ -32,7 +32,7 @@ pub enum FetchError {
     Write { uri: String, path: PathBuf, source: io::Error },
     /// The files of a task exceed the size limit.
     #[error(
-        "cannot fetch {uri:?}: with what it unpacks it passes the {bytes} bytes that one task may \
+        "cannot fetch {uri:?}: with what it unpacks it exceeds the {bytes} bytes that one task may \
          fetch on this agent (fetch_task_mib)"
     )]
     TooMuch {
@@ -52,6 +52,6 @@ pub enum FetchError {
         reason: &'static str,
     },
     /// Another task is fetching the same file and makes no progress.
-    #[error("cannot fetch {uri:?}: another task fetches it and does not get on")]
+    #[error("cannot fetch {uri:?}: another task's download of it has stalled")]
     Waiting { uri: String },
 }

@@ -146,7 +146,7 @@ impl Uri {
         if file.metadata().is_ok_and(|data| data.is_file()) {
             return Ok(file);
         }
-        let fault = io::Error::new(io::ErrorKind::InvalidInput, "it is no plain file");
+        let fault = io::Error::new(io::ErrorKind::InvalidInput, "it is not a regular file");
         Err(self.read(path, fault))
     }
 

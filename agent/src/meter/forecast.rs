@@ -175,7 +175,7 @@ fn read(path: &Path) -> Option<NodeForecast> {
         Ok(Ok(document)) => document?,
         Ok(Err(reason)) => {
             warn!(
-                "{} is damaged and was set aside: {reason}; forecasts start without data",
+                "{} is damaged and was quarantined: {reason}; forecasts start without data",
                 path.display()
             );
             return None;

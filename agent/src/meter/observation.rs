@@ -110,11 +110,11 @@ impl Meter {
         observation.note();
         match slices.try_for_each(|slice| if freeze { slice.freeze() } else { slice.thaw() }) {
             Ok(()) => {
-                info!(freeze, "lent tasks were stopped, or go on");
+                info!(freeze, "froze or thawed lent tasks");
                 observation.is_frozen = freeze;
                 observation.note();
             }
-            Err(fault) => warn!("cannot stop lent tasks, or let them go on: {fault}"),
+            Err(fault) => warn!("cannot freeze or thaw lent tasks: {fault}"),
         }
     }
 
@@ -166,6 +166,6 @@ impl Meter {
 /// Lets tasks go on that an earlier agent has stopped.
 pub(super) fn release(slice: &Slice) {
     if let Err(fault) = slice.thaw() {
-        warn!("lent tasks that an earlier agent has stopped may not go on: {fault}");
+        warn!("lent tasks that an earlier agent froze may stay frozen: {fault}");
     }
 }

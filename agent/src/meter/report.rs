@@ -57,7 +57,7 @@ fn pressure(meter: &Meter) -> &'static str {
     match (meter.reclaimer.is_low_on_memory(), by_others) {
         (true, _) => "its memory is nearly full; it lends again as soon as some is free",
         (false, true) => {
-            "other programs keep the CPUs busy; it lends again as soon as some are idle"
+            "other processes keep the CPUs busy; it lends again as soon as some are idle"
         }
         (false, false) => {
             "guaranteed tasks keep the CPUs busy; it lends again as soon as some are idle"

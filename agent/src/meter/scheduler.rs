@@ -3,7 +3,7 @@
 use super::observation;
 use crate::{cgroup::Tree, config::Switch};
 use std::{fs, path::Path};
-use tracing::{info, warn};
+use tracing::{debug, warn};
 
 /// Where the kernel describes schedulers that somebody has loaded in place of its own (Linux 6.12).
 pub(super) const SCHED_EXT: &str = "/sys/kernel/sched_ext";
@@ -28,7 +28,7 @@ fn demote(tree: &Tree, reclaim: Switch) -> bool {
     observation::release(&tree.revocable());
     let set = tree.revocable().set_idle(reclaim == Switch::On);
     match &set {
-        Ok(how) => info!("set the CPU priority of lent tasks ({how:?})"),
+        Ok(how) => debug!(?how, "set the CPU priority of lent tasks"),
         Err(fault) => warn!("nothing is lent, because lent tasks would disturb others: {fault}"),
     }
     set.is_ok()

@@ -71,7 +71,7 @@ fn some(text: String) -> Option<String> {
 
 fn mapping(given: &wire::PortMapping) -> Result<docker::PortMapping, OrderError> {
     let port = |port: u32| {
-        u16::try_from(port).map_err(|_| OrderError::Docker(format!("{port} is no port")))
+        u16::try_from(port).map_err(|_| OrderError::Docker(format!("{port} is not a port")))
     };
     Ok(docker::PortMapping {
         host_port: port(given.host_port)?,

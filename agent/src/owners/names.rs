@@ -45,7 +45,7 @@ impl Names {
         Self { docker_socket, known: Known::default(), unknown: Vec::new(), looked_up: None }
     }
 
-    /// The name, or a part of the number until [`Self::look_up`] has found it.
+    /// The name, or a part of the number until [`Self::resolve`] has found it.
     pub(super) fn of(&mut self, owner: &Owner) -> String {
         if !has_number(owner) {
             return owner.name.clone();
@@ -59,7 +59,7 @@ impl Names {
     }
 
     /// Looks up new names on another thread: Docker and the users' directory may be slow.
-    pub(super) fn look_up(&mut self) {
+    pub(super) fn resolve(&mut self) {
         let unknown = std::mem::take(&mut self.unknown);
         let is_new = |owner| !lock(&self.known).contains_key(owner);
         let is_due = self.looked_up.is_none_or(|at| at.elapsed() >= AGAIN);

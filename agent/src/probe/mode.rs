@@ -1,4 +1,4 @@
-//! Rungs: the levels of measuring that a node can support.
+//! How a node measures its tasks.
 
 /// Where the machine has its cgroup controllers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -11,44 +11,39 @@ pub enum CgroupLayout {
     None,
 }
 
-/// The level of measuring, from the best to the worst. Rungs A (BPF iterators) and D (no kernel
-/// BTF) are not implemented.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MeasurementMode {
-    /// eBPF programs and cgroup v2.
-    B,
-    /// eBPF programs and cgroup v1.
-    C,
+    /// eBPF programs and cgroup files.
+    Ebpf(CgroupLayout),
     /// Only cgroup files and pressure files.
-    E,
+    Cgroup,
     /// Only metrics of the node.
-    F,
+    None,
 }
 
 impl MeasurementMode {
-    /// The rung of a node. `programs`: whether the scheduler program is loaded.
-    pub fn of(programs: bool, layout: CgroupLayout) -> Self {
-        match (programs, layout) {
-            (_, CgroupLayout::None) => Self::F,
-            (false, _) => Self::E,
-            (true, CgroupLayout::Unified) => Self::B,
-            (true, CgroupLayout::Legacy) => Self::C,
+    /// `has_ebpf`: whether the scheduler program is loaded.
+    pub fn of(has_ebpf: bool, layout: CgroupLayout) -> Self {
+        match (has_ebpf, layout) {
+            (_, CgroupLayout::None) => Self::None,
+            (false, _) => Self::Cgroup,
+            (true, layout) => Self::Ebpf(layout),
         }
     }
 
-    /// The letter used in reports.
+    /// Its name on the wire.
     pub fn letter(self) -> char {
         match self {
-            Self::B => 'B',
-            Self::C => 'C',
-            Self::E => 'E',
-            Self::F => 'F',
+            Self::Ebpf(CgroupLayout::Unified) => 'B',
+            Self::Ebpf(_) => 'C',
+            Self::Cgroup => 'E',
+            Self::None => 'F',
         }
     }
 }
 
 impl std::fmt::Display for MeasurementMode {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{}", self.letter())
+        f.write_str(headroom_proto::measurement_mode(&self.letter().to_string()))
     }
 }

@@ -56,7 +56,7 @@ fn both_programs_load_on_this_kernel() {
         return;
     }
     let probe = loaded(&ProbeConfig::default());
-    assert_eq!(probe.rung(), MeasurementMode::C);
+    assert_eq!(probe.mode(), MeasurementMode::Ebpf(CgroupLayout::Legacy));
     assert!(probe.health().is_some());
 }
 
@@ -121,7 +121,7 @@ fn a_disabled_probe_reports_absences() {
     let config = ProbeConfig { sched: false, block: false, ..ProbeConfig::default() };
     let probe = Probe::load(&config);
     assert_eq!(probe.absences().len(), 4);
-    assert_eq!(probe.rung(), MeasurementMode::E);
+    assert_eq!(probe.mode(), MeasurementMode::Cgroup);
     assert!(probe.sched(&mut SchedKey::new(1)).is_none());
     assert!(probe.io().is_none());
 }
@@ -133,11 +133,17 @@ fn a_probe_can_be_shared_between_threads() {
 }
 
 #[test]
-fn the_rung_depends_on_programs_and_cgroups() {
-    assert_eq!(MeasurementMode::of(true, CgroupLayout::Unified), MeasurementMode::B);
-    assert_eq!(MeasurementMode::of(true, CgroupLayout::Legacy), MeasurementMode::C);
-    assert_eq!(MeasurementMode::of(false, CgroupLayout::Unified), MeasurementMode::E);
-    assert_eq!(MeasurementMode::of(true, CgroupLayout::None), MeasurementMode::F);
+fn the_mode_depends_on_programs_and_cgroups() {
+    assert_eq!(
+        MeasurementMode::of(true, CgroupLayout::Unified),
+        MeasurementMode::Ebpf(CgroupLayout::Unified)
+    );
+    assert_eq!(
+        MeasurementMode::of(true, CgroupLayout::Legacy),
+        MeasurementMode::Ebpf(CgroupLayout::Legacy)
+    );
+    assert_eq!(MeasurementMode::of(false, CgroupLayout::Unified), MeasurementMode::Cgroup);
+    assert_eq!(MeasurementMode::of(true, CgroupLayout::None), MeasurementMode::None);
 }
 
 #[test]

@@ -50,9 +50,10 @@ impl CheckRun {
         members: &Members,
     ) -> Result<CheckRun, String> {
         let output = memfd_create(c"check", MFdFlags::MFD_CLOEXEC);
-        let output = File::from(output.map_err(|e| format!("cannot make a file in memory: {e}"))?);
+        let output =
+            File::from(output.map_err(|e| format!("cannot create a file in memory: {e}"))?);
         let (reader, writer) =
-            pipe2(OFlag::O_CLOEXEC).map_err(|e| format!("cannot make a pipe: {e}"))?;
+            pipe2(OFlag::O_CLOEXEC).map_err(|e| format!("cannot create a pipe: {e}"))?;
         let timeout = timeout(check);
         let command = match &check.kind {
             CheckKind::Command { .. } => {

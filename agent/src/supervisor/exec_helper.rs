@@ -41,7 +41,7 @@ pub(crate) fn command(action: &str) -> Process {
     use std::os::unix::process::CommandExt as _;
     // The same program, though its file was replaced since.
     let mut command = Process::new("/proc/self/exe");
-    command.arg0("headroom-visitor").args([SUBCOMMAND, action]).env_clear().current_dir("/");
+    command.arg0("headroom-exec").args([SUBCOMMAND, action]).env_clear().current_dir("/");
     // SAFETY: the closure makes only a system call between fork and exec.
     unsafe { command.pre_exec(headroom_server::descriptors::restore) };
     command

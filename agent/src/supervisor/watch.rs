@@ -218,7 +218,7 @@ impl Watch {
     /// Forks the main process. Returns a pipe with its error message if it fails.
     fn fork(&mut self, child: fn(&Plan<'_>, &SupervisorSpec) -> !) -> Result<OwnedFd, String> {
         let (reader, writer) =
-            pipe2(OFlag::O_CLOEXEC).map_err(|e| format!("cannot make a pipe: {e}"))?;
+            pipe2(OFlag::O_CLOEXEC).map_err(|e| format!("cannot create a pipe: {e}"))?;
         let outputs = self.pipes.as_ref().ok_or("its outputs are closed")?.writers();
         let plan = Plan::new(&self.launch, self.user.clone(), &self.members, outputs, writer)?;
         // SAFETY: this process has a single thread, so the child can run any code.
@@ -420,7 +420,7 @@ impl Watch {
         let outcome = self
             .outcome
             .take()
-            .unwrap_or_else(|| Outcome::NotStarted("its end was not seen".into()));
+            .unwrap_or_else(|| Outcome::NotStarted("its exit was not observed".into()));
         let times = [self.started_unix_ms, unix_ms()];
         let exit = Exit::new(outcome, &self.ending, times, usage, leftovers);
         Exit { requested_by: self.requested_by.take(), shell_code: self.shell_code, ..exit }

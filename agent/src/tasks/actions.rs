@@ -50,7 +50,7 @@ impl TaskManager {
             Action::Refuse(task, update) => self.refuse(&task, &update),
             Action::StoreKill(handle) => {
                 let task = self.tasks.get(handle)?;
-                info!(task = task.name, reason = ?task.kill.as_ref()?.reason, "ending the task");
+                info!(task = task.name, reason = ?task.kill.as_ref()?.reason, "killing the task");
                 state_files::store_kill(&self.dir(task)?, task.kill.as_ref()?);
             }
             Action::RemovePayload(handle, uuid) => {
@@ -78,7 +78,7 @@ impl TaskManager {
             Action::Resize(executor) => self.resize(executor),
             Action::CleanUp(executor) => {
                 let container = self.containers.get(&executor)?;
-                info!(executor = container.spec().task, "the executor ended after its last task");
+                info!(executor = container.spec().task, "the executor exited after its last task");
                 if let Err(fault) = container.cleanup() {
                     error!("{fault}");
                 }
@@ -220,7 +220,7 @@ impl TaskManager {
         self.ended.note(task, &container);
         self.containerizer.durable.forget(&container.spec().id);
         match container.forget() {
-            Ok(()) => info!(task = task.name, "the end of the task is acknowledged"),
+            Ok(()) => info!(task = task.name, "the task's exit was acknowledged"),
             Err(fault) => warn!("{fault}"),
         }
         self.has_forgotten = true;
@@ -237,7 +237,7 @@ fn read_end(container: &Container) -> End {
     info!(
         task,
         outcome = outcome.map(|exit| tracing::field::debug(&exit.outcome)),
-        "the task ended"
+        "the task exited"
     );
     tracing::debug!(task, ?exit, "its exit status");
     End {

@@ -52,7 +52,7 @@ pub enum Message {
     /// All tasks, for a hello. Nothing more is reported until [`Message::Linked`].
     Inventory(oneshot::Sender<Vec<wire::HeldTask>>),
     /// All tasks, for the agent's pages.
-    Look(oneshot::Sender<View>),
+    Snapshot(oneshot::Sender<View>),
     /// The allocator has welcomed the agent under this id.
     Linked(String),
 }

@@ -27,7 +27,7 @@ impl TaskManager {
     pub(super) fn take_over(&mut self, policy: Recover) -> Result<(), ContainerError> {
         let found = self.containerizer.recover()?;
         for bad in &found.quarantined {
-            warn!("{} was set aside: {}", bad.path.display(), bad.reason);
+            warn!("{} was quarantined: {}", bad.path.display(), bad.reason);
             self.containerizer.end_quarantined(bad);
         }
         for launch in &found.cut_short {

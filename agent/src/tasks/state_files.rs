@@ -50,7 +50,7 @@ pub(super) fn store_updates(
 
 /// Adds what an earlier agent stored of a task. Damaged documents are set aside.
 pub(super) fn recovered(dir: &Path, container: &str, task: Task) -> Task {
-    let aside = |reason: &String| warn!(task = task.name, "a document is set aside: {reason}");
+    let aside = |reason: &String| warn!(task = task.name, "a state file was quarantined: {reason}");
     let updates = checkpoint::load_or_set_aside::<UpdateQueue>(&dir.join(UPDATES_FILE));
     let updates = updates.and_then(|stored| stored.map_or_else(|| legacy_updates::read(dir), Ok));
     let updates = updates.inspect_err(aside).ok();
@@ -62,7 +62,7 @@ pub(super) fn recovered(dir: &Path, container: &str, task: Task) -> Task {
 pub(super) fn store_kill(dir: &Path, kill: &Kill) {
     // After a power cut the task no longer runs. The kill itself must not wait for the disk.
     if let Err(fault) = checkpoint::save_volatile(&dir.join(KILL_FILE), kill) {
-        warn!("cannot store the reason for ending a task: {fault}");
+        warn!("cannot store the reason for killing a task: {fault}");
     }
 }
 

@@ -48,7 +48,7 @@ impl TaskManager {
                 self.weight.is_refused = true;
                 // The agent names a missing controller at its start.
                 if !matches!(fault, CgroupError::NoController { .. }) {
-                    warn!("other programs may take CPU time that tasks were promised: {fault}");
+                    warn!("other processes may take CPU time that tasks were promised: {fault}");
                 }
             }
         }

@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn a_restarted_agent_is_where_its_executors_look_for_it() {
+    fn a_restarted_agent_is_where_its_executors_expect_it() {
         let state = tempfile::tempdir().unwrap();
         let open = || WebListener::open(None, "", state.path()).unwrap().unwrap();
         let default = TcpListener::bind(DEFAULT_LISTEN);

@@ -104,7 +104,7 @@ impl Sources {
             return Some(Arc::clone(view));
         }
         let (answer, view) = oneshot::channel();
-        self.tasks.upgrade()?.try_send(tasks::Message::Look(answer)).ok()?;
+        self.tasks.upgrade()?.try_send(tasks::Message::Snapshot(answer)).ok()?;
         let view = Arc::new(timeout(TIMEOUT, view).await.ok()?.ok()?);
         *seen = Some((Instant::now(), Arc::clone(&view)));
         Some(view)

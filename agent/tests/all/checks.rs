@@ -86,7 +86,7 @@ fn a_health_check_command_runs_inside_and_kills_an_unhealthy_task() {
     let id = format!("guaranteed/{}", spec.id);
     let is_inside = wait(|| output(&container, "where").contains(&id));
     assert!(is_inside, "{}", output(&container, "where"));
-    std::fs::remove_file(container.sandbox().join("well")).expect("unwell");
+    std::fs::remove_file(container.sandbox().join("well")).expect("removed");
     let exit = wait_exit(&container);
     assert_eq!(exit.cause, Some(EndCause::Unhealthy));
     assert!(exit.kill_requested, "{exit:?}");
@@ -135,11 +135,11 @@ fn failures_in_the_grace_period_count_only_after_a_success() {
     let mut spec = with_health("sleep 1000", check_often(command("echo x >> looks; test -e well")));
     only_after_a_success(&mut spec);
     let container = bench.containers.launch(&spec).expect("launch");
-    assert!(wait(|| output(&container, "looks").lines().count() > 6), "the check does not run");
+    assert!(wait(|| output(&container, "runs").lines().count() > 6), "the check does not run");
     assert_eq!(container.checked(), None, "a failure was reported");
     std::fs::write(container.sandbox().join("well"), "").expect("well");
     until(&container, |checked| checked.healthy == Some(true));
-    std::fs::remove_file(container.sandbox().join("well")).expect("unwell");
+    std::fs::remove_file(container.sandbox().join("well")).expect("removed");
     assert_eq!(wait_exit(&container).cause, Some(EndCause::Unhealthy));
 }
 

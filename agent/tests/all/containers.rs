@@ -19,7 +19,7 @@ const SIGKILL: i32 = 9;
 const SIGTERM: i32 = 15;
 
 #[test]
-fn the_exit_code_output_and_figures_of_a_task_are_kept() {
+fn the_exit_code_output_and_metrics_of_a_task_are_kept() {
     if !can_run() {
         return;
     }

@@ -480,7 +480,7 @@ fn a_tasks_user_can_fetch_no_more_than_it_can_read() {
 }
 
 #[test]
-fn a_kill_ends_a_fetch_and_others_start_meanwhile() {
+fn a_kill_ends_a_fetch_and_others_still_start() {
     if !can_run() {
         return;
     }

@@ -102,7 +102,7 @@ fn containers_are_sampled_and_a_removed_cgroup_has_no_sample() {
         let kept = reader.len();
         sampler.sample(&mut reader, &mut tasks, Cadence::All);
         assert!(tasks[0].is_gone());
-        assert!(tasks[0].sample().cpu_usage_ns >= sample.cpu_usage_ns, "the last figure stays");
+        assert!(tasks[0].sample().cpu_usage_ns >= sample.cpu_usage_ns, "the last metric stays");
         assert!(kept > 0 && reader.is_empty(), "{} descriptors stay", reader.len());
     }
 }

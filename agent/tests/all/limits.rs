@@ -138,7 +138,7 @@ fn a_task_that_stops_its_supervisor_is_ended_by_the_agent() {
 }
 
 #[test]
-fn without_cgroups_all_descendants_still_end_and_figures_are_absent() {
+fn without_cgroups_all_descendants_still_end_and_metrics_are_absent() {
     if !can_run() {
         return;
     }

@@ -15,23 +15,23 @@ pub struct Overrides {
     /// Address and port for all services [default: 127.0.0.1:5050]
     #[arg(long, env = "HEADROOM_LISTEN", value_name = "ADDRESS", value_parser = find_address)]
     pub listen: Option<SocketAddr>,
-    /// Let everybody into a new cluster who reaches it; they are root on its nodes
+    /// Create the cluster without authentication: anyone who reaches it is root on its nodes
     #[arg(long, env = "HEADROOM_OPEN")]
     pub open: bool,
-    /// Directory for all that must survive a restart [default: /var/lib/headroom/allocator]
+    /// State directory [default: /var/lib/headroom/allocator]
     #[arg(long, env = "HEADROOM_STATE_DIR", value_name = "DIR")]
     pub state_dir: Option<PathBuf>,
-    /// ZooKeeper ensemble with the registry of several allocators, as zk://HOST,HOST/PATH
+    /// Keep the registry in this ZooKeeper ensemble, for several allocators: zk://HOST,HOST/PATH
     // A text: clap would repeat an invalid value, and its password.
     #[arg(long, env = "HEADROOM_REGISTRY", hide_env_values = true, value_name = "URL")]
     pub registry: Option<String>,
     /// Address at which other machines reach this allocator, as HOST:PORT [default: as --listen]
     #[arg(long, env = "HEADROOM_ADVERTISE", value_name = "ADDRESS")]
     pub advertise: Option<Advertise>,
-    /// Mesos' file with the principals and secrets of frameworks [default: none]
+    /// Mesos credentials file with the principals and secrets of frameworks [default: none]
     #[arg(long, env = "HEADROOM_CREDENTIALS", value_name = "FILE")]
     pub credentials: Option<PathBuf>,
-    /// Mesos' file with rules: who may do what [default: none]
+    /// Mesos ACL file [default: none]
     #[arg(long, env = "HEADROOM_ACLS", value_name = "FILE")]
     pub acls: Option<PathBuf>,
     /// Length of a time step [default: 1s]
@@ -54,10 +54,10 @@ pub struct Overrides {
     /// Share of each node's memory that is never lent, 0 to 1 [default: 0.1]
     #[arg(long, env = "HEADROOM_MEMORY_MARGIN", value_name = "SHARE")]
     pub memory_margin: Option<f64>,
-    /// Number of ended frameworks to remember [default: 50]
+    /// Number of completed frameworks to keep [default: 50]
     #[arg(long, env = "HEADROOM_MAX_COMPLETED_FRAMEWORKS", value_name = "COUNT")]
     pub max_completed_frameworks: Option<usize>,
-    /// Number of ended tasks to remember for each framework [default: 1000]
+    /// Number of completed tasks to keep for each framework [default: 1000]
     #[arg(long, env = "HEADROOM_MAX_COMPLETED_TASKS_PER_FRAMEWORK", value_name = "COUNT")]
     pub max_completed_tasks_per_framework: Option<usize>,
     /// Format of the log [default: text]

@@ -161,7 +161,7 @@ fn fixed_in(given: Vec<v1::Reserved>) -> Result<Parts, Wrong> {
 fn held_in(at: usize, held: v1::HeldTask) -> Result<HeldTask, Wrong> {
     let field = |part: &str| format!("hello.tasks[{at}].{part}");
     if !is_role_name(&held.role) {
-        return Err(wrong(field("role"), format_args!("{:?} is no name for a role", held.role)));
+        return Err(wrong(field("role"), format_args!("{:?} is not a valid role name", held.role)));
     }
     Ok(HeldTask {
         handle: TaskHandle::from_number(held.handle),

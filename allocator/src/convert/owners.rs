@@ -16,7 +16,7 @@ pub(crate) fn owners_in(mut given: v1::Owners) -> Result<Arc<[u8]>, Wrong> {
         owner.io.iter().try_for_each(|io| check_io("report.node.owners.io", io))?;
     }
     if !metrics(&given).all(|metric| metric.is_finite() && metric >= 0.0) {
-        return Err(wrong(field, "has a figure that is negative, or no number"));
+        return Err(wrong(field, "has a value that is negative or not a number"));
     }
     Ok(given.encode_to_vec().into())
 }

@@ -102,6 +102,6 @@ mod tests {
             ..wire
         };
         let core = qualities_in(vec![unjudged]).unwrap();
-        assert_eq!(core[0].accuracy, None, "half of the figures are none");
+        assert_eq!(core[0].accuracy, None, "half of the metrics are none");
     }
 }

@@ -101,10 +101,10 @@ fn constraint_in(field: &str, given: v1::Constraint) -> Result<Constraint, Wrong
             Ok(v1::NodeFact::Region) => Selector::Region,
             Ok(v1::NodeFact::Zone) => Selector::Zone,
             Ok(v1::NodeFact::Unspecified) | Err(_) => {
-                return Err(wrong(field, "looks at what this allocator does not know"));
+                return Err(wrong(field, "has a selector that this allocator does not know"));
             }
         },
-        None => return Err(wrong(field, "does not say what it looks at")),
+        None => return Err(wrong(field, "has no selector")),
     };
     let predicate = match given.predicate {
         Some(Wire::Exists(true)) => Predicate::Exists,
@@ -113,7 +113,7 @@ fn constraint_in(field: &str, given: v1::Constraint) -> Result<Constraint, Wrong
         Some(Wire::NotEquals(text)) => Predicate::NotEquals(text),
         Some(Wire::Matches(text)) => Predicate::Matches(pattern_in(field, text)?),
         Some(Wire::NotMatches(text)) => Predicate::NotMatches(pattern_in(field, text)?),
-        None => return Err(wrong(field, "does not say what must be true")),
+        None => return Err(wrong(field, "has no predicate")),
     };
     Ok(Constraint { selector, predicate })
 }
@@ -170,13 +170,13 @@ mod tests {
         let says =
             |groups| constraints_in("framework.constraints", groups).unwrap_err().to_string();
         assert!(says(group(vec![])).contains("group 0"));
-        assert!(says(group(vec![v1::Constraint::default()])).contains("what it looks at"));
+        assert!(says(group(vec![v1::Constraint::default()])).contains("no selector"));
         let selector = Some(v1::constraint::Selector::Fact(77));
         let unknown = v1::Constraint { selector, predicate: None };
         assert!(says(group(vec![unknown])).contains("does not know"));
         let selector = Some(v1::constraint::Selector::Attribute("a".into()));
         let empty = v1::Constraint { selector, predicate: None };
-        assert!(says(group(vec![empty])).contains("must be true"));
+        assert!(says(group(vec![empty])).contains("no predicate"));
         let matching = |text: &str| {
             let predicate = Some(v1::constraint::Predicate::NotMatches(text.into()));
             let selector = Some(v1::constraint::Selector::Attribute("a".into()));

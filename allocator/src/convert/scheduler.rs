@@ -202,7 +202,7 @@ pub(crate) fn accept_in(request: v1::AcceptRequest) -> Result<Command, Wrong> {
     let mut names = BTreeSet::new();
     for (launch, _) in &launches {
         if !names.insert(launch.name.as_str()) {
-            return Err(wrong("tasks", format_args!("{:?} is there twice", launch.name)));
+            return Err(wrong("tasks", format_args!("{:?} appears twice", launch.name)));
         }
     }
     at_most("operations", request.operations.len(), MAX_OPERATIONS)?;

@@ -181,7 +181,7 @@ impl Streams {
 
     fn drop_agent(&mut self, agent: AgentId) {
         let Some(stream) = self.agents.remove(&agent) else { return };
-        warn!(%agent, "ended the stream of an agent that does not read");
+        warn!(%agent, "closed the stream of an agent that does not read");
         self.metrics.streams_dropped.inc();
         if self.is_newest(agent, stream.number) {
             self.newest.remove(&agent);
@@ -211,7 +211,7 @@ impl Streams {
 
     fn drop_framework(&mut self, framework: FrameworkId) {
         let Some(stream) = self.frameworks.remove(&framework) else { return };
-        warn!(%framework, "ended the stream of a framework that does not read");
+        warn!(%framework, "closed the stream of a framework that does not read");
         self.metrics.streams_dropped.inc();
         let session = stream.session;
         self.gone.push(Command::FrameworkGone(Caller { framework, session }));

@@ -72,8 +72,7 @@ pub(crate) async fn standbys_without(socket: &Socket, peers: &Peers) -> Vec<Stri
 /// An allocator that can't lead, and the way to mend it.
 pub(crate) fn named(allocator: SocketAddr, problem: &str) -> String {
     format!(
-        "allocator {allocator}: it {problem}, without which it can't lead; stop it, and start it with a line of \
-         `headroom invite --allocator`: `headroom allocator --join`"
+        "allocator {allocator}: it {problem}, without which it can't lead; stop it, and start it with an invitation of `headroom invite --allocator`: `headroom allocator --join`"
     )
 }
 

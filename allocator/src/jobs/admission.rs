@@ -169,7 +169,7 @@ fn check(job: &v1::Job) -> Result<(), Wrong> {
         }
         check_one(at, one)?;
         if !known.insert(name) {
-            return Err(wrong("framework.job.tasks", format_args!("{name:?} is there twice")));
+            return Err(wrong("framework.job.tasks", format_args!("{name:?} appears twice")));
         }
     }
     Ok(())

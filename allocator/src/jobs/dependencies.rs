@@ -59,7 +59,7 @@ fn find(
         }
     };
     if jobs.restarts_for_ever(job.number) && !any_result {
-        let problem = format_args!("{} starts again for ever, so it never succeeds", job.name);
+        let problem = format_args!("{} restarts indefinitely, so it never succeeds", job.name);
         return Err(wrong(FIELD, problem).into());
     }
     let owner = Owned { user: job.user, principal: job.principal };

@@ -44,7 +44,7 @@ async fn sign_in(
     let invited = driver.access().find(&invitation, 0).map(|invited| invited.holder.clone());
     let Some(Holder::Guest { guest: Guest::Person(name), .. }) = invited else {
         let gone =
-            "this link was used, or has ended; `headroom invite --person NAME` makes a new one";
+            "this link was used, or has expired; `headroom invite --person NAME` makes a new one";
         return *refuse(StatusCode::GONE, gone);
     };
     let Ok(session) = Secret::new() else {

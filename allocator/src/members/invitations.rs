@@ -25,7 +25,7 @@ impl AccessService {
         let guest = self.guest_in(&request)?;
         let (terms, valid_s) = terms_in(&request, &guest)?;
         let listen = Some(&request.listen).filter(|listen| !listen.is_empty()).map(|listen| {
-            let wrong = format!("{listen:?} is no address; write IP:PORT");
+            let wrong = format!("{listen:?} is not an address; write IP:PORT");
             listen.parse().map_err(|_| Status::invalid_argument(wrong))
         });
         let listen = listen.transpose()?;

@@ -25,7 +25,7 @@ impl AccessService {
     pub(super) async fn revoke_named(&self, name: &str) -> Result<v1::RevokeResponse, Status> {
         if let Some(file) = self.socket.rules.file_of(name) {
             return Err(Status::failed_precondition(format!(
-                "{name} stands in {}: take it out there, and it counts no more within seconds",
+                "{name} stands in {}: take it out there, and it is no longer valid within seconds",
                 file.display()
             )));
         }

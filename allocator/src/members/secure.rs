@@ -119,7 +119,9 @@ impl AccessService {
             if missing.is_empty() || begun.elapsed() > TIMEOUT {
                 let silent = members.iter().filter(|(_, id, _)| missing.contains(id));
                 let silent = silent.map(|(hostname, ..)| {
-                    format!("{hostname}: its agent does not answer; paste a line of `headroom invite` there")
+                    format!(
+                        "{hostname}: its agent does not answer; let it join with `headroom invite`"
+                    )
                 });
                 return Ok(silent.collect());
             }
@@ -153,14 +155,14 @@ fn sort_out(
                 .push(format!("{hostname}: its agent is of an earlier release; upgrade it first")),
             None if access.has_key(*id) => {}
             None => left_out.push(format!(
-                "{hostname}: it is away; when it is back, paste a line of `headroom invite` there"
+                "{hostname}: it is away; when it is back, let it join with `headroom invite`"
             )),
         }
     }
     if !rights.is_lasting() {
         left_out.push(
             "you: this command comes from another machine without a key; run it on the allocator's, or sign in \
-             first with a line of `headroom invite --person NAME --operator`"
+             first with an invitation of `headroom invite --person NAME --operator`"
                 .to_owned(),
         );
     }

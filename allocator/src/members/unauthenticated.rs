@@ -36,7 +36,7 @@ impl Unauthenticated {
         let what = match program {
             _ if is_agent => "an agent".to_owned(),
             Some(program) => program.chars().take(MAX_WHAT).collect(),
-            None => "a program without a name".to_owned(),
+            None => "an unnamed client".to_owned(),
         };
         let mut seen = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let key = (peer.client().ip().to_canonical(), what);

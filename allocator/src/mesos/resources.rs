@@ -164,7 +164,7 @@ fn one_in(entry: &Resource) -> Result<Resources, String> {
     }
     if name == PORTS {
         let Some(ranges) = &entry.ranges else { return Err("ports: has no ranges".to_owned()) };
-        let port = |port: u64| u16::try_from(port).map_err(|_| format!("{port} is no port"));
+        let port = |port: u64| u16::try_from(port).map_err(|_| format!("{port} is not a port"));
         let pairs = ranges.range.iter().map(|range| Ok((port(range.begin)?, port(range.end)?)));
         let pairs = pairs.collect::<Result<Vec<_>, String>>()?;
         if let Some((first, last)) = pairs.iter().find(|(first, last)| first > last) {

@@ -250,7 +250,7 @@ fn refused(error: &CallError) -> Box<Response> {
 
 /// A stream with an error as its only event.
 fn turned_away(format: Format, why: &str) -> Response {
-    info!("turned a framework away: {why}");
+    info!("refused a framework: {why}");
     let headers = [
         (header::CONTENT_TYPE.as_str(), format.media_type().to_owned()),
         (STREAM_ID, Uuid::new_v4().to_string()),

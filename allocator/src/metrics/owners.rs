@@ -25,7 +25,7 @@ struct DiskLabel {
 }
 
 const USAGE: [Metric<Owner>; 2] = [
-    ("owner_used_cpus", "CPUs used by a program that others started", |it| it.usage?.cpus),
+    ("owner_used_cpus", "CPUs used by a service that Headroom did not start", |it| it.usage?.cpus),
     ("owner_used_memory_mib", "Memory used by it", |it| it.usage?.memory_mib),
 ];
 

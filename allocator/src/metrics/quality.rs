@@ -39,7 +39,7 @@ const GAUGES: [(&str, &str, Getter); 6] = [
     }),
     (
         "agent_forecasts_judged",
-        "Number of forecasts behind these figures; old ones count less",
+        "Number of forecasts behind these metrics; old ones count less",
         |of| accuracy(of, |accuracy| accuracy.forecasts),
     ),
 ];

@@ -352,22 +352,22 @@ fn warnings(state: &State, trouble: Option<String>) -> Vec<String> {
     }
     let gone = state.agents.iter().filter(|agent| !agent.connected).map(|agent| {
         let (id, host) = (agent.id, &agent.node.hostname);
-        format!("agent {id} on {host} is not connected; look at its log there")
+        format!("agent {id} on {host} is not connected; check its log there")
     });
     first_of(&mut warnings, gone, "agents are not connected");
     let refusing = state.agents.iter().filter(|agent| !agent.report.refusing_work.is_empty());
     let refusing = refusing.map(|agent| {
         format!(
-            "agent {} on {} takes no new work: {}",
+            "agent {} on {} accepts no new tasks: {}",
             agent.id, agent.node.hostname, agent.report.refusing_work
         )
     });
-    first_of(&mut warnings, refusing, "agents take no new work");
+    first_of(&mut warnings, refusing, "agents accept no new tasks");
     let set_aside = state.agents.iter().filter_map(|agent| {
         let (id, host, why) = (agent.id, &agent.node.hostname, agent.set_aside()?);
-        Some(format!("agent {id} on {host} takes no new work: {why}"))
+        Some(format!("agent {id} on {host} accepts no new tasks: {why}"))
     });
-    first_of(&mut warnings, set_aside, "agents were set aside by operators");
+    first_of(&mut warnings, set_aside, "agents were deactivated by operators");
     let small = state.agents.iter().filter_map(|agent| {
         let (id, host, lacks) = (agent.id, &agent.node.hostname, agent.shortfall()?);
         Some(format!("agent {id} on {host} has too little: {lacks}"))

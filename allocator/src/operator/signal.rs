@@ -18,7 +18,7 @@ pub(super) async fn signal(
         return Err(wrong("signal", format_args!("{signal} is not from 1 to 31")).into());
     }
     if found.ended {
-        return Err(Status::not_found(format!("task {task_id:?} has ended already")));
+        return Err(Status::not_found(format!("task {task_id:?} has finished already")));
     }
     let framework_id = found.framework.to_string();
     let wanted = v1::ReadFile { framework_id, task_id, signal, ..v1::ReadFile::default() };

@@ -55,7 +55,7 @@ pub enum TransferError {
     #[error("{0} already has a registry; --replace replaces it")]
     Occupied(Place),
     /// The target is a file of another kind. `--replace` was meant for a backup.
-    #[error("{0} is no backup of a registry, so it stays as it is; choose another name")]
+    #[error("{0} is not a backup of a registry, so it stays as it is; choose another name")]
     NoBackup(Place),
     /// An allocator leads.
     #[error("allocators are running at {0}; stop them first")]

@@ -33,7 +33,7 @@ impl Need {
     /// What to ask about the caller before the call. `None`: the call itself does.
     pub(super) const fn action(self) -> Option<Action<'static>> {
         match self {
-            Self::Nothing | Self::Ownership => Some(Action::Look),
+            Self::Nothing | Self::Ownership => Some(Action::ViewCluster),
             Self::Visibility => Some(Action::See),
             Self::Reading(act) => Some(Action::Read(act, Object::All)),
             Self::Operator(act, object) => Some(Action::Operate(act, object)),

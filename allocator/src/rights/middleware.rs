@@ -152,7 +152,7 @@ pub(crate) async fn refuse_stranger(
     rules: &Rules,
 ) -> Option<Response> {
     let caller = recognise(peer, headers, access, rules, now_s()).await;
-    let denied = caller.and_then(|caller| caller.principal.may(Action::Look)).err()?;
+    let denied = caller.and_then(|caller| caller.principal.may(Action::ViewCluster)).err()?;
     Some(refused_slowly(headers, &denied).await)
 }
 

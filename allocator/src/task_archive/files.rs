@@ -99,7 +99,7 @@ impl Files {
             *self = Self::open(&self.state_dir)?;
         }
         if self.bytes >= MAX_DAY_BYTES {
-            return Err(io::Error::other("too many tasks have ended today"));
+            return Err(io::Error::other("too many tasks have finished today"));
         }
         let mut line = serde_json::to_vec(past)?;
         line.push(b'\n');

@@ -145,9 +145,9 @@ pub(super) async fn run(driver: Driver, hours: Shared, step: Duration) {
 }
 
 fn values(state: &State) -> Vec<(AgentId, Values)> {
-    let looks_up_tasks = state.tasks.by_handle.len() <= MAX_TASKS;
+    let scans_tasks = state.tasks.by_handle.len() <= MAX_TASKS;
     let of = |agent: &Agent| {
-        let wait = looks_up_tasks.then(|| longest_wait(state, agent)).flatten();
+        let wait = scans_tasks.then(|| longest_wait(state, agent)).flatten();
         (agent.id, values_of(agent, wait))
     };
     state.agents.iter().take(MAX_NODES).map(of).collect()

@@ -69,7 +69,7 @@ pub(super) async fn answer(
     let Json(found) =
         run(move || details(&view, &Visibility::of(&rights.principal, &view.state), &params))
             .await?;
-    let gone = || Fault::unknown(format!("nobody remembers a task {name:?}"));
+    let gone = || Fault::unknown(format!("there is no record of a task {name:?}"));
     found.map(Json).ok_or_else(gone)
 }
 

@@ -172,7 +172,7 @@ impl<'a> Entry<'a> {
     /// Why there are no measurements.
     fn unmeasured(&self) -> &'static str {
         match self {
-            Self::Wanted(_) => "waits for a place",
+            Self::Wanted(_) => "pending",
             Self::Ended(_) => "has ended",
             Self::Placed(task) if task.state == TaskState::Staging => "is starting",
             Self::Placed(_) => "not measured",

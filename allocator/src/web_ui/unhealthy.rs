@@ -76,11 +76,11 @@ fn reason((is_minor, why): &(bool, String), agents: &[&Agent]) -> Reason {
 /// Why a node takes no new tasks, or has too little.
 pub(super) fn grave(agent: &Agent) -> Option<String> {
     if !agent.connected {
-        return Some("does not answer; look at its agent's log there".to_owned());
+        return Some("does not answer; check its agent's log there".to_owned());
     }
     let refuses = || {
         let why = &agent.report.refusing_work;
-        (!why.is_empty()).then(|| format!("takes no new work: {why}"))
+        (!why.is_empty()).then(|| format!("accepts no new tasks: {why}"))
     };
     agent.set_aside().or_else(refuses).or_else(|| agent.shortfall())
 }

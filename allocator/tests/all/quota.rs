@@ -26,7 +26,7 @@ async fn limits_bound_offers_and_guarantees_are_kept_free() {
     first.operator().set_quota(web.clone()).await.unwrap();
     for (wrong, says) in [
         (set("a b", None, limit(1.0)), "role"),
-        (set("x", Some(resources(2.0, 0.0)), limit(1.0)), "guarantee passes the limit"),
+        (set("x", Some(resources(2.0, 0.0)), limit(1.0)), "guarantee exceeds the limit"),
         (set("x", None, limit(-1.0)), "limit: cpus: -1 is negative"),
         (set("x", Some(resources(f64::NAN, 0.0)), None), "guarantee: cpus: NaN"),
     ] {

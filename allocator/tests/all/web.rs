@@ -79,10 +79,10 @@ async fn metrics_contain_only_measured_values() {
     for (metric, value) in metrics {
         let name = format!("headroom_agent_forecast_{metric}{{");
         let mut lines = text.lines().filter(|line| line.starts_with(&name));
-        let line = lines.next().expect("the figure of the CPU");
+        let line = lines.next().expect("the metric of the CPU");
         let told = line.contains("resource=\"cpus\",horizon_seconds=\"600\"");
         assert!(told && line.ends_with(&format!("}} {value}")), "{line}");
-        assert_eq!(lines.next(), None, "missing figures are absent, not zero");
+        assert_eq!(lines.next(), None, "missing metrics are absent, not zero");
     }
     assert!(!text.contains("headroom_agent_forecast_held_over_used{"), "{text}");
     assert!(text.ends_with("# EOF\n"));

@@ -6,7 +6,7 @@ import { Amount, Name } from "./parts";
 import { toNode } from "./route";
 import type { Bar, Column, Metric, Strip } from "./types";
 
-const known = (figure: Metric): number => (typeof figure === "number" ? figure : 0);
+const known = (metric: Metric): number => (typeof metric === "number" ? metric : 0);
 
 /** What owners and the system use. */
 export const usedByOwners = (bar: Bar): Metric =>
@@ -136,11 +136,11 @@ export function Bars({ bars, nodes, strip }: { bars: Bar[]; nodes: number; strip
             <i class="key reserved" />
             Reserved
           </th>
-          <th scope="col" title="By owners and by other programs of the nodes">
+          <th scope="col" title="By owners and by other processes of the nodes">
             <i class="key used" />
             Used
           </th>
-          <th scope="col" title="The peak that owners and other programs are expected to reach">
+          <th scope="col" title="The peak that owners and other processes are expected to reach">
             <i class="key forecast" />
             Forecast
           </th>

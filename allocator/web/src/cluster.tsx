@@ -95,10 +95,10 @@ function Owners({ cluster }: { cluster: Cluster }): JSX.Element {
 }
 
 function Waiting({ cluster: { waiting } }: { cluster: Cluster }): JSX.Element {
-  if (waiting.tasks === 0) return <Panel title="Who waits for a place?" verdict="Nobody." tone="good" />;
+  if (waiting.tasks === 0) return <Panel title="Who pending?" verdict="Nobody." tone="good" />;
   const verdict = <a href={link(["tasks"], { show: "waiting", sort: "age" })}>{plural(waiting.tasks, "task")}.</a>;
   return (
-    <Panel title="Who waits for a place?" verdict={verdict} tone="warn">
+    <Panel title="Who pending?" verdict={verdict} tone="warn">
       {waiting.longest === null && <p class="note">Their names are for people with the right to see others' tasks.</p>}
       <ul class="rows">
         {waiting.longest?.map((task) => (

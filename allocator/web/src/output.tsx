@@ -7,7 +7,7 @@ import { call } from "./answer";
 /** The browser keeps so much of an output. */
 const MAX_TEXT = 256 * 1024;
 const POLL_MS = 1_000;
-/** Nobody looks. */
+/** Nobody is watching. */
 const HIDDEN_MS = 3_000;
 /** After a refusal: the task may have no output yet, or belong to somebody else. */
 const FAULT_MS = 10_000;

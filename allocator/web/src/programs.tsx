@@ -34,7 +34,7 @@ export function Programs({ programs }: { programs: Program[] }): JSX.Element {
               <abbr title="of the time in which it wanted a CPU">Waited</abbr>
             </th>
             <th scope="col" class="wide">
-              <abbr title="how often lent work ran although the program could have gone on">Lent first</abbr>
+              <abbr title="how often lent work ran although the service was runnable">Lent first</abbr>
             </th>
             {IO_COLUMNS.map(([label, title]) => (
               <th scope="col" class="wide" key={label}>

@@ -129,7 +129,7 @@ function Waits({ task, beside }: { task: TaskRow; beside: TaskRow[] }): JSX.Elem
 
 function Outcome({ outcome }: { outcome: NonNullable<TaskDetails["outcome"]> }): JSX.Element {
   const { exit_code: code, signal, message, reason } = outcome;
-  const how = signal ? `ended by signal ${signal}` : code === null ? reason : `exit code ${code}`;
+  const how = signal ? `killed by signal ${signal}` : code === null ? reason : `exit code ${code}`;
   return (
     <p class="outcome">
       {how}

@@ -17,7 +17,7 @@ const SHOWN: [string, string][] = [
 ];
 const NONE: Record<string, string> = {
   lent: "No task runs on lent resources.",
-  waiting: "No task waits for a place.",
+  waiting: "No task pending.",
   ended: "No task has ended since the allocator started.",
 };
 

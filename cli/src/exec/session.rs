@@ -20,10 +20,10 @@ const USUAL_SIZE: (u16, u16) = (80, 24);
 /// How a command is connected with this one.
 #[derive(Clone, Copy, Debug, Args)]
 pub(crate) struct Streams {
-    /// Give it this command's standard input as it comes
+    /// Stream standard input to the command
     #[arg(short, long)]
     interactive: bool,
-    /// Give it a terminal
+    /// Allocate a terminal
     #[arg(short, long)]
     tty: bool,
 }
@@ -35,7 +35,9 @@ impl Streams {
 
     pub(crate) fn check(self) -> Result<(), Failure> {
         if self.interactive && self.tty && !io::stdin().is_terminal() {
-            return Err(Failure::Usage("standard input is no terminal; leave out -t".to_owned()));
+            return Err(Failure::Usage(
+                "standard input is not a terminal; leave out -t".to_owned(),
+            ));
         }
         Ok(())
     }

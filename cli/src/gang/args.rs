@@ -10,29 +10,29 @@ use crate::run::args::{self, TaskArgs};
 /// Maximum number of tasks. A variable of each task lists the addresses of all.
 const MAX_SIZE: i64 = 1_000;
 
-/// Run a command as a gang: on N places at once, or not at all
+/// Run a command as a gang: N tasks that start together or not at all
 #[derive(Debug, Args)]
 #[command(after_help = exit::GANG_HELP)]
 pub(crate) struct GangArgs {
-    /// How many tasks run together
+    /// Number of tasks
     #[arg(short = 'n', long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=MAX_SIZE))]
     pub(crate) size: u32,
-    /// Start with fewer tasks, down to M, if more have no place now [default: all N]
+    /// Start with as few as M tasks if there is no capacity for all [default: all N]
     #[arg(long, value_name = "M", value_parser = clap::value_parser!(u32).range(1..=MAX_SIZE))]
     pub(super) min: Option<u32>,
-    /// The most tasks on one node [default: as many as fit, so that they use few nodes]
+    /// Maximum number of tasks on one node [default: as many as fit]
     #[arg(long, value_name = "K", value_parser = clap::value_parser!(u32).range(1..=MAX_SIZE))]
     pub(super) per_node: Option<u32>,
-    /// An attribute that has the same value on all their nodes, as rack
+    /// Use only nodes with the same value of this attribute, such as rack
     #[arg(long, value_name = "ATTRIBUTE")]
     pub(super) within: Option<String>,
-    /// How often the whole gang starts again after a task has failed or was lost
+    /// Restart the whole gang up to N times after a task has failed or was lost
     #[arg(long, value_name = "N", default_value_t = 0)]
     pub(super) max_restarts: u32,
-    /// Put a file `hostfile` into each task's directory, for Open MPI and DeepSpeed
+    /// Write a `hostfile` into each task's sandbox, for Open MPI and DeepSpeed
     #[arg(long)]
     pub(super) hostfile: bool,
-    /// Return at once; it starts when there is room, and is a job of `headroom job`. Not for MPI
+    /// Submit the gang as a job and return immediately. Not for MPI
     #[arg(short, long, conflicts_with_all = ["min", "hostfile", "timeout", "stdin"])]
     pub(crate) detach: bool,
     /// The gang's name; its tasks are NAME-0, NAME-1 ... [default: the program's name and a random number]

@@ -307,7 +307,7 @@ impl<'a> GangRun<'a> {
         if let Some((rank, ending)) = self.gang.attempt().and_then(Attempt::failed)
             && self.foreground.stops == 0
         {
-            let text = format!("rank {rank} failed{}; ending the others", ending.how());
+            let text = format!("rank {rank} failed{}; killing the others", ending.how());
             let fields = json!({ "rank": rank, "exit_code": ending.code });
             self.events.say("failed", &text, fields);
         }
@@ -321,7 +321,7 @@ impl<'a> GangRun<'a> {
             return Ok(Some(RunOutcome::withdrawn(signal)));
         }
         let text = match self.foreground.stops {
-            1 => "asked all tasks to end; Ctrl-C again kills them at once",
+            1 => "stopping all tasks; Ctrl-C again kills them at once",
             _ => "killing all tasks; Ctrl-C again does not wait for them",
         };
         self.events.say("stopping", text, json!({}));

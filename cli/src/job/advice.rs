@@ -17,7 +17,7 @@ const YOUNG_MS: u64 = 600_000;
 const MEMORY_YOUNG_MS: u64 = 7_200_000;
 const DAY_MS: u64 = 86_400_000;
 
-/// Say what the running tasks of jobs really need, how sure that is, and what it would free
+/// Recommend resource requests for running jobs, from their measured usage
 #[derive(Debug, Args)]
 pub(super) struct AdviseArgs {
     /// The job's name [default: all]
@@ -138,7 +138,7 @@ pub(super) async fn advise(
     let rows: Vec<_> = tasks.iter().map(Advice::row).collect();
     output.either(&Listing { tasks, frees_cpus, frees_memory_mib }, || {
         if rows.is_empty() {
-            return "no task of a job runs; `headroom job history` says what ended ones used"
+            return "no task of a job runs; `headroom job history` says what finished ones used"
                 .to_owned();
         }
         let cpus = (frees_cpus > 0.0).then(|| format!("{} CPUs", amount::cpus(frees_cpus)));

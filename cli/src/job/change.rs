@@ -13,7 +13,7 @@ use crate::output::Output;
 /// So many tasks are counted, and fewer are named.
 const MANY: usize = 10;
 
-/// Start the tasks of a job again, or run a scheduled job now
+/// Restart a job's tasks, or run a cron job now
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Tasks of one service start again one after the other, each when the last one is healthy. A job that has finished keeps
@@ -25,7 +25,7 @@ pub(super) struct RestartArgs {
     /// Only these services, or these tasks [default: all]
     #[arg(value_name = "SERVICE")]
     services: Vec<String>,
-    /// Only tasks that have failed for good or were cancelled
+    /// Only tasks that have failed or were cancelled
     #[arg(long, conflicts_with = "services")]
     failed: bool,
 }
@@ -87,7 +87,7 @@ pub(super) async fn restart(
     let request = RetryJobRequest { job: Some(target.selector()), only_failed: args.failed, names };
     let retried = client.jobs().retry_job(request).await;
     let retried = retried
-        .map_err(|status| job_client::failure(client, "cannot restart it", &status, name))?;
+        .map_err(|status| job_client::failure(client, "cannot restart the job", &status, name))?;
     let again = retried.into_inner().task_ids;
     output.either(
         &json!({ "job": name, "number": target.job.number, "restarts": again }),
@@ -111,7 +111,7 @@ pub(super) async fn pause(
     let request = PauseJobRequest { job: Some(job_client::named(&args.job)), paused };
     let job = client.jobs().pause_job(request).await;
     let job = job
-        .map_err(|status| job_client::failure(client, "cannot change it", &status, &args.job))?
+        .map_err(|status| job_client::failure(client, "cannot change the job", &status, &args.job))?
         .into_inner();
     output.either(&json!({ "job": job.name, "number": job.number, "paused": paused }), || {
         match paused {

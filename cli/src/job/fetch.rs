@@ -31,10 +31,11 @@ pub(super) struct FetchArgs {
     /// A job, by name or number, or one of its tasks
     #[arg(value_name = "JOB")]
     job: String,
-    /// Where to put them. Each of several tasks gets a folder there, named by its index [default: the job's name]
+    /// Destination directory. With several tasks, each gets a subdirectory named by its index [default: the job's
+    /// name]
     #[arg(value_name = "DIR")]
     folder: Option<PathBuf>,
-    /// A file or folder in each task's sandbox; may be given several times [default: those of `run --output`]
+    /// File or directory in each task's sandbox; can be repeated [default: those of `run --output`]
     #[arg(short, long = "output", value_name = "PATH", value_parser = sandbox_path)]
     outputs: Vec<String>,
 }

@@ -15,27 +15,27 @@ use crate::output::{self, Output, Tone};
 use crate::table::{self, Column, Item};
 use crate::{duration, state};
 
-/// Show ended tasks of the last 30 days: where they ran, how they ended and what they used
+/// Show the finished tasks of the last 30 days, with node, result and usage
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
-  headroom job history                        what has ended since yesterday
+  headroom job history                        what has finished since yesterday
   headroom job history crunch --failed        which numbers of an array have failed
   headroom job history --since 30d --csv > ended.csv")]
 pub(super) struct HistoryArgs {
     /// A job, an array or a task [default: all]
     #[arg(value_name = "JOB")]
     job: Option<String>,
-    /// How far to look back
-    #[arg(long, value_name = "SPAN", default_value = "1d", value_parser = duration::parse_positive)]
+    /// Only tasks that finished within this time
+    #[arg(long, value_name = "DURATION", default_value = "1d", value_parser = duration::parse_positive)]
     since: Duration,
-    /// Only those that did not end well
+    /// Only tasks that did not succeed
     #[arg(long)]
     failed: bool,
-    /// So many of them, the latest
+    /// Show at most this many tasks, the newest
     #[arg(short = 'n', long, value_name = "N", default_value_t = 1000, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     most: u32,
-    /// Print comma-separated values
+    /// Print CSV
     #[arg(long)]
     csv: bool,
 }

@@ -18,13 +18,13 @@ const DEFAULT_LIMIT: usize = 100;
 /// List jobs that have not finished
 #[derive(Debug, Args)]
 pub(super) struct ListArgs {
-    /// Finished jobs too
+    /// Include finished jobs
     #[arg(short, long)]
     all: bool,
     /// Only jobs of this user
     #[arg(long, value_name = "USER")]
     owner: Option<String>,
-    /// Only jobs in this state; may be given several times
+    /// Only jobs in this state; can be repeated
     #[arg(long, value_name = "STATE")]
     state: Vec<StateFilter>,
     /// Only the newest N [default: all, or 100 with finished jobs]

@@ -223,7 +223,7 @@ fn after(one: &JobTaskState) -> Vec<String> {
         Milestone::Succeeded => format!("{} has ended", after.task_id),
         Milestone::Unspecified | Milestone::Started => after.task_id.clone(),
     };
-    let home = (!one.home.is_empty()).then(|| format!("room on {}", one.home));
+    let home = (!one.home.is_empty()).then(|| format!("capacity on {}", one.home));
     one.after.iter().map(word).chain(home).collect()
 }
 

@@ -24,12 +24,12 @@ const POLL: Duration = Duration::from_millis(100);
 /// Each task of a job adds this to the pause between two requests for new attempts.
 const LISTING_PAUSE_PER_TASK: Duration = Duration::from_micros(200);
 
-/// Print the output of a job's tasks, also of their earlier starts
+/// Print the output of a job's tasks, including earlier attempts
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
   headroom job logs                   the project of this directory
-  headroom job logs -f -n 20 web      one of its services: the last 20 lines, then all that comes
+  headroom job logs -f -n 20 web      one of its services: the last 20 lines, then follow
   headroom job logs shop db
 
 The tasks' standard output goes to standard output, their standard error to standard error. The exit code is 1 if
@@ -41,19 +41,19 @@ pub(super) struct LogsArgs {
     /// Only this service, or this task
     #[arg(value_name = "SERVICE")]
     service: Option<String>,
-    /// Follow the output, also of later starts, until the job has ended
+    /// Follow the output across restarts until the job has finished
     #[arg(short, long)]
     follow: bool,
     /// Print only standard error, on standard output
     #[arg(long)]
     stderr: bool,
-    /// Leave out earlier starts
+    /// Omit earlier attempts
     #[arg(long)]
     latest: bool,
-    /// Begin each line with the time when it was written, in UTC
+    /// Prefix each line with its timestamp, in UTC
     #[arg(short, long)]
     timestamps: bool,
-    /// Begin with the last N lines of each task and stream
+    /// Start with the last N lines of each task and stream
     #[arg(short = 'n', long, value_name = "N", value_parser = clap::value_parser!(u32).range(..=1_000_000))]
     tail: Option<u32>,
 }

@@ -77,7 +77,7 @@ pub(super) async fn follow(
 
 /// No task of the job starts again.
 async fn finished(client: &Client, name: &str, id: &str) -> Result<u8, Failure> {
-    output::note(format!("{name} has ended; `headroom ps -a` lists its tasks"));
+    output::note(format!("{name} has finished; `headroom ps -a` lists its tasks"));
     if job_client::get(client, job_client::of_framework(id)).await?.state() == JobState::Succeeded {
         return Ok(exit::OK);
     }

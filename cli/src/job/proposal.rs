@@ -134,7 +134,7 @@ async fn here(project: &Project, client: &Client) -> Result<Option<String>, Fail
     };
     let here = this_machine::find(client).await.map_err(|failure| match failure {
         Failure::NotFound { .. } => Failure::Usage(format!(
-            "{what} is on this machine, which is no node of the cluster; run this on a node, or bring the file along \
+            "{what} is on this machine, which is not a node of the cluster; run this on a node, or bring the file along \
              in the image"
         )),
         other => other,

@@ -13,11 +13,11 @@ use crate::failure::Failure;
 /// Which files, and what of them.
 #[derive(Debug, Default, Args)]
 pub(super) struct SourceArgs {
-    /// Files (`-` for standard input), of which later ones change what earlier ones say, and services to
-    /// select with their dependencies [default: all services of COMPOSE_FILE, or of compose.yaml]
+    /// Compose files (`-` is standard input; later ones override earlier ones), and services to select with their
+    /// dependencies [default: all services of COMPOSE_FILE, or of compose.yaml]
     #[arg(value_name = "FILE|SERVICE")]
     files: Vec<PathBuf>,
-    /// The file, spelt as for Docker Compose
+    /// Compose file, as with `docker compose -f`
     #[arg(short = 'f', long = "file", value_name = "FILE")]
     named: Vec<PathBuf>,
     /// The project's name [default: COMPOSE_PROJECT_NAME, the file's `name`, or its directory]
@@ -29,7 +29,7 @@ pub(super) struct SourceArgs {
     /// Include the services of this profile; `*` includes all [default: COMPOSE_PROFILES]
     #[arg(long = "profile", value_name = "NAME")]
     profiles: Vec<String>,
-    /// Refuse files with keys that Headroom does not read
+    /// Fail on keys that Headroom would ignore
     #[arg(long)]
     strict: bool,
     /// Let the services run on several nodes [default: one node, if one is large enough]
@@ -99,7 +99,7 @@ fn files_and_services(args: &SourceArgs) -> Result<(Vec<PathBuf>, Vec<String>), 
         .files
         .iter()
         .cloned()
-        .partition(|word| if is_named { looks_like_file(word) } else { is_file(word) });
+        .partition(|word| if is_named { has_file_syntax(word) } else { is_file(word) });
     if let Some(file) = files.first().filter(|_| is_named) {
         let file = file.display();
         return Err(Failure::Usage(format!("name all files with -f, or none: write -f {file}")));
@@ -110,10 +110,10 @@ fn files_and_services(args: &SourceArgs) -> Result<(Vec<PathBuf>, Vec<String>), 
 
 /// A service often has a directory of its own name.
 fn is_file(word: &Path) -> bool {
-    looks_like_file(word) || (word.exists() && !word.is_dir())
+    has_file_syntax(word) || (word.exists() && !word.is_dir())
 }
 
-fn looks_like_file(word: &Path) -> bool {
+fn has_file_syntax(word: &Path) -> bool {
     let word = word.to_string_lossy();
     word == "-"
         || word.contains('/')

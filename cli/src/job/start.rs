@@ -16,7 +16,7 @@ use crate::run::constraint::group;
 use crate::run::user::{current_user, default_user};
 use crate::{exit, job_client};
 
-/// Run a Docker Compose file, or bring what runs of it up to date
+/// Start or update a Docker Compose project
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -34,19 +34,19 @@ pub(crate) struct StartArgs {
     /// Return without waiting for the services
     #[arg(short, long)]
     detach: bool,
-    /// Build images again that the file builds
+    /// Rebuild the images that the file builds
     #[arg(long)]
     build: bool,
     /// When to pull images [default: each service's pull_policy]
     #[arg(long, value_name = "POLICY")]
     pull: Option<Pull>,
-    /// Run on this node, and use its volumes also if another node has or may have them too
+    /// Run on this node and use its volumes, even if another node may have them too
     #[arg(long, value_name = "HOSTNAME")]
     node: Option<String>,
-    /// Update the project also if another user runs it; it is yours from then on
+    /// Update the project even if another user runs it, and become its owner
     #[arg(long)]
     take_over: bool,
-    /// The role that its resources count for
+    /// Role that the resources are allocated to
     #[arg(short, long, value_name = "ROLE", default_value = "*")]
     role: String,
 }
@@ -122,6 +122,6 @@ pub(crate) async fn submit(
 ) -> Result<JobRecord, Failure> {
     let specification = Some(FrameworkInfo { login: current_user(), ..info });
     let submitted = client.jobs().submit_job(SubmitJobRequest { specification, lines }).await;
-    let failure = |status| client.failure("cannot submit it", &status, Subject::Nothing);
+    let failure = |status| client.failure("cannot submit the job", &status, Subject::Nothing);
     Ok(submitted.map_err(failure)?.into_inner())
 }

@@ -28,7 +28,7 @@ pub(super) struct StopArgs {
     /// The jobs' names or numbers [default: the project of this directory]
     #[arg(value_name = "JOB")]
     jobs: Vec<String>,
-    /// Stop all tasks at once, and do not wait
+    /// Stop all tasks at the same time, and return immediately
     #[arg(short, long)]
     detach: bool,
 }
@@ -59,7 +59,7 @@ async fn remove(client: &Client, job: &Known) -> Result<(), Failure> {
     // Its last task may just have exited.
     match job_client::get(client, selector).await {
         Ok(target) if target.state().is_final() && status.code() == Code::InvalidArgument => Ok(()),
-        _ => Err(job_client::failure(client, "cannot stop it", &status, &job.name)),
+        _ => Err(job_client::failure(client, "cannot stop the job", &status, &job.name)),
     }
 }
 
@@ -127,7 +127,7 @@ async fn kill(client: &Client, job: &Known, task: &str) -> Result<bool, Failure>
         Err(status) if matches!(status.code(), Code::NotFound | Code::FailedPrecondition) => {
             Ok(false)
         }
-        Err(status) => Err(client.failure("cannot stop it", &status, Subject::Nothing)),
+        Err(status) => Err(client.failure("cannot stop the job", &status, Subject::Nothing)),
     }
 }
 

@@ -12,10 +12,9 @@ use crate::failure::Failure;
 use crate::output::Output;
 use crate::up;
 
-/// Keep the cluster's key apart, or restore it
+/// Back up or restore the cluster's key
 ///
-/// Without this key, a new allocator can't lead the cluster's members. It is in no backup of the
-/// registry.
+/// Without this key, a new allocator cannot lead the cluster. Backups of the registry do not contain it.
 #[derive(Debug, Args)]
 pub(crate) struct KeyArgs {
     #[command(subcommand)]
@@ -30,7 +29,7 @@ enum KeyCommand {
         #[command(flatten)]
         place: Place,
     },
-    /// Give this machine's allocator the key of a file; it counts from its next start
+    /// Restore the key of this machine's allocator from a file; it takes effect at the next start
     Restore {
         file: PathBuf,
         #[command(flatten)]

@@ -13,19 +13,19 @@ const FIRST_PERSON_UID: u32 = 1_000;
 /// What somebody may do.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Rights {
-    /// They may do everything
+    /// Allow everything
     #[arg(long)]
     operator: bool,
-    /// They may see tasks and frameworks of others
+    /// Allow viewing other users' tasks and frameworks
     #[arg(long)]
     viewer: bool,
-    /// They may run Docker containers, which equals root on the nodes
+    /// Allow Docker containers, which is equivalent to root on the nodes
     #[arg(long)]
     docker: bool,
-    /// They may run work in this role and those below it; repeat it for more
+    /// Allow this role and its subroles; can be repeated
     #[arg(long = "role", value_name = "ROLE")]
     roles: Vec<String>,
-    /// They may run tasks as this user; repeat it for more
+    /// Allow running tasks as this user; can be repeated
     #[arg(long = "user", value_name = "USER")]
     users: Vec<String>,
 }

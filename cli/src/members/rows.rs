@@ -70,7 +70,7 @@ pub(crate) fn rows(state: AccessState) -> Vec<Row> {
         .into_iter()
         .map(|member| Row {
             rights: match member.kind.as_str() {
-                "person" | "token" => rights(&member.name).unwrap_or_else(|| "look".to_owned()),
+                "person" | "token" => rights(&member.name).unwrap_or_else(|| "view".to_owned()),
                 "invitation" => rights(&member.name).unwrap_or_default(),
                 _ => String::new(),
             },
@@ -111,5 +111,5 @@ pub(crate) fn describe(grant: &Grant) -> String {
     let flags = flags.into_iter().filter(|(is_set, _)| *is_set).map(|(_, word)| word.to_owned());
     let lists = [list("roles", &grant.roles), list("users", &grant.users)];
     let all: Vec<_> = flags.chain(lists.into_iter().flatten()).collect();
-    if all.is_empty() { "look".to_owned() } else { all.join("; ") }
+    if all.is_empty() { "view".to_owned() } else { all.join("; ") }
 }

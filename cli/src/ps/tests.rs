@@ -42,7 +42,7 @@ fn a_row_shows_used_of_requested_and_a_dash_for_the_unmeasured() {
     failed.reason = Reason::MemoryLimit as i32;
     let text = list(&[task("a", TaskState::Running), failed], false, None);
     assert!(!text.contains("NAME") && !text.contains("WAIT"), "nothing to say: {text}");
-    for part in ["0.25/2", "-/512M", "it passed its memory limit", "web", "node7"] {
+    for part in ["0.25/2", "-/512M", "it exceeded its memory limit", "web", "node7"] {
         assert!(text.contains(part), "no {part:?} in {text}");
     }
     let mut sharing = TaskInstance { name: "shop".into(), ..task("d", TaskState::Running) };

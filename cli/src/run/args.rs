@@ -20,6 +20,13 @@ const LEAST_LENT_CPUS: f64 = 0.1;
 /// Maximum number of ports per task.
 const MAX_PORTS: u32 = 1000;
 
+// Headings of the help.
+const RESOURCES: &str = "Resources";
+const SCHEDULING: &str = "Scheduling";
+const QUEUED: &str = "Queued jobs and arrays";
+const RESTARTS: &str = "Restarts and time limits";
+const FILES: &str = "Files and environment";
+
 /// Run a command somewhere in the cluster, as if it ran here
 #[derive(Debug, Args)]
 #[command(after_help = exit::RUN_HELP)]
@@ -28,52 +35,53 @@ pub(crate) struct RunArgs {
     /// The job's name [default: the program's name and a random number]
     #[arg(short, long, value_name = "NAME", value_parser = name)]
     pub(crate) name: Option<String>,
-    /// Return when it runs, and print its id; it runs until it ends, or until `headroom kill`
+    /// Return when the task is running, and print its ID
     #[arg(short, long)]
     pub(crate) detach: bool,
-    /// Start it again whenever it ends, also on another node, until `headroom kill`
-    #[arg(long)]
+    /// Restart the task whenever it exits, on any node, until `headroom kill`
+    #[arg(long, help_heading = RESTARTS)]
     pub(super) restart: bool,
-    /// Start it again when it fails, at most so often; lost and drained nodes do not count
-    #[arg(long, value_name = "N", conflicts_with = "restart")]
+    /// Retry a failed task up to N times; lost and drained nodes do not count
+    #[arg(long, value_name = "N", conflicts_with = "restart", help_heading = RESTARTS)]
     pub(super) retries: Option<u32>,
-    /// Return at once; it starts when there is room, also when this machine is off
-    #[arg(long, conflicts_with = "timeout")]
+    /// Queue the job and return immediately; it starts when there is capacity
+    #[arg(long, conflicts_with = "timeout", help_heading = QUEUED)]
     pub(super) queue: bool,
-    /// Run it once for each index, as NAME-1, NAME-2 ...; it finds its own in HEADROOM_INDEX. Returns at once
+    /// Queue one task for each index, named NAME-1, NAME-2 ..., with the index in HEADROOM_INDEX
     ///
-    /// Indices are a list of numbers and ranges, each range perhaps with a step. After % stands how many tasks may
-    /// run at once: 1-1000, or 1,5,10-90:10%8.
-    #[arg(long, value_name = "INDICES", value_parser = array, group = "many", conflicts_with_all = ["cron", "timeout"])]
+    /// INDICES is a list of numbers and ranges with optional steps. A suffix %N limits how many tasks run at once.
+    /// Examples: 1-1000, 1,5,10-90:10%8.
+    #[arg(long, value_name = "INDICES", value_parser = array, group = "many", conflicts_with_all = ["cron", "timeout"], help_heading = QUEUED)]
     pub(super) array: Option<(Indices, Option<u32>)>,
-    /// Run it once for each line of this file that is not empty; `-` is standard input. Returns at once
+    /// Queue one task for each non-empty line of FILE; `-` is standard input
     ///
-    /// The line is in HEADROOM_LINE, and replaces the argument {}, or else is the last argument. Without COMMAND, each
-    /// line is a shell command.
-    #[arg(long, value_name = "FILE", group = "many", conflicts_with_all = ["cron", "timeout"])]
+    /// The line is in HEADROOM_LINE, and replaces the argument {}, or else is the last argument. Without COMMAND,
+    /// each line is a shell command.
+    #[arg(long, value_name = "FILE", group = "many", conflicts_with_all = ["cron", "timeout"], help_heading = QUEUED)]
     pub(super) each_line: Option<PathBuf>,
     /// With --array or --each-line: run at most N tasks at once
-    #[arg(long, value_name = "N", requires = "many", value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(long, value_name = "N", requires = "many", value_parser = clap::value_parser!(u32).range(1..), help_heading = QUEUED)]
     pub(super) max_running: Option<u32>,
     /// With --array or --each-line: cancel the rest when more than N tasks have failed
-    #[arg(long, value_name = "N", requires = "many")]
+    #[arg(long, value_name = "N", requires = "many", help_heading = QUEUED)]
     pub(super) max_failures: Option<u32>,
-    /// A result file or folder, relative to where the task starts; may be given several times
+    /// Result file or directory, relative to the task's working directory; can be repeated
     ///
-    /// In the foreground it is copied to this directory when the task has exited. Otherwise `headroom job fetch` does.
-    #[arg(short, long = "output", value_name = "PATH", value_parser = sandbox_path, conflicts_with = "here")]
+    /// In the foreground it is copied to the current directory when the task has exited. Otherwise use `headroom job
+    /// fetch`.
+    #[arg(short, long = "output", value_name = "PATH", value_parser = sandbox_path, conflicts_with = "here", help_heading = FILES)]
     pub(super) outputs: Vec<String>,
-    /// Start it at these times until `headroom job stop`: minute, hour, day, month and weekday, as in a crontab
-    #[arg(long, value_name = "SCHEDULE", conflicts_with_all = ["restart", "timeout"])]
+    /// Run on a crontab schedule (minute, hour, day, month, weekday) until `headroom job stop`
+    #[arg(long, value_name = "SCHEDULE", conflicts_with_all = ["restart", "timeout"], help_heading = QUEUED)]
     pub(super) cron: Option<String>,
     /// The time zone of --cron, such as Europe/Berlin [default: this machine's]
-    #[arg(long, value_name = "ZONE", requires = "cron")]
+    #[arg(long, value_name = "ZONE", requires = "cron", help_heading = QUEUED)]
     pub(super) time_zone: Option<String>,
-    /// Start it once this job has succeeded; may be given several times. Returns at once
-    #[arg(long, value_name = "JOB", conflicts_with = "timeout")]
+    /// Queue the job until JOB has succeeded; can be repeated
+    #[arg(long, value_name = "JOB", conflicts_with = "timeout", help_heading = QUEUED)]
     pub(super) after: Vec<String>,
-    /// Start it once this job has finished, with whichever result; may be given several times. Returns at once
-    #[arg(long, value_name = "JOB", conflicts_with = "timeout")]
+    /// Queue the job until JOB has finished with any result; can be repeated
+    #[arg(long, value_name = "JOB", conflicts_with = "timeout", help_heading = QUEUED)]
     pub(super) after_any: Vec<String>,
     #[command(flatten)]
     pub(super) streams: Streams,
@@ -104,90 +112,89 @@ fn array(text: &str) -> Result<(Indices, Option<u32>), String> {
 /// The flags that describe a task, whether it runs alone or in a gang.
 #[derive(Debug, Args)]
 pub(crate) struct TaskArgs {
-    /// CPUs it needs: 2, 0.5 or 500m [default: 1]
-    #[arg(short, long, value_name = "CPUS", allow_hyphen_values = true)]
+    /// CPU request: 2, 0.5 or 500m [default: 1]
+    #[arg(short, long, value_name = "CPUS", allow_hyphen_values = true, help_heading = RESOURCES)]
     pub(super) cpus: Option<Cpus>,
-    /// Memory it needs: 128MiB, 1.5GiB [default: 128MiB]
-    #[arg(short, long, value_name = "SIZE", allow_hyphen_values = true)]
+    /// Memory request: 128MiB, 1.5GiB [default: 128MiB]
+    #[arg(short, long, value_name = "SIZE", allow_hyphen_values = true, help_heading = RESOURCES)]
     pub(super) memory: Option<Memory>,
-    /// Disk it needs
-    #[arg(long, value_name = "SIZE", allow_hyphen_values = true)]
+    /// Disk request
+    #[arg(long, value_name = "SIZE", allow_hyphen_values = true, help_heading = RESOURCES)]
     pub(super) disk: Option<Memory>,
-    /// GPUs it needs: 2, or 0.5 for half of one, where its role may share GPUs
-    #[arg(long, value_name = "N", allow_hyphen_values = true, value_parser = gpus)]
+    /// GPU request: 2, or 0.5 if the role may share GPUs
+    #[arg(long, value_name = "N", allow_hyphen_values = true, value_parser = gpus, help_heading = RESOURCES)]
     pub(super) gpus: Option<f64>,
-    /// How many network ports it needs; it finds them in PORT0, PORT1 ... and all in PORTS
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=i64::from(MAX_PORTS)))]
+    /// Number of network ports; the task finds them in PORT0, PORT1 ... and PORTS
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=i64::from(MAX_PORTS)), help_heading = RESOURCES)]
     pub(super) ports: Option<u32>,
-    /// Nodes that will do: rack=r7, rack!=r7, rack=~r[0-9]+ (regular expression), rack!~r[0-9]+,
-    /// rack (is set), !rack; @hostname, @region, @zone
-    #[arg(long = "constraint", value_name = "CONSTRAINT", value_parser = constraint::parse)]
+    /// Node constraint: rack=r7, rack!=r7, rack=~r[0-9]+ (regular expression), rack!~r[0-9]+, rack (is set), !rack;
+    /// also @hostname, @region, @zone
+    #[arg(long = "constraint", value_name = "CONSTRAINT", value_parser = constraint::parse, help_heading = SCHEDULING)]
     pub(super) constraints: Vec<Constraint>,
-    /// CPUs it may never pass [default: as many as are idle]
-    #[arg(long, value_name = "CPUS", allow_hyphen_values = true)]
+    /// CPU limit [default: none]
+    #[arg(long, value_name = "CPUS", allow_hyphen_values = true, help_heading = RESOURCES)]
     pub(super) limit_cpus: Option<Cpus>,
-    /// Memory it may never pass [default: what it needs]
-    #[arg(long, value_name = "SIZE", allow_hyphen_values = true)]
+    /// Memory limit [default: the request]
+    #[arg(long, value_name = "SIZE", allow_hyphen_values = true, help_heading = RESOURCES)]
     pub(super) limit_memory: Option<Memory>,
-    /// The role whose share it uses
-    #[arg(short, long, value_name = "ROLE", default_value = "*")]
+    /// Role that the resources are allocated to
+    #[arg(short, long, value_name = "ROLE", default_value = "*", help_heading = SCHEDULING)]
     pub(super) role: String,
-    /// Of your waiting jobs, those with a higher priority start first; it does not count against other users
-    #[arg(long, value_name = "N", default_value_t = 0, allow_negative_numbers = true)]
+    /// Priority among your own pending jobs; higher starts first
+    #[arg(long, value_name = "N", default_value_t = 0, allow_negative_numbers = true, help_heading = SCHEDULING)]
     pub(super) priority: i16,
-    /// Run on lent resources only; they may be taken back, and the task ended for it
-    #[arg(long)]
+    /// Run on lent resources only; the task can be preempted
+    #[arg(long, help_heading = SCHEDULING)]
     pub(crate) revocable: bool,
     /// Run on this machine, in this directory and with this environment
     ///
     /// With --revocable and without sizes, it may use all that is lent.
-    #[arg(long, conflicts_with_all = ["image", "uploads", "stdin", "uris"])]
+    #[arg(long, conflicts_with_all = ["image", "uploads", "stdin", "uris"], help_heading = SCHEDULING)]
     pub(crate) here: bool,
-    /// Set a variable, or pass on one of this shell's
-    #[arg(short, long = "env", value_name = "NAME[=VALUE]", value_parser = variable)]
+    /// Set an environment variable, or pass one on from this shell
+    #[arg(short, long = "env", value_name = "NAME[=VALUE]", value_parser = variable, help_heading = FILES)]
     pub(super) env: Vec<(String, String)>,
-    /// Pass on all variables of this shell
-    #[arg(long)]
+    /// Pass on this shell's whole environment
+    #[arg(long, help_heading = FILES)]
     pub(super) env_all: bool,
-    /// A file of this machine that the task finds in its sandbox; may be given several times
+    /// Upload a local file into the task's sandbox; can be repeated
     ///
-    /// It keeps its mode, and its name unless you give another: FILE:NAME. The program of a command such as
-    /// ./serve is sent by itself, unless --uri or --docker brings it. One in a virtual environment or below
-    /// node_modules is not: it works only where the whole directory is.
-    #[arg(long = "upload", value_name = "FILE[:NAME]")]
+    /// It keeps its mode, and its name unless you write FILE:NAME. A command such as ./serve is uploaded
+    /// automatically, unless --uri or --docker provides it, or it is in a virtual environment or below node_modules.
+    #[arg(long = "upload", value_name = "FILE[:NAME]", help_heading = FILES)]
     pub(super) uploads: Vec<PathBuf>,
-    /// Send it this folder, without what .gitignore names; it starts there. `.` is the one you are in
-    #[arg(long = "dir", value_name = "FOLDER", conflicts_with = "here")]
+    /// Upload this directory, except what .gitignore excludes, and run in it
+    #[arg(long = "dir", value_name = "DIR", conflicts_with = "here", help_heading = FILES)]
     pub(super) folder: Option<PathBuf>,
-    /// Give it this command's standard input, which is read to its end before the task asks for a place
+    /// Read standard input to its end, and pass it to the task
     ///
-    /// It is kept in TMPDIR and sent as a file. The node takes 16 GiB for a task, unless set otherwise
-    /// (fetch_task_mib). In a gang, each task reads all of it.
-    #[arg(long, conflicts_with = "image")]
+    /// It is buffered in TMPDIR and sent as a file, by default up to 16 GiB (the agent's fetch_task_mib). In a gang,
+    /// each task reads all of it.
+    #[arg(long, conflicts_with = "image", help_heading = FILES)]
     pub(super) stdin: bool,
-    /// A file to fetch into its sandbox first, and unpack if it is an archive: http, https, or an absolute
-    /// path on the node; may be given several times
-    #[arg(long = "uri", value_name = "URI", value_parser = uri)]
+    /// Fetch a file into the sandbox, and unpack it if it is an archive: http, https, or an absolute path on the
+    /// node; can be repeated
+    #[arg(long = "uri", value_name = "URI", value_parser = uri, help_heading = FILES)]
     pub(super) uris: Vec<String>,
     /// The user to run as [default: you; in a Docker container the image's]
-    #[arg(short, long, value_name = "USER")]
+    #[arg(short, long, value_name = "USER", help_heading = FILES)]
     pub(super) user: Option<String>,
-    /// From SIGTERM to SIGKILL when it is to end
-    #[arg(long, value_name = "SPAN", default_value = "5s", value_parser = duration::parse)]
+    /// Grace period between SIGTERM and SIGKILL
+    #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = duration::parse, help_heading = RESTARTS)]
     pub(super) grace: Duration,
-    /// How long it goes on while this command or the allocator is away; then it is killed
-    #[arg(long, value_name = "SPAN", default_value = "10m", value_parser = duration::parse_positive)]
+    /// Kill the task when this command or the allocator has been disconnected for this long
+    #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = duration::parse_positive, help_heading = RESTARTS)]
     pub(super) away: Duration,
-    /// Give up when it has no place after this long [default: wait for ever]
-    #[arg(long, value_name = "SPAN", value_parser = duration::parse_positive)]
+    /// Give up if the task has not been scheduled after this long [default: no limit]
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse_positive, help_heading = SCHEDULING)]
     pub(crate) timeout: Option<Duration>,
-    /// Kill it at once when it has run for this long; the exit code is 124 [default: no limit]
-    #[arg(long, value_name = "SPAN", value_parser = duration::parse_positive)]
+    /// Kill the task without a grace period after this run time; the exit code is 124 [default: no limit]
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse_positive, help_heading = RESTARTS)]
     pub(super) max_time: Option<Duration>,
-    /// Say on standard error what happens
+    /// Report progress on standard error
     #[arg(short, long)]
     pub(crate) verbose: bool,
-    /// The command and its arguments; all that follows belongs to it
+    /// The command and its arguments
     #[arg(value_name = "COMMAND", required_unless_present = "image", trailing_var_arg = true)]
     pub(super) command: Vec<String>,
     #[command(flatten)]

@@ -9,36 +9,36 @@ use headroom_proto::v1::{
 };
 
 /// Heading of the flags that need `--docker`.
-const HEADING: &str = "In a Docker container";
+const HEADING: &str = "Docker";
 
 /// The supported flags of `docker run`.
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = HEADING)]
 pub(super) struct DockerArgs {
-    /// Run in a container of this image; without a command the image's own runs
+    /// Run in a container of this image; without COMMAND, the image's default command runs
     #[arg(long = "docker", value_name = "IMAGE", value_parser = image)]
     pub(super) image: Option<String>,
-    /// The network: `host` (the node's), `none`, `bridge` (a private one), or the name of one of Docker's
+    /// Network: `host`, `none`, `bridge`, or the name of a Docker network
     #[arg(long, requires = "image", value_name = "NETWORK", default_value = "host")]
     network: String,
-    /// A port of the container that the next one of --ports leads to: 80 or 53/udp
+    /// Publish a container port, such as 80 or 53/udp, on the next port of --ports
     #[arg(long, requires = "image", value_name = "PORT[/udp]", value_parser = publish)]
     publish: Vec<(u16, String)>,
     // The brackets are no link: this is the help.
     #[allow(rustdoc::broken_intra_doc_links)]
-    /// A directory or file of the node that it sees: HOST:CONTAINER[:MODE]
+    /// Mount a directory or file of the node: HOST:CONTAINER[:MODE]
     ///
-    /// HOST is absolute, or a part of the task's sandbox. MODE is ro, rw, rslave or rshared, or several of
-    /// them with commas.
+    /// HOST is absolute, or a part of the task's sandbox. MODE is ro, rw, rslave or rshared, or several of them with
+    /// commas.
     #[arg(long, requires = "image", value_name = "VOLUME", value_parser = volume)]
     volume: Vec<DockerVolume>,
     /// Another flag of `docker run`, without its dashes: cap-drop=ALL
     #[arg(long, requires = "image", value_name = "NAME=VALUE", value_parser = parameter)]
     docker_parameter: Vec<DockerParameter>,
-    /// With all the powers of the node's root
+    /// Run a privileged container
     #[arg(long, requires = "image")]
     privileged: bool,
-    /// Ask the registry though the image is there
+    /// Pull the image even if the node has it
     #[arg(long, requires = "image")]
     pull: bool,
 }
@@ -91,7 +91,7 @@ impl DockerArgs {
 
 fn image(text: &str) -> Result<String, String> {
     match text.is_empty() || text.contains(char::is_whitespace) {
-        true => Err("is no name of an image".into()),
+        true => Err("is not a valid image name".into()),
         false => Ok(text.into()),
     }
 }

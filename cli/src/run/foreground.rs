@@ -132,7 +132,7 @@ impl<'a> Foreground<'a> {
         if self.stops > 1 {
             return Err(abandoned);
         }
-        let text = format!("{what} will be told to end when the allocator is back");
+        let text = format!("{what} will be stopped when the allocator is back");
         self.events.say("stopping", &text, json!({}));
         Ok(None)
     }

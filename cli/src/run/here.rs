@@ -14,7 +14,7 @@ pub(super) async fn stay(plan: &mut Plan, client: &Client) -> Result<(), Failure
     let directory = env::current_dir()
         .map_err(|source| Failure::Io { action: "cannot find this directory", source })?;
     let directory = directory.into_os_string().into_string().map_err(|directory| {
-        Failure::Usage(format!("--here: the name of {} is no UTF-8", directory.display()))
+        Failure::Usage(format!("--here: the name of {} is not valid UTF-8", directory.display()))
     })?;
     plan.stay(on_node(here.hostname), directory);
     Ok(())

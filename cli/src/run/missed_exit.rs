@@ -27,7 +27,8 @@ impl TaskRun<'_> {
         let Some(status) = found.ok().flatten().and_then(Found::end) else { return Err(failure) };
         let mut ending = outcome::of(&status, self.foreground.stops > 0);
         if ending.code != exit::OK && ending.hint.is_none() {
-            let text = "`--away 2h` lets a task go on while this command is away for so long";
+            let text =
+                "`--away 2h` keeps a task running while this command is disconnected for that long";
             ending.hint = Some(text.into());
         }
         self.finish(ending).await

@@ -46,12 +46,12 @@ impl RunOutcome {
 
     /// A signal ended the run while the task was waiting for a node.
     pub(crate) fn withdrawn(signal: i32) -> Self {
-        RunOutcome::said(exit::of_signal(signal), "withdrawn before it had a place".into())
+        RunOutcome::said(exit::of_signal(signal), "cancelled before it was scheduled".into())
     }
 
     /// After repeated signals of the user, the run did not wait for the task's end.
     pub(crate) fn left(signal: i32) -> Self {
-        let message = "did not wait for its end; it is killed with its framework".into();
+        let message = "did not wait for its exit; it is killed with its framework".into();
         RunOutcome::said(exit::of_signal(signal), message)
     }
 
@@ -59,7 +59,7 @@ impl RunOutcome {
     pub(crate) fn without_all_output(self) -> Self {
         match self.code {
             exit::OK => {
-                let message = "ended well, but its output is incomplete here".into();
+                let message = "succeeded, but its output is incomplete here".into();
                 RunOutcome::said(exit::RUN_FAILED, message)
             }
             _ => self,
@@ -124,7 +124,7 @@ fn of_main_process(status: &TaskStatus, we_asked: bool) -> RunOutcome {
         }
         (TaskState::Failed, _, Some(signal)) => {
             let name = Signal::try_from(signal).map_or("", Signal::as_str);
-            said(format!("ended by signal {signal} {name}"))
+            said(format!("killed by signal {signal} {name}"))
         }
         (TaskState::Killed, ..) if we_asked => RunOutcome::quiet(code),
         _ => said(with_detail(
@@ -176,7 +176,7 @@ mod tests {
     fn signals_are_128_and_more() {
         let ending = of(&status(TaskState::Failed, None, Some(11)), false);
         assert_eq!(ending.code, 139);
-        assert_eq!(ending.message.as_deref(), Some("ended by signal 11 SIGSEGV"));
+        assert_eq!(ending.message.as_deref(), Some("killed by signal 11 SIGSEGV"));
     }
 
     #[test]

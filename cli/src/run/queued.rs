@@ -85,7 +85,7 @@ async fn find_earlier(
     name: &str,
     any_result: bool,
 ) -> Result<Option<EarlierJob>, Failure> {
-    let has_succeeded = match job_client::look_up(client, name).await? {
+    let has_succeeded = match job_client::lookup(client, name).await? {
         Lookup::OfOther(failure) => return Err(failure),
         Lookup::Found(target) if target.state().is_final() => target.state() == JobState::Succeeded,
         Lookup::Found(target) if target.is_task => {

@@ -74,7 +74,7 @@ impl Scheduler for TaskRun<'_> {
             Event::Offers(offers) => self.choose(offers.offers).await?,
             Event::Update(status) => return Ok(self.update(&status).await?),
             Event::Rescind(rescind) => {
-                let text = format!("an offer was taken back: {}", rescind.reason);
+                let text = format!("an offer was rescinded: {}", rescind.reason);
                 self.events.detail("rescinded", &text, json!({ "reason": rescind.reason }));
             }
             Event::Failure(failure) => {
@@ -193,7 +193,7 @@ impl<'a> TaskRun<'a> {
             return Ok(Some(RunOutcome::withdrawn(signal)));
         }
         let (event, text) = match self.foreground.stops {
-            1 => ("stopping", "asked the task to end; Ctrl-C again kills it at once"),
+            1 => ("stopping", "stopping the task; Ctrl-C again kills it at once"),
             _ => ("killing", "killing the task; Ctrl-C again does not wait for it"),
         };
         self.events.say(event, text, json!({}));

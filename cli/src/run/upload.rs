@@ -77,7 +77,7 @@ impl Upload {
         let Some((file, name)) = renamed else { return Upload::of(flag) };
         let is_below = |step| matches!(step, Component::Normal(_));
         if name.is_empty() || !Path::new(name).components().all(is_below) {
-            let problem = format!("{name:?} is no path inside of the task's sandbox");
+            let problem = format!("{name:?} is not a path inside the task's sandbox");
             return Err(io::Error::new(io::ErrorKind::InvalidInput, problem));
         }
         Upload::named(Path::new(file), name.to_owned())
@@ -140,7 +140,7 @@ impl Upload {
     fn named(path: &Path, name: String) -> io::Result<Upload> {
         let found = fs::metadata(path)?;
         if !found.is_file() {
-            return Err(io::Error::new(io::ErrorKind::InvalidInput, "it is no file"));
+            return Err(io::Error::new(io::ErrorKind::InvalidInput, "it is not a regular file"));
         }
         let mode = found.permissions().mode() & PERMISSIONS;
         let source = Source::File(std::path::absolute(path)?);

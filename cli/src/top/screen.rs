@@ -89,10 +89,10 @@ async fn answer(action: KeyAction, client: &Client) -> Popup {
         KeyAction::Owners(node) => match agents::find(&node, client).await {
             Ok(node) => {
                 let plain = Output { json: false, color: false, color_errors: false };
-                let title = format!("programs on {}", node.hostname);
+                let title = format!("services on {}", node.hostname);
                 Popup::new(title, &owners::page(&[node], None, plain))
             }
-            Err(failure) => Popup::failed(format!("programs on {node}"), &failure),
+            Err(failure) => Popup::failed(format!("services on {node}"), &failure),
         },
         KeyAction::Kill(task) => {
             let title = format!("end {}", task.task_id);
@@ -104,7 +104,7 @@ async fn answer(action: KeyAction, client: &Client) -> Popup {
             let subject = Subject::Task(&task.task_id);
             match client.operator().kill_task(request).await {
                 Ok(_) => {
-                    Popup::new(title, "It was asked to end, and will be killed if it does not.")
+                    Popup::new(title, "It got SIGTERM, and gets SIGKILL after its grace period.")
                 }
                 Err(fault) => {
                     Popup::failed(title, &client.failure("cannot kill it", &fault, subject))

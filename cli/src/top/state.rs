@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn without_an_answer_the_old_look_stays() {
+    fn without_an_answer_the_old_snapshot_stays() {
         let mut board = TopState::new("http://a:1".into(), cluster());
         let gone = Failure::Client(ClientError::Unreachable {
             address: "http://a:1".into(),

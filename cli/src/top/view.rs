@@ -66,7 +66,7 @@ fn heading(board: &TopState, width: u16, paint: Palette) -> Paragraph<'static> {
     );
     let second = Line::from(vec![Span::styled(board.address.clone(), bold), Span::raw(summary)]);
     let third = match (&board.trouble, board.warnings.as_slice()) {
-        (Some(trouble), _) => Line::styled(format!("old figures: {trouble}"), paint.fg(Color::Red)),
+        (Some(trouble), _) => Line::styled(format!("stale data: {trouble}"), paint.fg(Color::Red)),
         (None, []) => Line::raw(""),
         (None, [one]) => Line::styled(format!("warning: {one}"), paint.fg(Color::Yellow)),
         (None, [one, more @ ..]) => {
@@ -121,11 +121,14 @@ fn draw_curves(frame: &mut Frame<'_>, area: Rect, board: &TopState, paint: Palet
 
 fn footer(board: &TopState, paint: Palette) -> Paragraph<'static> {
     if let Some(task) = &board.to_end {
-        let question = format!("End {}? y ends it, any other key does not", task.task_id);
+        let question = format!("Kill {}? y confirms, any other key cancels", task.task_id);
         return Paragraph::new(Line::styled(question, paint.fg(Color::Red)));
     }
     if board.is_typing {
-        return Paragraph::new(format!("/{}_   Enter keeps the filter, Esc ends it", board.filter));
+        return Paragraph::new(format!(
+            "/{}_   Enter keeps the filter, Esc clears it",
+            board.filter
+        ));
     }
     let by = match board.sort {
         Sort::Name => "name",
@@ -135,7 +138,8 @@ fn footer(board: &TopState, paint: Palette) -> Paragraph<'static> {
         Sort::Throttled => "time throttled",
     };
     let order = if board.reverse { ", reversed" } else { "" };
-    let text = format!("q quit  / filter  l logs  w why  k end  Tab list  ? help   by {by}{order}");
+    let text =
+        format!("q quit  / filter  l logs  w why  k kill  Tab list  ? help   by {by}{order}");
     Paragraph::new(Line::styled(text, paint.fg(Color::DarkGray)))
 }
 
@@ -197,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn a_narrow_terminal_has_fewer_columns_and_whole_figures() {
+    fn a_narrow_terminal_has_fewer_columns_and_whole_metrics() {
         let mut cluster = cluster();
         cluster.agents[0].total.as_mut().expect("some").cpus = 1_234.5;
         let board = TopState::new("http://a:1".into(), cluster);
@@ -231,8 +235,8 @@ mod tests {
         board.trouble = Some("no allocator answers".into());
         board.help = true;
         let screen = drawn(&board, 100, 30);
-        assert!(screen.contains("old figures: no allocator answers"), "{screen}");
-        assert!(screen.contains("turn the order round"), "{screen}");
+        assert!(screen.contains("stale data: no allocator answers"), "{screen}");
+        assert!(screen.contains("reverse the order"), "{screen}");
     }
 
     #[test]

@@ -67,7 +67,7 @@ impl<'a> Report<'a> {
         }
         if self.resources.all().chain(&self.probe).next().is_none() {
             lines.push(
-                "No program was measured in two neighbouring windows, so nothing can be said."
+                "No service was measured in two neighbouring windows, so nothing can be said."
                     .into(),
             );
             return lines.join("\n");
@@ -111,9 +111,9 @@ impl<'a> Report<'a> {
             None => "Nothing was idle, so lent tasks had no CPU.".to_owned(),
         };
         let verdict = match (count(Verdict::Harmed), count(Verdict::Unsure)) {
-            (0, 0) => "No other program waited noticeably longer.".to_owned(),
+            (0, 0) => "No service waited noticeably longer.".to_owned(),
             (0, _) => {
-                "Some programs need a longer trial to tell whether they were harmed.".to_owned()
+                "Some services need a longer trial to tell whether they were harmed.".to_owned()
             }
             (1, _) => "One of the lines above shows harm.".to_owned(),
             (harmed, _) => format!("{harmed} of the lines above show harm."),

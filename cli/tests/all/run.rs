@@ -139,7 +139,7 @@ async fn waiting_is_explained_once_and_given_up_in_time() {
     let ended = house.run(&["run", "--timeout", "5s", "--", "true"]).await;
     assert_eq!(ended.code, Some(125));
     assert_eq!(ended.stderr.matches("no node is large enough").count(), 1, "{}", ended.stderr);
-    assert!(ended.stderr.contains("found no place within 5s"), "{}", ended.stderr);
+    assert!(ended.stderr.contains("was not scheduled within 5s"), "{}", ended.stderr);
     assert_eq!(house.count("teardown"), 1);
 }
 
@@ -159,7 +159,7 @@ async fn who_was_away_for_too_long_learns_how_the_task_ended() {
     let house = House::open(mischief).await;
     let ended = house.run(&["run", "--", "sh", "-c", "echo one; exec sleep 2"]).await;
     assert_eq!((ended.code, ended.stdout.as_str()), (Some(143), "one\n"), "{}", ended.stderr);
-    assert!(ended.stderr.contains("was away for too long"), "{}", ended.stderr);
+    assert!(ended.stderr.contains("was disconnected for too long"), "{}", ended.stderr);
     assert!(ended.stderr.contains("--away"), "{}", ended.stderr);
 }
 
@@ -189,7 +189,7 @@ async fn the_timeout_counts_while_the_allocator_is_away() {
     for command in [&["run"][..], &["gang", "-n", "2"]] {
         let ended = house.run(&[command, &["--timeout", "15s", "--", "true"]].concat()).await;
         assert_eq!(ended.code, Some(125), "{}", ended.stderr);
-        assert!(ended.stderr.contains("found no place within 15s"), "{}", ended.stderr);
+        assert!(ended.stderr.contains("was not scheduled within 15s"), "{}", ended.stderr);
         assert_eq!(ended.stderr.matches("the allocator is gone").count(), 1, "{}", ended.stderr);
         assert!(!ended.stderr.contains("the task"), "nothing runs: {}", ended.stderr);
     }

@@ -99,7 +99,7 @@ async fn keys_and_signals_give_the_terminal_back() {
     let directory = tempfile::tempdir().expect("a directory");
     let cluster = FakeCluster::serve(directory.path().into(), Mischief::default()).await;
     let address = cluster.address;
-    let looks = tokio::task::spawn_blocking(move || {
+    let snapshots = tokio::task::spawn_blocking(move || {
         let shown = || {
             let mut terminal = Terminal::open(&address);
             terminal.shows(ENTER_SCREEN);
@@ -120,5 +120,5 @@ async fn keys_and_signals_give_the_terminal_back() {
             terminal.ends_well();
         }
     });
-    looks.await.expect("no panic");
+    snapshots.await.expect("no panic");
 }

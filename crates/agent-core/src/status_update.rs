@@ -140,7 +140,7 @@ impl StatusUpdate {
     /// The task never started, because its executor has ended.
     #[must_use]
     pub fn dropped() -> Self {
-        let message = "its executor is not there any more";
+        let message = "its executor has exited";
         Self::new(TaskState::Lost, Reason::ExecutorEnded, message)
     }
 
@@ -196,8 +196,8 @@ impl StatusUpdate {
         if node_restarted {
             return Self::node_restarted();
         }
-        let by = exit.requested_by.as_deref().unwrap_or("a program on its node");
-        let message = format!("{by} asked it to end, not Headroom");
+        let by = exit.requested_by.as_deref().unwrap_or("a process on its node");
+        let message = format!("{by} sent it a signal, not Headroom");
         Self::new(TaskState::Lost, Reason::KilledByOperator, message)
     }
 
@@ -220,7 +220,7 @@ impl StatusUpdate {
     fn reason_of(exit: &Exit, kill: Option<&Kill>) -> Self {
         match &exit.outcome {
             _ if exit.cause == Some(EndCause::Overdue) => {
-                let message = "it passed its time limit";
+                let message = "it exceeded its time limit";
                 Self::failed(Reason::MaxCompletionTime, message)
             }
             // While it was being started: a pull or a fetch can take long.
@@ -254,12 +254,16 @@ impl StatusUpdate {
 
     fn killed(exit: &Exit, kill: Option<&Kill>) -> Self {
         if exit.cause == Some(EndCause::Unhealthy) {
-            let message = "its health check failed too often in a row and it was ended";
+            let message = "its health check failed too often in a row and it was killed";
             return Self::new(TaskState::Killed, Reason::HealthCheck, message);
         }
         let reason = kill.map_or(Reason::KilledByFramework, |kill| kill.reason);
         let why = kill.map_or("", |kill| kill.why.as_str());
-        let how = if exit.forced { "it did not end within its grace and was forced" } else { "" };
+        let how = if exit.forced {
+            "it did not exit within its grace period and got SIGKILL"
+        } else {
+            ""
+        };
         let message = [why, how].into_iter().filter(|part| !part.is_empty());
         // A task that passes its limit fails by itself.
         let is_failure = matches!(reason, Reason::MemoryLimit | Reason::CommandFailed);

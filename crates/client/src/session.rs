@@ -84,7 +84,7 @@ impl Framework {
             Some(Payload::Error(error)) => Err(ClientError::Ended(error.message)),
             Some(_) => Err(ClientError::Call {
                 action: "cannot subscribe",
-                message: "the allocator's first word was not that we are subscribed".into(),
+                message: "the allocator's first event was not SUBSCRIBED".into(),
             }),
             None => Err(ClientError::Unavailable {
                 action: "cannot subscribe",

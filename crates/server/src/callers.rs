@@ -123,15 +123,15 @@ impl Caller {
         if !self.0.is_local && !is_closed {
             return Principal::Operator;
         }
-        self.0.user.get_or_init(|| self.look_up()).await.0.clone()
+        self.0.user.get_or_init(|| self.identify()).await.0.clone()
     }
 
     /// Whether a confined task of this machine calls.
     pub async fn confinement(&self) -> Confinement {
-        self.0.user.get_or_init(|| self.look_up()).await.1
+        self.0.user.get_or_init(|| self.identify()).await.1
     }
 
-    async fn look_up(&self) -> (Principal, Confinement) {
+    async fn identify(&self) -> (Principal, Confinement) {
         let Some(socket) = self.0.socket else {
             let principal = if self.0.is_local { Principal::Unknown } else { Principal::Nobody };
             return (principal, Confinement::None);

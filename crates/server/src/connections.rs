@@ -201,7 +201,7 @@ async fn greet(socket: Socket, tls: Option<Server>) -> Option<Connection> {
             Some(Connection { io: Io::Tls(Box::new(stream)), peer })
         }
         Ok(Err(error)) => {
-            debug!("{} can't agree on an encryption: {error}", peer.client());
+            debug!("{} failed the TLS handshake: {error}", peer.client());
             None
         }
         Err(_) => None,
@@ -221,7 +221,7 @@ pub fn no_more() -> mpsc::Receiver<Listener> {
 
 /// Logs why a changed certificate is not used.
 pub fn certificate_fault(fault: &dyn std::fmt::Display) {
-    warn!("the former certificate is shown on: {fault}");
+    warn!("the previous certificate stays in use: {fault}");
 }
 
 #[cfg(test)]

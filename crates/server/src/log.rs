@@ -128,7 +128,7 @@ pub fn init(log: &Log) -> Result<(), LogError> {
     let registry = tracing_subscriber::registry().with(lines.with_filter(filter)).with(record);
     registry.try_init().map_err(|_| LogError::Twice)?;
     if log.level.trim().is_empty() {
-        warn!("the log level is empty, so {DEFAULT_LEVEL:?} counts");
+        warn!("the log level is empty, so {DEFAULT_LEVEL:?} applies");
     }
     verbosity::enable(control, &log.level).map_err(LogError::Level)
 }
@@ -153,7 +153,7 @@ pub fn reopen_on_hangup() -> io::Result<()> {
                 Some(Ok(())) => info!("SIGHUP: opened the log file again"),
                 Some(Err(error)) => {
                     warn!(
-                        "SIGHUP: cannot open the log file again, so the old one goes on: {error}"
+                        "SIGHUP: cannot open the log file again, so the old one stays in use: {error}"
                     );
                 }
                 None => {

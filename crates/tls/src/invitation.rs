@@ -46,7 +46,7 @@ pub enum BadInvitation {
     Empty,
     /// It looks different.
     #[error(
-        "this is no invitation: one looks like 10.0.0.1:5050/LETTERS; paste the whole line that \
+        "this is not an invitation: one looks like 10.0.0.1:5050/LETTERS; paste the whole line that \
          `headroom invite` printed"
     )]
     Foreign,

@@ -47,7 +47,7 @@ pub enum KeyError {
     #[error("this is no private key (PEM, ECDSA P-256): {0}")]
     Text(String),
     /// The system has no random numbers.
-    #[error("cannot make a key: {0}")]
+    #[error("cannot create a key: {0}")]
     New(String),
 }
 

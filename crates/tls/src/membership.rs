@@ -45,7 +45,7 @@ pub enum MembershipError {
     },
     /// The file is no membership.
     #[error(
-        "{} is damaged ({problem}); paste a new line of `headroom invite` to replace it", path.display()
+        "{} is damaged ({problem}); join again with a new `headroom invite` to replace it", path.display()
     )]
     Damaged {
         /// The file.

@@ -26,7 +26,7 @@ pub enum YarnError {
     HadoopVersion { home: PathBuf, found: String },
     #[error("{} has no {name} jar", home.display())]
     Incomplete { home: PathBuf, name: &'static str },
-    #[error("this machine's name, {hostname}, has no address, and Hadoop looks for one")]
+    #[error("this machine's name, {hostname}, has no address, and Hadoop needs one")]
     NoAddress { hostname: String },
     #[error("port {port} is taken, and YARN needs the ports {first} to {last}")]
     PortTaken { port: u16, first: u16, last: u16 },

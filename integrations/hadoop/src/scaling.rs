@@ -116,10 +116,10 @@ mod tests {
     #[test]
     fn first_the_manager_then_a_node() {
         let mut view = View::default();
-        assert!(demand(&view, true, 0).expect("a wish").is_manager);
-        assert!(!demand(&view, true, 0).expect("a wish").revocable, "it must stay");
+        assert!(demand(&view, true, 0).expect("a demand").is_manager);
+        assert!(!demand(&view, true, 0).expect("a demand").revocable, "it must stay");
         view.has_manager = true;
-        let node = demand(&view, true, 0).expect("a wish");
+        let node = demand(&view, true, 0).expect("a demand");
         assert_eq!((node.is_manager, node.revocable, node.most), (false, true, SMALLEST_NODE));
     }
 
@@ -127,7 +127,7 @@ mod tests {
     fn a_node_comes_for_what_does_not_fit() {
         assert_eq!(demand(&view(&[node(1000)], Metrics::default()), false, 0), None);
         assert_eq!(demand(&view(&[node(1000)], pending(512)), false, 0), None, "it fits");
-        let more = demand(&view(&[node(256)], pending(4096)), false, 0).expect("a wish");
+        let more = demand(&view(&[node(256)], pending(4096)), false, 0).expect("a demand");
         assert_eq!(more.most.memory_mib, 4096 + OVERHEAD_MIB);
         let starting = Node { yarn: None, ..node(0) };
         assert_eq!(demand(&view(&[node(256), starting], pending(4096)), false, 0), None);

@@ -200,7 +200,7 @@ mod tests {
     use std::time::Duration;
 
     #[test]
-    fn figures_match_results_computed_by_hand() {
+    fn metrics_match_results_computed_by_hand() {
         // One task with limit 10 on one machine, and a horizon of two steps. The peaks in steps
         // 0..4 are 4 8 8 8.
         let trace = trace_of(&[(0, vec![4, 1, 4, 8, 2, 2])]);
@@ -210,7 +210,7 @@ mod tests {
         let predictions = vec![4.0, 6.0, 3.0, 8.0, 0.0, 0.0];
         let horizon = &placed_trace.horizons[0];
         let metrics =
-            Metrics::evaluate(&placed_trace, horizon, &predictions, 0..4, 0.25).expect("figures");
+            Metrics::evaluate(&placed_trace, horizon, &predictions, 0..4, 0.25).expect("metrics");
         let close = |a: f64, b: f64| assert!((a - b).abs() < 1e-12, "{a} is not {b}");
         assert_eq!(metrics.machine_steps, 4);
         close(metrics.violations, 0.5);

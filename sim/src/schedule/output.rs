@@ -73,7 +73,7 @@ fn times(summary: &Summary) -> Table {
 }
 
 fn metrics(summary: &Summary) -> Table {
-    let mut table = new_table(&["FIGURE", "VALUE"]);
+    let mut table = new_table(&["METRIC", "VALUE"]);
     let maybe =
         |metric: Option<f64>| metric.map_or("-".to_owned(), |metric| format!("{metric:.3}"));
     let hours = |metric: f64| format!("{metric:.0}");

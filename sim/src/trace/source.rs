@@ -31,21 +31,21 @@ pub(crate) fn open(path: &Path) -> Result<BufReader<Box<dyn Read>>, TraceError> 
     Ok(BufReader::with_capacity(BUFFER_BYTES, content))
 }
 
-/// Passes each file of an archive or folder to `visit`, with its name. Files of a folder are sorted
+/// Passes each file of an archive or folder to `on_file`, with its name. Files of a folder are sorted
 /// by name.
 pub(crate) fn each_member(
     path: &Path,
-    mut visit: impl FnMut(&str, &mut dyn Read) -> Result<(), TraceError>,
+    mut on_file: impl FnMut(&str, &mut dyn Read) -> Result<(), TraceError>,
 ) -> Result<(), TraceError> {
     if path.is_dir() {
         for file in files_below(path)? {
             let name = file.strip_prefix(path).unwrap_or(&file).display().to_string();
-            visit(&name, &mut open(&file)?)?;
+            on_file(&name, &mut open(&file)?)?;
         }
         return Ok(());
     }
     if path.extension().is_some_and(|ending| ending == "zip") {
-        return each_in_zip(path, visit);
+        return each_in_zip(path, on_file);
     }
     let mut archive = tar::Archive::new(open(path)?);
     for entry in archive.entries().map_err(|source| unreadable(path, source))? {
@@ -54,14 +54,14 @@ pub(crate) fn each_member(
             continue;
         }
         let name = String::from_utf8_lossy(&entry.path_bytes()).into_owned();
-        visit(&name, &mut entry)?;
+        on_file(&name, &mut entry)?;
     }
     Ok(())
 }
 
 fn each_in_zip(
     path: &Path,
-    mut visit: impl FnMut(&str, &mut dyn Read) -> Result<(), TraceError>,
+    mut on_file: impl FnMut(&str, &mut dyn Read) -> Result<(), TraceError>,
 ) -> Result<(), TraceError> {
     let file = File::open(path).map_err(|source| unreadable(path, source))?;
     let fault = |fault: ZipError| unreadable(path, io::Error::other(fault));
@@ -70,7 +70,7 @@ fn each_in_zip(
         let mut entry = archive.by_index(at).map_err(fault)?;
         if entry.is_file() {
             let name = entry.name().map_err(fault)?.into_owned();
-            visit(&name, &mut entry)?;
+            on_file(&name, &mut entry)?;
         }
     }
     Ok(())

@@ -188,7 +188,7 @@ impl Cluster {
     /// The address on which the agent serves sandboxes and metrics.
     #[must_use]
     pub fn agent_address(&self) -> String {
-        logged_address(self.agent(), "sandboxes and figures are on http://")
+        logged_address(self.agent(), "serving sandboxes and metrics on http://")
     }
 
     /// The file with this name in any task's sandbox.

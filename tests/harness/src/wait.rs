@@ -21,14 +21,14 @@ pub fn wait_or(mut is_so: impl FnMut() -> bool) -> bool {
     true
 }
 
-/// Polls until `look` returns a value.
+/// Polls until `poll` returns a value.
 ///
 /// # Panics
 /// There is no value within [`LONG`].
-pub fn wait_for<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
+pub fn wait_for<T>(what: &str, mut poll: impl FnMut() -> Option<T>) -> T {
     let mut found = None;
     wait_or(|| {
-        found = look();
+        found = poll();
         found.is_some()
     });
     found.unwrap_or_else(|| panic!("gave up after {} s: {what}", LONG.as_secs()))

@@ -21,7 +21,7 @@ fn an_agent_goes_on_in_a_new_file_after_a_rotation() {
     let agent = Daemon::start(command, &workspace.path().join("stderr"));
     let says =
         |path: &Path, what: &str| fs::read_to_string(path).is_ok_and(|text| text.contains(what));
-    wait_until("it has started", || says(&file, "measures on rung"));
+    wait_until("it has started", || says(&file, "measurement mode"));
     assert!(says(&file, "the log level is empty"));
     fs::rename(&file, &old).expect("rotated");
     agent.signal(Signal::SIGHUP);

@@ -97,7 +97,7 @@ fn a_copied_agent_is_told_apart_though_its_node_has_the_same_name() {
     let way_out = "start this agent with a new --state-dir";
     wait_until("the copy is refused", || second.log().contains(way_out));
     let log = second.log();
-    let address = log.split_once("are on http://").and_then(|(_, rest)| rest.lines().next());
+    let address = log.split_once("metrics on http://").and_then(|(_, rest)| rest.lines().next());
     let page = |path| get(address.expect("an address"), path);
     let (code, text) = page("/healthz");
     let text = String::from_utf8_lossy(&text);
@@ -140,7 +140,7 @@ fn a_task_that_the_system_has_ended_is_lost() {
     cluster.start_agent(&settings, &[]);
     cluster.wait_for_state("one", "lost");
     let done = run.done();
-    assert!(done.err.contains("asked it to end, not Headroom"), "{done:?}");
+    assert!(done.err.contains("sent it a signal, not Headroom"), "{done:?}");
 }
 
 /// The network, Docker and mounts went before the tasks did.

@@ -233,7 +233,7 @@ fn an_ordinary_users_task_mounts_nothing_of_the_node() {
     };
     assert_eq!(status["state"], "TASK_ERROR", "{status}");
     let why = status["message"].as_str().unwrap_or_default();
-    assert!(why.contains("may not mount places of the node"), "{why}");
+    assert!(why.contains("may not mount paths of the node"), "{why}");
 }
 
 /// Whoever can open them can lock them, and keep a daemon from starting again.

@@ -41,7 +41,7 @@ fn without_root_tasks_run_unmeasured_and_the_agent_says_so() {
         command
     });
     let node = cluster.node();
-    assert_eq!(node["rung"], "F", "{node}");
+    assert_eq!(node["measurement_mode"], "none", "{node}");
     let said = cluster.agent().log();
     assert!(said.contains("no cgroups") && said.contains("without limits"), "{said}");
     let done = cluster.run(&["--user", "nobody", "--", "sh", "-c", "id -un; exit 3"]);

@@ -172,8 +172,8 @@ fn a_slow_pull_holds_nobody_up_and_can_be_killed() {
     let slow = cluster.start(&line);
     cluster.wait_for_state("slow", "staging");
     let (_asked, _) = silent.accept().expect("Docker asks the registry");
-    let done = cluster.run(&["--docker", IMAGE, "--", "echo", "meanwhile"]);
-    assert_eq!((done.code, done.out.as_str()), (0, "meanwhile\n"), "{done:?}");
+    let done = cluster.run(&["--docker", IMAGE, "--", "echo", "still here"]);
+    assert_eq!((done.code, done.out.as_str()), (0, "still here\n"), "{done:?}");
     assert_eq!(cluster.task("slow")["state"], "staging");
     assert_eq!(cluster.headroom(&["kill", "slow"]).code, 0);
     let done = slow.done();

@@ -13,7 +13,7 @@ use headroom_tests::{Cluster, Docker, Framework, IMAGE, Settings, can_run, task,
 async fn start(flags: &[&'static str]) -> Option<(Docker, Cluster, Framework)> {
     let docker = can_run().then(|| Docker::start(flags))??;
     let cluster = Cluster::up(&docker.settings(Settings::quick()));
-    let info = FrameworkInfo { name: "duties".into(), ..Default::default() };
+    let info = FrameworkInfo { name: "checks".into(), ..Default::default() };
     let framework = Framework::subscribe(cluster.address(), info).await.expect("in");
     Some((docker, cluster, framework))
 }
@@ -81,7 +81,7 @@ async fn a_health_check_command_runs_in_the_container_and_kills_an_unhealthy_tas
     launch(&mut framework, web).await;
     until(&mut framework, |status| status.healthy == Some(true)).await;
     let told = cluster.sandbox_file("stderr").expect("the task's output");
-    fs::remove_file(cluster.sandbox_file("well").expect("a sandbox")).expect("unwell");
+    fs::remove_file(cluster.sandbox_file("well").expect("a sandbox")).expect("removed");
     let status = last(&mut framework).await;
     assert_eq!(status.state(), TaskState::Killed, "{status:?}");
     assert_eq!((status.reason(), status.healthy), (Reason::HealthCheck, Some(false)));

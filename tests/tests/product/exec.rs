@@ -38,7 +38,7 @@ fn can_be_visited(cluster: &Cluster, task: &str, dir: &str) {
 }
 
 #[test]
-fn a_visitor_of_a_process_can_do_what_the_task_can_and_no_more() {
+fn an_exec_session_can_do_what_the_task_can_and_no_more() {
     let Some(cluster) = Cluster::quick() else { return };
     let line = ["--user", "nobody", "--env", "WORD=its own", "--", "sleep", "1000"];
     let run = cluster.run_named("host", &line);

@@ -123,7 +123,7 @@ fn a_member_that_has_lost_its_key_gets_another_one() {
     assert!(used.code != 0 && used.err.contains("`headroom invite` makes a new one"), "{used:?}");
     for (line, fault) in [
         (&invitation[..invitation.len() - 2], "cut off or mistyped"),
-        ("hello", "this is no invitation"),
+        ("hello", "this is not an invitation"),
         ("", "there is no invitation"),
     ] {
         let refused = hosts.join_node(2, line).done();

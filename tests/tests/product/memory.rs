@@ -20,7 +20,7 @@ fn meminfo_mib(key: &str) -> u64 {
     let text = fs::read_to_string("/proc/meminfo").expect("the node's memory");
     let line = text.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix(':'));
     let kib = line.and_then(|line| line.split_whitespace().next()?.parse::<u64>().ok());
-    kib.expect("a figure") / 1_024
+    kib.expect("a metric") / 1_024
 }
 
 /// Half of its memory has pages of a file, which it goes on reading.

@@ -35,7 +35,7 @@ fn a_node_is_deactivated_drained_and_reactivated() {
     assert!(why.out.contains("an operator has drained it"), "{why:?}");
 
     let done = cluster.headroom(&["reactivate", &name]);
-    assert!(done.out.contains("takes work again"), "{done:?}");
+    assert!(done.out.contains("accepts tasks again"), "{done:?}");
     assert_eq!(waits.done().code, 0);
     let refused = cluster.headroom(&["reactivate", &name]);
     assert_ne!(refused.code, 0);

@@ -58,7 +58,7 @@ fn opens(folder: &Path) {
         assert!(lacks.is_empty(), "{lacks:#?}\nare missing in {updates:#}");
     }
     let log = cluster.agent().log();
-    assert!(!log.contains("set aside") && !log.contains("cannot recover"), "{log}");
+    assert!(!log.contains("quarantined") && !log.contains("cannot recover"), "{log}");
 }
 
 /// Starts a daemon that refuses the state directory. Returns what it says.
@@ -93,7 +93,7 @@ fn a_cut_or_later_file_is_refused_by_name_and_stays() {
         let path = file.display().to_string();
         assert!(said.contains(&path) && said.contains(reason), "{said}");
         assert!(said.contains("restore a copy"), "no way back: {said}");
-        assert!(fs::read(&file).is_ok_and(|now| now == changed), "{path} was set aside");
+        assert!(fs::read(&file).is_ok_and(|now| now == changed), "{path} was quarantined");
         fs::write(&file, whole).expect("restored");
     }
 }

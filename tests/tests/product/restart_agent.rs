@@ -102,7 +102,7 @@ fn a_start_in_progress_is_told_by_the_next_agent_when_it_succeeds() {
 }
 
 #[test]
-fn what_ended_meanwhile_is_told_with_its_true_code() {
+fn an_exit_without_an_agent_is_reported_with_its_true_code() {
     if !can_run() {
         return;
     }
@@ -139,7 +139,7 @@ fn recover_kill_ends_what_runs_and_says_so() {
 
 /// The forecasts also survive a restart. With a damaged file they start without data.
 #[test]
-fn what_it_learnt_is_kept_and_damage_is_said_once() {
+fn its_forecasts_are_kept_and_damage_is_said_once() {
     if !can_run() {
         return;
     }
@@ -162,7 +162,7 @@ fn what_it_learnt_is_kept_and_damage_is_said_once() {
     cluster.start_agent(&settings, &[]);
     cluster.wait_until_connected();
     let log = cluster.agent().log();
-    assert_eq!(log.matches("was set aside").count(), 1, "{log}");
+    assert_eq!(log.matches("was quarantined").count(), 1, "{log}");
     assert!(document.with_file_name("forecast.json.bad").exists());
     lends(&cluster);
 }
@@ -280,7 +280,7 @@ fn process_1_leaves_no_defunct_processes() {
     command.arg(program("headroom-agent").get_program()).arg("--state-dir").arg(workspace.state());
     command.args(["--cgroup-parent", workspace.cgroups.parent(), "--listen", "", "--ebpf", "off"]);
     let outer = Daemon::start(command, &workspace.path().join("agent.log"));
-    wait_until("the agent runs", || outer.log().contains("measures on rung"));
+    wait_until("the agent runs", || outer.log().contains("measurement mode"));
     let (first, _) = children(outer.pid()).remove(0);
     wait_until("the orphan is gone", || children(first).iter().all(|(_, name)| name != "sleep"));
 }

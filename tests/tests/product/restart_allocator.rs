@@ -23,7 +23,7 @@ fn tasks_keep_running_and_clients_reconnect() {
     assert!(!before.is_empty());
 
     cluster.kill_allocator();
-    wait_until("the agent notices", || cluster.agent().log().contains("again in"));
+    wait_until("the agent notices", || cluster.agent().log().contains("retrying in"));
     assert!(!cluster.workspace.cgroups.task_pids().is_empty(), "the task ended with the allocator");
     sleep(Duration::from_millis(300));
 

@@ -19,7 +19,7 @@ fn small() -> Resources {
 async fn subscribed(cluster: &Cluster) -> Framework {
     // The framework survives the absence of the agent.
     let info =
-        FrameworkInfo { name: "duties".into(), failover_timeout_ms: 600_000, ..Default::default() };
+        FrameworkInfo { name: "checks".into(), failover_timeout_ms: 600_000, ..Default::default() };
     Framework::subscribe(cluster.address(), info).await.expect("in")
 }
 
@@ -157,7 +157,7 @@ async fn health_checks_continue_without_the_agent_and_kill_the_task() {
         }
     }
     cluster.kill_agent();
-    fs::remove_file(cluster.sandbox_file("well").expect("a sandbox")).expect("unwell");
+    fs::remove_file(cluster.sandbox_file("well").expect("a sandbox")).expect("removed");
     wait_until("the supervisor kills the task", || {
         cluster.workspace.cgroups.task_pids().is_empty()
     });

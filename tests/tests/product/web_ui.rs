@@ -79,7 +79,7 @@ fn the_page_learns_who_runs_who_waits_and_who_lends() {
     let address = cluster.address();
     let _web = cluster.run_named("web", &["--cpus", "2", "--", "sh", "-c", "echo hello; sleep 1h"]);
     let _huge = cluster.start(&["run", "--name", "huge", "--cpus", "1000", "--", "true"]);
-    let sample = wait_for("a look with a waiting task", || {
+    let sample = wait_for("a snapshot with a waiting task", || {
         let events = events(address, "cluster");
         assert_eq!(events[0].0, "reader");
         assert_eq!(events[0].1["may_switch"], true);
@@ -114,8 +114,8 @@ fn switch(address: &str) {
     let kind = "Content-Type: application/json";
     let (head, _) = ask(address, "POST /page/lending", kind, "{\"on\":false}");
     assert!(head.contains(" 204 "), "{head}");
-    wait_until("the next look shows it", || {
-        events(address, "cluster").pop().expect("a look").1["lending"]["mode"] == "off"
+    wait_until("the next snapshot shows it", || {
+        events(address, "cluster").pop().expect("a snapshot").1["lending"]["mode"] == "off"
     });
     let foreign = format!("{kind}\r\nOrigin: http://elsewhere.example");
     assert!(ask(address, "POST /page/lending", &foreign, "{\"on\":true}").0.contains(" 403 "));

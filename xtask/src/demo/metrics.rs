@@ -26,7 +26,7 @@ const ROWS: [Row; 8] = [
         ms(of.service_waits.as_ref()?.wait_ms_p99)
     }),
     ("the service waits for a CPU, sum", |of| ms(Some(of.service_waits.as_ref()?.wait_ms))),
-    ("CPUs that other programs used", |of| Some(format!("{:.2}", of.others_cpus))),
+    ("CPUs that other processes used", |of| Some(format!("{:.2}", of.others_cpus))),
 ];
 
 fn ms(ms: Option<f64>) -> Option<String> {
@@ -63,14 +63,14 @@ impl fmt::Display for Metrics {
         if self.lending.lent_cpus == 0.0 {
             writeln!(
                 f,
-                "Nothing could be lent: other programs used {:.2} of {:.0} CPUs. Try again when they have ended.",
+                "Nothing could be lent: other processes used {:.2} of {:.0} CPUs. Try again when they have ended.",
                 self.lending.others_cpus, self.lending.node_cpus
             )?;
         }
         if self.phases().iter().any(|(_, outcome)| outcome.is_disturbed()) {
-            writeln!(f, "* Other programs disturbed this phase, twice: do not quote its figures.")?;
+            writeln!(f, "* Other programs disturbed this phase, twice: do not quote its results.")?;
         }
-        write!(f, "Measured on rung {} (docs/measuring.md).", self.lending.rung)?;
+        write!(f, "Measurement mode: {} (docs/measuring.md).", self.lending.measurement_mode)?;
         self.lending.absences.iter().try_for_each(|absence| write!(f, "\n{absence}"))
     }
 }

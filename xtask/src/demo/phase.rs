@@ -89,7 +89,7 @@ pub(super) struct Outcome {
     pub(super) service_waits: Option<Waits>,
     pub(super) service_request_ms_p99: f64,
     /// How the agent could measure (docs/measuring.md).
-    pub(super) rung: String,
+    pub(super) measurement_mode: String,
     pub(super) absences: Vec<String>,
 }
 
@@ -104,7 +104,7 @@ impl Outcome {
         let p99 = self.service_waits.as_ref().and_then(|waits| waits.wait_ms_p99);
         let waits = p99.map_or("not measured".into(), |ms| format!("{ms:.1} ms"));
         format!(
-            "CPU in use {:.0} %, lent {:.2} CPUs, the service's waits (p99) {waits}; other programs used {:.2} CPUs",
+            "CPU in use {:.0} %, lent {:.2} CPUs, the service's waits (p99) {waits}; other processes used {:.2} CPUs",
             self.utilization * 100.0,
             self.lent_cpus,
             self.others_cpus,
@@ -153,7 +153,7 @@ impl Phase<'_> {
             files_compressed: measured.files,
             service_waits: log::waits(&log, SERVICE),
             service_request_ms_p99: p99_ms(requests.copied().collect()),
-            rung: agent["rung"].as_str().unwrap_or("?").to_owned(),
+            measurement_mode: agent["measurement_mode"].as_str().unwrap_or("?").to_owned(),
             absences: log::absences(&log),
         })
     }

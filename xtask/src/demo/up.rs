@@ -116,7 +116,7 @@ impl Cluster {
     }
 
     fn wait_for_agents(&self) -> anyhow::Result<()> {
-        stop::wait("the agents' first figures", START_TIMEOUT, || {
+        stop::wait("the agents' first metrics", START_TIMEOUT, || {
             let measured = |agent: &Value| agent["used"]["cpus"].is_number();
             let measured = self.agents()?.iter().filter(|agent| measured(agent)).count();
             Ok((measured == self.agents.len()).then_some(()))

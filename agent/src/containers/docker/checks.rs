@@ -123,11 +123,11 @@ impl CheckRunner {
         match self.daemon.exec(&self.name, command, output, timeout, group).await {
             Ok(code) => Some(CheckResult::Command(code)),
             Err(fault @ DockerError::Away { .. }) => {
-                eprintln!("a check can't be made: {fault}");
+                eprintln!("cannot run a check: {fault}");
                 None
             }
             Err(fault) => {
-                eprintln!("a check can't be made: {fault}");
+                eprintln!("cannot run a check: {fault}");
                 Some(CheckResult::Command(None))
             }
         }
@@ -146,7 +146,7 @@ impl CheckRunner {
             let _ = match entered.transpose() {
                 Ok(_) => found.send(run_check(&kind, timeout)),
                 Err(fault) => {
-                    eprintln!("a check can't be made: cannot enter the network: {fault}");
+                    eprintln!("cannot run a check: cannot enter the network: {fault}");
                     found.send(nothing)
                 }
             };

@@ -106,7 +106,7 @@ impl Daemon {
         self.translate_cgroup_parent(&mut body).await?;
         let options = CreateContainerOptions { name: Some(name.into()), ..Default::default() };
         let request = self.slow.create_container(Some(options), body);
-        let made = self.slowly("make the container", request).await?;
+        let made = self.slowly("create the container", request).await?;
         made.warnings.iter().for_each(|warning| eprintln!("Docker warns: {warning}"));
         Ok(())
     }

@@ -30,7 +30,7 @@ impl Daemon {
         group: Option<&ContainerCgroup>,
     ) -> Result<Option<i32>, DockerError> {
         let made = self.quick.create_exec(name, command);
-        let id = self.quickly("make a command in the container", made).await?.id;
+        let id = self.quickly("create a command in the container", made).await?.id;
         let run = async { tokio::join!(self.run_exec(&id, output), self.move_exec(&id, group)).0 };
         match timeout(max_wait, run).await {
             Ok(ended) => ended,

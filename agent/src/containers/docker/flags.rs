@@ -48,12 +48,13 @@ fn profile(path: &Path) -> Result<serde_json::Value, String> {
     };
     let file = File::open(path).map_err(|fault| wrong(&fault))?;
     if !file.metadata().is_ok_and(|about| about.is_file()) {
-        return Err(wrong(&"it is no file"));
+        return Err(wrong(&"it is not a regular file"));
     }
     let mut text = String::new();
     let read = file.take(MAX_PROFILE_BYTES).read_to_string(&mut text);
     read.map_err(|fault| wrong(&fault))?;
-    serde_json::from_str(&text).map_err(|fault| wrong(&format_args!("it is no JSON: {fault}")))
+    serde_json::from_str(&text)
+        .map_err(|fault| wrong(&format_args!("it is not valid JSON: {fault}")))
 }
 
 #[cfg(test)]

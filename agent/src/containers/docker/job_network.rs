@@ -109,7 +109,7 @@ impl Daemon {
         owner: &str,
         asked: Option<&DockerNetworkOptions>,
     ) -> Result<(), DockerError> {
-        let what = format!("make the network {name}");
+        let what = format!("create the network {name}");
         let difference = |found: &NetworkInspect| difference(asked?, found);
         let mut found = match self.find_network(name, &what).await {
             Err(DockerError::Refused { .. }) => {

@@ -175,12 +175,12 @@ impl Life {
                 let unknown = || End::of(by_kernel().unwrap_or_else(removed));
                 return state.as_ref().map_or_else(unknown, end_by);
             }
-            eprintln!("Docker does not say how the container ended");
+            eprintln!("Docker does not say how the container exited");
             if let Some(outcome) = by_kernel() {
                 return End { is_silent: true, ..End::of(outcome) };
             }
         }
-        let why = "how it ended was not seen: Docker did not answer in time";
+        let why = "its exit was not observed: Docker did not answer in time";
         End { is_silent: true, ..End::of(Outcome::Unseen(why.into())) }
     }
 
@@ -262,8 +262,10 @@ impl Life {
         };
         match timeout(REMOVE_TIMEOUT, removed).await {
             Ok(Ok(())) => {}
-            Ok(Err(fault)) => eprintln!("{fault}; the agent will"),
-            Err(_) => eprintln!("Docker is slow to remove the container; the agent will see"),
+            Ok(Err(fault)) => eprintln!("{fault}; the agent removes it later"),
+            Err(_) => {
+                eprintln!("Docker is slow to remove the container; the agent removes it later")
+            }
         }
     }
 }

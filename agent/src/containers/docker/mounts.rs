@@ -101,7 +101,7 @@ fn open(root: &Path, path: &Path, owner: Option<(Uid, Gid)>) -> Result<OwnedFd, 
     safe_path::open_or_make(&root.into(), path, owner).map_err(|fault| match fault {
         Errno::EXDEV | Errno::ELOOP => "a link in it leads out of the sandbox".into(),
         Errno::EEXIST => "a link in it leads nowhere".into(),
-        Errno::ENOTDIR => "a part of it is no directory".into(),
+        Errno::ENOTDIR => "a part of it is not a directory".into(),
         other => other.desc().to_owned(),
     })
 }

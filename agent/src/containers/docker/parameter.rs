@@ -32,7 +32,7 @@ pub(super) fn apply(body: &mut ContainerCreateBody, key: &str, value: &str) -> R
         "cap-drop" => add(&mut host.cap_drop, text),
         // Within the task's group, where it is alone.
         "cpu-shares" => {
-            host.cpu_shares = Some(value.parse().map_err(|_| wrong("is no whole number"))?);
+            host.cpu_shares = Some(value.parse().map_err(|_| wrong("is not an integer"))?);
         }
         "device" => add(&mut host.devices, device(value).ok_or_else(|| wrong("names no device"))?),
         "dns" => add(&mut host.dns, text),

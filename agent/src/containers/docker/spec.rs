@@ -156,7 +156,7 @@ impl DockerSpec {
     pub fn validate(&self) -> Result<(), String> {
         if !is_image(&self.image) {
             return Err(format!(
-                "{:?} is no name of an image; write it as `docker pull` takes it, such as nginx:1.27",
+                "{:?} is not a valid image name; write it as `docker pull` takes it, such as nginx:1.27",
                 self.image
             ));
         }

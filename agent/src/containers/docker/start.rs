@@ -114,7 +114,7 @@ impl Container {
         }
         let duty = self.duty(&daemon, docker, main.as_ref().map(|main| main.pid), service).await;
         if let Err(e) = fs::remove_file(self.dir.join(STARTING_FILE)) {
-            eprintln!("that the task runs cannot be told: {e}");
+            eprintln!("cannot report that the task is running: {e}");
         }
         Ok(Running { daemon, copy, main, duty })
     }
@@ -161,7 +161,7 @@ impl Container {
             names::forward(forwarder, catcher, &mut addresses)?;
         }
         if let Err(e) = addresses.write(&self.dir) {
-            eprintln!("where it is reached cannot be told: {e}");
+            eprintln!("cannot report its address: {e}");
         }
         Ok(main)
     }

@@ -55,7 +55,7 @@ impl Containerizer {
             make_dir(&spec.id, &self.layout.cache(), PASSABLE)?;
             make_dir(&spec.id, &dir, PRIVATE)?;
             let given = volume::give(&dir, Some((uid, gid)));
-            given.map_err(io_error(&spec.id, &dir, "give away the directory"))?;
+            given.map_err(io_error(&spec.id, &dir, "change the owner of the directory"))?;
             fetch.cache = Some(dir);
         }
         Ok(Some(fetch))
@@ -69,7 +69,7 @@ impl Layout {
         make_dir(&spec.id, parent, PASSABLE)?;
         // Those in it need not be of the same user.
         let mode = if spec.is_outer() { PASSABLE } else { SANDBOX };
-        make_dirs(&sandbox, mode).map_err(io_error(&spec.id, &sandbox, "make the sandbox"))?;
+        make_dirs(&sandbox, mode).map_err(io_error(&spec.id, &sandbox, "create the sandbox"))?;
         let linked = self.make_findable(spec, &sandbox);
         linked.map_err(io_error(&spec.id, parent, "link the sandbox in"))?;
         let user = ids_of(spec);
@@ -79,7 +79,7 @@ impl Layout {
         }
         // Nothing runs in an outer container itself: its sandbox stays the agent's.
         let given = volume::give(&sandbox, user.filter(|_| !spec.is_outer()));
-        given.map_err(io_error(&spec.id, &sandbox, "give away the sandbox"))?;
+        given.map_err(io_error(&spec.id, &sandbox, "change the owner of the sandbox"))?;
         Ok(sandbox)
     }
 

@@ -41,6 +41,6 @@ pub(super) fn check(
     };
     match u16::try_from(port) {
         Ok(1..) => Ok(()),
-        _ => Err(wrong(field(name), format_args!("{port} is no port"))),
+        _ => Err(wrong(field(name), format_args!("{port} is not a port"))),
     }
 }

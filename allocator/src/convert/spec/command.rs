@@ -32,7 +32,7 @@ pub(super) fn check(
     }
     for name in command.environment.keys() {
         if name.is_empty() || name.contains('=') {
-            let problem = format_args!("{name:?} is no name for a variable");
+            let problem = format_args!("{name:?} is not a valid variable name");
             return Err(wrong(field("command.environment"), problem));
         }
     }
@@ -50,12 +50,12 @@ pub(super) fn check(
 fn check_uri(field: &dyn Fn(&str) -> String, uri: &v1::Uri) -> Result<(), Wrong> {
     let what = field("command.uris");
     if uri.value.trim().is_empty() || uri.value.contains('\0') {
-        return Err(wrong(what, format_args!("{:?} is no URI", uri.value)));
+        return Err(wrong(what, format_args!("{:?} is not a URI", uri.value)));
     }
     let name = &uri.output_file;
     let is_inside = !name.starts_with('/') && name.split('/').all(|step| step != "..");
     if !is_inside || name.contains('\0') {
-        let problem = format_args!("output_file {name:?} is no path inside of the sandbox");
+        let problem = format_args!("output_file {name:?} is not a path inside the sandbox");
         return Err(wrong(what, problem));
     }
     Ok(())

@@ -95,7 +95,7 @@ fn port_mappings(
     for mapping in &docker.port_mappings {
         let is_address = mapping.host_ip.is_empty() || mapping.host_ip.parse::<IpAddr>().is_ok();
         if !is_address {
-            let problem = format_args!("{:?} is no IP address", mapping.host_ip);
+            let problem = format_args!("{:?} is not an IP address", mapping.host_ip);
             return Err(wrong(field("port_mappings"), problem));
         }
         // Docker refuses those that are taken.

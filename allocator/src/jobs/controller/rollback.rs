@@ -23,11 +23,11 @@ impl JobController {
         };
         let why = match self.rollout.judge(self.now, &changed) {
             Verdict::Open => failure,
-            Verdict::NoCapacity(at) => late(at, "found no place"),
+            Verdict::NoCapacity(at) => late(at, "was not scheduled"),
             Verdict::Unhealthy(at) if self.progress.is_unhealthy(at).is_some() => {
                 Some(format!("{} is unhealthy", task_updates::name(&self.job.tasks[at])))
             }
-            Verdict::Unhealthy(at) => late(at, "did not get well"),
+            Verdict::Unhealthy(at) => late(at, "did not become healthy"),
             Verdict::Failed(at) => failure.or_else(|| {
                 Some(format!("{} has failed", task_updates::name(&self.job.tasks[at])))
             }),
@@ -54,7 +54,7 @@ impl JobController {
     }
 
     fn undo(&mut self, why: String) -> Result<(), Wrong> {
-        warn!(job = self.info.name, "goes back to its earlier description: {why}");
+        warn!(job = self.info.name, "rolling back to its previous specification: {why}");
         for (at, one) in self.job.tasks.iter_mut().enumerate() {
             let Some(former) = one.former.take() else { continue };
             // One whose end may have been ordered has to start again in any case.

@@ -50,7 +50,7 @@ pub(super) fn action_of(call: Type) -> Action<'static> {
         | Type::GetWeights
         | Type::GetQuota
         // It asks whose the framework is.
-        | Type::Teardown => Action::Look,
+        | Type::Teardown => Action::ViewCluster,
         Type::GetFlags => Action::Read(Act::ViewFlags, all),
         Type::GetMetrics => endpoint("/metrics/snapshot"),
         Type::GetMaintenanceStatus => Action::Read(Act::GetMaintenanceStatuses, all),
@@ -104,7 +104,7 @@ pub(super) fn action_at(path: &str, has_query: bool) -> Action<'static> {
         "/flags" => Action::Read(Act::ViewFlags, all),
         "/maintenance/schedule" => Action::Read(Act::GetMaintenanceSchedules, all),
         "/maintenance/status" => Action::Read(Act::GetMaintenanceStatuses, all),
-        _ => Action::Look,
+        _ => Action::ViewCluster,
     }
 }
 

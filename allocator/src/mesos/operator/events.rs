@@ -100,9 +100,9 @@ pub(super) async fn subscribe(
     tokio::spawn(async move {
         let ended = stream.watch(events, permit).await;
         match ended {
-            StreamEnd::TooSlow => warn!("ended the event stream of an operator: {ended}"),
+            StreamEnd::TooSlow => warn!("closed the event stream of an operator: {ended}"),
             StreamEnd::Disconnected | StreamEnd::Stopping => {
-                debug!("ended an event stream: {ended}")
+                debug!("closed an event stream: {ended}")
             }
         }
     });

@@ -307,7 +307,7 @@ fn actions_in(
         }
     }
     if actions.operations.len() > MAX_OPERATIONS {
-        return Err(wrong(format!("at most {MAX_OPERATIONS} operations are taken in one call")));
+        return Err(wrong(format!("at most {MAX_OPERATIONS} operations are allowed in one call")));
     }
     Ok(actions)
 }

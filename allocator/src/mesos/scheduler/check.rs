@@ -27,9 +27,8 @@ pub(super) fn health_in(given: &HealthCheck) -> Result<v1::HealthCheck, String> 
         health_check::Type::Http => {
             let http = given.http.as_ref().ok_or("health_check.http is not set")?;
             if !http.statuses.is_empty() {
-                return Err(
-                    "health_check.http.statuses is not supported: 200 to 399 are well".to_owned()
-                );
+                return Err("health_check.http.statuses is not supported: 200 to 399 are healthy"
+                    .to_owned());
             }
             Kind::Http(v1::HttpCheck {
                 port: http.port,
@@ -93,7 +92,7 @@ pub(super) fn check_in(given: &CheckInfo) -> Result<v1::Check, String> {
 fn millis(field: &str, seconds: f64) -> Result<u64, String> {
     const YEAR_S: f64 = 365.0 * 86_400.0;
     if !(0.0..=YEAR_S).contains(&seconds) {
-        return Err(format!("{field}: {seconds} is no span of time of a check"));
+        return Err(format!("{field}: {seconds} is not a duration of a check"));
     }
     Ok((seconds * 1_000.0).round() as u64)
 }

@@ -73,7 +73,7 @@ pub(super) fn framework_in(
 ) -> Result<FrameworkInfo, String> {
     let roles = roles_of(info)?;
     if let Some(role) = roles.iter().find(|role| !is_role_name(role)) {
-        return Err(format!("{role:?} is no name for a role: {ROLE_RULE}"));
+        return Err(format!("{role:?} is not a valid role name: {ROLE_RULE}"));
     }
     let plain = |field, text: &String| {
         plain(field, text.clone(), MAX_NAME_BYTES).map_err(|problem| problem.to_string())
@@ -153,7 +153,7 @@ fn roles_of(info: &v1::FrameworkInfo) -> Result<Vec<String>, String> {
 /// Converts the failover timeout. As in Mesos, a value that is no valid duration is refused.
 fn timeout(seconds: f64) -> Result<Duration, String> {
     Duration::try_from_secs_f64(seconds)
-        .map_err(|_| format!("'FrameworkInfo.failover_timeout' {seconds} is no span of time"))
+        .map_err(|_| format!("'FrameworkInfo.failover_timeout' {seconds} is not a duration"))
 }
 
 fn minimum_in(filters: &OfferFilters) -> Result<Option<Minimum>, String> {
@@ -183,7 +183,7 @@ fn constraint_in(given: &AttributeConstraint) -> Result<Constraint, String> {
                 _ => return Err("an offer constraint has an unknown selector".to_owned()),
             }
         }
-        None => return Err("an offer constraint does not say what it looks at".to_owned()),
+        None => return Err("an offer constraint has no selector".to_owned()),
     };
     let predicate = match given.predicate.predicate.as_ref() {
         Some(WirePredicate::Exists(_)) => Predicate::Exists,
@@ -194,7 +194,7 @@ fn constraint_in(given: &AttributeConstraint) -> Result<Constraint, String> {
         Some(WirePredicate::TextNotMatches(text)) => {
             Predicate::NotMatches(pattern_in(&text.regex)?)
         }
-        None => return Err("an offer constraint does not say what must be true".to_owned()),
+        None => return Err("an offer constraint has no predicate".to_owned()),
     };
     Ok(Constraint { selector, predicate })
 }

@@ -136,7 +136,7 @@ fn without_shared(task: &TaskInfo) -> Result<(TaskInfo, Vec<v1::SharedDirectory>
         .partition::<Vec<_>, _>(|volume| of_parent(volume).is_some());
     container.volumes = others;
     if shared.len() > MAX_SHARED {
-        return Err(format!("container.volumes: at most {MAX_SHARED} are taken"));
+        return Err(format!("container.volumes: at most {MAX_SHARED} are allowed"));
     }
     let each = shared.iter().map(|volume| {
         let name = of_parent(volume).unwrap_or_default();

@@ -171,7 +171,7 @@ impl Tasks {
             }
             Ok(Some(exit)) => StatusUpdate::exit(exit, task.kill.as_ref()),
             Ok(None) if end.node_restarted => StatusUpdate::node_restarted(),
-            Ok(None) => StatusUpdate::lost("its supervisor ended without an exit status"),
+            Ok(None) => StatusUpdate::lost("its supervisor exited without an exit status"),
             Err(fault) => StatusUpdate::lost(fault),
         };
         if end.has_started && task.state == TaskState::Staging {
@@ -206,7 +206,7 @@ impl Tasks {
             }
             Place::InDefaultExecutor(executor) => {
                 if task.state != TaskState::Finished {
-                    let why = "another task of its group ended without success";
+                    let why = "another task of its group failed";
                     for other in self.group_of(handle) {
                         self.end_with_group(turn, other, why);
                     }
@@ -242,6 +242,6 @@ fn with_executor(exit: Option<&Exit>, kill: Option<&Kill>) -> StatusUpdate {
         Some(Reason::ExecutorSilent) => {
             StatusUpdate::failed(Reason::ExecutorSilent, "the executor did not register in time")
         }
-        _ => StatusUpdate::failed(Reason::ExecutorEnded, "its executor ended"),
+        _ => StatusUpdate::failed(Reason::ExecutorEnded, "its executor exited"),
     }
 }

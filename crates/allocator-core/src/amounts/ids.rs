@@ -28,7 +28,7 @@ pub const fn epoch(number: u64) -> u32 {
 
 /// A text that is no id of the wanted kind.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
-#[error("{text:?} is not {kind} id (they look like {example})")]
+#[error("{text:?} is not {kind} id (for example {example})")]
 pub struct NotAnId {
     text: String,
     kind: &'static str,

@@ -107,7 +107,7 @@ impl Machine {
         }) = invited
         else {
             let hint = "it was used up or cancelled, or is of another cluster: `headroom invite` makes a new one";
-            return Err(Refusal::Invalid(format!("this invitation counts no more; {hint}")));
+            return Err(Refusal::Invalid(format!("this invitation is no longer valid; {hint}")));
         };
         if let Some(until_s) = until_s.filter(|until_s| *until_s <= now_s) {
             return Err(Refusal::InvitationOver { until_s, now_s });
@@ -194,8 +194,7 @@ impl Machine {
         let bound = hello.agent.and_then(|id| access.keys.get(&id).map(|owner| (id, owner)));
         if let Some((id, _)) = bound.filter(|(_, owner)| *owner != key) {
             return Err(Refusal::Invalid(format!(
-                "agent {id} has proved another key before; on its node, paste a line of `headroom invite` \
-                 to replace a lost one"
+                "agent {id} has proved another key before; on its node, join with a new `headroom invite` to replace a lost one"
             )));
         }
         let own = access.credentials.get(key).and_then(|credential| match &credential.holder {

@@ -128,7 +128,7 @@ impl Machine {
         if bytes > MAX_ORDER_BYTES {
             return Err(format!(
                 "its description has {bytes} bytes with its executor and group, at most \
-                 {MAX_ORDER_BYTES} are taken; let it fetch large data by URI"
+                 {MAX_ORDER_BYTES} are allowed; let it fetch large data by URI"
             ));
         }
         let mut names = BTreeSet::new();

@@ -170,7 +170,7 @@ impl Machine {
         let first = self.state.offers.get(*first);
         for (at, id) in ids.iter().enumerate() {
             let (Some(first), Some(offer)) = (first, self.state.offers.get(*id)) else {
-                return Some(format!("offer {id} does not stand any more"));
+                return Some(format!("offer {id} is no longer valid"));
             };
             if !self.is_own(caller, *id) {
                 return Some(format!("offer {id} was made to another framework"));

@@ -250,7 +250,7 @@ impl Machine {
             agent.derive();
         });
         if self.state.agents.at(slot).is_some_and(|agent| !agent.takes_work()) {
-            self.rescind_all(id, "the agent takes no new work", effects);
+            self.rescind_all(id, "the agent accepts no new tasks", effects);
         }
         self.lending_changed(now, slot, effects);
         self.record_start(now, id, effects);

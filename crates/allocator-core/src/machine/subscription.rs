@@ -111,7 +111,7 @@ impl Machine {
         info: FrameworkInfo,
         session: u64,
     ) -> Result<(), Refusal> {
-        let hint = "end some (`headroom teardown`)";
+        let hint = "remove some (`headroom teardown`)";
         let bound = Refusal::Bound { what: "frameworks", bound: MAX_FRAMEWORKS, hint };
         let framework = Framework::new(id, info, session);
         self.state.frameworks.insert(framework).map(|_| ()).ok_or(bound)
@@ -245,7 +245,7 @@ impl Machine {
         gang: Option<&Gang>,
     ) -> Result<Reply, Refusal> {
         if wants.len() > MAX_WANTED {
-            let hint = "ask for the rest when these have a place";
+            let hint = "ask for the rest when these are scheduled";
             return Err(Refusal::Bound { what: "wanted tasks", bound: MAX_WANTED, hint });
         }
         if let Some(want) = wants.iter().find(|want| want.request.amounts.is_zero()) {

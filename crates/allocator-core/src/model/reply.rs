@@ -52,7 +52,7 @@ pub enum Refusal {
     #[error("the agent knows of epoch {0}; this allocator begins a later one, connect again")]
     LaterEpoch(u32),
     /// An invitation was used too late.
-    #[error("the invitation has ended; `headroom invite` makes a new one, for 15 minutes")]
+    #[error("the invitation has expired; `headroom invite` makes a new one, for 15 minutes")]
     InvitationOver {
         /// Until when it counted, in seconds since 1970.
         until_s: u64,
@@ -69,7 +69,7 @@ pub enum Refusal {
     #[error("agent {0}: {1}")]
     Reservation(AgentId, Fault),
     /// A named bound is reached.
-    #[error("at most {bound} {what} are taken; {hint}")]
+    #[error("at most {bound} {what} are allowed; {hint}")]
     Bound {
         /// Of what.
         what: &'static str,

@@ -67,7 +67,7 @@ pub struct User {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action<'a> {
     /// Read names, addresses and amounts of nodes and roles.
-    Look,
+    ViewCluster,
     /// Read names, labels, addresses and amounts of others' tasks and frameworks.
     See,
     /// The same, of something that runs as this user.
@@ -145,7 +145,7 @@ impl Principal {
             (Self::Nobody, _) => Err(Denied::Nobody),
             (Self::Node(_), _) => Err(Denied::Node),
             (Self::User(user), _) if user.operates() => Ok(()),
-            (_, Action::Look)
+            (_, Action::ViewCluster)
             | (Self::Unknown, Action::See | Action::SeeOf(_) | Action::Read(..)) => Ok(()),
             (Self::Unknown, _) => Err(Denied::Unknown),
             (Self::User(user), action) => user.may(action).and_then(|()| user.launcher_may(action)),

@@ -74,7 +74,7 @@ impl Agent {
             ));
         }
         let says = &self.report.refusing_work;
-        let by_itself = || (!says.is_empty()).then(|| format!("it takes no new work: {says}"));
+        let by_itself = || (!says.is_empty()).then(|| format!("it accepts no new tasks: {says}"));
         self.set_aside().or_else(by_itself)
     }
 }
@@ -172,12 +172,12 @@ impl State {
         let (id, host) = (agent.id, &agent.node.hostname);
         let why = match agent.refusal() {
             Some(why) if self.losses.has(agent) => format!(
-                "agent {id} on {host} has no new work: {why}; it is declared lost later, because many are silent"
+                "agent {id} on {host} gets no new tasks: {why}; it is declared lost later, because many are silent"
             ),
-            Some(why) => format!("agent {id} on {host} has no new work: {why}"),
+            Some(why) => format!("agent {id} on {host} gets no new tasks: {why}"),
             None => match agent.shortfall() {
-                Some(lacks) => format!("agent {id} on {host} takes new work, but {lacks}"),
-                None => format!("agent {id} on {host} takes new work"),
+                Some(lacks) => format!("agent {id} on {host} accepts new tasks, but {lacks}"),
+                None => format!("agent {id} on {host} accepts new tasks"),
             },
         };
         let hints = self.hints_to_reactivate([agent].into_iter());
@@ -206,8 +206,8 @@ impl State {
                 self.agents.get(task.agent).map_or("?", |agent| agent.node.hostname.as_str());
             let how = match (task.state, task.revocable) {
                 (TaskState::Staging, _) => format!("is being started on {node}"),
-                (_, true) => format!("has its place on {node}, on lent resources"),
-                (_, false) => format!("has its place on {node}"),
+                (_, true) => format!("is scheduled on {node}, on lent resources"),
+                (_, false) => format!("is scheduled on {node}"),
             };
             return Some(Why::settled(format!("task {name} does not wait: it {how}")));
         }
@@ -220,7 +220,7 @@ impl State {
         } else {
             format!(": {}", ended.status.message)
         };
-        Some(Why::settled(format!("task {name} does not wait: it has ended, {state}{message}")))
+        Some(Why::settled(format!("task {name} does not wait: it has finished, {state}{message}")))
     }
 
     fn why_framework(&self, now: Time, framework: &Framework) -> Why {
@@ -233,7 +233,7 @@ impl State {
         if self.seats.of(framework).all(|seat| seat.suppressed) {
             if !framework.info.job.is_empty() {
                 let summary = format!(
-                    "a task of {name} has ended soon after its start, and starts again after a pause"
+                    "a task of {name} exited soon after its start, and restarts after a backoff"
                 );
                 return Why { waiting: true, ..Why::settled(summary) };
             }
@@ -267,7 +267,7 @@ impl State {
     fn why_wanted(&self, now: Time, framework: &Framework, name: &str, want: &Wanted) -> Why {
         if let Some(offer) = want.offered {
             return Why::settled(format!(
-                "task {name} has been offered a place ({offer}); its framework has not answered yet"
+                "task {name} has an offer ({offer}); its framework has not answered yet"
             ));
         }
         if !framework.connected || self.seats.of(framework).all(|seat| seat.suppressed) {

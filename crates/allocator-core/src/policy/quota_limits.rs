@@ -73,7 +73,7 @@ impl Roles {
     pub(crate) fn quota_fault(&self, slot: RoleSlot, quota: Quota) -> Option<String> {
         let role = self.get(slot);
         if !quota.guarantee.fits_in(quota.limit) {
-            return Some(format!("role {}: the guarantee passes the limit", role.name));
+            return Some(format!("role {}: the guarantee exceeds the limit", role.name));
         }
         let under = |parent| {
             let children = self.iter().filter(move |(_, role)| role.parent == Some(parent));

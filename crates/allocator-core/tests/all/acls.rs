@@ -97,7 +97,7 @@ fn roles_below_another_one_are_named_together() {
 }
 
 #[test]
-fn mistakes_are_named_with_their_place_and_the_way_to_mend_them() {
+fn mistakes_are_named_with_their_place_and_the_way_to_fix_them() {
     for (rules, line, words) in [
         ("{\"run_task\": []}", 1, "write \"run_tasks\""),
         ("{\n\"abc\": []}", 2, "correct it, or leave it out"),

@@ -221,7 +221,7 @@ fn why_names_the_missing_task() {
     let names: Vec<_> =
         waiting.flat_map(|wants| wants.all()).map(|(name, _)| name.to_string()).collect();
     let why = cluster.machine.state().why(cluster.now, &names[0]).unwrap();
-    let says = format!("3 would have a place now, {} has none", names[3]);
+    let says = format!("3 would fit now, {} does not", names[3]);
     assert!(why.summary.contains(&says) && !why.impossible, "{why:?}");
     cluster.gang(two, 5, all(5));
     let why = cluster.machine.state().why(cluster.now, "of-b").unwrap();

@@ -655,7 +655,7 @@ fn a_lend_only_node_lends_what_is_idle_now_whatever_was_before() {
     let mut waiting = Waiting::new(true, 3_000);
     waiting.assert_says("crunch", &["no node can lend 3 cpus", "until its agent reports"]);
     assert_eq!(waiting.report((3_000, 100), AgentReport::default()), []);
-    let busy = "it can lend 0.8 CPUs (3 CPUs needed): other programs use 3 of its 4 CPUs now";
+    let busy = "it can lend 0.8 CPUs (3 CPUs needed): other processes use 3 of its 4 CPUs now";
     waiting.assert_says("crunch", &[busy, "ask for fewer CPUs"]);
     let offered = waiting.report((100, 3_000), AgentReport::default());
     waiting.cluster.launch(waiting.batch, &offered[0], "crunch", 3_000);
@@ -675,7 +675,7 @@ fn a_waiting_lent_task_names_the_cause_and_when_it_changes() {
 
     let peak = DayPeak { peak: 3e3, system: 2e3, age: seconds(120), fades_in: seconds(85_800) };
     waiting.report((100, 3_000), AgentReport { cpu_day_peak: Some(peak), ..Default::default() });
-    let peak = "a peak 2m ago (2 of them by other programs), which counts less in 23h 50m";
+    let peak = "a peak 2m ago (2 of them by other processes), which counts less in 23h 50m";
     waiting.assert_says("crunch", &[peak, "`headroom lending forget --node n`"]);
     let state = waiting.cluster.machine.state();
     let notes = state.lending_notes(state.agents.get(waiting.agent).unwrap());

@@ -45,7 +45,7 @@ impl FromStr for Address {
             .parse()
             .map_err(|e| format!("not an address ({e}); write it as http://host:{PORT}"))?;
         if uri.scheme_str() != Some("http") {
-            return Err(format!("only http is spoken; write it as http://host:{PORT}"));
+            return Err(format!("only http is supported; write it as http://host:{PORT}"));
         }
         if !matches!(uri.path(), "" | "/") || uri.query().is_some() {
             return Err(format!("only a host and a port; write it as http://host:{PORT}"));

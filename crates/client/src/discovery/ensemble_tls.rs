@@ -41,7 +41,7 @@ impl Security {
                     let text = fs::read_to_string(path);
                     files.insert(name, text.map_err(|error| format!("{path}: {error}"))?);
                 }
-                _ => return Err(format!("{option:?} is no option; {FORM}")),
+                _ => return Err(format!("{option:?} is not an option; {FORM}")),
             }
         }
         let tls = is_encrypted.then(|| Tls::of(files)).transpose()?;

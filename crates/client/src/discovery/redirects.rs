@@ -31,7 +31,7 @@ pub enum NoLeader {
     /// It answers, and does not prove the cluster's key.
     #[error(
         "{address} does not prove the cluster's key, so it gets nothing ({fault}); if the cluster is a new one, \
-         paste a new line of `headroom invite`"
+         join again with a new `headroom invite`"
     )]
     Unproven {
         /// `host:port`

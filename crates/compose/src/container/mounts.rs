@@ -99,5 +99,5 @@ fn copied(file: &MountedFile) -> DockerFile {
 fn text(project: &Project, path: &Path) -> Result<String, String> {
     let whole = project.absolute(path);
     let text = whole.to_str().map(str::to_owned);
-    text.ok_or_else(|| format!("the name of {} is no UTF-8", whole.display()))
+    text.ok_or_else(|| format!("the name of {} is not valid UTF-8", whole.display()))
 }

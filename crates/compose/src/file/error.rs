@@ -28,14 +28,14 @@ pub enum Fault {
     #[error("cannot read the file: {0}")]
     Unreadable(String),
     #[error(
-        "this is no YAML: {0}; indent with spaces, and put texts with signs such as `: ` into quotes"
+        "this is not valid YAML: {0}; indent with spaces, and put texts with signs such as `: ` into quotes"
     )]
     Yaml(String),
     #[error("a second document starts here; put it into another file, and name both with -f")]
     SecondDocument,
     #[error("there are more than {limit} {what}; write the file shorter")]
     TooLarge { what: &'static str, limit: usize },
-    #[error("the key {0:?} stands twice in one map; remove one of them")]
+    #[error("the key {0:?} appears twice in one map; remove one of them")]
     Twice(String),
     #[error("there are no services; write them below `services:`")]
     NoServices,

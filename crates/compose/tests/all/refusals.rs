@@ -20,7 +20,7 @@ fn each_refusal_says_where_and_what_next() {
         ),
         (
             "services:\n  web: {image: a, image: b}",
-            "compose.yaml:2: the key \"image\" stands twice",
+            "compose.yaml:2: the key \"image\" appears twice",
         ),
         (
             "services:\n  a: {image: a, depends_on: [b]}",
@@ -36,11 +36,11 @@ fn each_refusal_says_where_and_what_next() {
         ),
         ("services:\n  a: {extends: a}", "compose.yaml:2: `extends` leads back to itself"),
         ("include: [compose.yaml]", "compose.yaml:1: `include` leads back to itself"),
-        ("services:\n\tweb: a", "compose.yaml:2: this is no YAML: tabs"),
+        ("services:\n\tweb: a", "compose.yaml:2: this is not valid YAML: tabs"),
         ("services: {}\n---\na: b", "compose.yaml:2: a second document starts here"),
         (
             "services:\n  a: {image: a, volumes: ['b:/b']}",
-            "compose.yaml:2: there is no volume \"b\"; add it",
+            "compose.yaml:2: there is not a volume \"b\"; add it",
         ),
     ] {
         let error = project(&[("compose.yaml", text)]).expect_err(text).to_string();

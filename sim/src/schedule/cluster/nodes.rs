@@ -108,7 +108,7 @@ impl Cluster<'_> {
     pub(super) fn check_pressure(&mut self, node: usize) -> Result<(), ClusterError> {
         self.nodes[node].sample_due = false;
         let ended = self.nodes[node].node.advance(self.now_ms);
-        debug_assert!(ended.is_empty(), "ends come before looks");
+        debug_assert!(ended.is_empty(), "ends come before samples");
         let actions = self.nodes[node].node.check_pressure(self.now_ms);
         self.reclaim(node, actions)?;
         self.schedule_events(node);

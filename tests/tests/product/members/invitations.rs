@@ -59,12 +59,12 @@ fn a_node_keeps_what_join_was_told() {
     ok(join(&hosts, "agent", &[], &hosts.invite(0, &[])));
     for opens in [true, false] {
         let agent = hosts.start_agent(1, &[]);
-        wait_until("it connects", || agent.err().contains("linked to"));
+        wait_until("it connects", || agent.err().contains("connected to"));
         let nodes = ok(hosts.headroom(0, &["nodes"])).out;
         assert!(nodes.contains("shop") && nodes.contains("lend-only"), "{nodes}");
         if opens {
             ok(hosts.headroom(0, &["secure", "--off"]));
-            wait_until("it connects again", || agent.err().matches("linked to").count() > 1);
+            wait_until("it connects again", || agent.err().matches("connected to").count() > 1);
         }
         hosts.kill(agent);
     }
@@ -90,6 +90,6 @@ fn a_member_that_was_declared_gone_while_it_was_stopped_kills_its_tasks() {
     let _agent = hosts.start_agent(1, &[]);
     wait_until("its task is killed", || task_process(&hosts.dir(1)).is_empty());
     let invitation = hosts.invite(0, &[]);
-    refused(&join(&hosts, "agent", &[], &invitation), "removed this agent for good");
+    refused(&join(&hosts, "agent", &[], &invitation), "removed this agent permanently");
     ok(join(&hosts, "new", &[], &invitation));
 }

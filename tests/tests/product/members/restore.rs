@@ -52,7 +52,7 @@ fn the_documented_commands_restore_a_lost_allocator_on_a_new_machine() {
     let invited = run(0, &old, &format!("headroom invite --listen {ADDRESS}:6000"));
     let invitation = invited.split(' ').find(|word| word.starts_with(ADDRESS));
     let agent = hosts.join_node(1, invitation.expect("an invitation"));
-    wait_until("the node connects", || agent.err().contains("linked to"));
+    wait_until("the node connects", || agent.err().contains("connected to"));
     run(0, &old, "headroom run --detach --name long -- sleep 1000");
     wait_until("the task runs", || !task_process(&hosts.dir(1)).is_empty());
     let task = task_process(&hosts.dir(1));

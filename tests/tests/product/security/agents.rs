@@ -9,7 +9,7 @@ use serde_json::json;
 use std::{fs, path::Path};
 
 /// An agent that gets no further says so, and goes on trying.
-const AGAIN: &str = "; again in ";
+const AGAIN: &str = "; retrying in ";
 /// What our own programs say of a foreign allocator.
 const OTHER_KEY: &str = "does not prove the cluster's key";
 
@@ -56,7 +56,7 @@ impl Posing {
                 let other = Workspace::new();
                 let place = other.path().join("state");
                 world.join_node(&place, &world.invite(&[]));
-                run(world, &place, other.cgroups.parent(), "linked to");
+                run(world, &place, other.cgroups.parent(), "connected to");
                 fs::copy(place.join("meta/agent.json"), state.join("meta/agent.json"))
                     .expect("copied");
             }
@@ -66,7 +66,7 @@ impl Posing {
                     identity["epoch"] = (epoch_of(world) + 10).into();
                     write_identity(&state, &identity);
                     if epoch == 1 {
-                        run(world, &state, workspace.cgroups.parent(), "linked to");
+                        run(world, &state, workspace.cgroups.parent(), "connected to");
                     }
                 }
             }
@@ -108,11 +108,11 @@ fn run_at(world: &World, address: &str, state: &Path, cgroups: &str, words: &str
         let agent = Daemon::start(command, &log);
         let said = wait_for("the agent's fate", || {
             let said = agent.log();
-            let is_linked = said.contains("linked to");
+            let is_linked = said.contains("connected to");
             (is_linked || said.contains(AGAIN) && words.is_empty()).then_some(said)
         });
         agent.kill();
-        let is_refused = !said.contains("linked to");
+        let is_refused = !said.contains("connected to");
         let line = said.lines().find(|line| line.contains(AGAIN));
         Answer { is_refused, said: line.unwrap_or("it is linked").to_owned() }
     })

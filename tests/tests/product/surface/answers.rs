@@ -77,7 +77,7 @@ fn ask(cluster: &Cluster) -> Surface {
             fields(&format!("{name}{path}"), &get_json(address, path), 0, &mut found);
         }
         let metrics = get_json(address, "/metrics/snapshot");
-        let names = metrics.as_object().expect("figures").keys();
+        let names = metrics.as_object().expect("metrics").keys();
         // Those of single frameworks have their names.
         let names = names.filter(|name| !name.contains("/frameworks/"));
         found.extend(names.map(|metric| format!("{METRIC}{name} {metric}")));

@@ -69,7 +69,7 @@ impl fmt::Display for Metrics {
         if others > self.cores as f64 * DISTURBED {
             write!(
                 f,
-                "\nOther programs used {others:.1} CPUs meanwhile: do not quote these figures."
+                "\nOther programs used {others:.1} CPUs during the run: do not quote these results."
             )?;
         }
         Ok(())

@@ -50,7 +50,7 @@ pub enum Fault {
     #[error("volume {0} must be destroyed first")]
     Volume(String),
     /// No volume where one must be.
-    #[error("{0} is no volume")]
+    #[error("{0} is not a volume")]
     NoVolume(String),
     /// A volume of anything but disk.
     #[error("volume {0} is to be made of disk, and of nothing else")]
@@ -69,7 +69,7 @@ pub enum Fault {
         id: String,
     },
     /// The agent does not have that, or it is in use.
-    #[error("there is not {wanted} to be had here, only {there}")]
+    #[error("{wanted} is not available here, only {there}")]
     Missing {
         /// What the operation needs.
         wanted: String,

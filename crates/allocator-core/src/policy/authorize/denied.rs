@@ -21,7 +21,7 @@ pub enum Denied {
              group of Docker's socket"
     )]
     NoDocker(String),
-    #[error("{0} may not mount places of the node into tasks: leave the volumes out, or use sudo")]
+    #[error("{0} may not mount paths of the node into tasks: leave the volumes out, or use sudo")]
     NoMounts(String),
     #[error(
         "the kernel does not say whose connection this is: call from this machine, and keep the \
@@ -60,7 +60,7 @@ pub enum Denied {
     #[error("{thing} belongs to {owner}, not to {name}: only its owner and operators may do this")]
     OtherPrincipal { name: String, thing: String, owner: String },
     #[error(
-        "a node's key only connects its agent: sign in with a line of `headroom invite --person`"
+        "a node's key only connects its agent: sign in with an invitation of `headroom invite --person`"
     )]
     Node,
     #[error(
@@ -69,12 +69,11 @@ pub enum Denied {
     )]
     Overheard(String),
     #[error(
-        "this cluster takes only nodes that it knows: on the allocator's machine, `headroom invite` prints \
-         a line to paste on this one"
+        "this cluster takes only nodes that it knows: on the allocator's machine, `headroom invite` prints the command to run on this one"
     )]
     NoMember,
     #[error(
-        "this cluster lets in only whom it knows: paste a line of `headroom invite --person NAME`, or \
+        "this cluster lets in only whom it knows: sign in with an invitation of `headroom invite --person NAME`, or \
          use a framework's token (`headroom token create NAME`) over https"
     )]
     Nobody,

@@ -21,7 +21,7 @@ impl Named {
             if is_granted || grant.operator { Ok(()) } else { Err(denied()) }
         };
         match action {
-            Action::Look | Action::Read(..) => Ok(()),
+            Action::ViewCluster | Action::Read(..) => Ok(()),
             Action::See | Action::SeeOf(_) => needs(grant.viewer, "--viewer"),
             Action::Operate(..) | Action::Admit | Action::Link => needs(false, "--operator"),
             Action::UseRole(role) => needs(grant.covers_role(role), &format!("--role {role}")),
@@ -45,7 +45,7 @@ impl Named {
 
     fn is_ruled(&self, acls: &Acls, action: Action<'_>) -> Result<(), Denied> {
         let (act, object) = match action {
-            Action::Look => return Ok(()),
+            Action::ViewCluster => return Ok(()),
             // No rule of Mesos is about them.
             Action::Admit => return self.is_granted(action),
             Action::See => {

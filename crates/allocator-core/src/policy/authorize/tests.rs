@@ -17,7 +17,7 @@ const fn owner<'a>(user: Account<'a>, principal: &'a str) -> Owner<'a> {
 
 fn every_action() -> [Action<'static>; 8] {
     [
-        Action::Look,
+        Action::ViewCluster,
         Action::RunAs(ALICE),
         Action::UseDocker { has_socket: true },
         Action::Own(Thing::Task("web"), owner(ALICE, "")),
@@ -29,10 +29,10 @@ fn every_action() -> [Action<'static>; 8] {
 }
 
 #[test]
-fn operators_may_do_everything_and_unknown_callers_only_look() {
+fn operators_may_do_everything_and_unknown_callers_only_view() {
     for action in every_action() {
         assert_eq!(Principal::Operator.may(action), Ok(()));
-        assert_eq!(Principal::Unknown.may(action).is_ok(), action == Action::Look);
+        assert_eq!(Principal::Unknown.may(action).is_ok(), action == Action::ViewCluster);
     }
 }
 
@@ -63,7 +63,7 @@ fn a_person_may_do_what_was_granted_and_is_told_how_to_get_more() {
         |grant| Principal::Named(Arc::new(Named { name: "spark".to_owned(), grant, acls: None }));
     let spark = named(grant.clone());
     let own = Action::Own(Thing::Task("a"), owner(ROOT, "spark"));
-    for allowed in [Action::Look, Action::UseRole("eng/web"), Action::RunAs(ALICE), own] {
+    for allowed in [Action::ViewCluster, Action::UseRole("eng/web"), Action::RunAs(ALICE), own] {
         assert_eq!(spark.may(allowed), Ok(()), "{allowed:?}");
     }
     let others = Action::Own(Thing::Task("a"), owner(ALICE, "flink"));
@@ -130,7 +130,7 @@ fn a_principal_of_mesos_may_do_what_its_rules_allow() {
         (of_nobody, [false, true, false]),
         (OPERATE, [false, true, false]),
         (Action::Admit, [false, false, false]),
-        (Action::Look, [true, true, true]),
+        (Action::ViewCluster, [true, true, true]),
     ] {
         let are = [&spark, &ops, &nobody].map(|caller| caller.may(action).is_ok());
         assert_eq!(are, allowed, "{action:?}");

@@ -52,14 +52,14 @@ impl State {
         for (id, _, reason) in why.agents.iter_mut().filter(|(.., why)| why == BEING_OFFERED) {
             let free = agents.slot(*id).map(|at| agents.columns(!takes(&false)).free(at));
             let count = times_in(missing.request.amounts, free.unwrap_or_default());
-            *reason = format!("it has room for {count} of them");
+            *reason = format!("it has capacity for {count} of them");
         }
         why.summary = match shortage.by {
             Some((by, room)) => {
                 format!("{name} waits with {gang}: {}", self.why_held_back(by, room))
             }
             None => format!(
-                "{name} waits with {gang}: {} would have a place now, {} has none",
+                "{name} waits with {gang}: {} would fit now, {} does not",
                 shortage.placed, shortage.missing
             ),
         };

@@ -106,7 +106,7 @@ impl Lender<'_> {
         vec![self.of(measured).map_or_else(unmeasured, |_| {
             let kept = self.text(self.part(forecast.min(agent.total.amounts)));
             let text = format!(
-                "it keeps {kept} free, the forecast for its guaranteed tasks and other programs"
+                "it keeps {kept} free, the forecast for its guaranteed tasks and other processes"
             );
             Cause::new(text, None)
         })]
@@ -132,8 +132,8 @@ impl Lender<'_> {
         let agent = self.agent;
         let is_cpus = self.resource == Resource::Cpus;
         let who = match is_cpus && !agent.held.amounts.is_zero() {
-            true => "guaranteed tasks and other programs",
-            false => "other programs",
+            true => "guaranteed tasks and other processes",
+            false => "other processes",
         };
         let (used, total) = (self.number(used), self.text(self.part(agent.total.amounts)));
         let when = if agent.lends_only { "; what they free is lent within seconds" } else { "" };
@@ -168,7 +168,7 @@ impl Lender<'_> {
         let peak = self.agent.report.cpu_day_peak.filter(|_| self.resource == Resource::Cpus)?;
         (peak.peak as u64 > milli).then(|| Cause {
             text: format!(
-                "it keeps {} free because of a peak {} ago ({} of them by other programs), which counts less in {}",
+                "it keeps {} free because of a peak {} ago ({} of them by other processes), which counts less in {}",
                 self.text(peak.peak as u64),
                 span(peak.age),
                 self.number(peak.system as u64),
