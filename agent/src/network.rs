@@ -1,5 +1,5 @@
 //! The network filter of isolated tasks: it keeps them from the node's own services and from denied
-//! networks (docs/protection.md).
+//! networks (docs/concepts/protection.md).
 //!
 //! | what may fail | what follows |
 //! |---|---|

@@ -57,7 +57,7 @@ pub struct Window {
 pub struct Measured {
     /// Running tasks on guaranteed resources.
     pub tasks: usize,
-    /// The agent's source of measurements (docs/measuring.md).
+    /// The agent's source of measurements (docs/concepts/measuring.md).
     pub measurement_mode: String,
     /// The measurement without, then the one with, a task on revocable resources.
     pub windows: Vec<Window>,

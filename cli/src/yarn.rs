@@ -30,7 +30,7 @@ Examples:
   headroom yarn jar hadoop-mapreduce-examples pi 4 1000    in another terminal
   headroom yarn down
 
-docs/hadoop.md says more.")]
+docs/guides/hadoop.md says more.")]
 pub(crate) struct YarnArgs {
     /// Directory of this YARN: Hadoop, its configuration and state [default: the state directory's yarn]
     #[arg(long, global = true, env = "HEADROOM_YARN_DIR", value_name = "DIR")]

@@ -2,7 +2,7 @@
 //!
 //! A [`Placement`] assigns the trace's tasks to machines. Each predictor ([`Fleet`]) receives the
 //! usage step by step, and its predictions are compared with what really followed ([`Metrics`]).
-//! `docs/forecast.md` explains the metrics.
+//! `docs/guides/evaluating-forecasts.md` explains the metrics.
 
 mod arguments;
 mod comparison;

@@ -1,7 +1,7 @@
 //! Traces: the limit and usage of tasks in equal time steps.
 //!
 //! Each format has its own reader. [`Repairs`] counts the corrected errors of a trace; other errors
-//! name the file and the line. `docs/forecast.md` documents the formats.
+//! name the file and the line. `docs/guides/evaluating-forecasts.md` documents the formats.
 
 mod bitbrains;
 mod csv;

@@ -115,7 +115,7 @@ impl Yarn {
         succeeded(self.start_example(arguments))
     }
 
-    /// Runs a Python program with Spark on this YARN, as docs/hadoop.md does.
+    /// Runs a Python program with Spark on this YARN, as docs/guides/hadoop.md does.
     ///
     /// # Panics
     /// It fails.

@@ -42,7 +42,7 @@ fn try_in(root: &Path, package: &Path, archive: &Path) -> Result<()> {
     let status =
         script.arg(root).arg(package).arg(archive).status().context("cannot run unshare")?;
     if !status.success() {
-        bail!("the package does not do what docs/install.md says ({status})");
+        bail!("the package does not do what docs/guides/install.md says ({status})");
     }
     Ok(())
 }

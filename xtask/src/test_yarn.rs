@@ -1,5 +1,5 @@
 //! `cargo xtask test yarn`: runs unmodified Hadoop on Headroom (`tests/tests/yarn.rs`), and the commands of
-//! docs/hadoop.md.
+//! docs/guides/hadoop.md.
 //!
 //! The first test fetches Hadoop into the target directory, as `headroom yarn up` does for a user.
 

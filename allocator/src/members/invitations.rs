@@ -47,7 +47,7 @@ impl AccessService {
         match request.guest() {
             v1::Guest::Node => Ok(Guest::Node),
             v1::Guest::Allocator if self.registry.is_none() => Err(Status::failed_precondition(
-                "this allocator keeps its registry alone; several need a ZooKeeper ensemble (docs/failover.md)",
+                "this allocator keeps its registry alone; several need a ZooKeeper ensemble (docs/guides/high-availability.md)",
             )),
             v1::Guest::Allocator => Ok(Guest::Allocator),
             v1::Guest::Person => Ok(Guest::Person(request.name.clone())),

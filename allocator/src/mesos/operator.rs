@@ -1,4 +1,4 @@
-//! The operator API of Mesos: `POST /api/v1` and the legacy endpoints (docs/mesos.md).
+//! The operator API of Mesos: `POST /api/v1` and the legacy endpoints (docs/reference/mesos-api.md).
 //!
 //! Responses are encoded from a [view](crate::view) of the cluster, one at a time.
 

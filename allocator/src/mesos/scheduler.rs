@@ -1,4 +1,4 @@
-//! Mesos' v1 scheduler API, `POST /api/v1/scheduler`. docs/mesos.md lists the supported calls.
+//! Mesos' v1 scheduler API, `POST /api/v1/scheduler`. docs/reference/mesos-api.md lists the supported calls.
 
 mod call;
 mod check;

@@ -1,4 +1,4 @@
-//! The supported parts of Mesos' API, and the answers for the others. docs/mesos.md contains the
+//! The supported parts of Mesos' API, and the answers for the others. docs/reference/mesos-api.md contains the
 //! same tables; tests compare them.
 
 /// The support for a call, path, event or field.
@@ -12,7 +12,7 @@ pub(crate) enum Support {
     NotYet(&'static str),
 }
 
-/// The rows of a table in docs/mesos.md. `refused` is the entry for unsupported parts.
+/// The rows of a table in docs/reference/mesos-api.md. `refused` is the entry for unsupported parts.
 #[cfg(test)]
 pub(crate) fn rows<'a>(refused: &str, all: impl Iterator<Item = (&'a str, Support)>) -> String {
     use std::fmt::Write as _;

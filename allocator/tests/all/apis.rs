@@ -278,7 +278,7 @@ fn change(path: &str, agent: &str, framework: &str) -> Option<(&'static str, Str
 #[tokio::test]
 async fn no_path_serves_who_has_no_right() {
     let apis = Apis::start().await;
-    let page = include_str!("../../../docs/mesos.md");
+    let page = include_str!("../../../docs/reference/mesos-api.md");
     let rows = page.lines().filter_map(|line| line.strip_prefix("| `/")?.split_once('`'));
     let paths = rows.map(|(path, _)| format!("/{path}"));
     let ours = ["/", "/metrics", "/page/cluster", "/page/tasks", "/page/nodes"].map(str::to_owned);

@@ -11,7 +11,7 @@ const TASKS_A_MACHINE: usize = 25;
 ///
 /// Tasks are assigned to machines by the seed. In each step every predictor receives the current
 /// usage and forecasts the peak of the next hours. A violation is a real peak above the forecast.
-/// docs/forecast.md explains the columns, and how to write your own trace (--format csv).
+/// docs/guides/evaluating-forecasts.md explains the columns, and how to write your own trace (--format csv).
 #[derive(Clone, Debug, clap::Args)]
 pub struct Arguments {
     /// The trace: a file (plain, .xz, .gz, .tar.xz, .tar.gz), or a folder for planetlab and gcd

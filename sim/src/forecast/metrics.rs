@@ -6,7 +6,7 @@ use std::ops::Range;
 /// Differences below this come from rounding, because sums are computed in different orders.
 const ROUNDING: f64 = 1e-9;
 
-/// The accuracy of one predictor at one horizon. All ratios are between 0 and 1. `docs/forecast.md`
+/// The accuracy of one predictor at one horizon. All ratios are between 0 and 1. `docs/guides/evaluating-forecasts.md`
 /// explains each metric.
 #[derive(Clone, Debug, PartialEq, serde::Serialize)]
 pub struct Metrics {

@@ -14,7 +14,7 @@ use thiserror::Error;
 /// Place pods that never end on nodes with GPUs, and show how many GPUs can be allocated
 ///
 /// The trace is Alibaba's openb: a file of pods and a file of nodes. Pods arrive in random order
-/// until they have requested more than the cluster has. docs/simulate.md explains the metrics.
+/// until they have requested more than the cluster has. docs/guides/simulating-schedules.md explains the metrics.
 #[derive(Clone, Debug, clap::Args)]
 pub struct Arguments {
     /// The pods (plain, .xz, .gz), with the columns name, cpu_milli, memory_mib, num_gpu,

@@ -27,7 +27,7 @@ pub enum Switch {
 /// and bounds
 ///
 /// Frameworks submit the jobs at the times in the trace to simulated nodes. These report and
-/// reclaim with the code of the real agent. Run times are unknown in advance. docs/simulate.md
+/// reclaim with the code of the real agent. Run times are unknown in advance. docs/guides/simulating-schedules.md
 /// explains the metrics, and how to write your own trace.
 #[derive(Clone, Debug, clap::Args)]
 pub struct Arguments {

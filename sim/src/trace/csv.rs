@@ -1,4 +1,4 @@
-//! Reads CSV files in a simple format for your own traces (`docs/forecast.md`).
+//! Reads CSV files in a simple format for your own traces (`docs/guides/evaluating-forecasts.md`).
 //!
 //! The header names the columns, in any order: `time_s` (seconds by any clock), `task` (a name),
 //! and the limit and usage of the resource. These are `cpu_limit` and `cpu_used`, or `memory_limit`

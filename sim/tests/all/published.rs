@@ -1,6 +1,6 @@
 //! Compares the published rules on real traces with the metrics that another program measured.
 //!
-//! The traces are not part of the project. `HEADROOM_TRACES` names their folder (docs/forecast.md).
+//! The traces are not part of the project. `HEADROOM_TRACES` names their folder (docs/guides/evaluating-forecasts.md).
 
 use headroom_sim::{
     forecast::{Comparison, Metrics, Rule, Terms, named},

@@ -213,39 +213,39 @@ macro_rules! documents {
 
 documents! {
     readme: README,
-    batch: "docs/batch.md",
-    forecast: "docs/forecast.md",
-    forecaster: "docs/forecaster.md",
-    frameworks: "docs/frameworks.md",
-    gangs: "docs/gangs.md",
-    gpus: "docs/gpus.md",
-    idle_servers: "docs/idle-servers.md",
-    install: "docs/install.md",
-    job_api: "docs/job-api.md",
-    lending: "docs/lending.md",
-    limits: "docs/limits.md",
-    machines: "docs/machines.md",
-    measuring: "docs/measuring.md",
-    mesos: "docs/mesos.md",
-    nodes: "docs/nodes.md",
-    operations: "docs/operations.md",
+    batch: "docs/guides/batch-jobs.md",
+    forecast: "docs/guides/evaluating-forecasts.md",
+    forecaster: "docs/concepts/forecasting.md",
+    frameworks: "docs/guides/writing-a-framework.md",
+    gangs: "docs/guides/gangs-and-mpi.md",
+    gpus: "docs/guides/gpus.md",
+    idle_servers: "docs/guides/idle-servers.md",
+    install: "docs/guides/install.md",
+    job_api: "docs/reference/job-api.md",
+    lending: "docs/concepts/lending.md",
+    limits: "docs/reference/limits.md",
+    machines: "docs/guides/adding-nodes.md",
+    measuring: "docs/concepts/measuring.md",
+    mesos: "docs/reference/mesos-api.md",
+    nodes: "docs/guides/node-maintenance.md",
+    operations: "docs/guides/backups-and-failures.md",
     performance: "docs/performance.md",
-    protection: "docs/protection.md",
-    rights: "docs/rights.md",
-    sandboxes: "docs/sandboxes.md",
-    security: "docs/security.md",
-    services: "docs/services.md",
-    sharing: "docs/sharing.md",
-    simulate: "docs/simulate.md",
-    watching: "docs/watching.md",
+    protection: "docs/concepts/protection.md",
+    rights: "docs/concepts/access-control.md",
+    sandboxes: "docs/concepts/sandboxes.md",
+    security: "docs/guides/security.md",
+    services: "docs/guides/services.md",
+    sharing: "docs/guides/roles-and-quotas.md",
+    simulate: "docs/guides/simulating-schedules.md",
+    watching: "docs/guides/monitoring.md",
 }
 
-const DOCKER: &str = "docs/docker.md";
-const FAILOVER: &str = "docs/failover.md";
-const HADOOP: &str = "docs/hadoop.md";
+const DOCKER: &str = "docs/guides/docker.md";
+const FAILOVER: &str = "docs/guides/high-availability.md";
+const HADOOP: &str = "docs/guides/hadoop.md";
 /// `cargo xtask test packages` does what it says.
-const INSTALL: &str = "docs/install.md";
-const SPARK: &str = "docs/spark.md";
+const INSTALL: &str = "docs/guides/install.md";
+const SPARK: &str = "docs/guides/spark-and-flink.md";
 
 #[test]
 #[ignore = "cargo xtask test spark"]

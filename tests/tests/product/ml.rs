@@ -1,4 +1,4 @@
-//! Trains models and runs an MPI program on gangs of two, by the commands of `docs/gangs.md`.
+//! Trains models and runs an MPI program on gangs of two, by the commands of `docs/guides/gangs-and-mpi.md`.
 //! `cargo xtask test ml` installs the libraries and runs these tests.
 
 use std::{env, fs, os::unix::fs::symlink, path::Path, process::Command};
@@ -11,7 +11,7 @@ const LIBRARIES: &str = "HEADROOM_ML";
 /// The document's command with this script.
 fn line(script: &str) -> String {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let text = fs::read_to_string(root.join("docs/gangs.md")).expect("a document");
+    let text = fs::read_to_string(root.join("docs/guides/gangs-and-mpi.md")).expect("a document");
     let line = text.lines().find(|line| line.starts_with("headroom gang") && line.contains(script));
     line.expect("a command with the script").to_owned()
 }

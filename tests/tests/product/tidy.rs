@@ -225,13 +225,13 @@ fn settings(source: &str) -> Vec<String> {
 #[test]
 fn every_setting_is_documented() {
     let pages =
-        ["docs/operations.md", "docs/sandboxes.md"].map(|page| read(Path::new(page))).concat();
+        ["docs/guides/backups-and-failures.md", "docs/concepts/sandboxes.md"].map(|page| read(Path::new(page))).concat();
     let mut errors = Vec::new();
     for config in ["allocator/src/config.rs", "agent/src/config.rs"] {
         let settings = settings(&read(Path::new(config)));
         assert!(settings.len() > 5, "{config} has no settings where this test looks");
         let missing = settings.into_iter().filter(|key| !pages.contains(&format!("`{key}")));
-        errors.extend(missing.map(|key| format!("docs/operations.md lacks `{key}` of {config}")));
+        errors.extend(missing.map(|key| format!("docs/guides/backups-and-failures.md lacks `{key}` of {config}")));
     }
     none(&errors);
 }
@@ -276,13 +276,13 @@ fn documented_bounds_are_those_of_the_code() {
         found.filter_map(|(_, text)| value(text.trim_end_matches(';'))).collect::<Vec<_>>()
     };
     let mut errors = Vec::new();
-    let page = read(Path::new("docs/limits.md"));
+    let page = read(Path::new("docs/reference/limits.md"));
     let rows = page.lines().filter(|line| line.contains("| `MAX_"));
     for row in rows {
         let cells: Vec<_> = row.split('|').map(str::trim).collect();
         let (documented, name) = (amount(cells[2]), cells[4].trim_matches('`'));
         if documented.is_none_or(|documented| !values(name).contains(&documented)) {
-            errors.push(format!("docs/limits.md: {name} is not {} in the code", cells[2]));
+            errors.push(format!("docs/reference/limits.md: {name} is not {} in the code", cells[2]));
         }
     }
     assert!(page.contains("| `MAX_"), "the page has no bounds where this test looks");

@@ -88,7 +88,7 @@ pub(super) struct Outcome {
     pub(super) files_compressed: u64,
     pub(super) service_waits: Option<Waits>,
     pub(super) service_request_ms_p99: f64,
-    /// How the agent could measure (docs/measuring.md).
+    /// How the agent could measure (docs/concepts/measuring.md).
     pub(super) measurement_mode: String,
     pub(super) absences: Vec<String>,
 }

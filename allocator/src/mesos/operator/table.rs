@@ -1,5 +1,5 @@
 //! The supported calls and endpoints of Mesos' operator API, and the errors for the others.
-//! docs/mesos.md contains the same tables; a test compares them.
+//! docs/reference/mesos-api.md contains the same tables; a test compares them.
 
 use crate::mesos::support::Support::{self, But, NotYet, Yes};
 use axum::http::StatusCode;
@@ -101,11 +101,11 @@ mod tests {
 
     #[test]
     fn the_documentation_has_the_same_tables() {
-        let page = include_str!("../../../../docs/mesos.md");
+        let page = include_str!("../../../../docs/reference/mesos-api.md");
         let calls = rows("501", CALLS.iter().map(|(call, support)| (call.as_str_name(), *support)));
         let paths = rows("501", PATHS.iter().map(|(path, support)| (*path, *support)));
         for table in [calls, paths] {
-            assert!(page.contains(&table), "docs/mesos.md lacks these rows:\n{table}");
+            assert!(page.contains(&table), "docs/reference/mesos-api.md lacks these rows:\n{table}");
         }
     }
 

@@ -71,11 +71,11 @@ mod tests {
 
     #[test]
     fn the_documentation_has_the_same_tables() {
-        let page = include_str!("../../../../docs/mesos.md");
+        let page = include_str!("../../../../docs/reference/mesos-api.md");
         let calls = rows("501", CALLS.iter().map(|(call, s)| (call.as_str_name(), *s)));
         let operations = rows("501", OPERATIONS.iter().map(|(one, s)| (one.as_str_name(), *s)));
         for table in [calls, operations] {
-            assert!(page.contains(&table), "docs/mesos.md lacks these rows:\n{table}");
+            assert!(page.contains(&table), "docs/reference/mesos-api.md lacks these rows:\n{table}");
         }
     }
 

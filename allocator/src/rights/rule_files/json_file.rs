@@ -12,7 +12,7 @@ use tracing::warn;
 
 /// Maximum size of a file, in bytes.
 const MAX_FILE_BYTES: u64 = 16 << 20;
-const WAY: &str = "docs/rights.md shows the form";
+const WAY: &str = "docs/concepts/access-control.md shows the form";
 
 /// Why a file of Mesos can't be used.
 #[derive(Debug, Error)]

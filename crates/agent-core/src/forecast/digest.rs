@@ -3,7 +3,7 @@
 //!
 //! For a machine it contains the maxima of the last 24 five-minute slots and of the half hours of
 //! seven days. For a task it contains the half hours and the arrival time. There are no
-//! percentiles, because no rule based on them was better than these maxima (docs/forecast.md).
+//! percentiles, because no rule based on them was better than these maxima (docs/guides/evaluating-forecasts.md).
 
 use super::{Step, maximum_ring::MaximumRing};
 use headroom_allocator_core::{forecast::DayPeak, ids::TaskHandle};

@@ -5,7 +5,7 @@
 //! half hours on the last seven days, or of the last two hours. The other is the mean of the day's
 //! and the week's peak. On the Bitbrains trace the seasonal peak alone is best at a horizon of five
 //! minutes, the week's peak at a day, and the mean of day and week at an hour. The mean of all
-//! comes close to each (docs/forecast.md).
+//! comes close to each (docs/guides/evaluating-forecasts.md).
 //!
 //! The scale estimates by how much the peak may exceed the base: the difference between the tasks'
 //! own peaks and the base, plus a tenth of the limits. Tasks that peaked at different times may one

@@ -11,7 +11,7 @@ use headroom_tests::{Allocators, Hosts, Started, Workspace, can_run, program, wa
 
 use super::{ip, join, ok, start_allocator, task_process};
 
-const DOCUMENT: &str = include_str!("../../../../docs/operations.md");
+const DOCUMENT: &str = include_str!("../../../../docs/guides/backups-and-failures.md");
 const ADDRESS: &str = "10.215.2.2";
 
 /// The first block of commands below a heading of the document.

@@ -11,7 +11,7 @@ use headroom_allocator_core::time::Time;
 use std::time::Duration;
 use uuid::Uuid;
 
-/// So many updates of a task wait at most (docs/limits.md).
+/// So many updates of a task wait at most (docs/reference/limits.md).
 pub(super) const MAX_UPDATES: usize = 64;
 
 pub(super) struct Container {

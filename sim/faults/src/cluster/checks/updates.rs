@@ -6,7 +6,7 @@ use crate::cluster::journal::{Entry, Subject};
 use headroom_allocator_core::tasks::TaskState;
 use std::{collections::BTreeMap, sync::Arc};
 
-/// So many updates of a task wait at most (docs/limits.md).
+/// So many updates of a task wait at most (docs/reference/limits.md).
 const MAX_UPDATES: u32 = 64;
 
 #[derive(Debug, Default)]
