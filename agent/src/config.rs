@@ -107,15 +107,15 @@ pub enum Switch {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Config {
-    /// The allocators. One of them leads. Default: those of the agent's membership, or the one on this
+    /// The allocator's URL, several with commas, or `"zk://a,b,c/headroom"`. Default: those of the agent's membership, or the one on this
     /// machine.
     pub allocator: Option<Allocators>,
     /// Address of the agent's HTTP server; empty: none. Default: port 5051 on loopback, or another
     /// port if that is in use.
     pub listen: Option<String>,
-    /// Checkpoints and sandboxes.
+    /// State files, sandboxes and volumes.
     pub state_dir: PathBuf,
-    /// The parent of the agent's cgroups.
+    /// The cgroup or systemd slice above all tasks. A start removes an earlier one that is empty.
     pub cgroup_parent: String,
     /// The node's name. Default: the system's.
     pub hostname: Option<String>,
@@ -127,9 +127,9 @@ pub struct Config {
     pub disk_mib: Option<f64>,
     /// GPUs to offer. Default: those that NVIDIA's library finds.
     pub gpus: Option<u32>,
-    /// Promise nothing as guaranteed, and lend what the node's other programs leave idle.
+    /// Offer no guaranteed resources, and lend what the node's other processes leave idle.
     pub lend_only: bool,
-    /// Resources reserved for roles (`cpus(web):2;mem(web):1024`).
+    /// Resources reserved for roles (`cpus(web):2;mem(web):1024`). Only this file changes such reservations.
     pub reserved: String,
     /// The node's region. Needs a zone.
     pub region: Option<String>,
@@ -137,17 +137,17 @@ pub struct Config {
     pub zone: Option<String>,
     /// Attributes by which frameworks select nodes.
     pub attributes: BTreeMap<String, String>,
-    /// How cgroup files are read.
+    /// How cgroup files are read: `"auto"`, `"pread"` or `"uring"`.
     pub file_reader: FileReader,
-    /// Whether eBPF is used.
+    /// Whether eBPF is used: `"on"` or `"off"`.
     pub ebpf: Switch,
     /// Maximum number of cgroups that eBPF measures.
     pub ebpf_slots: u32,
-    /// Off: the agent never takes lent resources back. For measurements only.
+    /// `"off"`: the agent never reclaims lent resources. For benchmarks only.
     pub reclaim: Switch,
-    /// How much lent work is limited to protect owners.
+    /// How much lent work is limited to protect owners: `"strict"`, `"balanced"` or `"cpu-only"`.
     pub protection: Protection,
-    /// How the agent treats the tasks of the last one.
+    /// What a starting agent does with running tasks: `"adopt"` or `"kill"`.
     pub recover: Recover,
     /// Share of forecasts that may be too low.
     pub forecast_target: f64,
@@ -157,7 +157,7 @@ pub struct Config {
     pub forecast_memory_horizon_s: u64,
     /// A new task counts with its full CPU request for this many seconds.
     pub forecast_young_s: u64,
-    /// CPU usage is averaged over this many seconds before the forecast; 0: no average.
+    /// CPU usage is averaged over this many seconds before the forecast, at most 300; 0: no average.
     pub forecast_average_s: u64,
     /// A new task counts with its full memory request for this many seconds.
     pub forecast_memory_young_s: u64,
@@ -168,7 +168,7 @@ pub struct Config {
     /// Free disk space below which the largest lent tasks are preempted, in MiB; 0: none. Default: 5 % of a
     /// file system, at most 5 GiB.
     pub lent_disk_floor_mib: Option<u64>,
-    /// Whether lent tasks from other machines are isolated from the node.
+    /// Whether lent tasks from other machines are isolated from the node; `"auto"` means on lend-only nodes.
     pub isolation: IsolationMode,
     /// What isolated tasks don't see, besides homes and `/run`.
     pub hidden_paths: Vec<PathBuf>,
@@ -196,7 +196,7 @@ pub struct Config {
     pub log_file_mib: u64,
     /// Number of files kept of each, including the current one.
     pub log_files: u32,
-    /// Sandboxes of ended tasks are deleted after this many seconds, or earlier if the disk fills.
+    /// Sandboxes of finished tasks are deleted after this many seconds, or earlier if the disk fills.
     pub gc_delay_s: u64,
     /// If less of the disk is free, in percent, all of them are deleted.
     pub gc_disk_headroom_percent: u64,

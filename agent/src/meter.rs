@@ -249,7 +249,9 @@ fn new_reader(wanted: FileReader) -> Reader {
         FileReader::Pread => Choice::Pread,
     };
     let reader = Reader::new(choice, &[]);
-    tracing::debug!("cgroup files are read with {}", reader.choice_report());
+    tracing::debug!("{}", reader.choice_report());
+    let backend = reader.choice_report().backend;
+    info!("cgroup files are read with {}", format!("{backend:?}").to_lowercase());
     reader
 }
 

@@ -18,7 +18,7 @@ use tracing::info;
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The allocator hears in the next step that the node takes no new work.
 const STEP: Duration = Duration::from_secs(1);
-/// Systemd gives the agent 90 s to stop (docs/guides/backups-and-failures.md).
+/// Systemd gives the agent 90 s to stop (deploy/systemd).
 const TASKS_TIMEOUT: Duration = Duration::from_secs(75);
 /// The longest wait for frameworks that have not acknowledged the ends.
 const UPDATES_TIMEOUT: Duration = Duration::from_secs(5);

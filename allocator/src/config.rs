@@ -68,35 +68,35 @@ pub struct Config {
     /// Address and port for agents, frameworks, operators and metrics. Port 0: any free port.
     #[serde(deserialize_with = "address")]
     pub listen: SocketAddr,
-    /// Everybody who reaches a new cluster is root on its nodes, as in releases before 0.3.0. Operators
+    /// Everybody who reaches a new cluster is root on its nodes. Operators
     /// close such a cluster with `headroom secure`.
     pub open: bool,
-    /// Directory of the embedded registry. Each allocator needs its own.
+    /// The embedded registry, finished tasks, input files and the lending report. Each allocator needs its own.
     pub state_dir: PathBuf,
-    /// ZooKeeper ensemble with the registry of several allocators (`"zk://a,b,c/headroom"`). None:
-    /// this is the only allocator.
+    /// ZooKeeper ensemble with the registry of several allocators (`"zk://a,b,c/headroom"`), or
+    /// `"file:///PATH"` of a file with that URL.
     pub registry: Option<EnsembleUrl>,
-    /// Address at which other machines reach this allocator. None: `listen`.
+    /// Address at which other machines reach this allocator, also in invitations. Default: `listen`.
     pub advertise: Option<Advertise>,
-    /// A leader that the ensemble does not hear for this time is replaced (`"10s"`).
+    /// A leader that the ensemble does not hear for this time is replaced: 1 s to 60 s.
     #[serde(deserialize_with = "duration")]
     pub session_timeout: Duration,
-    /// Length of a time step (`"1s"`).
+    /// Length of a time step: 10 ms to 60 s.
     #[serde(deserialize_with = "duration")]
     pub step: Duration,
-    /// Time until an offer expires (`"30s"`).
+    /// Time until an offer expires.
     #[serde(deserialize_with = "duration")]
     pub offer_timeout: Duration,
-    /// Time without contact until an agent is removed and its tasks are lost (`"75s"`).
+    /// Time without contact until an agent is removed and its tasks are lost.
     #[serde(deserialize_with = "duration")]
     pub agent_timeout: Duration,
     /// At most this part of all agents is declared lost within `agent_loss_window`, but always one:
     /// 0 to 1. The others wait.
     pub agent_loss_limit: f64,
-    /// See `agent_loss_limit` (`"10m"`).
+    /// See `agent_loss_limit`.
     #[serde(deserialize_with = "duration")]
     pub agent_loss_window: Duration,
-    /// The allocator's own fault domain. Agents in other regions are only for region-aware
+    /// The allocator's own fault domain, with `region` and `zone`. Agents in other regions are only for region-aware
     /// frameworks.
     pub domain: Option<Domain>,
     /// Docker's socket on this machine. Whoever may write to it may run tasks in containers.
@@ -105,9 +105,9 @@ pub struct Config {
     pub tls: Tls,
     /// How much to lend.
     pub lending: Lending,
-    /// Mesos' file with the secrets of principals. It counts again when it changes.
+    /// Mesos' file with the secrets of principals. It is read again when it changes.
     pub credentials: Option<PathBuf>,
-    /// Mesos' file with what they may do, likewise.
+    /// Mesos' ACL file. It is read again when it changes.
     pub acls: Option<PathBuf>,
     /// Roles by name. A setting counts until an operator changes it.
     pub roles: BTreeMap<String, RoleConfig>,
@@ -123,9 +123,9 @@ pub struct Config {
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Tls {
-    /// The certificate, with those of its authorities behind it.
+    /// The certificate chain that browsers and tools see. Default: the cluster's own.
     pub certificate: Option<PathBuf>,
-    /// Its private key.
+    /// Its private key. Both PEM files are read again when they change.
     pub key: Option<PathBuf>,
 }
 
@@ -134,8 +134,7 @@ pub struct Tls {
 #[serde(default, deny_unknown_fields)]
 pub struct Lending {
     /// Whether to lend idle resources of guaranteed tasks: `"on"`, `"off"`, or `"shadow"` to see only
-    /// what would be lent. Counts until an operator uses `headroom lending`. Release 0.1.0 had
-    /// `enabled = true` or `false` instead.
+    /// what would be lent. `enabled = true` or `false` is accepted too.
     #[serde(alias = "enabled", deserialize_with = "lending_mode")]
     pub mode: LendingMode,
     /// Share of each node's CPUs that is never lent: 0 to 1.
@@ -288,9 +287,9 @@ fn wrong(key: &str, problem: impl Into<String>) -> ConfigError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Completed {
-    /// Number of ended frameworks to remember.
+    /// Number of completed frameworks to remember.
     pub frameworks: usize,
-    /// Number of ended tasks to remember for each framework. The total never exceeds 50,000.
+    /// Number of finished tasks to remember for each framework. The total never exceeds 50,000.
     pub tasks_per_framework: usize,
 }
 
@@ -312,7 +311,7 @@ impl Completed {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct GrantConfig {
-    /// Everything.
+    /// Allows everything.
     pub operator: bool,
     /// See the tasks and frameworks of others.
     pub viewer: bool,

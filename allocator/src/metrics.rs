@@ -4,9 +4,11 @@
 mod guard;
 pub(crate) mod owners;
 mod quality;
+mod registry;
 mod series;
 mod task_io;
 
+use self::registry::Registry;
 use crate::view::{View, state_seen};
 use headroom_allocator_core::{
     agents::Agent,
@@ -17,14 +19,13 @@ use headroom_allocator_core::{
     tasks::{Reason, TaskState},
 };
 use prometheus_client::{
-    encoding::{EncodeLabelSet, text},
+    encoding::EncodeLabelSet,
     metrics::{
         counter::{Atomic, Counter},
         family::Family,
         gauge::Gauge,
         histogram::{Histogram, exponential_buckets},
     },
-    registry::Registry,
 };
 use std::{collections::BTreeMap, fmt, sync::atomic::AtomicU64};
 
@@ -184,7 +185,7 @@ pub struct Snapshot(Registry);
 impl Snapshot {
     #[must_use]
     pub(crate) fn of(view: &View, sees_owners: bool) -> Self {
-        let mut registry = Registry::with_prefix("headroom");
+        let mut registry = Registry::new();
         let state = &view.state;
         ledger(&mut registry, state);
         counts(&mut registry, state);
@@ -206,7 +207,7 @@ impl Snapshot {
     /// # Errors
     /// None in practice: writing to a string cannot fail.
     pub fn encode(
-        mut self,
+        &mut self,
         metrics: &DriverMetrics,
         registry_ok: bool,
         allocators: usize,
@@ -216,9 +217,7 @@ impl Snapshot {
         gauge("registry_ok", "1 if the registry can be written", ok).register(&mut self.0);
         let help = "Allocators that lead or can lead next";
         gauge("allocators", help, allocators as f64).register(&mut self.0);
-        let mut text = String::new();
-        text::encode(&mut text, &self.0)?;
-        Ok(text)
+        self.0.encode()
     }
 }
 
@@ -362,4 +361,31 @@ fn agents(registry: &mut Registry, state: &State) {
 
 fn label(id: AgentId, agent: &Agent) -> AgentLabel {
     AgentLabel { agent: id.to_string(), hostname: agent.node.hostname.clone() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::history::{DEFAULT_BOUNDS, History};
+    use headroom_allocator_core::{
+        machine::{Machine, Settings},
+        time::Time,
+    };
+    use headroom_test_support::{check_reference, table};
+
+    #[test]
+    fn the_reference_has_all_metrics() {
+        let machine = Machine::new(Settings::default(), 1);
+        let mut view = View::of(&machine, &History::new(DEFAULT_BOUNDS), Time::ZERO);
+        // Their ratio is absent before any use.
+        (view.state.ledger.held_cpus, view.state.ledger.used_cpus) = (1.0, 1.0);
+        let mut snapshot = Snapshot::of(&view, true);
+        snapshot.encode(&DriverMetrics::default(), true, 1).unwrap();
+        snapshot.0.described.sort();
+        let rows = snapshot.0.described.into_iter().map(|[name, kind, help]| {
+            let suffix = if kind == "counter" { "_total" } else { "" };
+            [format!("`headroom_{name}{suffix}`"), kind, help]
+        });
+        check_reference("metrics.md", &table(["metric", "type", "meaning"], rows));
+    }
 }

@@ -115,7 +115,7 @@ fn with_flag(mut arguments: Vec<OsString>) -> Vec<OsString> {
 }
 
 /// Clap has one list of all commands, in place of which this writes the groups.
-fn with_groups(command: Command) -> Command {
+pub(crate) fn with_groups(command: Command) -> Command {
     let mut text = "{about-with-newline}\n{usage-heading} {usage}\n\nCommands:".to_owned();
     for (heading, commands) in GROUPS {
         add(&mut text, heading, commands.iter().copied());

@@ -42,6 +42,8 @@ mod proxy;
 mod ps;
 mod quantities;
 mod quota;
+#[cfg(test)]
+mod reference;
 mod registry;
 mod reserve;
 mod retry;

@@ -1,6 +1,6 @@
 //! A network bridge for the containers of a test's Docker daemon.
 
-use headroom_test_skip::skip;
+use headroom_test_support::skip;
 use std::{
     fs,
     process::Command,

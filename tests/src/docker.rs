@@ -1,6 +1,6 @@
 //! A Docker daemon for one test, with one small image. Dropping it removes everything.
 
-use headroom_test_skip::skip;
+use headroom_test_support::skip;
 use std::{
     fs,
     os::unix::fs::symlink,

@@ -1,6 +1,6 @@
 //! An image registry that requires a login (Debian's package docker-registry).
 
-use headroom_test_skip::skip;
+use headroom_test_support::skip;
 use std::{
     path::{Path, PathBuf},
     process::{Command, Stdio},

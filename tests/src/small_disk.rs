@@ -1,6 +1,6 @@
 //! A small file system in memory, which a test fills.
 
-use headroom_test_skip::skip;
+use headroom_test_support::skip;
 use std::{
     fs::{self, File},
     io,

@@ -1,6 +1,6 @@
 //! A cluster of one node with Hadoop YARN on it.
 
-use headroom_test_skip::skip;
+use headroom_test_support::skip;
 use std::{
     env, fs,
     path::{Path, PathBuf},

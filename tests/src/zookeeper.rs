@@ -1,7 +1,7 @@
 //! A ZooKeeper ensemble of the test's own, from Debian's package. `HEADROOM_TEST_ZOOKEEPER` may name a
 //! directory with the jars of another version.
 
-use headroom_test_skip::skip;
+use headroom_test_support::skip;
 use std::{
     env,
     ffi::OsString,

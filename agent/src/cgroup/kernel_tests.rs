@@ -2,7 +2,7 @@
 
 mod memory;
 
-use headroom_test_skip::skip;
+use headroom_test_support::skip;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};

@@ -224,7 +224,7 @@ mod tests {
     #[test]
     fn a_volume_is_its_latest_users() {
         if !Uid::effective().is_root() {
-            return headroom_test_skip::skip!("only root can give directories away");
+            return headroom_test_support::skip!("only root can give directories away");
         }
         let state = tempfile::tempdir().unwrap();
         let layout = Layout::new(state.path());

@@ -30,7 +30,7 @@ impl Testbed {
     /// 2. `None`: the test is skipped, and has said why.
     pub(crate) fn new(name: &str) -> Option<Self> {
         if !geteuid().is_root() || Command::new("tc").arg("-V").output().is_err() {
-            headroom_test_skip::skip!("needs root, and ip and tc of Debian's iproute2");
+            headroom_test_support::skip!("needs root, and ip and tc of Debian's iproute2");
             return None;
         }
         let hierarchy = crate::cgroup::Hierarchy::detect().expect("cgroups");

@@ -104,13 +104,13 @@ mod tests {
     #[test]
     fn every_port_of_the_services_is_caught_and_no_other() {
         if !nix::unistd::geteuid().is_root() {
-            return headroom_test_skip::skip!("needs root");
+            return headroom_test_support::skip!("needs root");
         }
         nix::sched::unshare(CloneFlags::CLONE_NEWNET).expect("a network of this thread's own");
         let Ok(true) =
             Command::new("ip").args(["link", "set", "lo", "up"]).status().map(|it| it.success())
         else {
-            return headroom_test_skip::skip!("needs ip, of Debian's iproute2");
+            return headroom_test_support::skip!("needs ip, of Debian's iproute2");
         };
         let own = TcpListener::bind("0.0.0.0:80").expect("a port");
         let catcher = SocketLookup::attach(nix::unistd::gettid().as_raw()).expect("attached");

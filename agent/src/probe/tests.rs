@@ -7,7 +7,7 @@ mod loads;
 mod network;
 mod sched;
 
-use headroom_test_skip::skip;
+use headroom_test_support::skip;
 use std::{fs, os::unix::process::CommandExt, path::Path, process::Command};
 
 use super::{btf::KERNEL_BTF, *};

@@ -3,7 +3,7 @@
 mod isolation;
 mod power_cut;
 use crate::support;
-use headroom_test_skip::skip;
+use headroom_test_support::skip;
 
 use std::time::{Duration, Instant};
 

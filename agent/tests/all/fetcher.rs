@@ -1,6 +1,6 @@
 //! Fetching files for tasks: real servers, real archives, real containers.
 
-use headroom_test_skip::skip;
+use headroom_test_support::skip;
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::{Read as _, Write as _};

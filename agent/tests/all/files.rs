@@ -1,6 +1,6 @@
 //! The file reader and the samples, tested with real cgroup files.
 
-use headroom_test_skip::skip;
+use headroom_test_support::skip;
 use std::path::PathBuf;
 
 use headroom_agent::cgroup::Controller;

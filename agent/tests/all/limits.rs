@@ -1,7 +1,7 @@
 //! Containers where something is missing: space, cgroups, time.
 
 use crate::support;
-use headroom_test_skip::skip;
+use headroom_test_support::skip;
 
 use headroom_agent::{checkpoint::CheckpointError, supervisor::SupervisorError};
 use std::path::{Path, PathBuf};

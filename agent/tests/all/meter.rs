@@ -11,7 +11,7 @@ use headroom_agent::{
 };
 use headroom_allocator_core::resources::Amounts;
 use headroom_proto::v1::Report;
-use headroom_test_skip::skip;
+use headroom_test_support::skip;
 use std::time::Duration;
 use tokio::{
     runtime::Handle,

@@ -1,6 +1,6 @@
 //! A containerizer on a cgroup tree and state directory of the test's own, removed afterwards.
 
-use headroom_test_skip::skip;
+use headroom_test_support::skip;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};

@@ -1,7 +1,7 @@
 //! The agent's HTTP server over real sockets.
 
 use crate::http;
-use headroom_test_skip::skip;
+use headroom_test_support::skip;
 
 use crate::http::{Answer, get};
 use headroom_agent::config::Config;

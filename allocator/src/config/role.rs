@@ -13,7 +13,7 @@ pub const WEIGHT_RANGE: (f64, f64) = (0.001, 1e6);
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct RoleConfig {
-    /// A role with weight 2 gets twice the share of a role with weight 1.
+    /// A role with weight 2 gets twice the share of a role with weight 1: 0.001 to 1,000,000.
     pub weight: f64,
     /// Whether frameworks of the role can receive lent resources without asking for them.
     pub opportunistic: bool,

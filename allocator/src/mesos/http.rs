@@ -11,8 +11,7 @@ use prost::{Message, Name};
 pub(crate) use headroom_proto::mesos::format::Format;
 
 /// The answer to a call without a type (status 501). Unknown names of types are read as none.
-pub(crate) const NO_TYPE: &str =
-    "the call has no `type`, or one that this API does not have; docs/reference/mesos-api.md lists them";
+pub(crate) const NO_TYPE: &str = "the call has no `type`, or one that this API does not have; docs/reference/mesos-api.md lists them";
 
 /// The words of a refusal, for those who see only the answer.
 #[derive(Clone, Debug)]

@@ -1,10 +1,11 @@
 //! Metrics of the guards: their limits on lent work, and how often they have acted.
 
+use super::registry::Registry;
 use super::series::{Metric, counters, gauges};
 use crate::convert::guard::guard_for;
 use headroom_allocator_core::{machine::State, resources::MIB};
 use headroom_proto::v1::{GuardCount, GuardLimit, GuardResource};
-use prometheus_client::{encoding::EncodeLabelSet, registry::Registry};
+use prometheus_client::encoding::EncodeLabelSet;
 
 /// Maximum number of limits, and of counts. Those of later nodes are left out.
 const MAX_GUARD_SERIES: usize = 10_000;

@@ -1,10 +1,11 @@
 //! Metrics of the programs that others started on the nodes.
 
+use super::registry::Registry;
 use super::series::{Metric, counters, gauges};
 use crate::convert::owners::owners_out;
 use headroom_allocator_core::machine::State;
 use headroom_proto::v1::{DiskMetrics, Owner, OwnerKind, OwnerTimes};
-use prometheus_client::{encoding::EncodeLabelSet, registry::Registry};
+use prometheus_client::encoding::EncodeLabelSet;
 
 /// Maximum number of rows. Those of later nodes are left out.
 pub(crate) const MAX_ROWS: usize = 10_000;

@@ -2,12 +2,13 @@
 //! Metrics that an agent does not report are omitted.
 
 use super::FloatGauge;
+use super::registry::Registry;
 use headroom_allocator_core::{
     agents::Agent,
     forecast::{Accuracy, Quality, Resource},
     machine::State,
 };
-use prometheus_client::{encoding::EncodeLabelSet, metrics::family::Family, registry::Registry};
+use prometheus_client::{encoding::EncodeLabelSet, metrics::family::Family};
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct Label {

@@ -1,9 +1,9 @@
 //! Families of metrics whose values are read from a list of rows.
 
+use super::registry::Registry;
 use prometheus_client::{
     encoding::EncodeLabelSet,
     metrics::{counter::Counter, family::Family, gauge::Gauge},
-    registry::Registry,
 };
 use std::{fmt::Debug, hash::Hash, sync::atomic::AtomicU64};
 

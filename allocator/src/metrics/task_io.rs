@@ -1,11 +1,12 @@
 //! Disk, page cache and network metrics of tasks. A series for each task would be unbounded, so there is one
 //! for the guaranteed and one for the lent tasks of each node.
 
+use super::registry::Registry;
 use super::series::{Metric, gauges};
 use crate::convert::io::task_io_out;
 use headroom_allocator_core::machine::State;
 use headroom_proto::v1::{DiskMetrics, IoMetrics};
-use prometheus_client::{encoding::EncodeLabelSet, registry::Registry};
+use prometheus_client::encoding::EncodeLabelSet;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct ClassLabel {

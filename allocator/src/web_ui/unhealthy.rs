@@ -1,4 +1,4 @@
-//! Which nodes are not well, and why. In a large cluster, many have the same reason.
+//! Which nodes are unhealthy, and why. In a large cluster, many have the same reason.
 
 use crate::convert::agent::Introduction;
 use headroom_allocator_core::{agents::Agent, ids::AgentId};

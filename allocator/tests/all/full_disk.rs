@@ -4,7 +4,7 @@ use crate::support::{self, Server, config, hello, info, resources, task};
 use headroom_proto::v1::{
     self, TaskState, allocator_message::Message as Order, operation::Operation as Kind,
 };
-use headroom_test_skip::skip;
+use headroom_test_support::skip;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use std::{fs, io::Write, path::Path, time::Duration};
 use tonic::Code;

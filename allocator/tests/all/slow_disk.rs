@@ -2,7 +2,7 @@
 
 use crate::support::{self, Server, config, hello, info, task};
 use headroom_proto::v1;
-use headroom_test_skip::skip;
+use headroom_test_support::skip;
 use std::{
     path::Path,
     process::{Command, Stdio},

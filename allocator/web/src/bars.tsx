@@ -132,7 +132,7 @@ export function Bars({ bars, nodes, strip }: { bars: Bar[]; nodes: number; strip
             <i class="key capacity" />
             Capacity
           </th>
-          <th scope="col" title="Promised to owners: nobody else is promised it">
+          <th scope="col" title="Reserved by owners">
             <i class="key reserved" />
             Reserved
           </th>

@@ -95,10 +95,10 @@ function Owners({ cluster }: { cluster: Cluster }): JSX.Element {
 }
 
 function Waiting({ cluster: { waiting } }: { cluster: Cluster }): JSX.Element {
-  if (waiting.tasks === 0) return <Panel title="Who pending?" verdict="Nobody." tone="good" />;
+  if (waiting.tasks === 0) return <Panel title="What is pending?" verdict="Nobody." tone="good" />;
   const verdict = <a href={link(["tasks"], { show: "waiting", sort: "age" })}>{plural(waiting.tasks, "task")}.</a>;
   return (
-    <Panel title="Who pending?" verdict={verdict} tone="warn">
+    <Panel title="What is pending?" verdict={verdict} tone="warn">
       {waiting.longest === null && <p class="note">Their names are for people with the right to see others' tasks.</p>}
       <ul class="rows">
         {waiting.longest?.map((task) => (
@@ -120,10 +120,10 @@ function Waiting({ cluster: { waiting } }: { cluster: Cluster }): JSX.Element {
 
 function Unhealthy({ cluster: { nodes, unwell: unhealthy } }: { cluster: Cluster }): JSX.Element {
   const isHealthy = unhealthy.nodes === 0;
-  const all = nodes === 1 ? "The only node is well." : `All ${nodes} nodes are healthy.`;
+  const all = nodes === 1 ? "The only node is healthy." : `All ${nodes} nodes are healthy.`;
   const verdict = isHealthy ? all : <a href={link(["nodes"], { unwell: "true" })}>{`${unhealthy.nodes} of ${plural(nodes, "node")}.`}</a>;
   return (
-    <Panel title="Which nodes are not well?" verdict={nodes === 0 ? "There is none yet." : verdict} tone={isHealthy ? "good" : "bad"}>
+    <Panel title="Which nodes are unhealthy?" verdict={nodes === 0 ? "There is none yet." : verdict} tone={isHealthy ? "good" : "bad"}>
       <ul class="rows">
         {unhealthy.reasons.map((reason) => (
           <li key={reason.why} class={reason.is_minor ? "minor" : ""}>

@@ -41,7 +41,7 @@ export function Lending({ cluster, reader }: { cluster: Cluster; reader: Reader 
           <p>
             {isOff
               ? "Nodes lend what their owners leave idle, as soon as they know how much that is."
-              : `${plural(lending.tasks, "lent task")} will be killed at once, without time to end. Owners keep what they reserved.`}
+              : `${plural(lending.tasks, "lent task")} will be killed at once, without a grace period. Owners keep what they reserved.`}
           </p>
           {fault && <p class="fault">{fault}</p>}
           <p class="buttons">

@@ -49,7 +49,7 @@ function Notices({ live }: { live: Live }): JSX.Element {
           tries again every second.
         </Fault>
       )}
-      {live.isOld && <Fault>The allocator has a newer page than this one: reload it.</Fault>}
+      {live.isOld && <Fault>The allocator has a newer web UI than this one: reload it.</Fault>}
       {live.reader?.warning && <Fault>{live.reader.warning}</Fault>}
       {live.cluster?.troubles.map((trouble) => (
         <Fault key={trouble}>{trouble}</Fault>

@@ -60,7 +60,7 @@ export function NodeView({ id, step }: { id: string; step: number }): JSX.Elemen
       {fault && <Fault>{fault}</Fault>}
       {row.why_unwell && <p class="verdict bad">{row.why_unwell}</p>}
       <p class="facts">
-        {lending} {data.lends_only && "It promises nothing as guaranteed. "}It took lent resources back {plural(data.reclaims, "time")}.{lacks && ` It ${lacks}.`}
+        {lending} {data.lends_only && "It offers no guaranteed resources. "}It took lent resources back {plural(data.reclaims, "time")}.{lacks && ` It ${lacks}.`}
       </p>
       <Bars bars={data.bars} nodes={1} />
       <LastHour hour={data.hour} />
@@ -82,7 +82,7 @@ export function NodeView({ id, step }: { id: string; step: number }): JSX.Elemen
       )}
       {data.owners && data.owners.length > 0 && (
         <>
-          <h2>Programs of others</h2>
+          <h2>Other services</h2>
           <Programs programs={data.owners} />
         </>
       )}

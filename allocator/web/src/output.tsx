@@ -43,7 +43,7 @@ async function follow(url: string, tell: (change: (before: Text) => Text) => voi
       tell((before) => {
         const all = before.text + piece;
         const isCut = before.isCut || (isFirst && begin !== "0") || all.length > MAX_TEXT;
-        return { text: all.slice(-MAX_TEXT), isCut, note: isEnded ? "That is all: the task has ended." : "" };
+        return { text: all.slice(-MAX_TEXT), isCut, note: isEnded ? "That is all: the task has finished." : "" };
       });
       if (isEnded) return;
       if (piece.length > 0 && piece.length > 64 * 1024) continue;

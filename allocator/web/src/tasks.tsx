@@ -17,8 +17,8 @@ const SHOWN: [string, string][] = [
 ];
 const NONE: Record<string, string> = {
   lent: "No task runs on lent resources.",
-  waiting: "No task pending.",
-  ended: "No task has ended since the allocator started.",
+  waiting: "No task is pending.",
+  ended: "No task has finished since the allocator started.",
 };
 
 function Line({ task, hasNode }: { task: TaskRow; hasNode: boolean }): JSX.Element {

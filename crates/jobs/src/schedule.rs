@@ -100,7 +100,7 @@ mod tests {
     fn no_run_is_lost_or_doubled_when_the_clocks_change() {
         let berlin = "Europe/Berlin";
         if Schedule::new("@daily", berlin).is_err() {
-            headroom_test_skip::skip!("this machine has no time zones (Debian: tzdata)");
+            headroom_test_support::skip!("this machine has no time zones (Debian: tzdata)");
             return;
         }
         // 02:30 does not exist on March 28, and is there twice on October 31.

@@ -54,7 +54,7 @@ pub struct Log {
     /// The minimum level, such as `"info"`. Modules can differ: `"info,headroom_allocator=debug"`.
     /// Empty: `"info"`, because an empty variable in a file for systemd means that none is set.
     pub level: String,
-    /// The file to append to. None: stderr.
+    /// The file to append to. Default: standard error.
     pub file: Option<PathBuf>,
 }
 

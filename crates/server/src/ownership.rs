@@ -59,7 +59,7 @@ mod tests {
     #[test]
     fn only_new_entries_go_to_the_owner_of_the_directory() {
         if !geteuid().is_root() {
-            headroom_test_skip::skip!("only root can give files away");
+            headroom_test_support::skip!("only root can give files away");
             return;
         }
         let [state, other] = [(); 2].map(|()| tempfile::tempdir().unwrap());

@@ -2,7 +2,7 @@
 
 use clap::Parser;
 use headroom_sim::packing::{Arguments, PackError, Packing, Summary, simulate};
-use headroom_test_skip::skip;
+use headroom_test_support::skip;
 use std::{fs, path::Path};
 
 #[derive(Parser)]

@@ -6,7 +6,7 @@ use headroom_sim::{
     forecast::{Comparison, Metrics, Rule, Terms, named},
     trace::{self, Format, Reading, Resource, Trace},
 };
-use headroom_test_skip::skip;
+use headroom_test_support::skip;
 use std::{path::PathBuf, time::Duration};
 
 const HOUR: Duration = Duration::from_secs(3_600);

@@ -3,7 +3,7 @@
 
 use clap::Parser;
 use headroom_sim::schedule::{Arguments, RunContext, ScheduleError, Summary, run, simulate};
-use headroom_test_skip::skip;
+use headroom_test_support::skip;
 use std::{fmt::Write as _, fs, path::Path};
 
 #[derive(Parser)]

@@ -18,11 +18,11 @@ pub type Json = serde_json::Value;
 #[must_use]
 pub fn can_run() -> bool {
     if !nix::unistd::geteuid().is_root() {
-        headroom_test_skip::skip!("needs root");
+        headroom_test_support::skip!("needs root");
         return false;
     }
     if cgroups::mount_points().is_empty() {
-        headroom_test_skip::skip!("no cgroups are mounted");
+        headroom_test_support::skip!("no cgroups are mounted");
         return false;
     }
     true
@@ -34,7 +34,7 @@ pub fn can_identify_tasks() -> bool {
     let mounts = std::fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
     let has_v2 = mounts.contains(" - cgroup2 ");
     if !has_v2 {
-        headroom_test_skip::skip!("only a cgroup v2 hierarchy tells tasks from their users");
+        headroom_test_support::skip!("only a cgroup v2 hierarchy tells tasks from their users");
     }
     has_v2
 }

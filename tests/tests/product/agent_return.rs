@@ -1,7 +1,7 @@
 //! Agents return to the cluster though something has changed meanwhile: their node, their state directory,
 //! or who else has a copy of it.
 
-use headroom_test_skip::skip;
+use headroom_test_support::skip;
 use std::{
     fs::{self, Permissions},
     os::unix::fs::{PermissionsExt as _, symlink},

@@ -1,6 +1,6 @@
 //! Headroom keeps working without root, eBPF, io_uring or disk space, and reports what it lacks.
 
-use headroom_test_skip::skip;
+use headroom_test_support::skip;
 use std::{
     fs,
     os::unix::fs::{chown, symlink},

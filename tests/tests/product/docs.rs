@@ -1,4 +1,4 @@
-//! The documents keep their word: each `bash` block runs as it is written, one after the other, on a
+//! The `bash` blocks of the docs run as they are written, one after the other, on a
 //! cluster of one node. `toml` blocks that begin with `# allocator.toml` or `# agent.toml` are its settings.
 //!
 //! An HTML comment in the line above a block, which readers do not see, changes that:
@@ -275,8 +275,11 @@ fn hadoop() {
 
 #[test]
 fn every_block_is_run_or_says_why_not() {
-    let docs = fs::read_dir(root().join("docs")).expect("docs").map(|entry| entry.expect("a file"));
-    let docs = docs.map(|entry| format!("docs/{}", entry.file_name().display()));
+    let docs =
+        ["docs", "docs/concepts", "docs/guides", "docs/reference"].into_iter().flat_map(|dir| {
+            let entries = fs::read_dir(root().join(dir)).expect("docs").flatten();
+            entries.map(move |entry| format!("{dir}/{}", entry.file_name().display()))
+        });
     let mut not_run = 0;
     for document in docs.filter(|name| name.ends_with(".md")).chain([README.into()]) {
         let elsewhere = [DOCKER, FAILOVER, HADOOP, INSTALL, SPARK].contains(&&*document);

@@ -1,6 +1,6 @@
 //! Thousands of agents look for the next leader at once.
 
-use headroom_test_skip::skip;
+use headroom_test_support::skip;
 use std::{
     fs,
     net::{SocketAddr, TcpStream},

@@ -1,6 +1,6 @@
 //! Reserved but idle resources are offered as revocable, and reclaimed when their owner needs them.
 
-use headroom_test_skip::skip;
+use headroom_test_support::skip;
 use std::{
     fs,
     path::PathBuf,

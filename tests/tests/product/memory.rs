@@ -4,7 +4,7 @@
 mod page_cache;
 mod stalled_disk;
 
-use headroom_test_skip::skip;
+use headroom_test_support::skip;
 use headroom_tests::{Cluster, Program, Settings, Started, can_run, uses_only_cgroup_v2, wait_for};
 use nix::sys::signal::Signal;
 use std::{fs, thread::sleep, time::Duration};

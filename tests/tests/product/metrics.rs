@@ -7,7 +7,7 @@
 //! arrivals. Tests with a common clock check the precision of a thousandth: agent/tests/metrics.rs,
 //! and agent/src/probe/tests.rs for the kernel programs.
 
-use headroom_test_skip::skip;
+use headroom_test_support::skip;
 use std::{
     collections::BTreeSet,
     fs,

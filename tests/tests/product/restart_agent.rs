@@ -1,6 +1,6 @@
 //! The agent is killed and comes back: tasks never notice, and no outcome is lost.
 
-use headroom_test_skip::skip;
+use headroom_test_support::skip;
 use std::{collections::BTreeMap, fs, path::Path, process::Command, thread::sleep, time::Duration};
 
 use headroom_proto::v1::{FrameworkInfo, Resources, TaskState};

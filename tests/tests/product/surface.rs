@@ -6,6 +6,7 @@
 mod answers;
 mod commands;
 mod paths;
+mod reference;
 mod settings;
 mod wire;
 

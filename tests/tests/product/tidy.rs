@@ -33,8 +33,8 @@ const OURS: [(&str, &[&str]); 21] = [
     ("sim", &["agent-core", "allocator-core"]),
     ("sim/faults", &["agent-core", "allocator-core", "sim", "zookeeper"]),
     ("sim/jobs", &["agent-core", "allocator", "allocator-core", "proto", "sim"]),
-    ("tests", &["harness", "proto", "test-skip"]),
-    ("tests/harness", &["test-skip"]),
+    ("tests", &["harness", "proto", "test-support"]),
+    ("tests/harness", &["test-support"]),
 ];
 /// These do no I/O.
 const PURE_CRATES: [&str; 4] =
@@ -199,7 +199,9 @@ fn documents_point_to_what_is_there() {
 fn documents_can_be_read_in_a_terminal() {
     let mut errors = Vec::new();
     for document in files(".md") {
-        for (number, line) in (1..).zip(read(&document).lines()) {
+        let text = read(&document);
+        let by_hand = text.lines().take_while(|line| !line.starts_with("<!-- generated"));
+        for (number, line) in (1..).zip(by_hand) {
             let longest = match line.strip_prefix('|') {
                 Some(cells) => cells.split('|').map(|cell| cell.trim().chars().count()).max(),
                 None => Some(line.chars().count()),
@@ -210,28 +212,6 @@ fn documents_can_be_read_in_a_terminal() {
                 errors.push(format!("{place}: {what} is wider than {WIDTH} characters"));
             }
         }
-    }
-    none(&errors);
-}
-
-/// The fields of `pub struct Config` in a source file: the keys of its TOML file.
-fn settings(source: &str) -> Vec<String> {
-    let lines = source.lines().skip_while(|line| *line != "pub struct Config {").skip(1);
-    let lines = lines.take_while(|line| *line != "}");
-    let fields = lines.filter_map(|line| line.strip_prefix("    pub ")?.split_once(':'));
-    fields.map(|(name, _)| name.to_owned()).collect()
-}
-
-#[test]
-fn every_setting_is_documented() {
-    let pages =
-        ["docs/guides/backups-and-failures.md", "docs/concepts/sandboxes.md"].map(|page| read(Path::new(page))).concat();
-    let mut errors = Vec::new();
-    for config in ["allocator/src/config.rs", "agent/src/config.rs"] {
-        let settings = settings(&read(Path::new(config)));
-        assert!(settings.len() > 5, "{config} has no settings where this test looks");
-        let missing = settings.into_iter().filter(|key| !pages.contains(&format!("`{key}")));
-        errors.extend(missing.map(|key| format!("docs/guides/backups-and-failures.md lacks `{key}` of {config}")));
     }
     none(&errors);
 }
@@ -282,7 +262,8 @@ fn documented_bounds_are_those_of_the_code() {
         let cells: Vec<_> = row.split('|').map(str::trim).collect();
         let (documented, name) = (amount(cells[2]), cells[4].trim_matches('`'));
         if documented.is_none_or(|documented| !values(name).contains(&documented)) {
-            errors.push(format!("docs/reference/limits.md: {name} is not {} in the code", cells[2]));
+            errors
+                .push(format!("docs/reference/limits.md: {name} is not {} in the code", cells[2]));
         }
     }
     assert!(page.contains("| `MAX_"), "the page has no bounds where this test looks");

@@ -1,7 +1,7 @@
 //! On a host with only cgroup v2 (`cargo xtask vm` provides one), the kernel's files contain the
 //! requested limits, and the agent reports their counters.
 
-use headroom_test_skip::skip;
+use headroom_test_support::skip;
 use std::{
     fs,
     path::{Path, PathBuf},

@@ -70,7 +70,11 @@ impl fmt::Display for Metrics {
         if self.phases().iter().any(|(_, outcome)| outcome.is_disturbed()) {
             writeln!(f, "* Other programs disturbed this phase, twice: do not quote its results.")?;
         }
-        write!(f, "Measurement mode: {} (docs/concepts/measuring.md).", self.lending.measurement_mode)?;
+        write!(
+            f,
+            "Measurement mode: {} (docs/concepts/measuring.md).",
+            self.lending.measurement_mode
+        )?;
         self.lending.absences.iter().try_for_each(|absence| write!(f, "\n{absence}"))
     }
 }

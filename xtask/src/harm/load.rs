@@ -212,7 +212,7 @@ mod tests {
     #[test]
     fn requests_that_could_not_be_sent_count_as_late() {
         if !nix::unistd::geteuid().is_root() {
-            return headroom_test_skip::skip!("only root may raise the priority of the clients");
+            return headroom_test_support::skip!("only root may raise the priority of the clients");
         }
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
         let address = listener.local_addr().expect("its address");

@@ -1,6 +1,6 @@
 //! Cpusets against the running kernel, with the cgroup version that it has.
 
-use headroom_test_skip::skip;
+use headroom_test_support::skip;
 use std::process::Child;
 
 use nix::{

@@ -1,6 +1,6 @@
 //! Tests the counters of block I/O and fsync.
 
-use headroom_test_skip::skip;
+use headroom_test_support::skip;
 use std::{
     fs::{self, File},
     os::unix::fs::{MetadataExt, OpenOptionsExt},

@@ -1,6 +1,6 @@
 //! Tests the counters of CPU time, waits and preemptions.
 
-use headroom_test_skip::skip;
+use headroom_test_support::skip;
 use std::{thread::sleep, time::Duration};
 
 use super::{

@@ -9,7 +9,7 @@ use headroom_agent::{
     supervisor::landlock_abi,
 };
 use headroom_agent_core::exit::Outcome;
-use headroom_test_skip::skip;
+use headroom_test_support::skip;
 use std::{
     fs,
     io::{BufRead as _, BufReader, Write as _},

@@ -105,7 +105,10 @@ mod tests {
         let calls = rows("501", CALLS.iter().map(|(call, support)| (call.as_str_name(), *support)));
         let paths = rows("501", PATHS.iter().map(|(path, support)| (*path, *support)));
         for table in [calls, paths] {
-            assert!(page.contains(&table), "docs/reference/mesos-api.md lacks these rows:\n{table}");
+            assert!(
+                page.contains(&table),
+                "docs/reference/mesos-api.md lacks these rows:\n{table}"
+            );
         }
     }
 

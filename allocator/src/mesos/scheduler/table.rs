@@ -75,7 +75,10 @@ mod tests {
         let calls = rows("501", CALLS.iter().map(|(call, s)| (call.as_str_name(), *s)));
         let operations = rows("501", OPERATIONS.iter().map(|(one, s)| (one.as_str_name(), *s)));
         for table in [calls, operations] {
-            assert!(page.contains(&table), "docs/reference/mesos-api.md lacks these rows:\n{table}");
+            assert!(
+                page.contains(&table),
+                "docs/reference/mesos-api.md lacks these rows:\n{table}"
+            );
         }
     }
 

@@ -1,7 +1,7 @@
 //! Published frameworks, unchanged, on the machine beside a closed cluster. `cargo xtask test closed`
 //! installs them and runs these tests.
 
-use headroom_test_skip::skip;
+use headroom_test_support::skip;
 use std::{
     env,
     net::TcpStream,

@@ -1,7 +1,7 @@
 //! A lent task reads more than the node has free, beside a service that lives on its page cache.
 
 use super::meminfo_mib;
-use headroom_test_skip::skip;
+use headroom_test_support::skip;
 use headroom_tests::{Cluster, Program, Settings, can_run, wait_until};
 use std::{env, fs, path::Path, time::Duration};
 

@@ -1,6 +1,6 @@
 //! Memory runs out while the disk with the agent's state and log takes no writes.
 
-use headroom_test_skip::skip;
+use headroom_test_support::skip;
 use headroom_tests::{Cluster, Daemon, Memory, Settings, Workspace, can_run, wait_until};
 use nix::{
     mount::{MntFlags, umount2},

@@ -1,25 +1,25 @@
-//! Rust's test harness cannot skip a test while it runs: one that returns early has passed. [`skip!`] makes that
+//! Rust's test harness cannot skip a test while it runs: one that returns early has passed. `skip!` makes that
 //! visible, and an error in continuous integration.
 
 use std::{env, io, io::Write as _, thread};
 
-/// If this variable is set, a skip fails its test unless `allowed.txt` has its reason.
+/// If this variable is set, a skip fails its test unless `allowed-skips.txt` has its reason.
 const STRICT: &str = "HEADROOM_TEST_STRICT";
 /// `cargo xtask` sets this variable, and reports skips itself.
 const XTASK: &str = "HEADROOM_TEST_PROGRAMS";
-const ALLOWED: &str = include_str!("../allowed.txt");
+const ALLOWED: &str = include_str!("../allowed-skips.txt");
 
 /// Reports why the current test, or the rest of it, does not run. The caller returns.
 #[macro_export]
 macro_rules! skip {
-    ($($reason:tt)+) => { $crate::report(&format!($($reason)+)) };
+    ($($reason:tt)+) => { $crate::report_skip(&format!($($reason)+)) };
 }
 
 #[doc(hidden)]
-pub fn report(reason: &str) {
+pub fn report_skip(reason: &str) {
     assert!(
         env::var_os(STRICT).is_none() || is_allowed(reason),
-        "this test would be skipped, and tests/skip/allowed.txt lacks the reason: {reason}"
+        "this test would be skipped, and tests/support/allowed-skips.txt lacks the reason: {reason}"
     );
     println!("skipped: {reason}");
     if env::var_os(XTASK).is_none() {
