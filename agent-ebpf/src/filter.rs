@@ -5,6 +5,7 @@
 //! come to the same decision first and make the call fail at once.
 #![cfg(target_arch = "bpf")]
 
+use crate::object::context;
 use aya_ebpf::{
     Global,
     bindings::{__sk_buff, BPF_F_NO_PREALLOC, bpf_sock, bpf_sock_addr},
@@ -19,7 +20,7 @@ use aya_ebpf::{
 use core::ffi::c_void;
 use headroom_agent_ebpf::network::{DNS_PORT, MAX_NETWORK_ENTRIES, Rule, SocketClass};
 
-use crate::socket::{IPPROTO_TCP, LOOPBACK, Socket, TCP_NOTSENT_LOWAT, context, is_below};
+use crate::socket::{IPPROTO_TCP, LOOPBACK, Socket, TCP_NOTSENT_LOWAT, is_below};
 
 /// An IPv6 address in network order. IPv4 addresses are mapped into `::ffff:0:0/96`.
 type Address = [u32; 4];

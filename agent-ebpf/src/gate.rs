@@ -1,9 +1,8 @@
 //! Limits a download from a nearby host, which even the smallest window lets fill the link.
 #![cfg(target_arch = "bpf")]
 
+use crate::object::context;
 use aya_ebpf::bindings::bpf_sock_ops;
-
-use crate::socket::context;
 
 /// The credit and the debt of a gate: about one pause.
 const GATE_NS: u64 = 8_000_000;

@@ -10,6 +10,7 @@ mod fsync;
 mod gate;
 mod kernel;
 mod maps;
+mod object;
 mod offsets;
 mod pacing;
 mod pacing_packets;
@@ -18,18 +19,6 @@ mod socket;
 mod socket_bytes;
 mod traffic;
 mod waiting;
-
-/// The kernel lets only programs with a GPL-compatible licence read its structs.
-#[cfg(target_arch = "bpf")]
-#[unsafe(no_mangle)]
-#[unsafe(link_section = "license")]
-static LICENSE: [u8; 13] = *b"Dual MIT/GPL\0";
-
-#[cfg(target_arch = "bpf")]
-#[panic_handler]
-fn panic(_info: &core::panic::PanicInfo<'_>) -> ! {
-    loop {}
-}
 
 #[cfg(not(target_arch = "bpf"))]
 fn main() {

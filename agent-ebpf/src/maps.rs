@@ -43,7 +43,7 @@ pub(crate) struct Alarm {
     /// The threads that were waiting when the timer last fired, as in `CpuRow::waiting`.
     pub(crate) seen: [u32; MAX_WAITING],
     /// How often the timer has found them.
-    pub(crate) looks: [u32; MAX_WAITING],
+    pub(crate) polls: [u32; MAX_WAITING],
 }
 
 /// Index: CPU.

@@ -65,3 +65,6 @@ pub enum Rule {
 pub const DNS_PORT: u16 = 53;
 /// Maximum number of entries in each of the network programs' tables.
 pub const MAX_NETWORK_ENTRIES: u32 = 4096;
+
+/// The first two bytes of the loopback addresses at which a container reaches the other services of its job.
+pub const SERVICE_NETWORK: [u8; 2] = [127, 77];

@@ -4,6 +4,7 @@
 //! Dropping would act only after the link was used, and senders would answer with pauses and bursts.
 #![cfg(target_arch = "bpf")]
 
+use crate::object::context;
 use core::ffi::c_void;
 
 use aya_ebpf::{
@@ -25,7 +26,7 @@ use headroom_agent_ebpf::network::{Pace, RECEIVED, SENT};
 use crate::{
     atomic::add,
     gate::Gate,
-    socket::{Socket, TCP_RCV_RTT, context},
+    socket::{Socket, TCP_RCV_RTT},
     traffic::{SLOTS, TRAFFIC, note_lent_connection, slot_of},
 };
 
@@ -256,6 +257,6 @@ fn window(bytes_per_s: u64, rtt_us: u64) -> u64 {
 
 #[inline(always)]
 fn set(ops: *mut bpf_sock_ops, (level, name): (i32, i32), mut value: i32) {
-    // SAFETY: `ops` is the context, and the value has this size.
+    // SAFETY: `ops` is the and the value has this size.
     unsafe { bpf_setsockopt(ops.cast(), level, name, (&raw mut value).cast(), 4) };
 }

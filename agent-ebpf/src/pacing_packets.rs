@@ -2,6 +2,7 @@
 //! the acknowledgements that its gate withholds.
 #![cfg(target_arch = "bpf")]
 
+use crate::object::context;
 use aya_ebpf::{
     bindings::{__sk_buff, bpf_sock},
     helpers::{bpf_ktime_get_ns, bpf_sk_fullsock},
@@ -13,7 +14,7 @@ use headroom_agent_ebpf::network::{RECEIVED, SENT, SocketClass};
 use crate::{
     atomic::add,
     pacing::{PACE, flow_of},
-    socket::{IPPROTO_TCP, LOOPBACK, context, is_below},
+    socket::{IPPROTO_TCP, LOOPBACK, is_below},
     traffic::TRAFFIC,
 };
 

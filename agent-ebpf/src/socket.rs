@@ -108,13 +108,3 @@ fn class_of(cgroup_id: u64) -> Option<u8> {
     // SAFETY: the kernel frees a deleted entry only after the program has returned.
     unsafe { SOCKET_CLASSES.get(cgroup_id).copied() }
 }
-
-/// Reads a field of a program's context. The verifier allows only plain loads of whole fields there,
-/// which the compiler would otherwise merge or narrow.
-macro_rules! context {
-    ($pointer:expr, $($field:tt)+) => {
-        // SAFETY: the verifier checks each access to the context.
-        unsafe { (&raw const (*$pointer).$($field)+).read_volatile() }
-    };
-}
-pub(crate) use context;

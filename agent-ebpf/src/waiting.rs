@@ -29,7 +29,7 @@ use crate::{
 /// A thread is moved when it has been found waiting twice. So it has waited for one to two periods.
 const PERIOD_NS: u64 = 100_000;
 /// Then the thread is forgotten. It may run on another CPU, or have ended.
-const MAX_LOOKS: u32 = 40;
+const MAX_POLLS: u32 = 40;
 /// How many CPUs are searched for lent work. The next ones are probably the nearest.
 const SEARCHED_CPUS: u32 = 64;
 const CLOCK_MONOTONIC: u64 = 1;
@@ -93,9 +93,9 @@ extern "C" fn fire(_map: *mut c_void, cpu: *const u32, alarm: *mut Alarm) -> i64
         let (mut somebody_waits, mut has_moved) = (false, false);
         for at in 0..MAX_WAITING {
             let pid = (*state).waiting[at];
-            let looks = if (*alarm).seen[at] == pid { (*alarm).looks[at] + 1 } else { 1 };
+            let polls = if (*alarm).seen[at] == pid { (*alarm).polls[at] + 1 } else { 1 };
             (*alarm).seen[at] = pid;
-            (*alarm).looks[at] = looks;
+            (*alarm).polls[at] = polls;
             if pid == 0 {
                 continue;
             }
@@ -105,10 +105,10 @@ extern "C" fn fire(_map: *mut c_void, cpu: *const u32, alarm: *mut Alarm) -> i64
                 && if is_lent((*state).slot as u32) {
                     MOVES.output(&Move { pid: 0, cpu }, 0).is_ok()
                 } else {
-                    looks > 1 && pid & OF_OTHERS == 0 && ask_to_move(pid, cpu)
+                    polls > 1 && pid & OF_OTHERS == 0 && ask_to_move(pid, cpu)
                 };
             has_moved |= moves;
-            if moves || looks > MAX_LOOKS {
+            if moves || polls > MAX_POLLS {
                 (*state).waiting[at] = 0;
                 (*alarm).seen[at] = 0;
             }

@@ -1,11 +1,13 @@
-//! Loads kernel programs of a few instructions. They need no compiler, and no metrics of the running kernel.
+//! The calls of `bpf(2)` that aya lacks: attachments that outlive this process, and maps that several processes share
+//! without a mounted bpffs.
 
 pub(crate) mod attached;
 
-use aya_obj::generated::{
-    BPF_ADD, BPF_ALU64, BPF_CALL, BPF_DW, BPF_F_ALLOW_MULTI, BPF_IMM, BPF_JEQ, BPF_JMP, BPF_JNE,
-    BPF_K, BPF_LD, BPF_MOV, BPF_PSEUDO_MAP_FD, BPF_X, bpf_attach_type, bpf_attr, bpf_cmd, bpf_insn,
-    bpf_map_type, bpf_prog_type,
+use aya_obj::{
+    Object,
+    generated::{
+        BPF_F_ALLOW_MULTI, bpf_attach_type, bpf_attr, bpf_cmd, bpf_map_type, bpf_prog_type,
+    },
 };
 use std::{
     fs::File,
@@ -13,22 +15,34 @@ use std::{
     os::fd::{AsRawFd as _, FromRawFd as _, OwnedFd},
 };
 
-/// The register that points behind the stack.
-pub(crate) const STACK: u8 = 10;
-/// The number of that helper of the kernel.
-const MAP_LOOKUP_ELEM: i32 = 1;
+static CONTAINERS: &[u8] =
+    aya::include_bytes_aligned!("../../agent-ebpf/prebuilt/containers.bpf.o");
 
-/// `place`: where it will be attached, for the kinds that have to say so.
+/// Loads a program of `agent-ebpf/src/containers.rs` with the maps that it uses, by name. `hook`: where it will be
+/// attached, for the kinds that have to say so.
 pub(crate) fn load(
+    name: &str,
     kind: bpf_prog_type,
-    place: Option<bpf_attach_type>,
-    program: &[bpf_insn],
+    hook: Option<bpf_attach_type>,
+    maps: &[(&str, &OwnedFd)],
 ) -> io::Result<OwnedFd> {
+    let mut object = Object::parse(CONTAINERS).map_err(io::Error::other)?;
+    let declared = std::mem::take(&mut object.maps);
+    // The maps of the other programs need no descriptor.
+    let fd = |name: &str| maps.iter().find(|map| map.0 == name).map_or(-1, |map| map.1.as_raw_fd());
+    let maps = declared.iter().map(|(name, map)| (name.as_str(), fd(name), map));
+    let sections = object.functions.keys().map(|(section, _)| *section).collect();
+    object.relocate_maps(maps, &sections).map_err(io::Error::other)?;
+    object.relocate_calls(&sections).map_err(io::Error::other)?;
+    let function =
+        object.programs.get(name).and_then(|it| object.functions.get(&it.function_key()));
+    let missing = || io::Error::other(format!("the eBPF object has no program {name}"));
+    let program = &function.ok_or_else(missing)?.instructions;
     let mut attr = zeroed();
     // SAFETY: all fields of the union are plain numbers.
     let load = unsafe { &mut attr.__bindgen_anon_3 };
     load.prog_type = kind as u32;
-    load.expected_attach_type = place.map_or(0, |place| place as u32);
+    load.expected_attach_type = hook.map_or(0, |hook| hook as u32);
     load.insn_cnt = program.len() as u32;
     load.insns = program.as_ptr() as u64;
     load.license = c"GPL".as_ptr() as u64;
@@ -61,6 +75,13 @@ pub(crate) fn create_map(
     (create.map_type, create.max_entries) = (kind as u32, max_entries);
     (create.key_size, create.value_size) = (key_bytes, value_bytes);
     open(bpf_cmd::BPF_MAP_CREATE, &attr)
+}
+
+/// A hash map with these keys.
+pub(crate) fn create_set(keys: &[[u8; 4]]) -> io::Result<OwnedFd> {
+    let set = create_map(bpf_map_type::BPF_MAP_TYPE_HASH, (4, 1), keys.len().max(1) as u32)?;
+    keys.iter().try_for_each(|key| update(&set, key, &[1]))?;
+    Ok(set)
 }
 
 /// The number by which other processes find a map, until the next boot.
@@ -116,36 +137,5 @@ pub(crate) fn call(command: bpf_cmd, attr: &bpf_attr) -> io::Result<i32> {
     match answer {
         -1 => Err(io::Error::last_os_error()),
         answer => Ok(answer as i32),
-    }
-}
-
-pub(crate) fn instruction(code: u32, to: u8, from: u8, off: i16, imm: i32) -> bpf_insn {
-    let registers = bpf_insn::new_bitfield_1(to, from);
-    bpf_insn { code: code as u8, _bitfield_align_1: [], _bitfield_1: registers, off, imm }
-}
-
-pub(crate) fn copy(to: u8, from: u8) -> bpf_insn {
-    instruction(BPF_ALU64 | BPF_MOV | BPF_X, to, from, 0, 0)
-}
-
-/// Looks up the key in the top four bytes of the stack. Register 0 points to the value; without one, it jumps.
-pub(crate) fn look_up_or_skip(map: i32) -> [bpf_insn; 6] {
-    [
-        copy(2, STACK),
-        instruction(BPF_ALU64 | BPF_ADD | BPF_K, 2, 0, 0, -4),
-        // The map takes two instructions.
-        instruction(BPF_LD | BPF_IMM | BPF_DW, 1, BPF_PSEUDO_MAP_FD as u8, 0, map),
-        instruction(0, 0, 0, 0, 0),
-        instruction(BPF_JMP | BPF_CALL, 0, 0, 0, MAP_LOOKUP_ELEM),
-        instruction(BPF_JMP | BPF_JEQ | BPF_K, 0, 0, 0, 0),
-    ]
-}
-
-/// Has each test for equality or inequality jump behind the last instruction. A jump counts those that it skips.
-pub(crate) fn aim_jumps_at_end(program: &mut [bpf_insn]) {
-    for (skipped, step) in (0..).zip(program.iter_mut().rev()) {
-        if [BPF_JMP | BPF_JEQ, BPF_JMP | BPF_JNE].contains(&(u32::from(step.code) & !BPF_X)) {
-            step.off = skipped;
-        }
     }
 }

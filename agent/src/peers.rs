@@ -1,6 +1,6 @@
 //! Containers of one job reach each other by name, on whichever node they run.
 //!
-//! In a container each other service has an address on loopback. Its supervisor catches connections to them ([`catcher`]),
+//! In a container each other service has an address on loopback. Its supervisor catches connections to them ([`socket_lookup`]),
 //! and carries them to the supervisor of an instance ([`forwarder`]). Each supervisor makes a key of its own, and the
 //! allocator tells the nodes of a job all addresses and keys.
 //!
@@ -18,6 +18,7 @@ pub(crate) use forwarder::Forwarder;
 pub(crate) use socket_lookup::SocketLookup;
 
 use crate::checkpoint::{self, CheckpointError};
+use headroom_agent_ebpf::network::SERVICE_NETWORK;
 use headroom_proto::v1 as wire;
 use serde::{Deserialize, Serialize};
 use std::{
@@ -26,8 +27,6 @@ use std::{
 };
 
 const FILE: &str = "peers.json";
-/// The first half of the services' addresses.
-const NETWORK: [u8; 2] = [127, 77];
 
 /// The names that a container knows.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -48,7 +47,9 @@ impl From<wire::ServiceNames> for ServiceNames {
 
 impl ServiceNames {
     fn addresses(&self) -> impl Iterator<Item = (Ipv4Addr, &(String, Vec<String>))> {
-        (1..=u8::MAX).map(|last| Ipv4Addr::new(NETWORK[0], NETWORK[1], 0, last)).zip(&self.reached)
+        (1..=u8::MAX)
+            .map(|last| Ipv4Addr::new(SERVICE_NETWORK[0], SERVICE_NETWORK[1], 0, last))
+            .zip(&self.reached)
     }
 
     /// Lines for the container's `/etc/hosts`, as Docker takes them.

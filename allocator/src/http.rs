@@ -67,7 +67,7 @@ async fn metrics_page(
     let ok = web.driver.trouble().is_none();
     let snapshot =
         web.driver.undurable_view().await.map(|view| Snapshot::of(&view, rights.see_others()));
-    let encode = |snapshot: Snapshot| snapshot.encode(&web.metrics, ok, web.peers.count());
+    let encode = |mut snapshot: Snapshot| snapshot.encode(&web.metrics, ok, web.peers.count());
     let text = snapshot.map_err(|stopped| stopped.to_string());
     let text = text.and_then(|snapshot| encode(snapshot).map_err(|error| error.to_string()));
     match text {

@@ -6,7 +6,7 @@ use crate::{
     latency::{Latencies, Latency},
 };
 use headroom_allocator_core::{
-    command::{Caller, Command, Launch},
+    command::{Caller, Command, RequestedTask},
     ids::OfferId,
     machine::DEFAULT_REFUSAL,
     resources::Amounts,
@@ -163,7 +163,8 @@ fn take(cluster: &mut Cluster, at: usize, to: Caller, offer: OfferId) -> Result<
         wanted.find_map(|wanted| wanted.all().map(|(name, _)| &**name).next()).map(str::to_owned)
     });
     let name = name.ok_or_else(|| Fault::Core("an offer to one that wants nothing".into()))?;
-    let launch = Launch { name: name.clone(), request: slot().into(), ..Launch::default() };
+    let launch =
+        RequestedTask { name: name.clone(), request: slot().into(), ..RequestedTask::default() };
     cluster.apply(Command::Accept {
         caller: to,
         offers: vec![offer],

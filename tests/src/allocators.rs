@@ -19,7 +19,7 @@ use crate::{
     command::{Done, Started},
     daemon::{Daemon, program},
     ports::free_port,
-    timeout::{wait_for, wait_until},
+    wait::{wait_for, wait_until},
 };
 
 /// Session timeout of the allocators. A busy machine must not cost a leadership.

@@ -13,7 +13,7 @@ use tonic::{
     transport::{Channel, Endpoint},
 };
 
-use crate::max_wait::LONG;
+use crate::wait::LONG;
 
 /// A subscribed framework.
 #[derive(Debug)]

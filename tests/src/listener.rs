@@ -25,7 +25,7 @@ use tokio_stream::{
 };
 use tonic::{Request, Response, Status, Streaming, transport::Server};
 
-use crate::max_wait::LONG;
+use crate::wait::LONG;
 
 /// Capacity of the channels; no test sends more messages.
 const ROOM: usize = 4_096;

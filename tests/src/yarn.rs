@@ -19,7 +19,7 @@ use crate::{
     cluster::{Cluster, Settings},
     command::{Done, Started},
     ports::free_ports,
-    timeout::{PAUSE, wait_until},
+    wait::{PAUSE, wait_until},
 };
 
 /// Names the directory that keeps the fetched Hadoop. `cargo xtask test yarn` sets it.

@@ -1,5 +1,5 @@
-//! Builds the kernel programs. Writes the object, and a note with its sources and tools, to the
-//! directory from which the agent embeds it.
+//! Builds the kernel programs. Writes the objects, and a note with their sources and tools, to the
+//! directory from which the agent embeds them.
 
 use std::{
     env,
@@ -19,7 +19,6 @@ use crate::{
 };
 
 const TARGET: &str = "bpfel-unknown-none";
-const BINARY: &str = "headroom-ebpf";
 
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
@@ -33,20 +32,24 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     let (rustc, linker) = toolchain.versions()?;
     println!("building with {rustc}, {linker}");
     let built = build(&toolchain)?;
-    let bytes = fs::read(&built).with_context(|| format!("cannot read {}", built.display()))?;
-    let object = strip::strip(&bytes)?;
-    let note = Note::new(&object, rustc, linker)?;
-    prebuilt::write(&object, &note)?;
-    println!("{}: {} bytes, sha256 {}", prebuilt::object().display(), object.len(), note.object);
+    for (binary, file) in prebuilt::OBJECTS {
+        let (from, to) = (built.join(binary), prebuilt::folder().join(file));
+        let bytes = fs::read(&from).with_context(|| format!("cannot read {}", from.display()))?;
+        let object = strip::strip(&bytes)?;
+        fs::write(&to, &object).with_context(|| format!("cannot write {}", to.display()))?;
+        println!("{}: {} bytes", to.display(), object.len());
+    }
+    prebuilt::write_note(&Note::new(rustc, linker)?)?;
     Ok(())
 }
 
+/// Returns the directory of the objects.
 fn build(toolchain: &Toolchain) -> Result<PathBuf> {
     let target = workspace::target().join("ebpf");
     let mut command = Command::new(&toolchain.cargo);
     command
         .args(["build", "--release", "--locked", "--package", "headroom-agent-ebpf"])
-        .args(["--bin", BINARY, "--target", TARGET, "-Z", "build-std=core"])
+        .args(["--bins", "--target", TARGET, "-Z", "build-std=core"])
         .current_dir(workspace::root())
         // These variables belong to the build of xtask.
         .env_remove("RUSTUP_TOOLCHAIN")
@@ -56,6 +59,7 @@ fn build(toolchain: &Toolchain) -> Result<PathBuf> {
         .env("CARGO_ENCODED_RUSTFLAGS", flags(toolchain))
         // A single codegen unit gives the same object on every machine.
         .env("CARGO_PROFILE_RELEASE_CODEGEN_UNITS", "1")
+        .env("CARGO_PROFILE_RELEASE_OPT_LEVEL", "3")
         .env("CARGO_PROFILE_RELEASE_DEBUG", "2")
         .env("CARGO_PROFILE_RELEASE_STRIP", "none")
         .env("PATH", path(toolchain)?);
@@ -67,7 +71,7 @@ fn build(toolchain: &Toolchain) -> Result<PathBuf> {
     if !status.success() {
         bail!("the kernel programs did not build ({status})");
     }
-    Ok(target.join(TARGET).join("release").join(BINARY))
+    Ok(target.join(TARGET).join("release"))
 }
 
 fn flags(toolchain: &Toolchain) -> OsString {

@@ -1,4 +1,4 @@
-//! The committed object of the kernel programs, and the note with its sources and tools.
+//! The committed objects of the kernel programs, and the note with their sources and tools.
 
 use std::{fs, path::PathBuf};
 
@@ -8,12 +8,16 @@ use sha2::{Digest, Sha256};
 
 use crate::workspace;
 
+/// Each binary of `agent-ebpf`, and the file that the agent embeds.
+pub(crate) const OBJECTS: [(&str, &str); 2] =
+    [("headroom-ebpf", "headroom.bpf.o"), ("headroom-containers-ebpf", "containers.bpf.o")];
+
 /// The contents of the note.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Note {
-    /// SHA-256 of all sources of the object.
+    /// SHA-256 of all sources of the objects.
     pub(crate) sources: String,
-    /// SHA-256 of the object.
+    /// SHA-256 of the objects.
     pub(crate) object: String,
     /// The compiler's version.
     pub(crate) rustc: String,
@@ -22,28 +26,28 @@ pub(crate) struct Note {
 }
 
 impl Note {
-    pub(crate) fn new(object: &[u8], rustc: String, linker: String) -> Result<Self> {
-        Ok(Self { sources: hash_sources()?, object: hex(Sha256::digest(object)), rustc, linker })
+    pub(crate) fn new(rustc: String, linker: String) -> Result<Self> {
+        Ok(Self { sources: hash_sources()?, object: hash_objects()?, rustc, linker })
     }
 }
 
-/// Path of the object that the agent embeds.
-pub(crate) fn object() -> PathBuf {
-    folder().join("headroom.bpf.o")
+fn hash_objects() -> Result<String> {
+    let mut hash = Sha256::new();
+    for file in OBJECTS.map(|(_, file)| folder().join(file)) {
+        hash.update(fs::read(&file).with_context(|| format!("{}", file.display()))?);
+    }
+    Ok(hex(hash.finalize()))
 }
 
 fn note() -> PathBuf {
     folder().join("headroom.bpf.json")
 }
 
-fn folder() -> PathBuf {
+pub(crate) fn folder() -> PathBuf {
     workspace::root().join("agent-ebpf/prebuilt")
 }
 
-/// Writes the object and the note.
-pub(crate) fn write(bytes: &[u8], made: &Note) -> Result<()> {
-    fs::create_dir_all(folder())?;
-    fs::write(object(), bytes).with_context(|| format!("cannot write {}", object().display()))?;
+pub(crate) fn write_note(made: &Note) -> Result<()> {
     let text = format!("{}\n", serde_json::to_string_pretty(made)?);
     fs::write(note(), text).with_context(|| format!("cannot write {}", note().display()))
 }
@@ -53,11 +57,10 @@ pub(crate) fn check() -> Result<()> {
     let text = fs::read_to_string(note()).with_context(|| format!("{}", note().display()))?;
     let made: Note =
         serde_json::from_str(&text).with_context(|| format!("{}", note().display()))?;
-    let bytes = fs::read(object()).with_context(|| format!("{}", object().display()))?;
     ensure!(
-        hex(Sha256::digest(&bytes)) == made.object,
-        "{} is not the object its note speaks of: run `cargo xtask build-ebpf`",
-        object().display()
+        hash_objects()? == made.object,
+        "the objects in {} do not match their note: run `cargo xtask build-ebpf`",
+        folder().display()
     );
     if hash_sources()? != made.sources {
         bail!("agent-ebpf changed since its object was built: run `cargo xtask build-ebpf`");

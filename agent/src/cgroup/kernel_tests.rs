@@ -522,7 +522,8 @@ fn a_former_parent_goes_once_no_task_runs_there() {
     let (Some(former), Some(own)) = (Own::any(), Own::any()) else { return };
     let state = tempfile::tempdir().expect("a directory");
     let owner = Owner::new("1", state.path());
-    let remove = |tree: &Tree| former::remove_former_parents(tree, &owner, state.path()).len();
+    let remove =
+        |tree: &Tree| previous_parents::remove_former_parents(tree, &owner, state.path()).len();
     let exists = |tree: &Tree| tree.root().distinct_dirs().iter().any(|dir| dir.exists());
     remove(&former.0);
     let task = former.0.container(Class::Guaranteed, "task").expect("a container");

@@ -1,6 +1,6 @@
 //! The counter files of one container, and their latest values.
 
-use super::{FileId, FileSample, Reader, parse};
+use super::{FileId, Reader, parse};
 use crate::cgroup::{Controller, Group, GroupDir};
 use headroom_agent_core::unavailable::Absence;
 use std::path::PathBuf;

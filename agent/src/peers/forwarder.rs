@@ -78,8 +78,8 @@ impl Forwarder {
     }
 
     /// Serves until the supervisor ends. `own`: the container's address on its network.
-    pub(crate) fn start(self, catcher: SocketLookup, own: IpAddr) -> io::Result<()> {
-        let SocketLookup { listener, held } = catcher;
+    pub(crate) fn start(self, lookup: SocketLookup, own: IpAddr) -> io::Result<()> {
+        let SocketLookup { listener, held } = lookup;
         listener.set_nonblocking(true)?;
         let (caught, shared) = (TcpListener::from_std(listener)?, Arc::new(self.shared));
         let inwards = Arc::clone(&shared);

@@ -16,24 +16,24 @@ use tokio::time::Interval;
 
 /// Events of type `E`, with heartbeats. Dropping it tells the core that the stream has ended.
 #[derive(Debug)]
-pub(super) struct Subscription<E> {
+pub(crate) struct Subscription<E> {
     feed: Feed<FrameworkEvent>,
     waiting: VecDeque<E>,
     heartbeats: Interval,
-    pub(super) caller: Caller,
+    pub(crate) caller: Caller,
     driver: Driver,
     /// The allocator looks after the framework's job while nobody else is subscribed.
-    pub(super) has_job: bool,
+    pub(crate) has_job: bool,
 }
 
 impl<E> Subscription<E> {
-    pub(super) fn new(feed: Feed<FrameworkEvent>, caller: Caller, driver: Driver) -> Self {
+    pub(crate) fn new(feed: Feed<FrameworkEvent>, caller: Caller, driver: Driver) -> Self {
         let (waiting, heartbeats) = (VecDeque::new(), heartbeats());
         Self { feed, waiting, heartbeats, caller, driver, has_job: false }
     }
 
     /// The next event, or why there are no more.
-    pub(super) fn poll_next(
+    pub(crate) fn poll_next(
         &mut self,
         context: &mut Context<'_>,
         convert: impl Fn(FrameworkEvent) -> Vec<E>,

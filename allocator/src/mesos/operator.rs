@@ -24,7 +24,7 @@ use crate::{
     config::Config,
     driver::{CallError, Driver},
     mesos::{http::refuse, master::Master, paths::at},
-    rights::{Rights, visibility::Visibility},
+    rights::{Rights, visibility::ViewScope},
     view::View,
 };
 use authorization::Api;
@@ -52,15 +52,15 @@ use tokio::sync::{Mutex, OwnedMutexGuard, Semaphore};
 use tonic::transport::server::TcpConnectInfo;
 
 /// Maximum size of a request body.
-pub const MAX_CALL_BYTES: usize = 4 << 20;
+pub(crate) const MAX_CALL_BYTES: usize = 4 << 20;
 /// Maximum number of subscribers to the event stream (as in Mesos).
-pub const MAX_SUBSCRIBERS: usize = 1_000;
+pub(crate) const MAX_SUBSCRIBERS: usize = 1_000;
 
 /// The latest response, for reuse by identical requests of callers who see the same.
 #[derive(Debug)]
 struct CachedResponse {
     request: String,
-    visibility: Visibility,
+    visibility: ViewScope,
     /// When the view was asked for.
     asked_at: Instant,
     view: Arc<View>,
@@ -69,7 +69,7 @@ struct CachedResponse {
 
 /// Serves the operator API. Cheap to clone. For each request it has the caller's rights.
 #[derive(Clone, Debug)]
-pub struct MesosOperatorApi(Arc<Inner>, Option<Rights>);
+pub(crate) struct MesosOperatorApi(Arc<Inner>, Option<Rights>);
 
 #[derive(Debug)]
 struct Inner {
@@ -90,7 +90,7 @@ struct Inner {
 impl MesosOperatorApi {
     /// `hostname`: the name of this machine in responses.
     #[must_use]
-    pub fn new(
+    pub(crate) fn new(
         driver: Driver,
         directory: Directory,
         epoch: u32,
@@ -164,7 +164,7 @@ impl MesosOperatorApi {
     async fn encode(
         &self,
         request: String,
-        seen: fn(Snapshot, &Visibility) -> Snapshot,
+        seen: fn(Snapshot, &ViewScope) -> Snapshot,
         write: impl FnOnce(&Snapshot) -> Vec<u8> + Send + 'static,
     ) -> Result<Bytes, CallError> {
         let received_at = Instant::now();
@@ -177,7 +177,7 @@ impl MesosOperatorApi {
         };
         // The lock is held until the response is encoded, even if the client has disconnected.
         let encoding = tokio::task::spawn_blocking(move || {
-            let visibility = Visibility::of(&principal, &view.state);
+            let visibility = ViewScope::of(&principal, &view.state);
             if let Some(last) = &*encoding_lock
                 && (last.asked_at, &last.request, &last.visibility)
                     == (asked_at, &request, &visibility)

@@ -56,7 +56,7 @@ const UNKNOWN: &str = "Framework cannot be found";
 
 /// The HTTP service for frameworks.
 #[derive(Clone, Debug)]
-pub struct MesosSchedulerApi {
+pub(crate) struct MesosSchedulerApi {
     driver: Driver,
     directory: Directory,
     sessions: Sessions,
@@ -67,7 +67,7 @@ pub struct MesosSchedulerApi {
 impl MesosSchedulerApi {
     /// Creates the service. Clients get `hostname` as the name of the master's machine.
     #[must_use]
-    pub fn new(driver: Driver, directory: Directory, epoch: u32, hostname: String) -> Self {
+    pub(crate) fn new(driver: Driver, directory: Directory, epoch: u32, hostname: String) -> Self {
         Self { driver, directory, sessions: Sessions::default(), epoch, hostname }
     }
 

@@ -31,7 +31,7 @@ pub(super) fn gauges<L: Labels, Row>(
                 gauge.set(join(gauge.get(), value));
             }
         }
-        registry.register(*name, *help, family);
+        registry.register(name, help, family);
     }
 }
 
@@ -48,6 +48,6 @@ pub(super) fn counters<L: Labels, Row>(
                 family.get_or_create(labels).inc_by(value);
             }
         }
-        registry.register(*name, *help, family);
+        registry.register(name, help, family);
     }
 }

@@ -3,7 +3,7 @@
 use crate::{
     driver::{CallError, Driver},
     jobs::{self, admission::missing_right},
-    rights::{Rights, visibility::Visibility},
+    rights::{Rights, visibility::ViewScope},
 };
 use headroom_allocator_core::{
     command::FrameworkInfo,
@@ -23,14 +23,13 @@ pub(super) async fn why(
     let named = subject.clone();
     let (mut why, waiting_job) = if rights.are_all() {
         driver
-            .query(move |machine, now| explain(machine.state(), now, &named, &Visibility::All))
+            .query(move |machine, now| explain(machine.state(), now, &named, &ViewScope::All))
             .await?
     } else {
         // Looking users up may be slow.
         let (view, principal) = (driver.view().await?, rights.principal.clone());
-        let explain = move || {
-            explain(&view.state, view.now, &named, &Visibility::of(&principal, &view.state))
-        };
+        let explain =
+            move || explain(&view.state, view.now, &named, &ViewScope::of(&principal, &view.state));
         spawn_blocking(explain).await.map_err(|_| CallError::Stopped)?
     };
     if let Some(info) = waiting_job
@@ -60,7 +59,7 @@ fn explain(
     state: &State,
     now: Time,
     subject: &str,
-    visibility: &Visibility,
+    visibility: &ViewScope,
 ) -> (Option<Why>, Option<FrameworkInfo>) {
     let shown = |id| match (visibility.is_whole(id), visibility.lists(id)) {
         (true, _) => Visibility::Whole,

@@ -13,7 +13,7 @@ pub(super) enum Need {
     /// Nothing: it shows names, addresses and amounts, and of tasks what the caller may see.
     Nothing,
     /// To see the tasks and frameworks of others.
-    Visibility,
+    ViewScope,
     /// To own what the request names, or to have a right for it, which the method itself checks.
     Ownership,
     /// To read what only Mesos' rules can refuse.
@@ -34,7 +34,7 @@ impl Need {
     pub(super) const fn action(self) -> Option<Action<'static>> {
         match self {
             Self::Nothing | Self::Ownership => Some(Action::ViewCluster),
-            Self::Visibility => Some(Action::See),
+            Self::ViewScope => Some(Action::See),
             Self::Reading(act) => Some(Action::Read(act, Object::All)),
             Self::Operator(act, object) => Some(Action::Operate(act, object)),
             Self::Admission => Some(Action::Admit),
@@ -45,7 +45,7 @@ impl Need {
 
     /// Whether the call may change something.
     pub(super) const fn is_change(self) -> bool {
-        !matches!(self, Self::Visibility | Self::Reading(_))
+        !matches!(self, Self::ViewScope | Self::Reading(_))
     }
 }
 
@@ -147,7 +147,7 @@ pub(super) fn need(path: &str) -> Need {
         let mut pages = PAGES.into_iter().chain(PATHS.iter().map(|(path, _)| *path));
         let is_page = path == "/" || pages.any(|page| is_at(path, page));
         // There is nothing else.
-        return if is_page { Need::Nothing } else { Need::Visibility };
+        return if is_page { Need::Nothing } else { Need::ViewScope };
     };
     let known = METHODS.iter().find(|(name, _)| *name == method);
     known.map_or(Need::Admission, |(_, need)| *need)
@@ -208,6 +208,6 @@ mod tests {
         assert_eq!(need("/headroom.v1.Operator/GetCluster"), Need::Nothing);
         assert_eq!(need("/grpc.health.v1.Health/Check"), Need::Nothing);
         assert_eq!(need("/api/v1/scheduler/"), Need::Nothing);
-        assert_eq!(need("/stately"), Need::Visibility);
+        assert_eq!(need("/stately"), Need::ViewScope);
     }
 }

@@ -16,7 +16,7 @@ use tonic::Status;
 
 /// What one caller sees at one moment. Callers who see the same can share an answer.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Visibility {
+pub(crate) enum ViewScope {
     /// Everything.
     All,
     Part(Part),
@@ -39,7 +39,7 @@ fn name(user: &str) -> &str {
     if user.is_empty() { "root" } else { user }
 }
 
-impl Visibility {
+impl ViewScope {
     /// Looks users up, which may be slow.
     pub(crate) fn of(principal: &Principal, state: &State) -> Self {
         if *principal == Principal::Operator {
@@ -116,8 +116,8 @@ impl Rights {
 
     /// Leaves out what the caller may not see. Messages of others' tasks name programs and files.
     pub(crate) fn hide_others(&self, state: &State, cluster: &mut v1::Cluster) {
-        let visibility = Visibility::of(&self.principal, state);
-        if visibility == Visibility::All {
+        let visibility = ViewScope::of(&self.principal, state);
+        if visibility == ViewScope::All {
             return;
         }
         cluster.tasks.retain(|task| {
@@ -150,7 +150,7 @@ impl Rights {
     ) -> Result<(), Status> {
         let Some(task) = found.task.as_mut().filter(|_| !self.are_all()) else { return Ok(()) };
         let (view, principal) = (driver.view().await?, self.principal.clone());
-        let visibility = spawn_blocking(move || Visibility::of(&principal, &view.state)).await;
+        let visibility = spawn_blocking(move || ViewScope::of(&principal, &view.state)).await;
         let visibility = visibility.map_err(|error| Status::internal(error.to_string()))?;
         if visibility.is_whole_id(&task.framework_id) {
             return Ok(());

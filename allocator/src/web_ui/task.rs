@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     convert::io::task_io_out,
-    rights::{Rights, visibility::Visibility},
+    rights::{Rights, visibility::ViewScope},
     view::View,
 };
 use axum::{
@@ -67,13 +67,13 @@ pub(super) async fn answer(
     let view = page.snapshots.shared().await?;
     let name = params.id.clone();
     let Json(found) =
-        run(move || details(&view, &Visibility::of(&rights.principal, &view.state), &params))
+        run(move || details(&view, &ViewScope::of(&rights.principal, &view.state), &params))
             .await?;
     let gone = || Fault::unknown(format!("there is no record of a task {name:?}"));
     found.map(Json).ok_or_else(gone)
 }
 
-fn details(view: &View, visibility: &Visibility, params: &Params) -> Option<Details> {
+fn details(view: &View, visibility: &ViewScope, params: &Params) -> Option<Details> {
     let framework = params.framework.parse().ok().filter(|id| visibility.lists(*id))?;
     let entry = find(view, framework, &params.id)?;
     let status = match entry {
@@ -114,7 +114,7 @@ fn outcome(status: &TaskStatus, is_readable: bool) -> Outcome {
     Outcome { reason, message, exit_code: status.exit_code, signal: status.signal }
 }
 
-fn beside(view: &View, visibility: &Visibility, entry: &Entry<'_>) -> Vec<Row> {
+fn beside(view: &View, visibility: &ViewScope, entry: &Entry<'_>) -> Vec<Row> {
     let Entry::Placed(own) = entry else { return Vec::new() };
     let Some(agent) = view.state.agents.get(own.agent).filter(|_| !own.revocable) else {
         return Vec::new();

@@ -7,7 +7,7 @@ use super::{
     task_row::{Entry, Row, all_wanted},
 };
 use crate::{
-    rights::{Rights, visibility::Visibility},
+    rights::{Rights, visibility::ViewScope},
     view::View,
 };
 use axum::{
@@ -73,10 +73,10 @@ pub(super) async fn answer(
     Query(params): Query<Params>,
 ) -> Result<Json<Answer>, Fault> {
     let view = page.snapshots.shared().await?;
-    run(move || list(&view, &Visibility::of(&rights.principal, &view.state), &params)).await
+    run(move || list(&view, &ViewScope::of(&rights.principal, &view.state), &params)).await
 }
 
-pub(super) fn list(view: &View, visibility: &Visibility, params: &Params) -> Answer {
+pub(super) fn list(view: &View, visibility: &ViewScope, params: &Params) -> Answer {
     let mut found = matching(view, visibility, params);
     let total = found.len();
     let from = params.from.min(total.saturating_sub(1) / PAGE_ROWS * PAGE_ROWS);
@@ -109,7 +109,7 @@ fn order(a: &Keyed<'_>, b: &Keyed<'_>, is_turned: bool) -> Ordering {
     }
 }
 
-fn matching<'a>(view: &'a View, visibility: &Visibility, params: &Params) -> Vec<Keyed<'a>> {
+fn matching<'a>(view: &'a View, visibility: &ViewScope, params: &Params) -> Vec<Keyed<'a>> {
     let state = &view.state;
     let search = params.search.trim().to_lowercase();
     // A node that nobody knows has no tasks.

@@ -11,7 +11,7 @@ pub mod held_nodes;
 mod holdings;
 pub mod invariants;
 mod inventory;
-mod launch;
+pub mod launch;
 mod lending;
 mod lost_agents;
 mod maintenance;

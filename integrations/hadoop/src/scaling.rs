@@ -35,7 +35,7 @@ pub(crate) fn demand(view: &View, lent: bool, memory_mib: u64) -> Option<Demand>
     }
     let metrics = view.metrics.unwrap_or_default();
     let least = SMALLEST_NODE.at_least(Size { cpus: 0.0, memory_mib });
-    let most = demand(metrics).at_least(least);
+    let most = pending_size(metrics).at_least(least);
     let node = Demand { is_manager: false, least, most, revocable: lent };
     // The first one starts while the ResourceManager does.
     if view.nodes.is_empty() {
@@ -50,7 +50,7 @@ pub(crate) fn demand(view: &View, lent: bool, memory_mib: u64) -> Option<Demand>
 }
 
 /// A NodeManager with room for all that is pending.
-fn demand(metrics: Metrics) -> Size {
+fn pending_size(metrics: Metrics) -> Size {
     Size {
         cpus: metrics.pending_virtual_cores as f64 / VIRTUAL_CORES_PER_CPU,
         memory_mib: metrics.pending_mib + OVERHEAD_MIB,

@@ -16,19 +16,19 @@ pub(super) const GLIBC: [u32; 2] = [2, 28];
 /// Zig links against any release of glibc. These are its builds on PyPI, and what passes rustc's flags to it.
 const ZIG: &str = include_str!("zig.txt");
 
-/// Builds the program as always; only the last link differs.
+/// Only the last link differs from a usual build.
 pub(super) fn build(is_debug: bool) -> Result<PathBuf> {
     let linker = format!("linker={}", linker()?.display());
     let mut cargo = workspace::cargo();
     cargo
         .args(["rustc", "--package", "headroom", "--bin", "headroom"])
-        .args((!is_debug).then_some("--release"));
+        .args((!is_debug).then_some("--profile=dist"));
     // Rust's own linker would look for this machine's glibc.
     cargo.args(["--", "-C", &linker, "-C", "linker-features=-lld", "-C", "strip=symbols"]);
     if !cargo.status().context("cannot run cargo")?.success() {
         bail!("headroom does not build for glibc {}.{}", GLIBC[0], GLIBC[1]);
     }
-    let folder = if is_debug { "debug" } else { "release" };
+    let folder = if is_debug { "debug" } else { "dist" };
     let program = workspace::target().join(folder).join("headroom");
     check(&program)?;
     Ok(program)

@@ -34,7 +34,7 @@ fn is_first_of_its_namespace(pid: i32) -> bool {
 /// Begins to forward, and adds what the others need to know to `addresses`.
 pub(super) fn forward(
     forwarder: Forwarder,
-    catcher: io::Result<SocketLookup>,
+    lookup: io::Result<SocketLookup>,
     addresses: &mut Addresses,
 ) -> Result<(), DockerError> {
     // Without an address it has ended already.
@@ -42,7 +42,7 @@ pub(super) fn forward(
         return Ok(());
     };
     addresses.peer_key = forwarder.key();
-    catcher.and_then(|catcher| forwarder.start(catcher, own)).map_err(|fault| {
+    lookup.and_then(|lookup| forwarder.start(lookup, own)).map_err(|fault| {
         let words = format!("{fault}; that needs root and Linux 5.9, or run the job on one node");
         refused("give it the names of its job", &words)
     })

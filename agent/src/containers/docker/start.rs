@@ -136,7 +136,7 @@ impl Container {
         daemon: &Daemon,
         docker: &DockerSpec,
     ) -> Result<Option<MainProcess>, DockerError> {
-        let (mut forwarder, mut catcher) = (None, None);
+        let (mut forwarder, mut lookup) = (None, None);
         if let Some(names) = &docker.names {
             let what = format!("open port {} of the node for its job", names.port);
             let opened = Forwarder::open(&self.dir, names.clone()).await;
@@ -146,7 +146,7 @@ impl Container {
         tokio::select! {
             started = &mut started => started?,
             caught = names::catch_early(&self.members), if forwarder.is_some() => {
-                catcher = caught.ok();
+                lookup = caught.ok();
                 started.await?;
             }
         }
@@ -157,8 +157,8 @@ impl Container {
         }
         let mut addresses = daemon.addresses(self.name()).await?;
         if let (Some(forwarder), Some(main)) = (forwarder, &main) {
-            let catcher = catcher.map_or_else(|| SocketLookup::attach(main.pid), Ok);
-            names::forward(forwarder, catcher, &mut addresses)?;
+            let lookup = lookup.map_or_else(|| SocketLookup::attach(main.pid), Ok);
+            names::forward(forwarder, lookup, &mut addresses)?;
         }
         if let Err(e) = addresses.write(&self.dir) {
             eprintln!("cannot report its address: {e}");

@@ -1,6 +1,5 @@
 //! Tests the counters of block I/O and fsync.
 
-use headroom_test_support::skip;
 use std::{
     fs::{self, File},
     os::unix::fs::{MetadataExt, OpenOptionsExt},
@@ -60,7 +59,7 @@ fn block_io_matches_the_kernels_counters() {
         return;
     }
     if !unified() && !Path::new(BLKIO).exists() {
-        skip!("needs the io controller on v2 or blkio on v1");
+        headroom_test_support::skip!("needs the io controller on v2 or blkio on v1");
         return;
     }
     if unified() {

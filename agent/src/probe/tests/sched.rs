@@ -1,6 +1,5 @@
 //! Tests the counters of CPU time, waits and preemptions.
 
-use headroom_test_support::skip;
 use std::{thread::sleep, time::Duration};
 
 use super::{
@@ -190,7 +189,7 @@ fn in_a_cgroup_without_real_time_lent_threads_are_interrupted_and_nobody_is_move
     }
     let own = Cgroup::create(&cpu_root().join(format!("headroom-test-{}-own", std::process::id())));
     let Some(own) = own.ok().filter(|own| own.path().join("cpu.rt_runtime_us").exists()) else {
-        skip!("needs cgroup v1 and a kernel with CONFIG_RT_GROUP_SCHED");
+        headroom_test_support::skip!("needs cgroup v1 and a kernel with CONFIG_RT_GROUP_SCHED");
         return;
     };
     let ([guaranteed, revocable], config) = parents("ordinary");

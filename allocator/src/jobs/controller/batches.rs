@@ -10,7 +10,7 @@
 //! | the allocator, later | the agent repeats its update, and tasks that were counted have left the stored batch |
 //! | the agent | the supervisor goes on, and the next agent reads its results |
 //! | the supervisor | its current task is lost; the earlier ones have succeeded |
-//! | the node | tasks whose success it has not reported run again: those of a quarter of a second |
+//! | the node | tasks whose success it has not reported run again: those of half a second |
 
 use super::{JobController, updates::Heard};
 use crate::{

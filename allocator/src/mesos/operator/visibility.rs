@@ -2,13 +2,13 @@
 //! out, or all of it.
 
 use super::snapshot::{FrameworkView, Snapshot, TaskView};
-use crate::rights::visibility::Visibility;
+use crate::rights::visibility::ViewScope;
 use headroom_allocator_core::quota::Quota;
 use std::sync::Arc;
 
 impl Snapshot {
     /// The same for sums, which everybody may see. Only names of frameworks are left out.
-    pub(super) fn summed_for(mut self, visibility: &Visibility) -> Self {
+    pub(super) fn summed_for(mut self, visibility: &ViewScope) -> Self {
         let frameworks = self.frameworks.iter().chain(&self.gone);
         let hidden = frameworks.filter(|framework| !visibility.lists(framework.id));
         self.hidden = hidden.map(FrameworkView::shown_id).collect();
@@ -16,8 +16,8 @@ impl Snapshot {
     }
 
     /// As callers with this sight see it.
-    pub(super) fn seen_with(self, visibility: &Visibility) -> Self {
-        if *visibility == Visibility::All {
+    pub(super) fn seen_with(self, visibility: &ViewScope) -> Self {
+        if *visibility == ViewScope::All {
             return self;
         }
         let mut seen = self.summed_for(visibility);
@@ -25,7 +25,7 @@ impl Snapshot {
         seen
     }
 
-    fn leave_out(&mut self, visibility: &Visibility) {
+    fn leave_out(&mut self, visibility: &ViewScope) {
         let hidden = &self.hidden;
         self.frameworks.retain(|framework| visibility.lists(framework.id));
         self.gone.retain(|framework| visibility.lists(framework.id));

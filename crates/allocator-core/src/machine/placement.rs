@@ -305,7 +305,7 @@ impl Machine {
 
 /// Up to this many gangs are tried each time that something is free. The others are tried when
 /// agents are gathered for them.
-pub const MAX_GANGS_TRIED: usize = 16;
+const MAX_GANGS_TRIED: usize = 16;
 
 impl Machine {
     /// Places the gangs that are more entitled than everybody else who is demanding. They may have

@@ -6,7 +6,6 @@ use std::{
     fmt,
     io::Write as _,
     os::unix::process::CommandExt as _,
-    path::Path,
     process::{Command, Output, Stdio},
 };
 

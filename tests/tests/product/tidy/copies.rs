@@ -1,6 +1,6 @@
 //! Copied code: the same lines in two places.
 
-use super::{files, lengths::is_code, none, read};
+use super::{files, none, read};
 use std::{collections::BTreeMap, path::PathBuf};
 
 /// This many equal lines in a row are a copy.
@@ -50,4 +50,9 @@ fn a_copy_is_found() {
     ];
     let sources = sources.map(|(path, source)| (path.into(), source));
     assert_eq!(copies(&sources), ["b.rs:4 repeats a.rs:2: both can use one piece of code"]);
+}
+
+/// Whether people write the file, and it is no test.
+fn is_code(path: &std::path::Path) -> bool {
+    !path.iter().any(|part| part == "tests" || part == "gen")
 }

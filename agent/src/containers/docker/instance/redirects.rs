@@ -6,30 +6,22 @@
 use std::fs::{self, File};
 use std::io::{self, Read as _};
 use std::net::Ipv4Addr;
-use std::os::fd::{AsRawFd as _, OwnedFd};
+use std::os::fd::OwnedFd;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
-use aya_obj::generated::{
-    BPF_ALU, BPF_EXIT, BPF_JEQ, BPF_JMP, BPF_JNE, BPF_K, BPF_LDX, BPF_MEM, BPF_MOV, BPF_STX, BPF_W,
-    BPF_X, bpf_attach_type, bpf_insn, bpf_map_type, bpf_prog_type,
-};
+use aya_obj::generated::{bpf_attach_type, bpf_map_type, bpf_prog_type};
 
-use crate::bpf::{self, STACK, instruction};
+use crate::bpf;
 
 /// Has the ID of the boot and of the map. The map lives while a container uses it.
 const FILE: &str = "redirects";
 /// An instance has one entry for each of its networks. With a full map, services are replaced stop-first.
 const MAX_ENTRIES: u32 = 16_384;
-/// Offsets in `struct bpf_sock_addr` (linux/bpf.h).
-const USER_IP4: i16 = 4;
-const USER_IP6: i16 = 8;
-/// Java opens IPv6 sockets, and writes an IPv4 address behind these three words.
-const MAPPED_PREFIX: [[u8; 4]; 3] = [[0; 4], [0; 4], [0, 0, 0xff, 0xff]];
-const HOOKS: [(bpf_attach_type, bool); 3] = [
-    (bpf_attach_type::BPF_CGROUP_INET4_CONNECT, false),
-    (bpf_attach_type::BPF_CGROUP_INET6_CONNECT, true),
-    (bpf_attach_type::BPF_CGROUP_UDP4_SENDMSG, false),
+const HOOKS: [(bpf_attach_type, &str); 3] = [
+    (bpf_attach_type::BPF_CGROUP_INET4_CONNECT, "redirect4"),
+    (bpf_attach_type::BPF_CGROUP_INET6_CONNECT, "redirect6"),
+    (bpf_attach_type::BPF_CGROUP_UDP4_SENDMSG, "redirect4"),
 ];
 
 #[derive(Debug)]
@@ -59,10 +51,11 @@ impl Redirects {
     /// Applies the redirects to the processes in and below a cgroup. They still reach themselves at `own`.
     pub(super) fn attach(&self, cgroup: &Path, own: &[Ipv4Addr]) -> io::Result<()> {
         let cgroup = File::open(cgroup)?;
-        for (hook, is_v6) in HOOKS {
-            let program = program(self.0.as_raw_fd(), is_v6, own);
+        let own = bpf::create_set(&own.iter().map(Ipv4Addr::octets).collect::<Vec<_>>())?;
+        let maps = [("REDIRECTS", &self.0), ("OWN_ADDRESSES", &own)];
+        for (hook, name) in HOOKS {
             let kind = bpf_prog_type::BPF_PROG_TYPE_CGROUP_SOCK_ADDR;
-            bpf::attach_to_cgroup(&bpf::load(kind, Some(hook), &program)?, hook, &cgroup)?;
+            bpf::attach_to_cgroup(&bpf::load(name, kind, Some(hook), &maps)?, hook, &cgroup)?;
         }
         Ok(())
     }
@@ -95,36 +88,6 @@ fn is_covered(cgroup: &Path, groups: &str, release: &str) -> bool {
     let mut numbers = release.split('.').map(|number| number.parse().unwrap_or(0));
     let is_old = (numbers.next(), numbers.next()) < (Some(5), Some(15));
     is_below && !(is_old && groups.contains("net_cls"))
-}
-
-fn program(map: i32, is_v6: bool, own: &[Ipv4Addr]) -> Vec<bpf_insn> {
-    // Calls keep the context's register. Their result is in 0.
-    const CONTEXT: u8 = 6;
-    const WORD: u8 = 2;
-    const OTHER: u8 = 3;
-    let read = |from, offset| instruction(BPF_LDX | BPF_MEM | BPF_W, WORD, from, offset, 0);
-    let write = |to, offset| instruction(BPF_STX | BPF_MEM | BPF_W, to, WORD, offset, 0);
-    // A constant in the jump itself would be widened with its sign.
-    let pass_if = |comparison, word: [u8; 4]| {
-        let constant =
-            instruction(BPF_ALU | BPF_MOV | BPF_K, OTHER, 0, 0, i32::from_ne_bytes(word));
-        [constant, instruction(BPF_JMP | comparison | BPF_X, WORD, OTHER, 0, 0)]
-    };
-    let mut program = vec![bpf::copy(CONTEXT, 1)];
-    for (word, at) in MAPPED_PREFIX.into_iter().zip(0..).filter(|_| is_v6) {
-        program.push(read(CONTEXT, USER_IP6 + 4 * at));
-        program.extend(pass_if(BPF_JNE, word));
-    }
-    let destination = if is_v6 { USER_IP6 + 12 } else { USER_IP4 };
-    program.push(read(CONTEXT, destination));
-    program.extend(own.iter().flat_map(|own| pass_if(BPF_JEQ, own.octets())));
-    program.push(write(STACK, -4));
-    program.extend(bpf::look_up_or_skip(map));
-    program.extend([read(0, 0), write(CONTEXT, destination)]);
-    bpf::aim_jumps_at_end(&mut program);
-    let allow = instruction(BPF_ALU | BPF_MOV | BPF_K, 0, 0, 0, 1);
-    program.extend([allow, instruction(BPF_JMP | BPF_EXIT, 0, 0, 0, 0)]);
-    program
 }
 
 #[cfg(test)]

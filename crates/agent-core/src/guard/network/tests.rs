@@ -133,3 +133,14 @@ fn a_limit_that_nobody_reaches_is_lifted() {
     link.run(2);
     assert!(link.pacer.limit().is_none());
 }
+
+#[test]
+fn background_traffic_does_not_count_and_requests_count_for_a_while() {
+    let (mut owners, second) = (OwnerActivity::default(), Duration::from_secs(1));
+    let mut after = |packets| {
+        owners.observe(second, packets);
+        owners.is_active()
+    };
+    assert_eq!([4; 8].map(&mut after), [false; 8]);
+    assert_eq!([20, 0, 0, 0, 0, 0].map(&mut after), [true, true, true, true, true, false]);
+}

@@ -9,7 +9,6 @@ use crate::{
     },
     model::{
         agent_status::Standing,
-        agents::Agent,
         allocations::Kept,
         filter::{Filters, Hides},
         node::Node,
