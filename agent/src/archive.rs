@@ -25,8 +25,8 @@ pub fn pack(path: &Path, name: &Path, into: impl Write) -> io::Result<()> {
             }
             Ok(())
         });
-        added.map_err(|fault| {
-            io::Error::new(fault.kind(), format!("{}: {fault}", path.display()))
+        added.map_err(|error| {
+            io::Error::new(error.kind(), format!("{}: {error}", path.display()))
         })?;
     }
     archive.into_inner()?.flush()

@@ -20,7 +20,7 @@ use crate::{
 use clap::{Args, ValueEnum};
 use headroom_agent_core::{forecast, guard::Protection};
 use headroom_allocator_core::reservation::Parts;
-use headroom_client::discovery::{Allocators, settings_fault};
+use headroom_client::discovery::{Allocators, settings_error};
 use headroom_server::log::Log;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use std::{
@@ -389,7 +389,7 @@ impl Config {
         // The error repeats the line.
         toml::from_str(&text).map_err(|error: toml::de::Error| ConfigError::Parse {
             path: path.to_owned(),
-            message: settings_fault(&error.to_string()),
+            message: settings_error(&error.to_string()),
         })
     }
 

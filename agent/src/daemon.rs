@@ -270,9 +270,9 @@ fn leave(tree: Option<&Tree>) {
     let running: usize = tree.into_iter().flat_map(Tree::with_predecessors).flat_map(remain).sum();
     info!(running, "shutting down; tasks keep running");
     if let Some(tree) = tree.filter(|_| running == 0)
-        && let Err(fault) = tree.remove()
+        && let Err(error) = tree.remove()
     {
-        warn!("cannot remove the agent's cgroups: {fault}");
+        warn!("cannot remove the agent's cgroups: {error}");
     }
 }
 
@@ -360,8 +360,8 @@ fn find_gpus(config: &Config, tree: Option<&Tree>, hello: &mut wire::Hello) -> V
     match gpus::find() {
         Ok(mut found) => {
             found.truncate(config.gpus.map_or(usize::MAX, |count| count as usize));
-            if let Err(fault) = cgroup::can_limit_gpus(tree) {
-                let reason = format!("a task could open the GPUs of others: {fault}");
+            if let Err(error) = cgroup::can_limit_gpus(tree) {
+                let reason = format!("a task could open the GPUs of others: {error}");
                 hello.absences.push(wire::Absence { signal: GPUS.into(), reason });
                 found.iter_mut().for_each(|gpu| gpu.minor = None);
             }
@@ -373,12 +373,12 @@ fn find_gpus(config: &Config, tree: Option<&Tree>, hello: &mut wire::Hello) -> V
             }
             found
         }
-        Err(fault) => {
+        Err(error) => {
             let reason = match config.gpus {
-                Some(_) => format!("GPUs are only counted, no task has one to itself: {fault}"),
+                Some(_) => format!("GPUs are only counted, no task has one to itself: {error}"),
                 // Most nodes have neither GPUs nor the library.
-                None if gpus::is_without_library(&fault) => return Vec::new(),
-                None => format!("NVIDIA's driver names none: {fault}"),
+                None if gpus::is_without_library(&error) => return Vec::new(),
+                None => format!("NVIDIA's driver names none: {error}"),
             };
             warn!("{GPUS}: {reason}");
             hello.absences.push(wire::Absence { signal: GPUS.into(), reason });

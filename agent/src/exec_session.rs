@@ -37,7 +37,7 @@ pub(crate) async fn answer(
 ) {
     let mut caller = match call_back(order.ticket.clone(), &allocators, settings).await {
         Ok(caller) => caller,
-        Err(fault) => return warn!("cannot answer `headroom exec`: {fault}"),
+        Err(error) => return warn!("cannot answer `headroom exec`: {error}"),
     };
     let done = match SESSIONS.try_acquire() {
         Ok(_place) => run_session(order, (&layout, &access), &mut caller).await,

@@ -87,7 +87,7 @@ pub fn run(
     for (at, uri) in uris.iter().enumerate() {
         let name = uri.file_name()?;
         let place = uri.place(sandbox)?;
-        let create = || create(uri, sandbox, &place).map_err(|fault| uri.write(&place, fault));
+        let create = || create(uri, sandbox, &place).map_err(|error| uri.write(&place, error));
         let kind = uri.archive_kind(&name);
         let cached = match fetch.cache.as_ref().filter(|_| uri.cache && uri.is_remote()) {
             Some(dir) => {
@@ -108,7 +108,7 @@ pub fn run(
             None => {
                 let mut file = create()?;
                 client.fetch(uri, &place, &file, &mut budget)?;
-                file.rewind().map_err(|fault| uri.read(&place, fault))?;
+                file.rewind().map_err(|error| uri.read(&place, error))?;
                 file
             }
         };

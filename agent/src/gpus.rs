@@ -245,8 +245,8 @@ mod tests {
         table.none_starts();
         assert_eq!(table.give(GpuRequest::Whole(1), held()).unwrap(), ["GPU-0"]);
         assert_eq!(table.minors(&["GPU-3".into(), "GPU-1".into()]), Some(vec![1, 3]));
-        let told = table.environment(&["GPU-0".into()], GpuRequest::Whole(1));
-        assert_eq!(told[0], ("CUDA_VISIBLE_DEVICES", "GPU-0".to_owned()));
+        let reported = table.environment(&["GPU-0".into()], GpuRequest::Whole(1));
+        assert_eq!(reported[0], ("CUDA_VISIBLE_DEVICES", "GPU-0".to_owned()));
         assert_eq!(table.environment(&[], GpuRequest::Whole(0))[1].1, "void");
         let counted = GpuTable::default().give(GpuRequest::Whole(3), held());
         assert!(counted.unwrap().is_empty());
@@ -264,9 +264,9 @@ mod tests {
             table.give(share(4), held()).is_err()
                 && table.give(GpuRequest::Whole(1), held()).is_err()
         );
-        let told = table.environment(&["GPU-2".into()], share(3));
+        let reported = table.environment(&["GPU-2".into()], share(3));
         assert_eq!(
-            told[2..],
+            reported[2..],
             [
                 ("HEADROOM_GPU_MEMORY_MIB", "250".to_owned()),
                 ("CUDA_MPS_PINNED_DEVICE_MEM_LIMIT", "0=250M".to_owned()),

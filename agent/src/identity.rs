@@ -49,8 +49,8 @@ impl IdentityFile {
 
     /// Stores the identity. If that fails, the agent asks for a new id at its next start.
     pub fn store(&self, identity: &Identity) {
-        if let Err(fault) = checkpoint::save(&self.0, identity) {
-            warn!("cannot store the agent's identity: {fault}");
+        if let Err(error) = checkpoint::save(&self.0, identity) {
+            warn!("cannot store the agent's identity: {error}");
         }
     }
 }

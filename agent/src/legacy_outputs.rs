@@ -69,8 +69,8 @@ impl LegacyOutputs {
         info!("rotates the outputs of {} tasks of an earlier release", self.tasks.len());
         while !self.tasks.is_empty() {
             for (id, sandbox) in &self.tasks {
-                if let Err(fault) = self.shorten(id, sandbox) {
-                    warn!(container = id, "cannot rotate its output: {fault}");
+                if let Err(error) = self.shorten(id, sandbox) {
+                    warn!(container = id, "cannot rotate its output: {error}");
                 }
             }
             self.tasks.retain(|(id, _)| self.layout.container(id).exists());
@@ -182,7 +182,7 @@ impl Sandbox {
 fn tolerate_missing(done: Result<(), Errno>) -> io::Result<()> {
     match done {
         Ok(()) | Err(Errno::ENOENT) => Ok(()),
-        Err(fault) => Err(fault.into()),
+        Err(error) => Err(error.into()),
     }
 }
 

@@ -48,7 +48,7 @@ pub fn set(state_dir: &Path, on: bool) -> io::Result<()> {
         return fs::write(file, TEXT);
     }
     match fs::remove_file(file) {
-        Err(fault) if fault.kind() == io::ErrorKind::NotFound => Ok(()),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         done => done,
     }
 }

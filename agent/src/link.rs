@@ -155,7 +155,7 @@ impl Link {
             let began = Instant::now();
             let ended = match self.connect().await {
                 Ok((up, down)) => self.serve(up, down).await,
-                Err(fault) => fault,
+                Err(error) => error,
             };
             self.registration.send_replace(match &ended {
                 LinkError::Refused(reason) => Registration::Refused(reason.clone()),
@@ -372,9 +372,9 @@ impl Link {
                 ));
                 Ok(())
             }
-            Down::Peers(told) if self.session.obeys(told.epoch) => {
-                let told = peers::seen_from_here(told, &self.members.allocators().place());
-                self.order(tasks::Message::Peers(told))
+            Down::Peers(reported) if self.session.obeys(reported.epoch) => {
+                let reported = peers::seen_from_here(reported, &self.members.allocators().place());
+                self.order(tasks::Message::Peers(reported))
             }
             Down::Launch(_)
             | Down::AskDocker(_)
@@ -389,8 +389,8 @@ impl Link {
                 error!("refused an order of an older allocator");
                 Ok(())
             }
-            Down::Membership(told) => {
-                let has_changed = self.members.obey(&told)?;
+            Down::Membership(reported) => {
+                let has_changed = self.members.obey(&reported)?;
                 if has_changed { Err(LinkError::MembershipChanged) } else { Ok(()) }
             }
             Down::ToExecutor(said) => self.order(tasks::Message::ToExecutor(said)),

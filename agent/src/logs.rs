@@ -14,7 +14,7 @@ use crate::{
     safe_path,
     supervisor::{EXIT_FILE, SupervisorError, SupervisorHandle},
 };
-use headroom_allocator_core::names::name_fault;
+use headroom_allocator_core::names::name_error;
 use headroom_proto::v1 as wire;
 use nix::{
     errno::Errno,
@@ -132,7 +132,7 @@ fn sandbox_beside(newest: PathBuf, container: &str) -> Option<PathBuf> {
         return Some(newest);
     }
     let runs = newest.parent().filter(|runs| runs.ends_with("runs"))?;
-    Some(runs.join(container)).filter(|it| name_fault(container).is_none() && it.is_dir())
+    Some(runs.join(container)).filter(|it| name_error(container).is_none() && it.is_dir())
 }
 
 /// Sends a signal to the task's main process.
@@ -189,8 +189,8 @@ fn open_all(
 ) -> io::Result<Vec<(File, u64)>> {
     let own = open_series(|at| match File::open(layout.output(id, stream, at)) {
         Ok(file) => file.metadata().map(|data| Some((file, data.len()))),
-        Err(fault) if fault.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(fault) => Err(fault),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(error),
     })?;
     if !own.is_empty() {
         return Ok(own);

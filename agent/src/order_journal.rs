@@ -36,9 +36,9 @@ impl OrderJournal {
             fs::create_dir_all(&dir)?;
             Ok(dir)
         });
-        if let Err(fault) = &dir {
+        if let Err(error) = &dir {
             let path = orders.display();
-            warn!("cannot store orders in {path}, so a crash of the agent can lose some: {fault}");
+            warn!("cannot store orders in {path}, so a crash of the agent can lose some: {error}");
         }
         Self { dir: dir.ok() }
     }
@@ -57,8 +57,8 @@ impl OrderJournal {
         let Some(dir) = &self.dir else { return false };
         let file = dir.join(format!("{kind}{handle}"));
         let stored = checkpoint::save_bytes_volatile(&file, &order.encode_to_vec());
-        if let Err(fault) = &stored {
-            warn!("cannot store an order, so a crash of the agent can lose it: {fault}");
+        if let Err(error) = &stored {
+            warn!("cannot store an order, so a crash of the agent can lose it: {error}");
         }
         stored.is_ok()
     }
@@ -94,7 +94,7 @@ pub(crate) fn first(order: &wire::LaunchGroup) -> u64 {
 
 fn remove_others(orders: &Path, current: &Path) -> io::Result<()> {
     let entries = match fs::read_dir(orders) {
-        Err(fault) if fault.kind() == io::ErrorKind::NotFound => return Ok(()),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         entries => entries?,
     };
     for entry in entries {
@@ -112,20 +112,20 @@ fn remove_others(orders: &Path, current: &Path) -> io::Result<()> {
 fn read(path: &Path) -> Option<(u64, Message)> {
     let name = path.file_name()?.to_str()?;
     let read = || -> Result<_, String> {
-        let bytes = fs::read(path).map_err(|fault| fault.to_string())?;
+        let bytes = fs::read(path).map_err(|error| error.to_string())?;
         if name.starts_with(LAUNCH) && path.extension().is_none() {
-            let launch = wire::Launch::decode(&*bytes).map_err(|fault| fault.to_string())?;
+            let launch = wire::Launch::decode(&*bytes).map_err(|error| error.to_string())?;
             return Ok((launch.handle, Message::Launch(Box::new(launch))));
         }
         if name.starts_with(GROUP) && path.extension().is_none() {
-            let order = wire::LaunchGroup::decode(&*bytes).map_err(|fault| fault.to_string())?;
+            let order = wire::LaunchGroup::decode(&*bytes).map_err(|error| error.to_string())?;
             return Ok((first(&order), Message::LaunchGroup(order)));
         }
         Err("it is no order".to_owned())
     };
     read()
-        .inspect_err(|fault| {
-            error!("removed {}: {fault}", path.display());
+        .inspect_err(|error| {
+            error!("removed {}: {error}", path.display());
             let _ = fs::remove_file(path);
         })
         .ok()

@@ -55,8 +55,8 @@ impl SandboxCollector {
         self.follow_clock();
         let max_age = max_age(self.layout.state(), self.delay, self.headroom_percent);
         let collected = collect(&self.layout, max_age, SystemTime::now());
-        for fault in &collected.faults {
-            warn!("cannot remove a sandbox: {fault}");
+        for error in &collected.faults {
+            warn!("cannot remove a sandbox: {error}");
         }
         if collected.removed > 0 {
             info!(
@@ -69,8 +69,8 @@ impl SandboxCollector {
         inputs::trim(&self.layout, self.cache_bytes);
         let users = fs::read_dir(self.layout.cache()).into_iter().flatten().flatten();
         let users: Vec<_> = users.map(|user| user.path()).collect();
-        if let Err(fault) = fetcher::make_room(&users, self.cache_bytes) {
-            warn!("cannot clean up the cache of fetched files: {fault}");
+        if let Err(error) = fetcher::make_room(&users, self.cache_bytes) {
+            warn!("cannot clean up the cache of fetched files: {error}");
         }
     }
 
@@ -84,8 +84,8 @@ impl SandboxCollector {
             warn!("the clock jumped by {hours} h, or the node was off; sandboxes keep their ages");
             gc::shift(&self.layout, leap_ms, SystemTime::now());
         }
-        if let Err(fault) = checkpoint::save_volatile(&path, &now) {
-            warn!("a clock jump may go unnoticed: {fault}");
+        if let Err(error) = checkpoint::save_volatile(&path, &now) {
+            warn!("a clock jump may go unnoticed: {error}");
         }
     }
 }

@@ -19,7 +19,7 @@ use headroom_allocator_core::{
     machine::Settings,
     roles::is_role_name,
 };
-use headroom_client::discovery::{EnsembleUrl, settings_fault};
+use headroom_client::discovery::{EnsembleUrl, settings_error};
 use serde::Deserialize;
 use std::{
     collections::BTreeMap,
@@ -204,7 +204,7 @@ impl Config {
         toml::from_str(&text).map_err(|error| ConfigError::Wrong {
             path: path.to_owned(),
             // The error repeats the line.
-            message: settings_fault(&error.to_string()),
+            message: settings_error(&error.to_string()),
         })
     }
 

@@ -1,4 +1,4 @@
-//! What the caller of a request may do. Each request gets its [`Rights`] at the [`entrance`],
+//! What the caller of a request may do. Each request gets its [`Rights`] at the [`middleware`],
 //! before any service sees it. `headroom_allocator_core::authorize` has the rules.
 
 mod audit;
@@ -30,7 +30,7 @@ use headroom_allocator_core::{
     authorize::{Account, Action, Denied, Owner, Principal, Thing, User},
     command::{Caller, Command, FrameworkInfo},
     ids::FrameworkId,
-    names::name_fault,
+    names::name_error,
 };
 use headroom_server::users;
 use nix::unistd::geteuid;
@@ -150,7 +150,7 @@ impl Rights {
             _ if !proved.is_empty() => &proved,
             Some(user) => user,
             None if self.is_lasting && self.are_all() => own_user(),
-            None if self.are_all() && name_fault(login).is_none() => login,
+            None if self.are_all() && name_error(login).is_none() => login,
             None => &*self.who,
         };
         Viewer { name: name.to_owned(), proved: proved.clone(), principal: self.principal.clone() }

@@ -1,7 +1,8 @@
 //! Why the allocator ends.
 
 use crate::{
-    config::ConfigError, driver::CallError, registry::RegistryError, rights::rule_files::FileFault,
+    config::ConfigError, driver::CallError, registry::RegistryError,
+    rights::rule_files::FileProblem,
 };
 use headroom_allocator_core::machine::Refusal;
 use headroom_client::discovery::{EnsembleUrl, NoSession};
@@ -16,7 +17,7 @@ pub enum ServeError {
     Config(#[from] ConfigError),
     /// A file of Mesos with principals or rules can't be used.
     #[error(transparent)]
-    Rules(#[from] FileFault),
+    Rules(#[from] FileProblem),
     /// The cluster's key can't be used.
     #[error(transparent)]
     Key(#[from] headroom_tls::KeyError),

@@ -2,7 +2,7 @@
 //! revocable resources.
 
 use crate::{
-    fault::Fault,
+    error::BenchError,
     others::{SERVICES, Services},
     process::{Memory, cpu_time, memory},
     runtime::start,
@@ -71,10 +71,10 @@ pub struct Measured {
 /// Starts an allocator and an agent, runs the tasks and measures the agent.
 ///
 /// # Errors
-/// [`Fault::Absent`] without root. Otherwise a process did not start or did not answer.
-pub fn measure(quick: bool) -> Result<Measured, Fault> {
+/// [`BenchError::Absent`] without root. Otherwise a process did not start or did not answer.
+pub fn measure(quick: bool) -> Result<Measured, BenchError> {
     if !geteuid().is_root() {
-        return Err(Fault::Absent("cgroups and kernel programs need root".to_owned()));
+        return Err(BenchError::Absent("cgroups and kernel programs need root".to_owned()));
     }
     let runtime = start(Builder::new_current_thread().enable_all())?;
     // The tasks leave half of it. Memory that they have asked for is not lent in their first two hours.
@@ -82,15 +82,15 @@ pub fn measure(quick: bool) -> Result<Measured, Fault> {
     let node = format!("cpus = {NODE_CPUS:.1}\nmemory_mib = {memory:.1}\n");
     let settings = Settings::default().agent("forecast_young_s = 2\nforecast_horizon_s = 3\n");
     let cluster = Cluster::start_separately(&settings.agent(&node));
-    runtime.block_on(measure_on(&cluster, quick)).map_err(|fault| match fault {
-        Fault::Waited(what) => {
-            Fault::Waited(format!("{what}; the agent's log:\n{}", cluster.agent().log()))
+    runtime.block_on(measure_on(&cluster, quick)).map_err(|error| match error {
+        BenchError::Waited(what) => {
+            BenchError::Waited(format!("{what}; the agent's log:\n{}", cluster.agent().log()))
         }
         other => other,
     })
 }
 
-async fn measure_on(cluster: &Cluster, quick: bool) -> Result<Measured, Fault> {
+async fn measure_on(cluster: &Cluster, quick: bool) -> Result<Measured, BenchError> {
     let url = format!("http://{}", cluster.address());
     let (settle, window) = if quick { (QUICK_SETTLE, QUICK_WINDOW) } else { (SETTLE, WINDOW) };
     let info = v1::FrameworkInfo { name: "bench-sleepers".to_owned(), ..Default::default() };
@@ -114,7 +114,7 @@ async fn measure_on(cluster: &Cluster, quick: bool) -> Result<Measured, Fault> {
 
     let (measurement_mode, lent_tasks) = agent_state(&url).await?;
     if lent_tasks != 1 {
-        return Err(Fault::Core(format!("{lent_tasks} tasks run on lent resources, not 1")));
+        return Err(BenchError::Core(format!("{lent_tasks} tasks run on lent resources, not 1")));
     }
     let supervisors = cluster.workspace.cgroups.supervisors();
     let mut supervisors_memory = Memory { pss_mib: Some(0.0), ..Memory::default() };
@@ -151,7 +151,7 @@ fn sleeper(name: &str, cpus: f64, memory_mib: f64) -> v1::TaskInfo {
 }
 
 /// Subscribes a framework that gets revocable offers because its role is opportunistic.
-async fn subscribe_lent(address: &str) -> Result<(Framework, Streaming<Event>), Fault> {
+async fn subscribe_lent(address: &str) -> Result<(Framework, Streaming<Event>), BenchError> {
     let mut operator = OperatorClient::new(connect(address).await?);
     let role = v1::SetRoleRequest {
         name: LENT_ROLE.to_owned(),
@@ -159,7 +159,7 @@ async fn subscribe_lent(address: &str) -> Result<(Framework, Streaming<Event>), 
         gpu_shares: None,
         ..Default::default()
     };
-    operator.set_role(role).await.map_err(Fault::call("set_role"))?;
+    operator.set_role(role).await.map_err(BenchError::call("set_role"))?;
     let info = v1::FrameworkInfo {
         name: "bench-lent".to_owned(),
         role: LENT_ROLE.to_owned(),
@@ -175,8 +175,8 @@ async fn subscribe_lent(address: &str) -> Result<(Framework, Streaming<Event>), 
 
 /// Limits the time of `run` as a whole: heartbeats keep coming, so waiting for the next event never
 /// times out.
-async fn with_timeout(run: impl Future<Output = Result<(), Fault>>) -> Result<(), Fault> {
-    timeout(LONG * 2, run).await.map_err(|_| Fault::Waited("all tasks to run".to_owned()))?
+async fn with_timeout(run: impl Future<Output = Result<(), BenchError>>) -> Result<(), BenchError> {
+    timeout(LONG * 2, run).await.map_err(|_| BenchError::Waited("all tasks to run".to_owned()))?
 }
 
 /// Launches all tasks on the first offer and waits until all of them run.
@@ -184,7 +184,7 @@ pub(crate) async fn run(
     framework: &mut Framework,
     events: &mut Streaming<Event>,
     tasks: Vec<v1::TaskInfo>,
-) -> Result<(), Fault> {
+) -> Result<(), BenchError> {
     let mut missing = tasks.len();
     let mut tasks = Some(tasks);
     while missing > 0 {
@@ -200,7 +200,7 @@ pub(crate) async fn run(
                 match status.state() {
                     TaskState::Running => missing -= 1,
                     TaskState::Staging => {}
-                    _ => return Err(Fault::Core(format!("a task does not run: {status:?}"))),
+                    _ => return Err(BenchError::Core(format!("a task does not run: {status:?}"))),
                 }
             }
             _ => {}
@@ -213,7 +213,7 @@ async fn measure_window(
     cluster: &Cluster,
     lent_tasks: usize,
     window: Duration,
-) -> Result<Window, Fault> {
+) -> Result<Window, BenchError> {
     let (agent, allocator) = (cluster.agent().pid(), cluster.allocator().pid());
     let start = Instant::now();
     let before = (cpu_time(agent)?, cpu_time(allocator)?);
@@ -232,26 +232,26 @@ async fn measure_window(
     })
 }
 
-async fn cluster(address: &str) -> Result<v1::Cluster, Fault> {
+async fn cluster(address: &str) -> Result<v1::Cluster, BenchError> {
     let mut operator = OperatorClient::new(connect(address).await?);
     let answer =
         operator.get_cluster(v1::GetClusterRequest { ended: false, ..Default::default() }).await;
-    answer.map(tonic::Response::into_inner).map_err(Fault::call("get_cluster"))
+    answer.map(tonic::Response::into_inner).map_err(BenchError::call("get_cluster"))
 }
 
 /// The agent's source of measurements, and the number of tasks on revocable resources.
-async fn agent_state(address: &str) -> Result<(String, usize), Fault> {
+async fn agent_state(address: &str) -> Result<(String, usize), BenchError> {
     let cluster = cluster(address).await?;
     let measurement_mode = cluster.agents.first().map_or("", |agent| &agent.rung);
     let measurement_mode = headroom_proto::measurement_mode(measurement_mode).to_owned();
     Ok((measurement_mode, cluster.tasks.iter().filter(|task| task.revocable).count()))
 }
 
-async fn wait_until_none_runs(address: &str) -> Result<(), Fault> {
+async fn wait_until_none_runs(address: &str) -> Result<(), BenchError> {
     let deadline = Instant::now() + LONG;
     while !cluster(address).await?.tasks.is_empty() {
         if Instant::now() > deadline {
-            return Err(Fault::Waited("the tasks to end".to_owned()));
+            return Err(BenchError::Waited("the tasks to end".to_owned()));
         }
         sleep(Duration::from_millis(100)).await;
     }

@@ -2,7 +2,7 @@
 
 use crate::{
     agent_cost::run,
-    fault::Fault,
+    error::BenchError,
     latency::{Latencies, Latency},
     runtime::start,
     wire::{Framework, resources},
@@ -39,10 +39,10 @@ pub struct Measured {
 /// Starts the containers, and kills and restarts their agent.
 ///
 /// # Errors
-/// [`Fault::Absent`] without root. Otherwise a container or the agent did not start.
-pub fn measure(quick: bool) -> Result<Measured, Fault> {
+/// [`BenchError::Absent`] without root. Otherwise a container or the agent did not start.
+pub fn measure(quick: bool) -> Result<Measured, BenchError> {
     if !can_run() {
-        return Err(Fault::Absent("cgroups need root".to_owned()));
+        return Err(BenchError::Absent("cgroups need root".to_owned()));
     }
     let (containers, restarts) = if quick { (20, 2) } else { (CONTAINERS, RESTARTS) };
     let listen = format!("127.0.0.1:{}", free_port());
@@ -79,7 +79,7 @@ pub fn measure(quick: bool) -> Result<Measured, Fault> {
 async fn launch(
     address: &str,
     containers: usize,
-) -> Result<(Framework, Streaming<v1::Event>), Fault> {
+) -> Result<(Framework, Streaming<v1::Event>), BenchError> {
     let info = v1::FrameworkInfo {
         name: "bench".to_owned(),
         failover_timeout_ms: 3_600_000,
@@ -100,7 +100,7 @@ async fn launch(
 }
 
 /// The cumulative counters of all containers, as soon as the agent has them.
-fn counters(address: &str, containers: usize) -> Result<BTreeMap<String, f64>, Fault> {
+fn counters(address: &str, containers: usize) -> Result<BTreeMap<String, f64>, BenchError> {
     let deadline = Instant::now() + TIMEOUT;
     loop {
         let found = try_get(address, "/monitor/statistics").ok().and_then(|(_, body)| {
@@ -118,7 +118,7 @@ fn counters(address: &str, containers: usize) -> Result<BTreeMap<String, f64>, F
             return Ok(found);
         }
         if Instant::now() > deadline {
-            return Err(Fault::Waited("the counters of all containers".to_owned()));
+            return Err(BenchError::Waited("the counters of all containers".to_owned()));
         }
         sleep(POLL);
     }

@@ -2,7 +2,7 @@
 
 use crate::{
     cluster::{self, Cluster, SLOTS, Shape, finished, slot},
-    fault::Fault,
+    error::BenchError,
     latency::{Latencies, Latency},
 };
 use headroom_allocator_core::{
@@ -62,7 +62,7 @@ pub struct Measured {
 ///
 /// # Errors
 /// The core's answer did not fit the workload.
-pub fn measure(quick: bool) -> Result<Vec<Measured>, Fault> {
+pub fn measure(quick: bool) -> Result<Vec<Measured>, BenchError> {
     let mut all = Vec::new();
     for shape in SHAPES {
         let samples = if shape.agents >= 10_000 { 10_000 } else { 20_000 };
@@ -76,7 +76,7 @@ pub fn measure(quick: bool) -> Result<Vec<Measured>, Fault> {
     Ok(all)
 }
 
-fn measure_case(case: Case, shape: Shape, samples: usize) -> Result<Latency, Fault> {
+fn measure_case(case: Case, shape: Shape, samples: usize) -> Result<Latency, BenchError> {
     match case {
         Case::Joined => joined(shape, samples),
         Case::Requested => {
@@ -108,8 +108,8 @@ fn measure_case(case: Case, shape: Shape, samples: usize) -> Result<Latency, Fau
 /// Calls `once` to warm up, then times it.
 fn collect(
     samples: usize,
-    mut once: impl FnMut() -> Result<Duration, Fault>,
-) -> Result<Latency, Fault> {
+    mut once: impl FnMut() -> Result<Duration, BenchError>,
+) -> Result<Latency, BenchError> {
     for _ in 0..samples / WARM_UP_PART {
         once()?;
     }
@@ -126,7 +126,7 @@ fn too_large() -> Amounts {
 
 /// Ends a task. The framework that is offered its resources launches a task there and requests
 /// resources for the next.
-fn freed(cluster: &mut Cluster) -> Result<Duration, Fault> {
+fn freed(cluster: &mut Cluster) -> Result<Duration, BenchError> {
     let at = end_a_task(cluster)?;
     let (took, offer, to) = at.1;
     acknowledge(cluster, at.0)?;
@@ -138,7 +138,7 @@ type Offered = (Duration, OfferId, Caller);
 
 /// Ends a running task chosen at random. Returns its index, the time the core took, and the offer
 /// of its resources.
-fn end_a_task(cluster: &mut Cluster) -> Result<(usize, Offered), Fault> {
+fn end_a_task(cluster: &mut Cluster) -> Result<(usize, Offered), BenchError> {
     let at = cluster.below(cluster.running.len());
     let task = cluster.running[at].clone();
     let status = Box::new(finished(&task));
@@ -148,21 +148,21 @@ fn end_a_task(cluster: &mut Cluster) -> Result<(usize, Offered), Fault> {
     Ok((at, (took, offer, to)))
 }
 
-fn acknowledge(cluster: &mut Cluster, at: usize) -> Result<(), Fault> {
+fn acknowledge(cluster: &mut Cluster, at: usize) -> Result<(), BenchError> {
     let task = cluster.running[at].clone();
     cluster.apply(Command::Acknowledge { caller: task.owner, task: task.name, uuid: [7; 16] })
 }
 
 /// Framework `to` launches a task on the offer, in place of the task at index `at`, and requests
 /// resources for the next.
-fn take(cluster: &mut Cluster, at: usize, to: Caller, offer: OfferId) -> Result<(), Fault> {
+fn take(cluster: &mut Cluster, at: usize, to: Caller, offer: OfferId) -> Result<(), BenchError> {
     let state = cluster.machine().state();
     let framework = state.frameworks.get(&to.framework);
     let name = framework.and_then(|framework| {
         let mut wanted = state.seats.wanted_by(framework);
         wanted.find_map(|wanted| wanted.all().map(|(name, _)| &**name).next()).map(str::to_owned)
     });
-    let name = name.ok_or_else(|| Fault::Core("an offer to one that wants nothing".into()))?;
+    let name = name.ok_or_else(|| BenchError::Core("an offer to one that wants nothing".into()))?;
     let launch =
         RequestedTask { name: name.clone(), request: slot().into(), ..RequestedTask::default() };
     cluster.apply(Command::Accept {
@@ -179,7 +179,7 @@ fn take(cluster: &mut Cluster, at: usize, to: Caller, offer: OfferId) -> Result<
 }
 
 /// Ends a task. The first framework that is offered its resources declines, the second accepts.
-fn declined(cluster: &mut Cluster) -> Result<Duration, Fault> {
+fn declined(cluster: &mut Cluster) -> Result<Duration, BenchError> {
     let (at, (_, offer, first)) = end_a_task(cluster)?;
     let took = cluster.timed(Command::Decline {
         caller: first,
@@ -196,7 +196,7 @@ fn declined(cluster: &mut Cluster) -> Result<Duration, Fault> {
 
 /// A framework requests resources for one task, is offered them, and gives up both the request and
 /// the offer.
-fn requested(cluster: &mut Cluster) -> Result<Duration, Fault> {
+fn requested(cluster: &mut Cluster) -> Result<Duration, BenchError> {
     let caller = cluster.any_framework();
     let command = cluster.one_more(caller, slot());
     let took = cluster.timed(command)?;
@@ -207,7 +207,7 @@ fn requested(cluster: &mut Cluster) -> Result<Duration, Fault> {
 }
 
 /// Fills as many clusters as the number of samples needs; the first one only warms up.
-fn joined(shape: Shape, samples: usize) -> Result<Latency, Fault> {
+fn joined(shape: Shape, samples: usize) -> Result<Latency, BenchError> {
     let mut latencies = Latencies::default();
     for round in 0..=samples.div_ceil(shape.agents) {
         let mut cluster = Cluster::without_agents(shape)?;

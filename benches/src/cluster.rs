@@ -5,7 +5,7 @@
 //! the agents' registrations with their running tasks. So even 10,000 agents are ready within a
 //! second.
 
-use crate::fault::Fault;
+use crate::error::BenchError;
 use headroom_allocator_core::{
     command::{
         AgentHello, AgentReport, Caller, Command, FrameworkInfo, HeldTask, TaskUsage, Usage, Want,
@@ -86,7 +86,7 @@ impl Cluster {
     ///
     /// # Errors
     /// The core refused a command.
-    pub fn without_agents(shape: Shape) -> Result<Self, Fault> {
+    pub fn without_agents(shape: Shape) -> Result<Self, BenchError> {
         let mut cluster = Self::restored(shape.frameworks, &[])?;
         cluster.subscribe(shape.frameworks)?;
         Ok(cluster)
@@ -99,7 +99,7 @@ impl Cluster {
     pub fn occupied(
         shape: Shape,
         mut occupied: impl FnMut(&mut Self) -> u64,
-    ) -> Result<Self, Fault> {
+    ) -> Result<Self, BenchError> {
         let ids: Vec<_> = (0..shape.agents).map(|at| AgentId::from_number(former(at))).collect();
         let mut cluster = Self::restored(shape.frameworks, &ids)?;
         cluster.subscribe(shape.frameworks)?;
@@ -113,7 +113,7 @@ impl Cluster {
         Ok(cluster)
     }
 
-    fn restored(frameworks: usize, agents: &[AgentId]) -> Result<Self, Fault> {
+    fn restored(frameworks: usize, agents: &[AgentId]) -> Result<Self, BenchError> {
         let mut machine = Machine::new(Settings::default(), FORMER_EPOCH + 1);
         let frameworks = (0..frameworks)
             .map(|at| Record::Framework(FrameworkId::from_number(former(at)), info(at).into()));
@@ -122,7 +122,7 @@ impl Cluster {
             .enumerate()
             .map(|(at, id)| Record::Agent(*id, hostname(at).as_str().into()));
         let restored = machine.restore(Time::ZERO, frameworks.chain(agents));
-        restored.map_err(|problem| Fault::Core(problem.to_string()))?;
+        restored.map_err(|problem| BenchError::Core(problem.to_string()))?;
         Ok(Self {
             machine,
             now: Time::ZERO,
@@ -134,7 +134,7 @@ impl Cluster {
         })
     }
 
-    fn subscribe(&mut self, frameworks: usize) -> Result<(), Fault> {
+    fn subscribe(&mut self, frameworks: usize) -> Result<(), BenchError> {
         for at in 0..frameworks {
             let framework = FrameworkId::from_number(former(at));
             let session = at as u64 + 1;
@@ -150,7 +150,7 @@ impl Cluster {
     }
 
     /// Registers an agent again with its running tasks, and sends a report of them.
-    fn bring(&mut self, id: AgentId, at: usize, tasks: u64) -> Result<(), Fault> {
+    fn bring(&mut self, id: AgentId, at: usize, tasks: u64) -> Result<(), BenchError> {
         let mut hello = hello(at);
         hello.agent = Some(id);
         for _ in 0..tasks {
@@ -180,7 +180,7 @@ impl Cluster {
     ///
     /// # Errors
     /// The core refused the command.
-    pub fn apply(&mut self, command: Command) -> Result<(), Fault> {
+    pub fn apply(&mut self, command: Command) -> Result<(), BenchError> {
         self.timed(command).map(|_| ())
     }
 
@@ -188,13 +188,13 @@ impl Cluster {
     ///
     /// # Errors
     /// The core refused the command.
-    pub fn timed(&mut self, command: Command) -> Result<Duration, Fault> {
+    pub fn timed(&mut self, command: Command) -> Result<Duration, BenchError> {
         self.effects.clear();
         self.now = self.now + BETWEEN;
         let start = Instant::now();
         let reply = black_box(self.machine.apply(self.now, black_box(command), &mut self.effects));
         let took = start.elapsed();
-        reply.map_err(|refusal| Fault::Core(refusal.to_string()))?;
+        reply.map_err(|refusal| BenchError::Core(refusal.to_string()))?;
         Ok(took)
     }
 
@@ -202,35 +202,35 @@ impl Cluster {
     ///
     /// # Errors
     /// There is no offer.
-    pub fn offered(&self) -> Result<(FrameworkId, &OfferMade), Fault> {
+    pub fn offered(&self) -> Result<(FrameworkId, &OfferMade), BenchError> {
         let offered = self.effects.iter().find_map(|effect| match effect {
             Effect::Framework(to, FrameworkEvent::Offers(offers)) => {
                 offers.first().map(|offer| (*to, &**offer))
             }
             _ => None,
         });
-        offered.ok_or_else(|| Fault::Core(format!("no offer in {:?}", self.effects)))
+        offered.ok_or_else(|| BenchError::Core(format!("no offer in {:?}", self.effects)))
     }
 
     /// The launch among the effects of the last command.
     ///
     /// # Errors
     /// There is no launch.
-    pub fn launched(&self) -> Result<TaskHandle, Fault> {
+    pub fn launched(&self) -> Result<TaskHandle, BenchError> {
         let launched = self.effects.iter().find_map(|effect| match effect {
             Effect::Agent(_, AgentOrder::Launch(order)) => Some(order.handle),
             _ => None,
         });
-        launched.ok_or_else(|| Fault::Core(format!("no launch in {:?}", self.effects)))
+        launched.ok_or_else(|| BenchError::Core(format!("no launch in {:?}", self.effects)))
     }
 
     /// The framework with its session.
     ///
     /// # Errors
     /// The cluster has no such framework.
-    pub fn caller(&self, id: FrameworkId) -> Result<Caller, Fault> {
+    pub fn caller(&self, id: FrameworkId) -> Result<Caller, BenchError> {
         let found = self.frameworks.iter().find(|caller| caller.framework == id);
-        found.copied().ok_or_else(|| Fault::Core(format!("framework {id} is a stranger")))
+        found.copied().ok_or_else(|| BenchError::Core(format!("framework {id} is a stranger")))
     }
 
     /// A request for one more task of this size.

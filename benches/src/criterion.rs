@@ -1,6 +1,6 @@
 //! Criterion's results, read from the files it writes.
 
-use crate::fault::Fault;
+use crate::error::BenchError;
 use serde::{Deserialize, Serialize};
 use std::{fs, path::Path};
 
@@ -40,19 +40,19 @@ struct Interval {
 /// Reads the newest estimates below `dir`.
 ///
 /// # Errors
-/// [`Fault::Absent`] if a benchmark has not been run.
-pub fn read(dir: Option<&Path>) -> Result<Vec<Measured>, Fault> {
-    let absent = || Fault::Absent("not run; `cargo xtask bench` runs it first".to_owned());
+/// [`BenchError::Absent`] if a benchmark has not been run.
+pub fn read(dir: Option<&Path>) -> Result<Vec<Measured>, BenchError> {
+    let absent = || BenchError::Absent("not run; `cargo xtask bench` runs it first".to_owned());
     let dir = dir.ok_or_else(absent)?;
     BENCHES.iter().map(|name| one(dir, name)).collect()
 }
 
-fn one(dir: &Path, name: &'static str) -> Result<Measured, Fault> {
+fn one(dir: &Path, name: &'static str) -> Result<Measured, BenchError> {
     let path = dir.join(name).join("new/estimates.json");
     let read = || -> Option<Estimates> { serde_json::from_slice(&fs::read(&path).ok()?).ok() };
     let found = read().ok_or_else(|| {
         let path = path.display();
-        Fault::Absent(format!("no estimates in {path}: `cargo bench -p headroom-benches`"))
+        BenchError::Absent(format!("no estimates in {path}: `cargo bench -p headroom-benches`"))
     })?;
     let Interval { lower_bound, upper_bound } = found.mean.confidence_interval;
     Ok(Measured {

@@ -6,14 +6,14 @@
 //! another framework's.
 
 use crate::{
-    fault::Fault,
+    error::BenchError,
     loopback::{configured, finished, stored},
     runtime::start,
     wire::{Agent, Framework, LONG, next, resources},
 };
 use headroom_client::discovery::Allocators;
 use headroom_proto::v1::{
-    self, AgentMessage, agent_message::Message as Said, allocator_message::Message as Order,
+    self, AgentMessage, agent_message::Message as FromAgent, allocator_message::Message as Order,
     event::Event,
 };
 use headroom_tls::{Key, Trust};
@@ -60,7 +60,7 @@ pub struct Measured {
 ///
 /// # Errors
 /// The allocator did not start, or a call failed.
-pub fn measure(quick: bool) -> Result<Measured, Fault> {
+pub fn measure(quick: bool) -> Result<Measured, BenchError> {
     let (rounds, counted) = if quick { (1, COUNTED / 4) } else { (ROUNDS, COUNTED) };
     let (mut plain, mut encrypted) = (Vec::new(), Vec::new());
     let (mut ratios, mut handshakes) = (Vec::new(), Vec::new());
@@ -87,12 +87,12 @@ fn median(mut metrics: Vec<f64>) -> f64 {
 }
 
 /// Placements a second with a new allocator, and handshakes a second if connections are encrypted.
-fn half(is_encrypted: bool, counted: Duration) -> Result<(f64, Option<f64>), Fault> {
-    let state = tempfile::tempdir().map_err(Fault::io("cannot make", std::env::temp_dir()))?;
+fn half(is_encrypted: bool, counted: Duration) -> Result<(f64, Option<f64>), BenchError> {
+    let state = tempfile::tempdir().map_err(BenchError::io("cannot make", std::env::temp_dir()))?;
     let server = start(runtime::Builder::new_multi_thread().worker_threads(1).enable_all())?;
     let clients = start(runtime::Builder::new_current_thread().enable_all())?;
     let running = server.block_on(headroom_allocator::start(&configured(state.path())?))?;
-    let allocators: Allocators = running.address.to_string().parse().map_err(Fault::Core)?;
+    let allocators: Allocators = running.address.to_string().parse().map_err(BenchError::Core)?;
     let trust = is_encrypted.then(|| trust(state.path())).transpose()?;
     let allocators = allocators.trusting(trust);
     let measured = clients.block_on(async {
@@ -106,24 +106,24 @@ fn half(is_encrypted: bool, counted: Duration) -> Result<(f64, Option<f64>), Fau
 }
 
 /// Trust in the allocator that has made its key in this directory.
-pub(crate) fn trust(state_dir: &Path) -> Result<Trust, Fault> {
-    let fault = |error: &dyn std::fmt::Display| Fault::Core(error.to_string());
+pub(crate) fn trust(state_dir: &Path) -> Result<Trust, BenchError> {
+    let fault = |error: &dyn std::fmt::Display| BenchError::Core(error.to_string());
     let cluster = Key::load(&state_dir.join("cluster.key")).map_err(|error| fault(&error))?;
-    let cluster = cluster.ok_or_else(|| Fault::Core("the allocator has no key".to_owned()))?;
+    let cluster = cluster.ok_or_else(|| BenchError::Core("the allocator has no key".to_owned()))?;
     let own = Key::new().map_err(|error| fault(&error))?;
     Trust::new(cluster.fingerprint(), own).map_err(|error| fault(&error))
 }
 
-async fn handshakes(allocators: &Allocators) -> Result<f64, Fault> {
+async fn handshakes(allocators: &Allocators) -> Result<f64, BenchError> {
     let since = Instant::now();
     for _ in 0..HANDSHAKES {
         let opened = allocators.open().await;
-        drop(opened.map_err(|error| Fault::Core(error.to_string()))?);
+        drop(opened.map_err(|error| BenchError::Core(error.to_string()))?);
     }
     Ok(HANDSHAKES as f64 / since.elapsed().as_secs_f64())
 }
 
-async fn placements(allocators: &Allocators, counted: Duration) -> Result<f64, Fault> {
+async fn placements(allocators: &Allocators, counted: Duration) -> Result<f64, BenchError> {
     let placed = Arc::new(AtomicU64::new(0));
     for at in 0..AGENTS {
         let total = Some(resources(64.0, 65_536.0));
@@ -146,9 +146,9 @@ async fn placements(allocators: &Allocators, counted: Duration) -> Result<f64, F
     Ok(count as f64 / since.elapsed().as_secs_f64())
 }
 
-async fn connect(allocators: &Allocators) -> Result<Channel, Fault> {
+async fn connect(allocators: &Allocators) -> Result<Channel, BenchError> {
     let channel = allocators.connect(|endpoint| endpoint.tcp_nodelay(true)).await;
-    channel.map_err(|source| Fault::Connect { address: allocators.to_string(), source })
+    channel.map_err(|source| BenchError::Connect { address: allocators.to_string(), source })
 }
 
 /// Places one task after the other.
@@ -156,7 +156,7 @@ async fn place(
     mut framework: Framework,
     mut events: Streaming<v1::Event>,
     placed: Arc<AtomicU64>,
-) -> Result<(), Fault> {
+) -> Result<(), BenchError> {
     let size = Some(resources(1.0, 512.0));
     let wanted = |number: u64| {
         let name = format!("task-{number}");
@@ -190,7 +190,7 @@ async fn place(
 async fn obey(mut agent: Agent) {
     while let Ok(Ok(Some(order))) = timeout(LONG, agent.orders.message()).await {
         let Some(Order::Launch(launch)) = order.message else { continue };
-        let status = Some(Said::Status(finished(&launch, &agent.id)));
+        let status = Some(FromAgent::Status(finished(&launch, &agent.id)));
         for message in [stored(&launch), AgentMessage { message: status }] {
             if agent.to_allocator.send(message).await.is_err() {
                 return;

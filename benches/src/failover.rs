@@ -6,7 +6,7 @@
 mod agents;
 
 use crate::{
-    fault::Fault,
+    error::BenchError,
     process::{Memory, cpu_time, memory},
     runtime::start,
     wire::{LONG, resources},
@@ -66,13 +66,14 @@ pub struct Takeover {
 /// Starts the cluster and kills its leaders.
 ///
 /// # Errors
-/// [`Fault::Absent`] without ZooKeeper. Otherwise a process did not start or did not answer.
-pub fn measure(quick: bool) -> Result<Measured, Fault> {
+/// [`BenchError::Absent`] without ZooKeeper. Otherwise a process did not start or did not answer.
+pub fn measure(quick: bool) -> Result<Measured, BenchError> {
     let (agents, kills) = if quick { QUICK } else { (AGENTS, KILLS) };
     let raised = headroom_server::descriptors::raise().map_err(std::io::Error::from);
-    raised.map_err(Fault::io("cannot raise", "the limit on descriptors"))?;
+    raised.map_err(BenchError::io("cannot raise", "the limit on descriptors"))?;
     let cluster = Allocators::start_measured();
-    let cluster = cluster.ok_or_else(|| Fault::Absent("ZooKeeper is not installed".to_owned()))?;
+    let cluster =
+        cluster.ok_or_else(|| BenchError::Absent("ZooKeeper is not installed".to_owned()))?;
     // The framework must not wait for the agents' threads.
     let [own, agents_own] = [1, 2]
         .map(|threads| start(Builder::new_multi_thread().worker_threads(threads).enable_all()));
@@ -85,10 +86,10 @@ async fn takeovers(
     agents_own: &Handle,
     agents: usize,
     kills: usize,
-) -> Result<Measured, Fault> {
+) -> Result<Measured, BenchError> {
     let url = cluster.zookeeper.url("headroom");
     let mut leader = cluster.wait_for_leader(None);
-    let address: Leader = url.parse().map_err(Fault::Core)?;
+    let address: Leader = url.parse().map_err(BenchError::Core)?;
     let client = Client::connect(&address).await?;
     let info = v1::FrameworkInfo {
         name: "bench".to_owned(),
@@ -146,7 +147,7 @@ fn logged_after(start: SystemTime, log: &str, word: &str) -> f64 {
 }
 
 /// Subscribes to the next leader, and launches a task on its first offer.
-async fn offer(framework: &mut Framework, name: String) -> Result<(), Fault> {
+async fn offer(framework: &mut Framework, name: String) -> Result<(), BenchError> {
     let mut events = subscribed(framework).await?;
     let offer = async {
         loop {
@@ -159,7 +160,7 @@ async fn offer(framework: &mut Framework, name: String) -> Result<(), Fault> {
         }
     };
     let offer = timeout(LONG, offer).await.ok().flatten();
-    let offer = offer.ok_or_else(|| Fault::Waited("the next leader's offer".to_owned()))?;
+    let offer = offer.ok_or_else(|| BenchError::Waited("the next leader's offer".to_owned()))?;
     let task = v1::TaskInfo {
         task_id: name,
         resources: Some(resources(1.0, 256.0)),
@@ -170,7 +171,7 @@ async fn offer(framework: &mut Framework, name: String) -> Result<(), Fault> {
     Ok(framework.suppress().await?)
 }
 
-async fn subscribed(framework: &mut Framework) -> Result<Events, Fault> {
+async fn subscribed(framework: &mut Framework) -> Result<Events, BenchError> {
     let deadline = Instant::now() + LONG;
     loop {
         match framework.subscribe().await {

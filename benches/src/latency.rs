@@ -71,10 +71,12 @@ mod tests {
     fn a_hundred_latencies_have_their_quantiles() {
         let mut latencies = Latencies::default();
         (1..=100).for_each(|us| latencies.record(Duration::from_micros(us)));
-        let told = latencies.summary();
-        assert_eq!(told.count, 100);
-        for (value, expected) in [(told.p50_us, 50.0), (told.p99_us, 99.0), (told.max_us, 100.0)] {
-            assert!((value - expected).abs() < 0.2, "{told:?}");
+        let reported = latencies.summary();
+        assert_eq!(reported.count, 100);
+        for (value, expected) in
+            [(reported.p50_us, 50.0), (reported.p99_us, 99.0), (reported.max_us, 100.0)]
+        {
+            assert!((value - expected).abs() < 0.2, "{reported:?}");
         }
     }
 }

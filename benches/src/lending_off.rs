@@ -2,7 +2,7 @@
 //! tasks, with a real allocator and simulated agents on loopback.
 
 use crate::{
-    fault::Fault,
+    error::BenchError,
     latency::{Latencies, Latency},
     loopback::{REPORT_EVERY, configured, report, stored},
     runtime::start,
@@ -37,14 +37,15 @@ pub struct Measured {
 ///
 /// # Errors
 /// The allocator did not start, lent nothing, or sent too few orders.
-pub fn measure(quick: bool) -> Result<Measured, Fault> {
+pub fn measure(quick: bool) -> Result<Measured, BenchError> {
     rounds(AGENTS, if quick { 2 } else { ROUNDS })
 }
 
-fn rounds(agents: usize, rounds: usize) -> Result<Measured, Fault> {
+fn rounds(agents: usize, rounds: usize) -> Result<Measured, BenchError> {
     let mut latencies = Latencies::default();
     for _ in 0..rounds {
-        let state = tempfile::tempdir().map_err(Fault::io("cannot make", std::env::temp_dir()))?;
+        let state =
+            tempfile::tempdir().map_err(BenchError::io("cannot make", std::env::temp_dir()))?;
         let server = start(runtime::Builder::new_multi_thread().worker_threads(1).enable_all())?;
         let clients = start(runtime::Builder::new_current_thread().enable_all())?;
         let running = server.block_on(headroom_allocator::start(&configured(state.path())?))?;
@@ -58,7 +59,7 @@ fn rounds(agents: usize, rounds: usize) -> Result<Measured, Fault> {
 }
 
 /// Fills the agents with lent tasks, and switches lending off.
-async fn round(address: &str, agents: usize) -> Result<Duration, Fault> {
+async fn round(address: &str, agents: usize) -> Result<Duration, BenchError> {
     let (killed, mut kills) = mpsc::channel(agents * TASKS);
     for at in 0..agents {
         let total = Some(resources(TASKS as f64 * 2.0, TASKS as f64 * 1_024.0));
@@ -88,10 +89,10 @@ async fn round(address: &str, agents: usize) -> Result<Duration, Fault> {
     let mut operator = OperatorClient::new(connect(address).await?);
     let request = v1::SetLendingRequest { mode: v1::LendingMode::Off.into(), scope: None };
     let began = Instant::now();
-    operator.set_lending(request).await.map_err(Fault::call("set_lending"))?;
+    operator.set_lending(request).await.map_err(BenchError::call("set_lending"))?;
     for _ in 0..agents * TASKS {
         let kill = timeout(LONG, kills.recv()).await;
-        kill.ok().flatten().ok_or_else(|| Fault::Waited("a kill order".into()))?;
+        kill.ok().flatten().ok_or_else(|| BenchError::Waited("a kill order".into()))?;
     }
     Ok(began.elapsed())
 }

@@ -6,14 +6,14 @@
 
 use crate::{
     cluster::SLOTS,
-    fault::Fault,
+    error::BenchError,
     latency::{Latencies, Latency},
     runtime::start,
     wire::{Agent, Framework, LONG, resources},
 };
 use headroom_allocator::Config;
 use headroom_proto::v1::{
-    self, AgentMessage, agent_message::Message as Said, allocator_message::Message as Order,
+    self, AgentMessage, agent_message::Message as FromAgent, allocator_message::Message as Order,
     event::Event,
 };
 use serde::Serialize;
@@ -56,13 +56,13 @@ pub struct Measured {
 ///
 /// # Errors
 /// The allocator did not start or sent no offer.
-pub fn measure(quick: bool) -> Result<Vec<Measured>, Fault> {
+pub fn measure(quick: bool) -> Result<Vec<Measured>, BenchError> {
     let samples = if quick { SAMPLES / 10 } else { SAMPLES };
     SHAPES.into_iter().map(|(agents, frameworks)| one(agents, frameworks, samples)).collect()
 }
 
-fn one(agents: usize, frameworks: usize, samples: usize) -> Result<Measured, Fault> {
-    let state = tempfile::tempdir().map_err(Fault::io("cannot make", std::env::temp_dir()))?;
+fn one(agents: usize, frameworks: usize, samples: usize) -> Result<Measured, BenchError> {
+    let state = tempfile::tempdir().map_err(BenchError::io("cannot make", std::env::temp_dir()))?;
     let server = start(runtime::Builder::new_multi_thread().worker_threads(1).enable_all())?;
     let clients = start(runtime::Builder::new_current_thread().enable_all())?;
     let running = server.block_on(headroom_allocator::start(&configured(state.path())?))?;
@@ -71,7 +71,7 @@ fn one(agents: usize, frameworks: usize, samples: usize) -> Result<Measured, Fau
         let mut bench = LoopbackCluster::connect(&address, agents, frameworks, SLOTS).await?;
         let mut latencies = Latencies::default();
         bench.time(samples, &mut latencies).await?;
-        Ok::<_, Fault>(latencies.summary())
+        Ok::<_, BenchError>(latencies.summary())
     });
     // The clients' streams must end first, so that the allocator can shut down in order.
     drop(clients);
@@ -79,9 +79,9 @@ fn one(agents: usize, frameworks: usize, samples: usize) -> Result<Measured, Fau
     Ok(Measured { agents, frameworks, latency: measured? })
 }
 
-pub(crate) fn configured(state_dir: &Path) -> Result<Config, Fault> {
+pub(crate) fn configured(state_dir: &Path) -> Result<Config, BenchError> {
     Ok(Config {
-        listen: "127.0.0.1:0".parse().map_err(|_| Fault::Core("no address".into()))?,
+        listen: "127.0.0.1:0".parse().map_err(|_| BenchError::Core("no address".into()))?,
         state_dir: state_dir.to_owned(),
         ..Config::default()
     })
@@ -92,7 +92,7 @@ enum Received {
     Offer(Instant, usize, Box<v1::Offer>),
     Launch(usize, Box<v1::Launch>),
     Other,
-    Broke(Fault),
+    Broke(BenchError),
 }
 
 struct Running {
@@ -121,7 +121,7 @@ impl LoopbackCluster {
         agents: usize,
         frameworks: usize,
         slots: u64,
-    ) -> Result<Self, Fault> {
+    ) -> Result<Self, BenchError> {
         let (sender, received) = mpsc::channel(1 << 16);
         let mut bench = Self {
             agents: Vec::new(),
@@ -155,7 +155,7 @@ impl LoopbackCluster {
     }
 
     /// Gives every framework an equal share of the tasks, and a request for one more.
-    async fn fill(&mut self, slots: u64) -> Result<(), Fault> {
+    async fn fill(&mut self, slots: u64) -> Result<(), BenchError> {
         for _ in 0..self.agents.len() as u64 * slots {
             let owner = self.running.len() % self.frameworks.len();
             self.want(owner).await?;
@@ -172,7 +172,7 @@ impl LoopbackCluster {
         &mut self,
         samples: usize,
         latencies: &mut Latencies,
-    ) -> Result<(), Fault> {
+    ) -> Result<(), BenchError> {
         for at in 0..WARM_UP + samples {
             let took = self.once().await?;
             if at >= WARM_UP {
@@ -184,7 +184,7 @@ impl LoopbackCluster {
 
     /// Ends a task. The framework that is offered its resources launches a task there and requests
     /// resources for the next.
-    async fn once(&mut self) -> Result<Duration, Fault> {
+    async fn once(&mut self) -> Result<Duration, BenchError> {
         self.random ^= self.random << 13;
         self.random ^= self.random >> 7;
         self.random ^= self.random << 17;
@@ -192,12 +192,12 @@ impl LoopbackCluster {
         let task = self.running.swap_remove(at);
         let (to_allocator, agent_id) = &self.agents[task.agent];
         let status = finished(&task.launch, agent_id);
-        let message = AgentMessage { message: Some(Said::Status(status)) };
+        let message = AgentMessage { message: Some(FromAgent::Status(status)) };
         let sent = Instant::now();
         to_allocator
             .send(message)
             .await
-            .map_err(|_| Fault::Waited("a status to be sent".into()))?;
+            .map_err(|_| BenchError::Waited("a status to be sent".into()))?;
         let (received, to, offer) = self.offer().await?;
         self.take(to, &offer).await?;
         self.want(to).await?;
@@ -205,7 +205,7 @@ impl LoopbackCluster {
         Ok(received - sent)
     }
 
-    async fn want(&mut self, owner: usize) -> Result<(), Fault> {
+    async fn want(&mut self, owner: usize) -> Result<(), BenchError> {
         self.names += 1;
         let name = format!("task-{}", self.names);
         self.requested[owner].clone_from(&name);
@@ -214,7 +214,7 @@ impl LoopbackCluster {
         self.frameworks[owner].want(vec![requested]).await
     }
 
-    async fn take(&mut self, to: usize, offer: &v1::Offer) -> Result<(), Fault> {
+    async fn take(&mut self, to: usize, offer: &v1::Offer) -> Result<(), BenchError> {
         let task = v1::TaskInfo {
             task_id: self.requested[to].clone(),
             resources: Some(resources(CPUS, MEMORY_MIB)),
@@ -231,7 +231,7 @@ impl LoopbackCluster {
         }
     }
 
-    async fn offer(&mut self) -> Result<(Instant, usize, v1::Offer), Fault> {
+    async fn offer(&mut self) -> Result<(Instant, usize, v1::Offer), BenchError> {
         loop {
             if let Received::Offer(when, to, offer) = self.next("an offer").await? {
                 return Ok((when, to, *offer));
@@ -239,11 +239,11 @@ impl LoopbackCluster {
         }
     }
 
-    async fn next(&mut self, what: &str) -> Result<Received, Fault> {
+    async fn next(&mut self, what: &str) -> Result<Received, BenchError> {
         match timeout(LONG, self.received.recv()).await {
-            Ok(Some(Received::Broke(fault))) => Err(fault),
+            Ok(Some(Received::Broke(error))) => Err(error),
             Ok(Some(received)) => Ok(received),
-            Ok(None) | Err(_) => Err(Fault::Waited(what.to_owned())),
+            Ok(None) | Err(_) => Err(BenchError::Waited(what.to_owned())),
         }
     }
 }
@@ -251,7 +251,7 @@ impl LoopbackCluster {
 /// An agent's answer to a launch order; the allocator then answers the framework.
 pub(crate) fn stored(launch: &v1::Launch) -> AgentMessage {
     let handles = vec![launch.handle];
-    AgentMessage { message: Some(Said::LaunchesStored(v1::LaunchesStored { handles })) }
+    AgentMessage { message: Some(FromAgent::LaunchesStored(v1::LaunchesStored { handles })) }
 }
 
 pub(crate) fn finished(launch: &v1::Launch, agent_id: &str) -> v1::StatusUpdate {
@@ -286,7 +286,7 @@ async fn read_events(
             Ok(Some(event)) => event.event,
             Ok(None) => return,
             Err(status) => {
-                let _ = sender.send(Received::Broke(Fault::call("events")(status))).await;
+                let _ = sender.send(Received::Broke(BenchError::call("events")(status))).await;
                 return;
             }
         };
@@ -295,7 +295,7 @@ async fn read_events(
             Some(Event::Offers(mut offers)) if offers.offers.len() == 1 => {
                 Received::Offer(received, at, Box::new(offers.offers.remove(0)))
             }
-            Some(Event::Error(error)) => Received::Broke(Fault::Core(error.message)),
+            Some(Event::Error(error)) => Received::Broke(BenchError::Core(error.message)),
             _ => Received::Other,
         };
         if sender.send(received).await.is_err() {
@@ -338,7 +338,11 @@ pub(crate) async fn report(
         steps.tick().await;
         let node = v1::NodeReport { usage, system_forecast: usage, lending, ..Default::default() };
         let report = v1::Report { sequence, tasks: Vec::new(), node: Some(node) };
-        if to_allocator.send(AgentMessage { message: Some(Said::Report(report)) }).await.is_err() {
+        if to_allocator
+            .send(AgentMessage { message: Some(FromAgent::Report(report)) })
+            .await
+            .is_err()
+        {
             return;
         }
     }

@@ -29,8 +29,8 @@ fn main() -> ExitCode {
     if json {
         match serde_json::to_string_pretty(&report) {
             Ok(text) => println!("{text}"),
-            Err(fault) => {
-                eprintln!("headroom-bench: {fault}");
+            Err(error) => {
+                eprintln!("headroom-bench: {error}");
                 return ExitCode::FAILURE;
             }
         }

@@ -3,7 +3,7 @@
 //! agent.
 
 use crate::{
-    fault::Fault,
+    error::BenchError,
     latency::{Latencies, Latency},
     loopback::{REPORT_EVERY, configured, finished, report, stored},
     outcome::Outcome,
@@ -12,7 +12,7 @@ use crate::{
     wire::{Agent, LONG, resources as amounts},
 };
 use headroom_proto::v1::{
-    self, AgentMessage, agent_message::Message as Said, allocator_message::Message as Order,
+    self, AgentMessage, agent_message::Message as FromAgent, allocator_message::Message as Order,
 };
 use headroom_tests::{Cluster, Settings};
 use nix::unistd::geteuid;
@@ -81,14 +81,14 @@ pub struct Launch {
 ///
 /// # Errors
 /// A daemon did not start, or its answer does not follow Mesos' API.
-pub fn measure(quick: bool) -> Result<Measured, Fault> {
+pub fn measure(quick: bool) -> Result<Measured, BenchError> {
     let part = if quick { 10 } else { 1 };
     let tasks = TASKS / part;
     let launches =
         [(tasks, SLEEPS, "TASK_RUNNING"), (tasks, ENDS, ENDED), (2 * tasks, ENDS, ENDED)];
     let launches = launches.map(|(tasks, command, state)| launch_all(tasks, command, state));
     let launches = match launches.into_iter().collect::<Result<Vec<_>, _>>() {
-        Err(fault) if !matches!(fault, Fault::Absent(_)) => return Err(fault),
+        Err(error) if !matches!(error, BenchError::Absent(_)) => return Err(error),
         launches => launches.into(),
     };
     Ok(Measured {
@@ -98,8 +98,12 @@ pub fn measure(quick: bool) -> Result<Measured, Fault> {
 }
 
 /// Measures the waiting times for offers and subscriptions.
-fn waiting_times(agents: usize, frameworks: usize, samples: usize) -> Result<WaitingTimes, Fault> {
-    let state = tempfile::tempdir().map_err(Fault::io("cannot make", std::env::temp_dir()))?;
+fn waiting_times(
+    agents: usize,
+    frameworks: usize,
+    samples: usize,
+) -> Result<WaitingTimes, BenchError> {
+    let state = tempfile::tempdir().map_err(BenchError::io("cannot make", std::env::temp_dir()))?;
     let server = start(runtime::Builder::new_multi_thread().worker_threads(1).enable_all())?;
     let clients = start(runtime::Builder::new_current_thread().enable_all())?;
     let running = server.block_on(headroom_allocator::start(&configured(state.path())?))?;
@@ -115,7 +119,7 @@ fn waiting_times(agents: usize, frameworks: usize, samples: usize) -> Result<Wai
                 freed.record(took[2]);
             }
         }
-        Ok::<_, Fault>(WaitingTimes {
+        Ok::<_, BenchError>(WaitingTimes {
             agents,
             declined: declined.summary(),
             launched: launched.summary(),
@@ -132,19 +136,23 @@ fn waiting_times(agents: usize, frameworks: usize, samples: usize) -> Result<Wai
 
 /// Subscribes `count` frameworks at once and then tears them down. Returns the time until the last
 /// was subscribed, and the latency of each.
-async fn subscribe_all(address: SocketAddr, count: usize) -> Result<(Duration, Latencies), Fault> {
+async fn subscribe_all(
+    address: SocketAddr,
+    count: usize,
+) -> Result<(Duration, Latencies), BenchError> {
     let began = Instant::now();
     let mut streams = JoinSet::new();
     for at in 0..count {
         streams.spawn(async move {
             let began = Instant::now();
             let scheduler = Scheduler::subscribe(address, &format!("all-{at}")).await?;
-            Ok::<_, Fault>((began.elapsed(), scheduler))
+            Ok::<_, BenchError>((began.elapsed(), scheduler))
         });
     }
     let (mut latencies, mut subscribed) = (Latencies::default(), Vec::new());
     while let Some(one) = streams.join_next().await {
-        let (took, scheduler) = one.map_err(|_| Fault::Core("a framework fell over".into()))??;
+        let (took, scheduler) =
+            one.map_err(|_| BenchError::Core("a framework fell over".into()))??;
         latencies.record(took);
         subscribed.push(scheduler);
     }
@@ -166,7 +174,7 @@ struct OfferHolder {
 }
 
 impl OfferHolder {
-    async fn begin(address: SocketAddr, agents: usize) -> Result<Self, Fault> {
+    async fn begin(address: SocketAddr, agents: usize) -> Result<Self, BenchError> {
         let scheduler = Scheduler::subscribe(address, "rounds").await?;
         let (sender, orders) = mpsc::channel(1 << 10);
         let mut holder =
@@ -182,8 +190,8 @@ impl OfferHolder {
             tokio::spawn(async move {
                 while let Ok(Some(order)) = from.message().await {
                     let Some(Order::Launch(launch)) = order.message else { continue };
-                    let told = to_allocator.send(stored(&launch)).await;
-                    if told.is_err() || sender.send(launch).await.is_err() {
+                    let reported = to_allocator.send(stored(&launch)).await;
+                    if reported.is_err() || sender.send(launch).await.is_err() {
                         return;
                     }
                 }
@@ -196,7 +204,7 @@ impl OfferHolder {
     }
 
     /// Processes the next event.
-    async fn process_event(&mut self) -> Result<(), Fault> {
+    async fn process_event(&mut self) -> Result<(), BenchError> {
         let event = self.scheduler.event("an offer").await?;
         for offer in event["offers"]["offers"].as_array().into_iter().flatten() {
             self.offers.insert(text(&offer["agent_id"]), offer.clone());
@@ -212,7 +220,7 @@ impl OfferHolder {
     }
 
     /// Waits for an offer of the agent and takes it.
-    async fn offer_of(&mut self, agent: &str) -> Result<Value, Fault> {
+    async fn offer_of(&mut self, agent: &str) -> Result<Value, BenchError> {
         loop {
             if let Some(offer) = self.offers.remove(agent) {
                 return Ok(offer);
@@ -223,7 +231,7 @@ impl OfferHolder {
 
     /// Declines an agent's offer and revives, launches a task on the next offer and ends it. Returns
     /// the latency of each step. Without REVIVE the allocator waits at least one time step.
-    async fn time_steps(&mut self, at: usize) -> Result<[Duration; 3], Fault> {
+    async fn time_steps(&mut self, at: usize) -> Result<[Duration; 3], BenchError> {
         let (to_allocator, agent) = self.agents[at].clone();
         let offer = self.offer_of(&agent).await?;
         let start_time = Instant::now();
@@ -238,15 +246,15 @@ impl OfferHolder {
         let body = json!({ "offer_ids": [offer["id"]], "operations": [launch] });
         self.scheduler.call("ACCEPT", body).await?;
         let launch = timeout(LONG, self.orders.recv()).await.ok().flatten();
-        let launch = launch.ok_or_else(|| Fault::Waited("an order to launch".to_owned()))?;
+        let launch = launch.ok_or_else(|| BenchError::Waited("an order to launch".to_owned()))?;
         let launched = start_time.elapsed();
 
-        let status = AgentMessage { message: Some(Said::Status(finished(&launch, &agent))) };
+        let status = AgentMessage { message: Some(FromAgent::Status(finished(&launch, &agent))) };
         let sent = Instant::now();
         to_allocator
             .send(status)
             .await
-            .map_err(|_| Fault::Waited("a status to be sent".to_owned()))?;
+            .map_err(|_| BenchError::Waited("a status to be sent".to_owned()))?;
         let offer = self.offer_of(&agent).await?;
         let freed = sent.elapsed();
         self.offers.insert(agent, offer);
@@ -268,9 +276,9 @@ fn task(name: &str, agent: &Value, resources: &Value, command: &str) -> Value {
 }
 
 /// One call that launches `count` tasks on a real agent, until all are in `state`.
-fn launch_all(count: usize, command: &str, state: &'static str) -> Result<Launch, Fault> {
+fn launch_all(count: usize, command: &str, state: &'static str) -> Result<Launch, BenchError> {
     if !geteuid().is_root() {
-        return Err(Fault::Absent("cgroups need root".to_owned()));
+        return Err(BenchError::Absent("cgroups need root".to_owned()));
     }
     let (cpus, memory) = ((TASK_CPUS * count as f64).ceil(), TASK_MEM * count as f64);
     let node = format!("cpus = {cpus:.1}\nmemory_mib = {memory:.1}\n");
@@ -295,7 +303,7 @@ fn launch_all(count: usize, command: &str, state: &'static str) -> Result<Launch
             match text(&update["update"]["status"]["state"]).as_str() {
                 found if found == state => missing -= 1,
                 "TASK_STAGING" | "TASK_STARTING" | "TASK_RUNNING" => {}
-                _ => return Err(Fault::Core(format!("a task does not run: {update}"))),
+                _ => return Err(BenchError::Core(format!("a task does not run: {update}"))),
             }
         }
         let took = began.elapsed();

@@ -1,6 +1,6 @@
 //! Cgroups that others made, as on a node with many services.
 
-use crate::fault::Fault;
+use crate::error::BenchError;
 use std::{
     fs,
     path::{Path, PathBuf},
@@ -19,15 +19,15 @@ pub(crate) struct Services {
 
 impl Services {
     /// Starts a sleeping process in each.
-    pub(crate) fn start() -> Result<Self, Fault> {
-        let mounts = fs::read_dir(CGROUPS).map_err(Fault::io("cannot read", CGROUPS))?;
+    pub(crate) fn start() -> Result<Self, BenchError> {
+        let mounts = fs::read_dir(CGROUPS).map_err(BenchError::io("cannot read", CGROUPS))?;
         let mounts = mounts.flatten().map(|mount| mount.path()).chain([Path::new(CGROUPS).into()]);
         // Beside hierarchies of cgroup v1 is an ordinary directory.
         let mounts: Vec<_> = mounts.filter(|mount| mount.join("cgroup.procs").exists()).collect();
         let mut services = Self { processes: Vec::new(), groups: Vec::new() };
         for at in 0..SERVICES {
             let sleeper = Command::new("sleep").arg("100000").spawn();
-            let sleeper = sleeper.map_err(Fault::io("cannot start", "sleep"))?;
+            let sleeper = sleeper.map_err(BenchError::io("cannot start", "sleep"))?;
             let pid = sleeper.id().to_string();
             services.processes.push(sleeper);
             for group in mounts.iter().map(|mount| mount.join(format!("bench-{at}.service"))) {

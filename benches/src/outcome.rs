@@ -1,6 +1,6 @@
 //! The outcome of one benchmark.
 
-use crate::fault::Fault;
+use crate::error::BenchError;
 use serde::Serialize;
 
 /// The metrics of a benchmark, or the reason why there are none.
@@ -18,12 +18,12 @@ pub enum Outcome<T> {
     },
 }
 
-impl<T> From<Result<T, Fault>> for Outcome<T> {
-    fn from(result: Result<T, Fault>) -> Self {
+impl<T> From<Result<T, BenchError>> for Outcome<T> {
+    fn from(result: Result<T, BenchError>) -> Self {
         match result {
             Ok(metrics) => Self::Metrics(metrics),
-            Err(Fault::Absent(absent)) => Self::Absent { absent },
-            Err(fault) => Self::Failed { failed: fault.to_string() },
+            Err(BenchError::Absent(absent)) => Self::Absent { absent },
+            Err(error) => Self::Failed { failed: error.to_string() },
         }
     }
 }

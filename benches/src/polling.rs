@@ -2,7 +2,7 @@
 //! the benchmark of [`crate::loopback`] on a full cluster, with and without pollers in turn.
 
 use crate::{
-    fault::Fault,
+    error::BenchError,
     latency::{Latencies, Latency},
     loopback::{LoopbackCluster, configured},
     runtime::start,
@@ -56,20 +56,20 @@ pub struct Measured {
 ///
 /// # Errors
 /// The allocator did not start, sent no offer, or did not answer a poll.
-pub fn measure(quick: bool) -> Result<Measured, Fault> {
+pub fn measure(quick: bool) -> Result<Measured, BenchError> {
     let shape = if quick { (10, 20, SAMPLES / 20) } else { (AGENTS, SLOTS, SAMPLES) };
     rounds(shape.0, shape.1, shape.2)
 }
 
-fn rounds(agents: usize, slots: u64, samples: usize) -> Result<Measured, Fault> {
-    let state = tempfile::tempdir().map_err(Fault::io("cannot make", std::env::temp_dir()))?;
+fn rounds(agents: usize, slots: u64, samples: usize) -> Result<Measured, BenchError> {
+    let state = tempfile::tempdir().map_err(BenchError::io("cannot make", std::env::temp_dir()))?;
     let server = start(runtime::Builder::new_multi_thread().worker_threads(1).enable_all())?;
     let clients = start(runtime::Builder::new_current_thread().enable_all())?;
     let running = server.block_on(headroom_allocator::start(&configured(state.path())?))?;
     let address = running.address;
     let (mut alone, mut polled) = (Latencies::default(), Latencies::default());
     let mut polls = Polls::default();
-    let measured: Result<(), Fault> = clients.block_on(async {
+    let measured: Result<(), BenchError> = clients.block_on(async {
         let mut bench =
             LoopbackCluster::connect(&format!("http://{address}"), agents, FRAMEWORKS, slots)
                 .await?;
@@ -113,7 +113,7 @@ impl Polls {
     }
 }
 
-type Answers = Result<Vec<(Duration, usize)>, Fault>;
+type Answers = Result<Vec<(Duration, usize)>, BenchError>;
 
 /// The running pollers on their own thread.
 struct Polling {
@@ -123,19 +123,21 @@ struct Polling {
 }
 
 impl Polling {
-    fn start(address: SocketAddr) -> Result<Self, Fault> {
+    fn start(address: SocketAddr) -> Result<Self, BenchError> {
         let runtime = start(runtime::Builder::new_current_thread().enable_all())?;
         let stop = Arc::new(AtomicBool::new(false));
-        let told = Arc::clone(&stop);
+        let reported = Arc::clone(&stop);
         let thread = std::thread::spawn(move || {
             runtime.block_on(async move {
                 let mut pollers = JoinSet::new();
                 for _ in 0..POLLERS {
-                    pollers.spawn(poll(address, Arc::clone(&told)));
+                    pollers.spawn(poll(address, Arc::clone(&reported)));
                 }
                 let mut all = Vec::new();
                 while let Some(answers) = pollers.join_next().await {
-                    all.extend(answers.map_err(|_| Fault::Core("a poller fell over".into()))??);
+                    all.extend(
+                        answers.map_err(|_| BenchError::Core("a poller fell over".into()))??,
+                    );
                 }
                 Ok(all)
             })
@@ -143,10 +145,10 @@ impl Polling {
         Ok(Self { stop, since: Instant::now(), thread })
     }
 
-    fn stop(self) -> Result<(Duration, Vec<(Duration, usize)>), Fault> {
+    fn stop(self) -> Result<(Duration, Vec<(Duration, usize)>), BenchError> {
         self.stop.store(true, Ordering::Relaxed);
         let answers = self.thread.join();
-        let answers = answers.map_err(|_| Fault::Core("the pollers fell over".into()))??;
+        let answers = answers.map_err(|_| BenchError::Core("the pollers fell over".into()))??;
         Ok((self.since.elapsed(), answers))
     }
 }
@@ -157,7 +159,7 @@ async fn poll(address: SocketAddr, stop: Arc<AtomicBool>) -> Answers {
     while !stop.load(Ordering::Relaxed) {
         let asked = Instant::now();
         text.clear();
-        let broken = Fault::io("cannot poll", "/state");
+        let broken = BenchError::io("cannot poll", "/state");
         let answered = async {
             let mut stream = TcpStream::connect(address).await?;
             stream.write_all(QUESTION).await?;
@@ -165,7 +167,7 @@ async fn poll(address: SocketAddr, stop: Arc<AtomicBool>) -> Answers {
         };
         answered.await.map_err(broken)?;
         if !text.starts_with(b"HTTP/1.1 200") {
-            return Err(Fault::Core("/state was refused".into()));
+            return Err(BenchError::Core("/state was refused".into()));
         }
         answers.push((asked.elapsed(), text.len()));
     }

@@ -1,6 +1,6 @@
 //! CPU time and memory of a process, from the kernel.
 
-use crate::fault::Fault;
+use crate::error::BenchError;
 use nix::{
     time::{clock_getcpuclockid, clock_gettime},
     unistd::Pid,
@@ -34,17 +34,17 @@ impl Memory {
 
 /// CPU time of all threads, ended ones included: the sum of utime and stime in /proc/PID/stat, but
 /// in nanoseconds instead of ticks.
-pub(crate) fn cpu_time(pid: i32) -> Result<Duration, Fault> {
+pub(crate) fn cpu_time(pid: i32) -> Result<Duration, BenchError> {
     let fault = |errno: nix::Error| {
-        Fault::io("cannot read the CPU clock of", format!("/proc/{pid}"))(errno.into())
+        BenchError::io("cannot read the CPU clock of", format!("/proc/{pid}"))(errno.into())
     };
     let clock = clock_getcpuclockid(Pid::from_raw(pid)).map_err(fault)?;
     clock_gettime(clock).map(Duration::from).map_err(fault)
 }
 
-pub(crate) fn memory(pid: i32) -> Result<Memory, Fault> {
+pub(crate) fn memory(pid: i32) -> Result<Memory, BenchError> {
     let path = format!("/proc/{pid}/status");
-    let status = fs::read_to_string(&path).map_err(Fault::io("cannot read", &path))?;
+    let status = fs::read_to_string(&path).map_err(BenchError::io("cannot read", &path))?;
     let rollup = fs::read_to_string(format!("/proc/{pid}/smaps_rollup")).unwrap_or_default();
     Ok(Memory {
         rss_mib: field_mib(&status, "VmRSS:").unwrap_or_default(),

@@ -1,7 +1,7 @@
 //! Restart of an allocator with the registry of a large cluster, and the rate of durable commands.
 
 use crate::{
-    fault::Fault,
+    error::BenchError,
     latency::{Latencies, Latency},
     runtime::start,
     wire::connect,
@@ -68,7 +68,7 @@ pub struct OfRegistry {
 ///
 /// # Errors
 /// A program did not start or did not answer.
-pub fn measure(quick: bool) -> Result<Measured, Fault> {
+pub fn measure(quick: bool) -> Result<Measured, BenchError> {
     let starts = if quick { 2 } else { STARTS };
     let workspace = Workspace::new();
     let single = workspace.path().join("single");
@@ -90,7 +90,7 @@ pub fn measure(quick: bool) -> Result<Measured, Fault> {
             copy.args(["registry", "copy"]).arg(&single).arg(&url);
             let copied = Started::new(copy, workspace.path()).done();
             if copied.code != 0 {
-                return Err(Fault::Core(copied.err));
+                return Err(BenchError::Core(copied.err));
             }
             let plain = ensemble_writes(&ensemble.url("bench"))?;
             Some(place(Some(&url)).measure(starts, plain)?)
@@ -130,7 +130,7 @@ struct Place<'a> {
 }
 
 impl Place<'_> {
-    fn measure(&self, starts: usize, write: Latency) -> Result<OfRegistry, Fault> {
+    fn measure(&self, starts: usize, write: Latency) -> Result<OfRegistry, BenchError> {
         let mut took = Latencies::default();
         for _ in 0..starts {
             let began = Instant::now();
@@ -148,7 +148,7 @@ impl Place<'_> {
     }
 
     /// Returns when the allocator serves.
-    fn start(&self) -> Result<Daemon, Fault> {
+    fn start(&self) -> Result<Daemon, BenchError> {
         let mut command = program("headroom-allocator");
         command.args(["--listen", self.listen, "--state-dir"]).arg(self.state_dir);
         command.args(self.registry.iter().flat_map(|url| ["--registry", url]));
@@ -157,7 +157,7 @@ impl Place<'_> {
         // A standby names the leader instead.
         while !try_get(self.listen, "/healthz").is_ok_and(|(_, said)| said == b"ok\n") {
             if Instant::now() > deadline {
-                return Err(Fault::Waited(format!("the allocator: {}", allocator.log())));
+                return Err(BenchError::Waited(format!("the allocator: {}", allocator.log())));
             }
             sleep(POLL);
         }
@@ -174,7 +174,7 @@ impl Place<'_> {
 }
 
 /// The rate of commands of many callers, and the latency of one.
-async fn commands(address: &str) -> Result<(f64, Latency), Fault> {
+async fn commands(address: &str) -> Result<(f64, Latency), BenchError> {
     let mut connections = Vec::new();
     for _ in 0..CALLERS / CALLERS_A_CONNECTION {
         connections.push(connect(address).await?);
@@ -186,7 +186,7 @@ async fn commands(address: &str) -> Result<(f64, Latency), Fault> {
         callers.spawn(call(connection, caller, COMMANDS_A_CALLER));
     }
     while let Some(done) = callers.join_next().await {
-        done.map_err(|_| Fault::Core("a caller has failed".to_owned()))??;
+        done.map_err(|_| BenchError::Core("a caller has failed".to_owned()))??;
     }
     let rate = (CALLERS * COMMANDS_A_CALLER) as f64 / began.elapsed().as_secs_f64();
     let single = call(connections.swap_remove(0), CALLERS, SINGLE).await?;
@@ -194,7 +194,11 @@ async fn commands(address: &str) -> Result<(f64, Latency), Fault> {
 }
 
 /// Changes a role again and again. Each change needs a record.
-async fn call(connection: Channel, caller: usize, commands: usize) -> Result<Latencies, Fault> {
+async fn call(
+    connection: Channel,
+    caller: usize,
+    commands: usize,
+) -> Result<Latencies, BenchError> {
     let mut operator = OperatorClient::new(connection);
     let mut latencies = Latencies::default();
     for at in 0..commands {
@@ -202,16 +206,16 @@ async fn call(connection: Channel, caller: usize, commands: usize) -> Result<Lat
         let name = format!("team-{}", caller + 1);
         let request = SetRoleRequest { name, weight, ..SetRoleRequest::default() };
         let began = Instant::now();
-        operator.set_role(request).await.map_err(Fault::call("set_role"))?;
+        operator.set_role(request).await.map_err(BenchError::call("set_role"))?;
         latencies.record(began.elapsed());
     }
     Ok(latencies)
 }
 
 /// The least that a durable command needs on one machine: to replace a block that the file has.
-fn plain_writes(dir: &Path) -> Result<Latency, Fault> {
+fn plain_writes(dir: &Path) -> Result<Latency, BenchError> {
     let path = dir.join("plain");
-    let fault = || Fault::io("cannot write", &path);
+    let fault = || BenchError::io("cannot write", &path);
     let file = fs::File::create(&path).map_err(fault())?;
     let mut latencies = Latencies::default();
     for _ in 0..SINGLE {
@@ -223,9 +227,9 @@ fn plain_writes(dir: &Path) -> Result<Latency, Fault> {
 }
 
 /// One round trip to the ensemble each.
-fn ensemble_writes(url: &str) -> Result<Latency, Fault> {
+fn ensemble_writes(url: &str) -> Result<Latency, BenchError> {
     let members = url.trim_start_matches("zk://").split('/').next().unwrap_or_default();
-    let failed = |error: zookeeper_client::Error| Fault::Core(error.to_string());
+    let failed = |error: zookeeper_client::Error| BenchError::Core(error.to_string());
     let runtime = start(runtime::Builder::new_multi_thread().worker_threads(1).enable_all())?;
     runtime.block_on(async {
         let client = Client::connect(members).await.map_err(failed)?;

@@ -1,13 +1,13 @@
 //! Runtimes for the benchmarks' own threads.
 
-use crate::fault::Fault;
+use crate::error::BenchError;
 use std::{ops::Deref, pin::Pin};
 use tokio::runtime::Builder;
 
 pub(crate) struct Runtime(tokio::runtime::Runtime);
 
-pub(crate) fn start(builder: &mut Builder) -> Result<Runtime, Fault> {
-    builder.build().map(Runtime).map_err(Fault::io("cannot start", "a runtime"))
+pub(crate) fn start(builder: &mut Builder) -> Result<Runtime, BenchError> {
+    builder.build().map(Runtime).map_err(BenchError::io("cannot start", "a runtime"))
 }
 
 impl Runtime {

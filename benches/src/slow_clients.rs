@@ -6,7 +6,7 @@ mod flood;
 
 use crate::{
     encryption::trust,
-    fault::Fault,
+    error::BenchError,
     latency::{Latencies, Latency},
     loopback::LoopbackCluster,
     process::{Memory, memory},
@@ -70,13 +70,13 @@ pub struct Phase {
 ///
 /// # Errors
 /// The allocator did not start, or sent no offer.
-pub fn measure(quick: bool) -> Result<Measured, Fault> {
+pub fn measure(quick: bool) -> Result<Measured, BenchError> {
     let raised = headroom_server::descriptors::raise().map_err(std::io::Error::from);
-    raised.map_err(Fault::io("cannot raise", "the limit on descriptors"))?;
+    raised.map_err(BenchError::io("cannot raise", "the limit on descriptors"))?;
     if quick { rounds(1, 100, 100) } else { rounds(ROUNDS, SLOW, SAMPLES) }
 }
 
-fn rounds(rounds: usize, slow: usize, samples: usize) -> Result<Measured, Fault> {
+fn rounds(rounds: usize, slow: usize, samples: usize) -> Result<Measured, BenchError> {
     let cluster = Cluster::without_agent(&Settings::default(), Workspace::new());
     let (address, allocator) = (cluster.socket(), cluster.allocator());
     let trust = trust(&cluster.workspace.state().join("allocator"))?;
@@ -92,7 +92,7 @@ fn rounds(rounds: usize, slow: usize, samples: usize) -> Result<Measured, Fault>
         let mut time = |(latencies, used, _): &mut (Latencies, Memory, f64)| {
             clients.block_on(bench.time(samples, latencies))?;
             *used = memory(allocator.pid())?;
-            Ok::<_, Fault>(())
+            Ok::<_, BenchError>(())
         };
         time(&mut found[0])?;
         let crowd = Crowd::gather(address, &trust, slow)?;
@@ -114,7 +114,7 @@ struct Crowd(crate::runtime::Runtime);
 
 impl Crowd {
     /// Returns when all are connected.
-    fn gather(address: SocketAddr, trust: &Trust, count: usize) -> Result<Self, Fault> {
+    fn gather(address: SocketAddr, trust: &Trust, count: usize) -> Result<Self, BenchError> {
         let own = start(runtime::Builder::new_multi_thread().worker_threads(1).enable_all())?;
         let here = Arc::new(AtomicUsize::new(0));
         for at in 0..count {

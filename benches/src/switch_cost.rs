@@ -1,6 +1,6 @@
 //! Cost of the scheduler program per context switch: its time minus that of an empty program.
 
-use crate::fault::Fault;
+use crate::error::BenchError;
 use headroom_agent::probe::cost;
 use nix::unistd::geteuid;
 use serde::Serialize;
@@ -30,13 +30,13 @@ pub struct Measured {
 /// Lets the kernel time both programs while two threads wake each other in turn.
 ///
 /// # Errors
-/// [`Fault::Absent`] without root. Otherwise a program could not be loaded or attached.
-pub fn measure(quick: bool) -> Result<Measured, Fault> {
+/// [`BenchError::Absent`] without root. Otherwise a program could not be loaded or attached.
+pub fn measure(quick: bool) -> Result<Measured, BenchError> {
     if !geteuid().is_root() {
-        return Err(Fault::Absent("loading kernel programs needs root".to_owned()));
+        return Err(BenchError::Absent("loading kernel programs needs root".to_owned()));
     }
     let rounds = if quick { QUICK_ROUNDS } else { ROUNDS };
-    let report = cost::measure(rounds).map_err(|fault| Fault::Absent(fault.to_string()))?;
+    let report = cost::measure(rounds).map_err(|error| BenchError::Absent(error.to_string()))?;
     Ok(Measured {
         rounds: report.rounds,
         switches: report.switches,

@@ -2,7 +2,7 @@
 //! offers.
 
 use crate::{
-    fault::Fault,
+    error::BenchError,
     latency::{Latencies, Latency, ms},
     loopback::LoopbackCluster,
     process::cpu_time,
@@ -78,9 +78,9 @@ pub struct Answer {
 ///
 /// # Errors
 /// The allocator did not start, sent no offer, or refused a call of the page.
-pub fn measure(quick: bool) -> Result<Measured, Fault> {
+pub fn measure(quick: bool) -> Result<Measured, BenchError> {
     let raised = headroom_server::descriptors::raise().map_err(std::io::Error::from);
-    raised.map_err(Fault::io("cannot raise", "the limit on descriptors"))?;
+    raised.map_err(BenchError::io("cannot raise", "the limit on descriptors"))?;
     let whole = Effort {
         agents: AGENTS,
         rounds: ROUNDS,
@@ -105,7 +105,7 @@ struct Effort {
     has_browser: bool,
 }
 
-fn run(effort: Effort) -> Result<Measured, Fault> {
+fn run(effort: Effort) -> Result<Measured, BenchError> {
     let Effort { agents, rounds, samples, counted, has_browser } = effort;
     let cluster = Cluster::without_agent(&Settings::default(), Workspace::new());
     let (address, allocator) = (cluster.socket(), cluster.allocator());
@@ -141,13 +141,13 @@ fn run(effort: Effort) -> Result<Measured, Fault> {
 }
 
 /// CPU time of the allocator for each second, while agents only report.
-fn cpu_share(pid: i32, counted: Duration) -> Result<f64, Fault> {
+fn cpu_share(pid: i32, counted: Duration) -> Result<f64, BenchError> {
     let (before, since) = (cpu_time(pid)?, Instant::now());
     sleep(counted);
     Ok((cpu_time(pid)? - before).as_secs_f64() / since.elapsed().as_secs_f64())
 }
 
-async fn answer(address: SocketAddr, path: &'static str) -> Result<Answer, Fault> {
+async fn answer(address: SocketAddr, path: &'static str) -> Result<Answer, BenchError> {
     let question = format!(
         "GET {path} HTTP/1.1\r\nHost: localhost\r\nAccept: text/html\r\nAccept-Encoding: gzip\r\nConnection: close\r\n\r\n"
     );
@@ -160,10 +160,10 @@ async fn answer(address: SocketAddr, path: &'static str) -> Result<Answer, Fault
             stream.write_all(question.as_bytes()).await?;
             stream.read_to_end(&mut text).await
         };
-        answered.await.map_err(Fault::io("cannot ask for", path))?;
+        answered.await.map_err(BenchError::io("cannot ask for", path))?;
         if !text.starts_with(b"HTTP/1.1 200") {
             let head = String::from_utf8_lossy(&text).lines().next().unwrap_or_default().to_owned();
-            return Err(Fault::Core(format!("{path} was refused: {head}")));
+            return Err(BenchError::Core(format!("{path} was refused: {head}")));
         }
         latencies.record(asked.elapsed());
     }
@@ -177,7 +177,7 @@ struct Readers {
 }
 
 impl Readers {
-    fn start(address: SocketAddr, url: Option<&String>) -> Result<Self, Fault> {
+    fn start(address: SocketAddr, url: Option<&String>) -> Result<Self, BenchError> {
         let streams = start(runtime::Builder::new_multi_thread().worker_threads(1).enable_all())?;
         for _ in 0..READERS {
             streams.spawn(async move {

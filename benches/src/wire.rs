@@ -1,9 +1,9 @@
 //! gRPC clients that play a framework and an agent against a real allocator.
 
-use crate::fault::Fault;
+use crate::error::BenchError;
 use headroom_proto::v1::{
     self, AgentMessage, AllocatorMessage, agent_link_client::AgentLinkClient,
-    agent_message::Message as Said, allocator_message::Message as Order, event::Event,
+    agent_message::Message as FromAgent, allocator_message::Message as Order, event::Event,
     scheduler_client::SchedulerClient,
 };
 use std::time::Duration;
@@ -22,8 +22,8 @@ const OUTGOING: usize = 1_024;
 ///
 /// # Errors
 /// Nothing listens at `address`.
-pub async fn connect(address: &str) -> Result<Channel, Fault> {
-    let fault = |source| Fault::Connect { address: address.to_owned(), source };
+pub async fn connect(address: &str) -> Result<Channel, BenchError> {
+    let fault = |source| BenchError::Connect { address: address.to_owned(), source };
     let endpoint = Endpoint::from_shared(address.to_owned()).map_err(fault)?;
     endpoint.tcp_nodelay(true).connect().await.map_err(fault)
 }
@@ -32,10 +32,10 @@ pub async fn connect(address: &str) -> Result<Channel, Fault> {
 ///
 /// # Errors
 /// No message came in time, or the stream broke.
-pub async fn next<T>(stream: &mut Streaming<T>, what: &'static str) -> Result<T, Fault> {
+pub async fn next<T>(stream: &mut Streaming<T>, what: &'static str) -> Result<T, BenchError> {
     let message = timeout(LONG, stream.message()).await;
-    let message = message.map_err(|_| Fault::Waited(what.to_owned()))?;
-    message.map_err(Fault::call(what))?.ok_or_else(|| Fault::Waited(what.to_owned()))
+    let message = message.map_err(|_| BenchError::Waited(what.to_owned()))?;
+    message.map_err(BenchError::call(what))?.ok_or_else(|| BenchError::Waited(what.to_owned()))
 }
 
 #[must_use]
@@ -59,7 +59,7 @@ impl Agent {
     ///
     /// # Errors
     /// The allocator refused it or did not answer.
-    pub async fn connect(address: &str, hello: v1::Hello) -> Result<Self, Fault> {
+    pub async fn connect(address: &str, hello: v1::Hello) -> Result<Self, BenchError> {
         Self::over(connect(address).await?, hello).await
     }
 
@@ -67,21 +67,21 @@ impl Agent {
     ///
     /// # Errors
     /// The allocator refused it or did not answer.
-    pub async fn over(channel: Channel, hello: v1::Hello) -> Result<Self, Fault> {
+    pub async fn over(channel: Channel, hello: v1::Hello) -> Result<Self, BenchError> {
         let (to_allocator, said) = mpsc::channel(OUTGOING);
-        let hello = AgentMessage { message: Some(Said::Hello(hello)) };
+        let hello = AgentMessage { message: Some(FromAgent::Hello(hello)) };
         to_allocator
             .send(hello)
             .await
-            .map_err(|_| Fault::Waited("a hello to be taken".to_owned()))?;
+            .map_err(|_| BenchError::Waited("a hello to be taken".to_owned()))?;
         let mut client = AgentLinkClient::new(channel);
         let call = client.connect(ReceiverStream::new(said)).await;
-        let mut orders = call.map_err(Fault::call("connect"))?.into_inner();
+        let mut orders = call.map_err(BenchError::call("connect"))?.into_inner();
         match next(&mut orders, "a welcome").await?.message {
             Some(Order::Welcome(welcome)) => {
                 Ok(Self { to_allocator, orders, id: welcome.agent_id })
             }
-            other => Err(Fault::Core(format!("not a welcome: {other:?}"))),
+            other => Err(BenchError::Core(format!("not a welcome: {other:?}"))),
         }
     }
 }
@@ -101,7 +101,7 @@ impl Framework {
     pub async fn subscribe(
         address: &str,
         info: v1::FrameworkInfo,
-    ) -> Result<(Self, Streaming<v1::Event>), Fault> {
+    ) -> Result<(Self, Streaming<v1::Event>), BenchError> {
         Self::over(connect(address).await?, info).await
     }
 
@@ -112,17 +112,17 @@ impl Framework {
     pub async fn over(
         channel: Channel,
         info: v1::FrameworkInfo,
-    ) -> Result<(Self, Streaming<v1::Event>), Fault> {
+    ) -> Result<(Self, Streaming<v1::Event>), BenchError> {
         let mut client = SchedulerClient::new(channel);
         let request = v1::SubscribeRequest { framework: Some(info), ..Default::default() };
         let call = client.subscribe(request).await;
-        let mut events = call.map_err(Fault::call("subscribe"))?.into_inner();
+        let mut events = call.map_err(BenchError::call("subscribe"))?.into_inner();
         match next(&mut events, "a subscription").await?.event {
             Some(Event::Subscribed(subscribed)) => {
                 let v1::Subscribed { framework_id, session, .. } = subscribed;
                 Ok((Self { client, caller: v1::Caller { framework_id, session } }, events))
             }
-            other => Err(Fault::Core(format!("not subscribed: {other:?}"))),
+            other => Err(BenchError::Core(format!("not subscribed: {other:?}"))),
         }
     }
 
@@ -139,16 +139,20 @@ impl Framework {
     ///
     /// # Errors
     /// The call failed.
-    pub async fn want(&mut self, wanted: Vec<v1::Wanted>) -> Result<(), Fault> {
+    pub async fn want(&mut self, wanted: Vec<v1::Wanted>) -> Result<(), BenchError> {
         let request = v1::RequestRequest { caller: self.caller(), wanted, gang: None };
-        self.client.request(request).await.map(drop).map_err(Fault::call("request"))
+        self.client.request(request).await.map(drop).map_err(BenchError::call("request"))
     }
 
     /// Launches tasks on an offer.
     ///
     /// # Errors
     /// The call failed.
-    pub async fn accept(&mut self, offer_id: &str, tasks: Vec<v1::TaskInfo>) -> Result<(), Fault> {
+    pub async fn accept(
+        &mut self,
+        offer_id: &str,
+        tasks: Vec<v1::TaskInfo>,
+    ) -> Result<(), BenchError> {
         let request = v1::AcceptRequest {
             caller: self.caller(),
             offer_ids: vec![offer_id.to_owned()],
@@ -156,23 +160,23 @@ impl Framework {
             refuse_ms: None,
             operations: Vec::new(),
         };
-        self.client.accept(request).await.map(drop).map_err(Fault::call("accept"))
+        self.client.accept(request).await.map(drop).map_err(BenchError::call("accept"))
     }
 
     /// Asks for no more offers.
     ///
     /// # Errors
     /// The call failed.
-    pub async fn suppress(&mut self) -> Result<(), Fault> {
+    pub async fn suppress(&mut self) -> Result<(), BenchError> {
         let request = v1::SuppressRequest { caller: self.caller(), ..Default::default() };
-        self.client.suppress(request).await.map(drop).map_err(Fault::call("suppress"))
+        self.client.suppress(request).await.map(drop).map_err(BenchError::call("suppress"))
     }
 
     /// Acknowledges a status update if it needs an acknowledgement.
     ///
     /// # Errors
     /// The call failed.
-    pub async fn acknowledge(&mut self, status: &v1::TaskStatus) -> Result<(), Fault> {
+    pub async fn acknowledge(&mut self, status: &v1::TaskStatus) -> Result<(), BenchError> {
         if status.uuid.is_empty() {
             return Ok(());
         }
@@ -181,15 +185,15 @@ impl Framework {
             task_id: status.task_id.clone(),
             uuid: status.uuid.clone(),
         };
-        self.client.acknowledge(request).await.map(drop).map_err(Fault::call("acknowledge"))
+        self.client.acknowledge(request).await.map(drop).map_err(BenchError::call("acknowledge"))
     }
 
     /// Ends the framework and its tasks.
     ///
     /// # Errors
     /// The call failed.
-    pub async fn teardown(&mut self) -> Result<(), Fault> {
+    pub async fn teardown(&mut self) -> Result<(), BenchError> {
         let request = v1::TeardownRequest { caller: self.caller(), exit_code: None };
-        self.client.teardown(request).await.map(drop).map_err(Fault::call("teardown"))
+        self.client.teardown(request).await.map(drop).map_err(BenchError::call("teardown"))
     }
 }

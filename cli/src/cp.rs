@@ -163,14 +163,14 @@ async fn send(client: &Client, task: (&str, &str), from: &str, to: &str) -> Resu
 }
 
 async fn finish(exec: ExecStream, out: impl io::Write) -> Result<(), Failure> {
-    let mut said = Vec::new();
-    if exec.finish(out, &mut said).await? == exit::OK {
+    let mut text = Vec::new();
+    if exec.finish(out, &mut text).await? == exit::OK {
         return Ok(());
     }
-    let said = String::from_utf8_lossy(&said);
+    let text = String::from_utf8_lossy(&text);
     Err(Failure::Call {
         action: ACTION,
-        message: said.trim().trim_start_matches("headroom: ").to_owned(),
+        message: text.trim().trim_start_matches("headroom: ").to_owned(),
     })
 }
 

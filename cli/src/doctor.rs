@@ -164,7 +164,7 @@ fn groups() -> Finding {
     let hierarchy = Hierarchy::detect();
     let found = match &hierarchy {
         Ok(hierarchy) => format!("cgroup {:?}", hierarchy.mode()).to_lowercase(),
-        Err(fault) => fault.to_string(),
+        Err(error) => error.to_string(),
     };
     let cost = "tasks run without limits, and nothing is lent";
     let fix = "sudo mount -t cgroup2 none /sys/fs/cgroup";
@@ -210,7 +210,7 @@ fn there(what: &'static str, path: &str, cost: &'static str, fix: &'static str) 
     let read = fs::File::open(path).and_then(|mut file| std::io::Read::read(&mut file, &mut [0]));
     let found = match &read {
         Ok(_) => path.to_owned(),
-        Err(fault) => format!("{path}: {fault}"),
+        Err(error) => format!("{path}: {error}"),
     };
     Finding::new(what, found).or(read.is_ok(), cost, fix)
 }

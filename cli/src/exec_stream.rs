@@ -65,7 +65,7 @@ impl ExecStream {
         let (input, task_id, framework_id) = (Sender(input), task.to_owned(), framework.to_owned());
         input.send(Input::Start(ExecStart { task_id, framework_id, action: Some(action) })).await;
         let output = client.operator().exec(ReceiverStream::new(pieces)).await;
-        let output = output.map_err(|fault| client.failure(ACTION, &fault, Subject::Task(task)))?;
+        let output = output.map_err(|error| client.failure(ACTION, &error, Subject::Task(task)))?;
         Ok(Self { input, output: output.into_inner() })
     }
 

@@ -102,9 +102,9 @@ async fn join_node(
     let (allocators, settings) = (membership.allocators.clone(), JoinSettings::of(&directory));
     let before = settings.lines();
     keep_owner(&directory, || store(&directory, &flags, membership)).map_err(failed)??;
-    let told = Joined { allocators, name: String::new(), settings: settings.lines() };
-    output.either(&told, || describe(args, &config, &told, settings.path()))?;
-    if args.no_start { Ok(()) } else { run(config, told.settings != before).await }
+    let reported = Joined { allocators, name: String::new(), settings: settings.lines() };
+    output.either(&reported, || describe(args, &config, &reported, settings.path()))?;
+    if args.no_start { Ok(()) } else { run(config, reported.settings != before).await }
 }
 
 /// The flags come first: an agent that is a member must never start without them.

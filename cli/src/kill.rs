@@ -90,8 +90,8 @@ async fn kill_one(task: &str, args: &KillArgs, client: &Client) -> Result<(), Fa
         framework_id: args.framework.clone().unwrap_or_default(),
         grace_ms: args.grace.map(duration::millis),
     };
-    let Err(fault) = client.operator().kill_task(request.clone()).await else { return Ok(()) };
-    let failure = client.failure("cannot kill it", &fault, Subject::Task(task));
+    let Err(error) = client.operator().kill_task(request.clone()).await else { return Ok(()) };
+    let failure = client.failure("cannot kill it", &error, Subject::Task(task));
     if !matches!(failure, Failure::NotFound { .. }) {
         return Err(failure);
     }

@@ -159,9 +159,9 @@ fn set_locally(state_dir: PathBuf, mode: Mode, output: Output) -> Result<(), Fai
     if mode == Mode::Shadow {
         return Err(Failure::Usage("a node's own switch has no shadow mode; use --node".into()));
     }
-    let agent_runs = lending_switch::agent_runs(&state_dir).map_err(|fault| {
+    let agent_runs = lending_switch::agent_runs(&state_dir).map_err(|error| {
         Failure::Usage(format!(
-            "{dir} is not the state directory of an agent: {fault}; use --local=DIR"
+            "{dir} is not the state directory of an agent: {error}; use --local=DIR"
         ))
     })?;
     lending_switch::set(&state_dir, mode == Mode::On)

@@ -161,8 +161,8 @@ pub(crate) async fn grant(
     let request = SetGrantRequest { name: args.name.clone(), grant: Some(grant) };
     let set = client.access().set_grant(request).await;
     set.map_err(|status| client.failure("cannot grant the rights", &status, Subject::Nothing))?;
-    let told = serde_json::json!({ "name": args.name, "rights": may });
-    output.either(&told, || format!("{} may: {may}", args.name))
+    let reported = serde_json::json!({ "name": args.name, "rights": may });
+    output.either(&reported, || format!("{} may: {may}", args.name))
 }
 
 pub(crate) async fn revoke(name: &str, client: &Client, output: Output) -> Result<(), Failure> {
@@ -178,8 +178,8 @@ pub(crate) async fn revoke(name: &str, client: &Client, output: Output) -> Resul
             Err(failure) => note(format_args!("cannot list the jobs that remain: {failure}")),
         }
     }
-    let told = serde_json::json!({ "name": name, "revoked": revoked.credentials, "ids": ids, "remaining": left });
-    output.either(&told, || format!("{}{left}", describe_revoked(name, &revoked)))
+    let reported = serde_json::json!({ "name": name, "revoked": revoked.credentials, "ids": ids, "remaining": left });
+    output.either(&reported, || format!("{}{left}", describe_revoked(name, &revoked)))
 }
 
 fn describe_revoked(name: &str, answer: &RevokeResponse) -> String {

@@ -72,8 +72,8 @@ pub(crate) async fn proxy(
     let table = Table::new(|| (descriptors::bound().saturating_sub(RESERVED) / 2).max(1));
     let incoming = Incoming::new(vec![listener], no_more(), None, table, Arc::new(|| true));
     let (mut signals, _third_signal) = Signals::listen()?;
-    let told = serde_json::json!({ "address": own.to_string() });
-    output.either(&told, || format!("http://{own} leads to {allocators}; Ctrl-C stops it"))?;
+    let reported = serde_json::json!({ "address": own.to_string() });
+    output.either(&reported, || format!("http://{own} leads to {allocators}; Ctrl-C stops it"))?;
     let serving = async {
         let mut incoming = pin!(incoming);
         while let Some(Ok(connection)) = incoming.next().await {

@@ -152,9 +152,9 @@ async fn ask(request: SetQuotaRequest, client: &Client) -> Result<Role, Failure>
     let name = request.role.clone();
     match client.operator().set_quota(request).await {
         Ok(answer) => Ok(answer.into_inner()),
-        Err(fault) if fault.code() == Code::FailedPrecondition => {
-            Err(Failure::Overpromised { role: name, message: fault.message().to_owned() })
+        Err(error) if error.code() == Code::FailedPrecondition => {
+            Err(Failure::Overpromised { role: name, message: error.message().to_owned() })
         }
-        Err(fault) => Err(client.failure("cannot set the quota", &fault, Subject::Role(&name))),
+        Err(error) => Err(client.failure("cannot set the quota", &error, Subject::Role(&name))),
     }
 }

@@ -8,20 +8,33 @@ use headroom_test_support::{check_reference, table};
 
 use crate::{Cli, help};
 
-/// The help of a command and of all below it.
-fn help_of(command: &Command, parent: &str) -> String {
+/// Help that does not depend on the terminal or the environment.
+fn reproducible(command: Command) -> Command {
+    command.term_width(100).mut_args(|arg| arg.hide_env_values(true)).mut_subcommands(reproducible)
+}
+
+/// The help of a command and of all below it. Only the top one has the global options.
+fn help_of(command: &mut Command, parent: &str) -> String {
     let name = format!("{parent} {}", command.get_name()).trim().to_owned();
-    let shown = command.clone().bin_name(&name).term_width(100).disable_help_subcommand(true);
-    let help = shown.mut_args(|arg| arg.hide_env_values(true)).render_long_help().to_string();
-    let lines: Vec<_> = help.trim().lines().map(str::trim_end).collect();
-    let below = command.get_subcommands().filter(|command| !command.is_hide_set());
+    let (help, mut is_hidden) = (command.render_long_help().to_string(), false);
+    let lines = help.lines().map(str::trim_end).filter(|line| {
+        if !line.is_empty() && !line.starts_with(' ') {
+            is_hidden = !parent.is_empty() && line.starts_with(crate::GLOBAL);
+        }
+        !is_hidden
+    });
+    let help = lines.collect::<Vec<_>>().join("\n");
+    let below =
+        command.get_subcommands_mut().filter(|it| !it.is_hide_set() && it.get_name() != "help");
     let below: String = below.map(|command| help_of(command, &name)).collect();
-    format!("## {name}\n\n```text\n{}\n```\n\n{below}", lines.join("\n"))
+    format!("## {name}\n\n```text\n{}\n```\n\n{below}", help.trim())
 }
 
 #[test]
 fn the_command_line_is_documented() {
-    check_reference("cli.md", &help_of(&help::with_groups(Cli::command()), ""));
+    let mut command = reproducible(help::with_groups(Cli::command()));
+    command.build();
+    check_reference("cli.md", &help_of(&mut command, ""));
 }
 
 /// A row for each field of a struct: its key, its value in `defaults`, and its doc comment in `source`.

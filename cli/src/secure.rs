@@ -66,8 +66,8 @@ pub(crate) fn replace_key(args: &SecureArgs, output: Output) -> Result<(), Failu
         )?;
     }
     let key = replace_lost_key(&state_dir).map_err(|error| Failure::Usage(error.to_string()))?;
-    let told = serde_json::json!({ "state_dir": state_dir, "cluster": key.to_string() });
-    output.either(&told, || {
+    let reported = serde_json::json!({ "state_dir": state_dir, "cluster": key.to_string() });
+    output.either(&reported, || {
         "the allocator of this machine leads with its own key from its next start on; then let each member join again with `headroom invite`"
             .to_owned()
     })

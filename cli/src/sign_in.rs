@@ -35,7 +35,7 @@ pub(crate) fn make_directory() -> io::Result<PathBuf> {
 /// The allocators that somebody has named, or else those to which they are signed in. An address of the
 /// same cluster is trusted and proved in the same way.
 pub(crate) fn resolve(given: Option<Allocators>) -> Result<Allocators, Failure> {
-    let usage = |fault: &dyn Display| Failure::Usage(fault.to_string());
+    let usage = |error: &dyn Display| Failure::Usage(error.to_string());
     if let Some(trust) = by_token()? {
         return Ok(given.unwrap_or_default().trusting(Some(trust)));
     }
@@ -47,10 +47,10 @@ pub(crate) fn resolve(given: Option<Allocators>) -> Result<Allocators, Failure> 
         {
             None
         }
-        loaded => loaded.map_err(|fault| usage(&fault))?,
+        loaded => loaded.map_err(|error| usage(&error))?,
     };
     let Some(membership) = membership else { return Ok(given.unwrap_or_default()) };
-    let known: Allocators = membership.allocators.parse().map_err(|fault: String| usage(&fault))?;
+    let known: Allocators = membership.allocators.parse().map_err(|error: String| usage(&error))?;
     let is_known = |given: &Allocators| {
         given.to_string() == known.to_string()
             || membership.allocators.split(',').any(|place| place == given.place())
@@ -59,7 +59,7 @@ pub(crate) fn resolve(given: Option<Allocators>) -> Result<Allocators, Failure> 
         Some(given) if !is_known(&given) => return Ok(given),
         given => given.unwrap_or(known),
     };
-    let trust = membership.trust(&directory).map_err(|fault| usage(&fault))?;
+    let trust = membership.trust(&directory).map_err(|error| usage(&error))?;
     Ok(allocators.trusting(Some(trust)))
 }
 
@@ -111,12 +111,12 @@ pub(crate) fn with_credential(
 }
 
 fn cluster_of(authority: &Path) -> Result<Fingerprint, Failure> {
-    fingerprint_of_certificate(&read(authority)?).map_err(|fault| wrong(authority, &fault))
+    fingerprint_of_certificate(&read(authority)?).map_err(|error| wrong(authority, &error))
 }
 
 fn prove(credential: &Path, cluster: Fingerprint) -> Result<Trust, Failure> {
     let Credential { secret } =
-        serde_json::from_str(&read(credential)?).map_err(|fault| wrong(credential, &fault))?;
-    let key = Key::of_secret(&secret).map_err(|fault| wrong(credential, &fault))?;
-    Trust::new(cluster, key).map_err(|fault| wrong(credential, &fault))
+        serde_json::from_str(&read(credential)?).map_err(|error| wrong(credential, &error))?;
+    let key = Key::of_secret(&secret).map_err(|error| wrong(credential, &error))?;
+    Trust::new(cluster, key).map_err(|error| wrong(credential, &error))
 }

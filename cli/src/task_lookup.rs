@@ -83,8 +83,8 @@ async fn poll(
             let answer = answer.into_inner();
             Ok(answer.task.map(|task| Found { task, status: answer.status }))
         }
-        Err(fault) if fault.code() == Code::NotFound => Ok(None),
-        Err(fault) if fault.code() == Code::Unimplemented => {
+        Err(error) if error.code() == Code::NotFound => Ok(None),
+        Err(error) if error.code() == Code::Unimplemented => {
             let found = find_listed(client, name, framework).await?;
             if !wait.is_zero()
                 && found.as_ref().is_some_and(|it| !state::is_terminal(it.task.state))
@@ -93,7 +93,7 @@ async fn poll(
             }
             Ok(found)
         }
-        Err(fault) => Err(client.failure("cannot find the task", &fault, Subject::Nothing)),
+        Err(error) => Err(client.failure("cannot find the task", &error, Subject::Nothing)),
     }
 }
 

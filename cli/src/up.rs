@@ -114,19 +114,19 @@ pub(crate) async fn up(args: &UpArgs, output: Output) -> Result<(), Failure> {
     let (ended, stop) = tokio::sync::oneshot::channel::<()>();
     tokio::spawn(welcome(address, agent.lend_only, output));
     let mut agent = tokio::spawn(boxed::run(agent, Box::pin(async { drop(stop.await) })));
-    let mut fault = None;
+    let mut error = None;
     let stopped = running
         .until(async {
             tokio::select! {
                 _ = signals.next() => {}
-                over = &mut agent => fault = Some(over),
+                over = &mut agent => error = Some(over),
             }
             // The agent's stream must end first, so that nothing waits for it.
             drop(ended);
         })
         .await;
-    if let Some(Ok(Err(fault))) = fault {
-        return Err(start(fault));
+    if let Some(Ok(Err(error))) = error {
+        return Err(start(error));
     }
     stopped.map_err(start)
 }

@@ -38,9 +38,9 @@ pub(crate) fn start(address: &Allocators) -> bool {
             drop(writer);
             let mut pipe = File::from(reader);
             detach(pipe.as_raw_fd());
-            let mut told = String::new();
-            let _ = pipe.read_to_string(&mut told);
-            if let Some(framework) = told.lines().last().filter(|last| *last != DONE) {
+            let mut reported = String::new();
+            let _ = pipe.read_to_string(&mut reported);
+            if let Some(framework) = reported.lines().last().filter(|last| *last != DONE) {
                 end(address, framework);
             }
             return true;
@@ -93,7 +93,7 @@ fn end(address: &Allocators, framework: &str) {
             if let Ok(client) = Client::connect(address).await {
                 let request = TeardownFrameworkRequest { framework_id: framework.to_owned() };
                 match client.operator().teardown_framework(request).await {
-                    Err(fault) if fault.code() != Code::NotFound => {}
+                    Err(error) if error.code() != Code::NotFound => {}
                     _ => return,
                 }
             }

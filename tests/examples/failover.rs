@@ -15,7 +15,7 @@ use std::{
 
 use clap::Parser;
 use headroom_proto::v1::{
-    FrameworkInfo, Offer, Resources, TaskState, TaskStatus, event::Event as Said,
+    FrameworkInfo, Offer, Resources, TaskState, TaskStatus, event::Event as FromAgent,
 };
 use headroom_tests::{Allocators, Framework, LONG, MEASURED_SESSION, can_run, task};
 use serde_json::json;
@@ -62,12 +62,12 @@ impl Witness {
     async fn until<T>(
         &mut self,
         what: &str,
-        mut wanted: impl FnMut(&Said) -> Option<T>,
+        mut wanted: impl FnMut(&FromAgent) -> Option<T>,
     ) -> Result<T, Box<dyn Error>> {
         loop {
             let event = self.framework.event(LONG).await;
             let event = event.ok_or_else(|| format!("waited in vain for {what}"))?;
-            if let Said::Update(status) = &event {
+            if let FromAgent::Update(status) = &event {
                 self.framework.acknowledge(status).await?;
                 match status.state() {
                     TaskState::Finished => _ = self.finished.insert(status.task_id.clone()),
@@ -84,8 +84,8 @@ impl Witness {
     async fn offer(&mut self) -> Result<Offer, Box<dyn Error>> {
         let fits =
             |offer: &&Offer| offer.resources.as_ref().is_some_and(|all| all.cpus >= CPUS * 2.0);
-        let wanted = |event: &Said| match event {
-            Said::Offers(offers) => offers.offers.iter().find(fits).cloned(),
+        let wanted = |event: &FromAgent| match event {
+            FromAgent::Offers(offers) => offers.offers.iter().find(fits).cloned(),
             _ => None,
         };
         self.until("an offer", wanted).await
@@ -102,8 +102,8 @@ impl Witness {
         self.framework.accept(offer, tasks).await?;
         for (name, _) in jobs {
             self.started.insert((*name).to_owned());
-            let wanted = |event: &Said| match event {
-                Said::Update(status) => (status.task_id == *name).then_some(()),
+            let wanted = |event: &FromAgent| match event {
+                FromAgent::Update(status) => (status.task_id == *name).then_some(()),
                 _ => None,
             };
             self.until("a task to run", wanted).await?;
@@ -190,7 +190,7 @@ async fn show(cluster: &mut Allocators, kills: u32) -> Result<Metrics, Box<dyn E
     fs::write(until, "")?;
     while witness.finished.len() + witness.failed.len() < witness.started.len() {
         witness
-            .until("the tasks' ends", |event| matches!(event, Said::Update(_)).then_some(()))
+            .until("the tasks' ends", |event| matches!(event, FromAgent::Update(_)).then_some(()))
             .await?;
     }
     let starts = fs::read_to_string(&witness.file)?;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use headroom_proto::v1::{
     AcceptRequest, AcknowledgeRequest, Caller, Event, FrameworkInfo, Offer, Resources,
-    SubscribeRequest, TaskInfo, TaskStatus, event::Event as Said,
+    SubscribeRequest, TaskInfo, TaskStatus, event::Event as FromAgent,
     scheduler_client::SchedulerClient,
 };
 use tokio::time::timeout;
@@ -38,7 +38,7 @@ impl Framework {
         let mut client = SchedulerClient::new(endpoint.connect().await.expect("a connection"));
         let request = SubscribeRequest { framework: Some(info), ..Default::default() };
         let mut events = client.subscribe(request).await?.into_inner();
-        let Some(Said::Subscribed(subscribed)) = next(&mut events, LONG).await else {
+        let Some(FromAgent::Subscribed(subscribed)) = next(&mut events, LONG).await else {
             panic!("not subscribed")
         };
         let caller = Caller { framework_id: subscribed.framework_id, session: subscribed.session };
@@ -46,7 +46,7 @@ impl Framework {
     }
 
     /// Waits for the next event; none if it does not come in time.
-    pub async fn event(&mut self, within: Duration) -> Option<Said> {
+    pub async fn event(&mut self, within: Duration) -> Option<FromAgent> {
         next(&mut self.events, within).await
     }
 
@@ -57,7 +57,7 @@ impl Framework {
     pub async fn offer(&mut self, cpus: f64) -> Offer {
         loop {
             let Some(said) = self.event(LONG).await else { panic!("no offer came") };
-            let Said::Offers(offers) = said else { continue };
+            let FromAgent::Offers(offers) = said else { continue };
             let fits = |offer: &Offer| offer.resources.as_ref().is_some_and(|r| r.cpus >= cpus);
             if let Some(offer) = offers.offers.into_iter().find(fits) {
                 return offer;
@@ -72,7 +72,7 @@ impl Framework {
     pub async fn update(&mut self) -> TaskStatus {
         loop {
             let Some(said) = self.event(LONG).await else { panic!("no update came") };
-            let Said::Update(status) = said else { continue };
+            let FromAgent::Update(status) = said else { continue };
             self.acknowledge(&status).await.expect("acknowledged");
             return status;
         }
@@ -119,6 +119,6 @@ pub fn task(name: &str, resources: Resources, line: &str) -> TaskInfo {
     }
 }
 
-async fn next(events: &mut Streaming<Event>, within: Duration) -> Option<Said> {
+async fn next(events: &mut Streaming<Event>, within: Duration) -> Option<FromAgent> {
     timeout(within, events.message()).await.ok()?.ok()??.event
 }

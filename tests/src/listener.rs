@@ -11,7 +11,7 @@ use headroom_proto::v1::{
     AgentMessage, AllocatorMessage, ExecInput, ExecOutput, FrameworkInfo, Hello, Launch, Report,
     TaskInfo, TaskReport, Welcome,
     agent_link_server::{AgentLink, AgentLinkServer},
-    agent_message::Message as Said,
+    agent_message::Message as FromAgent,
     allocator_message::Message as Order,
 };
 use tokio::{
@@ -36,7 +36,7 @@ pub struct Listener {
     /// The address as `host:port`.
     pub address: String,
     orders: Sender<Order>,
-    heard: Receiver<(Instant, Said)>,
+    heard: Receiver<(Instant, FromAgent)>,
     /// Arrival and sequence number of the last report.
     last: Option<(Instant, u64)>,
     /// Reports that never came: a starved agent sends only its newest one.
@@ -66,7 +66,7 @@ impl Listener {
     /// The agent's first message is no registration, or none comes.
     pub async fn hello(&mut self) -> Hello {
         match timeout(LONG, self.heard.recv()).await.expect("an agent") {
-            Some((_, Said::Hello(hello))) => hello,
+            Some((_, FromAgent::Hello(hello))) => hello,
             other => panic!("not a hello: {other:?}"),
         }
     }
@@ -94,7 +94,7 @@ impl Listener {
     async fn report(&mut self) -> (Instant, Report) {
         loop {
             match timeout(LONG, self.heard.recv()).await.expect("a report") {
-                Some((at, Said::Report(report))) => return (at, report),
+                Some((at, FromAgent::Report(report))) => return (at, report),
                 Some(_) => {}
                 None => panic!("the agent is gone"),
             }
@@ -134,7 +134,7 @@ impl Listener {
 
 #[derive(Debug)]
 struct LinkService {
-    tell: Sender<(Instant, Said)>,
+    tell: Sender<(Instant, FromAgent)>,
     ordered: Mutex<Option<Receiver<Order>>>,
     step_ms: u64,
 }

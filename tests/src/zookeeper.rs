@@ -186,8 +186,8 @@ impl ZooKeeper {
     /// The member does not answer.
     #[must_use]
     pub fn newest_write(&self) -> u64 {
-        let told = self.members[0].status("Zxid: 0x").expect("a number");
-        u64::from_str_radix(&told, 16).expect("a number")
+        let reported = self.members[0].status("Zxid: 0x").expect("a number");
+        u64::from_str_radix(&reported, 16).expect("a number")
     }
 
     /// Waits until each running member serves.

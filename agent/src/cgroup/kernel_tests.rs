@@ -572,8 +572,8 @@ fn a_lent_task_of_release_0_1_0_keeps_its_cgroup_and_loses_the_quota() {
     let container = Group::new(tree.hierarchy(), &format!("{}/c1", former.name()));
     container.create().expect("its container");
     let limit = |cpus| former.set_bandwidth(Some(cpu::Bandwidth::new(cpus, 100_000)));
-    if let Err(fault) = limit(0.05) {
-        return skip!("no quota can be set here: {fault}");
+    if let Err(error) = limit(0.05) {
+        return skip!("no quota can be set here: {error}");
     }
     let again = Tree::create(tree.hierarchy(), tree.parent()).expect("the next agent's tree");
     let v2 = former.dir(Controller::Cpu).expect("a CPU controller").v2;

@@ -29,8 +29,8 @@ impl Tree {
 
     /// Has the tasks there treated as all lent work.
     pub(super) fn adopt_former_slice(&self) {
-        if let Err(fault) = self.release_former_slice() {
-            warn!("lent tasks of an earlier release keep their CPU quota: {fault}");
+        if let Err(error) = self.release_former_slice() {
+            warn!("lent tasks of an earlier release keep their CPU quota: {error}");
         }
     }
 

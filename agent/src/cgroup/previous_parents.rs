@@ -18,8 +18,8 @@ pub(super) fn remove_former_parents(tree: &Tree, owner: &Owner, meta: &Path) -> 
     let path = meta.join(FILE);
     let known: Vec<String> = match checkpoint::load(&path) {
         Ok(known) => known.unwrap_or_default(),
-        Err(fault) => {
-            warn!("the agent's former cgroups are unknown: {fault}");
+        Err(error) => {
+            warn!("the agent's former cgroups are unknown: {error}");
             Vec::new()
         }
     };
@@ -37,9 +37,9 @@ pub(super) fn remove_former_parents(tree: &Tree, owner: &Owner, meta: &Path) -> 
     kept.push(tree.parent().to_owned());
     kept.drain(..kept.len().saturating_sub(MAX_PARENTS));
     if kept != known
-        && let Err(fault) = checkpoint::save(&path, &kept)
+        && let Err(error) = checkpoint::save(&path, &kept)
     {
-        warn!("a later agent will not find these cgroups: {fault}");
+        warn!("a later agent will not find these cgroups: {error}");
     }
     former
 }
@@ -58,8 +58,8 @@ fn is_gone(own: &Tree, parent: &str, owner: &Owner) -> bool {
     }
     match former.remove() {
         Ok(()) => true,
-        Err(fault) => {
-            warn!("cannot remove the earlier cgroup {parent}: {fault}");
+        Err(error) => {
+            warn!("cannot remove the earlier cgroup {parent}: {error}");
             false
         }
     }

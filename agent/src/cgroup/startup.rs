@@ -22,8 +22,8 @@ pub fn set_up(
         .and_then(|found| Tree::create(&found, &effective_parent(&found, configured)));
     let mut tree = match created {
         Ok(tree) => tree,
-        Err(fault) => {
-            warn!("no cgroups: {fault}; tasks run without limits, and nothing is lent");
+        Err(error) => {
+            warn!("no cgroups: {error}; tasks run without limits, and nothing is lent");
             return Ok(None);
         }
     };

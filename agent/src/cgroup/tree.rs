@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use headroom_agent_core::unavailable::Absence;
-use headroom_allocator_core::names::name_fault;
+use headroom_allocator_core::names::name_error;
 
 use super::creation::enable;
 use super::group::children;
@@ -216,6 +216,6 @@ impl Tree {
 /// Checks that a name is a single directory name and can't be a cgroup file.
 fn check_name(name: &str) -> Result<(), CgroupError> {
     let of_kernel = name.starts_with("cgroup.").then_some("looks like a file of the kernel's");
-    let fault = name_fault(name).or(of_kernel);
+    let fault = name_error(name).or(of_kernel);
     fault.map_or(Ok(()), |reason| Err(CgroupError::Name { name: name.to_owned(), reason }))
 }

@@ -39,7 +39,7 @@ pub(super) fn check(path: &Path, json: &[u8]) -> Result<(), CheckpointError> {
             Err(CheckpointError::Newer { path: path.to_owned(), found, known: FORMAT })
         }
         Ok(_) => Ok(()),
-        Err(fault) => Err(CheckpointError::damaged(path, fault.to_string())),
+        Err(error) => Err(CheckpointError::damaged(path, error.to_string())),
     }
 }
 

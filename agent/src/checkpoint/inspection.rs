@@ -45,7 +45,7 @@ pub fn inspect(layout: &Layout) -> Result<(), CheckpointError> {
     for place in [meta, state] {
         // With another identity the node could not keep its tasks.
         let path = place.join(identity::FILE);
-        examine(&path).or_else(|fault| refuse(fault, || !containers.is_empty(), &path))?;
+        examine(&path).or_else(|error| refuse(error, || !containers.is_empty(), &path))?;
     }
     containers.iter().try_for_each(|dir| inspect_container(dir))
 }
@@ -63,7 +63,7 @@ fn inspect_container(dir: &Path) -> Result<(), CheckpointError> {
     for path in documents.filter(is_document) {
         let is_synced = SYNCED.iter().any(|name| path.ends_with(name));
         let is_needed = || is_needed() && (is_synced || !is_of_earlier_boot(dir));
-        examine(&path).or_else(|fault| refuse(fault, is_needed, dir))?;
+        examine(&path).or_else(|error| refuse(error, is_needed, dir))?;
     }
     Ok(())
 }
@@ -129,7 +129,7 @@ mod tests {
         fs::create_dir_all(&task).expect("directories");
         let spec = layout.container("c1").join("spec.json");
         let identity = layout.meta().join("agent.json");
-        let refused = || inspect(&layout).map_err(|fault| fault.to_string());
+        let refused = || inspect(&layout).map_err(|error| error.to_string());
         for path in [&identity, &spec, &task.join("task.json")] {
             fs::write(path, r#"{"a":[1,2]}"#).expect("a document");
         }

@@ -155,7 +155,7 @@ impl Recovery {
             Ok(None) => "the node restarted while it was launched".to_owned(),
             Ok(Some(_)) => match SupervisorHandle::open(dir) {
                 Ok(handle) => return Some(Condition::Running(handle)),
-                Err(fault) => fault.to_string(),
+                Err(error) => error.to_string(),
             },
             Err(reason) => {
                 self.note(dir, &record, &reason);
@@ -189,8 +189,8 @@ impl Recovery {
         let id = id_of(dir);
         let removed = match layout.remove(dir) {
             Ok(removed) => removed,
-            Err(fault) => {
-                let why = format!("its launch was cut short, and it stays: {fault}");
+            Err(error) => {
+                let why = format!("its launch was cut short, and it stays: {error}");
                 return self.note(dir, dir, &why);
             }
         };

@@ -114,7 +114,7 @@ fn load_up_to<T: DeserializeOwned>(
 ) -> Result<Option<T>, CheckpointError> {
     let Some(json) = read(path, max_bytes)? else { return Ok(None) };
     format::check(path, &json)?;
-    let damaged = |fault: serde_json::Error| CheckpointError::damaged(path, fault.to_string());
+    let damaged = |error: serde_json::Error| CheckpointError::damaged(path, error.to_string());
     serde_json::from_slice(&json).map(Some).map_err(damaged)
 }
 
@@ -170,9 +170,9 @@ pub fn load_or_quarantine_up_to<T: DeserializeOwned>(
 /// Reads a document of one container. One that can't be read or understood is renamed to `<name>.bad`
 /// if that is possible, and the reason returned. The agent starts only if no task needs it ([`super::inspect`]).
 pub fn load_or_set_aside<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, String> {
-    load(path).map_err(|fault| match fs::rename(path, beside(path, "bad")) {
-        Ok(()) => fault.to_string(),
-        Err(stays) => format!("{fault}; it stays there: {stays}"),
+    load(path).map_err(|error| match fs::rename(path, beside(path, "bad")) {
+        Ok(()) => error.to_string(),
+        Err(stays) => format!("{error}; it stays there: {stays}"),
     })
 }
 

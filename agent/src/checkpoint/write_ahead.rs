@@ -74,8 +74,8 @@ impl WriteAhead {
         let mut options = OpenOptions::new();
         options.append(true).create(true).mode(state_file::MODE);
         let made = LOGS.iter().try_for_each(|name| options.open(meta.join(name)).map(drop));
-        if let Err(fault) = made.and_then(|()| state_file::sync(&meta)) {
-            warn!("cannot create the logs in {}, so launches are slower: {fault}", meta.display());
+        if let Err(error) = made.and_then(|()| state_file::sync(&meta)) {
+            warn!("cannot create the logs in {}, so launches are slower: {error}", meta.display());
         }
         let (wake, calls) = sync_channel(1);
         let ahead = Self { layout: layout.clone(), log: Arc::new(kept.into()), wake };

@@ -12,8 +12,8 @@ impl Containerizer {
     pub fn discard(&self, id: &str, spec: Option<&ContainerSpec>) {
         let groups = spec.and_then(|spec| self.groups_of(spec).ok()).unwrap_or_default();
         for group in groups.into_iter().flatten() {
-            if let Err(fault) = group.clear() {
-                warn!(container = id, "cannot remove the cgroup of a failed launch: {fault}");
+            if let Err(error) = group.clear() {
+                warn!(container = id, "cannot remove the cgroup of a failed launch: {error}");
             }
         }
         let sandbox = match spec {
@@ -24,18 +24,18 @@ impl Containerizer {
             self.layout().remove_short_way(id, sandbox);
         }
         if let Some(sandbox) = sandbox
-            && let Err(fault) = remove_tree(&sandbox)
-            && fault.kind() != io::ErrorKind::NotFound
+            && let Err(error) = remove_tree(&sandbox)
+            && error.kind() != io::ErrorKind::NotFound
         {
-            warn!("cannot remove the sandbox {} of a failed launch: {fault}", sandbox.display());
+            warn!("cannot remove the sandbox {} of a failed launch: {error}", sandbox.display());
         }
         self.layout().remove_outputs(id);
     }
     /// Ends a container and sets its documents aside, for a person to look at.
     pub fn quarantine(&self, dir: &Path) {
         end_supervised(dir);
-        if let Err(fault) = self.layout().set_aside(dir) {
-            warn!("cannot remove {}: {fault}", dir.display());
+        if let Err(error) = self.layout().set_aside(dir) {
+            warn!("cannot remove {}: {error}", dir.display());
         }
     }
 
@@ -60,8 +60,8 @@ impl Containerizer {
 fn end_supervised(dir: &Path) {
     // Without a supervisor there is nobody to ask, and the cgroup is ended by force.
     if let Ok(supervisor) = SupervisorHandle::open(dir)
-        && let Err(fault) = supervisor.kill(Some(0))
+        && let Err(error) = supervisor.kill(Some(0))
     {
-        warn!("{fault}");
+        warn!("{error}");
     }
 }

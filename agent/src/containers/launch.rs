@@ -201,8 +201,8 @@ impl Containerizer {
             && let Some(limit) = launch.spec.limit_cpus
         {
             // The table of lent ceilings lives in memory (see cgroup::quota): fill it again.
-            if let Err(fault) = cgroup.set_cpu_limit(Some(limit)) {
-                warn!(container = launch.spec.id, "cannot restore the CPU limit: {fault}");
+            if let Err(error) = cgroup.set_cpu_limit(Some(limit)) {
+                warn!(container = launch.spec.id, "cannot restore the CPU limit: {error}");
             }
         }
         // One that has written the exit may still be ending processes.

@@ -41,8 +41,8 @@ impl Remover {
 fn empty(dir: &Path) {
     for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
         let path = entry.path();
-        if let Err(fault) = remove_tree_gently(&path) {
-            warn!("cannot delete {}: {fault}", path.display());
+        if let Err(error) = remove_tree_gently(&path) {
+            warn!("cannot delete {}: {error}", path.display());
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use headroom_allocator_core::names::name_fault;
+use headroom_allocator_core::names::name_error;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
@@ -260,7 +260,7 @@ impl Command {
 }
 
 fn check_id(which: &'static str, value: &str) -> Result<(), SpecError> {
-    name_fault(value)
+    name_error(value)
         .map_or(Ok(()), |reason| Err(SpecError::Id { which, value: value.into(), reason }))
 }
 

@@ -178,8 +178,8 @@ fn make(dir: &Path, user: Option<(Uid, Gid)>) -> io::Result<()> {
             fs::set_permissions(dir, fs::Permissions::from_mode(VOLUME))?;
             give(dir, user)
         }
-        Err(fault) if fault.kind() == io::ErrorKind::AlreadyExists => Ok(()),
-        Err(fault) => Err(fault),
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
+        Err(error) => Err(error),
     }
 }
 
@@ -211,7 +211,7 @@ pub fn destroy(layout: &Layout, role: &str, id: &str) -> io::Result<()> {
 
 fn tolerate_missing(done: io::Result<()>) -> io::Result<()> {
     match done {
-        Err(fault) if fault.kind() == io::ErrorKind::NotFound => Ok(()),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         done => done,
     }
 }

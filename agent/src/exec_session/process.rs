@@ -48,7 +48,7 @@ pub(super) async fn run(
 ) -> Result<i32, String> {
     attend(command.into(), terminal, caller)
         .await
-        .map_err(|fault| format!("the node could not run it: {fault}"))
+        .map_err(|error| format!("the node could not run it: {error}"))
 }
 
 async fn attend(

@@ -52,7 +52,7 @@ impl Bodies {
         let (mut pieces, mut bytes, mut turn) = (body.into_data_stream(), Vec::new(), None);
         let mut length = 0;
         while let Some(piece) = pieces.next().await {
-            let piece = piece.map_err(|fault| (StatusCode::BAD_REQUEST, fault.to_string()))?;
+            let piece = piece.map_err(|error| (StatusCode::BAD_REQUEST, error.to_string()))?;
             length += piece.len();
             if length > MAX_CALL_BYTES {
                 // Read to its end: a client that still sends does not hear the answer.

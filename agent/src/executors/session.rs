@@ -29,7 +29,7 @@ type Infos = (ExecutorInfo, FrameworkInfo);
 
 /// Decodes the descriptions that come with an executor's launch.
 pub(crate) fn decode(executor: &[u8], framework: &[u8]) -> Result<Infos, String> {
-    let not = |fault: prost::DecodeError| format!("its description is damaged: {fault}");
+    let not = |error: prost::DecodeError| format!("its description is damaged: {error}");
     let executor = ExecutorInfo::decode(executor).map_err(not)?;
     Ok((executor, FrameworkInfo::decode(framework).map_err(not)?))
 }

@@ -65,10 +65,10 @@ pub(super) fn unpack(
         Kind::Gzip => {
             let to = sandbox.join(name.strip_suffix(".gz").unwrap_or(name));
             let target =
-                safe_create::create(sandbox, &to).map_err(|fault| uri.write(&to, fault))?;
+                safe_create::create(sandbox, &to).map_err(|error| uri.write(&to, error))?;
             let from = MultiGzDecoder::new(BufReader::new(file));
-            let read = |fault| unpacking.damaged(fault);
-            budget.copy(uri, from, target, read, |fault| uri.write(&to, fault)).map(|_| ())
+            let read = |error| unpacking.damaged(error);
+            budget.copy(uri, from, target, read, |error| uri.write(&to, error)).map(|_| ())
         }
     }
 }
@@ -81,10 +81,10 @@ struct Unpacking<'a> {
 impl Unpacking<'_> {
     fn tar(&self, reader: impl Read, budget: &mut Budget) -> Result<(), FetchError> {
         let mut archive = tar::Archive::new(reader);
-        let entries = archive.entries().map_err(|fault| self.damaged(fault))?;
+        let entries = archive.entries().map_err(|error| self.damaged(error))?;
         for entry in entries {
-            let mut entry = entry.map_err(|fault| self.damaged(fault))?;
-            let path = entry.path().map_err(|fault| self.damaged(fault))?.into_owned();
+            let mut entry = entry.map_err(|error| self.damaged(error))?;
+            let path = entry.path().map_err(|error| self.damaged(error))?.into_owned();
             let kind = entry.header().entry_type();
             if matches!(kind, EntryType::XGlobalHeader | EntryType::XHeader) {
                 continue;
@@ -95,18 +95,18 @@ impl Unpacking<'_> {
             }
             budget.take(self.uri, entry.size())?;
             // Refuses by itself what would go through a link that leads out.
-            let inside = entry.unpack_in(self.sandbox).map_err(|fault| self.damaged(fault))?;
+            let inside = entry.unpack_in(self.sandbox).map_err(|error| self.damaged(error))?;
             if !inside {
                 return Err(self.refused(&path, OUTSIDE));
             }
         }
         // What packed it has its checksums at the end.
-        let damaged = |fault| self.damaged(fault);
+        let damaged = |error| self.damaged(error);
         budget.copy(self.uri, archive.into_inner(), io::sink(), damaged, damaged).map(|_| ())
     }
 
     fn zip(&self, file: File, budget: &mut Budget) -> Result<(), FetchError> {
-        let damaged = |fault: zip::result::ZipError| self.damaged(fault.into());
+        let damaged = |error: zip::result::ZipError| self.damaged(error.into());
         let mut archive = ZipArchive::new(BufReader::new(file)).map_err(damaged)?;
         for at in 0..archive.len() {
             let mut entry = archive.by_index(at).map_err(damaged)?;
@@ -115,21 +115,21 @@ impl Unpacking<'_> {
             let to = self.sandbox.join(&path);
             if entry.is_dir() {
                 let made = safe_create::make_dirs(self.sandbox, &path);
-                made.map_err(|fault| self.uri.write(&to, fault))?;
+                made.map_err(|error| self.uri.write(&to, error))?;
                 continue;
             }
             if !entry.is_file() {
                 return Err(self.refused(&path, "which is a link; pack it as a tar archive"));
             }
-            let target = safe_create::create(self.sandbox, &to).map_err(|fault| {
-                match fault.raw_os_error() {
+            let target = safe_create::create(self.sandbox, &to).map_err(|error| {
+                match error.raw_os_error() {
                     Some(libc::EXDEV) => self.refused(&path, OUTSIDE),
-                    _ => self.uri.write(&to, fault),
+                    _ => self.uri.write(&to, error),
                 }
             })?;
             let mode = entry.unix_mode();
-            let write = |fault| self.uri.write(&to, fault);
-            budget.copy(self.uri, &mut entry, &target, |fault| self.damaged(fault), write)?;
+            let write = |error| self.uri.write(&to, error);
+            budget.copy(self.uri, &mut entry, &target, |error| self.damaged(error), write)?;
             if let Some(mode) = mode.filter(|mode| mode & 0o777 != 0) {
                 let mode = Permissions::from_mode(mode & 0o777);
                 target.set_permissions(mode).map_err(write)?;

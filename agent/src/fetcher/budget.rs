@@ -43,8 +43,8 @@ impl Budget {
             let some = match from.read(&mut buffer) {
                 Ok(0) => break,
                 Ok(some) => some,
-                Err(fault) if fault.kind() == io::ErrorKind::Interrupted => continue,
-                Err(fault) => return Err(read(fault)),
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
+                Err(error) => return Err(read(error)),
             };
             self.take(uri, some as u64)?;
             to.write_all(&buffer[..some]).map_err(&write)?;

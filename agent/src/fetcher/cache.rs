@@ -62,7 +62,7 @@ impl Cache<'_> {
         let lock = self.lock(uri, &dir)?;
         let (about, content) = (dir.join(ABOUT), dir.join(CONTENT));
         let known = known(&about, uri).filter(|_| content.exists());
-        let open = || File::open(&content).map_err(|fault| uri.read(&content, fault));
+        let open = || File::open(&content).map_err(|error| uri.read(&content, error));
         match client.ask(uri, known.as_ref())? {
             Answer::Unchanged => {
                 touch(&about);
@@ -73,10 +73,10 @@ impl Cache<'_> {
                     self.room_for(uri, length);
                 }
                 let new = dir.join(NEW);
-                let file = File::create(&new).map_err(|fault| uri.write(&new, fault))?;
+                let file = File::create(&new).map_err(|error| uri.write(&new, error))?;
                 download::receive(uri, &version, *response, &new, &file, &mut budget)
                     .inspect_err(|_| drop(fs::remove_file(&new)))?;
-                let write = |fault| uri.write(&content, fault);
+                let write = |error| uri.write(&content, error);
                 let _ = fs::remove_file(&about);
                 fs::rename(&new, &content).map_err(write)?;
                 let text = serde_json::to_vec(&About { uri: uri.value.clone(), version });
@@ -95,18 +95,18 @@ impl Cache<'_> {
 
     /// Waits while another task has it: as long as that gets on.
     fn lock(&self, uri: &Uri, dir: &Path) -> Result<File, FetchError> {
-        fs::create_dir_all(dir).map_err(|fault| uri.write(dir, fault))?;
+        fs::create_dir_all(dir).map_err(|error| uri.write(dir, error))?;
         let path = dir.join(LOCK);
         let mut since = (Instant::now(), 0);
         loop {
             // Again each time: it may have been removed with the directory.
-            fs::create_dir_all(dir).map_err(|fault| uri.write(dir, fault))?;
-            let lock = File::create(&path).map_err(|fault| uri.write(&path, fault))?;
+            fs::create_dir_all(dir).map_err(|error| uri.write(dir, error))?;
+            let lock = File::create(&path).map_err(|error| uri.write(&path, error))?;
             match lock.try_lock() {
                 Ok(()) if is_at(&lock, &path) => return Ok(lock),
                 Ok(()) => continue,
                 Err(TryLockError::WouldBlock) => {}
-                Err(TryLockError::Error(fault)) => return Err(uri.write(&path, fault)),
+                Err(TryLockError::Error(error)) => return Err(uri.write(&path, error)),
             }
             let size = fs::metadata(dir.join(NEW)).map_or(0, |data| data.len());
             if size != since.1 {
@@ -120,8 +120,8 @@ impl Cache<'_> {
 
     /// Files in use stay, even above the bound.
     fn room_for(&self, uri: &Uri, bytes: u64) {
-        if let Err(fault) = make_room(&[self.dir.to_owned()], self.bytes.saturating_sub(bytes)) {
-            eprintln!("cannot make space in the cache for {uri}: {fault}");
+        if let Err(error) = make_room(&[self.dir.to_owned()], self.bytes.saturating_sub(bytes)) {
+            eprintln!("cannot make space in the cache for {uri}: {error}");
         }
     }
 }

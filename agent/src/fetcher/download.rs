@@ -68,11 +68,11 @@ impl Client {
         let mut agent = self.agent.clone();
         if let Some(pem) = &uri.certificate {
             let trusted = Certificate::from_pem(pem.as_bytes());
-            let trusted = vec![trusted.map_err(|fault| broken(uri, &fault))?];
+            let trusted = vec![trusted.map_err(|error| broken(uri, &error))?];
             agent = new_agent(self.stall, RootCerts::Specific(Arc::new(trusted)));
             address = address.replacen("http://", "https://", 1);
         }
-        let proxy = self.proxies.find(&address).map_err(|fault| broken(uri, &fault))?;
+        let proxy = self.proxies.find(&address).map_err(|error| broken(uri, &error))?;
         let mut request = agent.get(&address).config().proxy(proxy).build();
         if let Some(credentials) = credentials {
             let basic = format!("Basic {}", BASE64.encode(credentials));
@@ -83,7 +83,7 @@ impl Client {
         } else if let Some(date) = known.and_then(|known| known.last_modified.as_deref()) {
             request = request.header(header::IF_MODIFIED_SINCE, date);
         }
-        let response = request.call().map_err(|fault| broken(uri, &fault))?;
+        let response = request.call().map_err(|error| broken(uri, &error))?;
         let status = response.status().as_u16();
         if status == NOT_MODIFIED && known.is_some() {
             return Ok(Answer::Unchanged);
@@ -126,8 +126,8 @@ pub(super) fn receive(
     budget: &mut Budget,
 ) -> Result<(), FetchError> {
     let body = response.into_body().into_reader();
-    let read = |fault: io::Error| broken(uri, &fault);
-    let received = budget.copy(uri, body, target, read, |fault| uri.write(to, fault))?;
+    let read = |error: io::Error| broken(uri, &error);
+    let received = budget.copy(uri, body, target, read, |error| uri.write(to, error))?;
     match version.length {
         Some(length) if length != received => {
             let problem = format!("the connection closed after {received} of {length} bytes");

@@ -25,7 +25,7 @@ pub enum FetchError {
     #[error("cannot fetch {uri:?}: {problem}; check that this node reaches the server")]
     Network { uri: String, problem: String },
     /// The source or its cached copy can't be read.
-    #[error("cannot fetch {uri:?}: cannot read {}: {source}; the task's user must be able to", path.display())]
+    #[error("cannot fetch {uri:?}: cannot read {}: {source}; check that the task's user can read it", path.display())]
     Read { uri: String, path: PathBuf, source: io::Error },
     /// The sandbox or the cache can't be written.
     #[error("cannot fetch {uri:?}: cannot write {}: {source}", path.display())]

@@ -17,7 +17,7 @@ pub(super) fn create(sandbox: &Path, place: &Path) -> io::Result<File> {
     let above = make_dirs(sandbox, inside.parent().unwrap_or(Path::new("")))?;
     match unlinkat(&above, name, UnlinkatFlags::NoRemoveDir) {
         Ok(()) | Err(Errno::ENOENT) => {}
-        Err(fault) => return Err(fault.into()),
+        Err(error) => return Err(error.into()),
     }
     let flags = OFlag::O_RDWR | OFlag::O_CREAT | OFlag::O_EXCL | OFlag::O_CLOEXEC;
     // Less what the umask takes.

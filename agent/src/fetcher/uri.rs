@@ -142,12 +142,12 @@ impl Uri {
 
     /// Opens a file of this node.
     pub(super) fn open(&self, path: &Path) -> Result<File, FetchError> {
-        let file = File::open(path).map_err(|fault| self.read(path, fault))?;
+        let file = File::open(path).map_err(|error| self.read(path, error))?;
         if file.metadata().is_ok_and(|data| data.is_file()) {
             return Ok(file);
         }
-        let fault = io::Error::new(io::ErrorKind::InvalidInput, "it is not a regular file");
-        Err(self.read(path, fault))
+        let error = io::Error::new(io::ErrorKind::InvalidInput, "it is not a regular file");
+        Err(self.read(path, error))
     }
 
     /// Copies an open file, which was found at `path`, to `target`, which is at `to`.
@@ -159,7 +159,7 @@ impl Uri {
         target: &File,
         budget: &mut Budget,
     ) -> Result<(), FetchError> {
-        let (read, write) = (|fault| self.read(path, fault), |fault| self.write(to, fault));
+        let (read, write) = (|error| self.read(path, error), |error| self.write(to, error));
         budget.copy(self, from, target, read, write).map(|_| ())
     }
 

@@ -137,7 +137,7 @@ impl Forecast {
         if let Some(saving) = self.saving.take_if(|saving| saving.is_finished()) {
             match saving.await {
                 Ok(saved) => self.log_result(&saved),
-                Err(fault) => warn!("the forecast was not saved: {fault}"),
+                Err(error) => warn!("the forecast was not saved: {error}"),
             }
         }
         if self.saving.is_none() && self.saved_at.elapsed() >= SAVE_EVERY {
@@ -161,10 +161,10 @@ impl Forecast {
     }
 
     fn log_result(&mut self, saved: &Result<(), CheckpointError>) {
-        if let Err(fault) = saved
+        if let Err(error) = saved
             && !self.save_failed
         {
-            warn!("cannot save the forecast: {fault}");
+            warn!("cannot save the forecast: {error}");
         }
         self.save_failed = saved.is_err();
     }
@@ -180,8 +180,8 @@ fn read(path: &Path) -> Option<NodeForecast> {
             );
             return None;
         }
-        Err(fault) => {
-            warn!("{fault}; forecasts start without data");
+        Err(error) => {
+            warn!("{error}; forecasts start without data");
             return None;
         }
     };

@@ -25,7 +25,7 @@ impl MemoryLow {
         if bytes.abs_diff(self.bytes) > self.bytes / TOLERANCE {
             match self.group.set_memory_low(bytes) {
                 Ok(()) => self.bytes = bytes,
-                Err(fault) => debug!("cannot protect the memory of {}: {fault}", self.group.name()),
+                Err(error) => debug!("cannot protect the memory of {}: {error}", self.group.name()),
             }
         }
     }

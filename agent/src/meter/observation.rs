@@ -114,7 +114,7 @@ impl Meter {
                 observation.is_frozen = freeze;
                 observation.note();
             }
-            Err(fault) => warn!("cannot freeze or thaw lent tasks: {fault}"),
+            Err(error) => warn!("cannot freeze or thaw lent tasks: {error}"),
         }
     }
 
@@ -165,7 +165,7 @@ impl Meter {
 
 /// Lets tasks go on that an earlier agent has stopped.
 pub(super) fn release(slice: &Slice) {
-    if let Err(fault) = slice.thaw() {
-        warn!("lent tasks that an earlier agent froze may stay frozen: {fault}");
+    if let Err(error) = slice.thaw() {
+        warn!("lent tasks that an earlier agent froze may stay frozen: {error}");
     }
 }

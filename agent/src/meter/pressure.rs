@@ -155,8 +155,8 @@ impl Meter {
         self.observation.freeing = Some(tokio::task::spawn_blocking(move || {
             // The next group only has to give what one before it could not.
             for group in groups {
-                let Err(fault) = group.reclaim_memory(bytes) else { break };
-                debug!("the kernel has freed less memory of lent tasks than needed: {fault}");
+                let Err(error) = group.reclaim_memory(bytes) else { break };
+                debug!("the kernel has freed less memory of lent tasks than needed: {error}");
             }
         }));
     }

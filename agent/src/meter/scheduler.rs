@@ -22,14 +22,14 @@ pub(super) fn demote_lent(tree: &Tree, reclaim: Switch) -> bool {
 }
 
 fn demote(tree: &Tree, reclaim: Switch) -> bool {
-    if let Err(fault) = tree.revocable().renew_oom_scores() {
-        warn!("lent tasks of an earlier agent may outlive others if memory runs out: {fault}");
+    if let Err(error) = tree.revocable().renew_oom_scores() {
+        warn!("lent tasks of an earlier agent may outlive others if memory runs out: {error}");
     }
     observation::release(&tree.revocable());
     let set = tree.revocable().set_idle(reclaim == Switch::On);
     match &set {
         Ok(how) => debug!(?how, "set the CPU priority of lent tasks"),
-        Err(fault) => warn!("nothing is lent, because lent tasks would disturb others: {fault}"),
+        Err(error) => warn!("nothing is lent, because lent tasks would disturb others: {error}"),
     }
     set.is_ok()
 }

@@ -55,16 +55,16 @@ impl Outputs {
         let sandbox = open_dir(&launch.sandbox)?;
         let place = Layout::of_container(container).map(|layout| (layout, launch.spec.id.clone()));
         let own_dir = place.as_ref().map(|(layout, _)| open_dir(&layout.outputs()));
-        let own_dir = own_dir.transpose().unwrap_or_else(|fault| {
-            eprintln!("the output is only kept in the sandbox: {fault}");
+        let own_dir = own_dir.transpose().unwrap_or_else(|error| {
+            eprintln!("the output is only kept in the sandbox: {error}");
             None
         });
         let files = |name: &'static str| {
             let id = place.as_ref().map(|(_, id)| id.as_str()).unwrap_or_default();
             let access = Access { owner: None, mode: KEPT };
             let kept = own_dir.as_ref().map(|dir| {
-                Series::create(Arc::clone(dir), kept_name(id, name), access).inspect_err(|fault| {
-                    eprintln!("{name} is only kept in the sandbox: {fault}");
+                Series::create(Arc::clone(dir), kept_name(id, name), access).inspect_err(|error| {
+                    eprintln!("{name} is only kept in the sandbox: {error}");
                 })
             });
             let kept = kept.and_then(Result::ok);
@@ -72,10 +72,10 @@ impl Outputs {
             let shown = match Series::create(Arc::clone(&sandbox), name.to_owned(), access) {
                 Ok(shown) => Some(shown),
                 // A volume of the task has this name.
-                Err(fault) if kept.is_some() && fault.kind() == io::ErrorKind::AlreadyExists => {
+                Err(error) if kept.is_some() && error.kind() == io::ErrorKind::AlreadyExists => {
                     None
                 }
-                Err(fault) => return Err(fault),
+                Err(error) => return Err(error),
             };
             let (rotation, place) = (launch.rotation, place.clone());
             let (pace, times, length, cut, lost) = Default::default();
@@ -131,7 +131,7 @@ impl Write for &Output {
         while !rest.is_empty() {
             match files.write(rest) {
                 Ok(written) if written > 0 => rest = &rest[written..],
-                Err(fault) if fault.kind() == io::ErrorKind::Interrupted => {}
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 failed => {
                     files.lost += rest.len() as u64;
                     return failed.and(Err(io::ErrorKind::WriteZero.into()));
@@ -244,11 +244,11 @@ impl Files {
             cuts.lost.insert(self.name.to_owned(), self.lost);
         }
         let made = path.parent().map_or(Ok(()), fs::create_dir_all);
-        let saved = made.map_err(|fault| fault.to_string()).and_then(|()| {
-            checkpoint::save_volatile(&path, &cuts).map_err(|fault| fault.to_string())
+        let saved = made.map_err(|error| error.to_string()).and_then(|()| {
+            checkpoint::save_volatile(&path, &cuts).map_err(|error| error.to_string())
         });
-        if let Err(fault) = saved {
-            eprintln!("readers will miss output: {fault}");
+        if let Err(error) = saved {
+            eprintln!("readers will miss output: {error}");
         }
     }
 }

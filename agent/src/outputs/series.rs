@@ -90,8 +90,8 @@ impl Series {
                 self.rename_all(&temporary, most);
                 self.older.push_front(mem::replace(&mut self.newest, new));
             }
-            Err(fault) => {
-                eprintln!("truncating {}, because no new file can be created: {fault}", self.name);
+            Err(error) => {
+                eprintln!("truncating {}, because no new file can be created: {error}", self.name);
                 self.newest.truncate();
             }
         }
@@ -107,7 +107,7 @@ impl Series {
             match renameat(&self.dir, from, &self.dir, to) {
                 // The task has removed the file.
                 Ok(()) | Err(Errno::ENOENT) => {}
-                Err(fault) => eprintln!("cannot rename {from} to {to}: {fault}"),
+                Err(error) => eprintln!("cannot rename {from} to {to}: {error}"),
             }
         };
         for at in (1..most).rev() {

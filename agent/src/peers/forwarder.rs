@@ -221,8 +221,8 @@ mod tests {
             key: one.key(),
             ..wire::Peer::default()
         });
-        let told = wire::Peers { peers: listed.into(), ..wire::Peers::default() };
-        crate::peers::store(dir.path(), &told).expect("stored");
+        let reported = wire::Peers { peers: listed.into(), ..wire::Peers::default() };
+        crate::peers::store(dir.path(), &reported).expect("stored");
         let container = TcpListener::bind((HERE, 0)).await.expect("a port");
         let port = container.local_addr().expect("an address").port();
         let address = format!("{HERE}:{}", db.listener.local_addr().expect("an address").port());

@@ -70,8 +70,8 @@ pub fn collect(layout: &Layout, max_age: Duration, now: SystemTime) -> Collected
                     // Does not follow links that the task has created.
                     match remove_tree_gently(&run) {
                         Ok(()) => collected.removed += 1,
-                        Err(fault) => {
-                            collected.faults.push(format!("{}: {fault}", run.display()));
+                        Err(error) => {
+                            collected.faults.push(format!("{}: {error}", run.display()));
                         }
                     }
                     layout.remove_outputs(&id);

@@ -85,9 +85,9 @@ impl CheckResults {
     fn changed(&mut self, is_health: bool) {
         self.checked.sequence += 1;
         self.checked.is_health = is_health;
-        if let Err(fault) = checkpoint::save(&self.path, &self.checked) {
+        if let Err(error) = checkpoint::save(&self.path, &self.checked) {
             // The next change is reported together with this one.
-            eprintln!("cannot write the results of checks: {fault}");
+            eprintln!("cannot write the results of checks: {error}");
         }
     }
 }

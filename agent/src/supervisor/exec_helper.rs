@@ -57,7 +57,7 @@ pub(super) fn run() -> Option<ExitCode> {
         }
         (action @ (PACK | UNPACK | IS_FOLDER), [path]) => {
             let entered = enter_sandbox(&Layout::new(first), Path::new(second));
-            entered.and_then(|()| copy(action, Path::new(path))).map_err(|fault| fault.to_string())
+            entered.and_then(|()| copy(action, Path::new(path))).map_err(|error| error.to_string())
         }
         _ => return None,
     };

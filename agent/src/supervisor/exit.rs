@@ -33,10 +33,10 @@ pub(crate) fn write_exit(dir: &Path, exit: &Exit) -> Result<(), String> {
     if checkpoint::overwrite(&room, exit, PLACEHOLDER_BYTES) && fs::rename(room, &path).is_ok() {
         return Ok(());
     }
-    while let Err(fault) = checkpoint::save_volatile(&path, exit) {
+    while let Err(error) = checkpoint::save_volatile(&path, exit) {
         if !dir.is_dir() {
             // The agent has removed the container, so no one needs its exit.
-            return Err(format!("the exit {exit:?} could not be written: {fault}"));
+            return Err(format!("the exit {exit:?} could not be written: {error}"));
         }
         sleep(WRITE_PAUSE);
     }

@@ -41,9 +41,9 @@ pub(super) fn become_fetcher(plan: &Plan<'_>, launch: &SupervisorSpec) -> ! {
     let fetched = prepare(plan, cache).and_then(|()| {
         let fetch = launch.fetch.as_ref().ok_or(NO_SETTINGS)?;
         // Standard error is the sandbox's file by now.
-        let told = |line: &str| eprintln!("{line}");
-        fetcher::run(fetch, &launch.spec.uris, inputs, &launch.sandbox, told)
-            .map_err(|fault| fault.to_string())
+        let reported = |line: &str| eprintln!("{line}");
+        fetcher::run(fetch, &launch.spec.uris, inputs, &launch.sandbox, reported)
+            .map_err(|error| error.to_string())
     });
     exit(plan, fetched)
 }

@@ -136,8 +136,8 @@ impl Pipe {
         let length = match read(&self.reader, buffer) {
             Ok(length) => length,
             Err(Errno::EAGAIN | Errno::EINTR) => return 0,
-            Err(fault) => {
-                eprintln!("lost output of the task: {fault}");
+            Err(error) => {
+                eprintln!("lost output of the task: {error}");
                 return 0;
             }
         };
@@ -145,10 +145,10 @@ impl Pipe {
         self.tail.drain(..self.tail.len().saturating_sub(TAIL_BYTES));
         // With a full disk, only output is lost.
         let written = (&self.output).write_all(&buffer[..length]);
-        if let Err(fault) = &written
+        if let Err(error) = &written
             && !self.is_full
         {
-            eprintln!("lost output of the task: {fault}");
+            eprintln!("lost output of the task: {error}");
         }
         self.is_full = written.is_err();
         length

@@ -179,17 +179,17 @@ pub(super) fn open_groups(
     hierarchy: Result<Hierarchy, CgroupError>,
 ) -> Result<Groups, String> {
     let Some(place) = &launch.cgroup else { return Ok(Groups::default()) };
-    let told = |e: CgroupError| e.to_string();
-    let hierarchy = hierarchy.map_err(told)?;
-    let tree = Tree::reopen(&hierarchy, &place.parent, &place.controllers).map_err(told)?;
-    let open = |class| launch.spec.group(&tree, class).map_err(told);
+    let reported = |e: CgroupError| e.to_string();
+    let hierarchy = hierarchy.map_err(reported)?;
+    let tree = Tree::reopen(&hierarchy, &place.parent, &place.controllers).map_err(reported)?;
+    let open = |class| launch.spec.group(&tree, class).map_err(reported);
     let (cgroup, other) = (open(launch.spec.class)?, open(launch.spec.class.other())?);
     if !cgroup.exists() {
         return Err(format!("the control group {} does not exist", cgroup.name()));
     }
     let outer = launch.spec.outer();
     let outer = outer.map(|outer| tree.open_existing(launch.spec.class, &outer.container));
-    Ok((vec![cgroup, other], outer.transpose().map_err(told)?))
+    Ok((vec![cgroup, other], outer.transpose().map_err(reported)?))
 }
 
 fn usage_of(group: &ContainerCgroup) -> FinalUsage {

@@ -93,10 +93,10 @@ impl Spawner {
         let State::Running(process) = &*state else { return Err(SupervisorError::Stopped) };
         match process.answer() {
             Ok((pid, pidfd)) => Ok(SupervisorHandle::new(dir, pid, pidfd)),
-            Err(fault) => {
+            Err(error) => {
                 // The spawner's next answer would be unreliable.
                 *state = State::Absent;
-                Err(SupervisorError::system(dir, "fork a supervisor", fault))
+                Err(SupervisorError::system(dir, "fork a supervisor", error))
             }
         }
     }
@@ -112,12 +112,12 @@ impl Spawner {
     }
 
     fn execute(&self) -> Result<Process, SupervisorError> {
-        let fault = |source| SupervisorError::Spawn { exe: self.exe.clone(), source };
-        let process = Process::execute(&self.exe, self.group.is_none()).map_err(fault)?;
+        let error = |source| SupervisorError::Spawn { exe: self.exe.clone(), source };
+        let process = Process::execute(&self.exe, self.group.is_none()).map_err(error)?;
         if let Some(group) = &self.group
-            && let Err(fault) = group.admit(process.child.id())
+            && let Err(error) = group.admit(process.child.id())
         {
-            warn!("cannot move supervisors out of the agent's cgroup: {fault}");
+            warn!("cannot move supervisors out of the agent's cgroup: {error}");
         }
         Ok(process)
     }

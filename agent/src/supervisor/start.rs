@@ -116,8 +116,8 @@ fn answer(socket: &OwnedFd, child: Pid) {
             let _ =
                 sendmsg::<()>(socket.as_raw_fd(), &parts, &rights, MsgFlags::MSG_NOSIGNAL, None);
         }
-        Err(fault) => {
-            refuse(socket, Errno::from_raw(fault.raw_os_error().unwrap_or(libc::EIO)));
+        Err(error) => {
+            refuse(socket, Errno::from_raw(error.raw_os_error().unwrap_or(libc::EIO)));
         }
     }
 }
@@ -158,7 +158,7 @@ fn supervise(dir: &Path, inherited: Inherited) -> Result<(), String> {
     match recorded {
         // The agent has removed the container: nothing may run.
         Err(_) if !dir.exists() => Ok(()),
-        Err(fault) => watch.never_started(&fault.to_string()),
+        Err(error) => watch.never_started(&error.to_string()),
         Ok(()) if missing => watch.never_started("its control group is missing"),
         Ok(()) if is_batch => watch.run_batch(),
         Ok(()) => watch.run().map(|()| temporary.remove(dir)),
@@ -173,6 +173,6 @@ fn open_log(dir: &Path) -> io::Result<()> {
 fn record(dir: &Path) -> Result<(), CheckpointError> {
     let path = dir.join(SUPERVISOR_FILE);
     let own = Identity::of(std::process::id() as i32);
-    let own = own.map_err(|fault| CheckpointError::io(&path, "find this process for", fault))?;
+    let own = own.map_err(|error| CheckpointError::io(&path, "find this process for", error))?;
     checkpoint::save_volatile(&path, &own)
 }

@@ -131,10 +131,10 @@ impl Watch {
     fn open_outputs(&mut self) -> Result<Outputs, String> {
         self.user = TaskUser::of(&self.launch.spec)?;
         let owner = self.user.as_ref().map(TaskUser::ids);
-        let told = |e| format!("its output files cannot be made: {e}");
-        let outputs = Outputs::create(&self.dir, &self.launch, owner).map_err(told)?;
+        let reported = |e| format!("its output files cannot be made: {e}");
+        let outputs = Outputs::create(&self.dir, &self.launch, owner).map_err(reported)?;
         self.members.pace(self.launch.spec.class).inspect(|pace| outputs.set_pace(pace));
-        self.pipes = Some(Pipes::new(outputs.clone(), owner).map_err(told)?);
+        self.pipes = Some(Pipes::new(outputs.clone(), owner).map_err(reported)?);
         Ok(outputs)
     }
 
@@ -254,10 +254,10 @@ impl Watch {
     fn sleep(&mut self, failure: Option<&OwnedFd>) -> [bool; 2] {
         let paused = self.pipes.as_mut().and_then(Pipes::paused_until);
         let timeout = self.timeout(paused);
-        let told = failure.iter().map(|pipe| pipe.as_fd());
+        let reported = failure.iter().map(|pipe| pipe.as_fd());
         let written = self.pipes.iter().filter(|_| paused.is_none()).flat_map(Pipes::readers);
         let mut fds = vec![self.signals.as_fd()];
-        fds.extend(told);
+        fds.extend(reported);
         let outputs = fds.len();
         fds.extend(written);
         let mut fds: Vec<_> = fds.iter().map(|fd| PollFd::new(*fd, PollFlags::POLLIN)).collect();

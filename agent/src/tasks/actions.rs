@@ -59,13 +59,13 @@ impl TaskManager {
             Action::Send(handle) => return (!self.send(handle)).then_some(Input::Unsent(handle)),
             Action::SendState(handle) => self.send_state(handle),
             Action::Kill(handle, grace_ms) => {
-                let fault = self.containers.get(&handle)?.kill(grace_ms).err()?;
-                error!("{fault}");
+                let error = self.containers.get(&handle)?.kill(grace_ms).err()?;
+                error!("{error}");
                 return Some(Input::Undelivered(handle));
             }
             Action::Force(handle) => {
-                let fault = self.containers.get(&handle)?.force().err()?;
-                error!("{fault}");
+                let error = self.containers.get(&handle)?.force().err()?;
+                error!("{error}");
             }
             Action::ShutDown(executor, grace_ms) => return self.shut_down(executor, grace_ms),
             Action::HandOver(executor, tasks) => self.hand_over(executor, &tasks),
@@ -79,8 +79,8 @@ impl TaskManager {
             Action::CleanUp(executor) => {
                 let container = self.containers.get(&executor)?;
                 info!(executor = container.spec().task, "the executor exited after its last task");
-                if let Err(fault) = container.cleanup() {
-                    error!("{fault}");
+                if let Err(error) = container.cleanup() {
+                    error!("{error}");
                 }
             }
             Action::Promote(handle) => return self.promote(handle),
@@ -109,7 +109,7 @@ impl TaskManager {
         });
         let results = state_files::store_updates(&self.containerizer.durable, tasks.collect());
         let warn =
-            |fault| warn!("cannot store status updates, so they are in memory only: {fault}");
+            |error| warn!("cannot store status updates, so they are in memory only: {error}");
         let stored = |(handle, result): (u64, Result<(), _>)| {
             result.map(|()| Input::Stored(handle)).map_err(warn).ok()
         };
@@ -162,8 +162,8 @@ impl TaskManager {
         let [cpus, ..] = request.units();
         let bytes = self.tasks.memory_bytes_of(task).max(LEAST_MEMORY_BYTES);
         let set = cgroup.set_cpu_weight(cpus).and_then(|()| cgroup.raise_memory_limit(bytes));
-        if let Err(fault) = set {
-            warn!("cannot change the limits of an executor: {fault}");
+        if let Err(error) = set {
+            warn!("cannot change the limits of an executor: {error}");
         }
         let resize = meter::Message::Resize(executor, request);
         if task.place == Place::Executor && self.outputs.meter.try_send(resize).is_err() {
@@ -190,7 +190,7 @@ impl TaskManager {
         };
         match &done {
             Ok(()) => info!(task = task.name, "promoted the task to guaranteed resources"),
-            Err(fault) => error!(task = task.name, "cannot promote the task yet: {fault}"),
+            Err(error) => error!(task = task.name, "cannot promote the task yet: {error}"),
         }
         // As soon as its description says so it is promised, whether all of it has moved or not.
         let is_changed = was_lent && container.spec().class == Class::Guaranteed;
@@ -209,9 +209,9 @@ impl TaskManager {
                 self.ended.note(task, container);
             }
             if let Some(dir) = self.dir(task)
-                && let Err(fault) = state_files::forget_in_executor(&dir)
+                && let Err(error) = state_files::forget_in_executor(&dir)
             {
-                warn!("cannot remove the files of a task: {fault}");
+                warn!("cannot remove the files of a task: {error}");
             }
             return;
         }
@@ -221,7 +221,7 @@ impl TaskManager {
         self.containerizer.durable.forget(&container.spec().id);
         match container.forget() {
             Ok(()) => info!(task = task.name, "the task's exit was acknowledged"),
-            Err(fault) => warn!("{fault}"),
+            Err(error) => warn!("{error}"),
         }
         self.has_forgotten = true;
     }
@@ -229,9 +229,9 @@ impl TaskManager {
 
 /// Reads the exit status of a container whose supervisor has ended, and removes its cgroup.
 fn read_end(container: &Container) -> End {
-    let exit = container.exit().map_err(|fault| fault.to_string());
-    if let Err(fault) = container.cleanup() {
-        error!("{fault}");
+    let exit = container.exit().map_err(|error| error.to_string());
+    if let Err(error) = container.cleanup() {
+        error!("{error}");
     }
     let (task, outcome) = (&container.spec().task, exit.as_ref().ok().and_then(Option::as_ref));
     info!(
@@ -255,8 +255,8 @@ impl TaskManager {
         let (size, container) = (task.promotion.as_ref()?, self.containers.get_mut(&handle)?);
         let resized =
             self.containerizer.resize(container, size.amounts.cpus(), order::document(size));
-        if let Err(fault) = &resized {
-            warn!(task = task.name, "cannot resize the task yet: {fault}");
+        if let Err(error) = &resized {
+            warn!(task = task.name, "cannot resize the task yet: {error}");
         } else if self.outputs.meter.try_send(meter::Message::Follow(handle, size.amounts)).is_err()
         {
             warn!(task = task.name, "the meter is overloaded: it keeps the task's earlier size");
@@ -289,7 +289,7 @@ impl TaskManager {
                 let destroyed = wire::agent_message::Message::VolumeDestroyed(destroyed);
                 let _ = self.outputs.messages.try_send(destroyed);
             }
-            Err(fault) => error!(role, volume = volume_id, "cannot destroy a volume: {fault}"),
+            Err(error) => error!(role, volume = volume_id, "cannot destroy a volume: {error}"),
         }
         self.remover.wake();
     }
@@ -302,11 +302,11 @@ impl TaskManager {
             let has_names = spec.docker.as_ref().is_some_and(|docker| docker.names.is_some());
             if has_names
                 && spec.framework == told.framework_id
-                && let Err(fault) = peers::store(container.dir(), told)
+                && let Err(error) = peers::store(container.dir(), told)
             {
                 warn!(
                     task = spec.task,
-                    "it does not learn where the others of its job are: {fault}"
+                    "it does not learn where the others of its job are: {error}"
                 );
             }
         }

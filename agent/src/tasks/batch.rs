@@ -91,7 +91,7 @@ mod tests {
         let test = "tasks::batch::tests::answers_come_in_the_order_of_the_items";
         tests.args([test, "--exact", "--test-threads=1"]);
         let done = tests.env("RUST_MIN_STACK", (1_u64 << 60).to_string()).output().expect("run");
-        let said = String::from_utf8_lossy(&done.stdout);
-        assert!(done.status.success() && said.contains("1 passed"), "{done:?}");
+        let text = String::from_utf8_lossy(&done.stdout);
+        assert!(done.status.success() && text.contains("1 passed"), "{done:?}");
     }
 }

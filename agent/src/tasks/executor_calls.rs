@@ -80,12 +80,12 @@ impl TaskManager {
         for task in handles.iter().filter_map(|handle| self.tasks.get(*handle)) {
             let Some(dir) = self.dir(task) else { continue };
             is_group = task.order.group.is_some();
-            let info = state_files::info_in_executor(&dir).map_err(|fault| fault.to_string());
+            let info = state_files::info_in_executor(&dir).map_err(|error| error.to_string());
             let decode =
-                |info: Vec<u8>| TaskInfo::decode(&*info).map_err(|fault| fault.to_string());
+                |info: Vec<u8>| TaskInfo::decode(&*info).map_err(|error| error.to_string());
             match info.and_then(decode) {
                 Ok(info) => infos.push(info),
-                Err(fault) => error!(task = task.name, "cannot read its description: {fault}"),
+                Err(error) => error!(task = task.name, "cannot read its description: {error}"),
             }
         }
         let Some(session) = self.sessions.get_mut(&executor) else { return };

@@ -68,9 +68,9 @@ impl TaskManager {
         for (PendingStart { handle, .. }, started) in launching.into_iter().zip(started) {
             answers.push(match started {
                 Ok(container) => Input::Launched(handle, self.enter(handle, container)),
-                Err(fault) => {
+                Err(error) => {
                     self.sessions.remove(&handle);
-                    Input::NotLaunched(handle, not_started(&fault).into())
+                    Input::NotLaunched(handle, not_started(&error).into())
                 }
             });
         }
@@ -223,7 +223,7 @@ impl TaskManager {
         TaskInfo::decode(info).map_err(failed)?;
         let dir = state_files::dir_in_executor(container.dir(), task.handle());
         state_files::store_in_executor(&dir, task, info)
-            .map_err(|fault| StatusUpdate::failed(Reason::StateDirectoryFull, fault.to_string()))?;
+            .map_err(|error| StatusUpdate::failed(Reason::StateDirectoryFull, error.to_string()))?;
         info!(task = task.name, framework = task.framework, "stored the task for its executor");
         Ok(container.spec().id.clone())
     }

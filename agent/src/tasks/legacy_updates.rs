@@ -33,10 +33,10 @@ pub(super) fn read(dir: &Path) -> Result<UpdateQueue, String> {
     } else {
         UpdateQueue::default()
     };
-    let odd = |fault: &dyn Display| format!("{}: {fault}", path.display());
+    let odd = |error: &dyn Display| format!("{}: {error}", path.display());
     for LegacyUpdate { uuid, payload } in stored {
-        let uuid = Uuid::parse_str(&uuid).map_err(|fault| odd(&fault))?;
-        queue.push(uuid, serde_json::from_str(&payload).map_err(|fault| odd(&fault))?);
+        let uuid = Uuid::parse_str(&uuid).map_err(|error| odd(&error))?;
+        queue.push(uuid, serde_json::from_str(&payload).map_err(|error| odd(&error))?);
     }
     Ok(queue)
 }

@@ -58,9 +58,9 @@ impl TaskManager {
         }
         let supervisor = condition.supervisor();
         let is_running = supervisor.is_some();
-        let adopted = order::of(&spec).map_err(|fault| fault.to_string()).and_then(|order| {
+        let adopted = order::of(&spec).map_err(|error| error.to_string()).and_then(|order| {
             let container = self.containerizer.adopt(&dir, supervisor);
-            Ok((order::adopted(&spec, order), container.map_err(|fault| fault.to_string())?))
+            Ok((order::adopted(&spec, order), container.map_err(|error| error.to_string())?))
         });
         let (task, container) = adopted.inspect_err(|_| self.containerizer.quarantine(&dir))?;
         let mut task = state_files::recovered(&dir, &spec.id, task);
@@ -68,9 +68,9 @@ impl TaskManager {
             resume(&mut task, &container, policy);
         }
         if task.place == Place::Executor
-            && let Err(fault) = self.adopt_executor(task.handle(), &container)
+            && let Err(error) = self.adopt_executor(task.handle(), &container)
         {
-            error!(executor = task.name, "cannot recover the executor, so it is killed: {fault}");
+            error!(executor = task.name, "cannot recover the executor, so it is killed: {error}");
             let why = "the agent could not take its executor over";
             task.kill.get_or_insert_with(|| Kill::new(Reason::AgentRestarted, why));
             let _ = container.kill(None);
@@ -93,7 +93,7 @@ impl TaskManager {
         }
         let read = |name: &str| {
             let path = dir.join(name);
-            fs::read(&path).map_err(|fault| format!("{}: {fault}", path.display()))
+            fs::read(&path).map_err(|error| format!("{}: {error}", path.display()))
         };
         let infos = decode(&read(INFO_FILE)?, &read(FRAMEWORK_FILE)?)?;
         let id = order::of(spec).ok().and_then(|order| order.executor).unwrap_or_default();
@@ -112,8 +112,8 @@ impl TaskManager {
                 let ended = tree
                     .open_existing(class, id)
                     .and_then(|cgroup| cgroup.kill_all().and_then(|()| cgroup.remove()));
-                if let Err(fault) = ended {
-                    error!("{fault}");
+                if let Err(error) = ended {
+                    error!("{error}");
                 }
             }
         }
@@ -136,8 +136,8 @@ impl TaskManager {
 /// Finishes what a crash has cut short for a running task: its promotion, or its preemption.
 fn resume(task: &mut Task, container: &Container, policy: Recover) {
     info!(task = task.name, "recovered the running task");
-    if let Err(fault) = container.finish_promotion() {
-        error!("{fault}");
+    if let Err(error) = container.finish_promotion() {
+        error!("{error}");
     }
     task.kill = marked_kill(container).or(task.kill.take());
     if policy == Recover::Kill {

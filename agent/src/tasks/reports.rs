@@ -26,7 +26,7 @@ impl TaskManager {
         {
             match state_files::read_payload(&dir, &oldest.uuid) {
                 Ok(payload) => update.executor_status = payload,
-                Err(fault) => error!(task = task.name, "lost an executor's status: {fault}"),
+                Err(error) => error!(task = task.name, "lost an executor's status: {error}"),
             }
         }
         let uuid = oldest.uuid.parse::<uuid::Uuid>().unwrap_or_default();

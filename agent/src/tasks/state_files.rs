@@ -61,8 +61,8 @@ pub(super) fn recovered(dir: &Path, container: &str, task: Task) -> Task {
 
 pub(super) fn store_kill(dir: &Path, kill: &Kill) {
     // After a power cut the task no longer runs. The kill itself must not wait for the disk.
-    if let Err(fault) = checkpoint::save_volatile(&dir.join(KILL_FILE), kill) {
-        warn!("cannot store the reason for killing a task: {fault}");
+    if let Err(error) = checkpoint::save_volatile(&dir.join(KILL_FILE), kill) {
+        warn!("cannot store the reason for killing a task: {error}");
     }
 }
 
@@ -111,7 +111,7 @@ pub(super) fn store_in_executor(
         grace_ms: task.grace_ms,
     };
     let stored = fs::create_dir_all(dir)
-        .map_err(|fault| CheckpointError::io(dir, "make", fault))
+        .map_err(|error| CheckpointError::io(dir, "make", error))
         .and_then(|()| checkpoint::save_bytes(&dir.join(INFO_FILE), info))
         .and_then(|()| checkpoint::save(&dir.join(TASK_FILE), &document));
     if stored.is_err() {

@@ -44,11 +44,11 @@ impl TaskManager {
         }
         match tree.set_promised_cpus(cpus as f64) {
             Ok(()) => self.weight.cpus = cpus,
-            Err(fault) => {
+            Err(error) => {
                 self.weight.is_refused = true;
                 // The agent names a missing controller at its start.
-                if !matches!(fault, CgroupError::NoController { .. }) {
-                    warn!("other processes may take CPU time that tasks were promised: {fault}");
+                if !matches!(error, CgroupError::NoController { .. }) {
+                    warn!("other processes may take CPU time that tasks were promised: {error}");
                 }
             }
         }

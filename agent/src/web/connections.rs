@@ -26,7 +26,7 @@ pub async fn run(listener: WebListener, router: Router, closed: Closed) {
     });
     let listener = match listener {
         Ok(listener) => listener,
-        Err(fault) => return error!("the agent's HTTP server can't run: {fault}"),
+        Err(error) => return error!("the agent's HTTP server can't run: {error}"),
     };
     let table = Table::new(|| MAX_CONNECTIONS);
     let incoming = Incoming::new(vec![listener], no_more(), None, table, Arc::new(|| true));
@@ -53,8 +53,8 @@ async fn serve(connection: Connection, router: Router, closed: Closed) {
         // Mesos' executors take the end of an idle connection for the end of the agent.
         .header_read_timeout(None)
         .serve_connection(TokioIo::new(connection), service);
-    if let Err(fault) = served.await {
-        debug!("a connection broke: {fault}");
+    if let Err(error) = served.await {
+        debug!("a connection broke: {error}");
     }
 }
 

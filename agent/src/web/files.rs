@@ -94,7 +94,7 @@ async fn read(
         let Some(offset) = offset else { return Ok(Piece { data: String::new(), offset: size }) };
         let length = length.unwrap_or(u64::MAX).min(size.saturating_sub(offset));
         let data = read_at(&file, offset, length.min(MAX_READ_BYTES))
-            .map_err(|fault| SandboxError::Invalid(format!("Failed to read '{path}': {fault}.")))?;
+            .map_err(|error| SandboxError::Invalid(format!("Failed to read '{path}': {error}.")))?;
         Ok(Piece { data: text_chunk(data, offset, size), offset })
     });
     Ok(response::json(&piece.await?, asked.jsonp.as_deref()))

@@ -89,7 +89,7 @@ impl WebListener {
 /// Binds the last address, if it is free.
 fn bind_again(file: &Path) -> Result<(TcpListener, SocketAddr), ListenError> {
     let last: Option<SocketAddr> = checkpoint::load_or_quarantine(file)
-        .unwrap_or_else(|fault| Err(fault.to_string()))
+        .unwrap_or_else(|error| Err(error.to_string()))
         .unwrap_or_else(|reason| {
             warn!("the agent's last address is unknown: {reason}");
             None
@@ -97,12 +97,12 @@ fn bind_again(file: &Path) -> Result<(TcpListener, SocketAddr), ListenError> {
     if let Some(bound) = last.and_then(|last| bind(&last.to_string()).ok()) {
         return Ok(bound);
     }
-    let bound = bind(DEFAULT_LISTEN).or_else(|fault| {
-        warn!("{fault}; using any free port");
+    let bound = bind(DEFAULT_LISTEN).or_else(|error| {
+        warn!("{error}; using any free port");
         bind("127.0.0.1:0")
     })?;
-    if let Err(fault) = checkpoint::save(file, &bound.1) {
-        warn!("executors will not find the agent after its next start: {fault}");
+    if let Err(error) = checkpoint::save(file, &bound.1) {
+        warn!("executors will not find the agent after its next start: {error}");
     }
     Ok(bound)
 }

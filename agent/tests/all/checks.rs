@@ -132,7 +132,7 @@ fn failures_in_the_grace_period_count_only_after_a_success() {
         return;
     }
     let bench = Bench::new();
-    let mut spec = with_health("sleep 1000", check_often(command("echo x >> looks; test -e well")));
+    let mut spec = with_health("sleep 1000", check_often(command("echo x >> runs; test -e well")));
     only_after_a_success(&mut spec);
     let container = bench.containers.launch(&spec).expect("launch");
     assert!(wait(|| output(&container, "runs").lines().count() > 6), "the check does not run");
@@ -166,8 +166,8 @@ fn network_checks_run_on_the_node() {
     let container = bench.containers.launch(&with_check("sleep 1000", http)).expect("launch");
     until(&container, |checked| checked.check == Some(CheckResult::Http(Some(200))));
     status.store(503, Ordering::Relaxed);
-    let told = until(&container, |checked| checked.check == Some(CheckResult::Http(Some(503))));
-    assert_eq!((told.healthy, told.is_health), (None, false), "a check ends nothing");
+    let reported = until(&container, |checked| checked.check == Some(CheckResult::Http(Some(503))));
+    assert_eq!((reported.healthy, reported.is_health), (None, false), "a check ends nothing");
     container.kill(Some(0)).expect("kill");
     assert_eq!(wait_exit(&container).cause, None);
 

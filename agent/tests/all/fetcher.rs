@@ -65,10 +65,10 @@ impl Server {
             head.push(byte[0]);
         }
         let head = String::from_utf8_lossy(&head).into_owned();
-        let told = head.lines().filter_map(|line| line.split_once(": "));
-        let told = told.filter(|(name, _)| name.eq_ignore_ascii_case("authorization"));
-        let told: Vec<_> = told.map(|(_, value)| value.to_owned()).collect();
-        self.files.lock().expect("files").authorized.extend(told);
+        let reported = head.lines().filter_map(|line| line.split_once(": "));
+        let reported = reported.filter(|(name, _)| name.eq_ignore_ascii_case("authorization"));
+        let reported: Vec<_> = reported.map(|(_, value)| value.to_owned()).collect();
+        self.files.lock().expect("files").authorized.extend(reported);
         let head = head.to_ascii_lowercase();
         let path = head.split(' ').nth(1).unwrap_or_default().to_owned();
         let known = head.lines().find_map(|line| line.strip_prefix("if-none-match: "));
@@ -206,14 +206,14 @@ fn credentials_of_a_uri_reach_the_server_and_nobody_else() {
     let server = Server::start();
     let sandbox = tempfile::tempdir().expect("a sandbox");
     let value = server.put("/file", b"x", None).replace("http://", "http://a:b%2Fc%40d@");
-    let mut told = Vec::new();
+    let mut reported = Vec::new();
     fetcher::run(&Fetch::default(), &[uri(&value)], [].into(), sandbox.path(), |line| {
-        told.push(line.to_owned())
+        reported.push(line.to_owned())
     })
     .expect("fetched");
     // `a:b/c@d`
     assert_eq!(server.files.lock().expect("files").authorized, ["Basic YTpiL2NAZA=="]);
-    assert!(!told.is_empty() && !told.concat().contains("b%2F"), "{told:?}");
+    assert!(!reported.is_empty() && !reported.concat().contains("b%2F"), "{reported:?}");
 }
 
 /// A proxy that passes all connections on, and counts them.
@@ -289,7 +289,7 @@ fn what_fails_is_named_with_what_to_do() {
         (server.put("/short", &long, None), "check that this node reaches the server"),
         ("http://127.0.0.1:1/x".to_owned(), "check that this node reaches the server"),
         ("/no/such/file".to_owned(), "No such file"),
-        (sandbox.path().display().to_string(), "no plain file"),
+        (sandbox.path().display().to_string(), "not a regular file"),
         ("hdfs://h/x".to_owned(), "only http://, https://, file:// and absolute paths"),
         (server.put("/bad.tar.gz", b"no archive", None), "set extract to false"),
         (server.put("/bad.zip", b"no archive", None), "set extract to false"),

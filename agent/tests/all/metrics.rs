@@ -94,11 +94,13 @@ fn cpu_time_and_rate_match_the_schedulers_counters() {
     let (after, ran_after) = sample();
     for n in 0..2 {
         let ran = ran_after[n] - ran_before[n];
-        let told = after[n].cpu_ns.expect("measured") - before[n].cpu_ns.expect("measured");
+        let reported = after[n].cpu_ns.expect("measured") - before[n].cpu_ns.expect("measured");
         let elapsed_s = after[n].at.since(before[n].at).as_secs_f64();
         let rate = rates(&before[n], &after[n]).and_then(|rates| rates.usage.cpus_milli);
-        println!("ran {ran} ns, told {told} ns, {rate:?} thousandths of a CPU over {elapsed_s} s");
-        assert!(told.abs_diff(ran) * 1_000 <= ran, "told {told} of {ran} ns");
+        println!(
+            "ran {ran} ns, told {reported} ns, {rate:?} thousandths of a CPU over {elapsed_s} s"
+        );
+        assert!(reported.abs_diff(ran) * 1_000 <= ran, "told {reported} of {ran} ns");
         let truth_milli = ran as f64 / elapsed_s / 1e6;
         let off = (rate.expect("a rate") as f64 - truth_milli).abs();
         assert!(off <= 0.5 + truth_milli / 1_000.0, "{rate:?} of {truth_milli}");

@@ -3,7 +3,7 @@
 use super::{MAX_NAME_BYTES, Wrong, cut, uuid, wrong};
 use headroom_allocator_core::{
     ids::AgentId,
-    names::name_fault,
+    names::name_error,
     tasks::{CheckResult, Reason, TaskState, TaskStatus},
 };
 use headroom_proto::{
@@ -17,7 +17,7 @@ use std::{fmt::Display, sync::Arc, time::Duration};
 pub(crate) const MAX_GRACE: Duration = Duration::from_secs(24 * 3_600);
 
 pub(crate) fn task_name(field: impl Display, name: String) -> Result<String, Wrong> {
-    match name_fault(&name) {
+    match name_error(&name) {
         None => Ok(name),
         Some(fault) if name.is_empty() || name.len() > MAX_NAME_BYTES => Err(wrong(field, fault)),
         Some(fault) => Err(wrong(field, format_args!("{name:?} {fault}"))),

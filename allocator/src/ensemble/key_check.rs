@@ -79,11 +79,11 @@ pub(crate) fn named(allocator: SocketAddr, problem: &str) -> String {
 /// Waits before the next attempt to enter the election. None: the key is the same.
 pub(super) async fn wait_for_key(config: &Config, socket: &Socket, peers: &Peers) -> Option<Turn> {
     let problem = RegistryError::OtherKey.to_string();
-    let told = match peers.election() {
-        Election::Outside(told) => told,
+    let reported = match peers.election() {
+        Election::Outside(reported) => reported,
         _ => String::new(),
     };
-    if told != problem {
+    if reported != problem {
         warn!("cannot lead: {problem}");
         peers.set(Election::Outside(problem));
     }

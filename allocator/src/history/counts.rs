@@ -211,6 +211,6 @@ fn awaits(machine: &Machine, caller: Caller, name: &str, uuid: [u8; 16]) -> bool
     let framework = framework.filter(|framework| framework.session == caller.session);
     let handle = framework.and_then(|framework| framework.tasks.get(name));
     let task = handle.and_then(|handle| state.tasks.by_handle.get(handle));
-    let told = task.and_then(|task| task.unacknowledged.as_ref());
-    told.is_some_and(|status| status.uuid == Some(uuid))
+    let reported = task.and_then(|task| task.unacknowledged.as_ref());
+    reported.is_some_and(|status| status.uuid == Some(uuid))
 }

@@ -129,14 +129,15 @@ mod tests {
         {
             task_history.add(&status(state, at));
         }
-        let told: Vec<_> = task_history.statuses.iter().map(|told| told.timestamp_ms).collect();
-        assert_eq!(told, [2, 3]);
+        let reported: Vec<_> =
+            task_history.statuses.iter().map(|reported| reported.timestamp_ms).collect();
+        assert_eq!(reported, [2, 3]);
         for at in 0..100 {
             let state = if at % 2 == 0 { TaskState::Running } else { TaskState::Killing };
             task_history.add(&status(state, at));
         }
         assert_eq!(task_history.statuses.len(), MAX_STATUSES);
-        assert_eq!(task_history.statuses.last().map(|told| told.timestamp_ms), Some(99));
+        assert_eq!(task_history.statuses.last().map(|reported| reported.timestamp_ms), Some(99));
     }
 
     #[test]

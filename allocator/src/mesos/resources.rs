@@ -279,11 +279,11 @@ mod tests {
 
     #[test]
     fn plain_frameworks_see_the_star_and_nothing_of_allocation() {
-        let told =
+        let reported =
             resources_out(&Amounts::of(1_000, 0).into(), &Parts::default(), Style::default());
-        assert_eq!(told.len(), 1);
-        assert_eq!(told[0].role.as_deref(), Some("*"));
-        assert!(told[0].allocation_info.is_none() && told[0].revocable.is_none());
+        assert_eq!(reported.len(), 1);
+        assert_eq!(reported[0].role.as_deref(), Some("*"));
+        assert!(reported[0].allocation_info.is_none() && reported[0].revocable.is_none());
     }
 
     #[test]

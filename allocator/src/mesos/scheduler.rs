@@ -29,7 +29,7 @@ use axum::{
     response::{IntoResponse as _, Response},
     routing::post,
 };
-use call::{CallFault, commands_in};
+use call::{InvalidCall, commands_in};
 use event::EventEncoder;
 use framework::{Traits, framework_in};
 use headroom_allocator_core::{
@@ -190,8 +190,8 @@ impl MesosSchedulerApi {
         let update = update.map(|update| Traits::of(&update.framework_info));
         let is_update = call.r#type() == Type::UpdateFramework;
         let commands = commands_in(caller, call).map_err(|fault| match fault {
-            CallFault::Wrong(why) => refuse(StatusCode::BAD_REQUEST, why),
-            CallFault::Unsupported(why) => refuse(StatusCode::NOT_IMPLEMENTED, why),
+            InvalidCall::Wrong(why) => refuse(StatusCode::BAD_REQUEST, why),
+            InvalidCall::Unsupported(why) => refuse(StatusCode::NOT_IMPLEMENTED, why),
         })?;
         for command in commands {
             let command = rights.restrict(caller, command).await;

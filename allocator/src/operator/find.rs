@@ -64,7 +64,7 @@ fn describe(
     now: Time,
 ) -> Result<v1::FindTaskResponse, Status> {
     let found = find_task(state, history, name, framework);
-    if found.as_ref().map_or_else(|fault| fault.code() == Code::NotFound, |found| found.ended)
+    if found.as_ref().map_or_else(|error| error.code() == Code::NotFound, |found| found.ended)
         && let Some(waiting) = find_waiting(state, name, framework, now)?
     {
         return Ok(v1::FindTaskResponse { task: Some(instance(waiting)), status: None });

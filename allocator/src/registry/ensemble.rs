@@ -13,7 +13,7 @@ use headroom_allocator_core::{
 use headroom_client::discovery::EnsembleUrl;
 use headroom_zookeeper::{
     Failure,
-    registry::{Demand, Fault, MAX_PART_BYTES, ROOT, Registry},
+    registry::{Demand, MAX_PART_BYTES, ROOT, Registry, StoreError},
 };
 use std::path::{Path, PathBuf};
 use tokio::runtime::Handle;
@@ -52,7 +52,7 @@ impl Ensemble {
     /// # Errors
     /// It could not, or the registry can't be read.
     pub(crate) async fn examine(&mut self, key: &OwnKey) -> Result<bool, RegistryError> {
-        self.registry.open().await.map_err(|fault| self.named(fault))?;
+        self.registry.open().await.map_err(|error| self.named(error))?;
         self.note.check(&self.url, self.registry.cluster())?;
         if !key.suffices(self.registry.key()) {
             return Err(RegistryError::OtherKey);
@@ -64,7 +64,7 @@ impl Ensemble {
     /// Waits for `work`, but not past the lease. The calling thread must not be the runtime's.
     fn wait<T>(
         &mut self,
-        work: impl AsyncFnOnce(&mut Registry<Candidacy>) -> Result<T, Fault<Error>>,
+        work: impl AsyncFnOnce(&mut Registry<Candidacy>) -> Result<T, StoreError<Error>>,
     ) -> Result<T, RegistryError> {
         let (registry, lease) = (&mut self.registry, &self.lease);
         let done = self.runtime.block_on(async {
@@ -73,24 +73,24 @@ impl Ensemble {
                 () = lease.over() => Err(Failure::Deposed.into()),
             }
         });
-        done.map_err(|fault| self.named(fault))
+        done.map_err(|error| self.named(error))
     }
 
-    fn named(&self, fault: Fault<Error>) -> RegistryError {
+    fn named(&self, fault: StoreError<Error>) -> RegistryError {
         let registry = self.url.clone();
         match fault {
-            Fault::Request(Failure::Deposed) => RegistryError::Deposed,
-            Fault::Request(Failure::Missing) => {
+            StoreError::Request(Failure::Deposed) => RegistryError::Deposed,
+            StoreError::Request(Failure::Missing) => {
                 RegistryError::Ensemble { registry, source: Error::NoNode }
             }
-            Fault::Request(Failure::Unanswered(source) | Failure::Refused(source)) => {
+            StoreError::Request(Failure::Unanswered(source) | Failure::Refused(source)) => {
                 RegistryError::Ensemble { registry, source }
             }
-            Fault::TooLarge { key, bytes } => RegistryError::TooLarge { key, bytes },
-            Fault::Unfinished => RegistryError::Unfinished(registry),
-            Fault::Damaged(what) => RegistryError::Damaged { path: self.path(), what },
-            Fault::Newer(found) => RegistryError::Newer { path: self.path(), found },
-            Fault::Foreign { path, found } => RegistryError::Foreign { registry, path, found },
+            StoreError::TooLarge { key, bytes } => RegistryError::TooLarge { key, bytes },
+            StoreError::Unfinished => RegistryError::Unfinished(registry),
+            StoreError::Damaged(what) => RegistryError::Damaged { path: self.path(), what },
+            StoreError::Newer(found) => RegistryError::Newer { path: self.path(), found },
+            StoreError::Foreign { path, found } => RegistryError::Foreign { registry, path, found },
         }
     }
 

@@ -7,7 +7,7 @@ mod json_file;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use json_file::FileFault;
+pub(crate) use json_file::FileProblem;
 
 use crate::config::Config;
 use headroom_allocator_core::acls::Acls;
@@ -145,7 +145,7 @@ impl RuleFiles {
     ///
     /// # Errors
     /// One of them can't be read, or has a mistake.
-    pub(crate) fn open(config: &Config, table: Table) -> Result<Self, FileFault> {
+    pub(crate) fn open(config: &Config, table: Table) -> Result<Self, FileProblem> {
         let files = Files {
             credentials: config.credentials.clone(),
             acls: config.acls.clone(),
@@ -177,7 +177,7 @@ impl Files {
     }
 
     /// Returns the fingerprints that count no more.
-    fn reload(&self) -> Result<Vec<String>, FileFault> {
+    fn reload(&self) -> Result<Vec<String>, FileProblem> {
         let principals = match &self.credentials {
             Some(path) => {
                 warn_of_readers(path);
@@ -228,7 +228,7 @@ async fn watch(files: Weak<Files>, mut read: [Option<Stamp>; 2], table: Table) {
         read = now;
         match tokio::task::spawn_blocking(move || files.reload()).await {
             Ok(Ok(gone)) => table.close_those_of(&gone),
-            Ok(Err(fault)) => warn!("the former principals and rules stay: {fault}"),
+            Ok(Err(error)) => warn!("the former principals and rules stay: {error}"),
             Err(stopped) => warn!("the former principals and rules stay: {stopped}"),
         }
     }

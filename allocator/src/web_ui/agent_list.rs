@@ -3,7 +3,7 @@
 use super::{
     Page, bars,
     metric::Metric,
-    requests::{Fault, run},
+    requests::{ApiError, run},
     task_list::PAGE_ROWS,
     unhealthy,
 };
@@ -68,7 +68,7 @@ pub(super) struct Row {
 pub(super) async fn answer(
     State(page): State<Arc<Page>>,
     Query(params): Query<Params>,
-) -> Result<Json<Answer>, Fault> {
+) -> Result<Json<Answer>, ApiError> {
     let view = page.snapshots.shared().await?;
     run(move || list(&view, &params)).await
 }

@@ -47,7 +47,7 @@ pub(crate) fn answer(headers: &HeaderMap) -> Response {
     let mut plain = Vec::new();
     match GzDecoder::new(PAGE).read_to_end(&mut plain) {
         Ok(_) => (common, kind, plain).into_response(),
-        Err(fault) => (StatusCode::INTERNAL_SERVER_ERROR, fault.to_string()).into_response(),
+        Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()).into_response(),
     }
 }
 

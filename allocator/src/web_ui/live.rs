@@ -3,7 +3,7 @@
 //! One look is computed for all readers, and only while there are some. A slow reader misses looks,
 //! and gets the newest one next.
 
-use super::{Page, bundle, cluster::Cluster, requests::Fault};
+use super::{Page, bundle, cluster::Cluster, requests::ApiError};
 use crate::{driver::CallError, rights::Rights};
 use axum::{
     body::{Body, Bytes},
@@ -182,7 +182,7 @@ pub(super) async fn stream(
 pub(super) async fn once_only(
     State(page): State<Arc<Page>>,
     Extension(rights): Extension<Rights>,
-) -> Result<axum::Json<Cluster>, Fault> {
+) -> Result<axum::Json<Cluster>, ApiError> {
     let (cluster, _) = snapshot(&page).await?;
     Ok(axum::Json(if sees_names(&rights) { cluster } else { cluster.without_names() }))
 }

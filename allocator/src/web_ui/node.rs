@@ -6,7 +6,7 @@ use super::{
     history::Hour,
     io::{Guard, Io},
     metric::Metric,
-    requests::{Fault, run},
+    requests::{ApiError, run},
     unhealthy,
 };
 use crate::{
@@ -81,8 +81,9 @@ pub(super) async fn answer(
     State(page): State<Arc<Page>>,
     Extension(rights): Extension<Rights>,
     Query(Params { id }): Query<Params>,
-) -> Result<Json<Details>, Fault> {
-    let unknown = || Fault::unknown(format!("no node has the id {id:?}; it may have been removed"));
+) -> Result<Json<Details>, ApiError> {
+    let unknown =
+        || ApiError::unknown(format!("no node has the id {id:?}; it may have been removed"));
     let agent: AgentId = id.parse().map_err(|_| unknown())?;
     let view = page.snapshots.shared().await?;
     let (said, hour) = (page.directory.snapshot(), page.history.hour(agent));

@@ -2,7 +2,7 @@
 
 use super::{
     Page,
-    requests::{Fault, with},
+    requests::{ApiError, with},
 };
 use crate::{agents::FileError, rights::Rights};
 use axum::{
@@ -38,7 +38,7 @@ pub(super) async fn answer(
     State(page): State<Arc<Page>>,
     Extension(rights): Extension<Rights>,
     Query(params): Query<Params>,
-) -> Result<Response, Fault> {
+) -> Result<Response, ApiError> {
     let read = |offset, max_bytes| {
         let request = v1::ReadLogRequest {
             task_id: params.task.clone(),
@@ -72,13 +72,13 @@ pub(super) async fn answer(
 
 /// Where the last [`TAIL_BYTES`] begin. Agents do not tell how long an output is, so its end is
 /// searched.
-async fn tail(page: &Page, rights: &Rights, params: &Params) -> Result<u64, Fault> {
+async fn tail(page: &Page, rights: &Rights, params: &Params) -> Result<u64, ApiError> {
     let Params { task, framework, file, .. } = params.clone();
     let question =
         v1::FindTaskRequest { task_id: task.clone(), framework_id: framework.clone(), wait_ms: 0 };
     let found = page.operator.find_task(with(rights, question)).await?.into_inner().task;
     let agent = found.and_then(|task| task.agent_id.parse::<AgentId>().ok());
-    let agent = agent.ok_or_else(|| Fault::unknown("the task has not started"))?;
+    let agent = agent.ok_or_else(|| ApiError::unknown("the task has not started"))?;
     let has = async |offset| -> Result<bool, FileError> {
         let wanted = v1::ReadFile {
             framework_id: framework.clone(),

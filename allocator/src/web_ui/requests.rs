@@ -16,27 +16,27 @@ use tonic::{Request, Status};
 
 /// Why a call got no answer, for people.
 #[derive(Debug)]
-pub(super) struct Fault(StatusCode, String);
+pub(super) struct ApiError(StatusCode, String);
 
-impl Fault {
+impl ApiError {
     pub(super) fn unknown(what: impl Into<String>) -> Self {
         Self(StatusCode::NOT_FOUND, what.into())
     }
 }
 
-impl From<CallError> for Fault {
+impl From<CallError> for ApiError {
     fn from(error: CallError) -> Self {
         Status::from(error).into()
     }
 }
 
-impl From<Status> for Fault {
+impl From<Status> for ApiError {
     fn from(status: Status) -> Self {
         Self(http_status(status.code()), status.message().to_owned())
     }
 }
 
-impl IntoResponse for Fault {
+impl IntoResponse for ApiError {
     fn into_response(self) -> Response {
         *refuse(self.0, self.1)
     }
@@ -45,7 +45,7 @@ impl IntoResponse for Fault {
 /// Reads a view on a thread where that may take a while.
 pub(super) async fn run<T: Send + 'static>(
     read: impl FnOnce() -> T + Send + 'static,
-) -> Result<Json<T>, Fault> {
+) -> Result<Json<T>, ApiError> {
     Ok(Json(spawn_blocking(read).await.map_err(|_| CallError::Stopped)?))
 }
 
@@ -66,7 +66,7 @@ pub(super) async fn set_lending(
     State(page): State<Arc<Page>>,
     Extension(rights): Extension<Rights>,
     Json(Switch { on }): Json<Switch>,
-) -> Result<StatusCode, Fault> {
+) -> Result<StatusCode, ApiError> {
     let mode = if on { v1::LendingMode::On } else { v1::LendingMode::Off };
     let switch = v1::SetLendingRequest { mode: mode.into(), scope: None };
     page.operator.set_lending(with(&rights, switch)).await?;

@@ -3,7 +3,7 @@
 use super::{
     Page,
     io::Io,
-    requests::{Fault, run},
+    requests::{ApiError, run},
     task_row::{Entry, Row, all_wanted},
     top_k::Top,
 };
@@ -63,13 +63,13 @@ pub(super) async fn answer(
     State(page): State<Arc<Page>>,
     Extension(rights): Extension<Rights>,
     Query(params): Query<Params>,
-) -> Result<Json<Details>, Fault> {
+) -> Result<Json<Details>, ApiError> {
     let view = page.snapshots.shared().await?;
     let name = params.id.clone();
     let Json(found) =
         run(move || details(&view, &ViewScope::of(&rights.principal, &view.state), &params))
             .await?;
-    let gone = || Fault::unknown(format!("there is no record of a task {name:?}"));
+    let gone = || ApiError::unknown(format!("there is no record of a task {name:?}"));
     found.map(Json).ok_or_else(gone)
 }
 

@@ -3,7 +3,7 @@
 use super::{
     Page,
     owners::wait_ms,
-    requests::{Fault, run},
+    requests::{ApiError, run},
     task_row::{Entry, Row, all_wanted},
 };
 use crate::{
@@ -71,7 +71,7 @@ pub(super) async fn answer(
     State(page): State<Arc<Page>>,
     Extension(rights): Extension<Rights>,
     Query(params): Query<Params>,
-) -> Result<Json<Answer>, Fault> {
+) -> Result<Json<Answer>, ApiError> {
     let view = page.snapshots.shared().await?;
     run(move || list(&view, &ViewScope::of(&rights.principal, &view.state), &params)).await
 }

@@ -3,7 +3,7 @@
 use crate::support::{self, Server, config, hello, info, resources, task};
 use headroom_allocator::{Config, config::Completed};
 use headroom_proto::v1::{
-    self, TaskState, agent_message::Message as Said, allocator_message::Message as Order,
+    self, TaskState, agent_message::Message as FromAgent, allocator_message::Message as Order,
 };
 use serde_json::{Value, json};
 use std::net::SocketAddr;
@@ -44,7 +44,7 @@ async fn housed(agent: &support::Agent, launch: &v1::Launch, state: TaskState, u
     let (handle, framework_id) = (launch.handle, launch.framework_id.clone());
     let status = Some(status);
     let update = v1::StatusUpdate { handle, framework_id, status, ..Default::default() };
-    agent.say(Said::Status(update)).await;
+    agent.say(FromAgent::Status(update)).await;
 }
 
 #[tokio::test]

@@ -2,7 +2,7 @@
 
 use crate::support::{Server, hello, info, task, written};
 use headroom_proto::v1::{
-    self, TaskState, agent_message::Message as Said, allocator_message::Message as Order,
+    self, TaskState, agent_message::Message as FromAgent, allocator_message::Message as Order,
     event::Event,
 };
 use std::time::{Duration, Instant};
@@ -101,10 +101,10 @@ async fn an_operator_kills_and_reads_logs() {
     assert_eq!((first.offset, first.max_bytes), (3, 256 << 10));
     assert_eq!(first.framework_id, launches[0].framework_id);
     // Without new output, the allocator asks again by itself.
-    agent.say(Said::FileChunk(chunk(first.request_id, b"", 3))).await;
+    agent.say(FromAgent::FileChunk(chunk(first.request_id, b"", 3))).await;
     let Order::ReadFile(second) = agent.order().await.unwrap() else { panic!() };
     assert_ne!(first.request_id, second.request_id);
-    agent.say(Said::FileChunk(chunk(second.request_id, b"hello", 8))).await;
+    agent.say(FromAgent::FileChunk(chunk(second.request_id, b"hello", 8))).await;
     let answer = asked.await.unwrap().unwrap().into_inner();
     assert_eq!(
         (answer.data.as_slice(), answer.next_offset, answer.ended),

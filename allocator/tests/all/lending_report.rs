@@ -2,7 +2,7 @@
 
 use crate::support::{Agent, Server, config, hello, info, task};
 use headroom_allocator::Config;
-use headroom_proto::v1::{self, agent_message::Message as Said};
+use headroom_proto::v1::{self, agent_message::Message as FromAgent};
 use std::fs;
 use tonic::{Code, Request};
 
@@ -22,7 +22,7 @@ async fn report(server: &Server, agent: &Agent, (since_ms, count): (u64, u64), h
         ..Default::default()
     };
     let tasks = vec![v1::TaskReport { handle, cpu_seconds: Some(10.0), ..Default::default() }];
-    agent.say(Said::Report(v1::Report { node: Some(node), tasks, sequence: 1 })).await;
+    agent.say(FromAgent::Report(v1::Report { node: Some(node), tasks, sequence: 1 })).await;
     server.until("the report", |cluster| cluster.agents[0].reclaims == since_ms + count).await;
 }
 

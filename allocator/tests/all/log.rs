@@ -79,8 +79,8 @@ async fn it_is_appended_to_a_file_and_mesos_clients_read_it() {
     let read = get(address, "/files/read?path=/master/log&offset=0").await.json();
     assert_eq!(read, json!({ "data": text, "offset": 0 }));
     for how_long in ["/files/read?path=/master/log", "/files/read?path=/master/log&offset=-1"] {
-        let told = get(address, how_long).await.json();
-        assert_eq!(told, json!({ "data": "", "offset": text.len() }));
+        let reported = get(address, how_long).await.json();
+        assert_eq!(reported, json!({ "data": "", "offset": text.len() }));
     }
     let part = get(address, "/master/files/read?path=/master/log/&offset=3&length=5").await.json();
     assert_eq!(part, json!({ "data": text[3..8], "offset": 3 }));
@@ -146,9 +146,9 @@ fn a_file_that_can_not_be_written_is_named() {
     let mut command = Command::new(PROGRAM);
     command.args(["--listen", "127.0.0.1:0", "--state-dir"]).arg(dir.path());
     let output = command.arg("--log-file").arg(&file).output().unwrap();
-    let said = String::from_utf8(output.stderr).unwrap();
+    let text = String::from_utf8(output.stderr).unwrap();
     assert!(!output.status.success());
-    assert!(said.contains(&format!("log.file {}", file.display())), "{said}");
+    assert!(text.contains(&format!("log.file {}", file.display())), "{text}");
 }
 
 #[tokio::test]

@@ -3,7 +3,7 @@
 
 use crate::support::{self, Server, hello, info, task};
 use headroom_proto::v1::{
-    self, Machine, agent_message::Message as Said, allocator_message::Message as Order,
+    self, Machine, agent_message::Message as FromAgent, allocator_message::Message as Order,
     event::Event,
 };
 use tonic::Code;
@@ -47,8 +47,8 @@ async fn frameworks_get_inverse_offers_and_machines_go_down_and_up() {
         refuse_ms: Some(600_000),
     };
     framework.client.answer_inverse_offers(answer).await.unwrap();
-    let told = server.operator().get_maintenance(v1::GetMaintenanceRequest {}).await.unwrap();
-    assert_eq!(told.into_inner().machines[0].answers[0].accepted, Some(true));
+    let reported = server.operator().get_maintenance(v1::GetMaintenanceRequest {}).await.unwrap();
+    assert_eq!(reported.into_inner().machines[0].answers[0].accepted, Some(true));
 
     let machines = vec![machine()];
     let start = v1::StartMaintenanceRequest { machines: machines.clone() };
@@ -63,7 +63,8 @@ async fn frameworks_get_inverse_offers_and_machines_go_down_and_up() {
 
     let server = Server::start(dir.path()).await;
     let hello = || v1::Hello { agent_id: agent.id.clone(), epoch: agent.epoch, ..hello("n1") };
-    let (_say, mut orders) = support::open(&server.channel, Said::Hello(hello())).await.unwrap();
+    let (_say, mut orders) =
+        support::open(&server.channel, FromAgent::Hello(hello())).await.unwrap();
     let first = orders.message().await.unwrap().unwrap().message.unwrap();
     let Order::Refused(refused) = first else { panic!("{first:?}") };
     assert!(refused.reason.contains("machine n1 down"), "{refused:?}");

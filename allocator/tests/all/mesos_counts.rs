@@ -97,9 +97,10 @@ async fn events_are_counted() {
         .map(|name| now[*name].as_f64().unwrap())
         .sum();
     assert_eq!(now[&sent], sum, "{now:#}");
-    let told = asked(address, "GET_METRICS").await;
-    let told = told["metrics"].as_array().unwrap();
-    let removals = told.iter().find(|metric| metric["name"] == "master/slave_removals").unwrap();
+    let reported = asked(address, "GET_METRICS").await;
+    let reported = reported["metrics"].as_array().unwrap();
+    let removals =
+        reported.iter().find(|metric| metric["name"] == "master/slave_removals").unwrap();
     assert_eq!(removals["value"], 1.0);
     drop(second);
     cluster.stop().await;

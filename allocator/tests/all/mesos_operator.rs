@@ -37,10 +37,10 @@ async fn both_apis_report_the_state() {
     assert_eq!((&slave["id"], &slave["hostname"]), (&json!(agent), &json!("n1")));
     assert_eq!(slave["resources"]["cpus"], 4.0);
     assert_eq!(slave["used_resources"]["mem"], 128.0);
-    let told = &state["frameworks"][0];
-    assert_eq!((&told["id"], &told["active"]), (&json!(framework), &json!(true)));
-    assert_eq!(told["used_resources"]["cpus"], 1.0);
-    let task = &told["tasks"][0];
+    let reported = &state["frameworks"][0];
+    assert_eq!((&reported["id"], &reported["active"]), (&json!(framework), &json!(true)));
+    assert_eq!(reported["used_resources"]["cpus"], 1.0);
+    let task = &reported["tasks"][0];
     assert_eq!((&task["id"], &task["state"]), (&json!("t"), &json!("TASK_RUNNING")));
     assert_eq!((&task["slave_id"], &task["executor_id"]), (&json!(agent), &json!("")));
 
@@ -218,9 +218,9 @@ async fn weights_and_quotas_of_roles_can_be_set() {
     let quota = json!({ "type": "UPDATE_QUOTA", "update_quota": { "quota_configs": [
         { "role": "b", "guarantees": { "cpus": { "value": 1 } }, "limits": { "cpus": { "value": 2 }, "mem": { "value": 0 } } }] } });
     assert_eq!(post(address, &quota).await.status, 200);
-    let told = asked(address, "GET_QUOTA").await;
+    let reported = asked(address, "GET_QUOTA").await;
     let limits = json!({ "cpus": { "value": 2.0 }, "mem": { "value": 0.0 } });
-    assert_eq!(told["status"]["configs"][0]["limits"], limits);
+    assert_eq!(reported["status"]["configs"][0]["limits"], limits);
     let none = json!({ "type": "REMOVE_QUOTA", "remove_quota": { "role": "b" } });
     assert_eq!(post(address, &none).await.status, 200);
     assert_eq!(post(address, &none).await.status, 400, "there is none any more");
@@ -472,11 +472,11 @@ async fn a_subscriber_that_does_not_read_is_disconnected() {
     }
     // It may pause for a second.
     tokio::time::sleep(std::time::Duration::from_secs(4)).await;
-    let mut told = 0;
+    let mut reported = 0;
     while events.next_chunk().await.is_some() {
-        told += 1;
+        reported += 1;
     }
-    assert!(told < TOLD, "{told} events came");
+    assert!(reported < TOLD, "{reported} events came");
     drop(streams);
     server.running.stop().await.unwrap();
 }
@@ -494,19 +494,22 @@ async fn agents_can_be_deactivated_drained_and_marked_gone() {
     let reactivate = agent("REACTIVATE_AGENT", json!({}));
     assert_eq!(post(address, &reactivate).await.status, 400, "it is active");
     assert_eq!(post(address, &agent("DEACTIVATE_AGENT", json!({}))).await.status, 200);
-    let told = asked(address, "GET_AGENTS").await["agents"][0].clone();
-    assert_eq!((&told["active"], &told["deactivated"]), (&json!(false), &json!(true)));
-    assert_eq!(told["drain_info"], Value::Null);
+    let reported = asked(address, "GET_AGENTS").await["agents"][0].clone();
+    assert_eq!((&reported["active"], &reported["deactivated"]), (&json!(false), &json!(true)));
+    assert_eq!(reported["drain_info"], Value::Null);
     assert_eq!(post(address, &reactivate).await.status, 200);
 
     let drain = json!({ "max_grace_period": { "seconds": 9 }, "mark_gone": true });
     assert_eq!(post(address, &agent("DRAIN_AGENT", drain)).await.status, 200);
-    let told = asked(address, "GET_AGENTS").await["agents"][0].clone();
+    let reported = asked(address, "GET_AGENTS").await["agents"][0].clone();
     let config =
         json!({ "max_grace_period": { "nanoseconds": 9_000_000_000u64 }, "mark_gone": true });
-    assert_eq!(told["drain_info"], json!({ "state": "DRAINING", "config": config }));
+    assert_eq!(reported["drain_info"], json!({ "state": "DRAINING", "config": config }));
     let slave = get(address, "/slaves").await.json()["slaves"][0].clone();
-    assert_eq!((&slave["drain_info"], &slave["deactivated"]), (&told["drain_info"], &json!(true)));
+    assert_eq!(
+        (&slave["drain_info"], &slave["deactivated"]),
+        (&reported["drain_info"], &json!(true))
+    );
     let state = get(address, "/state").await.json();
     assert_eq!((&state["activated_slaves"], &state["deactivated_slaves"]), (&json!(0), &json!(1)));
     assert_eq!(post(address, &reactivate).await.status, 400, "it is draining");

@@ -4,7 +4,7 @@ use crate::support::{LONG, Server, hello, info, open, resources, task, written};
 use headroom_allocator::frameworks::MAX_CALL_BYTES;
 use headroom_proto::{
     MAX_LINK_MESSAGE_BYTES,
-    v1::{self, AgentMessage, TaskState, agent_message::Message as Said, event::Event},
+    v1::{self, AgentMessage, TaskState, agent_message::Message as FromAgent, event::Event},
 };
 use tonic::Code;
 
@@ -12,7 +12,7 @@ use tonic::Code;
 async fn a_malformed_first_message_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(dir.path()).await;
-    let report = Said::Report(v1::Report::default());
+    let report = FromAgent::Report(v1::Report::default());
     let refused = open(&server.channel, report).await.err().unwrap();
     assert_eq!(refused.code(), Code::InvalidArgument);
     assert!(refused.message().contains("hello"), "{}", refused.message());
@@ -51,7 +51,7 @@ async fn a_message_that_nobody_knows_here_is_ignored() {
     let agent = server.agent(hello("n1")).await.unwrap();
     agent.say.send(AgentMessage { message: None }).await.unwrap();
     let node = Some(v1::NodeReport { refusing_work: "after it".into(), ..Default::default() });
-    agent.say(Said::Report(v1::Report { node, ..Default::default() })).await;
+    agent.say(FromAgent::Report(v1::Report { node, ..Default::default() })).await;
     let is_reported = |cluster: &v1::Cluster| cluster.agents[0].refusing_work == "after it";
     let cluster = server.until("the report after it", is_reported).await;
     assert!(cluster.agents[0].connected);
@@ -64,14 +64,14 @@ async fn a_stream_that_says_what_it_may_not_is_ended() {
     let server = Server::start(dir.path()).await;
     let usage = v1::Usage { cpus: Some(f64::NAN), memory_mib: None };
     let nan = v1::NodeReport { usage: Some(usage), ..Default::default() };
-    let node = |node| Said::Report(v1::Report { node: Some(node), ..Default::default() });
+    let node = |node| FromAgent::Report(v1::Report { node: Some(node), ..Default::default() });
     let memory = v1::Usage { cpus: None, memory_mib: Some(-1.0) };
     let negative = v1::NodeReport { system_forecast: Some(memory), ..Default::default() };
     for (field, wrong) in [
-        ("hello", Said::Hello(hello("n1"))),
+        ("hello", FromAgent::Hello(hello("n1"))),
         ("report.node.usage", node(nan)),
         ("report.node.system_forecast", node(negative)),
-        ("status.status", Said::Status(v1::StatusUpdate::default())),
+        ("status.status", FromAgent::Status(v1::StatusUpdate::default())),
     ] {
         let mut agent = server.agent(hello("n1")).await.unwrap();
         agent.say(wrong).await;
@@ -243,7 +243,7 @@ async fn oversize_messages_are_refused_and_the_rest_goes_on() {
     );
     let agent = server.agent(hello("n1")).await.unwrap();
     let huge = "x".repeat(MAX_LINK_MESSAGE_BYTES + 1);
-    let message = Said::Lending(v1::LendingChange { lending: true, reason: huge });
+    let message = FromAgent::Lending(v1::LendingChange { lending: true, reason: huge });
     let _ = agent.say.send(AgentMessage { message: Some(message) }).await;
     server.until("the agent gone", |cluster| !cluster.agents[0].connected).await;
     let wanted = vec![
@@ -280,7 +280,7 @@ async fn long_texts_of_agents_are_cut() {
         status: Some(status),
         ..Default::default()
     };
-    agent.say(Said::Status(update)).await;
+    agent.say(FromAgent::Status(update)).await;
     let update = framework.update().await;
     assert_eq!(update.message.len(), 4_096);
     server.running.stop().await.unwrap();

@@ -3,7 +3,7 @@
 
 use crate::support::{self, Server, hello, info, resources, task};
 use headroom_proto::v1::{
-    self, AgentStanding, Reason, TaskState, agent_message::Message as Said,
+    self, AgentStanding, Reason, TaskState, agent_message::Message as FromAgent,
     allocator_message::Message as Order,
 };
 use tonic::Code;
@@ -83,7 +83,7 @@ async fn an_agent_marked_gone_must_end_its_tasks_and_is_refused() {
 
     let server = Server::start(dir.path()).await;
     let (_say, mut orders) =
-        support::open(&server.channel, Said::Hello(again(&agent))).await.unwrap();
+        support::open(&server.channel, FromAgent::Hello(again(&agent))).await.unwrap();
     let first = orders.message().await.unwrap().unwrap().message.unwrap();
     let Order::Refused(refused) = first else { panic!("{first:?}") };
     assert!(refused.ends_tasks && refused.reason.contains("new state directory"), "{refused:?}");

@@ -9,7 +9,7 @@ use headroom_proto::{
     MAX_LINK_MESSAGE_BYTES,
     v1::{
         self, AgentMessage, AllocatorMessage, agent_link_client::AgentLinkClient,
-        agent_message::Message as Said, allocator_message::Message as Order, event::Event,
+        agent_message::Message as FromAgent, allocator_message::Message as Order, event::Event,
         operator_client::OperatorClient, scheduler_client::SchedulerClient,
     },
 };
@@ -148,7 +148,7 @@ pub(crate) struct Agent {
 
 impl Agent {
     pub(crate) async fn connect(channel: &Channel, hello: v1::Hello) -> Result<Self, Status> {
-        let (say, mut orders) = open(channel, Said::Hello(hello)).await?;
+        let (say, mut orders) = open(channel, FromAgent::Hello(hello)).await?;
         match next_order(&mut orders).await? {
             Order::Welcome(welcome) => {
                 let v1::Welcome { agent_id, epoch, .. } = welcome;
@@ -159,7 +159,7 @@ impl Agent {
         }
     }
 
-    pub(crate) async fn say(&self, message: Said) {
+    pub(crate) async fn say(&self, message: FromAgent) {
         self.say.send(AgentMessage { message: Some(message) }).await.unwrap();
     }
 
@@ -183,7 +183,7 @@ impl Agent {
             timestamp_ms: 1,
             ..Default::default()
         };
-        self.say(Said::Status(v1::StatusUpdate {
+        self.say(FromAgent::Status(v1::StatusUpdate {
             handle: launch.handle,
             framework_id: launch.framework_id.clone(),
             status: Some(status),
@@ -196,7 +196,7 @@ impl Agent {
 /// Opens an agent's stream with any first message.
 pub(crate) async fn open(
     channel: &Channel,
-    first: Said,
+    first: FromAgent,
 ) -> Result<(mpsc::Sender<AgentMessage>, Streaming<AllocatorMessage>), Status> {
     let (say, said) = mpsc::channel(64);
     say.send(AgentMessage { message: Some(first) }).await.unwrap();

@@ -2,7 +2,7 @@
 
 use crate::support::{Server, get, hello, info, task};
 use headroom_allocator::{ServeError, driver::CallError};
-use headroom_proto::v1::{self, agent_message::Message as Said};
+use headroom_proto::v1::{self, agent_message::Message as FromAgent};
 use tonic::Code;
 use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
 use tonic_reflection::pb::{
@@ -70,7 +70,7 @@ async fn metrics_contain_only_measured_values() {
         forecast_quality: vec![judged, unjudged],
         ..Default::default()
     };
-    agent.say(Said::Report(v1::Report { node: Some(node), ..Default::default() })).await;
+    agent.say(FromAgent::Report(v1::Report { node: Some(node), ..Default::default() })).await;
     server.until("the report", |cluster| cluster.agents[0].usage.is_some()).await;
     let text = get(server.running.address, "/metrics").await.1;
     assert!(text.contains(&format!("{} 0.5", of_agent("agent_used_cpus"))), "{text}");
@@ -80,8 +80,8 @@ async fn metrics_contain_only_measured_values() {
         let name = format!("headroom_agent_forecast_{metric}{{");
         let mut lines = text.lines().filter(|line| line.starts_with(&name));
         let line = lines.next().expect("the metric of the CPU");
-        let told = line.contains("resource=\"cpus\",horizon_seconds=\"600\"");
-        assert!(told && line.ends_with(&format!("}} {value}")), "{line}");
+        let reported = line.contains("resource=\"cpus\",horizon_seconds=\"600\"");
+        assert!(reported && line.ends_with(&format!("}} {value}")), "{line}");
         assert_eq!(lines.next(), None, "missing metrics are absent, not zero");
     }
     assert!(!text.contains("headroom_agent_forecast_held_over_used{"), "{text}");

@@ -27,7 +27,7 @@ pub(crate) const FOR_EVER: Duration = headroom_allocator_core::filter::MAX_REFUS
 /// The core's answer did not fit the workload.
 #[derive(Debug, Error)]
 #[error("{0}")]
-pub(crate) struct Fault(pub(crate) String);
+pub(crate) struct BenchError(pub(crate) String);
 
 /// The size of a cluster.
 #[derive(Clone, Copy, Debug)]
@@ -108,7 +108,7 @@ impl Cluster {
     pub(crate) fn new(
         agents: usize,
         frameworks: impl IntoIterator<Item = FrameworkInfo>,
-    ) -> Result<Self, Fault> {
+    ) -> Result<Self, BenchError> {
         let infos: Vec<_> = frameworks.into_iter().collect();
         // Frameworks that join later have ids of the former epoch too.
         let epoch = Epoch { number: FORMER_EPOCH + 1, complete_since: FORMER_EPOCH + 1 };
@@ -118,7 +118,7 @@ impl Cluster {
         };
         let agent = |at| Record::Agent(AgentId::from_number(former(at)), "".into());
         let records = infos.iter().enumerate().map(framework).chain((0..agents).map(agent));
-        machine.restore(Time::ZERO, records).map_err(|problem| Fault(problem.to_string()))?;
+        machine.restore(Time::ZERO, records).map_err(|problem| BenchError(problem.to_string()))?;
         let mut cluster = Self {
             machine,
             now: Time::ZERO,
@@ -135,7 +135,7 @@ impl Cluster {
     }
 
     /// Subscribes one more framework. Returns the time the core took.
-    pub(crate) fn subscribe(&mut self, info: FrameworkInfo) -> Result<Took, Fault> {
+    pub(crate) fn subscribe(&mut self, info: FrameworkInfo) -> Result<Took, BenchError> {
         let at = self.callers.len();
         let (framework, session) = (FrameworkId::from_number(former(at)), at as u64 + 1);
         self.callers.push(Caller { framework, session });
@@ -149,36 +149,36 @@ impl Cluster {
     }
 
     /// A cluster whose frameworks share one role and accept any resources.
-    pub(crate) fn with_one_role(shape: Shape) -> Result<Self, Fault> {
+    pub(crate) fn with_one_role(shape: Shape) -> Result<Self, BenchError> {
         Self::new(shape.agents, (0..shape.frameworks).map(|at| info(at, "role")))
     }
 
     /// Registers an agent of Mesos' benchmarks with its used resources. Returns the time the core
     /// took.
-    pub(crate) fn add_used_agent(&mut self, at: usize) -> Result<Took, Fault> {
+    pub(crate) fn add_used_agent(&mut self, at: usize) -> Result<Took, BenchError> {
         let task = held(at, at % self.callers.len(), in_use());
         let hello = AgentHello { tasks: vec![task], ..hello(at, total()) };
         self.apply(Command::AgentHello(hello))
     }
 
     /// Applies a command and makes the offers that follow from it. Returns the time the core took.
-    pub(crate) fn apply(&mut self, command: Command) -> Result<Took, Fault> {
+    pub(crate) fn apply(&mut self, command: Command) -> Result<Took, BenchError> {
         self.timed(|machine, now, effects| {
             let reply = machine.apply(now, command, effects);
-            reply.map(|_| ()).map_err(|refusal| Fault(refusal.to_string()))
+            reply.map(|_| ()).map_err(|refusal| BenchError(refusal.to_string()))
         })
     }
 
     /// Applies a command without making offers. Returns the time the core took.
-    pub(crate) fn decide(&mut self, command: Command) -> Result<Took, Fault> {
+    pub(crate) fn decide(&mut self, command: Command) -> Result<Took, BenchError> {
         self.timed(|machine, now, effects| {
             let reply = machine.decide(now, command, effects);
-            reply.map(|_| ()).map_err(|refusal| Fault(refusal.to_string()))
+            reply.map(|_| ()).map_err(|refusal| BenchError(refusal.to_string()))
         })
     }
 
     /// Makes all offers that are possible now. Returns the time the core took.
-    pub(crate) fn offer(&mut self) -> Result<Took, Fault> {
+    pub(crate) fn offer(&mut self) -> Result<Took, BenchError> {
         self.timed(|machine, now, effects| {
             machine.make_offers(now, effects);
             Ok(())
@@ -187,8 +187,8 @@ impl Cluster {
 
     fn timed(
         &mut self,
-        act: impl FnOnce(&mut Machine, Time, &mut Vec<Effect>) -> Result<(), Fault>,
-    ) -> Result<Took, Fault> {
+        act: impl FnOnce(&mut Machine, Time, &mut Vec<Effect>) -> Result<(), BenchError>,
+    ) -> Result<Took, BenchError> {
         self.effects.clear();
         self.now = self.now + BETWEEN;
         let act = || black_box(act(&mut self.machine, self.now, &mut self.effects));
@@ -211,7 +211,7 @@ impl Cluster {
 
     /// Declines all offers of all frameworks and refuses new ones of the same resources for
     /// `refusal`. Makes no new offers. Returns the time the core took.
-    pub(crate) fn decline_all(&mut self, refusal: Duration) -> Result<Took, Fault> {
+    pub(crate) fn decline_all(&mut self, refusal: Duration) -> Result<Took, BenchError> {
         let mut sum = Took::default();
         for at in 0..self.callers.len() {
             let offers: Vec<_> = self.out[at].drain(..).map(|made| made.offer).collect();
@@ -225,14 +225,14 @@ impl Cluster {
 
     /// Lets a step pass, after which the shortest filters have ended. Makes no offers. Returns the time
     /// the core took.
-    pub(crate) fn wait_a_step(&mut self) -> Result<Took, Fault> {
+    pub(crate) fn wait_a_step(&mut self) -> Result<Took, BenchError> {
         self.now = self.now + self.machine.settings().step;
         self.decide(Command::Wake)
     }
 
     /// Marks every agent as changed, as after a change of quota, so that the next cycle considers
     /// all.
-    pub(crate) fn mark_all_changed(&mut self) -> Result<(), Fault> {
+    pub(crate) fn mark_all_changed(&mut self) -> Result<(), BenchError> {
         self.decide(Command::SetQuota("*".to_owned(), None)).map(|_| ())
     }
 

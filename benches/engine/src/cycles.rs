@@ -2,7 +2,7 @@
 //! (Mesos' benchmarks AddAndUpdateSlave, DeclineOffers and SuppressOffers).
 
 use crate::{
-    cluster::{Cluster, FOR_EVER, Fault, Shape},
+    cluster::{BenchError, Cluster, FOR_EVER, Shape},
     metric::{Metrics, histogram, quantiles},
     timing::{Took, median, timed, worst},
 };
@@ -19,7 +19,11 @@ fn of<const N: usize>(shape: Shape, table: [(usize, f64); N]) -> Option<f64> {
     table.into_iter().find(|(agents, _)| *agents == shape.agents).map(|(_, ms)| ms)
 }
 
-pub(crate) fn measure(shape: Shape, rounds: usize, metrics: &mut Metrics) -> Result<(), Fault> {
+pub(crate) fn measure(
+    shape: Shape,
+    rounds: usize,
+    metrics: &mut Metrics,
+) -> Result<(), BenchError> {
     let mut cluster = Cluster::with_one_role(shape)?;
     let (mut sum, mut each) = (Took::default(), histogram());
     for at in 0..shape.agents {
@@ -29,7 +33,7 @@ pub(crate) fn measure(shape: Shape, rounds: usize, metrics: &mut Metrics) -> Res
     }
     let offers = cluster.outstanding_offers();
     if offers < shape.agents {
-        return Err(Fault(format!("{offers} offers of {} agents", shape.agents)));
+        return Err(BenchError(format!("{offers} offers of {} agents", shape.agents)));
     }
     metrics
         .time("agents added one by one, with their offers", shape, sum)
@@ -81,7 +85,7 @@ fn suppress(
     shape: Shape,
     rounds: usize,
     metrics: &mut Metrics,
-) -> Result<(), Fault> {
+) -> Result<(), BenchError> {
     for at in (0..shape.frameworks).filter(|at| at % NOT_SUPPRESSED != 0) {
         cluster.out[at].clear();
         cluster.decide(Command::Suppress(cluster.callers[at], Vec::new()))?;
@@ -113,7 +117,7 @@ pub(crate) fn measure_forever(
     shape: Shape,
     rounds: usize,
     metrics: &mut Metrics,
-) -> Result<(), Fault> {
+) -> Result<(), BenchError> {
     let mut cluster = Cluster::with_one_role(shape)?;
     for at in 0..shape.agents {
         cluster.add_used_agent(at)?;
@@ -126,7 +130,7 @@ pub(crate) fn measure_forever(
     }
     let all = shape.agents * shape.frameworks;
     if filters != all {
-        return Err(Fault(format!("{filters} offers were declined for ever, and not {all}")));
+        return Err(BenchError(format!("{filters} offers were declined for ever, and not {all}")));
     }
     metrics
         .time("a round of declines for ever", shape, median(&declines))

@@ -2,7 +2,7 @@
 //! use.
 
 use crate::{
-    cluster::{Fault, Shape, amounts},
+    cluster::{BenchError, Shape, amounts},
     metric::{Metrics, histogram, quantiles},
     placements::World,
 };
@@ -14,7 +14,11 @@ use std::time::Duration;
 
 const SIZE: usize = 100;
 
-pub(crate) fn measure(shape: Shape, samples: usize, metrics: &mut Metrics) -> Result<(), Fault> {
+pub(crate) fn measure(
+    shape: Shape,
+    samples: usize,
+    metrics: &mut Metrics,
+) -> Result<(), BenchError> {
     let mut world = World::new(shape)?;
     for (name, per_agent) in [("on few agents", None), ("on 100 agents", Some(1))] {
         let mut latencies = histogram();
@@ -36,7 +40,7 @@ pub(crate) fn measure(shape: Shape, samples: usize, metrics: &mut Metrics) -> Re
 }
 
 /// Requests a gang, and declines its offers.
-fn place(world: &mut World, per_agent: Option<usize>) -> Result<Duration, Fault> {
+fn place(world: &mut World, per_agent: Option<usize>) -> Result<Duration, BenchError> {
     let cluster = &mut world.cluster;
     let framework = cluster.random_below(cluster.callers.len());
     let caller = cluster.callers[framework];
@@ -49,7 +53,7 @@ fn place(world: &mut World, per_agent: Option<usize>) -> Result<Duration, Fault>
     let took = cluster.apply(Command::WantGang { caller, wants, gang })?;
     let offers: Vec<_> = cluster.out[framework].drain(..).map(|made| made.offer).collect();
     if offers.is_empty() {
-        return Err(Fault("a gang got no offers".to_owned()));
+        return Err(BenchError("a gang got no offers".to_owned()));
     }
     cluster.apply(Command::Decline { caller, offers, refusal: Duration::ZERO })?;
     Ok(took.wall)

@@ -15,7 +15,7 @@ mod timing;
 mod why;
 
 use crate::{
-    cluster::{Fault, Shape},
+    cluster::{BenchError, Shape},
     metric::Metrics,
 };
 use clap::{Parser, ValueEnum};
@@ -82,7 +82,7 @@ impl Arguments {
     }
 }
 
-fn measure(arguments: &Arguments) -> Result<Metrics, Fault> {
+fn measure(arguments: &Arguments) -> Result<Metrics, BenchError> {
     let mut metrics = Metrics::default();
     let rounds = if arguments.quick { 3 } else { arguments.rounds };
     let shapes = SHAPES.into_iter().filter(|shape| {
@@ -111,7 +111,7 @@ fn measure_once(
     large: Shape,
     rounds: usize,
     metrics: &mut Metrics,
-) -> Result<(), Fault> {
+) -> Result<(), BenchError> {
     let wanted = |case| arguments.wants(case);
     if wanted(Case::Placements) {
         placements::measure(large, if arguments.quick { 2_000 } else { 50_000 }, metrics)?;
@@ -139,19 +139,19 @@ fn measure_once(
 
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
-    let said = measure(&arguments).map_err(|fault| fault.to_string()).and_then(|metrics| {
+    let said = measure(&arguments).map_err(|error| error.to_string()).and_then(|metrics| {
         if !arguments.json {
             return Ok(metrics.to_string());
         }
-        serde_json::to_string_pretty(&metrics).map_err(|fault| fault.to_string())
+        serde_json::to_string_pretty(&metrics).map_err(|error| error.to_string())
     });
     match said {
         Ok(text) => {
             println!("{text}");
             ExitCode::SUCCESS
         }
-        Err(fault) => {
-            eprintln!("headroom-engine-bench: {fault}");
+        Err(error) => {
+            eprintln!("headroom-engine-bench: {error}");
             ExitCode::FAILURE
         }
     }

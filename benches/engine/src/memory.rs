@@ -1,7 +1,7 @@
 //! Memory of the core's state: for an agent without tasks, for a task, and for an offer.
 
 use crate::{
-    cluster::{Cluster, Fault, Shape, TASKS_AN_AGENT, amounts, held, hello, info, total},
+    cluster::{BenchError, Cluster, Shape, TASKS_AN_AGENT, amounts, held, hello, info, total},
     heap,
     metric::Metrics,
     timing::Took,
@@ -11,7 +11,7 @@ use headroom_allocator_core::command::{AgentHello, Command};
 /// Length of an agent's host name, which is part of its memory.
 const HOSTNAME_BYTES: usize = "node-00000.example.com".len();
 
-pub(crate) fn measure(shape: Shape, metrics: &mut Metrics) -> Result<(), Fault> {
+pub(crate) fn measure(shape: Shape, metrics: &mut Metrics) -> Result<(), BenchError> {
     let mut cluster = Cluster::new(0, (0..shape.frameworks).map(|at| info(at, "role")))?;
     for at in 0..shape.frameworks {
         cluster.decide(Command::Suppress(cluster.callers[at], Vec::new()))?;
@@ -46,8 +46,8 @@ pub(crate) fn measure(shape: Shape, metrics: &mut Metrics) -> Result<(), Fault> 
 fn growth_per_agent(
     cluster: &mut Cluster,
     shape: Shape,
-    mut change: impl FnMut(&mut Cluster, usize) -> Result<Took, Fault>,
-) -> Result<f64, Fault> {
+    mut change: impl FnMut(&mut Cluster, usize) -> Result<Took, BenchError>,
+) -> Result<f64, BenchError> {
     cluster.effects = Vec::new();
     let (changed, bytes) = heap::growth(|| {
         let changed = (0..shape.agents).try_for_each(|at| change(cluster, at).map(drop));

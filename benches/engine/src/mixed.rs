@@ -2,7 +2,7 @@
 //! with frameworks like four Marathons, 500 Jenkins and 50 Spark dispatchers).
 
 use crate::{
-    cluster::{Cluster, Fault, amounts, hello, info},
+    cluster::{BenchError, Cluster, amounts, hello, info},
     metric::Metrics,
     timing::Took,
 };
@@ -29,7 +29,7 @@ struct Demand {
     request: Amounts,
 }
 
-pub(crate) fn measure(metrics: &mut Metrics) -> Result<(), Fault> {
+pub(crate) fn measure(metrics: &mut Metrics) -> Result<(), BenchError> {
     let roles = |(name, count, ..): (&'static str, usize, usize, usize, Amounts)| {
         // Each Marathon and each Spark dispatcher has its own role; all Jenkins share one.
         (0..count)
@@ -51,7 +51,7 @@ pub(crate) fn measure(metrics: &mut Metrics) -> Result<(), Fault> {
     while demands.iter().any(|demand| demand.left > 0) {
         rounds += 1;
         if rounds > MAX_ROUNDS {
-            return Err(Fault("some tasks never found a place".to_owned()));
+            return Err(BenchError("some tasks never found a place".to_owned()));
         }
         for (at, demand) in demands.iter_mut().enumerate() {
             sum += answer(&mut cluster, at, demand)?;
@@ -66,7 +66,7 @@ pub(crate) fn measure(metrics: &mut Metrics) -> Result<(), Fault> {
 }
 
 /// Launches the framework's remaining tasks on all its offers and declines the rest.
-fn answer(cluster: &mut Cluster, at: usize, demand: &mut Demand) -> Result<Took, Fault> {
+fn answer(cluster: &mut Cluster, at: usize, demand: &mut Demand) -> Result<Took, BenchError> {
     let (mut sum, caller) = (Took::default(), cluster.callers[at]);
     for made in std::mem::take(&mut cluster.out[at]) {
         let (mut free, mut launches) = (made.resources.amounts, Vec::new());

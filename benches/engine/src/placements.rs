@@ -2,7 +2,7 @@
 //! placements while as many tasks end as start.
 
 use crate::{
-    cluster::{Cluster, Fault, Shape, amounts, held, hello, info, total},
+    cluster::{BenchError, Cluster, Shape, amounts, held, hello, info, total},
     metric::{Metrics, histogram, quantiles},
     timing::Took,
 };
@@ -33,7 +33,11 @@ pub(crate) struct World {
     running: Vec<Running>,
 }
 
-pub(crate) fn measure(shape: Shape, samples: usize, metrics: &mut Metrics) -> Result<(), Fault> {
+pub(crate) fn measure(
+    shape: Shape,
+    samples: usize,
+    metrics: &mut Metrics,
+) -> Result<(), BenchError> {
     let mut world = World::new(shape)?;
     let mut latencies = histogram();
     for at in 0..samples + samples / 10 {
@@ -78,7 +82,7 @@ pub(crate) fn measure(shape: Shape, samples: usize, metrics: &mut Metrics) -> Re
 }
 
 impl World {
-    pub(crate) fn new(shape: Shape) -> Result<Self, Fault> {
+    pub(crate) fn new(shape: Shape) -> Result<Self, BenchError> {
         let wants =
             |at| FrameworkInfo { says_wants: true, ..info(at, &format!("role-{}", at / 10)) };
         let mut cluster = Cluster::new(shape.agents, (0..shape.frameworks).map(wants))?;
@@ -110,12 +114,12 @@ impl World {
         (Command::Want(self.cluster.callers[framework], vec![want]), launch)
     }
 
-    fn want_and_let_go(&mut self) -> Result<Took, Fault> {
+    fn want_and_let_go(&mut self) -> Result<Took, BenchError> {
         let framework = self.cluster.random_below(self.cluster.callers.len());
         let (command, _) = self.want(framework);
         let took = self.cluster.apply(command)?;
         let offer = self.cluster.out[framework].pop();
-        let offer = offer.ok_or_else(|| Fault("a want got no offer".to_owned()))?.offer;
+        let offer = offer.ok_or_else(|| BenchError("a want got no offer".to_owned()))?.offer;
         let caller = self.cluster.callers[framework];
         self.cluster.apply(Command::Want(caller, Vec::new()))?;
         self.cluster.apply(Command::Decline {
@@ -128,14 +132,14 @@ impl World {
 
     /// Requests resources for one task, launches it, and ends another task. Returns the time of
     /// each step.
-    fn place_and_end(&mut self) -> Result<[Took; 4], Fault> {
+    fn place_and_end(&mut self) -> Result<[Took; 4], BenchError> {
         let framework = self.cluster.random_below(self.cluster.callers.len());
         let owner = self.cluster.callers[framework];
         let (command, launch) = self.want(framework);
         let name = launch.name.clone();
         let want = self.cluster.apply(command)?;
         let made = self.cluster.out[framework].pop();
-        let made = made.ok_or_else(|| Fault("a want got no offer".to_owned()))?;
+        let made = made.ok_or_else(|| BenchError("a want got no offer".to_owned()))?;
         let offers = vec![made.offer];
         let accept = self.cluster.apply(Command::Accept {
             caller: owner,
@@ -147,7 +151,7 @@ impl World {
             Effect::Agent(_, AgentOrder::Launch(order)) => Some(order.handle),
             _ => None,
         });
-        let handle = handle.ok_or_else(|| Fault("an offer was not launched on".to_owned()))?;
+        let handle = handle.ok_or_else(|| BenchError("an offer was not launched on".to_owned()))?;
         let at = self.cluster.random_below(self.running.len());
         let new = Running { agent: made.agent, handle, owner, name };
         let old = std::mem::replace(&mut self.running[at], new);

@@ -2,7 +2,7 @@
 //! the sixth guarantees four; together they guarantee three quarters of the cluster.
 
 use crate::{
-    cluster::{Cluster, Fault, amounts, hello, info},
+    cluster::{BenchError, Cluster, amounts, hello, info},
     metric::Metrics,
     timing::{Took, median},
 };
@@ -12,7 +12,11 @@ use headroom_allocator_core::{
 };
 use std::time::Duration;
 
-pub(crate) fn measure(agents: usize, rounds: usize, metrics: &mut Metrics) -> Result<(), Fault> {
+pub(crate) fn measure(
+    agents: usize,
+    rounds: usize,
+    metrics: &mut Metrics,
+) -> Result<(), BenchError> {
     let role = |at: usize| format!("role-{at}");
     let mut cluster = Cluster::new(agents, [])?;
     for at in 0..agents {

@@ -2,7 +2,7 @@
 //! Each sort runs once after all their allocations have changed, and once after none has.
 
 use crate::{
-    cluster::{Cluster, Fault, Shape},
+    cluster::{BenchError, Cluster, Shape},
     metric::Metrics,
     timing::{self, Took, median},
 };
@@ -13,7 +13,7 @@ pub(crate) fn measure(
     frameworks: usize,
     rounds: usize,
     metrics: &mut Metrics,
-) -> Result<(), Fault> {
+) -> Result<(), BenchError> {
     let shape = Shape { agents, frameworks };
     let mut cluster = Cluster::with_one_role(shape)?;
     for at in 0..agents {

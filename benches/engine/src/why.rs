@@ -1,7 +1,7 @@
 //! How long `headroom why` keeps the allocator from deciding, by what it is asked about.
 
 use crate::{
-    cluster::{Cluster, Fault, Shape, TASKS_AN_AGENT, amounts, held, hello, info, total},
+    cluster::{BenchError, Cluster, Shape, TASKS_AN_AGENT, amounts, held, hello, info, total},
     metric::Metrics,
     timing::{median, timed},
 };
@@ -11,7 +11,7 @@ use headroom_allocator_core::{
 };
 
 /// All agents have tasks, and two frameworks want one that has no place.
-fn cluster(shape: Shape) -> Result<Cluster, Fault> {
+fn cluster(shape: Shape) -> Result<Cluster, BenchError> {
     let mut cluster = Cluster::new(shape.agents, (0..shape.frameworks).map(|at| info(at, "role")))?;
     for at in 0..shape.agents {
         let one = |n| {
@@ -30,7 +30,11 @@ fn cluster(shape: Shape) -> Result<Cluster, Fault> {
     Ok(cluster)
 }
 
-pub(crate) fn measure(shape: Shape, rounds: usize, metrics: &mut Metrics) -> Result<(), Fault> {
+pub(crate) fn measure(
+    shape: Shape,
+    rounds: usize,
+    metrics: &mut Metrics,
+) -> Result<(), BenchError> {
     let cluster = cluster(shape)?;
     let caller = cluster.callers[shape.frameworks - 1];
     let last = shape.agents * TASKS_AN_AGENT - 1;
@@ -45,7 +49,7 @@ pub(crate) fn measure(shape: Shape, rounds: usize, metrics: &mut Metrics) -> Res
     ] {
         let state = cluster.machine.state();
         if state.why(Time::ZERO, &subject).is_none() != (subject == "nobody") {
-            return Err(Fault(format!("nothing is known of {subject:?}")));
+            return Err(BenchError(format!("nothing is known of {subject:?}")));
         }
         let why = |_| {
             // A copy leaves nothing else in the caches.

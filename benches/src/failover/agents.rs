@@ -1,7 +1,7 @@
 //! Simulated agents: their decisions about the link are the real ones, and their tasks are numbers.
 
 use crate::{
-    fault::Fault,
+    error::BenchError,
     loopback::stored,
     wire::{LONG, resources},
 };
@@ -10,7 +10,7 @@ use headroom_agent_core::link::{Identity, LinkSession};
 use headroom_client::Allocators;
 use headroom_proto::v1::{
     self, AgentMessage, TaskState, agent_link_client::AgentLinkClient,
-    agent_message::Message as Said, allocator_message::Message as Order,
+    agent_message::Message as FromAgent, allocator_message::Message as Order,
 };
 use std::{
     hash::{BuildHasher as _, RandomState},
@@ -52,13 +52,13 @@ impl SimulatedAgents {
         framework_id: &str,
         count: usize,
         tasks: usize,
-    ) -> Result<Self, Fault> {
+    ) -> Result<Self, BenchError> {
         let epochs: Arc<[AtomicU64]> = (0..count).map(|_| AtomicU64::new(0)).collect();
         let starting = Arc::new(Semaphore::new(STARTING));
-        let mut allocators: Allocators = url.parse().map_err(Fault::Core)?;
+        let mut allocators: Allocators = url.parse().map_err(BenchError::Core)?;
         for number in 0..count {
             if number % AGENTS_A_SESSION == 0 {
-                allocators = url.parse().map_err(Fault::Core)?;
+                allocators = url.parse().map_err(BenchError::Core)?;
             }
             let instance = format!("agent-{number}");
             let agent = SimulatedAgent {
@@ -80,7 +80,7 @@ impl SimulatedAgents {
     }
 
     /// Waits until all agents are linked to an allocator of a later epoch.
-    pub(super) async fn all_linked_after(&self, epoch: u64) -> Result<(), Fault> {
+    pub(super) async fn all_linked_after(&self, epoch: u64) -> Result<(), BenchError> {
         let deadline = Instant::now() + LONG * 6;
         loop {
             let linked = self.epochs.iter().filter(|of| of.load(Ordering::Relaxed) > epoch);
@@ -90,7 +90,9 @@ impl SimulatedAgents {
             }
             if Instant::now() > deadline {
                 let all = self.epochs.len();
-                return Err(Fault::Waited(format!("all agents: {linked} of {all} are linked")));
+                return Err(BenchError::Waited(format!(
+                    "all agents: {linked} of {all} are linked"
+                )));
             }
             sleep(POLL_INTERVAL).await;
         }
@@ -128,7 +130,7 @@ impl SimulatedAgent {
         };
         let channel = self.allocators.connect(keep_alive).await.ok()?;
         let (up, outgoing) = mpsc::channel(OUTGOING);
-        send(&up, Said::Hello(self.hello()))?;
+        send(&up, FromAgent::Hello(self.hello()))?;
         let stream = AgentLinkClient::new(channel).connect(ReceiverStream::new(outgoing)).await;
         let mut orders = stream.ok()?.into_inner();
         let mut steps = interval(REPORT_EVERY);
@@ -148,7 +150,7 @@ impl SimulatedAgent {
                     _ => {}
                 },
                 _ = steps.tick(), if self.session.is_welcome() => {
-                    send(&up, Said::Report(self.report(sequence)))?;
+                    send(&up, FromAgent::Report(self.report(sequence)))?;
                 }
             }
         }
@@ -183,7 +185,7 @@ impl SimulatedAgent {
     }
 }
 
-fn send(up: &mpsc::Sender<AgentMessage>, message: Said) -> Option<()> {
+fn send(up: &mpsc::Sender<AgentMessage>, message: FromAgent) -> Option<()> {
     up.try_send(AgentMessage { message: Some(message) }).ok()
 }
 

@@ -1,6 +1,6 @@
 //! A client that opens HTTP/2 streams and resets them at once, as fast as it is let.
 
-use crate::fault::Fault;
+use crate::error::BenchError;
 use std::{
     io::{self, Read as _, Write as _},
     net::{SocketAddr, TcpStream},
@@ -36,12 +36,12 @@ pub(super) struct Flood {
 impl Flood {
     pub(super) fn start(address: SocketAddr) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
-        let told = Arc::clone(&stop);
+        let reported = Arc::clone(&stop);
         let thread = thread::spawn(move || {
             let mut streams = 0;
-            while !told.load(Ordering::Relaxed) {
+            while !reported.load(Ordering::Relaxed) {
                 // The allocator ends such connections; then the next one begins.
-                let _ = pour(address, &told, &mut streams);
+                let _ = pour(address, &reported, &mut streams);
             }
             streams
         });
@@ -49,10 +49,11 @@ impl Flood {
     }
 
     /// Returns how many streams there were a second.
-    pub(super) fn stop(self) -> Result<f64, Fault> {
+    pub(super) fn stop(self) -> Result<f64, BenchError> {
         self.stop.store(true, Ordering::Relaxed);
         let took = self.since.elapsed().as_secs_f64();
-        let streams = self.thread.join().map_err(|_| Fault::Core("the flood fell over".into()))?;
+        let streams =
+            self.thread.join().map_err(|_| BenchError::Core("the flood fell over".into()))?;
         Ok(streams as f64 / took)
     }
 }

@@ -115,7 +115,7 @@ impl Scheduler for GangRun<'_> {
     }
 
     async fn away(&mut self, why: String, pause: Duration) -> Step<Self> {
-        let launched = self.gang.attempt().is_some().then_some(["the tasks", "go on"]);
+        let launched = self.gang.attempt().is_some().then_some(["the tasks", "keep running"]);
         self.foreground.away(&self.framework, (why, pause), launched).await
     }
 }

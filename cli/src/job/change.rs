@@ -115,7 +115,7 @@ pub(super) async fn pause(
         .into_inner();
     output.either(&json!({ "job": job.name, "number": job.number, "paused": paused }), || {
         match paused {
-            true => format!("paused {}: no task starts, and running ones go on", job.name),
+            true => format!("paused {}: no task starts, and running ones continue", job.name),
             false => format!("resumed {}", job.name),
         }
     })

@@ -57,7 +57,7 @@ pub(super) async fn compare(
     let answer = client.operator().compare_job(request).await;
     let action = "cannot compare it with what runs";
     let mut changes =
-        answer.map_err(|fault| client.failure(action, &fault, Subject::Nothing))?.into_inner();
+        answer.map_err(|error| client.failure(action, &error, Subject::Nothing))?.into_inner();
     let ids = |service: &str| {
         let instances = job.tasks.iter().filter(|one| one.service == service);
         instances.map(|one| tasks::id_of(one).to_owned()).collect::<Vec<_>>()

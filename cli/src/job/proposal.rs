@@ -120,7 +120,7 @@ fn check_names(project: &Project, options: Options<'_>, cluster: &Cluster) -> Re
     match project.written_name.as_ref().filter(|name| listing::project_in(cluster, name).is_some())
     {
         Some(written) => Err(Failure::Usage(format!(
-            "this project runs as {written}, but Docker Compose calls it {}; go on with `-p {written}`",
+            "this project runs as {written}, but Docker Compose calls it {}; continue with `-p {written}`",
             project.name
         ))),
         None => Ok(()),

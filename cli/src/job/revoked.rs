@@ -54,7 +54,7 @@ impl fmt::Display for Remaining {
         }
         write!(
             f,
-            "\nThese remain. Running tasks go on; none starts without the rights that it needs:"
+            "\nThese remain. Running tasks continue; none starts without the rights that it needs:"
         )?;
         for Framework { framework_id, name, is_job, tasks } in self.0.iter().take(MAX_PRINTED) {
             let kind = if *is_job { "job" } else { "framework" };

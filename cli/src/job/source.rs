@@ -6,7 +6,7 @@ use std::path::{Component, Path, PathBuf};
 use std::{env, fs, io};
 
 use clap::Args;
-use headroom_compose::file::{self, Fault, Project, Request};
+use headroom_compose::file::{self, Problem, Project, Request};
 
 use crate::failure::Failure;
 
@@ -83,7 +83,7 @@ fn with_request<T>(
         },
     };
     read(&request).map_err(|error| match error.fault {
-        Fault::NoFile => Failure::NotFound {
+        Problem::NoFile => Failure::NotFound {
             kind: "file",
             name: error.file,
             next: "go to the directory of your Compose file, or name the file with -f".into(),

@@ -101,8 +101,8 @@ mod tests {
             revocable: Some(Resources { cpus: lent, ..Default::default() }),
             ..Default::default()
         };
-        let told = full(&busy(0.0));
-        assert_eq!(told.as_deref(), Some("node7 has no idle CPU to lend: 7.9 of 8 are in use"));
+        let reported = full(&busy(0.0));
+        assert_eq!(reported.as_deref(), Some("node7 has no idle CPU to lend: 7.9 of 8 are in use"));
         assert_eq!(full(&busy(1.0)), None, "lent work keeps it busy");
     }
 

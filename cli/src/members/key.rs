@@ -64,9 +64,10 @@ pub(crate) fn key(args: &KeyArgs, output: Output) -> Result<(), Failure> {
             (key, &own)
         }
     };
-    let told = serde_json::json!({ "file": to, "cluster": key.fingerprint().to_string() });
-    output
-        .either(&told, || format!("{} has the key of cluster {}", to.display(), key.fingerprint()))
+    let reported = serde_json::json!({ "file": to, "cluster": key.fingerprint().to_string() });
+    output.either(&reported, || {
+        format!("{} has the key of cluster {}", to.display(), key.fingerprint())
+    })
 }
 
 fn load(file: &Path, advice: &str) -> Result<Key, Failure> {

@@ -114,7 +114,7 @@ impl Passage {
                     answer(StatusCode::BAD_GATEWAY, text)
                 }
             },
-            Err(fault) => answer(StatusCode::BAD_GATEWAY, format!("{fault}\n")),
+            Err(error) => answer(StatusCode::BAD_GATEWAY, format!("{error}\n")),
         }
     }
 
@@ -150,7 +150,7 @@ impl Passage {
 
     async fn greet(&self) -> Result<SendRequest<Body>, String> {
         let stream = self.connect().await?;
-        let opened = handshake(TokioIo::new(stream)).await.map_err(|fault| fault.to_string())?;
+        let opened = handshake(TokioIo::new(stream)).await.map_err(|error| error.to_string())?;
         let (sender, connection) = opened;
         // Ends with `sender` and the answer.
         tokio::spawn(connection);
@@ -161,14 +161,14 @@ impl Passage {
     async fn connect(&self) -> Result<Box<dyn Stream>, String> {
         let began = Instant::now();
         loop {
-            let fault = match timeout(CONNECT, self.allocators.open()).await {
+            let error = match timeout(CONNECT, self.allocators.open()).await {
                 Ok(Ok(stream)) => return Ok(stream),
-                Ok(Err(fault @ NoLeader::Unproven { .. })) => return Err(fault.to_string()),
-                Ok(Err(fault)) => fault.to_string(),
+                Ok(Err(error @ NoLeader::Unproven { .. })) => return Err(error.to_string()),
+                Ok(Err(error)) => error.to_string(),
                 Err(_) => format!("{} does not answer", self.allocators),
             };
             if began.elapsed() > MAX_GAP {
-                return Err(fault);
+                return Err(error);
             }
             sleep(PAUSE).await;
         }

@@ -9,7 +9,7 @@ use crate::{
     job::fetch::sandbox_path,
 };
 use clap::Args;
-use headroom_allocator_core::names::name_fault;
+use headroom_allocator_core::names::name_error;
 use headroom_jobs::array::Indices;
 use headroom_proto::v1::{Constraint, Resources};
 use std::{path::PathBuf, time::Duration};
@@ -230,7 +230,7 @@ impl TaskArgs {
 }
 
 pub(crate) fn name(text: &str) -> Result<String, String> {
-    name_fault(text).map_or_else(|| Ok(text.into()), |fault| Err(format!("it {fault}")))
+    name_error(text).map_or_else(|| Ok(text.into()), |error| Err(format!("it {error}")))
 }
 
 /// Maximum number of GPUs per task.

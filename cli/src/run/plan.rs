@@ -193,8 +193,8 @@ impl Plan {
     /// Stores the standard input for the task. It can be read only once, so all else is checked before.
     pub(crate) fn read_input(&mut self) -> Result<(), Failure> {
         if self.reads_input {
-            self.uploads.push(Upload::of_input(STDIN, io::stdin().lock()).map_err(|fault| {
-                let message = format!("{fault}; TMPDIR names the directory that it needs space in");
+            self.uploads.push(Upload::of_input(STDIN, io::stdin().lock()).map_err(|error| {
+                let message = format!("{error}; TMPDIR names the directory that it needs space in");
                 Failure::Call { action: "cannot store the standard input", message }
             })?);
         }
@@ -227,10 +227,10 @@ impl Plan {
 
 /// The uploaded files and the command's arguments, with the program's path in the sandbox.
 fn uploads(args: &TaskArgs) -> Result<(Vec<Upload>, Vec<String>), Failure> {
-    let one = |path: &PathBuf| Upload::of_flag(path).map_err(|fault| unsent(path, &fault));
+    let one = |path: &PathBuf| Upload::of_flag(path).map_err(|error| unsent(path, &error));
     let mut uploads = args.uploads.iter().map(one).collect::<Result<Vec<_>, _>>()?;
     if let Some(folder) = &args.folder {
-        uploads.insert(0, Upload::of_folder(folder).map_err(|fault| unsent(folder, &fault))?);
+        uploads.insert(0, Upload::of_folder(folder).map_err(|error| unsent(folder, &error))?);
     }
     let mut words = args.command.clone();
     let brings_program = args.is_in_image() || !args.uris.is_empty() || args.folder.is_some();

@@ -28,8 +28,8 @@ pub(crate) fn pass_on(
                 for task_id in ids {
                     let request =
                         SignalTaskRequest { task_id, framework_id: framework.clone(), signal };
-                    if let Err(fault) = client.operator().signal_task(request).await {
-                        let text = format!("the task did not get the signal: {}", fault.message());
+                    if let Err(error) = client.operator().signal_task(request).await {
+                        let text = format!("the task did not get the signal: {}", error.message());
                         events.say("signal_lost", &text, json!({ "signal": signal }));
                     }
                 }

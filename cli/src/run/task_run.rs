@@ -101,7 +101,7 @@ impl Scheduler for TaskRun<'_> {
     }
 
     async fn away(&mut self, why: String, pause: Duration) -> Step<Self> {
-        let launched = self.launched.then_some(["the task", "goes on"]);
+        let launched = self.launched.then_some(["the task", "keeps running"]);
         self.foreground.away(&self.framework, (why, pause), launched).await
     }
 }

@@ -106,8 +106,8 @@ async fn answer(action: KeyAction, client: &Client) -> Popup {
                 Ok(_) => {
                     Popup::new(title, "It got SIGTERM, and gets SIGKILL after its grace period.")
                 }
-                Err(fault) => {
-                    Popup::failed(title, &client.failure("cannot kill it", &fault, subject))
+                Err(error) => {
+                    Popup::failed(title, &client.failure("cannot kill it", &error, subject))
                 }
             }
         }

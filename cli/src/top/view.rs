@@ -224,7 +224,7 @@ mod tests {
     fn questions_and_answers_are_shown() {
         let mut board = TopState::new("http://a:1".into(), cluster());
         board.to_end = board.task();
-        assert!(drawn(&board, 80, 24).contains("End busy? y ends it"));
+        assert!(drawn(&board, 80, 24).contains("Kill busy? y confirms"));
         board.popup = Some(Popup::new("why busy".into(), "it does not wait"));
         assert!(drawn(&board, 80, 24).contains("it does not wait"));
     }

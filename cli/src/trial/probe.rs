@@ -41,9 +41,9 @@ impl Probe {
             .tls_config(TlsConfig::builder().root_certs(RootCerts::PlatformVerifier).build())
             .build()
             .into();
-        ask(&agent, url).map_err(|fault| {
+        ask(&agent, url).map_err(|error| {
             Failure::Usage(format!(
-                "--probe {url} does not answer: {fault}; give an address that does"
+                "--probe {url} does not answer: {error}; give an address that does"
             ))
         })?;
         let heard = Arc::new(Mutex::new(Heard::default()));

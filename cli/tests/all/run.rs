@@ -150,7 +150,7 @@ async fn a_broken_stream_is_taken_up_again() {
     assert_eq!((ended.code, ended.stdout.as_str()), (Some(7), "one\ntwo\n"), "{}", ended.stderr);
     assert_eq!(house.count("subscribe \"f-1\""), 1, "{:?}", house.cluster.calls());
     assert_eq!((house.count("reconcile"), house.count("accept large")), (1, 1));
-    assert!(ended.stderr.contains("the task goes on"), "{}", ended.stderr);
+    assert!(ended.stderr.contains("the task keeps running"), "{}", ended.stderr);
 }
 
 #[tokio::test(flavor = "multi_thread")]

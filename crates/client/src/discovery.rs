@@ -21,6 +21,6 @@ pub use allocators::Allocators;
 pub use cause::root_cause;
 pub use ensemble::NoSession;
 pub use redirects::NoLeader;
-pub use settings::settings_fault;
+pub use settings::settings_error;
 pub use stream::Stream;
 pub use url::EnsembleUrl;

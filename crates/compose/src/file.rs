@@ -37,7 +37,7 @@ mod words;
 mod yaml;
 
 pub use discovery::Request;
-pub use error::{Error, Fault};
+pub use error::{Error, Problem};
 pub use project::*;
 pub use reader::ReadFile;
 pub use resources::*;
@@ -107,7 +107,7 @@ fn project(
     let place = tree.place.clone();
     let mut file = Fields::new(tree, "")?;
     let services = Some(file.entries("services")?).filter(|services| !services.is_empty());
-    let services = services.ok_or_else(|| place.error(Fault::NoServices))?;
+    let services = services.ok_or_else(|| place.error(Problem::NoServices))?;
     let networks = networks::declared(&mut file, &name, &mut unread)?;
     let volumes = shared::volumes(&mut file, &name, request.directory, &mut unread)?;
     let contents = contents::Contents::read(&mut file, &mut unread)?;
@@ -122,7 +122,7 @@ fn project(
     let services = enabled(services, &profiles, &context, &mut unread)?;
     let services = order::sort(services).map_err(|names| {
         let place = names.first().and_then(|name| places.get(name)).unwrap_or(&place);
-        place.error(Fault::Circle(names))
+        place.error(Problem::Circle(names))
     })?;
     let ignored = unread.finish(request.strict)?;
     Ok(Project { name, services, networks, volumes, ignored, spread, ..Project::default() })
@@ -145,7 +145,7 @@ fn active(
         let Some(node) = services.get(name) else {
             let names: Vec<_> = services.keys().map(String::as_str).collect();
             let next = format!("the project has {}", names.join(", "));
-            let fault = Fault::Unknown { kind: "service or file", name: name.clone(), next };
+            let fault = Problem::Unknown { kind: "service or file", name: name.clone(), next };
             return Err(Error { line: None, ..place.error(fault) });
         };
         let profiles = service::profiles(node)?;
@@ -207,14 +207,14 @@ fn refusal(
     disabled: &BTreeMap<String, Vec<String>>,
 ) -> Error {
     place.error(match disabled.get(needs).and_then(|profiles| profiles.first()) {
-        Some(profile) => Fault::Disabled {
+        Some(profile) => Problem::Disabled {
             service: service.to_owned(),
             needs: needs.to_owned(),
             profile: profile.clone(),
         },
         None => {
             let next = format!("{service:?} waits for it: add it, or remove it there");
-            Fault::Unknown { kind: "service", name: needs.to_owned(), next }
+            Problem::Unknown { kind: "service", name: needs.to_owned(), next }
         }
     })
 }

@@ -140,7 +140,7 @@ impl Tools {
     }
 
     fn brought(&self, own: &OwnCertificate) -> Result<Arc<ServerConfig>, Error> {
-        let newest = own.newest(|fault| (self.on_fault)(fault));
+        let newest = own.newest(|error| (self.on_fault)(error));
         let mut brought = self.brought.lock().unwrap_or_else(PoisonError::into_inner);
         match &*brought {
             Some((known, config)) if Arc::ptr_eq(known, &newest) => Ok(Arc::clone(config)),

@@ -74,7 +74,7 @@ pub struct Content {
 
 /// The reason why a registry cannot be read or written.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
-pub enum Fault<E> {
+pub enum StoreError<E> {
     /// A request has failed.
     #[error(transparent)]
     Request(#[from] Failure<E>),
@@ -117,10 +117,10 @@ impl<S: Session> Registry<S> {
     ///
     /// # Errors
     /// It cannot be read, or is not ours.
-    pub async fn open(&mut self) -> Result<(), Fault<S::Error>> {
+    pub async fn open(&mut self) -> Result<(), StoreError<S::Error>> {
         self.meta = self.stored_meta().await?;
         if self.meta.as_ref().is_some_and(|meta| meta.epoch == 0) {
-            return Err(Fault::Unfinished);
+            return Err(StoreError::Unfinished);
         }
         self.nodes = self.list().await?;
         Ok(())
@@ -140,18 +140,18 @@ impl<S: Session> Registry<S> {
     ///
     /// # Errors
     /// It cannot be read, or this allocator no longer leads.
-    pub async fn load(&mut self) -> Result<Content, Fault<S::Error>> {
+    pub async fn load(&mut self) -> Result<Content, StoreError<S::Error>> {
         let Some(meta) = self.meta.clone() else {
             return Ok(Content { format: self.format, ..Content::default() });
         };
         if meta.parts > 0 {
             let batch = Batch::read(meta.parts, self.read_all(batch::NODES).await?);
-            self.carry_out(batch.map_err(Fault::Damaged)?).await?;
+            self.carry_out(batch.map_err(StoreError::Damaged)?).await?;
         }
         let mut records = Vec::new();
         for (path, value) in self.read_all(change::RECORDS).await? {
             let key = change::key(&path);
-            let key = key.ok_or_else(|| Fault::Damaged(format!("{path} is no record")))?;
+            let key = key.ok_or_else(|| StoreError::Damaged(format!("{path} is no record")))?;
             records.push((key, value));
         }
         let (format, epoch) = (meta.format(), Some((meta.epoch, meta.complete_since)));
@@ -166,7 +166,7 @@ impl<S: Session> Registry<S> {
         &mut self,
         cluster: String,
         epoch: (u32, u32),
-    ) -> Result<(), Fault<S::Error>> {
+    ) -> Result<(), StoreError<S::Error>> {
         self.send(Meta::next(self.meta.as_ref(), cluster, epoch, self.format), &[]).await
     }
 
@@ -179,7 +179,7 @@ impl<S: Session> Registry<S> {
         &mut self,
         records: impl IntoIterator<Item = (String, Option<Vec<u8>>)>,
         demand: Option<Demand>,
-    ) -> Result<(), Fault<S::Error>> {
+    ) -> Result<(), StoreError<S::Error>> {
         let changes = records.into_iter().map(|(key, value)| Change::of(key, value));
         let changes = changes.collect::<Result<_, _>>()?;
         let begun = self.begun()?.clone();
@@ -201,7 +201,7 @@ impl<S: Session> Registry<S> {
         epoch: (u32, u32),
         demand: Demand,
         records: impl IntoIterator<Item = (String, Vec<u8>)>,
-    ) -> Result<(), Fault<S::Error>> {
+    ) -> Result<(), StoreError<S::Error>> {
         let new = records.into_iter().map(|(key, value)| Change::of(key, Some(value)));
         let new = new.collect::<Result<Vec<_>, _>>()?;
         let next = Meta::next(None, cluster, epoch, demand.format).demanding(demand);
@@ -218,7 +218,11 @@ impl<S: Session> Registry<S> {
     }
 
     /// Commits a batch of any size, and `next` with it.
-    async fn write(&mut self, next: Meta, changes: Vec<Change>) -> Result<(), Fault<S::Error>> {
+    async fn write(
+        &mut self,
+        next: Meta,
+        changes: Vec<Change>,
+    ) -> Result<(), StoreError<S::Error>> {
         let batch = Batch::new(changes, self.part_bytes);
         if let [only] = &*batch.parts {
             return self.send(next, only).await;
@@ -235,7 +239,7 @@ impl<S: Session> Registry<S> {
     }
 
     /// Enters a committed batch in the records.
-    async fn carry_out(&mut self, batch: Batch) -> Result<(), Fault<S::Error>> {
+    async fn carry_out(&mut self, batch: Batch) -> Result<(), StoreError<S::Error>> {
         let count = batch.parts.len();
         for (number, changes) in batch.into_entering() {
             let parts = if number + 1 == count { 0 } else { count };
@@ -250,7 +254,7 @@ impl<S: Session> Registry<S> {
     }
 
     /// Makes all of these changes, or none. `meta` counts from then on, with the next write count.
-    async fn send(&mut self, meta: Meta, changes: &[Change]) -> Result<(), Fault<S::Error>> {
+    async fn send(&mut self, meta: Meta, changes: &[Change]) -> Result<(), StoreError<S::Error>> {
         let writes = self.meta.as_ref().map_or(0, |meta| meta.writes) + 1;
         let meta = Meta { writes, ..meta };
         let own = Change { path: ROOT.to_owned(), value: Some(json(&meta)) };
@@ -274,7 +278,7 @@ impl<S: Session> Registry<S> {
     }
 
     /// The content of [`ROOT`] after all requests that were sent before.
-    async fn stored_meta(&self) -> Result<Option<Meta>, Fault<S::Error>> {
+    async fn stored_meta(&self) -> Result<Option<Meta>, StoreError<S::Error>> {
         loop {
             let read = match self.session.write(&[]).await {
                 Ok(()) => self.session.content(ROOT).await,

@@ -14,9 +14,9 @@ pub(crate) fn find() -> Result<PathBuf, YarnError> {
     let name = program.display().to_string();
     let output = Command::new(program).args(["-XshowSettings:properties", "-version"]).output();
     let output = output.map_err(|source| YarnError::NoJava { program: name.clone(), source })?;
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    let version = property(&said, "java.specification.version").unwrap_or("of an unknown version");
-    match property(&said, "java.home") {
+    let text = String::from_utf8_lossy(&output.stderr).into_owned();
+    let version = property(&text, "java.specification.version").unwrap_or("of an unknown version");
+    match property(&text, "java.home") {
         Some(home) if version.parse().is_ok_and(|version| versions::JAVA.contains(&version)) => {
             Ok(home.into())
         }

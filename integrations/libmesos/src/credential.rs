@@ -33,9 +33,9 @@ pub(crate) fn authorization(encoded: Option<&[u8]>) -> io::Result<Option<HeaderV
 fn of_file() -> io::Result<Option<Credential>> {
     let Some(path) = env::var_os(FILE).filter(|path| !path.is_empty()) else { return Ok(None) };
     let wrong =
-        |fault: &dyn std::fmt::Display| io::Error::other(format!("{}: {fault}", path.display()));
-    let text = fs::read_to_string(&path).map_err(|fault| wrong(&fault))?;
-    serde_json::from_str(&text).map(Some).map_err(|fault| wrong(&fault))
+        |error: &dyn std::fmt::Display| io::Error::other(format!("{}: {error}", path.display()));
+    let text = fs::read_to_string(&path).map_err(|error| wrong(&error))?;
+    serde_json::from_str(&text).map(Some).map_err(|error| wrong(&error))
 }
 
 #[cfg(test)]

@@ -45,11 +45,11 @@ fn config() -> Result<ClientConfig, Box<dyn Error + Send + Sync>> {
     let mut roots = RootCertStore::empty();
     match file(HEADROOM_CA).or_else(|| file(MESOS_CA)) {
         Some(path) => {
-            let of_file = |fault: &dyn std::fmt::Display| format!("{}: {fault}", path.display());
-            let found = CertificateDer::pem_file_iter(&path).map_err(|fault| of_file(&fault))?;
+            let of_file = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
+            let found = CertificateDer::pem_file_iter(&path).map_err(|error| of_file(&error))?;
             for certificate in found {
-                let added = roots.add(certificate.map_err(|fault| of_file(&fault))?);
-                added.map_err(|fault| of_file(&fault))?;
+                let added = roots.add(certificate.map_err(|error| of_file(&error))?);
+                added.map_err(|error| of_file(&error))?;
             }
             if roots.is_empty() {
                 return Err(of_file(&"it has no certificate").into());

@@ -171,7 +171,8 @@ mod tests {
     }
 
     fn offer(id: &str, count: f64) -> Vec<Offer> {
-        vec![Offer { offer_id: id.into(), resources: Some(cpus(count)), ..Offer::default() }]
+        let resources = Some(cpus(count));
+        vec![Offer { offer_id: id.into(), resources, revocable: true, ..Offer::default() }]
     }
 
     fn gang(size: usize, min_size: usize) -> Gang<u8> {

@@ -461,7 +461,7 @@ pub mod container {
         Docker(super::DockerContainer),
     }
 }
-/// A container that the node's Docker daemon runs inside a cgroup of the agent (docs/docker.md).
+/// A container that the node's Docker daemon runs inside a cgroup of the agent (docs/guides/docker.md).
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct DockerContainer {
     /// As for `docker run`: NAME\[:TAG\] or NAME@DIGEST. Without either the tag is `latest`.
@@ -475,7 +475,7 @@ pub struct DockerContainer {
     /// Host paths, parts of the sandbox and Docker volumes to mount. At most 64.
     #[prost(message, repeated, tag = "4")]
     pub volumes: ::prost::alloc::vec::Vec<DockerVolume>,
-    /// Flags of `docker run`, by their long names without dashes. docs/docker.md lists the supported
+    /// Flags of `docker run`, by their long names without dashes. docs/guides/docker.md lists the supported
     /// flags; the agent rejects all others. At most 64.
     #[prost(message, repeated, tag = "5")]
     pub parameters: ::prost::alloc::vec::Vec<DockerParameter>,
@@ -522,7 +522,7 @@ pub struct DockerContainer {
     #[prost(message, optional, boxed, tag = "30")]
     pub options: ::core::option::Option<::prost::alloc::boxed::Box<DockerOptions>>,
 }
-/// One replica of a service of a Compose project (docs/jobs.md). Its anonymous volumes outlive its containers, it keeps
+/// One replica of a service of a Compose project (docs/guides/compose.md). Its anonymous volumes outlive its containers, it keeps
 /// its address, and it does not start beside another writer of its volumes.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ServiceInstance {
@@ -539,7 +539,7 @@ pub struct ServiceInstance {
     #[prost(string, repeated, tag = "5")]
     pub shared_volumes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
-/// A container reaches the other services of its job by name, on whichever node they run (docs/networking.md).
+/// A container reaches the other services of its job by name, on whichever node they run (docs/guides/compose-networking.md).
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ServiceNames {
     /// The service that this container is an instance of.
@@ -1214,7 +1214,7 @@ pub struct TaskInfo {
     /// capabilities, and only the system calls of Docker's containers.
     #[prost(bool, tag = "34")]
     pub confined: bool,
-    /// Set: these tasks run one after the other in its place, for a quarter of a second, and until one does not succeed.
+    /// Set: these tasks run one after the other in its place, for half a second, and until one does not succeed.
     /// Each has a sandbox of its own. At most 128, and only for what gets ContainerStatus.run_ms.
     #[prost(message, repeated, tag = "35")]
     pub batch: ::prost::alloc::vec::Vec<BatchTask>,
@@ -2090,7 +2090,7 @@ pub struct Hello {
     pub total: ::core::option::Option<Resources>,
     #[prost(string, tag = "4")]
     pub version: ::prost::alloc::string::String,
-    /// How the agent measures tasks, from A (best) to F (docs/measuring.md).
+    /// The measurement mode, as a letter (docs/concepts/measuring.md).
     #[prost(string, tag = "5")]
     pub rung: ::prost::alloc::string::String,
     #[prost(message, repeated, tag = "6")]
@@ -2388,7 +2388,7 @@ pub struct DayPeak {
     #[prost(uint64, tag = "4")]
     pub fades_in_ms: u64,
 }
-/// Risk and gain of overcommitting by forecast (docs/forecaster.md). The figures cover forecasts
+/// Risk and gain of overcommitting by forecast (docs/concepts/forecasting.md). The metrics cover forecasts
 /// whose horizon has passed. Their weight halves every two weeks.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ForecastQuality {
@@ -5508,7 +5508,7 @@ pub struct AgentState {
     /// Unset, for the same reason.
     #[prost(double, optional, tag = "15")]
     pub reclaim_ms_max: ::core::option::Option<f64>,
-    /// How the agent measures tasks, from A (best) to F (docs/measuring.md).
+    /// The measurement mode, as a letter (docs/concepts/measuring.md).
     #[prost(string, tag = "16")]
     pub rung: ::prost::alloc::string::String,
     #[prost(message, repeated, tag = "17")]
@@ -10054,7 +10054,7 @@ pub mod jobs_client {
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
     /// The API for jobs: everything that `headroom run`, `gang` and `job run` start. Also served as JSON below /v1/jobs
-    /// (docs/job-api.md).
+    /// (docs/reference/job-api.md).
     ///
     /// Errors: NOT_FOUND (no such job), FAILED_PRECONDITION (only other users have a job of this name), INVALID_ARGUMENT
     /// (the message says why), RESOURCE_EXHAUSTED (the registry cannot write).
@@ -10432,7 +10432,7 @@ pub mod jobs_server {
         ) -> std::result::Result<tonic::Response<super::ReadLogResponse>, tonic::Status>;
     }
     /// The API for jobs: everything that `headroom run`, `gang` and `job run` start. Also served as JSON below /v1/jobs
-    /// (docs/job-api.md).
+    /// (docs/reference/job-api.md).
     ///
     /// Errors: NOT_FOUND (no such job), FAILED_PRECONDITION (only other users have a job of this name), INVALID_ARGUMENT
     /// (the message says why), RESOURCE_EXHAUSTED (the registry cannot write).
@@ -11047,7 +11047,7 @@ pub mod inputs_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// Input files of jobs (docs/batch.md). The allocator stores each once for each user, and nodes download it once.
+    /// Input files of jobs (docs/guides/batch-jobs.md). The allocator stores each once for each user, and nodes download it once.
     #[derive(Debug, Clone)]
     pub struct InputsClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -11237,7 +11237,7 @@ pub mod inputs_server {
             tonic::Status,
         >;
     }
-    /// Input files of jobs (docs/batch.md). The allocator stores each once for each user, and nodes download it once.
+    /// Input files of jobs (docs/guides/batch-jobs.md). The allocator stores each once for each user, and nodes download it once.
     #[derive(Debug)]
     pub struct InputsServer<T> {
         inner: Arc<T>,

@@ -26,14 +26,14 @@ pub fn parse_number(what: &str, text: Option<&str>) -> Result<Option<u64>, Strin
 #[must_use]
 pub fn text_chunk(mut data: Vec<u8>, offset: u64, size: u64) -> String {
     if offset + (data.len() as u64) < size
-        && let Err(fault) = std::str::from_utf8(&data)
-        && fault.error_len().is_none()
-        && fault.valid_up_to() > 0
+        && let Err(error) = std::str::from_utf8(&data)
+        && error.error_len().is_none()
+        && error.valid_up_to() > 0
     {
-        data.truncate(fault.valid_up_to());
+        data.truncate(error.valid_up_to());
     }
     String::from_utf8(data)
-        .unwrap_or_else(|fault| String::from_utf8_lossy(fault.as_bytes()).into_owned())
+        .unwrap_or_else(|error| String::from_utf8_lossy(error.as_bytes()).into_owned())
 }
 
 /// Replaces all characters that are not allowed in an HTTP header.

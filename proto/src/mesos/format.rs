@@ -118,6 +118,6 @@ mod tests {
         assert_eq!(Format::from_content_type(Some("application/json")), Ok(Format::Json));
         assert_eq!(Format::from_content_type(None), Err(ContentTypeError::Missing));
         let charset = Format::from_content_type(Some("application/json; charset=utf-8"));
-        assert!(charset.is_err_and(|fault| fault.to_string().contains("charset=utf-8")));
+        assert!(charset.is_err_and(|error| error.to_string().contains("charset=utf-8")));
     }
 }

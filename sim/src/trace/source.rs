@@ -64,12 +64,12 @@ fn each_in_zip(
     mut on_file: impl FnMut(&str, &mut dyn Read) -> Result<(), TraceError>,
 ) -> Result<(), TraceError> {
     let file = File::open(path).map_err(|source| unreadable(path, source))?;
-    let fault = |fault: ZipError| unreadable(path, io::Error::other(fault));
-    let mut archive = ZipArchive::new(BufReader::new(file)).map_err(fault)?;
+    let error = |error: ZipError| unreadable(path, io::Error::other(error));
+    let mut archive = ZipArchive::new(BufReader::new(file)).map_err(error)?;
     for at in 0..archive.len() {
-        let mut entry = archive.by_index(at).map_err(fault)?;
+        let mut entry = archive.by_index(at).map_err(error)?;
         if entry.is_file() {
-            let name = entry.name().map_err(fault)?.into_owned();
+            let name = entry.name().map_err(error)?.into_owned();
             on_file(&name, &mut entry)?;
         }
     }

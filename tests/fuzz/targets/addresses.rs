@@ -1,7 +1,7 @@
 //! Addresses of allocators and ensembles, as people write them.
 #![no_main]
 
-use headroom_client::discovery::{Address, EnsembleUrl, settings_fault};
+use headroom_client::discovery::{Address, EnsembleUrl, settings_error};
 use libfuzzer_sys::fuzz_target;
 
 const PASSWORD: &str = "hunter2";
@@ -10,7 +10,7 @@ fuzz_target!(|text: &str| {
     if let Ok(address) = text.parse::<Address>() {
         assert_eq!(address.to_string().parse(), Ok(address));
     }
-    let _ = settings_fault(text);
+    let _ = settings_error(text);
     // Options name files, and no input may choose which ones are read.
     if text.contains(PASSWORD) || text.contains('?') {
         return;

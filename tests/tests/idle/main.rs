@@ -78,7 +78,7 @@ fn disk_latency_and_fsync_time_are_shown_for_owners_and_tasks() {
     for (command, heading) in
         [(&["owners"][..], "DISK ms"), (&["ps", "-l"], "DISK ms"), (&["top", "--once"], "SYNC")]
     {
-        wait_for(heading, || cluster.well(command).contains(heading).then_some(()));
+        wait_for(heading, || cluster.expect_success(command).contains(heading).then_some(()));
     }
     for (name, label) in
         [("owner_disk_waits_total", "db-one"), ("tasks_disk_latency_seconds", "guaranteed")]

@@ -32,7 +32,7 @@ fn a_task_counts_once_across_restarts_and_its_work_is_lost_when_it_is_preempted(
     cluster.start_agent(&settings, &[]);
     goes_on(&cluster);
 
-    cluster.well(&["lending", "off"]);
+    cluster.expect_success(&["lending", "off"]);
     let used = wait_for("the task is preempted", || {
         cluster.headroom(&["job", "history", "--json"]).json()["tasks"][0]["cpu_seconds"].as_f64()
     });
@@ -46,6 +46,6 @@ fn a_task_counts_once_across_restarts_and_its_work_is_lost_when_it_is_preempted(
     assert_eq!(report["gaps"].as_array().map(Vec::len), Some(1), "{report}");
     assert_eq!(cluster.headroom(&["lending", "report", "--node", "nowhere"]).code, 4);
 
-    cluster.well(&["lending", "forget"]);
+    cluster.expect_success(&["lending", "forget"]);
     wait_until("the agent obeys", || cluster.agent().log().contains("forgot its CPU peaks"));
 }

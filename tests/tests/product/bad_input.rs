@@ -116,9 +116,9 @@ async fn invalid_amounts_in_calls_name_their_field() {
         match framework.accept(&offer, vec![task("t", amount, "true")]).await {
             Err(refused) => assert!(refused.message().contains(field), "{refused:?}"),
             Ok(()) => {
-                let told = framework.update().await;
-                assert_eq!(told.state(), v1::TaskState::Error, "{told:?}");
-                assert!(told.message.contains(field), "{told:?}");
+                let reported = framework.update().await;
+                assert_eq!(reported.state(), v1::TaskState::Error, "{reported:?}");
+                assert!(reported.message.contains(field), "{reported:?}");
             }
         }
     }
@@ -149,9 +149,9 @@ async fn an_oversized_message_fails_only_its_own_call() {
         .await
         .expect("ok");
     loop {
-        let told = framework.update().await;
-        if told.state() == v1::TaskState::Failed {
-            assert_eq!(told.exit_code, Some(4));
+        let reported = framework.update().await;
+        if reported.state() == v1::TaskState::Failed {
+            assert_eq!(reported.exit_code, Some(4));
             break;
         }
     }

@@ -42,13 +42,16 @@ fn without_root_tasks_run_unmeasured_and_the_agent_says_so() {
     });
     let node = cluster.node();
     assert_eq!(node["measurement_mode"], "none", "{node}");
-    let said = cluster.agent().log();
-    assert!(said.contains("no cgroups") && said.contains("without limits"), "{said}");
+    let text = cluster.agent().log();
+    assert!(text.contains("no cgroups") && text.contains("without limits"), "{text}");
     let done = cluster.run(&["--user", "nobody", "--", "sh", "-c", "id -un; exit 3"]);
     assert_eq!((done.code, done.out.as_str()), (3, "nobody\n"), "{done:?}");
     let run = cluster.run_named("idle", &["--user", "nobody", "--", "sleep", "1000"]);
-    let told = cluster.task("idle");
-    assert!(told["used"]["cpus"].is_null() && told["wait_ms"].is_null(), "never zero: {told}");
+    let reported = cluster.task("idle");
+    assert!(
+        reported["used"]["cpus"].is_null() && reported["wait_ms"].is_null(),
+        "never zero: {reported}"
+    );
     // Without root, tasks can run only as the agent's own user.
     let done = cluster.run(&["--user", "root", "--", "true"]);
     assert_eq!(done.code, 125, "{done:?}");
@@ -84,7 +87,7 @@ fn both_file_readers_work_and_agree() {
     if !can_run() {
         return;
     }
-    let mut told = Vec::new();
+    let mut reported = Vec::new();
     for reader in ["uring", "pread"] {
         let settings = Settings::quick().agent(&format!("file_reader = \"{reader}\"\n"));
         let cluster = Cluster::up(&settings);
@@ -105,11 +108,11 @@ fn both_file_readers_work_and_agree() {
                 false
             }
         });
-        told.push(last.expect("told"));
+        reported.push(last.expect("told"));
         run.signal(nix::sys::signal::Signal::SIGINT);
         let _ = run.done();
     }
-    let (a, b) = (told[0], told[1]);
+    let (a, b) = (reported[0], reported[1]);
     assert!((a - b).abs() < 0.2 * a.max(b), "uring {a} MiB, pread {b} MiB");
 }
 

@@ -201,7 +201,7 @@ fn it_ends_politely_or_by_force() {
     let done = run.done();
     assert_eq!(done.code, 137, "{done:?}");
     let task = cluster.task("deaf");
-    assert!(task["message"].as_str().is_some_and(|why| why.contains("forced")), "{task}");
+    assert!(task["message"].as_str().is_some_and(|why| why.contains("got SIGKILL")), "{task}");
     empty(&docker, &cluster);
 }
 

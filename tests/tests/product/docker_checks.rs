@@ -80,15 +80,18 @@ async fn a_health_check_command_runs_in_the_container_and_kills_an_unhealthy_tas
     let web = TaskInfo { health_check, ..inside("web", DockerNetwork::None, line) };
     launch(&mut framework, web).await;
     until(&mut framework, |status| status.healthy == Some(true)).await;
-    let told = cluster.sandbox_file("stderr").expect("the task's output");
+    let reported = cluster.sandbox_file("stderr").expect("the task's output");
     fs::remove_file(cluster.sandbox_file("well").expect("a sandbox")).expect("removed");
     let status = last(&mut framework).await;
     assert_eq!(status.state(), TaskState::Killed, "{status:?}");
     assert_eq!((status.reason(), status.healthy), (Reason::HealthCheck, Some(false)));
     assert_eq!(status.exit_code, Some(3), "the task got SIGTERM: {status:?}");
     // Its first moments, and its end: never a check that passes, nor a failure that repeats.
-    let told = fs::read_to_string(told).expect("readable");
-    assert!(told.ends_with("check failed: looked\n") && told.lines().count() <= 2, "{told}");
+    let reported = fs::read_to_string(reported).expect("readable");
+    assert!(
+        reported.ends_with("check failed: looked\n") && reported.lines().count() <= 2,
+        "{reported}"
+    );
 
     // A check that hangs counts as failed, and its process is killed.
     let hangs = Check { timeout_ms: Some(300), ..check_of(command("sleep 1000")) };

@@ -37,8 +37,8 @@ fn served(address: &str) -> bool {
 fn addresses(cluster: &Cluster) -> String {
     let containers = cluster.workspace.state().join("agent/meta/containers");
     let found = fs::read_dir(containers).expect("a directory").flatten();
-    let told = found.filter_map(|dir| fs::read_to_string(dir.path().join("network.json")).ok());
-    told.collect()
+    let reported = found.filter_map(|dir| fs::read_to_string(dir.path().join("network.json")).ok());
+    reported.collect()
 }
 
 #[test]
@@ -50,9 +50,9 @@ fn a_published_port_stays_open_while_the_agent_restarts() {
     let line = [&line[..], &["--docker", IMAGE, "--", "sh", "-c", SERVES]].concat();
     let web = cluster.run_named("web", &line);
     wait_until("the task prints its port", || web.out().contains("name"));
-    let said = web.out();
-    let port = said.split(' ').nth(1).expect("a port").to_owned();
-    assert!(said.contains("name web"), "{said}");
+    let text = web.out();
+    let port = text.split(' ').nth(1).expect("a port").to_owned();
+    assert!(text.contains("name web"), "{text}");
     let (outside, inside) = (format!("127.0.0.1:{port}"), addresses(&cluster));
     wait_until("the task serves HTTP", || served(&outside));
     let own = inside.split('"').find(|word| word.starts_with("10.213.")).expect("an address");
@@ -142,8 +142,8 @@ fn images_are_pulled_with_the_tasks_or_the_agents_credentials() {
     drop(cluster);
 
     // The agent has the credentials.
-    let told = format!("docker_config = {:?}\n", config.join("config.json"));
-    let cluster = Cluster::up(&docker.settings(Settings::quick()).agent(&told));
+    let reported = format!("docker_config = {:?}\n", config.join("config.json"));
+    let cluster = Cluster::up(&docker.settings(Settings::quick()).agent(&reported));
     let done = cluster.run(&pull);
     assert_eq!((done.code, done.out.as_str()), (0, "in the image\n"), "{done:?}");
     // `--pull` fetches the image although it is present.

@@ -432,6 +432,6 @@ impl Tally {
                 faults.push(format!("task {} began, and was reported as {report}", name(*id)));
             }
         }
-        faults.iter().map(|fault| format!("{:?}: {fault}", self.kind)).collect()
+        faults.iter().map(|error| format!("{:?}: {error}", self.kind)).collect()
     }
 }

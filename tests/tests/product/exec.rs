@@ -30,7 +30,7 @@ fn can_be_visited(cluster: &Cluster, task: &str, dir: &str) {
     let there = format!("{task}:{dir}");
     let line = format!("mkdir -p a/b; echo ü > 'a/b/c d'; $H cp a {there} && $H cp {there}/a back");
     assert_eq!(shell(cluster, &line).code, 0);
-    assert_eq!(cluster.well(&["exec", task, "cat", &format!("{dir}/a/b/c d")]), "ü\n");
+    assert_eq!(cluster.expect_success(&["exec", task, "cat", &format!("{dir}/a/b/c d")]), "ü\n");
     let back = fs::read_to_string(cluster.workspace.path().join("back/b/c d"));
     assert_eq!(back.expect("the copy"), "ü\n");
     let done = shell(cluster, &format!("$H cp {there}/missing ."));
@@ -43,9 +43,10 @@ fn an_exec_session_can_do_what_the_task_can_and_no_more() {
     let line = ["--user", "nobody", "--env", "WORD=its own", "--", "sleep", "1000"];
     let run = cluster.run_named("host", &line);
     can_be_visited(&cluster, "host", ".");
-    assert_eq!(cluster.well(&["exec", "host", "--", "id", "-un"]), "nobody\n");
-    let as_user =
-        |user| cluster.well(&["exec", "-u", user, "host", "sh", "-c", "echo $(id -u) $WORD"]);
+    assert_eq!(cluster.expect_success(&["exec", "host", "--", "id", "-un"]), "nobody\n");
+    let as_user = |user| {
+        cluster.expect_success(&["exec", "-u", user, "host", "sh", "-c", "echo $(id -u) $WORD"])
+    };
     assert_eq!((as_user("root"), as_user("nobody")), ("0\n".into(), "65534 its own\n".into()));
     assert_eq!(cluster.headroom(&["exec", "host", "no-such-program"]).code, 127);
 
@@ -62,7 +63,7 @@ fn an_exec_session_can_do_what_the_task_can_and_no_more() {
     drop(helper);
     wait_until("it ends with its caller", || cluster.task_pids() == alone);
 
-    cluster.well(&["kill", "host"]);
+    cluster.expect_success(&["kill", "host"]);
     let _ = run.done();
     assert_eq!(shell(&cluster, "$H cp 'host:a/b/c d' result && cat result").out, "ü\n");
     assert!(cluster.headroom(&["exec", "host", "id"]).err.contains("has ended"));
@@ -75,8 +76,8 @@ fn a_container_is_visited_inside_its_image() {
     let line = ["--docker", IMAGE, "--env", "WORD=its own", "--", "sleep", "1000"];
     let _run = cluster.run_named("boxed", &line);
     can_be_visited(&cluster, "boxed", "/tmp");
-    assert_eq!(cluster.well(&["exec", "boxed", "cat", "/marker"]), "in the image\n");
-    assert_eq!(cluster.well(&["exec", "-u", "1234", "boxed", "id", "-u"]), "1234\n");
+    assert_eq!(cluster.expect_success(&["exec", "boxed", "cat", "/marker"]), "in the image\n");
+    assert_eq!(cluster.expect_success(&["exec", "-u", "1234", "boxed", "id", "-u"]), "1234\n");
 }
 
 #[test]

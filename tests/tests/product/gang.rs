@@ -64,7 +64,7 @@ fn a_gang_waits_for_all_its_places() {
     let gang = ["gang", "--name", "job", "-n", "4", "--memory", "64MiB", "--", "echo", "here"];
     let waiting = cluster.start(&gang);
     wait_until("it says which task is missing", || {
-        waiting.err().contains("3 would have a place now, job-3 has none")
+        waiting.err().contains("3 would fit now, job-3 does not")
     });
     assert_eq!(waiting.out(), "");
     let smaller = cluster.headroom(&[&["gang", "-n", "4", "--min", "2"], &gang[5..]].concat());

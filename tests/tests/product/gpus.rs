@@ -93,8 +93,8 @@ fn tasks_share_a_gpu_and_keep_it_through_restarts() {
     assert_eq!(share(&cluster, "c", "0.4"), serde_json::json!(["GPU-1"]), "only it has room");
     let whole = cluster.run(&["--gpus", "1", "--timeout", "1s", "--", "true"]);
     assert_ne!(whole.code, 0, "no GPU is free: {whole:?}");
-    let told = "echo $CUDA_VISIBLE_DEVICES $HEADROOM_GPU_MEMORY_MIB";
-    let last = cluster.run(&["--role", "ml", "--gpus", "0.3", "--", "sh", "-c", told]);
+    let reported = "echo $CUDA_VISIBLE_DEVICES $HEADROOM_GPU_MEMORY_MIB";
+    let last = cluster.run(&["--role", "ml", "--gpus", "0.3", "--", "sh", "-c", reported]);
     assert_eq!(last.out, "GPU-2 24576\n", "{last:?}");
 }
 

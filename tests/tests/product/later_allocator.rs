@@ -3,7 +3,7 @@
 use headroom_proto::v1::{
     AgentMessage, AllocatorMessage, ExecInput, ExecOutput, ReadFile, Welcome,
     agent_link_server::{AgentLink, AgentLinkServer},
-    agent_message::Message as Said,
+    agent_message::Message as FromAgent,
     allocator_message::Message as Order,
 };
 use headroom_tests::{Daemon, LONG, Workspace, can_run, program};
@@ -12,7 +12,7 @@ use tokio_stream::wrappers::{ReceiverStream, TcpListenerStream};
 use tonic::{Request, Response, Status, Streaming, transport::Server};
 
 /// Welcomes an agent, sends a message of a later release and then a question. The answers go to the test.
-struct Later(mpsc::Sender<Said>);
+struct Later(mpsc::Sender<FromAgent>);
 
 #[tonic::async_trait]
 impl AgentLink for Later {
@@ -72,8 +72,8 @@ async fn an_agent_ignores_what_it_does_not_know() {
     let answer = async {
         while let Some(message) = heard.recv().await {
             match message {
-                Said::Hello(_) => hellos += 1,
-                Said::FileChunk(chunk) => return chunk.request_id,
+                FromAgent::Hello(_) => hellos += 1,
+                FromAgent::FileChunk(chunk) => return chunk.request_id,
                 _ => {}
             }
         }

@@ -72,8 +72,8 @@ fn a_cpu_limit_is_enforced() {
     assert!(cpus < 0.23, "it uses {cpus} CPUs and may use 0.2");
     // One step is short: it may have the quota of one period more, or less if the CPUs are busy.
     wait_until("the reported usage is about the limit", || {
-        let told = cluster.task("busy")["used"]["cpus"].as_f64();
-        told.is_some_and(|cpus| (0.05..0.35).contains(&cpus))
+        let reported = cluster.task("busy")["used"]["cpus"].as_f64();
+        reported.is_some_and(|cpus| (0.05..0.35).contains(&cpus))
     });
     run.signal(Signal::SIGINT);
     let _ = run.done();
@@ -114,9 +114,9 @@ async fn few_descriptors_are_enough_for_many_tasks() {
     framework.accept(&offer, tasks.collect()).await.expect("accepted");
     let mut running = BTreeSet::new();
     while running.len() < TASKS {
-        let told = framework.update().await;
-        assert_eq!(told.state(), TaskState::Running, "{told:?}");
-        running.insert(told.task_id);
+        let reported = framework.update().await;
+        assert_eq!(reported.state(), TaskState::Running, "{reported:?}");
+        running.insert(reported.task_id);
     }
     let said = tokio::task::spawn_blocking(move || {
         let done = cluster.run(&["--", "sh", "-c", "ulimit -Sn"]);

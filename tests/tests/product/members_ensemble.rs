@@ -94,7 +94,7 @@ fn an_allocator_joins_with_one_line_and_leads_its_members() {
     let signed_in = hosts.paste(first, &["join"], &bob);
     assert_eq!(signed_in.code, 0, "{signed_in:?}");
     let refused = hosts.join_node(first, &late).done();
-    let ended = refused.err.contains("ended at 1970-01-01T00:00:01Z, and it is 20");
+    let ended = refused.err.contains("expired at 1970-01-01T00:00:01Z, and it is 20");
     assert!(refused.code != 0 && ended, "{refused:?}");
 
     // Without an invitation, and without settings that name the ensemble.
@@ -110,7 +110,11 @@ fn an_allocator_joins_with_one_line_and_leads_its_members() {
     hosts.kill(joined);
     wait_until("the other one is gone", || hosts.health(second).is_empty());
     assert!(hosts.health(first).contains("headroom key restore"), "{}", hosts.health(first));
-    assert!(!keyless.err().contains("restored"), "an epoch has begun: {}", keyless.err());
+    assert!(
+        !keyless.err().contains("loaded the registry"),
+        "an epoch has begun: {}",
+        keyless.err()
+    );
     assert_ne!(hosts.headroom(node, &["status"]).code, 0, "it was followed");
     let (saved, state) = (hosts.dir(first).join("saved"), hosts.dir(first).join("allocator"));
     let restore = ["key", "restore", &saved.to_string_lossy(), "--state-dir"];

@@ -248,9 +248,9 @@ async fn reported_writes_match_the_kernels_counter() {
         .iter()
         .filter_map(|(step, tasks)| Some((step.as_secs_f64(), rate(tasks)?)))
         .collect();
-    let told: f64 = rates.iter().map(|(step, rate)| step * rate).sum();
-    println!("written {written} bytes, told {told:.0}; {rates:.0?}");
-    assert!(within(told, written as f64, 0.05), "told {told} of {written} bytes");
+    let reported: f64 = rates.iter().map(|(step, rate)| step * rate).sum();
+    println!("written {written} bytes, told {reported:.0}; {rates:.0?}");
+    assert!(within(reported, written as f64, 0.05), "told {reported} of {written} bytes");
     let times = fs::read_to_string(sandbox.join("times")).expect("times");
     let times: Vec<f64> = times.lines().map(|line| line.parse().expect("a time")).collect();
     let pause_s = times.windows(2).map(|pair| pair[1] - pair[0]).fold(0.0, f64::max);

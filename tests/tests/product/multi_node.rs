@@ -81,18 +81,21 @@ fn services_find_each_other_across_a_drain_and_the_loss_of_a_node() {
 
 fn moves(cluster: &Cluster, network: &Network, near: &Docker, far: &Docker) {
     let file = cluster.workspace.write("compose.yaml", &CHAIN.replace("IMAGE", IMAGE));
-    cluster.well(&["job", "run", &file.display().to_string()]);
+    cluster.expect_success(&["job", "run", &file.display().to_string()]);
     assert!(answers(cluster));
     let send_away = || {
-        cluster.well(&["deactivate", "near"]);
-        cluster.well(&["job", "restart", "chain", "api"]);
+        cluster.expect_success(&["deactivate", "near"]);
+        cluster.expect_success(&["job", "restart", "chain", "api"]);
         wait_until("it runs on the other machine", || has_api(far) && !has_api(near));
         wait_until("it answers from there", || answers(cluster));
-        cluster.well(&["reactivate", "near"]);
+        cluster.expect_success(&["reactivate", "near"]);
     };
     send_away();
-    assert_eq!(cluster.well(&["exec", "chain-api-1", "cat", "/tmp/index.html"]), "stored\n");
-    cluster.well(&["drain", "far"]);
+    assert_eq!(
+        cluster.expect_success(&["exec", "chain-api-1", "cat", "/tmp/index.html"]),
+        "stored\n"
+    );
+    cluster.expect_success(&["drain", "far"]);
     wait_until("it has left", || {
         let (was_there, has_arrived) = (has_api(far), has_api(near));
         assert!((was_there || has_arrived) && answers(cluster), "also while it moves");
@@ -110,6 +113,6 @@ fn moves(cluster: &Cluster, network: &Network, near: &Docker, far: &Docker) {
     network.heal(0, Link::Agents);
     wait_until("the replaced instance ends", || !has_api(far));
     assert!(has_api(near) && answers(cluster));
-    cluster.well(&["job", "stop", "chain"]);
+    cluster.expect_success(&["job", "stop", "chain"]);
     cluster.wait_until_empty();
 }

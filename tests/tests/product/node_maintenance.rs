@@ -12,7 +12,7 @@ fn a_node_is_deactivated_drained_and_reactivated() {
 
     let done = cluster.headroom(&["deactivate", &name]);
     assert_eq!(done.code, 0, "{done:?}");
-    assert!(done.out.contains("no new work; 1 tasks run on"), "{done:?}");
+    assert!(done.out.contains("no new tasks; 1 tasks keep running"), "{done:?}");
     assert_eq!(cluster.node()["standing"], "deactivated");
     let waits = cluster.start(&["run", "--name", "waits", "--memory", "64MiB", "--", "true"]);
     wait_until("the second task waits", || {

@@ -167,16 +167,16 @@ async fn a_running_task_is_promoted_even_if_the_agent_crashes_halfway() {
         job.oom_scores() == BTreeSet::from(["0".to_owned()])
     });
     let is_promised = || {
-        let (told, node) = (cluster.task("job"), cluster.node());
-        told["revocable"] == false
-            && told["state"] == "running"
+        let (reported, node) = (cluster.task("job"), cluster.node());
+        reported["revocable"] == false
+            && reported["state"] == "running"
             && node["lent"]["cpus"] == 0.0
             && node["requested"]["cpus"] == 3.0
     };
     assert!(is_promised(), "{} {}", cluster.task("job"), cluster.node());
     wait_until("the promoted task is measured and forecast", || {
-        let told = cluster.task("job");
-        told["used"]["cpus"].is_number() && told["forecast"]["cpus"].is_number()
+        let reported = cluster.task("job");
+        reported["used"]["cpus"].is_number() && reported["forecast"]["cpus"].is_number()
     });
     let pids = job.pids;
 

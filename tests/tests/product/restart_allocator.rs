@@ -127,8 +127,8 @@ fn a_framework_that_reconnects_before_the_agent_keeps_its_tasks() {
         cluster.kill_allocator();
         cluster.start_allocator(&settings);
         wait_until("the framework reconnects", || {
-            let told = cluster.headroom(&["frameworks", "--json"]);
-            told.code == 0 && told.json()["frameworks"][0]["connected"] == true
+            let reported = cluster.headroom(&["frameworks", "--json"]);
+            reported.code == 0 && reported.json()["frameworks"][0]["connected"] == true
         });
         if interrupted {
             run.signal(Signal::SIGINT);

@@ -68,8 +68,8 @@ fn a_service_outlives_its_failures_the_allocator_and_its_node() {
 
 fn has_no_framework(cluster: &Cluster) {
     wait_until("its framework has ended", || {
-        let told = cluster.headroom(&["frameworks", "--json"]);
-        told.code == 0 && told.json()["frameworks"].as_array().is_some_and(Vec::is_empty)
+        let reported = cluster.headroom(&["frameworks", "--json"]);
+        reported.code == 0 && reported.json()["frameworks"].as_array().is_some_and(Vec::is_empty)
     });
 }
 

@@ -68,8 +68,8 @@ fn check(today: &Surface, is_part: impl Fn(&str) -> bool) {
 fn all_programs_have_the_version_of_the_release() {
     for name in PROGRAMS {
         let output = program(name).arg("--version").output().expect(name);
-        let said = String::from_utf8(output.stdout).expect("a text");
-        assert_eq!(said.trim(), format!("{name} {VERSION}"));
+        let text = String::from_utf8(output.stdout).expect("a text");
+        assert_eq!(text.trim(), format!("{name} {VERSION}"));
     }
     let newest = lists().into_keys().next_back();
     assert_eq!(newest.as_deref(), Some(VERSION), "each release has a list in tests/releases");

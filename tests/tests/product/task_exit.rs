@@ -38,18 +38,18 @@ async fn a_command_that_cannot_be_executed_is_never_told_to_run() {
     ];
     let offer = framework.offer(0.3).await;
     framework.accept(&offer, tasks).await.expect("launched");
-    let mut told: BTreeMap<String, Vec<TaskStatus>> = BTreeMap::new();
+    let mut reported: BTreeMap<String, Vec<TaskStatus>> = BTreeMap::new();
     let mut ended = 0;
     while ended < 3 {
         let status = framework.update().await;
         ended += u32::from(status.state > TaskState::Killing.into());
-        told.entry(status.task_id.clone()).or_default().push(status);
+        reported.entry(status.task_id.clone()).or_default().push(status);
     }
-    let states = |name: &str| told[name].iter().map(TaskStatus::state).collect::<Vec<_>>();
-    assert_eq!(states("broken"), [TaskState::Failed], "{told:?}");
-    assert_eq!(states("short"), [TaskState::Running, TaskState::Finished], "{told:?}");
-    assert_eq!(states("long"), [TaskState::Running, TaskState::Finished], "{told:?}");
-    let failed = &told["broken"][0];
+    let states = |name: &str| reported[name].iter().map(TaskStatus::state).collect::<Vec<_>>();
+    assert_eq!(states("broken"), [TaskState::Failed], "{reported:?}");
+    assert_eq!(states("short"), [TaskState::Running, TaskState::Finished], "{reported:?}");
+    assert_eq!(states("long"), [TaskState::Running, TaskState::Finished], "{reported:?}");
+    let failed = &reported["broken"][0];
     assert_eq!(failed.reason(), Reason::LaunchFailed, "{failed:?}");
     assert!(failed.message.contains("/no/such/program"), "{failed:?}");
     assert!(failed.message.contains("No such file"), "{failed:?}");
@@ -85,7 +85,7 @@ fn who_ignores_sigterm_is_forced_after_its_grace() {
     cluster.wait_until_empty();
     let task = cluster.task("deaf");
     assert_eq!(task["state"], "killed", "{task}");
-    assert!(task["message"].as_str().is_some_and(|why| why.contains("forced")), "{task}");
+    assert!(task["message"].as_str().is_some_and(|why| why.contains("got SIGKILL")), "{task}");
 }
 
 #[test]

@@ -126,7 +126,7 @@ impl Phase<'_> {
         let cluster = Cluster::start(self.headroom, &[Node::whole_machine(reclaim)])?;
         cluster.lend(true)?;
         let mut service = self.start_service(&cluster, service_reserved_cpus)?;
-        let told = bursts_of(service.stdout.take().context("the service has no output")?);
+        let reported = bursts_of(service.stdout.take().context("the service has no output")?);
         let batch = if self.kind == Kind::Alone {
             None
         } else {
@@ -134,7 +134,7 @@ impl Phase<'_> {
             Batch::start(&cluster, cpus)?
         };
         fs::write(cluster.start_file(), "")?;
-        let measured = self.measure(&cluster, &mut service, batch.as_ref(), &told);
+        let measured = self.measure(&cluster, &mut service, batch.as_ref(), &reported);
         drop(batch);
         terminate(&mut service);
         let measured = measured?;

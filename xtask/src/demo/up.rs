@@ -134,8 +134,8 @@ impl Cluster {
     pub(super) fn ask(&self, arguments: &[&str]) -> anyhow::Result<String> {
         let output = self.command(arguments).output()?;
         if !output.status.success() {
-            let said = String::from_utf8_lossy(&output.stderr).into_owned();
-            bail!("headroom {}: {said}", arguments.join(" "));
+            let text = String::from_utf8_lossy(&output.stderr).into_owned();
+            bail!("headroom {}: {text}", arguments.join(" "));
         }
         Ok(String::from_utf8_lossy(&output.stdout).into_owned())
     }

@@ -17,7 +17,7 @@ pub(super) fn measure(tasks: u32) -> Result<Vec<Row>> {
     let settings = Settings::default().agent("hostname = \"second\"\n");
     let command = cluster.agent_command(&settings, "second", other.cgroups.parent());
     let _agent = Daemon::start(command, &other.path().join("agent.log"));
-    wait_until("both nodes are there", || cluster.well(&["nodes"]).contains("second"));
+    wait_until("both nodes are there", || cluster.expect_success(&["nodes"]).contains("second"));
     fs::create_dir(&folder)?;
     for number in 0..FILES {
         let mut file = File::create(folder.join(number.to_string()))?;

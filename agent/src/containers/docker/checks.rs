@@ -122,12 +122,12 @@ impl CheckRunner {
         let group = self.members.promoted_to(self.main);
         match self.daemon.exec(&self.name, command, output, timeout, group).await {
             Ok(code) => Some(CheckResult::Command(code)),
-            Err(fault @ DockerError::Away { .. }) => {
-                eprintln!("cannot run a check: {fault}");
+            Err(error @ DockerError::Away { .. }) => {
+                eprintln!("cannot run a check: {error}");
                 None
             }
-            Err(fault) => {
-                eprintln!("cannot run a check: {fault}");
+            Err(error) => {
+                eprintln!("cannot run a check: {error}");
                 Some(CheckResult::Command(None))
             }
         }
@@ -145,8 +145,8 @@ impl CheckRunner {
             let entered = network.map(|network| setns(network.as_fd(), CloneFlags::CLONE_NEWNET));
             let _ = match entered.transpose() {
                 Ok(_) => found.send(run_check(&kind, timeout)),
-                Err(fault) => {
-                    eprintln!("cannot run a check: cannot enter the network: {fault}");
+                Err(error) => {
+                    eprintln!("cannot run a check: cannot enter the network: {error}");
                     found.send(nothing)
                 }
             };

@@ -71,13 +71,13 @@ fn within(sandbox: &Path, name: &str) -> Option<PathBuf> {
 }
 
 fn read(file: &Path, registry: &str) -> Result<Option<DockerCredentials>, String> {
-    let told = |fault: &dyn std::fmt::Display| {
-        format!("the registries' credentials in {} cannot be used: {fault}", file.display())
+    let told = |error: &dyn std::fmt::Display| {
+        format!("the registries' credentials in {} cannot be used: {error}", file.display())
     };
     let mut text = String::new();
     let read =
         File::open(file).and_then(|file| file.take(MAX_FILE_BYTES).read_to_string(&mut text));
-    read.map_err(|fault: io::Error| told(&fault))?;
+    read.map_err(|error: io::Error| told(&error))?;
     parse(&text, registry).map_err(|why| told(&why))
 }
 

@@ -214,7 +214,7 @@ async fn ask<T>(
     request: impl Future<Output = Result<T, Error>>,
 ) -> Result<T, DockerError> {
     let answer = timeout(max_wait, request).await.unwrap_or(Err(Error::RequestTimeoutError));
-    answer.map_err(|fault| DockerError::of(socket, what, &fault))
+    answer.map_err(|error| DockerError::of(socket, what, &error))
 }
 
 /// Converts Docker's error for a missing object to `None`.
@@ -222,7 +222,7 @@ pub(super) async fn found<T>(
     request: impl Future<Output = Result<T, Error>>,
 ) -> Result<Option<T>, Error> {
     match request.await {
-        Err(fault) if is_missing(&fault) => Ok(None),
+        Err(error) if is_missing(&error) => Ok(None),
         answer => answer.map(Some),
     }
 }

@@ -46,15 +46,15 @@ fn profile(path: &Path) -> Result<serde_json::Value, String> {
     let wrong = |why: &dyn std::fmt::Display| {
         format!("the seccomp profile {} cannot be read on the node: {why}", path.display())
     };
-    let file = File::open(path).map_err(|fault| wrong(&fault))?;
+    let file = File::open(path).map_err(|error| wrong(&error))?;
     if !file.metadata().is_ok_and(|about| about.is_file()) {
         return Err(wrong(&"it is not a regular file"));
     }
     let mut text = String::new();
     let read = file.take(MAX_PROFILE_BYTES).read_to_string(&mut text);
-    read.map_err(|fault| wrong(&fault))?;
+    read.map_err(|error| wrong(&error))?;
     serde_json::from_str(&text)
-        .map_err(|fault| wrong(&format_args!("it is not valid JSON: {fault}")))
+        .map_err(|error| wrong(&format_args!("it is not valid JSON: {error}")))
 }
 
 #[cfg(test)]

@@ -69,7 +69,7 @@ impl Sweeper {
                 // A node without Docker has said so at its start.
                 Err(DockerError::Away { .. }) if !self.socket.exists() => return,
                 Err(DockerError::Away { .. }) => sleep(PAUSE).await,
-                Err(fault) => return warn!("{fault}"),
+                Err(error) => return warn!("{error}"),
                 Ok(0) => return,
                 Ok(removed) => {
                     return info!(removed, "containers at Docker that nobody supervised");
@@ -86,13 +86,13 @@ impl Sweeper {
             let container = labels.get(CONTAINER_LABEL).map_or("", String::as_str);
             // The document is there before the container, and its supervisor too.
             let supervisor = SupervisorHandle::open(&self.layout.container(container));
-            if !supervisor.is_err_and(|fault| fault.proves_absence()) {
+            if !supervisor.is_err_and(|error| error.proves_absence()) {
                 continue;
             }
             match daemon.remove(&docker_id).await {
                 Ok(()) => removed += 1,
-                Err(fault @ DockerError::Away { .. }) => return Err(fault),
-                Err(fault) => warn!("{fault}"),
+                Err(error @ DockerError::Away { .. }) => return Err(error),
+                Err(error) => warn!("{error}"),
             }
         }
         Ok(removed)

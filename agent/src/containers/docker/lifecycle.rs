@@ -161,7 +161,7 @@ impl Life {
             }
             match attached {
                 Some(Ok(again)) => copy.go_on(again, &self.container.outputs),
-                Some(Err(fault)) => eprintln!("{fault}"),
+                Some(Err(error)) => eprintln!("{error}"),
                 None => {}
             }
         }
@@ -191,7 +191,7 @@ impl Life {
             match daemon.state(self.container.name()).await {
                 Ok(Some(state)) if state.running == Some(true) => {}
                 Ok(state) => return state,
-                Err(fault) => eprintln!("{fault}; trying again"),
+                Err(error) => eprintln!("{error}; trying again"),
             }
             sleep(AWAY_PAUSE).await;
         }
@@ -262,7 +262,7 @@ impl Life {
         };
         match timeout(REMOVE_TIMEOUT, removed).await {
             Ok(Ok(())) => {}
-            Ok(Err(fault)) => eprintln!("{fault}; the agent removes it later"),
+            Ok(Err(error)) => eprintln!("{error}; the agent removes it later"),
             Err(_) => {
                 eprintln!("Docker is slow to remove the container; the agent removes it later")
             }

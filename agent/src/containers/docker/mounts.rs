@@ -31,12 +31,13 @@ pub(super) fn mounts(
     let mut mounts = vec![bind(sandbox, SANDBOX.into(), false)];
     mounts.extend(persistent.iter().map(|(dir, inside)| bind(dir, below_sandbox(inside), false)));
     for volume in &docker.volumes {
-        let told = |fault| format!("the volume {:?} cannot be mounted: {fault}", volume.host_path);
+        let reported =
+            |error| format!("the volume {:?} cannot be mounted: {error}", volume.host_path);
         let asked = docker.mount_options(volume);
         match &volume.named {
             Some(named) => mounts.push(of_docker(named, volume, &asked)),
-            None if volume.is_own() => mounts.extend(view.mounts(volume).map_err(told)?),
-            None => mounts.push(of_node(volume, asked.must_exist).map_err(told)?),
+            None if volume.is_own() => mounts.extend(view.mounts(volume).map_err(reported)?),
+            None => mounts.push(of_node(volume, asked.must_exist).map_err(reported)?),
         }
     }
     Ok(mounts)
@@ -92,13 +93,13 @@ impl<'a> View<'a> {
         let opened = open(root, rest, self.owner)?;
         // Docker takes names only.
         let name = fs::read_link(format!("/proc/self/fd/{}", opened.as_raw_fd()));
-        name.map_err(|fault| fault.to_string())
+        name.map_err(|error| error.to_string())
     }
 }
 
 fn open(root: &Path, path: &Path, owner: Option<(Uid, Gid)>) -> Result<OwnedFd, String> {
-    let root = File::open(root).map_err(|fault| format!("{}: {fault}", root.display()))?;
-    safe_path::open_or_make(&root.into(), path, owner).map_err(|fault| match fault {
+    let root = File::open(root).map_err(|error| format!("{}: {error}", root.display()))?;
+    safe_path::open_or_make(&root.into(), path, owner).map_err(|error| match error {
         Errno::EXDEV | Errno::ELOOP => "a link in it leads out of the sandbox".into(),
         Errno::EEXIST => "a link in it leads nowhere".into(),
         Errno::ENOTDIR => "a part of it is not a directory".into(),
@@ -119,7 +120,7 @@ fn of_node(volume: &Volume, must_exist: bool) -> Result<Mount, String> {
             return Err("nothing is there; create it on the node".into());
         }
         fs::create_dir_all(path)
-            .map_err(|fault| format!("nothing is there, and no directory can be made: {fault}"))?;
+            .map_err(|error| format!("nothing is there, and no directory can be made: {error}"))?;
     }
     Ok(bind_as(path, volume))
 }

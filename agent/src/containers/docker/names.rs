@@ -42,8 +42,8 @@ pub(super) fn forward(
         return Ok(());
     };
     addresses.peer_key = forwarder.key();
-    lookup.and_then(|lookup| forwarder.start(lookup, own)).map_err(|fault| {
-        let words = format!("{fault}; that needs root and Linux 5.9, or run the job on one node");
+    lookup.and_then(|lookup| forwarder.start(lookup, own)).map_err(|error| {
+        let words = format!("{error}; that needs root and Linux 5.9, or run the job on one node");
         refused("give it the names of its job", &words)
     })
 }

@@ -29,8 +29,8 @@ impl Copy {
                     LogOutput::StdErr { message } => (&stderr).write_all(message),
                     other => (&stdout).write_all(other.as_ref()),
                 };
-                if let Err(fault) = written {
-                    eprintln!("output is lost: {fault}");
+                if let Err(error) = written {
+                    eprintln!("output is lost: {error}");
                 }
                 if let Some(resumes) = stdout.paused_until().max(stderr.paused_until()) {
                     sleep_until(resumes.into()).await;

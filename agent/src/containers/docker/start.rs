@@ -75,7 +75,7 @@ impl Container {
         let owner = TaskUser::of(&self.launch.spec)?.map(|user| user.ids());
         let mounts = mounts(docker, &self.launch.sandbox, &place.volumes, owner)?;
         let body = body(&self.launch, docker, place, &format!("/{group}"), mounts)?;
-        self.bring_up(docker, place, body).await.map_err(|fault| fault.to_string())
+        self.bring_up(docker, place, body).await.map_err(|error| error.to_string())
     }
 
     async fn bring_up(
@@ -140,7 +140,7 @@ impl Container {
         if let Some(names) = &docker.names {
             let what = format!("open port {} of the node for its job", names.port);
             let opened = Forwarder::open(&self.dir, names.clone()).await;
-            forwarder = Some(opened.map_err(|fault| refused(&what, &fault.to_string()))?);
+            forwarder = Some(opened.map_err(|error| refused(&what, &error.to_string()))?);
         }
         let mut started = pin!(daemon.start(self.name()));
         tokio::select! {

@@ -29,7 +29,7 @@ use thiserror::Error;
 
 /// The reason why a call is refused before it reaches the core.
 #[derive(Debug, Error, PartialEq, Eq)]
-pub(super) enum CallFault {
+pub(super) enum InvalidCall {
     /// The call is invalid (status 400).
     #[error("{0}")]
     Wrong(String),
@@ -38,17 +38,17 @@ pub(super) enum CallFault {
     Unsupported(String),
 }
 
-fn wrong(why: impl Into<String>) -> CallFault {
-    CallFault::Wrong(why.into())
+fn wrong(why: impl Into<String>) -> InvalidCall {
+    InvalidCall::Wrong(why.into())
 }
 
 /// Converts a call to commands, in order. There are none if the call has no effect.
-pub(super) fn commands_in(caller: Caller, call: Call) -> Result<Vec<Command>, CallFault> {
+pub(super) fn commands_in(caller: Caller, call: Call) -> Result<Vec<Command>, InvalidCall> {
     let missing = |what: &str| wrong(format!("Expecting '{what}' to be present"));
     let call_type = call.r#type();
     if let Some(why) = call_refusal(call_type) {
         let name = call_type.as_str_name();
-        return Err(CallFault::Unsupported(format!("{name} is not supported: {why}")));
+        return Err(InvalidCall::Unsupported(format!("{name} is not supported: {why}")));
     }
     let framework = call.framework_id.map(|id| id.value).unwrap_or_default();
     Ok(vec![match call_type {
@@ -187,7 +187,7 @@ fn expected_in(agent: Option<v1::AgentId>) -> ExpectedAgent {
     value.parse().map_or_else(|_| ExpectedAgent::Foreign(value.into()), ExpectedAgent::Own)
 }
 
-fn at_most(what: &str, count: usize) -> Result<(), CallFault> {
+fn at_most(what: &str, count: usize) -> Result<(), InvalidCall> {
     if count > MAX_NAMED {
         return Err(wrong(format!("'{what}': {count} are too many, at most {MAX_NAMED}")));
     }
@@ -195,20 +195,20 @@ fn at_most(what: &str, count: usize) -> Result<(), CallFault> {
 }
 
 /// Reads the ids of offers. An id that cannot be parsed is treated as that of an ended offer.
-fn offers_in(ids: &[v1::OfferId]) -> Result<Vec<OfferId>, CallFault> {
+fn offers_in(ids: &[v1::OfferId]) -> Result<Vec<OfferId>, InvalidCall> {
     at_most("offer_ids", ids.len())?;
     let unknown = OfferId::from_number(0);
     Ok(ids.iter().map(|id| id.value.parse().unwrap_or(unknown)).collect())
 }
 
 /// Reads the ids of inverse offers, as [`offers_in`] does.
-fn inverse_offers_in(ids: &[v1::OfferId]) -> Result<Vec<InverseOfferId>, CallFault> {
+fn inverse_offers_in(ids: &[v1::OfferId]) -> Result<Vec<InverseOfferId>, InvalidCall> {
     at_most("inverse_offer_ids", ids.len())?;
     let unknown = InverseOfferId::from_number(0);
     Ok(ids.iter().map(|id| id.value.parse().unwrap_or(unknown)).collect())
 }
 
-fn agent_in(id: &v1::AgentId) -> Result<AgentId, CallFault> {
+fn agent_in(id: &v1::AgentId) -> Result<AgentId, InvalidCall> {
     id.value.parse().map_err(|problem| wrong(format!("'agent_id': {problem}")))
 }
 
@@ -233,7 +233,7 @@ fn without_id(operation: &offer::Operation, placed: &mut [Placed]) {
     }
 }
 
-fn plain_id(id: &str) -> Result<String, CallFault> {
+fn plain_id(id: &str) -> Result<String, InvalidCall> {
     let id = plain("operation.id", id.to_owned(), MAX_NAME_BYTES);
     id.map_err(|problem| wrong(problem.to_string()))
 }
@@ -241,13 +241,13 @@ fn plain_id(id: &str) -> Result<String, CallFault> {
 fn actions_in(
     framework: &str,
     operations: &[offer::Operation],
-) -> Result<AcceptActions, CallFault> {
+) -> Result<AcceptActions, InvalidCall> {
     at_most("accept.operations", operations.len())?;
     // As in Mesos, a task that needs what an impossible operation would have made gets TASK_ERROR.
     let mut actions = AcceptActions { goes_on: true, ..AcceptActions::default() };
     for operation in operations {
         let missing = || wrong(format!("{:?} has no body", operation.r#type()));
-        let parts = |resources: &[Resource]| -> Result<Parts, CallFault> {
+        let parts = |resources: &[Resource]| -> Result<Parts, InvalidCall> {
             Ok(resources_in(resources).map_err(wrong)?.parts)
         };
         let change = match operation.r#type() {
@@ -277,7 +277,7 @@ fn actions_in(
                 let reserve = operation.reserve.as_ref().ok_or_else(missing)?;
                 if !reserve.source.is_empty() {
                     let why = "RESERVE with `source` is not supported: unreserve first";
-                    return Err(CallFault::Unsupported(why.to_owned()));
+                    return Err(InvalidCall::Unsupported(why.to_owned()));
                 }
                 Operation::Reserve(parts(&reserve.resources)?)
             }
@@ -297,7 +297,7 @@ fn actions_in(
                 let why = operation_refusal(other).unwrap_or("it is not known");
                 let name = other.as_str_name();
                 let why = format!("the operation {name} is not supported: {why}");
-                return Err(CallFault::Unsupported(why));
+                return Err(InvalidCall::Unsupported(why));
             }
         };
         actions.operations.push(change);

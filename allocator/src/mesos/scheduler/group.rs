@@ -65,10 +65,10 @@ fn try_group(
     let each = tasks.iter().map(|task| {
         let placed = try_task(task, info, &executor).and_then(|placed| {
             let same = shares_limits(task) == shares;
-            let fault = "'share_cgroups' must be the same for all tasks of a group".to_owned();
-            if same { Ok(placed) } else { Err(fault) }
+            let error = "'share_cgroups' must be the same for all tasks of a group".to_owned();
+            if same { Ok(placed) } else { Err(error) }
         });
-        placed.map_err(|fault| format!("Task {:?} is invalid: {fault}", task.task_id.value))
+        placed.map_err(|error| format!("Task {:?} is invalid: {error}", task.task_id.value))
     });
     each.collect()
 }
@@ -226,7 +226,7 @@ fn plain_container(container: &ContainerInfo) -> Result<(), String> {
     }
     super::container::container_in(container)
         .map(|_| ())
-        .map_err(|fault| format!("executor: {fault}"))
+        .map_err(|error| format!("executor: {error}"))
 }
 
 #[cfg(test)]

@@ -234,10 +234,10 @@ mod tests {
             container: container(),
             ..TaskStatus::of("t", None, TaskState::Killed, Reason::Preempted)
         };
-        let told = status_out(&status, &Traits::default());
-        assert_eq!((told.state(), told.source()), (v1::TaskState::TaskLost, Source::Agent));
-        assert_eq!(told.executor_id.map(|id| id.value).as_deref(), Some("e"));
-        let said = told.container_status.unwrap();
+        let reported = status_out(&status, &Traits::default());
+        assert_eq!((reported.state(), reported.source()), (v1::TaskState::TaskLost, Source::Agent));
+        assert_eq!(reported.executor_id.map(|id| id.value).as_deref(), Some("e"));
+        let said = reported.container_status.unwrap();
         let id = said.container_id.unwrap();
         assert_eq!((id.value.as_str(), id.parent.unwrap().value.as_str()), ("c", "p"));
         assert_eq!(said.network_infos[0].ip_addresses[0].ip_address(), "192.0.2.7");
@@ -259,12 +259,12 @@ mod tests {
             container: container(),
             ..TaskStatus::of("t", None, TaskState::Running, Reason::None)
         };
-        let told = status_out(&status, &Traits::default()).container_status.unwrap();
+        let reported = status_out(&status, &Traits::default()).container_status.unwrap();
         assert_eq!(
-            (told.executor_pid, told.network_infos),
+            (reported.executor_pid, reported.network_infos),
             (Some(7), vec![NetworkInfo::default()])
         );
-        assert_eq!(told.container_id.unwrap().value, "c");
+        assert_eq!(reported.container_id.unwrap().value, "c");
     }
 
     #[test]
@@ -282,9 +282,12 @@ mod tests {
             uuid: Some([3; 16]),
             ..TaskStatus::of("t", None, TaskState::Staging, Reason::None)
         };
-        let told = status_out(&status, &Traits::default());
-        assert_eq!(told.state(), v1::TaskState::TaskStarting);
-        assert_eq!((told.data, told.healthy), (Some(vec![1, 2].into()), Some(true)));
-        assert_eq!((told.task_id.value.as_str(), told.uuid), ("t", Some(vec![3; 16].into())));
+        let reported = status_out(&status, &Traits::default());
+        assert_eq!(reported.state(), v1::TaskState::TaskStarting);
+        assert_eq!((reported.data, reported.healthy), (Some(vec![1, 2].into()), Some(true)));
+        assert_eq!(
+            (reported.task_id.value.as_str(), reported.uuid),
+            ("t", Some(vec![3; 16].into()))
+        );
     }
 }

@@ -16,7 +16,7 @@ const WAY: &str = "docs/concepts/access-control.md shows the form";
 
 /// Why a file of Mesos can't be used.
 #[derive(Debug, Error)]
-pub enum FileFault {
+pub enum FileProblem {
     #[error("cannot read {}: {source}; name another file, or leave the setting out", path.display())]
     Unreadable { path: PathBuf, source: io::Error },
     #[error("{} is larger than {MAX_FILE_BYTES} bytes; name the right file", .0.display())]
@@ -49,33 +49,33 @@ pub(super) fn warn_of_readers(path: &Path) {
 pub(super) fn read<W: DeserializeOwned, T>(
     path: &Path,
     convert: impl FnOnce(W) -> Result<T, String>,
-) -> Result<Option<T>, FileFault> {
+) -> Result<Option<T>, FileProblem> {
     let text = text(path)?;
     if text.trim().is_empty() {
         return Ok(None);
     }
-    let written = serde_json::from_str(&text).map_err(|fault| {
-        let at = format!(" at line {} column {}", fault.line(), fault.column());
-        let words = fault.to_string();
+    let written = serde_json::from_str(&text).map_err(|error| {
+        let at = format!(" at line {} column {}", error.line(), error.column());
+        let words = error.to_string();
         let message = words.strip_suffix(&at).unwrap_or(&words);
         // The rules' own messages say what to write.
-        let way = if fault.is_data() { String::new() } else { format!("; {WAY}") };
-        let (line, column, path) = (fault.line(), fault.column(), path.to_owned());
-        FileFault::Wrong { path, line, column, message: format!("{message}{way}") }
+        let way = if error.is_data() { String::new() } else { format!("; {WAY}") };
+        let (line, column, path) = (error.line(), error.column(), path.to_owned());
+        FileProblem::Wrong { path, line, column, message: format!("{message}{way}") }
     })?;
-    let value = |message| FileFault::Value { path: path.to_owned(), message };
+    let value = |message| FileProblem::Value { path: path.to_owned(), message };
     convert(written).map(Some).map_err(value)
 }
 
-fn text(path: &Path) -> Result<String, FileFault> {
-    let unreadable = |source| FileFault::Unreadable { path: path.to_owned(), source };
+fn text(path: &Path) -> Result<String, FileProblem> {
+    let unreadable = |source| FileProblem::Unreadable { path: path.to_owned(), source };
     let file = File::open(path).map_err(unreadable)?;
     let mut bytes = Vec::new();
     file.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes).map_err(unreadable)?;
     if bytes.len() as u64 > MAX_FILE_BYTES {
-        return Err(FileFault::TooLarge(path.to_owned()));
+        return Err(FileProblem::TooLarge(path.to_owned()));
     }
-    decode(&bytes).ok_or_else(|| FileFault::NoText(path.to_owned()))
+    decode(&bytes).ok_or_else(|| FileProblem::NoText(path.to_owned()))
 }
 
 fn decode(bytes: &[u8]) -> Option<String> {

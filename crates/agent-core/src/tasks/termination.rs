@@ -172,7 +172,7 @@ impl Tasks {
             Ok(Some(exit)) => StatusUpdate::exit(exit, task.kill.as_ref()),
             Ok(None) if end.node_restarted => StatusUpdate::node_restarted(),
             Ok(None) => StatusUpdate::lost("its supervisor exited without an exit status"),
-            Err(fault) => StatusUpdate::lost(fault),
+            Err(error) => StatusUpdate::lost(error),
         };
         if end.has_started && task.state == TaskState::Staging {
             self.push(turn, handle, StatusUpdate::running());

@@ -5,7 +5,7 @@ pub const MAX_NAME_BYTES: usize = 255;
 
 /// Why `name` breaks Mesos' rule for ids, if it does.
 #[must_use]
-pub fn name_fault(name: &str) -> Option<&'static str> {
+pub fn name_error(name: &str) -> Option<&'static str> {
     match name {
         "" => Some("is empty"),
         "." | ".." => Some("is \".\" or \"..\""),

@@ -1,4 +1,4 @@
-//! Draining: the tasks of an agent are ended, its executors after them.
+//! Operators deactivate, drain, reactivate or remove agents. Draining kills the tasks, and their executors after them.
 //!
 //! The agent gets the kill orders again and again until nothing is left and all is acknowledged.
 //! Tasks of jobs are spared for a while, so that their successors can start first. The next allocator spares none.

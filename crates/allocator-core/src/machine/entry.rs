@@ -81,7 +81,7 @@ impl Machine {
         placed: &[Placed],
         rest: &mut OfferedResources,
     ) -> Result<Drawn, String> {
-        self.launches_fault(offer, placed)?;
+        self.launches_error(offer, placed)?;
         let executor = placed.first().and_then(|(launch, _)| launch.executor.as_ref());
         let host = executor.map(|executor| self.host_for(offer, executor)).transpose()?;
         let new = executor.filter(|_| matches!(host, Some(Host::New(_))));
@@ -111,7 +111,7 @@ impl Machine {
     pub const ID_IN_USE: &str = "the framework already has an active task of this id";
 
     /// Checks everything but the resources.
-    fn launches_fault(&self, offer: &Offer, placed: &[Placed]) -> Result<(), String> {
+    fn launches_error(&self, offer: &Offer, placed: &[Placed]) -> Result<(), String> {
         let framework = self.state.frameworks.get(&offer.framework);
         let framework = framework.ok_or("its framework is gone")?;
         if framework.tasks.len() + placed.len() > MAX_TASKS {

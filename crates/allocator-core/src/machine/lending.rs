@@ -1,4 +1,4 @@
-//! Keeps what each agent may lend up to date.
+//! Lending: what an agent can lend, the switches of operators, and the promotion of lent tasks.
 
 use crate::{
     amounts::{
@@ -252,8 +252,8 @@ impl Machine {
         name: &str,
         request: &Resources,
     ) -> Result<TaskHandle, String> {
-        if let Some(fault) = self.offers_fault(caller, offers) {
-            return Err(fault);
+        if let Some(error) = self.offers_fault(caller, offers) {
+            return Err(error);
         }
         let standing = offers.iter().filter_map(|id| self.state.offers.get(*id));
         let standing: Vec<_> = standing.collect();

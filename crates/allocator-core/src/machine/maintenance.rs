@@ -1,7 +1,7 @@
-//! Operators schedule maintenance, and take machines down and up.
+//! The maintenance schedule, and the inverse offers that follow from it.
 //!
 //! A machine in the schedule works on; its offers say when it will not, and frameworks are asked to
-//! leave by then ([`super::maintenance`]). Once it is down its agent is dismissed and refused until
+//! leave by then. Once it is down its agent is dismissed and refused until
 //! an operator takes it up, which takes it out of the schedule. Times are the operators' own: nothing
 //! here happens by itself when they come.
 

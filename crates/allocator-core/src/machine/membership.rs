@@ -323,11 +323,11 @@ impl Machine {
     ) {
         let Some(agent) = self.state.agents.get(id) else { return };
         let tasks: Vec<_> = agent.tasks.iter().copied().collect();
-        let mut told = BTreeSet::new();
+        let mut reported = BTreeSet::new();
         for handle in tasks {
             let Some(task) = self.state.tasks.by_handle.get(&handle) else { continue };
             let owner = self.state.frameworks.get(&task.framework).filter(|_| !task.is_orphan);
-            told.extend(owner.map(|owner| owner.id));
+            reported.extend(owner.map(|owner| owner.id));
             let may_run_on = may_return
                 && task.state.holds_resources()
                 && owner.is_some_and(|owner| owner.info.capabilities.partition_aware);
@@ -341,10 +341,10 @@ impl Machine {
         if self.pending_reconciliation.missing_agents.contains(&id) {
             // It has not returned since a restart. So any framework may have tasks there.
             let connected = self.state.frameworks.values().filter(|framework| framework.connected);
-            told.extend(connected.map(|framework| framework.id));
+            reported.extend(connected.map(|framework| framework.id));
         }
         self.rescind_all(id, why, effects);
-        effects.extend(told.into_iter().map(|fw| {
+        effects.extend(reported.into_iter().map(|fw| {
             Effect::Framework(fw, FrameworkEvent::AgentLost { agent: id, reason: why.to_owned() })
         }));
         self.remove_agent(id, effects);

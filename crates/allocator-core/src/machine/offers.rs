@@ -1,4 +1,4 @@
-//! Making offers: who gets the free resources.
+//! Offers: who gets the free resources, and how offers are answered, declined or rescinded.
 //!
 //! Nothing is searched. Freed resources mark their agent, and a new want marks its framework. After
 //! each command, or batch of commands, the allocator examines the marked ones. A framework that

@@ -1,4 +1,4 @@
-//! Decides who gets an agent's free resources of one kind.
+//! Placement: who gets an agent's free resources, and which agents suit wanted tasks and gangs.
 
 use crate::{
     amounts::{

@@ -66,7 +66,7 @@ impl Machine {
                     operation.name()
                 )));
             }
-            let wrong = |fault| Refusal::Reservation(first.made.agent, fault);
+            let wrong = |error| Refusal::Reservation(first.made.agent, error);
             operation.apply(&mut all, &mut free).map_err(wrong)?;
         }
         check_size(agent.id, operations, &all)?;
@@ -160,7 +160,7 @@ impl Machine {
             return Err(Refusal::Invalid(format!("agent {id} is not connected")));
         }
         self.check_volume_names(id, std::slice::from_ref(operation))?;
-        let wrong = |fault: Fault| Refusal::Reservation(id, fault);
+        let wrong = |error: Fault| Refusal::Reservation(id, error);
         let mut all = whole(&agent.total, agent.kept.all());
         // Tasks keep their resources. Offers are rescinded only if that helps.
         let amounts = self.state.held_with_rests(agent);
@@ -226,13 +226,13 @@ impl Machine {
         why: &str,
         effects: &mut Vec<Effect>,
     ) {
-        let told = operation_ids.iter().map(|operation| {
+        let reported = operation_ids.iter().map(|operation| {
             Effect::Framework(
                 id,
                 FrameworkEvent::Operation(status(&operation.id, None, OperationState::Error, why)),
             )
         });
-        effects.extend(told);
+        effects.extend(reported);
     }
 
     /// Operations were done on an agent.
@@ -253,8 +253,8 @@ impl Machine {
             let Some(framework) = self.state.frameworks.get_mut(&id) else { return };
             if framework.operations.len() < MAX_UNACKNOWLEDGED {
                 status.uuid = Some(uuid(number));
-                let told = Told { payload: operation.payload, status: status.clone() };
-                framework.operations.insert(operation.id, told);
+                let reported = Told { payload: operation.payload, status: status.clone() };
+                framework.operations.insert(operation.id, reported);
             }
             effects.push(Effect::Framework(id, FrameworkEvent::Operation(status)));
         }
@@ -283,10 +283,10 @@ impl Machine {
     /// Tells a framework all that it has not acknowledged.
     pub(crate) fn repeat_operations(&self, id: FrameworkId, effects: &mut Vec<Effect>) {
         let framework = self.state.frameworks.get(&id);
-        let told = framework.into_iter().flat_map(|framework| framework.operations.values());
-        effects.extend(
-            told.map(|told| Effect::Framework(id, FrameworkEvent::Operation(told.status.clone()))),
-        );
+        let reported = framework.into_iter().flat_map(|framework| framework.operations.values());
+        effects.extend(reported.map(|reported| {
+            Effect::Framework(id, FrameworkEvent::Operation(reported.status.clone()))
+        }));
     }
 
     pub(crate) fn acknowledge_operation(

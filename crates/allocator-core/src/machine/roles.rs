@@ -1,4 +1,4 @@
-//! What operators set of roles, and room for new roles.
+//! What operators set of roles: weights, rights and quotas.
 
 use crate::{
     amounts::{resources::Amounts, slots::SlotSet},

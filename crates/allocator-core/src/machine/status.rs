@@ -233,9 +233,9 @@ impl Machine {
             return Ok(Reply::Done);
         };
         if task.unacknowledged.as_ref().is_some_and(|status| status.uuid == Some(uuid)) {
-            let told = task.unacknowledged.take().map(|status| status.state);
+            let reported = task.unacknowledged.take().map(|status| status.state);
             effects.push(Effect::Agent(task.agent, AgentOrder::Acknowledge { task: handle, uuid }));
-            if told.is_some_and(TaskState::is_terminal) {
+            if reported.is_some_and(TaskState::is_terminal) {
                 self.forget(handle, effects);
             }
         }

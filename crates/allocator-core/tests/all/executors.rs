@@ -111,9 +111,9 @@ fn a_task_whose_executor_does_not_fit_is_an_error() {
     large.request = Amounts::of(7_950, 100_000).into();
     let effects = cluster.launch(vec![large]);
     // The message has the total of the offers, before the executor's share is subtracted.
-    let told = "it asks for 7.95 cpus, 100 MiB of memory, its executor for 0.1 cpus, 32 MiB of memory \
+    let reported = "it asks for 7.95 cpus, 100 MiB of memory, its executor for 0.1 cpus, 32 MiB of memory \
                 besides, the offers have 8 cpus, 8000 MiB of memory";
-    assert_eq!(errors(&effects), [told]);
+    assert_eq!(errors(&effects), [reported]);
     assert_eq!(cluster.held(), Amounts::ZERO);
 }
 
@@ -190,10 +190,13 @@ fn an_invalid_task_prevents_the_launch_of_its_whole_group() {
     ] {
         let effects = cluster.launch_group(vec![task("a", executor(b"1")), second]);
         assert!(orders(&effects).is_empty(), "{effects:?}");
-        let told = errors(&effects);
-        assert!(told.len() == 2 && told.iter().all(|told| told.contains(why)), "{told:?}");
+        let reported = errors(&effects);
+        assert!(
+            reported.len() == 2 && reported.iter().all(|reported| reported.contains(why)),
+            "{reported:?}"
+        );
         let reasons = effects.iter().filter(|effect| {
-            matches!(effect, Effect::Framework(_, FrameworkEvent::Update(told)) if told.reason == Reason::InvalidGroup)
+            matches!(effect, Effect::Framework(_, FrameworkEvent::Update(reported)) if reported.reason == Reason::InvalidGroup)
         });
         assert_eq!(reasons.count(), 2);
         assert_eq!(cluster.held(), Amounts::ZERO);
@@ -239,7 +242,7 @@ fn frameworks_get_the_wait_status_of_an_ended_executor() {
     cluster.status(inside, TaskState::Failed);
     let effects = cluster.status(executor, TaskState::Failed);
     let caller = cluster.caller;
-    let told = Effect::Framework(
+    let reported = Effect::Framework(
         caller.framework,
         FrameworkEvent::ExecutorEnded {
             agent: cluster.agent,
@@ -247,7 +250,7 @@ fn frameworks_get_the_wait_status_of_an_ended_executor() {
             status: 3 << 8,
         },
     );
-    assert!(effects.contains(&told), "{effects:?}");
+    assert!(effects.contains(&reported), "{effects:?}");
     assert!(effects.contains(&Effect::Agent(
         cluster.agent,
         AgentOrder::Acknowledge { task: executor, uuid: UUID }
@@ -276,11 +279,11 @@ fn executors_exchange_messages_with_their_framework_until_it_ends_them() {
     );
     let effects =
         cluster.apply(Command::FromExecutor { agent, executor: handle, data: b"ho".to_vec() });
-    let told = Effect::Framework(
+    let reported = Effect::Framework(
         caller.framework,
         FrameworkEvent::FromExecutor { agent, executor: "e".into(), data: b"ho".to_vec() },
     );
-    assert_eq!(effects, [told]);
+    assert_eq!(effects, [reported]);
     let effects = cluster.apply(Command::EndExecutor { caller, agent, executor: "e".into() });
     assert_eq!(
         effects,

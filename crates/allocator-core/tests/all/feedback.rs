@@ -17,11 +17,11 @@ fn cluster() -> Cluster {
 }
 
 fn statuses(effects: Vec<Effect>) -> Vec<OperationStatus> {
-    let told = effects.into_iter().filter_map(|effect| match effect {
+    let reported = effects.into_iter().filter_map(|effect| match effect {
         Effect::Framework(_, FrameworkEvent::Operation(status)) => Some(status),
         _ => None,
     });
-    told.collect()
+    reported.collect()
 }
 
 impl Cluster {
@@ -89,12 +89,12 @@ fn an_operation_status_is_repeated_until_it_is_acknowledged() {
 #[test]
 fn the_status_of_a_failed_operation_is_sent_once() {
     let mut cluster = cluster();
-    let told = cluster.reserve(&["a", "b"], Some("db")).unwrap();
+    let reported = cluster.reserve(&["a", "b"], Some("db")).unwrap();
     let of = |status: &OperationStatus| (status.state, status.uuid, status.message.clone());
     let why =
         "on an offer a framework can reserve only for the role that was offered it, not for db";
     let error = (OperationState::Error, None, why.to_owned());
-    assert_eq!(told.iter().map(of).collect::<Vec<_>>(), [error.clone(), error]);
+    assert_eq!(reported.iter().map(of).collect::<Vec<_>>(), [error.clone(), error]);
     cluster.now = cluster.now + FEEDBACK_RETRY;
     assert!(statuses(cluster.apply(Command::Wake)).is_empty());
     let nobody = AgentId::from_number(99);

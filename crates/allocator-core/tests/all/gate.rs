@@ -305,13 +305,13 @@ enum Turn {
 }
 
 fn any_turn() -> impl Strategy<Value = Turn> {
-    let told = prop_oneof![
+    let reported = prop_oneof![
         1 => (0u8..3).prop_map(Told::Record),
         3 => (0u8..3).prop_map(Told::Agent),
         3 => (0u8..3, 0u8..3).prop_map(|(to, about)| Told::Framework(to, about)),
     ];
     prop_oneof![
-        3 => prop::collection::vec(told, 0..4).prop_map(Turn::Command),
+        3 => prop::collection::vec(reported, 0..4).prop_map(Turn::Command),
         1 => Just(Turn::Disk),
     ]
 }

@@ -302,10 +302,10 @@ fn updates_are_repeated_after_a_framework_resubscribes() {
         session: 77,
     };
     let effects = cluster.apply(again);
-    let told = effects.iter().any(
+    let reported = effects.iter().any(
         |effect| matches!(effect, Effect::Framework(_, FrameworkEvent::Update(status)) if status.state == TaskState::Finished),
     );
-    assert!(told, "{effects:?}");
+    assert!(reported, "{effects:?}");
     let newer = Caller { session: 77, ..one };
     let old =
         cluster.try_apply(Command::Acknowledge { caller: one, task: "t".into(), uuid: [9; 16] });

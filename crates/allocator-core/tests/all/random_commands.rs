@@ -251,13 +251,16 @@ impl World {
                 Effect::Framework(framework, FrameworkEvent::Offers(offers)) => {
                     for offer in offers {
                         assert!(!offer.resources.is_empty(), "an empty offer");
-                        let told = (framework, offer.resources.amounts);
-                        assert!(self.offers.insert(offer.offer, told).is_none(), "an id again");
+                        let reported = (framework, offer.resources.amounts);
+                        assert!(self.offers.insert(offer.offer, reported).is_none(), "an id again");
                     }
                 }
                 Effect::Framework(framework, FrameworkEvent::Rescind { offer, .. }) => {
-                    let told = self.offers.remove(&offer);
-                    assert!(told.is_some_and(|told| told.0 == framework), "rescinds the unknown");
+                    let reported = self.offers.remove(&offer);
+                    assert!(
+                        reported.is_some_and(|reported| reported.0 == framework),
+                        "rescinds the unknown"
+                    );
                 }
                 Effect::Agent(agent, AgentOrder::Launch(order)) => self.note(agent, &order),
                 Effect::Agent(agent, AgentOrder::LaunchGroup(orders)) => {

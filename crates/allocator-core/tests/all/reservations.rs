@@ -171,8 +171,11 @@ fn an_invalid_operation_changes_nothing_and_its_offers_remain() {
             Operation::Reserve(reserved("other", amounts(1))),
             "only for the role that was offered it",
         ),
-        (Operation::Reserve(reserved("db", amounts(9))), "there is not 9 cpus"),
-        (Operation::Create(volume("db", "v", 1)), "there is not 1 MiB of disk"),
+        (
+            Operation::Reserve(reserved("db", amounts(9))),
+            "9 cpus, 9000 MiB of memory is not available",
+        ),
+        (Operation::Create(volume("db", "v", 1)), "1 MiB of disk is not available"),
     ] {
         let actions = AcceptActions {
             operations: vec![operation],

@@ -8,7 +8,7 @@ const SIMILAR: f64 = 0.85;
 /// The parser's message without passwords. For an unknown key it has the most similar one in place of the
 /// whole list, if there is one.
 #[must_use]
-pub fn settings_fault(message: &str) -> String {
+pub fn settings_error(message: &str) -> String {
     let message = message.trim_end();
     without_passwords(&did_you_mean(message).unwrap_or_else(|| message.to_owned()))
 }
@@ -32,7 +32,7 @@ mod tests {
     fn a_typo_gets_the_key_that_was_meant() {
         let fault = |key: &str| {
             let keys = "`listen`, `state_dir`, `offer_timeout`, `agent_timeout`";
-            settings_fault(&format!("line 1\nunknown field `{key}`, expected one of {keys}\n"))
+            settings_error(&format!("line 1\nunknown field `{key}`, expected one of {keys}\n"))
         };
         let meant = "line 1\nunknown field `agent_timout`; did you mean `agent_timeout`?";
         assert_eq!(fault("agent_timout"), meant);
@@ -40,6 +40,6 @@ mod tests {
             fault("colour").ends_with("`offer_timeout`, `agent_timeout`"),
             "nothing is similar"
         );
-        assert_eq!(settings_fault("registry = \"zk://me:secret@a/x\""), "registry = \"zk://a/x\"");
+        assert_eq!(settings_error("registry = \"zk://me:secret@a/x\""), "registry = \"zk://a/x\"");
     }
 }

@@ -1,7 +1,7 @@
 //! Configs and secrets: files that a container gets.
 
 use super::{
-    error::{Error, Fault},
+    error::{Error, Problem},
     fields::{Fields, Unread},
     node::{Node, Value},
     resources::{Content, MountedFile},
@@ -107,9 +107,9 @@ fn file(
     let Some(content) = definitions.get(&name).cloned().transpose()? else {
         let (kind, next) =
             (key.trim_end_matches('s'), format!("add it below `{key}:` at the top level"));
-        return Err(place.error(Fault::Unknown { kind, name, next }));
+        return Err(place.error(Problem::Unknown { kind, name, next }));
     };
-    let text = text(&content, &name, variables).map_err(|fault| place.error(fault))?;
+    let text = text(&content, &name, variables).map_err(|error| place.error(error))?;
     if text.is_none() {
         ["uid", "gid", "mode"].iter().for_each(|key| fields.ignore(key, OF_HOST, unread));
     }
@@ -121,12 +121,12 @@ fn file(
     Ok(MountedFile { target, content, secret, text, uid, gid, mode })
 }
 
-fn text(content: &Content, user: &str, variables: &Variables) -> Result<Option<String>, Fault> {
+fn text(content: &Content, user: &str, variables: &Variables) -> Result<Option<String>, Problem> {
     match content {
         Content::File(_) => Ok(None),
         Content::Text(text) => Ok(Some(text.clone())),
         Content::Variable(name) => variables.get(name).cloned().map(Some).ok_or_else(|| {
-            Fault::Unset { name: name.clone(), message: format!("{user:?} comes from it") }
+            Problem::Unset { name: name.clone(), message: format!("{user:?} comes from it") }
         }),
     }
 }

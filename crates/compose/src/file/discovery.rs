@@ -1,7 +1,7 @@
 //! Which files make the project, and what it is called, by the rules of Docker Compose.
 
 use super::{
-    error::{Error, Fault},
+    error::{Error, Problem},
     load::{self, PROJECT_NAME, Set},
     node::normal,
     reader::{ReadFile, Reader},
@@ -111,7 +111,7 @@ fn search(
             return Ok([file].into_iter().chain(more).collect());
         }
     }
-    Err(Error { file: FILES[0].to_owned(), line: None, fault: Fault::NoFile })
+    Err(Error { file: FILES[0].to_owned(), line: None, fault: Problem::NoFile })
 }
 
 fn first(
@@ -150,7 +150,7 @@ pub(super) fn name(
     };
     if name.is_empty() {
         let file = set.files.first().map(|file| file.display().to_string()).unwrap_or_default();
-        return Err(Error { file, line: None, fault: Fault::NoName });
+        return Err(Error { file, line: None, fault: Problem::NoName });
     }
     let written = written.filter(|written| *written != name);
     Ok((name, written))

@@ -1,7 +1,7 @@
 //! Files with variables: `.env`, and those that `env_file` names.
 
 use super::{
-    error::Fault,
+    error::Problem,
     variables::{Replacer, Variables},
 };
 use std::collections::BTreeSet;
@@ -16,7 +16,7 @@ pub(super) fn parse(
     outside: Outside<'_>,
     known: &mut Variables,
     blank: &mut BTreeSet<String>,
-) -> Result<(), (usize, Fault)> {
+) -> Result<(), (usize, Problem)> {
     let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
     // With classic Mac line ends, a comment in the first line would hide all variables.
     let text = if text.contains('\n') { text } else { text.replace('\r', "\n") };
@@ -30,20 +30,20 @@ pub(super) fn parse(
         if rest.is_empty() {
             return Ok(());
         }
-        let fault = |fault| (line, fault);
+        let error = |error| (line, error);
         let end = rest.find('\n').unwrap_or(rest.len());
         if rest.starts_with('#') {
             rest = &rest[end..];
             continue;
         }
-        let (name, after) = name(rest, end).map_err(fault)?;
+        let (name, after) = name(rest, end).map_err(error)?;
         let Some(after) = after else {
             // Without a value, it is taken over from outside.
             known.extend(outside(name).map(|value| (name.to_owned(), value)));
             rest = &rest[end..];
             continue;
         };
-        let (value, after) = value(after, known, outside, blank).map_err(fault)?;
+        let (value, after) = value(after, known, outside, blank).map_err(error)?;
         known.insert(name.to_owned(), value);
         rest = after;
     }
@@ -61,7 +61,7 @@ pub(super) fn parse_raw(text: &str, outside: Outside<'_>, known: &mut Variables)
 }
 
 /// The name at the start, and what follows `=`. `end` is the end of the line.
-fn name(text: &str, end: usize) -> Result<(&str, Option<&str>), Fault> {
+fn name(text: &str, end: usize) -> Result<(&str, Option<&str>), Problem> {
     let line = &text[..end];
     let (name, after) = match line.find(['=', ':']) {
         Some(at) => (&line[..at], Some(&text[at + 1..])),
@@ -71,7 +71,7 @@ fn name(text: &str, end: usize) -> Result<(&str, Option<&str>), Fault> {
     let name = name.strip_prefix("export ").unwrap_or(name).trim_start();
     let is_name = |c: char| c.is_alphanumeric() || "_.-[]".contains(c);
     if name.is_empty() || !name.chars().all(is_name) {
-        return Err(Fault::NoVariable);
+        return Err(Problem::NoVariable);
     }
     Ok((name, after))
 }
@@ -82,7 +82,7 @@ fn value<'a>(
     known: &Variables,
     outside: Outside<'_>,
     blank: &mut BTreeSet<String>,
-) -> Result<(String, &'a str), Fault> {
+) -> Result<(String, &'a str), Problem> {
     let value_of = |name: &str| outside(name).or_else(|| known.get(name).cloned());
     let mut replacer = Replacer { value_of: &value_of, blank };
     let text = text.trim_start_matches([' ', '\t']);
@@ -107,7 +107,7 @@ fn value<'a>(
             _ => value.push(c),
         }
     }
-    Err(Fault::OpenQuote)
+    Err(Problem::OpenQuote)
 }
 
 /// What a letter behind a backslash stands for.
@@ -128,7 +128,7 @@ fn unescape(c: char, quote: char) -> String {
 mod tests {
     use super::*;
 
-    fn parse(text: &str, outside: Outside<'_>) -> Result<Variables, (usize, Fault)> {
+    fn parse(text: &str, outside: Outside<'_>) -> Result<Variables, (usize, Problem)> {
         let mut known = Variables::new();
         super::parse(text, outside, &mut known, &mut BTreeSet::new()).map(|()| known)
     }

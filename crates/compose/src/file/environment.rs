@@ -2,7 +2,7 @@
 
 use super::{
     env_file,
-    error::{Error, Fault},
+    error::{Error, Problem},
     fields::{Fields, Unread},
     node::{Node, Value},
     reader::Reader,
@@ -57,5 +57,5 @@ pub(super) fn env_file(
         return Ok(());
     }
     let next = "create it, or write `required: false` below its `path`".to_owned();
-    Err(place.error(Fault::Unknown { kind: "file", name: path, next }))
+    Err(place.error(Problem::Unknown { kind: "file", name: path, next }))
 }

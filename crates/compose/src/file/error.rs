@@ -9,7 +9,7 @@ pub struct Error {
     /// Absent if the fault concerns the whole file.
     pub line: Option<usize>,
     #[source]
-    pub fault: Fault,
+    pub fault: Problem,
 }
 
 impl fmt::Display for Error {
@@ -22,7 +22,7 @@ impl fmt::Display for Error {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Fault {
+pub enum Problem {
     #[error("there is no such file; create it, or correct its name")]
     Missing,
     #[error("cannot read the file: {0}")]

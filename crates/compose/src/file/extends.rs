@@ -1,7 +1,7 @@
 //! `extends`: a service takes over what another one says, and beats it.
 
 use super::{
-    error::{Error, Fault},
+    error::{Error, Problem},
     merge::{Level, merge},
     node::{Map, Node, Value},
     reader::{MAX_CHAIN, Reader},
@@ -42,7 +42,7 @@ fn resolve(
     let Some(extends) = own.remove("extends") else { return Ok(service) };
     let place = extends.place.clone();
     if depth >= MAX_CHAIN {
-        return Err(place.error(Fault::Endless("`extends`")));
+        return Err(place.error(Problem::Endless("`extends`")));
     }
     let (file, base) = reference(extends)?;
     let others = match &file {
@@ -52,7 +52,7 @@ fn resolve(
     let services = others.as_ref().unwrap_or(services);
     let Some(given) = services.get(&base) else {
         let next = format!("write a service of {}", file.as_deref().unwrap_or("this file"));
-        return Err(place.error(Fault::Unknown { kind: "service", name: base, next }));
+        return Err(place.error(Problem::Unknown { kind: "service", name: base, next }));
     };
     let base = resolve(reader, &base, given.clone(), services, variables, depth + 1)?;
     let base = merge(Node::new(Value::Null, &place), base, Level::Service, name)?;

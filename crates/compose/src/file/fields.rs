@@ -1,7 +1,7 @@
 //! The keys of a map, taken out one by one. What is left at the end is read by nobody.
 
 use super::{
-    error::{Error, Fault},
+    error::{Error, Problem},
     forms,
     node::{Map, Node, Place, Value},
     project::Ignored,
@@ -29,7 +29,7 @@ impl Unread {
         let mut list: Vec<_> = self.0.into_values().collect();
         list.sort_by(|a, b| (&a.file, a.line).cmp(&(&b.file, b.line)));
         if let Some(first) = list.first().filter(|_| is_strict) {
-            let fault = Fault::Unread(list.iter().map(|ignored| ignored.key.clone()).collect());
+            let fault = Problem::Unread(list.iter().map(|ignored| ignored.key.clone()).collect());
             return Err(Error { file: first.file.clone(), line: Some(first.line), fault });
         }
         Ok(list)

@@ -1,7 +1,7 @@
 //! Short forms of keys, as the long ones that they stand for.
 
 use super::{
-    error::{Error, Fault},
+    error::{Error, Problem},
     node::{Map, Node, Value},
 };
 
@@ -41,7 +41,7 @@ pub(super) fn pairs(key: &str, mut node: Node) -> Result<Node, Error> {
         // The text may hold a password, which no error may print.
         Value::Text { .. } => {
             let (key, value) = (key.to_owned(), "a text".to_owned());
-            Err(node.place.error(Fault::Value { key, value, expected: PAIRS }))
+            Err(node.place.error(Problem::Value { key, value, expected: PAIRS }))
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Makes one tree of a project's files, with all that they extend and include.
 
 use super::{
-    error::{Error, Fault},
+    error::{Error, Problem},
     extends, forms,
     merge::{Level, merge},
     node::{Map, Node, Place, Source, Value},
@@ -72,7 +72,7 @@ fn include(
     let (files, env_files) = (paths("path")?, paths("env_file")?);
     let directory = paths("project_directory")?.into_iter().next();
     if chain.len() > MAX_CHAIN || files.iter().any(|file| chain.contains(file)) {
-        return Err(place.error(Fault::Endless("`include`")));
+        return Err(place.error(Problem::Endless("`include`")));
     }
     let parent = || files.first().and_then(|file| file.parent()).unwrap_or(Path::new(""));
     let directory = directory.unwrap_or_else(|| parent().to_owned());

@@ -1,7 +1,7 @@
 //! One tree over another: later files over earlier ones, and services over those that they extend.
 
 use super::{
-    error::{Error, Fault},
+    error::{Error, Problem},
     forms,
     node::{Edit, Map, Node, Value},
 };
@@ -60,7 +60,7 @@ pub(super) fn merge(base: Node, over: Node, level: Level, key: &str) -> Result<N
         (Value::List(base), Value::List(over)) => Value::List([base, over].concat()),
         (Value::Null, Value::Map(over)) => Value::Map(maps(Map::new(), over, level)?),
         (Value::Null, over) | (Value::Text { .. }, over @ Value::Text { .. }) => over,
-        _ => return Err(place.error(Fault::Unlike(key.to_owned()))),
+        _ => return Err(place.error(Problem::Unlike(key.to_owned()))),
     };
     Ok(Node::new(value, &place))
 }

@@ -1,7 +1,7 @@
 //! Volumes, folders of the host and memory that a container sees as folders.
 
 use super::{
-    error::{Error, Fault},
+    error::{Error, Problem},
     fields::{Fields, Unread},
     node::{Node, Place, Value, normal},
     quantity,
@@ -126,7 +126,7 @@ fn long(node: Node, unread: &mut Unread) -> Result<Mount, Error> {
         }
         _ => {
             let (key, value) = ("type".to_owned(), format!("{kind:?}"));
-            return Err(place.error(Fault::Value { key, value, expected: TYPES }));
+            return Err(place.error(Problem::Value { key, value, expected: TYPES }));
         }
     };
     let target = clean(&fields.text("target")?.ok_or(no_target)?);

@@ -1,6 +1,6 @@
 //! A YAML file as a tree that knows its places.
 
-use super::error::{Error, Fault};
+use super::error::{Error, Problem};
 use std::{
     collections::BTreeMap,
     path::{Path, PathBuf},
@@ -25,13 +25,13 @@ pub(super) struct Place {
 }
 
 impl Place {
-    pub(super) fn error(&self, fault: Fault) -> Error {
+    pub(super) fn error(&self, fault: Problem) -> Error {
         Error { file: self.file(), line: Some(self.line), fault }
     }
 
     /// The error for a key that cannot be applied and must not be ignored.
     pub(super) fn refusal(&self, key: &str, why: &'static str) -> Error {
-        self.error(Fault::Refused { key: key.to_owned(), why })
+        self.error(Problem::Refused { key: key.to_owned(), why })
     }
 
     pub(super) fn file(&self) -> String {
@@ -118,7 +118,7 @@ impl Node {
             Value::List(_) => "a list".to_owned(),
             Value::Map(_) => "a map".to_owned(),
         };
-        self.place.error(Fault::Value { key: key.to_owned(), value, expected })
+        self.place.error(Problem::Value { key: key.to_owned(), value, expected })
     }
 
     pub(super) fn into_text(self, key: &str) -> Result<String, Error> {

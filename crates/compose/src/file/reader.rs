@@ -2,7 +2,7 @@
 
 use super::{
     env_file,
-    error::{Error, Fault},
+    error::{Error, Problem},
     node::{Node, Source},
     variables::{Replacer, Variables},
     yaml,
@@ -43,7 +43,7 @@ impl Reader<'_> {
     pub(super) fn parse(&mut self, file: &Path, directory: &Path) -> Result<Node, Error> {
         self.files += 1;
         if self.files > MAX_FILES {
-            let fault = Fault::TooLarge { what: "files", limit: MAX_FILES };
+            let fault = Problem::TooLarge { what: "files", limit: MAX_FILES };
             return Err(Error { file: file.display().to_string(), line: None, fault });
         }
         if !self.texts.contains_key(file) {
@@ -111,8 +111,8 @@ impl Reader<'_> {
 
 pub(super) fn unreadable(file: &Path, error: &io::Error) -> Error {
     let fault = match error.kind() {
-        NotFound => Fault::Missing,
-        _ => Fault::Unreadable(error.to_string()),
+        NotFound => Problem::Missing,
+        _ => Problem::Unreadable(error.to_string()),
     };
     Error { file: file.display().to_string(), line: None, fault }
 }

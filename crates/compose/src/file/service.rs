@@ -4,7 +4,7 @@ use super::{
     container::{self, command},
     contents::Contents,
     deploy, environment,
-    error::{Error, Fault},
+    error::{Error, Problem},
     fields::{Fields, Unread},
     gpus, health, mounts, networks,
     node::{Node, Place, Value},
@@ -36,7 +36,7 @@ impl Context<'_> {
                 Some(_) => format!("write ./{name} if you mean a folder of the host"),
                 None => format!("add it below `{kind}s:` at the top level"),
             };
-            Err(place.error(Fault::Unknown { kind, name: name.clone(), next }))
+            Err(place.error(Problem::Unknown { kind, name: name.clone(), next }))
         };
         let mut networks = service.networks.iter().map(|network| &network.network);
         if let Some(name) = networks.find(|name| !self.networks.contains_key(*name)) {
@@ -52,7 +52,7 @@ impl Context<'_> {
                 && service.build.is_none()
                 && service.process.is_none() =>
             {
-                Err(place.error(Fault::NothingToRun { service: service.name.clone() }))
+                Err(place.error(Problem::NothingToRun { service: service.name.clone() }))
             }
             None => Ok(()),
         }

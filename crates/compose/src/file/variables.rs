@@ -1,7 +1,7 @@
 //! Variables in texts: `$A`, `${A}`, `${A:-default}`, `${A:?message}`, `${A:+other}`.
 
 use super::{
-    error::{Error, Fault},
+    error::{Error, Problem},
     node::{Node, Value},
 };
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,7 +25,7 @@ impl Replacer<'_> {
     pub(super) fn tree(&mut self, node: &mut Node) -> Result<(), Error> {
         match &mut node.value {
             Value::Text { text, plain } if text.contains('$') => {
-                *text = self.text(text).map_err(|fault| node.place.error(fault))?;
+                *text = self.text(text).map_err(|error| node.place.error(error))?;
                 *plain = false;
             }
             Value::List(items) => items.iter_mut().try_for_each(|item| self.tree(item))?,
@@ -35,13 +35,13 @@ impl Replacer<'_> {
         Ok(())
     }
 
-    pub(super) fn text(&mut self, text: &str) -> Result<String, Fault> {
+    pub(super) fn text(&mut self, text: &str) -> Result<String, Problem> {
         self.level(text, 0)
     }
 
-    fn level(&mut self, text: &str, depth: usize) -> Result<String, Fault> {
+    fn level(&mut self, text: &str, depth: usize) -> Result<String, Problem> {
         if depth > MAX_DEPTH {
-            return Err(Fault::TooLarge { what: "defaults in defaults", limit: MAX_DEPTH });
+            return Err(Problem::TooLarge { what: "defaults in defaults", limit: MAX_DEPTH });
         }
         let (mut done, mut rest) = (String::new(), text);
         while let Some((before, after)) = rest.split_once('$') {
@@ -52,7 +52,7 @@ impl Replacer<'_> {
                 rest = after;
             } else if let Some(inner) = after.strip_prefix('{') {
                 // No more than its start: the text may hold a password.
-                let broken = || Fault::Template(format!("${{{}", &inner[..name_length(inner)]));
+                let broken = || Problem::Template(format!("${{{}", &inner[..name_length(inner)]));
                 let end = closing_brace(inner).ok_or_else(broken)?;
                 done += &self.braced(&inner[..end], depth)?;
                 rest = &inner[end + 1..];
@@ -64,7 +64,7 @@ impl Replacer<'_> {
                 rest = &after[name.len()..];
             }
             if done.len() > MAX_BYTES {
-                return Err(Fault::TooLarge { what: "bytes in one value", limit: MAX_BYTES });
+                return Err(Problem::TooLarge { what: "bytes in one value", limit: MAX_BYTES });
             }
         }
         Ok(done + rest)
@@ -78,9 +78,9 @@ impl Replacer<'_> {
     }
 
     /// What stands between braces: a name, and perhaps an operator with its text.
-    fn braced(&mut self, inner: &str, depth: usize) -> Result<String, Fault> {
+    fn braced(&mut self, inner: &str, depth: usize) -> Result<String, Problem> {
         let (name, operation) = inner.split_at(name_length(inner));
-        let broken = || Fault::Template(format!("${{{inner}}}"));
+        let broken = || Problem::Template(format!("${{{inner}}}"));
         if name.is_empty() {
             return Err(broken());
         }
@@ -100,7 +100,7 @@ impl Replacer<'_> {
             (Some('+'), None) => Ok(String::new()),
             (Some('?'), None) => {
                 let message = self.level(operation.as_str(), depth + 1)?;
-                Err(Fault::Unset { name: name.to_owned(), message })
+                Err(Problem::Unset { name: name.to_owned(), message })
             }
             _ => Err(broken()),
         }
@@ -133,7 +133,7 @@ fn closing_brace(text: &str) -> Option<usize> {
 mod tests {
     use super::*;
 
-    fn replace(text: &str) -> Result<String, Fault> {
+    fn replace(text: &str) -> Result<String, Problem> {
         let known = [("A", "a"), ("EMPTY", "")];
         let value_of = |name: &str| {
             known.iter().find(|(known, _)| *known == name).map(|(_, value)| (*value).to_owned())
@@ -157,12 +157,12 @@ mod tests {
 
     #[test]
     fn missing_and_broken_variables_are_refused() {
-        let unset = Fault::Unset { name: "NO".to_owned(), message: "say a".to_owned() };
+        let unset = Problem::Unset { name: "NO".to_owned(), message: "say a".to_owned() };
         assert_eq!(replace("${NO:?say $A}"), Err(unset));
         for text in ["${", "${A", "${}", "${A!}", "${1}"] {
-            assert!(matches!(replace(text), Err(Fault::Template(_))), "{text}");
+            assert!(matches!(replace(text), Err(Problem::Template(_))), "{text}");
         }
         let deep = "${B:-".repeat(100) + &"}".repeat(100);
-        assert!(matches!(replace(&deep), Err(Fault::TooLarge { .. })));
+        assert!(matches!(replace(&deep), Err(Problem::TooLarge { .. })));
     }
 }

@@ -1,7 +1,7 @@
 //! Builds the tree of a YAML text. Aliases and `<<` are resolved here.
 
 use super::{
-    error::{Error, Fault},
+    error::{Error, Problem},
     node::{Edit, Map, Node, Place, Source, Value},
 };
 use granit_parser::{Event, Parser, ScalarStyle, Tag};
@@ -40,7 +40,7 @@ pub(super) fn parse(text: &str, source: &Arc<Source>) -> Result<Node, Error> {
     for event in Parser::new_from_str(text) {
         let (event, span) = event.map_err(|error| {
             let place = Place { line: error.marker().line(), ..start.clone() };
-            place.error(Fault::Yaml(error.info()))
+            place.error(Problem::Yaml(error.info()))
         })?;
         builder.read(event, span.start.line())?;
     }
@@ -66,13 +66,13 @@ impl Builder {
             Event::SequenceEnd { .. } | Event::MappingEnd { .. } => self.end(),
             Event::Alias { anchor_id, .. } => {
                 let Some(node) = self.anchors.get(&anchor_id).cloned() else {
-                    return Err(place.error(Fault::Endless("this alias")));
+                    return Err(place.error(Problem::Endless("this alias")));
                 };
                 self.count(&node)?;
                 self.close(node, 0)
             }
             Event::DocumentStart { .. } if self.root.is_some() => {
-                Err(place.error(Fault::SecondDocument))
+                Err(place.error(Problem::SecondDocument))
             }
             _ => Ok(()),
         }
@@ -134,7 +134,7 @@ impl Builder {
             (Value::Map(map), Some((key, line, false))) => {
                 node.place.line = line;
                 if map.contains_key(&key) {
-                    return Err(node.place.error(Fault::Twice(key)));
+                    return Err(node.place.error(Problem::Twice(key)));
                 }
                 map.insert(key, node);
             }
@@ -145,7 +145,7 @@ impl Builder {
 }
 
 fn too_large(place: &Place, what: &'static str, limit: usize) -> Error {
-    place.error(Fault::TooLarge { what, limit })
+    place.error(Problem::TooLarge { what, limit })
 }
 
 fn edit(tag: Option<&Tag>) -> Edit {

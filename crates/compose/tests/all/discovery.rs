@@ -1,7 +1,7 @@
 //! Which files are read, what the project is called, and which services are selected.
 
 use crate::{in_shop, project};
-use headroom_compose::file::{Fault, Project, Request, name, read};
+use headroom_compose::file::{Problem, Project, Request, name, read};
 use std::path::Path;
 
 const BASE: &str = "services:\n  web: {image: 'base:${TAG:-none}'}\n";
@@ -47,7 +47,7 @@ fn a_subdirectory_belongs_to_the_project_above() {
     let directory = Path::new("/shop/src/deep");
     let project = in_shop(&files, |it| read(&Request { directory, ..it })).expect("a project");
     assert_eq!((project.name.as_str(), image(&project)), ("shop", "base:7"));
-    assert_eq!(in_shop(&[], |it| read(&it)).expect_err("no file").fault, Fault::NoFile);
+    assert_eq!(in_shop(&[], |it| read(&it)).expect_err("no file").fault, Problem::NoFile);
 }
 
 #[test]
@@ -59,7 +59,7 @@ fn env_files_replace_dot_env_and_must_exist() {
     };
     assert_eq!(image(&with(&["a"]).expect("a project")), "base:none");
     assert_eq!(image(&with(&["a", "b"]).expect("a project")), "base:v1");
-    assert_eq!(with(&["c"]).expect_err("no file").fault, Fault::Missing);
+    assert_eq!(with(&["c"]).expect_err("no file").fault, Problem::Missing);
 }
 
 #[test]

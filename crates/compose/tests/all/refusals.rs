@@ -40,7 +40,7 @@ fn each_refusal_says_where_and_what_next() {
         ("services: {}\n---\na: b", "compose.yaml:2: a second document starts here"),
         (
             "services:\n  a: {image: a, volumes: ['b:/b']}",
-            "compose.yaml:2: there is not a volume \"b\"; add it",
+            "compose.yaml:2: there is no volume \"b\"; add it",
         ),
     ] {
         let error = project(&[("compose.yaml", text)]).expect_err(text).to_string();

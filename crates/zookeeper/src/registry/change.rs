@@ -1,6 +1,6 @@
 //! Changes of records, and the operations on nodes that make them.
 
-use super::Fault;
+use super::StoreError;
 use crate::Operation;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use serde::{Deserialize, Serialize};
@@ -22,11 +22,11 @@ pub(super) struct Change {
 
 impl Change {
     /// `value`: None removes the record.
-    pub(super) fn of<E>(key: String, value: Option<Vec<u8>>) -> Result<Self, Fault<E>> {
+    pub(super) fn of<E>(key: String, value: Option<Vec<u8>>) -> Result<Self, StoreError<E>> {
         let value = value.map(|value| String::from_utf8_lossy(&value).into_owned());
         let bytes = value.as_ref().map_or(0, String::len);
         if bytes > MAX_RECORD_BYTES {
-            return Err(Fault::TooLarge { key, bytes });
+            return Err(StoreError::TooLarge { key, bytes });
         }
         Ok(Self { path: record_path(&key), value })
     }
@@ -105,7 +105,7 @@ mod tests {
     fn a_large_record_is_refused_by_name() {
         let bytes = MAX_RECORD_BYTES + 1;
         let error = Change::of::<()>("framework/F1-7".to_owned(), Some(vec![b'x'; bytes]));
-        assert_eq!(error, Err(Fault::TooLarge { key: "framework/F1-7".to_owned(), bytes }));
+        assert_eq!(error, Err(StoreError::TooLarge { key: "framework/F1-7".to_owned(), bytes }));
     }
 
     #[test]

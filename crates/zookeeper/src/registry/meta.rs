@@ -1,6 +1,6 @@
 //! What the registry says of itself, at [`super::ROOT`].
 
-use super::{Demand, Fault};
+use super::{Demand, StoreError};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -32,18 +32,18 @@ pub(super) struct Meta {
 
 impl Meta {
     /// Reads the node's content for an allocator that knows formats up to `known`.
-    pub(super) fn read<E>(content: &[u8], known: u64) -> Result<Self, Fault<E>> {
+    pub(super) fn read<E>(content: &[u8], known: u64) -> Result<Self, StoreError<E>> {
         #[derive(Deserialize)]
         struct Format {
             format: u64,
             needs: Option<u64>,
         }
-        let damaged = |error: serde_json::Error| Fault::Damaged(error.to_string());
+        let damaged = |error: serde_json::Error| StoreError::Damaged(error.to_string());
         // The other fields may have changed.
         let Format { format, needs } = serde_json::from_slice(content).map_err(damaged)?;
         let needs = needs.unwrap_or(format);
         if needs > known {
-            return Err(Fault::Newer(needs));
+            return Err(StoreError::Newer(needs));
         }
         serde_json::from_slice(content).map_err(damaged)
     }
@@ -100,7 +100,7 @@ pub fn demanded_key(content: &[u8]) -> Option<String> {
 mod tests {
     use super::*;
 
-    fn read(content: &str) -> Result<Meta, Fault<()>> {
+    fn read(content: &str) -> Result<Meta, StoreError<()>> {
         Meta::read(content.as_bytes(), 2)
     }
 
@@ -114,8 +114,8 @@ mod tests {
         assert!(text.contains(r#""color":"red""#), "{text}");
         assert_eq!(read(&text), Ok(next));
 
-        assert_eq!(read(r#"{"format":4,"needs":3,"unheard":"of"}"#), Err(Fault::Newer(3)));
-        assert_eq!(read(r#"{"format":4,"unheard":"of"}"#), Err(Fault::Newer(4)));
+        assert_eq!(read(r#"{"format":4,"needs":3,"unheard":"of"}"#), Err(StoreError::Newer(3)));
+        assert_eq!(read(r#"{"format":4,"unheard":"of"}"#), Err(StoreError::Newer(4)));
     }
 
     #[test]
@@ -128,7 +128,7 @@ mod tests {
         let text = serde_json::to_string(&closed).expect("a text");
         assert_eq!(demanded_key(text.as_bytes()).as_deref(), Some("k"));
         let older = Meta::read::<()>(text.as_bytes(), 1);
-        assert_eq!(older, Err(Fault::Newer(2)), "an older allocator would let everybody in");
+        assert_eq!(older, Err(StoreError::Newer(2)), "an older allocator would let everybody in");
         let next = Meta::next(Some(&closed), "a".to_owned(), (2, 1), (2, 1));
         assert_eq!((next.format(), next.key.as_deref()), ((2, 2), Some("k")));
         let open = next.demanding(Demand { format: (2, 1), key: None });

@@ -1,6 +1,6 @@
 //! Lists and reads nodes.
 
-use super::{Fault, REPLICAS, ROOT, Registry, batch, change::RECORDS};
+use super::{REPLICAS, ROOT, Registry, StoreError, batch, change::RECORDS};
 use crate::{Failure, Session};
 use std::collections::BTreeSet;
 
@@ -11,20 +11,20 @@ const AT_ONCE: usize = 4;
 
 impl<S: Session> Registry<S> {
     /// The paths of all nodes of the registry.
-    pub(super) async fn list(&self) -> Result<BTreeSet<String>, Fault<S::Error>> {
+    pub(super) async fn list(&self) -> Result<BTreeSet<String>, StoreError<S::Error>> {
         let mut nodes = BTreeSet::new();
         let Some(replicas) = self.children(REPLICAS).await? else {
             // Mesos' clients would take other nodes for masters.
             let names = self.session.children("/").await?;
             let is_foreign = |name: &String| !name.contains("info_") && *name != REPLICAS[1..];
             return match names.into_iter().find(is_foreign) {
-                Some(found) => Err(Fault::Foreign { path: "/", found }),
+                Some(found) => Err(StoreError::Foreign { path: "/", found }),
                 None => Ok(nodes),
             };
         };
         if let Some(found) = replicas.iter().find(|path| *path != ROOT) {
             let found = found.rsplit('/').next().unwrap_or_default().to_owned();
-            return Err(Fault::Foreign { path: REPLICAS, found });
+            return Err(StoreError::Foreign { path: REPLICAS, found });
         }
         nodes.insert(REPLICAS.to_owned());
         // The registry's own node, the lists in it, the kinds of records, and the records.

@@ -13,7 +13,7 @@ use headroom_allocator_core::{
 use headroom_zookeeper::{
     Failure, election,
     lease::{Lease, Moment},
-    registry::{Demand, Fault, Registry},
+    registry::{Demand, Registry, StoreError},
 };
 use std::{
     pin::Pin,
@@ -23,7 +23,7 @@ use std::{
 type Work<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 /// Key and value of a record; none: it is removed.
 type Entry = (String, Option<Vec<u8>>);
-type Trouble = Fault<super::ensemble::line::Trouble>;
+type Trouble = StoreError<super::ensemble::line::Trouble>;
 
 /// A session, from its beginning until the allocator gives it up.
 pub(crate) struct Candidate {
@@ -138,9 +138,9 @@ impl Candidate {
                 self.registry = Some(registry);
                 Some(News::Committed)
             }
-            Err(Fault::Request(Failure::Deposed | Failure::Missing | Failure::Unanswered(_))) => {
-                Some(News::Deposed)
-            }
+            Err(StoreError::Request(
+                Failure::Deposed | Failure::Missing | Failure::Unanswered(_),
+            )) => Some(News::Deposed),
             // A planted fault may spoil the registry; other checks find that.
             Err(_) if self.wire.planted.is_some() => Some(News::Deposed),
             Err(fault) => panic!("the registry is refused: {fault}"),

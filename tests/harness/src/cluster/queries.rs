@@ -93,7 +93,7 @@ impl Cluster {
     ///
     /// # Panics
     /// It fails.
-    pub fn well(&self, line: &[&str]) -> String {
+    pub fn expect_success(&self, line: &[&str]) -> String {
         let done = self.headroom(line);
         assert_eq!(done.code, 0, "{line:?}: {done:?}");
         done.out

@@ -74,7 +74,7 @@ fn keys_are_applied_named_as_ignored_or_refused() {
     wait_until("the sidecar is in the network of the new database", || {
         inside(&cluster, "keys-sidecar-1", "busybox wget -qO- 127.0.0.1:5432/marker").is_some()
     });
-    cluster.well(&["job", "stop", "keys"]);
+    cluster.expect_success(&["job", "stop", "keys"]);
     wait_until("its containers are gone", || docker.containers().is_empty());
     what_the_node_has_otherwise_is_left_alone(&cluster, &docker);
 }
@@ -98,8 +98,8 @@ fn only_the_container_has_the_secret(cluster: &Cluster, docker: &Docker) {
     let state = |address: &str| String::from_utf8_lossy(&get(address, "/state").1).into_owned();
     for shown in [
         docker.run(&["inspect", "the-db"]),
-        cluster.well(&["ps", "--all", "--json"]),
-        cluster.well(&["job", "status", "keys", "--json"]),
+        cluster.expect_success(&["ps", "--all", "--json"]),
+        cluster.expect_success(&["job", "status", "keys", "--json"]),
         state(&cluster.socket().to_string()),
     ] {
         assert!(shown.contains("keys-db-1") && !shown.contains(SECRET), "{shown}");

@@ -45,10 +45,10 @@ fn the_logs_of_a_service_have_both_streams_of_all_starts() {
         assert_eq!(here(last), ("out 2\n".into(), "err 2\n".into()), "{last}");
     }
     assert!(here("$H job logs --stderr").0.contains("==> app-db-1 <==\nready\n"));
-    assert_eq!(cluster.well(&["exec", "app/db", "echo", "in"]), "in\n");
+    assert_eq!(cluster.expect_success(&["exec", "app/db", "echo", "in"]), "in\n");
     assert!(shell(&cluster, "$H job logs app cache").err.contains("no service named"));
 
-    cluster.well(&["job", "stop", "app"]);
+    cluster.expect_success(&["job", "stop", "app"]);
     let followed = followed.done();
     assert!(followed.code == 0 && followed.err.contains("app-db-1 | ready\n"), "{followed:?}");
     assert_eq!(here("$H job logs web").0, "out 1\nout 2\n", "also after the job's end");

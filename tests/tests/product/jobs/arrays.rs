@@ -36,7 +36,7 @@ fn each_line_of_a_file_from_windows_stays_text() {
     ];
     assert_eq!(in_workspace(&cluster, &line.concat()).code, 0);
     assert_eq!(exit_code(&cluster, "each"), 0);
-    let outputs = ["each-1", "each-2"].map(|task| cluster.well(&["logs", task]));
+    let outputs = ["each-1", "each-2"].map(|task| cluster.expect_success(&["logs", task]));
     assert_eq!(outputs, ["< a  b\n", "< $(exit 1); ä\n"]);
 }
 

@@ -79,8 +79,8 @@ fn a_long_task_among_short_ones_is_seen_entered_and_killed_alone() {
     cluster.kill_allocator();
     cluster.start_allocator(&settings);
     wait_until("it is seen again", || cluster.headroom(&["logs", "many-200"]).out == "200\n");
-    assert_eq!(cluster.well(&["exec", "many-200", "cat", "out"]), "200\n");
-    cluster.well(&["kill", "many-200"]);
+    assert_eq!(cluster.expect_success(&["exec", "many-200", "cat", "out"]), "200\n");
+    cluster.expect_success(&["kill", "many-200"]);
     assert_eq!(wait_for_state(&cluster, "many", "cancelled")["counts"]["cancelled"], 1);
     assert_eq!((exit_code(&cluster, "many-200"), attempts(&cluster).len()), (143, TASKS));
     assert_eq!(ran(&cluster), Vec::from_iter(1..=TASKS));

@@ -21,7 +21,7 @@ fn an_array_gets_its_folder_once_and_keeps_only_what_it_changed() {
         submit(&cluster, name, flags, "cat data/unchanged changed; echo more >> changed");
         assert_eq!(exit_code(&cluster, name), 0);
     }
-    assert_eq!(cluster.well(&["logs", "second-8"]), "sent\nsent\n");
+    assert_eq!(cluster.expect_success(&["logs", "second-8"]), "sent\nsent\n");
     assert_eq!(stored_files(&cluster), 1);
     assert_eq!(cluster.allocator().log().matches("sending an input file").count(), 1);
     assert_eq!(cluster.sandbox_file("unchanged"), None);
@@ -50,7 +50,7 @@ fn a_script_and_its_input_outlast_their_sender_and_the_allocator() {
     cluster.start_allocator(&settings);
     cluster.start_agent(&settings, &[]);
     assert_eq!(exit_code(&cluster, "later"), 0);
-    assert_eq!(cluster.well(&["logs", "later"]), "2\na\nb\n");
+    assert_eq!(cluster.expect_success(&["logs", "later"]), "2\na\nb\n");
 }
 
 #[test]

@@ -16,12 +16,12 @@ fn results_and_output_survive_a_crash_of_the_allocator() {
     submit(&cluster, "killed", "--array 1-2", "echo up; exec sleep 1000");
     assert_eq!(try_submit(&cluster, "foreground", "", "echo said; exit 3").code, 3);
     wait_until("both run", || cluster.headroom(&["logs", "killed"]).out.matches("up").count() == 2);
-    cluster.well(&["kill", "killed"]);
+    cluster.expect_success(&["kill", "killed"]);
     let check = |cluster: &Cluster| {
         let codes = ["mixed", "mixed-1", "killed", "foreground"].map(|job| exit_code(cluster, job));
         assert_eq!(codes, [7, 0, 143, 3]);
-        assert_eq!(cluster.well(&["logs", "mixed-2"]), "out 2\n");
-        assert_eq!(cluster.well(&["logs", "foreground"]), "said\n");
+        assert_eq!(cluster.expect_success(&["logs", "mixed-2"]), "out 2\n");
+        assert_eq!(cluster.expect_success(&["logs", "foreground"]), "said\n");
         let counts = &inspect(cluster, "mixed")["counts"];
         assert_eq!([&counts["succeeded"], &counts["failed"]], [2, 1]);
     };
@@ -49,13 +49,13 @@ fn a_later_job_waits_until_a_cancelled_one_is_retried() {
     submit(&cluster, "cleanup", "--after-any first", "true");
     let again = try_submit(&cluster, "first", "--queue", "true");
     assert!(again.code != 0 && again.err.contains("headroom kill 1"), "{again:?}");
-    cluster.well(&["kill", "first"]);
+    cluster.expect_success(&["kill", "first"]);
     assert_eq!(exit_code(&cluster, "cleanup"), 0);
     assert_eq!(cluster.headroom(&["wait", "--timeout", "2s", "second"]).code, 124);
-    assert!(cluster.well(&["job", "list"]).contains("after first"));
+    assert!(cluster.expect_success(&["job", "list"]).contains("after first"));
     let _ = cluster.workspace.write("go", "");
-    cluster.well(&["job", "retry", "first", "--failed"]);
-    cluster.well(&["wait", "first", "second"]);
+    cluster.expect_success(&["job", "retry", "first", "--failed"]);
+    cluster.expect_success(&["wait", "first", "second"]);
 }
 
 #[test]
@@ -63,21 +63,21 @@ fn a_crash_loop_shows_as_failing_with_its_last_lines() {
     let Some(cluster) = Cluster::quick() else { return };
     submit(&cluster, "web", "--queue --restart", "echo no database >&2; exit 3");
     wait_until("it shows", || {
-        let shown = cluster.well(&["inspect", "web"]);
+        let shown = cluster.expect_success(&["inspect", "web"]);
         ["failing", "2 times", "exit code 3", "next start in", "  no database"]
             .iter()
             .all(|it| shown.contains(it))
     });
     let all = cluster.headroom(&["logs", "--all-attempts", "web"]);
     assert!(all.err.matches("no database").count() >= 2, "{all:?}");
-    cluster.well(&["kill", "web"]);
+    cluster.expect_success(&["kill", "web"]);
     wait_for_state(&cluster, "web", "cancelled");
 }
 
 #[test]
 fn a_scheduled_job_runs_now_and_pauses() {
     let Some(cluster) = Cluster::quick() else { return };
-    cluster.well(&[
+    cluster.expect_success(&[
         "run",
         "--name",
         "yearly",
@@ -90,12 +90,14 @@ fn a_scheduled_job_runs_now_and_pauses() {
         "ran",
     ]);
     wait_for_state(&cluster, "yearly", "scheduled");
-    cluster.well(&["job", "restart", "yearly"]);
-    wait_until("it has run", || cluster.well(&["job", "list"]).contains("last run: exit code 0"));
-    assert_eq!(cluster.well(&["logs", "yearly"]), "ran\n");
-    cluster.well(&["job", "pause", "yearly"]);
+    cluster.expect_success(&["job", "restart", "yearly"]);
+    wait_until("it has run", || {
+        cluster.expect_success(&["job", "list"]).contains("last run: exit code 0")
+    });
+    assert_eq!(cluster.expect_success(&["logs", "yearly"]), "ran\n");
+    cluster.expect_success(&["job", "pause", "yearly"]);
     assert!(wait_for_state(&cluster, "yearly", "paused")["next_start_ms"].is_null());
-    cluster.well(&["job", "resume", "yearly"]);
+    cluster.expect_success(&["job", "resume", "yearly"]);
     wait_for_state(&cluster, "yearly", "scheduled");
 }
 
@@ -131,7 +133,7 @@ fn a_full_disk_refuses_a_submission_and_loses_no_result() {
 fn lines_have_the_times_at_which_they_were_written() {
     let Some(cluster) = Cluster::quick() else { return };
     submit(&cluster, "slow", "", "printf 'one\\nt'; sleep 1; printf 'wo\\nthree\\n'");
-    let output = cluster.well(&["logs", "--timestamps", "slow"]);
+    let output = cluster.expect_success(&["logs", "--timestamps", "slow"]);
     let (times, texts): (Vec<_>, Vec<_>) =
         output.lines().filter_map(|it| it.split_once("Z ")).unzip();
     assert_eq!(texts, ["one", "two", "three"]);
@@ -146,5 +148,5 @@ fn an_interactive_run_is_recorded_with_the_result_of_its_command() {
         assert_eq!(exit_code(&cluster, name), code);
         assert_eq!(inspect(&cluster, name)["state"], state);
     }
-    assert!(!cluster.well(&["job", "history", "--failed"]).contains("good"));
+    assert!(!cluster.expect_success(&["job", "history", "--failed"]).contains("good"));
 }

@@ -21,8 +21,8 @@ fn start(cluster: &Cluster, flags: &[&str], line: &str) -> Started {
     let path = |name| cluster.workspace.path().join(name);
     if !path("token").exists() {
         let token = ["token", "create", "colleague", "--role", "*", "--user", "nobody"];
-        fs::write(path("token"), cluster.well(&token)).expect("written");
-        fs::write(path("ca.pem"), cluster.well(&["ca"])).expect("written");
+        fs::write(path("token"), cluster.expect_success(&token)).expect("written");
+        fs::write(path("ca.pem"), cluster.expect_success(&["ca"])).expect("written");
     }
     let mut command = cluster.command(&["run", "--revocable", "-m", "256MiB", "-u", "nobody"]);
     command.args(flags).args(["--", "sh", "-c", line]);
@@ -100,8 +100,8 @@ fn is_entered_by_exec(cluster: &mut Cluster, settings: &Settings, node: &Path) {
         assert_eq!((done.code, &*done.out), (3, "inside\nsleep\n"), "{done:?}");
     }
     let file = cluster.workspace.write("sent", "copied");
-    cluster.well(&["cp", &file.display().to_string(), "host:."]);
-    assert_eq!(cluster.well(&["exec", "host", "cat", "sent"]), "copied");
+    cluster.expect_success(&["cp", &file.display().to_string(), "host:."]);
+    assert_eq!(cluster.expect_success(&["exec", "host", "cat", "sent"]), "copied");
 
     let count = || cluster.workspace.cgroups.task_pids().len();
     let session = cluster.start(&["exec", "host", "sh", "-c", "sleep 1000 & wait"]);

@@ -24,10 +24,10 @@ impl Machine {
         let spark = [&["token", "create"], &GRANT[1..]].concat();
         let watch = ["token", "create", "watch", "--viewer"];
         for (file, line) in [("spark", &spark[..]), ("watch", &watch), ("ca.pem", &["ca"])] {
-            let _ = cluster.workspace.write(file, &cluster.well(line));
+            let _ = cluster.workspace.write(file, &cluster.expect_success(line));
         }
         let victim = ["-d", "--name", "victim", "--user", "nobody", "--", "sleep", "1000"];
-        cluster.well(&[&RUN[..], &victim].concat());
+        cluster.expect_success(&[&RUN[..], &victim].concat());
         Some(Self { cluster, program: copy.display().to_string() })
     }
 
@@ -55,7 +55,7 @@ impl Machine {
     /// Kills the process of a service, and waits until it is held back.
     fn crash_until_held(&self, service: &str) -> String {
         self.cluster.wait_for_state(service, "running");
-        self.cluster.well(&["exec", service, "touch", "crash"]);
+        self.cluster.expect_success(&["exec", service, "touch", "crash"]);
         let why = || self.cluster.headroom(&["why", service]).out;
         wait_until("it is held back", || why().contains("has lost a right"));
         why()
@@ -82,7 +82,7 @@ fn a_task_has_no_more_rights_than_its_launcher() {
     let done = machine.spark_runs(&["-d", "--name", "left", "--", "sleep", "1000"]);
     assert_eq!(done.code, 0, "{done:?}");
     machine.cluster.wait_for_state("left", "running");
-    machine.cluster.well(&["revoke", "spark"]);
+    machine.cluster.expect_success(&["revoke", "spark"]);
     let line = machine.in_task(&[&RUN[..], &["--role", "eng", "--", "id"]].concat());
     let from = |task| machine.cluster.headroom(&[&["exec", task, "--"], &line[..]].concat());
     assert_refused(&from("left"), "was revoked");
@@ -119,11 +119,14 @@ fn a_job_starts_only_while_its_owner_has_the_rights() {
     cluster.wait_for_state("first", "running");
     cluster.wait_for_state("web", "running");
 
-    let told = cluster.well(&["revoke", "spark"]);
-    assert!(told.contains("job run-web, active tasks: 1") && told.contains("run-second"), "{told}");
-    assert!(!told.contains("victim"), "{told}");
+    let reported = cluster.expect_success(&["revoke", "spark"]);
+    assert!(
+        reported.contains("job run-web, active tasks: 1") && reported.contains("run-second"),
+        "{reported}"
+    );
+    assert!(!reported.contains("victim"), "{reported}");
     assert_refused(&cluster.headroom(&["job", "restart", "spark/web"]), "has lost a right");
-    cluster.well(&["exec", "first", "touch", "go"]);
+    cluster.expect_success(&["exec", "first", "touch", "go"]);
     assert!(machine.crash_until_held("web").contains("headroom grant spark --user nobody"));
     wait_until("both were offered a place", || {
         let log = cluster.allocator().log();
@@ -131,11 +134,11 @@ fn a_job_starts_only_while_its_owner_has_the_rights() {
         is_held("run-web") && is_held("run-second")
     });
     assert_eq!(starts(), 1);
-    assert!(!cluster.well(&["job", "history"]).contains("second"));
+    assert!(!cluster.expect_success(&["job", "history"]).contains("second"));
 
-    cluster.well(&GRANT);
+    cluster.expect_success(&GRANT);
     wait_until("it starts again", || starts() == 2);
-    cluster.well(&["wait", "spark/second"]);
+    cluster.expect_success(&["wait", "spark/second"]);
 }
 
 #[test]
@@ -144,7 +147,7 @@ fn a_local_users_job_needs_that_users_grant() {
         return;
     };
     let (cluster, (script, _)) = (&machine.cluster, service(&machine, "starts"));
-    cluster.well(&["grant", "user:nobody", "--user", "root"]);
+    cluster.expect_success(&["grant", "user:nobody", "--user", "root"]);
     let mut command = Command::new(&machine.program);
     command.args(["--address", cluster.address()]).args(RUN).env("HOME", "/").current_dir("/");
     command.args(["-d", "--restart", "--name", "web", "--user", "root", "--", "sh", "-c", &script]);
@@ -152,8 +155,8 @@ fn a_local_users_job_needs_that_users_grant() {
     let done = Started::new(command, cluster.workspace.path()).done();
     assert_eq!(done.code, 0, "{done:?}");
     cluster.wait_for_state("web", "running");
-    let told = cluster.well(&["revoke", "user:nobody"]);
-    assert!(told.contains("job run-web"), "{told}");
+    let reported = cluster.expect_success(&["revoke", "user:nobody"]);
+    assert!(reported.contains("job run-web"), "{reported}");
     assert!(machine.crash_until_held("web").contains("may run tasks only as nobody"));
 }
 
@@ -175,7 +178,7 @@ fn a_token_gets_its_own_user_and_sees_only_its_own_messages() {
     assert_ne!(machine.spark_runs(&["--name", "get", "--", "/secret-path"]).code, 0);
     assert!(machine.with_token("spark", &["why", "get"]).out.contains("secret-path"));
     let seen = machine.with_token("watch", &["why", "get"]);
-    assert!(seen.out.contains("has ended") && !seen.out.contains("secret-path"), "{seen:?}");
+    assert!(seen.out.contains("has finished") && !seen.out.contains("secret-path"), "{seen:?}");
     assert_refused(&machine.with_token("spark", &["why", "victim"]), "named \"victim\"");
 
     let as_root = machine.with_token("spark", &["exec", "-u", "root", "app/web", "id"]);

@@ -98,13 +98,13 @@ fn launch(address: &str, info: &Json) -> Vec<(String, &'static str, Answer)> {
             ends.entry(task.to_owned()).or_insert_with(|| status.clone());
         }
     }
-    let told = launches.into_iter().enumerate().map(|(number, (name, _, words))| {
+    let reported = launches.into_iter().enumerate().map(|(number, (name, _, words))| {
         let status = &ends[&number.to_string()];
         let said = status["message"].as_str().unwrap_or_default().to_owned();
         let is_refused = status["state"] == "TASK_ERROR";
         (format!("launches {name}"), words, Answer { is_refused, said })
     });
-    told.collect()
+    reported.collect()
 }
 
 /// The first offer.

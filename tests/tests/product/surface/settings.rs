@@ -20,9 +20,9 @@ pub(crate) fn all() -> Surface {
             let header = if table.is_empty() { String::new() } else { format!("[{table}]\n") };
             fs::write(&file, format!("{header}{UNKNOWN} = 1\n")).expect("written");
             let output = program(name).arg("--config").arg(&file).output().expect(name);
-            let said = String::from_utf8_lossy(&output.stderr).into_owned();
+            let text = String::from_utf8_lossy(&output.stderr).into_owned();
             let (_, keys) =
-                said.split_once("expected ").unwrap_or_else(|| panic!("{table}: {said}"));
+                text.split_once("expected ").unwrap_or_else(|| panic!("{table}: {text}"));
             // Every second part is a key: `a`, `b`.
             let keys = keys.split('`').skip(1).step_by(2);
             found.extend(keys.map(|key| format!("{name}.toml [{table}] {key}")));

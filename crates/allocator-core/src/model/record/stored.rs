@@ -143,7 +143,7 @@ impl TryFrom<StoredQuota> for Quota {
     fn try_from(stored: StoredQuota) -> Result<Self, String> {
         Ok(match stored {
             StoredQuota::Named { guarantee, limit: Units(units) } => {
-                Self { guarantee, limit: limit(units).map_err(|fault| fault.to_string())? }
+                Self { guarantee, limit: limit(units).map_err(|error| error.to_string())? }
             }
             StoredQuota::ByPosition { guarantee_milli, limit_milli } => {
                 let limit_milli = limit_milli.map(|limit| limit.unwrap_or(u64::MAX));

@@ -3,7 +3,7 @@ use thiserror::Error;
 
 /// The reason why a subject could not be measured.
 #[derive(Debug, Error)]
-pub enum Fault {
+pub enum BenchError {
     /// A permission or a file is missing. The report says so; the run does not fail.
     #[error("{0}")]
     Absent(String),
@@ -32,7 +32,7 @@ pub enum Fault {
     Waited(String),
 }
 
-impl Fault {
+impl BenchError {
     pub(crate) fn io(
         what: &'static str,
         path: impl Into<PathBuf>,
