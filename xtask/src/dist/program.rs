@@ -16,20 +16,24 @@ pub(super) const GLIBC: [u32; 2] = [2, 28];
 /// Zig links against any release of glibc. These are its builds on PyPI, and what passes rustc's flags to it.
 const ZIG: &str = include_str!("zig.txt");
 
-/// Only the last link differs from a usual build.
 pub(super) fn build(is_debug: bool) -> Result<PathBuf> {
     let linker = format!("linker={}", linker()?.display());
     let mut cargo = workspace::cargo();
-    cargo
-        .args(["rustc", "--package", "headroom", "--bin", "headroom"])
-        .args((!is_debug).then_some("--profile=dist"));
+    cargo.args(["rustc", "--package", "headroom", "--bin", "headroom"]);
+    let directory = if is_debug {
+        workspace::target().join("debug")
+    } else {
+        // Cargo would build in `target/dist`, which is emptied for the packages.
+        let target = workspace::target().join("dist-build");
+        cargo.args(["--profile=dist", "--target-dir"]).arg(&target);
+        target.join("dist")
+    };
     // Rust's own linker would look for this machine's glibc.
     cargo.args(["--", "-C", &linker, "-C", "linker-features=-lld", "-C", "strip=symbols"]);
     if !cargo.status().context("cannot run cargo")?.success() {
         bail!("headroom does not build for glibc {}.{}", GLIBC[0], GLIBC[1]);
     }
-    let folder = if is_debug { "debug" } else { "dist" };
-    let program = workspace::target().join(folder).join("headroom");
+    let program = directory.join("headroom");
     check(&program)?;
     Ok(program)
 }
