@@ -205,7 +205,7 @@ def is_shut_down(framework):
     framework.driver._send(
         {"type": "SHUTDOWN", "framework_id": {"value": framework.id}, "shutdown": shutdown})
     framework.until("mild", "TASK_KILLED")
-    assert "forced" in framework.until("stubborn", "TASK_KILLED")["message"]
+    assert "SIGKILL" in framework.until("stubborn", "TASK_KILLED")["message"]
     equal(failure(framework, "ended"), 0)
 
 
