@@ -118,7 +118,7 @@ impl<C: Counters> CgroupKey<C> {
 }
 
 /// Finds the css ID of a cgroup by a linear search (16 bytes per ID), because the kernel has no
-/// function for this. It happens once for each cgroup.
+/// function for this. It is repeated on each read until the cgroup has run.
 fn find(ids: &Mapped<Identity>, inode: u64) -> Option<(u32, Identity)> {
     (0..ids.len())
         .filter_map(|slot| Some((slot as u32, ids.copy(slot)?)))

@@ -92,7 +92,7 @@ fn output_for_programs() {
         (limit["predictor"].as_str(), limit["figures"]["savings"].as_f64()),
         (Some("limit"), Some(0.0))
     );
-    assert!((rows[2]["figures"]["savings"].as_f64().expect("a figure") - 0.1).abs() < 1e-9);
+    assert!((rows[2]["figures"]["savings"].as_f64().expect("a value") - 0.1).abs() < 1e-9);
     options.pop();
     options.push("--csv");
     let csv = simulate(&options).expect("a run");
