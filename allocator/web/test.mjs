@@ -34,7 +34,7 @@ async function cluster() {
   const page = await open("");
   // The lent task has started, and the nodes have measured it.
   await page.locator("h1", { hasText: "are lent, worth" }).waitFor({ timeout: 60_000 });
-  await page.locator(".panel", { hasText: "Who waits" }).locator("a", { hasText: "train" }).waitFor();
+  await page.locator(".panel", { hasText: "What is pending" }).locator("a", { hasText: "train" }).waitFor();
   await picture(page, "cluster");
   await page.getByRole("button", { name: "Stop lending…" }).click();
   await page.getByRole("heading", { name: "Stop lending on all nodes?" }).waitFor();
@@ -113,7 +113,7 @@ async function brokenStream() {
   const loaded = page.waitForEvent("load");
   await page.evaluate(() => document.dispatchEvent(new Event("visibilitychange")));
   await loaded;
-  await page.locator(".fault", { hasText: "newer page" }).waitFor();
+  await page.locator(".fault", { hasText: "newer web UI" }).waitFor();
   await page.context().close();
 }
 

@@ -95,7 +95,7 @@ function Owners({ cluster }: { cluster: Cluster }): JSX.Element {
 }
 
 function Waiting({ cluster: { waiting } }: { cluster: Cluster }): JSX.Element {
-  if (waiting.tasks === 0) return <Panel title="What is pending?" verdict="Nobody." tone="good" />;
+  if (waiting.tasks === 0) return <Panel title="What is pending?" verdict="Nothing." tone="good" />;
   const verdict = <a href={link(["tasks"], { show: "waiting", sort: "age" })}>{plural(waiting.tasks, "task")}.</a>;
   return (
     <Panel title="What is pending?" verdict={verdict} tone="warn">
