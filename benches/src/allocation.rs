@@ -203,6 +203,8 @@ fn requested(cluster: &mut Cluster) -> Result<Duration, BenchError> {
     let offer = cluster.offered()?.1.offer;
     cluster.apply(Command::Want(caller, Vec::new()))?;
     cluster.apply(Command::Decline { caller, offers: vec![offer], refusal: Duration::ZERO })?;
+    // A decline lasts for a step at least, and no step passes here.
+    cluster.apply(Command::Revive(caller, Vec::new()))?;
     Ok(took)
 }
 
@@ -234,5 +236,11 @@ mod tests {
             assert_eq!(latency.count, 60, "{case:?}");
             assert!(latency.max_us > 0.0, "{case:?}");
         }
+    }
+
+    #[test]
+    fn a_framework_can_request_more_often_than_there_are_agents() {
+        let latency = measure_case(Case::Requested, Shape { agents: 5, frameworks: 1 }, 30);
+        assert_eq!(latency.unwrap().count, 30);
     }
 }
