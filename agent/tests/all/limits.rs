@@ -286,7 +286,7 @@ fn a_supervisor_is_small_and_idle() {
     );
     // Nearly all of it are addresses in the program, which a debug build has most of. A supervisor shares
     // them with the process that forked it.
-    assert!(field("status", "RssAnon:") < 3072);
+    assert!(field("status", "RssAnon:") < 2560);
     assert_eq!(field("status", "Threads:"), 1);
     // Once it has seen the task start, nothing wakes it.
     let mut woken = 0;
