@@ -67,6 +67,11 @@ pub(crate) fn container_status(bytes: Option<&[u8]>) -> Option<v1::ContainerStat
     v1::ContainerStatus::decode(bytes?).ok()
 }
 
+/// When the update was made, or `now_ms` if it does not say.
+pub(crate) const fn status_time_ms(status: &TaskStatus, now_ms: u64) -> u64 {
+    if status.timestamp_ms > 0 { status.timestamp_ms } else { now_ms }
+}
+
 pub(crate) fn status_in(agent: AgentId, status: v1::TaskStatus) -> Result<TaskStatus, Wrong> {
     Ok(TaskStatus {
         name: task_name("status.task_id", status.task_id)?,

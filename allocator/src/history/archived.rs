@@ -2,7 +2,7 @@
 
 use super::TaskHistory;
 use crate::{
-    convert::task::{container_status, reason_out, state_out},
+    convert::task::{container_status, reason_out, state_out, status_time_ms},
     jobs::{self, batch},
     lending_report::counter::{Phase, Reading, Subject},
     task_archive::TaskArchive,
@@ -47,7 +47,7 @@ pub(super) fn describe(
     let (task, status) = (&ended.task, &ended.status);
     let container = container_status(status.container.as_deref()).unwrap_or_default();
     TaskArchive {
-        ended_ms: if status.timestamp_ms > 0 { status.timestamp_ms } else { now_ms },
+        ended_ms: status_time_ms(status, now_ms),
         started_ms: history.started_ms(),
         task: task.name.to_string(),
         framework_id: task.framework.to_string(),

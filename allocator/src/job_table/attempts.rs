@@ -1,6 +1,6 @@
 //! The finished attempts of a job's tasks, in the order of their exits.
 
-use crate::convert::task::{container_status, reason_out, state_out};
+use crate::convert::task::{container_status, reason_out, state_out, status_time_ms};
 use headroom_allocator_core::{ids::FrameworkId, tasks::TaskStatus};
 use headroom_proto::v1::TaskAttempt;
 use prost::{DecodeError, Message as _};
@@ -101,7 +101,7 @@ pub(super) fn finished(framework: FrameworkId, status: &TaskStatus, now_ms: u64)
         framework_id: framework.to_string(),
         agent_id: status.agent.map(|agent| agent.to_string()).unwrap_or_default(),
         container_id: container.container_id,
-        finished_ms: Some(if status.timestamp_ms > 0 { status.timestamp_ms } else { now_ms }),
+        finished_ms: Some(status_time_ms(status, now_ms)),
         state: state_out(status.state).into(),
         reason: reason_out(status.reason).into(),
         message: status.message[..status.message.floor_char_boundary(MAX_MESSAGE_BYTES)].to_owned(),

@@ -1,7 +1,7 @@
 //! What the core's effects mean for jobs: they are submitted, their tasks start and exit, and they finish.
 
 use super::{JobTable, Submission, attempts, entry::Entry, result, storage::Key};
-use crate::{jobs::description, task_metadata};
+use crate::{convert::task::status_time_ms, jobs::description, task_metadata};
 use headroom_allocator_core::{
     command::FrameworkInfo,
     effect::{AgentOrder, Effect, Fact, FrameworkEvent, LaunchOrder},
@@ -210,7 +210,7 @@ impl JobTable {
         let node = || status.agent.map(|agent| on(state, agent)).unwrap_or_default();
         match (status.state, status.handle, self.jobs.get_mut(&number)) {
             (TaskState::Running, Some(handle), Some(entry)) => {
-                let at_ms = if status.timestamp_ms > 0 { status.timestamp_ms } else { now_ms };
+                let at_ms = status_time_ms(status, now_ms);
                 entry.active.entry(handle).and_modify(|started| _ = started.get_or_insert(at_ms));
                 self.changed.insert(number);
                 self.batch_updated((id, Some(handle)), status, node, now_ms);
