@@ -7,7 +7,7 @@ mod loads;
 mod network;
 mod sched;
 
-use headroom_test_support::skip;
+use headroom_test_support::{copy_program, skip};
 use std::{fs, os::unix::process::CommandExt, path::Path, process::Command};
 
 use super::{btf::KERNEL_BTF, *};
@@ -171,7 +171,7 @@ fn missing_privileges_are_reported() {
     fs::set_permissions(folder.path(), std::os::unix::fs::PermissionsExt::from_mode(0o755))
         .unwrap();
     let copy = folder.path().join("probe-tests");
-    fs::copy(std::env::current_exe().unwrap(), &copy).unwrap();
+    copy_program(std::env::current_exe().unwrap(), &copy);
     let output = Command::new(&copy)
         .args(["missing_privileges_are_reported", "--nocapture"])
         .env(AS_NOBODY, "1")

@@ -1,7 +1,9 @@
 //! What the tests of all crates share.
 
+mod program;
 mod reference;
 mod skip;
 
+pub use program::{copy_program, write_script};
 pub use reference::{check_reference, table};
 pub use skip::report_skip;

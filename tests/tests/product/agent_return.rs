@@ -1,13 +1,9 @@
 //! Agents return to the cluster though something has changed meanwhile: their node, their state directory,
 //! or who else has a copy of it.
 
-use headroom_test_support::skip;
+use headroom_test_support::{skip, write_script};
 use std::{
-    fs::{self, Permissions},
-    os::unix::fs::{PermissionsExt as _, symlink},
-    path::PathBuf,
-    process::Command,
-    thread::available_parallelism,
+    fs, os::unix::fs::symlink, path::PathBuf, process::Command, thread::available_parallelism,
 };
 
 use headroom_tests::{Cluster, Daemon, Settings, Workspace, can_run, get, program, wait_until};
@@ -150,8 +146,7 @@ fn tasks_end_with_an_agent_that_stops_because_its_machine_does() {
         return;
     }
     let workspace = Workspace::new();
-    let systemctl = workspace.write("systemctl", "#!/bin/sh\necho stopping\n");
-    fs::set_permissions(&systemctl, Permissions::from_mode(0o755)).expect("a program");
+    write_script(workspace.path().join("systemctl"), "#!/bin/sh\necho stopping\n");
     let path = std::env::var("PATH").expect("a path");
     let path = format!("{}:{path}", workspace.path().display());
     let settings = Settings::quick().variable("PATH", &path);

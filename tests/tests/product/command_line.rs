@@ -1,7 +1,8 @@
 //! The command line as a stranger types it.
 
-use std::{fs, os::unix::fs::PermissionsExt as _, path::Path};
+use std::{fs, path::Path};
 
+use headroom_test_support::write_script;
 use headroom_tests::{Cluster, Done, Settings, Started, Workspace, can_run, wait_until};
 use nix::sys::signal::Signal;
 
@@ -15,9 +16,7 @@ fn run_in(at: &Path, cluster: &Cluster, line: &[&str]) -> Done {
 
 /// A script of this directory that anybody may run.
 fn script(dir: &Path, name: &str, text: &str) {
-    let path = dir.join(name);
-    fs::write(&path, text).expect("a script");
-    fs::set_permissions(path, fs::Permissions::from_mode(0o755)).expect("executable");
+    write_script(dir.join(name), text);
 }
 
 #[test]

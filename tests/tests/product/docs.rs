@@ -4,12 +4,10 @@
 //! An HTML comment in the line above a block, which readers do not see, changes that:
 //! `<!-- not run: REASON -->`, or `<!-- keeps running -->` for a daemon in a second terminal.
 
+use headroom_test_support::{copy_program, write_script};
 use std::{
     fs::{self, File},
-    os::unix::{
-        fs::{PermissionsExt as _, symlink},
-        process::CommandExt as _,
-    },
+    os::unix::{fs::symlink, process::CommandExt as _},
     path::{Path, PathBuf},
     process::{Child, Command},
     thread::sleep,
@@ -176,12 +174,11 @@ fn run(document: &str, agent_settings: &str) {
 /// The path with the product's programs first, and a `sudo` for who is root already: the real one would
 /// drop the variables that keep this cluster apart.
 fn path(workspace: &Workspace) -> String {
-    let sudo = workspace.write("sudo", "#!/bin/sh\nexec \"$@\"\n");
-    fs::set_permissions(sudo, fs::Permissions::from_mode(0o755)).expect("permissions");
+    write_script(workspace.path().join("sudo"), "#!/bin/sh\nexec \"$@\"\n");
     let headroom = program("headroom");
     let headroom = Path::new(headroom.get_program());
     // The build's folder may be closed to other users, too.
-    fs::copy(headroom, workspace.path().join("headroom")).expect("a copy");
+    copy_program(headroom, workspace.path().join("headroom"));
     let programs = headroom.parent().expect("a folder");
     let old = std::env::var("PATH").unwrap_or_default();
     format!("{}:{}:{old}", workspace.path().display(), programs.display())

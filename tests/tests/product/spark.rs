@@ -1,8 +1,9 @@
 //! Runs Apache Spark on Headroom, as published: it finds Mesos' scheduler API through our libmesos.
 //! `cargo xtask test spark` installs Spark, builds the library and runs these tests.
 
-use std::{env, fs, os::unix::fs::PermissionsExt as _, path::PathBuf};
+use std::{env, fs, path::PathBuf};
 
+use headroom_test_support::write_script;
 use headroom_tests::{
     Cluster, Memory, Settings, Spark, Started, Workspace, can_run, compile, free_port, source,
     wait_or, wait_until,
@@ -220,9 +221,7 @@ fn home_for_drivers(spark: &Spark, cluster: &Cluster) -> String {
     );
     let class = format!("#!/bin/bash\nexec {real}/spark-class \"$@\"\n");
     for (name, text) in [("spark-submit", submit), ("spark-class", class)] {
-        let file = home.join("bin").join(name);
-        fs::write(&file, text).expect("a script");
-        fs::set_permissions(file, fs::Permissions::from_mode(0o755)).expect("permissions");
+        write_script(home.join("bin").join(name), &text);
     }
     home.display().to_string()
 }

@@ -2,6 +2,7 @@
 //! common programs run in them all the same.
 
 use super::launches::{offer_of, proxy, resources};
+use headroom_test_support::copy_program;
 use headroom_tests::{
     Cluster, Done, MesosFramework, Settings, Started, Workspace, can_run, free_port, wait_for,
 };
@@ -75,7 +76,7 @@ fn a_tokens_tasks_gain_nothing() {
     make_token(&cluster);
     // As `su` and `sudo` are.
     let becomes_root = cluster.workspace.path().join("id");
-    fs::copy("/usr/bin/id", &becomes_root).expect("a copy");
+    copy_program("/usr/bin/id", &becomes_root);
     fs::set_permissions(&becomes_root, fs::Permissions::from_mode(0o4755)).expect("permissions");
     for user in ["root", "nobody"] {
         let status = run(&cluster, user, &["cat", "/proc/self/status"]);
@@ -179,7 +180,7 @@ fn an_agent_without_root_confines_them_too() {
     }
     let workspace = Workspace::new();
     let (copy, state) = (workspace.path().join("headroom"), workspace.path().join("nobody"));
-    fs::copy(headroom_tests::program("headroom").get_program(), &copy).expect("a copy");
+    copy_program(headroom_tests::program("headroom").get_program(), &copy);
     fs::create_dir(&state).expect("a directory");
     chown(&state, Some(NOBODY), Some(NOBODY)).expect("given away");
     let cluster = Cluster::up_with(&Settings::quick(), workspace, state, |up| {
