@@ -29,10 +29,7 @@ impl JobTable {
     /// # Errors
     /// The name is taken.
     pub fn check_name(&self, info: &FrameworkInfo, owner: &str) -> Result<(), Refusal> {
-        // Other frameworks have always been free to share a name.
-        let Some(name) = job_name(&info.name).and(name_of(info)) else { return Ok(()) };
-        let is_project = info.name.starts_with(COMPOSE_PREFIX);
-        self.check_free(name, (owner, &info.principal), is_project)
+        name_of(info).map_or(Ok(()), |_| self.check_free(&info.name, (owner, &info.principal)))
     }
 
     /// The framework of the live job that an earlier attempt of this submission has created.
@@ -46,7 +43,10 @@ impl JobTable {
         })
     }
 
-    fn check_free(&self, name: &str, owner: (&str, &str), is_project: bool) -> Result<(), Refusal> {
+    fn check_free(&self, framework_name: &str, owner: (&str, &str)) -> Result<(), Refusal> {
+        // Other frameworks have always been free to share a name.
+        let Some(name) = job_name(framework_name) else { return Ok(()) };
+        let is_project = framework_name.starts_with(COMPOSE_PREFIX);
         let is_own = |job: &JobRecord| (&*job.owner, &*job.principal) == owner;
         let clashes = |job: &JobRecord| is_own(job) || is_project && job.kind() == JobKind::Compose;
         let holder = self.named(name, &clashes).filter(|entry| entry.holds_name());
@@ -111,8 +111,8 @@ impl JobTable {
                 "{name} was stopped; `headroom job run` starts it"
             )));
         }
-        self.check_free(&name, (&owner, &principal), is_project)?;
         let job = entry.stored.description.clone();
+        self.check_free(&description::decode(&job)?.0.name, (&owner, &principal))?;
         Ok((None, FrameworkInfo { user, principal, job, ..FrameworkInfo::default() }))
     }
 

@@ -51,9 +51,14 @@ async fn a_task_starts_without_its_client_and_again_after_a_failure() {
     server.running.stop().await.unwrap();
 }
 
-/// The first one fails, and runs again before the second one starts.
 #[tokio::test]
 async fn a_job_waits_until_another_one_has_ended_well() {
+    retry_a_dependency(false).await;
+    retry_a_dependency(true).await;
+}
+
+/// The first one fails, and runs again before the second one starts.
+async fn retry_a_dependency(awaits_end: bool) {
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(dir.path()).await;
     let once = |name| v1::JobTask { retries: 0, ..job_task(name) };
@@ -77,7 +82,10 @@ async fn a_job_waits_until_another_one_has_ended_well() {
         after.collect::<Vec<_>>()
     };
     server.until("the second one waits", |cluster| waits(cluster) == ["f"]).await;
-    // Whether its end was noted already or not, it runs again.
+    // Whether its end was noted already or not, it runs again. Both jobs have one name.
+    if awaits_end {
+        server.until("the first one has ended", |cluster| cluster.frameworks.len() == 1).await;
+    }
     let again = v1::Job { again: vec!["first".to_owned()], ..job(Vec::new()) };
     let again = v1::FrameworkInfo { framework_id: first, ..framework(again) };
     drop(server.framework(again).await.unwrap());
