@@ -230,6 +230,7 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> Result<(), D
         gpu_faults,
         docker_absence,
         docker: docker::Requests::new(docker_settings(&config)),
+        directories: crate::directory_probe::DirectoryProber::new(&config),
         registration,
     };
     tokio::select! {

@@ -14,6 +14,7 @@ pub mod containers;
 pub mod cpu_list;
 pub mod daemon;
 pub mod descriptors;
+mod directory_probe;
 pub mod environment;
 mod exec_session;
 mod exec_streams;

@@ -4,6 +4,7 @@
 use crate::{
     allocator_check::{self, Stranger},
     containers::{Layout, docker},
+    directory_probe::DirectoryProber,
     exec_session, gpus,
     identity::IdentityFile,
     logs,
@@ -143,6 +144,7 @@ pub struct Link {
     pub docker_absence: watch::Receiver<Option<String>>,
     /// Answers requests for the node's Docker.
     pub docker: docker::Requests,
+    pub(crate) directories: DirectoryProber,
     /// What the agent's pages say of the link.
     pub registration: watch::Sender<Registration>,
 }
@@ -234,6 +236,7 @@ impl Link {
             tasks: tasks.await.map_err(|_| LinkError::Behind("the task manager has stopped"))?,
             key: self.members.key()?,
             answers_docker: true,
+            probes_directories: true,
             ..hello
         })
     }
@@ -396,6 +399,11 @@ impl Link {
             Down::ToExecutor(said) => self.order(tasks::Message::ToExecutor(said)),
             Down::Acknowledge(acknowledged) => {
                 self.order(tasks::Message::Acknowledge(acknowledged))
+            }
+            Down::ProbeDirectory(probe) => {
+                let up = up.clone();
+                self.directories.probe(probe, move |chunk| _ = send(&up, Up::FileChunk(chunk)));
+                Ok(())
             }
             Down::ReadFile(request) => {
                 let (layout, up) = (self.layout.clone(), up.clone());

@@ -83,6 +83,7 @@ pub fn task(DecodedOrder { order: launch, info }: &DecodedOrder) -> Task {
         shared_gpu: launch.shared_gpu,
         reserved: reserved::parts(launch.reserved.clone()),
         executor,
+        preemption_notice: info.preemption_notice,
         ..amounts(&info.resources.clone().unwrap_or_default())
     };
     let memory_mib = info.limit_memory_mib.unwrap_or(order.amounts.memory_mib());

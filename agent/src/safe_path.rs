@@ -70,7 +70,7 @@ pub(crate) fn open_or_make(
 
 /// Lets the kernel check and own files for `owner` during `make`. Nothing has to be given away
 /// afterwards, when a task could have put something else in its place.
-fn as_owner<T>(owner: Option<(Uid, Gid)>, make: impl FnOnce() -> T) -> T {
+pub(crate) fn as_owner<T>(owner: Option<(Uid, Gid)>, make: impl FnOnce() -> T) -> T {
     let Some((uid, gid)) = owner else { return make() };
     let (own_gid, own_uid) = (setfsgid(gid), setfsuid(uid));
     let made = make();

@@ -265,9 +265,12 @@ impl TaskManager {
 
     /// The order to end a task. The allocator can bound the task's own grace period.
     fn kill(&self, kill: &wire::KillTask) -> Kill {
-        let own_ms = self.tasks.get(kill.handle).and_then(|task| task.grace_ms);
+        let task = self.tasks.get(kill.handle);
+        let own_ms = task.and_then(|task| task.grace_ms);
         let most_ms = kill.max_grace_ms.filter(|most| own_ms.is_none_or(|own| own > *most));
-        Kill { grace_ms: kill.grace_ms.or(most_ms), ..Kill::new(kill.reason.into(), "") }
+        let kill =
+            Kill { grace_ms: kill.grace_ms.or(most_ms), ..Kill::new(kill.reason.into(), "") };
+        task.iter().fold(kill, |kill, task| task.with_notice(kill))
     }
 
     fn apply(&mut self, input: Input) {

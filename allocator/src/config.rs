@@ -105,6 +105,8 @@ pub struct Config {
     pub tls: Tls,
     /// How much to lend.
     pub lending: Lending,
+    /// The partition of Slurm jobs that name none: `"lent"` or `"guaranteed"`. Default: `"lent"` if a node only lends.
+    pub slurm_partition: Option<Partition>,
     /// Mesos' file with the secrets of principals. It is read again when it changes.
     pub credentials: Option<PathBuf>,
     /// Mesos' ACL file. It is read again when it changes.
@@ -117,6 +119,14 @@ pub struct Config {
     /// How many ended frameworks and tasks to remember.
     pub completed: Completed,
     pub log: Log,
+}
+
+/// The kind of resources that a Slurm job runs on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Partition {
+    Lent,
+    Guaranteed,
 }
 
 /// `[tls]`: PEM files, read again when they change.
@@ -162,6 +172,7 @@ impl Default for Config {
             docker_socket: PathBuf::from("/var/run/docker.sock"),
             tls: Tls::default(),
             lending: Lending::default(),
+            slurm_partition: None,
             credentials: None,
             acls: None,
             roles: BTreeMap::new(),

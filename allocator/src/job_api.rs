@@ -1,11 +1,14 @@
 //! The job API: `headroom.v1.Jobs`, and the same as JSON over HTTP.
 
 pub(crate) mod http;
+mod nodes;
 mod queries;
 mod submit;
 mod watch;
 
 use crate::{
+    agents::Directory,
+    config::Partition,
     convert::{task::grace_in, wrong},
     driver::Driver,
     inputs::InputStore,
@@ -39,6 +42,8 @@ pub(crate) struct JobService {
     /// Reads output from the nodes.
     pub(crate) operator: OperatorService,
     pub(crate) inputs: InputStore,
+    pub(crate) directory: Directory,
+    pub(crate) slurm_partition: Option<Partition>,
 }
 
 impl From<ResolveError> for Status {
@@ -104,6 +109,13 @@ impl Jobs for JobService {
         request: Request<v1::ListJobTasksRequest>,
     ) -> Answer<v1::ListJobTasksResponse> {
         self.list_tasks(&Rights::of(&request)?, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn list_job_nodes(
+        &self,
+        request: Request<v1::ListJobNodesRequest>,
+    ) -> Answer<v1::ListJobNodesResponse> {
+        self.list_nodes(&Rights::of(&request)?, request.into_inner()).await.map(Response::new)
     }
 
     async fn wait_job(&self, request: Request<v1::WaitJobRequest>) -> Answer<v1::GetJobResponse> {

@@ -34,7 +34,7 @@ use headroom_allocator_core::{
     ids::{FrameworkId, TaskHandle},
     machine::State,
 };
-use headroom_proto::v1::JobState;
+use headroom_proto::v1::{JobState, TaskAttempt};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -128,6 +128,18 @@ impl JobTable {
     #[must_use]
     pub fn stored_state(&self, number: u64) -> Option<JobState> {
         Some(self.jobs.get(&number)?.stored.record.state())
+    }
+
+    #[must_use]
+    pub fn has_started(&self, number: u64) -> bool {
+        self.jobs.get(&number).is_some_and(|entry| entry.record().started_ms.is_some())
+    }
+
+    /// How many finished attempts of a task got as far as a sandbox.
+    #[must_use]
+    pub fn starts_of(&self, number: u64, task_id: &str) -> usize {
+        let attempts = self.jobs.get(&number).map(|entry| entry.attempts.of_task(task_id));
+        attempts.into_iter().flatten().filter(TaskAttempt::has_sandbox).count()
     }
 
     #[must_use]

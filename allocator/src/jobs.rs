@@ -32,6 +32,7 @@ mod session;
 mod snapshot;
 mod task_exit;
 mod task_updates;
+mod variables;
 pub(crate) mod why;
 
 use crate::{agents::Directory, driver::Driver, rights::Settings};

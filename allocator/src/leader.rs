@@ -135,7 +135,13 @@ pub(crate) async fn lead(
     let operator =
         OperatorService::new(&driver, &directory, peers, &config.state_dir, recorder.clone());
     let inputs = InputStore::open(&driver, peers, &config.state_dir);
-    let service = JobService { driver: driver.clone(), operator, inputs: inputs.clone() };
+    let service = JobService {
+        driver: driver.clone(),
+        operator,
+        inputs: inputs.clone(),
+        directory: directory.clone(),
+        slurm_partition: config.slurm_partition,
+    };
     let routes = services::routes(config, metrics, peers, socket, &directory, service).await?;
     tokio::spawn(members::part_with(driver.clone(), socket.table.clone()));
     let mut jobs = JoinSet::new();

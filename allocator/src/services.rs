@@ -43,7 +43,7 @@ pub(crate) async fn routes(
     directory: &Directory,
     jobs: JobService,
 ) -> Result<Routes, ServeError> {
-    let JobService { driver, operator, inputs } = jobs.clone();
+    let JobService { driver, operator, inputs, .. } = jobs.clone();
     let (driver, epoch) = (&driver, driver.epoch());
     let page = web_ui::routes(driver.clone(), directory.clone(), operator.clone(), config.step);
     let grpc = grpc(

@@ -5,7 +5,7 @@ use clap::Subcommand;
 use crate::{
     agent, agents, allocator, completions, cp, doctor, exec, frameworks, gang, inspect, invite,
     job, join, kill, lending, logs, maintenance, members, owners, proxy, ps, quota, registry,
-    reserve, roles, run, secure, simulate, top, up, wait, why, yarn,
+    reserve, roles, run, secure, simulate, slurm, top, up, wait, why, yarn,
 };
 
 #[derive(Debug, Subcommand)]
@@ -69,6 +69,7 @@ pub(crate) enum Command {
     Teardown(frameworks::TeardownArgs),
     Registry(registry::RegistryArgs),
     Yarn(yarn::YarnArgs),
+    Slurm(slurm::SlurmArgs),
     Simulate(simulate::SimulateArgs),
     Completions(completions::CompletionsArgs),
     /// Print the manual page

@@ -87,6 +87,7 @@ const GROUPS: &[(&str, &[(&str, &str)])] = &[
         &[
             ("frameworks", "List frameworks"),
             ("teardown", "Remove a framework and kill its tasks"),
+            ("slurm", "Install Slurm's commands, for Dask, Nextflow and Snakemake"),
             ("yarn", "Run Hadoop YARN on the cluster"),
         ],
     ),

@@ -53,6 +53,7 @@ mod secure;
 mod sign_in;
 mod signals;
 mod simulate;
+mod slurm;
 mod state;
 mod status;
 mod symlinks;
@@ -114,8 +115,12 @@ fn main() -> ExitCode {
     if supervisor::is_spawner() {
         return supervisor::run_spawner();
     }
+    let arguments: Vec<_> = env::args_os().collect();
+    if let Some(code) = slurm::run_command(&arguments) {
+        return code.into();
+    }
     completions::answer();
-    let cli = help::parse(symlinks::follow(env::args_os().collect()));
+    let cli = help::parse(symlinks::follow(arguments));
     let output = Output::new(cli.json, cli.color);
     let failed = |failure: Failure| {
         output::report(&failure, failure.code(), output);
@@ -177,6 +182,7 @@ fn dispatch(command: Command, address: &Allocators, output: Output) -> Result<u8
         Command::Completions(args) => completions::completions(&args, output)?,
         Command::Manual => manual::manual(output)?,
         Command::Simulate(args) => simulate::simulate(&args, output)?,
+        Command::Slurm(args) => slurm::slurm(&args, output)?,
         Command::Version => version::version(output)?,
         Command::Key(args) => members::key(&args, output)?,
         Command::Secure(args) if args.is_local() => secure::replace_key(&args, output)?,
@@ -273,6 +279,7 @@ async fn ask(command: Command, address: &Allocators, output: Output) -> Result<u
         | Command::Completions(_)
         | Command::Manual
         | Command::Simulate(_)
+        | Command::Slurm(_)
         | Command::Version => {}
     }
     Ok(exit::OK)

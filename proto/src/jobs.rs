@@ -16,6 +16,16 @@ pub const MAX_INPUT_BYTES: u64 = 2 << 30;
 pub const BATCH_TIME: Duration = Duration::from_millis(500);
 pub const MAX_BATCH_TASKS: usize = 128;
 
+/// The variables of `JobTask.with_job_variables`, and the index of an array's task.
+pub const JOB_VARIABLE: &str = "HEADROOM_JOB";
+pub const NODE_VARIABLE: &str = "HEADROOM_NODE";
+pub const RESTARTS_VARIABLE: &str = "HEADROOM_RESTARTS";
+pub const INDEX_VARIABLE: &str = "HEADROOM_INDEX";
+/// See `DirectoryAccess.grant`.
+pub const GRANTS_VARIABLE: &str = "HEADROOM_DIRECTORY_GRANTS";
+/// See `ClientDirectory.marker`.
+pub const MARKER_PREFIX: &str = ".headroom-probe-";
+
 /// As a task's memory limit: more than any node has.
 pub const NO_LIMIT_MIB: f64 = 1e9;
 /// The attribute of nodes that can run Docker containers.

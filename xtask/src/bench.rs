@@ -22,6 +22,7 @@ enum What {
     Allocate,
     Harm,
     Jobs,
+    Slurm,
     #[value(hide = true)]
     Lending,
     #[value(hide = true)]
@@ -40,7 +41,7 @@ pub(crate) struct Arguments {
     /// Run only this benchmark: allocation, loopback, polling, encryption, slow-clients, page,
     /// lending-off, mesos, restart, failover, agent-restart, criterion, switch or agent;
     /// with `allocate`: cycles, forever, placements, mixed, quota, sorter, memory or why;
-    /// with `jobs`: throughput, growth, queries or inputs
+    /// with `jobs`: throughput, growth, queries or inputs; with `slurm`: throughput or squeue
     #[arg(long, value_name = "NAME")]
     only: Option<String>,
     /// Take fewer samples in less time; the metrics are not worth quoting
@@ -61,6 +62,10 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
         Some(What::Jobs) => {
             let Arguments { only, quick, json, .. } = arguments;
             return job_bench::run(&programs()?, only.as_deref(), *quick, *json);
+        }
+        Some(What::Slurm) => {
+            let Arguments { only, quick, json, .. } = arguments;
+            return job_bench::slurm::run(&programs()?, only.as_deref(), *quick, *json);
         }
         Some(What::Lending) => return harm(arguments, Some(harm::Row::CpuTasks)),
         Some(What::Others) => return harm(arguments, Some(harm::Row::Cpu)),

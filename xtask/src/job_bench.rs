@@ -3,6 +3,7 @@
 mod hyperqueue;
 mod inputs;
 mod node;
+pub(crate) mod slurm;
 
 use crate::{demo::stop, harm::Summary};
 use anyhow::{Result, bail};
@@ -54,6 +55,11 @@ pub(crate) fn run(
             _ => inputs::measure(tasks / 10)?,
         });
     }
+    print(rows, as_json);
+    Ok(())
+}
+
+fn print(rows: Vec<Row>, as_json: bool) {
     if as_json {
         println!("{}", serde_json::json!({ "rows": rows }));
     } else {
@@ -61,7 +67,6 @@ pub(crate) fn run(
             println!("{what:<62} {median:>9.3}   {values:.3?}");
         }
     }
-    Ok(())
 }
 
 /// Both run one task on each CPU at a time.

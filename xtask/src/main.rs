@@ -24,6 +24,7 @@ mod test_ml;
 mod test_packages;
 mod test_server;
 mod test_skips;
+mod test_slurm;
 mod test_web_ui;
 mod test_yarn;
 mod toolchain;

@@ -8,7 +8,7 @@ use anyhow::{Context as _, Result, bail};
 use crate::{
     prebuilt, test_binaries, test_closed, test_compose, test_java,
     test_mesos::{self, HA_KILLS},
-    test_ml, test_packages, test_server, test_web_ui, test_yarn, workspace,
+    test_ml, test_packages, test_server, test_slurm, test_web_ui, test_yarn, workspace,
 };
 
 #[derive(clap::Args)]
@@ -19,6 +19,7 @@ pub(crate) struct Arguments {
     /// `drill` kills each daemon 25 times instead of 3; `ha` kills 100 leading allocators instead of 3;
     /// `security` tries what callers have no right to, and prints each refusal; `packages` installs and removes
     /// what `cargo xtask dist` made; `server` runs its package on a Debian with systemd and Docker in qemu;
+    /// `slurm` runs the clients of Slurm, and `slurm-short` only Dask and submitit;
     /// `compose` compares containers with those of Docker Compose
     filter: Option<String>,
 }
@@ -26,7 +27,7 @@ pub(crate) struct Arguments {
 type Own = (&'static str, fn() -> Result<()>);
 
 /// Tests that need other people's programs, by the filter that selects them.
-const OWN: [Own; 8] = [
+const OWN: [Own; 10] = [
     (test_closed::WORD, test_closed::run),
     (test_compose::WORD, test_compose::run),
     (test_mesos::WORD, test_mesos::run),
@@ -34,6 +35,8 @@ const OWN: [Own; 8] = [
     (test_packages::WORD, test_packages::run),
     (test_web_ui::WORD, test_web_ui::run),
     (test_server::WORD, test_server::run),
+    (test_slurm::WORD, test_slurm::run),
+    (test_slurm::SHORT_WORD, test_slurm::run_short),
     (test_yarn::WORD, test_yarn::run),
 ];
 

@@ -1,6 +1,9 @@
 //! Which tasks are isolated from their node, and what they see of it. `supervisor/isolation` carries it out.
 
+mod grants;
 pub mod local_proof;
+
+pub(crate) use grants::DirectoryGrants;
 
 use super::{ContainerSpec, Layout};
 use crate::{
@@ -8,6 +11,7 @@ use crate::{
     config::{Config, IsolationMode},
     supervisor::TaskUser,
 };
+use headroom_proto::jobs::GRANTS_VARIABLE;
 use nix::unistd::{Uid, User};
 use serde::{Deserialize, Serialize};
 use std::{
@@ -33,6 +37,16 @@ pub struct Isolation {
     pub hidden_paths: Vec<PathBuf>,
     /// Shared with the node. Everything else is read-only.
     pub writable_paths: Vec<PathBuf>,
+    /// Shared too, because its launcher has proved that it writes there anyway. Without symbolic links.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub granted_dir: Option<PathBuf>,
+}
+
+impl Isolation {
+    /// The directories of the node in which the task may write.
+    pub(crate) fn shared(&self) -> impl Iterator<Item = &PathBuf> {
+        self.writable_paths.iter().chain(&self.granted_dir)
+    }
 }
 
 /// The node's rule for isolating tasks.
@@ -40,6 +54,7 @@ pub struct Isolation {
 pub(crate) struct IsolationPolicy {
     /// `None`: no task is isolated.
     isolation: Option<Isolation>,
+    grants: DirectoryGrants,
     /// The allocator confines nobody who calls from its own machine, which may not be this one.
     pub(crate) is_allocator_remote: bool,
 }
@@ -56,9 +71,13 @@ impl IsolationPolicy {
             }
             let always = ALWAYS_HIDDEN.iter().map(PathBuf::from);
             let hidden_paths = always.chain(config.hidden_paths.iter().cloned()).collect();
-            Isolation { hidden_paths, writable_paths: config.writable_paths.clone() }
+            Isolation {
+                hidden_paths,
+                writable_paths: config.writable_paths.clone(),
+                granted_dir: None,
+            }
         });
-        Self { isolation, is_allocator_remote: false }
+        Self { isolation, grants: DirectoryGrants::new(config), is_allocator_remote: false }
     }
 
     pub(crate) const fn is_on(&self) -> bool {
@@ -68,6 +87,7 @@ impl IsolationPolicy {
     /// Isolates the container if it is a lent process from another machine.
     pub(crate) fn apply(&self, spec: &mut ContainerSpec) {
         let proof = spec.env.remove(local_proof::VARIABLE);
+        let grants = spec.env.remove(GRANTS_VARIABLE).unwrap_or_default();
         let is_lent_process = spec.class == Class::Revocable && spec.docker.is_none();
         let may_be_remote = spec.no_new_privs || self.is_allocator_remote;
         let Some(isolation) = self.isolation.as_ref().filter(|_| is_lent_process && may_be_remote)
@@ -79,6 +99,8 @@ impl IsolationPolicy {
             return;
         }
         let mut isolation = isolation.clone();
+        isolation.granted_dir =
+            user.as_ref().ok().and_then(|uid| self.grants.verify(&grants, *uid));
         isolation.hidden_paths.extend(user.ok().and_then(home_of_person));
         spec.isolation = Some(isolation);
         // With capabilities it could undo its mounts.

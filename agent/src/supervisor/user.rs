@@ -3,7 +3,9 @@
 use std::ffi::CString;
 
 use crate::containers::ContainerSpec;
-use nix::unistd::{Gid, Group, Uid, User, geteuid, getgrouplist, setgroups, setresgid, setresuid};
+use nix::unistd::{
+    Gid, Group, Uid, User, geteuid, getgrouplist, getgroups, setgroups, setresgid, setresuid,
+};
 
 /// The user without rights (the kernel's `overflowuid`).
 const NOBODY: &str = "65534";
@@ -76,6 +78,21 @@ impl TaskUser {
 
     pub(crate) fn ids(&self) -> (Uid, Gid) {
         (self.uid, self.gid)
+    }
+
+    /// Has the kernel check this thread's file access for `user` during `act`. A file server may refuse root.
+    pub(crate) fn with_file_access<T>(user: Option<&TaskUser>, act: impl FnOnce() -> T) -> T {
+        let Some(user) = user else { return act() };
+        let set_groups = |groups: &[Gid]| {
+            let groups: Vec<_> = groups.iter().map(|group| group.as_raw()).collect();
+            // SAFETY: the kernel reads this many IDs. Unlike the C library's function, it changes only this thread.
+            unsafe { libc::syscall(libc::SYS_setgroups, groups.len(), groups.as_ptr()) };
+        };
+        let own = getgroups().unwrap_or_default();
+        set_groups(&user.groups);
+        let done = crate::safe_path::as_owner(Some(user.ids()), act);
+        set_groups(&own);
+        done
     }
 
     /// Becomes the user, for good: groups first, as a plain user may not change them.

@@ -7,6 +7,7 @@ use super::{
 use crate::{convert::agent::Introduction, driver::AgentLink};
 use headroom_allocator_core::ids::AgentId;
 use headroom_proto::v1::{self, allocator_message::Message as Out};
+use prost::Message as _;
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -112,6 +113,20 @@ impl Directory {
     /// Whether the agent is connected, and of a release that ignores requests for its Docker.
     pub(super) fn ignores_docker_requests(&self, agent: AgentId) -> bool {
         self.lock().get(&agent).is_some_and(|known| !known.introduction.answers_docker)
+    }
+
+    /// Asks an agent whether its tasks can work in a directory. `None`: it does not answer now.
+    pub(crate) async fn probe(
+        &self,
+        agent: AgentId,
+        probe: v1::ProbeDirectory,
+    ) -> Option<v1::DirectoryAccess> {
+        if !self.lock().get(&agent)?.introduction.probes_directories {
+            let problem = "its agent is too old; upgrade it".to_owned();
+            return Some(v1::DirectoryAccess { problem, ..v1::DirectoryAccess::default() });
+        }
+        let request = |request_id| Out::ProbeDirectory(v1::ProbeDirectory { request_id, ..probe });
+        v1::DirectoryAccess::decode(&*self.ask(agent, request).await.ok()?.data).ok()
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<AgentId, Known>> {

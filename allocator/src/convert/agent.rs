@@ -50,6 +50,7 @@ pub(crate) struct Introduction {
     /// Fingerprint of the key that it will prove. Empty: it knows of no keys.
     pub(crate) key: String,
     pub(crate) answers_docker: bool,
+    pub(crate) probes_directories: bool,
 }
 
 pub(crate) fn hello_in(
@@ -99,6 +100,7 @@ pub(crate) fn hello_in(
         address: plain("hello.address", hello.address, MAX_NAME_BYTES)?,
         key: plain("hello.key", hello.key, MAX_NAME_BYTES)?,
         answers_docker: hello.answers_docker,
+        probes_directories: hello.probes_directories,
     };
     let hostname = plain("hello.hostname", hello.hostname, MAX_NAME_BYTES)?;
     let instance = plain("hello.instance", hello.instance, MAX_NAME_BYTES)?;

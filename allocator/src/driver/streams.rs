@@ -211,8 +211,10 @@ impl Streams {
 
     fn drop_framework(&mut self, framework: FrameworkId) {
         let Some(stream) = self.frameworks.remove(&framework) else { return };
-        warn!(%framework, "closed the stream of a framework that does not read");
-        self.metrics.streams_dropped.inc();
+        if !stream.outlet.is_unread() {
+            warn!(%framework, "closed the stream of a framework that does not read");
+            self.metrics.streams_dropped.inc();
+        }
         let session = stream.session;
         self.gone.push(Command::FrameworkGone(Caller { framework, session }));
     }

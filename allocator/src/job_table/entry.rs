@@ -17,6 +17,7 @@ use std::{
 };
 
 const MAX_COMMAND_CHARS: usize = 200;
+const MAX_LABELS_BYTES: usize = 4 << 10;
 const MAX_NODES: usize = 10;
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -114,6 +115,7 @@ impl Entry {
         record.failures = job.tasks.iter().filter_map(|one| Some(one.recent_failures?.count)).sum();
         if let [one] = &job.tasks[..] {
             record.command = command_line(one);
+            record.labels = labels(one);
         }
         record.waits_for = job.earlier;
     }
@@ -197,6 +199,13 @@ pub(super) fn counts(job: &Job) -> JobCounts {
         counts.cancelled += count_of(JobTaskEnd::Stopped);
     }
     counts
+}
+
+fn labels(one: &JobTask) -> BTreeMap<String, String> {
+    let labels = one.task.as_ref().map(|task| &task.labels);
+    let bytes: usize =
+        labels.into_iter().flatten().map(|(key, value)| key.len() + value.len()).sum();
+    labels.filter(|_| bytes <= MAX_LABELS_BYTES).cloned().unwrap_or_default()
 }
 
 fn command_line(one: &JobTask) -> String {

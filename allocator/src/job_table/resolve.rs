@@ -6,6 +6,7 @@ use headroom_allocator_core::{
     machine::State,
 };
 use headroom_proto::v1::{JobKind, JobRecord, JobSelector, ListJobsRequest, ListJobsResponse};
+use std::collections::BTreeSet;
 use thiserror::Error;
 
 /// Who asks.
@@ -134,14 +135,20 @@ impl JobTable {
         most: usize,
     ) -> ListJobsResponse {
         let below = if request.page == 0 { u64::MAX } else { request.page };
+        let named: BTreeSet<_> = request.numbers.iter().copied().collect();
         let numbers: Box<dyn DoubleEndedIterator<Item = &u64>> = match request.all {
+            _ if !named.is_empty() => Box::new(named.range(..below)),
             true => Box::new(self.jobs.range(..below).map(|(number, _)| number)),
             false => Box::new(self.live.range(..below)),
         };
         let is = |wanted: &str, has: &str| wanted.is_empty() || wanted == has;
         let entries = numbers.rev().filter_map(|number| self.jobs.get(number)).filter(|entry| {
             let job = entry.record();
-            is(&request.owner, &job.owner) && is(&request.name, &job.name) && viewer.sees(job)
+            is(&request.owner, &job.owner)
+                && is(&request.name, &job.name)
+                && (request.label.is_empty() || job.labels.contains_key(&request.label))
+                && job.finished_ms.is_none_or(|ms| request.all && ms >= request.finished_since_ms)
+                && viewer.sees(job)
         });
         let jobs = entries.map(|entry| entry.view(state));
         let mut jobs =

@@ -3,14 +3,16 @@
 mod batches;
 
 use headroom_jobs::array::{ArrayError, Indices, Range};
-use headroom_proto::v1::{ArrayBatch, ArrayRetry, IndexRange, Job, JobTask, JobTaskEnd};
+use headroom_proto::{
+    jobs::INDEX_VARIABLE,
+    v1::{ArrayBatch, ArrayRetry, IndexRange, Job, JobTask, JobTaskEnd},
+};
 use std::collections::BTreeMap;
 
 /// Maximum number of tasks that are held one by one. A job that is one array may have more ([`sole`]).
 pub(crate) const MAX_SPREAD_TASKS: usize = 10_000;
 /// Maximum number of tasks of an array that have failed and start again.
 pub(super) const MAX_RETRIES: usize = 1_000;
-pub(super) const INDEX_VARIABLE: &str = "HEADROOM_INDEX";
 /// Beside the end, in one byte.
 const OUTDATED: u8 = 0x80;
 const NEVER_LAUNCHED: u8 = 0x40;

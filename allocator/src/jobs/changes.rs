@@ -79,12 +79,13 @@ fn renew(
     let fresh = array::sole(&job).filter(|_| before.is_none() && job.starts_at_once);
     if let Some(mut array) = fresh.and_then(Array::of) {
         (0..array.count()).for_each(|position| array.queue(position, false));
-        let v1::Job { earlier, submitter, .. } = job;
+        let v1::Job { earlier, submitter, is_paused, .. } = job;
         let tasks = vec![array.description()];
         return Ok(v1::Job {
             tasks,
             earlier,
             submitter,
+            is_paused,
             starts_at_once: true,
             ..v1::Job::default()
         });

@@ -158,6 +158,12 @@ impl JobController {
         self.job.earlier.is_empty() && !self.is_held && !self.job.is_paused
     }
 
+    #[must_use]
+    pub fn wants_job_variables(&self) -> bool {
+        let template = self.window.iter().map(|window| window.array.template());
+        template.chain(&self.job.tasks).any(|one| one.with_job_variables)
+    }
+
     /// Whether its last call has ended the framework.
     #[must_use]
     pub const fn has_ended(&self) -> bool {

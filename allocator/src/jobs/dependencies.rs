@@ -44,7 +44,7 @@ fn find(
     viewer: &Viewer,
     named: EarlierJob,
 ) -> Result<(Owned, EarlierJob), Status> {
-    let EarlierJob { number, framework_id, name, any_result } = named.clone();
+    let EarlierJob { number, framework_id, name, any_result, .. } = named.clone();
     let selector = JobSelector { number, framework_id, name, ..JobSelector::default() };
     let job = match jobs.resolve(viewer, &selector) {
         Ok(selected) if selected.task_id.is_none() => jobs.record(state, selected.number),
@@ -64,7 +64,7 @@ fn find(
     }
     let owner = Owned { user: job.user, principal: job.principal };
     let (number, framework_id, name) = (job.number, job.framework_id, job.name);
-    Ok((owner, EarlierJob { framework_id, name, number, any_result }))
+    Ok((owner, EarlierJob { framework_id, name, number, ..named }))
 }
 
 /// Whether the wait for it is over.
@@ -73,8 +73,13 @@ pub(super) fn is_met(state: &State, jobs: &JobTable, earlier: &EarlierJob) -> bo
     let number =
         Some(earlier.number).filter(|number| *number > 0).or_else(|| jobs.of_framework(id?));
     if let Some(number) = number {
-        let is_enough =
-            |it: JobState| it == JobState::Succeeded || earlier.any_result && it.is_final();
+        let is_enough = |it: JobState| match it {
+            JobState::Succeeded => !earlier.except_success,
+            _ => {
+                earlier.any_result
+                    && (it.is_final() || earlier.or_started && jobs.has_started(number))
+            }
+        };
         return jobs.stored_state(number).map_or(earlier.any_result, is_enough);
     }
     let Some(id) = id.filter(|id| !state.frameworks.contains_key(id)) else { return false };

@@ -44,7 +44,7 @@ pub(super) fn renew(
         keep_places(&mut job, before)?;
     }
     job.keeps_other_services = false;
-    job.is_paused = before.as_ref().is_some_and(|before| before.is_paused);
+    job.is_paused = before.as_ref().map_or(job.is_paused, |before| before.is_paused);
     job.counted_handles = before.map(|before| before.counted_handles).unwrap_or_default();
     job.again.clear();
     job.undone.clear();

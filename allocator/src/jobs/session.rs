@@ -3,6 +3,7 @@
 use super::{
     admission,
     controller::{Call, JobController, Now},
+    variables,
 };
 use crate::{
     agents::Directory,
@@ -166,6 +167,11 @@ impl Session {
                 // The task may be gone by now, and nothing depends on the answer.
                 Command::Acknowledge { .. } | Command::Resize(..) | Command::OperatorKill(..) => {
                     self.driver.tell(*command).await;
+                }
+                command @ Command::Accept { .. } if self.controller.wants_job_variables() => {
+                    let command =
+                        self.driver.peek_jobs(|state, jobs| variables::add(state, jobs, command));
+                    self.driver.call(self.restrict(command.await?).await?).await?;
                 }
                 command => _ = self.driver.call(self.restrict(command).await?).await?,
             },

@@ -2,7 +2,7 @@
 
 use headroom_allocator_core::machine::Machine;
 use headroom_jobs::restart::End;
-use headroom_proto::v1::{Reason, TaskState, TaskStatus};
+use headroom_proto::v1::{JobTask, Reason, TaskState, TaskStatus};
 
 /// `None`: it has not ended.
 pub(super) fn of(status: &TaskStatus) -> Option<End> {
@@ -19,6 +19,22 @@ pub(super) fn of(status: &TaskStatus) -> Option<End> {
         | TaskState::Killing
         | TaskState::Unreachable => None,
     }
+}
+
+/// As [`of`], by the rules that this task has of its own.
+pub(super) fn of_task(one: &JobTask, status: &TaskStatus) -> Option<End> {
+    // A launch that was refused or killed before its program ran, or that no node knows, has not used up its start.
+    let has_run = match status.reason() {
+        Reason::AgentLost | Reason::AgentRestarted | Reason::AgentGone => true,
+        _ => status.exit_code.or(status.signal).is_some(),
+    };
+    Some(match of(status)? {
+        End::Displaced if one.no_requeue && has_run => End::Failed,
+        End::Failed if one.requeue_signal > 0 && status.signal == Some(one.requeue_signal) => {
+            End::Displaced
+        }
+        end => end,
+    })
 }
 
 /// Whether the task can never start as it is described. Its ID is in use while a node that returns reports the end of
@@ -48,6 +64,26 @@ fn by_reason(reason: Reason) -> End {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_task_can_forbid_a_requeue_or_ask_for_one() {
+        let killed = |state: TaskState, reason: Reason, signal| TaskStatus {
+            state: state.into(),
+            reason: reason.into(),
+            signal,
+            ..TaskStatus::default()
+        };
+        let once = JobTask { no_requeue: true, ..JobTask::default() };
+        let preempted = |signal| killed(TaskState::Killed, Reason::Preempted, signal);
+        assert_eq!(of_task(&once, &preempted(Some(15))), Some(End::Failed));
+        assert_eq!(of_task(&once, &preempted(None)), Some(End::Displaced), "it has not run");
+        let lost = killed(TaskState::Lost, Reason::AgentLost, None);
+        assert_eq!(of_task(&once, &lost), Some(End::Failed));
+        let asking = JobTask { requeue_signal: 26, ..JobTask::default() };
+        let failed = |signal| killed(TaskState::Failed, Reason::CommandFailed, Some(signal));
+        assert_eq!(of_task(&asking, &failed(26)), Some(End::Displaced));
+        assert_eq!(of_task(&asking, &failed(9)), Some(End::Failed));
+    }
 
     #[test]
     fn only_people_stop_a_job() {

@@ -108,9 +108,8 @@ pub(super) fn failure(status: &TaskStatus) -> String {
     format!("{} {how}", status.task_id)
 }
 
-/// `is_outdated`: it runs by an earlier description, which may have had no check.
-pub(super) fn of(status: &TaskStatus, is_outdated: bool) -> TaskEvent {
-    if let Some(end) = task_exit::of(status) {
+pub(super) fn of(status: &TaskStatus, one: &JobTask) -> TaskEvent {
+    if let Some(end) = task_exit::of_task(one, status) {
         return TaskEvent::Ended(end);
     }
     if status.state() != TaskState::Running {
@@ -123,7 +122,8 @@ pub(super) fn of(status: &TaskStatus, is_outdated: bool) -> TaskEvent {
         Kind::Tcp(result) => result.succeeded == Some(true),
     });
     // An agent with very many tasks returns without their last updates.
-    let is_unknown = is_outdated && verdict(status).is_none() || status.container.is_none();
+    // An earlier description may have had no check.
+    let is_unknown = one.outdated && verdict(status).is_none() || status.container.is_none();
     let is_answer = status.reason() == v1::Reason::Reconciliation;
     TaskEvent::Runs { is_healthy: checked.or((is_answer && is_unknown).then_some(true)) }
 }

@@ -46,7 +46,13 @@ fn for_others(subject: &str, jobs: &[EarlierJob]) -> Option<(String, Vec<String>
         )
     };
     let condition = |one: &EarlierJob| {
-        format!("{} has {}", one.name, if one.any_result { "finished" } else { "succeeded" })
+        let event = match one {
+            EarlierJob { any_result: false, .. } => "succeeded",
+            EarlierJob { or_started: true, .. } => "started",
+            EarlierJob { except_success: true, .. } => "failed",
+            _ => "finished",
+        };
+        format!("{} has {event}", one.name)
     };
     let conditions: Vec<_> = jobs.iter().map(condition).collect();
     let summary = format!("{subject} starts once {}", conditions.join(" and "));

@@ -62,7 +62,7 @@ const fn some(act: Act) -> Need {
 }
 
 /// All methods of `headroom.v1`.
-const METHODS: [(&str, Need); 66] = [
+const METHODS: [(&str, Need); 67] = [
     ("AgentLink/Connect", Need::Link),
     ("AgentLink/Attach", Need::Link),
     ("Access/Join", Need::Invitation),
@@ -80,6 +80,7 @@ const METHODS: [(&str, Need); 66] = [
     ("Jobs/GetJob", Need::Nothing),
     ("Jobs/ListJobs", Need::Nothing),
     ("Jobs/ListJobTasks", Need::Nothing),
+    ("Jobs/ListJobNodes", Need::Nothing),
     ("Jobs/WaitJob", Need::Nothing),
     ("Jobs/WatchJob", Need::Nothing),
     ("Jobs/CancelJob", Need::Ownership),

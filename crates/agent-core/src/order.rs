@@ -37,6 +37,9 @@ pub struct StoredOrder {
     /// The id in the environment of an executor. `None`: the task is no executor.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub executor: Option<String>,
+    /// As in `TaskInfo`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub preemption_notice: bool,
 }
 
 /// Tasks that are launched together, by handles.

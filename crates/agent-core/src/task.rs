@@ -8,6 +8,9 @@ use crate::{
 use headroom_allocator_core::{tasks::TaskState, time::Time};
 use uuid::Uuid;
 
+/// Owners still get everything back within a second.
+const PREEMPTION_NOTICE_MS: u64 = 750;
+
 /// Where a task runs. Executors are named by their handles.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Place {
@@ -105,6 +108,13 @@ impl Task {
             request: None,
             unconfirmed: Vec::new(),
         }
+    }
+
+    /// The kill for a switch that has turned lending off. Unlike one for memory, it can wait a moment.
+    #[must_use]
+    pub fn with_notice(&self, kill: Kill) -> Kill {
+        let is_owed = self.order.preemption_notice && kill.is_immediate_preemption();
+        if is_owed { Kill { grace_ms: Some(PREEMPTION_NOTICE_MS), ..kill } } else { kill }
     }
 
     /// The task as an earlier agent left it. `updates`: `None` if the document is damaged. Then the task

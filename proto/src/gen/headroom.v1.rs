@@ -1218,6 +1218,9 @@ pub struct TaskInfo {
     /// Each has a sandbox of its own. At most 128, and only for what gets ContainerStatus.run_ms.
     #[prost(message, repeated, tag = "35")]
     pub batch: ::prost::alloc::vec::Vec<BatchTask>,
+    /// When lending is switched off, it gets SIGTERM 750 ms before SIGKILL. A kill for memory never waits.
+    #[prost(bool, tag = "36")]
+    pub preemption_notice: bool,
     /// Only for executors and their tasks, if a Mesos framework launched them.
     #[prost(message, optional, tag = "30")]
     pub mesos: ::core::option::Option<Mesos>,
@@ -2132,6 +2135,9 @@ pub struct Hello {
     /// The agent answers AskDocker.
     #[prost(bool, tag = "17")]
     pub answers_docker: bool,
+    /// The agent answers ProbeDirectory.
+    #[prost(bool, tag = "18")]
+    pub probes_directories: bool,
 }
 /// A signal that the agent cannot measure, with the reason.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2489,7 +2495,7 @@ pub struct FileChunk {
 pub struct AllocatorMessage {
     #[prost(
         oneof = "allocator_message::Message",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 20, 21, 22, 23, 24, 25, 26, 27"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 20, 21, 22, 23, 24, 25, 26, 27, 28"
     )]
     pub message: ::core::option::Option<allocator_message::Message>,
 }
@@ -2529,7 +2535,49 @@ pub mod allocator_message {
         AskDocker(super::AskDocker),
         #[prost(message, tag = "27")]
         ForgetCpuPeaks(super::ForgetCpuPeaks),
+        #[prost(message, tag = "28")]
+        ProbeDirectory(super::ProbeDirectory),
     }
+}
+/// The answer is a FileChunk with an encoded DirectoryAccess.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ProbeDirectory {
+    #[prost(uint64, tag = "1")]
+    pub request_id: u64,
+    #[prost(string, tag = "2")]
+    pub user: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "3")]
+    pub directory: ::core::option::Option<ClientDirectory>,
+}
+/// A directory of a client's machine. A node sees the same one if it finds the marker at this path.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClientDirectory {
+    /// Absolute.
+    #[prost(string, tag = "1")]
+    pub path: ::prost::alloc::string::String,
+    /// An empty file that the client has just created there: `.headroom-probe-` and 32 random hexadecimal digits.
+    #[prost(string, tag = "2")]
+    pub marker: ::prost::alloc::string::String,
+    /// Compared instead, if the client cannot write there.
+    #[prost(uint64, tag = "3")]
+    pub inode: u64,
+}
+/// Whether a node's tasks can work in a ClientDirectory.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DirectoryAccess {
+    /// Why none can. Empty: they can.
+    #[prost(string, tag = "1")]
+    pub problem: ::prost::alloc::string::String,
+    /// Why lent ones cannot, on a node that isolates them.
+    #[prost(string, tag = "2")]
+    pub lent_problem: ::prost::alloc::string::String,
+    /// The path on the node, without symbolic links.
+    #[prost(string, tag = "3")]
+    pub real_path: ::prost::alloc::string::String,
+    /// Lets an isolated task of this user write there, if its variable HEADROOM_DIRECTORY_GRANTS has the line
+    /// `GRANT:REAL_PATH`. Grants of several nodes are separated by commas.
+    #[prost(string, tag = "4")]
+    pub grant: ::prost::alloc::string::String,
 }
 /// See Operator.ForgetCpuPeaks.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3369,7 +3417,7 @@ pub struct Job {
     /// rights for them.
     #[prost(string, tag = "13")]
     pub submitter: ::prost::alloc::string::String,
-    /// Set by Jobs.PauseJob.
+    /// Set by Jobs.PauseJob. A new job may have it too.
     #[prost(bool, tag = "14")]
     pub is_paused: bool,
 }
@@ -3399,6 +3447,12 @@ pub struct EarlierJob {
     /// The wait also ends when that job has failed or was cancelled.
     #[prost(bool, tag = "4")]
     pub any_result: bool,
+    /// With `any_result`: but not when it has succeeded.
+    #[prost(bool, tag = "5")]
+    pub except_success: bool,
+    /// With `any_result`: and already when its first task has started.
+    #[prost(bool, tag = "6")]
+    pub or_started: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct JobTask {
@@ -3500,6 +3554,16 @@ pub struct JobTask {
     pub batches: ::prost::alloc::vec::Vec<ArrayBatch>,
     #[prost(uint32, tag = "34")]
     pub last_batch: u32,
+    /// It counts as a failure if the task is preempted, or its node is drained or lost.
+    #[prost(bool, tag = "35")]
+    pub no_requeue: bool,
+    /// If this signal ends its main process, it starts again as after a preemption. 0: none does.
+    #[prost(int32, tag = "36")]
+    pub requeue_signal: i32,
+    /// Each start gets the job's number in HEADROOM_JOB, its node's hostname in HEADROOM_NODE, and the number of its
+    /// earlier starts in HEADROOM_RESTARTS.
+    #[prost(bool, tag = "37")]
+    pub with_job_variables: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ArrayBatch {
@@ -9719,6 +9783,12 @@ pub struct JobRecord {
     /// As in FrameworkInfo. Only for jobs that the allocator runs.
     #[prost(int32, tag = "23")]
     pub priority: i32,
+    /// Those of its only task or array, if they take at most 4 KiB.
+    #[prost(btree_map = "string, string", tag = "24")]
+    pub labels: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
 }
 /// Numbers of tasks.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -9856,6 +9926,14 @@ pub struct ListJobsRequest {
     /// `next_page` of the last answer.
     #[prost(uint64, tag = "6")]
     pub page: u64,
+    /// More filters: one of these numbers, and a label with this key.
+    #[prost(uint64, repeated, tag = "7")]
+    pub numbers: ::prost::alloc::vec::Vec<u64>,
+    #[prost(string, tag = "8")]
+    pub label: ::prost::alloc::string::String,
+    /// With `all`: leaves out jobs that have finished before this time.
+    #[prost(uint64, tag = "9")]
+    pub finished_since_ms: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListJobsResponse {
@@ -9946,6 +10024,58 @@ pub struct ReadJobLogRequest {
     /// As in ReadLogRequest.
     #[prost(bool, tag = "6")]
     pub timestamps: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListJobNodesRequest {
+    /// As in FrameworkInfo.
+    #[prost(string, tag = "1")]
+    pub login: ::prost::alloc::string::String,
+    /// Unset: no node is asked.
+    #[prost(message, optional, tag = "2")]
+    pub directory: ::core::option::Option<ClientDirectory>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListJobNodesResponse {
+    /// By hostname.
+    #[prost(message, repeated, tag = "1")]
+    pub nodes: ::prost::alloc::vec::Vec<JobNode>,
+    /// The user and role that the caller's jobs get if nobody chooses them. The directory is opened as this user.
+    #[prost(string, tag = "2")]
+    pub user: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub role: ::prost::alloc::string::String,
+    /// Whether Slurm jobs that name no partition run on lent resources.
+    #[prost(bool, tag = "4")]
+    pub is_lent_default: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct JobNode {
+    #[prost(string, tag = "1")]
+    pub hostname: ::prost::alloc::string::String,
+    #[prost(bool, tag = "2")]
+    pub connected: bool,
+    /// It is deactivated or drained, or refuses work.
+    #[prost(bool, tag = "3")]
+    pub is_closed: bool,
+    #[prost(btree_map = "string, string", tag = "4")]
+    pub attributes: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    #[prost(message, optional, tag = "5")]
+    pub total: ::core::option::Option<Resources>,
+    /// The most that it ever lends.
+    #[prost(message, optional, tag = "6")]
+    pub max_lent: ::core::option::Option<Resources>,
+    /// As in AgentState.
+    #[prost(bool, tag = "7")]
+    pub lends_only: bool,
+    /// CPUs that its tasks hold, lent ones included.
+    #[prost(double, tag = "8")]
+    pub held_cpus: f64,
+    /// Unset: it was not asked, or has not answered.
+    #[prost(message, optional, tag = "9")]
+    pub directory: ::core::option::Option<DirectoryAccess>,
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -10351,6 +10481,31 @@ pub mod jobs_client {
                 .insert(GrpcMethod::new("headroom.v1.Jobs", "ReadJobLog"));
             self.inner.unary(req, path, codec).await
         }
+        /// What a client needs to choose nodes for a job: their sizes, and whether they see its working directory.
+        pub async fn list_job_nodes(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListJobNodesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListJobNodesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/headroom.v1.Jobs/ListJobNodes",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("headroom.v1.Jobs", "ListJobNodes"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -10430,6 +10585,14 @@ pub mod jobs_server {
             &self,
             request: tonic::Request<super::ReadJobLogRequest>,
         ) -> std::result::Result<tonic::Response<super::ReadLogResponse>, tonic::Status>;
+        /// What a client needs to choose nodes for a job: their sizes, and whether they see its working directory.
+        async fn list_job_nodes(
+            &self,
+            request: tonic::Request<super::ListJobNodesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListJobNodesResponse>,
+            tonic::Status,
+        >;
     }
     /// The API for jobs: everything that `headroom run`, `gang` and `job run` start. Also served as JSON below /v1/jobs
     /// (docs/reference/job-api.md).
@@ -10930,6 +11093,49 @@ pub mod jobs_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ReadJobLogSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/headroom.v1.Jobs/ListJobNodes" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListJobNodesSvc<T: Jobs>(pub Arc<T>);
+                    impl<T: Jobs> tonic::server::UnaryService<super::ListJobNodesRequest>
+                    for ListJobNodesSvc<T> {
+                        type Response = super::ListJobNodesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListJobNodesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Jobs>::list_job_nodes(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListJobNodesSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -211,6 +211,7 @@ macro_rules! documents {
 documents! {
     readme: README,
     batch: "docs/guides/batch-jobs.md",
+    slurm: "docs/guides/slurm.md",
     forecast: "docs/guides/evaluating-forecasts.md",
     forecaster: "docs/concepts/forecasting.md",
     frameworks: "docs/guides/writing-a-framework.md",

@@ -50,6 +50,8 @@ mod sandboxes;
 mod secured_ensemble;
 mod security;
 mod services;
+mod slurm;
+mod slurm_clients;
 mod spark;
 mod spark4;
 mod spark_faults;

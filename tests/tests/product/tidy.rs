@@ -13,7 +13,7 @@ use std::{
 };
 
 /// What each crate may depend on among ours, without the prefix `headroom-`.
-const OURS: [(&str, &[&str]); 21] = [
+const OURS: [(&str, &[&str]); 22] = [
     ("agent", &["agent-core", "agent-ebpf", "allocator-core", "client", "proto", "server", "tls"]),
     ("agent-ebpf", &[]),
     ("allocator", &["allocator-core", "client", "jobs", "proto", "server", "tls", "zookeeper"]),
@@ -29,6 +29,7 @@ const OURS: [(&str, &[&str]); 21] = [
     ("integrations/hadoop", &["client", "proto"]),
     ("integrations/libmesos", &[]),
     ("integrations/mpi", &["client", "proto", "server"]),
+    ("integrations/slurm", &["client", "jobs", "mpi", "proto"]),
     ("proto", &[]),
     ("sim", &["agent-core", "allocator-core"]),
     ("sim/faults", &["agent-core", "allocator-core", "sim", "zookeeper"]),

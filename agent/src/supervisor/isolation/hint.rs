@@ -19,7 +19,7 @@ fn cause(line: &str, isolation: &Isolation) -> Option<String> {
     let lower = line.to_lowercase();
     let has = |words: &[&str]| words.iter().any(|word| lower.contains(word));
     if has(&["read-only file system"]) {
-        let shared = isolation.writable_paths.iter().map(|path| format!(", {}", path.display()));
+        let shared = isolation.shared().map(|path| format!(", {}", path.display()));
         return Some(format!(
             "they can write only to $HOME, /tmp, /var/tmp, /dev/shm{}; its operator can add to \
              writable_paths",
@@ -33,7 +33,7 @@ fn cause(line: &str, isolation: &Isolation) -> Option<String> {
     let mut paths = words.filter(|_| has(&MISSING)).map(Path::new);
     paths.find_map(|path| {
         let hidden = isolation.hidden_paths.iter().find(|hidden| path.starts_with(hidden))?;
-        let is_shared = isolation.writable_paths.iter().any(|shared| path.starts_with(shared));
+        let is_shared = isolation.shared().any(|shared| path.starts_with(shared));
         (!is_shared).then(|| {
             format!("{} is hidden from them; send files with --dir or --uri", hidden.display())
         })
@@ -47,7 +47,7 @@ mod tests {
     #[test]
     fn only_errors_that_fit_get_a_hint() {
         let (hidden_paths, writable_paths) = (vec!["/home".into()], vec!["/home/shared".into()]);
-        let isolation = Isolation { hidden_paths, writable_paths };
+        let isolation = Isolation { hidden_paths, writable_paths, granted_dir: None };
         let hint = |errors| hint(errors, &isolation).unwrap_or_default();
         assert!(
             hint("touch: cannot touch '/srv/x': Read-only file system").contains("/home/shared")

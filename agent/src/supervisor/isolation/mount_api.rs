@@ -5,10 +5,12 @@ use std::path::Path;
 
 use nix::NixPath as _;
 use nix::errno::Errno;
+use nix::fcntl::AT_FDCWD;
 
 /// From linux/mount.h.
 const OPEN_TREE_CLONE: libc::c_int = 1;
 const MOVE_MOUNT_F_EMPTY_PATH: libc::c_int = 4;
+const MOVE_MOUNT_T_EMPTY_PATH: libc::c_int = 0x40;
 const MOUNT_ATTR_RDONLY: u64 = 1;
 
 /// Whether the kernel has mount_setattr(2) (Linux 5.12), without which no task can be isolated.
@@ -21,10 +23,15 @@ pub fn can_isolate() -> bool {
 
 /// A copy of the mounts at and below `path`, as a bind mount would make it.
 pub(super) fn clone_tree(path: &Path) -> Result<OwnedFd, Errno> {
-    let flags = OPEN_TREE_CLONE | libc::O_CLOEXEC | libc::AT_RECURSIVE;
+    clone_tree_at(AT_FDCWD, path)
+}
+
+/// With an empty `path`, of `dir` itself.
+pub(super) fn clone_tree_at(dir: impl AsFd, path: &Path) -> Result<OwnedFd, Errno> {
+    let flags = OPEN_TREE_CLONE | libc::O_CLOEXEC | libc::AT_RECURSIVE | libc::AT_EMPTY_PATH;
     // SAFETY: the kernel reads one C string.
     let fd = path.with_nix_path(|path| unsafe {
-        libc::syscall(libc::SYS_open_tree, libc::AT_FDCWD, path.as_ptr(), flags)
+        libc::syscall(libc::SYS_open_tree, dir.as_fd().as_raw_fd(), path.as_ptr(), flags)
     })?;
     // SAFETY: the kernel has just created this descriptor.
     Errno::result(fd).map(|fd| unsafe { OwnedFd::from_raw_fd(fd as i32) })
@@ -32,10 +39,16 @@ pub(super) fn clone_tree(path: &Path) -> Result<OwnedFd, Errno> {
 
 /// Mounts a copy at `path`.
 pub(super) fn attach(tree: &OwnedFd, path: &Path) -> Result<(), Errno> {
-    let (from, flags) = (tree.as_raw_fd(), MOVE_MOUNT_F_EMPTY_PATH);
+    attach_at(tree, AT_FDCWD, path)
+}
+
+/// With an empty `path`, at `dir` itself.
+pub(super) fn attach_at(tree: &OwnedFd, dir: impl AsFd, path: &Path) -> Result<(), Errno> {
+    let (from, dir) = (tree.as_raw_fd(), dir.as_fd().as_raw_fd());
+    let flags = MOVE_MOUNT_F_EMPTY_PATH | MOVE_MOUNT_T_EMPTY_PATH;
     // SAFETY: the kernel reads two C strings.
     let done = path.with_nix_path(|to| unsafe {
-        libc::syscall(libc::SYS_move_mount, from, c"".as_ptr(), libc::AT_FDCWD, to.as_ptr(), flags)
+        libc::syscall(libc::SYS_move_mount, from, c"".as_ptr(), dir, to.as_ptr(), flags)
     })?;
     Errno::result(done).map(drop)
 }

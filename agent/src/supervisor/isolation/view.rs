@@ -4,16 +4,18 @@
 
 use std::fs::{self, File, Permissions};
 use std::io::{self, ErrorKind};
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::path::{Path, PathBuf};
 
+use nix::fcntl::{AT_FDCWD, OFlag, OpenHow, ResolveFlag, openat2};
 use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, unshare};
-use nix::sys::stat::{Mode, umask};
+use nix::sys::stat::{Mode, mkdirat, umask};
 
-use super::mount_api::{attach, can_isolate, clone_tree, set_read_only};
+use super::mount_api::{attach, attach_at, can_isolate, clone_tree, clone_tree_at, set_read_only};
 use crate::containers::{Isolation, Layout, SupervisorSpec, outer_sandbox, private_dir};
+use crate::supervisor::user::TaskUser;
 
 const NONE: Option<&str> = None;
 /// Stay visible in a hidden `/run`: the lookup of hosts and users, NVIDIA's daemons, and the programs of NixOS.
@@ -42,6 +44,8 @@ enum Content {
     New(&'static str, String),
     /// A directory or file of the node.
     Tree { tree: OwnedFd, is_dir: bool },
+    /// A directory of the node whose path the task's user may be able to change.
+    Granted { tree: OwnedFd, user: Option<TaskUser> },
     /// A directory on which one process mounts something.
     MountPoint,
 }
@@ -78,7 +82,7 @@ pub(super) fn build(
 /// Where the task may connect to sockets of other processes, such as its own checks to the task.
 pub(super) fn socket_dirs(launch: &SupervisorSpec, isolation: &Isolation) -> Vec<PathBuf> {
     let fixed = NODE_SERVICES.iter().chain(&TEMPORARY).chain(&[SHARED_MEMORY]).map(PathBuf::from);
-    fixed.chain([own_dir(launch).to_owned()]).chain(isolation.writable_paths.clone()).collect()
+    fixed.chain([own_dir(launch).to_owned()]).chain(isolation.shared().cloned()).collect()
 }
 
 /// The tasks of a group share their executor's sandbox.
@@ -111,6 +115,15 @@ impl View {
             volumes.chain([own_dir(launch).to_owned()]).chain(isolation.writable_paths.clone())
         {
             view.add(&path, |real| copy_of(real, true))?;
+        }
+        if let Some(path) = &isolation.granted_dir {
+            let user = TaskUser::of(&launch.spec).map_err(io::Error::other)?;
+            let dir =
+                TaskUser::with_file_access(user.as_ref(), || open_without_links(AT_FDCWD, path));
+            let tree = dir.and_then(|dir| clone_tree_at(dir, Path::new("")));
+            let content =
+                Content::Granted { tree: tree.map_err(io::Error::from).map_err(at(path))?, user };
+            view.layers.push(Layer { path: path.clone(), real: path.clone(), content });
         }
         if let Some(cache) = launch.fetch.as_ref().and_then(|fetch| fetch.cache.as_ref()) {
             view.add(cache, |_| Ok(Content::MountPoint))?;
@@ -160,7 +173,8 @@ impl View {
         for layer in &self.layers {
             hidden.extend(layer.mount().map_err(at(&layer.path))?);
         }
-        let shown = self.layers.iter().filter(|layer| layer.real.exists());
+        let named = self.layers.iter().filter(|layer| layer.path != layer.real);
+        let shown = named.filter(|layer| layer.real.exists());
         let links = shown.map(|layer| (&layer.path, &layer.real));
         for (link, target) in links.chain(launch.home.iter().map(|home| (home, &launch.sandbox))) {
             // A link on the way was in a directory that is hidden now.
@@ -204,10 +218,31 @@ impl Layer {
                 }
                 attach(tree, path)?;
             }
+            Content::Granted { tree, user } => {
+                let visible = TaskUser::with_file_access(user.as_ref(), || {
+                    open_without_links(AT_FDCWD, path)
+                });
+                attach_at(tree, visible.or_else(|_| make_without_links(path))?, Path::new(""))?;
+            }
             Content::MountPoint => fs::create_dir_all(path)?,
         }
         Ok(None)
     }
+}
+
+fn open_without_links(above: impl AsFd, path: &Path) -> nix::Result<OwnedFd> {
+    let how = OpenHow::new().flags(OFlag::O_PATH | OFlag::O_DIRECTORY | OFlag::O_CLOEXEC);
+    openat2(above, path, how.resolve(ResolveFlag::RESOLVE_NO_SYMLINKS))
+}
+
+/// Makes a mount point in a directory that an earlier layer has emptied.
+fn make_without_links(path: &Path) -> nix::Result<OwnedFd> {
+    let root = open_without_links(AT_FDCWD, Path::new("/"))?;
+    path.iter().skip(1).map(Path::new).try_fold(root, |above, name| {
+        // It may exist, and other errors show when it is opened.
+        let _ = mkdirat(&above, name, Mode::from_bits_truncate(0o755));
+        open_without_links(&above, name)
+    })
 }
 
 fn hiding(real: &Path, private: &Path) -> io::Result<Content> {

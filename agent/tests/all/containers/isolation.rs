@@ -23,7 +23,7 @@ use std::{
 };
 
 fn isolated(line: &str) -> ContainerSpec {
-    let isolation = Isolation { hidden_paths: vec!["/run".into()], writable_paths: Vec::new() };
+    let isolation = Isolation { hidden_paths: vec!["/run".into()], ..<_>::default() };
     ContainerSpec {
         class: Class::Revocable,
         user: Some("nobody".into()),

@@ -76,7 +76,7 @@ impl JobController {
         task_updates::verdict(&status)
             .into_iter()
             .for_each(|verdict| self.progress.note_verdict(at, verdict));
-        let news = task_updates::of(&status, self.job.tasks[at].outdated);
+        let news = task_updates::of(&status, &self.job.tasks[at]);
         if !self.job.tasks[at].outdated
             && (news == TaskEvent::Ended(End::Failed) || task_exit::is_refusal(&status))
         {

@@ -66,7 +66,10 @@ impl Window {
 
     /// What a task has of its own.
     pub(super) fn batch_task(&self, position: usize) -> BatchTask {
-        let index = (array::INDEX_VARIABLE.to_owned(), self.array.index(position).to_string());
+        let index = (
+            headroom_proto::jobs::INDEX_VARIABLE.to_owned(),
+            self.array.index(position).to_string(),
+        );
         let (task_id, environment) = (self.array.task_id(position), [index].into());
         let mut own = BatchTask { task_id, environment, argv: Vec::new() };
         let command = self.array.template().task.as_ref().and_then(|task| task.command.as_ref());

@@ -121,7 +121,8 @@ impl Tasks {
     pub(super) fn end_lent(&mut self, turn: &mut Turn<'_>) {
         let is_told = |task: &Task| task.kill.as_ref().is_some_and(|kill| kill.why == SWITCHED_OFF);
         for handle in self.containers(|task| task.revocable && !is_told(task)) {
-            self.kill(turn, handle, Kill::immediate_preemption(SWITCHED_OFF));
+            let Some(task) = self.tasks.get(&handle) else { continue };
+            self.kill(turn, handle, task.with_notice(Kill::immediate_preemption(SWITCHED_OFF)));
         }
     }
 

@@ -30,6 +30,12 @@ impl Shortage {
 }
 
 impl State {
+    /// The most that a node ever lends.
+    #[must_use]
+    pub fn max_lent(&self, agent: &Agent) -> Amounts {
+        crate::policy::overcommit::ceiling(agent.total.amounts, &self.settings)
+    }
+
     /// What limits the CPUs that a node lends for some time, a sentence each.
     #[must_use]
     pub fn lending_notes(&self, agent: &Agent) -> Vec<String> {

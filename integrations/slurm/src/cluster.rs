@@ -1,0 +1,214 @@
+//! Calls to the allocator. Each is repeated while the allocator is away.
+
+use crate::{
+    error::Error,
+    spec::{self, JobSpec},
+    syntax::job_id::JobId,
+};
+use headroom_client::{Allocators, Client, ClientError};
+use headroom_proto::v1::{
+    ExecCommand, ExecInput, ExecStart, GetJobRequest, GetJobResponse, JobRecord, JobSelector,
+    ListJobNodesRequest, ListJobNodesResponse, ListJobTasksRequest, ListJobsRequest, TaskRecord,
+    exec_input::Input, exec_output::Output, exec_start::Action,
+};
+use nix::unistd::{Uid, User};
+use std::time::Duration;
+use tokio::{
+    sync::{OnceCell, mpsc},
+    time::{Instant, sleep},
+};
+use tokio_stream::{StreamExt as _, wrappers::ReceiverStream};
+use tonic::{Code, Response, Status};
+
+/// Longer than a failover takes.
+const DEFAULT_TIMEOUT_S: u32 = 30;
+const TIMEOUT_VARIABLE: &str = "HEADROOM_SLURM_TIMEOUT_S";
+const PAUSE: Duration = Duration::from_millis(200);
+const JOBS_PER_PAGE: u32 = 10_000;
+const TASKS_PER_PAGE: u32 = 1_000;
+
+pub(crate) struct Cluster {
+    address: fn() -> Result<Allocators, String>,
+    client: OnceCell<Client>,
+    pub(crate) timeout: Duration,
+}
+
+pub(crate) fn user_name(uid: Uid) -> String {
+    User::from_uid(uid).ok().flatten().map_or_else(|| uid.to_string(), |user| user.name)
+}
+
+pub(crate) fn login() -> String {
+    user_name(Uid::effective())
+}
+
+pub(crate) fn selector(job: &JobRecord, index: Option<u32>) -> JobSelector {
+    let task_id = index.map(|index| format!("{}-{index}", job.name)).unwrap_or_default();
+    JobSelector { number: job.number, task_id, login: login(), ..JobSelector::default() }
+}
+
+fn error_of(error: ClientError) -> Error {
+    match error {
+        ClientError::Refused { message } => Error::Failed(message),
+        error if error.is_temporary() => Error::Unreachable(error.to_string()),
+        error => Error::Failed(error.to_string()),
+    }
+}
+
+impl Cluster {
+    pub(crate) fn new(address: fn() -> Result<Allocators, String>) -> Self {
+        let seconds = std::env::var(TIMEOUT_VARIABLE).ok().and_then(|text| text.parse().ok());
+        let timeout = Duration::from_secs(seconds.unwrap_or(DEFAULT_TIMEOUT_S).into());
+        Self { address, client: OnceCell::new(), timeout }
+    }
+
+    async fn client(&self) -> Result<&Client, Error> {
+        let connect = async || {
+            Client::connect(&(self.address)().map_err(Error::Failed)?).await.map_err(error_of)
+        };
+        self.client.get_or_try_init(connect).await
+    }
+
+    pub(crate) async fn call_once<T>(
+        &self,
+        call: impl AsyncFnOnce(&Client) -> Result<Response<T>, Status>,
+    ) -> Result<T, Error> {
+        let client = self.client().await?;
+        call(client).await.map(Response::into_inner).map_err(|status| match status.code() {
+            Code::NotFound => Error::UnknownJob,
+            _ => error_of(client.error("the call to the allocator failed", &status)),
+        })
+    }
+
+    pub(crate) async fn repeat<T>(
+        &self,
+        mut attempt: impl AsyncFnMut() -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        let deadline = Instant::now() + self.timeout;
+        loop {
+            match attempt().await {
+                Err(Error::Unreachable(_)) if Instant::now() < deadline => sleep(PAUSE).await,
+                done => return done,
+            }
+        }
+    }
+
+    pub(crate) async fn call<T>(
+        &self,
+        call: impl AsyncFn(&Client) -> Result<Response<T>, Status>,
+    ) -> Result<T, Error> {
+        self.repeat(async || self.call_once(&call).await).await
+    }
+
+    /// For a command that waits for its job: it waits for the allocator too.
+    pub(crate) async fn call_for_ever<T>(
+        &self,
+        call: impl AsyncFn(&Client) -> Result<Response<T>, Status>,
+    ) -> Result<T, Error> {
+        loop {
+            match self.call_once(&call).await {
+                Err(Error::Unreachable(_)) => sleep(PAUSE * 5).await,
+                done => return done,
+            }
+        }
+    }
+
+    /// Slurm's jobs only, the oldest first.
+    pub(crate) async fn jobs(&self, filter: ListJobsRequest) -> Result<Vec<JobRecord>, Error> {
+        let mut request =
+            ListJobsRequest { label: spec::LABEL.into(), page_size: JOBS_PER_PAGE, ..filter };
+        let mut all = Vec::new();
+        loop {
+            let mut page =
+                self.call(async |client| client.jobs().list_jobs(request.clone()).await).await?;
+            all.append(&mut page.jobs);
+            if page.next_page == 0 {
+                all.reverse();
+                return Ok(all);
+            }
+            request.page = page.next_page;
+        }
+    }
+
+    /// Finished ones too. Unknown ones are left out.
+    pub(crate) async fn jobs_by_id(&self, ids: &[JobId]) -> Result<Vec<JobRecord>, Error> {
+        if ids.is_empty() {
+            return Ok(Vec::new());
+        }
+        let numbers = ids.iter().map(|id| id.number).collect();
+        self.jobs(ListJobsRequest { all: true, numbers, ..ListJobsRequest::default() }).await
+    }
+
+    pub(crate) async fn get(
+        &self,
+        job: JobSelector,
+        with_specification: bool,
+    ) -> Result<GetJobResponse, Error> {
+        let request = GetJobRequest { job: Some(job), with_specification };
+        self.call(async |client| client.jobs().get_job(request.clone()).await).await
+    }
+
+    /// Empty if the job is another user's.
+    pub(crate) async fn spec(&self, job: &JobRecord) -> Result<JobSpec, Error> {
+        let found = self.get(selector(job, None), true).await?.specification;
+        let json = found
+            .and_then(|it| it.job?.tasks.pop()?.task?.command?.environment.remove(spec::VARIABLE));
+        json.map_or(Ok(JobSpec::default()), |json| JobSpec::parse(&json))
+    }
+
+    pub(crate) async fn tasks(
+        &self,
+        job: &JobRecord,
+        states: Vec<i32>,
+    ) -> Result<Vec<TaskRecord>, Error> {
+        let job = Some(selector(job, None));
+        let (mut request, mut all) =
+            (ListJobTasksRequest { job, states, page_size: TASKS_PER_PAGE, page: 0 }, Vec::new());
+        loop {
+            let mut page = self
+                .call(async |client| client.jobs().list_job_tasks(request.clone()).await)
+                .await?;
+            all.append(&mut page.tasks);
+            if page.next_page == 0 {
+                return Ok(all);
+            }
+            request.page = page.next_page;
+        }
+    }
+
+    pub(crate) async fn nodes(&self) -> Result<ListJobNodesResponse, Error> {
+        let request = ListJobNodesRequest { login: login(), directory: None };
+        self.call(async |client| client.jobs().list_job_nodes(request.clone()).await).await
+    }
+
+    /// Runs one of the commands of `node` inside a job. `input` stays open until it has exited.
+    pub(crate) async fn exec(
+        &self,
+        job: &JobRecord,
+        index: Option<u32>,
+        argv: Vec<String>,
+        input: mpsc::Receiver<Input>,
+    ) -> Result<(), Error> {
+        let task_id = index.map_or(job.name.clone(), |_| selector(job, index).task_id);
+        let action = Some(Action::Command(ExecCommand { argv, ..ExecCommand::default() }));
+        let start =
+            Input::Start(ExecStart { task_id, framework_id: job.framework_id.clone(), action });
+        let input = tokio_stream::once(start)
+            .chain(ReceiverStream::new(input))
+            .chain(tokio_stream::pending());
+        let input = input.map(|input| ExecInput { input: Some(input) });
+        let mut output = self.call_once(async |client| client.operator().exec(input).await).await?;
+        let mut problem = "the connection to its node broke".to_owned();
+        while let Ok(Some(message)) = output.message().await {
+            match message.output {
+                Some(Output::ExitCode(0)) => return Ok(()),
+                Some(Output::ExitCode(_)) => break,
+                Some(Output::Stderr(data)) => {
+                    String::from_utf8_lossy(&data).trim().clone_into(&mut problem)
+                }
+                Some(Output::Error(error)) => return Err(Error::Failed(error)),
+                _ => {}
+            }
+        }
+        Err(Error::Failed(problem))
+    }
+}

@@ -1,0 +1,250 @@
+//! `sacct`: lists jobs with their results, for as long as their records are kept.
+
+use super::common;
+use crate::{
+    cluster::{Cluster, login},
+    error::{Error, print},
+    job::{self, Filter, Row, State},
+    request::{CLUSTER_NAME, invalid},
+    syntax::{
+        columns::one_cell,
+        hostlist,
+        job_id::JobId,
+        options::{Operands, Options, Table},
+        time, values,
+    },
+};
+use headroom_proto::v1::{JobState, ListJobsRequest};
+use nix::unistd::Uid;
+use std::{env, ffi::OsString};
+
+const USAGE: &str = "sacct [OPTIONS]";
+const OPTIONS: Table = "
+    jobs,j= user,uid,u= allusers,a name= partition,r= state,s= nodelist,N= starttime,S= endtime,E= accounts,A=
+    clusters,cluster,M= allclusters,L allocations,X format,fields,o= brief,b noheader,n parsable,p parsable2,P
+    delimiter= array noconvert helpformat,e help,usage,h version,V";
+const DEFAULT_FORMAT: &str = "JobID,JobName,Partition,Account,AllocCPUS,State,ExitCode";
+const MAX_WIDTH: i32 = 4_096;
+
+/// A job's own line, or that of its batch script.
+struct Line<'a> {
+    row: &'a Row,
+    is_batch: bool,
+}
+
+impl Line<'_> {
+    fn step(&self) -> &'static str {
+        if self.is_batch { ".batch" } else { "" }
+    }
+
+    /// Empty in the line of the batch script.
+    fn of_job(&self, text: &str) -> String {
+        if self.is_batch { "" } else { text }.to_owned()
+    }
+
+    fn state(&self) -> State {
+        match self.row.state {
+            State::Completing if self.row.job.record.state() == JobState::Cancelling => {
+                State::Cancelled
+            }
+            State::Completing => State::Running,
+            State::Timeout if self.is_batch => State::Cancelled,
+            State::Failed if self.is_batch && self.row.exit.1 > 0 => State::Cancelled,
+            state => state,
+        }
+    }
+
+    fn resources(&self) -> String {
+        let summary = &self.row.job.summary;
+        let gpus =
+            if summary.gpus > 0 { format!("gres/gpu={},", summary.gpus) } else { String::new() };
+        format!("cpu={},{gpus}mem={},node=1", summary.cpus, values::memory(summary.memory_mib))
+    }
+}
+
+/// Its name, its width (negative: left-aligned), and its value.
+type Field = (&'static str, i32, fn(&Line<'_>) -> String);
+
+static FIELDS: [Field; 34] = [
+    ("JobID", -12, |it| it.row.id_text() + it.step()),
+    ("JobIDRaw", -12, |it| it.row.id().raw().to_string() + it.step()),
+    (
+        "JobName",
+        10,
+        |it| if it.is_batch { "batch".into() } else { it.row.job.summary.name.clone() },
+    ),
+    ("Comment", 14, |it| it.of_job(&it.row.job.summary.comment)),
+    ("User", 9, |it| it.of_job(&it.row.job.record.owner)),
+    ("Account", 10, |_| String::new()),
+    ("QOS", 10, |_| String::new()),
+    ("Cluster", 10, |_| CLUSTER_NAME.into()),
+    ("Partition", 10, |it| it.of_job(it.row.job.summary.partition())),
+    ("State", 10, |it| it.state().long().into()),
+    ("Reason", 22, |it| it.of_job(it.row.reason())),
+    ("ExitCode", 8, |it| format!("{}:{}", it.row.exit.0, it.row.exit.1)),
+    ("NodeList", 15, |it| {
+        if it.row.node().is_empty() { "None assigned" } else { it.row.node() }.into()
+    }),
+    ("NNodes", 8, |_| "1".into()),
+    ("AllocNodes", 10, |_| "1".into()),
+    ("AllocCPUS", 10, |it| it.row.job.summary.cpus.to_string()),
+    ("NCPUS", 10, |it| it.row.job.summary.cpus.to_string()),
+    ("ReqCPUS", 8, |it| it.row.job.summary.cpus.to_string()),
+    ("ReqMem", 10, |it| it.of_job(&values::memory(it.row.job.summary.memory_mib))),
+    ("AllocTRES", 10, |it| it.resources()),
+    ("ReqTRES", 10, |it| it.of_job(&it.resources())),
+    ("Timelimit", 10, |it| it.of_job(&time::limit(it.row.job.summary.time_limit_min, time::long))),
+    ("Submit", 19, |it| time::point(Some(it.row.job.record.submitted_ms), "")),
+    ("Start", 19, |it| time::point(it.row.started_ms(), "Unknown")),
+    ("End", 19, |it| time::point(it.row.finished_ms(), "Unknown")),
+    ("Elapsed", 10, |it| time::long(it.row.elapsed_s())),
+    ("ElapsedRaw", 10, |it| it.row.elapsed_s().to_string()),
+    ("CPUTime", 10, |it| time::long(it.row.elapsed_s() * u64::from(it.row.job.summary.cpus))),
+    ("CPUTimeRAW", 10, |it| (it.row.elapsed_s() * u64::from(it.row.job.summary.cpus)).to_string()),
+    ("TotalCPU", 10, |it| {
+        let seconds = it.row.attempt.as_ref().and_then(|attempt| attempt.cpu_seconds);
+        seconds.map(|seconds| time::long(seconds.round() as u64)).unwrap_or_default()
+    }),
+    ("MaxRSS", 10, |it| {
+        let mib = it
+            .row
+            .attempt
+            .as_ref()
+            .and_then(|attempt| attempt.peak_memory_mib)
+            .filter(|_| it.is_batch);
+        mib.map(|mib| format!("{:.0}K", mib * 1_024.0)).unwrap_or_default()
+    }),
+    ("NTasks", 8, |it| if it.is_batch { "1" } else { "" }.into()),
+    ("Priority", 10, |it| it.of_job(&it.row.job.record.priority.to_string())),
+    ("WorkDir", 20, |it| it.of_job(&it.row.job.directory())),
+];
+
+/// `state%20`. A name may be shortened.
+fn column(text: &str) -> Result<Field, Error> {
+    let (name, width) = text
+        .split_once('%')
+        .map_or((text, None), |(name, width)| (name, width.parse::<i32>().ok()));
+    let begins =
+        |field: &&Field| field.0.get(..name.len()).is_some_and(|it| it.eq_ignore_ascii_case(name));
+    let found = FIELDS
+        .iter()
+        .find(|field| field.0.eq_ignore_ascii_case(name))
+        .or_else(|| FIELDS.iter().find(begins));
+    let (name, own_width, value) =
+        found.ok_or_else(|| Error::Usage(format!("Invalid field requested: {name:?}")))?;
+    Ok((
+        name,
+        width.filter(|it| *it != 0).unwrap_or(*own_width).clamp(-MAX_WIDTH, MAX_WIDTH),
+        *value,
+    ))
+}
+
+pub(crate) async fn run(arguments: &[OsString], cluster: &Cluster) -> Result<u8, Error> {
+    let options = common::parse(USAGE, &[OPTIONS], arguments, Operands::Anywhere)?;
+    common::no_operands(&options)?;
+    if options.has("helpformat") {
+        return print(&FIELDS.map(|field| format!("{}\n", field.0)).concat()).map(|()| 0);
+    }
+    let default = if options.has("brief") {
+        Some("JobID,State,ExitCode".into())
+    } else {
+        env::var("SACCT_FORMAT").ok()
+    };
+    let mut names = options.list("format");
+    if names.is_empty() {
+        names = default.as_deref().unwrap_or(DEFAULT_FORMAT).split(',').collect();
+    }
+    let columns = names.into_iter().map(column).collect::<Result<Vec<_>, _>>()?;
+    let rows = rows(&options, cluster, columns.iter().any(|column| column.0 == "WorkDir")).await?;
+    let mut out = String::new();
+    if !options.has("noheader") {
+        line(&mut out, &options, &columns, |column| column.0.to_owned());
+        if delimiter(&options).is_none() {
+            line(&mut out, &options, &columns, |column| {
+                "-".repeat(column.1.unsigned_abs() as usize)
+            });
+        }
+    }
+    // Steps are not recorded, so only `.batch` selects one.
+    let steps: Vec<_> =
+        options.list("jobs").iter().map(|id| id.split_once('.').map(|(_, step)| step)).collect();
+    let has_job = steps.is_empty() || steps.contains(&None);
+    let has_batch = !options.has("allocations") && (has_job || steps.contains(&Some("batch")));
+    for row in &rows {
+        let lines =
+            [has_job.then_some(false), (has_batch && row.attempt.is_some()).then_some(true)];
+        for is_batch in lines.into_iter().flatten() {
+            line(&mut out, &options, &columns, |column| column.2(&Line { row, is_batch }));
+        }
+    }
+    print(&out).map(|()| 0)
+}
+
+async fn rows(options: &Options, cluster: &Cluster, needs_specs: bool) -> Result<Vec<Row>, Error> {
+    let ids = options.list("jobs").into_iter().filter_map(|id| id.split('.').next());
+    let mut filter = Filter {
+        ids: JobId::parse_all(ids)?,
+        users: common::users(options),
+        names: options.list("name"),
+        partitions: options.list("partition"),
+        states: State::parse_all(&options.list("state"))?,
+        nodes: hostlist::expand(options.get("nodelist").unwrap_or_default())?,
+    };
+    if filter.users.is_empty()
+        && filter.ids.is_empty()
+        && !options.has("allusers")
+        && !Uid::effective().is_root()
+    {
+        filter.users.push(login());
+    }
+    let point = |name, default: Option<&str>| {
+        let text = options.get(name).or(default);
+        text.map(|text| {
+            time::parse_point_ms(text, time::now_ms()).ok_or_else(|| invalid(name, text))
+        })
+        .transpose()
+    };
+    let finished_since_ms =
+        point("starttime", filter.ids.is_empty().then_some("today"))?.unwrap_or(0);
+    // The allocator's clock may be ahead.
+    let end_ms = point("endtime", None)?.filter(|_| options.get("endtime") != Some("now"));
+    let numbers = filter.ids.iter().map(|id| id.number).collect();
+    let mut jobs = cluster
+        .jobs(ListJobsRequest {
+            all: true,
+            numbers,
+            finished_since_ms,
+            ..ListJobsRequest::default()
+        })
+        .await?;
+    jobs.retain(|job| end_ms.is_none_or(|end_ms| job.submitted_ms / 1_000 <= end_ms / 1_000));
+    let mut jobs = filter.jobs(jobs);
+    if needs_specs {
+        job::add_specs(cluster, &mut jobs).await?;
+    }
+    let rows = filter.rows(cluster, jobs).await?;
+    Ok(if options.has("array") { rows } else { job::fold(rows) })
+}
+
+fn delimiter(options: &Options) -> Option<&str> {
+    let own = options.get("delimiter").filter(|it| !it.is_empty());
+    (options.has("parsable") || options.has("parsable2")).then(|| own.unwrap_or("|"))
+}
+
+fn line(out: &mut String, options: &Options, columns: &[Field], value: impl Fn(&Field) -> String) {
+    let delimiter = delimiter(options);
+    for column in columns {
+        let (text, width) = (value(column), column.1.unsigned_abs() as usize);
+        let text = one_cell(&text);
+        *out += &match delimiter {
+            Some(delimiter) => text.replace(delimiter, "_") + delimiter,
+            None if text.chars().count() > width => format!("{text:.kept$}+ ", kept = width - 1),
+            None if column.1 < 0 => format!("{text:width$} "),
+            None => format!("{text:>width$} "),
+        };
+    }
+    if let Some(delimiter) = delimiter.filter(|_| options.has("parsable2")) {
+        out.truncate(out.len() - delimiter.len());
+    }
+    out.push('\n');
+}

@@ -1,0 +1,214 @@
+//! `scontrol`: the forms that clients use.
+
+use super::{common, squeue};
+use crate::{
+    cluster::{Cluster, selector},
+    error::{Error, print},
+    job::{self, Filter, LISTED_S, Row, State},
+    node::job_dir::JobDir,
+    request::CLUSTER_NAME,
+    submission::KILL_WAIT_S,
+    syntax::{
+        columns::one_cell,
+        file_pattern::{self, Names},
+        hostlist,
+        job_id::JobId,
+        options::{Operands, Table},
+        time, values,
+    },
+};
+use headroom_jobs::array::MAX_TASKS;
+use headroom_proto::v1::{PauseJobRequest, RetryJobRequest};
+use std::{env, ffi::OsString, path::Path};
+
+const USAGE: &str = "scontrol show job [ID] | show hostnames [LIST] | show config | requeue ID | hold ID | release ID | ping";
+const OPTIONS: Table = "oneliner,o details,d all,a quiet,Q clusters,M= help,usage,h version,V";
+
+pub(crate) async fn run(arguments: &[OsString], cluster: &Cluster) -> Result<u8, Error> {
+    let options = common::parse(USAGE, &[OPTIONS], arguments, Operands::Anywhere)?;
+    let words = options.operand_texts()?;
+    let ids = |words: &[&str]| {
+        JobId::parse_all(words.iter().map(|word| word.rsplit('=').next().unwrap_or(word)))
+    };
+    let first: Vec<_> = words.iter().take(2).map(|word| word.to_ascii_lowercase()).collect();
+    match first.iter().map(String::as_str).collect::<Vec<_>>()[..] {
+        ["show", "job" | "jobs" | "jobid"] => {
+            show_jobs(cluster, ids(&words[2..])?, options.has("oneliner")).await?
+        }
+        ["show", job] if job.starts_with("job") && job.contains('=') => {
+            show_jobs(cluster, ids(&words[1..])?, options.has("oneliner")).await?;
+        }
+        ["show", "hostname" | "hostnames"] => show_hostnames(words.get(2).copied())?,
+        ["show", "config"] => show_config()?,
+        ["requeue", _] => requeue(cluster, ids(&words[1..])?).await?,
+        [verb @ ("hold" | "uhold" | "release"), _] => {
+            pause(cluster, &ids(&words[1..])?, verb != "release").await?
+        }
+        ["ping"] => cluster
+            .nodes()
+            .await
+            .and_then(|_| print(&format!("Slurmctld(primary) at {CLUSTER_NAME} is UP\n")))?,
+        _ => return Err(Error::Usage(format!("Headroom has only these forms: {USAGE}"))),
+    }
+    Ok(0)
+}
+
+fn show_hostnames(list: Option<&str>) -> Result<(), Error> {
+    let own =
+        env::var("SLURM_JOB_NODELIST").or_else(|_| env::var("SLURM_NODELIST")).unwrap_or_default();
+    match &hostlist::expand(list.unwrap_or(&own))?[..] {
+        [] => Err(Error::Failed("host list is empty".into())),
+        names => print(&(names.join("\n") + "\n")),
+    }
+}
+
+fn show_config() -> Result<(), Error> {
+    let settings = [
+        ("ClusterName", CLUSTER_NAME.to_owned()),
+        ("KillWait", format!("{KILL_WAIT_S} sec")),
+        ("MaxArraySize", MAX_TASKS.to_string()),
+        ("MinJobAge", format!("{LISTED_S} sec")),
+        ("PreemptMode", "REQUEUE".to_owned()),
+        ("SLURM_VERSION", common::VERSION.to_owned()),
+    ];
+    let lines = settings.map(|(name, value)| format!("{name:23} = {value}\n")).concat();
+    print(&format!("Configuration data as of {}\n{lines}", time::point(Some(time::now_ms()), "")))
+}
+
+async fn show_jobs(cluster: &Cluster, ids: Vec<JobId>, is_one_line: bool) -> Result<(), Error> {
+    let filter = Filter { ids, ..Filter::default() };
+    let mut jobs = filter.jobs(squeue::list(cluster, &filter.ids, true).await?);
+    job::add_specs(cluster, &mut jobs).await?;
+    job::mark_doomed(cluster, &mut jobs).await?;
+    let rows = job::fold(filter.rows(cluster, jobs).await?);
+    let (between, end) = if is_one_line { (" ", "\n") } else { ("\n   ", "\n\n") };
+    let text: String = rows
+        .iter()
+        .map(|row| lines(row).iter().map(|it| one_cell(it)).collect::<Vec<_>>().join(between) + end)
+        .collect();
+    match &*text {
+        "" if filter.ids.is_empty() => print("No jobs in the system\n"),
+        "" => Err(Error::UnknownJob),
+        text => print(text),
+    }
+}
+
+fn lines(row: &Row) -> Vec<String> {
+    let (record, summary, spec) =
+        (&row.job.record, &row.job.summary, row.job.spec.clone().unwrap_or_default());
+    // A name must not pass for another field.
+    let text = |text: &str| text.replace('=', "_");
+    let array = row
+        .job
+        .is_array()
+        .then(|| format!("ArrayJobId={} ArrayTaskId={} ", record.number, row.indices_text()));
+    let point = |ms| time::point(ms, "Unknown");
+    let node = if row.node().is_empty() { "(null)" } else { row.node() };
+    let names = Names {
+        id: row.id(),
+        job_name: &summary.name,
+        user: &record.user,
+        node,
+        step: None,
+        rank: 0,
+    };
+    let file = |pattern| {
+        text(
+            &Path::new(&spec.directory)
+                .join(file_pattern::expand(pattern, names))
+                .display()
+                .to_string(),
+        )
+    };
+    let gpus = if summary.gpus > 0 { format!(",gres/gpu={}", summary.gpus) } else { String::new() };
+    let mut lines = vec![
+        format!(
+            "JobId={} {}JobName={}",
+            row.id().raw(),
+            array.unwrap_or_default(),
+            text(&summary.name)
+        ),
+        format!("UserId={} Nice={}", record.owner, record.priority.saturating_neg()),
+        format!("JobState={} Reason={}", row.state.long(), row.reason()),
+        format!(
+            "Requeue={} Restarts={} ExitCode={}:{}",
+            u8::from(!summary.no_requeue),
+            row.restarts,
+            row.exit.0,
+            row.exit.1
+        ),
+        format!(
+            "RunTime={} TimeLimit={}",
+            time::long(row.elapsed_s()),
+            time::limit(summary.time_limit_min, time::long)
+        ),
+        format!("SubmitTime={}", point(Some(record.submitted_ms))),
+        format!("StartTime={} EndTime={}", point(row.started_ms()), point(row.finished_ms())),
+        format!("Partition={}", summary.partition()),
+        format!("NodeList={node} BatchHost={node}"),
+        format!(
+            "NumNodes=1 NumCPUs={} NumTasks={} CPUs/Task={}",
+            summary.cpus, spec.tasks, spec.cpus_per_task
+        ),
+        format!(
+            "TRES=cpu={},mem={},node=1{gpus}",
+            summary.cpus,
+            values::memory(summary.memory_mib)
+        ),
+        format!("Command={}", text(&spec.command)),
+        format!("WorkDir={}", text(&spec.directory)),
+    ];
+    lines.extend(
+        (!summary.comment.is_empty()).then(|| format!("Comment={}", text(&summary.comment))),
+    );
+    if !spec.stdout.is_empty() {
+        lines.push(format!(
+            "StdErr={}",
+            file(if spec.stderr.is_empty() { &spec.stdout } else { &spec.stderr })
+        ));
+        lines.push(format!("StdOut={}", file(&spec.stdout)));
+    }
+    lines
+}
+
+async fn requeue(cluster: &Cluster, mut ids: Vec<JobId>) -> Result<(), Error> {
+    let disabled = |id: JobId| {
+        Error::Failed(format!("Requested operation is presently disabled for job {id}"))
+    };
+    // A job needs neither the allocator's address nor rights for itself.
+    if let Some(dir) = JobDir::of_this_job() {
+        let own = dir.allocation()?;
+        if ids.extract_if(.., |id| *id == own.id()).count() > 0 {
+            if own.spec.summary.no_requeue {
+                return Err(disabled(own.id()));
+            }
+            dir.ask_for_requeue()?;
+        }
+    }
+    for id in ids {
+        let filter = Filter { ids: vec![id], ..Filter::default() };
+        let rows = filter.rows(cluster, filter.jobs(cluster.jobs_by_id(&[id]).await?)).await?;
+        let job = &rows.first().ok_or(Error::UnknownJob)?.job;
+        if job.summary.no_requeue {
+            return Err(disabled(id));
+        }
+        if rows.iter().any(|row| row.state != State::Pending) {
+            let request = RetryJobRequest {
+                job: Some(selector(&job.record, id.index)),
+                ..RetryJobRequest::default()
+            };
+            cluster.call(async |client| client.jobs().retry_job(request.clone()).await).await?;
+        }
+    }
+    Ok(())
+}
+
+async fn pause(cluster: &Cluster, ids: &[JobId], paused: bool) -> Result<(), Error> {
+    let jobs = cluster.jobs_by_id(ids).await?;
+    for id in ids {
+        let job = jobs.iter().find(|job| job.number == id.number).ok_or(Error::UnknownJob)?;
+        let request = PauseJobRequest { job: Some(selector(job, id.index)), paused };
+        cluster.call(async |client| client.jobs().pause_job(request.clone()).await).await?;
+    }
+    Ok(())
+}

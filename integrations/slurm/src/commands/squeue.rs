@@ -1,0 +1,173 @@
+//! `squeue`: lists jobs that have not finished, or have just now.
+
+use super::common;
+use crate::{
+    cluster::Cluster,
+    error::{Error, print},
+    job::{self, Filter, LISTED_S, Row, State},
+    request::CLUSTER_NAME,
+    syntax::{
+        columns::{Field, Format},
+        hostlist,
+        job_id::JobId,
+        options::{Operands, Options, Table},
+        time, values,
+    },
+};
+use headroom_proto::v1::{JobRecord, ListJobsRequest};
+use std::{env, ffi::OsString};
+
+const USAGE: &str = "squeue [OPTIONS]";
+const OPTIONS: Table = "
+    jobs,j= user,users,u= me name,n= partition,partitions,p= states,t= nodelist,nodes,w= account,A= qos,q= clusters,M=
+    format,o= Format,O= long,l noheader,h array,r sort,S= all,a local noconvert help,usage version,V";
+const DEFAULT_FORMAT: &str = "%.18i %.9P %.8j %.8u %.2t %.10M %.6D %R";
+const LONG_FORMAT: &str = "%.18i %.9P %.8j %.8u %.8T %.10M %.9l %.6D %R";
+const NONE: &str = "(null)";
+
+const fn field(
+    letter: char,
+    name: &'static str,
+    header: &'static str,
+    value: fn(&Row) -> String,
+) -> Field<Row> {
+    Field { letter, name, header, value }
+}
+
+fn or(text: &str, empty: &str) -> String {
+    if text.is_empty() { empty } else { text }.to_owned()
+}
+
+static FIELDS: [Field<Row>; 28] = [
+    field('i', "jobarrayid", "JOBID", Row::id_text),
+    field('A', "jobid", "JOBID", |row| row.id().raw().to_string()),
+    field('F', "arrayjobid", "ARRAY_JOB_ID", |row| row.id().number.to_string()),
+    field('K', "arraytaskid", "ARRAY_TASK_ID", Row::indices_text),
+    field('j', "name", "NAME", |row| row.job.summary.name.clone()),
+    field('k', "comment", "COMMENT", |row| or(&row.job.summary.comment, NONE)),
+    field('u', "username", "USER", |row| row.job.record.owner.clone()),
+    field('a', "account", "ACCOUNT", |_| NONE.into()),
+    field('q', "qos", "QOS", |_| NONE.into()),
+    field('P', "partition", "PARTITION", |row| row.job.summary.partition().into()),
+    field('t', "statecompact", "ST", |row| row.state.short().into()),
+    field('T', "state", "STATE", |row| row.state.long().into()),
+    field('r', "reason", "REASON", |row| row.reason().into()),
+    field('R', "reasonlist", "NODELIST(REASON)", |row| match row.state {
+        State::Pending | State::Failed | State::Timeout => format!("({})", row.reason()),
+        _ => row.node().into(),
+    }),
+    field('N', "nodelist", "NODELIST", |row| row.node().into()),
+    field('B', "batchhost", "EXEC_HOST", |row| or(row.node(), "n/a")),
+    field('D', "numnodes", "NODES", |_| "1".into()),
+    field('C', "numcpus", "CPUS", |row| row.job.summary.cpus.to_string()),
+    field('m', "minmemory", "MIN_MEMORY", |row| values::memory(row.job.summary.memory_mib)),
+    field('b', "tres-per-node", "TRES_PER_NODE", |row| match row.job.summary.gpus {
+        0 => "N/A".into(),
+        gpus => format!("gres:gpu:{gpus}"),
+    }),
+    field('M', "timeused", "TIME", |row| time::short(row.elapsed_s())),
+    field('l', "timelimit", "TIME_LIMIT", |row| {
+        time::limit(row.job.summary.time_limit_min, time::short)
+    }),
+    field('L', "timeleft", "TIME_LEFT", |row| {
+        match u64::from(row.job.summary.time_limit_min) * 60 {
+            0 => "UNLIMITED".into(),
+            limit_s => time::short(limit_s.saturating_sub(row.elapsed_s())),
+        }
+    }),
+    field('V', "submittime", "SUBMIT_TIME", |row| {
+        time::point(Some(row.job.record.submitted_ms), "")
+    }),
+    field('S', "starttime", "START_TIME", |row| time::point(row.started_ms(), "N/A")),
+    field('e', "endtime", "END_TIME", |row| time::point(row.finished_ms(), "N/A")),
+    field('Z', "workdir", "WORK_DIR", |row| row.job.directory()),
+    field('o', "command", "COMMAND", |row| {
+        or(row.job.spec.as_ref().map_or("", |it| &it.command), NONE)
+    }),
+];
+
+pub(crate) async fn run(arguments: &[OsString], cluster: &Cluster) -> Result<u8, Error> {
+    let options = common::parse(USAGE, &[OPTIONS], arguments, Operands::Anywhere)?;
+    common::no_operands(&options)?;
+    let format = format(&options)?;
+    let mut filter = Filter {
+        ids: JobId::parse_all(options.list("jobs"))?,
+        users: common::users(&options),
+        names: options.list("name"),
+        partitions: options.list("partition"),
+        states: State::parse_all(&options.list("states"))?,
+        nodes: hostlist::expand(options.get("nodelist").unwrap_or_default())?,
+    };
+    let all = !filter.states.is_empty();
+    if !all {
+        filter.states = [State::Pending, State::Running, State::Completing].map(State::long).into();
+    }
+    let mut jobs = filter.jobs(list(cluster, &filter.ids, all).await?);
+    if format.has("Zo") {
+        job::add_specs(cluster, &mut jobs).await?;
+    }
+    if format.has("rR") {
+        job::mark_doomed(cluster, &mut jobs).await?;
+    }
+    let rows = filter.rows(cluster, jobs).await?;
+    let mut rows = if options.has("array") { rows } else { job::fold(rows) };
+    sort(&mut rows, options.get("sort"))?;
+    let mut out = String::new();
+    if !options.has("noheader") {
+        out.extend(options.has("clusters").then(|| format!("CLUSTER: {CLUSTER_NAME}\n")));
+        format.header(&mut out);
+    }
+    rows.iter().for_each(|row| format.row(&mut out, row));
+    print(&out).map(|()| 0)
+}
+
+/// `all`: also those that have finished a moment ago. It is an error if a single job is unknown.
+pub(super) async fn list(
+    cluster: &Cluster,
+    ids: &[JobId],
+    all: bool,
+) -> Result<Vec<JobRecord>, Error> {
+    let request = ListJobsRequest {
+        all: all || !ids.is_empty(),
+        numbers: ids.iter().map(|id| id.number).collect(),
+        finished_since_ms: time::now_ms().saturating_sub(LISTED_S * 1_000),
+        ..ListJobsRequest::default()
+    };
+    let jobs = cluster.jobs(request).await?;
+    if jobs.is_empty() && ids.len() == 1 { Err(Error::UnknownJob) } else { Ok(jobs) }
+}
+
+fn format(options: &Options) -> Result<Format<Row>, Error> {
+    let own = env::var("SQUEUE_FORMAT").ok();
+    match (options.get("Format"), options.get("format")) {
+        (Some(long), None) => Format::parse_long(long, &FIELDS),
+        (_, None) if options.has("long") => Format::parse(LONG_FORMAT, &FIELDS),
+        (_, format) => Format::parse(format.or(own.as_deref()).unwrap_or(DEFAULT_FORMAT), &FIELDS),
+    }
+}
+
+/// By letters of fields, as in `P,-i`.
+fn sort(rows: &mut [Row], keys: Option<&str>) -> Result<(), Error> {
+    let Some(keys) = keys else {
+        rows.sort_by_key(|row| (row.job.summary.is_lent, row.state));
+        return Ok(());
+    };
+    for key in keys.rsplit(',') {
+        let letter = key.trim_start_matches(['+', '-']);
+        let field = FIELDS.iter().find(|field| letter.starts_with(field.letter));
+        let field =
+            field.ok_or_else(|| Error::Usage(format!("Invalid sort specification: {key}")))?;
+        let value = |row: &Row| match field.letter {
+            'i' | 'A' | 'F' => (row.id().number, format!("{:010}", row.index.unwrap_or(u32::MAX))),
+            'C' => (row.job.summary.cpus.into(), String::new()),
+            'm' => (row.job.summary.memory_mib, String::new()),
+            'M' => (row.elapsed_s(), String::new()),
+            _ => (0, (field.value)(row)),
+        };
+        match key.starts_with('-') {
+            true => rows.sort_by_cached_key(|row| std::cmp::Reverse(value(row))),
+            false => rows.sort_by_cached_key(value),
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,259 @@
+//! `srun`: a step inside a job. Outside it submits a job that is this step, and stays with it.
+
+use super::common;
+use crate::{
+    cluster::{Cluster, selector},
+    error::{Error, note},
+    job::{Filter, Job, State},
+    node::{self, job_dir::JobDir, step},
+    request::{APPLIED, IGNORED, REFUSED, Request, refused},
+    spec::{Bytes, JobSpec},
+    submission,
+    syntax::options::{self, Operands, Options, Table},
+};
+use headroom_client::exit_code;
+use headroom_proto::v1::{
+    CancelJobRequest, JobRecord, ReadJobLogRequest, TaskAttempt, WaitJobRequest, exec_input::Input,
+};
+use nix::sys::{
+    signal::Signal,
+    stat::{SFlag, fstat},
+};
+use std::{
+    ffi::OsString,
+    io::{self, Read as _, Write},
+    path::Path,
+    time::Duration,
+};
+use tokio::{
+    signal::unix::{SignalKind, signal},
+    sync::mpsc,
+    time::{Instant, sleep},
+};
+
+const USAGE: &str = "srun [OPTIONS] PROGRAM [ARGUMENTS]";
+const OWN: Table = "
+    label,l unbuffered,u kill-on-bad-exit,K? mpi= exact overlap whole cpu-bind,cpu_bind= jobid= preserve-env,E
+    external-launcher wait,W=";
+const OWN_REFUSED: Table = "pty multi-prog prolog= epilog= task-prolog= task-epilog= bcast? x11? immediate,I? relative,r= het-group=";
+const POLL_MS: u64 = 100;
+const QUIET_WAIT: Duration = Duration::from_secs(2);
+const CHUNK_BYTES: usize = 64 << 10;
+
+pub(crate) async fn run(arguments: &[OsString], cluster: &Cluster) -> Result<u8, Error> {
+    let options = common::parse(
+        USAGE,
+        &[OWN, APPLIED, IGNORED, REFUSED, OWN_REFUSED],
+        arguments,
+        Operands::Last,
+    )?;
+    check(&options)?;
+    let mut request = Request::of(&options)?;
+    if let Some(binding) =
+        options.get("cpu-bind").filter(|it| !["q", "quiet", "no", "none"].contains(it))
+    {
+        request.ignore("cpu-bind", binding);
+    }
+    match JobDir::of_this_job() {
+        Some(dir) => step::run(&dir, &options, request).await,
+        None if options.has("jobid") => Err(Error::Usage(
+            "--jobid works only inside that job; `headroom exec` enters one".into(),
+        )),
+        None => run_job(arguments, &options, request, cluster).await,
+    }
+}
+
+fn check(options: &Options) -> Result<(), Error> {
+    if options.has("pty") {
+        return Err(Error::Usage(
+            "Headroom does not support --pty; `headroom run -it -- bash` opens a shell".into(),
+        ));
+    }
+    if let Some((name, _)) = options.given.iter().find(|(name, _)| options::has(OWN_REFUSED, name))
+    {
+        return Err(refused(name));
+    }
+    if let Some(kind) = options.get("mpi").filter(|kind| !["none", "pmi2", "pmi"].contains(kind)) {
+        return Err(Error::Usage(format!(
+            "Invalid MPI type {kind:?}: there are pmi2 and none; start Open MPI with mpirun"
+        )));
+    }
+    if options.operands.iter().any(|word| word == ":") {
+        return Err(Error::Usage(
+            "a step has one program; call srun once for each, or use `headroom gang`".into(),
+        ));
+    }
+    if options.operands.is_empty() {
+        Err(Error::Failed("No command given to execute".into()))
+    } else {
+        Ok(())
+    }
+}
+
+async fn run_job(
+    arguments: &[OsString],
+    options: &Options,
+    mut request: Request,
+    cluster: &Cluster,
+) -> Result<u8, Error> {
+    let command = options.operands[0].display().to_string();
+    let name = Path::new(&command).file_name().unwrap_or_default().display().to_string();
+    let kind =
+        fstat(io::stdin()).map(|stat| SFlag::from_bits_truncate(stat.st_mode) & SFlag::S_IFMT);
+    let awaits_stdin = !options.has("input") && kind.is_ok_and(|kind| kind != SFlag::S_IFCHR);
+    // The job has changed the directory, and this command reports what is ignored.
+    let (own, program) = arguments.split_at(arguments.len() - options.operands.len());
+    let own = own.strip_suffix(&["--".into()]).unwrap_or(own).iter().map(Bytes::of);
+    let arguments = own
+        .chain(["--chdir=.", "--export=ALL", "--"].map(Bytes::of))
+        .chain(program.iter().map(Bytes::of));
+    let spec =
+        JobSpec { arguments: arguments.collect(), command, awaits_stdin, ..JobSpec::default() };
+    request.no_requeue = true;
+    let spec = submission::describe(options, &request, &name, spec)?;
+    let listen = |kind| signal(kind).map_err(Error::io("cannot handle signals"));
+    let job = submission::submit(cluster, options, &mut request, spec).await?;
+    let (mut interrupt, mut terminate, mut hangup) = (
+        listen(SignalKind::interrupt())?,
+        listen(SignalKind::terminate())?,
+        listen(SignalKind::hangup())?,
+    );
+    request.warning_line("srun").filter(|_| !options.has("quiet")).inspect(|line| note(line));
+    let cancel = CancelJobRequest { job: Some(selector(&job, None)), grace_ms: None };
+    let cancel =
+        async || cluster.call(async |client| client.jobs().cancel_job(cancel.clone()).await).await;
+    let mut following = std::pin::pin!(follow(cluster, &job, awaits_stdin, options.has("quiet")));
+    let done = tokio::select! {
+        done = &mut following => done,
+        () = async { tokio::select! { _ = interrupt.recv() => {}, _ = terminate.recv() => {}, _ = hangup.recv() => {} } } => {
+            note(&format!("srun: cancelling job {}", job.number));
+            // It may have finished meanwhile.
+            if let Err(error @ Error::Unreachable(_)) = cancel().await {
+                return Err(error);
+            }
+            tokio::select! {
+                done = following => done,
+                _ = interrupt.recv() => Ok(exit_code::of_signal(Signal::SIGINT as i32)),
+            }
+        }
+    };
+    if done.is_err() {
+        // Nobody reads its output any more.
+        let _ = cancel().await;
+    }
+    done
+}
+
+/// Copies the job's output, and returns its exit code.
+async fn follow(
+    cluster: &Cluster,
+    job: &JobRecord,
+    sends_stdin: bool,
+    mut is_quiet: bool,
+) -> Result<u8, Error> {
+    let wait = WaitJobRequest { job: Some(selector(job, None)), timeout_ms: Some(POLL_MS) };
+    let (began, mut copied, mut is_whole) = (Instant::now(), None, true);
+    loop {
+        let found = cluster
+            .call_for_ever(async |client| client.jobs().wait_job(wait.clone()).await)
+            .await?;
+        let attempt =
+            found.task.and_then(|mut task| task.attempts.pop()).filter(TaskAttempt::has_sandbox);
+        if let Some(attempt) = attempt.filter(|it| copied.as_ref() != Some(&it.start_id)) {
+            let outputs = async {
+                tokio::try_join!(
+                    copy(cluster, job, &attempt, "stdout", io::stdout()),
+                    copy(cluster, job, &attempt, "stderr", io::stderr())
+                )
+            };
+            let input = async {
+                if sends_stdin && attempt.finished_ms.is_none() {
+                    send_stdin(cluster, job).await;
+                }
+                std::future::pending().await
+            };
+            let (out, err) = tokio::select! { done = outputs => done?, never = input => never };
+            (copied, is_whole, is_quiet) = (Some(attempt.start_id), is_whole && out && err, true);
+        } else if !is_quiet && began.elapsed() > QUIET_WAIT {
+            note(&format!("srun: job {} queued and waiting for resources", job.number));
+            is_quiet = true;
+        }
+        let Some(finished) = found.job.filter(|job| job.state().is_final()).and_then(Job::of)
+        else {
+            continue;
+        };
+        let code = finished.record.result.as_ref().map_or(1, |result| result.exit_code as u8);
+        let row = Filter::default()
+            .rows(cluster, vec![finished])
+            .await?
+            .pop()
+            .ok_or(Error::UnknownJob)?;
+        let attempt = row.attempt.unwrap_or_default();
+        if !matches!(row.state, State::Completed | State::Failed) || attempt.exit_code.is_none() {
+            note(
+                format!("srun: job {} is {}; {}", job.number, row.state.long(), attempt.message)
+                    .trim_end_matches([';', ' ']),
+            );
+        }
+        if !is_whole {
+            note(
+                "srun: error: part of the output was dropped before it was read; write it to a file with --output",
+            );
+        }
+        return Ok(if is_whole { code } else { code.max(1) });
+    }
+}
+
+/// Returns whether nothing was missing.
+async fn copy(
+    cluster: &Cluster,
+    job: &JobRecord,
+    attempt: &TaskAttempt,
+    file: &str,
+    mut to: impl Write,
+) -> Result<bool, Error> {
+    let (job, file, start_id) =
+        (Some(selector(job, None)), file.to_owned(), attempt.start_id.clone());
+    let mut request = ReadJobLogRequest { job, file, start_id, ..ReadJobLogRequest::default() };
+    let mut is_whole = true;
+    loop {
+        let chunk = match cluster
+            .call(async |client| client.jobs().read_job_log(request.clone()).await)
+            .await
+        {
+            // Its node is away. It is lost or back after a while.
+            Err(Error::Unreachable(_)) => {
+                let job = request.job.clone().unwrap_or_default();
+                match cluster.get(job, false).await {
+                    Ok(found) if found.job.as_ref().is_none_or(|job| job.state().is_final()) => {
+                        return Ok(false);
+                    }
+                    _ => continue,
+                }
+            }
+            chunk => chunk?,
+        };
+        to.write_all(&chunk.data).and_then(|()| to.flush()).map_err(Error::io("cannot write"))?;
+        is_whole &= chunk.next_offset == request.offset + chunk.data.len() as u64;
+        request.offset = chunk.next_offset;
+        if chunk.ended {
+            return Ok(is_whole);
+        }
+    }
+}
+
+async fn send_stdin(cluster: &Cluster, job: &JobRecord) {
+    let (sender, input) = mpsc::channel(1);
+    std::thread::spawn(move || {
+        let mut chunk = vec![0; CHUNK_BYTES];
+        while let Ok(length @ 1..) = io::stdin().read(&mut chunk)
+            && sender.blocking_send(Input::Data(chunk[..length].to_vec())).is_ok()
+        {}
+        let _ = sender.blocking_send(Input::Closed(true));
+    });
+    if let Err(error) = cluster.exec(job, None, node::command(node::STDIN, []), input).await {
+        // Usually the job has just finished, and this command leaves before the pause is over.
+        sleep(QUIET_WAIT).await;
+        note(&format!("srun: error: cannot send the standard input: {error}"));
+    }
+}

@@ -1,0 +1,421 @@
+//! Jobs as Slurm's commands show them: one row for each job, or for each task of an array.
+
+use crate::{
+    cluster::{Cluster, selector},
+    error::Error,
+    spec::{self, JobSpec, Summary},
+    syntax::{hostlist, job_id::JobId, time},
+};
+use headroom_client::exit_code;
+use headroom_proto::v1::{
+    JobKind, JobRecord, JobState, Reason, TaskAttempt, TaskRecord, TaskState,
+};
+use std::{collections::BTreeSet, rc::Rc};
+
+/// How long `squeue` and `scontrol` list a finished job: Slurm's `MinJobAge`.
+pub(crate) const LISTED_S: u64 = 300;
+/// What Slurm reports in place of a signal.
+const NO_OUTPUT_FILE: i32 = 53;
+const OUT_OF_MEMORY: i32 = 125;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum State {
+    Pending,
+    Running,
+    Completing,
+    Completed,
+    Cancelled,
+    Failed,
+    Timeout,
+    NodeFail,
+    OutOfMemory,
+}
+
+/// Long and short names, in the order of [`State`], and then those that Headroom never shows.
+const STATES: [(&str, &str); 24] = [
+    ("PENDING", "PD"),
+    ("RUNNING", "R"),
+    ("COMPLETING", "CG"),
+    ("COMPLETED", "CD"),
+    ("CANCELLED", "CA"),
+    ("FAILED", "F"),
+    ("TIMEOUT", "TO"),
+    ("NODE_FAIL", "NF"),
+    ("OUT_OF_MEMORY", "OOM"),
+    ("BOOT_FAIL", "BF"),
+    ("CONFIGURING", "CF"),
+    ("DEADLINE", "DL"),
+    ("PREEMPTED", "PR"),
+    ("REQUEUED", "RQ"),
+    ("REQUEUE_FED", "RF"),
+    ("REQUEUE_HOLD", "RH"),
+    ("RESIZING", "RS"),
+    ("RESV_DEL_HOLD", "RD"),
+    ("REVOKED", "RV"),
+    ("SIGNALING", "SI"),
+    ("SPECIAL_EXIT", "SE"),
+    ("STAGE_OUT", "SO"),
+    ("STOPPED", "ST"),
+    ("SUSPENDED", "S"),
+];
+
+impl State {
+    pub(crate) const fn long(self) -> &'static str {
+        STATES[self as usize].0
+    }
+
+    pub(crate) const fn short(self) -> &'static str {
+        STATES[self as usize].1
+    }
+
+    pub(crate) fn is_final(self) -> bool {
+        self >= Self::Completed
+    }
+
+    /// The long names of these states.
+    pub(crate) fn parse_all(names: &[&str]) -> Result<Vec<&'static str>, Error> {
+        if names.iter().any(|name| name.eq_ignore_ascii_case("all")) {
+            return Ok(STATES.map(|(long, _)| long).into());
+        }
+        let long = |name: &&str| {
+            let found = STATES
+                .iter()
+                .find(|(long, short)| [long, short].iter().any(|it| it.eq_ignore_ascii_case(name)));
+            found
+                .map(|(long, _)| *long)
+                .ok_or_else(|| Error::Usage(format!("Invalid job state specified: {name}")))
+        };
+        names.iter().map(long).collect()
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct Job {
+    pub(crate) record: JobRecord,
+    pub(crate) summary: Summary,
+    /// Empty unless a command has asked for it.
+    pub(crate) spec: Option<Box<JobSpec>>,
+    /// A job that it waits for has finished with the wrong result.
+    pub(crate) is_doomed: bool,
+}
+
+impl Job {
+    /// `None`: it is no Slurm job.
+    pub(crate) fn of(record: JobRecord) -> Option<Self> {
+        let summary = serde_json::from_str(record.labels.get(spec::LABEL)?).ok()?;
+        Some(Self { record, summary, spec: None, is_doomed: false })
+    }
+
+    pub(crate) fn is_array(&self) -> bool {
+        self.record.kind() == JobKind::Array
+    }
+
+    pub(crate) fn directory(&self) -> String {
+        self.spec.as_ref().map(|spec| spec.directory.clone()).unwrap_or_default()
+    }
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Row {
+    pub(crate) job: Rc<Job>,
+    pub(crate) index: Option<u32>,
+    /// The pending tasks of an array that this row stands for.
+    pub(crate) folded: Vec<u32>,
+    pub(crate) state: State,
+    /// The exit code and the signal.
+    pub(crate) exit: (i32, i32),
+    pub(crate) restarts: usize,
+    /// The one that runs, or has finished the job.
+    pub(crate) attempt: Option<Box<TaskAttempt>>,
+}
+
+/// The state and exit of a job that has finished with this attempt, unless somebody has cancelled it.
+fn outcome(attempt: &TaskAttempt) -> (State, (i32, i32)) {
+    match (attempt.state(), attempt.reason(), attempt.signal) {
+        (TaskState::Finished, ..) => (State::Completed, (0, 0)),
+        (TaskState::Lost, ..) => (State::NodeFail, (1, 0)),
+        (_, Reason::MemoryLimit, _) => (State::OutOfMemory, (0, OUT_OF_MEMORY)),
+        (.., Some(signal)) if signal == spec::TIMED_OUT as i32 => (State::Timeout, (0, 0)),
+        (TaskState::Failed, ..) if attempt.memory_kills > 0 => {
+            (State::OutOfMemory, (0, OUT_OF_MEMORY))
+        }
+        (.., Some(signal)) if signal == spec::NO_OUTPUT_FILE as i32 => {
+            (State::Failed, (0, NO_OUTPUT_FILE))
+        }
+        (.., Some(signal @ 1..)) => (State::Failed, (0, signal)),
+        _ => (
+            State::Failed,
+            (attempt.terminal_status().map_or(1, |it| exit_code::of(&it, false).into()), 0),
+        ),
+    }
+}
+
+impl Row {
+    /// `attempts`: the latest ones.
+    fn new(job: &Rc<Job>, index: Option<u32>, state: JobState, attempts: &[TaskAttempt]) -> Self {
+        let last = attempts.last();
+        // Between the exit of its task and the end of the job.
+        let is_finishing = last.is_some_and(|it| {
+            let has_exited = matches!(it.state(), TaskState::Finished | TaskState::Failed);
+            let is_its_end = has_exited && it.signal != Some(spec::REQUEUE as i32)
+                || job.summary.no_requeue && it.has_sandbox();
+            is_its_end && index.is_none() && it.framework_id == job.record.framework_id
+        });
+        let (state, exit) = match state {
+            JobState::Succeeded => (State::Completed, (0, 0)),
+            JobState::Failed => last.map_or((State::Failed, (1, 0)), outcome),
+            JobState::Cancelled if last.is_some_and(|it| it.state() == TaskState::Error) => {
+                (State::Failed, (1, 0))
+            }
+            JobState::Cancelled => (State::Cancelled, (0, 0)),
+            _ if last.is_some_and(|it| it.state() == TaskState::Killing) => {
+                (State::Completing, (0, 0))
+            }
+            JobState::Cancelling => (State::Completing, (0, 0)),
+            _ if last.is_some_and(|it| it.finished_ms.is_none()) => (State::Running, (0, 0)),
+            _ if is_finishing => (State::Completing, (0, 0)),
+            _ => (State::Pending, (0, 0)),
+        };
+        let attempt = last.filter(|_| state != State::Pending).cloned().map(Box::new);
+        let restarts = attempts.len() - usize::from(attempt.is_some());
+        Self { job: Rc::clone(job), index, folded: Vec::new(), state, exit, restarts, attempt }
+    }
+
+    fn of_task(job: &Rc<Job>, task: &TaskRecord) -> Self {
+        Self::new(job, task.index, task.state(), &task.attempts)
+    }
+
+    /// Of a job that is no array, without another call.
+    fn of_record(job: &Rc<Job>) -> Self {
+        let record = &job.record;
+        // After a restart of the allocator, a launched task is on no node until that is back.
+        let active =
+            (record.started_ms.is_some() && !record.state().is_final()).then(|| TaskAttempt {
+                hostname: record.nodes.concat(),
+                started_ms: record.started_ms,
+                ..TaskAttempt::default()
+            });
+        Self::new(job, None, record.state(), record.last_attempt.clone().or(active).as_slice())
+    }
+
+    pub(crate) fn id(&self) -> JobId {
+        JobId { number: self.job.record.number, index: self.index }
+    }
+
+    pub(crate) fn indices_text(&self) -> String {
+        match (self.index, self.job.summary.max_running) {
+            (Some(index), _) => index.to_string(),
+            _ if self.folded.is_empty() => "N/A".to_owned(),
+            (_, 0) => hostlist::ranges(&self.folded),
+            (_, most) => format!("{}%{most}", hostlist::ranges(&self.folded)),
+        }
+    }
+
+    pub(crate) fn id_text(&self) -> String {
+        match self.folded.is_empty() {
+            true => self.id().to_string(),
+            false => format!("{}_[{}]", self.job.record.number, self.indices_text()),
+        }
+    }
+
+    pub(crate) fn node(&self) -> &str {
+        self.attempt.as_ref().map_or("", |attempt| &attempt.hostname)
+    }
+
+    pub(crate) fn started_ms(&self) -> Option<u64> {
+        self.attempt.as_ref()?.started_ms
+    }
+
+    pub(crate) fn finished_ms(&self) -> Option<u64> {
+        let own = self.attempt.as_ref().and_then(|attempt| attempt.finished_ms);
+        own.or(self.job.record.finished_ms).filter(|_| self.state.is_final())
+    }
+
+    pub(crate) fn elapsed_s(&self) -> u64 {
+        let end_ms = self.finished_ms().unwrap_or_else(time::now_ms);
+        self.started_ms().map_or(0, |start_ms| end_ms.saturating_sub(start_ms) / 1_000)
+    }
+
+    pub(crate) fn reason(&self) -> &'static str {
+        let (Job { record, summary, is_doomed, .. }, running) =
+            (&*self.job, self.job.record.counts.map_or(0, |it| it.running));
+        match self.state {
+            State::Pending if record.state() == JobState::Paused => "JobHeldUser",
+            State::Pending if *is_doomed => "DependencyNeverSatisfied",
+            State::Pending if !record.waits_for.is_empty() => "Dependency",
+            State::Pending if summary.max_running > 0 && running >= summary.max_running => {
+                "JobArrayTaskLimit"
+            }
+            State::Pending => "Resources",
+            State::Failed => "NonZeroExitCode",
+            State::Timeout => "TimeLimit",
+            State::OutOfMemory => "OutOfMemory",
+            _ => "None",
+        }
+    }
+
+    /// As `sbatch --wait` and `srun` return it.
+    pub(crate) fn exit_code(&self) -> u8 {
+        match (self.state, self.exit) {
+            (State::Completed, _) => 0,
+            (_, (code @ 1.., _)) => exit_code::of_exit(code),
+            _ => 1,
+        }
+    }
+}
+
+/// Which jobs and tasks a command is about. Empty lists allow all.
+#[derive(Debug, Default)]
+pub(crate) struct Filter<'a> {
+    pub(crate) ids: Vec<JobId>,
+    pub(crate) users: Vec<String>,
+    pub(crate) names: Vec<&'a str>,
+    pub(crate) partitions: Vec<&'a str>,
+    /// Long names.
+    pub(crate) states: Vec<&'static str>,
+    pub(crate) nodes: Vec<String>,
+}
+
+impl Filter<'_> {
+    pub(crate) fn jobs(&self, records: Vec<JobRecord>) -> Vec<Job> {
+        // A partition of another cluster stands for the default one, which may have changed since.
+        let is_any_partition = self.partitions.is_empty()
+            || self.partitions.iter().any(|it| !["lent", "guaranteed"].contains(it));
+        let is_wanted = |Job { record, summary, .. }: &Job| {
+            let is_user = |user: &String| [&record.owner, &summary.login].contains(&user);
+            (self.users.is_empty() || self.users.iter().any(is_user))
+                && (self.names.is_empty() || self.names.contains(&summary.name.as_str()))
+                && (is_any_partition || self.partitions.contains(&summary.partition()))
+        };
+        records.into_iter().filter_map(Job::of).filter(is_wanted).collect()
+    }
+
+    /// One row for each task.
+    pub(crate) async fn rows(&self, cluster: &Cluster, jobs: Vec<Job>) -> Result<Vec<Row>, Error> {
+        let (mut rows, ids) =
+            (Vec::with_capacity(jobs.len()), BTreeSet::from_iter(self.ids.iter().copied()));
+        let is_live_only = !self.states.is_empty()
+            && STATES[State::Completed as usize..=State::OutOfMemory as usize]
+                .iter()
+                .all(|(it, _)| !self.states.contains(it));
+        for job in jobs.into_iter().map(Rc::new) {
+            if job.is_array() {
+                let live =
+                    [JobState::Waiting, JobState::Running, JobState::Failing, JobState::Cancelling];
+                let states =
+                    live.iter().filter(|_| is_live_only).map(|state| *state as i32).collect();
+                rows.extend(
+                    cluster
+                        .tasks(&job.record, states)
+                        .await?
+                        .iter()
+                        .map(|task| Row::of_task(&job, task)),
+                );
+            } else if job.record.last_attempt.is_some() && !job.record.state().is_final() {
+                let task = cluster.get(selector(&job.record, None), false).await?.task;
+                rows.extend(task.map(|task| Row::of_task(&job, &task)));
+            } else {
+                rows.push(Row::of_record(&job));
+            }
+        }
+        rows.retain(|row| {
+            (ids.is_empty()
+                || ids.contains(&row.id())
+                || ids.contains(&JobId { index: None, ..row.id() }))
+                && (self.states.is_empty() || self.states.contains(&row.state.long()))
+                && (self.nodes.is_empty() || self.nodes.iter().any(|node| node == row.node()))
+        });
+        Ok(rows)
+    }
+}
+
+/// Puts the tasks of an array that have never started into one row.
+pub(crate) fn fold(rows: Vec<Row>) -> Vec<Row> {
+    let (mut kept, mut open) = (Vec::<Row>::with_capacity(rows.len()), None::<usize>);
+    for row in rows {
+        let Some(index) = row.index.filter(|_| row.state == State::Pending && row.restarts == 0)
+        else {
+            kept.push(row);
+            continue;
+        };
+        match open.filter(|at| Rc::ptr_eq(&kept[*at].job, &row.job)) {
+            Some(at) => kept[at].folded.push(index),
+            None => {
+                open = Some(kept.len());
+                kept.push(Row { index: None, folded: vec![index], ..row });
+            }
+        }
+    }
+    kept
+}
+
+pub(crate) async fn add_specs(cluster: &Cluster, jobs: &mut [Job]) -> Result<(), Error> {
+    for job in jobs {
+        job.spec = Some(cluster.spec(&job.record).await?.into());
+    }
+    Ok(())
+}
+
+pub(crate) async fn mark_doomed(cluster: &Cluster, jobs: &mut [Job]) -> Result<(), Error> {
+    let awaited = jobs.iter().flat_map(|job| &job.record.waits_for);
+    let awaited: Vec<_> = awaited.map(|it| JobId { number: it.number, index: None }).collect();
+    let finished =
+        cluster.jobs_by_id(&awaited).await?.into_iter().filter(|it| it.state().is_final());
+    let results: BTreeSet<_> =
+        finished.map(|it| (it.number, it.state() == JobState::Succeeded)).collect();
+    for job in jobs {
+        job.is_doomed = job.record.waits_for.iter().any(|it| {
+            !it.any_result && results.contains(&(it.number, false))
+                || it.except_success && results.contains(&(it.number, true))
+        });
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_preempted_job_is_pending_or_has_failed_and_is_never_shown_as_preempted() {
+        let (state, reason) = (TaskState::Killed.into(), Reason::Preempted.into());
+        let preempted = TaskAttempt {
+            state,
+            reason,
+            exit_code: Some(0),
+            started_ms: Some(1),
+            finished_ms: Some(2),
+            ..TaskAttempt::default()
+        };
+        let row = |no_requeue, state| {
+            let summary = Summary { no_requeue, ..Summary::default() };
+            let job = Rc::new(Job {
+                record: JobRecord::default(),
+                summary,
+                spec: None,
+                is_doomed: false,
+            });
+            let row = Row::new(&job, None, state, std::slice::from_ref(&preempted));
+            (row.state, row.exit, row.restarts)
+        };
+        assert_eq!(row(false, JobState::Waiting), (State::Pending, (0, 0), 1));
+        assert_eq!(row(true, JobState::Waiting), (State::Completing, (0, 0), 0));
+        assert_eq!(
+            row(true, JobState::Failed),
+            (State::Failed, (143, 0), 0),
+            "though its trap exits with 0"
+        );
+    }
+
+    #[test]
+    fn a_launched_job_runs_until_its_node_says_otherwise() {
+        let record = JobRecord {
+            state: JobState::Waiting.into(),
+            started_ms: Some(1),
+            ..JobRecord::default()
+        };
+        let job =
+            Rc::new(Job { record, summary: Summary::default(), spec: None, is_doomed: false });
+        assert_eq!(Row::of_record(&job).state, State::Running);
+    }
+}

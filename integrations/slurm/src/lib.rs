@@ -1,0 +1,82 @@
+//! Slurm's commands, as far as Dask, Nextflow, Snakemake, submitit and Parsl use them (docs/guides/slurm.md).
+//!
+//! `sbatch` submits an ordinary job, whose task is the node's own `headroom` binary: `node/runner` starts the script,
+//! and enforces its time limit. The other commands read and change jobs through the job API. They store nothing.
+//!
+//! | what may fail | what follows |
+//! |---|---|
+//! | the allocator, for a moment | each call is repeated, then fails with the error that clients take for temporary |
+//! | the allocator, before it answers a submission | the job's name is random, so the repeated call finds that job |
+//! | the allocator, while a job runs | the runner goes on; until its node is back, the job counts as running |
+//! | `sbatch`, while nodes look for its marker | an empty hidden file stays in the working directory |
+//! | a node that is away at the submission | the job never runs there |
+//! | the runner | the supervisor kills the script, and the job has failed |
+//! | `srun`, outside of a job, by SIGKILL | the job goes on, and `scancel` cancels it |
+#![forbid(unsafe_code)]
+
+mod cluster;
+mod commands;
+mod environment;
+mod error;
+mod install;
+mod job;
+mod node;
+mod placement;
+mod request;
+mod spec;
+mod submission;
+mod syntax;
+
+pub use install::{InstallError, Installed, install};
+
+use cluster::Cluster;
+use commands::{accounts, sacct, sbatch, scancel, scontrol, sinfo, squeue, srun};
+use error::Error;
+use headroom_client::Allocators;
+use std::{ffi::OsString, pin::Pin};
+
+/// The names under which the `headroom` binary acts as Slurm.
+pub const COMMANDS: [&str; 9] =
+    ["sacct", "sacctmgr", "sbatch", "scancel", "scontrol", "sinfo", "squeue", "srun", "sshare"];
+
+/// Whether [`run`] knows this command. The others are what nodes run for a job.
+#[must_use]
+pub fn has_command(name: &str) -> bool {
+    COMMANDS.contains(&name) || [node::RUN, node::SIGNAL, node::STDIN].contains(&name)
+}
+
+/// Runs a command, and returns its exit code. `address` is called only if the command needs the allocator.
+pub fn run(
+    command: &str,
+    arguments: &[OsString],
+    address: fn() -> Result<Allocators, String>,
+) -> u8 {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let done = runtime.map_err(Error::io("cannot start")).and_then(|runtime| {
+        let cluster = Cluster::new(address);
+        let running: Pin<Box<dyn Future<Output = _>>> =
+            Box::pin(dispatch(command, arguments, &cluster));
+        let done = runtime.block_on(running);
+        // A thread may be reading standard input.
+        runtime.shutdown_background();
+        done
+    });
+    done.unwrap_or_else(|error| error.report(command))
+}
+
+async fn dispatch(command: &str, arguments: &[OsString], cluster: &Cluster) -> Result<u8, Error> {
+    match command {
+        "sacct" => sacct::run(arguments, cluster).await,
+        "sacctmgr" | "sshare" => accounts::run(command, arguments),
+        "sbatch" => sbatch::run(arguments, cluster).await,
+        "scancel" => scancel::run(arguments, cluster).await,
+        "scontrol" => scontrol::run(arguments, cluster).await,
+        "sinfo" => sinfo::run(arguments, cluster).await,
+        "squeue" => squeue::run(arguments, cluster).await,
+        "srun" => srun::run(arguments, cluster).await,
+        node::RUN => node::runner::run().await,
+        node::SIGNAL => node::job_dir::signal(arguments),
+        node::STDIN => node::job_dir::feed_stdin(),
+        _ => Err(Error::Usage(format!("Headroom has no Slurm command {command:?}"))),
+    }
+}

@@ -1,0 +1,227 @@
+//! The directory in a job's sandbox through which its runner, its steps, `scancel` and `scontrol` find each other.
+
+use crate::{
+    COMMANDS,
+    error::Error,
+    spec::JobSpec,
+    syntax::{file_pattern::Names, job_id::JobId, values::parse_signal},
+};
+use nix::{
+    sys::{
+        signal::{Signal, kill, killpg},
+        stat::Mode,
+    },
+    unistd::{Pid, mkfifo},
+};
+use serde::{Deserialize, Serialize};
+use std::{
+    env,
+    ffi::OsString,
+    fs::{self, File, OpenOptions},
+    io::{self, Write as _},
+    os::unix::fs::{DirBuilderExt as _, symlink},
+    path::PathBuf,
+    thread::sleep,
+    time::Duration,
+};
+
+/// Not one of `SLURM_*`, most of which Snakemake removes.
+pub(super) const VARIABLE: &str = "HEADROOM_SLURM_DIR";
+/// Has Slurm's commands, first on the job's PATH.
+pub(super) const BIN: &str = "headroom-slurm-commands";
+const PAUSE: Duration = Duration::from_millis(50);
+
+/// One start of a job.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Allocation {
+    pub(super) number: u64,
+    pub(super) index: Option<u32>,
+    pub(super) node: String,
+    pub(super) user: String,
+    /// Without script and environment.
+    pub(crate) spec: JobSpec,
+}
+
+impl Allocation {
+    pub(crate) const fn id(&self) -> JobId {
+        JobId { number: self.number, index: self.index }
+    }
+
+    pub(super) fn names(&self) -> Names<'_> {
+        Names {
+            id: self.id(),
+            job_name: &self.spec.summary.name,
+            user: &self.user,
+            node: &self.node,
+            step: None,
+            rank: 0,
+        }
+    }
+}
+
+/// Who gets a signal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Target {
+    /// The script's own process.
+    Batch,
+    /// The tasks that `srun` has started, with their children.
+    Steps,
+    /// Those, and the script with its children.
+    All,
+}
+
+impl Target {
+    pub(crate) const fn word(self) -> &'static str {
+        match self {
+            Self::Batch => "batch",
+            Self::Steps => "steps",
+            Self::All => "all",
+        }
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct JobDir(pub(super) PathBuf);
+
+impl JobDir {
+    /// For the task's main process, and what `Exec` runs beside it. Their home is the sandbox.
+    pub(super) fn in_sandbox() -> Result<Self, Error> {
+        let dir = PathBuf::from(env::var_os("HOME").unwrap_or_default()).join("slurm");
+        let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(dir.join("steps"));
+        made.map(|()| Self(dir)).map_err(Error::io("cannot write to the sandbox"))
+    }
+
+    /// `None`: this process is in no job.
+    pub(crate) fn of_this_job() -> Option<Self> {
+        env::var_os(VARIABLE).map(PathBuf::from).filter(|dir| dir.is_dir()).map(Self)
+    }
+
+    /// Also makes Slurm's commands, which the node may lack. Returns their directory.
+    pub(super) fn prepare(&self, allocation: &Allocation) -> io::Result<PathBuf> {
+        fs::write(self.0.join("allocation.json"), serde_json::to_vec(allocation)?)?;
+        let (bin, binary) = (self.0.join(BIN), format!("/proc/{}/exe", Pid::this()));
+        fs::create_dir(&bin)?;
+        COMMANDS.iter().try_for_each(|name| symlink(&binary, bin.join(name))).map(|()| bin)
+    }
+
+    pub(crate) fn allocation(&self) -> Result<Allocation, Error> {
+        let read = fs::read(self.0.join("allocation.json"))
+            .and_then(|it| Ok(serde_json::from_slice(&it)?));
+        read.map_err(Error::io("cannot read the job's allocation"))
+    }
+
+    pub(crate) fn ask_for_requeue(&self) -> Result<(), Error> {
+        fs::write(self.0.join("requeue"), "").map_err(Error::io("cannot requeue the job"))
+    }
+
+    pub(super) fn wants_requeue(&self) -> bool {
+        self.0.join("requeue").exists()
+    }
+
+    /// Notes the leaders of process groups: those of a step, or the script. They count while the file is locked.
+    pub(super) fn register(&self, step: Option<u32>, leaders: &[Pid]) -> io::Result<File> {
+        let mut file = File::create(
+            step.map_or(self.0.join("batch"), |step| self.0.join(format!("steps/{step}"))),
+        )?;
+        file.lock()?;
+        file.write_all(
+            leaders.iter().map(|pid| format!("{pid}\n")).collect::<String>().as_bytes(),
+        )?;
+        Ok(file)
+    }
+
+    pub(super) fn unregister(&self, step: u32) {
+        // It is not locked any more, so it would be ignored.
+        let _ = fs::remove_file(self.0.join(format!("steps/{step}")));
+    }
+
+    fn step_leaders(&self) -> impl Iterator<Item = Pid> {
+        fs::read_dir(self.0.join("steps"))
+            .into_iter()
+            .flatten()
+            .flatten()
+            .flat_map(|entry| leaders(entry.path()))
+    }
+
+    pub(super) fn has_steps(&self) -> bool {
+        self.step_leaders().next().is_some()
+    }
+
+    /// A process that has just exited is no error.
+    pub(super) fn signal(&self, signal: Signal, target: Target) {
+        self.step_leaders()
+            .filter(|_| target != Target::Batch)
+            .for_each(|leader| _ = killpg(leader, signal));
+        for script in leaders(self.0.join("batch")) {
+            match target {
+                Target::Batch => _ = kill(script, signal),
+                Target::All => _ = killpg(script, signal),
+                Target::Steps => {}
+            }
+        }
+    }
+
+    fn open_locked(&self, name: &str) -> io::Result<File> {
+        let file = OpenOptions::new().create(true).append(true).open(self.0.join(name))?;
+        file.lock().map(|()| file)
+    }
+
+    /// The file has one byte for each step.
+    pub(super) fn next_step(&self) -> io::Result<u32> {
+        let mut file = self.open_locked("step-count")?;
+        let step = file.metadata()?.len() as u32;
+        file.write_all(b".").map(|()| step)
+    }
+
+    /// Waits until `wanted` of the job's CPUs are free of other steps. They are taken until the files are closed.
+    pub(super) fn take_cpus(&self, wanted: u32, total: u32) -> io::Result<Vec<File>> {
+        // Only one step polls; the others sleep here.
+        let _turn = self.open_locked("queue")?;
+        let mut taken = Vec::new();
+        loop {
+            for cpu in 0..total {
+                let file = File::create(self.0.join(format!("cpu-{cpu}")))?;
+                taken.extend(file.try_lock().is_ok().then_some(file));
+                if taken.len() >= wanted as usize {
+                    return Ok(taken);
+                }
+            }
+            sleep(PAUSE);
+        }
+    }
+
+    /// The pipe for the input of `srun` on another machine. Whichever side comes first makes it.
+    pub(super) fn stdin_pipe(&self) -> PathBuf {
+        let path = self.0.join("stdin");
+        let _ = mkfifo(&path, Mode::S_IRUSR | Mode::S_IWUSR);
+        path
+    }
+}
+
+fn leaders(path: PathBuf) -> Vec<Pid> {
+    let file = File::open(path).ok().filter(|file| file.try_lock_shared().is_err());
+    let text = file.and_then(|file| io::read_to_string(file).ok()).unwrap_or_default();
+    text.lines()
+        .filter_map(|line| line.parse().ok().filter(|pid| *pid > 1))
+        .map(Pid::from_raw)
+        .collect()
+}
+
+/// For `scancel --signal`. The arguments are a signal and a [`Target`].
+pub(crate) fn signal(arguments: &[OsString]) -> Result<u8, Error> {
+    let word = |at: usize| arguments.get(at).and_then(|word| word.to_str()).unwrap_or_default();
+    let target =
+        [Target::Batch, Target::Steps, Target::All].into_iter().find(|it| it.word() == word(1));
+    let (signal, target) = parse_signal(word(0))
+        .zip(target)
+        .ok_or(Error::Usage("needs a signal and a target".into()))?;
+    JobDir::in_sandbox().map(|dir| dir.signal(signal, target)).map(|()| 0)
+}
+
+/// Copies this process's input to the job.
+pub(crate) fn feed_stdin() -> Result<u8, Error> {
+    let pipe = OpenOptions::new().write(true).open(JobDir::in_sandbox()?.stdin_pipe());
+    pipe.and_then(|mut pipe| io::copy(&mut io::stdin(), &mut pipe))
+        .map(|_| 0)
+        .map_err(Error::io("cannot copy"))
+}

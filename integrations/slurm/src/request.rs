@@ -1,0 +1,316 @@
+//! What the options of `sbatch` and `srun` ask for. Each option is applied, reported as ignored, or refused.
+
+use crate::{
+    error::Error,
+    spec::Warning,
+    syntax::{
+        hostlist,
+        options::{self, Options, Table},
+        time,
+        values::{parse_memory_mib, parse_signal},
+    },
+};
+use headroom_jobs::array::Indices;
+
+/// The options of both commands.
+pub(crate) const APPLIED: Table = "
+    job-name,J= comment= partition,p= chdir,workdir,D= export= input,i= output,o= error,e= open-mode=
+    nodes,N= ntasks,n= ntasks-per-node,tasks-per-node= ntasks-per-gpu= cpus-per-task,c= cpus-per-gpu= mincpus=
+    overcommit,O mem= mem-per-cpu= mem-per-gpu= gres= gpus,G= gpus-per-node= gpus-per-task=
+    nodelist,w= exclude,x= constraint,C= time,t= signal= dependency,d= hold,H nice? begin,b= clusters,cluster,M=
+    quiet,Q verbose,v help,usage,h version,V";
+/// They concern accounting, mail, a site's plugins, or speed on a node that the job has to itself.
+pub(crate) const IGNORED: Table = "
+    account,A= qos,q= reservation= licenses,L= wckey= mcs-label= priority= prefer= cluster-constraint=
+    mail-type= mail-user= profile= acctg-freq= module= image= exclusive? oversubscribe,share,s time-min= tmp=
+    hint= threads-per-core= cores-per-socket= sockets-per-node= ntasks-per-core= ntasks-per-socket=
+    extra-node-info,B= core-spec,S= thread-spec= distribution,m= mem-bind,mem_bind= gpu-bind= gres-flags=
+    cpu-freq= gpu-freq= switches= network= contiguous spread-job use-min-nodes wait-all-nodes= delay-boot= no-kill,k?";
+/// They would change the result.
+pub(crate) const REFUSED: Table = "
+    deadline= uid= gid= container= bb= bbf= export-file= nodefile,F= gpus-per-socket= propagate? reboot";
+
+pub(crate) const CLUSTER_NAME: &str = "headroom";
+const DEFAULT_MIB_PER_CPU: u64 = 256;
+const MAX_TEXT_BYTES: usize = 1_024;
+const MAX_COUNT: u32 = 1_000_000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Memory {
+    Node(u64),
+    PerCpu(u64),
+    PerGpu(u64),
+}
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Request {
+    pub(crate) name: Option<String>,
+    pub(crate) comment: String,
+    /// `None`: the cluster's default.
+    pub(crate) is_lent: Option<bool>,
+    /// `None`: one, and the job's environment does not say so. The same holds for the next one.
+    pub(crate) tasks: Option<u32>,
+    pub(crate) cpus_per_task: Option<u32>,
+    pub(crate) tasks_per_node: Option<u32>,
+    pub(crate) gpus_per_task: Option<u32>,
+    pub(crate) cpus: u32,
+    pub(crate) gpus: u32,
+    /// `None`: no limit.
+    pub(crate) memory: Option<Memory>,
+    pub(crate) time_limit_min: u32,
+    pub(crate) warning: Option<Warning>,
+    pub(crate) array: Option<(Indices, Option<u32>)>,
+    pub(crate) nodes: Vec<String>,
+    pub(crate) excluded: Vec<String>,
+    pub(crate) constraint: String,
+    pub(crate) appends: Option<bool>,
+    pub(crate) no_requeue: bool,
+    pub(crate) priority: i32,
+    /// As the user wrote them.
+    pub(crate) ignored: Vec<String>,
+}
+
+pub(crate) fn invalid(name: &str, value: &str) -> Error {
+    Error::Usage(format!("Invalid --{name} specification: {value:?}"))
+}
+
+pub(crate) fn refused(name: &str) -> Error {
+    Error::Usage(format!(
+        "Headroom does not support --{name}, and ignoring it would change the result"
+    ))
+}
+
+fn several_nodes(why: &str) -> Error {
+    Error::Failed(format!(
+        "{why}, but a job runs on one node; `headroom gang` runs a command on several nodes"
+    ))
+}
+
+fn value<T>(
+    options: &Options,
+    name: &str,
+    parse: impl Fn(&str) -> Option<T>,
+) -> Result<Option<T>, Error> {
+    options.get(name).map(|text| parse(text.trim()).ok_or_else(|| invalid(name, text))).transpose()
+}
+
+fn count(text: &str) -> Option<u32> {
+    text.parse().ok().filter(|count| (1..=MAX_COUNT).contains(count))
+}
+
+/// `2` or `a100:2`. Returns the count, and the type.
+fn gpus(text: &str) -> Option<(u32, &str)> {
+    let (kind, count) = text.rsplit_once(':').unwrap_or(("", text));
+    Some((count.parse().ok().filter(|count| *count <= MAX_COUNT)?, kind))
+}
+
+/// `[B:]SIGNAL[@SECONDS]`.
+fn warning(text: &str) -> Option<Warning> {
+    let (flags, text) = text.split_once(':').unwrap_or(("", text));
+    let (signal, seconds) = text.split_once('@').unwrap_or((text, "60"));
+    let (signal, before_limit_s) = (parse_signal(signal)? as i32, seconds.parse().ok()?);
+    let is_for_batch = flags.contains(['B', 'b']);
+    flags.chars().all(|flag| "BRbr".contains(flag)).then_some(Warning {
+        signal,
+        before_limit_s,
+        is_for_batch,
+    })
+}
+
+impl Request {
+    pub(crate) fn of(options: &Options) -> Result<Self, Error> {
+        let short = |text: &str| (text.len() <= MAX_TEXT_BYTES).then(|| text.to_owned());
+        let text = |name| {
+            let too_long =
+                || Error::Usage(format!("--{name} has more than {MAX_TEXT_BYTES} bytes"));
+            options.get(name).map(|text| short(text).ok_or_else(too_long)).transpose()
+        };
+        let array = options.get("array").map(|text| {
+            Indices::parse(text)
+                .map_err(|error| Error::Usage(format!("Invalid --array specification: {error}")))
+        });
+        let nice = |text: &str| if text.is_empty() { Some(100) } else { text.parse::<i32>().ok() };
+        let appends = |mode: &str| {
+            ["truncate", "append"].iter().position(|it| it.starts_with(&mode.to_lowercase()))
+        };
+        let mut request = Self {
+            name: text("job-name")?,
+            comment: text("comment")?.unwrap_or_default(),
+            time_limit_min: value(options, "time", time::parse_limit_min)?.unwrap_or(0),
+            warning: value(options, "signal", warning)?,
+            array: array.transpose()?,
+            nodes: hostlist::expand(options.get("nodelist").unwrap_or_default())?,
+            excluded: hostlist::expand(options.get("exclude").unwrap_or_default())?,
+            constraint: options.get("constraint").unwrap_or_default().to_owned(),
+            appends: value(options, "open-mode", appends)?.map(|position| position == 1),
+            priority: value(options, "nice", nice)?.unwrap_or(0).saturating_neg(),
+            ..Self::default()
+        };
+        request.read_in_order(options)?;
+        request.read_partition(options);
+        request.read_size(options)?;
+        Ok(request)
+    }
+
+    /// Of options that contradict each other, the last one counts.
+    fn read_in_order(&mut self, options: &Options) -> Result<(), Error> {
+        for (name, text) in &options.given {
+            let mib = || {
+                parse_memory_mib(text.trim())
+                    .map(|mib| (mib > 0).then_some(mib))
+                    .ok_or_else(|| invalid(name, text))
+            };
+            match *name {
+                "mem" => self.memory = mib()?.map(Memory::Node),
+                "mem-per-cpu" => self.memory = mib()?.map(Memory::PerCpu),
+                "mem-per-gpu" => self.memory = mib()?.map(Memory::PerGpu),
+                "requeue" | "no-requeue" => self.no_requeue = *name == "no-requeue",
+                "begin" | "kill-on-invalid-dep" if !["now", "no"].contains(&text.as_str()) => {
+                    return Err(refused(name));
+                }
+                "clusters" if ![CLUSTER_NAME, "all"].contains(&text.as_str()) => {
+                    self.ignore(name, text)
+                }
+                _ if options::has(IGNORED, name) => self.ignore(name, text),
+                _ if options::has(REFUSED, name) => return Err(refused(name)),
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) fn ignore(&mut self, name: &str, value: &str) {
+        let equals = if value.is_empty() { "" } else { "=" };
+        let option = format!("--{name}{equals}{}", value.escape_debug());
+        if !self.ignored.contains(&option) {
+            self.ignored.push(option);
+        }
+    }
+
+    fn read_partition(&mut self, options: &Options) {
+        let Some(list) = options.get("partition") else { return };
+        let known = list.split(',').find(|name| ["lent", "guaranteed"].contains(name));
+        self.is_lent = known.map(|name| name == "lent");
+        if known.is_none() {
+            self.ignore("partition", list);
+        }
+    }
+
+    fn read_gpus(&mut self, options: &Options, name: &str) -> Result<Option<u32>, Error> {
+        let Some(text) = options.get(name) else { return Ok(None) };
+        let mut sum = 0_u32;
+        for part in text.split(',').filter(|part| !part.eq_ignore_ascii_case("none")) {
+            let (count, kind) = match (name, part.trim_start_matches("gres:").strip_prefix("gpu")) {
+                ("gres", Some(rest)) if rest.is_empty() || rest.starts_with(':') => {
+                    let rest = rest.trim_start_matches(':');
+                    gpus(rest).unwrap_or((1, rest))
+                }
+                ("gres", _) => return Err(refused(&format!("gres={}", part.escape_debug()))),
+                _ => gpus(part).ok_or_else(|| invalid(name, text))?,
+            };
+            if !kind.is_empty() {
+                self.ignored.push(format!("the GPU type {}", kind.escape_debug()));
+            }
+            sum = sum.saturating_add(count);
+        }
+        Ok(Some(sum))
+    }
+
+    fn read_size(&mut self, options: &Options) -> Result<(), Error> {
+        let least = |text: &str| count(text.split('-').next()?);
+        if let Some(nodes @ 2..) = value(options, "nodes", least)? {
+            return Err(several_nodes(&format!("--nodes asks for {nodes}")));
+        }
+        let number = |name| value(options, name, count);
+        (self.tasks_per_node, self.cpus_per_task) =
+            (number("ntasks-per-node")?, number("cpus-per-task")?);
+        self.gpus_per_task = self.read_gpus(options, "gpus-per-task")?.filter(|count| *count > 0);
+        for name in ["gres", "gpus", "gpus-per-node"] {
+            self.gpus = self.read_gpus(options, name)?.unwrap_or(0).max(self.gpus);
+        }
+        let by_gpus = number("ntasks-per-gpu")?.map(|tasks| tasks.saturating_mul(self.gpus.max(1)));
+        let by_gpus =
+            by_gpus.or(self.gpus_per_task.map(|each| self.gpus / each).filter(|tasks| *tasks > 0));
+        self.tasks = number("ntasks")?.or(self.tasks_per_node).or(by_gpus);
+        let tasks = self.tasks.unwrap_or(1);
+        if self.tasks_per_node.is_some_and(|most| most < tasks) {
+            return Err(several_nodes("--ntasks is more than --ntasks-per-node"));
+        }
+        self.gpus = self.gpus.max(self.gpus_per_task.unwrap_or(0).saturating_mul(tasks));
+        let of_tasks = self
+            .cpus_per_task
+            .unwrap_or(1)
+            .saturating_mul(if options.has("overcommit") { 1 } else { tasks });
+        let of_gpus = number("cpus-per-gpu")?.unwrap_or(0).saturating_mul(self.gpus);
+        self.cpus = of_tasks.max(of_gpus).max(number("mincpus")?.unwrap_or(0));
+        Ok(())
+    }
+
+    pub(crate) fn memory_mib(&self) -> u64 {
+        match self.memory.unwrap_or(Memory::PerCpu(DEFAULT_MIB_PER_CPU)) {
+            Memory::Node(mib) => mib,
+            Memory::PerCpu(mib) => mib.saturating_mul(self.cpus.into()),
+            Memory::PerGpu(mib) => mib.saturating_mul(self.gpus.max(1).into()),
+        }
+    }
+
+    /// The one line about all that is ignored.
+    pub(crate) fn warning_line(&self, command: &str) -> Option<String> {
+        let list = self.ignored.join(", ");
+        (!list.is_empty())
+            .then(|| format!("{command}: ignoring what has no meaning on this cluster: {list}"))
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use super::*;
+    use crate::syntax::options::Operands;
+
+    pub(crate) fn request(line: &str) -> Result<Request, String> {
+        let words: Vec<_> = line.split_whitespace().map(Into::into).collect();
+        let options = Options::parse(&[APPLIED, IGNORED, REFUSED], &words, Operands::Last);
+        options.and_then(|options| Request::of(&options)).map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn sizes_follow_from_all_their_options() {
+        for (line, size) in [
+            ("", (1, 256, 0)),
+            ("-n4 --ntasks-per-node=16 --mem-per-cpu=512", (4, 2_048, 0)),
+            ("-N 1-4 --tasks-per-node 2 -c3 --mem-per-cpu=1 --mem 1g", (6, 1_024, 0)),
+            (
+                "--ntasks-per-node=4 --gpus-per-node=4 --cpus-per-gpu=2 --mem-per-gpu=1G",
+                (8, 4_096, 4),
+            ),
+            ("--gres=gpu:v100:2", (1, 256, 2)),
+            ("--gres=gpu", (1, 256, 1)),
+            ("-n2 --gpus-per-task=a100:2", (2, 512, 4)),
+            ("-n8 -O --mem=0", (1, 256, 0)),
+        ] {
+            let request = request(line).expect(line);
+            assert_eq!((request.cpus, request.memory_mib(), request.gpus), size, "{line}");
+        }
+    }
+
+    #[test]
+    fn what_would_change_the_result_is_refused_and_the_rest_is_named() {
+        for (line, cause) in [
+            ("-N2", "headroom gang"),
+            ("-n8 --ntasks-per-node=4", "headroom gang"),
+            ("--begin=18:00", "--begin"),
+            ("--gres=fpga:1", "--gres=fpga"),
+            ("--uid=5", "--uid"),
+            ("-c0", "--cpus-per-task"),
+            ("--signal=B:NONE", "--signal"),
+        ] {
+            assert!(request(line).is_err_and(|error| error.contains(cause)), "{line}");
+        }
+        let request =
+            request("-A lab -p gpu --exclusive -A lab --gres gpu:v100:1").expect("a request");
+        assert_eq!(
+            request.ignored,
+            ["--account=lab", "--exclusive", "--partition=gpu", "the GPU type v100"]
+        );
+    }
+}

@@ -1,0 +1,135 @@
+//! What is stored with a Slurm job, as JSON. Later releases read it, so new fields need defaults.
+
+use crate::error::Error;
+use nix::sys::signal::Signal;
+use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, percent_encode};
+use serde::{Deserialize, Serialize};
+use std::{
+    collections::BTreeMap,
+    ffi::{OsStr, OsString},
+    os::unix::ffi::OsStringExt as _,
+};
+
+/// The label with a job's [`Summary`]. Jobs without it are none of Slurm's.
+pub(crate) const LABEL: &str = "slurm";
+/// The variable with its [`JobSpec`].
+pub(crate) const VARIABLE: &str = "HEADROOM_SLURM_JOB";
+
+/// The runner kills itself with one of these, to report what no exit code can: the script may use all 256.
+pub(crate) const TIMED_OUT: Signal = Signal::SIGALRM;
+pub(crate) const NO_OUTPUT_FILE: Signal = Signal::SIGIO;
+pub(crate) const REQUEUE: Signal = Signal::SIGVTALRM;
+
+/// What everybody who sees the job may know.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Summary {
+    pub(crate) name: String,
+    /// The submitter's name on their own machine.
+    pub(crate) login: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub(crate) comment: String,
+    pub(crate) is_lent: bool,
+    pub(crate) cpus: u32,
+    pub(crate) memory_mib: u64,
+    #[serde(skip_serializing_if = "is_zero")]
+    pub(crate) gpus: u32,
+    /// 0: none, also in the next one.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub(crate) time_limit_min: u32,
+    #[serde(skip_serializing_if = "is_zero")]
+    pub(crate) max_running: u32,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) no_requeue: bool,
+}
+
+const fn is_zero(number: &u32) -> bool {
+    *number == 0
+}
+
+impl Summary {
+    pub(crate) const fn partition(&self) -> &'static str {
+        partition(self.is_lent)
+    }
+}
+
+pub(crate) const fn partition(is_lent: bool) -> &'static str {
+    if is_lent { "lent" } else { "guaranteed" }
+}
+
+/// What the runner needs. Only the job's owner and operators see it.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct JobSpec {
+    pub(crate) summary: Summary,
+    /// `None`: the job is `srun` with these arguments, and writes to the task's own outputs.
+    pub(crate) script: Option<Bytes>,
+    pub(crate) arguments: Vec<Bytes>,
+    /// The script's file, as it was named.
+    pub(crate) command: String,
+    pub(crate) directory: String,
+    pub(crate) environment: BTreeMap<Bytes, Bytes>,
+    /// The environment begins with that of a login shell on the node.
+    pub(crate) is_login: bool,
+    /// File patterns. Empty: none, and for `stderr` the same as `stdout`.
+    pub(crate) stdin: String,
+    pub(crate) stdout: String,
+    pub(crate) stderr: String,
+    pub(crate) appends: bool,
+    /// `srun` on another machine sends its standard input.
+    pub(crate) awaits_stdin: bool,
+    pub(crate) warning: Option<Warning>,
+    /// The defaults of its steps.
+    pub(crate) tasks: u32,
+    pub(crate) cpus_per_task: u32,
+    pub(crate) gpus_per_task: Option<u32>,
+    pub(crate) overcommits: bool,
+}
+
+impl JobSpec {
+    pub(crate) fn parse(json: &str) -> Result<Self, Error> {
+        serde_json::from_str(json)
+            .map_err(|error| Error::Failed(format!("the job's description is damaged: {error}")))
+    }
+}
+
+/// `--signal`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Warning {
+    pub(crate) signal: i32,
+    pub(crate) before_limit_s: u32,
+    /// It is for the script, not for the tasks of its steps.
+    pub(crate) is_for_batch: bool,
+}
+
+/// Any bytes, percent-encoded: scripts and variables need not be UTF-8.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Bytes(String);
+
+impl Bytes {
+    pub(crate) fn of(bytes: impl AsRef<OsStr>) -> Self {
+        const ENCODED: &AsciiSet = &CONTROLS.add(b'%').remove(b'\n');
+        Self(percent_encode(bytes.as_ref().as_encoded_bytes(), ENCODED).collect())
+    }
+
+    pub(crate) fn get(&self) -> OsString {
+        OsString::from_vec(percent_decode_str(&self.0).collect())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stored_job_opens_with_its_bytes() {
+        let stored = r##"{"summary":{"name":"a","cpus":2},"script":"#!/bin/sh\n# caf%E9 100%25","later":1}"##;
+        let spec = JobSpec::parse(stored).expect("a job");
+        let script = OsString::from_vec(b"#!/bin/sh\n# caf\xe9 100%".to_vec());
+        assert_eq!(
+            (spec.summary.cpus, spec.script.as_ref().map(Bytes::get)),
+            (2, Some(script.clone()))
+        );
+        assert_eq!(spec.script, Some(Bytes::of(script)));
+    }
+}

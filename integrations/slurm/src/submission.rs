@@ -1,0 +1,315 @@
+//! Turns a request into a job of the job API, and submits it.
+
+use crate::{
+    cluster::{Cluster, login},
+    environment,
+    error::Error,
+    job::Job,
+    node,
+    placement::{self, Placement},
+    request::{CLUSTER_NAME, Memory, Request, invalid, refused},
+    spec::{self, Bytes, JobSpec, Summary},
+    syntax::{job_id::JobId, options::Options},
+};
+use headroom_proto::{
+    jobs::{GRANTS_VARIABLE, MARKER_PREFIX, NO_LIMIT_MIB},
+    v1::{
+        self, ClientDirectory, Command, EarlierJob, FrameworkInfo, GetJobRequest, IndexRange,
+        JobRecord, JobSelector, JobTask, ListJobNodesRequest, ListJobNodesResponse,
+        ListJobsRequest, Resources, SubmitJobRequest, TaskInfo, Wanted,
+    },
+};
+use std::{env, fs, os::unix::fs::MetadataExt as _, path::Path, time::Instant};
+use uuid::Uuid;
+
+/// Slurm's `KillWait`.
+pub(crate) const KILL_WAIT_S: u64 = 30;
+/// Script and environment together, as they are stored. It fits a job's description even if it does not compress.
+pub(crate) const MAX_SPEC_BYTES: usize = 120 << 10;
+const MAX_NAME_CHARS: usize = 40;
+/// Older jobs of a name have finished before these start.
+const MAX_SINGLETON_JOBS: usize = 50;
+
+/// Completes `spec`, which has the program and its files. The job's name is `name` unless the request has one.
+pub(crate) fn describe(
+    options: &Options,
+    request: &Request,
+    name: &str,
+    spec: JobSpec,
+) -> Result<JobSpec, Error> {
+    let here = env::current_dir().map_err(Error::io("cannot find this directory"))?;
+    let named = here.join(options.get("chdir").unwrap_or("."));
+    let directory =
+        named.canonicalize().map_err(Error::io(format!("cannot work in {}", named.display())))?;
+    let not_text =
+        |path: std::ffi::OsString| Error::Failed(format!("{} is not valid UTF-8", path.display()));
+    let export = options.get("export").unwrap_or_default();
+    let mut environment =
+        environment::export(export, &environment::without_parent_job(env::vars_os().collect()));
+    environment.insert("SLURM_SUBMIT_DIR".into(), here.into());
+    environment
+        .extend(nix::unistd::gethostname().ok().map(|host| ("SLURM_SUBMIT_HOST".into(), host)));
+    environment.extend(variables(request).map(|(name, value)| (name.into(), value.into())));
+    let summary = Summary {
+        name: request.name.clone().unwrap_or_else(|| name.to_owned()),
+        login: login(),
+        comment: request.comment.clone(),
+        is_lent: false,
+        cpus: request.cpus,
+        memory_mib: request.memory_mib(),
+        gpus: request.gpus,
+        time_limit_min: request.time_limit_min,
+        max_running: request.array.as_ref().and_then(|(_, limit)| *limit).unwrap_or(0),
+        no_requeue: request.no_requeue,
+    };
+    Ok(JobSpec {
+        summary,
+        directory: directory.into_os_string().into_string().map_err(not_text)?,
+        environment: environment
+            .iter()
+            .map(|(name, value)| (Bytes::of(name), Bytes::of(value)))
+            .collect(),
+        is_login: spec.script.is_some()
+            && (options.has("get-user-env") || !environment::exports_all(export)),
+        appends: request.appends.unwrap_or(false),
+        warning: request.warning,
+        tasks: request.tasks.unwrap_or(1),
+        cpus_per_task: request.cpus_per_task.unwrap_or(1),
+        gpus_per_task: request.gpus_per_task,
+        overcommits: options.has("overcommit"),
+        ..spec
+    })
+}
+
+/// Those that are known before the job starts.
+fn variables(request: &Request) -> impl Iterator<Item = (&'static str, String)> {
+    let gpus = Some(request.gpus).filter(|gpus| *gpus > 0);
+    let indices = request.array.as_ref().map(|(indices, _)| indices);
+    let step = indices.map(|it| if let [range] = it.ranges() { range.step } else { 1 });
+    let counts = [
+        ("SLURM_NTASKS", request.tasks),
+        ("SLURM_NPROCS", request.tasks),
+        ("SLURM_NTASKS_PER_NODE", request.tasks_per_node),
+        ("SLURM_TASKS_PER_NODE", request.tasks.or(Some(1))),
+        ("SLURM_CPUS_PER_TASK", request.cpus_per_task),
+        ("SLURM_CPUS_ON_NODE", Some(request.cpus)),
+        ("SLURM_JOB_CPUS_PER_NODE", Some(request.cpus)),
+        ("SLURM_GPUS", gpus),
+        ("SLURM_GPUS_PER_NODE", gpus),
+        ("SLURM_GPUS_ON_NODE", gpus),
+        ("SLURM_GPUS_PER_TASK", request.gpus_per_task),
+        ("SLURM_ARRAY_TASK_COUNT", indices.map(|it| it.count() as u32)),
+        ("SLURM_ARRAY_TASK_MIN", indices.and_then(|it| it.get(0))),
+        ("SLURM_ARRAY_TASK_MAX", indices.and_then(|it| it.get(it.count() - 1))),
+        ("SLURM_ARRAY_TASK_STEP", step),
+    ];
+    let memory = request.memory.map(|memory| match memory {
+        Memory::Node(mib) => ("SLURM_MEM_PER_NODE", mib.to_string()),
+        Memory::PerCpu(mib) => ("SLURM_MEM_PER_CPU", mib.to_string()),
+        Memory::PerGpu(mib) => ("SLURM_MEM_PER_GPU", mib.to_string()),
+    });
+    let counts = counts.into_iter().filter_map(|(name, count)| Some((name, count?.to_string())));
+    counts.chain(memory).chain([("SLURM_CLUSTER_NAME", CLUSTER_NAME.to_owned())])
+}
+
+pub(crate) async fn submit(
+    cluster: &Cluster,
+    options: &Options,
+    request: &mut Request,
+    mut spec: JobSpec,
+) -> Result<JobRecord, Error> {
+    let earlier =
+        dependencies(cluster, options.get("dependency").unwrap_or_default(), &spec.summary).await?;
+    let (nodes, placement) = place(cluster, request, &spec.directory).await?;
+    spec.summary.is_lent = placement.is_lent;
+    let mut framework = framework(request, &spec, placement)?;
+    (framework.user, framework.role) = (nodes.user, nodes.role);
+    if let Some(job) = &mut framework.job {
+        (job.earlier, job.is_paused) = (earlier, options.has("hold"));
+    }
+    if options.has("test-only") {
+        let Summary { cpus, memory_mib, gpus, .. } = spec.summary;
+        let partition = spec.summary.partition();
+        crate::error::note(&format!(
+            "sbatch: the job would get {cpus} CPUs, {memory_mib} MiB and {gpus} GPUs in partition {partition}"
+        ));
+        return Err(Error::Exit(0));
+    }
+    let job = Some(JobSelector {
+        name: framework.name.clone(),
+        login: login(),
+        ..JobSelector::default()
+    });
+    let (lookup, mut is_repeated) = (GetJobRequest { job, with_specification: false }, false);
+    let submission = SubmitJobRequest { specification: Some(framework), lines: Vec::new() };
+    let submitted = cluster.repeat(async || {
+        // The job may have been stored, and may even have finished.
+        if std::mem::replace(&mut is_repeated, true) {
+            match cluster
+                .call_once(async |client| client.jobs().get_job(lookup.clone()).await)
+                .await
+            {
+                Err(Error::UnknownJob) => {}
+                found => return Ok(found?.job.unwrap_or_default()),
+            }
+        }
+        cluster.call_once(async |client| client.jobs().submit_job(submission.clone()).await).await
+    });
+    submitted.await.map_err(|error| match error {
+        Error::Failed(why) => {
+            let why = why.replace("framework.job.earlier", "Job dependency problem");
+            Error::Failed(format!("Batch job submission failed: {why}"))
+        }
+        other => other,
+    })
+}
+
+/// Asks the nodes which of them see the directory.
+async fn place(
+    cluster: &Cluster,
+    request: &mut Request,
+    path: &str,
+) -> Result<(ListJobNodesResponse, Placement), Error> {
+    let inode = fs::metadata(path).map_err(Error::io(format!("cannot work in {path}")))?.ino();
+    let mut first_answer = None;
+    let placed = cluster.repeat(async || {
+        let name = format!("{MARKER_PREFIX}{}", Uuid::new_v4().simple());
+        let file = Path::new(path).join(&name);
+        let marker = fs::File::create_new(&file).map(|_| name).unwrap_or_default();
+        let directory = Some(ClientDirectory { path: path.to_owned(), marker, inode });
+        let question = ListJobNodesRequest { login: login(), directory };
+        let nodes =
+            cluster.call_once(async |client| client.jobs().list_job_nodes(question).await).await;
+        // It is missing if the directory is read-only.
+        let _ = fs::remove_file(file);
+        let nodes = nodes?;
+        let waited = first_answer.get_or_insert_with(Instant::now).elapsed();
+        placement::choose(request, &nodes, path, waited).map(|placement| (nodes, placement))
+    });
+    placed.await
+}
+
+/// `afterok:1:2,afterany:3`, or `singleton`.
+async fn dependencies(
+    cluster: &Cluster,
+    list: &str,
+    own: &Summary,
+) -> Result<Vec<EarlierJob>, Error> {
+    if list.contains(['?', '+']) {
+        return Err(refused("dependency with ? or +"));
+    }
+    let (mut earlier, any) = (Vec::new(), EarlierJob { any_result: true, ..EarlierJob::default() });
+    let mut kind = "afterany";
+    for word in list.split([',', ':']).filter(|word| !word.is_empty()) {
+        if word == "singleton" {
+            let jobs =
+                cluster.jobs(ListJobsRequest::default()).await?.into_iter().filter_map(Job::of);
+            let same = jobs
+                .rev()
+                .filter(|job| job.summary.name == own.name && job.summary.login == own.login);
+            earlier.extend(
+                same.take(MAX_SINGLETON_JOBS)
+                    .map(|job| EarlierJob { number: job.record.number, ..any.clone() }),
+            );
+            continue;
+        }
+        if word.starts_with(char::is_alphabetic) {
+            kind = word;
+            continue;
+        }
+        let JobId { number, index: None } = JobId::parse(word)? else {
+            return Err(refused("dependency on one task of an array"));
+        };
+        let any = EarlierJob { number, ..any.clone() };
+        earlier.push(match kind {
+            "afterany" => any,
+            "afterok" => EarlierJob { any_result: false, ..any },
+            "afternotok" => EarlierJob { except_success: true, ..any },
+            "after" => EarlierJob { or_started: true, ..any },
+            _ => return Err(refused(&format!("dependency={}", kind.escape_debug()))),
+        });
+    }
+    // As in `afterok:$ID` with an empty variable.
+    if !list.is_empty()
+        && !list.ends_with(|it: char| it.is_ascii_digit())
+        && !list.ends_with("singleton")
+    {
+        return Err(invalid("dependency", list));
+    }
+    Ok(earlier)
+}
+
+/// Many Slurm jobs may have one name, and any characters in it.
+fn unique_name(name: &str) -> String {
+    let plain = name
+        .chars()
+        .map(|it| if it.is_ascii_alphanumeric() || "._".contains(it) { it } else { '-' });
+    let plain: String = plain.take(MAX_NAME_CHARS).collect();
+    format!("slurm-{plain}-{:010x}", Uuid::new_v4().as_u64_pair().1 & 0xff_ffff_ffff)
+}
+
+fn framework(
+    request: &Request,
+    spec: &JobSpec,
+    placement: Placement,
+) -> Result<FrameworkInfo, Error> {
+    let unstorable = |error| Error::Failed(format!("cannot encode the job: {error}"));
+    let (label, json) = (serde_json::to_string(&spec.summary), serde_json::to_string(spec));
+    let (label, json) = (label.map_err(unstorable)?, json.map_err(unstorable)?);
+    if json.len() > MAX_SPEC_BYTES {
+        return Err(too_large());
+    }
+    let mut environment = std::collections::BTreeMap::from([(spec::VARIABLE.to_owned(), json)]);
+    environment.extend(
+        (!placement.grants.is_empty()).then(|| (GRANTS_VARIABLE.to_owned(), placement.grants)),
+    );
+    let argv = node::command(node::RUN, [spec.command.clone()]);
+    let task = TaskInfo {
+        command: Some(Command { argv, environment, ..Command::default() }),
+        limit_memory_mib: Some(
+            request.memory.map_or(NO_LIMIT_MIB, |_| request.memory_mib() as f64),
+        ),
+        kill_grace_ms: Some(KILL_WAIT_S * 1_000),
+        labels: [(spec::LABEL.to_owned(), label)].into(),
+        preemption_notice: request.no_requeue,
+        ..TaskInfo::default()
+    };
+    let (cpus, memory_mib, gpus) =
+        (request.cpus.into(), request.memory_mib() as f64, request.gpus.into());
+    let ranges = request.array.iter().flat_map(|(indices, _)| indices.ranges());
+    let index_ranges: Vec<_> =
+        ranges.map(|it| IndexRange { first: it.first, last: it.last, step: it.step }).collect();
+    let one = JobTask {
+        task: Some(task),
+        wanted: Some(Wanted {
+            resources: Some(Resources { cpus, memory_mib, gpus, ..Resources::default() }),
+            ..Wanted::default()
+        }),
+        hostnames: placement.hostnames,
+        first_index: index_ranges.first().map(|range| range.first),
+        last_index: index_ranges.last().map(|range| range.last),
+        index_ranges,
+        max_running: spec.summary.max_running,
+        no_requeue: request.no_requeue,
+        requeue_signal: spec::REQUEUE as i32,
+        with_job_variables: true,
+        ..JobTask::default()
+    };
+    Ok(FrameworkInfo {
+        name: unique_name(&spec.summary.name),
+        accepts_revocable: placement.is_lent,
+        only_revocable: placement.is_lent,
+        job: Some(v1::Job { tasks: vec![one], ..v1::Job::default() }),
+        login: login(),
+        priority: request.priority,
+        request_id: Uuid::new_v4().as_u64_pair().1,
+        ..FrameworkInfo::default()
+    })
+}
+
+pub(crate) fn too_large() -> Error {
+    Error::Failed(format!(
+        "script and environment have more than {} KiB; submit a short script that calls this one, or use --export",
+        MAX_SPEC_BYTES >> 10
+    ))
+}

@@ -1,0 +1,82 @@
+//! A batch script, and the options in its `#SBATCH` lines.
+
+use crate::error::Error;
+use std::{ffi::OsString, os::unix::ffi::OsStringExt as _};
+
+/// Refuses what no node could execute, as Slurm does.
+pub(crate) fn check(script: &[u8]) -> Result<(), Error> {
+    let problem = match script {
+        _ if script.trim_ascii().is_empty() => "Batch script is empty!",
+        [0xef, 0xbb, 0xbf, ..] | [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => {
+            "Batch script begins with a byte order mark; save it as UTF-8 without one"
+        }
+        _ if !script.starts_with(b"#!") => {
+            "This does not look like a batch script: its first line must name an interpreter, such as #!/bin/sh"
+        }
+        _ if script.contains(&0) => "Batch script contains a NUL byte",
+        _ if script.windows(2).any(|pair| pair == b"\r\n") => {
+            "Batch script contains DOS line breaks (\\r\\n); convert it with dos2unix"
+        }
+        _ => return Ok(()),
+    };
+    Err(Error::Failed(problem.into()))
+}
+
+/// The words of all `#SBATCH` lines before the first command.
+pub(crate) fn directives(script: &[u8]) -> Result<Vec<OsString>, Error> {
+    let is_no_command = |line: &&[u8]| line.trim_ascii().first().is_none_or(|first| *first == b'#');
+    let mut all = Vec::new();
+    for (number, line) in (1..).zip(script.split(|byte| *byte == b'\n').take_while(is_no_command)) {
+        if let Some(line) = line.strip_prefix(b"#SBATCH") {
+            let unmatched =
+                || Error::Failed(format!("line {number} of the script has an unmatched quote"));
+            all.extend(words(line).ok_or_else(unmatched)?);
+        }
+    }
+    Ok(all)
+}
+
+/// Quotes and backslashes work as in a shell, and `#` begins a comment.
+fn words(line: &[u8]) -> Option<Vec<OsString>> {
+    let (mut words, mut word, mut quote) = (Vec::new(), None::<Vec<u8>>, None);
+    let mut bytes = line.iter().copied();
+    while let Some(byte) = bytes.next() {
+        match (byte, quote) {
+            (b'\\', _) => word.get_or_insert_default().extend(bytes.next()),
+            (_, Some(open)) if byte == open => quote = None,
+            (b'"' | b'\'', None) => (quote, word) = (Some(byte), word.or(Some(Vec::new()))),
+            (b'#', None) => break,
+            (_, None) if byte.is_ascii_whitespace() => words.extend(word.take()),
+            _ => word.get_or_insert_default().push(byte),
+        }
+    }
+    quote.is_none().then(|| words.into_iter().chain(word).map(OsString::from_vec).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_directives_before_the_first_command_count() {
+        let script = b"#!/bin/sh\n#SBATCH -J 'a #b'\t# it's \xe9\n\n # x\n##SBATCH -c1\n#SBATCH -o \"\" -e a\\ b\nls\n#SBATCH -n2";
+        assert_eq!(directives(script).expect("words"), ["-J", "a #b", "-o", "", "-e", "a b"]);
+        assert!(
+            directives(b"#!/bin/sh\n#SBATCH -J 'a")
+                .is_err_and(|it| it.to_string().contains("line 2"))
+        );
+    }
+
+    #[test]
+    fn a_refusal_names_its_cause() {
+        for (script, cause) in [
+            (&b"\xef\xbb\xbf#!/bin/sh\n"[..], "byte order mark"),
+            (b"\xff\xfe#\0!\0", "byte order mark"),
+            (b"#!/bin/sh\r\n", "DOS"),
+            (b"ls\n", "#!/bin/sh"),
+            (b"\n", "empty"),
+        ] {
+            assert!(check(script).is_err_and(|error| error.to_string().contains(cause)), "{cause}");
+        }
+    }
+}

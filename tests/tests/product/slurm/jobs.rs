@@ -1,0 +1,103 @@
+//! What jobs and their steps do.
+
+use super::{OWN, Site};
+use nix::sys::signal::Signal;
+
+#[test]
+fn odd_names_stay_in_their_cell_and_other_jobs_are_not_touched() {
+    let Some(site) = Site::start(&[OWN]) else { return };
+    site.cluster
+        .expect_success(&["run", "--queue", "--name", "web", "--cpus", "0.1", "sleep", "600"]);
+    let id = site.out(r"sbatch --parsable -H -J $'a|b%j\n7|COMPLETED JobState=X' --wrap true");
+    let name = "a_b%j_7_COMPLETED JobState=X";
+    assert_eq!(site.out("squeue -h -o '%i|%j|%T'"), format!("{id}|{name}|PENDING"));
+    assert_eq!(site.out("sacct -nP -o jobid,jobname,state"), format!("{id}|{name}|PENDING"));
+    assert_eq!(site.out("scontrol show job | grep -o 'JobState=[A-Z]*'"), "JobState=PENDING");
+    assert!(site.cluster.expect_success(&["job", "list"]).contains("slurm-a-b-j"));
+    site.out("scancel --me 1; scancel --me");
+    site.until_result(&id, "CANCELLED|0:0");
+    site.cluster.wait_for_state("web", "running");
+}
+
+#[test]
+fn a_script_and_its_variables_arrive_byte_for_byte() {
+    let Some(site) = Site::start(&[OWN]) else { return };
+    site.out(
+        r#"printf '#!/bin/bash\n# caf\xe9\nmodule "$1"; echo "$ODD" 100%% \xe9; cat\n' > job.sh; echo input > in
+        module() { echo "loaded $1"; }; export -f module
+        ODD=$'\xff\n"' sbatch -W -i in -o out job.sh $'\xfe'
+        cmp out <(printf 'loaded \xfe\n\xff\n" 100%% \xe9\ninput\n')"#,
+    );
+    let done = site.run("{ echo '#!/bin/sh'; yes '# filler'; } | sbatch");
+    assert!(done.code == 1 && done.err.contains("120 KiB"), "{done:?}");
+    let done = site.run("sbatch -W -o absent/out -A lab --mail-type=END --wrap true");
+    assert_eq!((done.code, done.err.lines().count()), (1, 2), "{done:?}");
+    assert!(
+        done.err.contains("--account=lab, --mail-type=END") && done.err.contains("absent exists"),
+        "{done:?}"
+    );
+    assert_eq!(site.out("sbatch -QW -o big --mem 20M --wrap 'exec tail /dev/zero'; sacct -XnP -o state | tail -1"), "OUT_OF_MEMORY");
+}
+
+#[test]
+fn each_kind_of_dependency_waits_for_its_own_event() {
+    let Some(site) = Site::start(&[OWN]) else { return };
+    let first =
+        site.out("sbatch --parsable -J one --wrap 'until [ -e go ]; do sleep 0.1; done; exit 1'");
+    for kind in ["after", "afterany", "afternotok", "afterok"] {
+        site.out(&format!("sbatch -d {kind}:{first} --wrap 'touch {kind}.ran'"));
+    }
+    site.out("sbatch -J one -d singleton --wrap 'touch singleton.ran'");
+    site.until("[ -e after.ran ]");
+    assert_eq!(site.out("ls *.ran; touch go"), "after.ran");
+    site.until("[ \"$(squeue -h -o %r)\" = DependencyNeverSatisfied ]");
+    assert_eq!(site.out("echo *.ran"), "after.ran afterany.ran afternotok.ran singleton.ran");
+}
+
+#[test]
+fn steps_take_turns_on_the_cpus_of_their_job() {
+    let Some(site) = Site::start(&[OWN]) else { return };
+    site.out(
+        r#"sbatch -W -n2 -o out <<'END'
+#!/bin/bash
+for step in 1 2 3 4 5; do
+    srun -n1 sh -c 'mkdir a 2> /dev/null && own=a || { mkdir b && own=b; } || exit; sleep 0.3; rmdir $own; echo ran' &
+done
+wait
+srun -K sh -c '[ $SLURM_PROCID = 0 ] && exec sleep 600; exit 9' 2> /dev/null
+echo $?
+srun -n2 srun -n1 printenv SLURM_PROCID
+END"#,
+    );
+    assert_eq!(site.out("xargs < out"), "ran ran ran ran ran 9 0 0");
+}
+
+#[test]
+fn srun_outside_of_a_job_streams_both_ways_and_cancels_on_an_interrupt() {
+    let Some(site) = Site::start(&[OWN]) else { return };
+    assert_eq!(
+        site.out("mkdir sub; seq 200000 | srun -D sub sh -c 'cat; basename $PWD' | tail -2"),
+        "200000\nsub"
+    );
+    let mut srun = site.spawn("exec srun sh -c 'echo begun; exec sleep 600'");
+    srun.wait_for_output("begun", headroom_tests::LONG);
+    srun.signal(Signal::SIGINT);
+    assert_eq!(srun.done().code, 143);
+    assert_eq!(site.out("sacct -XnP -o state"), "COMPLETED\nCANCELLED");
+}
+
+#[test]
+fn a_job_is_warned_before_its_limit_and_requeues_itself_without_the_allocator() {
+    let Some(site) = Site::start(&[OWN]) else { return };
+    site.out(
+        r#"sbatch -W -a 4 -t 1 --signal=B:USR1@59 --open-mode=append -o out <<'END'
+#!/bin/bash
+trap 'HEADROOM_ADDRESS=none:none scontrol requeue $SLURM_JOB_ID; exit 1' USR1
+echo "start ${SLURM_RESTART_COUNT-first} of $SLURM_ARRAY_TASK_ID"
+[ "$SLURM_RESTART_COUNT" = 2 ] || { sleep 600 & wait; }
+END"#,
+    );
+    assert_eq!(site.out("grep start out"), "start first of 4\nstart 1 of 4\nstart 2 of 4");
+    site.out("scontrol requeue 1_4");
+    site.until("grep 'start 3' out");
+}

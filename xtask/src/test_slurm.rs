@@ -1,0 +1,120 @@
+//! `cargo xtask test slurm`: runs Slurm's clients as they are published (`tests/tests/product/slurm_clients.rs`).
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    process::Command,
+};
+
+use anyhow::Result;
+
+use crate::{ignored_tests, install, workspace};
+
+pub(crate) const WORD: &str = "slurm";
+/// What CI runs.
+pub(crate) const SHORT_WORD: &str = "slurm-short";
+
+const MODULE: &str = "slurm_clients";
+const VARIABLE: &str = "HEADROOM_SLURM_CLIENTS";
+const SHORT: [&str; 8] = [
+    "dask==2026.11.0",
+    "distributed==2026.11.0",
+    "dask-jobqueue==0.9.0",
+    "joblib==1.6.0",
+    "scikit-learn==1.9.1",
+    "submitit==1.5.4",
+    "mypy==2.5.0",
+    "ruff==0.17.8",
+];
+const OTHERS: [&str; 8] = [
+    "hydra-core==1.3.2",
+    "hydra-submitit-launcher==1.2.0",
+    "parsl==2026.10.26",
+    "snakemake==9.27.2",
+    "snakemake-executor-plugin-slurm==2.8.0",
+    "snakemake-executor-plugin-slurm-jobstep==0.6.1",
+    "mpich==5.0.2",
+    "mpi4py==4.1.2",
+];
+const NEXTFLOW: &str = "24.10.0";
+const DEBIAN_PACKAGES: [&str; 7] = [
+    "slurmctld",
+    "slurmd",
+    "slurm-client",
+    "slurmdbd",
+    "munge",
+    "mariadb-server-core",
+    "mariadb-client-core",
+];
+
+pub(crate) fn run() -> Result<()> {
+    let packages = [SHORT, OTHERS].concat();
+    let versions = format!("{}\nnextflow=={NEXTFLOW}", packages.join("\n"));
+    let dir = install::once(&workspace::target().join(WORD), &versions, |dir| {
+        install::step(install::venv(dir)?(&["install"]).args(&packages))?;
+        fetch_nextflow(dir)
+    })?;
+    check_python(&dir)?;
+    ignored_tests::run(MODULE, "", 1, &[(VARIABLE, dir), ("HEADROOM_REAL_SLURM", real_slurm()?)])
+}
+
+pub(crate) fn run_short() -> Result<()> {
+    let dir = install::once(&workspace::target().join(SHORT_WORD), &SHORT.join("\n"), |dir| {
+        install::step(install::venv(dir)?(&["install"]).args(SHORT))
+    })?;
+    check_python(&dir)?;
+    let run = |test| ignored_tests::run(MODULE, test, 1, &[(VARIABLE, dir.clone())]);
+    ["dask_survives", "submitit_survives"].into_iter().try_for_each(run)
+}
+
+/// Debian's Slurm, unpacked and not installed.
+pub(crate) fn real_slurm() -> Result<PathBuf> {
+    install::once(&workspace::target().join("real-slurm"), &DEBIAN_PACKAGES.join("\n"), |dir| {
+        let archives = dir.join("archives");
+        fs::create_dir_all(archives.join("partial"))?;
+        let mut apt = Command::new("apt-get");
+        apt.args(["install", "-y", "--no-install-recommends", "--download-only", "-o"]);
+        install::step(
+            apt.arg(format!("Dir::Cache::archives={}", archives.display())).args(DEBIAN_PACKAGES),
+        )?;
+        let files = fs::read_dir(&archives)?.flatten().map(|entry| entry.path());
+        for package in files.filter(|file| file.extension().is_some_and(|it| it == "deb")) {
+            install::step(Command::new("dpkg").arg("-x").arg(package).arg(dir))?;
+        }
+        Ok(fs::remove_dir_all(archives)?)
+    })
+}
+
+fn fetch_nextflow(dir: &Path) -> Result<()> {
+    let project = format!(
+        "<project><modelVersion>4.0.0</modelVersion><groupId>headroom</groupId><artifactId>test</artifactId>\
+         <version>1</version><dependencies><dependency><groupId>io.nextflow</groupId>\
+         <artifactId>nextflow</artifactId><version>{NEXTFLOW}</version></dependency></dependencies></project>"
+    );
+    fs::write(dir.join("pom.xml"), project)?;
+    let plugin = "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies";
+    let mut maven = Command::new("mvn");
+    maven.args([
+        "-B",
+        "-q",
+        "-C",
+        plugin,
+        "-DoutputDirectory=nextflow",
+        "-Dmaven.repo.local=repository",
+    ]);
+    install::step(maven.current_dir(dir))
+}
+
+fn check_python(dir: &Path) -> Result<()> {
+    let (programs, sources) = (dir.join("venv/bin"), workspace::root().join("tests/slurm/clients"));
+    install::step(Command::new(programs.join("ruff")).args(["check", "--no-cache"]).arg(&sources))?;
+    let mut mypy = Command::new(programs.join("mypy"));
+    // The clients' own sources would take a minute.
+    mypy.args([
+        "--strict",
+        "--no-site-packages",
+        "--ignore-missing-imports",
+        "--cache-dir=/dev/null",
+    ]);
+    install::step(mypy.arg(sources))
+}
