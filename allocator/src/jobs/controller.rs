@@ -32,6 +32,8 @@ use tracing::info;
 
 /// Pause between two looks at the core.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// The same for a job whose only task has waited for resources for that long. There may be 10,000 of them.
+const QUEUED_POLL_INTERVAL: Duration = Duration::from_secs(10);
 
 /// What a controller wants done, in this order. A command's records are durable before the next call.
 #[derive(Debug)]
@@ -201,6 +203,9 @@ impl JobController {
         snapshot: Option<CoreSnapshot>,
     ) -> Result<Vec<Call>, Wrong> {
         (self.now, self.unix_ms) = (now.time, now.unix_ms);
+        if !events.is_empty() {
+            self.next_poll = self.next_poll.min(self.now + POLL_INTERVAL);
+        }
         let heard = self.hear(events);
         self.fill_window();
         // Before anything is acknowledged, so that the next leader hears each end that is not stored.
@@ -243,7 +248,13 @@ impl JobController {
     }
 
     fn see(&mut self, snapshot: CoreSnapshot) {
-        (self.next_poll, self.may_borrow) = (self.now + POLL_INTERVAL, snapshot.may_borrow);
+        let is_queued = self.instances.len() == 1
+            && self.has_waited(0) >= QUEUED_POLL_INTERVAL
+            && snapshot.tasks.is_empty()
+            && self.job.earlier.is_empty()
+            && !self.is_held;
+        let pause = if is_queued { QUEUED_POLL_INTERVAL } else { POLL_INTERVAL };
+        (self.next_poll, self.may_borrow) = (self.now + pause, snapshot.may_borrow);
         if snapshot.pending.len() < self.job.earlier.len() {
             (self.job.earlier, self.has_changed) = (snapshot.pending, true);
         }

@@ -8,13 +8,14 @@ use crate::{
 use headroom_client::{Allocators, Client, ClientError};
 use headroom_proto::v1::{
     ExecCommand, ExecInput, ExecStart, GetJobRequest, GetJobResponse, JobRecord, JobSelector,
-    ListJobNodesRequest, ListJobNodesResponse, ListJobTasksRequest, ListJobsRequest, TaskRecord,
-    exec_input::Input, exec_output::Output, exec_start::Action,
+    ListJobNodesRequest, ListJobNodesResponse, ListJobTasksRequest, ListJobsRequest,
+    ListJobsResponse, TaskRecord, exec_input::Input, exec_output::Output, exec_start::Action,
 };
 use nix::unistd::{Uid, User};
 use std::time::Duration;
 use tokio::{
     sync::{OnceCell, mpsc},
+    task::yield_now,
     time::{Instant, sleep},
 };
 use tokio_stream::{StreamExt as _, wrappers::ReceiverStream};
@@ -24,7 +25,8 @@ use tonic::{Code, Response, Status};
 const DEFAULT_TIMEOUT_S: u32 = 30;
 const TIMEOUT_VARIABLE: &str = "HEADROOM_SLURM_TIMEOUT_S";
 const PAUSE: Duration = Duration::from_millis(200);
-const JOBS_PER_PAGE: u32 = 10_000;
+/// Both sides reuse the memory of a small page, and the allocator decides between two.
+const JOBS_PER_PAGE: u32 = 500;
 const TASKS_PER_PAGE: u32 = 1_000;
 
 pub(crate) struct Cluster {
@@ -112,21 +114,39 @@ impl Cluster {
         }
     }
 
-    /// Slurm's jobs only, the oldest first.
-    pub(crate) async fn jobs(&self, filter: ListJobsRequest) -> Result<Vec<JobRecord>, Error> {
-        let mut request =
+    /// Converts Slurm's jobs page by page, while the allocator makes the next one. The oldest come first.
+    pub(crate) async fn map_jobs<T>(
+        &self,
+        filter: ListJobsRequest,
+        convert: impl AsyncFn(Vec<JobRecord>) -> Result<Vec<T>, Error>,
+    ) -> Result<Vec<T>, Error> {
+        let request =
             ListJobsRequest { label: spec::LABEL.into(), page_size: JOBS_PER_PAGE, ..filter };
-        let mut all = Vec::new();
-        loop {
-            let mut page =
-                self.call(async |client| client.jobs().list_jobs(request.clone()).await).await?;
-            all.append(&mut page.jobs);
-            if page.next_page == 0 {
-                all.reverse();
-                return Ok(all);
-            }
-            request.page = page.next_page;
+        let fetch = async |page| {
+            self.call(async |client| {
+                client.jobs().list_jobs(ListJobsRequest { page, ..request.clone() }).await
+            })
+            .await
+        };
+        let (mut next, mut pages) = (Some(fetch(0).await?), Vec::new());
+        while let Some(ListJobsResponse { mut jobs, next_page }) = next {
+            let fetched =
+                async { if next_page == 0 { Ok(None) } else { fetch(next_page).await.map(Some) } };
+            let converted = async {
+                // So that the connection sends the request first.
+                yield_now().await;
+                jobs.reverse();
+                convert(jobs).await
+            };
+            let (fetched, converted) = tokio::try_join!(fetched, converted)?;
+            next = fetched;
+            pages.push(converted);
         }
+        Ok(pages.into_iter().rev().flatten().collect())
+    }
+
+    pub(crate) async fn jobs(&self, filter: ListJobsRequest) -> Result<Vec<JobRecord>, Error> {
+        self.map_jobs(filter, async |jobs| Ok(jobs)).await
     }
 
     /// Finished ones too. Unknown ones are left out.

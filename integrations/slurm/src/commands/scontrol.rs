@@ -77,7 +77,8 @@ fn show_config() -> Result<(), Error> {
 
 async fn show_jobs(cluster: &Cluster, ids: Vec<JobId>, is_one_line: bool) -> Result<(), Error> {
     let filter = Filter { ids, ..Filter::default() };
-    let mut jobs = filter.jobs(squeue::list(cluster, &filter.ids, true).await?);
+    let mut jobs =
+        squeue::list(cluster, &filter.ids, true, async |jobs| Ok(filter.jobs(jobs))).await?;
     job::add_specs(cluster, &mut jobs).await?;
     job::mark_doomed(cluster, &mut jobs).await?;
     let rows = job::fold(filter.rows(cluster, jobs).await?);

@@ -15,7 +15,7 @@ use crate::{
     },
 };
 use headroom_proto::v1::{JobRecord, ListJobsRequest};
-use std::{env, ffi::OsString};
+use std::{cmp::Ordering, env, ffi::OsString};
 
 const USAGE: &str = "squeue [OPTIONS]";
 const OPTIONS: Table = "
@@ -102,39 +102,48 @@ pub(crate) async fn run(arguments: &[OsString], cluster: &Cluster) -> Result<u8,
     if !all {
         filter.states = [State::Pending, State::Running, State::Completing].map(State::long).into();
     }
-    let mut jobs = filter.jobs(list(cluster, &filter.ids, all).await?);
-    if format.has("Zo") {
-        job::add_specs(cluster, &mut jobs).await?;
-    }
-    if format.has("rR") {
-        job::mark_doomed(cluster, &mut jobs).await?;
-    }
-    let rows = filter.rows(cluster, jobs).await?;
-    let mut rows = if options.has("array") { rows } else { job::fold(rows) };
-    sort(&mut rows, options.get("sort"))?;
+    let keys = sort_keys(options.get("sort"))?;
+    let lines = list(cluster, &filter.ids, all, async |records| {
+        let mut jobs = filter.jobs(records);
+        if format.has("Zo") {
+            job::add_specs(cluster, &mut jobs).await?;
+        }
+        if format.has("rR") {
+            job::mark_doomed(cluster, &mut jobs).await?;
+        }
+        let rows = filter.rows(cluster, jobs).await?;
+        let rows = if options.has("array") { rows } else { job::fold(rows) };
+        Ok(rows.iter().map(|row| Line::of(row, &format, &keys)).collect())
+    });
+    let mut lines = lines.await?;
+    lines.sort_by(|one, other| one.order(other, &keys));
     let mut out = String::new();
     if !options.has("noheader") {
         out.extend(options.has("clusters").then(|| format!("CLUSTER: {CLUSTER_NAME}\n")));
         format.header(&mut out);
     }
-    rows.iter().for_each(|row| format.row(&mut out, row));
+    out.extend(lines.iter().map(|line| line.text.as_str()));
     print(&out).map(|()| 0)
 }
 
 /// `all`: also those that have finished a moment ago. It is an error if a single job is unknown.
-pub(super) async fn list(
+pub(super) async fn list<T>(
     cluster: &Cluster,
     ids: &[JobId],
     all: bool,
-) -> Result<Vec<JobRecord>, Error> {
+    convert: impl AsyncFn(Vec<JobRecord>) -> Result<Vec<T>, Error>,
+) -> Result<Vec<T>, Error> {
     let request = ListJobsRequest {
         all: all || !ids.is_empty(),
         numbers: ids.iter().map(|id| id.number).collect(),
         finished_since_ms: time::now_ms().saturating_sub(LISTED_S * 1_000),
         ..ListJobsRequest::default()
     };
-    let jobs = cluster.jobs(request).await?;
-    if jobs.is_empty() && ids.len() == 1 { Err(Error::UnknownJob) } else { Ok(jobs) }
+    let convert = async |jobs: Vec<JobRecord>| match jobs.is_empty() && ids.len() == 1 {
+        true => Err(Error::UnknownJob),
+        false => convert(jobs).await,
+    };
+    cluster.map_jobs(request, convert).await
 }
 
 fn format(options: &Options) -> Result<Format<Row>, Error> {
@@ -146,28 +155,51 @@ fn format(options: &Options) -> Result<Format<Row>, Error> {
     }
 }
 
-/// By letters of fields, as in `P,-i`.
-fn sort(rows: &mut [Row], keys: Option<&str>) -> Result<(), Error> {
-    let Some(keys) = keys else {
-        rows.sort_by_key(|row| (row.job.summary.is_lent, row.state));
-        return Ok(());
-    };
-    for key in keys.rsplit(',') {
+/// A field, and whether its order is descending.
+type SortKey = (&'static Field<Row>, bool);
+
+/// Letters of fields, as in `P,-i`.
+fn sort_keys(keys: Option<&str>) -> Result<Vec<SortKey>, Error> {
+    let keys = keys.into_iter().flat_map(|keys| keys.split(',')).map(|key| {
         let letter = key.trim_start_matches(['+', '-']);
         let field = FIELDS.iter().find(|field| letter.starts_with(field.letter));
         let field =
             field.ok_or_else(|| Error::Usage(format!("Invalid sort specification: {key}")))?;
-        let value = |row: &Row| match field.letter {
+        Ok((field, key.starts_with('-')))
+    });
+    keys.collect()
+}
+
+/// All that is kept of a row.
+struct Line {
+    text: String,
+    /// One for each sort key.
+    values: Vec<(u64, String)>,
+    /// Orders the lines if there is no key.
+    group: (bool, State),
+}
+
+impl Line {
+    fn of(row: &Row, format: &Format<Row>, keys: &[SortKey]) -> Self {
+        let value = |(field, _): &SortKey| match field.letter {
             'i' | 'A' | 'F' => (row.id().number, format!("{:010}", row.index.unwrap_or(u32::MAX))),
             'C' => (row.job.summary.cpus.into(), String::new()),
             'm' => (row.job.summary.memory_mib, String::new()),
             'M' => (row.elapsed_s(), String::new()),
             _ => (0, (field.value)(row)),
         };
-        match key.starts_with('-') {
-            true => rows.sort_by_cached_key(|row| std::cmp::Reverse(value(row))),
-            false => rows.sort_by_cached_key(value),
+        let mut text = String::with_capacity(96);
+        format.row(&mut text, row);
+        Self {
+            text,
+            values: keys.iter().map(value).collect(),
+            group: (row.job.summary.is_lent, row.state),
         }
     }
-    Ok(())
+
+    fn order(&self, other: &Self, keys: &[SortKey]) -> Ordering {
+        let pairs = self.values.iter().zip(&other.values).zip(keys);
+        let orders = pairs.map(|((a, b), (_, is_down))| if *is_down { b.cmp(a) } else { a.cmp(b) });
+        orders.reduce(Ordering::then).unwrap_or(self.group.cmp(&other.group))
+    }
 }

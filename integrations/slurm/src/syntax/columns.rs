@@ -90,11 +90,10 @@ impl<T> Format<T> {
         for Column { field, width, is_right, suffix } in &self.columns {
             let value = value(field);
             let value = one_cell(&value);
-            match (*width, is_right) {
-                (0, _) => out.push_str(&value),
-                (width, true) => out.push_str(&format!("{value:>width$.width$}")),
-                (width, false) => out.push_str(&format!("{value:width$.width$}")),
-            }
+            let cut = value.char_indices().nth(*width).filter(|_| *width > 0);
+            let value = &value[..cut.map_or(value.len(), |(at, _)| at)];
+            let padding = " ".repeat(width.saturating_sub(value.chars().count()));
+            out.extend(if *is_right { [&*padding, value] } else { [value, &*padding] });
             out.push_str(suffix);
         }
         out.push('\n');
