@@ -62,11 +62,13 @@ impl Guard {
     }
 
     /// The limits that hold now, and how often the guard has acted. Called once a step.
-    pub fn report(&mut self, now: Time) -> wire::Guard {
+    pub fn report(&mut self, now: Time, probe: &Probe) -> wire::Guard {
         self.network.iter_mut().for_each(NetworkGuard::step);
         let limits = self.limits();
         self.counts.observe(&limits);
-        report::guard(self.protection, &limits, &self.counts, now)
+        let harms = self.disks.harms(now, probe.io()).chain(self.cores.harms(now));
+        let harms = report::harms(harms.chain(self.cache.harm()).collect());
+        wire::Guard { harms, ..report::guard(self.protection, &limits, &self.counts, now) }
     }
 
     /// When a controller needs [`Self::wake`] before the next step.

@@ -17,9 +17,10 @@ use crate::{
 use headroom_allocator_core::names::name_error;
 use headroom_proto::v1 as wire;
 use nix::{
+    dir::Dir,
     errno::Errno,
-    fcntl::{OFlag, openat},
-    sys::stat::{Mode, SFlag, fstat},
+    fcntl::{AtFlags, OFlag, openat},
+    sys::stat::{Mode, SFlag, fstat, fstatat},
 };
 use std::{
     fs::File,
@@ -34,6 +35,7 @@ use tokio::runtime::Handle;
 
 /// The longest piece that one answer carries.
 pub const MAX_CHUNK_BYTES: u32 = 256 * 1_024;
+const MAX_LISTED_FILES: usize = 1_000;
 /// How often a read is repeated when the files are being rotated, and the pause between.
 const ATTEMPTS: u32 = 20;
 const PAUSE: Duration = Duration::from_millis(1);
@@ -68,6 +70,12 @@ pub fn read(layout: &Layout, request: &wire::ReadFile) -> wire::FileChunk {
     if request.signal != 0 {
         let error = signal(layout, request).err().map(|error| error.to_string());
         return wire::FileChunk { error: error.unwrap_or_default(), ..answer };
+    }
+    if request.list {
+        return match list(layout, request) {
+            Ok((entries, ended)) => wire::FileChunk { entries, ended, ..answer },
+            Err(error) => wire::FileChunk { error: error.to_string(), ..answer },
+        };
     }
     match chunk(layout, request) {
         Ok((next_offset, data, ended)) => wire::FileChunk { data, next_offset, ended, ..answer },
@@ -172,6 +180,33 @@ fn part_of_file(
     let length = file.read_at(&mut data, request.offset).map_err(read)?;
     data.truncate(length);
     Ok(data)
+}
+
+/// What [`part_of_file`] would read in a directory, and whether that is all.
+fn list(
+    layout: &Layout,
+    request: &wire::ReadFile,
+) -> Result<(Vec<wire::FileEntry>, bool), LogError> {
+    let (path, name) = (find(layout, request)?.0, &request.file);
+    let read = |errno: Errno| LogError::Read { path: path.join(name), source: errno.into() };
+    let sandbox = layout.open_sandbox(&path).map_err(read)?;
+    let found =
+        safe_path::open(&sandbox, &Path::new(".").join(name), FIND | OFlag::O_DIRECTORY).ok();
+    let found = found.filter(|it| fstat(it).is_ok_and(|it| safe_path::is_shown(&sandbox, &it)));
+    let found = found.ok_or_else(|| LogError::NoSuchFile(name.clone()))?;
+    let mut dir = safe_path::read(&found).and_then(Dir::from_fd).map_err(read)?;
+    let mut all = dir.iter().map_while(Result::ok);
+    let entries = all.by_ref().take(MAX_LISTED_FILES).filter_map(|entry| {
+        let name = entry.file_name().to_str().ok().filter(|name| ![".", ".."].contains(name))?;
+        let stat = fstatat(&found, name, AtFlags::AT_SYMLINK_NOFOLLOW).ok()?;
+        let kind = SFlag::from_bits_truncate(stat.st_mode) & SFlag::S_IFMT;
+        let (is_directory, size_bytes) = (kind == SFlag::S_IFDIR, stat.st_size.unsigned_abs());
+        ((is_directory || kind == SFlag::S_IFREG) && safe_path::is_shown(&sandbox, &stat))
+            .then(|| wire::FileEntry { name: name.to_owned(), is_directory, size_bytes })
+    });
+    let mut entries: Vec<_> = entries.collect();
+    entries.sort_by(|one, other| one.name.cmp(&other.name));
+    Ok((entries, all.next().is_none()))
 }
 
 fn has_ended(layout: &Layout, id: &str) -> bool {

@@ -5,10 +5,12 @@ mod checks;
 mod overrides;
 mod role;
 mod text;
+mod webhook;
 
 pub use overrides::Overrides;
 pub use role::{RoleConfig, WEIGHT_RANGE, weight_milli};
 pub use text::{Advertise, find_address};
+pub use webhook::WebhookConfig;
 
 use crate::{history, log::Log};
 use headroom_allocator_core::{
@@ -71,7 +73,7 @@ pub struct Config {
     /// Everybody who reaches a new cluster is root on its nodes. Operators
     /// close such a cluster with `headroom secure`.
     pub open: bool,
-    /// The embedded registry, finished tasks, input files and the lending report. Each allocator needs its own.
+    /// The embedded registry, finished tasks, input files, events and the lending report. Each allocator needs its own.
     pub state_dir: PathBuf,
     /// ZooKeeper ensemble with the registry of several allocators (`"zk://a,b,c/headroom"`), or
     /// `"file:///PATH"` of a file with that URL.
@@ -116,6 +118,8 @@ pub struct Config {
     /// Rights by the name of a person, a token, or `user:NAME` of this machine. They count until an
     /// operator changes them.
     pub grants: BTreeMap<String, GrantConfig>,
+    /// Receivers of events, by a name of your choice.
+    pub webhooks: BTreeMap<String, WebhookConfig>,
     /// How many ended frameworks and tasks to remember.
     pub completed: Completed,
     pub log: Log,
@@ -177,6 +181,7 @@ impl Default for Config {
             acls: None,
             roles: BTreeMap::new(),
             grants: BTreeMap::new(),
+            webhooks: BTreeMap::new(),
             completed: Completed::default(),
             log: Log::default(),
         }

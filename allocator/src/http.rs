@@ -2,7 +2,13 @@
 
 use crate::{
     driver::Driver,
-    metrics::{DriverMetrics, Snapshot},
+    events::{EventLog, Webhooks},
+    history::now_ms,
+    job_table::JobTable,
+    metrics::{
+        DriverMetrics, Snapshot,
+        jobs::{Activity, MAX_MEASURED_JOBS},
+    },
     peers::Peers,
     rights::Rights,
     web_ui,
@@ -31,24 +37,21 @@ const METRICS_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset
 const PLAIN_METRICS_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 #[derive(Clone)]
-struct Pages {
-    driver: Driver,
-    metrics: Arc<DriverMetrics>,
-    peers: Peers,
+pub(crate) struct Pages {
+    pub(crate) driver: Driver,
+    pub(crate) metrics: Arc<DriverMetrics>,
+    pub(crate) peers: Peers,
+    pub(crate) events: EventLog,
+    pub(crate) webhooks: Webhooks,
 }
 
 /// Adds the pages to `router`. Unknown paths return 404, or UNIMPLEMENTED for gRPC.
-pub(crate) fn add(
-    router: Router,
-    driver: Driver,
-    metrics: Arc<DriverMetrics>,
-    peers: Peers,
-) -> Router {
+pub(crate) fn add(router: Router, pages: Pages) -> Router {
     let pages = Router::new()
         .route("/", get(index))
         .route("/metrics", get(metrics_page))
         .route("/healthz", get(health_page))
-        .with_state(Pages { driver, metrics, peers });
+        .with_state(pages);
     router.merge(pages).fallback(not_found)
 }
 
@@ -65,8 +68,16 @@ async fn metrics_page(
     let accepted = headers.get(header::ACCEPT).and_then(|types| types.to_str().ok()).unwrap_or("");
     let is_plain = accepted.contains("text/plain") && !accepted.contains("openmetrics");
     let ok = web.driver.trouble().is_none();
-    let snapshot =
-        web.driver.undurable_view().await.map(|view| Snapshot::of(&view, rights.see_others()));
+    let viewer = rights.viewer("");
+    let usage =
+        move |state: &_, jobs: &JobTable| jobs.usage(state, &viewer, now_ms(), MAX_MEASURED_JOBS);
+    let activity = Activity {
+        jobs: web.driver.peek_jobs(usage).await.unwrap_or_default(),
+        events: web.events.counts(),
+        webhooks: web.webhooks,
+    };
+    let view = web.driver.undurable_view().await;
+    let snapshot = view.map(|view| Snapshot::of(&view, rights.see_others(), activity));
     let encode = |mut snapshot: Snapshot| snapshot.encode(&web.metrics, ok, web.peers.count());
     let text = snapshot.map_err(|stopped| stopped.to_string());
     let text = text.and_then(|snapshot| encode(snapshot).map_err(|error| error.to_string()));

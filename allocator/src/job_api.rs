@@ -32,6 +32,7 @@ use std::sync::mpsc;
 use tonic::{Request, Response, Status};
 use tracing::info;
 
+pub(crate) use queries::describe;
 pub(crate) use submit::MAX_SUBMISSION_BYTES;
 
 type Answer<T> = Result<Response<T>, Status>;

@@ -18,7 +18,10 @@ mod attempts;
 mod batches;
 mod control;
 mod entry;
+mod events;
+mod health;
 mod lifecycle;
+mod overview;
 mod resolve;
 mod result;
 mod retention;
@@ -26,6 +29,8 @@ mod storage;
 mod tasks;
 
 pub use control::Cancellation;
+pub(crate) use health::{JobUsage, JobsUsage};
+pub(crate) use overview::Grid;
 pub use resolve::{ResolveError, Selected, Viewer};
 
 use entry::Entry;
@@ -34,7 +39,7 @@ use headroom_allocator_core::{
     ids::{FrameworkId, TaskHandle},
     machine::State,
 };
-use headroom_proto::v1::{JobState, TaskAttempt};
+use headroom_proto::v1::{EventRecord, JobState, TaskAttempt};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -77,6 +82,7 @@ pub struct JobTable {
     /// Exits whose attempts are not stored yet, each with its acknowledgement once the core has made one.
     unsaved_exits: BTreeMap<TaskHandle, Option<Effect>>,
     changed: BTreeSet<u64>,
+    events: Vec<EventRecord>,
     retention: retention::Retention,
 }
 

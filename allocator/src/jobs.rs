@@ -31,7 +31,7 @@ mod redeploy;
 mod session;
 mod snapshot;
 mod task_exit;
-mod task_updates;
+pub(crate) mod task_updates;
 mod variables;
 pub(crate) mod why;
 

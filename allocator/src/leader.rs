@@ -4,7 +4,9 @@ use crate::{
     agents::Directory,
     config::{Config, ConfigError, RoleConfig, weight_milli},
     driver::{CoreThread, Driver, InitialConfig, InitialValue},
+    events::{EventLog, Publisher, Webhooks},
     history::{History, now_ms},
+    http::Pages,
     inputs::InputStore,
     job_api::JobService,
     job_table::JobTable,
@@ -142,9 +144,13 @@ pub(crate) async fn lead(
         directory: directory.clone(),
         slurm_partition: config.slurm_partition,
     };
-    let routes = services::routes(config, metrics, peers, socket, &directory, service).await?;
+    let (mut jobs, events) = (JoinSet::new(), EventLog::open(&config.state_dir));
+    let webhooks = Webhooks::start(&config.webhooks, &config.state_dir, &events, &mut jobs);
+    let publisher = Publisher::new(driver.clone(), events.clone(), config.registry.is_none());
+    jobs.spawn(publisher.await.map_err(|_| ServeError::CoreEnded)?.run());
+    let pages = Pages { driver: driver.clone(), metrics, peers: peers.clone(), events, webhooks };
+    let routes = services::routes(config, socket, service, pages).await?;
     tokio::spawn(members::part_with(driver.clone(), socket.table.clone()));
-    let mut jobs = JoinSet::new();
     let rights = Settings::new(config.docker_socket.clone(), driver.clone(), Arc::clone(socket));
     jobs.spawn(jobs::keep(driver.clone(), directory.clone(), Arc::new(rights)));
     jobs.spawn(lending_report::keep_reading(driver.clone(), recorder));

@@ -2,13 +2,14 @@
 //! from a view of the cluster for each scrape.
 
 mod guard;
+pub(crate) mod jobs;
 pub(crate) mod owners;
 mod quality;
 mod registry;
 mod series;
 mod task_io;
 
-use self::registry::Registry;
+use self::{registry::Registry, series::gauge};
 use crate::view::{View, state_seen};
 use headroom_allocator_core::{
     agents::Agent,
@@ -184,12 +185,13 @@ pub struct Snapshot(Registry);
 
 impl Snapshot {
     #[must_use]
-    pub(crate) fn of(view: &View, sees_owners: bool) -> Self {
+    pub(crate) fn of(view: &View, sees_owners: bool, activity: jobs::Activity) -> Self {
         let mut registry = Registry::new();
         let state = &view.state;
         ledger(&mut registry, state);
         counts(&mut registry, state);
         agents(&mut registry, state);
+        jobs::register(&mut registry, activity);
         quality::register(&mut registry, state);
         task_io::register(&mut registry, state);
         guard::register(&mut registry, state, sees_owners);
@@ -218,24 +220,6 @@ impl Snapshot {
         let help = "Allocators that lead or can lead next";
         gauge("allocators", help, allocators as f64).register(&mut self.0);
         self.0.encode()
-    }
-}
-
-struct SimpleGauge {
-    name: &'static str,
-    help: &'static str,
-    value: f64,
-}
-
-const fn gauge(name: &'static str, help: &'static str, value: f64) -> SimpleGauge {
-    SimpleGauge { name, help, value }
-}
-
-impl SimpleGauge {
-    fn register(self, registry: &mut Registry) {
-        let gauge = FloatGauge::default();
-        gauge.set(self.value);
-        registry.register(self.name, self.help, gauge);
     }
 }
 
@@ -379,7 +363,7 @@ mod tests {
         let mut view = View::of(&machine, &History::new(DEFAULT_BOUNDS), Time::ZERO);
         // Their ratio is absent before any use.
         (view.state.ledger.held_cpus, view.state.ledger.used_cpus) = (1.0, 1.0);
-        let mut snapshot = Snapshot::of(&view, true);
+        let mut snapshot = Snapshot::of(&view, true, jobs::Activity::default());
         snapshot.encode(&DriverMetrics::default(), true, 1).unwrap();
         snapshot.0.described.sort();
         let rows = snapshot.0.described.into_iter().map(|[name, kind, help]| {

@@ -1,14 +1,15 @@
 //! The gRPC service for operators: `headroom.v1.Operator`.
 
-mod cluster;
+pub(crate) mod cluster;
 mod exec;
 mod find;
 pub(crate) mod lending_report;
-mod logs;
+pub(crate) mod logs;
 mod maintenance;
 mod missing_docker;
 mod signal;
 mod task_lookup;
+mod trial;
 mod waiting;
 mod why;
 
@@ -499,6 +500,14 @@ impl Operator for OperatorService {
         let (principal, request) = (Rights::of(&request)?.principal, request.into_inner());
         let report = lending_report::report(&self.driver, &self.lending, principal, request);
         report.await.map(Response::new)
+    }
+
+    async fn record_trial(
+        &self,
+        request: Request<v1::Trial>,
+    ) -> Result<Response<v1::RecordTrialResponse>, Status> {
+        self.store_trial(request.into_inner()).await?;
+        Ok(Response::new(v1::RecordTrialResponse {}))
     }
 
     async fn forget_cpu_peaks(

@@ -4,15 +4,14 @@ use crate::{
     agents::{self, Directory},
     config::Config,
     driver::Driver,
+    events::api::EventService,
     frameworks::{self, MAX_CALL_BYTES},
     http,
     job_api::{self, JobService, MAX_SUBMISSION_BYTES},
     listeners::Socket,
     members,
     mesos::master::hostname,
-    metrics::DriverMetrics,
     operator::{self, MAX_MESSAGE_BYTES},
-    peers::Peers,
     rights::{self, middleware},
     serve_error::ServeError,
     web_ui,
@@ -23,8 +22,9 @@ use headroom_proto::{
     MAX_LINK_MESSAGE_BYTES,
     v1::{
         access_server::AccessServer, agent_link_server::AgentLinkServer,
-        inputs_server::InputsServer, jobs_server::JobsServer, node_docker_server::NodeDockerServer,
-        operator_server::OperatorServer, scheduler_server::SchedulerServer,
+        events_server::EventsServer, inputs_server::InputsServer, jobs_server::JobsServer,
+        node_docker_server::NodeDockerServer, operator_server::OperatorServer,
+        scheduler_server::SchedulerServer,
     },
 };
 use std::sync::Arc;
@@ -37,20 +37,19 @@ const _: () = assert!(
 
 pub(crate) async fn routes(
     config: &Config,
-    metrics: Arc<DriverMetrics>,
-    peers: &Peers,
     socket: &Arc<Socket>,
-    directory: &Directory,
     jobs: JobService,
+    pages: http::Pages,
 ) -> Result<Routes, ServeError> {
-    let JobService { driver, operator, inputs, .. } = jobs.clone();
-    let (driver, epoch) = (&driver, driver.epoch());
-    let page = web_ui::routes(driver.clone(), directory.clone(), operator.clone(), config.step);
+    let JobService { driver, operator, inputs, directory, .. } = jobs.clone();
+    let (driver, directory, epoch) = (&driver, &directory, driver.epoch());
+    let page = web_ui::routes(driver.clone(), directory.clone(), operator.clone(), config);
+    let events = EventService { driver: driver.clone(), log: pages.events.clone() };
     let grpc = grpc(
         agents::AgentService::new(driver.clone(), directory.clone(), config.step),
         frameworks::grpc::SchedulerService::new(driver.clone()),
         operator,
-        members::AccessService::new(config, driver, directory, socket, peers),
+        members::AccessService::new(config, driver, directory, socket, &pages.peers),
         agents::DockerService { driver: driver.clone(), directory: directory.clone() },
     );
     let server = JobsServer::new(jobs.clone()).max_decoding_message_size(MAX_SUBMISSION_BYTES);
@@ -59,10 +58,11 @@ pub(crate) async fn routes(
         .await?
         .add_service(server)
         .add_service(inputs)
+        .add_service(EventsServer::new(events.clone()))
         .into_axum_router()
-        .merge(job_api::http::routes(jobs));
+        .merge(job_api::http::routes(jobs, events));
     let router = router.merge(mesos(config, driver, directory, epoch));
-    let router = http::add(router, driver.clone(), metrics, peers.clone());
+    let router = http::add(router, pages);
     let router = router.merge(members::browser::routes(driver.clone())).merge(page);
     let settings =
         rights::Settings::new(config.docker_socket.clone(), driver.clone(), Arc::clone(socket));

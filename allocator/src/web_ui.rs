@@ -1,36 +1,44 @@
-//! the web UI, at `/`, and the calls that it makes, below `/page/`.
+//! The web UI, at `/`, and the calls that it makes, below `/page/`.
 //!
 //! Only the web UI of the same build uses these calls, so they change from one release to the next.
 //! Programs have gRPC and Mesos' API. Whole lists never leave the allocator: it searches, sorts and
 //! cuts them here. Everybody sees what they may see on the command line too.
 
+mod actions;
 mod agent_list;
 mod bars;
 mod bundle;
 mod cluster;
+mod day;
 mod history;
 mod io;
+mod jobs;
+mod lending;
 mod live;
 mod metric;
 mod node;
 mod output;
 mod owners;
 mod requests;
+mod roles;
+mod series;
 mod snapshots;
 mod strip;
 mod task;
 mod task_list;
 mod task_row;
+mod task_usage;
 mod top_k;
 mod unhealthy;
 
-use crate::{agents::Directory, driver::Driver, operator::OperatorService};
+use crate::{agents::Directory, config::Config, driver::Driver, operator::OperatorService};
 use axum::{
-    Router,
+    Json, Router,
+    extract::State,
     routing::{get, post},
 };
 use snapshots::Snapshots;
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 pub(crate) use bundle::{answer, is_wanted};
 
@@ -46,43 +54,47 @@ struct Page {
     history: history::Shared,
 }
 
-/// The calls of the web UI. They are no promise to anybody else, so the list of all paths leaves them
-/// out.
-const CLUSTER: &str = "/page/cluster";
-const LIVE: &str = "/page/live";
-const TASKS: &str = "/page/tasks";
-const TASK: &str = "/page/task";
-const OUTPUT: &str = "/page/output";
-const NODES: &str = "/page/nodes";
-const NODE: &str = "/page/node";
-/// Needs an operator, as `rights/methods.rs` says.
-pub(crate) const LENDING: &str = "/page/lending";
+/// The calls that change something, each with the method whose rule in `rights/methods.rs` it has.
+pub(crate) const ACTIONS: [(&str, &str); 3] = [
+    ("/page/lending", "Operator/SetLending"),
+    ("/page/drain", "Operator/DrainAgent"),
+    ("/page/reactivate", "Operator/ReactivateAgent"),
+];
 
-/// `step`: how often agents report.
 pub(crate) fn routes(
     driver: Driver,
     directory: Directory,
     operator: OperatorService,
-    step: Duration,
+    config: &Config,
 ) -> Router {
     let page = Arc::new(Page {
-        snapshots: Snapshots::new(driver.clone(), step),
+        snapshots: Snapshots::new(driver.clone(), config.step),
         live: live::Live::default(),
-        history: history::Shared::default(),
+        history: history::Shared::start(driver.clone(), config),
         driver,
         directory,
         operator,
     });
     tokio::spawn(live::run(Arc::clone(&page)));
-    tokio::spawn(history::run(page.driver.clone(), page.history.clone(), step));
-    Router::new()
-        .route(CLUSTER, get(live::once_only))
-        .route(LIVE, get(live::stream))
-        .route(TASKS, get(task_list::answer))
-        .route(TASK, get(task::answer))
-        .route(OUTPUT, get(output::answer))
-        .route(NODES, get(agent_list::answer))
-        .route(NODE, get(node::answer))
-        .route(LENDING, post(requests::set_lending))
-        .with_state(page)
+    let reads = [
+        ("/page/cluster", get(live::once_only)),
+        ("/page/live", get(live::stream)),
+        ("/page/day", get(async |State(page): State<Arc<Page>>| Json(page.history.day()))),
+        ("/page/failures", get(jobs::failures)),
+        ("/page/job", get(jobs::one)),
+        ("/page/tasks", get(task_list::answer)),
+        ("/page/task", get(task::answer)),
+        ("/page/output", get(output::piece)),
+        ("/page/search", get(output::search)),
+        ("/page/download", get(output::download)),
+        ("/page/files", get(output::list)),
+        ("/page/nodes", get(agent_list::answer)),
+        ("/page/node", get(node::answer)),
+        ("/page/report", get(lending::report)),
+        ("/page/protection", get(lending::protection)),
+        ("/page/roles", get(roles::answer)),
+    ];
+    let actions = [post(actions::set_lending), post(actions::drain), post(actions::reactivate)];
+    let all = reads.into_iter().chain(ACTIONS.map(|(path, _)| path).into_iter().zip(actions));
+    all.fold(Router::new(), |router, (path, call)| router.route(path, call)).with_state(page)
 }

@@ -1,11 +1,11 @@
-// Times the page in Chromium, each time without a cache, and prints the medians: `node paint.mjs http://ADDRESS`.
+// Times the page in Chromium, each time without a cache, and prints the medians: `node paint.mjs URL [SELECTOR]`.
 // The last page stays open until standard input ends. `cargo xtask bench --only page` uses it.
 
 import { chromium } from "playwright-core";
 import { executablePath } from "./browser.mjs";
 
 const LOADS = 7;
-const [address] = process.argv.slice(2);
+const [address, drawn = ".panel"] = process.argv.slice(2);
 const browser = await chromium.launch({ executablePath, args: ["--no-sandbox"] });
 
 /** Milliseconds from the start of the navigation to the first paint, and to the first metrics. */
@@ -13,7 +13,7 @@ async function load() {
   const context = await browser.newContext({ viewport: { width: 1280, height: 800 } });
   const page = await context.newPage();
   await page.goto(address);
-  await page.waitForFunction(() => document.querySelector(".panel")?.textContent);
+  await page.waitForFunction((selector) => document.querySelector(selector), drawn);
   return page.evaluate(() => {
     const [painted] = performance.getEntriesByName("first-contentful-paint");
     return { painted_ms: painted?.startTime ?? null, metrics_ms: performance.now() };

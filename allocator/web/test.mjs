@@ -27,7 +27,7 @@ async function open(path, { width = 1280, height = 800, colorScheme = "light" } 
   return page;
 }
 
-const picture = (page, name) => page.screenshot({ path: `${folder}/${name}.png` });
+const picture = (page, name) => page.screenshot({ path: `${folder}/${name}.png`, fullPage: true });
 const text = (page, selector) => page.locator(selector).first().innerText();
 
 async function cluster() {
@@ -81,17 +81,94 @@ async function waiting() {
   await page.context().close();
 }
 
-async function phone() {
-  const page = await open("", { width: 390, height: 844 });
-  await page.locator(".panel").first().waitFor();
-  const overflow = () => document.documentElement.scrollWidth - document.documentElement.clientWidth;
-  assert.equal(await page.evaluate(overflow), 0, "the page is wider than a phone");
-  await picture(page, "phone");
-  await page.goto(`${address}/#/tasks`);
-  await page.locator("tbody tr").first().waitFor();
-  assert.equal(await page.evaluate(overflow), 0, "the list is wider than a phone");
-  await picture(page, "phone-tasks");
+/** Opens a job by the list. */
+async function job(name, options) {
+  const page = await open(`#/jobs?search=${name}`, options);
+  await page.locator("a.row", { hasText: name }).click();
+  await page.locator("h1", { hasText: name }).waitFor();
+  return page;
+}
+
+async function confirm(page, label) {
+  await page.getByRole("button", { name: `${label}…` }).click();
+  await page.locator("dialog[open]").getByRole("button", { name: label }).click();
+  await page.locator("dialog[open]").waitFor({ state: "detached" });
+}
+
+async function fromTheFrontPageToAnError() {
+  const page = await open("");
+  await page.locator(".panel", { hasText: "Which jobs are failing" }).getByRole("link", { name: "checkout" }).click();
+  await page.getByRole("log", { name: "stderr" }).getByText("<b>fatal</b>: cannot connect to db:5432").waitFor();
+  assert.doesNotMatch(await text(page, "pre"), /\[31m/);
   await page.context().close();
+}
+
+async function hugeOutputAndFiles() {
+  const page = await job("flood");
+  await page.getByRole("link", { name: "Its output" }).click();
+  const output = page.getByRole("log", { name: "stdout" });
+  await output.getByText("xneedle").waitFor();
+  await page.getByLabel("Search the output").fill("NEEDLE");
+  await page.keyboard.press("Enter");
+  await page.getByText(/^1 found$/).waitFor({ timeout: 180_000 });
+  assert.equal(await output.innerText(), `${"x".repeat(200)}needle`);
+  const download = page.waitForEvent("download");
+  await page.getByRole("link", { name: "<img src=x>.html" }).click();
+  assert.equal((await download).suggestedFilename(), "_img_src_x_.html");
+  assert.notEqual(await page.title(), "broken");
+  await page.context().close();
+}
+
+/** Each view in light and dark, and on a phone. */
+async function pictures() {
+  const views = [
+    ["front", "#/", ".chart canvas"],
+    ["jobs", "#/jobs", "tbody tr"],
+    ["tasks", "#/tasks", "tbody tr"],
+    ["lending", "#/lending", "main:has(.chart canvas):has(.rows .tag) tr:has-text('postgres')"],
+    ["roles", "#/roles", "tbody tr"],
+    ["frameworks", "#/roles?show=jobs", "tbody tr"],
+    ["events", "#/events", ".events li"],
+  ];
+  const looks = { light: {}, dark: { colorScheme: "dark" }, phone: { width: 390, height: 844 } };
+  for (const [look, options] of Object.entries(looks)) {
+    const take = async (page, name, drawn) => {
+      await page.locator(drawn).first().waitFor();
+      await picture(page, `${look}-${name}`);
+      const overflow = await page.evaluate(() => document.documentElement.scrollWidth - document.documentElement.clientWidth);
+      assert.equal(overflow, 0, `${name} is wider than the window`);
+      await page.context().close();
+    };
+    for (const [name, path, drawn] of views) await take(await open(path, options), name, drawn);
+    const jobs = { checkout: "pre:not([hidden])", sweep: "main:has(.grid) tbody tr", render: "main:has(.grid) tbody tr", backup: ".facts", shop: ".tag.healthy" };
+    for (const [name, drawn] of Object.entries(jobs)) await take(await job(name, options), `job-${name}`, drawn);
+    const page = await job("web", options);
+    await page.getByRole("link", { name: "Its output" }).click();
+    await take(page, "task", "main:has(.chart canvas) pre:not([hidden])");
+  }
+}
+
+async function actions() {
+  const cron = await job("backup");
+  await confirm(cron, "Run now");
+  await cron.locator("tbody tr", { hasText: "exit code 0" }).waitFor();
+  const array = await job("sweep");
+  assert.equal(await array.locator(".grid .failed").count(), 3);
+  await confirm(array, "Retry failed");
+  await array.locator(".events li", { hasText: "has failed" }).nth(1).waitFor();
+  await array.locator(".grid .failed").first().click();
+  await array.locator("tbody tr").nth(1).waitFor();
+  const service = await job("checkout");
+  await confirm(service, "Restart");
+  await confirm(service, "Cancel job");
+  await service.locator(".facts .cancelled").waitFor();
+  const node = await open("#/nodes");
+  await node.locator("a.row").click();
+  await confirm(node, "Drain");
+  await node.locator(".verdict.bad", { hasText: "drained" }).waitFor();
+  await confirm(node, "Reactivate");
+  await node.locator(".verdict.bad").waitFor({ state: "detached" });
+  for (const page of [cron, array, service, node]) await page.context().close();
 }
 
 async function brokenStream() {
@@ -118,7 +195,7 @@ async function brokenStream() {
 }
 
 try {
-  for (const test of [cluster, withKeys, node, waiting, phone, brokenStream]) {
+  for (const test of [cluster, withKeys, node, waiting, fromTheFrontPageToAnError, hugeOutputAndFiles, pictures, brokenStream, actions]) {
     await test();
     console.log(`${test.name}: ok`);
   }

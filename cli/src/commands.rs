@@ -3,9 +3,9 @@
 use clap::Subcommand;
 
 use crate::{
-    agent, agents, allocator, completions, cp, doctor, exec, frameworks, gang, inspect, invite,
-    job, join, kill, lending, logs, maintenance, members, owners, proxy, ps, quota, registry,
-    reserve, roles, run, secure, simulate, slurm, top, up, wait, why, yarn,
+    agent, agents, allocator, completions, cp, doctor, events, exec, frameworks, gang, inspect,
+    invite, job, join, kill, lending, logs, maintenance, members, owners, proxy, ps, quota,
+    registry, reserve, roles, run, secure, simulate, slurm, top, up, wait, why, yarn,
 };
 
 #[derive(Debug, Subcommand)]
@@ -44,6 +44,7 @@ pub(crate) enum Command {
     #[command(aliases = ["info", "cluster"])]
     Status,
     Top(top::TopArgs),
+    Events(events::EventsArgs),
     #[command(alias = "services")]
     Owners(owners::OwnersArgs),
     Lending(lending::LendingArgs),

@@ -30,6 +30,7 @@ const GROUPS: &[(&str, &[(&str, &str)])] = &[
         &[
             ("status", "Show the cluster's utilization and problems"),
             ("top", "Watch nodes and tasks live"),
+            ("events", "Print what has happened, or follow it"),
             ("agents", "List nodes; also `headroom nodes`"),
             ("owners", "List the nodes' own services, and how long they wait"),
             ("lending", "Show what nodes lend, or switch lending on and off"),

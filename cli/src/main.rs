@@ -12,6 +12,7 @@ mod completions;
 mod cp;
 mod doctor;
 mod duration;
+mod events;
 mod exec;
 mod exec_stream;
 mod exit;
@@ -246,6 +247,7 @@ async fn ask(command: Command, address: &Allocators, output: Output) -> Result<u
         Command::Why(args) => return why::why(args, &client, output).await,
         Command::Status => status::status(&client, output).await?,
         Command::Top(args) => top::top(args, &client, output).await?,
+        Command::Events(args) => events::events(args, &client, output).await?,
         Command::Owners(args) => owners::owners(args, &client, output).await?,
         Command::Lending(args) => lending::lending(args, &client, output).await?,
         Command::Roles => roles::roles(&client, output).await?,

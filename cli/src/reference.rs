@@ -3,7 +3,7 @@
 use std::fmt::Debug;
 
 use clap::{Command, CommandFactory as _};
-use headroom_allocator::config::{self as allocator, GrantConfig, RoleConfig};
+use headroom_allocator::config::{self as allocator, GrantConfig, RoleConfig, WebhookConfig};
 use headroom_test_support::{check_reference, table};
 
 use crate::{Cli, help};
@@ -79,6 +79,7 @@ fn the_settings_are_documented() {
     let source = concat!(
         include_str!("../../allocator/src/config.rs"),
         include_str!("../../allocator/src/config/role.rs"),
+        include_str!("../../allocator/src/config/webhook.rs"),
         include_str!("../../crates/server/src/log.rs"),
     );
     let (allocator, agent) =
@@ -89,6 +90,7 @@ fn the_settings_are_documented() {
         keys("lending.", source, &allocator.lending),
         keys("roles.NAME.", source, &RoleConfig::default()),
         keys("grants.NAME.", source, &GrantConfig::default()),
+        keys("webhooks.NAME.", source, &WebhookConfig::default()),
         keys("completed.", source, &allocator.completed),
         keys("log.", source, &allocator.log),
     ];

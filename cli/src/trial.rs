@@ -82,6 +82,13 @@ pub(crate) async fn trial(
     let why = ended?;
     resumed?;
     let report = Report::of(&trial.node.hostname, length, &trial.pairs, why);
+    let record = report.record();
+    if !record.rows.is_empty()
+        && let Err(status) = client.operator().record_trial(record).await
+        && status.code() != tonic::Code::Unimplemented
+    {
+        note(format_args!("headroom: the web UI will not show this trial: {}", status.message()));
+    }
     output.either(&report, || report.page(output))
 }
 

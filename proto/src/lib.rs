@@ -6,6 +6,7 @@
 #![forbid(unsafe_code)]
 
 pub mod amounts;
+pub mod events;
 pub mod jobs;
 pub mod json;
 pub mod mesos;

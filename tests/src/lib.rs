@@ -37,7 +37,7 @@ pub use daemon::{Daemon, program};
 pub use docker::{Docker, IMAGE};
 pub use flink::Flink;
 pub use framework::{Framework, task};
-pub use headroom_harness::{Json, can_identify_tasks, can_run};
+pub use headroom_harness::{Json, can_identify_tasks, can_run, receiver::Receiver};
 pub use http::{get, get_json, try_get};
 pub use java::{compile, source};
 pub use listener::Listener;

@@ -68,3 +68,26 @@ pub(crate) fn step(command: &mut Command) -> Result<()> {
     }
     Ok(())
 }
+
+/// Unpacks Debian's packages, with those that they need and this machine lacks. It installs none.
+pub(crate) fn debian_packages(name: &str, packages: &[&str]) -> Result<PathBuf> {
+    once(&crate::workspace::target().join(name), &packages.join("\n"), |dir| {
+        let archives = dir.join("archives");
+        fs::create_dir_all(archives.join("partial"))?;
+        let mut apt = Command::new("apt-get");
+        apt.args([
+            "install",
+            "-y",
+            "--reinstall",
+            "--no-install-recommends",
+            "--download-only",
+            "-o",
+        ]);
+        step(apt.arg(format!("Dir::Cache::archives={}", archives.display())).args(packages))?;
+        let files = fs::read_dir(&archives)?.flatten().map(|entry| entry.path());
+        for package in files.filter(|file| file.extension().is_some_and(|it| it == "deb")) {
+            step(Command::new("dpkg").arg("-x").arg(package).arg(dir))?;
+        }
+        Ok(fs::remove_dir_all(archives)?)
+    })
+}

@@ -2,6 +2,7 @@
 
 mod hyperqueue;
 mod inputs;
+mod monitoring;
 mod node;
 pub(crate) mod slurm;
 
@@ -12,7 +13,7 @@ use node::Node;
 use serde::Serialize;
 use std::path::Path;
 
-const PARTS: [&str; 4] = ["throughput", "growth", "queries", "inputs"];
+const PARTS: [&str; 6] = ["throughput", "growth", "queries", "inputs", "webhook", "web-ui"];
 const QUERIES: [&[&str]; 3] = [&["job", "list", "--all"], &["inspect", "big"], &["wait", "big"]];
 
 /// The median of some rounds.
@@ -52,6 +53,8 @@ pub(crate) fn run(
             "throughput" => throughput(tasks, rounds)?,
             "growth" => growth(tasks, rounds)?,
             "queries" => queries(tasks * 10)?,
+            "webhook" => monitoring::webhook()?,
+            "web-ui" => monitoring::web_ui(tasks)?,
             _ => inputs::measure(tasks / 10)?,
         });
     }

@@ -22,6 +22,7 @@ mod test_java;
 mod test_mesos;
 mod test_ml;
 mod test_packages;
+mod test_prometheus;
 mod test_server;
 mod test_skips;
 mod test_slurm;

@@ -8,7 +8,8 @@ use anyhow::{Context as _, Result, bail};
 use crate::{
     prebuilt, test_binaries, test_closed, test_compose, test_java,
     test_mesos::{self, HA_KILLS},
-    test_ml, test_packages, test_server, test_slurm, test_web_ui, test_yarn, workspace,
+    test_ml, test_packages, test_prometheus, test_server, test_slurm, test_web_ui, test_yarn,
+    workspace,
 };
 
 #[derive(clap::Args)]
@@ -20,6 +21,7 @@ pub(crate) struct Arguments {
     /// `security` tries what callers have no right to, and prints each refusal; `packages` installs and removes
     /// what `cargo xtask dist` made; `server` runs its package on a Debian with systemd and Docker in qemu;
     /// `slurm` runs the clients of Slurm, and `slurm-short` only Dask and submitit;
+    /// `prometheus` runs Prometheus with the alert rules and the dashboard's queries;
     /// `compose` compares containers with those of Docker Compose
     filter: Option<String>,
 }
@@ -27,12 +29,13 @@ pub(crate) struct Arguments {
 type Own = (&'static str, fn() -> Result<()>);
 
 /// Tests that need other people's programs, by the filter that selects them.
-const OWN: [Own; 10] = [
+const OWN: [Own; 11] = [
     (test_closed::WORD, test_closed::run),
     (test_compose::WORD, test_compose::run),
     (test_mesos::WORD, test_mesos::run),
     (test_ml::WORD, test_ml::run),
     (test_packages::WORD, test_packages::run),
+    (test_prometheus::WORD, test_prometheus::run),
     (test_web_ui::WORD, test_web_ui::run),
     (test_server::WORD, test_server::run),
     (test_slurm::WORD, test_slurm::run),

@@ -69,20 +69,7 @@ pub(crate) fn run_short() -> Result<()> {
 
 /// Debian's Slurm, unpacked and not installed.
 pub(crate) fn real_slurm() -> Result<PathBuf> {
-    install::once(&workspace::target().join("real-slurm"), &DEBIAN_PACKAGES.join("\n"), |dir| {
-        let archives = dir.join("archives");
-        fs::create_dir_all(archives.join("partial"))?;
-        let mut apt = Command::new("apt-get");
-        apt.args(["install", "-y", "--no-install-recommends", "--download-only", "-o"]);
-        install::step(
-            apt.arg(format!("Dir::Cache::archives={}", archives.display())).args(DEBIAN_PACKAGES),
-        )?;
-        let files = fs::read_dir(&archives)?.flatten().map(|entry| entry.path());
-        for package in files.filter(|file| file.extension().is_some_and(|it| it == "deb")) {
-            install::step(Command::new("dpkg").arg("-x").arg(package).arg(dir))?;
-        }
-        Ok(fs::remove_dir_all(archives)?)
-    })
+    install::debian_packages("real-slurm", &DEBIAN_PACKAGES)
 }
 
 fn fetch_nextflow(dir: &Path) -> Result<()> {

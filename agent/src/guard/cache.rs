@@ -149,6 +149,10 @@ impl CacheGuard {
         self.active.as_ref().map(|(limit, _)| limit.clone())
     }
 
+    pub(super) fn harm(&self) -> Option<headroom_agent_core::guard::Harm> {
+        self.controller.as_ref()?.harm()
+    }
+
     /// Clears the limit for good.
     pub(super) fn stop(&mut self) {
         (self.controller, self.active) = (None, None);

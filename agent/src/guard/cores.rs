@@ -106,6 +106,13 @@ impl CoreGuard {
         }
     }
 
+    pub(super) fn harms(
+        &self,
+        now: Time,
+    ) -> impl Iterator<Item = headroom_agent_core::guard::Harm> {
+        self.controller.harms(now)
+    }
+
     pub(super) fn limit(&self) -> Option<ActiveLimit> {
         self.controller
             .active_limit()

@@ -20,7 +20,7 @@ use crate::{
     probe::{AccountId, Device, IoProbe},
 };
 use headroom_agent_core::guard::{
-    ActiveLimit, Protection, Resource,
+    ActiveLimit, Harm, Protection, Resource,
     disk::{Decision, DiskGuard, Rate, dirty::BOUND_BYTES},
 };
 use headroom_allocator_core::time::Time;
@@ -221,6 +221,14 @@ impl DiskLimits {
 
     pub(super) fn limits(&self) -> impl Iterator<Item = &ActiveLimit> {
         self.disks.values().filter_map(|disk| disk.active.as_ref())
+    }
+
+    pub(super) fn harms(&self, now: Time, probe: Option<&IoProbe>) -> impl Iterator<Item = Harm> {
+        self.disks.iter().flat_map(move |(device, disk)| {
+            disk.guard.harms(now).filter_map(move |(owner, harm)| {
+                Some(Harm { owner: probe?.name(owner)?.to_owned(), device: device.name(), ..harm })
+            })
+        })
     }
 }
 

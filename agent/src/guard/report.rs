@@ -1,6 +1,6 @@
 //! Converts the guard's limits for the allocator, and counts them.
 
-use headroom_agent_core::guard::{ActiveLimit, Protection, Resource};
+use headroom_agent_core::guard::{ActiveLimit, Harm, Protection, Resource};
 use headroom_allocator_core::time::{Time, millis};
 use headroom_proto::v1 as wire;
 use headroom_server::clock::since_1970;
@@ -8,6 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Maximum number of limits, and of counts, in a report.
 const MAX_ROWS: usize = 64;
+/// They are sent in each step.
+const MAX_HARMS: usize = 16;
 /// Further owners are counted without a name. Each resource has a row for them.
 const MAX_NAMED_COUNTS: usize = MAX_ROWS - 4;
 
@@ -55,7 +57,18 @@ pub(super) fn guard(
         limits: limits.iter().take(MAX_ROWS).map(|limit| limit_out(limit, now)).collect(),
         counts: counts.counts.iter().map(count).collect(),
         counts_since_ms: counts.since_ms,
+        harms: Vec::new(),
     }
+}
+
+pub(super) fn harms(mut all: Vec<Harm>) -> Vec<wire::GuardHarm> {
+    all.sort_by(|a, b| (b.value / b.budget).total_cmp(&(a.value / a.budget)));
+    let harms = all.into_iter().take(MAX_HARMS).map(|harm| {
+        let Harm { resource, device, owner, metric, value, baseline, budget } = harm;
+        let resource = resource_out(resource).into();
+        wire::GuardHarm { resource, device, owner, metric, value, baseline, budget }
+    });
+    harms.collect()
 }
 
 fn limit_out(limit: &ActiveLimit, now: Time) -> wire::GuardLimit {

@@ -111,7 +111,8 @@ impl Meter {
         let memory_milli_mib = self.system.memory_milli_mib.map(|system| system + memory_of_tasks);
         self.guard_cores(now, by_class[1], tasks);
         self.guard.poll_disks(now, &self.probe, self.has_lent_tasks());
-        let (usage, guard) = (Usage { cpus_milli, memory_milli_mib }, self.guard.report(now));
+        let (usage, guard) =
+            (Usage { cpus_milli, memory_milli_mib }, self.guard.report(now, &self.probe));
         report::node(self, usage, self.why_refusing(), owners, guard)
     }
 

@@ -1,6 +1,9 @@
 //! Whether all values of the configuration can be used.
 
-use super::{Config, ConfigError, SESSION_RANGE, STEP_RANGE, TIMEOUT_RANGE, weight_milli, wrong};
+use super::{
+    Config, ConfigError, SESSION_RANGE, STEP_RANGE, TIMEOUT_RANGE, webhook::MAX_WEBHOOKS,
+    weight_milli, wrong,
+};
 use crate::history;
 use headroom_allocator_core::roles::is_role_name;
 use std::time::Duration;
@@ -40,6 +43,12 @@ impl Config {
         self.check_roles()?;
         for (name, grant) in &self.grants {
             grant.check().map_err(|problem| wrong(&format!("grants.{name:?}"), problem))?;
+        }
+        if self.webhooks.len() > MAX_WEBHOOKS {
+            return Err(wrong("webhooks", format!("there are more than {MAX_WEBHOOKS}")));
+        }
+        for (name, webhook) in &self.webhooks {
+            webhook.check(name).map_err(|problem| wrong(&format!("webhooks.{name:?}"), problem))?;
         }
         crate::log::check_level(&self.log.level).map_err(|problem| wrong("log.level", problem))
     }

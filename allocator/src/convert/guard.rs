@@ -23,6 +23,15 @@ pub(super) fn guard_in(mut guard: v1::Guard) -> Result<Arc<[u8]>, Wrong> {
             measured("report.node.guard.limits", value)?;
         }
     }
+    at_most("report.node.guard.harms", guard.harms.len(), MAX_GUARD_ROWS)?;
+    for harm in &guard.harms {
+        for text in [&harm.device, &harm.metric] {
+            plain("report.node.guard.harms", text.clone(), MAX_NAME_BYTES)?;
+        }
+        for value in [harm.value, harm.baseline, harm.budget] {
+            measured("report.node.guard.harms", Some(value))?;
+        }
+    }
     // Whoever can name a cgroup chooses these, so they must not get a report refused.
     for name in owner_names(&mut guard) {
         *name = name.replace(char::is_control, "?");
@@ -52,7 +61,8 @@ pub(crate) fn hide_owners(guard: &mut v1::Guard) {
 
 fn owner_names(guard: &mut v1::Guard) -> impl Iterator<Item = &mut String> {
     let of_limits = guard.limits.iter_mut().map(|limit| &mut limit.owner);
-    of_limits.chain(guard.counts.iter_mut().map(|count| &mut count.owner))
+    let of_harms = guard.harms.iter_mut().map(|harm| &mut harm.owner);
+    of_limits.chain(of_harms).chain(guard.counts.iter_mut().map(|count| &mut count.owner))
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
-//! The job API as JSON. A request's fields come from its path, its query and its body.
+//! The APIs of jobs and events as JSON. A request's fields come from its path, its query and its body.
 
 use super::{JobService, MAX_SUBMISSION_BYTES};
-use crate::{convert::http_status, rights::Rights};
+use crate::{convert::http_status, events::api::EventService, mesos::http::Why, rights::Rights};
 use axum::{
     Extension, Json, Router,
     body::{Body, Bytes},
@@ -12,7 +12,7 @@ use axum::{
 };
 use headroom_proto::{
     json,
-    v1::{self, jobs_server::Jobs as _},
+    v1::{self, events_server::Events as _, jobs_server::Jobs as _},
 };
 use prost::Message;
 use serde_json::{Map, Value, json};
@@ -20,7 +20,7 @@ use std::convert::Infallible;
 use tokio_stream::StreamExt as _;
 use tonic::{Request, Status};
 
-pub(crate) fn routes(service: JobService) -> Router {
+pub(crate) fn routes(service: JobService, events: EventService) -> Router {
     macro_rules! call {
         ($method:ident) => {
             async |State(service): State<JobService>, Call(request)| {
@@ -28,7 +28,11 @@ pub(crate) fn routes(service: JobService) -> Router {
             }
         };
     }
+    let list_events = async move |Call(request)| {
+        Ok::<_, Error>(Json(to_json(events.list_events(request).await?.get_ref())?))
+    };
     Router::new()
+        .route("/v1/events", get(list_events))
         .route("/v1/jobs", get(call!(list_jobs)).post(call!(submit_job)))
         .route("/v1/jobs/{job}", get(call!(get_job)))
         .route("/v1/jobs/{job}/tasks", get(call!(list_job_tasks)))
@@ -103,9 +107,10 @@ impl<M: Message + Default, S: Send + Sync> FromRequest<S> for Call<M> {
         let invalid = |error: &dyn std::fmt::Display| Status::invalid_argument(error.to_string());
         let path = axum::RequestExt::extract_parts::<RawPathParams>(&mut request).await;
         let job = path.ok().and_then(|path| Some(path.iter().next()?.1.to_owned()));
+        let is_events = request.uri().path() == "/v1/events";
         let query = form_urlencoded::parse(request.uri().query().unwrap_or_default().as_bytes());
         let mut fields: Map<_, _> =
-            query.map(|(name, text)| (name.to_string(), value(&name, &text))).collect();
+            query.map(|(name, text)| (name.to_string(), value(is_events, &name, &text))).collect();
         let rights = request.extensions().get::<Rights>().cloned();
         let body = Bytes::from_request(request, state).await.map_err(|error| invalid(&error))?;
         if !body.is_empty() {
@@ -113,7 +118,13 @@ impl<M: Message + Default, S: Send + Sync> FromRequest<S> for Call<M> {
                 serde_json::from_slice::<Map<_, _>>(&body).map_err(|error| invalid(&error))?,
             );
         }
-        fields.extend(job.map(|name| ("job".to_owned(), json!({ "name": name }))));
+        if let Some(job) = job {
+            let selector = match fields.remove("task") {
+                Some(task_id) => json!({ "number": job, "task_id": task_id }),
+                None => json!({ "name": job }),
+            };
+            fields.insert("job".to_owned(), selector);
+        }
         let mut call =
             Request::new(json::from_value(fields.into()).map_err(|error| invalid(&error))?);
         rights.into_iter().for_each(|rights| _ = call.extensions_mut().insert(rights));
@@ -122,15 +133,19 @@ impl<M: Message + Default, S: Send + Sync> FromRequest<S> for Call<M> {
 }
 
 /// A field of a query. Protobuf's JSON takes numbers as strings, but neither booleans nor lists.
-fn value(name: &str, text: &str) -> Value {
-    let state =
-        |word: &str| format!("JOB_STATE_{}", word.to_uppercase().trim_start_matches("JOB_STATE_"));
+fn value(is_events: bool, name: &str, text: &str) -> Value {
+    let of_enum = |prefix: &str| {
+        let full =
+            |word: &str| format!("{prefix}{}", word.to_uppercase().trim_start_matches(prefix));
+        text.split(',').map(full).collect()
+    };
     match name {
-        "all" | "only_failed" | "paused" | "timestamps" | "with_specification" => {
+        "all" | "only_failed" | "only_failing" | "paused" | "timestamps" | "with_specification" => {
             (text != "false" && text != "0").into()
         }
-        "states" => text.split(',').map(state).collect(),
-        "names" => text.split(',').collect(),
+        "states" => of_enum("JOB_STATE_"),
+        "kinds" if !is_events => of_enum("JOB_KIND_"),
+        "kinds" | "names" => text.split(',').collect(),
         _ => text.into(),
     }
 }
@@ -149,6 +164,8 @@ fn error_json(status: &Status) -> Value {
 
 impl IntoResponse for Error {
     fn into_response(self) -> Response {
-        (http_status(self.0.code()), Json(error_json(&self.0))).into_response()
+        // For the audit log.
+        let why = Extension(Why(self.0.message().to_owned()));
+        (http_status(self.0.code()), why, Json(error_json(&self.0))).into_response()
     }
 }

@@ -3,6 +3,7 @@
 use super::JobService;
 use crate::{
     convert::wrong,
+    history::now_ms,
     job_table::{JobTable, Selected, Viewer},
     rights::Rights,
 };
@@ -35,7 +36,7 @@ fn hide_message(result: &mut Option<JobResult>) {
     result.iter_mut().flat_map(|result| &mut result.attempt).for_each(|it| it.message.clear());
 }
 
-fn describe(
+pub(crate) fn describe(
     state: &State,
     jobs: &JobTable,
     viewer: &Viewer,
@@ -94,7 +95,7 @@ impl JobService {
     ) -> Result<v1::ListJobsResponse, Status> {
         let (viewer, most) = (rights.viewer(""), page_size(request.page_size, MAX_JOBS_PER_PAGE));
         let listed = self.driver.query_jobs(move |state, jobs| {
-            let mut listed = jobs.list(state, &viewer, &request, most);
+            let mut listed = jobs.list(state, &viewer, &request, (most, now_ms()));
             listed.jobs.iter_mut().filter(|job| !viewer.sees_all_of(job)).for_each(hide_details);
             listed
         });

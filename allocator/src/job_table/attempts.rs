@@ -51,7 +51,11 @@ impl Attempts {
     }
 
     pub(super) fn last(&self) -> Option<TaskAttempt> {
-        self.get((self.first + self.encoded.len()).checked_sub(1)?)
+        self.newest_first().next()
+    }
+
+    pub(super) fn newest_first(&self) -> impl Iterator<Item = TaskAttempt> {
+        (self.first..self.first + self.encoded.len()).rev().filter_map(|number| self.get(number))
     }
 
     pub(super) fn task_ids(&self) -> impl Iterator<Item = &str> {

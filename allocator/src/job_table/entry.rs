@@ -55,6 +55,8 @@ pub(super) struct Entry {
     /// What its client has reported as its result.
     pub(super) reported_exit_code: Option<u32>,
     pub(super) restarts_for_ever: bool,
+    /// When it had its last `job.failing` event.
+    pub(super) reported_failing_ms: Option<u64>,
     is_paused: bool,
     /// Its tasks that have failed and start again, each with the time of that start.
     retrying: Vec<(String, Option<u64>)>,
@@ -158,17 +160,25 @@ impl Entry {
         let agents: BTreeSet<_> = agents.collect();
         let nodes = agents.into_iter().filter_map(|agent| state.agents.get(agent)).take(MAX_NODES);
         record.nodes = nodes.map(|agent| agent.node.hostname.clone()).collect();
-        let retry = self.retrying.iter().filter_map(|(id, _)| self.retry_of(state, id)).min();
-        record.next_start_ms = retry.flatten().or(record.next_start_ms);
-        record.set_state(match () {
+        record.next_start_ms = self.next_retry(state).flatten().or(record.next_start_ms);
+        record.set_state(self.live_state(state));
+        record
+    }
+
+    fn next_retry(&self, state: &State) -> Option<Option<u64>> {
+        self.retrying.iter().filter_map(|(id, _)| self.retry_of(state, id)).min()
+    }
+
+    /// For a job that has not finished.
+    pub(super) fn live_state(&self, state: &State) -> JobState {
+        match () {
             () if !self.holds_name() => JobState::Cancelling,
             () if self.is_paused => JobState::Paused,
-            () if retry.is_some() => JobState::Failing,
+            () if self.next_retry(state).is_some() => JobState::Failing,
             () if !self.active.is_empty() => JobState::Running,
-            () if record.next_start_ms.is_some() => JobState::Scheduled,
+            () if self.record().next_start_ms.is_some() => JobState::Scheduled,
             () => JobState::Waiting,
-        });
-        record
+        }
     }
 }
 

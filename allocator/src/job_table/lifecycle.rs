@@ -140,6 +140,7 @@ impl JobTable {
             }
             let number = record.number;
             self.touch(number);
+            self.emit_started(number, now_ms);
         }
     }
 
@@ -227,6 +228,9 @@ impl JobTable {
 
     fn exited(&mut self, ended: &EndedTask, now_ms: u64) {
         let task = &ended.task;
+        if ended.status.reason == Reason::Preempted {
+            self.emit_preempted(ended, now_ms);
+        }
         let Some(number) = self.of_framework(task.framework) else { return };
         let mut attempt = TaskAttempt {
             task_id: task.name.to_string(),
@@ -252,6 +256,7 @@ impl JobTable {
             self.unsaved.insert(Key::Attempts(number, segment));
             self.changed.insert(number);
             self.attempt_added(number);
+            self.emit_attempt(number, attempt);
         }
     }
 
@@ -285,6 +290,7 @@ impl JobTable {
         self.live.remove(&number);
         self.cancelling.remove(&number);
         self.touch(number);
+        self.emit_finished(number);
         self.list_finished(number);
     }
 }

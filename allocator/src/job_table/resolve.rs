@@ -35,7 +35,7 @@ impl Viewer {
         self.principal == Principal::Operator || self.has_submitted(job) || self.is_user_of(job)
     }
 
-    fn sees(&self, job: &JobRecord) -> bool {
+    pub(crate) fn sees(&self, job: &JobRecord) -> bool {
         let user = if job.user.is_empty() { "root" } else { &job.user };
         let may = |action| self.principal.may(action).is_ok();
         self.sees_all_of(job) || may(Action::See) || may(Action::SeeOf(user))
@@ -132,8 +132,9 @@ impl JobTable {
         state: &State,
         viewer: &Viewer,
         request: &ListJobsRequest,
-        most: usize,
+        (most, now_ms): (usize, u64),
     ) -> ListJobsResponse {
+        let search = request.search.to_lowercase();
         let below = if request.page == 0 { u64::MAX } else { request.page };
         let named: BTreeSet<_> = request.numbers.iter().copied().collect();
         let numbers: Box<dyn DoubleEndedIterator<Item = &u64>> = match request.all {
@@ -148,9 +149,15 @@ impl JobTable {
                 && is(&request.name, &job.name)
                 && (request.label.is_empty() || job.labels.contains_key(&request.label))
                 && job.finished_ms.is_none_or(|ms| request.all && ms >= request.finished_since_ms)
+                && (search.is_empty() || job.name.to_lowercase().contains(&search))
+                && (request.kinds.is_empty() || request.kinds.contains(&job.kind))
                 && viewer.sees(job)
         });
-        let jobs = entries.map(|entry| entry.view(state));
+        let jobs = entries.filter_map(|entry| {
+            let is_failing = entry.is_failing(state, now_ms);
+            (is_failing || !request.only_failing)
+                .then(|| JobRecord { is_failing, ..entry.view(state) })
+        });
         let mut jobs =
             jobs.filter(|it| request.states.is_empty() || request.states.contains(&it.state));
         let page: Vec<_> = jobs.by_ref().take(most).collect();

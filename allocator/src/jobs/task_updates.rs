@@ -10,7 +10,7 @@ use headroom_proto::v1::{
     container,
 };
 
-pub(super) fn name(one: &JobTask) -> &str {
+pub(crate) fn name(one: &JobTask) -> &str {
     one.task.as_ref().map_or("", |task| &task.task_id)
 }
 

@@ -51,3 +51,21 @@ pub(super) fn counters<L: Labels, Row>(
         registry.register(name, help, family);
     }
 }
+
+pub(super) struct SimpleGauge {
+    name: &'static str,
+    help: &'static str,
+    value: f64,
+}
+
+pub(super) const fn gauge(name: &'static str, help: &'static str, value: f64) -> SimpleGauge {
+    SimpleGauge { name, help, value }
+}
+
+impl SimpleGauge {
+    pub(super) fn register(self, registry: &mut Registry) {
+        let gauge = Gauge::<f64, AtomicU64>::default();
+        gauge.set(self.value);
+        registry.register(self.name, self.help, gauge);
+    }
+}

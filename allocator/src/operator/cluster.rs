@@ -281,7 +281,7 @@ fn drain_out(drain: Drain) -> v1::Drain {
     v1::Drain { max_grace_ms: drain.max_grace.map(millis), mark_gone: drain.mark_gone }
 }
 
-fn framework(state: &State, known: &Framework) -> v1::FrameworkState {
+pub(crate) fn framework(state: &State, known: &Framework) -> v1::FrameworkState {
     let active = known.tasks.values().filter_map(|handle| state.tasks.by_handle.get(handle));
     v1::FrameworkState {
         framework_id: known.id.to_string(),
@@ -300,7 +300,7 @@ fn framework(state: &State, known: &Framework) -> v1::FrameworkState {
     }
 }
 
-pub(super) fn role(state: &State, known: &Role) -> v1::Role {
+pub(crate) fn role(state: &State, known: &Role) -> v1::Role {
     v1::Role {
         name: known.name.to_string(),
         weight: thousandths(known.weight_milli),

@@ -5,6 +5,7 @@ use super::{
     task_lookup::{Found, find_attempt},
 };
 use crate::{
+    agents::Directory,
     convert::{
         task::{container_status, status_out},
         wrong,
@@ -19,7 +20,7 @@ use crate::{
 };
 use headroom_allocator_core::{
     authorize::Thing,
-    ids::{FrameworkId, TaskHandle},
+    ids::{AgentId, FrameworkId, TaskHandle},
     machine::State,
     tasks::{EndedTask, TaskState, TaskStatus},
 };
@@ -32,7 +33,7 @@ use tokio::{
 use tonic::Status;
 
 /// Maximum size of a log chunk.
-const MAX_LOG_BYTES: u32 = 256 << 10;
+pub(crate) const MAX_LOG_BYTES: u32 = 256 << 10;
 /// Size of a log chunk if the request does not set one.
 const DEFAULT_LOG_BYTES: u32 = 64 << 10;
 /// How long a request at the end of a log waits for more output.
@@ -41,6 +42,34 @@ const LOG_WAIT: Duration = Duration::from_millis(500);
 const LOG_POLL: Duration = Duration::from_millis(100);
 /// Maximum number of starts that are listed of one task: the latest.
 const MAX_STARTS: usize = 20;
+
+/// A file of one start of a task.
+#[derive(Debug)]
+pub(crate) struct TaskFile {
+    directory: Directory,
+    agent: AgentId,
+    is_latest: bool,
+    wanted: v1::ReadFile,
+}
+
+impl TaskFile {
+    pub(crate) async fn read(&self, offset: u64, max_bytes: u32) -> Result<v1::FileChunk, Status> {
+        self.ask(v1::ReadFile { offset, max_bytes, ..self.wanted.clone() }).await
+    }
+
+    /// For a directory.
+    pub(crate) async fn list(&self) -> Result<v1::FileChunk, Status> {
+        self.ask(v1::ReadFile { list: true, ..self.wanted.clone() }).await
+    }
+
+    async fn ask(&self, request: v1::ReadFile) -> Result<v1::FileChunk, Status> {
+        let chunk = self.directory.read(self.agent, request).await?;
+        if !self.is_latest && chunk.container_id.is_empty() {
+            return Err(Status::not_found("its agent reads only the latest start; upgrade it"));
+        }
+        Ok(chunk)
+    }
+}
 
 impl OperatorService {
     pub(super) async fn task_starts(
@@ -62,11 +91,12 @@ impl OperatorService {
         Ok(starts)
     }
 
-    pub(crate) async fn log_chunk(
+    /// Finds the start that a request names, if the caller may read its files.
+    pub(crate) async fn open_file(
         &self,
         rights: &Rights,
         request: v1::ReadLogRequest,
-    ) -> Result<v1::ReadLogResponse, Status> {
+    ) -> Result<TaskFile, Status> {
         let max_bytes = match request.max_bytes {
             0 => DEFAULT_LOG_BYTES,
             bytes => bytes.min(MAX_LOG_BYTES),
@@ -87,12 +117,20 @@ impl OperatorService {
             timestamps: request.timestamps,
             ..v1::ReadFile::default()
         };
-        let until = Instant::now() + if request.no_wait { Duration::ZERO } else { LOG_WAIT };
+        let (directory, is_latest) = (self.directory.clone(), found.handle == latest.handle);
+        Ok(TaskFile { directory, agent: found.agent, is_latest, wanted })
+    }
+
+    pub(crate) async fn log_chunk(
+        &self,
+        rights: &Rights,
+        request: v1::ReadLogRequest,
+    ) -> Result<v1::ReadLogResponse, Status> {
+        let wait = if request.no_wait { Duration::ZERO } else { LOG_WAIT };
+        let (offset, file) = (request.offset, self.open_file(rights, request).await?);
+        let until = Instant::now() + wait;
         loop {
-            let chunk = self.directory.read(found.agent, wanted.clone()).await?;
-            if found.handle != latest.handle && chunk.container_id.is_empty() {
-                return Err(Status::not_found("its agent reads only the latest start; upgrade it"));
-            }
+            let chunk = file.read(offset, file.wanted.max_bytes).await?;
             if chunk.data.is_empty() && !chunk.ended && Instant::now() + LOG_POLL < until {
                 sleep(LOG_POLL).await;
                 continue;

@@ -62,7 +62,7 @@ const fn some(act: Act) -> Need {
 }
 
 /// All methods of `headroom.v1`.
-const METHODS: [(&str, Need); 67] = [
+const METHODS: [(&str, Need); 69] = [
     ("AgentLink/Connect", Need::Link),
     ("AgentLink/Attach", Need::Link),
     ("Access/Join", Need::Invitation),
@@ -73,6 +73,7 @@ const METHODS: [(&str, Need); 67] = [
     ("Access/SetGrant", Need::Admission),
     ("Access/GetAccess", Need::Admission),
     ("Access/Secure", Need::Admission),
+    ("Events/ListEvents", Need::Nothing),
     ("Inputs/PutInput", Need::Ownership),
     ("Inputs/GetInput", Need::Link),
     ("Inputs/ListInputs", Need::Link),
@@ -108,6 +109,7 @@ const METHODS: [(&str, Need); 67] = [
     ("Operator/SetLending", OTHER),
     ("Operator/ForgetCpuPeaks", OTHER),
     ("Operator/ObserveOwners", OTHER),
+    ("Operator/RecordTrial", OTHER),
     ("Operator/Reserve", Need::Ownership),
     ("Operator/DeactivateAgent", all(Act::DeactivateAgents)),
     ("Operator/DrainAgent", all(Act::DrainAgents)),
@@ -133,18 +135,24 @@ const METHODS: [(&str, Need); 67] = [
 ];
 
 /// Pages that show only sums, and the APIs of jobs and of Mesos, which check each call. Longer paths are below them.
-const PAGES: [&str; 7] =
-    ["/metrics", "/page", "/api/v1", "/v1/jobs", "/v1/inputs", "/grpc.reflection", "/grpc.health"];
+const PAGES: [&str; 8] = [
+    "/metrics",
+    "/page",
+    "/api/v1",
+    "/v1/events",
+    "/v1/jobs",
+    "/v1/inputs",
+    "/grpc.reflection",
+    "/grpc.health",
+];
 
 /// What a path needs.
 pub(super) fn need(path: &str) -> Need {
     if path.starts_with(browser::PATH) {
         return Need::Invitation;
     }
-    if path == web_ui::LENDING {
-        return OTHER;
-    }
-    let Some(method) = path.strip_prefix(OURS) else {
+    let action = web_ui::ACTIONS.iter().find(|(own, _)| *own == path).map(|(_, method)| *method);
+    let Some(method) = action.or_else(|| path.strip_prefix(OURS)) else {
         let mut pages = PAGES.into_iter().chain(PATHS.iter().map(|(path, _)| *path));
         let is_page = path == "/" || pages.any(|page| is_at(path, page));
         // There is nothing else.

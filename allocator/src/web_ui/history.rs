@@ -1,23 +1,38 @@
-//! The last hour of each node: what was reserved, used, expected and lent.
+//! Samples the cluster in each step, for the charts. It has the last hour of each node: what was reserved, used,
+//! expected and lent.
 
-use super::{bars, owners::wait_ms};
-use crate::{driver::Driver, history::now_ms};
-use headroom_allocator_core::{agents::Agent, ids::AgentId, machine::State, resources::Amounts};
-use serde::Serialize;
+use super::{
+    bars,
+    day::{self, Day},
+    owners::wait_ms,
+    series::{Mean, Series, curves},
+    task_usage::{self, TaskUsages},
+};
+use crate::{config::Config, convert::millis, driver::Driver, history::now_ms, state_file};
+use headroom_allocator_core::{
+    agents::Agent,
+    ids::{AgentId, TaskHandle},
+    machine::State,
+    resources::Amounts,
+};
 use std::{
     collections::{BTreeMap, VecDeque},
+    path::PathBuf,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 use tokio::time::{MissedTickBehavior, interval};
+use tracing::debug;
 
+/// A restart loses these steps of the last day.
+const STEPS_PER_SAVE: u32 = 60;
 /// Points of an hour.
 const POINTS: usize = 120;
 /// The time that a point stands for: the mean of its steps.
 const POINT: Duration = Duration::from_secs(3_600 / POINTS as u64);
 /// Nodes with a history: at most. It takes 5 KB each.
 const MAX_NODES: usize = 20_000;
-/// With more tasks, the waits of owners are not looked up: that would delay decisions.
+/// With more tasks, their use and the waits of owners are not looked up: that would delay decisions.
 const MAX_TASKS: usize = 5_000;
 
 /// The curves of a node.
@@ -37,13 +52,6 @@ const NAMES: [&str; CURVES] = [
 /// One value for each curve; absent ones were not measured.
 type Values = [Option<f32>; CURVES];
 
-/// The mean of some values.
-#[derive(Clone, Copy, Debug, Default)]
-struct Mean {
-    sum: f32,
-    count: u16,
-}
-
 #[derive(Clone, Debug, Default)]
 struct Curves {
     /// NaN where nothing was measured.
@@ -58,27 +66,13 @@ pub(super) struct Hours {
     nodes: BTreeMap<AgentId, Curves>,
 }
 
-/// The hour of one node, oldest first, for the web UI.
-#[derive(Clone, Debug, Default, Serialize)]
-pub(super) struct Hour {
-    /// When the last point ends: milliseconds since 1970.
-    until_ms: u64,
-    point_ms: u64,
-    curves: BTreeMap<&'static str, Vec<Option<f32>>>,
-}
-
 impl Hours {
     /// Takes one step in. Nodes that are not among these are forgotten.
     fn add(&mut self, step: Vec<(AgentId, Values)>) {
         let mut before = std::mem::take(&mut self.nodes);
         for (agent, values) in step.into_iter().take(MAX_NODES) {
             let mut curves = before.remove(&agent).unwrap_or_default();
-            for (mean, value) in curves.now.iter_mut().zip(values) {
-                if let Some(value) = value {
-                    mean.sum += value;
-                    mean.count = mean.count.saturating_add(1);
-                }
-            }
+            curves.now.iter_mut().zip(values).for_each(|(mean, value)| mean.add(value));
             self.nodes.insert(agent, curves);
         }
     }
@@ -90,62 +84,100 @@ impl Hours {
                 curves.points.pop_front();
             }
             let now = std::mem::take(&mut curves.now);
-            curves.points.push_back(now.map(Mean::value));
+            curves.points.push_back(now.map(|mean| mean.value().unwrap_or(f32::NAN)));
         }
     }
 
-    fn of(&self, agent: AgentId) -> Hour {
-        let Some(curves) = self.nodes.get(&agent) else { return Hour::default() };
-        let now = curves.now.map(Mean::value);
-        let curve = |at: usize| {
-            let all = curves.points.iter().chain([&now]).map(|point| point[at]);
-            all.map(|value| (!value.is_nan()).then_some(value)).collect()
-        };
-        let curves = NAMES.iter().enumerate().map(|(at, name)| (*name, curve(at))).collect();
-        Hour { until_ms: now_ms(), point_ms: crate::convert::millis(POINT), curves }
+    fn of(&self, agent: AgentId) -> Series {
+        let Some(Curves { points, now }) = self.nodes.get(&agent) else { return Series::default() };
+        let points =
+            points.iter().map(|point| point.map(|value| (!value.is_nan()).then_some(value)));
+        let curves = curves(NAMES, points.chain([now.map(Mean::value)]));
+        Series { until_ms: now_ms(), point_ms: millis(POINT), curves }
     }
 }
 
-impl Mean {
-    fn value(self) -> f32 {
-        if self.count == 0 { f32::NAN } else { self.sum / f32::from(self.count) }
-    }
+#[derive(Debug, Default)]
+struct Charts {
+    hours: Hours,
+    day: Day,
+    tasks: TaskUsages,
 }
 
-#[derive(Clone, Debug, Default)]
-pub(super) struct Shared(Arc<Mutex<Hours>>);
+#[derive(Clone, Debug)]
+pub(super) struct Shared(Arc<Mutex<Charts>>);
 
 impl Shared {
-    pub(super) fn hour(&self, agent: AgentId) -> Hour {
-        self.lock().of(agent)
+    pub(super) fn start(driver: Driver, config: &Config) -> Self {
+        let file = config.state_dir.join(day::FILE);
+        let charts =
+            Charts { day: state_file::read(&file).unwrap_or_default(), ..Charts::default() };
+        let shared = Self(Arc::new(Mutex::new(charts)));
+        tokio::spawn(shared.clone().run(driver, config.step, file));
+        shared
     }
 
-    fn lock(&self) -> MutexGuard<'_, Hours> {
+    pub(super) fn hour(&self, agent: AgentId) -> Series {
+        self.lock().hours.of(agent)
+    }
+
+    pub(super) fn day(&self) -> Series {
+        self.lock().day.series(now_ms())
+    }
+
+    pub(super) fn task(&self, handle: TaskHandle) -> Option<Series> {
+        self.lock().tasks.of(handle)
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Charts> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
-}
 
-/// Takes each step in until the allocator ends.
-pub(super) async fn run(driver: Driver, hours: Shared, step: Duration) {
-    let (mut steps, mut points) = (interval(step), interval(POINT));
-    steps.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    points.tick().await;
-    loop {
-        tokio::select! {
-            _ = points.tick() => hours.lock().turn(),
-            _ = steps.tick() => {
-                // A copy of all tables would cost more.
-                match driver.peek(|machine, _| values(machine.state())).await {
-                    Ok(values) => hours.lock().add(values),
-                    Err(_) => return,
+    /// Takes each step in until the allocator ends.
+    async fn run(self, driver: Driver, step: Duration, file: PathBuf) {
+        let mut saves = interval(step * STEPS_PER_SAVE);
+        let (mut steps, mut points) = (interval(step), interval(POINT));
+        steps.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        points.reset();
+        saves.reset();
+        loop {
+            tokio::select! {
+                _ = points.tick() => self.lock().hours.turn(),
+                _ = saves.tick() => {
+                    let day = self.lock().day.clone();
+                    state_file::write(&file, &day).await.unwrap_or_else(|problem| debug!("{problem}"));
                 }
+                _ = steps.tick() => if self.sample(&driver, step).await.is_none() {
+                    return;
+                },
             }
         }
     }
+
+    async fn sample(&self, driver: &Driver, step: Duration) -> Option<()> {
+        // A copy of all tables would cost more.
+        let read = driver.peek(|machine, _| {
+            let (state, is_small) =
+                (machine.state(), machine.state().tasks.by_handle.len() <= MAX_TASKS);
+            (
+                values(state, is_small),
+                if is_small { task_usage::samples(state) } else { Vec::new() },
+            )
+        });
+        let (nodes, tasks) = read.await.ok()?;
+        let sums = day::NAMES.map(|name| {
+            let at = NAMES.iter().position(|own| *own == name)?;
+            nodes.iter().filter_map(|(_, values)| values[at]).reduce(|a, b| a + b)
+        });
+        let mut charts = self.lock();
+        charts.day.add(now_ms(), sums);
+        charts.tasks.add(now_ms(), millis(step), tasks);
+        charts.hours.add(nodes);
+        Some(())
+    }
 }
 
-fn values(state: &State) -> Vec<(AgentId, Values)> {
-    let scans_tasks = state.tasks.by_handle.len() <= MAX_TASKS;
+fn values(state: &State, scans_tasks: bool) -> Vec<(AgentId, Values)> {
     let of = |agent: &Agent| {
         let wait = scans_tasks.then(|| longest_wait(state, agent)).flatten();
         (agent.id, values_of(agent, wait))

@@ -53,7 +53,7 @@ pub(super) struct Guard {
 }
 
 #[derive(Debug, Serialize)]
-struct Limit {
+pub(super) struct Limit {
     resource: &'static str,
     device: String,
     owner: String,
@@ -65,9 +65,9 @@ struct Limit {
     frozen_share: Option<f64>,
 }
 
-impl Guard {
-    pub(super) fn of(guard: v1::Guard) -> Self {
-        let limit = |limit: v1::GuardLimit| Limit {
+impl Limit {
+    pub(super) fn of(limit: v1::GuardLimit) -> Self {
+        Self {
             resource: limit.resource().word(),
             device: limit.device,
             owner: limit.owner,
@@ -77,11 +77,16 @@ impl Guard {
             cpus: limit.cpus,
             memory_mib: limit.memory_mib,
             frozen_share: limit.frozen_share,
-        };
+        }
+    }
+}
+
+impl Guard {
+    pub(super) fn of(guard: v1::Guard) -> Self {
         let count = |it: v1::GuardCount| (it.resource().word(), it.owner, it.count);
         Self {
             protection: guard.protection,
-            limits: guard.limits.into_iter().map(limit).collect(),
+            limits: guard.limits.into_iter().map(Limit::of).collect(),
             counts: guard.counts.into_iter().map(count).collect(),
         }
     }

@@ -80,6 +80,7 @@ struct Reader<'a> {
     who: &'a str,
     /// May use the switch.
     may_switch: bool,
+    may_drain: bool,
     warning: Option<&'static str>,
 }
 
@@ -154,6 +155,7 @@ pub(super) async fn stream(
         build: bundle::hash(),
         who: &rights.who,
         may_switch: rights.principal.may(SWITCH).is_ok(),
+        may_drain: rights.principal.may(Action::Operate(Act::DrainAgents, Object::All)).is_ok(),
         warning: rights.warning(),
     };
     let first = [RETRY.as_bytes(), &event("reader", &reader)].concat();

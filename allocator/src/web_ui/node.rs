@@ -3,10 +3,10 @@
 use super::{
     Page, agent_list,
     bars::{Bar, Sums},
-    history::Hour,
     io::{Guard, Io},
     metric::Metric,
     requests::{ApiError, run},
+    series::Series,
     unhealthy,
 };
 use crate::{
@@ -41,7 +41,9 @@ pub(super) struct Details {
     /// Programs that others started, the largest first. `None`: the reader may not see them.
     owners: Option<Vec<Program>>,
     guard: Option<Guard>,
-    hour: Hour,
+    hour: Series,
+    /// It is neither deactivated nor drained.
+    is_active: bool,
 }
 
 #[derive(Debug, Serialize)]
@@ -105,6 +107,7 @@ pub(super) async fn answer(
             owners: rights.see_others().then(|| programs(agent)),
             guard: guard_for(agent, rights.see_others()).map(Guard::of),
             hour,
+            is_active: agent.standing.is_active(),
         })
     })
     .await?;

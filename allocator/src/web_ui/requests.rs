@@ -1,16 +1,12 @@
-//! What all calls of the web UI have in common, and the one that changes something.
+//! What all calls of the web UI have in common.
 
-use super::Page;
 use crate::{convert::http_status, driver::CallError, mesos::http::refuse, rights::Rights};
 use axum::{
     Json,
-    extract::{Extension, State},
     http::StatusCode,
     response::{IntoResponse, Response},
 };
-use headroom_proto::v1::{self, operator_server::Operator as _};
-use serde::Deserialize;
-use std::sync::Arc;
+use serde_json::Value;
 use tokio::task::spawn_blocking;
 use tonic::{Request, Status};
 
@@ -56,20 +52,7 @@ pub(super) fn with<T>(rights: &Rights, message: T) -> Request<T> {
     request
 }
 
-#[derive(Debug, Deserialize)]
-pub(super) struct Switch {
-    on: bool,
-}
-
-/// The cluster's switch.
-pub(super) async fn set_lending(
-    State(page): State<Arc<Page>>,
-    Extension(rights): Extension<Rights>,
-    Json(Switch { on }): Json<Switch>,
-) -> Result<StatusCode, ApiError> {
-    let mode = if on { v1::LendingMode::On } else { v1::LendingMode::Off };
-    let switch = v1::SetLendingRequest { mode: mode.into(), scope: None };
-    page.operator.set_lending(with(&rights, switch)).await?;
-    page.live.hurry();
-    Ok(StatusCode::NO_CONTENT)
+/// As the job API has it.
+pub(super) fn to_json(message: &impl prost::Message) -> Value {
+    headroom_proto::json::to_value(message, true).unwrap_or_default()
 }

@@ -1,23 +1,31 @@
-//! One task: what it uses of what it asked for, why it waits, and who runs on what it leaves idle.
+//! One task: its attempts, what it uses of what it requested, why it waits, and who runs on what it leaves idle.
 
 use super::{
     Page,
     io::Io,
-    requests::{ApiError, run},
+    requests::{ApiError, run, to_json},
+    series::Series,
     task_row::{Entry, Row, all_wanted},
     top_k::Top,
 };
 use crate::{
-    convert::io::task_io_out,
+    convert::{amounts::resources_out, io::task_io_out, task::status_out},
+    job_api::describe,
     rights::{Rights, visibility::ViewScope},
+    task_metadata,
     view::View,
 };
 use axum::{
     Json,
     extract::{Extension, Query, State},
 };
-use headroom_allocator_core::{ids::FrameworkId, tasks::TaskStatus};
+use headroom_allocator_core::{
+    ids::{FrameworkId, TaskHandle},
+    tasks::TaskStatus,
+};
+use headroom_proto::v1;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use std::sync::Arc;
 
 /// Lent tasks beside it that are named: at most.
@@ -29,11 +37,34 @@ const MAX_NODES: usize = 10;
 pub(super) struct Params {
     id: String,
     framework: String,
+    /// The attempt whose use is wanted. Empty: the latest.
+    #[serde(default)]
+    start: String,
 }
 
 #[derive(Debug, Serialize)]
-pub(super) struct Details {
+pub(super) struct Answer {
+    /// `None`: it has not been requested yet, or only its job's record is left.
+    #[serde(flatten)]
+    details: Option<Details>,
+    /// If it belongs to a job.
+    job: Option<Value>,
+    record: Option<Value>,
+    usage: Option<Series>,
+}
+
+#[derive(Debug, Serialize)]
+struct Details {
     row: Row,
+    #[serde(skip)]
+    handle: Option<TaskHandle>,
+    /// Empty unless the reader owns it, or is an operator.
+    command: String,
+    user: String,
+    /// First and last of each range.
+    ports: Vec<(u32, u32)>,
+    /// Its status updates, the oldest first.
+    updates: Vec<Value>,
     /// Set while it waits for a place.
     why: Option<Why>,
     outcome: Option<Outcome>,
@@ -63,14 +94,32 @@ pub(super) async fn answer(
     State(page): State<Arc<Page>>,
     Extension(rights): Extension<Rights>,
     Query(params): Query<Params>,
-) -> Result<Json<Details>, ApiError> {
+) -> Result<Json<Answer>, ApiError> {
+    let Params { id: task_id, framework: framework_id, start } = params.clone();
+    let gone = ApiError::unknown(format!("there is no record of a task {task_id:?}"));
+    let viewer = rights.viewer("");
+    let of_job = page.driver.query_jobs(move |state, jobs| {
+        let selector = v1::JobSelector { framework_id, task_id, ..Default::default() };
+        Some(describe(state, jobs, &viewer, &jobs.resolve(&viewer, &selector).ok()?))
+    });
+    let v1::GetJobResponse { job, task: record, .. } = of_job.await?.unwrap_or_default();
     let view = page.snapshots.shared().await?;
-    let name = params.id.clone();
-    let Json(found) =
+    let Json(details) =
         run(move || details(&view, &ViewScope::of(&rights.principal, &view.state), &params))
             .await?;
-    let gone = || ApiError::unknown(format!("there is no record of a task {name:?}"));
-    found.map(Json).ok_or_else(gone)
+    if details.is_none() && record.is_none() {
+        return Err(gone);
+    }
+    let attempts = record.iter().flat_map(|record| &record.attempts).rev();
+    let mut attempts = attempts.filter(|attempt| start.is_empty() || attempt.start_id == start);
+    let handle = attempts.next().and_then(|attempt| attempt.start_id.parse().ok());
+    let usage = handle.or_else(|| details.as_ref()?.handle).and_then(|it| page.history.task(it));
+    Ok(Json(Answer {
+        details,
+        job: job.as_ref().map(to_json),
+        record: record.as_ref().map(to_json),
+        usage,
+    }))
 }
 
 fn details(view: &View, visibility: &ViewScope, params: &Params) -> Option<Details> {
@@ -81,10 +130,32 @@ fn details(view: &View, visibility: &ViewScope, params: &Params) -> Option<Detai
         Entry::Placed(task) => task.unacknowledged.as_deref().filter(|_| task.state.is_terminal()),
         Entry::Wanted(_) => None,
     };
+    let (handle, is_whole) = (entry.task().map(|task| task.handle), visibility.is_whole(framework));
+    let history = handle.and_then(|handle| {
+        let ended = || view.history.find_ended(handle).map(|ended| &ended.task_history);
+        view.history.task_histories().get(&handle).or_else(ended)
+    });
+    let shown = task_metadata::shown(history.and_then(|history| history.about.as_deref()));
+    let update = |status: &TaskStatus| {
+        let v1::TaskStatus { state, reason, message, timestamp_ms, .. } =
+            status_out(status.clone());
+        let message = if is_whole { message } else { String::new() };
+        to_json(&v1::TaskStatus { state, reason, message, timestamp_ms, ..Default::default() })
+    };
+    let ports = entry.task().map(|task| resources_out(&task.request).ports).unwrap_or_default();
+    let of_framework = || Some(view.state.frameworks.get(&framework)?.info.user.clone());
     Some(Details {
         row: entry.row(view),
+        handle,
+        command: if is_whole { shown.command } else { String::new() },
+        user: Some(shown.user)
+            .filter(|user| !user.is_empty())
+            .or_else(of_framework)
+            .unwrap_or_default(),
+        ports: ports.iter().map(|range| (range.first, range.last)).collect(),
+        updates: history.iter().flat_map(|history| &history.statuses).map(update).collect(),
         why: matches!(entry, Entry::Wanted(_)).then(|| why(view, &params.id)).flatten(),
-        outcome: status.map(|status| outcome(status, visibility.is_whole(framework))),
+        outcome: status.map(|status| outcome(status, is_whole)),
         beside: beside(view, visibility, &entry),
         io: Io::of(entry.task().and_then(|task| task_io_out(&view.state, task))),
     })

@@ -31,7 +31,9 @@ const GUEST: &str = "Basic Z3Vlc3Q6d2Vhaw==";
 /// In the names of what the caller may not see.
 const HIDDEN: &str = "hidden";
 /// Calls that answer everybody. They leave out what the caller may not see.
-const OPEN: [&str; 6] = [
+const OPEN: [&str; 8] = [
+    "Events/ListEvents",
+    "Jobs/ListJobNodes",
     "Jobs/ListJobs",
     "Operator/GetCluster",
     "Operator/GetDefaultUser",

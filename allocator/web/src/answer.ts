@@ -9,7 +9,14 @@ export interface Answer<T> {
   data: T | null;
   /** Why there is no newer one. */
   fault: string | null;
+  /** False: `data` is still the answer to an earlier address. */
+  isCurrent: boolean;
 }
+
+const CHANGED = "headroom-changed";
+
+/** Has all answers renewed now, because the reader has changed something. */
+export const refresh = (): void => void dispatchEvent(new Event(CHANGED));
 
 export async function call(url: string, options?: RequestInit): Promise<Response> {
   let response: Response;
@@ -18,29 +25,38 @@ export async function call(url: string, options?: RequestInit): Promise<Response
   } catch {
     throw new Error("the allocator does not answer");
   }
-  if (!response.ok) throw new Error((await response.text()).trim() || `status ${response.status}`);
-  return response;
+  if (response.ok) return response;
+  const isJson = response.headers.get("content-type") === "application/json";
+  const why = isJson ? ((await response.json()) as { error: string }).error : await response.text();
+  throw new Error(why.trim() || `status ${response.status}`);
 }
 
 /** The answer to a GET, renewed while the cluster changes. `step`: of the newest snapshot. */
-export function useAnswer<T>(url: string, step: number | undefined): Answer<T> {
-  const [answer, setAnswer] = useState<Answer<T>>({ data: null, fault: null });
-  const last = useRef({ url: "", at: 0, isAsking: false });
+export function useAnswer<T>(url: string, step: number | undefined, pauseMs = PAUSE_MS): Answer<T> {
+  type Known = { url: string; data: T | null; fault: string | null };
+  const [known, setKnown] = useState<Known>({ url: "", data: null, fault: null });
+  const [changes, setChanges] = useState(0);
+  const last = useRef({ url: "", changes, at: 0, isAsking: false });
+  useEffect(() => {
+    const count = () => setChanges((before) => before + 1);
+    addEventListener(CHANGED, count);
+    return () => removeEventListener(CHANGED, count);
+  }, []);
   useEffect(() => {
     const before = last.current;
     const isNew = before.url !== url;
-    if (!isNew && (before.isAsking || Date.now() - before.at < PAUSE_MS)) return;
-    const asked = { url, at: Date.now(), isAsking: true };
+    if (!isNew && before.changes === changes && (before.isAsking || Date.now() - before.at < pauseMs)) return;
+    const asked = { url, changes, at: Date.now(), isAsking: true };
     last.current = asked;
-    const tell = (next: (before: Answer<T>) => Answer<T>) => {
+    const tell = (next: (before: Known) => Known) => {
       asked.isAsking = false;
       // Somebody has asked for something else since.
-      if (last.current === asked) setAnswer(next);
+      if (last.current === asked) setKnown(next);
     };
     call(url)
       .then((response) => response.json() as Promise<T>)
-      .then((data) => tell(() => ({ data, fault: null })))
-      .catch((fault: Error) => tell((before) => ({ data: isNew ? null : before.data, fault: fault.message })));
-  }, [url, step]);
-  return answer;
+      .then((data) => tell(() => ({ url, data, fault: null })))
+      .catch((fault: Error) => tell((before) => ({ url, data: isNew ? null : before.data, fault: fault.message })));
+  }, [url, step, changes, pauseMs]);
+  return { data: known.data, fault: known.fault, isCurrent: known.url === url };
 }

@@ -1,9 +1,9 @@
-// Curves of the last hour.
+// Curves of the last series.
 
 import type { JSX } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 import uPlot from "uplot";
-import type { Hour } from "./types";
+import type { Series } from "./types";
 
 export interface Curve {
   name: string;
@@ -12,34 +12,43 @@ export interface Curve {
   color: string;
   isArea?: boolean;
   isDashed?: boolean;
+  /** Each point is a sum, for the time that begins there. */
+  isBars?: boolean;
 }
 
 const HEIGHT = 140;
-const YOUNG_S = 600;
+/** A young series is drawn in the room of this many points. */
+const LEAST_POINTS = 20;
 /** Memory has round numbers of GiB on its axis, and few MiB below. */
 const BINARY = Array.from({ length: 32 }, (_, power) => 2 ** power);
-const clock = (at: number): string => new Date(at * 1000).toTimeString().slice(0, 5);
+const WHOLE = Array.from({ length: 12 }, (_, power) => [1, 2, 5].map((digit) => digit * 10 ** power)).flat();
+const SECONDS = [1, 2, 5, 10, 30, 60, 120, 300, 600, 1_800, ...WHOLE.map((hours) => hours * 3_600)];
+const DAY = new Intl.DateTimeFormat("en-GB", { month: "short", day: "numeric" });
 
-function data(hour: Hour, curves: Curve[]): uPlot.AlignedData {
-  const all = curves.map((curve) => hour.curves[curve.name] ?? []);
+/** As exact as an interval of this many seconds needs it. */
+const clock = (at: number, seconds: number): string =>
+  seconds >= 86_400 ? DAY.format(at * 1000) : new Date(at * 1000).toTimeString().slice(0, seconds < 60 ? 8 : 5);
+
+function data(series: Series, curves: Curve[]): uPlot.AlignedData {
+  const all = curves.map((curve) => series.curves[curve.name] ?? []);
   const count = all[0]?.length ?? 0;
-  const times = Array.from({ length: count }, (_, at) => (hour.until_ms - (count - 1 - at) * hour.point_ms) / 1000);
-  // The first point of a young node stands for its time, too, and has to be seen.
-  const [only] = count === 1 ? times : [];
+  const times = Array.from({ length: count }, (_, at) => (series.until_ms - (count - 1 - at) * series.point_ms) / 1000);
+  // The first point of a young series stands for its time, too, and has to be seen.
+  const [only] = count === 1 && !curves[0]?.isBars ? times : [];
   if (only !== undefined) {
-    return [[only - hour.point_ms / 1000, only], ...all.map((values) => [values[0], values[0]])] as uPlot.AlignedData;
+    return [[only - series.point_ms / 1000, only], ...all.map((values) => [values[0], values[0]])] as uPlot.AlignedData;
   }
   return [times, ...all] as uPlot.AlignedData;
 }
 
-/** A young node has no hour yet. */
-function span(plot: uPlot): [number, number] {
-  const times = plot.data[0];
-  const last = times[times.length - 1] ?? 0;
-  return [Math.min(times[0] ?? last, last - YOUNG_S), last];
+function span({ until_ms, point_ms, curves }: Series, hasBars: boolean): [number, number] {
+  const points = Math.max(LEAST_POINTS, (Object.values(curves)[0]?.length ?? 0) - 1);
+  const margin = hasBars ? point_ms / 2 : 0;
+  return [(until_ms - points * point_ms - margin) / 1000, (until_ms + margin) / 1000];
 }
 
-function options(width: number, curves: Curve[], as: (value: number) => string, point: (at: number | null) => void): uPlot.Options {
+function options(width: number, curves: Curve[], as: (value: number) => string, shown: () => Series, point: (at: number | null) => void): uPlot.Options {
+  const hasBars = curves.some((curve) => curve.isBars);
   const styles = getComputedStyle(document.documentElement);
   const color = (name: string) => styles.getPropertyValue(name).trim();
   const axis = {
@@ -48,28 +57,30 @@ function options(width: number, curves: Curve[], as: (value: number) => string, 
     grid: { stroke: color("--line"), width: 1 },
     ticks: { show: false },
   };
-  const isMemory = curves.some((curve) => curve.name.endsWith("mib"));
+  const isBytes = curves.some((curve) => curve.name.includes("bytes"));
+  const isMemory = isBytes || curves.some((curve) => curve.name.endsWith("mib"));
   return {
     width,
     height: HEIGHT,
-    padding: [6, 6, 0, 0],
+    padding: [6, 16, 0, 0],
     legend: { show: false },
     cursor: { points: { show: false }, drag: { x: false, y: false }, y: false },
     hooks: { setCursor: [(plot) => point(plot.cursor.idx ?? null)] },
     scales: {
-      x: { range: span },
-      y: { range: (_, __, max) => [0, Math.max(max, 0.001) * 1.05] },
+      x: { range: () => span(shown(), hasBars) },
+      y: { range: (_, __, max) => [0, Math.max(max ?? 0, hasBars ? 4 : isBytes ? 4096 : 0.04) * 1.05] },
     },
     axes: [
-      { ...axis, size: 24, values: (_, splits) => splits.map(clock) },
-      { ...axis, size: 56, values: (_, splits) => splits.map(as), ...(isMemory && { incrs: BINARY }) },
+      { ...axis, size: 24, space: 70, values: (_, splits, __, ___, seconds) => splits.map((at) => clock(at, seconds)) },
+      { ...axis, size: 64, values: (_, splits) => splits.map(as), ...(isMemory && { incrs: BINARY }), ...(hasBars && { incrs: curves[0]?.name.endsWith("seconds") ? SECONDS : WHOLE }) },
     ],
     series: [
       {},
       ...curves.map((curve) => ({
         stroke: color(curve.color),
-        fill: curve.isArea ? color(curve.color) : undefined,
-        width: curve.isArea ? 0 : 1.5,
+        fill: curve.isArea || curve.isBars ? color(curve.color) : undefined,
+        width: curve.isArea || curve.isBars ? 0 : 1.5,
+        ...(curve.isBars && { paths: uPlot.paths.bars?.({ size: [0.8, 14] }) }),
         dash: curve.isDashed ? [4, 3] : undefined,
         points: { show: false },
       })),
@@ -78,13 +89,13 @@ function options(width: number, curves: Curve[], as: (value: number) => string, 
 }
 
 /** The names of the curves, with the values below the pointer, or else the newest. */
-function Legend({ hour, curves, as, at }: { hour: Hour; curves: Curve[]; as: (value: number) => string; at: number | null }): JSX.Element {
+function Legend({ series, curves, as, at }: { series: Series; curves: Curve[]; as: (value: number) => string; at: number | null }): JSX.Element {
   const value = (curve: Curve): string => {
-    const values = hour.curves[curve.name] ?? [];
+    const values = series.curves[curve.name] ?? [];
     const found = values[Math.min(at ?? values.length, values.length - 1)];
     return typeof found === "number" ? as(found) : "–";
   };
-  const [times] = data(hour, curves);
+  const [times] = data(series, curves);
   const time = at === null ? undefined : times[at];
   return (
     <p class="legend">
@@ -94,24 +105,24 @@ function Legend({ hour, curves, as, at }: { hour: Hour; curves: Curve[]; as: (va
           {curve.label} <b>{value(curve)}</b>
         </span>
       ))}
-      {time !== undefined && <span class="time">{clock(time)}</span>}
+      {time !== undefined && <span class="time">{clock(time, series.point_ms / 1000)}</span>}
     </p>
   );
 }
 
-export function Chart({ hour, curves, as }: { hour: Hour; curves: Curve[]; as: (value: number) => string }): JSX.Element {
+export function Chart({ title, series, curves, as }: { title: string; series: Series; curves: Curve[]; as: (value: number) => string }): JSX.Element {
   const box = useRef<HTMLDivElement>(null);
   const plot = useRef<uPlot | null>(null);
   const [at, setAt] = useState<number | null>(null);
-  const shown = useRef(hour);
-  shown.current = hour;
+  const shown = useRef(series);
+  shown.current = series;
   useEffect(() => {
     const element = box.current;
     if (!element) return;
     const dark = matchMedia("(prefers-color-scheme: dark)");
     const draw = () => {
       plot.current?.destroy();
-      plot.current = new uPlot(options(element.clientWidth, curves, as, setAt), data(shown.current, curves), element);
+      plot.current = new uPlot(options(element.clientWidth, curves, as, () => shown.current, setAt), data(shown.current, curves), element);
     };
     const watch = new ResizeObserver(() => plot.current?.setSize({ width: element.clientWidth, height: HEIGHT }));
     draw();
@@ -123,11 +134,12 @@ export function Chart({ hour, curves, as }: { hour: Hour; curves: Curve[]; as: (
       plot.current?.destroy();
     };
   }, [curves, as]);
-  useEffect(() => plot.current?.setData(data(hour, curves)), [hour, curves]);
+  useEffect(() => plot.current?.setData(data(series, curves)), [series, curves]);
   return (
-    <>
-      <Legend hour={hour} curves={curves} as={as} at={at} />
+    <figure>
+      <figcaption>{title}</figcaption>
+      <Legend series={series} curves={curves} as={as} at={at} />
       <div class="chart" ref={box} />
-    </>
+    </figure>
   );
 }

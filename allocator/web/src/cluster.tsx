@@ -1,13 +1,16 @@
 // The first view: the cluster in one look.
 
-import type { ComponentChildren, JSX } from "preact";
+import type { JSX } from "preact";
 import { useRef } from "preact/hooks";
+import { useAnswer } from "./answer";
 import { Bars, usedByOwners } from "./bars";
+import { Chart, type Curve } from "./chart";
+import { Failures } from "./failures";
 import { cpus, memory, number, plural, span, wait } from "./format";
-import { Lending } from "./lending";
-import { Command, Name } from "./parts";
+import { LendingSwitch } from "./lending_switch";
+import { Command, Name, Panel } from "./parts";
 import { link, toNode, toTask } from "./route";
-import type { Cluster, Reader } from "./types";
+import type { Cluster, Reader, Series } from "./types";
 
 function Summary({ cluster }: { cluster: Cluster }): JSX.Element {
   const bar = cluster.bars.find((bar) => bar.kind === "cpus");
@@ -37,16 +40,6 @@ function Summary({ cluster }: { cluster: Cluster }): JSX.Element {
         <span class="muted">Nothing is lent{cluster.lending.why_not && `: ${cluster.lending.why_not}`}.</span>
       )}
     </h1>
-  );
-}
-
-function Panel(props: { title: string; verdict: ComponentChildren; tone?: string; children?: ComponentChildren }): JSX.Element {
-  return (
-    <section class="panel">
-      <h2>{props.title}</h2>
-      <p class={`verdict ${props.tone ?? ""}`}>{props.verdict}</p>
-      {props.children}
-    </section>
   );
 }
 
@@ -144,18 +137,41 @@ function Unhealthy({ cluster: { nodes, unwell: unhealthy } }: { cluster: Cluster
   );
 }
 
+const curves = (unit: string): Curve[] => [
+  { name: `reserved_${unit}`, label: "Reserved", color: "--reserved", isArea: true },
+  { name: `used_${unit}`, label: "Used in all", color: "--used" },
+  { name: `lent_${unit}`, label: "Lent", color: "--lent-used" },
+];
+const [CPUS, MEMORY] = [curves("cpus"), curves("memory_mib")];
+/** A point of the day stands for two minutes. */
+const DAY_PAUSE_MS = 30_000;
+
+function LastDay({ step }: { step: number }): JSX.Element {
+  const { data } = useAnswer<Series>("/page/day", step, DAY_PAUSE_MS);
+  return (
+    <div class="charts two">
+      {data && <Chart title="CPUs, the last 24 hours" series={data} curves={CPUS} as={cpus} />}
+      {data && <Chart title="Memory" series={data} curves={MEMORY} as={memory} />}
+    </div>
+  );
+}
+
 export function ClusterView({ cluster, reader }: { cluster: Cluster; reader: Reader | null }): JSX.Element {
   return (
     <>
+      <div class="panels first">
+        <Failures step={cluster.step} />
+        <Unhealthy cluster={cluster} />
+      </div>
       <div class="top">
         <Summary cluster={cluster} />
-        <Lending cluster={cluster} reader={reader} />
+        <LendingSwitch cluster={cluster} reader={reader} />
       </div>
       <Bars bars={cluster.bars} nodes={cluster.nodes} strip={cluster.strip} />
-      <div class="panels">
+      <LastDay step={cluster.step} />
+      <div class="panels two">
         <Owners cluster={cluster} />
         <Waiting cluster={cluster} />
-        <Unhealthy cluster={cluster} />
       </div>
       <Command>headroom status</Command>
     </>

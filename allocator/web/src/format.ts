@@ -1,4 +1,4 @@
-// Figures as people read them.
+// Metrics as people read them.
 
 const DIGITS = new Intl.NumberFormat("en", { maximumSignificantDigits: 3 });
 const WHOLE = new Intl.NumberFormat("en", { maximumFractionDigits: 0 });
@@ -25,7 +25,9 @@ export function memory(mib: number): string {
   return `${number(value)} ${units[unit]}`;
 }
 
-export const bandwidth = (bytes: number): string => (bytes < 1000 ? `${count(bytes)} B/s` : `${memory(bytes / 2 ** 20)}/s`);
+export const size = (bytes: number): string => (bytes < 1000 ? `${count(bytes)} B` : memory(bytes / 2 ** 20));
+
+export const bandwidth = (bytes: number): string => `${size(bytes)}/s`;
 
 /** Milliseconds, as a wait of a thread. */
 export const wait = (ms: number): string => (ms >= 1000 ? `${rough.format(ms / 1000)} s` : `${ms < 100 ? rough.format(ms) : WHOLE.format(ms)} ms`);
@@ -44,6 +46,13 @@ export function span(ms: number): string {
   const shown = parts.slice(first, first + 2).filter(([value]) => value > 0);
   return shown.map(([value, unit]) => `${value}${unit}`).join(" ");
 }
+
+export const ago = (at: number | undefined): string => (at === undefined ? "" : `${span(Math.max(0, Date.now() - at))} ago`);
+
+const MOMENT = new Intl.DateTimeFormat("en-GB", { month: "short", day: "numeric", hour: "2-digit", minute: "2-digit", second: "2-digit" });
+
+/** In the reader's time zone. */
+export const moment = (at: number): string => MOMENT.format(at);
 
 export const plural = (value: number, one: string, many = `${one}s`): string =>
   `${count(value)} ${value === 1 ? one : many}`;

@@ -5,9 +5,9 @@ import { bandwidth, count, cpus, memory, plural, span } from "./format";
 import type { Guard, GuardLimit } from "./types";
 
 const RESOURCES: Record<string, string> = { cpu: "CPU", disk: "Disk", page_cache: "Page cache", network: "Network" };
-const label = (resource: string): string => RESOURCES[resource] ?? "Other";
+export const resourceName = (resource: string): string => RESOURCES[resource] ?? "Other";
 
-function amounts(limit: GuardLimit): string {
+export function amounts(limit: GuardLimit): string {
   const parts: [number | null, (value: number) => string][] = [
     [limit.bytes_per_s, bandwidth],
     [limit.iops, (iops) => `${count(iops)} IOPS`],
@@ -18,17 +18,17 @@ function amounts(limit: GuardLimit): string {
   return parts.flatMap(([value, as]) => (value === null ? [] : [as(value)])).join(", ");
 }
 
-const cause = (owner: string): string => (owner ? `to protect ${owner}` : "as a precaution");
+export const cause = (owner: string): string => (owner ? `to protect ${owner}` : "as a precaution");
 
 export function GuardPanel({ guard }: { guard: Guard }): JSX.Element {
-  const history = guard.counts.map(([resource, owner, times]) => `${label(resource)} ${plural(times, "time")} ${cause(owner)}`);
+  const history = guard.counts.map(([resource, owner, times]) => `${resourceName(resource)} ${plural(times, "time")} ${cause(owner)}`);
   return (
     <section class="panel">
       <h2>Limits on lent work</h2>
       <ul class="rows">
         {guard.limits.map((limit) => (
           <li key={limit.resource + limit.device}>
-            {label(limit.resource)} {limit.device}
+            {resourceName(limit.resource)} {limit.device}
             <span class="value">{amounts(limit)}</span>
             <span class="why">
               For {span(limit.age_ms)}, {cause(limit.owner)}

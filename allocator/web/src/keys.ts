@@ -1,6 +1,6 @@
 // Everything works without a mouse: links and buttons by Tab, and a few keys for what is frequent.
 
-const VIEWS: Record<string, string> = { "1": "#/", "2": "#/tasks", "3": "#/nodes" };
+import { VIEWS } from "./route";
 
 function toRow(by: number): void {
   const rows = [...document.querySelectorAll<HTMLElement>("a.row, .panel .rows a")];
@@ -11,7 +11,7 @@ function toRow(by: number): void {
 export function press(event: KeyboardEvent): void {
   if (event.ctrlKey || event.metaKey || event.altKey || document.querySelector("dialog[open]")) return;
   const element = event.target as HTMLElement;
-  if (element.matches("input, textarea, pre")) {
+  if (element.matches("input, select, textarea, pre")) {
     if (event.key === "Escape") element.blur();
     return;
   }
@@ -22,8 +22,8 @@ export function press(event: KeyboardEvent): void {
     n: () => document.getElementById("next")?.click(),
     p: () => document.getElementById("previous")?.click(),
   };
-  const view = VIEWS[event.key];
-  const action = view ? () => location.assign(view) : actions[event.key];
+  const view = VIEWS[Number(event.key) - 1];
+  const action = view ? () => location.assign(`#/${view[1][0]}`) : actions[event.key];
   if (!action) return;
   event.preventDefault();
   action();

@@ -1,4 +1,4 @@
-// What lists of tasks and nodes have in common: the allocator searches, sorts and cuts them.
+// What lists have in common: the allocator searches, sorts and cuts them.
 
 import type { ComponentChildren, JSX, TargetedInputEvent } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
@@ -86,6 +86,24 @@ export function Pages<Row>({ view, params, list, rows }: { view: string; params:
       )}
       {last < list.total && (
         <a href={to(last)} id="next" rel="next">
+          Next
+        </a>
+      )}
+    </p>
+  );
+}
+
+/** The pages of a list that only knows where the next one begins. 0: there is none. */
+export function Cursor({ path, params, next }: { path: string[]; params: Params; next: number }): JSX.Element {
+  return (
+    <p class="pages">
+      {params.from && (
+        <a href={link(path, { ...params, from: "" })} id="previous">
+          First page
+        </a>
+      )}
+      {next > 0 && (
+        <a href={link(path, { ...params, from: String(next) })} id="next" rel="next">
           Next
         </a>
       )}

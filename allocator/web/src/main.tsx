@@ -3,20 +3,19 @@
 import { type JSX, render } from "preact";
 import { useEffect } from "preact/hooks";
 import { ClusterView } from "./cluster";
+import { EventsView } from "./events";
+import { JobView } from "./job";
+import { JobsView } from "./jobs";
 import { press } from "./keys";
+import { LendingView } from "./lending";
 import { type Live, useLive } from "./live";
 import { NodeView } from "./node";
 import { NodesView } from "./nodes";
 import { Fault } from "./parts";
-import { type Route, useRoute } from "./route";
+import { RolesView } from "./roles";
+import { type Route, VIEWS, useRoute } from "./route";
 import { TaskView } from "./task";
 import { TasksView } from "./tasks";
-
-const VIEWS: [string, string, string[]][] = [
-  ["#/", "Cluster", [""]],
-  ["#/tasks", "Tasks", ["tasks", "task"]],
-  ["#/nodes", "Nodes", ["nodes", "node"]],
-];
 
 const clock = (at: number): string => new Date(at).toLocaleTimeString();
 
@@ -28,8 +27,8 @@ function Head({ live, path }: { live: Live; path: string }): JSX.Element {
         Headroom
       </a>
       <nav aria-label="Views">
-        {VIEWS.map(([href, label, paths]) => (
-          <a key={href} href={href} aria-current={paths.includes(path) ? "page" : undefined}>
+        {VIEWS.map(([label, paths]) => (
+          <a key={label} href={`#/${paths[0]}`} aria-current={paths.includes(path) ? "page" : undefined}>
             {label}
           </a>
         ))}
@@ -63,14 +62,24 @@ function View({ live, route }: { live: Live; route: Route }): JSX.Element | null
   const [name = "", first = "", second = ""] = route.path;
   const step = cluster?.step ?? 0;
   switch (name) {
+    case "jobs":
+      return <JobsView query={route.query} step={step} />;
+    case "job":
+      return <JobView key={first} number={first} query={route.query} step={step} />;
+    case "lending":
+      return cluster && <LendingView cluster={cluster} reader={reader} query={route.query} />;
+    case "roles":
+      return <RolesView query={route.query} step={step} />;
+    case "events":
+      return <EventsView query={route.query} step={step} />;
     case "tasks":
       return <TasksView query={route.query} step={step} />;
     case "task":
-      return <TaskView key={first + second} framework={first} id={second} step={step} />;
+      return <TaskView key={first + second} framework={first} id={second} start={route.query.get("start") ?? ""} step={step} />;
     case "nodes":
       return <NodesView query={route.query} step={step} />;
     case "node":
-      return <NodeView key={first} id={first} step={step} />;
+      return <NodeView key={first} id={first} reader={reader} step={step} />;
     default:
       return cluster && <ClusterView cluster={cluster} reader={reader} />;
   }
@@ -91,7 +100,7 @@ function Page(): JSX.Element {
         <View live={live} route={route} />
       </main>
       <footer>
-        <kbd>1</kbd> <kbd>2</kbd> <kbd>3</kbd> views <kbd>/</kbd> search <kbd>j</kbd> <kbd>k</kbd> rows <kbd>n</kbd> <kbd>p</kbd> pages
+        <kbd>1</kbd> to <kbd>{VIEWS.length}</kbd> views <kbd>/</kbd> search <kbd>j</kbd> <kbd>k</kbd> rows <kbd>n</kbd> <kbd>p</kbd> pages
       </footer>
     </>
   );

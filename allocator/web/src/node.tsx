@@ -1,6 +1,7 @@
 // One node, with its last hour and its tasks.
 
 import type { JSX } from "preact";
+import { Action } from "./action";
 import { useAnswer } from "./answer";
 import { Bars } from "./bars";
 import { Chart, type Curve } from "./chart";
@@ -10,7 +11,7 @@ import { Command, Fault, Name } from "./parts";
 import { Programs } from "./programs";
 import { link } from "./route";
 import { TaskTable } from "./tasks";
-import type { Hour, List, NodeDetails, TaskRow } from "./types";
+import type { List, NodeDetails, Reader, Series, TaskRow } from "./types";
 
 const curves = (unit: string): Curve[] => [
   { name: `reserved_${unit}`, label: "Reserved", color: "--reserved", isArea: true },
@@ -22,31 +23,36 @@ const CPUS = curves("cpus");
 const MEMORY = curves("memory_mib");
 const WAITS: Curve[] = [{ name: "wait_ms", label: "Longest wait", color: "--warn" }];
 
-function LastHour({ hour }: { hour: Hour }): JSX.Element {
+function LastHour({ hour }: { hour: Series }): JSX.Element {
   const hasWaits = hour.curves.wait_ms?.some((value) => value !== null);
   return (
-    <div class="hour">
-      <figure>
-        <figcaption>CPUs, the last hour</figcaption>
-        <Chart hour={hour} curves={CPUS} as={cpus} />
-      </figure>
-      <figure>
-        <figcaption>Memory</figcaption>
-        <Chart hour={hour} curves={MEMORY} as={memory} />
-      </figure>
-      <figure>
-        <figcaption>How long owners waited for a CPU</figcaption>
-        {hasWaits ? (
-          <Chart hour={hour} curves={WAITS} as={wait} />
-        ) : (
-          <p class="none">Not known: no guaranteed task was measured here, or the cluster has more than 5,000 tasks.</p>
-        )}
-      </figure>
+    <div class="charts">
+      <Chart title="CPUs, the last hour" series={hour} curves={CPUS} as={cpus} />
+      <Chart title="Memory" series={hour} curves={MEMORY} as={memory} />
+      {hasWaits ? (
+        <Chart title="How long owners waited for a CPU" series={hour} curves={WAITS} as={wait} />
+      ) : (
+        <p class="none">Waits for a CPU are not known: no guaranteed task was measured here, or the cluster has more than 5,000 tasks.</p>
+      )}
     </div>
   );
 }
 
-export function NodeView({ id, step }: { id: string; step: number }): JSX.Element {
+function Standing({ node: { row, is_active } }: { node: NodeDetails }): JSX.Element {
+  const drain = {
+    label: "Drain",
+    question: `Drain ${row.host}?`,
+    consequence: `It gets no new tasks, and its ${plural(row.tasks, "task")} will be killed with their grace period. Services and queued jobs start on other nodes.`,
+  };
+  const reactivate = { label: "Reactivate", question: `Reactivate ${row.host}?`, consequence: "It gets new tasks again." };
+  return (
+    <div class="actions">
+      <Action {...(is_active ? drain : reactivate)} url={is_active ? "/page/drain" : "/page/reactivate"} body={{ id: row.id }} isDangerous={is_active} />
+    </div>
+  );
+}
+
+export function NodeView({ id, reader, step }: { id: string; reader: Reader | null; step: number }): JSX.Element {
   const { data, fault } = useAnswer<NodeDetails>(`/page/node?${new URLSearchParams({ id })}`, step);
   const tasks = useAnswer<List<TaskRow>>(`/page/tasks?${new URLSearchParams({ node: id, sort: "used_cpus" })}`, step);
   if (!data) return fault ? <Fault>{fault}</Fault> : <p class="none">Loading</p>;
@@ -54,9 +60,12 @@ export function NodeView({ id, step }: { id: string; step: number }): JSX.Elemen
   const lending = row.why_not_lending ? `Lends nothing more now: ${row.why_not_lending}.` : "Lends what its owners leave idle.";
   return (
     <>
-      <h1 class="subject">
-        <Name>{row.host}</Name>
-      </h1>
+      <div class="top subject">
+        <h1>
+          <Name>{row.host}</Name>
+        </h1>
+        {reader?.may_drain && <Standing node={data} />}
+      </div>
       {fault && <Fault>{fault}</Fault>}
       {row.why_unwell && <p class="verdict bad">{row.why_unwell}</p>}
       <p class="facts">

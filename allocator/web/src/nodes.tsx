@@ -1,4 +1,4 @@
-// Nodes: what is reserved beside what is used, and which are not well.
+// Nodes: what is reserved beside what is used, and which are unhealthy.
 
 import type { JSX } from "preact";
 import { count, cpus, memory } from "./format";
@@ -63,7 +63,7 @@ export function NodesView({ query, step }: { query: URLSearchParams; step: numbe
   const none = params.search ? `No node here matches “${params.search}”.` : params.unwell ? "All nodes are healthy." : "There is no node yet.";
   const tabs: [string, string][] = [
     ["", "All"],
-    ["true", "Not well"],
+    ["true", "Unhealthy"],
   ];
   return (
     <>

@@ -1,20 +1,34 @@
-// A task's output: its last lines, and all that follows.
+// Both outputs of one attempt: their last lines and all that follows, a search, and downloads.
 
 import type { JSX, TargetedEvent } from "preact";
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { call } from "./answer";
+import { count, size } from "./format";
 
 /** The browser keeps so much of an output. */
-const MAX_TEXT = 256 * 1024;
+const MAX_TEXT = 128 * 1024;
+/** An answer of this size leaves more to read. After several of them, the end is closer by a jump. */
+const FULL_BYTES = 128 * 1024;
+const MAX_BEHIND = 3;
+const MAX_MATCHES = 200;
 const POLL_MS = 1_000;
-/** Nobody is watching. */
-const HIDDEN_MS = 3_000;
 /** After a refusal: the task may have no output yet, or belong to somebody else. */
-const FAULT_MS = 10_000;
+const FAULT_MS = 5_000;
 
 /** As a terminal shows it: without colours, and with the last state of each line that was written over. */
-const CODES = /\x1b(?:\[[0-9;?]*[ -/]*[@-~]|\][^\x07\x1b]*(?:\x07|\x1b\\)|.)/g;
-const plain = (text: string): string => text.replace(CODES, "").replace(/[^\n\r]*\r(?=[^\n\r])/g, "");
+const CODES = /\x1b(?:\[[0-9;?]{0,64}[ -/]{0,8}[@-~]|\][^\x07\x1b]{0,4096}(?:\x07|\x1b\\)|.)/g;
+const lastState = (line: string): string => line.split("\r").reduce((shown, part) => part || shown, "");
+const plain = (text: string): string => text.replace(CODES, "").split("\n").map(lastState).join("\n");
+
+export interface Source {
+  task: string;
+  framework: string;
+  /** That of an attempt. Empty: the latest. */
+  start: string;
+}
+
+export const fileUrl = (call: string, { task, framework, start }: Source, file: string): string =>
+  `/page/${call}?${new URLSearchParams({ task, framework, start, file })}`;
 
 interface Text {
   text: string;
@@ -24,71 +38,112 @@ interface Text {
 
 async function follow(url: string, tell: (change: (before: Text) => Text) => void, signal: AbortSignal): Promise<void> {
   const decoder = new TextDecoder();
-  let from: string | null = null;
   const rest = (ms: number) => new Promise((resolve) => setTimeout(resolve, ms));
+  let from: string | null = null;
+  let behind = 0;
   while (!signal.aborted) {
-    if (document.hidden) {
-      await rest(HIDDEN_MS);
-      continue;
-    }
     try {
-      const answer = await call(from === null ? url : `${url}&from=${from}`, { signal });
-      const isFirst = from === null;
-      const begin = answer.headers.get("x-begin");
-      from = answer.headers.get("x-next") ?? "0";
-      const isEnded = answer.headers.get("x-ended") === "true";
-      let piece = decoder.decode(await answer.arrayBuffer(), { stream: true });
-      // The first line is only a part of one.
-      if (isFirst && begin !== "0") piece = piece.slice(piece.indexOf("\n") + 1);
+      const isFirst: boolean = from === null;
+      const answer = await call(isFirst ? url : `${url}&from=${from}`, { signal });
+      const [bytes, isEnded] = [await answer.arrayBuffer(), answer.headers.get("x-ended") === "true"];
+      const isCut = isFirst && answer.headers.get("x-begin") !== "0";
+      const piece = decoder.decode(bytes, { stream: true });
+      // The first line is only a part of one. It stays if it is the only one.
+      const whole = isCut ? piece.slice(piece.trimEnd().indexOf("\n") + 1) : piece;
       tell((before) => {
-        const all = before.text + piece;
-        const isCut = before.isCut || (isFirst && begin !== "0") || all.length > MAX_TEXT;
-        return { text: all.slice(-MAX_TEXT), isCut, note: isEnded ? "That is all: the task has finished." : "" };
+        const all = isFirst ? whole : before.text + whole;
+        return { text: all.slice(-MAX_TEXT), isCut: isCut || (!isFirst && before.isCut) || all.length > MAX_TEXT, note: "" };
       });
       if (isEnded) return;
-      if (piece.length > 0 && piece.length > 64 * 1024) continue;
+      behind = bytes.byteLength >= FULL_BYTES ? behind + 1 : 0;
+      from = behind > MAX_BEHIND ? null : answer.headers.get("x-next");
+      if (behind === 0 || from === null) await rest(POLL_MS);
     } catch (fault) {
       if (signal.aborted) return;
       tell((before) => ({ ...before, note: (fault as Error).message }));
       await rest(FAULT_MS);
     }
-    await rest(POLL_MS);
+    while (document.hidden && !signal.aborted) await rest(POLL_MS);
   }
 }
 
-export function Output({ framework, id }: { framework: string; id: string }): JSX.Element {
-  const [file, setFile] = useState<"stdout" | "stderr">("stdout");
+async function search(url: string, tell: (change: (before: Text) => Text) => void, signal: AbortSignal): Promise<void> {
+  const lines: string[] = [];
+  let from: number | null = 0;
+  try {
+    while (from !== null && lines.length < MAX_MATCHES) {
+      const answer: Response = await call(`${url}&from=${from}`, { signal });
+      const { matches, next } = (await answer.json()) as { matches: [number, string][]; next: number | null };
+      lines.push(...matches.map(([, line]) => line));
+      from = next;
+      const found = `${count(lines.length)} found`;
+      const note = from === null ? found : `${found} in the first ${size(from)}`;
+      tell(() => ({ text: lines.join("\n"), isCut: false, note }));
+    }
+  } catch (fault) {
+    if (!signal.aborted) tell((before) => ({ ...before, note: (fault as Error).message }));
+  }
+}
+
+function Stream({ source, file, wanted, follows }: { source: Source; file: string; wanted: string; follows: boolean }): JSX.Element {
   const [shown, setShown] = useState<Text>({ text: "", isCut: false, note: "" });
   const box = useRef<HTMLPreElement>(null);
   const isAtEnd = useRef(true);
+  const url = wanted ? `${fileUrl("search", source, file)}&search=${encodeURIComponent(wanted)}` : follows && fileUrl("output", source, file);
   useEffect(() => {
     const stop = new AbortController();
-    setShown({ text: "", isCut: false, note: "" });
-    isAtEnd.current = true;
-    void follow(`/page/output?${new URLSearchParams({ task: id, framework, file })}`, setShown, stop.signal);
+    isAtEnd.current = !wanted;
+    if (url) void (wanted ? search : follow)(url, setShown, stop.signal);
     return () => stop.abort();
-  }, [framework, id, file]);
+  }, [url, wanted]);
   useLayoutEffect(() => {
     if (box.current && isAtEnd.current) box.current.scrollTop = box.current.scrollHeight;
   }, [shown.text]);
   const scrolled = (event: TargetedEvent<HTMLPreElement>) => {
     const { scrollTop, clientHeight, scrollHeight } = event.currentTarget;
-    isAtEnd.current = scrollTop + clientHeight > scrollHeight - 20;
+    isAtEnd.current = !wanted && scrollTop + clientHeight > scrollHeight - 20;
   };
   return (
-    <section class="output">
-      <div class="tabs">
-        {(["stdout", "stderr"] as const).map((name) => (
-          <button type="button" key={name} aria-pressed={file === name} onClick={() => setFile(name)}>
-            {name}
-          </button>
-        ))}
-        {shown.isCut && <span class="muted">the last lines</span>}
-      </div>
-      <pre ref={box} onScroll={scrolled} tabIndex={0} role="log" aria-label={file}>
-        {plain(shown.text) || <span class="muted">{shown.note ? "" : "nothing yet"}</span>}
+    <div class="log">
+      <p class="legend">
+        <b>{file}</b>
+        <span>{shown.note || (shown.isCut ? "the last lines" : !shown.text && "empty")}</span>
+        <a href={fileUrl("download", source, file)} class="time" download>
+          Download
+        </a>
+      </p>
+      <pre ref={box} onScroll={scrolled} tabIndex={0} role="log" aria-label={file} hidden={!shown.text}>
+        {plain(shown.text)}
       </pre>
-      {shown.note && <p class="note">{shown.note}</p>}
+    </div>
+  );
+}
+
+export function Output({ isBrief, ...source }: Source & { isBrief?: boolean }): JSX.Element {
+  const [wanted, setWanted] = useState("");
+  const [follows, setFollows] = useState(true);
+  return (
+    <section class={isBrief ? "output brief" : "output"}>
+      {!isBrief && (
+        <div class="tools">
+          <h2>Output</h2>
+          <input
+            type="search"
+            id="search"
+            placeholder="Search all of it; then Enter"
+            aria-label="Search the output"
+            spellcheck={false}
+            onChange={(event) => setWanted(event.currentTarget.value)}
+            onInput={(event) => event.currentTarget.value || setWanted("")}
+          />
+          <label>
+            <input type="checkbox" checked={follows} onChange={() => setFollows(!follows)} /> Follow
+          </label>
+        </div>
+      )}
+      {(isBrief ? ["stderr", "stdout"] : ["stdout", "stderr"]).map((file) => (
+        <Stream key={file} source={source} file={file} wanted={wanted} follows={follows} />
+      ))}
     </section>
   );
 }

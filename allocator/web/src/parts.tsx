@@ -67,3 +67,38 @@ export function Name({ children }: { children: string }): JSX.Element {
     </bdi>
   );
 }
+
+export function Panel(props: { title: string; verdict: ComponentChildren; tone?: string; children?: ComponentChildren }): JSX.Element {
+  return (
+    <section class="panel">
+      <h2>{props.title}</h2>
+      <p class={`verdict ${props.tone ?? ""}`}>{props.verdict}</p>
+      {props.children}
+    </section>
+  );
+}
+
+/** A state, in its colour. */
+export function Tag({ children }: { children: string }): JSX.Element {
+  return <span class={`tag large ${children}`}>{children}</span>;
+}
+
+/** `columns`: the class of each heading. */
+export function Table({ columns, children }: { columns: Record<string, string>; children: ComponentChildren }): JSX.Element {
+  return (
+    <div class="scroll">
+      <table class="list">
+        <thead>
+          <tr>
+            {Object.entries(columns).map(([heading, name]) => (
+              <th key={heading} scope="col" class={name}>
+                {heading}
+              </th>
+            ))}
+          </tr>
+        </thead>
+        <tbody>{children}</tbody>
+      </table>
+    </div>
+  );
+}

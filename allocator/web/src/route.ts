@@ -44,3 +44,17 @@ export function link(path: string[], query: Record<string, string> = {}): string
 
 export const toTask = (task: { id: string; framework: string }): string => link(["task", task.framework, task.id]);
 export const toNode = (id: string): string => link(["node", id]);
+export const toJob = (number: number): string => link(["job", String(number)]);
+export const toAttempt = (attempt: { framework_id: string; task_id: string; start_id: string }): string =>
+  link(["task", attempt.framework_id, attempt.task_id], { start: attempt.start_id });
+
+/** The views in the header, each with the first parts of its addresses. A digit goes to each. */
+export const VIEWS: [string, string[]][] = [
+  ["Cluster", [""]],
+  ["Tasks", ["tasks", "task"]],
+  ["Nodes", ["nodes", "node"]],
+  ["Jobs", ["jobs", "job"]],
+  ["Lending", ["lending"]],
+  ["Roles", ["roles"]],
+  ["Events", ["events"]],
+];

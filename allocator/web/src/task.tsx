@@ -1,13 +1,46 @@
-// One task: what it uses of what it asked for, why it waits, who ran instead, and its output.
+// One task: its attempts, what it uses of what it requested, why it waits, who ran instead, its output and files.
 
 import type { JSX } from "preact";
+import { useMemo } from "preact/hooks";
 import { useAnswer } from "./answer";
-import { cpus, memory, quoted, span, wait } from "./format";
+import { Attempts } from "./attempts";
+import { Chart, type Curve } from "./chart";
+import { Files } from "./files";
+import { bandwidth, cpus, memory, moment, quoted, span, wait } from "./format";
 import { IoPanel } from "./io";
+import { type Job, type JobTask, hasOutput, message, outcome, word } from "./job_api";
 import { Output } from "./output";
-import { Amount, Command, Fault, Gauge, Name } from "./parts";
-import { toNode, toTask } from "./route";
-import type { Metric, TaskDetails, TaskRow } from "./types";
+import { Amount, Command, Fault, Gauge, Name, Tag } from "./parts";
+import { toJob, toNode, toTask } from "./route";
+import type { Metric, Series, TaskDetails, TaskRow } from "./types";
+
+/** Without `row`, only its job knows it. */
+type Answer = (TaskDetails | { row?: undefined }) & { job: Job | null; record: JobTask | null; usage: Series | null };
+
+const against = (unit: string): Curve[] => [
+  { name: `requested_${unit}`, label: "Requested", color: "--reserved", isArea: true },
+  { name: `used_${unit}`, label: "Used", color: "--used" },
+];
+const [CPUS, MEMORY] = [against("cpus"), against("memory_mib")];
+const DISK: Curve[] = [
+  { name: "read_bytes_per_s", label: "Read", color: "--used" },
+  { name: "write_bytes_per_s", label: "Written", color: "--warn" },
+];
+
+function Usage({ usage, asked }: { usage: Series; asked?: TaskRow["asked"] }): JSX.Element {
+  const [askedCpus = null, askedMemory = null] = asked ?? [];
+  const series = useMemo(() => {
+    const flat = (value: number | null) => (usage.curves.used_cpus ?? []).map(() => value);
+    return { ...usage, curves: { ...usage.curves, requested_cpus: flat(askedCpus), requested_memory_mib: flat(askedMemory) } };
+  }, [usage, askedCpus, askedMemory]);
+  return (
+    <div class="charts">
+      <Chart title="CPUs" series={series} curves={CPUS} as={cpus} />
+      <Chart title="Memory" series={series} curves={MEMORY} as={memory} />
+      <Chart title="Disk I/O" series={series} curves={DISK} as={bandwidth} />
+    </div>
+  );
+}
 
 function Use(props: { label: string; asked: number; used: Metric; forecast: Metric; as: (value: number) => string; isLent: boolean }): JSX.Element {
   return (
@@ -34,7 +67,7 @@ function Uses({ task }: { task: TaskRow }): JSX.Element {
       <thead>
         <tr>
           <td />
-          <th scope="col">Asked</th>
+          <th scope="col">Requested</th>
           <th scope="col">Used</th>
           <th scope="col">Forecast</th>
           <td />
@@ -55,22 +88,53 @@ function Uses({ task }: { task: TaskRow }): JSX.Element {
   );
 }
 
-function Facts({ task }: { task: TaskRow }): JSX.Element {
+function Facts({ data }: { data: Answer }): JSX.Element {
+  const { row, job, record } = data;
+  const user = (row && data.user) || job?.user;
+  const ports = row ? data.ports.map(([first, last]) => (first === last ? first : `${first}–${last}`)) : [];
   return (
     <p class="facts">
-      <span class={`tag ${task.state}`}>{task.state}</span>
-      {task.is_lent && <span class="tag green">lent</span>} for {span(task.age_ms)}
-      {task.node && (
+      <Tag>{record ? word(record.state) : (row?.state ?? "")}</Tag>
+      {row?.is_lent && <span class="tag green">lent</span>}
+      {row?.state === "running" && ` for ${span(row.age_ms)}`}
+      {row?.node && (
         <>
-          {" "}
-          on{" "}
-          <a href={toNode(task.node)}>
-            <Name>{task.host || task.node}</Name>
+          {" on "}
+          <a href={toNode(row.node)}>
+            <Name>{row.host || row.node}</Name>
           </a>
         </>
       )}
-      , of <Name>{task.framework_name}</Name> in role <Name>{task.role}</Name>
+      {", of "}
+      {job ? (
+        <a href={toJob(job.number)}>
+          job {job.number}, <Name>{job.name}</Name>
+        </a>
+      ) : (
+        <Name>{row?.framework_name ?? ""}</Name>
+      )}
+      , in role <Name>{row?.role ?? job?.role ?? ""}</Name>
+      {user && `, as user ${user}`}
+      {ports.length > 0 && `, with the ${ports.length > 1 ? "ports" : "port"} ${ports.join(", ")}`}
     </p>
+  );
+}
+
+function Updates({ updates }: { updates: TaskDetails["updates"] }): JSX.Element {
+  return (
+    <section class="panel">
+      <h2>Events of its latest attempt</h2>
+      <ul class="events">
+        {[...updates].reverse().map(({ state, reason, message: text, timestamp_ms }) => (
+          <li key={state + timestamp_ms}>
+            <time>{timestamp_ms > 0 && moment(timestamp_ms)}</time>
+            <span>
+              {word(state)} <span class="muted">{text || word(reason).replace("unspecified", "")}</span>
+            </span>
+          </li>
+        ))}
+      </ul>
+    </section>
   );
 }
 
@@ -128,38 +192,64 @@ function Waits({ task, beside }: { task: TaskRow; beside: TaskRow[] }): JSX.Elem
 }
 
 function Outcome({ outcome }: { outcome: NonNullable<TaskDetails["outcome"]> }): JSX.Element {
-  const { exit_code: code, signal, message, reason } = outcome;
+  const { exit_code: code, signal, message: text, reason } = outcome;
   const how = signal ? `killed by signal ${signal}` : code === null ? reason : `exit code ${code}`;
   return (
     <p class="outcome">
       {how}
-      {message && `: ${message}`}
+      {text && `: ${text}`}
     </p>
   );
 }
 
-export function TaskView({ framework, id, step }: { framework: string; id: string; step: number }): JSX.Element {
-  const { data, fault } = useAnswer<TaskDetails>(`/page/task?${new URLSearchParams({ id, framework })}`, step);
+function Now({ details: { row, why, beside, io } }: { details: TaskDetails }): JSX.Element {
+  return (
+    <div class={why ? "panels two" : "panels"}>
+      <section class="panel">
+        <h2>{why ? "What it requests" : "What it uses"}</h2>
+        <Uses task={row} />
+      </section>
+      {why ? <Why why={why} /> : <Waits task={row} beside={beside} />}
+      {!why && <IoPanel io={io} />}
+    </div>
+  );
+}
+
+export function TaskView({ framework, id, start, step }: { framework: string; id: string; start: string; step: number }): JSX.Element {
+  const { data, fault } = useAnswer<Answer>(`/page/task?${new URLSearchParams({ id, framework, start })}`, step);
   if (!data) return fault ? <Fault>{fault}</Fault> : <p class="none">Loading</p>;
-  const { row, why, outcome, beside } = data;
-  const hasStarted = row.state !== "waiting";
+  const { row, record, usage } = data;
+  const attempts = record?.attempts ?? [];
+  const attempt = attempts.find((one) => start && one.start_id === start) ?? attempts.filter(hasOutput).at(-1) ?? attempts.at(-1);
+  const hasStarted = attempt ? hasOutput(attempt) : row !== undefined && !["waiting", "staging"].includes(row.state);
+  const source = { task: id, framework: attempt?.framework_id ?? framework, start: attempt?.start_id ?? "" };
+  const command = (row && data.command) || data.job?.command;
+  const isRunning = row?.state === "running" && (!start || attempt === attempts.at(-1));
   return (
     <>
-      <h1 class="subject">
-        <Name>{row.name ?? row.id}</Name>
-      </h1>
-      {fault && <Fault>{fault}</Fault>}
-      <Facts task={row} />
-      {outcome && <Outcome outcome={outcome} />}
-      <div class="panels two">
-        <section class="panel">
-          <h2>{hasStarted ? "What it uses" : "What it asks for"}</h2>
-          <Uses task={row} />
-        </section>
-        {why ? <Why why={why} /> : hasStarted && !outcome && <Waits task={row} beside={beside} />}
-        {hasStarted && !outcome && <IoPanel io={data.io} />}
+      <div class="top subject">
+        <h1>
+          <Name>{row?.name ?? id}</Name>
+        </h1>
       </div>
-      {hasStarted && <Output framework={framework} id={id} />}
+      {fault && <Fault>{fault}</Fault>}
+      <Facts data={data} />
+      {command && <code class="line">{command}</code>}
+      {attempt?.finished_ms !== undefined && (
+        <p class="outcome">
+          The attempt of {moment(attempt.started_ms ?? attempt.finished_ms)}: <b>{outcome(attempt)}</b> <span class="muted">{message(attempt)}</span>
+        </p>
+      )}
+      {!record && row && data.outcome && <Outcome outcome={data.outcome} />}
+      {row && data.why && <Now details={data} />}
+      {usage && <Usage usage={usage} asked={row?.asked} />}
+      {hasStarted && <Output {...source} />}
+      {row && isRunning && <Now details={data} />}
+      <div class="panels two">
+        {hasStarted && <Files key={source.start} {...source} step={step} />}
+        {row && data.updates.length > 0 && <Updates updates={data.updates} />}
+      </div>
+      <Attempts title="Attempts" attempts={attempts} shown={attempt?.start_id} />
       <Command>{hasStarted ? `headroom logs --follow ${quoted(id)}` : `headroom why ${quoted(id)}`}</Command>
     </>
   );

@@ -13,7 +13,7 @@ const SHOWN: [string, string][] = [
   ["", "Running"],
   ["lent", "Lent"],
   ["waiting", "Waiting"],
-  ["ended", "Ended"],
+  ["ended", "Finished"],
 ];
 const NONE: Record<string, string> = {
   lent: "No task runs on lent resources.",
@@ -88,14 +88,14 @@ export function TaskTable(props: { tasks: TaskRow[]; view?: string; params?: Par
               </th>
             )}
             <Sorter {...sorter} by="cpus">
-              CPUs asked
+              CPUs requested
             </Sorter>
             <Sorter {...sorter} by="used_cpus">
               used
             </Sorter>
             <td class="gauges" />
             <Sorter {...sorter} by="memory">
-              Memory asked
+              Memory requested
             </Sorter>
             <Sorter {...sorter} by="used_memory">
               used

@@ -1,4 +1,4 @@
-// What the allocator answers (allocator/src/page).
+// What the allocator answers (allocator/src/web_ui).
 
 /** A number, or the reason why there is none. */
 export type Metric = number | string;
@@ -19,6 +19,7 @@ export interface Reader {
   build: string;
   who: string;
   may_switch: boolean;
+  may_drain: boolean;
   warning: string | null;
 }
 
@@ -88,6 +89,10 @@ export interface TaskRow {
 
 export interface TaskDetails {
   row: TaskRow;
+  command: string;
+  user: string;
+  ports: [number, number][];
+  updates: { state: string; reason: string; message: string; timestamp_ms: number }[];
   why: { summary: string; nodes: [string, string][]; hints: string[] } | null;
   outcome: { reason: string; message: string; exit_code: number | null; signal: number | null } | null;
   beside: TaskRow[];
@@ -136,7 +141,7 @@ export interface NodeRow {
   tasks: number;
 }
 
-export interface Hour {
+export interface Series {
   until_ms: number;
   point_ms: number;
   curves: Record<string, (number | null)[]>;
@@ -152,7 +157,8 @@ export interface NodeDetails {
   lends_only: boolean;
   owners: Program[] | null;
   guard: Guard | null;
-  hour: Hour;
+  hour: Series;
+  is_active: boolean;
 }
 
 /** A program that others started. */

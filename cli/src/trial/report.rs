@@ -7,6 +7,7 @@ use serde::Serialize;
 use crate::output::{Output, Tone};
 use crate::table::{self, Column, Item};
 use crate::{amount, duration};
+use headroom_proto::v1::{Trial, TrialRow};
 use headroom_trial::resources::{Cause, Resources};
 use headroom_trial::statistics::{self, Comparison, Verdict};
 use headroom_trial::window::Pair;
@@ -83,18 +84,36 @@ impl<'a> Report<'a> {
         lines.join("\n")
     }
 
-    fn tables(&self, output: Output) -> String {
+    /// For the web UI.
+    pub(super) fn record(&self) -> Trial {
+        let rows = self.metrics().into_iter().flat_map(|(metric, rows, print)| {
+            rows.iter().map(move |it| TrialRow {
+                metric: metric.to_owned(),
+                name: it.name.clone(),
+                beside_lent: print(it.beside_lent),
+                alone: print(it.alone),
+                verdict: verdict(it.verdict).0.to_owned(),
+            })
+        });
+        let (hostname, summary) = (self.node.to_owned(), self.summary());
+        Trial { hostname, summary, rows: rows.collect(), finished_ms: 0 }
+    }
+
+    fn metrics(&self) -> [(&'static str, &[Comparison], Print); 6] {
         let millis: Print = |ms| format!("{ms:.2} ms");
         let Resources { cpu, disk, fsync, page_cache, network } = &self.resources;
-        let tables: [(&str, &[Comparison], Print); 6] = [
+        [
             ("WAITED FOR A CPU", cpu, |share| format!("{:.2} %", 100.0 * share)),
             ("DISK LATENCY", disk, millis),
             ("FSYNC TIME", fsync, millis),
             ("PAGE CACHE REFAULTS", page_cache, |pages| format!("{pages:.0}/s")),
             ("NETWORK THROUGHPUT", network, |bytes| format!("{:.2} MB/s", bytes / 1e6)),
             ("RESPONSE", &self.probe, millis),
-        ];
-        let shown = tables.into_iter().filter(|(_, rows, _)| !rows.is_empty());
+        ]
+    }
+
+    fn tables(&self, output: Output) -> String {
+        let shown = self.metrics().into_iter().filter(|(_, rows, _)| !rows.is_empty());
         let shown = shown.map(|(heading, rows, print)| table(heading, rows, print, output));
         shown.collect::<Vec<_>>().join("\n\n")
     }
@@ -130,6 +149,14 @@ fn explain(Cause { resource, owner, is_proven }: &Cause) -> String {
     format!("\nWhat hurts most is {probably}{}, for {harmed}.", resource.name())
 }
 
+const fn verdict(verdict: Verdict) -> (&'static str, Tone) {
+    match verdict {
+        Verdict::Unharmed => ("unharmed", Tone::Good),
+        Verdict::Harmed => ("harmed", Tone::Bad),
+        Verdict::Unsure => ("unsure", Tone::Attention),
+    }
+}
+
 const COLUMNS: [Column; 5] = [
     Column::name("", 16, 0),
     Column::number("BESIDE LENT", 0),
@@ -145,11 +172,7 @@ fn table(
     output: Output,
 ) -> String {
     let row = |it: &Comparison| -> Vec<Item> {
-        let (word, tone) = match it.verdict {
-            Verdict::Unharmed => ("unharmed", Tone::Good),
-            Verdict::Harmed => ("harmed", Tone::Bad),
-            Verdict::Unsure => ("unsure", Tone::Attention),
-        };
+        let (word, tone) = verdict(it.verdict);
         let interval =
             it.difference.map(|[low, high]| format!("{} to {}", print(low), print(high)));
         vec![

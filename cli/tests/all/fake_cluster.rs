@@ -406,6 +406,13 @@ impl Operator for FakeCluster {
         Err(Status::unimplemented(""))
     }
 
+    async fn record_trial(
+        &self,
+        _: Request<Trial>,
+    ) -> Result<Response<RecordTrialResponse>, Status> {
+        Err(Status::unimplemented(""))
+    }
+
     async fn forget_cpu_peaks(
         &self,
         _: Request<ForgetCpuPeaksRequest>,

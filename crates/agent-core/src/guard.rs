@@ -11,7 +11,7 @@ pub mod network;
 
 use headroom_allocator_core::time::Time;
 use serde::{Deserialize, Serialize};
-use std::{fmt, str::FromStr};
+use std::{fmt, str::FromStr, time::Duration};
 
 /// The trade-off between the owners' latency and the speed of lent work.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -61,6 +61,32 @@ pub enum Resource {
     Disk,
     PageCache,
     Network,
+}
+
+/// How long a [`Harm`] is reported after it was measured.
+const HARM_SHOWN: Duration = Duration::from_secs(10);
+
+/// What an owner has felt beside lent work in the last seconds, for operators. The controllers act on a lasting
+/// excess, so a value can be above its budget for a moment.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Harm {
+    pub resource: Resource,
+    /// As in [`ActiveLimit`], but an empty owner stands for all of them.
+    pub device: String,
+    pub owner: String,
+    /// With its unit, such as `fsync_p99_ms`.
+    pub metric: String,
+    pub value: f64,
+    /// Without lent work.
+    pub baseline: f64,
+    pub budget: f64,
+}
+
+impl Harm {
+    fn new(resource: Resource, metric: String, [value, baseline, budget]: [f64; 3]) -> Self {
+        let (device, owner) = (String::new(), String::new());
+        Self { resource, device, owner, metric, value, baseline, budget }
+    }
 }
 
 /// A limit that holds now, for operators. Amounts are for all lent tasks together.

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use crate::discovery::{Allocators, root_cause};
 use headroom_proto::v1::access_client::AccessClient;
+use headroom_proto::v1::events_client::EventsClient;
 use headroom_proto::v1::inputs_client::InputsClient;
 use headroom_proto::v1::jobs_client::JobsClient;
 use headroom_proto::v1::node_docker_client::NodeDockerClient;
@@ -52,6 +53,11 @@ impl Client {
     #[must_use]
     pub fn jobs(&self) -> JobsClient<Channel> {
         JobsClient::new(self.channel.clone()).max_decoding_message_size(MAX_ANSWER_BYTES)
+    }
+
+    #[must_use]
+    pub fn events(&self) -> EventsClient<Channel> {
+        EventsClient::new(self.channel.clone()).max_decoding_message_size(MAX_ANSWER_BYTES)
     }
 
     /// Has a connection of its own, because an upload can take longer than any other call.

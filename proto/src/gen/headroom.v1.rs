@@ -1882,6 +1882,9 @@ pub struct Guard {
     /// When `counts` began at zero, in milliseconds since 1970 (UTC).
     #[prost(uint64, tag = "4")]
     pub counts_since_ms: u64,
+    /// Those nearest to their budget first. At most 64. The network has none: its budget is for a link's queue.
+    #[prost(message, repeated, tag = "5")]
+    pub harms: ::prost::alloc::vec::Vec<GuardHarm>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GuardLimit {
@@ -1917,6 +1920,28 @@ pub struct GuardCount {
     pub owner: ::prost::alloc::string::String,
     #[prost(uint64, tag = "3")]
     pub count: u64,
+}
+/// What an owner has felt beside lent work in the last seconds, and what the guard tolerates.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GuardHarm {
+    #[prost(enumeration = "GuardResource", tag = "1")]
+    pub resource: i32,
+    /// As in GuardLimit, but an empty owner stands for all of them.
+    #[prost(string, tag = "2")]
+    pub device: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub owner: ::prost::alloc::string::String,
+    /// "request_p50_ms", "fsync_p99_ms" and the like; "slowdown", which is CPU time and waits over CPU time; or
+    /// "refault_bytes_per_s".
+    #[prost(string, tag = "4")]
+    pub metric: ::prost::alloc::string::String,
+    #[prost(double, tag = "5")]
+    pub value: f64,
+    /// Without lent work.
+    #[prost(double, tag = "6")]
+    pub baseline: f64,
+    #[prost(double, tag = "7")]
+    pub budget: f64,
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -2049,6 +2074,35 @@ pub struct Period {
     #[prost(uint64, tag = "2")]
     pub to_ms: u64,
 }
+/// The result of `headroom lending trial`, as it was printed. At most 256 KiB.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Trial {
+    #[prost(string, tag = "1")]
+    pub hostname: ::prost::alloc::string::String,
+    /// Set by the allocator.
+    #[prost(uint64, tag = "2")]
+    pub finished_ms: u64,
+    #[prost(string, tag = "3")]
+    pub summary: ::prost::alloc::string::String,
+    #[prost(message, repeated, tag = "4")]
+    pub rows: ::prost::alloc::vec::Vec<TrialRow>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TrialRow {
+    #[prost(string, tag = "1")]
+    pub metric: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub beside_lent: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub alone: ::prost::alloc::string::String,
+    /// "harmed", "unharmed" or "unsure".
+    #[prost(string, tag = "5")]
+    pub verdict: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RecordTrialResponse {}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AgentMessage {
     #[prost(oneof = "agent_message::Message", tags = "1, 2, 3, 4, 5, 6, 7, 20")]
@@ -2470,7 +2524,7 @@ pub struct VolumeDestroyed {
     pub volume_id: ::prost::alloc::string::String,
 }
 /// Part of a task's output, in answer to ReadFile.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct FileChunk {
     #[prost(uint64, tag = "1")]
     pub request_id: u64,
@@ -2488,6 +2542,18 @@ pub struct FileChunk {
     /// That of the request. Agents that read only the latest start leave it empty.
     #[prost(string, tag = "6")]
     pub container_id: ::prost::alloc::string::String,
+    /// The answer to ReadFile.list, by name. At most 1,000; `ended` says that these are all.
+    #[prost(message, repeated, tag = "7")]
+    pub entries: ::prost::alloc::vec::Vec<FileEntry>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FileEntry {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(bool, tag = "2")]
+    pub is_directory: bool,
+    #[prost(uint64, tag = "3")]
+    pub size_bytes: u64,
 }
 /// Orders carry the allocator's epoch, which grows with each start of the allocator. An agent
 /// refuses orders of an older epoch than it has seen.
@@ -2832,6 +2898,9 @@ pub struct ReadFile {
     /// As in ReadLogRequest.
     #[prost(bool, tag = "9")]
     pub timestamps: bool,
+    /// `file` is a directory, or empty for the sandbox. The agent lists its plain files and directories.
+    #[prost(bool, tag = "10")]
+    pub list: bool,
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -6447,6 +6516,31 @@ pub mod operator_client {
                 .insert(GrpcMethod::new("headroom.v1.Operator", "GetLendingReport"));
             self.inner.unary(req, path, codec).await
         }
+        /// Keeps the result of a trial for the web UI, in place of the last one.
+        pub async fn record_trial(
+            &mut self,
+            request: impl tonic::IntoRequest<super::Trial>,
+        ) -> std::result::Result<
+            tonic::Response<super::RecordTrialResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/headroom.v1.Operator/RecordTrial",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("headroom.v1.Operator", "RecordTrial"));
+            self.inner.unary(req, path, codec).await
+        }
         /// The node forecasts its CPU usage from now on, without its earlier peaks and forecast errors.
         pub async fn forget_cpu_peaks(
             &mut self,
@@ -7042,6 +7136,14 @@ pub mod operator_server {
             &self,
             request: tonic::Request<super::GetLendingReportRequest>,
         ) -> std::result::Result<tonic::Response<super::LendingReport>, tonic::Status>;
+        /// Keeps the result of a trial for the web UI, in place of the last one.
+        async fn record_trial(
+            &self,
+            request: tonic::Request<super::Trial>,
+        ) -> std::result::Result<
+            tonic::Response<super::RecordTrialResponse>,
+            tonic::Status,
+        >;
         /// The node forecasts its CPU usage from now on, without its earlier peaks and forecast errors.
         async fn forget_cpu_peaks(
             &self,
@@ -7527,6 +7629,49 @@ pub mod operator_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = GetLendingReportSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/headroom.v1.Operator/RecordTrial" => {
+                    #[allow(non_camel_case_types)]
+                    struct RecordTrialSvc<T: Operator>(pub Arc<T>);
+                    impl<T: Operator> tonic::server::UnaryService<super::Trial>
+                    for RecordTrialSvc<T> {
+                        type Response = super::RecordTrialResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::Trial>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Operator>::record_trial(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RecordTrialSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -9789,6 +9934,10 @@ pub struct JobRecord {
         ::prost::alloc::string::String,
         ::prost::alloc::string::String,
     >,
+    /// It is live, and a task has failed for good, has crashed in the last 5 minutes, or has failed in its last scheduled
+    /// run. Only in ListJobs.
+    #[prost(bool, tag = "25")]
+    pub is_failing: bool,
 }
 /// Numbers of tasks.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -9934,6 +10083,14 @@ pub struct ListJobsRequest {
     /// With `all`: leaves out jobs that have finished before this time.
     #[prost(uint64, tag = "9")]
     pub finished_since_ms: u64,
+    /// More filters: a part of the name in any letter case, and one of these kinds.
+    #[prost(string, tag = "10")]
+    pub search: ::prost::alloc::string::String,
+    #[prost(enumeration = "JobKind", repeated, tag = "11")]
+    pub kinds: ::prost::alloc::vec::Vec<i32>,
+    /// Only those with `is_failing`.
+    #[prost(bool, tag = "12")]
+    pub only_failing: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListJobsResponse {
@@ -11693,6 +11850,362 @@ pub mod inputs_server {
     /// Generated gRPC service name
     pub const SERVICE_NAME: &str = "headroom.v1.Inputs";
     impl<T> tonic::server::NamedService for InputsServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EventRecord {
+    /// Grows with each event, also across restarts, and across failovers if the allocators' clocks agree.
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    /// In milliseconds since 1970 (UTC).
+    #[prost(uint64, tag = "2")]
+    pub time_ms: u64,
+    /// Such as "job.failed". Later releases may add kinds.
+    #[prost(string, tag = "3")]
+    pub kind: ::prost::alloc::string::String,
+    /// One line for people, without control characters, as is the next one.
+    #[prost(string, tag = "4")]
+    pub text: ::prost::alloc::string::String,
+    /// What only the job's owner and operators see, or for the guard those who see the nodes' own services.
+    #[prost(string, tag = "5")]
+    pub detail: ::prost::alloc::string::String,
+    /// Its number. 0: the event is not about a job.
+    #[prost(uint64, tag = "6")]
+    pub job: u64,
+    /// That of the job, or else of the framework. The next three are as in JobRecord.
+    #[prost(string, tag = "7")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "8")]
+    pub owner: ::prost::alloc::string::String,
+    #[prost(string, tag = "9")]
+    pub user: ::prost::alloc::string::String,
+    #[prost(string, tag = "10")]
+    pub principal: ::prost::alloc::string::String,
+    #[prost(string, tag = "11")]
+    pub task_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "12")]
+    pub hostname: ::prost::alloc::string::String,
+    #[prost(uint32, optional, tag = "13")]
+    pub exit_code: ::core::option::Option<u32>,
+    /// How many further tasks of the job were preempted at the same time.
+    #[prost(uint32, tag = "14")]
+    pub more_tasks: u32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListEventsRequest {
+    /// `next` of the last answer. Unset: the latest events.
+    #[prost(uint64, optional, tag = "1")]
+    pub after: ::core::option::Option<u64>,
+    /// Filters. Empty: any. A kind may be only its first word, such as "job".
+    #[prost(string, repeated, tag = "2")]
+    pub kinds: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(uint64, tag = "3")]
+    pub job_number: u64,
+    /// At most 1,000. 0: 100.
+    #[prost(uint32, tag = "4")]
+    pub page_size: u32,
+    /// How long to wait for an event if there is none, at most a minute.
+    #[prost(uint64, tag = "5")]
+    pub wait_ms: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListEventsResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub events: ::prost::alloc::vec::Vec<EventRecord>,
+    #[prost(uint64, tag = "2")]
+    pub next: u64,
+    /// Events after `after` are no longer kept.
+    #[prost(bool, tag = "3")]
+    pub has_gap: bool,
+}
+/// Generated client implementations.
+pub mod events_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// What has happened in the cluster (docs/guides/monitoring.md). Also served as JSON at /v1/events.
+    #[derive(Debug, Clone)]
+    pub struct EventsClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl<T> EventsClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> EventsClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            EventsClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Of the latest 10,000 events, those that the caller may see, the oldest first.
+        pub async fn list_events(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListEventsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListEventsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/headroom.v1.Events/ListEvents",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("headroom.v1.Events", "ListEvents"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod events_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with EventsServer.
+    #[async_trait]
+    pub trait Events: std::marker::Send + std::marker::Sync + 'static {
+        /// Of the latest 10,000 events, those that the caller may see, the oldest first.
+        async fn list_events(
+            &self,
+            request: tonic::Request<super::ListEventsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListEventsResponse>,
+            tonic::Status,
+        >;
+    }
+    /// What has happened in the cluster (docs/guides/monitoring.md). Also served as JSON at /v1/events.
+    #[derive(Debug)]
+    pub struct EventsServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> EventsServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for EventsServer<T>
+    where
+        T: Events,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/headroom.v1.Events/ListEvents" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListEventsSvc<T: Events>(pub Arc<T>);
+                    impl<T: Events> tonic::server::UnaryService<super::ListEventsRequest>
+                    for ListEventsSvc<T> {
+                        type Response = super::ListEventsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListEventsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Events>::list_events(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListEventsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for EventsServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "headroom.v1.Events";
+    impl<T> tonic::server::NamedService for EventsServer<T> {
         const NAME: &'static str = SERVICE_NAME;
     }
 }

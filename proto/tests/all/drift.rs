@@ -8,7 +8,7 @@ use prost::Message as _;
 use prost_types::{DescriptorProto, EnumDescriptorProto, FileDescriptorSet};
 use std::{fs, path::Path};
 
-const HEADROOM: [&str; 14] = [
+const HEADROOM: [&str; 15] = [
     "resources",
     "container_options",
     "container",
@@ -23,6 +23,7 @@ const HEADROOM: [&str; 14] = [
     "access",
     "jobs",
     "inputs",
+    "events",
 ];
 const MESOS: [&str; 8] =
     ["mesos", "scheduler", "executor", "master", "agent", "allocator", "maintenance", "quota"];

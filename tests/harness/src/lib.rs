@@ -8,6 +8,7 @@ pub mod command;
 pub mod daemon;
 mod guard;
 pub mod ports;
+pub mod receiver;
 pub mod wait;
 pub mod workspace;
 

@@ -33,7 +33,7 @@ const CONNECTED: &str = "until headroom status --json 2> /dev/null | grep '\"con
 const README: &str = "README.md";
 const AS_USER: &str = "HOME=/ setpriv --reuid 65534 --regid 65534 --clear-groups bash -eo pipefail";
 /// How many blocks are not run. Whoever adds one gives its reason there and counts it here.
-const NOT_RUN: usize = 38;
+const NOT_RUN: usize = 39;
 
 #[derive(Debug)]
 struct Block {

@@ -1,6 +1,11 @@
-//! The page for browsers: what the allocator answers it, and how it looks in one.
+//! The web UI: what the allocator answers it, and how it looks in a browser.
 
-use headroom_tests::{Cluster, Json, Settings, can_run, get, get_json, wait_for, wait_until};
+mod actions;
+mod views;
+
+use headroom_tests::{
+    Cluster, Docker, IMAGE, Json, Settings, can_run, get, get_json, wait_for, wait_until,
+};
 use std::{
     env,
     io::{BufRead as _, BufReader, Read as _, Write as _},
@@ -130,22 +135,80 @@ fn a_browser_shows_the_cluster() {
     }
     let web = env::var_os(WEB).expect("cargo xtask test page sets it");
     let settings = Settings::quick().agent(
-        "cpus = 16.0\nforecast_young_s = 1\nforecast_horizon_s = 3\nforecast_average_s = 1\n",
+        "cpus = 24.0\nhostname = \"node1\"\nlog_file_mib = 400\nforecast_young_s = 1\nforecast_horizon_s = 3\nforecast_average_s = 1\n",
     );
-    let cluster = Cluster::up(&settings);
+    let Some(docker) = Docker::start_bridged(&[]) else { return };
+    let cluster = Cluster::start_separately(&docker.settings(settings));
+    let commit = "while :; do dd if=/dev/zero of=log bs=4k count=20 oflag=dsync status=none; sleep 0.05; done";
     let serve = "while :; do echo \"$(date +%T) served a request\"; sleep 1; done";
     let _tasks = [
         cluster.run_named("web", &["--cpus", "6", "--memory", "1GiB", "--", "sh", "-c", serve]),
-        cluster.run_named("postgres", &["--cpus", "4", "--memory", "2GiB", "--", "sleep", "1h"]),
+        cluster
+            .run_named("postgres", &["--cpus", "4", "--memory", "2GiB", "--", "sh", "-c", commit]),
         cluster.run_named(ODD, &["--cpus", "0.5", "--", "sleep", "1h"]),
         cluster.run_named(&"long".repeat(50), &["--cpus", "0.5", "--", "sleep", "1h"]),
         cluster
             .run_named("crunch", &["--revocable", "--cpus", "3", "--", "sha256sum", "/dev/zero"]),
     ];
     let _huge = cluster.start(&["run", "--name", "train", "--cpus", "64", "--", "true"]);
+    start_jobs(&cluster);
     let pictures = Path::new(&web).join("pictures");
     let mut node = Command::new("node");
     node.arg("test.mjs").arg(format!("http://{}", cluster.address())).arg(&pictures);
     let status = node.current_dir(&web).status().expect("node runs");
     assert!(status.success(), "the pictures are in {}", pictures.display());
+}
+
+fn start_jobs(cluster: &Cluster) {
+    let run = |options: &str, script: &str| {
+        let options: Vec<_> = options.split(' ').collect();
+        cluster.expect_success(
+            &[&["run", "--cpus", "0.1"], &options[..], &["sh", "-c", script]].concat(),
+        );
+    };
+    let crash = "echo starting; printf '\\033[31m<b>fatal</b>: cannot connect to db:5432\\033[0m\\n' >&2; exit 2";
+    run("--detach --restart --name checkout", crash);
+    run(
+        "--queue --name sweep --array 1-120%4",
+        "[ $((HEADROOM_INDEX % 37)) != 0 ] || { echo diverged >&2; exit 1; }",
+    );
+    run("--queue --name render --array 1-100000%2", "sleep 0.5");
+    cluster.expect_success(&[
+        "run",
+        "--cpus",
+        "0.1",
+        "--cron",
+        "0 3 * * *",
+        "--name",
+        "backup",
+        "echo",
+        "saved",
+    ]);
+    let files = "echo '<script>document.title=\"broken\"</script>' > '<img src=x>.html'";
+    run(
+        "--queue --name flood",
+        &format!("{files}; head -c 300000000 /dev/zero | tr '\\0' x; echo needle"),
+    );
+    cluster.expect_success(&["wait", "flood"]);
+    assert_eq!(cluster.headroom(&["wait", "sweep"]).code, 1);
+    cluster.expect_success(&["role", "set", "research", "--weight", "2"]);
+    cluster.expect_success(&["quota", "set", "research", "--limit", "cpus=8"]);
+    let shop = format!(
+        "name: shop
+services:
+  db: {{image: {IMAGE}, command: sleep 1000, healthcheck: {{test: exit 0, interval: 1s}}}}
+  \
+         cart: {{image: {IMAGE}, command: sleep 1000, deploy: {{replicas: 2}}}}
+"
+    );
+    let shop = cluster.workspace.write("compose.yaml", &shop);
+    cluster.expect_success(&["job", "run", &shop.display().to_string()]);
+    let probe = format!("http://{}/healthz", cluster.address());
+    cluster.expect_success(&[
+        "lending", "trial", "--node", "node1", "--for", "30s", "--probe", &probe,
+    ]);
+    run(
+        "--detach --revocable --name export",
+        "while :; do dd if=/dev/zero of=out bs=1M count=20 conv=fsync; done",
+    );
 }

@@ -14,10 +14,12 @@ use crate::{toolchain::output, workspace};
 /// Names that earlier releases had for `headroom agent` and `headroom allocator`.
 const LINKS: [&str; 2] = ["headroom-agent", "headroom-allocator"];
 /// Files of `deploy/`, and where they belong.
-const DEPLOYED: [(&str, &str); 5] = [
+const DEPLOYED: [(&str, &str); 7] = [
     ("systemd/headroom-agent.service", "usr/lib/systemd/system/headroom-agent.service"),
     ("systemd/headroom-allocator.service", "usr/lib/systemd/system/headroom-allocator.service"),
     ("systemd/headroom.sysusers", "usr/lib/sysusers.d/headroom.conf"),
+    ("monitoring/alerts.yml", "usr/share/headroom/alerts.yml"),
+    ("monitoring/grafana-dashboard.json", "usr/share/headroom/grafana-dashboard.json"),
     ("settings/agent.toml", "etc/headroom/agent.toml"),
     ("settings/allocator.toml", "etc/headroom/allocator.toml"),
 ];

@@ -85,6 +85,8 @@ pub struct CacheController {
     window: Option<(Time, u64)>,
     /// What owners refault without lent tasks.
     baseline_bytes_per_s: u64,
+    /// Their refaults in the last window, and the budget for them. `None`: there was no lent task.
+    beside_lent: Option<(u64, u64)>,
     harmful_windows: u32,
     last_harm: Option<Time>,
     /// When lent tasks were last seen to grow, and their size at the last sample.
@@ -103,6 +105,7 @@ impl CacheController {
             steered: Time::ZERO,
             window: None,
             baseline_bytes_per_s: 0,
+            beside_lent: None,
             harmful_windows: 0,
             last_harm: None,
             growth: (None, 0),
@@ -119,6 +122,13 @@ impl CacheController {
     #[must_use]
     pub fn is_harmed(&self, now: Time) -> bool {
         self.last_harm.is_some_and(|at| now.since(at) < PEAK_TIME)
+    }
+
+    #[must_use]
+    pub fn harm(&self) -> Option<super::Harm> {
+        let (bytes_per_s, budget) = self.beside_lent?;
+        let values = [bytes_per_s, self.baseline_bytes_per_s, budget].map(|it| it as f64);
+        Some(super::Harm::new(super::Resource::PageCache, "refault_bytes_per_s".into(), values))
     }
 
     /// Takes the next sample.
@@ -177,10 +187,12 @@ impl CacheController {
         }
         let budget =
             (sample.owners_cache_bytes / if self.is_strict { 4_000 } else { 1_000 }).max(MIB);
+        let budget = 2 * self.baseline_bytes_per_s + budget;
+        self.beside_lent = sample.has_lent_tasks.then_some((bytes_per_s, budget));
         // With memory to spare, it was not lent work that evicted the pages.
         let is_harm = sample.has_lent_tasks
             && sample.free_bytes < 2 * self.reserve_bytes()
-            && bytes_per_s > 2 * self.baseline_bytes_per_s + budget;
+            && bytes_per_s > budget;
         let has_allowance = self.allowance_bytes > self.min_lent_cache_bytes();
         self.harmful_windows =
             if is_harm && !has_allowance { self.harmful_windows.saturating_add(1) } else { 0 };

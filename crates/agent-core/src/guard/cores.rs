@@ -130,6 +130,10 @@ impl CoreGuard {
         Some(cpus)
     }
 
+    pub fn harms(&self, now: Time) -> impl Iterator<Item = super::Harm> {
+        self.slowdowns.harms(now)
+    }
+
     /// The limit for operators, if one holds.
     #[must_use]
     pub fn active_limit(&self) -> Option<ActiveLimit> {

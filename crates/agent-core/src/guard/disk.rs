@@ -14,7 +14,7 @@ mod limit;
 pub use limit::{FLOOR, Rate};
 
 use super::{
-    Protection,
+    HARM_SHOWN, Harm, Protection, Resource,
     latency::{Bucket, Latency},
 };
 use headroom_allocator_core::time::Time;
@@ -95,6 +95,8 @@ pub struct Status<Owner> {
 struct OwnerState {
     latency: Latency,
     seen: Time,
+    /// When it last waited beside lent work.
+    shared: Option<Time>,
     blocked_since: Option<Time>,
 }
 
@@ -189,6 +191,16 @@ impl<Owner: Copy + Ord> DiskGuard<Owner> {
         Some(Status { rate, owner, since, frozen_share: self.frozen_share })
     }
 
+    /// Of owners with a baseline. The caller knows their names, and that of the disk.
+    pub fn harms(&self, now: Time) -> impl Iterator<Item = (Owner, Harm)> {
+        self.owners.iter().filter_map(move |((owner, kind), state)| {
+            state.shared.filter(|at| now.since(*at) < HARM_SHOWN)?;
+            let (percentile, values) = state.latency.harm(self.protection)?;
+            let kind = if *kind == WaitKind::Fsync { "fsync" } else { "request" };
+            Some((*owner, Harm::new(Resource::Disk, format!("{kind}_p{percentile:.0}_ms"), values)))
+        })
+    }
+
     fn judge(
         &mut self,
         now: Time,
@@ -216,8 +228,12 @@ impl<Owner: Copy + Ord> DiskGuard<Owner> {
             }
             if is_alone {
                 verdict.is_slow_by_itself |= state.latency.learn(&waits.buckets, protection);
-            } else if state.latency.judge(&waits.buckets, protection) {
-                verdict.harmed = Some(waits.owner);
+            } else {
+                state.latency.add_recent(&waits.buckets);
+                state.shared = Some(now);
+                if state.latency.judge(&waits.buckets, protection) {
+                    verdict.harmed = Some(waits.owner);
+                }
             }
             verdict.is_busy |= is_busy;
             verdict.lacks_baseline |= is_busy && !state.latency.has_baseline();

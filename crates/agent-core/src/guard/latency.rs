@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 /// The baseline stands for at most this many events. Older ones fade.
 const MAX_BASELINE_EVENTS: f64 = 6_000.0;
+const MAX_RECENT_EVENTS: f64 = 1_000.0;
 /// With fewer events there is no baseline.
 const MIN_BASELINE_EVENTS: f64 = 50.0;
 /// Without a baseline, only this is slow. Hard disks answer well within it.
@@ -38,6 +39,12 @@ struct Rule {
     /// The rule trips at the excess slow events of this time, and at least at `min_bound` of them.
     bound_s: f64,
     min_bound: f64,
+}
+
+impl Rule {
+    fn slow_ns(&self, baseline_ns: f64) -> f64 {
+        baseline_ns * self.factor + self.slack_ns
+    }
 }
 
 const fn median(factor: f64) -> Rule {
@@ -74,19 +81,72 @@ const fn budget(protection: Protection) -> [Rule; 3] {
     }
 }
 
+/// Events whose weights fade.
+#[derive(Clone, Debug, Default)]
+struct Histogram {
+    /// By the bounds of their bucket.
+    weights: BTreeMap<(u64, u64), f64>,
+    events: f64,
+}
+
+impl Histogram {
+    fn add(&mut self, buckets: &[Bucket], most_events: f64) {
+        for bucket in buckets {
+            let count = bucket.count as f64;
+            *self.weights.entry((bucket.low_ns, bucket.high_ns)).or_default() += count;
+            self.events += count;
+        }
+        if self.events > most_events {
+            self.fade(most_events / self.events);
+        }
+    }
+
+    fn fade(&mut self, factor: f64) {
+        self.weights.values_mut().for_each(|weight| *weight *= factor);
+        self.events *= factor;
+    }
+
+    fn quantile_ns(&self, quantile: f64) -> Option<f64> {
+        let mut left = self.events * quantile;
+        let weights = self.weights.iter().filter(|_| self.events >= MIN_BASELINE_EVENTS);
+        for ((low_ns, high_ns), weight) in weights {
+            if left < *weight {
+                return Some(*low_ns as f64 + (high_ns - low_ns) as f64 * left / weight);
+            }
+            left -= weight;
+        }
+        None
+    }
+}
+
 /// One kind of latency of one owner.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Latency {
-    /// Weights by the bounds of their bucket.
-    baseline: BTreeMap<(u64, u64), f64>,
-    baseline_events: f64,
+    baseline: Histogram,
+    /// The latest events beside lent work. Only operators see them.
+    recent: Histogram,
     excess: [f64; 3],
     events_per_s: f64,
 }
 
 impl Latency {
     pub(super) fn has_baseline(&self) -> bool {
-        self.baseline_events >= MIN_BASELINE_EVENTS
+        self.baseline.events >= MIN_BASELINE_EVENTS
+    }
+
+    pub(super) fn add_recent(&mut self, buckets: &[Bucket]) {
+        self.recent.add(buckets, MAX_RECENT_EVENTS);
+    }
+
+    /// The percentile that is nearest to its budget, with its value, baseline and budget in milliseconds.
+    pub(super) fn harm(&self, protection: Protection) -> Option<(f64, [f64; 3])> {
+        let rules = budget(protection).into_iter().filter_map(|rule| {
+            let baseline_ns = self.baseline.quantile_ns(rule.quantile)?;
+            let all =
+                [self.recent.quantile_ns(rule.quantile)?, baseline_ns, rule.slow_ns(baseline_ns)];
+            Some((100.0 * rule.quantile, all.map(|ns| ns / 1e6)))
+        });
+        rules.max_by(|(_, a), (_, b)| (a[0] / a[2]).total_cmp(&(b[0] / b[2])))
     }
 
     /// Notes how many events a window of this length has, before they are judged or added to the baseline.
@@ -100,8 +160,8 @@ impl Latency {
         let events: f64 = buckets.iter().map(|bucket| bucket.count as f64).sum();
         let mut is_broken = false;
         for (index, rule) in budget(protection).iter().enumerate() {
-            let threshold_ns = match self.quantile_ns(rule.quantile) {
-                Some(baseline_ns) => baseline_ns * rule.factor + rule.slack_ns,
+            let threshold_ns = match self.baseline.quantile_ns(rule.quantile) {
+                Some(baseline_ns) => rule.slow_ns(baseline_ns),
                 None => SLOW_WITHOUT_BASELINE_NS,
             };
             let slow = buckets.iter().map(|bucket| bucket.slow(threshold_ns, self.events_per_s));
@@ -121,41 +181,18 @@ impl Latency {
     pub(super) fn learn(&mut self, buckets: &[Bucket], protection: Protection) -> bool {
         let is_stale = self.judge(buckets, protection);
         if is_stale || self.is_faster(buckets) {
-            self.fade(STALE_WEIGHT);
+            self.baseline.fade(STALE_WEIGHT);
         }
-        for bucket in buckets {
-            let count = bucket.count as f64;
-            *self.baseline.entry((bucket.low_ns, bucket.high_ns)).or_default() += count;
-            self.baseline_events += count;
-        }
-        if self.baseline_events > MAX_BASELINE_EVENTS {
-            self.fade(MAX_BASELINE_EVENTS / self.baseline_events);
-        }
+        self.baseline.add(buckets, MAX_BASELINE_EVENTS);
         is_stale
     }
 
     /// Whether most events are well below the baseline's median. Such a baseline would hide harm.
     fn is_faster(&self, buckets: &[Bucket]) -> bool {
-        let Some(median_ns) = self.quantile_ns(0.5) else { return false };
+        let Some(median_ns) = self.baseline.quantile_ns(0.5) else { return false };
         let events: u64 = buckets.iter().map(|bucket| bucket.count).sum();
         let others: f64 = buckets.iter().map(|bucket| bucket.slow(median_ns / 1.25, 0.0)).sum();
         events >= 10 && others < events as f64 / 4.0
-    }
-
-    fn fade(&mut self, factor: f64) {
-        self.baseline.values_mut().for_each(|weight| *weight *= factor);
-        self.baseline_events *= factor;
-    }
-
-    fn quantile_ns(&self, quantile: f64) -> Option<f64> {
-        let mut left = self.baseline_events * quantile;
-        for ((low_ns, high_ns), weight) in self.baseline.iter().filter(|_| self.has_baseline()) {
-            if left < *weight {
-                return Some(*low_ns as f64 + (high_ns - low_ns) as f64 * left / weight);
-            }
-            left -= weight;
-        }
-        None
     }
 }
 
@@ -218,5 +255,20 @@ mod tests {
         assert!(!latency.judge(&slower, Balanced));
         (0..4).for_each(|_| assert!(!latency.learn(&[ms(1.0, 40)], Balanced)));
         assert!(latency.judge(&slower, Balanced));
+    }
+
+    #[test]
+    fn the_harm_is_the_percentile_that_is_nearest_to_its_budget() {
+        let at =
+            |ms: u64, count| Bucket { low_ns: ms * 1_000_000, high_ns: ms * 1_000_000 + 1, count };
+        let mut latency = Latency::default();
+        latency.add_recent(&[at(1, 950), at(8, 50)]);
+        assert_eq!(latency.harm(Balanced), None, "it has no baseline");
+        latency.learn(&[at(1, 1_000)], Balanced);
+        let (percentile, values) = latency.harm(Balanced).expect("a harm");
+        assert_eq!(
+            (percentile, values.map(|ms| (ms * 100.0).round())),
+            (99.0, [800.0, 100.0, 195.0])
+        );
     }
 }

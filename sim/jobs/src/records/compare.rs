@@ -23,7 +23,7 @@ fn same<T: PartialEq + Debug>(
 fn records(leader: &Leader, all: bool) -> Vec<JobRecord> {
     let (viewer, request) =
         (client::viewer(leader, USERS[0]), ListJobsRequest { all, ..Default::default() });
-    leader.jobs.list(leader.machine.state(), &viewer, &request, usize::MAX).jobs
+    leader.jobs.list(leader.machine.state(), &viewer, &request, (usize::MAX, 0)).jobs
 }
 
 /// `wait`. It returns as soon as it sees a result, so this must hold at every moment.

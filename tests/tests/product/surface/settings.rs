@@ -7,7 +7,10 @@ use std::fs;
 /// Similar to no key, so that no single one is suggested.
 const UNKNOWN: &str = "qqqqqqqq";
 const TABLES: [(&str, &[&str]); 2] = [
-    ("headroom-allocator", &["", "lending", "roles.NAME", "roles.NAME.limit", "completed", "log"]),
+    (
+        "headroom-allocator",
+        &["", "lending", "roles.NAME", "roles.NAME.limit", "webhooks.NAME", "completed", "log"],
+    ),
     ("headroom-agent", &[""]),
 ];
 

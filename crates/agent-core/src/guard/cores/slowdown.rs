@@ -2,6 +2,7 @@
 //!
 //! An owner's slowdown is its CPU time and its waits together, divided by its CPU time.
 
+use crate::guard::{HARM_SHOWN, Harm, Resource};
 use headroom_allocator_core::time::Time;
 use std::{collections::BTreeMap, time::Duration};
 
@@ -145,6 +146,18 @@ impl Slowdowns {
         }
         harmed.sort_by(|a, b| b.0.total_cmp(&a.0));
         harmed.into_iter().map(|(_, sample)| sample).collect()
+    }
+
+    pub(super) fn harms(&self, now: Time) -> impl Iterator<Item = Harm> {
+        self.owners.iter().filter_map(move |(name, owner)| {
+            let window = owner.closed[0].filter(|_| now.since(owner.seen) < HARM_SHOWN)?;
+            let baseline = owner.baseline.map_or(1.0, |(baseline, _)| baseline);
+            let slack = self.budget.ns_per_wait * window.waits as f64 / window.run_ns.max(1) as f64;
+            let budget = baseline + slack.max(self.budget.share * baseline);
+            let harm =
+                Harm::new(Resource::Cpu, "slowdown".into(), [window.slowdown(), baseline, budget]);
+            Some(Harm { owner: name.clone(), ..harm })
+        })
     }
 
     /// A new owner takes the place of the one that has been idle for longest.

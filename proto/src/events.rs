@@ -1,0 +1,59 @@
+//! The kinds of [`EventRecord`]s.
+
+use crate::v1::EventRecord;
+
+pub const JOB_STARTED: &str = "job.started";
+pub const JOB_SUCCEEDED: &str = "job.succeeded";
+pub const JOB_FAILED: &str = "job.failed";
+pub const JOB_CANCELLED: &str = "job.cancelled";
+pub const JOB_FAILING: &str = "job.failing";
+pub const TASK_PREEMPTED: &str = "task.preempted";
+pub const NODE_JOINED: &str = "node.joined";
+pub const NODE_DISCONNECTED: &str = "node.disconnected";
+pub const NODE_RECONNECTED: &str = "node.reconnected";
+pub const NODE_REMOVED: &str = "node.removed";
+pub const GUARD_LIMITED: &str = "guard.limited";
+pub const GUARD_LIFTED: &str = "guard.lifted";
+
+pub const KINDS: [&str; 12] = [
+    JOB_STARTED,
+    JOB_SUCCEEDED,
+    JOB_FAILED,
+    JOB_CANCELLED,
+    JOB_FAILING,
+    TASK_PREEMPTED,
+    NODE_JOINED,
+    NODE_DISCONNECTED,
+    NODE_RECONNECTED,
+    NODE_REMOVED,
+    GUARD_LIMITED,
+    GUARD_LIFTED,
+];
+
+fn selects(filter: &str, kind: &str) -> bool {
+    kind.strip_prefix(filter).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
+}
+
+/// # Errors
+/// One of them is neither a kind nor the first word of one.
+pub fn check_filters(filters: &[String]) -> Result<(), String> {
+    match filters.iter().find(|filter| !KINDS.iter().any(|kind| selects(filter, kind))) {
+        Some(unknown) => Err(format!("{unknown:?} is none of {}", KINDS.join(", "))),
+        None => Ok(()),
+    }
+}
+
+impl EventRecord {
+    /// Without filters, every event matches.
+    #[must_use]
+    pub fn matches(&self, filters: &[String]) -> bool {
+        filters.is_empty() || filters.iter().any(|filter| selects(filter, &self.kind))
+    }
+
+    /// Its text with its detail.
+    #[must_use]
+    pub fn line(&self) -> String {
+        let colon = if self.detail.is_empty() { "" } else { ": " };
+        format!("{}{colon}{}", self.text, self.detail)
+    }
+}
