@@ -10,13 +10,21 @@ const browser = await chromium.launch({ executablePath, args: ["--no-sandbox"] }
 
 /** Milliseconds from the start of the navigation to the first paint, and to the first metrics. */
 async function load() {
+  for (const earlier of browser.contexts()) await earlier.close();
   const context = await browser.newContext({ viewport: { width: 1280, height: 800 } });
   const page = await context.newPage();
+  await page.addInitScript((selector) => {
+    window.drawnMs = new Promise((resolve) => {
+      const afterPaint = () => requestAnimationFrame(() => setTimeout(() => resolve(performance.now())));
+      new MutationObserver(() => document.querySelector(selector) && afterPaint()).observe(document, { childList: true, subtree: true });
+    });
+  }, drawn);
   await page.goto(address);
-  await page.waitForFunction((selector) => document.querySelector(selector), drawn);
-  return page.evaluate(() => {
+  await page.locator(drawn).first().waitFor();
+  return page.evaluate(async () => {
+    const metrics_ms = await window.drawnMs;
     const [painted] = performance.getEntriesByName("first-contentful-paint");
-    return { painted_ms: painted?.startTime ?? null, metrics_ms: performance.now() };
+    return { painted_ms: painted?.startTime ?? null, metrics_ms };
   });
 }
 

@@ -35,11 +35,9 @@ export function TaskGrid({ job, grid }: { job: Job; grid: Grid }): JSX.Element {
     const label = `${first === last ? first : `${first} to ${last}`}: ${describe(counts)}`;
     const list = link(["job", String(job.number)], { from: String(at * grid.tasks_per_cell), show: failed > 0 ? "failed" : "" });
     const href = grid.tasks_per_cell > 1 ? list : toTask({ framework: job.framework_id, id: `${job.name}-${first}` });
-    return (
-      <a key={first} href={href} class={`fill ${URGENT.find((state) => counts[state] > 0)}`} title={label} tabIndex={-1}>
-        <span class="unseen">{label}</span>
-      </a>
-    );
+    const state = URGENT.find((state) => counts[state] > 0);
+    // biome-ignore lint/a11y/useAnchorContent: the title names it, and 1,000 hidden texts take half a second to lay out
+    return <a key={first} href={href} class={`fill ${state}`} title={label} tabIndex={-1} />;
   };
   return (
     <figure>
