@@ -1,5 +1,5 @@
 //! `cargo xtask test page`: checks the page's sources, drives it in Chromium against a real cluster, and leaves
-//! pictures in `allocator/web/pictures`.
+//! screenshots in `target/tmp/screenshots`.
 
 use std::{env, process::Command};
 

@@ -152,7 +152,7 @@ fn a_browser_shows_the_cluster() {
     ];
     let _huge = cluster.start(&["run", "--name", "train", "--cpus", "64", "--", "true"]);
     start_jobs(&cluster);
-    let pictures = Path::new(&web).join("pictures");
+    let pictures = Path::new(env!("CARGO_TARGET_TMPDIR")).join("screenshots");
     let mut node = Command::new("node");
     node.arg("test.mjs").arg(format!("http://{}", cluster.address())).arg(&pictures);
     let status = node.current_dir(&web).status().expect("node runs");
