@@ -14,7 +14,7 @@ use headroom_allocator_core::{
     command::{Command, FrameworkInfo},
     effect::FrameworkEvent,
     ids::{AgentId, FrameworkId, TaskHandle},
-    machine::{Refusal, Reply, State},
+    machine::{Machine, Refusal, Reply, State},
     time::Time,
 };
 use std::collections::BTreeMap;
@@ -45,7 +45,15 @@ impl Driver {
         &self,
         read: impl FnOnce(&State, &JobTable) -> R + Send + 'static,
     ) -> Result<R, CallError> {
-        self.read(Input::Peek, move |(machine, _, jobs), _| read(machine.state(), jobs)).await
+        self.peek_machine(move |machine, jobs| read(machine.state(), jobs)).await
+    }
+
+    /// As [`Self::peek_jobs`], with more of the core than its state.
+    pub(crate) async fn peek_machine<R: Send + 'static>(
+        &self,
+        read: impl FnOnce(&Machine, &JobTable) -> R + Send + 'static,
+    ) -> Result<R, CallError> {
+        self.read(Input::Peek, move |(machine, _, jobs), _| read(machine, jobs)).await
     }
 
     /// Changes the job table, and decides on the commands that follow from that.

@@ -94,6 +94,8 @@ pub struct JobController {
     /// Its owner lacks a right that its tasks need.
     is_held: bool,
     may_borrow: bool,
+    /// As of the last look at the core. The first turn has one.
+    next_handle: u64,
     calls: Vec<Call>,
 }
 
@@ -132,6 +134,7 @@ impl JobController {
             has_ended: false,
             is_held: false,
             may_borrow: true,
+            next_handle: 0,
             calls: Vec::new(),
         };
         controller.begin();
@@ -206,6 +209,7 @@ impl JobController {
         if !events.is_empty() {
             self.next_poll = self.next_poll.min(self.now + POLL_INTERVAL);
         }
+        self.next_handle = snapshot.as_ref().map_or(self.next_handle, |it| it.next_handle);
         let heard = self.hear(events);
         self.fill_window();
         // Before anything is acknowledged, so that the next leader hears each end that is not stored.

@@ -119,6 +119,7 @@ fn begin(one: &mut JobTask, former: Option<&JobTask>, starts_again: bool, begins
 /// Takes over what the allocator has learnt of a task. `serves`: its service runs, so a way back is worth something.
 fn inherit(one: &mut JobTask, former: Option<&JobTask>, serves: bool) {
     (one.former, one.learnt_cpus, one.learnt_memory_mib) = (None, None, None);
+    one.min_handle = former.map_or(0, |former| former.min_handle);
     let Some(former) = former else { return };
     one.memory_mib = former.memory_mib;
     (one.learnt_cpus, one.learnt_memory_mib) = (former.learnt_cpus, former.learnt_memory_mib);

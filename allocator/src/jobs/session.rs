@@ -103,7 +103,7 @@ impl Session {
         loop {
             let snapshot = match self.controller.question(began.elapsed()) {
                 Some(question) => {
-                    Some(self.driver.peek_jobs(|state, jobs| question.answer(state, jobs)).await?)
+                    Some(self.driver.peek_machine(|core, jobs| question.answer(core, jobs)).await?)
                 }
                 None => None,
             };

@@ -6,7 +6,7 @@ use headroom_allocator_core::{
     agent_status::Standing,
     command::TaskUsage,
     ids::{AgentId, FrameworkId, TaskHandle},
-    machine::State,
+    machine::{Machine, State},
     resources::Amounts,
     tasks::TaskState,
 };
@@ -32,6 +32,8 @@ pub struct CoreSnapshot {
     pub(super) handed_over: Vec<HandedOver>,
     /// Whether its offers can be lent resources.
     pub(super) may_borrow: bool,
+    /// The number of [`Machine::next_handle`].
+    pub(super) next_handle: u64,
 }
 
 /// A launch that has given up its task's ID, and has not exited.
@@ -62,7 +64,8 @@ pub(super) struct Place {
 
 impl Question {
     #[must_use]
-    pub fn answer(mut self, state: &State, jobs: &JobTable) -> CoreSnapshot {
+    pub fn answer(mut self, machine: &Machine, jobs: &JobTable) -> CoreSnapshot {
+        let state = machine.state();
         self.earlier.retain(|one| !dependencies::is_met(state, jobs, one));
         let handles = state.frameworks.get(&self.id).into_iter().flat_map(|own| own.tasks.values());
         let nodes = state.agents.iter().take_while(|_| self.has_grown);
@@ -77,6 +80,7 @@ impl Question {
         });
         CoreSnapshot {
             may_borrow,
+            next_handle: machine.next_handle().number(),
             handed_over: handed_over.collect(),
             pending: self.earlier,
             most_memory_mib,

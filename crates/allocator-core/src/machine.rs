@@ -36,7 +36,7 @@ pub use crate::model::{
 
 use crate::{
     amounts::{
-        ids::{AgentId, FrameworkId, Ids},
+        ids::{AgentId, FrameworkId, Ids, TaskHandle},
         resources::Amounts,
         slots::SlotSet,
         time::Time,
@@ -339,6 +339,12 @@ impl Machine {
     #[must_use]
     pub const fn epoch(&self) -> u32 {
         self.epoch.number
+    }
+
+    /// All launches until now have a lower handle, also those that only an agent knows. No later one has.
+    #[must_use]
+    pub const fn next_handle(&self) -> TaskHandle {
+        TaskHandle::from_number(self.ids.upcoming())
     }
 
     /// That epoch, and since when the registry is complete.

@@ -3633,6 +3633,9 @@ pub struct JobTask {
     /// earlier starts in HEADROOM_RESTARTS.
     #[prost(bool, tag = "37")]
     pub with_job_variables: bool,
+    /// Set by the allocator: launches with a lower handle have an earlier description, and are killed if they return.
+    #[prost(uint64, tag = "38")]
+    pub min_handle: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ArrayBatch {

@@ -232,6 +232,12 @@ mod tests {
         }
     }
 
+    /// It is lost during an update, and returns to a leader that dies before it is killed.
+    #[test]
+    fn a_lost_launch_with_an_earlier_description_is_not_adopted() {
+        assert_eq!(Scenario::of_seed(866, None).run(866).err(), None);
+    }
+
     #[test]
     fn each_check_finds_its_planted_fault() {
         let found = |planted| first_violation(Some(planted)).map(|(_, violation)| violation);

@@ -63,7 +63,10 @@ impl JobController {
         if handle.is_some() && handle <= instance.ended {
             return;
         }
-        if handle.is_some_and(|handle| self.job.counted_handles.contains(&handle.number())) {
+        let is_counted = |number| {
+            number < self.job.tasks[at].min_handle || self.job.counted_handles.contains(&number)
+        };
+        if handle.map(TaskHandle::number).is_some_and(is_counted) {
             return self.repeated(status, heard);
         }
         instance.handle = handle.or(instance.handle);
@@ -117,6 +120,7 @@ impl JobController {
     }
 
     pub(super) fn note(&mut self, at: usize, news: TaskEvent, is_answer: bool) {
+        let was_outdated = self.job.tasks[at].outdated;
         let is_counted = self.progress.note(self.now, at, news, is_answer);
         self.has_changed |= is_counted;
         task_updates::remember(&self.progress, at, &mut self.job.tasks[at]);
@@ -126,6 +130,10 @@ impl JobController {
                 failures.next_start_ms = delay.map(|delay| self.unix_ms + millis(delay));
             }
             let Instance { handle, ended, due_since, .. } = self.instances[at];
+            if was_outdated && handle.is_none() {
+                // The core knows no such task, but a lost agent may bring it back to a later leader.
+                self.job.tasks[at].min_handle = self.next_handle;
+            }
             let starts_again = self.job.tasks[at].end() == v1::JobTaskEnd::Unspecified;
             let counted = &mut self.job.counted_handles;
             counted.extend(handle.filter(|_| is_counted && starts_again).map(TaskHandle::number));

@@ -128,6 +128,12 @@ impl Ids {
         epoch(number) == self.epoch && number & MAX_COUNT <= self.last
     }
 
+    /// Above all numbers that [`Self::give`] has returned in any epoch, and above none that it will return.
+    #[must_use]
+    pub const fn upcoming(&self) -> u64 {
+        ((self.epoch as u64) << COUNT_BITS) + self.last + 1
+    }
+
     /// The number of an agent, framework or task, never given before.
     ///
     /// # Panics

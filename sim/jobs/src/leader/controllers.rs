@@ -69,10 +69,8 @@ impl Leader {
         let time = self.now.saturating_sub(session.began);
         let id = session.controller.caller().framework;
         events.iter().for_each(|event| self.trace(id, event));
-        let snapshot = session
-            .controller
-            .question(time)
-            .map(|asked| asked.answer(self.machine.state(), &self.jobs));
+        let snapshot =
+            session.controller.question(time).map(|asked| asked.answer(&self.machine, &self.jobs));
         let now = Now { time, unix_ms: self.now.as_millis() as u64 };
         for call in session.controller.turn(now, events, snapshot).map_err(Violation::refused)? {
             let Call::Core(command) = call else { continue };
