@@ -1,7 +1,7 @@
 //! Messages of `headroom.v1` as JSON, by protobuf's mapping, with the field names of the `.proto` files.
 
 use prost::Message;
-use prost_reflect::{DescriptorPool, DynamicMessage, MessageDescriptor, SerializeOptions};
+use prost_reflect::{DescriptorPool, DynamicMessage, Kind, MessageDescriptor, SerializeOptions};
 use serde::de::Error as _;
 use serde_json::{Error, Value};
 use std::sync::LazyLock;
@@ -34,4 +34,45 @@ pub fn to_value<M: Message>(message: &M, defaults: bool) -> Result<Value, Error>
 /// A field is unknown, or has a value of another type.
 pub fn from_value<M: Message + Default>(json: Value) -> Result<M, Error> {
     DynamicMessage::deserialize(descriptor::<M>()?, json)?.transcode_to().map_err(Error::custom)
+}
+
+/// The JSON for a parameter of a URL's query. Lists have commas, and enums need neither prefix nor capitals.
+/// Everything else stays a string, which protobuf's JSON also takes for numbers.
+#[must_use]
+pub fn query_value<M: Message>(name: &str, text: &str) -> Value {
+    let Some(field) = descriptor::<M>().ok().and_then(|it| it.get_field_by_name(name)) else {
+        return text.into();
+    };
+    let value = |text: &str| match field.kind() {
+        Kind::Bool => Value::from(text != "false" && text != "0"),
+        Kind::Enum(values) => {
+            let (zero, word) = (values.default_value(), text.to_uppercase());
+            let prefix = zero.name().strip_suffix("UNSPECIFIED").unwrap_or_default();
+            format!("{prefix}{}", word.trim_start_matches(prefix)).into()
+        }
+        _ => text.into(),
+    };
+    if field.is_list() { text.split(',').map(value).collect() } else { value(text) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::v1::{ListEventsRequest, ListJobsRequest};
+    use serde_json::json;
+
+    #[test]
+    fn a_query_parameter_is_read_by_the_type_of_its_field() {
+        for (name, text, value) in [
+            ("all", "", json!(true)),
+            ("all", "0", json!(false)),
+            ("kinds", "cron,JOB_KIND_ARRAY", json!(["JOB_KIND_CRON", "JOB_KIND_ARRAY"])),
+            ("numbers", "1,2", json!(["1", "2"])),
+            ("search", "a,b", json!("a,b")),
+            ("unknown", "0", json!("0")),
+        ] {
+            assert_eq!(query_value::<ListJobsRequest>(name, text), value, "{name}={text}");
+        }
+        assert_eq!(query_value::<ListEventsRequest>("kinds", "job,node"), json!(["job", "node"]));
+    }
 }

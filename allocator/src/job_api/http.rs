@@ -107,10 +107,10 @@ impl<M: Message + Default, S: Send + Sync> FromRequest<S> for Call<M> {
         let invalid = |error: &dyn std::fmt::Display| Status::invalid_argument(error.to_string());
         let path = axum::RequestExt::extract_parts::<RawPathParams>(&mut request).await;
         let job = path.ok().and_then(|path| Some(path.iter().next()?.1.to_owned()));
-        let is_events = request.uri().path() == "/v1/events";
         let query = form_urlencoded::parse(request.uri().query().unwrap_or_default().as_bytes());
-        let mut fields: Map<_, _> =
-            query.map(|(name, text)| (name.to_string(), value(is_events, &name, &text))).collect();
+        let mut fields: Map<_, _> = query
+            .map(|(name, text)| (name.to_string(), json::query_value::<M>(&name, &text)))
+            .collect();
         let rights = request.extensions().get::<Rights>().cloned();
         let body = Bytes::from_request(request, state).await.map_err(|error| invalid(&error))?;
         if !body.is_empty() {
@@ -129,24 +129,6 @@ impl<M: Message + Default, S: Send + Sync> FromRequest<S> for Call<M> {
             Request::new(json::from_value(fields.into()).map_err(|error| invalid(&error))?);
         rights.into_iter().for_each(|rights| _ = call.extensions_mut().insert(rights));
         Ok(Self(call))
-    }
-}
-
-/// A field of a query. Protobuf's JSON takes numbers as strings, but neither booleans nor lists.
-fn value(is_events: bool, name: &str, text: &str) -> Value {
-    let of_enum = |prefix: &str| {
-        let full =
-            |word: &str| format!("{prefix}{}", word.to_uppercase().trim_start_matches(prefix));
-        text.split(',').map(full).collect()
-    };
-    match name {
-        "all" | "only_failed" | "only_failing" | "paused" | "timestamps" | "with_specification" => {
-            (text != "false" && text != "0").into()
-        }
-        "states" => of_enum("JOB_STATE_"),
-        "kinds" if !is_events => of_enum("JOB_KIND_"),
-        "kinds" | "names" => text.split(',').collect(),
-        _ => text.into(),
     }
 }
 
