@@ -28,6 +28,13 @@ pub(crate) const MAX_TEXT_BYTES: usize = 4_096;
 /// Maximum number of an agent's attributes and of a task's labels.
 pub(crate) const MAX_LABELS: usize = 128;
 
+const DEFAULT_PAGE_SIZE: usize = 100;
+
+/// For a request's `page_size`.
+pub(crate) fn page_size(asked: u32, most: usize) -> usize {
+    if asked == 0 { DEFAULT_PAGE_SIZE } else { most.min(asked as usize) }
+}
+
 /// A message has an invalid field.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 #[error("{field}: {problem}")]

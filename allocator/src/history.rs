@@ -426,6 +426,11 @@ impl History {
         &self.outcomes
     }
 
+    /// That of an active or ended task.
+    pub(crate) fn find_task_history(&self, handle: TaskHandle) -> Option<&Arc<TaskHistory>> {
+        self.tasks.get(&handle).or_else(|| Some(&self.find_ended(handle)?.task_history))
+    }
+
     /// An ended task, acknowledged or not.
     pub(crate) fn find_ended(&self, handle: TaskHandle) -> Option<&Ended> {
         let ended = || self.ended_tasks.all().rev().find(|ended| ended.task.handle == handle);

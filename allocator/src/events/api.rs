@@ -1,15 +1,19 @@
 //! `ListEvents`.
 
 use super::{EventLog, log::Events};
-use crate::{convert::wrong, driver::Driver, job_table::Viewer, rights::Rights};
+use crate::{
+    convert::{page_size, wrong},
+    driver::Driver,
+    job_table::Viewer,
+    rights::Rights,
+};
 use headroom_allocator_core::authorize::Action;
 use headroom_proto::{events::check_filters, v1};
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
 use tonic::{Request, Response, Status};
 
-const DEFAULT_PAGE: usize = 100;
-const MAX_EVENTS_PER_PAGE: u32 = 1_000;
+const MAX_EVENTS_PER_PAGE: usize = 1_000;
 const MAX_WAIT_MS: u64 = 60_000;
 
 #[derive(Clone, Debug)]
@@ -20,7 +24,8 @@ pub(crate) struct EventService {
 
 /// As much of it as the caller may see.
 fn visible(viewer: &Viewer, event: &v1::EventRecord) -> Option<v1::EventRecord> {
-    let v1::EventRecord { owner, user, principal, .. } = event.clone();
+    let (owner, user, principal) =
+        (event.owner.clone(), event.user.clone(), event.principal.clone());
     let job = v1::JobRecord { owner, user, principal, ..Default::default() };
     let (sees, sees_detail) = match event.matches(&["job".into(), "task".into()]) {
         true => (viewer.sees(&job), viewer.sees_all_of(&job)),
@@ -31,10 +36,7 @@ fn visible(viewer: &Viewer, event: &v1::EventRecord) -> Option<v1::EventRecord> 
 }
 
 fn list(all: &Events, viewer: &Viewer, request: &v1::ListEventsRequest) -> v1::ListEventsResponse {
-    let most = match request.page_size {
-        0 => DEFAULT_PAGE,
-        size => size.min(MAX_EVENTS_PER_PAGE) as usize,
-    };
+    let most = page_size(request.page_size, MAX_EVENTS_PER_PAGE);
     let wanted = all.after(request.after.unwrap_or(0)).filter(|event| {
         event.matches(&request.kinds) && [0, event.job].contains(&request.job_number)
     });

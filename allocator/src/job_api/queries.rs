@@ -2,7 +2,7 @@
 
 use super::JobService;
 use crate::{
-    convert::wrong,
+    convert::{page_size, wrong},
     history::now_ms,
     job_table::{JobTable, Selected, Viewer},
     rights::Rights,
@@ -11,13 +11,8 @@ use headroom_allocator_core::machine::State;
 use headroom_proto::v1::{self, GetJobResponse, JobRecord, JobResult, TaskRecord};
 use tonic::Status;
 
-const DEFAULT_PAGE: usize = 100;
 const MAX_JOBS_PER_PAGE: usize = 10_000;
 const MAX_TASKS_PER_PAGE: usize = 1_000;
-
-fn page_size(asked: u32, most: usize) -> usize {
-    if asked == 0 { DEFAULT_PAGE } else { most.min(asked as usize) }
-}
 
 /// Command lines, paths and messages name programs and files.
 fn hide_details(job: &mut JobRecord) {

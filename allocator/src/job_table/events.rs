@@ -6,6 +6,7 @@ use headroom_proto::{
     events as kinds,
     v1::{EventRecord, JobKind, JobRecord, JobState, Reason, TaskAttempt},
 };
+use std::collections::BTreeSet;
 
 /// Later ones are dropped.
 const MAX_WAITING_EVENTS: usize = 20_000;
@@ -69,8 +70,9 @@ impl JobTable {
     /// The events of jobs that have finished after this time, unless they wait here.
     #[must_use]
     pub fn results_since(&self, time_ms: u64) -> Vec<EventRecord> {
+        let waiting: BTreeSet<_> = self.events.iter().map(|event| event.job).collect();
         let numbers = self.finished.range((time_ms, u64::MAX)..).map(|(_, number)| number);
-        let numbers = numbers.filter(|number| !self.events.iter().any(|it| it.job == **number));
+        let numbers = numbers.filter(|number| !waiting.contains(number));
         numbers.filter_map(|number| self.jobs.get(number)).map(result).collect()
     }
 

@@ -42,9 +42,7 @@ pub(crate) fn of_task(
 ) -> Option<Owned> {
     let active = state.tasks.by_handle.get(&handle);
     let is_executor = active.is_some_and(|task| task.kind.is_executor());
-    let ended = || history.find_ended(handle).map(|ended| &ended.task_history);
-    let task_history = history.task_histories().get(&handle).or_else(ended);
-    let about = task_history.and_then(|task_history| task_history.about.as_deref());
+    let about = history.find_task_history(handle).and_then(|it| it.about.as_deref());
     let own = about.and_then(|about| task_metadata::user(about, is_executor));
     let remembered = || {
         let ended = state.tasks.ended.iter().find(|ended| ended.task.handle == handle);

@@ -131,10 +131,7 @@ fn details(view: &View, visibility: &ViewScope, params: &Params) -> Option<Detai
         Entry::Wanted(_) => None,
     };
     let (handle, is_whole) = (entry.task().map(|task| task.handle), visibility.is_whole(framework));
-    let history = handle.and_then(|handle| {
-        let ended = || view.history.find_ended(handle).map(|ended| &ended.task_history);
-        view.history.task_histories().get(&handle).or_else(ended)
-    });
+    let history = handle.and_then(|handle| view.history.find_task_history(handle));
     let shown = task_metadata::shown(history.and_then(|history| history.about.as_deref()));
     let update = |status: &TaskStatus| {
         let v1::TaskStatus { state, reason, message, timestamp_ms, .. } =

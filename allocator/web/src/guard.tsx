@@ -1,13 +1,13 @@
 // The limits that a node's guard has put on lent work.
 
-import type { JSX } from "preact";
+import type { ComponentChildren, JSX } from "preact";
 import { bandwidth, count, cpus, memory, plural, span } from "./format";
 import type { Guard, GuardLimit } from "./types";
 
 const RESOURCES: Record<string, string> = { cpu: "CPU", disk: "Disk", page_cache: "Page cache", network: "Network" };
 export const resourceName = (resource: string): string => RESOURCES[resource] ?? "Other";
 
-export function amounts(limit: GuardLimit): string {
+function amounts(limit: GuardLimit): string {
   const parts: [number | null, (value: number) => string][] = [
     [limit.bytes_per_s, bandwidth],
     [limit.iops, (iops) => `${count(iops)} IOPS`],
@@ -20,6 +20,20 @@ export function amounts(limit: GuardLimit): string {
 
 export const cause = (owner: string): string => (owner ? `to protect ${owner}` : "as a precaution");
 
+/** Its children come before the resource. */
+export function LimitRow({ limit, children }: { limit: GuardLimit; children?: ComponentChildren }): JSX.Element {
+  return (
+    <li>
+      {children}
+      {resourceName(limit.resource)} {limit.device}
+      <span class="value">{amounts(limit)}</span>
+      <span class="why">
+        For {span(limit.age_ms)}, {cause(limit.owner)}
+      </span>
+    </li>
+  );
+}
+
 export function GuardPanel({ guard }: { guard: Guard }): JSX.Element {
   const history = guard.counts.map(([resource, owner, times]) => `${resourceName(resource)} ${plural(times, "time")} ${cause(owner)}`);
   return (
@@ -27,13 +41,7 @@ export function GuardPanel({ guard }: { guard: Guard }): JSX.Element {
       <h2>Limits on lent work</h2>
       <ul class="rows">
         {guard.limits.map((limit) => (
-          <li key={limit.resource + limit.device}>
-            {resourceName(limit.resource)} {limit.device}
-            <span class="value">{amounts(limit)}</span>
-            <span class="why">
-              For {span(limit.age_ms)}, {cause(limit.owner)}
-            </span>
-          </li>
+          <LimitRow key={limit.resource + limit.device} limit={limit} />
         ))}
       </ul>
       <p class="note">

@@ -4,7 +4,7 @@ import type { JSX } from "preact";
 import { useAnswer } from "./answer";
 import { Chart, type Curve } from "./chart";
 import { ago, bandwidth, count, number, plural, span } from "./format";
-import { amounts, cause, resourceName } from "./guard";
+import { LimitRow, cause, resourceName } from "./guard";
 import { word } from "./job_api";
 import { LendingSwitch } from "./lending_switch";
 import { Tabs, paramsOf } from "./list";
@@ -154,16 +154,11 @@ function Guards({ harms, limits, trial }: Protection): JSX.Element {
         <Panel title="Which limits hold now?" verdict={limits.total === 0 ? "None." : `${plural(limits.total, "limit")}.`} tone="good">
           <ul class="rows">
             {limits.rows.map((limit) => (
-              <li key={limit.node + limit.resource + limit.device}>
+              <LimitRow key={limit.node + limit.resource + limit.device} limit={limit}>
                 <a href={toNode(limit.node)}>
                   <Name>{limit.host}</Name>
                 </a>
-                {resourceName(limit.resource)} {limit.device}
-                <span class="value">{amounts(limit)}</span>
-                <span class="why">
-                  For {span(limit.age_ms)}, {cause(limit.owner)}
-                </span>
-              </li>
+              </LimitRow>
             ))}
           </ul>
           {more(limits)}
