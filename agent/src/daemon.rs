@@ -7,6 +7,7 @@ use crate::{
     checkpoint::{self, CheckpointError},
     config::{Config, Switch},
     containers::{ContainerError, Containerizer, docker},
+    directory_probe::DirectoryProber,
     executors,
     gpus::{self, Gpu, GpuTable, Health},
     identity::IdentityFile,
@@ -174,6 +175,7 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> Result<(), D
     let recovered = TaskManager::recover(&config, containerizer, &known_as, outputs)?;
     let recovered = recovered.with_allocators(&allocators);
     let journal = recovered.journal().clone();
+    let directories = DirectoryProber::new(config.access(), recovered.directory_grants());
     let (gpu_health, gpu_faults) = Health::new(&gpus);
     let has_gpus = !gpus.is_empty();
     let recovered = recovered.with_gpus(GpuTable::new(gpus, gpu_faults.clone()));
@@ -230,7 +232,7 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> Result<(), D
         gpu_faults,
         docker_absence,
         docker: docker::Requests::new(docker_settings(&config)),
-        directories: crate::directory_probe::DirectoryProber::new(&config),
+        directories,
         registration,
     };
     tokio::select! {

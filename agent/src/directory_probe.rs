@@ -1,10 +1,6 @@
 //! Answers whether this node sees the directory that a client works in, and whether its tasks can work there.
 
-use crate::{
-    config::{Config, NodeAccess},
-    containers::DirectoryGrants,
-    supervisor::TaskUser,
-};
+use crate::{config::NodeAccess, containers::DirectoryGrants, supervisor::TaskUser};
 use headroom_proto::v1::{ClientDirectory, DirectoryAccess, FileChunk, ProbeDirectory};
 use nix::{
     errno::Errno,
@@ -30,9 +26,8 @@ pub(crate) struct DirectoryProber {
 }
 
 impl DirectoryProber {
-    pub(crate) fn new(config: &Config) -> Self {
-        let grants = config.isolates().then(|| DirectoryGrants::new(config));
-        Self { access: config.access(), grants, threads: Arc::new(Semaphore::new(MAX_PROBES)) }
+    pub(crate) fn new(access: NodeAccess, grants: Option<DirectoryGrants>) -> Self {
+        Self { access, grants, threads: Arc::new(Semaphore::new(MAX_PROBES)) }
     }
 
     pub(crate) fn probe(

@@ -84,6 +84,11 @@ impl IsolationPolicy {
         self.isolation.is_some()
     }
 
+    /// `None`: no task is isolated.
+    pub(crate) fn grants(&self) -> Option<&DirectoryGrants> {
+        self.is_on().then_some(&self.grants)
+    }
+
     /// Isolates the container if it is a lent process from another machine.
     pub(crate) fn apply(&self, spec: &mut ContainerSpec) {
         let proof = spec.env.remove(local_proof::VARIABLE);

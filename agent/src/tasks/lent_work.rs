@@ -3,7 +3,7 @@
 use super::TaskManager;
 use crate::{
     cgroup::{CgroupError, Tree},
-    containers::{ContainerSpec, is_this_machine},
+    containers::{ContainerSpec, DirectoryGrants, is_this_machine},
 };
 use headroom_client::discovery::Allocators;
 use tracing::warn;
@@ -15,6 +15,11 @@ impl TaskManager {
         self.isolation.is_allocator_remote = self.isolation.is_on()
             && !(allocators.is_one() && is_this_machine(&allocators.place()));
         self
+    }
+
+    /// `None`: the node isolates no task.
+    pub(crate) fn directory_grants(&self) -> Option<DirectoryGrants> {
+        self.isolation.grants().cloned()
     }
 
     /// Refuses a container that may not run here, and isolates it if it must be.
