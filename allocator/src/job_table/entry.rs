@@ -145,7 +145,8 @@ impl Entry {
 
     /// The record, with what only a live job has.
     pub(super) fn view(&self, state: &State) -> JobRecord {
-        let mut record = JobRecord { last_attempt: self.attempts.last(), ..self.record().clone() };
+        let mut record =
+            JobRecord { last_attempt: self.attempts.last().map(Box::new), ..self.record().clone() };
         if self.is_finished() {
             return record;
         }

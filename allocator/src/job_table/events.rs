@@ -51,7 +51,7 @@ fn result(entry: &Entry) -> EventRecord {
                 words += &format!(" {}", result.attempt.as_ref().map_or("one", |it| &it.task_id));
             }
             let failed = event(job, kinds::JOB_FAILED, &words, time_ms);
-            result.attempt.iter().fold(failed, with_attempt)
+            result.attempt.as_deref().into_iter().fold(failed, with_attempt)
         }
     };
     EventRecord { exit_code: Some(result.exit_code), ..event }

@@ -21,7 +21,8 @@ pub(super) fn is_failure(attempt: &TaskAttempt) -> bool {
 
 impl Entry {
     fn last_failure(&self) -> Option<TaskAttempt> {
-        let of_result = self.record().result.as_ref().and_then(|result| result.attempt.clone());
+        let of_result =
+            self.record().result.as_ref().and_then(|result| result.attempt.as_deref().cloned());
         let latest = || self.attempts.newest_first().take(MAX_SEARCHED_ATTEMPTS).find(is_failure);
         of_result.filter(is_failure).or_else(latest)
     }

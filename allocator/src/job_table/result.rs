@@ -13,7 +13,8 @@ use headroom_proto::v1::{
 /// The result of a task in a final state, whose last attempt is this.
 pub(super) fn of_task(state: JobState, last: Option<TaskAttempt>) -> JobResult {
     let code = |attempt: &TaskAttempt| Some(exit_code::of(&attempt.terminal_status()?, false));
-    match (state, last.as_ref().and_then(code)) {
+    let last = last.map(Box::new);
+    match (state, last.as_deref().and_then(code)) {
         (JobState::Succeeded, _) => JobResult { exit_code: 0, attempt: last },
         // A success before a retry or a restart says nothing about a task that was cancelled later.
         (_, None | Some(0)) => JobResult { exit_code: exit_code::UNKNOWN.into(), attempt: None },

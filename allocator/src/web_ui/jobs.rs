@@ -38,7 +38,10 @@ pub(super) async fn failures(
             let with_failure = |number: &u64| {
                 let selected = Selected { number: *number, task_id: None };
                 let job = describe(state, jobs, &viewer, &selected).job.unwrap_or_default();
-                v1::JobRecord { last_attempt: jobs.last_failure(&viewer, *number), ..job }
+                v1::JobRecord {
+                    last_attempt: jobs.last_failure(&viewer, *number).map(Box::new),
+                    ..job
+                }
             };
             (all.len(), all.iter().take(MAX_SHOWN).map(with_failure).collect::<Vec<_>>())
         })

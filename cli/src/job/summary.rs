@@ -67,7 +67,7 @@ impl From<&JobRecord> for Summary {
             started_ms: job.started_ms,
             finished_ms: job.finished_ms,
             next_start_ms: job.next_start_ms,
-            last_attempt: job.last_attempt.clone().map(Attempt::from),
+            last_attempt: job.last_attempt.as_deref().cloned().map(Attempt::from),
         }
     }
 }
@@ -133,7 +133,7 @@ pub(crate) fn details(job: &JobRecord) -> String {
         JobState::Failing => format!("next start in {}", duration::until(at_ms)),
         _ => format!("next start at {}", duration::local_time(at_ms)),
     });
-    let last = job.last_attempt.as_ref().map(exit);
+    let last = job.last_attempt.as_deref().map(exit);
     let waits_for: Vec<_> = job.waits_for.iter().map(|earlier| &*earlier.name).collect();
     let first = match (job.state(), &job.result) {
         (JobState::Succeeded, _) => None,
@@ -141,7 +141,7 @@ pub(crate) fn details(job: &JobRecord) -> String {
             Some(&job.cancelled_by).filter(|by| !by.is_empty()).map(|by| format!("by {by}"))
         }
         (_, Some(result)) => {
-            Some(result.attempt.as_ref().map_or(format!("exit code {}", result.exit_code), exit))
+            Some(result.attempt.as_deref().map_or(format!("exit code {}", result.exit_code), exit))
         }
         _ if !waits_for.is_empty() => Some(format!("after {}", waits_for.join(", "))),
         (JobState::Scheduled | JobState::Paused, _) => last.map(|last| format!("last run: {last}")),

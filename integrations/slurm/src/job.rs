@@ -195,7 +195,8 @@ impl Row {
                 started_ms: record.started_ms,
                 ..TaskAttempt::default()
             });
-        Self::new(job, None, record.state(), record.last_attempt.clone().or(active).as_slice())
+        let last = record.last_attempt.as_deref().or(active.as_ref());
+        Self::new(job, None, record.state(), last.map_or(&[], std::slice::from_ref))
     }
 
     pub(crate) fn id(&self) -> JobId {

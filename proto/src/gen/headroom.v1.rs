@@ -9915,8 +9915,8 @@ pub struct JobRecord {
     #[prost(message, repeated, tag = "17")]
     pub waits_for: ::prost::alloc::vec::Vec<EarlierJob>,
     /// The attempt that exited last.
-    #[prost(message, optional, tag = "18")]
-    pub last_attempt: ::core::option::Option<TaskAttempt>,
+    #[prost(message, optional, boxed, tag = "18")]
+    pub last_attempt: ::core::option::Option<::prost::alloc::boxed::Box<TaskAttempt>>,
     /// Hostnames of nodes with its active tasks, at most 10.
     #[prost(string, repeated, tag = "19")]
     pub nodes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
@@ -9964,8 +9964,8 @@ pub struct JobResult {
     #[prost(uint32, tag = "1")]
     pub exit_code: u32,
     /// The attempt that the exit code is of. Unset: it has none.
-    #[prost(message, optional, tag = "2")]
-    pub attempt: ::core::option::Option<TaskAttempt>,
+    #[prost(message, optional, boxed, tag = "2")]
+    pub attempt: ::core::option::Option<::prost::alloc::boxed::Box<TaskAttempt>>,
 }
 /// One launch of a task.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -37,6 +37,9 @@ fn generated_code_matches_the_sources() {
         .btree_map(".")
         // Most tasks have none, and every task's description would grow by a kilobyte.
         .boxed(".headroom.v1.DockerContainer.options")
+        // Most jobs in a long list have no attempt, and each record would be twice as large.
+        .boxed(".headroom.v1.JobRecord.last_attempt")
+        .boxed(".headroom.v1.JobResult.attempt")
         .out_dir(fresh.path())
         .compile_fds(set)
         .unwrap();

@@ -1,7 +1,7 @@
 //! The formats of `squeue` and `sinfo`, such as `%.18i %j`.
 
 use crate::error::Error;
-use std::borrow::Cow;
+use std::{borrow::Cow, fmt::Write as _};
 
 const MAX_WIDTH: usize = 4_096;
 
@@ -90,10 +90,11 @@ impl<T> Format<T> {
         for Column { field, width, is_right, suffix } in &self.columns {
             let value = value(field);
             let value = one_cell(&value);
-            let cut = value.char_indices().nth(*width).filter(|_| *width > 0);
-            let value = &value[..cut.map_or(value.len(), |(at, _)| at)];
-            let padding = " ".repeat(width.saturating_sub(value.chars().count()));
-            out.extend(if *is_right { [&*padding, value] } else { [value, &*padding] });
+            let _ = match (*width, is_right) {
+                (0, _) => out.write_str(&value),
+                (width, true) => write!(out, "{value:>width$.width$}"),
+                (width, false) => write!(out, "{value:<width$.width$}"),
+            };
             out.push_str(suffix);
         }
         out.push('\n');
