@@ -16,13 +16,20 @@ pub(crate) struct Scenario {
     pub(crate) planted: Option<Planted>,
 }
 
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Outcome {
+    /// The real time that the leaders have taken.
+    pub(crate) deciding: Duration,
+    /// Whether tasks have shared a launch. If leaders die often enough, none learns that the tasks are short.
+    pub(crate) has_batches: bool,
+}
+
 impl Scenario {
     pub(crate) const fn small(planted: Option<Planted>) -> Self {
         Self { size: 400, agents: 2, deaths: 60, planted }
     }
 
-    /// Returns the real time that the leaders have taken.
-    pub(crate) fn run(&self, seed: u64) -> Result<Duration, Violation> {
+    pub(crate) fn run(&self, seed: u64) -> Result<Outcome, Violation> {
         let mut world = World::new(seed, self.agents, Amounts::of(800, 64_000_000), self.planted);
         world.leader.submit(descriptions::framework(None, vec![descriptions::array(self.size)]))?;
         while !world.leader.machine.state().frameworks.is_empty() && world.now < LONGEST {
@@ -39,24 +46,24 @@ impl Scenario {
         if names.len() != self.size as usize || world.now >= LONGEST {
             return Err(Violation::NotSettled { right: names.len(), wrong: None });
         }
-        self.check_record(&world)?;
-        Ok(world.deciding)
+        Ok(Outcome { has_batches: self.check_record(&world)?, deciding: world.deciding })
     }
 
-    /// Each task has one successful attempt, and some have shared a launch.
-    fn check_record(&self, world: &World) -> Result<(), Violation> {
+    /// Each task has one successful attempt. Returns whether some have shared a launch.
+    fn check_record(&self, world: &World) -> Result<bool, Violation> {
         let (jobs, state) = (&world.leader.jobs, world.leader.machine.state());
         let tasks = jobs.tasks(state, 1, &[], (0, usize::MAX)).tasks;
         let successes = |task: &TaskRecord| {
             task.attempts.iter().filter(|it| it.state() == TaskState::Finished).count()
         };
         let launches = tasks.iter().flat_map(|task| &task.attempts).map(|it| &it.start_id);
-        let difference = match tasks.iter().find(|task| successes(task) != 1) {
-            Some(task) => format!("{task:?}"),
-            None if launches.collect::<BTreeSet<_>>().len() >= tasks.len() => "no batch".into(),
-            None => return Ok(()),
-        };
-        Err(Violation::WrongAnswer { difference, history: String::new() })
+        match tasks.iter().find(|task| successes(task) != 1) {
+            Some(task) => Err(Violation::WrongAnswer {
+                difference: format!("{task:?}"),
+                history: String::new(),
+            }),
+            None => Ok(launches.collect::<BTreeSet<_>>().len() < tasks.len()),
+        }
     }
 }
 
@@ -70,7 +77,10 @@ mod tests {
 
     #[test]
     fn each_index_runs_once_only_because_its_end_is_stored() {
-        assert_eq!(first_violation(None), None);
+        for seed in 0..10 {
+            let has_batches = Scenario::small(None).run(seed).map(|outcome| outcome.has_batches);
+            assert_eq!(has_batches, Ok(true), "seed {seed}");
+        }
         let found = first_violation(Some(Planted::NothingStored));
         assert!(matches!(found, Some(Violation::Twice { .. })), "{found:?}");
     }

@@ -128,14 +128,17 @@ fn main() -> ExitCode {
 type Ran = Result<(), Box<dyn Error>>;
 
 fn faults(seeds: std::ops::Range<u64>, planted: Option<Planted>) -> Ran {
-    let mut leaders = 0;
+    let (mut leaders, mut batched) = (0, 0);
     for seed in seeds.clone() {
         let failed = |what, violation| format!("seed {seed}, {what}: {violation}");
         let scenario = services::Scenario::of_seed(seed, planted);
         leaders += scenario.run(seed).map_err(|it| failed("services", it))?.leaders;
-        array::Scenario::small(planted).run(seed).map_err(|it| failed("array", it))?;
+        let array = array::Scenario::small(planted).run(seed).map_err(|it| failed("array", it))?;
+        batched += usize::from(array.has_batches);
     }
-    println!("seeds {seeds:?}: no violation; services had {leaders} leaders");
+    println!(
+        "seeds {seeds:?}: no violation; services had {leaders} leaders; {batched} arrays had batches"
+    );
     Ok(())
 }
 
@@ -164,7 +167,9 @@ fn update(planted: Option<Planted>) -> Ran {
 
 fn placements(planted: Option<Planted>) -> Ran {
     let scenario = array::Scenario { size: 10_000, agents: 100, deaths: 0, planted };
-    let mut times = (0..5).map(|seed| scenario.run(seed)).collect::<Result<Vec<_>, _>>()?;
+    let mut times = (0..5)
+        .map(|seed| scenario.run(seed).map(|it| it.deciding))
+        .collect::<Result<Vec<_>, _>>()?;
     times.sort_unstable();
     let rate = f64::from(scenario.size) / times[times.len() / 2].as_secs_f64();
     println!("{rate:.0} placements a second, with their ends; the median of {times:.2?}");
