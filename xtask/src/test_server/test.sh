@@ -46,7 +46,8 @@ upgrade_from_earlier_release() {
 
 run_tasks() {
     step 'a task, a container and a lent container'
-    equal "$(h doctor | grep lacks | grep -v rights)" ''
+    # Debian 12 has Linux 6.1.
+    equal "$(h doctor | grep lacks | grep -v rights)" 'lacks  network metrics: since Linux 6.3'
     equal "$(h run "${SMALL[@]}" -- id -un)" alice
     equal "$(h run "${SMALL[@]}" --docker busybox -- echo hello)" hello
     h run -d --name process "${SMALL[@]}" --limit-cpus 0.5 -- sleep 9003
