@@ -13,6 +13,7 @@ use std::{
 struct State {
     status: u16,
     bodies: Vec<(SystemTime, Json)>,
+    refusals: usize,
 }
 
 #[derive(Debug)]
@@ -30,7 +31,7 @@ impl Receiver {
     #[must_use]
     pub fn at(port: u16) -> Self {
         let listener = TcpListener::bind(("127.0.0.1", port)).expect("a port");
-        let state = Arc::new(Mutex::new(State { status: 200, bodies: Vec::new() }));
+        let state = Arc::new(Mutex::new(State { status: 200, bodies: Vec::new(), refusals: 0 }));
         let (address, weak) = (listener.local_addr().expect("an address"), Arc::downgrade(&state));
         thread::spawn(move || {
             for stream in listener.incoming().flatten() {
@@ -57,6 +58,12 @@ impl Receiver {
         self.state.lock().expect("no panic").bodies.iter().map(|(_, body)| body.clone()).collect()
     }
 
+    /// How many requests it has refused.
+    #[must_use]
+    pub fn refusals(&self) -> usize {
+        self.state.lock().expect("no panic").refusals
+    }
+
     #[must_use]
     pub fn arrivals(&self) -> Vec<SystemTime> {
         self.state.lock().expect("no panic").bodies.iter().map(|(time, _)| *time).collect()
@@ -73,6 +80,7 @@ fn answer(stream: TcpStream, state: &Mutex<State>) -> io::Result<()> {
     let (body, mut state) = (serde_json::from_slice(&body)?, state.lock().expect("no panic"));
     let status = state.status;
     state.bodies.extend((status == 200).then_some((SystemTime::now(), body)));
+    state.refusals += usize::from(status != 200);
     let answer =
         format!("HTTP/1.1 {status} Test\r\nContent-Length: 0\r\nConnection: close\r\n\r\n");
     reader.get_mut().write_all(answer.as_bytes())

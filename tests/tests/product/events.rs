@@ -115,6 +115,7 @@ fn a_webhook_gets_what_it_missed_and_waits_for_no_other() {
     wait_until(failing, || {
         String::from_utf8_lossy(&get(cluster.address(), "/metrics").1).contains(failing)
     });
+    wait_until("it is posted again", || receiver.refusals() > 1);
     assert!(!cluster.allocator().log().contains("secret"));
     cluster.kill_allocator();
     receiver.answer_with(200);
