@@ -136,6 +136,9 @@ fn faults(seeds: std::ops::Range<u64>, planted: Option<Planted>) -> Ran {
         let array = array::Scenario::small(planted).run(seed).map_err(|it| failed("array", it))?;
         batched += usize::from(array.has_batches);
     }
+    if batched == 0 {
+        return Err(format!("seeds {seeds:?}: no array had a batch; try more seeds").into());
+    }
     println!(
         "seeds {seeds:?}: no violation; services had {leaders} leaders; {batched} arrays had batches"
     );
@@ -167,9 +170,11 @@ fn update(planted: Option<Planted>) -> Ran {
 
 fn placements(planted: Option<Planted>) -> Ran {
     let scenario = array::Scenario { size: 10_000, agents: 100, deaths: 0, planted };
-    let mut times = (0..5)
-        .map(|seed| scenario.run(seed).map(|it| it.deciding))
-        .collect::<Result<Vec<_>, _>>()?;
+    let runs = (0..5).map(|seed| scenario.run(seed)).collect::<Result<Vec<_>, _>>()?;
+    if runs.iter().any(|run| !run.has_batches) {
+        return Err("an array had no batch".into());
+    }
+    let mut times: Vec<_> = runs.iter().map(|run| run.deciding).collect();
     times.sort_unstable();
     let rate = f64::from(scenario.size) / times[times.len() / 2].as_secs_f64();
     println!("{rate:.0} placements a second, with their ends; the median of {times:.2?}");
