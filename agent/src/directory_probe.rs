@@ -51,12 +51,6 @@ impl DirectoryProber {
     }
 
     fn access(&self, user: &str, directory: &ClientDirectory) -> Result<DirectoryAccess, String> {
-        // Such a job is the agent's own binary with another command.
-        if std::env::current_exe().is_ok_and(|own| own.ends_with("headroom-agent")) {
-            return Err(
-                "its agent is the separate binary headroom-agent; run `headroom agent`".into()
-            );
-        }
         self.access.check_user(Some(user))?;
         let user = TaskUser::resolve(user)?;
         let uid = user.as_ref().map_or(geteuid(), |user| user.ids().0);

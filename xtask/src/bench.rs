@@ -71,7 +71,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
         Some(What::Others) => return harm(arguments, Some(harm::Row::Cpu)),
         None => {}
     }
-    let programs = ["headroom-bench", "headroom", "headroom-allocator", "headroom-agent"];
+    let programs = ["headroom-bench", "headroom"];
     let programs = programs.iter().flat_map(|name| ["--bin", name]);
     succeed(cargo("build").arg("--release").args(programs))?;
     let criterion = arguments.only.as_deref().is_none_or(|only| only == CRITERION_SUBJECT);

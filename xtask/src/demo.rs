@@ -89,8 +89,7 @@ fn measure(phase: &Phase<'_>) -> anyhow::Result<Outcome> {
     Ok(if second.others_cpus < first.others_cpus { second } else { first })
 }
 
-pub(crate) const PROGRAMS: [&str; 3] =
-    ["--bin=headroom", "--bin=headroom-allocator", "--bin=headroom-agent"];
+pub(crate) const PROGRAMS: [&str; 1] = ["--bin=headroom"];
 
 /// Builds the product as `cargo build` does, so that neither builds anything for the other again. The agent
 /// is quick enough without optimisation: it acts within microseconds, and waits are milliseconds.

@@ -43,11 +43,8 @@ pub(crate) fn run(options: &Options, programs: &Path, as_json: bool) -> anyhow::
     if !nix::unistd::geteuid().is_root() {
         bail!("the benchmark creates cgroups and loads eBPF programs: run it as root");
     }
-    if !programs.join("headroom-agent").is_file() {
-        bail!(
-            "{} has no headroom-agent: build it, or unset HEADROOM_TEST_PROGRAMS",
-            programs.display()
-        );
+    if !programs.join("headroom").is_file() {
+        bail!("{} has no headroom: build it, or unset HEADROOM_TEST_PROGRAMS", programs.display());
     }
     options.servers()?;
     stop::listen()?;

@@ -51,7 +51,9 @@ fn fill_anew(dir: &Path, fill: impl Fn(&Path) -> Result<()>) -> Result<PathBuf> 
 /// Makes a Python environment in `dir/venv`. Returns a function that makes commands of its pip.
 pub(crate) fn venv(dir: &Path) -> Result<impl Fn(&[&str]) -> Command> {
     let (dir, venv) = (dir.to_owned(), dir.join("venv"));
-    step(Command::new("python3").args(["-m", "venv"]).arg(&venv))?;
+    let create = |python| step(Command::new(python).args(["-m", "venv", "--clear"]).arg(&venv));
+    // The one on the PATH may be in this user's home, which the users of the tests cannot read.
+    create("/usr/bin/python3").or_else(|_| create("python3"))?;
     Ok(move |arguments: &[&str]| {
         let mut pip = Command::new(venv.join("bin/pip"));
         pip.args(["--quiet", "--disable-pip-version-check"]).args(arguments).current_dir(&dir);

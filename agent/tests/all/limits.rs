@@ -21,7 +21,7 @@ use nix::unistd::Pid;
 use crate::support::{Bench, can_run, exited, output, shell, wait, wait_exit};
 
 fn exe() -> PathBuf {
-    PathBuf::from(env!("CARGO_BIN_EXE_headroom-agent"))
+    headroom_harness::binaries::find("headroom")
 }
 
 /// A small file system of the test's own.

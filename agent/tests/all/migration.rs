@@ -11,7 +11,7 @@ use headroom_agent::supervisor::Spawner;
 #[test]
 fn a_task_of_an_older_agent_runs_on_and_is_found_in_the_new_place() {
     let state = tempfile::tempdir().expect("a directory");
-    let exe = PathBuf::from(env!("CARGO_BIN_EXE_headroom-agent"));
+    let exe = headroom_harness::binaries::find("headroom");
     let at = |path: &str| state.path().join(path);
     let line = "echo ready > $HOME/ready; while [ ! -e go ]; do sleep 0.01; done; pwd; exit 5";
     let spec =

@@ -57,7 +57,7 @@ impl Bench {
         let hierarchy = Hierarchy::detect().expect("cgroups");
         let tree = Tree::create(&hierarchy, &parent).expect("tree");
         let state = tempfile::tempdir().expect("state dir");
-        let exe = PathBuf::from(env!("CARGO_BIN_EXE_headroom-agent"));
+        let exe = headroom_harness::binaries::find("headroom");
         // The task's user must be able to pass through to its sandbox.
         let open = std::os::unix::fs::PermissionsExt::from_mode(0o711);
         std::fs::set_permissions(state.path(), open).expect("permissions");

@@ -147,7 +147,7 @@ fn variables_come_between_flags_and_file() {
     let file = dir.path().join("allocator.toml");
     fs::write(&file, "step = \"1s\"").unwrap();
     let run = |flags: &[&str]| {
-        let output = Command::new(env!("CARGO_BIN_EXE_headroom-allocator"))
+        let output = Command::new(headroom_harness::binaries::find("headroom-allocator"))
             .arg("--config")
             .arg(&file)
             .args(flags)

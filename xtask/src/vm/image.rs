@@ -111,8 +111,7 @@ fn make_disk(runs: &[Run], root: &Path, disk: &Path) -> Result<()> {
         programs.push((part.0, Path::new("/usr/bin").join(part.1)));
     }
     // Tests look for the programs where these were built.
-    let built = ["headroom", "headroom-agent", "headroom-allocator"];
-    let built = built.map(|name| programs::folder().join(name)).into_iter();
+    let built = std::iter::once(programs::folder().join("headroom"));
     let built = built.chain(runs.iter().map(|run| run.program.clone()));
     programs.extend(built.map(|path| (path.clone(), path)));
     let mut libraries = BTreeSet::new();
