@@ -115,6 +115,16 @@ impl Network {
         ip(&["link", "set", &port(host, link), "nomaster"]);
     }
 
+    /// Lets a host send TCP packets only to `port` of the others, so that nobody can connect to it.
+    pub(crate) fn allow_only_port(&self, host: usize, port: u16) {
+        let tcp = ["rule", "add", "ipproto", "tcp", "priority"];
+        self.ip_on(
+            host,
+            &[&tcp[..], &["1", "dport", &port.to_string(), "lookup", "main"]].concat(),
+        );
+        self.ip_on(host, &[&tcp[..], &["2", "blackhole"]].concat());
+    }
+
     /// Packets pass again.
     pub fn heal(&self, host: usize, link: Link) {
         ip(&["link", "set", &port(host, link), "master", link.switch()]);
