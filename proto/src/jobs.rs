@@ -10,7 +10,7 @@ pub const COMPOSE_PREFIX: &str = "job-";
 
 /// Begins the URI of a file that the allocator stores.
 pub const INPUT_SCHEME: &str = "input:";
-pub const MAX_INPUT_BYTES: u64 = 2 << 30;
+pub const MAX_INPUT_BYTES: u64 = 16 << 30;
 
 /// No task of a batch starts later than this after the first.
 pub const BATCH_TIME: Duration = Duration::from_millis(500);
@@ -23,6 +23,11 @@ pub const RESTARTS_VARIABLE: &str = "HEADROOM_RESTARTS";
 pub const INDEX_VARIABLE: &str = "HEADROOM_INDEX";
 /// See `DirectoryAccess.grant`.
 pub const GRANTS_VARIABLE: &str = "HEADROOM_DIRECTORY_GRANTS";
+pub const HOME_GRANTS_VARIABLE: &str = "HEADROOM_HOME_GRANTS";
+/// Where a job's task reaches the allocators.
+pub const JOB_ADDRESS_VARIABLE: &str = "HEADROOM_JOB_ADDRESS";
+/// The fingerprint of the cluster's key, a dot, and `JobContext.secret`.
+pub const JOB_TOKEN_VARIABLE: &str = "HEADROOM_JOB_TOKEN";
 /// See `ClientDirectory.marker`.
 pub const MARKER_PREFIX: &str = ".headroom-probe-";
 

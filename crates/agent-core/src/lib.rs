@@ -12,6 +12,7 @@ pub mod link;
 pub mod order;
 pub mod owners;
 pub mod reclaim;
+pub mod retention;
 pub mod status_update;
 pub mod task;
 pub mod tasks;

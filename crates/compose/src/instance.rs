@@ -14,6 +14,7 @@ pub fn of(project: &Project, service: &Service, number: u32) -> ServiceInstance 
         (None, None) => Overlap::Redirected,
     };
     ServiceInstance {
+        used_volumes: None,
         project: project.name.clone(),
         service: service.name.clone(),
         number,

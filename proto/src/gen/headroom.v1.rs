@@ -538,6 +538,17 @@ pub struct ServiceInstance {
     /// Names of its volumes that other containers may write too.
     #[prost(string, repeated, tag = "5")]
     pub shared_volumes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Set by the allocator. It does not start while one of them that it would mount is missing.
+    #[prost(message, optional, tag = "6")]
+    pub used_volumes: ::core::option::Option<UsedVolumes>,
+}
+/// Volumes on a node that a service has run with.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UsedVolumes {
+    #[prost(string, repeated, tag = "1")]
+    pub names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(bool, tag = "2")]
+    pub has_anonymous: bool,
 }
 /// A container reaches the other services of its job by name, on whichever node they run (docs/guides/compose-networking.md).
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1221,9 +1232,27 @@ pub struct TaskInfo {
     /// When lending is switched off, it gets SIGTERM 750 ms before SIGKILL. A kill for memory never waits.
     #[prost(bool, tag = "36")]
     pub preemption_notice: bool,
+    /// Set by the allocator in the launch of a job's task.
+    #[prost(message, optional, tag = "37")]
+    pub job: ::core::option::Option<JobContext>,
+    /// It fails with REASON_MEMORY_LIMIT if the kernel kills any of its processes for memory, whatever its exit code is.
+    #[prost(bool, tag = "38")]
+    pub fails_on_memory_kill: bool,
     /// Only for executors and their tasks, if a Mesos framework launched them.
     #[prost(message, optional, tag = "30")]
     pub mesos: ::core::option::Option<Mesos>,
+}
+/// What a node needs to know of the job that a task belongs to.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct JobContext {
+    #[prost(uint64, tag = "1")]
+    pub number: u64,
+    /// As in FrameworkInfo. The node keeps them until they expire, however full its disk is.
+    #[prost(string, repeated, tag = "2")]
+    pub outputs: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Proves the job to the allocator until it has finished. Empty: the job has no credential.
+    #[prost(string, tag = "3")]
+    pub secret: ::prost::alloc::string::String,
 }
 /// A directory in an executor's sandbox. The first task that names it creates it.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1522,6 +1551,9 @@ pub struct ContainerStatus {
     /// succeeded, the update is about it.
     #[prost(message, repeated, tag = "17")]
     pub batch: ::prost::alloc::vec::Vec<BatchTaskStatus>,
+    /// With JobContext.outputs: for how many seconds after the task's exit the node keeps them.
+    #[prost(uint64, optional, tag = "18")]
+    pub results_kept_s: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct BatchTask {
@@ -1756,7 +1788,7 @@ pub struct ExecStart {
     #[prost(string, tag = "2")]
     pub framework_id: ::prost::alloc::string::String,
     /// A path is relative to the sandbox, also of an ended task. An absolute one is in a running Docker container.
-    #[prost(oneof = "exec_start::Action", tags = "3, 4, 5, 6, 7")]
+    #[prost(oneof = "exec_start::Action", tags = "3, 4, 5, 6, 7, 8")]
     pub action: ::core::option::Option<exec_start::Action>,
 }
 /// Nested message and enum types in `ExecStart`.
@@ -1778,6 +1810,9 @@ pub mod exec_start {
         /// An action of its own, so that an agent that does not know it refuses it.
         #[prost(message, tag = "7")]
         CommandAsUser(super::ExecCommandAsUser),
+        /// Deletes this file or folder of the sandbox.
+        #[prost(string, tag = "8")]
+        Delete(::prost::alloc::string::String),
     }
 }
 /// It runs as the task does: as its user, with its variables, within its limits.
@@ -2354,6 +2389,9 @@ pub struct NodeReport {
     pub cpu_warmup: ::core::option::Option<Warmup>,
     #[prost(message, optional, tag = "17")]
     pub memory_warmup: ::core::option::Option<Warmup>,
+    /// Its disk is too full to keep the results of further tasks (JobContext.outputs).
+    #[prost(bool, tag = "18")]
+    pub refuses_results: bool,
 }
 /// What the forecast of one resource counts in full, because it has not been measured for long enough.
 #[derive(Clone, Copy, PartialEq, ::prost::Message)]
@@ -2614,6 +2652,9 @@ pub struct ProbeDirectory {
     pub user: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "3")]
     pub directory: ::core::option::Option<ClientDirectory>,
+    /// As TaskInfo.confined, for the tasks of this client.
+    #[prost(bool, tag = "4")]
+    pub confined: bool,
 }
 /// A directory of a client's machine. A node sees the same one if it finds the marker at this path.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2627,6 +2668,9 @@ pub struct ClientDirectory {
     /// Compared instead, if the client cannot write there.
     #[prost(uint64, tag = "3")]
     pub inode: u64,
+    /// It is the client's home. A node may refuse that, and takes its grant from HEADROOM_HOME_GRANTS.
+    #[prost(bool, tag = "4")]
+    pub is_home: bool,
 }
 /// Whether a node's tasks can work in a ClientDirectory.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2644,6 +2688,9 @@ pub struct DirectoryAccess {
     /// `GRANT:REAL_PATH`. Grants of several nodes are separated by commas.
     #[prost(string, tag = "4")]
     pub grant: ::prost::alloc::string::String,
+    /// Whether the node isolates this client's lent tasks.
+    #[prost(bool, tag = "5")]
+    pub isolates: bool,
 }
 /// See Operator.ForgetCpuPeaks.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3438,6 +3485,9 @@ pub struct FrameworkInfo {
     /// the same one, and gets the same job.
     #[prost(uint64, tag = "21")]
     pub request_id: u64,
+    /// For a job whose client launches its tasks: URIs from Inputs.PutInput that stay until it has finished. At most 128.
+    #[prost(string, repeated, tag = "22")]
+    pub inputs: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// What somebody wants to run until they say otherwise.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -3489,6 +3539,9 @@ pub struct Job {
     /// Set by Jobs.PauseJob. A new job may have it too.
     #[prost(bool, tag = "14")]
     pub is_paused: bool,
+    /// No other job gets the next so many numbers, so that a client can number the tasks with them. At most 100,000.
+    #[prost(uint32, tag = "15")]
+    pub reserved_numbers: u32,
 }
 /// All tasks need the same. Each gets the variables of `headroom gang`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3636,6 +3689,9 @@ pub struct JobTask {
     /// Set by the allocator: launches with a lower handle have an earlier description, and are killed if they return.
     #[prost(uint64, tag = "38")]
     pub min_handle: u64,
+    /// Set by the allocator.
+    #[prost(message, optional, tag = "39")]
+    pub used_volumes: ::core::option::Option<UsedVolumes>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ArrayBatch {
@@ -10006,6 +10062,9 @@ pub struct TaskAttempt {
     pub peak_memory_mib: ::core::option::Option<f64>,
     #[prost(uint64, tag = "16")]
     pub memory_kills: u64,
+    /// Until when its node keeps the job's outputs.
+    #[prost(uint64, optional, tag = "17")]
+    pub results_expire_ms: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TaskRecord {
@@ -10094,6 +10153,9 @@ pub struct ListJobsRequest {
     /// Only those with `is_failing`.
     #[prost(bool, tag = "12")]
     pub only_failing: bool,
+    /// One of `numbers` that no job has selects the job before it, which may have reserved it (Job.reserved_numbers).
+    #[prost(bool, tag = "13")]
+    pub or_preceding: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListJobsResponse {
@@ -10185,7 +10247,7 @@ pub struct ReadJobLogRequest {
     #[prost(bool, tag = "6")]
     pub timestamps: bool,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListJobNodesRequest {
     /// As in FrameworkInfo.
     #[prost(string, tag = "1")]
@@ -10193,6 +10255,9 @@ pub struct ListJobNodesRequest {
     /// Unset: no node is asked.
     #[prost(message, optional, tag = "2")]
     pub directory: ::core::option::Option<ClientDirectory>,
+    /// The nodes that can work in `directory` are asked about these too. At most 4.
+    #[prost(message, repeated, tag = "3")]
+    pub other_directories: ::prost::alloc::vec::Vec<ClientDirectory>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListJobNodesResponse {
@@ -10207,6 +10272,9 @@ pub struct ListJobNodesResponse {
     /// Whether Slurm jobs that name no partition run on lent resources.
     #[prost(bool, tag = "4")]
     pub is_lent_default: bool,
+    /// Whether this allocator knows Job.reserved_numbers.
+    #[prost(bool, tag = "5")]
+    pub reserves_numbers: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct JobNode {
@@ -10236,6 +10304,9 @@ pub struct JobNode {
     /// Unset: it was not asked, or has not answered.
     #[prost(message, optional, tag = "9")]
     pub directory: ::core::option::Option<DirectoryAccess>,
+    /// In the order of the request.
+    #[prost(message, repeated, tag = "10")]
+    pub other_directories: ::prost::alloc::vec::Vec<DirectoryAccess>,
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -11354,7 +11425,7 @@ pub mod jobs_server {
 /// The first message has no data, and the others have only data.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PutInputRequest {
-    /// At most 2 GiB.
+    /// At most 16 GiB.
     #[prost(uint64, tag = "1")]
     pub size_bytes: u64,
     /// In hexadecimal. If it is set and no data follows, the call only asks whether the file is stored.

@@ -44,6 +44,8 @@ pub struct Agents {
     keeping: SlotSet,
     /// Agents that only some frameworks may use: they have GPUs, or are in a fault domain.
     special: SlotSet,
+    /// When an agent leaves this set, frameworks that have waited may use it.
+    refusing_results: SlotSet,
 }
 
 impl Agents {
@@ -77,6 +79,7 @@ impl Agents {
         self.dirty.remove(slot);
         self.keeping.remove(slot);
         self.special.remove(slot);
+        self.refusing_results.remove(slot);
         Some(agent)
     }
 
@@ -160,8 +163,13 @@ impl Agents {
         let Some(agent) = self.table.at(slot) else { return };
         let special = agent.total.amounts.gpus_milli() > 0
             || agent.node.domain.is_some()
+            || agent.report.refuses_results
             || crate::model::allowed_users::restricts_users(&agent.node.attributes);
         self.special.set(slot, special);
+        if self.refusing_results.contains(slot) && !agent.report.refuses_results {
+            self.dirty.insert(slot);
+        }
+        self.refusing_results.set(slot, agent.report.refuses_results);
     }
 
     /// Agents with reserved resources.

@@ -18,6 +18,8 @@ pub struct Capabilities {
     pub partition_aware: bool,
     /// Accepts the state KILLING, sent when a task begins to end.
     pub task_killing: bool,
+    /// Its tasks leave results on their nodes, so it is not offered agents that cannot keep them.
+    pub leaves_results: bool,
 }
 
 /// Why an agent is not for a framework.

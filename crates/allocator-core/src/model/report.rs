@@ -89,6 +89,8 @@ pub struct AgentReport {
     pub reclaims: u64,
     /// Why it takes no new work; empty: it does.
     pub refusing_work: String,
+    /// Its disk is too full to keep the results of further tasks.
+    pub refuses_results: bool,
     /// Thousandths of the CPUs that everything but lent tasks used of late.
     pub owners_cpus_milli: Option<u64>,
     /// The same over the last few steps.

@@ -24,6 +24,8 @@ pub enum Barrier<'a> {
     Constraint(&'a Constraint),
     /// This setting of the agent keeps the framework's user out, or else Docker.
     Refused { setting: &'static str, user: Option<&'a str> },
+    /// The framework's tasks leave results, and the agent cannot keep any more.
+    NoSpaceForResults,
 }
 
 impl Agent {
@@ -53,9 +55,11 @@ impl Seat {
             false => Barrier::Constraint(constraint),
         };
         let refused = |setting| Barrier::Refused { setting, user: Some(&self.user) };
+        let lacks_space = knows.leaves_results && agent.report.refuses_results;
         lack.map(Barrier::Lack)
             .or_else(|| self.constraints.fault(agent.subject()).map(violated))
             .or_else(|| refusing_setting(attributes, &self.user).map(refused))
+            .or(lacks_space.then_some(Barrier::NoSpaceForResults))
     }
 
     /// Whether the framework accepts an offer of `amounts`.
@@ -90,6 +94,9 @@ impl fmt::Display for Barrier<'_> {
             }
             Self::Refused { setting, user: None } => {
                 write!(f, "it runs no Docker containers ({setting} in its settings)")
+            }
+            Self::NoSpaceForResults => {
+                write!(f, "its disk is nearly full, so it takes no tasks with results")
             }
             Self::Constraint(constraint) => {
                 write!(f, "its framework takes only agents whose {constraint}")

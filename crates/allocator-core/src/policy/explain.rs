@@ -111,6 +111,9 @@ const fn remedy(barrier: &Barrier<'_>) -> &'static str {
         Barrier::Refused { .. } => {
             "use another user or node, or have the node's operator change its agent.toml"
         }
+        Barrier::NoSpaceForResults => {
+            "free space on the node, for example with `headroom job fetch JOB --delete`"
+        }
         Barrier::Constraint(_) => {
             "loosen the framework's constraints, or set that attribute on a node"
         }

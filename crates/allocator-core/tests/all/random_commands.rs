@@ -568,6 +568,7 @@ impl World {
                 region_aware: !at.is_multiple_of(3),
                 partition_aware: at & 4 > 0,
                 task_killing: at & 8 > 0,
+                leaves_results: false,
             },
             constraints: constrained.into_iter().collect(),
             minimums: with_least.into_iter().collect(),

@@ -1,0 +1,150 @@
+//! Tells the owner of a failed task when isolation is the likely cause.
+
+use nix::ifaddrs::getifaddrs;
+use std::{
+    env, fs,
+    net::IpAddr,
+    path::{Component, Path, PathBuf},
+};
+
+/// Tell an isolated task its [`Visibility`], as lists like PATH.
+const HIDDEN_VARIABLE: &str = "HEADROOM_HIDDEN_PATHS";
+const WRITABLE_VARIABLE: &str = "HEADROOM_WRITABLE_PATHS";
+/// As many as the kernel follows.
+const MAX_LINKS: usize = 40;
+
+/// The kernel's errors for what is hidden, as C, Python, Go and Java print them, in lower case.
+const MISSING: [&str; 6] =
+    ["unable to open", "no such file", "not found", "nonexistent", "permission denied", "can't cd"];
+const UNREACHABLE: [&str; 3] = ["refused", "timed out", "not permitted"];
+const LOOPBACK: [&str; 3] = ["127.0.0.1", "localhost", "::1"];
+
+/// What an isolated task sees of its node's files. The most specific path wins.
+#[derive(Debug)]
+pub struct Visibility {
+    pub hidden: Vec<PathBuf>,
+    pub writable: Vec<PathBuf>,
+}
+
+impl Visibility {
+    /// `None`: this process is not in an isolated task.
+    #[must_use]
+    pub fn of_this_task() -> Option<Self> {
+        let paths = |name| {
+            Some(env::split_paths(&env::var_os(name)?).filter(|path| path.is_absolute()).collect())
+        };
+        Some(Self { hidden: paths(HIDDEN_VARIABLE)?, writable: paths(WRITABLE_VARIABLE)? })
+    }
+
+    #[must_use]
+    pub fn variables(&self) -> [(String, String); 2] {
+        [(HIDDEN_VARIABLE, &self.hidden), (WRITABLE_VARIABLE, &self.writable)].map(
+            |(name, paths)| {
+                (
+                    name.to_owned(),
+                    paths.iter().map(|path| path.to_string_lossy()).collect::<Vec<_>>().join(":"),
+                )
+            },
+        )
+    }
+
+    /// A sentence about `errors`, the last output of the task, if they fit its isolation. `resolve` says where a path
+    /// in them leads.
+    pub fn hint(&self, errors: &str, resolve: fn(&Path) -> PathBuf) -> Option<String> {
+        let cause = errors.lines().rev().find_map(|line| self.cause(line, resolve))?;
+        Some(format!("this node isolates lent tasks from other machines: {cause}"))
+    }
+
+    fn cause(&self, line: &str, resolve: fn(&Path) -> PathBuf) -> Option<String> {
+        let lower = line.to_lowercase();
+        let has = |words: &[&str]| words.iter().any(|word| lower.contains(word));
+        if has(&["read-only file system"]) {
+            let shared: String =
+                self.writable.iter().map(|path| format!(", {}", path.display())).collect();
+            return Some(format!(
+                "they can write only to $HOME, /tmp, /var/tmp, /dev/shm{shared}; its operator can add to writable_paths"
+            ));
+        }
+        if has(&UNREACHABLE) && (has(&LOOPBACK) || names_this_machine(line)) {
+            return Some("they cannot reach its local services".to_owned());
+        }
+        let words = line.split(|c: char| c.is_whitespace() || "'\"`‘’:(),".contains(c));
+        let hidden = words
+            .filter(|_| has(&MISSING))
+            .find_map(|word| self.hiding(&resolve(Path::new(word))))?;
+        Some(format!(
+            "{} is hidden from them; bring what the job needs into its working directory",
+            hidden.display()
+        ))
+    }
+
+    fn hiding(&self, path: &Path) -> Option<&PathBuf> {
+        let hidden = self.hidden.iter().filter(|hidden| path.starts_with(hidden)).max()?;
+        let is_shared = self
+            .writable
+            .iter()
+            .any(|shared| path.starts_with(shared) && shared.starts_with(hidden));
+        (!is_shared).then_some(hidden)
+    }
+}
+
+/// Whether the text has an IPv4 address by which others reach this machine.
+#[must_use]
+pub fn names_this_machine(text: &str) -> bool {
+    let words = text.split(|letter: char| !letter.is_ascii_digit() && letter != '.');
+    let named: Vec<IpAddr> = words.filter_map(|word| word.parse().ok()).collect();
+    let own = || {
+        getifaddrs().into_iter().flatten().filter_map(|it| Some(it.address?.as_sockaddr_in()?.ip()))
+    };
+    !named.is_empty() && own().any(|ip| !ip.is_loopback() && named.contains(&ip.into()))
+}
+
+/// Where a path leads for this process, also if nothing is there.
+#[must_use]
+pub fn follow_links(path: &Path) -> PathBuf {
+    let mut reached = env::current_dir().unwrap_or_default();
+    follow(&mut reached, path, &mut 0);
+    reached
+}
+
+fn follow(reached: &mut PathBuf, path: &Path, links: &mut usize) {
+    for step in path.components() {
+        if step == Component::ParentDir {
+            reached.pop();
+        } else if let Ok(target) = fs::read_link(reached.join(step))
+            && *links < MAX_LINKS
+        {
+            *links += 1;
+            follow(reached, &target, links);
+        } else {
+            reached.push(step);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_errors_that_fit_get_a_hint() {
+        let visibility =
+            Visibility { hidden: vec!["/home".into()], writable: vec!["/home/shared".into()] };
+        let hint = |errors| visibility.hint(errors, Path::to_owned).unwrap_or_default();
+        assert!(
+            hint("touch: cannot touch '/srv/x': Read-only file system").contains("/home/shared")
+        );
+        assert!(
+            hint("[Errno 2] No such file or directory: '/home/a/b'\n").contains("/home is hidden")
+        );
+        assert!(hint("connect to 127.0.0.1:6379: Connection timed out").contains("local services"));
+        for other in [
+            "cat: /homework: No such file or directory",
+            "cat: /home/shared/x: No such file or directory",
+            "wrote /home/a",
+            "",
+        ] {
+            assert_eq!(hint(other), "", "{other}");
+        }
+    }
+}
