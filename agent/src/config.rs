@@ -174,6 +174,8 @@ pub struct Config {
     pub hidden_paths: Vec<PathBuf>,
     /// Where isolated tasks may write, besides their own directories.
     pub writable_paths: Vec<PathBuf>,
+    /// Whether an isolated Slurm job gets its submitter's home, if this node shares it with the submitter's machine.
+    pub share_homes: bool,
     /// Ports of the node that isolated tasks may connect to.
     pub allowed_host_ports: Vec<u16>,
     /// Networks that isolated tasks cannot reach, besides link-local ones and Docker's bridges.
@@ -196,9 +198,10 @@ pub struct Config {
     pub log_file_mib: u64,
     /// Number of files kept of each, including the current one.
     pub log_files: u32,
-    /// Sandboxes of finished tasks are deleted after this many seconds, or earlier if the disk fills.
+    /// Sandboxes of finished tasks are deleted after this many seconds. If the disk fills, all but declared results go
+    /// earlier.
     pub gc_delay_s: u64,
-    /// If less of the disk is free, in percent, all of them are deleted.
+    /// If less of the disk is free, in percent, they go after a minute.
     pub gc_disk_headroom_percent: u64,
     /// Size of the cache of fetched files, in MiB; 0: no cache. Each user has a separate one.
     pub fetch_cache_mib: u64,
@@ -245,6 +248,7 @@ impl Default for Config {
             isolation: IsolationMode::Auto,
             hidden_paths: Vec::new(),
             writable_paths: Vec::new(),
+            share_homes: true,
             allowed_host_ports: Vec::new(),
             denied_networks: Vec::new(),
             allowed_networks: Vec::new(),

@@ -1,6 +1,6 @@
 //! Answers whether this node sees the directory that a client works in, and whether its tasks can work there.
 
-use crate::{config::NodeAccess, containers::DirectoryGrants, supervisor::TaskUser};
+use crate::{config::NodeAccess, containers::IsolationPolicy, supervisor::TaskUser};
 use headroom_proto::v1::{ClientDirectory, DirectoryAccess, FileChunk, ProbeDirectory};
 use nix::{
     errno::Errno,
@@ -20,14 +20,13 @@ const PRIVATE: [&str; 4] = ["/home", "/root", "/tmp", "/var/tmp"];
 #[derive(Clone)]
 pub(crate) struct DirectoryProber {
     access: NodeAccess,
-    /// `None`: the node isolates no task.
-    grants: Option<DirectoryGrants>,
+    isolation: IsolationPolicy,
     threads: Arc<Semaphore>,
 }
 
 impl DirectoryProber {
-    pub(crate) fn new(access: NodeAccess, grants: Option<DirectoryGrants>) -> Self {
-        Self { access, grants, threads: Arc::new(Semaphore::new(MAX_PROBES)) }
+    pub(crate) fn new(access: NodeAccess, isolation: IsolationPolicy) -> Self {
+        Self { access, isolation, threads: Arc::new(Semaphore::new(MAX_PROBES)) }
     }
 
     pub(crate) fn probe(
@@ -42,7 +41,8 @@ impl DirectoryProber {
         let prober = self.clone();
         // Without an answer the client asks again.
         let _ = thread::Builder::new().name("headroom-probe".into()).spawn(move || {
-            let access = prober.access(&probe.user, &probe.directory.unwrap_or_default());
+            let access =
+                prober.access(&probe.user, &probe.directory.unwrap_or_default(), probe.confined);
             let access =
                 access.unwrap_or_else(|problem| DirectoryAccess { problem, ..<_>::default() });
             answer(FileChunk { data: access.encode_to_vec(), ..chunk });
@@ -50,17 +50,25 @@ impl DirectoryProber {
         });
     }
 
-    fn access(&self, user: &str, directory: &ClientDirectory) -> Result<DirectoryAccess, String> {
+    fn access(
+        &self,
+        user: &str,
+        directory: &ClientDirectory,
+        is_confined: bool,
+    ) -> Result<DirectoryAccess, String> {
         self.access.check_user(Some(user))?;
         let user = TaskUser::resolve(user)?;
         let uid = user.as_ref().map_or(geteuid(), |user| user.ids().0);
         let (real, marker_owner) = TaskUser::with_file_access(user.as_ref(), || find(directory))?;
         let mut access =
             DirectoryAccess { real_path: real.display().to_string(), ..<_>::default() };
-        let Some(grants) = &self.grants else { return Ok(access) };
+        access.isolates = self.isolation.grants(is_confined).is_some();
+        // A client that is not confined now may be when its job starts.
+        let Some(grants) = self.isolation.grants(true) else { return Ok(access) };
         let problem = match grants.is_open(&real) {
             Some(true) => "",
             Some(false) => "the node hides it from lent tasks",
+            None if directory.is_home && !grants.shares_homes => "the node has share_homes = false",
             None if marker_owner == Some(uid) => {
                 let grant = grants.issue(&real, uid).map_err(|error| error.to_string())?;
                 access.grant = grant.unwrap_or_default();

@@ -75,6 +75,7 @@ async fn run_session(
         Action::Command(_) | Action::CommandAsUser(_) => (exec_helper::ENTER, None),
         Action::Pack(path) => (exec_helper::PACK, Some(path)),
         Action::Unpack(path) => (exec_helper::UNPACK, Some(path)),
+        Action::Delete(path) => (exec_helper::DELETE, Some(path)),
         Action::IsFolder(path) => (exec_helper::IS_FOLDER, Some(path)),
     };
     let mut command = exec_helper::command(flag);

@@ -203,6 +203,7 @@ impl Link {
     }
 
     async fn hello(&mut self) -> Result<wire::Hello, LinkError> {
+        self.order(tasks::Message::Allocators(self.members.allocators().clone().into()))?;
         let mut hello = self.hello.clone();
         let server: Option<SocketAddr> = hello.address.parse().ok();
         if let Some(ip) = web::node_ip(server, &self.members.allocators().place()).await {

@@ -112,6 +112,7 @@ pub struct Meter {
     /// Whether another scheduler than the kernel's decides about tasks.
     is_ruled_by_others: bool,
     state_dir: PathBuf,
+    disk_floor_bytes: Option<u64>,
     step_number: u64,
     outputs: Outputs,
 }
@@ -156,6 +157,7 @@ impl Meter {
             lent_give_way,
             is_ruled_by_others: false,
             state_dir: config.state_dir.clone(),
+            disk_floor_bytes: config.disk_floor_bytes(),
             step_number: 0,
             outputs,
         }

@@ -5,7 +5,7 @@ mod container;
 
 use crate::{
     cgroup::Class,
-    containers::{Command, ContainerSpec, Nesting, VolumeSpec},
+    containers::{Command, ContainerSpec, JobOfTask, Nesting, VolumeSpec},
     executors::LENT_ENDING,
     fetcher::Uri,
     reserved,
@@ -211,6 +211,8 @@ pub fn spec(
         uris: command.uris.into_iter().map(Uri::from).collect(),
         batch: task.batch.into_iter().map(Into::into).collect(),
         one_output: command.one_output,
+        job: task.job.map(|job| JobOfTask { number: job.number, outputs: job.outputs }),
+        fails_on_memory_kill: task.fails_on_memory_kill,
         env: command.environment,
         user,
         class: if ordered.revocable { Class::Revocable } else { Class::Guaranteed },

@@ -82,6 +82,11 @@ impl Layout {
         self.outputs().join(numbered(&output::kept_name(id, stream), at))
     }
 
+    /// Lists the results in a container's sandbox.
+    pub(crate) fn result_list(&self, id: &str) -> PathBuf {
+        self.outputs().join(format!("{id}.results"))
+    }
+
     /// Removes what is kept of a container's outputs outside of its sandbox.
     pub(crate) fn remove_outputs(&self, id: &str) {
         for stream in STREAMS {
@@ -90,5 +95,6 @@ impl Layout {
             self.output_times(id, stream).into_iter().for_each(|file| _ = fs::remove_file(file));
         }
         let _ = fs::remove_file(self.cuts(id));
+        let _ = fs::remove_file(self.result_list(id));
     }
 }

@@ -11,6 +11,7 @@ pub use gc::{Collected, MIN_AGE, collect, max_age};
 
 use crate::{checkpoint, config::Config, containers::Layout, fetcher, inputs};
 use clock_jump::Moment;
+use headroom_agent_core::retention::Retention;
 use std::{
     fs,
     time::{Duration, SystemTime},
@@ -43,6 +44,7 @@ impl SandboxCollector {
 
     /// Collects periodically, forever.
     pub async fn run(self) {
+        gc::close_to_groups(&self.layout);
         let mut rounds = interval(PAUSE);
         rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
@@ -54,7 +56,11 @@ impl SandboxCollector {
     fn collect(&self) {
         self.follow_clock();
         let max_age = max_age(self.layout.state(), self.delay, self.headroom_percent);
-        let collected = collect(&self.layout, max_age, SystemTime::now());
+        let collected = collect(
+            &self.layout,
+            Retention { scratch: max_age, results: self.delay },
+            SystemTime::now(),
+        );
         for error in &collected.faults {
             warn!("cannot remove a sandbox: {error}");
         }
@@ -66,7 +72,8 @@ impl SandboxCollector {
             );
         }
         self.layout.drop_old_links();
-        inputs::trim(&self.layout, self.cache_bytes);
+        let is_disk_full = max_age == MIN_AGE && self.delay > MIN_AGE;
+        inputs::trim(&self.layout, if is_disk_full { 0 } else { self.cache_bytes });
         let users = fs::read_dir(self.layout.cache()).into_iter().flatten().flatten();
         let users: Vec<_> = users.map(|user| user.path()).collect();
         if let Err(error) = fetcher::make_room(&users, self.cache_bytes) {

@@ -8,6 +8,7 @@ mod disk_space;
 mod executor_calls;
 mod gpu_usage;
 mod inventory;
+mod job_environment;
 mod launch;
 mod legacy_updates;
 mod lent_work;
@@ -86,6 +87,8 @@ pub struct TaskManager {
     sessions: BTreeMap<u64, ExecutorSession>,
     node: Node,
     pids_limit: u32,
+    results_kept_s: u64,
+    allocators: headroom_client::Allocators,
     access: NodeAccess,
     isolation: IsolationPolicy,
     disk_space: disk_space::DiskSpace,
@@ -131,6 +134,8 @@ impl TaskManager {
             sessions,
             node: Node { agent_id: agent_id.clone(), hostname: node::hostname(config), port },
             pids_limit: config.pids_limit,
+            results_kept_s: config.gc_delay_s,
+            allocators: Default::default(),
             access: config.access(),
             isolation: IsolationPolicy::new(config),
             disk_space: disk_space::DiskSpace::start(config, outputs.inbox.clone())?,
@@ -209,6 +214,7 @@ impl TaskManager {
             }
             Message::Executor(call) => self.executor_calls(*call),
             Message::GpuUsage(used) => self.observe_gpus(&used),
+            Message::Allocators(allocators) => self.allocators = *allocators,
             Message::NodeIp(ip) => self.place.ip = Some(ip),
             Message::Inventory(answer) => {
                 self.apply(Input::Unlinked);

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use headroom_agent_core::disk_space::Space;
 use nix::sys::statvfs::statvfs;
 
 use super::ContainerError;
@@ -32,6 +33,29 @@ pub(super) fn check(id: &str, state: &Path) -> Result<(), ContainerError> {
         });
     }
     Ok(())
+}
+
+impl crate::config::Config {
+    pub(crate) fn disk_floor_bytes(&self) -> Option<u64> {
+        self.lent_disk_floor_mib.map(|mib| mib.saturating_mul(1 << 20))
+    }
+}
+
+/// Whether further results may stay on the disk. They are never deleted early, so they must leave the node the same
+/// floor as lent tasks do.
+#[must_use]
+pub fn can_keep_results(state: &Path, floor_bytes: Option<u64>) -> bool {
+    free_and_floor(state, floor_bytes)
+        .is_none_or(|(free, floor)| floor.minus(free) == Space::default())
+}
+
+/// What is free on the file system of `path`, and what has to stay free.
+pub(crate) fn free_and_floor(path: &Path, floor_bytes: Option<u64>) -> Option<(Space, Space)> {
+    let found = statvfs(path).ok()?;
+    let bytes = |blocks: u64| blocks.saturating_mul(found.fragment_size());
+    let size = Space { bytes: bytes(found.blocks()), inodes: found.files() };
+    let free = Space { bytes: bytes(found.blocks_available()), inodes: found.files_available() };
+    Some((free, size.floor(floor_bytes)))
 }
 
 /// Fails with instructions for the operator if there is no space for a launch, or there are too few descriptors.

@@ -3,7 +3,7 @@
 mod grants;
 pub mod local_proof;
 
-pub(crate) use grants::DirectoryGrants;
+use grants::DirectoryGrants;
 
 use super::{ContainerSpec, Layout};
 use crate::{
@@ -11,7 +11,8 @@ use crate::{
     config::{Config, IsolationMode},
     supervisor::TaskUser,
 };
-use headroom_proto::jobs::GRANTS_VARIABLE;
+use headroom_proto::jobs::{GRANTS_VARIABLE, HOME_GRANTS_VARIABLE};
+use headroom_server::isolation_hint::Visibility;
 use nix::unistd::{Uid, User};
 use serde::{Deserialize, Serialize};
 use std::{
@@ -24,6 +25,8 @@ use tracing::warn;
 
 /// Hidden from every isolated task. `/run` has the sockets of the node's services.
 const ALWAYS_HIDDEN: [&str; 5] = ["/home", "/root", "/run", "/var/run", "/etc/headroom"];
+/// Where `headroom join` keeps a person's key, which has more rights than their jobs and does not expire with them.
+const KEY_DIR_IN_HOME: &str = ".config/headroom";
 /// The accounts of people (login.defs(5)). Those of daemons have homes such as `/bin`.
 const PEOPLE: Range<u32> = 1_000..65_534;
 /// Ranks of a gang on one node share no `/dev/shm`, so MPICH and Intel MPI must connect them by the network.
@@ -40,12 +43,22 @@ pub struct Isolation {
     /// Shared too, because its launcher has proved that it writes there anyway. Without symbolic links.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub granted_dir: Option<PathBuf>,
+    /// The same for its launcher's home.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub granted_home: Option<PathBuf>,
+    /// The home of its user's account, which may be a link to one of those.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub account_home: Option<PathBuf>,
 }
 
 impl Isolation {
     /// The directories of the node in which the task may write.
     pub(crate) fn shared(&self) -> impl Iterator<Item = &PathBuf> {
-        self.writable_paths.iter().chain(&self.granted_dir)
+        self.writable_paths.iter().chain(&self.granted_home).chain(&self.granted_dir)
+    }
+
+    pub(crate) fn visibility(&self) -> Visibility {
+        Visibility { hidden: self.hidden_paths.clone(), writable: self.shared().cloned().collect() }
     }
 }
 
@@ -62,19 +75,13 @@ pub(crate) struct IsolationPolicy {
 impl IsolationPolicy {
     pub(crate) fn new(config: &Config) -> Self {
         let isolation = config.isolates().then(|| {
-            let configured = config.hidden_paths.iter().chain(&config.writable_paths);
-            for path in configured.filter(|path| !path.exists()) {
-                let path = path.display();
-                warn!(
-                    "hidden_paths, writable_paths: {path} does not exist; tasks start without it"
-                );
-            }
+            config.path_problems().iter().for_each(|problem| warn!("{problem}"));
             let always = ALWAYS_HIDDEN.iter().map(PathBuf::from);
             let hidden_paths = always.chain(config.hidden_paths.iter().cloned()).collect();
             Isolation {
                 hidden_paths,
                 writable_paths: config.writable_paths.clone(),
-                granted_dir: None,
+                ..Isolation::default()
             }
         });
         Self { isolation, grants: DirectoryGrants::new(config), is_allocator_remote: false }
@@ -84,17 +91,19 @@ impl IsolationPolicy {
         self.isolation.is_some()
     }
 
-    /// `None`: no task is isolated.
-    pub(crate) fn grants(&self) -> Option<&DirectoryGrants> {
-        self.is_on().then_some(&self.grants)
+    /// `None`: lent tasks that are confined, or are not, run without isolation.
+    pub(crate) fn grants(&self, is_confined: bool) -> Option<&DirectoryGrants> {
+        (self.is_on() && (is_confined || self.is_allocator_remote)).then_some(&self.grants)
     }
 
     /// Isolates the container if it is a lent process from another machine.
     pub(crate) fn apply(&self, spec: &mut ContainerSpec) {
         let proof = spec.env.remove(local_proof::VARIABLE);
         let grants = spec.env.remove(GRANTS_VARIABLE).unwrap_or_default();
+        let home_grants =
+            spec.env.remove(HOME_GRANTS_VARIABLE).filter(|_| self.grants.shares_homes);
         let is_lent_process = spec.class == Class::Revocable && spec.docker.is_none();
-        let may_be_remote = spec.no_new_privs || self.is_allocator_remote;
+        let may_be_remote = self.grants(spec.no_new_privs).is_some();
         let Some(isolation) = self.isolation.as_ref().filter(|_| is_lent_process && may_be_remote)
         else {
             return;
@@ -104,9 +113,19 @@ impl IsolationPolicy {
             return;
         }
         let mut isolation = isolation.clone();
-        isolation.granted_dir =
-            user.as_ref().ok().and_then(|uid| self.grants.verify(&grants, *uid));
-        isolation.hidden_paths.extend(user.ok().and_then(home_of_person));
+        if let Ok(uid) = user {
+            let home = home_grants.and_then(|grants| self.grants.verify(&grants, uid));
+            // Between two mounts, files could be neither renamed nor linked.
+            let is_apart = |dir: &PathBuf| !home.as_ref().is_some_and(|home| dir.starts_with(home));
+            isolation.granted_dir = self.grants.verify(&grants, uid).filter(is_apart);
+            isolation.hidden_paths.extend(home.iter().map(|home| home.join(KEY_DIR_IN_HOME)));
+            isolation.granted_home = home;
+            isolation.account_home = User::from_uid(uid).ok().flatten().map(|user| user.dir);
+            isolation
+                .hidden_paths
+                .extend(isolation.account_home.clone().filter(|home| is_home_of_person(uid, home)));
+        }
+        spec.env.extend(isolation.visibility().variables());
         spec.isolation = Some(isolation);
         // With capabilities it could undo its mounts.
         spec.no_new_privs = true;
@@ -119,6 +138,21 @@ impl IsolationPolicy {
 }
 
 impl Config {
+    /// A sentence for each of `hidden_paths` and `writable_paths` that this process cannot find.
+    #[must_use]
+    pub fn path_problems(&self) -> Vec<String> {
+        let problem = |path: &PathBuf| {
+            let effect = match std::fs::metadata(path).err()?.kind() {
+                io::ErrorKind::NotFound => "does not exist; tasks start without it".to_owned(),
+                kind => format!(
+                    "cannot be checked ({kind}); it applies only to tasks whose users can reach it"
+                ),
+            };
+            Some(format!("hidden_paths, writable_paths: {} {effect}", path.display()))
+        };
+        self.hidden_paths.iter().chain(&self.writable_paths).filter_map(problem).collect()
+    }
+
     /// Whether lent tasks from other machines are isolated on this node.
     #[must_use]
     pub const fn isolates(&self) -> bool {
@@ -131,10 +165,9 @@ impl Config {
 }
 
 /// A home outside `/home`, which is hidden anyway.
-fn home_of_person(uid: Uid) -> Option<PathBuf> {
-    let home = User::from_uid(uid).ok()??.dir;
+fn is_home_of_person(uid: Uid, home: &Path) -> bool {
     let is_own = PEOPLE.contains(&uid.as_raw()) && home.components().count() > 2;
-    (is_own && !home.starts_with("/home") && home.is_dir()).then_some(home)
+    is_own && !home.starts_with("/home")
 }
 
 /// Whether `HOST:PORT` is an address of this machine. Sends nothing.

@@ -97,9 +97,22 @@ pub struct ContainerSpec {
     /// The tasks that run in its place, one after the other.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub batch: Vec<super::BatchTask>,
+    /// `None`: its framework is not a job.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub job: Option<JobOfTask>,
+    /// Whether it fails if the kernel kills any of its processes for memory.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub fails_on_memory_kill: bool,
     /// The caller's description of the task.
     #[serde(default)]
     pub payload: String,
+}
+
+/// As `JobContext` of task.proto, without the secret.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct JobOfTask {
+    pub number: u64,
+    pub outputs: Vec<String>,
 }
 
 /// `spec.json`: the spec and further settings for the supervisor.
@@ -176,6 +189,11 @@ pub enum SpecError {
 }
 
 impl ContainerSpec {
+    /// The paths in its sandbox that its job has declared as results.
+    pub(crate) fn results(&self) -> &[String] {
+        self.job.as_ref().map_or(&[], |job| &job.outputs)
+    }
+
     /// Checks everything that can be checked without the machine.
     pub fn validate(&self) -> Result<(), SpecError> {
         for (which, value) in
@@ -305,6 +323,8 @@ pub(super) mod tests {
             command: Command::Shell("true".into()),
             uris: Vec::new(),
             batch: Vec::new(),
+            job: None,
+            fails_on_memory_kill: false,
             one_output: false,
             env: BTreeMap::new(),
             user: None,

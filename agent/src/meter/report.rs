@@ -80,6 +80,10 @@ pub(super) fn node(
         lending: reason.is_none(),
         lending_reason: reason.unwrap_or_default().to_owned(),
         reclaims: meter.reclaims,
+        refuses_results: !crate::containers::can_keep_results(
+            &meter.state_dir,
+            meter.disk_floor_bytes,
+        ),
         refusing_work,
         joint_forecast: Some(usage_out(meter.forecast.node.peak_to_keep_free())),
         forecast_quality: meter.forecast.node.qualities().map(|of| quality_out(&of)).collect(),

@@ -1,12 +1,14 @@
-//! Removes old sandboxes of ended tasks. The fuller the disk, the sooner they are removed.
+//! Removes old sandboxes of ended tasks. The fuller the disk, the sooner all but their results are removed.
 
 use crate::{
-    containers::{LATEST, Layout, batch::container_of},
+    containers::{LATEST, Layout, batch::container_of, remove_scratch},
     removal::remove_tree_gently,
 };
+use headroom_agent_core::retention::{Deletion, Retention};
 use nix::sys::statvfs::statvfs;
 use std::{
-    fs,
+    fs, io,
+    os::unix::fs::{MetadataExt as _, PermissionsExt as _},
     path::{Path, PathBuf},
     time::{Duration, SystemTime},
 };
@@ -45,10 +47,10 @@ fn of_usage(used: f64, delay: Duration, headroom_percent: u64) -> Duration {
     delay.mul_f64(share).max(MIN_AGE)
 }
 
-/// Removes sandboxes whose containers ended more than `max_age` ago, and directories that are empty
+/// Removes what has expired in the sandboxes of finished containers, and directories that are empty
 /// afterwards. The time of the end is the sandbox's modification time (`Container::forget`).
 #[must_use]
-pub fn collect(layout: &Layout, max_age: Duration, now: SystemTime) -> Collected {
+pub fn collect(layout: &Layout, retention: Retention, now: SystemTime) -> Collected {
     let mut collected = Collected::default();
     let age = |path: &Path| {
         let changed = fs::metadata(path).and_then(|data| data.modified());
@@ -58,23 +60,31 @@ pub fn collect(layout: &Layout, max_age: Duration, now: SystemTime) -> Collected
         for framework in dirs(&agent.join("frameworks")) {
             for executor in dirs(&framework.join("executors")) {
                 let runs = executor.join("runs");
-                for run in dirs(&runs) {
-                    let id = run.file_name().unwrap_or_default().to_string_lossy().into_owned();
-                    if layout.container(container_of(&id)).exists() || age(&run) <= max_age {
+                let mut attempts =
+                    Vec::from_iter(dirs(&runs).into_iter().map(|run| (age(&run), run)));
+                attempts.sort();
+                for (later_attempts, (age, run)) in attempts.into_iter().enumerate() {
+                    let id = run.file_name().unwrap_or_default().to_string_lossy();
+                    if layout.container(container_of(&id)).exists() {
                         continue;
                     }
-                    for inner in Layout::inner_containers(&run) {
-                        let id = inner.file_name().unwrap_or_default().to_string_lossy();
-                        layout.remove_outputs(&id);
-                    }
-                    // Does not follow links that the task has created.
-                    match remove_tree_gently(&run) {
-                        Ok(()) => collected.removed += 1,
-                        Err(error) => {
-                            collected.faults.push(format!("{}: {error}", run.display()));
+                    let results = std::cell::LazyCell::new(|| layout.declared_results(&id));
+                    let done = match retention
+                        .deletion(age, later_attempts, || results.as_ref().map(Vec::len))
+                    {
+                        Deletion::Nothing => Ok(()),
+                        Deletion::Scratch => remove_scratch(
+                            &run,
+                            results.as_deref().unwrap_or_default(),
+                            remove_tree_gently,
+                        ),
+                        Deletion::Everything => {
+                            remove_sandbox(layout, &run, &id).map(|()| collected.removed += 1)
                         }
-                    }
-                    layout.remove_outputs(&id);
+                    };
+                    collected
+                        .faults
+                        .extend(done.err().map(|error| format!("{}: {error}", run.display())));
                 }
                 // A young directory can belong to a launch in progress.
                 if age(&runs) > MIN_AGE && !runs.join(LATEST).exists() {
@@ -90,13 +100,37 @@ pub fn collect(layout: &Layout, max_age: Duration, now: SystemTime) -> Collected
     collected
 }
 
+fn remove_sandbox(layout: &Layout, sandbox: &Path, id: &str) -> io::Result<()> {
+    for inner in Layout::inner_containers(sandbox) {
+        layout.remove_outputs(&inner.file_name().unwrap_or_default().to_string_lossy());
+    }
+    // Does not follow links that the task has created.
+    let removed = remove_tree_gently(sandbox);
+    layout.remove_outputs(id);
+    removed
+}
+
+fn all_sandboxes(layout: &Layout) -> Vec<PathBuf> {
+    let below =
+        |above: Vec<PathBuf>, name| above.iter().flat_map(|dir| dirs(&dir.join(name))).collect();
+    ["frameworks", "executors", "runs"].into_iter().fold(dirs(&layout.slaves()), below)
+}
+
+/// Earlier releases let the group of a task's user read its sandbox.
+pub(super) fn close_to_groups(layout: &Layout) {
+    for sandbox in all_sandboxes(layout) {
+        if fs::metadata(&sandbox)
+            .is_ok_and(|found| found.uid() != 0 && found.mode() & 0o777 == 0o750)
+        {
+            // It may just have been removed.
+            let _ = fs::set_permissions(sandbox, fs::Permissions::from_mode(0o700));
+        }
+    }
+}
+
 /// Moves the ends of all tasks by `leap_ms`, as the wall clock has done, but not beyond `now`.
 pub(super) fn shift(layout: &Layout, leap_ms: i64, now: SystemTime) {
-    let below = |dirs: Vec<PathBuf>, name: &str| -> Vec<PathBuf> {
-        dirs.iter().flat_map(|dir| self::dirs(&dir.join(name))).collect()
-    };
-    let frameworks = below(dirs(&layout.slaves()), "frameworks");
-    for run in below(below(frameworks, "executors"), "runs") {
+    for run in all_sandboxes(layout) {
         let by = Duration::from_millis(leap_ms.unsigned_abs());
         let ended = fs::metadata(&run).and_then(|data| data.modified()).ok();
         let moved =
@@ -120,6 +154,34 @@ mod tests {
     use std::os::unix::fs::symlink;
 
     const WEEK: Duration = Duration::from_secs(7 * 86_400);
+
+    fn collect(layout: &Layout, scratch: Duration, now: SystemTime) -> Collected {
+        super::collect(layout, Retention { scratch, results: WEEK }, now)
+    }
+
+    #[test]
+    fn results_stay_for_their_time_also_behind_a_link_or_a_damaged_list() {
+        for (list, left) in
+            [(r#"["a/result"]"#, [true, false]), (r#"["link"]"#, [true; 2]), ("", [true; 2])]
+        {
+            let state = tempfile::tempdir().unwrap();
+            let layout = Layout::new(state.path());
+            let run = layout.runs("A1", "F1", "t").join("c1");
+            let files = ["a/result", "a/scratch"].map(|name| run.join(name));
+            fs::create_dir_all(run.join("a")).and(fs::create_dir_all(layout.outputs())).unwrap();
+            files
+                .iter()
+                .chain([&layout.result_list("c1")])
+                .for_each(|file| fs::write(file, list).unwrap());
+            symlink("a/result", run.join("link")).unwrap();
+            let now = SystemTime::now();
+            fs::File::open(&run).unwrap().set_modified(now - WEEK).unwrap();
+            assert_eq!(collect(&layout, MIN_AGE, now).faults, [""; 0]);
+            assert_eq!(files.map(|file| file.exists()), left, "{list}");
+            assert_eq!(collect(&layout, MIN_AGE, now + MIN_AGE).removed, 1);
+            assert!(!layout.result_list("c1").exists());
+        }
+    }
 
     #[test]
     fn the_fuller_the_disk_the_sooner() {

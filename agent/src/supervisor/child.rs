@@ -6,7 +6,7 @@ use std::path::Path;
 
 use nix::errno::Errno;
 use nix::sys::stat::{Mode, umask};
-use nix::unistd::{chdir, dup2_stderr, dup2_stdout, execve, setsid};
+use nix::unistd::{AccessFlags, access, chdir, dup2_stderr, dup2_stdout, execve, setsid};
 
 use super::confinement::Confinement;
 use super::mounts::mount_all;
@@ -77,14 +77,19 @@ fn enter_mounts(plan: &Plan<'_>, cache: Option<&Path>) -> Result<(), String> {
     let Some(namespaces) = &plan.namespaces else { return mount() };
     namespaces.enter(cache).map_err(step("enter the task's namespaces"))?;
     mount()?;
-    namespaces.close_unix_sockets().map_err(step("close the node's Unix sockets"))
+    TaskUser::with_file_access(plan.user.as_ref(), || namespaces.restrict())
+        .map_err(step("restrict it with Landlock"))
 }
 
 /// Returns only if it fails: a shell's exit code, and then the reason.
 pub(super) fn exec(plan: &Plan<'_>) -> Vec<u8> {
     let mut refused = Errno::ENOENT;
+    let env = match &plan.home_fallback {
+        Some((home, env)) if access(home, AccessFlags::W_OK).is_err() => env,
+        _ => &plan.env,
+    };
     for program in &plan.programs {
-        let Err(errno) = execve(program, &plan.argv, &plan.env);
+        let Err(errno) = execve(program, &plan.argv, env);
         match errno {
             Errno::ENOENT | Errno::ENOTDIR => {}
             // Another entry of PATH may hold one that can be run.

@@ -31,6 +31,7 @@ pub(crate) const ENTER: &str = "--enter";
 pub(crate) const PACK: &str = "--pack";
 pub(crate) const UNPACK: &str = "--unpack";
 pub(crate) const IS_FOLDER: &str = "--is-folder";
+pub(crate) const DELETE: &str = "--delete";
 /// As `headroom run` has it for its own failures.
 const FAILED: u8 = 125;
 /// What a shell adds to a signal's number.
@@ -55,7 +56,7 @@ pub(super) fn run() -> Option<ExitCode> {
         (ENTER, [user, argv @ ..]) => {
             enter(Path::new(first), &second.to_string_lossy(), &user.to_string_lossy(), argv)
         }
-        (action @ (PACK | UNPACK | IS_FOLDER), [path]) => {
+        (action @ (PACK | UNPACK | IS_FOLDER | DELETE), [path]) => {
             let entered = enter_sandbox(&Layout::new(first), Path::new(second));
             entered.and_then(|()| copy(action, Path::new(path))).map_err(|error| error.to_string())
         }
@@ -172,6 +173,7 @@ fn copy(action: &str, path: &Path) -> io::Result<u8> {
             archive::pack(path, name, BufWriter::with_capacity(64 << 10, io::stdout().lock()))?;
         }
         UNPACK => tar::Archive::new(io::stdin().lock()).unpack(path)?,
+        DELETE => crate::removal::remove_tree(path)?,
         _ => return Ok(u8::from(!path.is_dir())),
     }
     Ok(0)

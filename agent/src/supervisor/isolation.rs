@@ -10,18 +10,18 @@
 //! | the supervisor | init exits with the task's last orphan; the agent kills the cgroup and reports a loss |
 //! | init | the kernel kills all processes in the namespace, and the supervisor reports that signal |
 
-mod hint;
 mod landlock;
 mod mount_api;
+mod node_mounts;
 mod view;
 
-pub(super) use hint::hint;
 pub use landlock::{LANDLOCK_ABI_SOCKET_FILES, landlock_abi};
 pub use mount_api::can_isolate;
 
 use std::fs::{self, File};
 use std::io::{self, Read as _, Write as _};
 use std::net::Shutdown;
+use std::os::fd::AsFd as _;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 
@@ -31,8 +31,9 @@ use nix::sys::signal::{SigHandler, Signal, signal};
 use nix::sys::wait::wait;
 use nix::unistd::{ForkResult, chroot, dup2_stdin, fchdir, fork};
 
-use super::inherited;
+use super::{inherited, user::TaskUser};
 use crate::containers::{Isolation, SupervisorSpec};
+use node_mounts::NodeMounts;
 
 /// Init's answer when the namespaces are complete. Anything else is an error message.
 const READY: u8 = 0;
@@ -51,6 +52,7 @@ pub(super) struct Namespaces {
     root: File,
     /// Directories in which the task may connect to Unix sockets of other processes.
     socket_dirs: Vec<PathBuf>,
+    writable_dirs: Vec<PathBuf>,
 }
 
 impl Init {
@@ -62,12 +64,13 @@ impl Init {
         isolation: &Isolation,
     ) -> Result<(Init, Namespaces), String> {
         let failed = |error: io::Error| format!("cannot create its namespaces: {error}");
+        let user = TaskUser::of(&launch.spec)?;
         let (mut ours, its) = UnixStream::pair().map_err(failed)?;
         unshare(CloneFlags::CLONE_NEWPID).map_err(|errno| failed(errno.into()))?;
         // SAFETY: this process has a single thread, so the child can run any code.
         let pid = match unsafe { fork() }.map_err(|errno| failed(errno.into()))? {
             ForkResult::Parent { child } => child,
-            ForkResult::Child => run_init(its, &view::build(dir, launch, isolation)),
+            ForkResult::Child => run_init(&its, || view::build(dir, launch, isolation, user)),
         };
         drop(its);
         let mut answer = vec![0];
@@ -85,16 +88,24 @@ impl Init {
     }
 }
 
-/// Reports how the set-up went, and then reaps orphans. It stays root, so the task can't inspect it.
-fn run_init(mut supervisor: UnixStream, built: &Result<(), String>) -> ! {
+/// Reports how the set-up went, and then reaps orphans and follows the node's mounts. It stays root, so the task can't
+/// inspect it.
+fn run_init(supervisor: &UnixStream, build: impl FnOnce() -> Result<NodeMounts, String>) -> ! {
     // SAFETY: no handler is installed. The kernel then reaps children by itself.
     let _ = unsafe { signal(Signal::SIGCHLD, SigHandler::SigIgn) };
-    let answer = built.as_ref().map_or_else(String::as_bytes, |()| &[READY]);
-    if supervisor.write_all(answer).is_ok() && built.is_ok() && dup2_stdin(&supervisor).is_ok() {
+    if dup2_stdin(supervisor).is_ok() {
         // Nothing that owns one of them is used or dropped again.
         inherited::close_all();
-        let _ = io::stdin().read_to_end(&mut Vec::new());
-        while wait() != Err(Errno::ECHILD) {}
+        let built = build();
+        let answer = built.as_ref().map_or_else(String::as_bytes, |_| &[READY]);
+        let supervisor = io::stdin().as_fd().try_clone_to_owned().map(UnixStream::from);
+        if let Ok(mut supervisor) = supervisor
+            && supervisor.write_all(answer).is_ok()
+            && let Ok(mut mounts) = built
+        {
+            mounts.follow_until_closed(&supervisor);
+            while wait() != Err(Errno::ECHILD) {}
+        }
     }
     // SAFETY: _exit ends this process without running what belongs to the supervisor.
     unsafe { libc::_exit(0) }
@@ -120,6 +131,7 @@ impl Namespaces {
             ipc: open("ns/ipc")?,
             root: open("root")?,
             socket_dirs: view::socket_dirs(launch, isolation),
+            writable_dirs: view::writable_dirs(launch, isolation),
         })
     }
 
@@ -140,8 +152,9 @@ impl Namespaces {
         mount_api::attach(&tree, path)
     }
 
-    /// Cuts this process off from the node's Unix sockets, as far as the kernel can. It can't mount afterwards.
-    pub(super) fn close_unix_sockets(&self) -> Result<(), Errno> {
-        landlock::close_unix_sockets(&self.socket_dirs)
+    /// Cuts this process off from the node's Unix sockets, and from writing to its later mounts, as far as the kernel
+    /// can. It can't mount afterwards.
+    pub(super) fn restrict(&self) -> Result<(), Errno> {
+        landlock::restrict(&self.socket_dirs, &self.writable_dirs)
     }
 }

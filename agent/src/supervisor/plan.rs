@@ -1,5 +1,6 @@
 //! Everything the task's process needs, prepared while failing is still easy to report.
 
+use std::collections::BTreeMap;
 use std::ffi::{CString, NulError};
 use std::os::fd::{BorrowedFd, OwnedFd};
 use std::path::{Path, PathBuf};
@@ -10,7 +11,7 @@ use super::isolation::Namespaces;
 use super::mounts;
 use super::processes::Members;
 use super::user::TaskUser;
-use crate::containers::{Command, ContainerSpec, SupervisorSpec, docker::Volume};
+use crate::containers::{Command, SupervisorSpec, docker::Volume};
 
 const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
@@ -29,6 +30,8 @@ pub(super) struct Plan<'a> {
     pub(super) programs: Vec<CString>,
     pub(super) argv: Vec<CString>,
     pub(super) env: Vec<CString>,
+    /// The HOME that a job has brought along, and its environment for the case that it cannot write there.
+    pub(super) home_fallback: Option<(PathBuf, Vec<CString>)>,
     /// Set for tasks of callers from other machines.
     pub(super) confinement: Option<Confinement>,
     pub(super) failure: OwnedFd,
@@ -54,7 +57,15 @@ impl<'a> Plan<'a> {
         let home = launch.home.as_ref().unwrap_or(&launch.sandbox);
         let nul = |_: NulError| "the command or its environment holds a NUL".to_owned();
         let namespaces = || members.namespaces.clone().ok_or("its namespaces are missing");
+        let mut home_fallback = None;
+        if let Some(brought) = spec.env.get("HOME").filter(|_| spec.job.is_some()) {
+            let mut env = spec.env.clone();
+            env.remove("HOME");
+            home_fallback =
+                Some((brought.into(), c_strings(&environment(env, home, path)).map_err(nul)?));
+        }
         Ok(Plan {
+            home_fallback,
             join_files: members.join_files(),
             oom_score: spec.class.oom_score(),
             is_lent: members.is_lent(spec.class),
@@ -65,7 +76,7 @@ impl<'a> Plan<'a> {
             volumes: mounts::volumes(spec, &launch.sandbox),
             programs: c_strings(&programs).map_err(nul)?,
             argv: c_strings(&argv).map_err(nul)?,
-            env: c_strings(&environment(spec, home, path)).map_err(nul)?,
+            env: c_strings(&environment(spec.env.clone(), home, path)).map_err(nul)?,
             confinement: spec.no_new_privs.then(Confinement::new).transpose()?,
             user,
             failure,
@@ -84,8 +95,7 @@ fn candidates(program: &str, path: &str) -> Vec<String> {
         .collect()
 }
 
-fn environment(spec: &ContainerSpec, home: &Path, path: &str) -> Vec<String> {
-    let mut env = spec.env.clone();
+fn environment(mut env: BTreeMap<String, String>, home: &Path, path: &str) -> Vec<String> {
     env.entry("PATH".into()).or_insert_with(|| path.to_owned());
     env.entry("HOME".into()).or_insert_with(|| home.display().to_string());
     env.into_iter().map(|(name, value)| format!("{name}={value}")).collect()

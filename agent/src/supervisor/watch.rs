@@ -24,7 +24,7 @@ use nix::unistd::{ForkResult, Pid, fork, pipe2};
 use super::checks::Checks;
 use super::child::{NO_PROGRAM, NOT_EXECUTABLE, become_task};
 use super::fetch::{become_downloader, become_fetcher, needs_download};
-use super::isolation::{Init, hint};
+use super::isolation::Init;
 use super::pipes::Pipes;
 use super::plan::Plan;
 use super::processes::{LEFTOVER_TIMEOUT, Members, reap};
@@ -153,14 +153,14 @@ impl Watch {
         };
         match &mut self.outcome {
             Some(Outcome::NotStarted(reason)) => {
-                if let Some(hint) = hint(reason, isolation) {
+                if let Some(hint) = isolation.visibility().hint(reason, Path::to_owned) {
                     *reason = format!("{reason}; {hint}");
                 }
             }
             Some(Outcome::Exited(code)) if *code != 0 && !self.ending.is_requested() => {
                 pipes.finish();
                 let (errors, mut output) = pipes.last_errors(self.launch.spec.one_output);
-                if let Some(hint) = hint(&errors, isolation) {
+                if let Some(hint) = isolation.visibility().hint(&errors, Path::to_owned) {
                     let _ = output.write_all(format!("headroom: {hint}\n").as_bytes());
                 }
             }
@@ -417,6 +417,10 @@ impl Watch {
             pipes.close();
         }
         let usage = self.members.usage();
+        let has_lost_process = self.launch.spec.fails_on_memory_kill && usage.oom_kills > Some(0);
+        if has_lost_process && self.outcome == Some(Outcome::Exited(0)) {
+            self.outcome = Some(Outcome::Signaled(libc::SIGKILL));
+        }
         let outcome = self
             .outcome
             .take()

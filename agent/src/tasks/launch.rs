@@ -1,6 +1,8 @@
 //! Starts the containers of tasks, and stores tasks for their executors.
 
-use super::{TaskManager, actions::LEAST_MEMORY_BYTES, batch::at_once, state_files};
+use super::{
+    TaskManager, actions::LEAST_MEMORY_BYTES, batch::at_once, job_environment, state_files,
+};
 use crate::{
     containers::{
         Command, Container, ContainerError, ContainerSpec, Nesting, Outer, Shared, docker::Network,
@@ -157,7 +159,9 @@ impl TaskManager {
     ) -> Result<ContainerSpec, StatusUpdate> {
         let gpus = GpuRequest::of(task.order.amounts.gpus(), task.order.shared_gpu);
         let (agent_id, pids_limit) = (&self.place.agent_id, self.pids_limit);
+        let secret = launch.info.job.as_ref().map(|job| job.secret.clone()).unwrap_or_default();
         let mut spec = order::spec(launch, task, agent_id, pids_limit).map_err(failed)?;
+        job_environment::add(&mut spec, &secret, &self.allocators);
         // A default executor runs no process.
         if task.place != Place::DefaultExecutor {
             self.admit(&mut spec).map_err(failed)?;

@@ -3,7 +3,7 @@
 use super::TaskManager;
 use crate::{
     cgroup::{CgroupError, Tree},
-    containers::{ContainerSpec, DirectoryGrants, is_this_machine},
+    containers::{ContainerSpec, IsolationPolicy, is_this_machine},
 };
 use headroom_client::discovery::Allocators;
 use tracing::warn;
@@ -12,14 +12,14 @@ impl TaskManager {
     /// Takes orders of these allocators. Users of their machines are not local here, unless it is this one.
     #[must_use]
     pub fn with_allocators(mut self, allocators: &Allocators) -> Self {
+        self.allocators = allocators.clone();
         self.isolation.is_allocator_remote = self.isolation.is_on()
             && !(allocators.is_one() && is_this_machine(&allocators.place()));
         self
     }
 
-    /// `None`: the node isolates no task.
-    pub(crate) fn directory_grants(&self) -> Option<DirectoryGrants> {
-        self.isolation.grants().cloned()
+    pub(crate) fn isolation_policy(&self) -> IsolationPolicy {
+        self.isolation.clone()
     }
 
     /// Refuses a container that may not run here, and isolates it if it must be.

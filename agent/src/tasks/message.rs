@@ -49,6 +49,8 @@ pub enum Message {
     Ended(u64),
     /// The address by which others reach the node, before a hello.
     NodeIp(IpAddr),
+    /// Where tasks reach the cluster from now on.
+    Allocators(Box<headroom_client::Allocators>),
     /// All tasks, for a hello. Nothing more is reported until [`Message::Linked`].
     Inventory(oneshot::Sender<Vec<wire::HeldTask>>),
     /// All tasks, for the agent's pages.

@@ -1,7 +1,6 @@
 //! A state directory of the older layout, with a task that runs in it.
 
 use std::fs;
-use std::path::PathBuf;
 
 use crate::support::{exited, shell, wait, wait_exit};
 use headroom_agent::checkpoint::{self, Condition};

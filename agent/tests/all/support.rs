@@ -2,7 +2,7 @@
 
 use headroom_test_support::skip;
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
@@ -107,6 +107,8 @@ pub(crate) fn shell(line: &str) -> ContainerSpec {
         name: "test".into(),
         command: Command::Shell(line.into()),
         batch: Vec::new(),
+        job: None,
+        fails_on_memory_kill: false,
         uris: Vec::new(),
         one_output: false,
         env: BTreeMap::new(),

@@ -39,6 +39,9 @@ impl Daemon {
             }
             Action::Pack(path) => self.pack(&name, path, caller).await.map(|()| 0),
             Action::Unpack(path) => self.unpack(&name, path, caller).await.map(|()| 0),
+            Action::Delete(path) => {
+                Err(refused(&format!("delete {path}"), "it is not in the sandbox"))
+            }
             Action::IsFolder(path) => {
                 // With the dot, Docker follows a link to a folder.
                 let options = ContainerArchiveInfoOptions { path: format!("{path}/.") };

@@ -43,6 +43,8 @@ pub struct Instance {
     pub number: u32,
     pub overlap: Overlap,
     pub shared_volumes: Vec<String>,
+    pub used_volumes: Vec<String>,
+    pub has_used_anonymous_volumes: bool,
 }
 
 /// Whether the next container may start while this one runs.
@@ -64,7 +66,16 @@ impl From<wire::ServiceInstance> for Instance {
             wire::Overlap::Always => Overlap::Always,
         };
         let wire::ServiceInstance { project, service, number, shared_volumes, .. } = given;
-        Self { project, service, number, overlap, shared_volumes }
+        let used = given.used_volumes.unwrap_or_default();
+        Self {
+            project,
+            service,
+            number,
+            overlap,
+            shared_volumes,
+            used_volumes: used.names,
+            has_used_anonymous_volumes: used.has_anonymous,
+        }
     }
 }
 

@@ -37,6 +37,9 @@ impl<'a> Service<'a> {
     ) -> Result<Self, DockerError> {
         let paths = volumes::take_paths(body, image.config.volumes.as_deref().unwrap_or_default());
         let has_own_volumes = !paths.is_empty();
+        if has_own_volumes {
+            daemon.check_anonymous_volumes(instance).await?;
+        }
         let mounts = body.host_config.get_or_insert_default().mounts.get_or_insert_default();
         for path in paths {
             mounts.push(daemon.own_volume(instance, path).await?);

@@ -5,12 +5,30 @@ use std::collections::HashMap;
 
 use super::daemon::found;
 use super::error::refused;
+use super::instance::Instance;
 use super::{Daemon, DockerError, DockerSpec, DockerVolume};
 
 /// The first version of Docker's API with subpaths, that of Docker 26.
 const SUBPATH_API: (usize, usize) = (1, 45);
 
+const LOST: &str = "the project has used it on this node, and Docker no longer has it; restore it, or start without \
+                    its data by `headroom job stop` and `headroom job run`";
+
 impl Daemon {
+    /// Fails if the instance had anonymous volumes on this node, and has none now.
+    pub(super) async fn check_anonymous_volumes(
+        &self,
+        instance: &Instance,
+    ) -> Result<(), DockerError> {
+        let is_lost = instance.has_used_anonymous_volumes
+            && !self
+                .volumes(Some(&instance.project))
+                .await?
+                .iter()
+                .any(|it| instance.owns(&it.labels));
+        if is_lost { Err(refused("mount its anonymous volume", LOST)) } else { Ok(()) }
+    }
+
     pub(super) async fn check_volumes(&self, docker: &DockerSpec) -> Result<(), DockerError> {
         let api = self.quick.client_version();
         for volume in &docker.volumes {
@@ -20,7 +38,9 @@ impl Daemon {
             if !asked.subpath.is_empty() && (api.major_version, api.minor_version) < SUBPATH_API {
                 return Err(refused(&what, "`subpath` needs Docker 26 or newer"));
             }
-            if !asked.must_exist && named.driver.is_empty() && named.options.is_empty() {
+            let was_used = docker.instance.iter().any(|it| it.used_volumes.contains(&named.name));
+            let is_plain = named.driver.is_empty() && named.options.is_empty();
+            if !asked.must_exist && !was_used && is_plain {
                 continue;
             }
             let found = self.quickly(&what, found(self.quick.inspect_volume(&named.name)));
@@ -30,7 +50,8 @@ impl Daemon {
                      create {}`",
                     named.name
                 )),
-                Some(found) if !asked.must_exist => {
+                None if was_used => Some(LOST.to_owned()),
+                Some(found) if !asked.must_exist && !is_plain => {
                     difference(named, &found.driver, &found.options)
                 }
                 _ => None,

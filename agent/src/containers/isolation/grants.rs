@@ -1,4 +1,4 @@
-//! Opens one directory of the node to an isolated task, whose launcher can write there anyway.
+//! Opens a directory of the node to an isolated task, whose launcher can write there anyway.
 //!
 //! The launcher proves that with a file in the directory (`directory_probe`), and gets a grant: a keyed hash of user
 //! and path. The job carries it, so the node stores only its key. Deleting the key revokes all grants.
@@ -23,6 +23,7 @@ pub(crate) struct DirectoryGrants {
     key_file: Arc<Mutex<PathBuf>>,
     closed: Vec<PathBuf>,
     writable: Vec<PathBuf>,
+    pub(crate) shares_homes: bool,
 }
 
 impl DirectoryGrants {
@@ -33,6 +34,7 @@ impl DirectoryGrants {
         Self {
             key_file: Arc::new(Mutex::new(config.layout().meta().join(KEY_FILE))),
             closed: closed.map(real).collect(),
+            shares_homes: config.share_homes,
             writable: config.writable_paths.iter().map(real).collect(),
         }
     }

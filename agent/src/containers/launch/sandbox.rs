@@ -12,7 +12,8 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-const SANDBOX: u32 = 0o750;
+/// The user of an image may be in root's group without being root.
+const DOCKER_SANDBOX_OF_ROOT: u32 = 0o750;
 
 impl Containerizer {
     /// Makes the sandbox, and says what the supervisor needs.
@@ -67,12 +68,23 @@ impl Layout {
         let sandbox = self.sandbox(spec);
         let parent = sandbox.parent().unwrap_or(self.state());
         make_dir(&spec.id, parent, PASSABLE)?;
-        // Those in it need not be of the same user.
-        let mode = if spec.is_outer() { PASSABLE } else { SANDBOX };
+        let user = ids_of(spec);
+        let mode = match () {
+            // Those in it need not be of the same user.
+            () if spec.is_outer() => PASSABLE,
+            () if spec.docker.is_some() && user.is_none_or(|(uid, _)| uid.is_root()) => {
+                DOCKER_SANDBOX_OF_ROOT
+            }
+            () => PRIVATE,
+        };
+        self.declare_results(spec).map_err(io_error(
+            &spec.id,
+            &self.outputs(),
+            "list the results in",
+        ))?;
         make_dirs(&sandbox, mode).map_err(io_error(&spec.id, &sandbox, "create the sandbox"))?;
         let linked = self.make_findable(spec, &sandbox);
         linked.map_err(io_error(&spec.id, parent, "link the sandbox in"))?;
-        let user = ids_of(spec);
         // Docker mounts them instead.
         if spec.docker.is_none() {
             volume::link(self, spec, &sandbox, user)?;

@@ -1,5 +1,6 @@
 //! Closes the node's Unix sockets with Landlock (landlock(7)). A read-only mount leaves socket files open, and
-//! abstract sockets belong to the network namespace, which the task shares.
+//! abstract sockets belong to the network namespace, which the task shares. It also forbids writes outside of the task's
+//! own directories, because a later mount of the node is writable until init has noticed it.
 
 use std::os::fd::{AsRawFd as _, FromRawFd as _, OwnedFd};
 use std::path::{Path, PathBuf};
@@ -11,9 +12,15 @@ use nix::sys::stat::Mode;
 /// From linux/landlock.h.
 const CREATE_RULESET_VERSION: u32 = 1;
 const RULE_PATH_BENEATH: u32 = 1;
+/// `WRITE_FILE` and `TRUNCATE`.
+const ACCESS_FS_CHANGE_FILE: u64 = 1 << 1 | 1 << 14;
+/// From `REMOVE_DIR` to `MAKE_SYM`.
+const ACCESS_FS_CHANGE_DIR: u64 = 0x1ff << 4;
 const ACCESS_FS_REFER: u64 = 1 << 13;
 const ACCESS_FS_RESOLVE_UNIX: u64 = 1 << 16;
 const SCOPE_ABSTRACT_UNIX_SOCKET: u64 = 1;
+/// The first version that knows all these changes.
+const ABI_WRITES: i64 = 3;
 /// The first version that can close abstract sockets.
 const ABI_ABSTRACT_SOCKETS: i64 = 6;
 /// The first version that can close socket files.
@@ -34,26 +41,31 @@ pub fn landlock_abi() -> i64 {
     unsafe { libc::syscall(call, no_ruleset, 0_usize, CREATE_RULESET_VERSION) }.max(0)
 }
 
-/// Leaves this process and its children their own sockets, and those below `open_dirs`.
-pub(super) fn close_unix_sockets(open_dirs: &[PathBuf]) -> Result<(), Errno> {
+/// Leaves this process and its children their own sockets, and those below `socket_dirs`.
+pub(super) fn restrict(socket_dirs: &[PathBuf], writable: &[PathBuf]) -> Result<(), Errno> {
     let abi = landlock_abi();
-    if abi < ABI_ABSTRACT_SOCKETS {
+    if abi < ABI_WRITES {
         return Ok(());
     }
-    let has_files = abi >= LANDLOCK_ABI_SOCKET_FILES;
-    let files = if has_files { ACCESS_FS_RESOLVE_UNIX | ACCESS_FS_REFER } else { 0 };
+    let since = |version, bits| if abi >= version { bits } else { 0 };
+    let sockets = since(LANDLOCK_ABI_SOCKET_FILES, ACCESS_FS_RESOLVE_UNIX);
+    let files = ACCESS_FS_CHANGE_FILE | ACCESS_FS_CHANGE_DIR | ACCESS_FS_REFER | sockets;
     // `struct landlock_ruleset_attr`: rights on files, rights on ports, scopes.
-    let handled = [files, 0, SCOPE_ABSTRACT_UNIX_SOCKET];
+    let handled = [files, 0, since(ABI_ABSTRACT_SOCKETS, SCOPE_ABSTRACT_UNIX_SOCKET)];
     // SAFETY: the kernel reads as many bytes as it is told.
     let ruleset = Errno::result(unsafe {
         libc::syscall(libc::SYS_landlock_create_ruleset, handled.as_ptr(), size_of_val(&handled), 0)
     })?;
     // SAFETY: the kernel has just created this descriptor.
     let ruleset = unsafe { OwnedFd::from_raw_fd(ruleset as i32) };
-    if has_files {
-        // Any ruleset about files forbids renames between directories unless it allows them.
-        allow(&ruleset, Path::new("/"), ACCESS_FS_REFER)?;
-        open_dirs.iter().try_for_each(|dir| allow(&ruleset, dir, ACCESS_FS_RESOLVE_UNIX))?;
+    // Any ruleset about files forbids renames between directories unless it allows them.
+    allow(&ruleset, Path::new("/"), ACCESS_FS_REFER)?;
+    for path in writable {
+        let of_dirs = if path.is_dir() { ACCESS_FS_CHANGE_DIR } else { 0 };
+        allow(&ruleset, path, ACCESS_FS_CHANGE_FILE | of_dirs)?;
+    }
+    if sockets != 0 {
+        socket_dirs.iter().try_for_each(|dir| allow(&ruleset, dir, sockets))?;
     }
     // SAFETY: takes numbers only.
     let done = unsafe { libc::syscall(libc::SYS_landlock_restrict_self, ruleset.as_raw_fd(), 0) };

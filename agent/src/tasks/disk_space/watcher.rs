@@ -7,7 +7,7 @@ use super::usage::{UNMEASURABLE, Usage};
 use crate::{
     cgroup::{ContainerCgroup, enter_idle_io_class},
     config::Config,
-    outputs::STREAMS,
+    containers::{free_and_floor, remove_scratch},
     removal::remove_tree,
     tasks::Message,
 };
@@ -16,7 +16,7 @@ use headroom_agent_core::{
     status_update::Kill,
 };
 use headroom_allocator_core::tasks::Reason;
-use nix::sys::{statfs, statvfs::statvfs};
+use nix::sys::statfs;
 use std::{
     collections::BTreeMap,
     fs, io,
@@ -85,7 +85,7 @@ pub(super) fn start(config: &Config, inbox: WeakSender<Message>) -> io::Result<S
     let (changes, queue) = channel();
     let others = COMMON_DIRS.iter().map(PathBuf::from).chain(config.writable_paths.clone());
     let (others, state_dir): (Vec<_>, _) = (others.collect(), config.state_dir.clone());
-    let floor_bytes = config.lent_disk_floor_mib.map(|mib| mib.saturating_mul(1 << 20));
+    let floor_bytes = config.disk_floor_bytes();
     thread::Builder::new().name("headroom-space".into()).spawn(move || {
         enter_idle_io_class();
         let paths = others.into_iter().filter(|path| !is_remote(path)).chain([state_dir]);
@@ -256,12 +256,7 @@ impl Watcher {
 
 impl<'a> FileSystem<'a> {
     fn of(path: &'a Path, floor_bytes: Option<u64>) -> Option<Self> {
-        let found = statvfs(path).ok()?;
-        let bytes = |blocks: u64| blocks.saturating_mul(found.fragment_size());
-        let size = Space { bytes: bytes(found.blocks()), inodes: found.files() };
-        let free =
-            Space { bytes: bytes(found.blocks_available()), inodes: found.files_available() };
-        Some(Self { path, free, floor: size.floor(floor_bytes) })
+        free_and_floor(path, floor_bytes).map(|(free, floor)| Self { path, free, floor })
     }
 
     const fn shortfall(&self) -> Space {
@@ -278,15 +273,7 @@ fn size(bytes: u64) -> String {
 
 /// Deletes what a task has left in its sandbox, except for its output.
 fn empty(sandbox: &Path) {
-    let is_output = |name: &str| {
-        let (stream, number) = name.split_once('.').unwrap_or((name, "0"));
-        STREAMS.contains(&stream) && number.parse::<u32>().is_ok()
-    };
-    for entry in fs::read_dir(sandbox).into_iter().flatten().flatten() {
-        if !entry.file_name().to_str().is_some_and(is_output)
-            && let Err(error) = remove_tree(&entry.path())
-        {
-            warn!("cannot delete {}: {error}", entry.path().display());
-        }
+    if let Err(error) = remove_scratch(sandbox, &[], remove_tree) {
+        warn!("cannot empty {}: {error}", sandbox.display());
     }
 }

@@ -127,7 +127,14 @@ mod tests {
     fn waits(overlap: Overlap, running: &[Listed]) -> Option<bool> {
         let (project, service) = ("shop".into(), "db".into());
         let shared_volumes = vec!["certs".into()];
-        let instance = &Instance { project, service, number: 1, overlap, shared_volumes };
+        let instance = &Instance {
+            project,
+            service,
+            number: 1,
+            overlap,
+            shared_volumes,
+            ..Instance::default()
+        };
         let volumes = vec!["shop_data".into(), "certs".into()];
         let (framework, task) = ("f2", "shop-db-1");
         let starting = Starting { instance, framework, task, volumes, writes_host_paths: false };

@@ -1,0 +1,38 @@
+//! The variables that the processes of a job get (docs/reference/task-environment.md).
+
+use crate::containers::{ContainerSpec, local_proof};
+use headroom_client::discovery::Allocators;
+use headroom_proto::jobs::{JOB_ADDRESS_VARIABLE, JOB_TOKEN_VARIABLE, JOB_VARIABLE};
+use headroom_server::users;
+use nix::unistd::geteuid;
+
+/// `secret`: as in `JobContext`.
+pub(super) fn add(spec: &mut ContainerSpec, secret: &str, allocators: &Allocators) {
+    // An image has an environment of its own.
+    let Some(job) = spec.job.as_ref().filter(|_| spec.docker.is_none()) else { return };
+    let env = &mut spec.env;
+    // These replace what it has inherited from a job that has submitted it.
+    env.insert(JOB_VARIABLE.to_owned(), job.number.to_string());
+    env.insert(JOB_ADDRESS_VARIABLE.to_owned(), allocators.to_string());
+    env.insert("HEADROOM_TASK_CPUS".to_owned(), spec.request_cpus.to_string());
+    env.remove(JOB_TOKEN_VARIABLE);
+    if let Some(trust) = allocators.trust().filter(|_| !secret.is_empty()) {
+        env.insert(JOB_TOKEN_VARIABLE.to_owned(), format!("{}.{secret}", trust.cluster()));
+    }
+    // `--here` brings the environment of its own machine, and may use all CPUs that are lent.
+    if env.contains_key(local_proof::VARIABLE) {
+        return;
+    }
+    let user = spec.user.clone().unwrap_or_else(|| users::name_of(geteuid().as_raw()));
+    let threads = spec.limit_cpus.unwrap_or(spec.request_cpus).ceil().max(1.0).to_string();
+    let defaults = [
+        ("USER", &*user),
+        ("LOGNAME", &user),
+        ("LANG", "C.UTF-8"),
+        ("PYTHONUNBUFFERED", "1"),
+        ("OMP_NUM_THREADS", &threads),
+    ];
+    for (name, value) in defaults {
+        env.entry(name.to_owned()).or_insert_with(|| value.to_owned());
+    }
+}
