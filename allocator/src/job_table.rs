@@ -20,6 +20,7 @@ mod control;
 mod entry;
 mod events;
 mod health;
+mod launch_context;
 mod lifecycle;
 mod overview;
 mod resolve;
@@ -51,6 +52,7 @@ use storage::Key;
 pub struct Submission {
     pub owner: String,
     pub outputs: Vec<String>,
+    pub inputs: Vec<String>,
     /// As in `FrameworkInfo`.
     pub request_id: u64,
     pub lines: Arc<[String]>,
@@ -84,6 +86,7 @@ pub struct JobTable {
     changed: BTreeSet<u64>,
     events: Vec<EventRecord>,
     retention: retention::Retention,
+    credentials: launch_context::Credentials,
 }
 
 impl JobTable {
@@ -100,6 +103,7 @@ impl JobTable {
     /// Takes the effects of one command, and adds the records that follow from them.
     pub fn observe(&mut self, state: &State, effects: &mut Vec<Effect>, now_ms: u64) {
         effects.iter().for_each(|effect| self.apply(state, effect, now_ms));
+        effects.iter_mut().for_each(|effect| self.add_context(effect));
         self.submission = None;
         if self.is_read_only {
             return self.withhold_acknowledgements(effects);

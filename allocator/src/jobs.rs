@@ -32,6 +32,7 @@ mod session;
 mod snapshot;
 mod task_exit;
 pub(crate) mod task_updates;
+mod used_volumes;
 mod variables;
 pub(crate) mod why;
 

@@ -117,7 +117,8 @@ pub(crate) async fn lead(
     let is_new = records.is_empty() && socket.reaches_others() && !config.open;
     machine.restore(Time::ZERO, records.iter().cloned()).map_err(RegistryError::from)?;
     let job_table = JobTable::restore(machine.state(), &records, own_user(), now_ms());
-    let tables = (history, job_table.map_err(RegistryError::from)?);
+    let cluster_key = socket.tls.authority().cluster().clone();
+    let tables = (history, job_table.map_err(RegistryError::from)?.with_cluster_key(cluster_key));
     drop(records);
     let (key, access) = (socket.key(), &machine.state().access);
     // An operator has given the former key up.

@@ -8,6 +8,7 @@ mod commands;
 mod credentials;
 mod delegated;
 mod exec;
+mod job_credentials;
 mod launches;
 mod methods;
 pub(crate) mod middleware;
@@ -57,12 +58,13 @@ pub(crate) struct Settings {
     driver: Driver,
     socket: Arc<Socket>,
     refusals: Refusals,
+    job_keys: job_credentials::KeysInUse,
 }
 
 impl Settings {
     pub(crate) fn new(docker_socket: PathBuf, driver: Driver, socket: Arc<Socket>) -> Self {
         let (sessions, refusals) = Default::default();
-        Self { sessions, docker_socket, driver, socket, refusals }
+        Self { sessions, docker_socket, driver, socket, refusals, job_keys: Default::default() }
     }
 
     /// Whether everybody who reaches the allocator is an operator.

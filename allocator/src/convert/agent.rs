@@ -259,6 +259,7 @@ fn report_in(report: v1::Report) -> Result<AgentReport, Wrong> {
         reclaims: node.reclaims,
         lending_reason: cut(node.lending_reason),
         refusing_work: cut(node.refusing_work),
+        refuses_results: node.refuses_results,
         joint_forecast: amounts::usage_in(
             "report.node.joint_forecast",
             node.joint_forecast.as_ref(),

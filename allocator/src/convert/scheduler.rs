@@ -73,7 +73,14 @@ pub(crate) fn framework_in(
 
 const fn capabilities_of(info: &v1::FrameworkInfo) -> Capabilities {
     let v1::FrameworkInfo { gpu_resources, region_aware, partition_aware, .. } = *info;
-    Capabilities { gpu_resources, region_aware, partition_aware, task_killing: true }
+    let leaves_results = !info.outputs.is_empty();
+    Capabilities {
+        gpu_resources,
+        region_aware,
+        partition_aware,
+        task_killing: true,
+        leaves_results,
+    }
 }
 
 /// A user's jobs are in one queue. Services are not: one that has crashed must not wait for its owner's batch work.

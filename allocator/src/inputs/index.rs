@@ -8,9 +8,9 @@ use std::{
 };
 use thiserror::Error;
 
-const MAX_BYTES_PER_USER: u64 = 8 << 30;
+const MAX_BYTES_PER_USER: u64 = 64 << 30;
 /// A file counts as at least so much, which bounds their number to 32,768 for a user.
-const LEAST_BYTES: u64 = 256 << 10;
+const LEAST_BYTES: u64 = MAX_BYTES_PER_USER / 32_768;
 /// How long a file stays that no job names.
 const UNUSED_FOR: Duration = Duration::from_secs(3_600);
 

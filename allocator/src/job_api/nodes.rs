@@ -2,8 +2,9 @@
 
 use super::JobService;
 use crate::{
+    agents::Directory,
     config::Partition,
-    convert::{Wrong, amounts::amounts_out, wrong},
+    convert::{Wrong, amounts::amounts_out, at_most, wrong},
     rights::{Rights, RightsError},
 };
 use headroom_allocator_core::{agent_status::Standing, ids::AgentId, machine::State};
@@ -13,6 +14,7 @@ use tonic::Status;
 
 /// Maximum number of nodes that one call waits for at once.
 const MAX_OPEN_PROBES: usize = 128;
+const MAX_OTHER_DIRECTORIES: usize = 4;
 const MAX_PATH_BYTES: usize = 4_096;
 const MARKER_DIGITS: usize = 32;
 
@@ -47,6 +49,7 @@ fn nodes(state: &State) -> Vec<(AgentId, v1::JobNode)> {
             lends_only: agent.lends_only,
             held_cpus: agent.held.amounts.cpus() + agent.lent.cpus(),
             directory: None,
+            other_directories: Vec::new(),
         };
         (agent.id, node)
     });
@@ -57,19 +60,22 @@ impl JobService {
     pub(super) async fn list_nodes(
         &self,
         rights: &Rights,
-        v1::ListJobNodesRequest { login, directory }: v1::ListJobNodesRequest,
+        v1::ListJobNodesRequest { login, directory, other_directories }: v1::ListJobNodesRequest,
     ) -> Result<v1::ListJobNodesResponse, Status> {
         let user = rights.default_user(login).await;
         let mut nodes = self.driver.peek(|machine, _| nodes(machine.state())).await?;
         if let Some(directory) = directory {
-            check(&directory)?;
+            at_most("other_directories", other_directories.len(), MAX_OTHER_DIRECTORIES)?;
+            let directories = [vec![directory], other_directories].concat();
+            directories.iter().try_for_each(check)?;
             rights.may_run_as(&user).await.map_err(RightsError::from)?;
-            let probe = v1::ProbeDirectory {
+            let probes = directories.into_iter().map(|directory| v1::ProbeDirectory {
                 request_id: 0,
                 user: user.clone(),
                 directory: Some(directory),
-            };
-            self.probe(&mut nodes, &probe).await;
+                confined: rights.principal.named().is_some(),
+            });
+            self.probe(&mut nodes, &probes.collect::<Vec<_>>()).await;
         }
         let mut nodes: Vec<_> = nodes.into_iter().map(|(_, node)| node).collect();
         nodes.sort_by(|one, other| one.hostname.cmp(&other.hostname));
@@ -78,21 +84,40 @@ impl JobService {
             None => nodes.iter().any(|node| node.lends_only),
         };
         let role = rights.some_role().pop().unwrap_or_default();
-        Ok(v1::ListJobNodesResponse { nodes, user, role, is_lent_default })
+        Ok(v1::ListJobNodesResponse { nodes, user, role, is_lent_default, reserves_numbers: true })
     }
 
-    async fn probe(&self, nodes: &mut [(AgentId, v1::JobNode)], probe: &v1::ProbeDirectory) {
+    async fn probe(&self, nodes: &mut [(AgentId, v1::JobNode)], probes: &[v1::ProbeDirectory]) {
         let (mut open, mut next) = (JoinSet::new(), 0);
         loop {
             while open.len() < MAX_OPEN_PROBES
                 && let Some(&(agent, _)) = nodes.get(next)
             {
-                let (at, directory, probe) = (next, self.directory.clone(), probe.clone());
-                open.spawn(async move { (at, directory.probe(agent, probe).await) });
+                let answers = probe_node(self.directory.clone(), agent, probes.to_vec());
+                open.spawn(async move { (next, answers.await) });
                 next += 1;
             }
-            let Some(Ok((at, access))) = open.join_next().await else { return };
-            nodes[at].1.directory = access;
+            let Some(Ok((at, answers))) = open.join_next().await else { return };
+            let mut answers = answers.into_iter();
+            nodes[at].1.directory = answers.next();
+            nodes[at].1.other_directories = answers.collect();
         }
     }
+}
+
+/// Stops at the first probe without an answer, or if the node cannot work in the first directory.
+async fn probe_node(
+    agents: Directory,
+    agent: AgentId,
+    probes: Vec<v1::ProbeDirectory>,
+) -> Vec<v1::DirectoryAccess> {
+    let mut answers = Vec::new();
+    for probe in probes {
+        let Some(answer) = agents.probe(agent, probe).await else { break };
+        answers.push(answer);
+        if !answers[0].problem.is_empty() {
+            break;
+        }
+    }
+    answers
 }

@@ -114,6 +114,9 @@ pub(super) fn finished(framework: FrameworkId, status: &TaskStatus, now_ms: u64)
         cpu_seconds: container.cpu_seconds,
         peak_memory_mib: container.peak_memory_mib,
         memory_kills: container.memory_kills,
+        results_expire_ms: container.results_kept_s.map(|kept_s| {
+            status_time_ms(status, now_ms).saturating_add(kept_s.saturating_mul(1_000))
+        }),
         ..TaskAttempt::default()
     }
 }

@@ -89,7 +89,9 @@ impl Entry {
     pub(super) fn describe(&mut self, info: &FrameworkInfo) -> bool {
         self.stored.description.clone_from(&info.job);
         let (framework, job) = description::decode(&info.job).ok().unzip();
-        self.stored.inputs = job.iter().flat_map(Job::inputs).map(str::to_owned).collect();
+        if let Some(job) = &job {
+            self.stored.inputs = job.inputs().map(str::to_owned).collect();
+        }
         let record = &mut self.stored.record;
         record.priority = framework.map_or(0, |framework| framework.priority);
         let before = (record.user.clone(), record.principal.clone());

@@ -6,6 +6,7 @@ use headroom_proto::{
     events as kinds,
     v1::{EventRecord, JobKind, JobRecord, JobState, Reason, TaskAttempt},
 };
+use headroom_server::redaction::redact_urls;
 use std::collections::BTreeSet;
 
 /// Later ones are dropped.
@@ -32,7 +33,8 @@ fn with_attempt(event: EventRecord, attempt: &TaskAttempt) -> EventRecord {
     let TaskAttempt { task_id, hostname, message, exit_code, .. } = attempt.clone();
     // The text has the exit code already.
     let is_plain = exit_code.is_some() && attempt.reason() == Reason::CommandFailed;
-    let detail = if is_plain && attempt.memory_kills == 0 { String::new() } else { message };
+    let detail =
+        if is_plain && attempt.memory_kills == 0 { String::new() } else { redact_urls(&message) };
     let text =
         if hostname.is_empty() { event.text } else { format!("{} on {hostname}", event.text) };
     EventRecord { text, task_id, hostname, detail, ..event }
@@ -133,7 +135,7 @@ impl JobTable {
         let (task_id, hostname) = (ended.task.name.to_string(), ended.hostname.clone());
         self.emit(Some(EventRecord {
             text: format!("task {task_id} of {} was preempted on {hostname}", job.name),
-            detail: ended.status.message.clone(),
+            detail: redact_urls(&ended.status.message),
             task_id,
             hostname,
             ..event(&job, kinds::TASK_PREEMPTED, "", now_ms)

@@ -68,7 +68,12 @@ impl JobTable {
             return;
         }
         let mut is_unsaved = entry.describe(info);
-        if let Some(Submission { owner, outputs, request_id, lines, retried: None }) = submission {
+        if let Some(Submission { owner, outputs, inputs, request_id, lines, retried: None }) =
+            submission
+        {
+            if info.job.is_empty() {
+                entry.stored.inputs = inputs;
+            }
             (entry.stored.record.owner, entry.stored.record.outputs) = (owner, outputs);
             (entry.stored.request_id, is_unsaved) = (request_id, true);
             self.set_lines(number, lines);
@@ -79,9 +84,10 @@ impl JobTable {
 
     fn create(&mut self, name: &str, info: &FrameworkInfo, now_ms: u64) -> u64 {
         self.last_number += 1;
+        let job = description::decode(&info.job).map(|(_, job)| job);
+        let reserved_numbers = job.as_ref().map_or(0, |job| job.reserved_numbers);
         // For a job of an earlier release, which has no submission.
-        let submitter = description::decode(&info.job).map(|(_, job)| job.submitter);
-        let owner = match submitter {
+        let owner = match job.map(|job| job.submitter) {
             _ if !info.principal.is_empty() => info.principal.clone(),
             Ok(submitter) if !submitter.is_empty() => submitter,
             Err(_) if !info.user.is_empty() => info.user.clone(),
@@ -91,6 +97,7 @@ impl JobTable {
         entry.stored.record =
             JobRecord { number, name, owner, submitted_ms: now_ms, ..JobRecord::default() };
         self.jobs.insert(number, entry);
+        self.last_number += u64::from(reserved_numbers);
         self.unsaved.insert(Key::Counter);
         number
     }
@@ -286,6 +293,11 @@ impl JobTable {
             return;
         };
         result::decide(entry);
+        if entry.stored.description.is_empty() {
+            // Only its client could have started it again.
+            entry.stored.inputs.clear();
+        }
+        self.credentials.revoke(number);
         entry.stored.record.finished_ms = Some(now_ms);
         self.live.remove(&number);
         self.cancelling.remove(&number);

@@ -136,7 +136,13 @@ impl JobTable {
     ) -> ListJobsResponse {
         let search = request.search.to_lowercase();
         let below = if request.page == 0 { u64::MAX } else { request.page };
-        let named: BTreeSet<_> = request.numbers.iter().copied().collect();
+        let preceding =
+            |number| self.jobs.range(..=number).next_back().filter(|_| request.or_preceding);
+        let named: BTreeSet<_> = request
+            .numbers
+            .iter()
+            .map(|number| *preceding(*number).map_or(number, |(own, _)| own))
+            .collect();
         let numbers: Box<dyn DoubleEndedIterator<Item = &u64>> = match request.all {
             _ if !named.is_empty() => Box::new(named.range(..below)),
             true => Box::new(self.jobs.range(..below).map(|(number, _)| number)),

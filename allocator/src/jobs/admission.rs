@@ -19,13 +19,16 @@ use headroom_allocator_core::{
     ids::FrameworkId,
 };
 use headroom_client::with_resources;
+use headroom_jobs::array::MAX_TASKS;
 use headroom_proto::v1;
+use headroom_server::inputs::InputId;
 use prost::Message as _;
 use std::{collections::BTreeSet, sync::Arc};
 use tonic::Status;
 
 /// Maximum number of tasks in a job.
 pub(crate) const MAX_JOB_TASKS: usize = 100;
+const MAX_INPUTS: usize = 128;
 const MAX_OUTPUTS: usize = 64;
 const MAX_OUTPUT_BYTES: usize = 512;
 
@@ -42,10 +45,11 @@ pub(crate) async fn admit(
     rights: &Rights,
     framework: Option<v1::FrameworkInfo>,
 ) -> Result<Admitted, Status> {
-    let v1::FrameworkInfo { login, user, outputs, request_id, .. } =
+    let v1::FrameworkInfo { login, user, outputs, inputs, request_id, .. } =
         &framework.clone().unwrap_or_default();
     let viewer = rights.viewer(if login.is_empty() { user } else { login });
     check_outputs(outputs)?;
+    check_inputs(inputs)?;
     // It names the queue, so callers must not choose it.
     let framework = framework.map(|info| v1::FrameworkInfo { login: viewer.name.clone(), ..info });
     let (id, mut info) = framework_in(framework)?;
@@ -64,7 +68,8 @@ pub(crate) async fn admit(
         info.job = description::encode(&framework);
     }
     let (owner, outputs, request_id) = (viewer.name, outputs.clone(), *request_id);
-    let submission = Submission { owner, outputs, request_id, ..Submission::default() };
+    let submission =
+        Submission { owner, outputs, request_id, inputs: inputs.clone(), ..Submission::default() };
     Ok(Admitted { framework: (id, info), submission, session })
 }
 
@@ -81,6 +86,14 @@ pub(crate) async fn check_retry(
     let (framework, job) = description::decode(&info.job)?;
     let info = super::framework::for_core(framework, &job, &info)?;
     missing_right(&rights.settings, &info).await.map(Status::permission_denied).map_or(Ok(()), Err)
+}
+
+fn check_inputs(inputs: &[String]) -> Result<(), Wrong> {
+    at_most("framework.inputs", inputs.len(), MAX_INPUTS)?;
+    match inputs.iter().position(|uri| !matches!(InputId::of_uri(uri), Some(Ok(_)))) {
+        Some(at) => Err(wrong(format_args!("framework.inputs[{at}]"), "is not from PutInput")),
+        None => Ok(()),
+    }
 }
 
 fn check_outputs(outputs: &[String]) -> Result<(), Wrong> {
@@ -148,6 +161,7 @@ pub(crate) async fn compare(
 
 fn check(job: &v1::Job) -> Result<(), Wrong> {
     at_most("framework.job.tasks", job.tasks.len(), MAX_JOB_TASKS)?;
+    at_most("framework.job.reserved_numbers", job.reserved_numbers as usize, MAX_TASKS)?;
     if array::sole(job).is_none() {
         at_most("framework.job.tasks", array::size(job), array::MAX_SPREAD_TASKS)?;
     }

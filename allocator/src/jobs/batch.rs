@@ -66,6 +66,7 @@ fn update_of(one: BatchTaskStatus, batch: &TaskStatus, container: &ContainerStat
                     container_id,
                     cpu_seconds,
                     peak_memory_mib,
+                    results_kept_s: container.results_kept_s,
                     ..Default::default()
                 },
             )

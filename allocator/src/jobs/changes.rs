@@ -79,13 +79,14 @@ fn renew(
     let fresh = array::sole(&job).filter(|_| before.is_none() && job.starts_at_once);
     if let Some(mut array) = fresh.and_then(Array::of) {
         (0..array.count()).for_each(|position| array.queue(position, false));
-        let v1::Job { earlier, submitter, is_paused, .. } = job;
+        let v1::Job { earlier, submitter, is_paused, reserved_numbers, .. } = job;
         let tasks = vec![array.description()];
         return Ok(v1::Job {
             tasks,
             earlier,
             submitter,
             is_paused,
+            reserved_numbers,
             starts_at_once: true,
             ..v1::Job::default()
         });

@@ -126,6 +126,7 @@ fn inherit(one: &mut JobTask, former: Option<&JobTask>, serves: bool) {
     let is_planned = (&former.schedule, &former.time_zone) == (&one.schedule, &one.time_zone);
     one.next_ms = former.next_ms.filter(|next_ms| is_planned || *next_ms == 0);
     one.has_own_volumes |= former.has_own_volumes;
+    one.used_volumes.clone_from(&former.used_volumes);
     let is_changed = is_changed(former, one);
     if let (Some(new), Some(old), false) = (docker_mut(one), docker(former), is_changed) {
         new.image_id.clone_from(&old.image_id);

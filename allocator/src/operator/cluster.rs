@@ -363,6 +363,14 @@ fn warnings(state: &State, trouble: Option<String>) -> Vec<String> {
         )
     });
     first_of(&mut warnings, refusing, "agents accept no new tasks");
+    let full = state
+        .agents
+        .iter()
+        .filter(|agent| agent.report.refuses_results && agent.report.refusing_work.is_empty());
+    let full = full.map(|agent| {
+        format!("node {} takes no tasks with results: its disk is nearly full", agent.node.hostname)
+    });
+    first_of(&mut warnings, full, "nodes take no tasks with results");
     let set_aside = state.agents.iter().filter_map(|agent| {
         let (id, host, why) = (agent.id, &agent.node.hostname, agent.set_aside()?);
         Some(format!("agent {id} on {host} accepts no new tasks: {why}"))

@@ -30,6 +30,7 @@ impl OperatorService {
             }
             Some(Action::Unpack(_)) => (Thing::Task(&task), "copied files to a task"),
             Some(Action::Pack(_)) => (Thing::Output(&task), "copied files of a task"),
+            Some(Action::Delete(_)) => (Thing::Task(&task), "deleted a file of a task"),
             Some(Action::IsFolder(_)) => (Thing::Output(&task), "looked for a folder of a task"),
             None => return Err(wrong("start.action", "is missing").into()),
         };

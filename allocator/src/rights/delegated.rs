@@ -40,7 +40,7 @@ impl Settings {
         }
         let (access, rules) = (self.driver.access(), self.socket.rules.rules());
         let owner = if principal.is_empty() {
-            complete(local_user(submitter).await, &access, &rules)
+            complete(Principal::User(local_user(submitter).await), &access, &rules)
         } else {
             let revoked = || Named { name: principal.to_owned(), ..Named::default() };
             Principal::Named(Arc::new(by_name(principal, &access, &rules).unwrap_or_else(revoked)))
@@ -59,9 +59,9 @@ impl Settings {
 }
 
 /// A user who was deleted gets the number that no account can have.
-async fn local_user(name: &str) -> Principal {
+pub(super) async fn local_user(name: &str) -> User {
     let (name, wanted) = (name.to_owned(), name.to_owned());
     // The database of users may be slow.
     let uid = spawn_blocking(move || users::uid_of(&wanted)).await.ok().flatten();
-    Principal::User(User { uid: uid.unwrap_or(u32::MAX), name, ..User::default() })
+    User { uid: uid.unwrap_or(u32::MAX), name, ..User::default() }
 }

@@ -35,7 +35,9 @@ const WRONG_SECRET: Duration = Duration::from_secs(1);
 
 /// Puts the middleware before all services.
 pub(crate) fn guard(services: Router, settings: Settings) -> Router {
-    let guarded = services.layer(from_fn_with_state(Arc::new(settings), enter));
+    let settings = Arc::new(settings);
+    tokio::spawn(super::job_credentials::close_expired(Arc::downgrade(&settings)));
+    let guarded = services.layer(from_fn_with_state(settings, enter));
     guarded.layer(from_fn(read_short_ones))
 }
 
@@ -123,9 +125,16 @@ async fn recognised(
     need: Need,
 ) -> Result<Rights, Denied> {
     let (access, rules) = (settings.driver.access(), settings.socket.rules.rules());
-    let recognised = recognise(peer, headers, &access, &rules, now_s()).await?;
+    let mut recognised = recognise(peer, headers, &access, &rules, now_s()).await?;
+    if recognised.principal == Principal::Nobody
+        && let Some(job) = settings.recognise_job(peer).await
+    {
+        recognised = job;
+    }
     let Recognised { mut principal, mut who, has_proved, is_lasting, local_user } = recognised;
-    if let Principal::User(user) = &mut principal {
+    if let Principal::User(user) = &mut principal
+        && peer.caller().is_on_this_machine()
+    {
         user.launcher = settings.launcher(peer.caller().confinement().await).await;
         if let Some(launcher) = user.launcher.as_ref().filter(|named| !named.name.is_empty()) {
             who = format!("{who} (a task of {})", launcher.name);

@@ -1,7 +1,7 @@
 //! What only a running container tells of a service: its image, and whether it keeps data on its node.
 
 use super::JobController;
-use crate::jobs::{placement, task_updates};
+use crate::jobs::{placement, task_updates, used_volumes};
 use headroom_allocator_core::command::MAX_FRAMEWORK_INFO_BYTES;
 use headroom_proto::v1::ContainerStatus;
 
@@ -26,6 +26,11 @@ impl JobController {
         }
         self.has_changed |= one.has_own_volumes != container.has_own_volumes;
         one.has_own_volumes = container.has_own_volumes;
+        let used = used_volumes::of_running(one);
+        if is_current && has_space && one.used_volumes != used {
+            one.used_volumes = used;
+            self.has_changed = true;
+        }
         self.stay_with_volumes(at);
     }
 

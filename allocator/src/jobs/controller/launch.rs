@@ -3,7 +3,7 @@
 use super::JobController;
 use crate::{
     convert::{Wrong, event::offer_out, scheduler as wire},
-    jobs::{cron, placement, snapshot::Place},
+    jobs::{cron, placement, snapshot::Place, used_volumes},
 };
 use headroom_allocator_core::{command::Command, effect::OfferMade, request::Nodes};
 use headroom_client::take;
@@ -173,7 +173,13 @@ impl JobController {
         due.retain(|at| {
             let is_right = self.nodes(*at).is_none_or(|nodes| nodes.include(&offer.hostname));
             let task = is_right.then(|| placement::launch(&self.job.tasks[*at], &mut offer));
-            let Some(task) = task.flatten() else { return true };
+            let Some(mut task) = task.flatten() else { return true };
+            if let Some(v1::Container { kind: Some(v1::container::Kind::Docker(docker)), .. }) =
+                &mut task.container
+                && let Some(instance) = &mut docker.instance
+            {
+                instance.used_volumes = used_volumes::required(&self.job, &self.job.tasks[*at]);
+            }
             tasks.push(task);
             self.place(*at, made);
             false

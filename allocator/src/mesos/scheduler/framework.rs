@@ -101,6 +101,7 @@ pub(super) fn framework_in(
             region_aware: can(info, Capability::RegionAware),
             partition_aware: can(info, Capability::PartitionAware),
             task_killing: can(info, Capability::TaskKillingState),
+            leaves_results: false,
         },
         constraints: constraints.collect::<Result<_, String>>()?,
         minimums: minimums.collect::<Result<_, String>>()?,

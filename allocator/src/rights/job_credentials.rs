@@ -1,0 +1,104 @@
+//! The rights of a task that calls from another machine with its job's credential (`job_table/launch_context`).
+//!
+//! Root on the task's node can read that credential. So it never makes an operator, and a job that runs as root gets
+//! no rights by it.
+
+use super::{
+    Settings,
+    authentication::{Recognised, by_name, complete},
+    delegated::local_user,
+    own_user,
+};
+use headroom_allocator_core::{
+    access::{ALL, Grant},
+    authorize::{Named, Principal, User},
+};
+use headroom_server::connections::Peer;
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    time::Duration,
+};
+use tokio::time::sleep;
+
+/// How long a stream may outlast the credential that has opened it.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The fingerprints that connections have proved: at most one for each live job.
+#[derive(Debug, Default)]
+pub(super) struct KeysInUse(Mutex<BTreeSet<String>>);
+
+impl KeysInUse {
+    fn lock(&self) -> MutexGuard<'_, BTreeSet<String>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// What a job that runs as `user` may do, of what its owner may.
+fn narrow(owner: Grant, user: String) -> Grant {
+    Grant {
+        operator: false,
+        docker: false,
+        viewer: owner.viewer || owner.operator,
+        users: Vec::from_iter((owner.operator || owner.covers_user(&user)).then_some(user)),
+        roles: if owner.operator { vec![ALL.to_owned()] } else { owner.roles },
+    }
+}
+
+impl Settings {
+    /// `None`: the peer's key is not that of a live job with rights.
+    pub(super) async fn recognise_job(&self, peer: &Peer) -> Option<Recognised> {
+        let fingerprint = peer.caller().key()?;
+        let wanted = fingerprint.to_owned();
+        let job =
+            self.driver.peek_jobs(move |_, jobs| jobs.proved_by(&wanted).cloned()).await.ok()??;
+        let user = User { is_task: true, ..local_user(&job.user).await };
+        if job.user.is_empty() || user.uid == 0 {
+            return None;
+        }
+        let access = self.driver.access();
+        let rules = self.socket.rules.rules();
+        let principal = if !job.principal.is_empty() {
+            let grant = narrow(by_name(&job.principal, &access, &rules)?.grant, job.user);
+            Principal::Named(Arc::new(Named { name: job.principal, grant, acls: None }))
+        } else if job.owner == job.user || job.owner == own_user() {
+            complete(Principal::User(user), &access, &rules)
+        } else {
+            return None;
+        };
+        peer.rests_on(fingerprint);
+        self.job_keys.lock().insert(fingerprint.to_owned());
+        Some(Recognised {
+            who: format!("{} (job {})", job.owner, job.number),
+            has_proved: false,
+            is_lasting: true,
+            local_user: principal.own_user().map(|user| user.name.clone()),
+            principal,
+        })
+    }
+}
+
+/// Closes the connections of jobs that have finished, or whose owners were revoked, until the allocator stops.
+pub(super) async fn close_expired(settings: Weak<Settings>) {
+    loop {
+        sleep(CHECK_INTERVAL).await;
+        let Some(settings) = settings.upgrade() else { return };
+        let mut keys = Vec::from_iter(settings.job_keys.lock().iter().cloned());
+        if keys.is_empty() {
+            continue;
+        }
+        let access = settings.driver.access();
+        let rules = settings.socket.rules.rules();
+        let expired = settings.driver.peek_jobs(move |_, jobs| {
+            let is_revoked =
+                |name: &str| !name.is_empty() && by_name(name, &access, &rules).is_none();
+            keys.retain(|key| jobs.proved_by(key).is_none_or(|job| is_revoked(&job.principal)));
+            keys
+        });
+        let Ok(expired) = expired.await else { return };
+        for key in &expired {
+            settings.job_keys.lock().remove(key);
+        }
+        settings.socket.table.close_those_of(&expired);
+    }
+}
