@@ -162,7 +162,7 @@ async fn send(client: &Client, task: (&str, &str), from: &str, to: &str) -> Resu
     }
 }
 
-async fn finish(exec: ExecStream, out: impl io::Write) -> Result<(), Failure> {
+pub(crate) async fn finish(exec: ExecStream, out: impl io::Write) -> Result<(), Failure> {
     let mut text = Vec::new();
     if exec.finish(out, &mut text).await? == exit::OK {
         return Ok(());

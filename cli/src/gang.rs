@@ -4,6 +4,7 @@
 pub(crate) mod args;
 mod detached;
 mod foreground;
+mod own_ip;
 
 use self::args::GangArgs;
 use self::foreground::GangRun;
@@ -31,10 +32,11 @@ pub(crate) async fn gang(
     plan.ports = plan.ports.max(1);
     let client = retry::connect(address, args.task.timeout, output).await?;
     plan.choose_user(&args.task, &client).await?;
+    plan.read_input()?;
+    plan.store_inputs(&client, args.max_restarts > 0, output).await?;
     if args.detach {
         return detached::run(plan, args, &client, output).await;
     }
-    plan.read_input()?;
     if output.is_joined() {
         plan.join_outputs();
     }

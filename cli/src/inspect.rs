@@ -159,7 +159,7 @@ fn fields(target: &Target) -> [(&'static str, String); 13] {
         ),
         ("task", task.unwrap_or_default()),
         ("command", job.command.clone()),
-        ("outputs", job.outputs.join(", ")),
+        ("outputs", job.outputs.join(", ") + &expiry(target).unwrap_or_default()),
         ("owner", job.owner.clone()),
         ("runs as", if job.user == job.owner { String::new() } else { job.user.clone() }),
         ("role", if job.role == "*" { String::new() } else { job.role.clone() }),
@@ -168,6 +168,21 @@ fn fields(target: &Target) -> [(&'static str, String); 13] {
         ("started", time(job.started_ms)),
         ("finished", time(job.finished_ms)),
     ]
+}
+
+/// Until when the results stay on their nodes. Of several tasks, none has exited before the job's start.
+fn expiry(target: &Target) -> Option<String> {
+    let until_ms = match &target.task {
+        Some(task) => task.attempts.last()?.results_expire_ms?,
+        None => {
+            let last = target.job.last_attempt.as_ref()?;
+            target
+                .job
+                .started_ms?
+                .saturating_add(last.results_expire_ms?.saturating_sub(last.finished_ms?))
+        }
+    };
+    Some(format!(" (kept until {})", duration::local_time(until_ms)))
 }
 
 const COLUMNS: [Column; 8] = [

@@ -19,11 +19,14 @@ mod placement;
 pub(crate) mod plan;
 pub(crate) mod queued;
 pub(crate) mod signal_forwarding;
-mod stored_inputs;
+pub(crate) mod stored_inputs;
 pub(crate) mod task_run;
 mod unread_input;
 pub(crate) mod upload;
 pub(crate) mod user;
+mod virtual_env;
+
+use std::path::Path;
 
 use serde_json::json;
 use tokio::sync::watch;
@@ -35,7 +38,7 @@ use self::task_run::TaskRun;
 use crate::client::Client;
 use crate::exit;
 use crate::failure::Failure;
-use crate::job::fetch;
+use crate::job::results;
 use crate::output::{self, Output};
 use crate::retry;
 use crate::signals::Signals;
@@ -59,9 +62,14 @@ async fn complete(
     if !args.detach && !args.is_queued() && output.is_joined() {
         plan.join_outputs();
     }
+    plan.store_inputs(
+        client,
+        args.runs_many_times() || args.restart || args.retries.is_some(),
+        output,
+    )
+    .await?;
     if args.starts_again() {
         default_size::size(plan, args, client).await;
-        plan.store_inputs(client, args.runs_many_times()).await?;
         plan.start_again(args.restart, args.retries.unwrap_or_default());
     }
     Ok(())
@@ -77,6 +85,12 @@ pub(crate) async fn run(
     let lines = args.each_line.as_deref().map(lines::read).transpose()?;
     let client = retry::connect(address, args.task.timeout, output).await?;
     complete(&mut plan, args, &client, output).await?;
+    if (args.detach || args.is_queued())
+        && !output.json
+        && let Some(hint) = virtual_env::hint(&args.task, &plan.uploads, exit::OK)
+    {
+        output::note(format_args!("headroom: {hint}"));
+    }
     let code = match args.is_queued() {
         true => queued::run(plan, args, lines.unwrap_or_default(), &client, output).await?,
         false => attend(plan, args, &client, output).await?,
@@ -94,9 +108,22 @@ async fn fetch_outputs(
     paths: &[String],
     client: &Client,
 ) -> RunOutcome {
-    let missing = fetch::copy(client, task, paths, ".".as_ref()).await;
-    missing.iter().for_each(|why| output::note(format_args!("headroom: {why}")));
-    if missing.is_empty() { ending } else { ending.without_all_output() }
+    let mut is_whole = true;
+    for path in paths {
+        let is_partial = ending.code != exit::OK && Path::new(path).exists();
+        let target = if is_partial { results::partial(path.as_ref()) } else { path.into() };
+        let note = match results::copy(client, task, path, &target).await {
+            Ok(()) if !is_partial => continue,
+            Ok(()) => format!(
+                "it is unchanged, because the task has failed; the task's is in {}",
+                target.display()
+            ),
+            Err(why) => why.to_string(),
+        };
+        is_whole = false;
+        output::note(format_args!("headroom: {path}: {note}"));
+    }
+    if is_whole { ending } else { ending.without_all_output() }
 }
 
 /// Runs the task, and stays until it has ended or is detached.
@@ -131,7 +158,15 @@ async fn attend(
     }
     let mut ending = ended?;
     if ending.hint.is_none() && task_run.has_failed(&ending) {
-        ending.hint = missing_files::hint(&args.task, &plan.uploads).map(Into::into);
+        let hints = [
+            missing_files::hint(&args.task, &plan.uploads),
+            virtual_env::hint(&args.task, &plan.uploads, ending.code),
+        ];
+        ending.hint = hints
+            .into_iter()
+            .flatten()
+            .reduce(|one, other| format!("{one}; {other}"))
+            .map(Into::into);
     }
     let task = (plan.task_id.as_str(), task_run.framework().id());
     if !args.detach && !running_id.borrow().is_empty() {

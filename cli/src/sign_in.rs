@@ -6,6 +6,7 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 use headroom_client::Allocators;
+use headroom_proto::jobs::{JOB_ADDRESS_VARIABLE, JOB_TOKEN_VARIABLE};
 use headroom_tls::{
     Fingerprint, Key, Membership, MembershipError, Trust, fingerprint_of_certificate,
 };
@@ -37,7 +38,7 @@ pub(crate) fn make_directory() -> io::Result<PathBuf> {
 pub(crate) fn resolve(given: Option<Allocators>) -> Result<Allocators, Failure> {
     let usage = |error: &dyn Display| Failure::Usage(error.to_string());
     if let Some(trust) = by_token()? {
-        return Ok(given.unwrap_or_default().trusting(Some(trust)));
+        return Ok(given.or_else(of_this_job).unwrap_or_default().trusting(Some(trust)));
     }
     let directory = directory();
     let membership = match Membership::load(&directory) {
@@ -49,7 +50,12 @@ pub(crate) fn resolve(given: Option<Allocators>) -> Result<Allocators, Failure> 
         }
         loaded => loaded.map_err(|error| usage(&error))?,
     };
-    let Some(membership) = membership else { return Ok(given.unwrap_or_default()) };
+    let Some(membership) = membership else {
+        let is_meant = |own: &Allocators| {
+            given.as_ref().is_none_or(|given| given.to_string() == own.to_string())
+        };
+        return Ok(of_this_job().filter(is_meant).or(given).unwrap_or_default());
+    };
     let known: Allocators = membership.allocators.parse().map_err(|error: String| usage(&error))?;
     let is_known = |given: &Allocators| {
         given.to_string() == known.to_string()
@@ -61,6 +67,16 @@ pub(crate) fn resolve(given: Option<Allocators>) -> Result<Allocators, Failure> 
     };
     let trust = membership.trust(&directory).map_err(|error| usage(&error))?;
     Ok(allocators.trusting(Some(trust)))
+}
+
+/// The allocators of the job that this process runs in, with its credential if it has one.
+fn of_this_job() -> Option<Allocators> {
+    let allocators: Allocators = std::env::var(JOB_ADDRESS_VARIABLE).ok()?.parse().ok()?;
+    let trust = std::env::var(JOB_TOKEN_VARIABLE).ok().and_then(|token| {
+        let (cluster, secret) = token.split_once('.')?;
+        Trust::new(cluster.parse().ok()?, Key::of_secret(secret).ok()?).ok()
+    });
+    Some(allocators.trusting(trust))
 }
 
 /// As Mesos' credential files have it.

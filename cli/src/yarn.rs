@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use clap::{Args, Subcommand};
+use headroom_agent::containers::local_proof;
 use headroom_client::Allocators;
 use headroom_hadoop::{Directory, Notice, Running, Settings, Status, YarnError, YarnStatus};
 use serde_json::json;
@@ -133,6 +134,10 @@ async fn start(
         port: args.port,
         user: default_user(client).await?,
         hostname: hostname.to_string_lossy().into_owned(),
+        // YARN works with this machine's files, so its tasks must not be isolated from them.
+        variables: Vec::from_iter(
+            local_proof::own().map(|proof| (local_proof::VARIABLE.to_owned(), proof)),
+        ),
     };
     let say = |notice: Notice| {
         let text = || paint(format!("headroom: {notice}"), Tone::Faint, output.color);

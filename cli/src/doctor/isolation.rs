@@ -18,6 +18,14 @@ pub(super) fn isolation(config: &Config) -> Option<Finding> {
             "start Linux 5.12 or later, or set isolation = \"off\"",
         ));
     }
+    let problems = config.path_problems();
+    if !problems.is_empty() {
+        return Some(Finding::new("isolation", problems.join("; ")).or(
+            false,
+            "isolated tasks may lack these paths",
+            "check them in agent.toml",
+        ));
+    }
     let abi = landlock_abi();
     Some(Finding::new("isolation", format!("namespaces, Landlock ABI {abi}")).or(
         abi >= LANDLOCK_ABI_SOCKET_FILES,

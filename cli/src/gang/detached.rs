@@ -15,7 +15,6 @@ pub(super) async fn run(
     client: &Client,
     output: Output,
 ) -> Result<u8, Failure> {
-    plan.store_inputs(client, false).await?;
     let job = plan.start_again(false, 0);
     let (terms, max_restarts) = (Some(args.terms()), args.max_restarts);
     job.gang = Some(JobGang { terms, max_restarts, ..JobGang::default() });

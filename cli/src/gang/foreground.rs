@@ -15,6 +15,7 @@ use serde_json::json;
 use tokio::sync::watch;
 
 use super::args::GangArgs;
+use super::own_ip::own_ip;
 use crate::failure::Failure;
 use crate::log_reader::OutputSink;
 use crate::run::event_writer::EventWriter;
@@ -23,9 +24,9 @@ use crate::run::foreground::{Foreground, Wake, at};
 use crate::run::outcome;
 use crate::run::outcome::RunOutcome;
 use crate::run::plan::{MAX_PLACEMENTS, Plan};
+use crate::run::stored_inputs;
 use crate::run::task_run::has_output;
-use crate::run::upload::server::Uploads;
-use crate::run::upload::{Upload, own_ip};
+use crate::run::upload::Upload;
 use crate::{exit, state};
 
 /// A gang from its first subscription to its end.
@@ -41,7 +42,6 @@ pub(super) struct GangRun<'a> {
     followed: BTreeSet<String>,
     /// The tasks that get signals.
     pub(super) running: watch::Sender<BTreeSet<String>>,
-    uploads: Option<Uploads>,
     pmi: Option<PmiServer>,
 }
 
@@ -145,7 +145,6 @@ impl<'a> GangRun<'a> {
             foreground,
             followed: BTreeSet::new(),
             running: watch::Sender::default(),
-            uploads: None,
             pmi: None,
         }
     }
@@ -247,8 +246,10 @@ impl<'a> GangRun<'a> {
         let Some(Placement { offers, layout, task_ids: ids }) = self.gang.start() else {
             return Ok(());
         };
-        let action = "cannot serve the tasks' files";
-        let files = self.serve(&layout).await.map_err(|source| Failure::Io { action, source })?;
+        self.serve_pmi(&layout)
+            .await
+            .map_err(|source| Failure::Io { action: "cannot serve PMI", source })?;
+        let files = self.store_hostfile(&layout).await?;
         let mut tasks = BTreeMap::<String, Vec<TaskInfo>>::new();
         for (rank, member) in layout.members.iter().enumerate() {
             let mut task = self.plan.task_with(member.resources.clone(), &files);
@@ -273,22 +274,23 @@ impl<'a> GangRun<'a> {
         Ok(())
     }
 
-    /// Serves the uploaded files, the hostfile and what MPI programs ask for, until this command
-    /// ends or the gang starts again. Returns the address of the files.
-    async fn serve(&mut self, layout: &Layout) -> io::Result<Vec<Uri>> {
-        let mut files = self.plan.uploads.clone();
-        if self.args.hostfile {
-            files.push(Upload::of_text("hostfile", layout.hostfile()));
+    async fn store_hostfile(&self, layout: &Layout) -> Result<Vec<Uri>, Failure> {
+        if !self.args.hostfile {
+            return Ok(Vec::new());
         }
+        let file = Upload::of_input("hostfile", layout.hostfile().as_bytes());
+        let file =
+            file.map_err(|source| Failure::Io { action: "cannot write the hostfile", source })?;
+        stored_inputs::store(&[file.readable()], self.framework.client()).await
+    }
+
+    /// Serves what MPI programs ask for, until this command exits or the gang starts again.
+    async fn serve_pmi(&mut self, layout: &Layout) -> io::Result<()> {
         let allocator = self.framework.client().address().place();
         let node = layout.farthest();
         let pmi = PmiServer::serve(own_ip(node, &allocator).await?, layout.members.len()).await?;
         self.pmi = Some(pmi);
-        if files.is_empty() {
-            return Ok(Vec::new());
-        }
-        let uploads = Uploads::serve(&files, node, &allocator).await?;
-        Ok(self.uploads.insert(uploads).uris().to_vec())
+        Ok(())
     }
 
     async fn abort(&mut self, Abort { rank, exit_code }: Abort) -> Result<(), Failure> {

@@ -1,15 +1,18 @@
 //! `headroom job fetch`: brings the result files of a job's tasks back from their nodes.
 
-use std::fs;
-use std::path::{Component, Path, PathBuf};
+use std::io;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
-use headroom_proto::v1::{TaskAttempt, TaskRecord};
+use headroom_proto::v1::{TaskRecord, TaskState, exec_start::Action};
 use serde_json::json;
 use tokio::task::JoinSet;
 
+use super::fetched::FetchedFolder;
+use super::results::{self, sandbox_path};
 use crate::client::Client;
 use crate::cp;
+use crate::exec_stream::ExecStream;
 use crate::failure::Failure;
 use crate::job_client::{self, TaskPages};
 use crate::output::{self, Output};
@@ -26,7 +29,8 @@ Examples:
   headroom job fetch sweep                        what --output named, to sweep/1/, sweep/2/ ...
   headroom job fetch sweep-7 . --output core      another file of one task
 
-The exit code is 1 if a result is missing; all others are copied.")]
+The exit code is 1 if a result is missing or its task has not succeeded; all others are copied. What
+such a task has left gets the ending .partial. Results of an earlier job move to a hidden directory.")]
 pub(super) struct FetchArgs {
     /// A job, by name or number, or one of its tasks
     #[arg(value_name = "JOB")]
@@ -38,18 +42,19 @@ pub(super) struct FetchArgs {
     /// File or directory in each task's sandbox; can be repeated [default: those of `run --output`]
     #[arg(short, long = "output", value_name = "PATH", value_parser = sandbox_path)]
     outputs: Vec<String>,
+    /// Delete each result on its node once it is on this machine's disk
+    #[arg(long)]
+    delete: bool,
 }
 
-/// A path that stays inside a sandbox, and inside the folder that it is copied to.
-pub(crate) fn sandbox_path(text: &str) -> Result<String, String> {
-    let path: PathBuf =
-        Path::new(text).components().filter(|step| *step != Component::CurDir).collect();
-    let is_inside = path.components().all(|step| matches!(step, Component::Normal(_)));
-    match path.to_str().filter(|path| is_inside && !path.is_empty()) {
-        Some(path) => Ok(path.to_owned()),
-        None => Err("name a file or folder relative to the task's working directory, without `..`"
-            .to_owned()),
-    }
+/// What is done for each task.
+#[derive(Clone)]
+struct Transfer {
+    client: Client,
+    paths: Vec<String>,
+    /// The user has named files of one task, such as its core dump, so they need not be results.
+    takes_any_exit: bool,
+    deletes: bool,
 }
 
 pub(super) async fn fetch(
@@ -66,20 +71,67 @@ pub(super) async fn fetch(
         )));
     }
     let folder = args.folder.clone().unwrap_or_else(|| target.name().into());
-    let (mut pages, mut copies) = (TaskPages::new(target.selector(), &[]), JoinSet::new());
-    let mut results = Vec::new();
-    while let Some(tasks) = pages.next(client).await? {
-        for task in tasks {
-            if copies.len() >= CONCURRENCY {
-                results.extend(copies.join_next().await.and_then(Result::ok));
-            }
+    let transfer = Transfer {
+        client: client.clone(),
+        // The allocator has stored them as their client sent them.
+        paths: paths
+            .iter()
+            .map(|path| sandbox_path(path))
+            .collect::<Result<_, _>>()
+            .map_err(Failure::Usage)?,
+        takes_any_exit: target.task.is_some() && !args.outputs.is_empty(),
+        deletes: args.delete,
+    };
+    let mut pages = TaskPages::new(target.selector(), &[]);
+    let mut tasks = Vec::new();
+    while let Some(page) = pages.next(client).await? {
+        tasks.extend(page.into_iter().map(|task| {
             let name = task.index.map_or(task.task_id.clone(), |index| index.to_string());
-            let to = if target.task.is_some() { folder.clone() } else { folder.join(name) };
-            copies.spawn(of_task(client.clone(), task, paths.clone(), to));
+            (if target.task.is_some() { PathBuf::new() } else { name.into() }, task)
+        }));
+    }
+    // One task's files go into a named directory as `cp` would put them there.
+    if target.task.is_none() || args.folder.is_none() {
+        let prepared = prepare(
+            FetchedFolder::open(&folder, &target.job),
+            &tasks,
+            &transfer.paths,
+            args.folder.is_none(),
+        );
+        prepared.map_err(|source| Failure::Io {
+            action: "cannot prepare the folder for the results",
+            source,
+        })?;
+    }
+    let mut copies = JoinSet::new();
+    let mut results = Vec::new();
+    for (dir, task) in tasks {
+        if copies.len() >= CONCURRENCY {
+            results.extend(copies.join_next().await.and_then(Result::ok));
         }
+        copies.spawn(transfer.clone().run(task, folder.join(dir)));
     }
     results.extend(copies.join_all().await);
     report(&target.job.name, &folder, &results, output)
+}
+
+/// `is_exclusive`: the folder is named after the job, so nothing of another one belongs there.
+fn prepare(
+    mut folder: FetchedFolder,
+    tasks: &[(PathBuf, TaskRecord)],
+    paths: &[String],
+    is_exclusive: bool,
+) -> io::Result<()> {
+    for (dir, task) in tasks {
+        paths.iter().try_for_each(|path| folder.claim(dir, path, task.attempts.last()))?;
+    }
+    if is_exclusive {
+        folder.clear_other_jobs()?;
+    }
+    if let Some(earlier) = folder.save()? {
+        output::note(format_args!("headroom: moved earlier results to {}", earlier.display()));
+    }
+    Ok(())
 }
 
 /// `results`: what is missing of each task.
@@ -104,51 +156,46 @@ fn report(
     }
 }
 
-/// Returns a sentence for each result that is missing.
-async fn of_task(client: Client, task: TaskRecord, paths: Vec<String>, to: PathBuf) -> Vec<String> {
-    let TaskRecord { task_id, .. } = &task;
-    match task.attempts.last().filter(|attempt| attempt.has_sandbox()) {
-        Some(attempt @ TaskAttempt { finished_ms: Some(_), .. }) => {
-            let missing = copy(&client, (task_id, &attempt.framework_id), &paths, &to).await;
-            missing
-                .into_iter()
-                .map(|why| format!("{task_id} on {}: {why}", attempt.hostname))
-                .collect()
+impl Transfer {
+    /// Returns a sentence for each result that is missing.
+    async fn run(self, task: TaskRecord, to: PathBuf) -> Vec<String> {
+        let TaskRecord { task_id, .. } = &task;
+        let Some(attempt) =
+            task.attempts.last().filter(|it| it.has_sandbox() && it.finished_ms.is_some())
+        else {
+            return vec![format!("{task_id} has no results: it is {}", task.state().word())];
+        };
+        let is_result = attempt.state() == TaskState::Finished || self.takes_any_exit;
+        let mut missing = Vec::new();
+        for path in &self.paths {
+            let target = if is_result { to.join(path) } else { results::partial(&to.join(path)) };
+            let why = match self.copy((task_id, &attempt.framework_id), path, &target).await {
+                Ok(()) if is_result => continue,
+                Ok(()) => format!(
+                    "the task has not succeeded; what it has left is in {}",
+                    target.display()
+                ),
+                Err(why) if is_result => why.to_string(),
+                Err(why) => format!("{why}; the task has not succeeded"),
+            };
+            missing.push(format!("{task_id} on {}: {path}: {why}", attempt.hostname));
         }
-        _ => vec![format!("{task_id} has no results: it is {}", task.state().word())],
+        missing
     }
-}
 
-/// Copies paths of a task's sandbox to the same paths below `to`. Returns a sentence for each that is missing.
-pub(crate) async fn copy(
-    client: &Client,
-    task: (&str, &str),
-    paths: &[String],
-    to: &Path,
-) -> Vec<String> {
-    let mut missing = Vec::new();
-    for path in paths {
-        if let Err(why) = copy_one(client, task, path, to).await {
-            missing.push(format!("{path}: {why}"));
+    async fn copy(&self, task: (&str, &str), path: &str, target: &Path) -> Result<(), Failure> {
+        results::copy(&self.client, task, path, target).await?;
+        if !self.deletes {
+            return Ok(());
         }
+        let synced = std::fs::File::open(target).and_then(|copy| Ok(nix::unistd::syncfs(copy)?));
+        synced.map_err(|source| Failure::Io { action: "cannot write it", source })?;
+        cp::finish(
+            ExecStream::open(&self.client, task, Action::Delete(path.to_owned())).await?,
+            io::sink(),
+        )
+        .await
     }
-    missing
-}
-
-async fn copy_one(
-    client: &Client,
-    task: (&str, &str),
-    path: &str,
-    to: &Path,
-) -> Result<(), Failure> {
-    // The allocator has stored the path as its client sent it.
-    let target = to.join(sandbox_path(path).map_err(Failure::Usage)?);
-    let parent = target.parent().unwrap_or(to);
-    fs::create_dir_all(parent)
-        .map_err(|source| Failure::Io { action: "cannot create its folder", source })?;
-    // A folder that exists is merged. Anything else gets its name only when it is whole.
-    let place = if target.is_dir() { parent } else { &target };
-    cp::fetch(client, task, path, &place.to_string_lossy()).await
 }
 
 #[cfg(test)]

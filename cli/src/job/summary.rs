@@ -50,6 +50,7 @@ pub(crate) struct Attempt {
     finished_ms: Option<u64>,
     cpu_seconds: Option<f64>,
     peak_memory_mib: Option<f64>,
+    results_expire_ms: Option<u64>,
 }
 
 impl From<&JobRecord> for Summary {
@@ -85,6 +86,7 @@ impl From<TaskAttempt> for Attempt {
             message: it.message,
             exit_code: it.exit_code,
             signal: it.signal,
+            results_expire_ms: it.results_expire_ms,
             started_ms: it.started_ms,
             finished_ms: it.finished_ms,
             cpu_seconds: it.cpu_seconds,

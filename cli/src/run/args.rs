@@ -6,7 +6,7 @@ use crate::{
     duration,
     exec::session::Streams,
     exit,
-    job::fetch::sandbox_path,
+    job::results::sandbox_path,
 };
 use clap::Args;
 use headroom_allocator_core::names::name_error;
@@ -144,7 +144,8 @@ pub(crate) struct TaskArgs {
     #[arg(long, value_name = "N", default_value_t = 0, allow_negative_numbers = true, help_heading = SCHEDULING)]
     pub(super) priority: i16,
     /// Run on lent resources only; the task can be preempted
-    #[arg(long, help_heading = SCHEDULING)]
+    #[arg(long, env = "HEADROOM_REVOCABLE", hide_env_values = true, help_heading = SCHEDULING)]
+    #[arg(value_parser = clap::builder::FalseyValueParser::new())]
     pub(crate) revocable: bool,
     /// Run on this machine, in this directory and with this environment
     ///
@@ -157,19 +158,18 @@ pub(crate) struct TaskArgs {
     /// Pass on this shell's whole environment
     #[arg(long, help_heading = FILES)]
     pub(super) env_all: bool,
-    /// Upload a local file into the task's sandbox; can be repeated
+    /// Upload a local file, or a whole directory, into the task's sandbox; can be repeated
     ///
     /// It keeps its mode, and its name unless you write FILE:NAME. A command such as ./serve is uploaded
     /// automatically, unless --uri or --docker provides it, or it is in a virtual environment or below node_modules.
     #[arg(long = "upload", value_name = "FILE[:NAME]", help_heading = FILES)]
     pub(super) uploads: Vec<PathBuf>,
-    /// Upload this directory, except what .gitignore excludes, and run in it
+    /// Upload this directory, except what .gitignore excludes, and run in it; further ones become its subdirectories
     #[arg(long = "dir", value_name = "DIR", conflicts_with = "here", help_heading = FILES)]
-    pub(super) folder: Option<PathBuf>,
+    pub(super) folders: Vec<PathBuf>,
     /// Read standard input to its end, and pass it to the task
     ///
-    /// It is buffered in TMPDIR and sent as a file, by default up to 16 GiB (the agent's fetch_task_mib). In a gang,
-    /// each task reads all of it.
+    /// It is buffered in TMPDIR and sent as a file of up to 16 GiB. In a gang, each task reads all of it.
     #[arg(long, conflicts_with = "image", help_heading = FILES)]
     pub(super) stdin: bool,
     /// Fetch a file into the sandbox, and unpack it if it is an archive: http, https, or an absolute path on the

@@ -1,42 +1,160 @@
 //! Folders of this machine: those that are sent to a task, and those without which a program does not work.
 
-use std::fs::File;
+use std::collections::BTreeMap;
+use std::ffi::OsStr;
+use std::fs::{self, File, Metadata};
 use std::io::{self, BufWriter, Write as _};
-use std::path::Path;
+use std::os::unix::ffi::OsStrExt as _;
+use std::path::{Component, Path, PathBuf};
+use std::process::Command;
 
-use ignore::{Walk, WalkBuilder};
+use ignore::WalkBuilder;
 
 /// The archive's name in the sandbox.
 pub(super) const ARCHIVE: &str = ".headroom-folder.tar";
+/// Nobody misses these.
+const NOT_REPORTED: [&str; 2] = [".git", "__pycache__"];
+/// Maximum number of paths in a note.
+const MAX_NAMED: usize = 8;
 
-/// Packs what a checkout of the folder would have, and new files. Sockets and the like stay here.
-pub(super) fn pack(folder: &Path, into: &mut File) -> io::Result<()> {
-    let mut archive = tar::Builder::new(BufWriter::new(into));
-    archive.follow_symlinks(false);
-    for entry in walk(folder) {
-        let entry = entry.map_err(io::Error::other)?;
-        let Ok(name) = entry.path().strip_prefix(folder) else { continue };
-        let kind = entry.file_type();
-        let is_known =
-            kind.is_some_and(|kind| kind.is_file() || kind.is_dir() || kind.is_symlink());
-        if is_known && !name.as_os_str().is_empty() {
-            archive.append_path_with_name(entry.path(), name)?;
-        }
+/// The part of a folder that is sent. Sockets and the like stay here.
+#[derive(Debug)]
+pub(super) struct Folder {
+    pub(super) root: PathBuf,
+    /// Where the task finds it. Empty: it is the sandbox itself.
+    pub(super) name: PathBuf,
+    /// By relative path, the root's own empty one included.
+    entries: BTreeMap<PathBuf, Metadata>,
+}
+
+impl Folder {
+    pub(super) fn whole(root: &Path, name: &Path) -> io::Result<Self> {
+        Self::walk(root, name, |walk| walk.standard_filters(false))
     }
-    archive.into_inner()?.flush()
+
+    /// What a checkout of the folder would have, and new files.
+    pub(super) fn checkout(root: &Path, name: &Path) -> io::Result<Self> {
+        let mut folder = Self::walk(root, name, |walk| {
+            walk.hidden(false).require_git(false).parents(false).ignore(false).git_global(false);
+            walk.filter_entry(|entry| entry.file_name() != ".git")
+        })?;
+        // Git ignores no file that it tracks. Without Git or a repository there are none.
+        let mut git = Command::new("git");
+        git.args([
+            "-c",
+            "core.fsmonitor=",
+            "ls-files",
+            "-z",
+            "--cached",
+            "--ignored",
+            "--exclude-standard",
+        ]);
+        let tracked =
+            git.current_dir(root).output().map(|output| output.stdout).unwrap_or_default();
+        for path in tracked
+            .split(|byte| *byte == 0)
+            .flat_map(|path| Path::new(OsStr::from_bytes(path)).ancestors())
+        {
+            if let Ok(metadata) = fs::symlink_metadata(root.join(path)) {
+                folder.entries.entry(path.to_owned()).or_insert(metadata);
+            }
+        }
+        Ok(folder)
+    }
+
+    fn walk(
+        root: &Path,
+        name: &Path,
+        filter: fn(&mut WalkBuilder) -> &mut WalkBuilder,
+    ) -> io::Result<Self> {
+        let root = root.join(".").canonicalize()?;
+        let mut entries = BTreeMap::new();
+        for entry in filter(&mut WalkBuilder::new(&root)).build() {
+            let entry = entry.map_err(io::Error::other)?;
+            let metadata = entry.metadata().map_err(io::Error::other)?;
+            if metadata.is_file() || metadata.is_dir() || metadata.is_symlink() {
+                entries.extend(
+                    entry.path().strip_prefix(&root).map(|path| (path.to_owned(), metadata)),
+                );
+            }
+        }
+        Ok(Self { root, name: name.to_owned(), entries })
+    }
+
+    pub(super) fn bytes(&self) -> u64 {
+        self.entries.values().filter(|metadata| metadata.is_file()).map(Metadata::len).sum()
+    }
+
+    /// The virtual environments of Python in it, by their relative paths.
+    pub(super) fn virtual_envs(&self) -> impl Iterator<Item = &Path> {
+        self.entries
+            .keys()
+            .filter(|path| path.ends_with("pyvenv.cfg"))
+            .filter_map(|path| path.parent())
+    }
+
+    /// Drops the links in whose place other uploads go, and says what the task will lack in spite of those.
+    pub(super) fn combine_with(&mut self, is_uploaded: impl Fn(&Path) -> bool) -> Vec<String> {
+        self.entries
+            .retain(|path, metadata| !metadata.is_symlink() || !is_uploaded(&self.name.join(path)));
+        let mut left_out = Vec::new();
+        let mut links = Vec::new();
+        for (path, metadata) in &self.entries {
+            if metadata.is_dir() {
+                let children = fs::read_dir(self.root.join(path)).into_iter().flatten().flatten();
+                left_out.extend(
+                    children
+                        .map(|child| path.join(child.file_name()))
+                        .filter(|it| !self.entries.contains_key(it)),
+                );
+            } else if metadata.is_symlink()
+                && let Ok(target) = fs::read_link(self.root.join(path))
+                && leads_out(path, &target)
+            {
+                links.push(format!("{} -> {}", path.display(), target.display()));
+            }
+        }
+        left_out.retain(|path| {
+            !NOT_REPORTED.iter().any(|name| path.ends_with(name))
+                && !is_uploaded(&self.name.join(path))
+        });
+        left_out.sort();
+        let shown = |path: &PathBuf| {
+            format!("{}{}", path.display(), if self.root.join(path).is_dir() { "/" } else { "" })
+        };
+        let notes = [
+            ("leaves out", left_out.iter().map(shown).collect()),
+            ("has links that lead out of it:", links),
+        ];
+        let notes = notes.into_iter().filter(|(_, paths)| !paths.is_empty());
+        notes
+            .map(|(what, paths)| format!("{what} {}; --upload PATH:PATH sends one", list(&paths)))
+            .collect()
+    }
+
+    pub(super) fn pack(&self, into: &mut File) -> io::Result<()> {
+        let mut archive = tar::Builder::new(BufWriter::new(into));
+        archive.follow_symlinks(false);
+        for path in self.entries.keys().filter(|path| self.name.join(path) != Path::new("")) {
+            let added = archive.append_path_with_name(self.root.join(path), self.name.join(path));
+            added.map_err(|error| {
+                io::Error::new(error.kind(), format!("{}: {error}", path.display()))
+            })?;
+        }
+        archive.into_inner()?.flush()
+    }
 }
 
-/// The bytes of the files that [`pack`] takes.
-pub(super) fn size(folder: &Path) -> io::Result<u64> {
-    let sizes = walk(folder)
-        .map(|entry| entry?.metadata().map(|it| if it.is_file() { it.len() } else { 0 }));
-    sizes.sum::<Result<u64, _>>().map_err(io::Error::other)
+fn leads_out(link: &Path, target: &Path) -> bool {
+    let climbs = target.components().take_while(|step| *step == Component::ParentDir).count();
+    target.is_absolute() || climbs >= link.components().count()
 }
 
-fn walk(folder: &Path) -> Walk {
-    let mut walk = WalkBuilder::new(folder);
-    walk.hidden(false).require_git(false).parents(false).ignore(false).git_global(false);
-    walk.sort_by_file_name(Ord::cmp).filter_entry(|entry| entry.file_name() != ".git").build()
+fn list(paths: &[String]) -> String {
+    match paths.split_at(paths.len().min(MAX_NAMED)) {
+        (named, []) => named.join(", "),
+        (named, others) => format!("{} and {} more", named.join(", "), others.len()),
+    }
 }
 
 /// The absolute path of a command's program that works only where it is: in a virtual environment of
@@ -70,7 +188,9 @@ mod tests {
         fs::write(dir.path().join(".gitignore"), "target/\n*.o\n").expect("a file");
         symlink("src/a.c", dir.path().join("main")).expect("a link");
         let mut packed = tempfile::tempfile().expect("a file");
-        pack(dir.path(), &mut packed).expect("packed");
+        Folder::checkout(dir.path(), Path::new(""))
+            .and_then(|folder| folder.pack(&mut packed))
+            .expect("packed");
         io::Seek::rewind(&mut packed).expect("a file");
         let mut archive = tar::Archive::new(packed);
         let names = archive

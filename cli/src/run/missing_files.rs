@@ -10,7 +10,7 @@ const MAX_NAMED: usize = 3;
 
 /// How to send the files along, if there are any.
 pub(super) fn hint(args: &TaskArgs, uploads: &[Upload]) -> Option<String> {
-    if args.folder.is_some() {
+    if !args.folders.is_empty() {
         return None;
     }
     let words = args.command.iter().skip(usize::from(!args.is_in_image()));

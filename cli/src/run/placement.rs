@@ -1,15 +1,12 @@
 //! Finds a node for the task: requests resources, selects an offer, and explains why the task is
 //! waiting.
 
-use std::net::IpAddr;
-
 use headroom_client::{self as framework, ClientError};
-use headroom_proto::v1::{Offer, Reason, Resources, TaskStatus, Uri};
+use headroom_proto::v1::{Offer, Reason, Resources, TaskStatus};
 use serde_json::json;
 
 use super::plan::MAX_PLACEMENTS;
 use super::task_run::TaskRun;
-use super::upload::server::Uploads;
 use crate::failure::Failure;
 
 impl TaskRun<'_> {
@@ -48,25 +45,11 @@ impl TaskRun<'_> {
         self.launched = true;
         self.launch_taken = false;
         self.placements += 1;
-        let task = self.plan.task_with(resources, &self.serve_uploads(node_of(&offer)).await?);
+        let task = self.plan.task_with(resources, &[]);
         self.framework.accept(offer.offer_id, vec![task]).await?;
         self.launch_taken = true;
         self.request_resources(true).await?;
         Ok(self.framework.suppress().await?)
-    }
-
-    /// Serves the uploaded files until this run ends. Returns their address.
-    async fn serve_uploads(&mut self, node: &str) -> Result<Vec<Uri>, Failure> {
-        if self.plan.uploads.is_empty() {
-            return Ok(Vec::new());
-        }
-        let allocator = self.framework.client().address().place();
-        let uploads = Uploads::serve(&self.plan.uploads, node, &allocator).await;
-        let uploads = uploads.map_err(|source| Failure::Io {
-            action: "cannot serve the files to be sent",
-            source,
-        })?;
-        Ok(self.uploads.insert(uploads).uris().to_vec())
     }
 
     /// Tries again if the task can't have run: the offer had expired, or the launch never arrived.
@@ -79,10 +62,4 @@ impl TaskRun<'_> {
             && self.foreground.stops == 0
             && self.placements < MAX_PLACEMENTS
     }
-}
-
-/// Where a node is. Its name may mean this machine here, or nothing.
-fn node_of(offer: &Offer) -> &str {
-    let is_for_others = |address: IpAddr| !address.is_loopback();
-    if offer.address.parse().is_ok_and(is_for_others) { &offer.address } else { &offer.hostname }
 }

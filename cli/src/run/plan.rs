@@ -2,20 +2,25 @@
 
 use super::{
     args::{RunArgs, TaskArgs},
-    constraint, folder, lines, stored_inputs,
+    constraint,
+    folder::{self, Folder},
+    lines, stored_inputs,
     upload::{self, Upload},
     user::default_user,
+    virtual_env,
 };
 use crate::{
     amount::{self, Cpus, Memory},
     client::Client,
     duration,
     failure::Failure,
+    output::{self, Output},
+    table,
 };
 use headroom_agent::containers::local_proof;
 use headroom_client::with_resources;
 use headroom_proto::{
-    jobs::{NO_LIMIT_MIB, RUN_PREFIX, in_directory},
+    jobs::{JOB_TOKEN_VARIABLE, NO_LIMIT_MIB, RUN_PREFIX, in_directory},
     v1::{
         Command, Constraint, ConstraintGroup, FrameworkInfo, Job, JobTask, Resources, TaskInfo,
         Uri, Wanted,
@@ -51,16 +56,14 @@ pub(crate) struct Plan {
     pub(crate) uploads: Vec<Upload>,
     /// How long this command waits for an allocator that is away.
     pub(crate) away: Duration,
+    /// What the folders of `--dir` leave out.
+    omissions: Vec<String>,
     reads_input: bool,
     task: TaskInfo,
 }
 
 impl Plan {
     pub(crate) fn of(args: &RunArgs) -> Result<Self, Failure> {
-        if let Some(path) = args.task.folder.as_ref().filter(|_| args.starts_again()) {
-            // Before it is packed, which would take long.
-            folder::size(path).and_then(upload::check_storable).map_err(|it| unsent(path, &it))?;
-        }
         let mut plan = Self::of_task(args.name.as_deref(), args.detach, &args.task)?;
         plan.framework.outputs.clone_from(&args.outputs);
         if let Some(command) = plan.task.command.as_mut().filter(|_| args.each_line.is_some()) {
@@ -77,14 +80,19 @@ impl Plan {
         Ok(plan)
     }
 
-    /// Has the allocator keep the task's files, so that it can start without this command. `is_temporary`: its sandbox
-    /// keeps only what it has changed, and its results.
+    /// Has the allocator keep the task's files. `is_temporary`: its sandbox keeps only what it has changed, and its
+    /// results.
     pub(crate) async fn store_inputs(
         &mut self,
         client: &Client,
         is_temporary: bool,
+        output: Output,
     ) -> Result<(), Failure> {
-        let uris = stored_inputs::store(&std::mem::take(&mut self.uploads), client).await?;
+        for omission in self.omissions.iter().filter(|_| !output.json) {
+            output::note(format_args!("headroom: {}", table::clean(omission)));
+        }
+        let uris = stored_inputs::store(&self.uploads, client).await?;
+        self.framework.inputs = uris.iter().map(|uri| uri.value.clone()).collect();
         let keep = if is_temporary { self.framework.outputs.clone() } else { Vec::new() };
         let uris =
             uris.into_iter().map(|uri| Uri { temporary: is_temporary, keep: keep.clone(), ..uri });
@@ -123,7 +131,8 @@ impl Plan {
             priority: args.priority.into(),
             ..FrameworkInfo::default()
         };
-        let (uploads, argv) = uploads(args)?;
+        let (uploads, omissions) = named_uploads(args)?;
+        let (uploads, argv) = with_program(args, uploads)?;
         let command = Command {
             shell: String::new(),
             argv,
@@ -148,7 +157,7 @@ impl Plan {
             ..TaskInfo::default()
         };
         let (wanted, away, reads_input) = (args.resources(), args.away, args.stdin);
-        Ok(Plan { task_id, wanted, ports, framework, uploads, away, reads_input, task })
+        Ok(Plan { task_id, wanted, ports, framework, uploads, away, omissions, reads_input, task })
     }
 
     /// Without `--user`, takes a user that the caller may run tasks as.
@@ -201,8 +210,7 @@ impl Plan {
         Ok(())
     }
 
-    /// The task for the launch, with the resources and ports of an offer and the addresses of its
-    /// uploads.
+    /// The task for the launch, with the resources and ports of an offer and further files.
     pub(crate) fn task_with(&self, resources: Resources, uploads: &[Uri]) -> TaskInfo {
         let mut task = self.task.clone();
         if let Some(command) = &mut task.command {
@@ -221,21 +229,43 @@ impl Plan {
     pub(crate) fn start_again(&mut self, always: bool, retries: u32) -> &mut Job {
         let (task, wanted) = (Some(self.task.clone()), Some(self.want()));
         let tasks = vec![JobTask { task, wanted, always, retries, ..JobTask::default() }];
+        // The job names them itself.
+        self.framework.inputs.clear();
         self.framework.job.insert(Job { tasks, ..Job::default() })
     }
 }
 
-/// The uploaded files and the command's arguments, with the program's path in the sandbox.
-fn uploads(args: &TaskArgs) -> Result<(Vec<Upload>, Vec<String>), Failure> {
+/// Those of `--dir` and `--upload`, and notes about what the former leave out.
+fn named_uploads(args: &TaskArgs) -> Result<(Vec<Upload>, Vec<String>), Failure> {
     let one = |path: &PathBuf| Upload::of_flag(path).map_err(|error| unsent(path, &error));
     let mut uploads = args.uploads.iter().map(one).collect::<Result<Vec<_>, _>>()?;
-    if let Some(folder) = &args.folder {
-        uploads.insert(0, Upload::of_folder(folder).map_err(|error| unsent(folder, &error))?);
+    let mut omissions = Vec::new();
+    // Later uploads are unpacked over earlier ones.
+    for (position, path) in args.folders.iter().enumerate().rev() {
+        let name = path.file_name().filter(|_| position > 0).unwrap_or_default();
+        let mut folder =
+            Folder::checkout(path, name.as_ref()).map_err(|error| unsent(path, &error))?;
+        let notes = folder.combine_with(|path| uploads.iter().any(|upload| upload.is_at(path)));
+        omissions.extend(notes.iter().map(|note| format!("--dir {} {note}", path.display())));
+        uploads.insert(0, Upload::of_folder(&folder).map_err(|error| unsent(path, &error))?);
     }
+    Ok((uploads, omissions))
+}
+
+/// All uploads, and the command's arguments with the program's path in the sandbox.
+fn with_program(
+    args: &TaskArgs,
+    mut uploads: Vec<Upload>,
+) -> Result<(Vec<Upload>, Vec<String>), Failure> {
     let mut words = args.command.clone();
-    let brings_program = args.is_in_image() || !args.uris.is_empty() || args.folder.is_some();
+    let brings_program = args.is_in_image() || !args.uris.is_empty() || !args.folders.is_empty();
     let is_here = !brings_program && !args.here;
-    if let Some(program) = words.first_mut().filter(|_| is_here) {
+    let program = words.first().filter(|_| !args.is_in_image());
+    if let Some(uploaded) =
+        program.and_then(|program| virtual_env::uploaded_program(program, &uploads))
+    {
+        words.splice(..1, uploaded);
+    } else if let Some(program) = words.first_mut().filter(|_| is_here) {
         if let Some(place) = folder::in_its_tree(program) {
             *program = place;
         } else if let Some((upload, word)) = Upload::of_command(program) {
@@ -313,7 +343,9 @@ pub(super) fn of(args: &TaskArgs) -> BTreeMap<String, String> {
     // Others could not be passed on.
     let all =
         all.filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
-    let is_own = |name: &str| OF_SHELLS.contains(&name) || name.starts_with(FUNCTION);
+    let is_own = |name: &str| {
+        OF_SHELLS.contains(&name) || name.starts_with(FUNCTION) || name == JOB_TOKEN_VARIABLE
+    };
     all.filter(|(name, _)| !is_own(name)).chain(args.env.iter().cloned()).collect()
 }
 

@@ -1,4 +1,4 @@
-//! Sends files to the allocator, for tasks that start when this command has left.
+//! Sends files to the allocator, from which nodes fetch them. So nobody has to connect to this machine.
 
 use std::io::{self, Read as _, Seek as _};
 
@@ -17,7 +17,7 @@ use crate::failure::Failure;
 const MAX_QUEUED_CHUNKS: usize = 4;
 
 /// Returns the URIs by which tasks get the files. What the allocator has already is not sent again.
-pub(super) async fn store(uploads: &[Upload], client: &Client) -> Result<Vec<Uri>, Failure> {
+pub(crate) async fn store(uploads: &[Upload], client: &Client) -> Result<Vec<Uri>, Failure> {
     if uploads.is_empty() {
         return Ok(Vec::new());
     }
@@ -26,6 +26,10 @@ pub(super) async fn store(uploads: &[Upload], client: &Client) -> Result<Vec<Uri
         let stored = store_one(upload, &mut inputs).await.map_err(|status| {
             let message = match status.code() {
                 Code::Unimplemented => "the allocator stores no files; upgrade it".to_owned(),
+                Code::Unknown | Code::Unavailable | Code::Cancelled | Code::Internal => format!(
+                    "{upload}: the upload broke ({}); nothing was started, so repeat the command",
+                    status.message()
+                ),
                 _ => format!("{upload}: {}", status.message()),
             };
             Failure::Call { action: "cannot send the job's files", message }
@@ -36,7 +40,7 @@ pub(super) async fn store(uploads: &[Upload], client: &Client) -> Result<Vec<Uri
 }
 
 async fn store_one(upload: &Upload, inputs: &mut InputsClient<Channel>) -> Result<String, Status> {
-    let unreadable = |error: io::Error| Status::unknown(error.to_string());
+    let unreadable = |error: io::Error| Status::invalid_argument(error.to_string());
     let mut file = upload.open().map_err(unreadable)?;
     let size_bytes = file.metadata().map_err(unreadable)?.len();
     super::upload::check_storable(size_bytes).map_err(unreadable)?;
@@ -59,5 +63,9 @@ async fn store_one(upload: &Upload, inputs: &mut InputsClient<Channel>) -> Resul
         }
     });
     let uri = inputs.put_input(ReceiverStream::new(messages)).await?.into_inner().uri;
-    if uri.is_empty() { Err(Status::unknown("it has changed while it was sent")) } else { Ok(uri) }
+    if uri.is_empty() {
+        Err(Status::invalid_argument("it has changed while it was sent"))
+    } else {
+        Ok(uri)
+    }
 }

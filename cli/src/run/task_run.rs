@@ -15,7 +15,6 @@ use super::follow::{self, Followers};
 use super::foreground::{Foreground, Wake};
 use super::outcome::{self, RunOutcome};
 use super::plan::Plan;
-use super::upload::server::Uploads;
 use crate::failure::Failure;
 use crate::log_reader::OutputSink;
 use crate::state;
@@ -34,8 +33,6 @@ pub(crate) struct TaskRun<'a> {
     /// The uuid of the last update that was printed.
     pub(super) told: Vec<u8>,
     pub(super) foreground: Foreground<'a>,
-    /// The files that the task's node fetches from this process.
-    pub(super) uploads: Option<Uploads>,
     /// The error if this process's output is closed or full, so that the task's output has no
     /// reader.
     pub(super) unwritable: Option<io::Error>,
@@ -124,7 +121,6 @@ impl<'a> TaskRun<'a> {
             placements: 0,
             told: Vec::new(),
             foreground,
-            uploads: None,
             unwritable: None,
             running: watch::Sender::default(),
         }

@@ -1,77 +1,80 @@
 //! Files of this machine that a task gets.
 
-mod own_ip;
-mod request;
-pub(crate) mod server;
-
 use std::fmt;
 use std::fs::{self, File};
 use std::io;
 use std::os::fd::IntoRawFd as _;
-use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Component, Path, PathBuf};
 
 use headroom_proto::{jobs::MAX_INPUT_BYTES, v1::Uri};
-use uuid::Uuid;
 
-use super::folder;
+use super::folder::{self, Folder};
 use crate::amount;
-pub(crate) use own_ip::own_ip;
 
 const MAY_EXECUTE: u32 = 0o111;
 /// The permissions that a file keeps; special bits stay here.
 const PERMISSIONS: u32 = 0o777;
-/// The permissions of a file that exists nowhere yet.
-const READABLE: u32 = 0o644;
 
 /// A file to send.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Upload {
-    source: Source,
+    source: PathBuf,
     /// The path in the task's sandbox.
     name: String,
     /// Its permissions.
     mode: u32,
-    /// It is an archive, which the task finds unpacked.
-    is_packed: bool,
+    /// Set if it is an archive, which the task finds unpacked.
+    folder: Option<PackedFolder>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum Source {
-    /// A path on this machine.
-    File(PathBuf),
-    Text(String),
+struct PackedFolder {
+    root: PathBuf,
+    /// Relative to `root`.
+    virtual_envs: Vec<PathBuf>,
 }
 
 impl Upload {
-    /// A file that exists nowhere yet.
-    pub(crate) fn of_text(name: &str, text: String) -> Upload {
-        Upload { source: Source::Text(text), name: name.into(), mode: READABLE, is_packed: false }
-    }
-
     /// All that `input` has, as the file `name`.
     pub(crate) fn of_input(name: &str, mut input: impl io::Read) -> io::Result<Upload> {
         Upload::written(name, |file| io::copy(&mut input, file).map(drop))
     }
 
-    /// A folder, without what its `.gitignore` files name.
-    pub(super) fn of_folder(path: &Path) -> io::Result<Upload> {
-        let packed = Upload::written(folder::ARCHIVE, |file| folder::pack(path, file))?;
-        Ok(Upload { is_packed: true, ..packed })
+    pub(super) fn of_folder(folder: &Folder) -> io::Result<Upload> {
+        // Before it is packed, which would take long.
+        check_storable(folder.bytes())?;
+        let packed = Upload::written(&folder.name.to_string_lossy(), |file| folder.pack(file))?;
+        let virtual_envs = folder.virtual_envs().map(Path::to_owned).collect();
+        Ok(Upload {
+            folder: Some(PackedFolder { root: folder.root.clone(), virtual_envs }),
+            ..packed
+        })
+    }
+
+    /// Where the task finds a virtual environment of this machine, if this upload has it.
+    pub(super) fn path_in_sandbox(&self, virtual_env: &Path) -> Option<PathBuf> {
+        let folder = self.folder.as_ref()?;
+        let found =
+            folder.virtual_envs.iter().find(|path| folder.root.join(path) == virtual_env)?;
+        Some(Path::new(&self.name).join(found))
+    }
+
+    /// As the upload, for everybody to read.
+    pub(crate) fn readable(self) -> Upload {
+        Upload { mode: 0o644, ..self }
     }
 
     /// A file that exists as long as this process.
     fn written(name: &str, write: impl FnOnce(&mut File) -> io::Result<()>) -> io::Result<Upload> {
-        let path = std::env::temp_dir().join(format!("headroom-{}", Uuid::new_v4().simple()));
-        let mut file = File::options().write(true).create_new(true).mode(0o600).open(&path)?;
-        // Without its name, the file ends with this process, however that ends.
-        fs::remove_file(&path)?;
+        let mut file = tempfile::tempfile()?;
+        file.set_permissions(fs::Permissions::from_mode(0o600))?;
         write(&mut file)?;
         let path = format!("/proc/self/fd/{}", file.into_raw_fd());
         Upload::named(Path::new(&path), name.into())
     }
 
-    /// A file as `--upload` names it: `FILE` or `FILE:NAME`.
+    /// A file or folder as `--upload` names it: `FILE` or `FILE:NAME`.
     pub(crate) fn of_flag(flag: &Path) -> io::Result<Upload> {
         let renamed = flag.to_str().filter(|_| !flag.exists()).and_then(|it| it.rsplit_once(':'));
         let Some((file, name)) = renamed else { return Upload::of(flag) };
@@ -85,7 +88,8 @@ impl Upload {
 
     /// A file with its name on this machine, without its directory.
     pub(crate) fn of(path: &Path) -> io::Result<Upload> {
-        let name = path.file_name().ok_or(io::ErrorKind::IsADirectory)?;
+        // The content of `.` goes into the sandbox itself.
+        let name = path.file_name().unwrap_or_default();
         Upload::named(path, name.to_string_lossy().into_owned())
     }
 
@@ -93,7 +97,7 @@ impl Upload {
     /// sandbox.
     pub(crate) fn of_command(word: &str) -> Option<(Upload, String)> {
         let path = Path::new(word);
-        if !word.contains('/') || path.is_absolute() {
+        if !word.contains('/') || path.is_absolute() || path.is_dir() {
             return None;
         }
         let is_below = |step| matches!(step, Component::Normal(_) | Component::CurDir);
@@ -109,20 +113,20 @@ impl Upload {
     }
 
     /// Whether the task finds the file at this path, relative to its sandbox.
-    pub(super) fn is_at(&self, path: &str) -> bool {
-        let whole = |path: &str| -> PathBuf {
-            Path::new(path).components().filter(|step| *step != Component::CurDir).collect()
-        };
-        whole(path) == whole(&self.name)
+    pub(super) fn is_at(&self, path: impl AsRef<Path>) -> bool {
+        let path: PathBuf =
+            path.as_ref().components().filter(|step| *step != Component::CurDir).collect();
+        path.starts_with(&self.name)
     }
 
     /// How a task gets it from `value`.
     pub(super) fn uri(&self, value: String) -> Uri {
         Uri {
             value,
-            extract: Some(self.is_packed),
+            extract: Some(self.folder.is_some()),
             executable: self.mode & MAY_EXECUTE != 0,
-            output_file: self.name.clone(),
+            output_file: if self.folder.is_some() { folder::ARCHIVE } else { &self.name }
+                .to_owned(),
             mode: Some(self.mode),
             // Its address is a secret, and no news.
             quiet: true,
@@ -131,20 +135,19 @@ impl Upload {
     }
 
     pub(super) fn open(&self) -> io::Result<File> {
-        match &self.source {
-            Source::File(path) => File::open(path),
-            Source::Text(text) => Upload::of_input(&self.name, text.as_bytes())?.open(),
-        }
+        File::open(&self.source)
     }
 
     fn named(path: &Path, name: String) -> io::Result<Upload> {
         let found = fs::metadata(path)?;
+        if found.is_dir() {
+            return Upload::of_folder(&Folder::whole(path, name.as_ref())?);
+        }
         if !found.is_file() {
             return Err(io::Error::new(io::ErrorKind::InvalidInput, "it is not a regular file"));
         }
         let mode = found.permissions().mode() & PERMISSIONS;
-        let source = Source::File(std::path::absolute(path)?);
-        Ok(Upload { source, name, mode, is_packed: false })
+        Ok(Upload { source: std::path::absolute(path)?, name, mode, folder: None })
     }
 }
 
@@ -155,7 +158,7 @@ pub(super) fn check_storable(bytes: u64) -> io::Result<()> {
     }
     let [size, most] = [bytes, MAX_INPUT_BYTES].map(|it| amount::memory((it >> 20) as f64));
     Err(io::Error::other(format!(
-        "it has {size}, and a queued job can take {most}; leave files out with .gitignore, or use --uri"
+        "it has {size}, and a job can take {most}; leave files out with .gitignore, or use --uri"
     )))
 }
 
@@ -186,10 +189,10 @@ pub(super) fn distinct(
 
 impl fmt::Display for Upload {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match &self.source {
-            _ if self.is_packed => f.write_str("the folder"),
-            Source::File(path) => write!(f, "{}", path.display()),
-            Source::Text(_) => f.write_str(&self.name),
+        match &self.folder {
+            Some(folder) => write!(f, "{}", folder.root.display()),
+            None if self.source.starts_with("/proc/self/fd") => f.write_str(&self.name),
+            None => write!(f, "{}", self.source.display()),
         }
     }
 }

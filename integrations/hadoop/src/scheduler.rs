@@ -201,6 +201,13 @@ impl<'a> Scheduler<'a> {
             self.framework.revive().await?;
             self.is_offered = true;
         }
+        let lends_only = cluster
+            .agents
+            .iter()
+            .any(|agent| agent.hostname == self.settings.hostname && agent.lends_only);
+        // Such a node has nothing else for the ResourceManager.
+        let demand =
+            Demand { revocable: demand.revocable || lends_only && self.settings.lent, ..demand };
         let chosen = scaling::choose(demand, &self.offers, &self.settings.hostname);
         let Some((offer_id, size)) = chosen.map(|(offer, size)| (offer.offer_id.clone(), size))
         else {
@@ -215,7 +222,8 @@ impl<'a> Scheduler<'a> {
             classpath: self.running.classpath.clone(),
             user: self.settings.user.clone(),
         };
-        let task = daemon.task(&environment, size);
+        let mut task = daemon.task(&environment, size);
+        task.command.get_or_insert_default().environment.extend(self.settings.variables.clone());
         (self.say)(Notice::Launching {
             task_id: task.task_id.clone(),
             hostname: self.settings.hostname.clone(),

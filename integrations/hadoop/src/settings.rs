@@ -21,4 +21,6 @@ pub struct Settings {
     pub user: String,
     /// This machine's name among the nodes.
     pub hostname: String,
+    /// Further variables of the daemons' tasks.
+    pub variables: Vec<(String, String)>,
 }

@@ -21,6 +21,9 @@ pub(crate) fn explain(
     if !demand.least.fits_into(total) {
         return Err(YarnError::TooSmall(format!("{needs}, and {hostname} has {total}")));
     }
+    if !demand.revocable && agent.lends_only {
+        return Ok(format!("{needs}, and {hostname} only lends; start YARN with --lent"));
+    }
     if !demand.revocable {
         let free = total.minus(Size::of(agent.guaranteed.as_ref()));
         return Ok(format!("{needs}, and {hostname} has {free} free"));
