@@ -151,3 +151,44 @@ call 'printf "a\nb\n" | srun -n2 wc -l'
 call 'srun sh -c "echo out; echo err >&2"'
 call 'srun sh -c "kill -9 \$\$"'
 call 'srun no-such-program 2>&1 | sort; (exit ${PIPESTATUS[0]})'
+
+echo '# what a job sees'
+cat > sees.sh <<'END'
+#!/bin/bash
+umask; ulimit -Ss; ulimit -Sn; srun bash -c 'umask; ulimit -Sn; echo $((SLURM_TASK_PID == $$))'
+echo "$TMPDIR $HOSTNAME $ENVIRONMENT $SLURM_MEM_PER_CPU $SLURM_JOB_GID $((SLURM_TASK_PID == $$))"
+# Without the C library's own signals, from 32 on.
+grep -E '^Sig(Blk|Ign)' /proc/self/status | while read -r name mask; do echo "$name $((0x$mask & 0x7fffffff))"; done
+env | grep -oE '^SLURMD?_\w+' | LC_ALL=C sort
+END
+call '(umask 027; ulimit -Ss 9000 -Sn 900; unset TMPDIR; HOSTNAME=laptop sbatch -QW -o sees sees.sh); stat -c %a sees; cat sees'
+call '(ulimit -Ss 9000 -Sn 900; sbatch -QW --propagate=STACK -o some sees.sh); grep -x "9000*" some'
+call 'SBATCH_WAIT=1 sbatch -Q --wrap "exit 5"'
+call 'SLURM_OVERLAP=1 sbatch -QW --wrap "mkfifo pipe; srun cat pipe & srun sh -c \"echo met > pipe\"; wait" -o met; cat met'
+call '! SLURM_KILL_BAD_EXIT=1 srun -n2 sh -c "[ \$SLURM_PROCID = 1 ] && sleep 600" 2> /dev/null'
+cat > pbs.sh <<'END'
+#!/bin/sh
+#PBS -t 1-3 -l walltime=01:00:00,mem=1500mb
+echo "$((SLURM_JOB_ID < 1000)) $(squeue -h -j "$SLURM_JOB_ID" -o '%K %l' | grep "^$SLURM_ARRAY_TASK_ID ")"
+END
+submit L 'sbatch -W -o pbs-%j.out pbs.sh'
+call 'sort pbs-*.out'
+
+echo '# further columns and forms'
+submit M 'sbatch -t 5 --wrap "exec sleep 600"'
+submit N 'sbatch -d afterok:$M job.sh'
+finished "$L"
+await "squeue -h -t R | grep -w $M"
+call 'sacct -l -j $L | head -2'
+call 'sacct -DXP --units=G -j ${L}_1 -o ReqMem,MaxVMSize,AveRSS'
+call 'squeue --start'
+call 'squeue -j $M,$N -o "%E|%e" -S i | sed "s/:$M/:M/"'
+call 'scontrol update JobId=$N JobName=renamed TimeLimit=20'
+call 'scontrol show job $N | grep -oE "(JobName|JobState|TimeLimit|Command)=\S*"'
+call 'scontrol show job $M | grep -oE "EndTime=\S*"'
+call 'sinfo -Nl | tail -n +2'
+call 'sinfo -t idle'
+call 'scontrol show node node1 | grep -oE "(NodeName|CPUAlloc|CPUTot|RealMemory|State|Partitions)=\S*"'
+call 'scontrol show partition guaranteed | grep -oE "\b(PartitionName|Default|MaxTime|Nodes|State|TotalCPUs)=\S*"'
+call 'scontrol show node absent'
+scancel "$N" "$M"

@@ -7,8 +7,8 @@ use crate::{
 };
 use headroom_client::{Allocators, Client, ClientError};
 use headroom_proto::v1::{
-    ExecCommand, ExecInput, ExecStart, GetJobRequest, GetJobResponse, JobRecord, JobSelector,
-    ListJobNodesRequest, ListJobNodesResponse, ListJobTasksRequest, ListJobsRequest,
+    ExecCommand, ExecInput, ExecStart, GetJobRequest, GetJobResponse, JobKind, JobRecord,
+    JobSelector, ListJobNodesRequest, ListJobNodesResponse, ListJobTasksRequest, ListJobsRequest,
     ListJobsResponse, TaskRecord, exec_input::Input, exec_output::Output, exec_start::Action,
 };
 use nix::unistd::{Uid, User};
@@ -149,6 +149,32 @@ impl Cluster {
         self.map_jobs(filter, async |jobs| Ok(jobs)).await
     }
 
+    /// Replaces the numbers that arrays have reserved by the tasks that they stand for.
+    pub(crate) async fn resolve(&self, ids: Vec<JobId>) -> Result<Vec<JobId>, Error> {
+        let numbers: Vec<_> =
+            ids.iter().filter(|id| id.index.is_none()).map(|id| id.number).collect();
+        if numbers.is_empty() {
+            return Ok(ids);
+        }
+        let kinds = vec![JobKind::Array.into()];
+        let arrays = self
+            .jobs(ListJobsRequest {
+                all: true,
+                numbers,
+                or_preceding: true,
+                kinds,
+                ..Default::default()
+            })
+            .await?;
+        let task = |id: JobId| {
+            let array = arrays[..arrays.partition_point(|array| array.number < id.number)]
+                .last()
+                .filter(|_| id.index.is_none())?;
+            spec::Summary::of(array)?.task_numbers?.task(array.number, id.number)
+        };
+        Ok(ids.into_iter().map(|id| task(id).unwrap_or(id)).collect())
+    }
+
     /// Finished ones too. Unknown ones are left out.
     pub(crate) async fn jobs_by_id(&self, ids: &[JobId]) -> Result<Vec<JobRecord>, Error> {
         if ids.is_empty() {
@@ -196,7 +222,7 @@ impl Cluster {
     }
 
     pub(crate) async fn nodes(&self) -> Result<ListJobNodesResponse, Error> {
-        let request = ListJobNodesRequest { login: login(), directory: None };
+        let request = ListJobNodesRequest { login: login(), ..Default::default() };
         self.call(async |client| client.jobs().list_job_nodes(request.clone()).await).await
     }
 

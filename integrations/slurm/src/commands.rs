@@ -9,3 +9,4 @@ pub(crate) mod scontrol;
 pub(crate) mod sinfo;
 pub(crate) mod squeue;
 pub(crate) mod srun;
+mod variables;

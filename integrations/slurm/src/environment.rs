@@ -5,8 +5,11 @@ use std::{collections::BTreeMap, ffi::OsString};
 pub(crate) type Environment = BTreeMap<OsString, OsString>;
 
 /// The beginnings of variables that describe the job or task in which `sbatch` was called.
-const OF_PARENT_JOB: [&str; 26] = [
+const OF_PARENT_JOB: [&str; 29] = [
     "HEADROOM_GPU_",
+    "HEADROOM_HIDDEN_PATHS",
+    "HEADROOM_JOB",
+    "HEADROOM_WRITABLE_PATHS",
     "HEADROOM_SLURM_DIR",
     "HEADROOM_SLURM_STEP",
     "MESOS_",

@@ -60,3 +60,8 @@ pub(crate) fn print(text: &str) -> Result<(), Error> {
     let mut out = io::stdout().lock();
     out.write_all(text.as_bytes()).and_then(|()| out.flush()).map_err(Error::io("cannot write"))
 }
+
+/// Slurm's message for an option whose value cannot be used.
+pub(crate) fn invalid(name: &str, value: &str) -> Error {
+    Error::Usage(format!("Invalid --{name} specification: {value:?}"))
+}

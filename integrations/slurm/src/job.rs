@@ -29,6 +29,8 @@ pub(crate) enum State {
     Timeout,
     NodeFail,
     OutOfMemory,
+    /// An earlier start, in `sacct --duplicates`.
+    Requeued,
 }
 
 /// Long and short names, in the order of [`State`], and then those that Headroom never shows.
@@ -42,11 +44,11 @@ const STATES: [(&str, &str); 24] = [
     ("TIMEOUT", "TO"),
     ("NODE_FAIL", "NF"),
     ("OUT_OF_MEMORY", "OOM"),
+    ("REQUEUED", "RQ"),
     ("BOOT_FAIL", "BF"),
     ("CONFIGURING", "CF"),
     ("DEADLINE", "DL"),
     ("PREEMPTED", "PR"),
-    ("REQUEUED", "RQ"),
     ("REQUEUE_FED", "RF"),
     ("REQUEUE_HOLD", "RH"),
     ("RESIZING", "RS"),
@@ -102,7 +104,7 @@ pub(crate) struct Job {
 impl Job {
     /// `None`: it is no Slurm job.
     pub(crate) fn of(record: JobRecord) -> Option<Self> {
-        let summary = serde_json::from_str(record.labels.get(spec::LABEL)?).ok()?;
+        let summary = Summary::of(&record)?;
         Some(Self { record, summary, spec: None, is_doomed: false })
     }
 
@@ -201,6 +203,32 @@ impl Row {
 
     pub(crate) fn id(&self) -> JobId {
         JobId { number: self.job.record.number, index: self.index }
+    }
+
+    pub(crate) fn raw_id(&self) -> u64 {
+        self.id().raw(self.job.summary.task_numbers)
+    }
+
+    /// When it has finished, or will reach its time limit.
+    pub(crate) fn end_ms(&self) -> Option<u64> {
+        let limit_ms = u64::from(self.job.summary.time_limit_min) * 60_000;
+        self.finished_ms()
+            .or(self.started_ms().filter(|_| limit_ms > 0).map(|start_ms| start_ms + limit_ms))
+    }
+
+    /// What it still waits for, such as `afterok:7(unfulfilled)`.
+    pub(crate) fn dependencies(&self) -> String {
+        let waits = self.job.record.waits_for.iter().map(|job| {
+            let kinds = [
+                (job.or_started, "after"),
+                (job.except_success, "afternotok"),
+                (job.any_result, "afterany"),
+            ];
+            let kind =
+                kinds.into_iter().find(|(is_it, _)| *is_it).map_or("afterok", |(_, kind)| kind);
+            format!("{kind}:{}(unfulfilled)", job.number)
+        });
+        waits.reduce(|all, one| all + "," + &one).unwrap_or("(null)".into())
     }
 
     pub(crate) fn indices_text(&self) -> String {
@@ -348,6 +376,34 @@ pub(crate) fn fold(rows: Vec<Row>) -> Vec<Row> {
         }
     }
     kept
+}
+
+/// Puts a row for each earlier start before that of its job or task.
+pub(crate) async fn with_earlier_starts(
+    cluster: &Cluster,
+    rows: Vec<Row>,
+) -> Result<Vec<Row>, Error> {
+    let mut all = Vec::new();
+    for row in rows {
+        // The record of a finished job has only its last attempt.
+        if row.restarts > 0 || row.index.is_none() && row.state.is_final() {
+            let mut attempts = cluster
+                .get(selector(&row.job.record, row.index), false)
+                .await?
+                .task
+                .unwrap_or_default()
+                .attempts;
+            attempts.pop_if(|_| row.attempt.is_some());
+            all.extend(attempts.into_iter().map(|attempt| Row {
+                state: State::Requeued,
+                exit: (0, 0),
+                attempt: Some(attempt.into()),
+                ..row.clone()
+            }));
+        }
+        all.push(row);
+    }
+    Ok(all)
 }
 
 pub(crate) async fn add_specs(cluster: &Cluster, jobs: &mut [Job]) -> Result<(), Error> {

@@ -8,7 +8,7 @@
 //! | the allocator, for a moment | each call is repeated, then fails with the error that clients take for temporary |
 //! | the allocator, before it answers a submission | the job's name is random, so the repeated call finds that job |
 //! | the allocator, while a job runs | the runner goes on; until its node is back, the job counts as running |
-//! | `sbatch`, while nodes look for its marker | an empty hidden file stays in the working directory |
+//! | `sbatch`, while nodes look for its marker | an empty hidden file stays in each probed directory |
 //! | a node that is away at the submission | the job never runs there |
 //! | the runner | the supervisor kills the script, and the job has failed |
 //! | `srun`, outside of a job, by SIGKILL | the job goes on, and `scancel` cancels it |
@@ -16,10 +16,12 @@
 
 mod cluster;
 mod commands;
+mod directories;
 mod environment;
 mod error;
 mod install;
 mod job;
+mod limits;
 mod node;
 mod placement;
 mod request;
@@ -42,7 +44,7 @@ pub const COMMANDS: [&str; 9] =
 /// Whether [`run`] knows this command. The others are what nodes run for a job.
 #[must_use]
 pub fn has_command(name: &str) -> bool {
-    COMMANDS.contains(&name) || [node::RUN, node::SIGNAL, node::STDIN].contains(&name)
+    COMMANDS.contains(&name) || [node::RUN, node::EXEC, node::SIGNAL, node::STDIN].contains(&name)
 }
 
 /// Runs a command, and returns its exit code. `address` is called only if the command needs the allocator.
@@ -51,6 +53,9 @@ pub fn run(
     arguments: &[OsString],
     address: fn() -> Result<Allocators, String>,
 ) -> u8 {
+    if command == node::EXEC {
+        return node::exec::run(arguments);
+    }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let done = runtime.map_err(Error::io("cannot start")).and_then(|runtime| {
         let cluster = Cluster::new(address);

@@ -1,5 +1,7 @@
 //! What runs inside a job, on its node, as its user.
 
+mod diagnosis;
+pub(crate) mod exec;
 mod files;
 pub(crate) mod job_dir;
 pub(crate) mod runner;
@@ -10,6 +12,7 @@ mod time_limit;
 pub(crate) const RUN: &str = "run-job";
 pub(crate) const SIGNAL: &str = "signal-job";
 pub(crate) const STDIN: &str = "feed-job";
+pub(crate) const EXEC: &str = "exec-task";
 
 /// A task begins as a fork of its node's `headroom`. By this path it finds that binary, even if the file is hidden from
 /// it or was replaced by an upgrade.

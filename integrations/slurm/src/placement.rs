@@ -1,7 +1,7 @@
 //! Chooses a job's partition, and the nodes on which it may run.
 
-use crate::{error::Error, request::Request, spec::partition};
-use headroom_proto::v1::{JobNode, ListJobNodesResponse, Resources};
+use crate::{directories::Needs, error::Error, request::Request, spec::partition};
+use headroom_proto::v1::{DirectoryAccess, JobNode, ListJobNodesResponse, Resources};
 use std::{collections::BTreeMap, time::Duration};
 
 /// Their names are stored with the job.
@@ -18,6 +18,8 @@ pub(crate) struct Placement {
     pub(crate) hostnames: Vec<String>,
     /// The value of `GRANTS_VARIABLE`.
     pub(crate) grants: String,
+    pub(crate) home_grants: String,
+    pub(crate) warnings: Vec<String>,
 }
 
 /// The names and values of a node's attributes are its features.
@@ -55,10 +57,10 @@ fn select<'a>(request: &mut Request, nodes: &'a [JobNode]) -> Result<Vec<&'a Job
 pub(crate) fn choose(
     request: &mut Request,
     cluster: &ListJobNodesResponse,
-    directory: &str,
+    needs: &Needs,
     waited: Duration,
 ) -> Result<Placement, Error> {
-    let placement = choose_among_known(request, cluster, directory);
+    let placement = choose_among_known(request, cluster, needs);
     // An allocator that has restarted knows only the name of a node until that is back.
     let is_awaited = |node: &&JobNode| node.total.as_ref().is_none_or(|it| it.cpus == 0.0);
     match cluster.nodes.iter().filter(|node| !node.connected).find(is_awaited) {
@@ -72,7 +74,7 @@ pub(crate) fn choose(
 fn choose_among_known(
     request: &mut Request,
     cluster: &ListJobNodesResponse,
-    directory: &str,
+    needs: &Needs,
 ) -> Result<Placement, Error> {
     let unavailable = |why: String| Error::Failed(format!("{why}\n{UNAVAILABLE}"));
     if cluster.nodes.is_empty() {
@@ -94,12 +96,12 @@ fn choose_among_known(
         if is_lent { &node.max_lent } else { &node.total }.clone().unwrap_or_default()
     };
     type Amount = fn(&Resources) -> f64;
-    let needs: [(f64, Amount, _); 3] = [
+    let sizes: [(f64, Amount, _); 3] = [
         (request.cpus.into(), |it| it.cpus, "CPUs"),
         (request.memory_mib() as f64, |it| it.memory_mib, "MiB of memory"),
         (request.gpus.into(), |it| it.gpus, "GPUs"),
     ];
-    for (needed, amount, unit) in needs {
+    for (needed, amount, unit) in sizes {
         let most = nodes.iter().map(|node| amount(&size(node))).fold(0.0, f64::max).floor();
         nodes.retain(|node| amount(&size(node)) >= needed);
         if nodes.is_empty() {
@@ -114,16 +116,17 @@ fn choose_among_known(
             )));
         }
     }
-    with_directory(&nodes, is_lent, directory).map_err(|error| match error {
+    with_directory(&nodes, is_lent, needs).map_err(|error| match error {
         Error::Failed(why) => unavailable(why),
         other => other,
     })
 }
 
-fn with_directory(nodes: &[&JobNode], is_lent: bool, directory: &str) -> Result<Placement, Error> {
-    let mut placement = Placement { is_lent, ..Placement::default() };
-    let (mut grants, mut problems, mut silent) = (BTreeMap::<_, Vec<_>>::new(), Vec::new(), None);
-    for JobNode { hostname, directory, .. } in nodes {
+fn with_directory(nodes: &[&JobNode], is_lent: bool, needs: &Needs) -> Result<Placement, Error> {
+    let mut usable = Vec::new();
+    let mut problems = Vec::new();
+    let mut silent = None;
+    for node @ JobNode { hostname, directory, .. } in nodes {
         let Some(access) = directory else {
             silent = Some(hostname);
             continue;
@@ -135,17 +138,12 @@ fn with_directory(nodes: &[&JobNode], is_lent: bool, directory: &str) -> Result<
         };
         if !problem.is_empty() {
             problems.push(format!("\n{hostname}: {problem}"));
-        } else if placement.hostnames.len() < MAX_ALLOWED_NODES {
-            placement.hostnames.push(hostname.clone());
-            if !access.grant.is_empty() {
-                grants.entry(&access.real_path).or_default().push(access.grant.as_str());
-            }
+        } else {
+            usable.push(*node);
         }
     }
-    if !placement.hostnames.is_empty() {
-        placement.grants =
-            grants.iter().map(|(path, all)| format!("{}:{path}\n", all.join(","))).collect();
-        return Ok(placement);
+    if !usable.is_empty() {
+        return Ok(among_usable(usable, is_lent, needs));
     }
     if let Some(hostname) = silent {
         return Err(Error::Unreachable(format!(
@@ -153,17 +151,96 @@ fn with_directory(nodes: &[&JobNode], is_lent: bool, directory: &str) -> Result<
         )));
     }
     problems.truncate(MAX_NAMED_NODES);
+    let directory = &needs.directory;
     Err(Error::Failed(format!(
         "no node can work in {directory}; submit from a directory that the nodes share, or name one with --chdir{}",
         problems.concat()
     )))
 }
 
+/// Leaves out the nodes whose isolation would make the job fail, unless no other one is left.
+fn among_usable(mut nodes: Vec<&JobNode>, is_lent: bool, needs: &Needs) -> Placement {
+    let is_fit = |node: &&JobNode| !is_lent || obstacles(node, needs).iter().all(|it| !it.is_fatal);
+    if nodes.iter().any(is_fit) {
+        nodes.retain(is_fit);
+    }
+    nodes.truncate(MAX_ALLOWED_NODES);
+    let warnings =
+        nodes.iter().filter(|_| is_lent).map(|node| {
+            Vec::from_iter(obstacles(node, needs).iter().map(|it| {
+                format!("{} isolates lent jobs, and this one {}", node.hostname, it.text)
+            }))
+        });
+    Placement {
+        is_lent,
+        hostnames: nodes.iter().map(|node| node.hostname.clone()).collect(),
+        grants: grant_lines(nodes.iter().flat_map(|node| &node.directory)),
+        home_grants: grant_lines(
+            nodes
+                .iter()
+                .filter(|_| needs.home.is_some())
+                .filter_map(|node| node.other_directories.first()),
+        ),
+        warnings: warnings.max_by_key(Vec::len).unwrap_or_default(),
+    }
+}
+
+/// Something that a job would lack because its node isolates it.
+struct Obstacle {
+    text: String,
+    is_fatal: bool,
+}
+
+fn obstacles(node: &JobNode, needs: &Needs) -> Vec<Obstacle> {
+    let mut found = Vec::new();
+    if !node.directory.as_ref().is_some_and(|access| access.isolates) {
+        return found;
+    }
+    let problem = |access: &DirectoryAccess| [&*access.problem, &access.lent_problem].concat();
+    let mut answers = node.other_directories.iter();
+    if let Some(home) = needs.home.as_ref() {
+        let problem = answers.next().map_or("it does not answer".to_owned(), problem);
+        if !problem.is_empty() {
+            found.push(Obstacle {
+                text: format!("does not get your home {home} there: {problem}"),
+                is_fatal: needs.depends_on_home,
+            });
+        }
+    }
+    for (dir, access) in needs.output_dirs.iter().zip(answers) {
+        if !problem(access).is_empty() || !access.grant.is_empty() {
+            found.push(Obstacle {
+                text: format!(
+                    "cannot write to your {dir} there; keep its output in its working directory"
+                ),
+                is_fatal: true,
+            });
+        }
+    }
+    if needs.calls_back_to.as_ref() == Some(&node.hostname) {
+        let text =
+            "cannot connect to your processes there, except on its allowed_host_ports".to_owned();
+        found.push(Obstacle { text, is_fatal: true });
+    }
+    found
+}
+
+fn grant_lines<'a>(answers: impl Iterator<Item = &'a DirectoryAccess>) -> String {
+    let mut by_path = BTreeMap::<_, Vec<_>>::new();
+    for access in answers.filter(|access| !access.grant.is_empty()) {
+        by_path.entry(&access.real_path).or_default().push(access.grant.as_str());
+    }
+    by_path.iter().map(|(path, grants)| format!("{}:{path}\n", grants.join(","))).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::request::tests::request;
-    use headroom_proto::v1::DirectoryAccess;
+
+    fn in_d() -> Needs {
+        Needs { directory: "/d".into(), ..Needs::default() }
+    }
 
     fn node(hostname: &str, lends_only: bool, directory: Option<DirectoryAccess>) -> JobNode {
         let size =
@@ -202,7 +279,7 @@ mod tests {
         let chosen = |line: &str| match choose(
             &mut request(line).expect("a request"),
             &cluster,
-            "/d",
+            &in_d(),
             Duration::ZERO,
         ) {
             Ok(it) => {
@@ -229,7 +306,8 @@ mod tests {
         let back = JobNode { connected: true, ..node("back", false, Some(Default::default())) };
         let nodes = vec![back, JobNode { hostname: "away".into(), ..JobNode::default() }];
         let cluster = ListJobNodesResponse { nodes, ..ListJobNodesResponse::default() };
-        let chosen = |line, waited| choose(&mut request(line).expect(line), &cluster, "/d", waited);
+        let chosen =
+            |line, waited| choose(&mut request(line).expect(line), &cluster, &in_d(), waited);
         assert!(matches!(chosen("", Duration::ZERO), Err(Error::Unreachable(_))));
         assert!(chosen("", RETURN_TIME).is_ok_and(|it| it.hostnames == ["back"]));
         assert!(matches!(chosen("-c9", RETURN_TIME), Err(Error::Unreachable(_))));

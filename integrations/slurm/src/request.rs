@@ -1,7 +1,7 @@
 //! What the options of `sbatch` and `srun` ask for. Each option is applied, reported as ignored, or refused.
 
 use crate::{
-    error::Error,
+    error::{Error, invalid},
     spec::Warning,
     syntax::{
         hostlist,
@@ -17,7 +17,7 @@ pub(crate) const APPLIED: Table = "
     job-name,J= comment= partition,p= chdir,workdir,D= export= input,i= output,o= error,e= open-mode=
     nodes,N= ntasks,n= ntasks-per-node,tasks-per-node= ntasks-per-gpu= cpus-per-task,c= cpus-per-gpu= mincpus=
     overcommit,O mem= mem-per-cpu= mem-per-gpu= gres= gpus,G= gpus-per-node= gpus-per-task=
-    nodelist,w= exclude,x= constraint,C= time,t= signal= dependency,d= hold,H nice? begin,b= clusters,cluster,M=
+    nodelist,w= exclude,x= constraint,C= time,t= signal= dependency,d= hold,H nice? propagate? begin,b= clusters,cluster,M=
     quiet,Q verbose,v help,usage,h version,V";
 /// They concern accounting, mail, a site's plugins, or speed on a node that the job has to itself.
 pub(crate) const IGNORED: Table = "
@@ -28,11 +28,11 @@ pub(crate) const IGNORED: Table = "
     cpu-freq= gpu-freq= switches= network= contiguous spread-job use-min-nodes wait-all-nodes= delay-boot= no-kill,k?";
 /// They would change the result.
 pub(crate) const REFUSED: Table = "
-    deadline= uid= gid= container= bb= bbf= export-file= nodefile,F= gpus-per-socket= propagate? reboot";
+    deadline= uid= gid= container= bb= bbf= export-file= nodefile,F= gpus-per-socket= reboot";
 
 pub(crate) const CLUSTER_NAME: &str = "headroom";
-const DEFAULT_MIB_PER_CPU: u64 = 256;
-const MAX_TEXT_BYTES: usize = 1_024;
+pub(crate) const DEFAULT_MIB_PER_CPU: u64 = 256;
+pub(crate) const MAX_TEXT_BYTES: usize = 1_024;
 const MAX_COUNT: u32 = 1_000_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,10 +68,7 @@ pub(crate) struct Request {
     pub(crate) priority: i32,
     /// As the user wrote them.
     pub(crate) ignored: Vec<String>,
-}
-
-pub(crate) fn invalid(name: &str, value: &str) -> Error {
-    Error::Usage(format!("Invalid --{name} specification: {value:?}"))
+    pub(crate) warnings: Vec<String>,
 }
 
 pub(crate) fn refused(name: &str) -> Error {
@@ -254,11 +251,13 @@ impl Request {
         }
     }
 
-    /// The one line about all that is ignored.
+    /// One line about all that is ignored, and one for each warning.
     pub(crate) fn warning_line(&self, command: &str) -> Option<String> {
         let list = self.ignored.join(", ");
-        (!list.is_empty())
-            .then(|| format!("{command}: ignoring what has no meaning on this cluster: {list}"))
+        let ignored = (!list.is_empty())
+            .then(|| format!("{command}: ignoring what has no meaning on this cluster: {list}"));
+        let warnings = self.warnings.iter().map(|warning| format!("{command}: warning: {warning}"));
+        ignored.into_iter().chain(warnings).reduce(|lines, line| lines + "\n" + &line)
     }
 }
 

@@ -1,6 +1,6 @@
 //! What is stored with a Slurm job, as JSON. Later releases read it, so new fields need defaults.
 
-use crate::error::Error;
+use crate::{error::Error, limits::Limits, syntax::job_id::TaskNumbers};
 use nix::sys::signal::Signal;
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, percent_encode};
 use serde::{Deserialize, Serialize};
@@ -41,6 +41,8 @@ pub(crate) struct Summary {
     pub(crate) max_running: u32,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) no_requeue: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) task_numbers: Option<TaskNumbers>,
 }
 
 const fn is_zero(number: &u32) -> bool {
@@ -48,6 +50,11 @@ const fn is_zero(number: &u32) -> bool {
 }
 
 impl Summary {
+    /// `None`: it is no Slurm job.
+    pub(crate) fn of(job: &headroom_proto::v1::JobRecord) -> Option<Self> {
+        serde_json::from_str(job.labels.get(LABEL)?).ok()
+    }
+
     pub(crate) const fn partition(&self) -> &'static str {
         partition(self.is_lent)
     }
@@ -65,7 +72,7 @@ pub(crate) struct JobSpec {
     /// `None`: the job is `srun` with these arguments, and writes to the task's own outputs.
     pub(crate) script: Option<Bytes>,
     pub(crate) arguments: Vec<Bytes>,
-    /// The script's file, as it was named.
+    /// The script's file.
     pub(crate) command: String,
     pub(crate) directory: String,
     pub(crate) environment: BTreeMap<Bytes, Bytes>,
@@ -84,6 +91,8 @@ pub(crate) struct JobSpec {
     pub(crate) cpus_per_task: u32,
     pub(crate) gpus_per_task: Option<u32>,
     pub(crate) overcommits: bool,
+    pub(crate) umask: Option<u32>,
+    pub(crate) limits: Limits,
 }
 
 impl JobSpec {

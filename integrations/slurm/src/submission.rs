@@ -2,24 +2,30 @@
 
 use crate::{
     cluster::{Cluster, login},
+    directories::Needs,
     environment,
-    error::Error,
+    error::{Error, invalid},
     job::Job,
+    limits::Limits,
     node,
     placement::{self, Placement},
-    request::{CLUSTER_NAME, Memory, Request, invalid, refused},
+    request::{CLUSTER_NAME, DEFAULT_MIB_PER_CPU, Memory, Request, refused},
     spec::{self, Bytes, JobSpec, Summary},
-    syntax::{job_id::JobId, options::Options},
-};
-use headroom_proto::{
-    jobs::{GRANTS_VARIABLE, MARKER_PREFIX, NO_LIMIT_MIB},
-    v1::{
-        self, ClientDirectory, Command, EarlierJob, FrameworkInfo, GetJobRequest, IndexRange,
-        JobRecord, JobSelector, JobTask, ListJobNodesRequest, ListJobNodesResponse,
-        ListJobsRequest, Resources, SubmitJobRequest, TaskInfo, Wanted,
+    syntax::{
+        job_id::{JobId, TaskNumbers},
+        options::Options,
     },
 };
-use std::{env, fs, os::unix::fs::MetadataExt as _, path::Path, time::Instant};
+use headroom_proto::{
+    jobs::{GRANTS_VARIABLE, HOME_GRANTS_VARIABLE, NO_LIMIT_MIB},
+    v1::{
+        self, Command, EarlierJob, FrameworkInfo, GetJobRequest, IndexRange, JobRecord,
+        JobSelector, JobTask, ListJobNodesRequest, ListJobNodesResponse, ListJobsRequest,
+        Resources, SubmitJobRequest, TaskInfo, Wanted,
+    },
+};
+use nix::sys::stat::{Mode, umask};
+use std::{env, time::Instant};
 use uuid::Uuid;
 
 /// Slurm's `KillWait`.
@@ -61,8 +67,16 @@ pub(crate) fn describe(
         time_limit_min: request.time_limit_min,
         max_running: request.array.as_ref().and_then(|(_, limit)| *limit).unwrap_or(0),
         no_requeue: request.no_requeue,
+        task_numbers: request.array.as_ref().and_then(|(indices, _)| TaskNumbers::of(indices)),
     };
+    // It can only be read by setting it.
+    let own_umask = umask(Mode::all());
+    umask(own_umask);
+    let named_umask =
+        env::var("SLURM_UMASK").ok().and_then(|text| u32::from_str_radix(&text, 8).ok());
     Ok(JobSpec {
+        umask: named_umask.or(Some(own_umask.bits())),
+        limits: Limits::of_this_process(&options.list("propagate"))?,
         summary,
         directory: directory.into_os_string().into_string().map_err(not_text)?,
         environment: environment
@@ -103,11 +117,12 @@ fn variables(request: &Request) -> impl Iterator<Item = (&'static str, String)> 
         ("SLURM_ARRAY_TASK_MAX", indices.and_then(|it| it.get(it.count() - 1))),
         ("SLURM_ARRAY_TASK_STEP", step),
     ];
-    let memory = request.memory.map(|memory| match memory {
-        Memory::Node(mib) => ("SLURM_MEM_PER_NODE", mib.to_string()),
-        Memory::PerCpu(mib) => ("SLURM_MEM_PER_CPU", mib.to_string()),
-        Memory::PerGpu(mib) => ("SLURM_MEM_PER_GPU", mib.to_string()),
-    });
+    let memory =
+        request.memory.or(Some(Memory::PerCpu(DEFAULT_MIB_PER_CPU))).map(|memory| match memory {
+            Memory::Node(mib) => ("SLURM_MEM_PER_NODE", mib.to_string()),
+            Memory::PerCpu(mib) => ("SLURM_MEM_PER_CPU", mib.to_string()),
+            Memory::PerGpu(mib) => ("SLURM_MEM_PER_GPU", mib.to_string()),
+        });
     let counts = counts.into_iter().filter_map(|(name, count)| Some((name, count?.to_string())));
     counts.chain(memory).chain([("SLURM_CLUSTER_NAME", CLUSTER_NAME.to_owned())])
 }
@@ -120,12 +135,21 @@ pub(crate) async fn submit(
 ) -> Result<JobRecord, Error> {
     let earlier =
         dependencies(cluster, options.get("dependency").unwrap_or_default(), &spec.summary).await?;
-    let (nodes, placement) = place(cluster, request, &spec.directory).await?;
+    let (nodes, mut placement) = place(cluster, request, &Needs::of(&spec)).await?;
+    request.warnings.append(&mut placement.warnings);
+    if options.has("mem") && request.memory.is_none() {
+        let mib = request.memory_mib();
+        request.warnings.push(format!(
+            "--mem=0 reserves {mib} MiB and sets no limit; name a size to reserve more"
+        ));
+    }
+    spec.summary.task_numbers.take_if(|_| !nodes.reserves_numbers);
     spec.summary.is_lent = placement.is_lent;
     let mut framework = framework(request, &spec, placement)?;
     (framework.user, framework.role) = (nodes.user, nodes.role);
     if let Some(job) = &mut framework.job {
         (job.earlier, job.is_paused) = (earlier, options.has("hold"));
+        job.reserved_numbers = spec.summary.task_numbers.map_or(0, |numbers| numbers.count);
     }
     if options.has("test-only") {
         let Summary { cpus, memory_mib, gpus, .. } = spec.summary;
@@ -164,27 +188,25 @@ pub(crate) async fn submit(
     })
 }
 
-/// Asks the nodes which of them see the directory.
+/// Asks the nodes which of them see the job's directories.
 async fn place(
     cluster: &Cluster,
     request: &mut Request,
-    path: &str,
+    needs: &Needs,
 ) -> Result<(ListJobNodesResponse, Placement), Error> {
-    let inode = fs::metadata(path).map_err(Error::io(format!("cannot work in {path}")))?.ino();
     let mut first_answer = None;
     let placed = cluster.repeat(async || {
-        let name = format!("{MARKER_PREFIX}{}", Uuid::new_v4().simple());
-        let file = Path::new(path).join(&name);
-        let marker = fs::File::create_new(&file).map(|_| name).unwrap_or_default();
-        let directory = Some(ClientDirectory { path: path.to_owned(), marker, inode });
-        let question = ListJobNodesRequest { login: login(), directory };
+        let markers = needs.place_markers();
+        let mut directories = markers.iter().map(|marker| marker.0.clone());
+        let question = ListJobNodesRequest {
+            login: login(),
+            directory: directories.next(),
+            other_directories: directories.collect(),
+        };
         let nodes =
-            cluster.call_once(async |client| client.jobs().list_job_nodes(question).await).await;
-        // It is missing if the directory is read-only.
-        let _ = fs::remove_file(file);
-        let nodes = nodes?;
+            cluster.call_once(async |client| client.jobs().list_job_nodes(question).await).await?;
         let waited = first_answer.get_or_insert_with(Instant::now).elapsed();
-        placement::choose(request, &nodes, path, waited).map(|placement| (nodes, placement))
+        placement::choose(request, &nodes, needs, waited).map(|placement| (nodes, placement))
     });
     placed.await
 }
@@ -253,27 +275,25 @@ fn framework(
     spec: &JobSpec,
     placement: Placement,
 ) -> Result<FrameworkInfo, Error> {
-    let unstorable = |error| Error::Failed(format!("cannot encode the job: {error}"));
-    let (label, json) = (serde_json::to_string(&spec.summary), serde_json::to_string(spec));
-    let (label, json) = (label.map_err(unstorable)?, json.map_err(unstorable)?);
-    if json.len() > MAX_SPEC_BYTES {
-        return Err(too_large());
-    }
-    let mut environment = std::collections::BTreeMap::from([(spec::VARIABLE.to_owned(), json)]);
-    environment.extend(
-        (!placement.grants.is_empty()).then(|| (GRANTS_VARIABLE.to_owned(), placement.grants)),
-    );
+    let grants =
+        [(GRANTS_VARIABLE, placement.grants), (HOME_GRANTS_VARIABLE, placement.home_grants)];
+    let environment = grants
+        .into_iter()
+        .filter(|(_, lines)| !lines.is_empty())
+        .map(|(name, lines)| (name.to_owned(), lines))
+        .collect();
     let argv = node::command(node::RUN, [spec.command.clone()]);
-    let task = TaskInfo {
+    let mut task = TaskInfo {
         command: Some(Command { argv, environment, ..Command::default() }),
         limit_memory_mib: Some(
             request.memory.map_or(NO_LIMIT_MIB, |_| request.memory_mib() as f64),
         ),
         kill_grace_ms: Some(KILL_WAIT_S * 1_000),
-        labels: [(spec::LABEL.to_owned(), label)].into(),
+        fails_on_memory_kill: true,
         preemption_notice: request.no_requeue,
         ..TaskInfo::default()
     };
+    store_spec(spec, &mut task)?;
     let (cpus, memory_mib, gpus) =
         (request.cpus.into(), request.memory_mib() as f64, request.gpus.into());
     let ranges = request.array.iter().flat_map(|(indices, _)| indices.ranges());
@@ -305,6 +325,18 @@ fn framework(
         request_id: Uuid::new_v4().as_u64_pair().1,
         ..FrameworkInfo::default()
     })
+}
+
+pub(crate) fn store_spec(spec: &JobSpec, task: &mut TaskInfo) -> Result<(), Error> {
+    let unstorable = |error| Error::Failed(format!("cannot encode the job: {error}"));
+    let json = serde_json::to_string(spec).map_err(unstorable)?;
+    if json.len() > MAX_SPEC_BYTES {
+        return Err(too_large());
+    }
+    task.command.get_or_insert_default().environment.insert(spec::VARIABLE.to_owned(), json);
+    task.labels
+        .insert(spec::LABEL.to_owned(), serde_json::to_string(&spec.summary).map_err(unstorable)?);
+    Ok(())
 }
 
 pub(crate) fn too_large() -> Error {

@@ -2,6 +2,7 @@
 
 pub(crate) mod columns;
 pub(crate) mod file_pattern;
+pub(crate) mod foreign_directives;
 pub(crate) mod hostlist;
 pub(crate) mod job_id;
 pub(crate) mod options;

@@ -10,12 +10,27 @@ process square {
     val number
 
     output:
+    path "${number}.square"
+
+    script:
+    "sh ${projectDir}/work.sh ${number} > ${number}.square"
+}
+
+process add {
+    executor 'slurm'
+    errorStrategy 'retry'
+    maxRetries 10
+
+    input:
+    path squares
+
+    output:
     stdout
 
     script:
-    "sh ${projectDir}/work.sh ${number}"
+    "python -c 'import sys, numpy; print(sum(int(numpy.loadtxt(name)) for name in sys.argv[1:]))' ${squares}"
 }
 
 workflow {
-    square(Channel.of(1, 2, 3, 4)).map { it.trim() as int }.sum().view { "sum=$it" }
+    add(square(Channel.of(1, 2, 3, 4)).collect()).view { "sum=${it.trim()}" }
 }

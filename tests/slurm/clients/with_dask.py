@@ -18,16 +18,9 @@ def scores() -> list[float]:
 
 def main() -> None:
     dask.config.set({"distributed.scheduler.allowed-failures": 100, "distributed.deploy.lost-worker-timeout": "7d"})
-    loopback = {"host": "127.0.0.1", "dashboard_address": None, "dashboard": False}
-    worker = ["--no-dashboard"]
-    with (
-        SLURMCluster(
-            cores=1, memory="1GB", nanny=False, scheduler_options=loopback, worker_extra_args=worker
-        ) as cluster,
-        Client(cluster) as client,
-    ):
+    with SLURMCluster(cores=1, memory="1GB") as cluster, Client(cluster) as client:
         cluster.scale(jobs=len(NUMBERS))
-        client.wait_for_workers(len(NUMBERS))
+        client.wait_for_workers(2)
         squares = client.gather(client.map(square, NUMBERS))
         with joblib.parallel_config(backend="dask"):
             remote = scores()

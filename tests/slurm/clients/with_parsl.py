@@ -9,7 +9,7 @@ from work import NUMBERS, square
 def main() -> None:
     provider = SlurmProvider(init_blocks=len(NUMBERS), max_blocks=len(NUMBERS), cores_per_node=1)
     executor = HighThroughputExecutor(
-        provider=provider, address="127.0.0.1", max_workers_per_node=1, heartbeat_period=2, heartbeat_threshold=15
+        provider=provider, max_workers_per_node=1, heartbeat_period=2, heartbeat_threshold=15
     )
     with parsl.load(parsl.Config(executors=[executor], retries=10)):
         futures = [parsl.python_app(square)(number) for number in NUMBERS]

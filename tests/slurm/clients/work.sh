@@ -3,4 +3,4 @@
 cd "$(dirname "$0")" || exit
 touch "started/$SLURMD_NODENAME"
 until [ -e go ]; do sleep 0.2; done
-echo $(($1 * $1))
+echo $(($1 * $(cat "$HOME/data/$1")))

@@ -17,7 +17,7 @@ use std::{
 };
 
 /// At most three jobs fit on such a node, and one does even if other tests use all of this machine.
-pub(crate) const LENDS: &str = "lend_only = true\ncpus = 4.0\nreclaim = \"off\"\n";
+const LENDS: &str = "lend_only = true\ncpus = 4.0\nreclaim = \"off\"\n";
 const OWN: &str = "cpus = 8.0\nmemory_mib = 16000\n";
 
 pub(crate) fn source(name: &str) -> PathBuf {

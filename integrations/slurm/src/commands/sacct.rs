@@ -3,9 +3,9 @@
 use super::common;
 use crate::{
     cluster::{Cluster, login},
-    error::{Error, print},
+    error::{Error, invalid, print},
     job::{self, Filter, Row, State},
-    request::{CLUSTER_NAME, invalid},
+    request::CLUSTER_NAME,
     syntax::{
         columns::one_cell,
         hostlist,
@@ -22,17 +22,44 @@ const USAGE: &str = "sacct [OPTIONS]";
 const OPTIONS: Table = "
     jobs,j= user,uid,u= allusers,a name= partition,r= state,s= nodelist,N= starttime,S= endtime,E= accounts,A=
     clusters,cluster,M= allclusters,L allocations,X format,fields,o= brief,b noheader,n parsable,p parsable2,P
-    delimiter= array noconvert helpformat,e help,usage,h version,V";
+    delimiter= array
+    long,l duplicates,D units= noconvert helpformat,e help,usage,h version,V";
 const DEFAULT_FORMAT: &str = "JobID,JobName,Partition,Account,AllocCPUS,State,ExitCode";
+/// `--long`. A field with a width here is not measured, and stays empty.
+const LONG_FORMAT: &str = "
+    JobID JobIDRaw JobName Partition MaxVMSize%10 MaxVMSizeNode%14 MaxVMSizeTask%14 AveVMSize%10 MaxRSS MaxRSSNode%10
+    MaxRSSTask%10 AveRSS%10 MaxPages%8 MaxPagesNode%12 MaxPagesTask%14 AvePages%10 MinCPU%10 MinCPUNode%10 MinCPUTask%10
+    AveCPU%10 NTasks AllocCPUS Elapsed State ExitCode AveCPUFreq%10 ReqCPUFreqMin%13 ReqCPUFreqMax%13 ReqCPUFreqGov%13
+    ReqMem ConsumedEnergy%14 MaxDiskRead%12 MaxDiskReadNode%15 MaxDiskReadTask%15 AveDiskRead%14 MaxDiskWrite%12
+    MaxDiskWriteNode%16 MaxDiskWriteTask%16 AveDiskWrite%14 ReqTRES AllocTRES TRESUsageInAve%14 TRESUsageInMax%14
+    TRESUsageInMaxNode%18 TRESUsageInMaxTask%18 TRESUsageInMin%14 TRESUsageInMinNode%18 TRESUsageInMinTask%18
+    TRESUsageInTot%14 TRESUsageOutMax%15 TRESUsageOutMaxNode%19 TRESUsageOutMaxTask%19 TRESUsageOutAve%15
+    TRESUsageOutTot%15";
+const ALSO_UNMEASURED: &str =
+    "UserCPU%10 SystemCPU%10 ConsumedEnergyRaw%17 Suspended%10 Reservation%20 WCKey%10";
+const UNITS: [&str; 5] = ["K", "M", "G", "T", "P"];
 const MAX_WIDTH: i32 = 4_096;
 
 /// A job's own line, or that of its batch script.
 struct Line<'a> {
     row: &'a Row,
     is_batch: bool,
+    /// A position in [`UNITS`].
+    unit: Option<usize>,
 }
 
 impl Line<'_> {
+    fn memory(&self, mib: f64, usual: String) -> String {
+        let Some(unit) = self.unit else { return usual };
+        let amount = mib / 1_024_f64.powi(unit as i32 - 1);
+        format!("{amount:.*}{}", if amount.fract() == 0.0 { 0 } else { 2 }, UNITS[unit])
+    }
+
+    fn requested_memory(&self) -> String {
+        let mib = self.row.job.summary.memory_mib;
+        self.memory(mib as f64, values::memory(mib))
+    }
+
     fn step(&self) -> &'static str {
         if self.is_batch { ".batch" } else { "" }
     }
@@ -58,7 +85,7 @@ impl Line<'_> {
         let summary = &self.row.job.summary;
         let gpus =
             if summary.gpus > 0 { format!("gres/gpu={},", summary.gpus) } else { String::new() };
-        format!("cpu={},{gpus}mem={},node=1", summary.cpus, values::memory(summary.memory_mib))
+        format!("cpu={},{gpus}mem={},node=1", summary.cpus, self.requested_memory())
     }
 }
 
@@ -67,7 +94,7 @@ type Field = (&'static str, i32, fn(&Line<'_>) -> String);
 
 static FIELDS: [Field; 34] = [
     ("JobID", -12, |it| it.row.id_text() + it.step()),
-    ("JobIDRaw", -12, |it| it.row.id().raw().to_string() + it.step()),
+    ("JobIDRaw", -12, |it| it.row.raw_id().to_string() + it.step()),
     (
         "JobName",
         10,
@@ -90,7 +117,7 @@ static FIELDS: [Field; 34] = [
     ("AllocCPUS", 10, |it| it.row.job.summary.cpus.to_string()),
     ("NCPUS", 10, |it| it.row.job.summary.cpus.to_string()),
     ("ReqCPUS", 8, |it| it.row.job.summary.cpus.to_string()),
-    ("ReqMem", 10, |it| it.of_job(&values::memory(it.row.job.summary.memory_mib))),
+    ("ReqMem", 10, |it| it.of_job(&it.requested_memory())),
     ("AllocTRES", 10, |it| it.resources()),
     ("ReqTRES", 10, |it| it.of_job(&it.resources())),
     ("Timelimit", 10, |it| it.of_job(&time::limit(it.row.job.summary.time_limit_min, time::long))),
@@ -112,12 +139,23 @@ static FIELDS: [Field; 34] = [
             .as_ref()
             .and_then(|attempt| attempt.peak_memory_mib)
             .filter(|_| it.is_batch);
-        mib.map(|mib| format!("{:.0}K", mib * 1_024.0)).unwrap_or_default()
+        mib.map(|mib| it.memory(mib, format!("{:.0}K", mib * 1_024.0))).unwrap_or_default()
     }),
     ("NTasks", 8, |it| if it.is_batch { "1" } else { "" }.into()),
     ("Priority", 10, |it| it.of_job(&it.row.job.record.priority.to_string())),
     ("WorkDir", 20, |it| it.of_job(&it.row.job.directory())),
 ];
+
+fn all_fields() -> Vec<Field> {
+    let unmeasured = [LONG_FORMAT, ALSO_UNMEASURED]
+        .into_iter()
+        .flat_map(str::split_whitespace)
+        .filter_map(|text| {
+            let (name, width) = text.split_once('%')?;
+            Some::<Field>((name, width.parse().ok()?, |_| String::new()))
+        });
+    FIELDS.into_iter().chain(unmeasured).collect()
+}
 
 /// `state%20`. A name may be shortened.
 fn column(text: &str) -> Result<Field, Error> {
@@ -126,10 +164,11 @@ fn column(text: &str) -> Result<Field, Error> {
         .map_or((text, None), |(name, width)| (name, width.parse::<i32>().ok()));
     let begins =
         |field: &&Field| field.0.get(..name.len()).is_some_and(|it| it.eq_ignore_ascii_case(name));
-    let found = FIELDS
+    let fields = all_fields();
+    let found = fields
         .iter()
         .find(|field| field.0.eq_ignore_ascii_case(name))
-        .or_else(|| FIELDS.iter().find(begins));
+        .or_else(|| fields.iter().find(begins));
     let (name, own_width, value) =
         found.ok_or_else(|| Error::Usage(format!("Invalid field requested: {name:?}")))?;
     Ok((
@@ -143,14 +182,25 @@ pub(crate) async fn run(arguments: &[OsString], cluster: &Cluster) -> Result<u8,
     let options = common::parse(USAGE, &[OPTIONS], arguments, Operands::Anywhere)?;
     common::no_operands(&options)?;
     if options.has("helpformat") {
-        return print(&FIELDS.map(|field| format!("{}\n", field.0)).concat()).map(|()| 0);
+        return print(&String::from_iter(
+            all_fields().iter().map(|field| format!("{}\n", field.0)),
+        ))
+        .map(|()| 0);
     }
     let default = if options.has("brief") {
         Some("JobID,State,ExitCode".into())
     } else {
         env::var("SACCT_FORMAT").ok()
     };
-    let mut names = options.list("format");
+    let unit = options.get("units").map(|text| {
+        UNITS
+            .iter()
+            .position(|unit| unit.eq_ignore_ascii_case(text))
+            .ok_or_else(|| invalid("units", text))
+    });
+    let unit = unit.transpose()?;
+    let mut names = Vec::from_iter(LONG_FORMAT.split_whitespace().filter(|_| options.has("long")));
+    names.extend(options.list("format"));
     if names.is_empty() {
         names = default.as_deref().unwrap_or(DEFAULT_FORMAT).split(',').collect();
     }
@@ -174,7 +224,7 @@ pub(crate) async fn run(arguments: &[OsString], cluster: &Cluster) -> Result<u8,
         let lines =
             [has_job.then_some(false), (has_batch && row.attempt.is_some()).then_some(true)];
         for is_batch in lines.into_iter().flatten() {
-            line(&mut out, &options, &columns, |column| column.2(&Line { row, is_batch }));
+            line(&mut out, &options, &columns, |column| column.2(&Line { row, is_batch, unit }));
         }
     }
     print(&out).map(|()| 0)
@@ -183,7 +233,7 @@ pub(crate) async fn run(arguments: &[OsString], cluster: &Cluster) -> Result<u8,
 async fn rows(options: &Options, cluster: &Cluster, needs_specs: bool) -> Result<Vec<Row>, Error> {
     let ids = options.list("jobs").into_iter().filter_map(|id| id.split('.').next());
     let mut filter = Filter {
-        ids: JobId::parse_all(ids)?,
+        ids: cluster.resolve(JobId::parse_all(ids)?).await?,
         users: common::users(options),
         names: options.list("name"),
         partitions: options.list("partition"),
@@ -222,7 +272,10 @@ async fn rows(options: &Options, cluster: &Cluster, needs_specs: bool) -> Result
     if needs_specs {
         job::add_specs(cluster, &mut jobs).await?;
     }
-    let rows = filter.rows(cluster, jobs).await?;
+    let mut rows = filter.rows(cluster, jobs).await?;
+    if options.has("duplicates") {
+        rows = job::with_earlier_starts(cluster, rows).await?;
+    }
     Ok(if options.has("array") { rows } else { job::fold(rows) })
 }
 

@@ -1,6 +1,6 @@
 //! `sbatch`: submits a script.
 
-use super::common;
+use super::{common, variables};
 use crate::{
     cluster::{Cluster, selector},
     error::{Error, note, print},
@@ -9,13 +9,13 @@ use crate::{
     spec::{Bytes, JobSpec},
     submission::{self, MAX_SPEC_BYTES},
     syntax::{
+        foreign_directives::ForeignDirectives,
         options::{Operands, Options, Table},
         script,
     },
 };
 use headroom_proto::v1::{JobRecord, WaitJobRequest};
 use std::{
-    env,
     ffi::{OsStr, OsString},
     fs::File,
     io::{self, Read},
@@ -26,39 +26,22 @@ use std::{
 const USAGE: &str = "sbatch [OPTIONS] [SCRIPT [ARGUMENTS]]";
 const OWN: Table = "array,a= wrap= wait,W parsable requeue no-requeue get-user-env? kill-on-invalid-dep= ignore-pbs test-only";
 const TABLES: [Table; 4] = [OWN, APPLIED, IGNORED, REFUSED];
-/// Variables that override the script's options, and yield to those of the command line.
-const VARIABLES: [(&str, &str); 16] = [
-    ("SBATCH_ACCOUNT", "account"),
-    ("SBATCH_ARRAY_INX", "array"),
-    ("SBATCH_CONSTRAINT", "constraint"),
-    ("SBATCH_ERROR", "error"),
-    ("SBATCH_EXPORT", "export"),
-    ("SBATCH_GPUS", "gpus"),
-    ("SBATCH_GRES", "gres"),
-    ("SBATCH_JOB_NAME", "job-name"),
-    ("SBATCH_MEM_PER_CPU", "mem-per-cpu"),
-    ("SBATCH_MEM_PER_NODE", "mem"),
-    ("SBATCH_NO_REQUEUE", "no-requeue"),
-    ("SBATCH_OPEN_MODE", "open-mode"),
-    ("SBATCH_OUTPUT", "output"),
-    ("SBATCH_PARTITION", "partition"),
-    ("SBATCH_SIGNAL", "signal"),
-    ("SBATCH_TIMELIMIT", "time"),
-];
 /// Shorter than the timeout of a call.
 const WAIT_MS: u64 = 20_000;
 
 pub(crate) async fn run(arguments: &[OsString], cluster: &Cluster) -> Result<u8, Error> {
     let typed = common::parse(USAGE, &TABLES, arguments, Operands::Last)?;
     let (name, text) = read_script(&typed)?;
-    let options = with_directives(typed, &text)?;
+    let (options, ignored) = with_directives(typed, &text)?;
     let mut request = Request::of(&options)?;
+    request.ignored.extend(ignored);
+    let command = options.operands.first().and_then(|path| std::path::absolute(path).ok());
     let file = |name| options.get(name).unwrap_or_default().to_owned();
     let default = if request.array.is_some() { "slurm-%A_%a.out" } else { "slurm-%j.out" };
     let spec = JobSpec {
         script: Some(Bytes::of(OsStr::from_bytes(&text))),
         arguments: options.operands.iter().skip(1).map(Bytes::of).collect(),
-        command: options.operands.first().map_or(name.clone(), |path| path.display().to_string()),
+        command: command.map_or(name.clone(), |path| path.display().to_string()),
         stdin: file("input"),
         stdout: options.get("output").filter(|it| !it.is_empty()).unwrap_or(default).to_owned(),
         stderr: file("error"),
@@ -110,7 +93,8 @@ fn read_script(options: &Options) -> Result<(String, Vec<u8>), Error> {
     if text.len() > MAX_SPEC_BYTES { Err(submission::too_large()) } else { Ok((name, text)) }
 }
 
-fn with_directives(typed: Options, text: &[u8]) -> Result<Options, Error> {
+/// Also returns the directives for other schedulers that are ignored.
+fn with_directives(typed: Options, text: &[u8]) -> Result<(Options, Vec<String>), Error> {
     let words = if typed.has("wrap") { Vec::new() } else { script::directives(text)? };
     let mut options = Options::parse(&TABLES, &words, Operands::Last)?;
     if let Some(word) = options.operands.first() {
@@ -122,10 +106,15 @@ fn with_directives(typed: Options, text: &[u8]) -> Result<Options, Error> {
             word.display()
         )));
     }
-    let set =
-        VARIABLES.iter().filter_map(|(variable, name)| Some((*name, env::var(variable).ok()?)));
-    options.given.extend(set.filter(|(_, value)| !value.is_empty()).chain(typed.given));
-    Ok(Options { operands: typed.operands, ..options })
+    options.given.extend(variables::of_sbatch(&TABLES).into_iter().chain(typed.given));
+    options.operands = typed.operands;
+    if options.has("wrap") || options.has("ignore-pbs") {
+        return Ok((options, Vec::new()));
+    }
+    let mut foreign = ForeignDirectives::of(text);
+    foreign.options.retain(|(name, _)| !options.has(name));
+    options.given.splice(..0, foreign.options);
+    Ok((options, foreign.ignored))
 }
 
 /// As with Slurm, such a job is accepted: an earlier job may create the directory.

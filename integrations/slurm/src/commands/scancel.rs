@@ -3,10 +3,9 @@
 use super::common;
 use crate::{
     cluster::{Cluster, selector},
-    error::{Error, note},
+    error::{Error, invalid, note},
     job::{Filter, Job, Row, State},
     node::{self, job_dir::Target},
-    request::invalid,
     syntax::{
         hostlist,
         job_id::JobId,
@@ -31,7 +30,7 @@ pub(crate) async fn run(arguments: &[OsString], cluster: &Cluster) -> Result<u8,
         .map(|it| parse_signal(it).ok_or_else(|| invalid("signal", it)))
         .transpose()?;
     let filter = Filter {
-        ids: JobId::parse_all(options.operand_texts()?)?,
+        ids: cluster.resolve(JobId::parse_all(options.operand_texts()?)?).await?,
         users: common::users(&options),
         names: options.get("name").into_iter().collect(),
         partitions: options.list("partition"),

@@ -1,5 +1,8 @@
 //! `scontrol`: the forms that clients use.
 
+mod nodes;
+mod update;
+
 use super::{common, squeue};
 use crate::{
     cluster::{Cluster, selector},
@@ -21,7 +24,8 @@ use headroom_jobs::array::MAX_TASKS;
 use headroom_proto::v1::{PauseJobRequest, RetryJobRequest};
 use std::{env, ffi::OsString, path::Path};
 
-const USAGE: &str = "scontrol show job [ID] | show hostnames [LIST] | show config | requeue ID | hold ID | release ID | ping";
+const USAGE: &str = "scontrol show job [ID] | show hostnames [LIST] | show config | show node [LIST] | \
+    show partition [NAME] | update JobId=ID KEY=VALUE | requeue ID | hold ID | release ID | ping";
 const OPTIONS: Table = "oneliner,o details,d all,a quiet,Q clusters,M= help,usage,h version,V";
 
 pub(crate) async fn run(arguments: &[OsString], cluster: &Cluster) -> Result<u8, Error> {
@@ -39,10 +43,16 @@ pub(crate) async fn run(arguments: &[OsString], cluster: &Cluster) -> Result<u8,
             show_jobs(cluster, ids(&words[1..])?, options.has("oneliner")).await?;
         }
         ["show", "hostname" | "hostnames"] => show_hostnames(words.get(2).copied())?,
+        ["show", kind @ ("node" | "nodes" | "partition" | "partitions")] => {
+            let show = if kind.starts_with("node") { nodes::nodes } else { nodes::partitions };
+            let records = show(&cluster.nodes().await?, &hostlist::expand(&words[2..].join(","))?)?;
+            print(&paragraphs(records, options.has("oneliner")))?;
+        }
+        ["update", _] => update::run(cluster, &words[1..]).await?,
         ["show", "config"] => show_config()?,
         ["requeue", _] => requeue(cluster, ids(&words[1..])?).await?,
         [verb @ ("hold" | "uhold" | "release"), _] => {
-            pause(cluster, &ids(&words[1..])?, verb != "release").await?
+            pause(cluster, &cluster.resolve(ids(&words[1..])?).await?, verb != "release").await?
         }
         ["ping"] => cluster
             .nodes()
@@ -76,22 +86,25 @@ fn show_config() -> Result<(), Error> {
 }
 
 async fn show_jobs(cluster: &Cluster, ids: Vec<JobId>, is_one_line: bool) -> Result<(), Error> {
-    let filter = Filter { ids, ..Filter::default() };
+    let filter = Filter { ids: cluster.resolve(ids).await?, ..Filter::default() };
     let mut jobs =
         squeue::list(cluster, &filter.ids, true, async |jobs| Ok(filter.jobs(jobs))).await?;
     job::add_specs(cluster, &mut jobs).await?;
     job::mark_doomed(cluster, &mut jobs).await?;
     let rows = job::fold(filter.rows(cluster, jobs).await?);
-    let (between, end) = if is_one_line { (" ", "\n") } else { ("\n   ", "\n\n") };
-    let text: String = rows
-        .iter()
-        .map(|row| lines(row).iter().map(|it| one_cell(it)).collect::<Vec<_>>().join(between) + end)
-        .collect();
-    match &*text {
+    match &*paragraphs(rows.iter().map(lines), is_one_line) {
         "" if filter.ids.is_empty() => print("No jobs in the system\n"),
         "" => Err(Error::UnknownJob),
         text => print(text),
     }
+}
+
+fn paragraphs(records: impl IntoIterator<Item = Vec<String>>, is_one_line: bool) -> String {
+    let (between, end) = if is_one_line { (" ", "\n") } else { ("\n   ", "\n\n") };
+    records
+        .into_iter()
+        .map(|lines| lines.iter().map(|it| one_cell(it)).collect::<Vec<_>>().join(between) + end)
+        .collect()
 }
 
 fn lines(row: &Row) -> Vec<String> {
@@ -107,6 +120,7 @@ fn lines(row: &Row) -> Vec<String> {
     let node = if row.node().is_empty() { "(null)" } else { row.node() };
     let names = Names {
         id: row.id(),
+        raw_id: row.raw_id(),
         job_name: &summary.name,
         user: &record.user,
         node,
@@ -125,12 +139,17 @@ fn lines(row: &Row) -> Vec<String> {
     let mut lines = vec![
         format!(
             "JobId={} {}JobName={}",
-            row.id().raw(),
+            row.raw_id(),
             array.unwrap_or_default(),
             text(&summary.name)
         ),
         format!("UserId={} Nice={}", record.owner, record.priority.saturating_neg()),
-        format!("JobState={} Reason={}", row.state.long(), row.reason()),
+        format!(
+            "JobState={} Reason={} Dependency={}",
+            row.state.long(),
+            row.reason(),
+            row.dependencies()
+        ),
         format!(
             "Requeue={} Restarts={} ExitCode={}:{}",
             u8::from(!summary.no_requeue),
@@ -144,7 +163,7 @@ fn lines(row: &Row) -> Vec<String> {
             time::limit(summary.time_limit_min, time::long)
         ),
         format!("SubmitTime={}", point(Some(record.submitted_ms))),
-        format!("StartTime={} EndTime={}", point(row.started_ms()), point(row.finished_ms())),
+        format!("StartTime={} EndTime={}", point(row.started_ms()), point(row.end_ms())),
         format!("Partition={}", summary.partition()),
         format!("NodeList={node} BatchHost={node}"),
         format!(
@@ -179,14 +198,14 @@ async fn requeue(cluster: &Cluster, mut ids: Vec<JobId>) -> Result<(), Error> {
     // A job needs neither the allocator's address nor rights for itself.
     if let Some(dir) = JobDir::of_this_job() {
         let own = dir.allocation()?;
-        if ids.extract_if(.., |id| *id == own.id()).count() > 0 {
+        if ids.extract_if(.., |id| *id == own.id() || id.number == own.raw_id()).count() > 0 {
             if own.spec.summary.no_requeue {
                 return Err(disabled(own.id()));
             }
             dir.ask_for_requeue()?;
         }
     }
-    for id in ids {
+    for id in cluster.resolve(ids).await? {
         let filter = Filter { ids: vec![id], ..Filter::default() };
         let rows = filter.rows(cluster, filter.jobs(cluster.jobs_by_id(&[id]).await?)).await?;
         let job = &rows.first().ok_or(Error::UnknownJob)?.job;

@@ -9,28 +9,56 @@ use crate::{
         columns::{Field, Format},
         hostlist,
         options::{Operands, Options, Table},
+        time,
     },
 };
-use headroom_proto::v1::{JobNode, Resources};
+use headroom_proto::v1::{JobNode, ListJobNodesResponse, Resources};
 use std::ffi::OsString;
 
 const USAGE: &str = "sinfo [OPTIONS]";
 const OPTIONS: Table = "
-    partition,p= nodes,n= Node,N format,o= Format,O= summarize,s noheader,h all,a exact,e clusters,M=
+    partition,p= nodes,n= Node,N format,o= Format,O= summarize,s noheader,h all,a exact,e
+    long,l states,t= clusters,M=
     help,usage version,V";
 /// The fields that sum nodes up. Nodes that differ in another one get rows of their own.
 const SUMS: &str = "DNCF";
 
 /// Nodes of one partition.
-struct Group {
-    is_lent: bool,
-    is_default: bool,
-    nodes: Vec<JobNode>,
+pub(super) struct Group {
+    pub(super) is_lent: bool,
+    pub(super) is_default: bool,
+    pub(super) nodes: Vec<JobNode>,
 }
 
 impl Group {
+    pub(super) fn partition(cluster: &ListJobNodesResponse, is_lent: bool) -> Self {
+        let nodes =
+            cluster.nodes.iter().filter(|node| is_lent || !node.lends_only).cloned().collect();
+        Self { is_lent, is_default: is_lent == cluster.is_lent_default, nodes }
+    }
+
+    /// The value of the field with this letter.
+    pub(super) fn field(&self, letter: char) -> String {
+        FIELDS
+            .iter()
+            .filter(|field| field.letter == letter)
+            .map(|field| (field.value)(self))
+            .collect()
+    }
+
+    /// Without any state, all nodes are.
+    fn is_in_states(&self, node: &JobNode, states: &[&str]) -> bool {
+        let (short, long) = self.state_of(node);
+        states.is_empty()
+            || states.iter().any(|state| {
+                [short.trim_end_matches('*'), long, "all"]
+                    .iter()
+                    .any(|it| it.eq_ignore_ascii_case(state))
+            })
+    }
+
     /// The most that one job can get of a node.
-    fn size_of(&self, node: &JobNode) -> Resources {
+    pub(super) fn size_of(&self, node: &JobNode) -> Resources {
         if self.is_lent { &node.max_lent } else { &node.total }.clone().unwrap_or_default()
     }
 
@@ -79,7 +107,17 @@ const fn field(
     Field { letter, name, header, value }
 }
 
-static FIELDS: [Field<Group>; 17] = [
+static FIELDS: [Field<Group>; 25] = [
+    field('s', "size", "JOB_SIZE", |_| "1".into()),
+    field('r', "root", "ROOT", |_| "no".into()),
+    field('h', "oversubscribe", "OVERSUBSCRIBE", |_| "NO".into()),
+    field('g', "groups", "GROUPS", |_| "all".into()),
+    field('z', "socketcorethread", "S:C:T", |it| format!("{}:1:1", it.size().cpus.floor())),
+    field('d', "disk", "TMP_DISK", |_| "0".into()),
+    field('w', "weight", "WEIGHT", |_| "1".into()),
+    field('E', "reason", "REASON", |it| {
+        if it.nodes.iter().all(|node| node.connected) { "none" } else { "Not responding" }.into()
+    }),
     field('P', "partition", "PARTITION", |it| {
         format!("{}{}", partition(it.is_lent), if it.is_default { "*" } else { "" })
     }),
@@ -115,6 +153,7 @@ pub(crate) async fn run(arguments: &[OsString], cluster: &Cluster) -> Result<u8,
     common::no_operands(&options)?;
     let (named, partitions) =
         (hostlist::expand(options.get("nodes").unwrap_or_default())?, options.list("partition"));
+    let states = options.list("states");
     let mut answer = cluster.nodes().await?;
     answer.nodes.retain(|node| named.is_empty() || named.contains(&node.hostname));
     let format =
@@ -124,17 +163,24 @@ pub(crate) async fn run(arguments: &[OsString], cluster: &Cluster) -> Result<u8,
         .into_iter()
         .filter(|it| partitions.is_empty() || partitions.contains(&partition(*it)))
     {
-        for node in answer.nodes.iter().filter(|node| is_lent || !node.lends_only) {
-            let mut own = Group {
-                is_lent,
-                is_default: is_lent == answer.is_lent_default,
-                nodes: vec![node.clone()],
-            };
+        let all = Group::partition(&answer, is_lent);
+        let mut shown: Vec<_> = all
+            .nodes
+            .iter()
+            .filter(|node| all.is_in_states(node, &states))
+            .map(|node| vec![node.clone()])
+            .collect();
+        if shown.is_empty() && !all.nodes.is_empty() && !options.has("Node") && format.has("PR") {
+            shown.push(Vec::new());
+        }
+        for nodes in shown {
+            let mut own = Group { nodes, ..all };
             let columns =
                 format.columns.iter().filter(|column| !SUMS.contains(column.field.letter));
             let key: Vec<_> = columns.map(|column| (column.field.value)(&own)).collect();
             match groups.iter_mut().find(|(other, _)| !options.has("Node") && *other == key) {
-                Some((_, group)) if group.nodes.iter().any(|it| it.hostname == node.hostname) => {}
+                Some((_, group)) if group.nodes.iter().any(|it| it.hostname == own.hostnames()) => {
+                }
                 Some((_, group)) => group.nodes.append(&mut own.nodes),
                 None => groups.push((key, own)),
             }
@@ -142,6 +188,7 @@ pub(crate) async fn run(arguments: &[OsString], cluster: &Cluster) -> Result<u8,
     }
     let mut out = String::new();
     if !options.has("noheader") {
+        out.extend(options.has("long").then(|| time::heading() + "\n"));
         format.header(&mut out);
     }
     groups.iter().for_each(|(_, group)| format.row(&mut out, group));
@@ -152,6 +199,13 @@ fn format(options: &Options, host_width: usize) -> Result<Format<Group>, Error> 
     match (options.get("format"), options.get("Format")) {
         (Some(format), _) => Format::parse(format, &FIELDS),
         (_, Some(long)) => Format::parse_long(long, &FIELDS),
+        _ if options.has("Node") && options.has("long") => Format::parse(
+            &format!("%{}N %.6D %.11P %.11T %4c %.8z %.6m %.8d %.6w %.8f %20E", host_width.max(9)),
+            &FIELDS,
+        ),
+        _ if options.has("long") => {
+            Format::parse("%11P %.5a %.10l %.10s %.4r %.8h %.10g %.6D %.11T %N", &FIELDS)
+        }
         _ if options.has("Node") => {
             Format::parse(&format!("%{host_width}N %.6D %.11P %6t"), &FIELDS)
         }

@@ -20,9 +20,10 @@ use std::{cmp::Ordering, env, ffi::OsString};
 const USAGE: &str = "squeue [OPTIONS]";
 const OPTIONS: Table = "
     jobs,j= user,users,u= me name,n= partition,partitions,p= states,t= nodelist,nodes,w= account,A= qos,q= clusters,M=
-    format,o= Format,O= long,l noheader,h array,r sort,S= all,a local noconvert help,usage version,V";
+    format,o= Format,O= long,l noheader,h array,r sort,S= all,a local start noconvert help,usage version,V";
 const DEFAULT_FORMAT: &str = "%.18i %.9P %.8j %.8u %.2t %.10M %.6D %R";
 const LONG_FORMAT: &str = "%.18i %.9P %.8j %.8u %.8T %.10M %.9l %.6D %R";
+const START_FORMAT: &str = "%.18i %.9P %.8j %.8u %.2t %.19S %.6D %20Y %R";
 const NONE: &str = "(null)";
 
 const fn field(
@@ -38,9 +39,9 @@ fn or(text: &str, empty: &str) -> String {
     if text.is_empty() { empty } else { text }.to_owned()
 }
 
-static FIELDS: [Field<Row>; 28] = [
+static FIELDS: [Field<Row>; 31] = [
     field('i', "jobarrayid", "JOBID", Row::id_text),
-    field('A', "jobid", "JOBID", |row| row.id().raw().to_string()),
+    field('A', "jobid", "JOBID", |row| row.raw_id().to_string()),
     field('F', "arrayjobid", "ARRAY_JOB_ID", |row| row.id().number.to_string()),
     field('K', "arraytaskid", "ARRAY_TASK_ID", Row::indices_text),
     field('j', "name", "NAME", |row| row.job.summary.name.clone()),
@@ -79,7 +80,10 @@ static FIELDS: [Field<Row>; 28] = [
         time::point(Some(row.job.record.submitted_ms), "")
     }),
     field('S', "starttime", "START_TIME", |row| time::point(row.started_ms(), "N/A")),
-    field('e', "endtime", "END_TIME", |row| time::point(row.finished_ms(), "N/A")),
+    field('e', "endtime", "END_TIME", |row| time::point(row.end_ms(), "N/A")),
+    field('Q', "prioritylong", "PRIORITY", |row| row.job.record.priority.to_string()),
+    field('E', "dependency", "DEPENDENCY", Row::dependencies),
+    field('Y', "schednodes", "SCHEDNODES", |_| NONE.into()),
     field('Z', "workdir", "WORK_DIR", |row| row.job.directory()),
     field('o', "command", "COMMAND", |row| {
         or(row.job.spec.as_ref().map_or("", |it| &it.command), NONE)
@@ -91,7 +95,7 @@ pub(crate) async fn run(arguments: &[OsString], cluster: &Cluster) -> Result<u8,
     common::no_operands(&options)?;
     let format = format(&options)?;
     let mut filter = Filter {
-        ids: JobId::parse_all(options.list("jobs"))?,
+        ids: cluster.resolve(JobId::parse_all(options.list("jobs"))?).await?,
         users: common::users(&options),
         names: options.list("name"),
         partitions: options.list("partition"),
@@ -99,7 +103,9 @@ pub(crate) async fn run(arguments: &[OsString], cluster: &Cluster) -> Result<u8,
         nodes: hostlist::expand(options.get("nodelist").unwrap_or_default())?,
     };
     let all = !filter.states.is_empty();
-    if !all {
+    if !all && options.has("start") {
+        filter.states = vec![State::Pending.long()];
+    } else if !all {
         filter.states = [State::Pending, State::Running, State::Completing].map(State::long).into();
     }
     let keys = sort_keys(options.get("sort"))?;
@@ -150,6 +156,7 @@ fn format(options: &Options) -> Result<Format<Row>, Error> {
     let own = env::var("SQUEUE_FORMAT").ok();
     match (options.get("Format"), options.get("format")) {
         (Some(long), None) => Format::parse_long(long, &FIELDS),
+        (_, None) if options.has("start") => Format::parse(START_FORMAT, &FIELDS),
         (_, None) if options.has("long") => Format::parse(LONG_FORMAT, &FIELDS),
         (_, format) => Format::parse(format.or(own.as_deref()).unwrap_or(DEFAULT_FORMAT), &FIELDS),
     }
@@ -185,6 +192,7 @@ impl Line {
             'i' | 'A' | 'F' => (row.id().number, format!("{:010}", row.index.unwrap_or(u32::MAX))),
             'C' => (row.job.summary.cpus.into(), String::new()),
             'm' => (row.job.summary.memory_mib, String::new()),
+            'Q' => (row.job.record.priority.abs_diff(i32::MIN).into(), String::new()),
             'M' => (row.elapsed_s(), String::new()),
             _ => (0, (field.value)(row)),
         };

@@ -1,6 +1,6 @@
 //! `srun`: a step inside a job. Outside it submits a job that is this step, and stays with it.
 
-use super::common;
+use super::{common, variables};
 use crate::{
     cluster::{Cluster, selector},
     error::{Error, note},
@@ -41,12 +41,10 @@ const QUIET_WAIT: Duration = Duration::from_secs(2);
 const CHUNK_BYTES: usize = 64 << 10;
 
 pub(crate) async fn run(arguments: &[OsString], cluster: &Cluster) -> Result<u8, Error> {
-    let options = common::parse(
-        USAGE,
-        &[OWN, APPLIED, IGNORED, REFUSED, OWN_REFUSED],
-        arguments,
-        Operands::Last,
-    )?;
+    let tables = [OWN, APPLIED, IGNORED, REFUSED, OWN_REFUSED];
+    let mut options = common::parse(USAGE, &tables, arguments, Operands::Last)?;
+    let job_dir = JobDir::of_this_job();
+    options.given.splice(..0, variables::of_srun(&tables, job_dir.is_some()));
     check(&options)?;
     let mut request = Request::of(&options)?;
     if let Some(binding) =
@@ -54,7 +52,7 @@ pub(crate) async fn run(arguments: &[OsString], cluster: &Cluster) -> Result<u8,
     {
         request.ignore("cpu-bind", binding);
     }
-    match JobDir::of_this_job() {
+    match job_dir {
         Some(dir) => step::run(&dir, &options, request).await,
         None if options.has("jobid") => Err(Error::Usage(
             "--jobid works only inside that job; `headroom exec` enters one".into(),

@@ -47,9 +47,14 @@ impl Allocation {
         JobId { number: self.number, index: self.index }
     }
 
+    pub(crate) fn raw_id(&self) -> u64 {
+        self.id().raw(self.spec.summary.task_numbers)
+    }
+
     pub(super) fn names(&self) -> Names<'_> {
         Names {
             id: self.id(),
+            raw_id: self.raw_id(),
             job_name: &self.spec.summary.name,
             user: &self.user,
             node: &self.node,
@@ -173,15 +178,19 @@ impl JobDir {
         file.write_all(b".").map(|()| step)
     }
 
-    /// Waits until `wanted` of the job's CPUs are free of other steps. They are taken until the files are closed.
-    pub(super) fn take_cpus(&self, wanted: u32, total: u32) -> io::Result<Vec<File>> {
-        // Only one step polls; the others sleep here.
-        let _turn = self.open_locked("queue")?;
+    /// Waits until `wanted` of the job's CPUs or GPUs are free of other steps. Returns their positions; each is taken until
+    /// its file is closed.
+    pub(super) fn take(&self, kind: &str, wanted: u32, total: u32) -> io::Result<Vec<(u32, File)>> {
         let mut taken = Vec::new();
+        if wanted == 0 {
+            return Ok(taken);
+        }
+        // Only one step polls; the others sleep here.
+        let _turn = self.open_locked(&format!("{kind}-queue"))?;
         loop {
-            for cpu in 0..total {
-                let file = File::create(self.0.join(format!("cpu-{cpu}")))?;
-                taken.extend(file.try_lock().is_ok().then_some(file));
+            for position in 0..total {
+                let file = File::create(self.0.join(format!("{kind}-{position}")))?;
+                taken.extend(file.try_lock().is_ok().then_some((position, file)));
                 if taken.len() >= wanted as usize {
                     return Ok(taken);
                 }

@@ -1,6 +1,7 @@
 //! The main process of a job. It starts the script, enforces the time limit, and ends as the script has.
 
 use super::{
+    diagnosis, exec,
     files::{self, Outputs},
     job_dir::{self, Allocation, JobDir, Target},
     time_limit::{Event, TimeLimit},
@@ -13,10 +14,16 @@ use crate::{
     syntax::time,
 };
 use headroom_client::exit_code;
-use headroom_proto::jobs::{INDEX_VARIABLE, JOB_VARIABLE, NODE_VARIABLE, RESTARTS_VARIABLE};
+use headroom_proto::jobs::{
+    INDEX_VARIABLE, JOB_ADDRESS_VARIABLE, JOB_VARIABLE, NODE_VARIABLE, RESTARTS_VARIABLE,
+};
+use headroom_server::isolation_hint::{Visibility, follow_links};
 use nix::{
-    sys::signal::Signal,
-    unistd::{Pid, Uid, User},
+    sys::{
+        signal::Signal,
+        stat::{Mode, umask},
+    },
+    unistd::{AccessFlags, Gid, Pid, Uid, User, access},
 };
 use std::{
     env,
@@ -42,7 +49,14 @@ use tokio::{
 /// For a login shell, and for `srun` to send its input.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// The beginnings of the agent's variables that the script needs too.
-const OF_THE_NODE: [&str; 3] = ["CUDA_", "NVIDIA_", "HEADROOM_GPU_"];
+const OF_THE_NODE: [&str; 6] = [
+    "CUDA_",
+    "HEADROOM_JOB",
+    "HEADROOM_HIDDEN_PATHS",
+    "HEADROOM_WRITABLE_PATHS",
+    "NVIDIA_",
+    "HEADROOM_GPU_",
+];
 
 pub(crate) async fn run() -> Result<u8, Error> {
     let variable = |name| {
@@ -61,37 +75,58 @@ pub(crate) async fn run() -> Result<u8, Error> {
     let (dir, spec) = (JobDir::in_sandbox()?, &allocation.spec);
     let bin = dir.prepare(&allocation).map_err(Error::io("cannot write to the sandbox"))?;
     let program = script.as_ref().map_or(Ok(bin.join("srun")), |script| write_script(&dir, script));
-    let mut command = Command::new(program.map_err(Error::io("cannot write the script"))?);
+    let mut command = exec::command(
+        program.map_err(Error::io("cannot write the script"))?,
+        &spec.limits,
+        "headroom: cannot start the job's script, or the interpreter behind #!",
+    );
     command.args(spec.arguments.iter().map(Bytes::get)).process_group(0);
     let mut environment =
         if spec.is_login { login_environment().await } else { Environment::new() };
     environment.extend(inherited.iter().map(|(name, value)| (name.get(), value.get())));
+    let lacks_home = replace_unusable_paths(&mut environment);
+    if let Some(mask) = spec.umask {
+        umask(Mode::from_bits_truncate(mask));
+    }
     command.env_clear().envs(complete(environment, &allocation, &dir, &bin));
     env::set_current_dir(&spec.directory)
         .map_err(Error::io(format!("cannot work in {}", spec.directory)))?;
-    let mut errors = match connect(&mut command, &allocation, &dir).await {
+    let errors = match connect(&mut command, &allocation, &dir).await {
         Ok(errors) => errors,
         Err(error) => {
             error.report("headroom");
+            if let Some(hint) =
+                Visibility::of_this_task().and_then(|it| it.hint(&error.to_string(), follow_links))
+            {
+                note(&format!("headroom: {hint}"));
+            }
             return die_by(spec::NO_OUTPUT_FILE as i32);
         }
+    };
+    let write_error = |line: &str| {
+        // The job's own error file may be full.
+        errors.iter().for_each(|mut file| _ = writeln!(file, "{line}"));
+        note(line);
     };
     let mut report = |event: &str| {
         let (id, node, now) =
             (allocation.id(), &allocation.node, time::point(Some(time::now_ms()), ""));
-        let line = format!("headroom: *** JOB {id} ON {node} {event} AT {now} ***");
-        // The job's own error file may be full.
-        errors.iter_mut().for_each(|file| _ = writeln!(file, "{line}"));
-        note(&line);
+        write_error(&format!("headroom: *** JOB {id} ON {node} {event} AT {now} ***"));
     };
     let mut limit = TimeLimit::new(spec.summary.time_limit_min, spec.warning);
     let status = match supervise(command, &dir, &mut limit, &mut report).await {
         Ok(status) => status,
         Err(error) => {
-            report(&format!("CANNOT START ITS SCRIPT, OR THE INTERPRETER BEHIND #! ({error})"));
-            return Ok(2);
+            report(&format!("CANNOT START ITS SCRIPT ({error})"));
+            return Ok(exec::NOT_STARTED);
         }
     };
+    if status.code().is_some_and(|code| code != 0)
+        && let Some(hint) =
+            errors.as_ref().and_then(|file| diagnosis::isolation_hint(file, lacks_home))
+    {
+        write_error(&format!("headroom: {hint}"));
+    }
     let is_reserved = |signal: i32| {
         [spec::TIMED_OUT, spec::NO_OUTPUT_FILE, spec::REQUEUE].iter().any(|it| *it as i32 == signal)
     };
@@ -155,6 +190,25 @@ async fn login_environment() -> Environment {
     environment
 }
 
+/// Replaces what only the submitter's machine has. Returns whether that includes the home.
+fn replace_unusable_paths(environment: &mut Environment) -> bool {
+    let lacks = |name: &str, mode| {
+        environment.get(OsStr::new(name)).is_none_or(|path| access(&**path, mode).is_err())
+    };
+    let [lacks_home, lacks_tmp] = ["HOME", "TMPDIR"].map(|name| lacks(name, AccessFlags::W_OK));
+    let lacks_credential =
+        ["HEADROOM_CREDENTIAL", "HEADROOM_CA"].iter().any(|name| lacks(name, AccessFlags::R_OK));
+    if lacks_credential && env::var_os(JOB_ADDRESS_VARIABLE).is_some() {
+        environment.retain(|name, _| {
+            !["HEADROOM_ADDRESS", "HEADROOM_CREDENTIAL"].iter().any(|it| name == it)
+        });
+    }
+    environment.extend(lacks_tmp.then(|| ("TMPDIR".into(), "/tmp".into())));
+    environment
+        .extend(env::var_os("HOME").filter(|_| lacks_home).map(|sandbox| ("HOME".into(), sandbox)));
+    lacks_home
+}
+
 /// Adds the variables of this start.
 fn complete(
     mut environment: Environment,
@@ -174,18 +228,17 @@ fn complete(
         env::join_paths([bin.to_owned()].into_iter().chain(path)).map(|path| ("PATH".into(), path)),
     );
     environment.insert(job_dir::VARIABLE.into(), dir.0.clone().into());
-    if environment.get(OsStr::new("TMPDIR")).is_some_and(|dir| !Path::new(dir).is_dir()) {
-        environment.insert("TMPDIR".into(), "/tmp".into());
-    }
     let mut set = |names: &[&str], value: &dyn ToString| {
         environment.extend(names.iter().map(|name| (name.into(), value.to_string().into())));
     };
-    set(&["SLURM_JOB_ID", "SLURM_JOBID"], &allocation.id().raw());
+    set(&["SLURM_JOB_ID", "SLURM_JOBID"], &allocation.raw_id());
     set(&["SLURM_JOB_NAME"], &spec.summary.name);
     set(&["SLURM_JOB_PARTITION"], &spec.summary.partition());
     set(&["SLURM_JOB_USER"], user);
     set(&["SLURM_JOB_UID"], &Uid::effective());
-    set(&["SLURM_JOB_NODELIST", "SLURM_NODELIST", "SLURMD_NODENAME"], node);
+    set(&["SLURM_JOB_NODELIST", "SLURM_NODELIST", "SLURMD_NODENAME", "HOSTNAME"], node);
+    set(&["SLURM_JOB_GID"], &Gid::effective());
+    set(&["ENVIRONMENT"], &"BATCH");
     set(&["SLURM_JOB_NUM_NODES", "SLURM_NNODES"], &1);
     set(&["SLURM_PROCID", "SLURM_LOCALID", "SLURM_NODEID", "SLURM_GTIDS"], &0);
     set(&["PWD"], &spec.directory);

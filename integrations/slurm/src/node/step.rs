@@ -3,14 +3,16 @@
 mod streams;
 
 use super::{
+    exec,
     files::Outputs,
     job_dir::{Allocation, JobDir},
     time_limit::{Event, TimeLimit},
 };
 use crate::{
     environment::{self, Environment},
-    error::{Error, note},
-    request::{Request, invalid},
+    error::{Error, invalid, note},
+    limits::Limits,
+    request::Request,
     syntax::{file_pattern::Names, options::Options},
 };
 use headroom_client::exit_code;
@@ -25,15 +27,12 @@ use std::{
 };
 use streams::Streams;
 use tokio::{
-    process::Command,
     signal::unix::{SignalKind, signal},
     sync::mpsc,
     task::JoinSet,
     time::{Instant, sleep},
 };
 
-/// What Slurm returns if it cannot execute the program.
-const NOT_STARTED: u8 = 2;
 const FORWARDED: [Signal; 5] =
     [Signal::SIGTERM, Signal::SIGINT, Signal::SIGHUP, Signal::SIGUSR1, Signal::SIGUSR2];
 const MAX_STEP_TASKS: u32 = 4_096;
@@ -45,6 +44,8 @@ struct Step<'a> {
     tasks: u32,
     cpus_per_task: u32,
     gpus_per_task: Option<u32>,
+    /// The positions of its GPUs among the job's. Empty: it sees all.
+    gpus: Vec<u32>,
 }
 
 pub(crate) async fn run(dir: &JobDir, options: &Options, request: Request) -> Result<u8, Error> {
@@ -53,8 +54,7 @@ pub(crate) async fn run(dir: &JobDir, options: &Options, request: Request) -> Re
         |name| env::var(name).ok().and_then(|count| count.parse().ok()).filter(|count| *count > 0);
     let tasks = request.tasks.or(inherited("SLURM_NTASKS")).unwrap_or(job.spec.tasks);
     let fitting = job.spec.cpus_per_task.min(job.spec.summary.cpus / tasks).max(1);
-    let cpus_per_task =
-        request.cpus_per_task.or(inherited("SRUN_CPUS_PER_TASK")).unwrap_or(fitting);
+    let cpus_per_task = request.cpus_per_task.unwrap_or(fitting);
     let overcommits = options.has("overcommit") || job.spec.overcommits;
     let cpus = cpus_per_task.saturating_mul(if overcommits { 1 } else { tasks });
     check(&job, options, &request, tasks, cpus)?;
@@ -68,16 +68,30 @@ pub(crate) async fn run(dir: &JobDir, options: &Options, request: Request) -> Re
     let overlaps = options.has("overlap")
         || options.has("external-launcher")
         || env::var_os(INSIDE_STEP).is_some();
-    let taken = if overlaps { Ok(Vec::new()) } else { dir.take_cpus(cpus, job.spec.summary.cpus) };
-    let (_cpus, number) = taken
-        .and_then(|cpus| Ok((cpus, dir.next_step()?)))
-        .map_err(Error::io("cannot create the step"))?;
+    let gpus_per_task =
+        request.gpus_per_task.or(job.spec.gpus_per_task.filter(|_| request.gpus == 0));
+    let gpus = request
+        .gpus
+        .max(gpus_per_task.unwrap_or(0).saturating_mul(tasks))
+        .min(job.spec.summary.gpus);
+    let take = |kind, wanted, total| {
+        dir.take(kind, if overlaps { 0 } else { wanted }, total)
+            .map_err(Error::io("cannot create the step"))
+    };
+    // Always in this order, so that no two steps wait for each other.
+    let held_gpus = take("gpu", gpus, job.spec.summary.gpus)?;
+    let _held_cpus = take("cpu", cpus, job.spec.summary.cpus)?;
+    let gpus = if overlaps {
+        (0..gpus).collect()
+    } else {
+        held_gpus.iter().map(|(position, _)| *position).collect()
+    };
+    let number = dir.next_step().map_err(Error::io("cannot create the step"))?;
     if let Some(directory) = options.get("chdir") {
         env::set_current_dir(directory)
             .map_err(Error::io(format!("cannot work in {directory}")))?;
     }
-    let gpus_per_task = request.gpus_per_task.or(job.spec.gpus_per_task);
-    let step = Step { job: &job, options, number, tasks, cpus_per_task, gpus_per_task };
+    let step = Step { job: &job, options, number, tasks, cpus_per_task, gpus_per_task, gpus };
     let limit =
         TimeLimit::new(if is_own_job { 0 } else { request.time_limit_min }, request.warning);
     let done =
@@ -96,7 +110,7 @@ fn check(
     tasks: u32,
     cpus: u32,
 ) -> Result<(), Error> {
-    let (summary, id) = (&job.spec.summary, job.id().raw());
+    let (summary, id) = (&job.spec.summary, job.raw_id());
     let problem = match () {
         () if cpus > summary.cpus || tasks > MAX_STEP_TASKS => {
             "More processors requested than permitted"
@@ -138,8 +152,13 @@ impl Step<'_> {
         if self.options.has("cpus-per-task") {
             set(&["SLURM_CPUS_PER_TASK"], &self.cpus_per_task);
         }
-        if let Some((each, all)) = self.gpus_per_task.zip(env::var("CUDA_VISIBLE_DEVICES").ok()) {
-            let own = all.split(',').cycle().skip((rank * each) as usize).take(each as usize);
+        if let Some(all) = env::var("CUDA_VISIBLE_DEVICES").ok().filter(|_| !self.gpus.is_empty()) {
+            let of_step = (0..)
+                .zip(all.split(','))
+                .filter(|(position, _)| self.gpus.contains(position))
+                .map(|(_, gpu)| gpu);
+            let each = self.gpus_per_task.map_or(of_step.clone().count(), |each| each as usize);
+            let own = of_step.cycle().skip(rank as usize * each).take(each);
             set(&["CUDA_VISIBLE_DEVICES"], &own.collect::<Vec<_>>().join(","));
         }
         server
@@ -159,8 +178,10 @@ impl Step<'_> {
         let signals = listen().map_err(Error::io("cannot handle signals"))?;
         let (mut streams, mut tasks) =
             (Streams::new(self.options, outputs, self.tasks), Tasks::default());
+        let failure = format!("srun: error: cannot execute {}", self.options.operands[0].display());
         for rank in 0..self.tasks {
-            let mut command = Command::new(&self.options.operands[0]);
+            let mut command =
+                exec::command(&self.options.operands[0], &Limits::default(), &failure);
             command.args(&self.options.operands[1..]).process_group(0).kill_on_drop(true);
             let environment = self.environment(rank, server.as_ref());
             // The program is found as the caller would find it, also with `--export=NONE`.
@@ -172,16 +193,7 @@ impl Step<'_> {
                 &mut command,
                 Names { step: Some(self.number), rank, ..self.job.names() },
             )?;
-            match command.spawn() {
-                Ok(child) => tasks.add(rank, child),
-                Err(error) => {
-                    note(&format!(
-                        "srun: error: cannot execute {}: {error}",
-                        self.options.operands[0].display()
-                    ));
-                    return Ok(NOT_STARTED);
-                }
-            }
+            tasks.add(rank, command.spawn().map_err(Error::io("cannot start a task"))?);
         }
         let leaders: Vec<_> = tasks.leaders.values().copied().collect();
         let _registered = dir

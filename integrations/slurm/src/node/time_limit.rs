@@ -6,6 +6,8 @@ use std::time::Duration;
 /// The process that counts is frozen with the job, so a tick that comes much later than this means a freeze.
 const TICK: Duration = Duration::from_millis(100);
 const MAX_COUNTED: Duration = Duration::from_millis(200);
+/// A warning that is due at the start would kill a program before it has a handler. Slurm checks limits this often.
+const OVERDUE_WARNING: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Event {
@@ -27,7 +29,8 @@ impl TimeLimit {
     pub(super) fn new(limit_min: u32, warning: Option<Warning>) -> Self {
         let limit = Duration::from_secs(u64::from(limit_min) * 60);
         let warning = warning.map(|it| {
-            (limit.saturating_sub(Duration::from_secs(it.before_limit_s.into())), Event::Warn(it))
+            let due = limit.saturating_sub(Duration::from_secs(it.before_limit_s.into()));
+            (if due.is_zero() { OVERDUE_WARNING } else { due }, Event::Warn(it))
         });
         let events =
             [(limit + Duration::from_secs(KILL_WAIT_S), Event::Kill), (limit, Event::Terminate)];
@@ -75,6 +78,8 @@ mod tests {
             [(400, Event::Warn(warning)), (600, Event::Terminate), (900, Event::Kill)]
         );
         assert!(limit.has_expired());
+        let mut overdue = TimeLimit::new(1, Some(Warning { before_limit_s: 90, ..warning }));
+        assert_eq!((1..2_000).find(|_| overdue.advance(TICK).is_some()), Some(300));
         assert_eq!(TimeLimit::new(0, Some(warning)).advance(TICK), None);
     }
 }

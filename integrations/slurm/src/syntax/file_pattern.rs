@@ -9,6 +9,7 @@ const MAX_WIDTH: usize = 10;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Names<'a> {
     pub(crate) id: JobId,
+    pub(crate) raw_id: u64,
     pub(crate) job_name: &'a str,
     pub(crate) user: &'a str,
     pub(crate) node: &'a str,
@@ -33,8 +34,8 @@ pub(crate) fn expand(pattern: &str, names: Names<'_>) -> String {
             (Some('%'), _) => "%".to_owned(),
             (Some('A'), _) => number(names.id.number),
             (Some('a'), _) => number(names.id.index.unwrap_or(NO_INDEX).into()),
-            (Some('J'), Some(step)) => format!("{}.{step}", number(names.id.raw())),
-            (Some('j' | 'J'), _) => number(names.id.raw()),
+            (Some('J'), Some(step)) => format!("{}.{step}", number(names.raw_id)),
+            (Some('j' | 'J'), _) => number(names.raw_id),
             (Some('s'), step) => step.map_or("batch".to_owned(), |step| number(step.into())),
             (Some('t'), _) => number(names.rank.into()),
             (Some('n'), _) => number(0),
@@ -60,7 +61,15 @@ mod tests {
     #[test]
     fn fields_are_replaced_once() {
         let id = JobId { number: 8, index: Some(3) };
-        let names = Names { id, job_name: "100%j", user: "ann", node: "n1", step: None, rank: 2 };
+        let names = Names {
+            id,
+            raw_id: id.raw(None),
+            job_name: "100%j",
+            user: "ann",
+            node: "n1",
+            step: None,
+            rank: 2,
+        };
         assert_eq!(expand("%u/%x-%A_%3a.%t.%N.%s%%%é%", names), "ann/100%j-8_003.2.n1.batch%%é%");
         assert_eq!(expand("%j", names), "80000000003");
         assert_eq!(expand("a\\%j", names), "a%j");

@@ -2,10 +2,12 @@
 
 use super::hostlist;
 use crate::error::Error;
+use headroom_jobs::array::{Indices, MAX_TASKS};
+use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// Each task of an array also has a number of its own, for `%j` and `SLURM_JOB_ID`: the job's times this, plus its
-/// index. No job's number gets as large, and no index.
+/// A task of an array without [`TaskNumbers`] has its job's number times this, plus its index. No job's number gets as
+/// large, and no index.
 const RAW_FACTOR: u64 = 10_000_000_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -14,11 +16,56 @@ pub(crate) struct JobId {
     pub(crate) index: Option<u32>,
 }
 
-impl JobId {
-    pub(crate) fn raw(self) -> u64 {
-        self.index.map_or(self.number, |index| {
-            self.number.saturating_mul(RAW_FACTOR).saturating_add(index.into())
+/// The numbers that an array has reserved behind its own, for `%j` and `SLURM_JOB_ID` of its tasks. They stand for
+/// `count` evenly spaced indices, which include all of the array's.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct TaskNumbers {
+    first_index: u32,
+    step: std::num::NonZeroU32,
+    pub(crate) count: u32,
+}
+
+impl TaskNumbers {
+    /// `None`: the indices are too far apart.
+    pub(crate) fn of(indices: &Indices) -> Option<Self> {
+        fn gcd(a: u32, b: u32) -> u32 {
+            if b == 0 { a } else { gcd(b, a % b) }
+        }
+        let first_index = indices.get(0)?;
+        let distances = indices
+            .ranges()
+            .iter()
+            .flat_map(|it| [it.first - first_index, if it.first < it.last { it.step } else { 0 }]);
+        let step = distances.fold(0, gcd).max(1);
+        let last = (indices.get(indices.count() - 1)? - first_index) / step;
+        let step = step.try_into().ok()?;
+        ((last as usize) < MAX_TASKS).then(|| Self { first_index, step, count: last + 1 })
+    }
+
+    /// The task of the array `number` that has the number `raw`.
+    pub(crate) fn task(self, number: u64, raw: u64) -> Option<JobId> {
+        let position =
+            u32::try_from(raw.checked_sub(number + 1)?).ok().filter(|it| *it < self.count)?;
+        Some(JobId {
+            number,
+            index: Some(self.first_index.checked_add(position.checked_mul(self.step.get())?)?),
         })
+    }
+}
+
+impl JobId {
+    pub(crate) fn raw(self, numbers: Option<TaskNumbers>) -> u64 {
+        match (self.index, numbers) {
+            (None, _) => self.number,
+            (Some(index), Some(numbers)) => {
+                self.number
+                    + 1
+                    + u64::from(index.saturating_sub(numbers.first_index) / numbers.step)
+            }
+            (Some(index), None) => {
+                self.number.saturating_mul(RAW_FACTOR).saturating_add(index.into())
+            }
+        }
     }
 
     pub(crate) fn parse(text: &str) -> Result<Self, Error> {
@@ -62,13 +109,27 @@ impl fmt::Display for JobId {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn tasks_get_the_numbers_behind_their_array() {
+        for (text, expected) in
+            [("0-2", [9, 10, 11]), ("4,10-12:2", [9, 12, 13]), ("0-4000000:2000000", [9, 10, 11])]
+        {
+            let (indices, _) = Indices::parse(text).expect(text);
+            let numbers = TaskNumbers::of(&indices).expect(text);
+            let ids = [0, 1, 2].map(|at| JobId { number: 8, index: indices.get(at) });
+            assert_eq!(ids.map(|id| id.raw(Some(numbers))), expected);
+            assert_eq!(expected.map(|raw| numbers.task(8, raw)), ids.map(Some));
+            assert_eq!([8, expected[2] + 1].map(|raw| numbers.task(8, raw)), [None; 2]);
+        }
+    }
     use proptest::prelude::*;
 
     proptest! {
         #[test]
         fn both_forms_name_the_same_task(number in 1_u64..1_000_000_000, index: Option<u32>) {
             let id = JobId { number, index };
-            let parsed = JobId::parse_all([&*id.to_string(), &*id.raw().to_string()]);
+            let parsed = JobId::parse_all([&*id.to_string(), &*id.raw(None).to_string()]);
             prop_assert_eq!(parsed.ok(), Some(vec![id, id]));
         }
     }

@@ -22,11 +22,17 @@ pub(crate) fn check(script: &[u8]) -> Result<(), Error> {
     Err(Error::Failed(problem.into()))
 }
 
+/// The lines before the first command.
+pub(super) fn header(script: &[u8]) -> impl Iterator<Item = &[u8]> {
+    script
+        .split(|byte| *byte == b'\n')
+        .take_while(|line| line.trim_ascii().first().is_none_or(|first| *first == b'#'))
+}
+
 /// The words of all `#SBATCH` lines before the first command.
 pub(crate) fn directives(script: &[u8]) -> Result<Vec<OsString>, Error> {
-    let is_no_command = |line: &&[u8]| line.trim_ascii().first().is_none_or(|first| *first == b'#');
     let mut all = Vec::new();
-    for (number, line) in (1..).zip(script.split(|byte| *byte == b'\n').take_while(is_no_command)) {
+    for (number, line) in (1..).zip(header(script)) {
         if let Some(line) = line.strip_prefix(b"#SBATCH") {
             let unmatched =
                 || Error::Failed(format!("line {number} of the script has an unmatched quote"));
@@ -37,7 +43,7 @@ pub(crate) fn directives(script: &[u8]) -> Result<Vec<OsString>, Error> {
 }
 
 /// Quotes and backslashes work as in a shell, and `#` begins a comment.
-fn words(line: &[u8]) -> Option<Vec<OsString>> {
+pub(super) fn words(line: &[u8]) -> Option<Vec<OsString>> {
     let (mut words, mut word, mut quote) = (Vec::new(), None::<Vec<u8>>, None);
     let mut bytes = line.iter().copied();
     while let Some(byte) = bytes.next() {

@@ -57,6 +57,11 @@ pub(crate) fn point(unix_ms: Option<u64>, unknown: &str) -> String {
     })
 }
 
+/// The present time, as the first line of `sinfo --long`.
+pub(crate) fn heading() -> String {
+    ZONE.to_datetime(Timestamp::now()).strftime("%a %b %d %H:%M:%S %Y").to_string()
+}
+
 /// `sacct --starttime`: `2026-12-24`, `2026-12-24T18:00`, `12/24/26`, `18:00`, `today` or `now-2days`.
 pub(crate) fn parse_point_ms(text: &str, now_ms: u64) -> Option<u64> {
     let now = Timestamp::from_millisecond(now_ms.try_into().ok()?).ok()?;

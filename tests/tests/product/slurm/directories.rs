@@ -53,7 +53,7 @@ fn an_isolated_job_writes_to_its_working_directory_and_nowhere_else() {
     // The build's own folder may be closed to others.
     copy_program(program("headroom").get_program(), workspace.path().join("headroom"));
     let sbatch = format!(
-        "HEADROOM_CREDENTIAL={} HEADROOM_CA={} setpriv --reuid=nobody --regid=nogroup --clear-groups {}/headroom slurm sbatch",
+        "HOME=/nonexistent HEADROOM_CREDENTIAL={} HEADROOM_CA={} setpriv --reuid=nobody --regid=nogroup --clear-groups {}/headroom slurm sbatch",
         token.display(),
         ca.display(),
         workspace.path().display()

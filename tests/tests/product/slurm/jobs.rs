@@ -101,3 +101,50 @@ END"#,
     site.out("scontrol requeue 1_4");
     site.until("grep 'start 3' out");
 }
+
+#[test]
+fn a_job_that_loses_a_process_for_memory_has_not_completed() {
+    let Some(site) = Site::start(&[OWN]) else { return };
+    let id = site.out("sbatch --parsable --mem 50 --wrap 'tail /dev/zero; echo done'");
+    site.out(&format!("sbatch -d afterok:{id} --wrap true"));
+    site.until_result(&id, "OUT_OF_MEMORY|0:125");
+    site.until("[ \"$(squeue -h -o %r)\" = DependencyNeverSatisfied ]");
+    assert!(site.run("sbatch --mem 0 --wrap true").err.contains("reserves 256 MiB"));
+}
+
+#[test]
+fn steps_that_run_at_once_have_different_gpus() {
+    let Some(site) = Site::start(&["cpus = 8.0\ngpus = 2\n"]) else { return };
+    for option in ["--gpus-per-task=1", "--gres=gpu:1"] {
+        // This node only counts its GPUs, so the script names them.
+        site.out(&format!(
+            r#"sbatch -W -n2 --gres=gpu:2 -o out <<'END'
+#!/bin/sh
+export CUDA_VISIBLE_DEVICES=a,b
+step() {{ srun --exact -n1 {option} sh -c 'echo $CUDA_VISIBLE_DEVICES; until [ $(wc -l < out) = 2 ]; do sleep 0.1; done'; }}
+step & step; wait
+END"#
+        ));
+        assert_eq!(site.out("sort out"), "a\nb", "{option}");
+    }
+}
+
+#[test]
+fn an_updated_job_runs_once_with_its_new_values() {
+    let Some(site) = Site::start(&[OWN]) else { return };
+    for (options, runs) in [("", "new"), ("-a 1-2", "new\nnew")] {
+        let id = site.out(&format!(
+            "rm -f runs; sbatch --parsable -H {options} --wrap 'echo $SLURM_JOB_NAME >> runs'"
+        ));
+        site.out(&format!(
+            "scontrol update JobId={id} JobName=new; squeue | grep Held && scontrol release {id}"
+        ));
+        site.until("[ -z \"$(squeue -h)\" ]");
+        assert_eq!(site.out("cat runs"), runs);
+        assert!(
+            site.run(&format!("scontrol update JobId={id} Nice=1"))
+                .err
+                .contains("no longer pending")
+        );
+    }
+}

@@ -26,6 +26,7 @@ fn a_preempted_job_is_pending_under_its_id_or_fails_after_sigterm() {
     site.out("grep term once && touch go");
     site.cluster.expect_success(&["lending", "on"]);
     site.until_result(&again, "COMPLETED|0:0");
+    assert_eq!(site.out(&format!("sacct -DXnP -o state -j {again}")), "REQUEUED\nCOMPLETED");
     assert_eq!(site.out("cat again; grep -c start once"), "start 1\n1");
 }
 
