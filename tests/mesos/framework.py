@@ -1,5 +1,6 @@
 """A pymesos scheduler that stores all events, so that a test can read them in order."""
 
+import getpass
 import sys
 import threading
 import time
@@ -22,7 +23,7 @@ class Framework(Scheduler):
         self.messages = []
         self.failures = []
         self.errors = []
-        info = dict(dict(user="root", name=name, hostname="localhost"), **info)
+        info = dict(dict(user=getpass.getuser(), name=name, hostname="localhost"), **info)
         if framework_id:
             info["id"] = {"value": framework_id}
             self.id = framework_id

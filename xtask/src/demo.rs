@@ -23,7 +23,7 @@ pub(crate) use service::ServiceArguments;
 pub(crate) use service::run as run_service;
 pub(crate) use up::terminate;
 
-use crate::workspace;
+use crate::{system, workspace};
 use anyhow::{Context as _, bail};
 use metrics::Metrics;
 use phase::{Kind, Outcome, Phase};
@@ -41,6 +41,9 @@ pub(crate) struct Arguments {
     /// How often the service becomes busy in each phase
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..=1_000))]
     bursts: u32,
+    /// Use this `headroom` binary instead of building one
+    #[arg(long, value_name = "FILE", overrides_with = "binary")]
+    binary: Option<PathBuf>,
 }
 
 /// Longer demos.
@@ -59,7 +62,9 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
         Some(Other::Failover(arguments)) => return failover::run(arguments),
         None => {}
     }
-    let headroom = build(&PROGRAMS)?;
+    let headroom = arguments.binary.clone().map_or_else(|| build(&PROGRAMS), Ok)?;
+    // After the build, whose files are to be the user's own.
+    system::become_root(&["--binary".as_ref(), headroom.as_ref()])?;
     let run = |kind| measure(&Phase { headroom: &headroom, bursts: arguments.bursts, kind });
     let metrics = Metrics {
         alone: run(Kind::Alone)?,

@@ -6,7 +6,7 @@ use std::{env, path::Path};
 use anyhow::{Context as _, Result, bail};
 
 use crate::{
-    prebuilt, test_binaries, test_closed, test_compose, test_java,
+    prebuilt, system, test_binaries, test_closed, test_compose, test_java, test_lent,
     test_mesos::{self, HA_KILLS},
     test_ml, test_packages, test_prometheus, test_server, test_slurm, test_web_ui, test_yarn,
     workspace,
@@ -21,6 +21,7 @@ pub(crate) struct Arguments {
     /// `security` tries what callers have no right to, and prints each refusal; `packages` installs and removes
     /// what `cargo xtask dist` made; `server` runs its package on a Debian with systemd and Docker in qemu;
     /// `slurm` runs the clients of Slurm, and `slurm-short` only Dask and submitit;
+    /// `lent` runs Spark, YARN, Mesos' clients, gangs and a sweep on the reference cluster;
     /// `prometheus` runs Prometheus with the alert rules and the dashboard's queries;
     /// `compose` compares containers with those of Docker Compose
     filter: Option<String>,
@@ -29,7 +30,8 @@ pub(crate) struct Arguments {
 type Own = (&'static str, fn() -> Result<()>);
 
 /// Tests that need other people's programs, by the filter that selects them.
-const OWN: [Own; 11] = [
+const OWN: [Own; 12] = [
+    (test_lent::WORD, test_lent::run),
     (test_closed::WORD, test_closed::run),
     (test_compose::WORD, test_compose::run),
     (test_mesos::WORD, test_mesos::run),
@@ -41,6 +43,16 @@ const OWN: [Own; 11] = [
     (test_slurm::WORD, test_slurm::run),
     (test_slurm::SHORT_WORD, test_slurm::run_short),
     (test_yarn::WORD, test_yarn::run),
+];
+
+/// What the tests that start clusters cannot do without, each with its Debian package.
+const TOOLS: [(&str, &str); 6] = [
+    ("curl", "curl"),
+    ("git", "git"),
+    ("ip", "iproute2"),
+    ("ps", "procps"),
+    ("python3", "python3"),
+    ("setpriv", "util-linux"),
 ];
 
 /// The filter that selects the drill in its long form.
@@ -64,6 +76,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
         return Ok(());
     }
     prebuilt::check()?;
+    system::install_missing(&TOOLS)?;
     say_what_this_machine_lacks();
     let product = || test_binaries::build(&["--test", test_binaries::PRODUCT]);
     let kills = |variable, many: &str| env::var(variable).unwrap_or_else(|_| many.to_owned());

@@ -19,7 +19,7 @@ const EARLIER_PACKAGE: &str = "HEADROOM_EARLIER_PACKAGE";
 const RELEASE: &str = "bookworm";
 /// Without `apparmor`, Docker starts no container on Debian's kernel.
 const PACKAGES: &str = "systemd,systemd-sysv,dbus,udev,kmod,procps,iproute2,sudo,libpam-systemd,\
-                        busybox-static,apparmor,docker.io,linux-image-cloud-amd64";
+                        busybox-static,apparmor,docker.io,nfs-kernel-server,linux-image-cloud-amd64";
 /// The only addition to the system.
 const UNIT: &str = include_str!("test_server/test.service");
 const DISK_SIZE: &str = "6G";

@@ -16,12 +16,13 @@ pub(crate) const SHORT_WORD: &str = "slurm-short";
 
 const MODULE: &str = "slurm_clients";
 const VARIABLE: &str = "HEADROOM_SLURM_CLIENTS";
+pub(crate) const SCIKIT_LEARN: &str = "scikit-learn==1.9.1";
 const SHORT: [&str; 8] = [
     "dask==2026.11.0",
     "distributed==2026.11.0",
     "dask-jobqueue==0.9.0",
     "joblib==1.6.0",
-    "scikit-learn==1.9.1",
+    SCIKIT_LEARN,
     "submitit==1.5.4",
     "mypy==2.5.0",
     "ruff==0.17.8",

@@ -14,7 +14,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-use headroom_tests::{Docker, IMAGE, Workspace, ZooKeeper, can_run, program};
+use headroom_tests::{
+    Docker, IMAGE, Machine, ReferenceCluster, Workspace, ZooKeeper, can_run, program,
+};
 use nix::{
     mount::{MsFlags, mount},
     sched::{CloneFlags, unshare},
@@ -236,6 +238,31 @@ documents! {
     sharing: "docs/guides/roles-and-quotas.md",
     simulate: "docs/guides/simulating-schedules.md",
     watching: "docs/guides/monitoring.md",
+}
+
+/// Runs a guide as an ordinary user of the reference cluster.
+fn run_on_lent_servers(document: &str, machine: fn(&ReferenceCluster) -> &Machine) {
+    let Some(cluster) = ReferenceCluster::start() else { return };
+    let lines: String =
+        blocks(document).into_iter().filter(Block::is_run).map(|block| block.text).collect();
+    machine(&cluster)
+        .shell("ann")
+        .out(&format!("set -xo pipefail; mkdir project; cd project\n{lines}"));
+}
+
+#[test]
+fn batch_on_lent_servers() {
+    run_on_lent_servers("docs/guides/batch-jobs.md", |cluster| &cluster.laptop);
+}
+
+#[test]
+fn gangs_on_lent_servers() {
+    run_on_lent_servers("docs/guides/gangs-and-mpi.md", |cluster| &cluster.laptop);
+}
+
+#[test]
+fn slurm_on_lent_servers() {
+    run_on_lent_servers("docs/guides/slurm.md", |cluster| &cluster.login);
 }
 
 const DOCKER: &str = "docs/guides/docker.md";

@@ -124,3 +124,13 @@ fn a_webhook_gets_what_it_missed_and_waits_for_no_other() {
     let second = &receiver.bodies()[1]["events"];
     assert_eq!((&second[0]["name"], &second[1]), (&"missed".into(), &Json::Null));
 }
+
+#[test]
+fn an_event_has_no_secret_of_a_uri() {
+    let Some(cluster) = Cluster::quick() else { return };
+    let uri = format!("http://{}/absent?SECRET", cluster.address());
+    assert_eq!(cluster.run(&["--uri", &uri, "true"]).code, 125);
+    let failed =
+        wait_for("the event", || list(&cluster, &["--kind", "job.failed"]).pop()).to_string();
+    assert!(failed.contains("/absent") && !failed.contains("SECRET"), "{failed}");
+}

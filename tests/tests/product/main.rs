@@ -33,6 +33,7 @@ mod jobs;
 mod later_allocator;
 mod lending;
 mod lending_switches;
+mod lent_servers;
 mod limits;
 mod members;
 mod members_ensemble;

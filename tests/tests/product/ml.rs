@@ -9,9 +9,10 @@ use headroom_tests::{Cluster, Settings, Started, can_run, program};
 const LIBRARIES: &str = "HEADROOM_ML";
 
 /// The document's command with this script.
-fn line(script: &str) -> String {
+pub(crate) fn line(script: &str) -> String {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let text = fs::read_to_string(root.join("docs/guides/gangs-and-mpi.md")).expect("a document");
+    let text = text.replace("\\\n", "");
     let line = text.lines().find(|line| line.starts_with("headroom gang") && line.contains(script));
     line.expect("a command with the script").to_owned()
 }

@@ -1,73 +1,73 @@
-//! Slurm's clients as they are published, on two nodes that only lend. `cargo xtask test slurm` installs them.
+//! Slurm's clients as they are published, for an ordinary user of the reference cluster.
+//! `cargo xtask test slurm` installs them.
 
-use crate::slurm::{LENDS, Site, source};
-use headroom_tests::{LONG, Settings, Started, Workspace};
+use crate::slurm::{Site, source};
+use headroom_tests::{LONG, ReferenceCluster, Started, Workspace};
 use std::{
     env, fs,
+    path::PathBuf,
     process::Command,
     thread::sleep,
     time::{Duration, Instant},
 };
 
+/// At most three jobs fit on such a node, so a client's four tasks need both.
+const NODE_CPUS: u32 = 4;
 const ROUNDS: usize = 3;
 const SUM_OF_FILES: &str = "echo sum=$(($(cat *.square | paste -sd+)))";
 
-/// Where the clients are.
-fn installed() -> String {
-    env::var("HEADROOM_SLURM_CLIENTS").expect("run by `cargo xtask test slurm`")
-}
-
-fn site() -> Site {
-    let site = Site::start(&[LENDS, LENDS]).expect("these tests need root");
-    site.out(&format!("cp {}/* .; mkdir started", source("clients").display()));
-    site
-}
-
-fn spawn(site: &Site, line: &str) -> Started {
-    site.spawn(&format!(
-        "set -e; export PATH={}/venv/bin:$PATH PYTHONPATH=$PWD; {line}",
-        installed()
-    ))
+/// Ann has `~/project`, `~/venv` and `~/data`, and works in the first with the second active.
+fn cluster(node_cpus: u32) -> ReferenceCluster {
+    let installed =
+        PathBuf::from(env::var("HEADROOM_SLURM_CLIENTS").expect("run by `cargo xtask test slurm`"));
+    let mut cluster = ReferenceCluster::without_nodes(&[
+        (&installed.join("venv"), "/home/ann/venv"),
+        (&installed, "/mnt/installed"),
+        (&source("clients"), "/mnt/clients"),
+    ])
+    .expect("these tests need root");
+    cluster.claimed_cpus = node_cpus;
+    cluster.join_both("");
+    cluster.login.shell("ann").out(
+            "cp -r /mnt/clients project; mkdir project/started data; for n in 1 2 3 4; do echo $n > data/$n; done
+            echo 'cd project; export VIRTUAL_ENV=~/venv PATH=~/venv/bin:$PATH PYTHONPATH=$PWD' >> .profile");
+    cluster
 }
 
 /// The client's four tasks run until this lets them go. With preemptions, the allocator is killed too.
 fn finishes(line: &str, preemptions: usize) {
-    let mut site = site();
-    let mut client = spawn(&site, line);
-    let mut until_both_nodes_work = |site: &Site| {
-        let deadline = Instant::now() + LONG;
-        while fs::read_dir(site.dir().join("started")).expect("a directory").count() < 2 {
+    let mut cluster = cluster(NODE_CPUS);
+    let ann = cluster.login.shell("ann");
+    let mut client = ann.spawn(line);
+    let mut until_both_nodes_work = || {
+        let deadline = Instant::now() + LONG * 2;
+        while ann.run("ls started/node1 started/node2").code != 0 {
             let is_hopeless = client.has_ended() || Instant::now() > deadline;
-            assert!(
-                !is_hopeless,
-                "{}{}{}",
-                client.out(),
-                client.err(),
-                site.run("sacct; tail -n 20 *.out").out
-            );
-            sleep(Duration::from_millis(100));
+            let state = || ann.run("sacct; headroom lending; tail -n 20 *.out").out;
+            assert!(!is_hopeless, "{}{}{}", client.out(), client.err(), state());
+            sleep(Duration::from_millis(300));
         }
     };
     for _ in 0..preemptions {
-        until_both_nodes_work(&site);
-        site.cluster.expect_success(&["lending", "off"]);
-        site.until("[ -z \"$(squeue -h -t R,CG)\" ]");
-        site.out("rm started/*");
-        site.cluster.expect_success(&["lending", "on"]);
+        until_both_nodes_work();
+        cluster.operator().out("headroom lending off");
+        ann.until("[ -z \"$(squeue -h -t R,CG)\" ]");
+        ann.out("rm started/*");
+        cluster.operator().out("headroom lending on");
     }
-    until_both_nodes_work(&site);
+    until_both_nodes_work();
     if preemptions > 0 {
-        site.cluster.kill_allocator();
+        cluster.kill_allocator();
     }
-    fs::write(site.dir().join("go"), "").expect("a file");
+    cluster.login.shell("ann").out("touch go");
     if preemptions > 0 {
         // So that the client asks while nobody answers.
         sleep(Duration::from_secs(5));
-        site.cluster.start_allocator(&Settings::quick());
+        cluster.start_allocator();
     }
     let done = client.done_within(LONG * 2);
     assert!(done.code == 0 && done.out.lines().any(|line| line == "sum=30"), "{done:?}");
-    site.until("[ -z \"$(squeue -h)\" ]");
+    cluster.login.shell("ann").until("[ -z \"$(squeue -h)\" ]");
 }
 
 macro_rules! clients {
@@ -93,7 +93,7 @@ clients! {
     hydra_finishes, hydra_survives:
         &format!("python with_hydra.py -m hydra/launcher=submitit_slurm +number=1,2,3,4; {SUM_OF_FILES}");
     snakemake_finishes, snakemake_survives:
-        &format!("snakemake --executor slurm -j4 --slurm-init-seconds-before-status-checks=2; {SUM_OF_FILES}");
+        &format!("python -m snakemake --executor slurm -j4 --slurm-init-seconds-before-status-checks=2; {SUM_OF_FILES}");
     nextflow_finishes, nextflow_survives: &nextflow();
 }
 
@@ -102,20 +102,17 @@ fn nextflow() -> String {
     let opens =
         opens.map(|package| format!("--add-opens=java.base/java.{package}=ALL-UNNAMED")).join(" ");
     format!(
-        "NXF_OFFLINE=true java {opens} -cp '{}/nextflow/*' nextflow.cli.Launcher run -ansi-log false main.nf",
-        installed()
+        "NXF_OFFLINE=true java {opens} -cp '/mnt/installed/nextflow/*' nextflow.cli.Launcher run -ansi-log false main.nf"
     )
 }
 
 #[test]
 #[ignore = "cargo xtask test slurm"]
 fn mpi_ranks_find_each_other() {
-    let site = Site::start(&["cpus = 4.0\n"]).expect("root");
-    let sum =
-        "from mpi4py import MPI; world = MPI.COMM_WORLD; print(world.allreduce(world.rank + 1))";
-    fs::write(site.dir().join("sum.py"), sum).expect("a file");
-    let line = "sbatch -QW -n3 -o out --wrap 'srun python sum.py && mpiexec python sum.py'; tr -d '\\n' < out";
-    assert_eq!(spawn(&site, line).done().out, "666666");
+    let cluster = cluster(4 * NODE_CPUS);
+    let line = "echo 'from mpi4py import MPI; world = MPI.COMM_WORLD; print(world.allreduce(world.rank + 1))' > sum.py
+        sbatch -QW -n3 -o out --wrap 'srun python sum.py && mpiexec python sum.py' || true; tr -d '\\n' < out";
+    assert_eq!(cluster.login.shell("ann").out(line), "666666");
 }
 
 #[test]

@@ -29,7 +29,7 @@ const OURS: [(&str, &[&str]); 22] = [
     ("integrations/hadoop", &["client", "proto"]),
     ("integrations/libmesos", &[]),
     ("integrations/mpi", &["client", "proto", "server"]),
-    ("integrations/slurm", &["client", "jobs", "mpi", "proto"]),
+    ("integrations/slurm", &["client", "jobs", "mpi", "proto", "server"]),
     ("proto", &[]),
     ("sim", &["agent-core", "allocator-core"]),
     ("sim/faults", &["agent-core", "allocator-core", "sim", "zookeeper"]),

@@ -187,6 +187,42 @@ after_reboot() {
     eventually is_gone '900[4-7]'
 }
 
+lend_with_nfs_home() {
+    step 'an isolated job gets its home on NFS with root_squash, without what is hidden'
+    mkdir /srv/homes /home/nfs /srv/volume
+    useradd --create-home --base-dir /srv/homes ann
+    usermod --home /home/nfs/ann ann
+    chmod 700 /srv/homes/ann
+    exportfs -o rw,root_squash,no_subtree_check 127.0.0.1:/srv/homes
+    mount -t nfs -o vers=3,nolock 127.0.0.1:/srv/homes /home/nfs
+    contains "$(ls /home/nfs/ann 2>&1)" 'Permission denied'
+    ann() { timeout "$TIMEOUT_S" runuser -u ann -- sh -ec "cd; $1" < /dev/null; }
+    ann 'mkdir project venv private; echo data > file; touch private/secret'
+    printf '%s\n' 'isolation = "on"' 'reclaim = "off"' 'hidden_paths = ["/home/nfs/ann/private"]' \
+        'writable_paths = ["/home/nfs/ann/venv"]' >> /etc/headroom/agent.toml
+    systemctl restart headroom-agent
+    eventually is_connected
+    contains "$(headroom doctor)" /home/nfs/ann/venv
+    headroom token create lab --user ann --user alice > /srv/token
+    headroom ca > /srv/ca
+    local -x HEADROOM_CREDENTIAL=/srv/token HEADROOM_CA=/srv/ca
+    local job='cat ~/file; ls ~/private; touch ~/venv/new; ls /home'
+    equal "$(ann "cd project; headroom slurm sbatch -QW -p lent --mem 64 -o out --wrap '$job' || true; xargs < out")" 'data nfs'
+
+    step "another user's task starts, follows the node's mounts, and keeps none"
+    truncate -s 16M /srv/volume.img
+    mkfs.ext4 -q /srv/volume.img
+    mount -o loop /srv/volume.img /srv/volume
+    h run -d --name isolated --revocable "${SMALL[@]}" -- sleep 9010
+    equal "$(h exec isolated ls /home)" ''
+    umount /srv/volume /home/nfs
+    eventually test ! -e /sys/fs/ext4/loop0
+    mount -t tmpfs later /srv/volume
+    eventually grep -q 'later /srv/volume tmpfs ro' "/proc/$(pid_of 9010)/mounts"
+    h kill isolated
+    eventually has_task_slices 0
+}
+
 remove_and_purge() {
     step 'the services stay enabled when the package is removed and installed again'
     dpkg --remove headroom > /dev/null
@@ -217,6 +253,7 @@ if [[ ! -e rebooted ]]; then
     systemctl reboot
 else
     after_reboot
+    lend_with_nfs_home
     remove_and_purge
     echo 'result: passed'
 fi

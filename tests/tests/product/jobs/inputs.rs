@@ -61,7 +61,7 @@ fn a_folder_above_the_limit_is_refused_and_a_lost_file_is_named() {
     fs::create_dir(dir.join("huge")).expect("a folder");
     fs::File::create(dir.join("huge/sparse")).and_then(|it| it.set_len(1 << 40)).expect("a file");
     let refused = try_submit(&cluster, "huge", "--queue --dir huge", "true");
-    assert!(refused.code == 2 && refused.err.contains("can take 2 GiB"), "{refused:?}");
+    assert!(refused.code == 2 && refused.err.contains("can take 16 GiB"), "{refused:?}");
     assert_eq!(stored_files(&cluster), 0);
 
     let _ = cluster.workspace.write("data", "");

@@ -163,3 +163,38 @@ fn a_project_moves_from_docker_compose_with_its_anonymous_volumes() {
     has_started(&shop.docker, "shop-db-1", 2);
     shop.ok(&["job", "stop"]);
 }
+
+#[test]
+fn a_service_waits_while_a_volume_that_it_has_used_is_missing() {
+    let Some(mut shop) = Shop::start(Settings::quick()) else { return };
+    shop.docker.image_with("cache", "VOLUME /data");
+    shop.write(NOTES);
+    shop.ok(&["job", "run"]);
+    let tasks = ["shop-db-1", "shop-cache-1"];
+    tasks.iter().for_each(|task| has_started(&shop.docker, task, 1));
+    wait_until("the job has both on record", || {
+        shop.ok(&["inspect", "shop", "--json"]).matches("used_volumes").count() == 2
+    });
+    shop.cluster.kill_allocator();
+    for task in tasks {
+        let _ = shop.docker.run(&["kill", &container(&shop.docker, task)]);
+    }
+    wait_until("the containers are gone", || shop.docker.containers().is_empty());
+    for volume in shop.docker.run(&["volume", "ls", "--quiet"]).lines() {
+        let _ = shop.docker.run(&["volume", "rm", volume]);
+    }
+    shop.cluster.start_allocator(&Settings::quick());
+    for task in tasks {
+        wait_until("it says why", || {
+            shop.headroom(&["inspect", task, "--json"]).out.contains("no longer has it")
+        });
+    }
+    assert_eq!(shop.docker.run(&["volume", "ls", "--quiet"]), "");
+    assert!(shop.headroom(&["why", "shop"]).out.contains("no longer has it"));
+
+    let _ = shop.docker.run(&["volume", "create", "shop_data"]);
+    has_started(&shop.docker, "shop-db-1", 1);
+    shop.ok(&["job", "stop"]);
+    shop.ok(&["job", "run"]);
+    has_started(&shop.docker, "shop-cache-1", 1);
+}

@@ -1,0 +1,18 @@
+//! Ordinary users on the reference cluster, whose nodes only lend.
+
+mod credentials;
+mod homes;
+mod mounts;
+mod published;
+mod results;
+mod uploads;
+
+use headroom_tests::ReferenceCluster;
+
+/// The cluster with only `node1`, where root has run `preparation` before it joined with these settings.
+fn with_one_node(preparation: &str, settings: &str) -> Option<ReferenceCluster> {
+    let mut cluster = ReferenceCluster::without_nodes(&[])?;
+    cluster.nodes[0].shell("root").out(preparation);
+    cluster.join(0, settings);
+    Some(cluster)
+}

@@ -1,0 +1,135 @@
+//! Published programs, unchanged, for an ordinary user in an opportunistic role. `cargo xtask test lent` installs them.
+
+use headroom_tests::{LONG, ReferenceCluster, Shell};
+use std::{
+    env,
+    path::{Path, PathBuf},
+    thread::sleep,
+    time::Duration,
+};
+
+/// All machines have the repository's tests and examples in `/mnt`, and the directories of these variables.
+fn without_nodes(installed: &[(&str, &str)]) -> ReferenceCluster {
+    let tests = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let examples = tests.join("../examples");
+    let dirs = installed
+        .iter()
+        .map(|(variable, _)| env::var_os(variable).expect("cargo xtask test lent sets it"));
+    let dirs: Vec<_> = dirs.map(PathBuf::from).collect();
+    let mut binds = vec![(tests, "/mnt/tests"), (&examples, "/mnt/examples")];
+    binds.extend(dirs.iter().zip(installed).map(|(dir, (_, path))| (dir.as_path(), *path)));
+    let cluster = ReferenceCluster::without_nodes(&binds).expect("these tests need root");
+    cluster.operator().out("headroom role set '*' --opportunistic true");
+    // Toil insists on this principal.
+    let token = cluster.operator().out("headroom token create toil --role '*' --user ann --viewer");
+    cluster.login.shell("ann").out(&format!("echo '{token}' > token; headroom ca > ca"));
+    cluster
+}
+
+#[track_caller]
+fn prints(shell: Shell<'_>, line: &str, words: &str) {
+    let done = shell.spawn(&format!("exec 2>&1; {line}")).done_within(LONG);
+    assert!(done.code == 0 && done.out.contains(words), "{line}\n{}", done.out);
+}
+
+#[test]
+#[ignore = "cargo xtask test lent"]
+fn spark_computes_pi() {
+    let mut cluster =
+        without_nodes(&[("HEADROOM_SPARK", "/mnt/spark"), ("HEADROOM_LIBMESOS_DIR", "/mnt/lib")]);
+    cluster.join_both("");
+    let line = format!(
+        "export HEADROOM_CREDENTIAL=~/token HEADROOM_CA=~/ca MESOS_NATIVE_JAVA_LIBRARY=/mnt/lib/libmesos.so
+        export SPARK_HOME=$(echo /mnt/spark/venv/lib/*/site-packages/pyspark) PYSPARK_PYTHON=/mnt/spark/venv/bin/python
+        exec $SPARK_HOME/bin/spark-submit --master mesos://{} --conf spark.cores.max=2 --conf spark.executor.cores=1 \
+            $SPARK_HOME/examples/src/main/python/pi.py 4",
+        cluster.address()
+    );
+    prints(cluster.login.shell("ann"), &line, "Pi is roughly 3.1");
+}
+
+#[test]
+#[ignore = "cargo xtask test lent"]
+fn mesos_clients_run() {
+    let mut cluster = without_nodes(&[("HEADROOM_MESOS_CLIENTS", "/mnt/clients")]);
+    // For Toil's job store.
+    cluster.login.shell("root").out("mkdir -m 1777 /mnt/scratch");
+    cluster.join_both("writable_paths = ['/mnt/scratch']");
+    let ann = cluster.login.shell("ann");
+    let mut proxy =
+        ann.spawn("exec headroom proxy --listen 127.0.0.1:5050 --credential token --ca ca");
+    proxy.wait_for_output("127.0.0.1:5050", LONG);
+    for script in [
+        "commands.py",
+        "executor.py",
+        "avmesos_tasks.py",
+        "../../examples/pymesos/scheduler.py",
+        "toil/workflow.py",
+        "mesos_framework.js",
+    ] {
+        let interpreter =
+            if script.ends_with(".js") { "node" } else { "/mnt/clients/venv/bin/python" };
+        ann.out(&format!("cd /mnt/scratch; NODE_PATH=/mnt/clients/node_modules exec {interpreter} /mnt/tests/mesos/{script} 127.0.0.1:5050"));
+    }
+    // Its exit code is 1 in any case.
+    let go = "cd /mnt/clients/go; ! ./example-scheduler -url http://127.0.0.1:5050/api/v1/scheduler -exec.image '' -user ann \
+        -server.address login -executor $PWD/example-executor -tasks 20 -cpu 0.1 -memory 16 -failoverTimeout 0s";
+    prints(ann, go, "mission accomplished");
+}
+
+#[test]
+#[ignore = "cargo xtask test lent"]
+fn yarn_counts_words() {
+    let mut cluster = without_nodes(&[("HEADROOM_YARN_DIR", "/mnt/yarn")]);
+    cluster.join_both("");
+    // YARN runs on one machine, which has to be a node.
+    let ann = cluster.nodes[0].shell("ann");
+    let fetched = ann.run("mkdir yarn; cp -r /mnt/yarn/hadoop-* yarn; echo export HEADROOM_YARN_DIR=~/yarn >> .profile");
+    assert_eq!(fetched.code, 0, "`cargo xtask test yarn` fetches Hadoop: {fetched:?}");
+    let mut up = ann.spawn("exec headroom yarn up --lent");
+    up.wait_for_output("YARN serves", LONG);
+    let job = "echo a b a > words; headroom yarn jar hadoop-mapreduce-examples wordcount words counts; cat counts/part*";
+    prints(ann, job, "a\t2\nb\t1");
+    ann.out("headroom yarn down");
+}
+
+#[test]
+#[ignore = "cargo xtask test lent"]
+fn gangs_train_as_their_guide_says() {
+    let mut cluster = without_nodes(&[("HEADROOM_ML", "/mnt/ml")]);
+    cluster.join_both("");
+    for (machine, script, words) in [
+        (&cluster.laptop, "lightgbm_train.py", "[1] right: 0.99"),
+        (&cluster.laptop, "xgboost_train.py", "[1] right: 0.99"),
+        (&cluster.login, "mpi_sum.py", "rank 1 of 2: the sum is 3"),
+    ] {
+        let line = crate::ml::line(script).replace("-n 2", "-n 2 --per-node 1");
+        prints(
+            machine.shell("ann"),
+            &format!("ln -sfn /mnt/ml/venv ml; ln -sf /mnt/examples .; {line}"),
+            words,
+        );
+    }
+}
+
+#[test]
+#[ignore = "cargo xtask test lent"]
+fn sweep_keeps_its_results_on_a_disk_that_is_91_percent_full() {
+    let mut cluster = without_nodes(&[("HEADROOM_SCIKIT_LEARN", "/mnt/scikit-learn")]);
+    cluster.nodes[0].shell("root").out(
+        "truncate -s 40G disk; mkfs.ext4 -q -m 0 disk; mkdir state; mount -o loop,noinit_itable disk state
+        fallocate -l $(($(df --output=size state | tail -1) * 905 / 1000))K state/filler; df state | grep 91%",
+    );
+    cluster.claimed_cpus = 4;
+    cluster.join_both("");
+    let ann = cluster.laptop.shell("ann");
+    ann.out(
+        "mkdir project; cd project; cp /mnt/tests/slurm/clients/sweep.py .; export VIRTUAL_ENV=/mnt/scikit-learn/venv
+        headroom run --array 1-100 -n sweep -m 512MiB --dir . --upload $VIRTUAL_ENV -o score python sweep.py",
+    );
+    assert_eq!(ann.spawn("headroom wait sweep").done_within(10 * LONG).code, 0);
+    ann.out("headroom job history sweep --csv | grep node1");
+    sleep(Duration::from_secs(300));
+    let expected = ann.out("/mnt/scikit-learn/venv/bin/python project/sweep.py {1..100}");
+    assert_eq!(ann.out("headroom job fetch sweep >&2; cat sweep/{1..100}/score"), expected);
+}

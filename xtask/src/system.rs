@@ -1,0 +1,44 @@
+//! What the README's first commands need of a fresh machine: a few standard tools, and root.
+
+use std::{env, os::unix::process::CommandExt as _, process::Command};
+
+use anyhow::{Context as _, Result, ensure};
+use nix::unistd::geteuid;
+
+use crate::{install, workspace};
+
+/// Installs the packages of the programs that are missing. Without root, the tests that need them are skipped.
+pub(crate) fn install_missing(tools: &[(&str, &str)]) -> Result<()> {
+    let missing = tools.iter().filter(|(program, _)| workspace::find_program(program).is_none());
+    let (programs, packages): (Vec<&str>, Vec<&str>) = missing.copied().unzip();
+    if programs.is_empty() || !geteuid().is_root() {
+        return Ok(());
+    }
+    ensure!(
+        workspace::find_program("apt-get").is_some(),
+        "the tests need {}; install them",
+        programs.join(", ")
+    );
+    eprintln!("installing {}", packages.join(", "));
+    install::step(Command::new("apt-get").arg("update"))?;
+    let mut apt = Command::new("apt-get");
+    install::step(
+        apt.args(["install", "-y", "--no-install-recommends"])
+            .args(packages)
+            .env("DEBIAN_FRONTEND", "noninteractive"),
+    )
+}
+
+/// Replaces this process by the same command under `sudo`, with further arguments. Returns if it is root already.
+pub(crate) fn become_root(arguments: &[&std::ffi::OsStr]) -> Result<()> {
+    if geteuid().is_root() {
+        return Ok(());
+    }
+    eprintln!("lending needs cgroups and eBPF, so the rest runs with sudo");
+    let error = Command::new("sudo")
+        .arg(env::current_exe()?)
+        .args(env::args_os().skip(1))
+        .args(arguments)
+        .exec();
+    Err(error).context("cannot run sudo; run this command as root")
+}
