@@ -284,9 +284,10 @@ fn a_supervisor_is_small_and_idle() {
         field("status", "RssAnon:"),
         field("status", "Threads:")
     );
-    // Nearly all of it are addresses in the program, which a debug build has most of. A supervisor shares
-    // them with the process that forked it.
-    assert!(field("status", "RssAnon:") < 2560);
+        // Nearly all of RssAnon is the program's relocations, which a supervisor shares with the process that forked it.
+    let private_kib = field("smaps_rollup", "Private_Dirty:");
+    println!("private {private_kib} KiB");
+    assert!(private_kib < 1024);
     assert_eq!(field("status", "Threads:"), 1);
     // Once it has seen the task start, nothing wakes it.
     let mut woken = 0;
