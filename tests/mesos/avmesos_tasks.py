@@ -1,5 +1,6 @@
 """Uses the library avmesos to register and run tasks."""
 
+import getpass
 import logging
 import os
 import sys
@@ -11,7 +12,9 @@ logging.basicConfig(level=logging.INFO)
 CODES = {"a%d" % n: n % 3 for n in range(9)}
 ended = {}
 waiting = sorted(CODES)
-client = MesosClient(["http://" + sys.argv[1]], frameworkName="avmesos", max_reconnect=1)
+client = MesosClient(
+    ["http://" + sys.argv[1]], frameworkName="avmesos", frameworkUser=getpass.getuser(), max_reconnect=1
+)
 drivers = []
 
 

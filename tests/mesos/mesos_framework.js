@@ -8,6 +8,8 @@ const mesos = Mesos.getMesos();
 
 const [host, port] = process.argv[2].split(":");
 const INSTANCES = 3;
+// Lent resources have no ports.
+const PORTS = process.env.LENT ? 0 : 1;
 const wanted = { "TASK_FINISHED": INSTANCES, "TASK_FAILED": INSTANCES };
 const ended = {};
 let isOver = false;
@@ -16,10 +18,11 @@ const task = (line, priority) => ({
     priority,
     instances: INSTANCES,
     commandInfo: new mesos.CommandInfo(null, null, true, line, null, null),
-    resources: { cpus: 0.1, mem: 32, ports: 1, disk: 0 },
+    resources: { cpus: 0.1, mem: 32, ports: PORTS, disk: 0 },
 });
 
 const scheduler = new Scheduler({
+    user: require("os").userInfo().username,
     masterUrl: host,
     port,
     frameworkName: "mesos-framework",

@@ -179,7 +179,7 @@ fn executor_of_group(framework: &str, info: &ExecutorInfo) -> Result<Executor, S
         (_, Type::Custom) => executor_in(&in_order(framework, info))?,
         (_, Type::Unknown) => return Err("Unknown executor type".to_owned()),
     };
-    // Mesos also requires disk space, but offers of lent resources never include it.
+    // Mesos also requires disk space, but offers of lent resources may lack it.
     let amounts = executor.request.amounts;
     if amounts.cpus_milli() < LEAST_CPUS_MILLI || amounts.memory_mib() < LEAST_MEMORY_MIB {
         return Err(format!(

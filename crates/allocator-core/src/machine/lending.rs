@@ -23,7 +23,9 @@ use crate::{
         roles::{MAX_ROLES, RoleSlot},
         tasks::{Reason, TaskState},
     },
-    policy::overcommit::{forecast, idle_cpus, is_fresh, lendable, unrequested_memory},
+    policy::overcommit::{
+        forecast, idle_cpus, is_fresh, lendable, rescind_threshold, unrequested_memory,
+    },
 };
 use std::time::Duration;
 
@@ -76,7 +78,8 @@ impl Machine {
 
     /// Revocable offers that exceed the agent's revocable resources, newest first.
     pub(crate) fn overdrawn_offers(&self, agent: &Agent) -> Vec<OfferId> {
-        let mut over = agent.lent.plus(agent.lent_offered).minus(agent.lendable);
+        let threshold = rescind_threshold(agent.lendable, &self.state.settings);
+        let mut over = agent.lent.plus(agent.lent_offered).minus(threshold);
         let mut overdrawn = Vec::new();
         for id in agent.offers.iter().rev() {
             let Some(offer) = self.state.offers.get(*id).filter(|offer| offer.revocable) else {

@@ -74,8 +74,10 @@ impl State {
         if !room.has_whole_gpus() && self.takes_all(candidate.seat) {
             room = room.with_whole_gpus();
         }
-        // A lent task's disk request is also its limit, which only those get who ask for it.
-        if candidate.revocable && self.takes_all(candidate.seat) {
+        // A lent task's disk request is also its limit, which only those get who ask for it. But a node that only
+        // lends has no other offer for a framework whose tasks always request disk.
+        let lends_only = || self.agents.at(candidate.agent).is_some_and(|agent| agent.lends_only);
+        if candidate.revocable && self.takes_all(candidate.seat) && !lends_only() {
             room = room.with_disk(0);
         }
         if self.seats.silence.is_crowded()

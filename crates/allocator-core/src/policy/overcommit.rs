@@ -36,6 +36,14 @@ pub(crate) fn ceiling(total: Amounts, settings: &Settings) -> Amounts {
     )
 }
 
+/// The most that tasks and outstanding offers may hold before an offer is rescinded: at most half of the safety
+/// margin more than is `lendable`. Usage changes a little with every report, and a framework loses the tasks that it
+/// launches on an offer just rescinded.
+pub(crate) fn rescind_threshold(lendable: Amounts, settings: &Settings) -> Amounts {
+    let margin = lendable.minus(ceiling(lendable, settings));
+    lendable.plus(Amounts::of(margin.cpus_milli() / 2, margin.memory_milli_mib() / 2))
+}
+
 /// The predicted peak of the system and all guaranteed tasks, and the measured part of it. That
 /// part is absent for resources whose system usage is not measured.
 #[must_use]

@@ -242,6 +242,22 @@ fn declined_resources_go_to_others_at_once_and_return_after_the_filter() {
 }
 
 #[test]
+fn an_offer_of_lent_resources_outlasts_a_small_rise_of_usage() {
+    let mut cluster = Cluster::new();
+    let (agent, _) = cluster.agent(4);
+    let (owner, effects) = cluster.framework("service", FrameworkInfo::default());
+    let service = cluster.launch(owner, &offers(&effects, owner.framework)[0], "service", 3_800);
+    cluster.framework("batch", FrameworkInfo { only_revocable: true, ..FrameworkInfo::default() });
+    let rescinded = [200, 280, 300].map(|used_milli| {
+        let effects = cluster.report(agent, &[(service, used_milli)], true);
+        effects
+            .iter()
+            .any(|effect| matches!(effect, Effect::Framework(_, FrameworkEvent::Rescind { .. })))
+    });
+    assert_eq!(rescinded, [false, false, true]);
+}
+
+#[test]
 fn an_unanswered_offer_expires() {
     let mut cluster = Cluster::new();
     cluster.agent(2);
@@ -562,7 +578,7 @@ fn promised_and_lent_offers_of_one_agent_are_accepted_together() {
 #[test]
 fn an_agent_that_lends_only_lends_idle_cpus_at_once_and_promises_nothing() {
     let mut cluster = Cluster::new();
-    let total = Amounts::of(4_000, 4_096_000).into();
+    let total = Amounts::of(4_000, 4_096_000).with_disk(9_000).into();
     let hello = AgentHello { total, lends_only: true, ..Default::default() };
     let welcome = cluster.apply(Command::AgentHello(hello.clone()));
     let agent = welcome.iter().find_map(|effect| match effect {
@@ -589,6 +605,7 @@ fn an_agent_that_lends_only_lends_idle_cpus_at_once_and_promises_nothing() {
     let (batch, effects) = cluster.framework("batch", lent);
     let offer = &offers(&effects, batch.framework)[0];
     assert_eq!((offer.revocable, cpus(offer)), (true, 4_000 * 95 / 100 - 1_500));
+    assert_eq!(offer.resources.amounts.disk_milli_mib(), 9_000);
     cluster.launch(batch, offer, "build", 1_000);
 
     // The operator changes the setting while the task runs.

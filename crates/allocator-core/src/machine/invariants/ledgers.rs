@@ -19,6 +19,7 @@ use crate::{
         shared_gpus::SharedGpus,
         tasks::{Task, TaskState},
     },
+    policy::overcommit::rescind_threshold,
 };
 use std::collections::BTreeMap;
 
@@ -216,7 +217,7 @@ impl Machine {
         let (id, kept) = (agent.id, &agent.kept);
         let (none, no_parts) = (Resources::default(), Parts::default());
         let sum = |sums: &BTreeMap<_, _>| sums.get(&id).cloned().unwrap_or_else(|| none.clone());
-        let lendable = agent.lendable.minus(agent.lent);
+        let lendable = rescind_threshold(agent.lendable, &self.state.settings).minus(agent.lent);
         let ledgers = [
             ("guaranteed", agent.held == sum(&sums.held)),
             ("offered", agent.offered == sum(&sums.offered)),
