@@ -247,6 +247,7 @@ pub(super) fn agent(
         lending_switch: lending_out(state.lending.agent(known.id)).into(),
         would_lend: Some(amounts_out(known.would_lend)),
         lends_only: known.lends_only,
+        total_lendable: Some(amounts_out(known.lendable)),
         owners: None,
         guard: None,
         cpu_day_peak: report.cpu_day_peak.filter(|_| known.connected).map(day_peak_out),

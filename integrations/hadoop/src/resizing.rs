@@ -44,7 +44,9 @@ fn missing(agent: &AgentState) -> Size {
         memory_mib: forecast.memory_mib.unwrap_or_default() as u64,
     };
     let idle = Size::of(agent.total.as_ref()).minus(peak);
-    Size::of(agent.revocable.as_ref()).minus(idle)
+    // A node also lends what no task has requested, whatever its forecast is.
+    let beyond_forecast = Size::of(agent.total_lendable.as_ref()).minus(idle);
+    Size::of(agent.revocable.as_ref()).minus(idle).minus(beyond_forecast)
 }
 
 fn resize(node: &Node, capacity: Capacity, ends_containers: bool) -> Option<Resize> {
@@ -108,6 +110,13 @@ mod tests {
         let [resize] = &resizes[..] else { panic!("{resizes:?}") };
         assert_eq!((&*resize.node_id, resize.timeout_ms), ("new:1", GRACE_MS));
         assert_eq!(resize.capacity, Capacity { memory_mib: 2560, virtual_cores: 3 });
+    }
+
+    #[test]
+    fn nothing_shrinks_while_the_node_lends_beyond_its_forecast() {
+        let agent = agent(8.0, 16384.0);
+        let total_lendable = agent.revocable.clone();
+        assert!(resizes(&nodes(), &[AgentState { total_lendable, ..agent }]).is_empty());
     }
 
     #[test]

@@ -5755,6 +5755,9 @@ pub struct AgentState {
     /// What limits the CPUs that the node lends, and until when: a sentence each.
     #[prost(string, repeated, tag = "34")]
     pub lending_notes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// What the agent can lend now, including what it has lent or offered.
+    #[prost(message, optional, tag = "35")]
+    pub total_lendable: ::core::option::Option<Resources>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Drain {
