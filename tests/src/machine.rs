@@ -78,9 +78,15 @@ fn mount_all(workspace: &Workspace, binds: &[(PathBuf, PathBuf)]) {
         own_dir("/tmp", 0o1777),
     ];
     propagate(MsFlags::MS_PRIVATE);
+    // MPI libraries look for network interfaces in sysfs, which shows those of the namespace that mounted it.
+    let (sysfs, _) = own_dir("/sys", 0o755);
+    mount(Some("sysfs"), &sysfs, Some("sysfs"), MsFlags::MS_RDONLY, NONE).expect("sysfs");
+    let interfaces = ["class/net", "devices/virtual/net"]
+        .map(|dir| (sysfs.join(dir), Path::new("/sys").join(dir)));
     // All are opened first, because a mount may hide the source of a later one.
     let opened: Vec<_> = own
         .iter()
+        .chain(&interfaces)
         .chain(binds)
         .map(|(from, to)| (File::open(from).expect("a source"), to))
         .collect();

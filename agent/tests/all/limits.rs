@@ -284,7 +284,7 @@ fn a_supervisor_is_small_and_idle() {
         field("status", "RssAnon:"),
         field("status", "Threads:")
     );
-        // Nearly all of RssAnon is the program's relocations, which a supervisor shares with the process that forked it.
+    // Nearly all of RssAnon is the program's relocations, which a supervisor shares with the process that forked it.
     let private_kib = field("smaps_rollup", "Private_Dirty:");
     println!("private {private_kib} KiB");
     assert!(private_kib < 1024);

@@ -69,7 +69,10 @@ fn mesos_clients_run() {
     ] {
         let interpreter =
             if script.ends_with(".js") { "node" } else { "/mnt/clients/venv/bin/python" };
-        ann.out(&format!("cd /mnt/scratch; NODE_PATH=/mnt/clients/node_modules exec {interpreter} /mnt/tests/mesos/{script} 127.0.0.1:5050"));
+        let line = format!(
+            "cd /mnt/scratch; LENT=1 NODE_PATH=/mnt/clients/node_modules exec {interpreter} /mnt/tests/mesos/{script} 127.0.0.1:5050"
+        );
+        ann.out(&line);
     }
     // Its exit code is 1 in any case.
     let go = "cd /mnt/clients/go; ! ./example-scheduler -url http://127.0.0.1:5050/api/v1/scheduler -exec.image '' -user ann \
@@ -88,6 +91,7 @@ fn yarn_counts_words() {
     assert_eq!(fetched.code, 0, "`cargo xtask test yarn` fetches Hadoop: {fetched:?}");
     let mut up = ann.spawn("exec headroom yarn up --lent");
     up.wait_for_output("YARN serves", LONG);
+
     let job = "echo a b a > words; headroom yarn jar hadoop-mapreduce-examples wordcount words counts; cat counts/part*";
     prints(ann, job, "a\t2\nb\t1");
     ann.out("headroom yarn down");
@@ -98,12 +102,13 @@ fn yarn_counts_words() {
 fn gangs_train_as_their_guide_says() {
     let mut cluster = without_nodes(&[("HEADROOM_ML", "/mnt/ml")]);
     cluster.join_both("");
-    for (machine, script, words) in [
-        (&cluster.laptop, "lightgbm_train.py", "[1] right: 0.99"),
-        (&cluster.laptop, "xgboost_train.py", "[1] right: 0.99"),
-        (&cluster.login, "mpi_sum.py", "rank 1 of 2: the sum is 3"),
+    for (machine, per_node, script, words) in [
+        (&cluster.login, 1, "mpi_sum.py", "rank 1 of 2: the sum is 3"),
+        (&cluster.login, 2, "mpi_sum.py", "rank 1 of 2: the sum is 3"),
+        (&cluster.laptop, 1, "lightgbm_train.py", "[1] right: 0.99"),
+        (&cluster.laptop, 2, "xgboost_train.py", "[1] right: 0.99"),
     ] {
-        let line = crate::ml::line(script).replace("-n 2", "-n 2 --per-node 1");
+        let line = crate::ml::line(script).replace("-n 2", &format!("-n 2 --per-node {per_node}"));
         prints(
             machine.shell("ann"),
             &format!("ln -sfn /mnt/ml/venv ml; ln -sf /mnt/examples .; {line}"),
