@@ -203,7 +203,7 @@ lend_with_nfs_home() {
     systemctl restart headroom-agent
     eventually is_connected
     contains "$(headroom doctor)" /home/nfs/ann/venv
-    headroom token create lab --user ann --user alice > /srv/token
+    headroom token create lab --role '*' --user ann --user alice > /srv/token
     headroom ca > /srv/ca
     local -x HEADROOM_CREDENTIAL=/srv/token HEADROOM_CA=/srv/ca
     local job='cat ~/file; ls ~/private; touch ~/venv/new; ls /home'
