@@ -129,8 +129,8 @@ fn sweep_keeps_its_results_on_a_disk_that_is_91_percent_full() {
     cluster.join_both("");
     let ann = cluster.laptop.shell("ann");
     ann.out(
-        "mkdir project; cd project; cp /mnt/tests/slurm/clients/sweep.py .; export VIRTUAL_ENV=/mnt/scikit-learn/venv
-        headroom run --array 1-100 -n sweep -m 512MiB --dir . --upload $VIRTUAL_ENV -o score python sweep.py",
+        "mkdir project; cd project; cp /mnt/tests/slurm/clients/sweep.py .
+        headroom run --array 1-100 -n sweep -m 512MiB --dir . -o score /mnt/scikit-learn/venv/bin/python sweep.py",
     );
     assert_eq!(ann.spawn("headroom wait sweep").done_within(10 * LONG).code, 0);
     ann.out("headroom job history sweep --csv | grep node1");
