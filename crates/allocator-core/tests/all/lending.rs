@@ -242,7 +242,7 @@ fn declined_resources_go_to_others_at_once_and_return_after_the_filter() {
 }
 
 #[test]
-fn an_offer_of_lent_resources_outlasts_a_small_rise_of_usage() {
+fn a_small_increase_in_usage_rescinds_no_offer() {
     let mut cluster = Cluster::new();
     let (agent, _) = cluster.agent(4);
     let (owner, effects) = cluster.framework("service", FrameworkInfo::default());
