@@ -5,7 +5,7 @@
 
 use aya_ebpf::Global;
 
-/// Declares globals. The agent sets them by these names (agent/src/probe/offsets.rs).
+/// Declares globals. The agent sets them by these names (agent/src/measure/probe/offsets.rs).
 macro_rules! globals {
     ($($(#[$doc:meta])* $name:ident = $value:expr;)+) => {
         $($(#[$doc])* #[unsafe(no_mangle)] pub(crate) static $name: Global<u32> = Global::new($value);)+

@@ -12,7 +12,7 @@ use headroom_agent_ebpf::network::{MAX_NETWORK_ENTRIES, SocketClass};
 
 use crate::kernel::{Css, load};
 
-/// Declares offsets. The agent sets them by these names (agent/src/probe/network.rs).
+/// Declares offsets. The agent sets them by these names (agent/src/measure/probe/network.rs).
 macro_rules! offsets {
     ($($name:ident),+) => {
         $(#[unsafe(no_mangle)] pub(crate) static $name: Global<u32> = Global::new(0);)+

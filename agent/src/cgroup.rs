@@ -10,7 +10,6 @@
 //! It changes no other cgroup, with one exception: on v2 it enables the necessary controllers in
 //! the ancestors of `<parent>`, as the kernel requires.
 
-mod attribute;
 mod cache_limit;
 mod container;
 mod control_file;

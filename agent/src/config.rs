@@ -3,19 +3,21 @@
 mod access;
 mod joined;
 mod lent_work;
+pub(crate) mod names;
+pub mod reserved;
 
 pub use access::NodeAccess;
 pub use joined::JoinSettings;
 pub use lent_work::IsolationMode;
 
 use crate::{
-    containers::{Layout, docker},
-    fetcher::{Fetch, Proxies},
-    names,
-    network::{MAX_POLICY_ENTRIES, Subnet},
-    outputs::Rotation,
-    probe::DEFAULT_SLOTS,
-    reserved,
+    measure::probe::DEFAULT_SLOTS,
+    runtime::{
+        containers::{Layout, docker},
+        network::{MAX_POLICY_ENTRIES, Subnet},
+        outputs::Rotation,
+    },
+    sandbox::fetcher::{Fetch, Proxies},
 };
 use clap::{Args, ValueEnum};
 use headroom_agent_core::{forecast, guard::Protection};

@@ -2,33 +2,46 @@
 //!
 //! Tasks outlive it: stopping the agent ends no task.
 
+pub mod boxed;
+pub mod command;
+pub mod init;
+pub mod lending_switch;
+pub(crate) mod shutdown;
+
 use crate::{
     cgroup::{self, Class, Controller, Mode, Owner, OwnerError, Tree},
-    checkpoint::{self, CheckpointError},
     config::{Config, Switch},
-    containers::{ContainerError, Containerizer, docker},
-    directory_probe::DirectoryProber,
-    executors,
-    gpus::{self, Gpu, GpuTable, Health},
-    identity::IdentityFile,
-    inputs::downloads::Downloads,
-    legacy_outputs::LegacyOutputs,
-    lending_switch::{self, LOCK_FILE},
-    link::{DOCKER, Link},
-    membership::{self, MemberFile},
+    http,
+    link::{
+        DOCKER, Link,
+        directory_probe::DirectoryProber,
+        downloads::Downloads,
+        membership::{self, MemberFile},
+        registration::Registration,
+    },
+    measure::{
+        node,
+        probe::{CgroupLayout, Probe, ProbeConfig},
+    },
     meter::{self, Meter},
-    node, pidfd,
-    poller::Poller,
-    probe::{CgroupLayout, Probe, ProbeConfig},
-    registration::Registration,
-    sandboxes::SandboxCollector,
-    shutdown,
-    tasks::{self, TaskManager},
-    web,
+    runtime::{
+        containers::{ContainerError, Containerizer, docker},
+        inspection,
+        legacy_outputs::LegacyOutputs,
+        sandboxes::SandboxCollector,
+        write_ahead,
+    },
+    state::{checkpoint::CheckpointError, identity::IdentityFile},
+    sys::{pidfd, poller::Poller},
+    tasks::{
+        self, TaskManager, executors,
+        gpus::{self, Gpu, GpuTable, Health},
+    },
 };
 use headroom_agent_core::link::LinkSession;
 use headroom_proto::v1 as wire;
 use headroom_tls::Membership;
+use lending_switch::LOCK_FILE;
 use nix::fcntl::{Flock, FlockArg};
 use std::{
     convert::Infallible,
@@ -94,7 +107,7 @@ pub enum DaemonError {
     Key(#[from] headroom_tls::KeyError),
     /// The agent's own server can't listen.
     #[error(transparent)]
-    Listen(#[from] web::ListenError),
+    Listen(#[from] http::ListenError),
 }
 
 /// Runs an agent until `stop` is done.
@@ -106,8 +119,8 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> Result<(), D
         return Err(DaemonError::Kernel);
     }
     let _lock = lock(&config)?;
-    checkpoint::replay(&config.layout())?;
-    checkpoint::inspect(&config.layout())?;
+    write_ahead::replay(&config.layout())?;
+    inspection::inspect(&config.layout())?;
     match headroom_server::descriptors::raise() {
         Ok(bound) => tracing::debug!("the limit on file descriptors is {bound}"),
         Err(errno) => warn!("cannot raise the limit on file descriptors: {errno}"),
@@ -115,8 +128,9 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> Result<(), D
     let members = MemberFile::read(&config)?;
     let allocators = members.allocators().clone();
     let allocator = allocators.place();
-    let listener = web::WebListener::open(config.listen.as_deref(), &allocator, &config.state_dir)?;
-    let at = listener.as_ref().map(web::WebListener::address);
+    let listener =
+        http::WebListener::open(config.listen.as_deref(), &allocator, &config.state_dir)?;
+    let at = listener.as_ref().map(http::WebListener::address);
     let address = at.map(|address| address.to_string()).unwrap_or_default();
     config.layout().migrate()?;
     let (identity_file, identity) = IdentityFile::load(&config.layout().meta())?;
@@ -127,7 +141,7 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> Result<(), D
         cgroup::set_up(&config.cgroup_parent, &owner, &config.layout().meta())?.unzip();
     let own_tree = tree.clone();
     let probe = load_probe(&config, tree.as_ref());
-    let network_filter = crate::containers::load_network_filter(&config, tree.as_ref());
+    let network_filter = crate::runtime::containers::load_network_filter(&config, tree.as_ref());
     // The same program, though its file was replaced since.
     let exe = PathBuf::from("/proc/self/exe");
     let containerizer = Containerizer::new(config.layout(), exe, tree.clone())?
@@ -207,11 +221,11 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> Result<(), D
     }
     if let Some(listener) = listener {
         info!("serving sandboxes and metrics on http://{}", listener.address());
-        let about = web::About::new(&config, &allocators, &hello, listener.address());
-        let sources = web::Sources::new(about, tasks.downgrade(), report.clone(), registered);
+        let about = http::About::new(&config, &allocators, &hello, listener.address());
+        let sources = http::Sources::new(about, tasks.downgrade(), report.clone(), registered);
         let shut = closed.clone();
-        let router = web::router(&sources).merge(executors::router(tasks.downgrade()));
-        start_thread("headroom-web", move || web::run(listener, router, shut))?;
+        let router = http::router(&sources).merge(executors::router(tasks.downgrade()));
+        start_thread("headroom-web", move || http::run(listener, router, shut))?;
     }
     let link = Link {
         members,

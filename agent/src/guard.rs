@@ -9,9 +9,9 @@ mod report;
 
 use crate::{
     cgroup::Tree,
-    clock::now,
     config::{Config, Switch},
-    probe::Probe,
+    measure::probe::Probe,
+    sys::clock::now,
 };
 use cache::CacheGuard;
 use cores::CoreGuard;

@@ -1,19 +1,29 @@
 //! The stream to the allocator: sends the hello, reports and updates, and receives orders.
 //! [`LinkSession`] decides whom the agent obeys and when it connects again.
 
+pub(crate) mod allocator_check;
+pub(crate) mod directory_probe;
+pub(crate) mod downloads;
+pub(crate) mod exec_session;
+pub mod logs;
+pub mod membership;
+pub mod registration;
+
 use crate::{
-    allocator_check::{self, Stranger},
-    containers::{Layout, docker},
-    directory_probe::DirectoryProber,
-    exec_session, gpus,
-    identity::IdentityFile,
-    logs,
-    membership::{Closed, MemberFile, NoAllocators},
+    http,
+    link::{
+        allocator_check::Stranger,
+        directory_probe::DirectoryProber,
+        membership::{Closed, MemberFile, NoAllocators},
+        registration::Registration,
+    },
     meter,
-    order_journal::OrderJournal,
-    peers,
-    registration::Registration,
-    tasks, web,
+    runtime::{
+        containers::{Layout, docker},
+        peers,
+    },
+    state::identity::IdentityFile,
+    tasks::{self, gpus, order_journal::OrderJournal},
 };
 use headroom_agent_core::{
     link::{LinkSession, OldEpoch, Outage},
@@ -206,7 +216,7 @@ impl Link {
         self.order(tasks::Message::Allocators(self.members.allocators().clone().into()))?;
         let mut hello = self.hello.clone();
         let server: Option<SocketAddr> = hello.address.parse().ok();
-        if let Some(ip) = web::node_ip(server, &self.members.allocators().place()).await {
+        if let Some(ip) = http::node_ip(server, &self.members.allocators().place()).await {
             self.order(tasks::Message::NodeIp(ip))?;
             let reached = server.map(|server| SocketAddr::new(ip, server.port()).to_string());
             hello.address = reached.unwrap_or_default();

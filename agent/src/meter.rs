@@ -14,6 +14,7 @@ mod memory_low;
 mod metered;
 mod nested;
 mod observation;
+pub mod owners;
 mod page_cache;
 mod preemption;
 mod pressure;
@@ -26,11 +27,13 @@ pub use metered::Metered;
 
 use crate::{
     cgroup::{Class, Group, Tree},
-    clock::now,
     config::{Config, FileReader, Switch},
-    files::{Choice, NodeFiles, Reader, TaskFiles, TaskSampler},
     guard::Guard,
-    probe::Probe,
+    measure::{
+        files::{Choice, NodeFiles, Reader, TaskFiles, TaskSampler},
+        probe::Probe,
+    },
+    sys::clock::now,
     tasks::message::Message as TaskMessage,
 };
 use cpu_watch::CpuWatch;
@@ -146,7 +149,7 @@ impl Meter {
             system: Usage::default(),
             cpu_watch: CpuWatch::default(),
             node_before: None,
-            capacity_cpus_milli: (crate::node::cpus() * 1_000.0) as u64,
+            capacity_cpus_milli: (crate::measure::node::cpus() * 1_000.0) as u64,
             reclaimer: Reclaimer::new(Policy::default()),
             killer: LentKiller::default(),
             withheld_bytes: page_cache::withheld_bytes(config),

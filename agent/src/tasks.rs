@@ -5,14 +5,19 @@
 mod actions;
 mod batch;
 mod disk_space;
+pub mod environment;
 mod executor_calls;
+pub mod executors;
 mod gpu_usage;
+pub mod gpus;
 mod inventory;
 mod job_environment;
 mod launch;
 mod legacy_updates;
 mod lent_work;
 pub(crate) mod message;
+pub mod order;
+pub mod order_journal;
 mod preemption;
 mod recovery;
 mod reports;
@@ -25,14 +30,19 @@ pub use message::Message;
 pub use view::{MAX_ENDED, TaskView, View};
 
 use crate::{
-    clock::{now, unix_ms},
     config::{Config, NodeAccess},
-    containers::{Container, ContainerError, Containerizer, IsolationPolicy, Remover, docker},
-    environment::Place,
-    executors::{ExecutorSession, Node},
-    gpus::GpuTable,
-    meter, node, order,
-    order_journal::OrderJournal,
+    measure::node,
+    meter,
+    runtime::containers::{
+        Container, ContainerError, Containerizer, IsolationPolicy, Remover, docker,
+    },
+    sys::clock::{now, unix_ms},
+    tasks::{
+        environment::Place,
+        executors::{ExecutorSession, Node},
+        gpus::GpuTable,
+        order_journal::OrderJournal,
+    },
 };
 use headroom_agent_core::{
     status_update::Kill,

@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use clap::Args;
-use headroom_agent::command;
+use headroom_agent::daemon::command;
 
 use crate::failure::Failure;
 

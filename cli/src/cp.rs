@@ -5,7 +5,7 @@ use std::io::{self, BufWriter, Read};
 use std::path::{Component, Path, PathBuf};
 
 use clap::Args;
-use headroom_agent::archive;
+use headroom_agent::sandbox::archive;
 use headroom_proto::v1::exec_start::Action;
 use tokio::task::spawn_blocking;
 

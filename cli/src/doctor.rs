@@ -16,7 +16,7 @@ use std::time::Duration;
 use clap::Args;
 use headroom_agent::cgroup::{Hierarchy, ping_systemd, uses_slices};
 use headroom_agent::config::{Config, Flags};
-use headroom_agent::containers::docker::{self, DockerError};
+use headroom_agent::runtime::containers::docker::{self, DockerError};
 use headroom_server::callers::identify_listener;
 use nix::unistd::geteuid;
 use serde::Serialize;
@@ -172,7 +172,7 @@ fn groups() -> Finding {
 }
 
 fn event_loop() -> Finding {
-    let checked = headroom_agent::poller::check_io_uring();
+    let checked = headroom_agent::sys::poller::check_io_uring();
     let found = match &checked {
         Ok(()) => "the agent waits for timers and pressure events in one ring".to_owned(),
         Err(error) => format!("the kernel refuses it: {error}"),

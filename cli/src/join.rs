@@ -4,11 +4,11 @@ use std::io::{self, IsTerminal as _, Read as _};
 use std::path::Path;
 
 use clap::Args;
-use headroom_agent::boxed;
 use headroom_agent::config::{Config, Flags, JoinSettings};
 use headroom_agent::daemon::DaemonError;
-use headroom_agent::membership::make_directory;
-use headroom_agent::node::hostname;
+use headroom_agent::daemon::boxed;
+use headroom_agent::link::membership::make_directory;
+use headroom_agent::measure::node::hostname;
 use headroom_allocator::log;
 use headroom_client::{Allocators, Client};
 use headroom_proto::v1;
@@ -83,7 +83,7 @@ async fn join_node(
     let config = Config::load(&flags).map_err(usage)?;
     let directory = make_directory(&config)
         .map_err(|source| Failure::Io { action: "cannot create the agent's directory", source })?;
-    let (agent_id, instance) = headroom_agent::identity::known(&directory);
+    let (agent_id, instance) = headroom_agent::state::identity::known(&directory);
     let hostname = hostname(&config);
     let request = v1::JoinRequest { secret: String::new(), hostname, agent_id, instance };
     let key = keep_owner(&directory, || Membership::key(&directory));

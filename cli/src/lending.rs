@@ -8,7 +8,7 @@ pub(crate) use overview::{limits, notes, switches};
 use std::{path::PathBuf, time::Duration};
 
 use clap::{Args, ValueEnum};
-use headroom_agent::lending_switch;
+use headroom_agent::daemon::lending_switch;
 use headroom_proto::v1::{
     ForgetCpuPeaksRequest, LendingMode, SetLendingRequest, set_lending_request::Scope,
 };

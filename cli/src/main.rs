@@ -77,7 +77,7 @@ use std::pin::Pin;
 use std::process::ExitCode;
 
 use clap::Parser;
-use headroom_agent::{init, supervisor};
+use headroom_agent::{daemon::init, runtime::supervisor};
 use headroom_client::Allocators;
 use nix::sys::signal::Signal;
 

@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use headroom_agent::boxed;
 use headroom_agent::config::{Config as AgentConfig, Flags as AgentFlags, Switch};
+use headroom_agent::daemon::boxed;
 use headroom_allocator::Config;
 use headroom_allocator::config::{Overrides, find_address};
 use headroom_allocator::log::{self, LogFormat};

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use clap::{Args, Subcommand};
-use headroom_agent::containers::local_proof;
+use headroom_agent::runtime::containers::local_proof;
 use headroom_client::Allocators;
 use headroom_hadoop::{Directory, Notice, Running, Settings, Status, YarnError, YarnStatus};
 use serde_json::json;

@@ -12,7 +12,7 @@ use std::{
 };
 
 use super::{CgroupError, Controller, Group};
-use crate::files::parse::{memory_stat, number};
+use crate::sys::parse::{memory_stat, number};
 
 const MIB: u64 = 1 << 20;
 /// The agent's limits exceed a whole MiB by this much, so that the next agent can tell them from one that the

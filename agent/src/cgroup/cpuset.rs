@@ -18,8 +18,9 @@ use nix::sys::utsname::uname;
 
 use super::creation::enable;
 use super::group::{children, make_dir, read_procs, subtree};
-use super::{CgroupError, Controller, Hierarchy, Tree, attribute, control_file};
-use crate::cpu_list::{self, Cpus};
+use super::{CgroupError, Controller, Hierarchy, Tree, control_file};
+use crate::sys::cpu_list::{self, Cpus};
+use crate::sys::xattr;
 
 const CPUS: &str = "cpuset.cpus";
 const MEMS: &str = "cpuset.mems";
@@ -126,9 +127,9 @@ impl Tree {
 }
 
 fn narrow_v2(dir: &Path, cpus: &Cpus) -> Result<(), CgroupError> {
-    let noted = match attribute::create(dir, FORMER_CPUS, &control_file::read(&dir.join(CPUS))?) {
+    let noted = match xattr::create(dir, FORMER_CPUS, &control_file::read(&dir.join(CPUS))?) {
         Err(error) if error.kind() != ErrorKind::AlreadyExists => Err(error),
-        _ => attribute::read(dir, FORMER_CPUS),
+        _ => xattr::read(dir, FORMER_CPUS),
     };
     let former = noted.map_err(|error| CgroupError::file(dir, "note the CPUs of", error))?;
     // An empty list stands for the parent's CPUs.
@@ -139,7 +140,7 @@ fn narrow_v2(dir: &Path, cpus: &Cpus) -> Result<(), CgroupError> {
 }
 
 fn restore_v2(dir: &Path) -> Result<(), CgroupError> {
-    let Ok(former) = attribute::read(dir, FORMER_CPUS) else { return Ok(()) };
+    let Ok(former) = xattr::read(dir, FORMER_CPUS) else { return Ok(()) };
     // The file is gone if systemd has switched the controller off.
     if dir.join(CPUS).exists() {
         match set(dir, &cpu_list::parse(&former).unwrap_or_default()) {
@@ -151,7 +152,7 @@ fn restore_v2(dir: &Path) -> Result<(), CgroupError> {
             result => result?,
         }
     }
-    attribute::remove(dir, FORMER_CPUS)
+    xattr::remove(dir, FORMER_CPUS)
         .map_err(|error| CgroupError::file(dir, "forget the CPUs of", error))
 }
 

@@ -4,7 +4,7 @@
 //! program belongs to the cgroup, so it stays when the agent ends.
 
 use super::{CgroupError, Controller, Group, Tree};
-use crate::bpf;
+use crate::sys::bpf;
 use aya_obj::generated::{bpf_attach_type, bpf_prog_type};
 use std::{fs::File, io, os::fd::OwnedFd};
 

@@ -5,7 +5,8 @@
 
 use std::{ffi::CStr, io, path::Path};
 
-use super::{Controller, Group, attribute};
+use super::{Controller, Group};
+use crate::sys::xattr;
 
 /// Only root can write attributes of this namespace, and every version of cgroups has it.
 const NAME: &CStr = c"trusted.headroom.preempted";
@@ -29,7 +30,7 @@ impl Group {
     /// Lets a container be preempted again whose promotion has failed.
     pub fn unmark_promoted(&self) {
         if let (Ok(PROMOTED), Ok(path)) = (self.read_mark().as_deref(), self.mark_path()) {
-            let _ = attribute::remove(path, NAME);
+            let _ = xattr::remove(path, NAME);
         }
     }
 
@@ -41,14 +42,14 @@ impl Group {
     /// Sets the mark unless there is one. Returns the one that counts.
     fn mark(&self, value: &str) -> io::Result<String> {
         let kept = &value[..value.floor_char_boundary(MAX_VALUE_BYTES)];
-        match attribute::create(self.mark_path()?, NAME, kept) {
+        match xattr::create(self.mark_path()?, NAME, kept) {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => self.read_mark(),
             created => created.map(|()| value.to_owned()),
         }
     }
 
     fn read_mark(&self) -> io::Result<String> {
-        attribute::read(self.mark_path()?, NAME)
+        xattr::read(self.mark_path()?, NAME)
     }
 
     fn mark_path(&self) -> io::Result<&Path> {

@@ -6,7 +6,7 @@ use std::path::Path;
 use tracing::{info, warn};
 
 use super::{Owner, Tree, naming::Naming};
-use crate::checkpoint;
+use crate::state::checkpoint;
 
 const FILE: &str = "cgroup-parents";
 /// The parents that are remembered at most; the oldest are forgotten first.

@@ -1,6 +1,6 @@
 //! Who may run on this node. The agent enforces it, whatever the allocator orders.
 
-use crate::containers::{CheckKind, ContainerSpec};
+use crate::runtime::containers::{CheckKind, ContainerSpec};
 use headroom_allocator_core::allowed_users;
 use nix::unistd::{Uid, User};
 use std::collections::BTreeMap;

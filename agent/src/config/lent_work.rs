@@ -1,7 +1,7 @@
 //! The settings that keep the work of others within bounds on this node.
 
 use super::access::NodeAccess;
-use crate::names::MAX_ATTRIBUTES;
+use crate::config::names::MAX_ATTRIBUTES;
 use headroom_allocator_core::allowed_users::PREFIX;
 use serde::Deserialize;
 use std::{

@@ -5,10 +5,8 @@ mod lent_group;
 
 use crate::{
     cgroup::{CacheUsage, Tree},
-    files::{
-        memory_info,
-        parse::{MemInfo, high_watermark_pages, value_of},
-    },
+    measure::files::memory_info,
+    sys::parse::{MemInfo, high_watermark_pages, value_of},
 };
 use headroom_agent_core::guard::{
     ActiveLimit, Protection, Resource,
@@ -52,7 +50,7 @@ impl CacheGuard {
             sysconf(SysconfVar::PAGE_SIZE).ok().flatten().map_or(4_096, i64::unsigned_abs);
         let zones = fs::read("/proc/zoneinfo").unwrap_or_default();
         let capacity = memory_info().filter(|_| !groups.is_empty()).map(|memory| Capacity {
-            cpus_milli: (crate::node::cpus() * 1e3) as u64,
+            cpus_milli: (crate::measure::node::cpus() * 1e3) as u64,
             memory_bytes: memory.total_bytes,
             high_watermark_bytes: high_watermark_pages(&zones).saturating_mul(page_bytes),
         });

@@ -5,8 +5,8 @@
 
 use crate::{
     cgroup::Tree,
-    cpu_list::{self, Cpus, TOPOLOGY},
-    probe::RunTimes,
+    measure::probe::RunTimes,
+    sys::cpu_list::{self, Cpus, TOPOLOGY},
 };
 use headroom_agent_core::guard::{
     ActiveLimit, Protection,

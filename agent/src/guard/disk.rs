@@ -17,7 +17,7 @@ mod writeback;
 
 use crate::{
     cgroup::{IoLimit, Slice, Tree},
-    probe::{AccountId, Device, IoProbe},
+    measure::probe::{AccountId, Device, IoProbe},
 };
 use headroom_agent_core::guard::{
     ActiveLimit, Harm, Protection, Resource,

@@ -16,7 +16,7 @@ mod tests;
 
 use crate::{
     cgroup::{Controller, Tree},
-    probe::{Pacing, Probe},
+    measure::probe::{Pacing, Probe},
 };
 use headroom_agent_core::guard::{ActiveLimit, Protection, network::MIN_BYTES_PER_S};
 use session::{Session, Shared};

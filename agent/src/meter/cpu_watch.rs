@@ -1,6 +1,6 @@
 //! The node's CPU time over longer than a step: what owners used, and what the hypervisor gave to others.
 
-use crate::files::parse::CpuTimes;
+use crate::sys::parse::CpuTimes;
 use headroom_agent_core::forecast::Average;
 use headroom_allocator_core::time::Time;
 use std::{collections::VecDeque, time::Duration};

@@ -1,7 +1,7 @@
 //! The meter's event loop. It sleeps until a message, a step, a check of the pressure or the guard is due.
 
 use super::{Message, Meter, now, pressure_events};
-use crate::{cgroup::Class, config::Switch, poller::Poller};
+use crate::{cgroup::Class, config::Switch, sys::poller::Poller};
 use headroom_agent_core::reclaim::MIN_CHECK_INTERVAL;
 use headroom_allocator_core::time::Time;
 use std::{

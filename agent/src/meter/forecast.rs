@@ -8,10 +8,10 @@
 use super::metered::TaskMeter;
 use crate::{
     cgroup::Class,
-    checkpoint::{CheckpointError, load_or_quarantine_up_to, save_compact},
-    clock,
     config::Config,
-    node,
+    measure::node,
+    state::checkpoint::{CheckpointError, load_or_quarantine_up_to, save_compact},
+    sys::clock,
 };
 use headroom_agent_core::forecast::{Averaging, NodeForecast, NodeTask};
 use headroom_allocator_core::{command::Usage, forecast::Warmup, resources::Amounts, time::Time};

@@ -3,8 +3,10 @@
 use super::{memory_low::MemoryLow, nested::Nested};
 use crate::{
     cgroup::{Class, ContainerCgroup, Controller},
-    io_meter::{IoMeter, IoSample},
-    probe::{AccountId, CgroupInodes, IoClass, Preemptor, Probe, SchedKey, WaitHistogram},
+    measure::{
+        io_meter::{IoMeter, IoSample},
+        probe::{AccountId, CgroupInodes, IoClass, Preemptor, Probe, SchedKey, WaitHistogram},
+    },
 };
 use headroom_agent_core::{
     forecast::Average,

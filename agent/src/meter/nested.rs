@@ -3,7 +3,7 @@
 
 use crate::{
     cgroup::{Controller, Group},
-    probe::SchedKey,
+    measure::probe::SchedKey,
 };
 
 /// The known cgroups below a task's own, by inode.

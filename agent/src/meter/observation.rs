@@ -6,7 +6,7 @@ use super::{Meter, now};
 use crate::{
     cgroup::{Class, Slice, Tree},
     config::Config,
-    owners::{Lent, Owners},
+    meter::owners::{Lent, Owners},
 };
 use headroom_allocator_core::{command::Usage, time::Time};
 use headroom_proto::v1 as wire;

@@ -1,7 +1,7 @@
 //! Counts the page cache that is in use. The kernel calls all of it available.
 
 use super::Meter;
-use crate::{cgroup::Class, config::Config, files::parse::MemInfo, node};
+use crate::{cgroup::Class, config::Config, measure::node, sys::parse::MemInfo};
 use headroom_agent_core::usage::milli_mib;
 use headroom_allocator_core::{command::Usage, time::Time};
 use headroom_proto::v1 as wire;

@@ -9,7 +9,7 @@
 //! | after the kill | finds the exit and the mark, and reports a preemption |
 //! | after the reason is stored | reports a preemption, as for any stored kill |
 
-use crate::{cgroup::Group, pidfd};
+use crate::{cgroup::Group, sys::pidfd};
 use std::{collections::BTreeMap, fs, sync::Once};
 use tokio::task::spawn_blocking;
 use tracing::warn;

@@ -3,10 +3,8 @@
 use super::{Meter, metered::TaskMeter, now, report};
 use crate::{
     cgroup::{Class, Controller, Tree},
-    files::{
-        FileId, Reader,
-        parse::{MemInfo, cpu_usage_ns},
-    },
+    measure::files::{FileId, Reader},
+    sys::parse::{MemInfo, cpu_usage_ns},
     tasks::message::Message,
 };
 use headroom_agent_core::reclaim::{

@@ -5,7 +5,7 @@
 
 use crate::{
     cgroup::{Controller, Group, Tree},
-    poller::Source,
+    sys::poller::Source,
 };
 use std::{
     fs::{self, File},
@@ -64,8 +64,7 @@ mod tests {
     use super::*;
     use crate::{
         cgroup::{Class, Hierarchy},
-        clock::now,
-        poller::Poller,
+        sys::{clock::now, poller::Poller},
     };
     use std::{process::Command, time::Duration};
 

@@ -80,7 +80,7 @@ pub(super) fn node(
         lending: reason.is_none(),
         lending_reason: reason.unwrap_or_default().to_owned(),
         reclaims: meter.reclaims,
-        refuses_results: !crate::containers::can_keep_results(
+        refuses_results: !crate::runtime::containers::can_keep_results(
             &meter.state_dir,
             meter.disk_floor_bytes,
         ),

@@ -6,9 +6,11 @@ use super::{
 };
 use crate::{
     config::Switch,
-    containers::free_for_launch,
-    files::{Cadence, FileSample, NodeFiles, NodeSample},
-    probe::{SchedKey, WaitHistogram},
+    measure::{
+        files::{Cadence, FileSample, NodeFiles, NodeSample},
+        probe::{SchedKey, WaitHistogram},
+    },
+    runtime::containers::free_for_launch,
 };
 use headroom_agent_core::usage::{Rates, Sample, milli_mib, rates};
 use headroom_allocator_core::{command::Usage, time::Time};

@@ -3,8 +3,12 @@
 use super::{Message, TaskManager, batch::at_once, state_files};
 use crate::{
     cgroup::Class,
-    containers::{Container, destroy_volume},
-    meter, order, peers,
+    meter,
+    runtime::{
+        containers::{Container, destroy_volume},
+        peers,
+    },
+    tasks::order,
 };
 use headroom_agent_core::{
     task::{Place, Task},

@@ -7,7 +7,7 @@ use super::{Message, TaskManager};
 use crate::{
     cgroup::Class,
     config::Config,
-    containers::{ContainerError, private_dir},
+    runtime::containers::{ContainerError, private_dir},
 };
 use headroom_agent_core::tasks::End;
 use std::sync::mpsc::Sender;

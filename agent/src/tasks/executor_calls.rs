@@ -1,7 +1,9 @@
 //! Calls of executors: they register, report their tasks, and write to their frameworks.
 
 use super::{TaskManager, state_files};
-use crate::executors::{Call, CallError, CallKind, Credentials, ExecutorSession, TOKEN_VARIABLE};
+use crate::tasks::executors::{
+    Call, CallError, CallKind, Credentials, ExecutorSession, TOKEN_VARIABLE,
+};
 use headroom_agent_core::tasks::{ExecutorUpdate, Input};
 use headroom_allocator_core::tasks::TaskState;
 use headroom_proto::{

@@ -3,9 +3,9 @@
 
 use super::TaskManager;
 use crate::{
-    containers::Container,
-    gpus::{GpuRequest, UsageByProcess},
     meter,
+    runtime::containers::Container,
+    tasks::gpus::{GpuRequest, UsageByProcess},
 };
 use headroom_agent_core::{status_update::Kill, task::Task, tasks::Input};
 use headroom_allocator_core::{command::GpuUsage, tasks::Reason};

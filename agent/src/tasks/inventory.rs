@@ -1,7 +1,7 @@
 //! The agent's tasks in its hello.
 
 use super::TaskManager;
-use crate::{containers::Container, order};
+use crate::{runtime::containers::Container, tasks::order};
 use headroom_agent_core::task::Place;
 use headroom_proto::v1::{self as wire, held_task::Kind};
 use prost::Message as _;

@@ -4,13 +4,15 @@ use super::{
     TaskManager, actions::LEAST_MEMORY_BYTES, batch::at_once, job_environment, state_files,
 };
 use crate::{
-    containers::{
+    meter::{self, Metered},
+    runtime::containers::{
         Command, Container, ContainerError, ContainerSpec, Nesting, Outer, Shared, docker::Network,
     },
-    executors::{ExecutorSession, TOKEN_VARIABLE, decode},
-    gpus::GpuRequest,
-    meter::{self, Metered},
-    order,
+    tasks::{
+        executors::{ExecutorSession, TOKEN_VARIABLE, decode},
+        gpus::GpuRequest,
+        order,
+    },
 };
 use headroom_agent_core::{
     status_update::StatusUpdate,

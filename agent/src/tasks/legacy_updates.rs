@@ -1,8 +1,8 @@
 //! Status updates as agents of release 0.1.0 stored them, for tasks that ran through the upgrade.
 
 use crate::{
-    checkpoint,
-    supervisor::{SPEC_FILE, STARTING_FILE},
+    runtime::supervisor::{SPEC_FILE, STARTING_FILE},
+    state::checkpoint,
 };
 use headroom_agent_core::{status_update::StatusUpdate, update_queue::UpdateQueue};
 use serde::Deserialize;

@@ -3,7 +3,7 @@
 use super::TaskManager;
 use crate::{
     cgroup::{CgroupError, Tree},
-    containers::{ContainerSpec, IsolationPolicy, is_this_machine},
+    runtime::containers::{ContainerSpec, IsolationPolicy, is_this_machine},
 };
 use headroom_client::discovery::Allocators;
 use tracing::warn;

@@ -1,7 +1,7 @@
 //! Orders and questions for the task manager.
 
 use super::View;
-use crate::{executors, gpus::UsageByProcess};
+use crate::tasks::{executors, gpus::UsageByProcess};
 use headroom_agent_core::{status_update::Kill, tasks::Input};
 use headroom_proto::v1 as wire;
 use std::net::IpAddr;

@@ -3,7 +3,7 @@
 use super::TaskManager;
 use crate::{
     cgroup::{Class, ContainerCgroup},
-    containers::{Container, ContainerError, ContainerSpec, Containerizer},
+    runtime::containers::{Container, ContainerError, ContainerSpec, Containerizer},
 };
 use headroom_agent_core::{status_update::Kill, tasks::Input};
 

@@ -8,11 +8,15 @@ use super::{
 };
 use crate::{
     cgroup::Class,
-    checkpoint::{Condition, Recovered},
     config::Recover,
-    containers::{Container, ContainerError},
-    executors::{ExecutorSession, decode},
-    order,
+    runtime::{
+        containers::{Container, ContainerError},
+        recovery::{Condition, Recovered},
+    },
+    tasks::{
+        executors::{ExecutorSession, decode},
+        order,
+    },
 };
 use headroom_agent_core::{
     status_update::Kill,

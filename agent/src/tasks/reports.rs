@@ -1,7 +1,7 @@
 //! Messages about tasks, on their way to the allocator.
 
 use super::{TaskManager, state_files};
-use crate::containers::{
+use crate::runtime::containers::{
     Container, batch,
     docker::{InstanceStatus, Network},
 };

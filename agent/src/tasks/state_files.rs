@@ -1,7 +1,10 @@
 //! The documents of tasks: their updates, why the agent ends them, and those of tasks in executors.
 
 use super::legacy_updates;
-use crate::checkpoint::{self, CheckpointError, WriteAhead};
+use crate::{
+    runtime::write_ahead::WriteAhead,
+    state::checkpoint::{self, CheckpointError},
+};
 use headroom_agent_core::{
     order::StoredOrder,
     status_update::Kill,

@@ -3,8 +3,8 @@
 use super::{TaskManager, reports::status_out};
 use crate::{
     cgroup::{Class, ContainerCgroup},
-    containers::{Command, Container},
-    order,
+    runtime::containers::{Command, Container},
+    tasks::order,
 };
 use headroom_agent_core::task::{Place, Task};
 use headroom_allocator_core::tasks::TaskState;

@@ -4,7 +4,7 @@ use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
 
 use headroom_agent::cgroup::Class;
-use headroom_agent::files::{Cadence, Choice, NodeFiles, Reader, TaskFiles, TaskSampler};
+use headroom_agent::measure::files::{Cadence, Choice, NodeFiles, Reader, TaskFiles, TaskSampler};
 
 use crate::support::{Bench, can_run};
 

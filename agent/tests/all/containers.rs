@@ -8,9 +8,9 @@ use headroom_test_support::skip;
 use std::time::{Duration, Instant};
 
 use headroom_agent::cgroup::{Class, Controller};
-use headroom_agent::checkpoint::Condition;
-use headroom_agent::containers::{Command, Container, ContainerError, ContainerSpec};
-use headroom_agent::supervisor::SupervisorHandle;
+use headroom_agent::runtime::containers::{Command, Container, ContainerError, ContainerSpec};
+use headroom_agent::runtime::recovery::Condition;
+use headroom_agent::runtime::supervisor::SupervisorHandle;
 use headroom_agent_core::exit::Outcome;
 
 use crate::support::{Bench, can_run, exited, output, procs, shell, wait, wait_exit};
@@ -283,7 +283,7 @@ fn a_launch_that_was_cut_short_leaves_nothing() {
     let earlier = container.dir().with_file_name("of an earlier boot");
     copy(container.dir(), &earlier);
     let spec = std::fs::read_to_string(earlier.join("spec.json")).expect("a description");
-    let boot = headroom_agent::supervisor::boot_id().expect("a boot");
+    let boot = headroom_agent::runtime::supervisor::boot_id().expect("a boot");
     std::fs::write(earlier.join("spec.json"), spec.replace(&boot, "another")).expect("written");
 
     let found = bench.containers.recover().expect("recover");

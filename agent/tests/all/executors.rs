@@ -10,11 +10,13 @@ use crate::support::{
 use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
 use headroom_agent::{
     config::Config,
-    executors::{self, TOKEN_VARIABLE},
-    membership::Closed,
-    supervisor::STARTING_FILE,
-    tasks::Message,
-    web::{self, About, Sources, WebListener},
+    http::{self as web, About, Sources, WebListener},
+    link::membership::Closed,
+    runtime::supervisor::STARTING_FILE,
+    tasks::{
+        Message,
+        executors::{self, TOKEN_VARIABLE},
+    },
 };
 use headroom_client::discovery::Allocators;
 use headroom_proto::{

@@ -10,8 +10,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use crate::support::{Bench, can_run, exited, output, procs, shell, wait, wait_exit};
-use headroom_agent::containers::ContainerSpec;
-use headroom_agent::fetcher::{self, Fetch, FetchError, Proxies, Uri};
+use headroom_agent::runtime::containers::ContainerSpec;
+use headroom_agent::sandbox::fetcher::{self, Fetch, FetchError, Proxies, Uri};
 use headroom_agent_core::exit::Outcome;
 
 /// The served files by path, each with an optional entity tag, and the received requests.

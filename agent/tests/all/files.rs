@@ -4,10 +4,10 @@ use headroom_test_support::skip;
 use std::path::PathBuf;
 
 use headroom_agent::cgroup::Controller;
-use headroom_agent::containers::ContainerSpec;
-use headroom_agent::files::{
+use headroom_agent::measure::files::{
     Backend, Cadence, Choice, NodeFiles, ReadFailure, Reader, TaskFiles, TaskSampler,
 };
+use headroom_agent::runtime::containers::ContainerSpec;
 
 use crate::support::{Bench, can_run, output, shell, wait, wait_exit};
 

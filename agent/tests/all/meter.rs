@@ -4,10 +4,12 @@ use crate::support::{Bench, can_run, output, shell, wait};
 use headroom_agent::{
     cgroup::Class,
     config::Config,
-    files::{Cadence, Choice, NodeFiles, Reader, TaskFiles, TaskSampler},
+    measure::{
+        files::{Cadence, Choice, NodeFiles, Reader, TaskFiles, TaskSampler},
+        probe::{Probe, ProbeConfig},
+    },
     meter::{Message, Meter, Metered, Outputs},
-    poller::Poller,
-    probe::{Probe, ProbeConfig},
+    sys::poller::Poller,
 };
 use headroom_allocator_core::resources::Amounts;
 use headroom_proto::v1::Report;

@@ -3,9 +3,9 @@
 use std::fs;
 
 use crate::support::{exited, shell, wait, wait_exit};
-use headroom_agent::checkpoint::{self, Condition};
-use headroom_agent::containers::{ContainerSpec, Containerizer, Layout, SupervisorSpec};
-use headroom_agent::supervisor::Spawner;
+use headroom_agent::runtime::containers::{ContainerSpec, Containerizer, Layout, SupervisorSpec};
+use headroom_agent::runtime::supervisor::Spawner;
+use headroom_agent::{runtime::recovery::Condition, state::checkpoint};
 
 #[test]
 fn a_task_of_an_older_agent_runs_on_and_is_found_in_the_new_place() {

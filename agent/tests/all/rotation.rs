@@ -8,9 +8,9 @@ use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
 use std::path::Path;
 
 use crate::support::{Bench, can_run, exited, output, shell, wait, wait_exit};
-use headroom_agent::containers::{ContainerSpec, Layout};
-use headroom_agent::logs;
-use headroom_agent::outputs::Cuts;
+use headroom_agent::link::logs;
+use headroom_agent::runtime::containers::{ContainerSpec, Layout};
+use headroom_agent::runtime::outputs::Cuts;
 use headroom_proto::v1::ReadFile;
 
 /// Reads an output to its end as `headroom logs` does: a piece shorter than asked for is the last for now.

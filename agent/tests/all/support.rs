@@ -7,10 +7,10 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 use headroom_agent::cgroup::{Class, Hierarchy, Tree};
-use headroom_agent::containers::{
+use headroom_agent::runtime::containers::{
     Check, CheckKind, Command, Container, ContainerSpec, Containerizer, Layout, Monitoring, Nesting,
 };
-use headroom_agent::outputs::Rotation;
+use headroom_agent::runtime::outputs::Rotation;
 use headroom_agent_core::exit::{Exit, Outcome};
 
 pub(crate) mod agent;

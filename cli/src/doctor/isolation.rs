@@ -3,7 +3,7 @@
 use super::Finding;
 use headroom_agent::{
     config::Config,
-    supervisor::{LANDLOCK_ABI_SOCKET_FILES, can_isolate, landlock_abi},
+    runtime::supervisor::{LANDLOCK_ABI_SOCKET_FILES, can_isolate, landlock_abi},
 };
 
 /// `None`: this node isolates no tasks.

@@ -3,7 +3,7 @@
 use headroom_agent::{
     cgroup::{Controller, Hierarchy},
     config::{Config, Switch},
-    network::NetworkFilter,
+    runtime::network::NetworkFilter,
 };
 use nix::unistd::geteuid;
 

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::{env, fs};
 
-use headroom_agent::containers::docker::is_registry_of;
+use headroom_agent::runtime::containers::docker::is_registry_of;
 use serde_json::{Value, json};
 
 /// What a credential helper gives as the user's name if its secret is an identity token.

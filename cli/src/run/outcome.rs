@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use headroom_agent::containers::OVER_REQUEST;
+use headroom_agent::runtime::containers::OVER_REQUEST;
 use headroom_client::exit_code;
 use headroom_proto::v1::{Reason, TaskState, TaskStatus};
 use nix::sys::signal::Signal;

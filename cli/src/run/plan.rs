@@ -17,7 +17,7 @@ use crate::{
     output::{self, Output},
     table,
 };
-use headroom_agent::containers::local_proof;
+use headroom_agent::runtime::containers::local_proof;
 use headroom_client::with_resources;
 use headroom_proto::{
     jobs::{JOB_TOKEN_VARIABLE, NO_LIMIT_MIB, RUN_PREFIX, in_directory},

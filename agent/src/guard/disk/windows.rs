@@ -1,6 +1,6 @@
 //! Turns the cumulative counters of the eBPF programs into one window for each disk.
 
-use crate::probe::{AccountId, Device, DeviceIo, IoClass, IoKind, IoProbe};
+use crate::measure::probe::{AccountId, Device, DeviceIo, IoClass, IoKind, IoProbe};
 use headroom_agent_core::guard::{
     disk::{WaitKind, Waits, Window},
     latency::Bucket,

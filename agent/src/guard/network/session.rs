@@ -3,8 +3,8 @@
 use super::{interfaces::Interfaces, owner_name::owner_name};
 use crate::{
     cgroup::{Class, Controller, Tree},
-    clock::now,
-    probe::Pacing,
+    measure::probe::Pacing,
+    sys::clock::now,
 };
 use headroom_agent_core::guard::{
     ActiveLimit, Protection, Resource,

@@ -3,8 +3,8 @@
 use super::NetworkGuard;
 use crate::{
     cgroup::Class,
-    network::testbed::{Testbed, connect_from, run, socket_in},
-    probe::{Probe, ProbeConfig},
+    measure::probe::{Probe, ProbeConfig},
+    runtime::network::testbed::{Testbed, connect_from, run, socket_in},
 };
 use headroom_agent_core::guard::Protection;
 use std::{

@@ -7,8 +7,8 @@ use super::usage::{UNMEASURABLE, Usage};
 use crate::{
     cgroup::{ContainerCgroup, enter_idle_io_class},
     config::Config,
-    containers::{free_and_floor, remove_scratch},
-    removal::remove_tree,
+    runtime::containers::{free_and_floor, remove_scratch},
+    sandbox::removal::remove_tree,
     tasks::Message,
 };
 use headroom_agent_core::{

@@ -3,10 +3,14 @@
 use crate::support::{Bench, can_run, checked_by, exited, output, procs, shell, wait, wait_exit};
 use headroom_agent::{
     cgroup::Class,
-    containers::{Command, Container, ContainerSpec, Isolation, Nesting, Outer, Shared},
-    containers::{VolumeSpec, docker::Volume},
-    fetcher::Uri,
-    supervisor::landlock_abi,
+    runtime::{
+        containers::{
+            Command, Container, ContainerSpec, Isolation, Nesting, Outer, Shared, VolumeSpec,
+            docker::Volume,
+        },
+        supervisor::landlock_abi,
+    },
+    sandbox::fetcher::Uri,
 };
 use headroom_agent_core::exit::Outcome;
 use headroom_test_support::skip;

@@ -1,0 +1,111 @@
+//! Answers whether this node sees the directory that a client works in, and whether its tasks can work there.
+
+use crate::{
+    config::NodeAccess,
+    runtime::{containers::IsolationPolicy, supervisor::TaskUser},
+};
+use headroom_proto::v1::{ClientDirectory, DirectoryAccess, FileChunk, ProbeDirectory};
+use nix::{
+    errno::Errno,
+    fcntl::{AtFlags, OFlag, open},
+    sys::stat::{Mode, fstat, fstatat},
+    unistd::{Uid, geteuid},
+};
+use prost::Message as _;
+use std::{fs, os::fd::AsRawFd as _, path::PathBuf, sync::Arc, thread};
+use tokio::sync::Semaphore;
+
+/// Maximum number of probes at once. Each has a thread, which a dead file server can block for ever.
+const MAX_PROBES: usize = 64;
+/// Hidden from isolated tasks unless they have a grant.
+const PRIVATE: [&str; 4] = ["/home", "/root", "/tmp", "/var/tmp"];
+
+#[derive(Clone)]
+pub(crate) struct DirectoryProber {
+    access: NodeAccess,
+    isolation: IsolationPolicy,
+    threads: Arc<Semaphore>,
+}
+
+impl DirectoryProber {
+    pub(crate) fn new(access: NodeAccess, isolation: IsolationPolicy) -> Self {
+        Self { access, isolation, threads: Arc::new(Semaphore::new(MAX_PROBES)) }
+    }
+
+    pub(crate) fn probe(
+        &self,
+        probe: ProbeDirectory,
+        answer: impl FnOnce(FileChunk) + Send + 'static,
+    ) {
+        let chunk = FileChunk { request_id: probe.request_id, ..FileChunk::default() };
+        let Ok(permit) = Arc::clone(&self.threads).try_acquire_owned() else {
+            return answer(FileChunk { error: "too many probes are open".into(), ..chunk });
+        };
+        let prober = self.clone();
+        // Without an answer the client asks again.
+        let _ = thread::Builder::new().name("headroom-probe".into()).spawn(move || {
+            let access =
+                prober.access(&probe.user, &probe.directory.unwrap_or_default(), probe.confined);
+            let access =
+                access.unwrap_or_else(|problem| DirectoryAccess { problem, ..<_>::default() });
+            answer(FileChunk { data: access.encode_to_vec(), ..chunk });
+            drop(permit);
+        });
+    }
+
+    fn access(
+        &self,
+        user: &str,
+        directory: &ClientDirectory,
+        is_confined: bool,
+    ) -> Result<DirectoryAccess, String> {
+        self.access.check_user(Some(user))?;
+        let user = TaskUser::resolve(user)?;
+        let uid = user.as_ref().map_or(geteuid(), |user| user.ids().0);
+        let (real, marker_owner) = TaskUser::with_file_access(user.as_ref(), || find(directory))?;
+        let mut access =
+            DirectoryAccess { real_path: real.display().to_string(), ..<_>::default() };
+        access.isolates = self.isolation.grants(is_confined).is_some();
+        // A client that is not confined now may be when its job starts.
+        let Some(grants) = self.isolation.grants(true) else { return Ok(access) };
+        let problem = match grants.is_open(&real) {
+            Some(true) => "",
+            Some(false) => "the node hides it from lent tasks",
+            None if directory.is_home && !grants.shares_homes => "the node has share_homes = false",
+            None if marker_owner == Some(uid) => {
+                let grant = grants.issue(&real, uid).map_err(|error| error.to_string())?;
+                access.grant = grant.unwrap_or_default();
+                if access.grant.is_empty() { "it is read-only for lent tasks there" } else { "" }
+            }
+            None if marker_owner.is_some() => {
+                "lent tasks run as another user there, and it is read-only for them"
+            }
+            None if PRIVATE.iter().any(|it| real.starts_with(it)) => {
+                "the node hides it from lent tasks"
+            }
+            None => "",
+        };
+        if !problem.is_empty() {
+            access.lent_problem = format!("{problem}; its operator can add it to writable_paths");
+        }
+        Ok(access)
+    }
+}
+
+/// The directory's path without links, and who owns the marker, if there is one.
+fn find(directory: &ClientDirectory) -> Result<(PathBuf, Option<Uid>), String> {
+    const OTHER: &str = "it has another directory of that name";
+    let unusable = |errno: Errno| errno.desc().to_lowercase();
+    let flags = OFlag::O_PATH | OFlag::O_DIRECTORY | OFlag::O_CLOEXEC;
+    let dir = open(directory.path.as_str(), flags, Mode::empty()).map_err(unusable)?;
+    let marker_owner = match directory.marker.as_str() {
+        "" if fstat(&dir).map_err(unusable)?.st_ino == directory.inode => None,
+        "" => return Err(OTHER.into()),
+        marker => match fstatat(&dir, marker, AtFlags::AT_SYMLINK_NOFOLLOW) {
+            Err(Errno::ENOENT) => return Err(OTHER.into()),
+            found => Some(Uid::from_raw(found.map_err(unusable)?.st_uid)),
+        },
+    };
+    let real = fs::read_link(format!("/proc/self/fd/{}", dir.as_raw_fd()));
+    Ok((real.map_err(|error| error.to_string())?, marker_owner))
+}

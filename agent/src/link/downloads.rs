@@ -1,0 +1,104 @@
+//! Downloads input files from the allocator when supervisors ask for them, each only once.
+
+use crate::runtime::inputs::{DONE, RETRY, with_socket};
+use crate::{
+    link::{allocator_check, keep_alive, membership},
+    runtime::containers::Layout,
+};
+use headroom_client::discovery::{Allocators, root_cause};
+use headroom_server::inputs::{self as files, InputError, InputId, STALL_TIMEOUT};
+use std::{
+    collections::BTreeMap,
+    error::Error,
+    fs, io,
+    os::unix::net,
+    sync::{Arc, Weak},
+    time::Instant,
+};
+use tokio::{
+    io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader},
+    net::{UnixListener, UnixStream},
+    sync::Mutex,
+    time::sleep,
+};
+use tonic::{Code, Status};
+
+const MAX_REQUEST_BYTES: u64 = 256;
+
+pub(crate) struct Downloads {
+    layout: Layout,
+    /// Those of the agent's settings.
+    allocators: Option<Allocators>,
+    /// Whoever downloads a file holds its lock.
+    locks: Mutex<BTreeMap<InputId, Weak<Mutex<()>>>>,
+}
+
+impl Downloads {
+    pub(crate) fn new(layout: Layout, allocators: Option<Allocators>) -> Self {
+        Self { layout, allocators, locks: Mutex::default() }
+    }
+
+    pub(crate) fn listen(&self) -> io::Result<net::UnixListener> {
+        let listener = with_socket(&self.layout, |path| {
+            let _ = fs::remove_file(path);
+            net::UnixListener::bind(path)
+        })?;
+        listener.set_nonblocking(true).map(|()| listener)
+    }
+
+    /// Each starting task has at most one connection.
+    pub(crate) async fn serve(self, listener: net::UnixListener) {
+        let (downloads, Ok(listener)) = (Arc::new(self), UnixListener::from_std(listener)) else {
+            return;
+        };
+        loop {
+            match listener.accept().await {
+                Ok((supervisor, _)) => _ = tokio::spawn(Arc::clone(&downloads).answer(supervisor)),
+                Err(_) => sleep(RETRY).await,
+            }
+        }
+    }
+
+    async fn answer(self: Arc<Self>, mut supervisor: UnixStream) -> io::Result<()> {
+        let mut uri = String::new();
+        BufReader::new((&mut supervisor).take(MAX_REQUEST_BYTES)).read_line(&mut uri).await?;
+        let answer =
+            self.get(uri.trim_end()).await.map_or_else(|it| it.to_string(), |()| DONE.into());
+        supervisor.write_all(answer.as_bytes()).await
+    }
+
+    async fn get(&self, uri: &str) -> Result<(), Box<dyn Error + Send + Sync>> {
+        let id = InputId::of_uri(uri).ok_or("it is not an input file")??;
+        let lock = {
+            let mut locks = self.locks.lock().await;
+            locks.retain(|_, lock| lock.strong_count() > 0);
+            let lock = locks.get(&id).and_then(Weak::upgrade).unwrap_or_default();
+            locks.insert(id.clone(), Arc::downgrade(&lock));
+            lock
+        };
+        let (_held, mut first_failure) = (lock.lock().await, None);
+        // This outlasts a restart or failover of the allocator.
+        while !id.path_in(&self.layout.inputs()).exists() {
+            let allocators = membership::allocators(&self.layout.meta(), self.allocators.as_ref())?;
+            match self.download(&allocators, &id).await {
+                Err(InputError::Call(status))
+                    if status.code() != Code::NotFound
+                        && first_failure.get_or_insert_with(Instant::now).elapsed()
+                            < STALL_TIMEOUT =>
+                {
+                    sleep(RETRY).await;
+                }
+                result => return Ok(result?),
+            }
+        }
+        Ok(())
+    }
+
+    async fn download(&self, allocators: &Allocators, id: &InputId) -> Result<(), InputError> {
+        let unavailable = |problem: String| Box::new(Status::unavailable(problem));
+        let channel = allocators.connect(keep_alive).await;
+        let channel = channel.map_err(|error| unavailable(root_cause(&error)))?;
+        allocator_check::check(allocators, true).await.map_err(|it| unavailable(it.to_string()))?;
+        files::download(channel, id, &self.layout.inputs()).await
+    }
+}

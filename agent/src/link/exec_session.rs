@@ -1,0 +1,140 @@
+//! `headroom exec` and `headroom cp` on the node: calls the allocator back, and does what its caller wants.
+//!
+//! What it starts ends with the call, also when the allocator or the agent dies.
+
+mod process;
+
+use crate::{
+    config::NodeAccess,
+    link::allocator_check,
+    runtime::{
+        containers::{Layout, SupervisorSpec, batch::container_of, docker::Daemon},
+        exec_streams::{self, Caller},
+        supervisor::{EXIT_FILE, SPEC_FILE, STARTING_FILE, exec_helper},
+    },
+    state::checkpoint,
+};
+use headroom_client::discovery::Allocators;
+use headroom_proto::v1::{
+    self as wire, agent_link_client::AgentLinkClient, exec_output::Output, exec_start::Action,
+};
+use std::{error::Error, path::Path, process::Command};
+use tokio::sync::{Semaphore, mpsc};
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::transport::Endpoint;
+use tracing::warn;
+
+/// Maximum number of calls at once.
+const MAX_SESSIONS: usize = 64;
+static SESSIONS: Semaphore = Semaphore::const_new(MAX_SESSIONS);
+/// Pieces of output that wait for the connection.
+const MAX_PIECES: usize = 4;
+const NO_DOCKER_RIGHT: &str =
+    "entering a container needs the right to use Docker; an operator grants that with --docker";
+
+pub(crate) async fn answer(
+    order: wire::OpenExec,
+    allocators: Allocators,
+    settings: fn(Endpoint) -> Endpoint,
+    (layout, access): (Layout, NodeAccess),
+) {
+    let mut caller = match call_back(order.ticket.clone(), &allocators, settings).await {
+        Ok(caller) => caller,
+        Err(error) => return warn!("cannot answer `headroom exec`: {error}"),
+    };
+    let done = match SESSIONS.try_acquire() {
+        Ok(_place) => run_session(order, (&layout, &access), &mut caller).await,
+        Err(_) => {
+            Err(format!("the node serves {MAX_SESSIONS} such calls already; try again later"))
+        }
+    };
+    caller.end(done.map_or_else(Output::Error, Output::ExitCode)).await;
+}
+
+async fn call_back(
+    ticket: Vec<u8>,
+    allocators: &Allocators,
+    settings: fn(Endpoint) -> Endpoint,
+) -> Result<Caller, Box<dyn Error + Send + Sync>> {
+    let channel = allocators.connect(settings).await?;
+    allocator_check::check(allocators, true).await?;
+    let (output, pieces) = mpsc::channel(MAX_PIECES);
+    output.try_send(wire::ExecOutput { output: Some(Output::Ticket(ticket)) })?;
+    let input = AgentLinkClient::new(channel).attach(ReceiverStream::new(pieces)).await?;
+    Ok(Caller::new(input.into_inner(), output))
+}
+
+/// Returns the exit code. The error is a sentence for the caller.
+async fn run_session(
+    order: wire::OpenExec,
+    (layout, access): (&Layout, &NodeAccess),
+    caller: &mut Caller,
+) -> Result<i32, String> {
+    let wire::ExecStart { task_id, framework_id, action } = order.start.unwrap_or_default();
+    let action = action.ok_or("the task's agent does not know this action; upgrade it")?;
+    let sandbox = layout.newest_sandbox(&framework_id, &task_id);
+    let sandbox = sandbox.ok_or("the task has no sandbox of its own, or that was deleted")?;
+    let (flag, path) = match &action {
+        Action::Command(_) | Action::CommandAsUser(_) => (exec_helper::ENTER, None),
+        Action::Pack(path) => (exec_helper::PACK, Some(path)),
+        Action::Unpack(path) => (exec_helper::UNPACK, Some(path)),
+        Action::Delete(path) => (exec_helper::DELETE, Some(path)),
+        Action::IsFolder(path) => (exec_helper::IS_FOLDER, Some(path)),
+    };
+    let mut command = exec_helper::command(flag);
+    if let Some(path) = path.filter(|path| !path.starts_with('/')) {
+        command.arg(layout.state()).arg(&sandbox).arg(path);
+        return process::run(command, None, caller).await;
+    }
+    let dir =
+        layout.container(container_of(&sandbox.file_name().unwrap_or_default().to_string_lossy()));
+    let launch = running(&dir, &framework_id, &task_id)
+        .ok_or("the task does not run now; only files of its sandbox can be copied")?;
+    check_access(access, &launch, &action)?;
+    match (&launch.docker, action) {
+        (Some(_), _) if !order.may_use_docker => Err(NO_DOCKER_RIGHT.into()),
+        (Some(docker), action) => {
+            let daemon = Daemon::connect(&docker.socket).await.map_err(|e| e.to_string())?;
+            daemon.run_session(&launch.spec.id, action, caller).await.map_err(|e| e.to_string())
+        }
+        (None, Action::Command(asked)) => enter(command, &dir, (asked, ""), caller).await,
+        (None, Action::CommandAsUser(_)) if !order.user_denied.is_empty() => Err(order.user_denied),
+        (None, Action::CommandAsUser(wire::ExecCommandAsUser { command: asked, user })) => {
+            enter(command, &dir, (asked.unwrap_or_default(), &user), caller).await
+        }
+        (None, _) => Err("the task has no container; name a path relative to its sandbox".into()),
+    }
+}
+
+/// The task itself may be older than the node's settings.
+fn check_access(
+    access: &NodeAccess,
+    launch: &SupervisorSpec,
+    action: &Action,
+) -> Result<(), String> {
+    match action {
+        _ if launch.docker.is_some() => access.check_docker(),
+        Action::CommandAsUser(asked) if !asked.user.is_empty() => {
+            access.check_user(Some(&asked.user))
+        }
+        _ => access.check_user(launch.spec.user.as_deref()),
+    }
+}
+
+/// Runs a command in a task without a Docker container. An empty `user` is the task's.
+async fn enter(
+    mut helper: Command,
+    dir: &Path,
+    (asked, user): (wire::ExecCommand, &str),
+    caller: &mut Caller,
+) -> Result<i32, String> {
+    helper.arg(dir).arg(exec_streams::term(&asked).unwrap_or_default()).arg(user).args(&asked.argv);
+    process::run(helper, asked.terminal, caller).await
+}
+
+/// The container with the documents in `dir`, if it is this task's and runs.
+pub(crate) fn running(dir: &Path, framework: &str, task: &str) -> Option<SupervisorSpec> {
+    let runs = ![STARTING_FILE, EXIT_FILE].iter().any(|name| dir.join(name).exists());
+    let launch = checkpoint::load::<SupervisorSpec>(&dir.join(SPEC_FILE)).ok()??.current(dir)?;
+    (runs && launch.spec.task == task && launch.spec.framework == framework).then_some(launch)
+}

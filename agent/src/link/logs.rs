@@ -1,0 +1,294 @@
+//! Reads tasks' output and other files in their sandboxes, also of ended tasks and after a restart.
+//!
+//! Offsets in an output count from the first byte that the task wrote. A reader that asks for what rotation has
+//! dropped goes on at the oldest byte that is left.
+
+use crate::{
+    link::exec_session,
+    runtime::{
+        containers::{
+            Layout,
+            batch::container_of,
+            docker::{Daemon, DockerError},
+        },
+        outputs::{Cuts, STREAMS, TimeReader, numbered},
+        supervisor::{EXIT_FILE, SupervisorError, SupervisorHandle},
+    },
+    sys::safe_path,
+};
+use headroom_allocator_core::names::name_error;
+use headroom_proto::v1 as wire;
+use nix::{
+    dir::Dir,
+    errno::Errno,
+    fcntl::{AtFlags, OFlag, openat},
+    sys::stat::{Mode, SFlag, fstat, fstatat},
+};
+use std::{
+    fs::File,
+    io,
+    os::{fd::OwnedFd, unix::fs::FileExt as _},
+    path::{Path, PathBuf},
+    thread::sleep,
+    time::Duration,
+};
+use thiserror::Error;
+use tokio::runtime::Handle;
+
+/// The longest piece that one answer carries.
+pub const MAX_CHUNK_BYTES: u32 = 256 * 1_024;
+const MAX_LISTED_FILES: usize = 1_000;
+/// How often a read is repeated when the files are being rotated, and the pause between.
+const ATTEMPTS: u32 = 20;
+const PAUSE: Duration = Duration::from_millis(1);
+/// Opens nothing yet: the task may have put a device there.
+const FIND: OFlag = OFlag::O_PATH.union(OFlag::O_CLOEXEC);
+
+#[derive(Debug, Error)]
+enum LogError {
+    #[error("the task's user has no file {0:?} in the sandbox; name it relative to the sandbox")]
+    NoSuchFile(String),
+    #[error(
+        "no task {task:?} of framework {framework} has run here, or its sandbox was deleted since"
+    )]
+    NoSuchTask { framework: String, task: String },
+    #[error("cannot read {}: {source}", path.display())]
+    Read { path: PathBuf, source: io::Error },
+    #[error("cannot signal the task: {0}")]
+    Signal(SupervisorError),
+    #[error("cannot signal the task: {0}")]
+    Docker(DockerError),
+}
+
+/// Answers a request; the answer carries what went wrong.
+#[must_use]
+pub fn read(layout: &Layout, request: &wire::ReadFile) -> wire::FileChunk {
+    let answer = wire::FileChunk {
+        request_id: request.request_id,
+        next_offset: request.offset,
+        container_id: request.container_id.clone(),
+        ..Default::default()
+    };
+    if request.signal != 0 {
+        let error = signal(layout, request).err().map(|error| error.to_string());
+        return wire::FileChunk { error: error.unwrap_or_default(), ..answer };
+    }
+    if request.list {
+        return match list(layout, request) {
+            Ok((entries, ended)) => wire::FileChunk { entries, ended, ..answer },
+            Err(error) => wire::FileChunk { error: error.to_string(), ..answer },
+        };
+    }
+    match chunk(layout, request) {
+        Ok((next_offset, data, ended)) => wire::FileChunk { data, next_offset, ended, ..answer },
+        Err(error) => wire::FileChunk { error: error.to_string(), ..answer },
+    }
+}
+
+/// The offset after the piece, the piece, and whether the task has ended and this was all.
+fn chunk(layout: &Layout, request: &wire::ReadFile) -> Result<(u64, Vec<u8>, bool), LogError> {
+    let stream = request.file.as_str();
+    let (sandbox, id) = find(layout, request)?;
+    // Asked before the files are read: nothing is written after the end of the task.
+    let ended = has_ended(layout, &id);
+    let max_bytes = request.max_bytes.clamp(1, MAX_CHUNK_BYTES) as usize;
+    if !STREAMS.contains(&stream) {
+        let data = part_of_file(layout, &sandbox, request, max_bytes)?;
+        let all_sent = ended && data.is_empty();
+        return Ok((request.offset + data.len() as u64, data, all_sent));
+    }
+    for _ in 0..ATTEMPTS {
+        let cuts = Cuts::load(layout, &id);
+        let files = open_all(layout, &sandbox, &id, stream)
+            .map_err(|source| LogError::Read { path: sandbox.join(stream), source })?;
+        if !cuts.is_rotating
+            && cuts == Cuts::load(layout, &id)
+            && let Some((start, data)) = piece(&files, cuts.of(stream), request.offset, max_bytes)
+        {
+            let all_sent = ended && data.is_empty();
+            let end = cuts.of(stream) + files.first().map_or(0, |(_, length)| *length);
+            // The end of the output has never reached the disk. Readers notice a gap.
+            let lost = cuts.lost.get(stream).filter(|_| all_sent && start <= end);
+            if !request.timestamps || data.is_empty() {
+                return Ok((start + data.len() as u64 + lost.unwrap_or(&0), data, all_sent));
+            }
+            let before = piece(&files, cuts.of(stream), start.saturating_sub(1), 1);
+            let begins_line = before.is_none_or(|(at, byte)| at == start || byte == b"\n");
+            let times = TimeReader::open(layout, &id, stream);
+            let (text, used) = times.stamp((start, &data), begins_line, max_bytes);
+            return Ok((start + used as u64, text, false));
+        }
+        sleep(PAUSE);
+    }
+    // The task writes faster than it can be read: the next request may be luckier.
+    Ok((request.offset, Vec::new(), false))
+}
+
+/// The sandbox of the requested container, or else the task's newest, and its container's id.
+fn find(layout: &Layout, request: &wire::ReadFile) -> Result<(PathBuf, String), LogError> {
+    let sandbox = layout.newest_sandbox(&request.framework_id, &request.task_id);
+    let sandbox = sandbox.and_then(|newest| sandbox_beside(newest, &request.container_id));
+    let sandbox = sandbox.ok_or_else(|| LogError::NoSuchTask {
+        framework: request.framework_id.clone(),
+        task: request.task_id.clone(),
+    })?;
+    let id = sandbox.file_name().unwrap_or_default().to_string_lossy().into_owned();
+    Ok((sandbox, id))
+}
+
+/// The sandbox of another start of the same task. The neighbours of a task in a group are other tasks.
+fn sandbox_beside(newest: PathBuf, container: &str) -> Option<PathBuf> {
+    if container.is_empty() || newest.file_name().is_some_and(|name| name == container) {
+        return Some(newest);
+    }
+    let runs = newest.parent().filter(|runs| runs.ends_with("runs"))?;
+    Some(runs.join(container)).filter(|it| name_error(container).is_none() && it.is_dir())
+}
+
+/// Sends a signal to the task's main process.
+fn signal(layout: &Layout, request: &wire::ReadFile) -> Result<(), LogError> {
+    let (_, id) = find(layout, request)?;
+    let dir = layout.container(container_of(&id));
+    let running = exec_session::running(&dir, &request.framework_id, &request.task_id);
+    if running.is_none() && container_of(&id) != id {
+        // Its container runs another task by now.
+        let (framework, task) = (request.framework_id.clone(), request.task_id.clone());
+        return Err(LogError::NoSuchTask { framework, task });
+    }
+    if let Some(docker) = running.and_then(|launch| launch.docker) {
+        let send =
+            async { Daemon::connect(&docker.socket).await?.signal(&id, request.signal).await };
+        return Handle::current().block_on(send).map_err(LogError::Docker);
+    }
+    let supervisor = SupervisorHandle::open(&dir);
+    supervisor
+        .and_then(|supervisor| supervisor.signal_main(request.signal))
+        .map_err(LogError::Signal)
+}
+
+/// A part of a file that is no output.
+fn part_of_file(
+    layout: &Layout,
+    sandbox: &Path,
+    request: &wire::ReadFile,
+    max_bytes: usize,
+) -> Result<Vec<u8>, LogError> {
+    let name = &request.file;
+    let read = |source| LogError::Read { path: sandbox.join(name), source };
+    let dir = layout.open_sandbox(sandbox).map_err(|errno| read(errno.into()))?;
+    let found = own_file(&dir, safe_path::open(&dir, Path::new(name), FIND)).map_err(read)?;
+    let (file, _) = found.ok_or_else(|| LogError::NoSuchFile(name.clone()))?;
+    let mut data = vec![0; max_bytes];
+    let length = file.read_at(&mut data, request.offset).map_err(read)?;
+    data.truncate(length);
+    Ok(data)
+}
+
+/// What [`part_of_file`] would read in a directory, and whether that is all.
+fn list(
+    layout: &Layout,
+    request: &wire::ReadFile,
+) -> Result<(Vec<wire::FileEntry>, bool), LogError> {
+    let (path, name) = (find(layout, request)?.0, &request.file);
+    let read = |errno: Errno| LogError::Read { path: path.join(name), source: errno.into() };
+    let sandbox = layout.open_sandbox(&path).map_err(read)?;
+    let found =
+        safe_path::open(&sandbox, &Path::new(".").join(name), FIND | OFlag::O_DIRECTORY).ok();
+    let found = found.filter(|it| fstat(it).is_ok_and(|it| safe_path::is_shown(&sandbox, &it)));
+    let found = found.ok_or_else(|| LogError::NoSuchFile(name.clone()))?;
+    let mut dir = safe_path::read(&found).and_then(Dir::from_fd).map_err(read)?;
+    let mut all = dir.iter().map_while(Result::ok);
+    let entries = all.by_ref().take(MAX_LISTED_FILES).filter_map(|entry| {
+        let name = entry.file_name().to_str().ok().filter(|name| ![".", ".."].contains(name))?;
+        let stat = fstatat(&found, name, AtFlags::AT_SYMLINK_NOFOLLOW).ok()?;
+        let kind = SFlag::from_bits_truncate(stat.st_mode) & SFlag::S_IFMT;
+        let (is_directory, size_bytes) = (kind == SFlag::S_IFDIR, stat.st_size.unsigned_abs());
+        ((is_directory || kind == SFlag::S_IFREG) && safe_path::is_shown(&sandbox, &stat))
+            .then(|| wire::FileEntry { name: name.to_owned(), is_directory, size_bytes })
+    });
+    let mut entries: Vec<_> = entries.collect();
+    entries.sort_by(|one, other| one.name.cmp(&other.name));
+    Ok((entries, all.next().is_none()))
+}
+
+fn has_ended(layout: &Layout, id: &str) -> bool {
+    let container = layout.container(container_of(id));
+    !container.exists() || container.join(EXIT_FILE).exists()
+}
+
+/// All files of an output with their lengths, the newest first. The copy in the sandbox counts only
+/// where the agent has no file of its own.
+fn open_all(
+    layout: &Layout,
+    sandbox: &Path,
+    id: &str,
+    stream: &str,
+) -> io::Result<Vec<(File, u64)>> {
+    let own = open_series(|at| match File::open(layout.output(id, stream, at)) {
+        Ok(file) => file.metadata().map(|data| Some((file, data.len()))),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(error),
+    })?;
+    if !own.is_empty() {
+        return Ok(own);
+    }
+    let dir = layout.open_sandbox(sandbox)?;
+    open_series(|at| open_plain(&dir, &numbered(stream, at)))
+}
+
+fn open_series(
+    open: impl Fn(usize) -> io::Result<Option<(File, u64)>>,
+) -> io::Result<Vec<(File, u64)>> {
+    let mut files = Vec::new();
+    while let Some(file) = open(files.len())? {
+        files.push(file);
+    }
+    Ok(files)
+}
+
+/// Opens an output. The task may have put a link in its place, which is not followed.
+fn open_plain(dir: &OwnedFd, name: &str) -> io::Result<Option<(File, u64)>> {
+    own_file(dir, openat(dir, name, FIND | OFlag::O_NOFOLLOW, Mode::empty()))
+}
+
+/// A file with its length, unless it is another user's secret or no plain one.
+fn own_file(dir: &OwnedFd, opened: Result<OwnedFd, Errno>) -> io::Result<Option<(File, u64)>> {
+    let file = match opened {
+        Err(Errno::ENOENT | Errno::ELOOP | Errno::ENXIO | Errno::EXDEV) => return Ok(None),
+        opened => opened?,
+    };
+    let found = fstat(&file)?;
+    let is_file = SFlag::from_bits_truncate(found.st_mode) & SFlag::S_IFMT == SFlag::S_IFREG;
+    if !(is_file && safe_path::is_shown(dir, &found)) {
+        return Ok(None);
+    }
+    Ok(Some((safe_path::read(&file)?.into(), found.st_size.unsigned_abs())))
+}
+
+/// What the files hold from `offset` on: a piece that is shorter than `max_bytes` reaches the end. `cut`: where the
+/// newest file begins. `None`: the oldest file was dropped meanwhile.
+fn piece(files: &[(File, u64)], cut: u64, offset: u64, max_bytes: usize) -> Option<(u64, Vec<u8>)> {
+    let older: u64 = files.iter().skip(1).map(|(_, length)| length).sum();
+    let mut begin = cut.saturating_sub(older);
+    let start = offset.max(begin);
+    let mut data = vec![0; max_bytes];
+    let mut filled = 0;
+    for (at, (file, length)) in files.iter().enumerate().rev() {
+        let end = begin + length;
+        loop {
+            let position = start + filled as u64;
+            // The newest file may have grown since.
+            if filled == max_bytes || (at > 0 && position >= end) {
+                break;
+            }
+            match file.read_at(&mut data[filled..], position.saturating_sub(begin)).ok()? {
+                0 if at > 0 => return None,
+                0 => break,
+                read => filled += read,
+            }
+        }
+        begin = end;
+    }
+    data.truncate(filled);
+    Some((start, data))
+}

@@ -1,0 +1,6 @@
+//! Reads what tasks and the node use: from eBPF programs, cgroup files and /proc.
+
+pub mod files;
+pub mod io_meter;
+pub mod node;
+pub mod probe;

@@ -1,0 +1,35 @@
+//! Compares the counted network bytes with what a process has sent and received.
+
+use std::{net::UdpSocket, os::unix::net::UnixDatagram};
+
+use nix::sys::wait::waitpid;
+
+use super::{account::Container, loaded, skip};
+use crate::measure::probe::{NetworkBytes, ProbeConfig, workload::Process};
+
+#[test]
+fn bytes_of_ip_sockets_are_counted_once() {
+    if skip() {
+        return;
+    }
+    let probe = loaded(&ProbeConfig { interrupt: false, ..ProbeConfig::default() });
+    let container = Container::create("bytes");
+    let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
+    socket.connect(socket.local_addr().unwrap()).unwrap();
+    let (local, _peer) = UnixDatagram::pair().unwrap();
+    let mut buffer = [0; 1_000];
+    let talk = || {
+        for _ in 0..100 {
+            let _ = socket.send(&buffer);
+            let _ = socket.peek(&mut buffer);
+            let _ = socket.recv(&mut buffer);
+        }
+        let _ = (socket.send(&buffer[..7]), local.send(&buffer));
+    };
+    // SAFETY: the body only makes system calls.
+    let mut process = unsafe { Process::start(&container.cgroups(), None, talk) }.unwrap();
+    waitpid(process.pid, None).unwrap();
+    process.ended = true;
+    let counted = probe.sched(&mut container.key()).unwrap().network;
+    assert_eq!(counted, Some(NetworkBytes { received: 100_000, sent: 100_007 }));
+}

@@ -1,0 +1,265 @@
+//! Tests the counters of CPU time, waits and preemptions.
+
+use std::{thread::sleep, time::Duration};
+
+use super::{
+    account::{Container, cpu_root, inside, run_two_seconds},
+    loaded,
+    loads::{alternating_load, busy_loop},
+    skip, within,
+};
+use crate::measure::probe::{
+    Preemptor, Probe, ProbeConfig, SIGNAL_MOVE, SchedKey,
+    workload::{Cgroup, Process, ping_pong},
+};
+
+const PAUSE: Duration = Duration::from_millis(100);
+/// The pauses after which a test gives up: three minutes, which only a fault reaches.
+const MAX_POLLS: u32 = 1_800;
+
+#[test]
+fn cpu_time_and_waits_match_the_kernels_counters() {
+    if skip() {
+        return;
+    }
+    let [one, two, three] = ["one", "two", "three"].map(Container::create);
+    let probe = loaded(&ProbeConfig::default());
+    let first = [busy_loop(&one.cgroups(), Some(0)).unwrap()];
+    let second = [busy_loop(&two.cgroups(), Some(0)).unwrap()];
+    let third = ping_pong(&three.cgroups(), 0).unwrap();
+    let metrics = run_two_seconds(
+        &probe,
+        &[("busy_loop", &one, &first), ("busy_loop", &two, &second), ("ping-pong", &three, &third)],
+    );
+    assert!(metrics[0].1 > 100_000_000, "processes that share a CPU must wait");
+    println!("health {:?}", probe.health());
+}
+
+#[test]
+fn migrating_and_sleeping_tasks_are_counted_completely() {
+    if skip() {
+        return;
+    }
+    let container = Container::create("moving");
+    let probe = loaded(&ProbeConfig::default());
+    let busy_loops: Vec<Process> =
+        (0..3).map(|_| busy_loop(&container.cgroups(), None).unwrap()).collect();
+    run_two_seconds(&probe, &[("three busy_loops", &container, &busy_loops)]);
+    drop(busy_loops);
+    let alternating = Container::create("alternating");
+    let alternating_loads: Vec<Process> =
+        (0..2).map(|cpu| alternating_load(&alternating.cgroups(), Some(cpu)).unwrap()).collect();
+    run_two_seconds(&probe, &[("alternating_loads", &alternating, &alternating_loads)]);
+    println!("health {:?}", probe.health());
+}
+
+#[test]
+fn short_processes_are_counted_completely() {
+    if skip() {
+        return;
+    }
+    let container = Container::create("brief");
+    let probe = loaded(&ProbeConfig::default());
+    let mut key = container.key();
+    for _ in 0..30 {
+        let body = || {
+            for _ in 0..2_000_000 {
+                std::hint::black_box(0u64);
+            }
+        };
+        // SAFETY: the body computes only.
+        let mut brief = unsafe { Process::start(&container.cgroups(), None, body).unwrap() };
+        brief.wait().unwrap();
+    }
+    let (ours, usage) = (probe.sched(&mut key).unwrap(), container.usage_ns());
+    println!("30 short processes: run {} of {usage} ns, health {:?}", ours.run_ns, probe.health());
+    // CPU time between the fork and entering the cgroup is counted with the first time slice.
+    assert!(within(ours.run_ns, usage, 1_500), "{} of {usage}", ours.run_ns);
+    assert!(ours.run_ns >= usage / 100 * 99, "no CPU time is missing");
+}
+
+/// The parent cgroups of guaranteed and lent tasks, and a configuration that names them.
+fn parents(test: &str) -> ([Cgroup; 2], ProbeConfig) {
+    let parents = ["guaranteed", "revocable"].map(|kind| {
+        let name = format!("headroom-test-{}-{test}-{kind}", std::process::id());
+        Cgroup::create(&cpu_root().join(name)).unwrap()
+    });
+    let [guaranteed, revocable] = parents.each_ref().map(|parent| parent.inode().ok());
+    let config = ProbeConfig {
+        guaranteed_parent_inode: guaranteed,
+        revocable_parent_inode: revocable,
+        ..ProbeConfig::default()
+    };
+    (parents, config)
+}
+
+#[test]
+fn preemptions_are_attributed_by_parent_cgroup() {
+    if skip() {
+        return;
+    }
+    let ([guaranteed, revocable], config) = parents("preempted");
+    let [owner, sibling] = ["owner", "sibling"].map(|name| inside(&guaranteed, name));
+    let lent = inside(&revocable, "lent");
+    // Docker creates a cgroup below the task's.
+    let [owner_below, lent_below] = [&owner, &lent].map(|cgroup| inside(cgroup, "below"));
+    let probe = loaded(&config);
+    let mut key = SchedKey::new(owner.inode().unwrap());
+    let watched = busy_loop(&[&owner], Some(0)).unwrap();
+    let mut preempted = || probe.sched(&mut key).unwrap().preempted_by;
+    // The frequency depends on the machine's load.
+    let mut rise = |by: Preemptor, rival: Process| {
+        let start = preempted();
+        let mut end = start;
+        for _ in 0..MAX_POLLS {
+            sleep(PAUSE);
+            end = preempted();
+            if end[by as usize] > start[by as usize] + 3 {
+                break;
+            }
+        }
+        drop(rival);
+        std::array::from_fn::<u64, 4, _>(|kind| end[kind] - start[kind])
+    };
+    let by_lent = rise(Preemptor::Revocable, busy_loop(&[&lent], Some(0)).unwrap());
+    assert!(probe.interrupts() > 0, "the lent one was interrupted");
+    let by_sibling = rise(Preemptor::Guaranteed, busy_loop(&[&sibling], Some(0)).unwrap());
+    let by_own = rise(Preemptor::Same, busy_loop(&[&owner], Some(0)).unwrap());
+    let by_below = rise(Preemptor::Same, busy_loop(&[&owner_below], Some(0)).unwrap());
+    let by_lent_below = rise(Preemptor::Revocable, busy_loop(&[&lent_below], Some(0)).unwrap());
+    println!("by lent {by_lent:?}, by a sibling {by_sibling:?}, by the same {by_own:?}");
+    println!("below: by the same {by_below:?}, by lent {by_lent_below:?}");
+    assert!(by_below[Preemptor::Same as usize] > 0);
+    assert!(by_lent_below[Preemptor::Revocable as usize] > 0);
+    assert!(by_lent[Preemptor::Revocable as usize] > 0);
+    assert_eq!(by_lent[Preemptor::Guaranteed as usize], 0);
+    assert!(by_sibling[Preemptor::Guaranteed as usize] > 0);
+    assert!(
+        by_sibling[Preemptor::Revocable as usize] <= 1,
+        "one switch may follow the last reading"
+    );
+    assert!(by_own[Preemptor::Same as usize] > 0);
+    drop(watched);
+}
+
+/// Owners that sleep and compute share a CPU now and then, while lent work has the other one.
+#[test]
+fn waiting_threads_move_to_the_cpus_of_lent_ones_and_stay_free() {
+    if skip() {
+        return;
+    }
+    let ([guaranteed, revocable], config) = parents("moved");
+    let (owner, lent) = (inside(&guaranteed, "owner"), inside(&revocable, "lent"));
+    let mut probe = loaded(&config);
+    let cpus = std::thread::available_parallelism().unwrap().get();
+    let start = |load: fn(&[&Cgroup], Option<usize>) -> std::io::Result<Process>, cgroup| {
+        (0..cpus).map(|_| load(&[cgroup], None).unwrap()).collect::<Vec<_>>()
+    };
+    let (owners, _lent) = (start(alternating_load, &owner), start(busy_loop, &lent));
+    sleep(Duration::from_secs(1));
+    assert_eq!(probe.moves(), 0, "nobody searches yet");
+    probe.set_lending(true);
+    let moved = (0..MAX_POLLS).any(|_| {
+        sleep(PAUSE);
+        probe.moves() > 5
+    });
+    assert!(moved, "{} threads were moved", probe.moves());
+    probe.set_lending(false);
+    sleep(Duration::from_millis(100));
+    let mut known = probe.waiting();
+    for _ in 0..200 {
+        sleep(Duration::from_millis(1));
+        let waiting = probe.waiting();
+        let is_new = |(now, before): (&u32, &u32)| *now != 0 && now != before;
+        assert!(!waiting.iter().zip(&known).any(is_new), "nobody searches: {known:?} {waiting:?}");
+        known = waiting;
+    }
+    probe.stop_moving();
+    let affinity = |pid| nix::sched::sched_getaffinity(pid).unwrap();
+    for owner in &owners {
+        assert_eq!(affinity(owner.pid()), affinity(nix::unistd::Pid::this()));
+    }
+}
+
+/// Kernels with `CONFIG_RT_GROUP_SCHED` refuse real-time priority there, as in a service of systemd.
+#[test]
+fn in_a_cgroup_without_real_time_lent_threads_are_interrupted_and_nobody_is_moved() {
+    if skip() {
+        return;
+    }
+    let own = Cgroup::create(&cpu_root().join(format!("headroom-test-{}-own", std::process::id())));
+    let Some(own) = own.ok().filter(|own| own.path().join("cpu.rt_runtime_us").exists()) else {
+        headroom_test_support::skip!("needs cgroup v1 and a kernel with CONFIG_RT_GROUP_SCHED");
+        return;
+    };
+    let ([guaranteed, revocable], config) = parents("ordinary");
+    let (owner, lent) = (inside(&guaranteed, "owner"), inside(&revocable, "lent"));
+    // This thread alone, and those that it starts.
+    std::fs::write(own.path().join("tasks"), "0").unwrap();
+    let probe = Probe::load(&config);
+    std::fs::write(cpu_root().join("tasks"), "0").unwrap();
+    let absent: Vec<_> = probe.absences().iter().map(|absence| absence.signal).collect();
+    assert_eq!(absent, [SIGNAL_MOVE], "{:?}", probe.absences());
+    let _loads = [&owner, &lent].map(|cgroup| busy_loop(&[cgroup], Some(0)).unwrap());
+    let interrupted = (0..MAX_POLLS).any(|_| {
+        sleep(PAUSE);
+        probe.interrupts() > 0
+    });
+    assert!(interrupted);
+}
+
+#[test]
+fn a_task_without_a_row_has_no_counters_instead_of_zeros() {
+    if skip() {
+        return;
+    }
+    let container = Container::create("beyond");
+    let probe = loaded(&ProbeConfig { slots: 2, ..ProbeConfig::default() });
+    let _load = busy_loop(&container.cgroups(), None).unwrap();
+    let overflowed = (0..MAX_POLLS).any(|_| {
+        sleep(PAUSE);
+        probe.health().unwrap().overflow > 0
+    });
+    assert!(overflowed);
+    assert_eq!(probe.sched(&mut container.key()), None);
+}
+
+/// CPU time by the scheduler's own count (proc_pid_schedstat).
+fn ran_ns(process: &Process) -> u64 {
+    let text = std::fs::read_to_string(format!("/proc/{}/schedstat", process.pid())).unwrap();
+    text.split_whitespace().next().unwrap().parse().unwrap()
+}
+
+#[test]
+fn a_task_includes_all_its_cgroups_even_deleted_ones() {
+    if skip() {
+        return;
+    }
+    let outer = Container::create("outer");
+    let probe = loaded(&ProbeConfig::default());
+    let mut key = outer.key();
+    let mut last = 0;
+    for round in 0..5 {
+        // The kernel reuses the css ID of the previous round, and with it the row.
+        let inner = inside(&outer.cpu, "inner");
+        let inode = inner.inode().unwrap();
+        assert!(key.add(inode));
+        let worker = busy_loop(&[&inner], None).unwrap();
+        // On a busy machine it may take long until the process gets a CPU.
+        for _ in 0..MAX_POLLS {
+            sleep(PAUSE);
+            if ran_ns(&worker) > 20_000_000 {
+                break;
+            }
+        }
+        worker.stop().unwrap();
+        let total = probe.sched(&mut key).unwrap().run_ns;
+        println!("round {round}: {total}");
+        assert!(total > last + 10_000_000, "round {round}: {total} after {last}");
+        last = total;
+        drop(worker);
+        drop(inner);
+        key.remove(inode);
+        assert!(probe.sched(&mut key).unwrap().run_ns >= last, "deleted cgroups still count");
+    }
+}

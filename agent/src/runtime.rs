@@ -1,0 +1,14 @@
+//! Runs containers, as processes or in Docker, and finds them again after a restart.
+
+pub mod containers;
+pub(crate) mod exec_streams;
+pub(crate) mod inputs;
+pub mod inspection;
+pub mod legacy_outputs;
+pub mod network;
+pub mod outputs;
+pub mod peers;
+pub mod recovery;
+pub mod sandboxes;
+pub mod supervisor;
+pub mod write_ahead;

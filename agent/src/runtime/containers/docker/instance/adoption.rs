@@ -1,0 +1,128 @@
+//! Hands the anonymous volumes of a project's present containers to its instances. No data is moved.
+//!
+//! Docker Compose leaves such a volume behind. The supervisors of earlier releases delete it with their container,
+//! unless another container has it. So one that never starts holds it until the instance does.
+
+use bollard::models::{ContainerCreateBody, HostConfig, Mount, MountType};
+use bollard::query_parameters::{CreateContainerOptions, RemoveContainerOptions};
+use headroom_proto::v1::FindProject;
+
+use super::listing::{Listed, MountedVolume};
+use super::{Instance, PROJECT_LABEL};
+use crate::runtime::containers::docker::body::{FRAMEWORK_LABEL, TASK_LABEL};
+use crate::runtime::containers::docker::{Daemon, DockerError};
+
+/// Of a container that only holds the volume with this name.
+const HOLDS_LABEL: &str = "headroom.holds";
+
+/// The instance that takes the place of a container, if it is to get its volumes.
+fn successor(wanted: &FindProject, container: &Listed) -> Option<Instance> {
+    let project = &wanted.project;
+    let (service, number) = match container.compose_service(project) {
+        Some(service) => (service, container.compose_number().filter(|_| wanted.adopt)?),
+        None => {
+            let is_of_job = container.is_task()
+                && container.label(FRAMEWORK_LABEL) == wanted.adopt_of_framework_id;
+            let task = container.label(TASK_LABEL).strip_prefix(project)?.strip_prefix('-')?;
+            let is_older = is_of_job && !container.labels.contains_key(PROJECT_LABEL);
+            let (service, number) = task.rsplit_once('-').filter(|_| is_older)?;
+            (service, number.parse().ok()?)
+        }
+    };
+    Some(Instance {
+        project: project.clone(),
+        service: service.to_owned(),
+        number,
+        ..Instance::default()
+    })
+}
+
+impl Daemon {
+    /// `containers`: all of the node.
+    pub(crate) async fn adopt_volumes(
+        &self,
+        wanted: &FindProject,
+        containers: &[Listed],
+    ) -> Result<(), DockerError> {
+        for container in containers {
+            let Some(instance) = successor(wanted, container) else { continue };
+            for volume in container.volumes.iter().filter(|volume| volume.is_anonymous()) {
+                let is_held =
+                    containers.iter().any(|other| other.label(HOLDS_LABEL) == volume.name);
+                if container.is_task() && !is_held {
+                    self.hold(&instance, container, volume).await?;
+                }
+                self.adopt(&instance, volume).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn hold(
+        &self,
+        instance: &Instance,
+        container: &Listed,
+        volume: &MountedVolume,
+    ) -> Result<(), DockerError> {
+        let (source, target) = (Some(volume.name.clone()), Some(volume.path.clone()));
+        let mount = Mount { typ: Some(MountType::VOLUME), source, target, ..Mount::default() };
+        let mut labels = instance.labels();
+        labels.insert(HOLDS_LABEL.to_owned(), volume.name.clone());
+        let body = ContainerCreateBody {
+            image: Some(container.image_id.clone()),
+            entrypoint: Some(vec!["never-started".into()]),
+            labels: Some(labels),
+            host_config: Some(HostConfig { mounts: Some(vec![mount]), ..HostConfig::default() }),
+            ..ContainerCreateBody::default()
+        };
+        let name = Some(format!("headroom-holds-{}", volume.name));
+        let request = self
+            .slow
+            .create_container(Some(CreateContainerOptions { name, ..Default::default() }), body);
+        self.slowly(&format!("keep the volume {}", volume.name), request).await.map(drop)
+    }
+
+    /// Removes the containers that held the instance's volumes, once its own container has them.
+    pub(crate) async fn release_volumes(&self, instance: &Instance) {
+        for holder in self.containers().await.unwrap_or_default() {
+            if holder.labels.contains_key(HOLDS_LABEL) && instance.owns(&holder.labels) {
+                // This deletes only what Docker made for the holder's other paths: a volume mounted by name stays.
+                let options = RemoveContainerOptions { v: true, ..Default::default() };
+                let request = self.quick.remove_container(&holder.name, Some(options));
+                if let Err(error) = self.quickly("remove a container", request).await {
+                    eprintln!("{error}");
+                }
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::runtime::containers::docker::body::OWNER_LABEL;
+
+    #[test]
+    fn only_containers_of_compose_and_of_the_job_s_earlier_release_have_a_successor() {
+        let found = |adopt, labels: &[(&str, &str)]| {
+            let (project, adopt_of_framework_id) = ("shop".into(), "f1".into());
+            let wanted = FindProject { project, adopt, adopt_of_framework_id, volumes: Vec::new() };
+            let labels = labels
+                .iter()
+                .map(|(key, value)| ((*key).to_owned(), (*value).to_owned()))
+                .collect();
+            successor(&wanted, &Listed { labels, ..Listed::default() })
+                .map(|it| (it.service, it.number))
+        };
+        let compose = ["project", "service", "container-number"]
+            .map(|key| format!("com.docker.compose.{key}"));
+        let compose = [(&*compose[0], "shop"), (&*compose[1], "my-db"), (&*compose[2], "2")];
+        let task = |framework| {
+            [(OWNER_LABEL, "/"), (FRAMEWORK_LABEL, framework), (TASK_LABEL, "shop-my-db-2")]
+        };
+        let expected = Some(("my-db".to_owned(), 2));
+        assert_eq!((found(true, &compose), found(false, &compose)), (expected.clone(), None));
+        assert_eq!((found(false, &task("f1")), found(true, &task("f2"))), (expected, None));
+        assert_eq!(found(true, &[&task("f1")[..], &[(PROJECT_LABEL, "shop")]].concat()), None);
+    }
+}

@@ -1,0 +1,99 @@
+//! The node's cache of jobs' input files. Only the agent's user can read it: tasks get copies.
+//!
+//! A supervisor asks the agent for a missing file, because the allocator does not trust it more than its task. If
+//! the agent exits meanwhile, the supervisor asks the next one.
+
+use crate::{runtime::containers::Layout, sandbox::fetcher::Uri};
+use headroom_server::inputs::{self as files, InputId, StoredInput};
+use std::{
+    fs::{self, File},
+    io::{self, Read as _, Write as _},
+    os::{fd::AsRawFd as _, unix::net::UnixStream},
+    path::PathBuf,
+    thread::sleep,
+    time::{Duration, Instant, SystemTime},
+};
+
+pub(crate) const RETRY: Duration = Duration::from_millis(200);
+/// How long a supervisor waits for an agent.
+const AGENT_TIMEOUT: Duration = Duration::from_secs(900);
+/// The answer if the file is there. Any other one is an error message.
+pub(crate) const DONE: &str = "done";
+/// A file that was used so recently stays, also above the cache's size: the next task of its job is likely to come.
+const IN_USE_FOR: Duration = Duration::from_secs(600);
+const KEPT_FOR: Duration = Duration::from_secs(24 * 3_600);
+
+impl Layout {
+    /// `<state>/meta/inputs`.
+    pub(crate) fn inputs(&self) -> PathBuf {
+        self.meta().join("inputs")
+    }
+}
+
+/// The cached file of an `input:` URI.
+pub(crate) fn open(layout: &Layout, uri: &Uri) -> Option<File> {
+    files::touch(&layout.inputs(), &InputId::of_uri(&uri.value)?.ok()?).ok()
+}
+
+/// Binds or connects the agent's socket. The state directory's own path may be too long for that.
+pub(crate) fn with_socket<T>(
+    layout: &Layout,
+    act: impl FnOnce(&str) -> io::Result<T>,
+) -> io::Result<T> {
+    let meta = File::open(layout.meta())?;
+    act(&format!("/proc/self/fd/{}/inputs.sock", meta.as_raw_fd()))
+}
+
+/// Has the agent download the file of an `input:` URI. The error is a sentence for the task's owner.
+pub(crate) fn request(layout: &Layout, uri: &Uri) -> Result<(), String> {
+    let ask = || {
+        let (mut agent, mut answer) =
+            (with_socket(layout, |path| UnixStream::connect(path))?, String::new());
+        writeln!(agent, "{}", uri.value)?;
+        agent.read_to_string(&mut answer).map(|_| answer)
+    };
+    let mut first_failure = None;
+    while first_failure.is_none_or(|since: Instant| since.elapsed() < AGENT_TIMEOUT) {
+        match ask().unwrap_or_default().as_str() {
+            DONE => return Ok(()),
+            "" => _ = first_failure.get_or_insert_with(Instant::now),
+            error => return Err(format!("cannot fetch {uri}: {error}")),
+        }
+        sleep(RETRY);
+    }
+    Err(format!("cannot fetch {uri}: the node's agent does not answer"))
+}
+
+/// Removes files that are old, or too much for a cache of `max_bytes`.
+pub(crate) fn trim(layout: &Layout, max_bytes: u64) {
+    let dir = layout.inputs();
+    for file in expired(&files::scan(&dir), max_bytes, SystemTime::now()) {
+        let _ = fs::remove_file(file.id.path_in(&dir));
+    }
+}
+
+/// `files`: the least recently used first.
+fn expired(files: &[StoredInput], max_bytes: u64, now: SystemTime) -> &[StoredInput] {
+    let mut total: u64 = files.iter().map(|file| file.bytes).sum();
+    let expired = files.iter().take_while(|file| {
+        let kept_for = if total > max_bytes { IN_USE_FOR } else { KEPT_FOR };
+        total -= file.bytes;
+        file.used + kept_for < now
+    });
+    &files[..expired.count()]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_cache_keeps_what_fits_and_what_is_in_use() {
+        let now = SystemTime::UNIX_EPOCH + KEPT_FOR * 3;
+        let files = [KEPT_FOR * 2, IN_USE_FOR * 3, IN_USE_FOR * 2, Duration::ZERO].map(|age| {
+            let id = InputId::new("ann", &format!("{:064x}", age.as_secs())).unwrap();
+            StoredInput { id, bytes: 10, used: now - age }
+        });
+        assert_eq!([40, 20, 0].map(|bytes| expired(&files, bytes, now).len()), [1, 2, 3]);
+    }
+}

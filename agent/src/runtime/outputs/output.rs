@@ -1,0 +1,263 @@
+//! An output, as the supervisor writes it: to a file that only the agent can reach, and to a copy in
+//! the sandbox, where people and Mesos' tools look for it.
+//!
+//! The task owns its sandbox. It may remove the copy, or have a file of its own by that name. Then the
+//! supervisor leaves the sandbox alone, and readers get the other file. If the copy is whole when the
+//! task ends, it is all that stays.
+
+use super::{
+    Cuts, Pace, Rotation,
+    series::{Access, Series},
+    times::TimeWriter,
+};
+use crate::{
+    cgroup::in_idle_io_class,
+    runtime::containers::{Layout, SupervisorSpec},
+    state::checkpoint,
+    sys::clock::unix_ms,
+};
+use nix::{
+    fcntl::{OFlag, open},
+    sys::stat::Mode,
+    unistd::{Gid, Uid},
+};
+use std::{
+    fs,
+    io::{self, Write},
+    mem,
+    path::Path,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Instant,
+};
+
+/// Everyone who can enter the sandbox can read the copy.
+const SHOWN: Mode = Mode::from_bits_truncate(0o644);
+const KEPT: Mode = Mode::from_bits_truncate(0o600);
+const DIR: OFlag = OFlag::O_DIRECTORY.union(OFlag::O_NOFOLLOW).union(OFlag::O_CLOEXEC);
+
+/// Both outputs of a task.
+#[derive(Clone, Debug)]
+pub(crate) struct Outputs {
+    pub(crate) stdout: Output,
+    pub(crate) stderr: Output,
+}
+
+impl Outputs {
+    /// Creates the output files before the task runs. The task's user owns the copies.
+    pub(crate) fn create(
+        container: &Path,
+        launch: &SupervisorSpec,
+        owner: Option<(Uid, Gid)>,
+    ) -> io::Result<Outputs> {
+        // The directories above a sandbox belong to the agent, so no task can replace the sandbox
+        // itself.
+        let open_dir = |dir: &Path| open(dir, DIR, Mode::empty()).map(Arc::new);
+        let sandbox = open_dir(&launch.sandbox)?;
+        let place = Layout::of_container(container).map(|layout| (layout, launch.spec.id.clone()));
+        let own_dir = place.as_ref().map(|(layout, _)| open_dir(&layout.outputs()));
+        let own_dir = own_dir.transpose().unwrap_or_else(|error| {
+            eprintln!("the output is only kept in the sandbox: {error}");
+            None
+        });
+        let files = |name: &'static str| {
+            let id = place.as_ref().map(|(_, id)| id.as_str()).unwrap_or_default();
+            let access = Access { owner: None, mode: KEPT };
+            let kept = own_dir.as_ref().map(|dir| {
+                Series::create(Arc::clone(dir), kept_name(id, name), access).inspect_err(|error| {
+                    eprintln!("{name} is only kept in the sandbox: {error}");
+                })
+            });
+            let kept = kept.and_then(Result::ok);
+            let access = Access { owner, mode: SHOWN };
+            let shown = match Series::create(Arc::clone(&sandbox), name.to_owned(), access) {
+                Ok(shown) => Some(shown),
+                // A volume of the task has this name.
+                Err(error) if kept.is_some() && error.kind() == io::ErrorKind::AlreadyExists => {
+                    None
+                }
+                Err(error) => return Err(error),
+            };
+            let (rotation, place) = (launch.rotation, place.clone());
+            let (pace, times, length, cut, lost) = Default::default();
+            Ok(Files { name, rotation, place, kept, shown, pace, times, length, cut, lost })
+        };
+        let output = |name| files(name).map(|files| Output(Arc::new(Mutex::new(files))));
+        Ok(Outputs { stdout: output("stdout")?, stderr: output("stderr")? })
+    }
+
+    /// Paces both outputs, and writes them back in the idle I/O class.
+    pub(crate) fn set_pace(&self, pace: &Pace) {
+        for output in [&self.stdout, &self.stderr] {
+            output.files().pace = Some(pace.clone());
+        }
+    }
+}
+
+/// The name of an output's file in the agent's own directory.
+pub(super) fn kept_name(id: &str, stream: &str) -> String {
+    format!("{id}.{stream}")
+}
+
+/// An output. Writes are appended.
+#[derive(Clone, Debug)]
+pub(crate) struct Output(Arc<Mutex<Files>>);
+
+impl Output {
+    /// Nothing more will be written. This must come before the task's end is recorded, from which on
+    /// readers expect no more.
+    pub(crate) fn finish(&self) {
+        self.files().finish();
+    }
+
+    /// The writer should take no more from the task until then.
+    pub(crate) fn paused_until(&self) -> Option<Instant> {
+        self.files().pace.as_ref()?.paused_until()
+    }
+
+    // The files are usable even after a panic.
+    fn files(&self) -> MutexGuard<'_, Files> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Write for &Output {
+    fn write(&mut self, data: &[u8]) -> io::Result<usize> {
+        self.files().write(data)
+    }
+
+    /// Counts what could not be written, so that readers hear of it.
+    fn write_all(&mut self, data: &[u8]) -> io::Result<()> {
+        let (mut files, mut rest) = (self.files(), data);
+        while !rest.is_empty() {
+            match files.write(rest) {
+                Ok(written) if written > 0 => rest = &rest[written..],
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                failed => {
+                    files.lost += rest.len() as u64;
+                    return failed.and(Err(io::ErrorKind::WriteZero.into()));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+#[derive(Debug)]
+struct Files {
+    name: &'static str,
+    rotation: Rotation,
+    /// The place of the container's `Cuts`, if it has one.
+    place: Option<(Layout, String)>,
+    /// Out of the task's reach; none if it could not be made.
+    kept: Option<Series>,
+    /// The copy in the sandbox, until the task changes it.
+    shown: Option<Series>,
+    /// Of a task that started on lent resources.
+    pace: Option<Pace>,
+    times: TimeWriter,
+    /// Number of bytes in the newest file.
+    length: u64,
+    /// Number of bytes written before the newest file.
+    cut: u64,
+    /// Number of bytes that could not be written.
+    lost: u64,
+}
+
+impl Files {
+    /// Writes as much as fits into the newest file.
+    fn write(&mut self, data: &[u8]) -> io::Result<usize> {
+        let bound = self.rotation.bytes;
+        if self.kept.is_some() && self.shown.as_ref().is_some_and(|shown| !shown.is_untouched()) {
+            self.shown = None;
+        }
+        if bound > 0 && self.length >= bound {
+            self.rotate();
+        }
+        if let Some((layout, id)) = &self.place {
+            self.times.mark(
+                || layout.output_times(id, self.name),
+                self.cut + self.length,
+                unix_ms(),
+            );
+        }
+        let room = if bound > 0 { bound - self.length } else { u64::MAX };
+        let part = &data[..usize::try_from(room).unwrap_or(usize::MAX).min(data.len())];
+        let written = match (&mut self.kept, &mut self.shown) {
+            (Some(kept), shown) => {
+                let written = kept.write(part)?;
+                // A copy with a gap would be a lie.
+                let copied = shown.as_mut().map(|shown| shown.write(&part[..written]));
+                if copied.is_some_and(|copied| copied.ok() != Some(written)) {
+                    self.shown = None;
+                }
+                written
+            }
+            (None, Some(shown)) => shown.write(part)?,
+            (None, None) => return Err(io::ErrorKind::NotFound.into()),
+        };
+        self.length += written as u64;
+        if self.pace.as_mut().is_some_and(|pace| pace.count(written)) {
+            // The kernel would write it in one burst, and not in the idle class.
+            in_idle_io_class(|| {
+                self.kept.iter().chain(&self.shown).for_each(Series::start_writeback)
+            });
+        }
+        Ok(written)
+    }
+
+    /// Starts new files.
+    fn rotate(&mut self) {
+        self.save(true);
+        let most = self.rotation.files.max(1) as usize;
+        self.kept.iter_mut().chain(&mut self.shown).for_each(|series| series.rotate(most));
+        self.cut += mem::take(&mut self.length);
+        self.save(false);
+    }
+
+    /// Leaves one of the two.
+    fn finish(&mut self) {
+        let is_copied = self.shown.take().is_some_and(|shown| shown.is_whole());
+        let has_rotated = self.cut > 0;
+        if let Some(kept) = self.kept.take().filter(|_| is_copied) {
+            if has_rotated {
+                self.save(true);
+            }
+            kept.remove();
+        }
+        if has_rotated || self.lost > 0 {
+            self.save(false);
+        }
+        self.lost = 0;
+    }
+
+    fn save(&self, is_rotating: bool) {
+        let Some((layout, id)) = &self.place else { return };
+        let path = layout.cuts(id);
+        let before = Cuts::load(layout, id);
+        let mut cuts = Cuts { is_rotating, changes: before.changes + 1, ..before };
+        *cuts.of_mut(self.name) = self.cut;
+        if self.lost > 0 {
+            cuts.lost.insert(self.name.to_owned(), self.lost);
+        }
+        let made = path.parent().map_or(Ok(()), fs::create_dir_all);
+        let saved = made.map_err(|error| error.to_string()).and_then(|()| {
+            checkpoint::save_volatile(&path, &cuts).map_err(|error| error.to_string())
+        });
+        if let Err(error) = saved {
+            eprintln!("readers will miss output: {error}");
+        }
+    }
+}
+
+/// Of a container whose runtime ends without [`Output::finish`].
+impl Drop for Files {
+    fn drop(&mut self) {
+        if self.kept.is_some() {
+            self.finish();
+        }
+    }
+}

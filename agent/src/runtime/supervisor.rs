@@ -1,0 +1,65 @@
+//! A supervisor is a small process for each container. It is the task's parent, so that tasks
+//! survive a restart of the agent.
+//!
+//! This module owns the supervising process (`start`), which is forked by a spawner that the agent
+//! executes once. It also owns the files that the supervisor exchanges with the agent
+//! (`supervisor.json`, `kill.json`, `exit.json`), and the agent's handle.
+//!
+//! The agent creates and removes the cgroups. The supervisor has a single thread and no async
+//! runtime, because it forks. For a Docker container it starts no process, and continues with
+//! `containers/docker` instead.
+
+mod check_log;
+mod check_results;
+mod check_run;
+mod checks;
+mod child;
+mod confinement;
+mod error;
+pub(crate) mod exec_helper;
+mod exit;
+mod fetch;
+mod handle;
+mod identity;
+mod isolation;
+mod mounts;
+mod orphans;
+mod pipes;
+mod plan;
+mod processes;
+mod signals;
+mod spawner;
+mod start;
+mod user;
+mod watch;
+
+pub use error::SupervisorError;
+pub use exit::KillRequest;
+pub use handle::SupervisorHandle;
+pub use identity::{Identity, boot_id};
+pub use isolation::{LANDLOCK_ABI_SOCKET_FILES, can_isolate, landlock_abi};
+pub use spawner::{Spawner, is_spawner};
+pub use start::run_spawner;
+
+pub(crate) use check_log::{CheckLog, MAX_CHECK_OUTPUT_BYTES};
+pub(crate) use check_results::CheckResults;
+pub(crate) use check_run::{run_check, timeout};
+pub(crate) use exit::{keep_room, requested_grace, write_exit};
+pub(crate) use processes::{LEFTOVER_TIMEOUT, Members, children};
+pub(crate) use user::TaskUser;
+
+/// The container's specification, which the agent writes before it starts the supervisor.
+pub const SPEC_FILE: &str = "spec.json";
+/// The identity of the supervisor.
+pub const SUPERVISOR_FILE: &str = "supervisor.json";
+/// Exists until the task executes its program. Older agents did not write this file, so a container
+/// without it counts as started.
+pub const STARTING_FILE: &str = "starting";
+/// The request to end the task, with its grace period.
+pub const KILL_FILE: &str = "kill.json";
+/// The last results of the task's checks, if there are any.
+pub const CHECKS_FILE: &str = "checks.json";
+/// The end of the container.
+pub const EXIT_FILE: &str = "exit.json";
+/// The supervisor's own log.
+pub const LOG_FILE: &str = "supervisor.log";

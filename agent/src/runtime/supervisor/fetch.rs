@@ -1,0 +1,85 @@
+//! Fetching a task's files before it runs: a child of the supervisor that is as the task will be, by
+//! cgroup, user and limits, and that ends with a kill as the task would.
+
+use super::child::prepare;
+use super::plan::Plan;
+use super::signals;
+use crate::runtime::containers::{Layout, SupervisorSpec};
+use crate::runtime::inputs;
+use crate::sandbox::fetcher::{self, Uri};
+use std::fs::File;
+use std::io::Write as _;
+use std::path::{Path, PathBuf};
+
+const NO_SETTINGS: &str = "this agent's settings for fetching are missing";
+
+/// A supervisor works in the directory of its container.
+fn layout() -> Option<Layout> {
+    Layout::of_container(&std::env::current_dir().ok()?)
+}
+
+/// Whether the node's cache lacks one of the task's input files.
+pub(super) fn needs_download(launch: &SupervisorSpec) -> bool {
+    let is_cached = |uri| layout().is_some_and(|layout| inputs::open(&layout, uri).is_some());
+    launch.spec.uris.iter().any(|uri| uri.is_input() && !is_cached(uri))
+}
+
+/// Waits until the node's cache has the task's input files, and exits.
+pub(super) fn become_downloader(plan: &Plan<'_>, launch: &SupervisorSpec) -> ! {
+    let _ = signals::reset();
+    let mut uris = launch.spec.uris.iter().filter(|uri| uri.is_input());
+    let layout = layout().ok_or_else(|| NO_SETTINGS.to_owned());
+    exit(plan, layout.and_then(|layout| uris.try_for_each(|uri| inputs::request(&layout, uri))))
+}
+
+/// Fetches all that `launch` names, and exits.
+pub(super) fn become_fetcher(plan: &Plan<'_>, launch: &SupervisorSpec) -> ! {
+    let cache = launch.fetch.as_ref().and_then(|fetch| fetch.cache.as_deref());
+    // The task's user cannot open them.
+    let open = |(at, uri)| Some((at, inputs::open(&layout()?, uri)?));
+    let inputs = launch.spec.uris.iter().enumerate().filter_map(open).collect();
+    let fetched = prepare(plan, cache).and_then(|()| {
+        let fetch = launch.fetch.as_ref().ok_or(NO_SETTINGS)?;
+        // Standard error is the sandbox's file by now.
+        let reported = |line: &str| eprintln!("{line}");
+        fetcher::run(fetch, &launch.spec.uris, inputs, &launch.sandbox, reported)
+            .map_err(|error| error.to_string())
+    });
+    exit(plan, fetched)
+}
+
+/// Ends this process, a fork of the supervisor. An error is written where a task would tell that it can't be executed.
+fn exit(plan: &Plan<'_>, result: Result<(), String>) -> ! {
+    let code = result.is_err().into();
+    if let (Err(reason), Ok(failure)) = (result, plan.failure.try_clone()) {
+        let _ = File::from(failure).write_all(reason.as_bytes());
+    }
+    // SAFETY: _exit ends this process without running what belongs to the supervisor.
+    unsafe { libc::_exit(code) }
+}
+
+/// The input files of a task whose unchanged copies go when it has exited.
+pub(super) struct TemporaryInputs {
+    uris: Vec<Uri>,
+    sandbox: PathBuf,
+}
+
+impl TemporaryInputs {
+    pub(super) fn of(launch: &SupervisorSpec) -> Self {
+        let uris = launch.spec.uris.iter().filter(|uri| uri.temporary).cloned().collect();
+        Self { uris, sandbox: launch.sandbox.clone() }
+    }
+
+    /// `dir`: that of the container. What cannot be removed goes with the sandbox.
+    pub(super) fn remove(self, dir: &Path) {
+        let Some(layout) = Layout::of_container(dir) else { return };
+        for uri in &self.uris {
+            if let (Some(input), Ok(sandbox)) =
+                (inputs::open(&layout, uri), layout.open_sandbox(&self.sandbox))
+                && let Err(error) = fetcher::remove_copies(uri, &input, &sandbox)
+            {
+                eprintln!("the copy of {uri} stays in the sandbox: {error}");
+            }
+        }
+    }
+}

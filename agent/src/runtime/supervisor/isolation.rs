@@ -1,0 +1,163 @@
+//! The PID, mount and IPC namespaces of an isolated task.
+//!
+//! An init process holds them: the supervisor's first child. The task, its fetcher, its checks and `headroom
+//! exec` are forked beside it and enter them. So the task is not process 1, and stays the supervisor's child:
+//! signals and exit statuses need no relay.
+//!
+//! | what dies | then |
+//! |---|---|
+//! | the agent | nothing changes; the next one finds init among the supervisor's children |
+//! | the supervisor | init exits with the task's last orphan; the agent kills the cgroup and reports a loss |
+//! | init | the kernel kills all processes in the namespace, and the supervisor reports that signal |
+
+mod landlock;
+mod node_mounts;
+mod view;
+
+pub use crate::sys::mount_api::can_isolate;
+pub use landlock::{LANDLOCK_ABI_SOCKET_FILES, landlock_abi};
+
+use std::fs::{self, File};
+use std::io::{self, Read as _, Write as _};
+use std::net::Shutdown;
+use std::os::fd::AsFd as _;
+use std::os::unix::net::UnixStream;
+use std::path::{Path, PathBuf};
+
+use nix::errno::Errno;
+use nix::sched::{CloneFlags, setns, unshare};
+use nix::sys::signal::{SigHandler, Signal, signal};
+use nix::sys::wait::wait;
+use nix::unistd::{ForkResult, chroot, dup2_stdin, fchdir, fork};
+
+use super::user::TaskUser;
+use crate::sys::inherited;
+use crate::{
+    runtime::containers::{Isolation, SupervisorSpec},
+    sys::mount_api,
+};
+use node_mounts::NodeMounts;
+
+/// Init's answer when the namespaces are complete. Anything else is an error message.
+const READY: u8 = 0;
+
+/// The supervisor's handle of the init process.
+#[derive(Debug)]
+pub(super) struct Init(UnixStream);
+
+/// The open namespaces of a task.
+#[derive(Debug)]
+pub(super) struct Namespaces {
+    pid: File,
+    mount: File,
+    ipc: File,
+    /// Differs from the mount namespace's root if the agent runs in a chroot.
+    root: File,
+    /// Directories in which the task may connect to Unix sockets of other processes.
+    socket_dirs: Vec<PathBuf>,
+    writable_dirs: Vec<PathBuf>,
+}
+
+impl Init {
+    /// Creates the namespaces of the container in `dir`. All later children of this process, which must have
+    /// a single thread, are in the PID namespace.
+    pub(super) fn start(
+        dir: &Path,
+        launch: &SupervisorSpec,
+        isolation: &Isolation,
+    ) -> Result<(Init, Namespaces), String> {
+        let failed = |error: io::Error| format!("cannot create its namespaces: {error}");
+        let user = TaskUser::of(&launch.spec)?;
+        let (mut ours, its) = UnixStream::pair().map_err(failed)?;
+        unshare(CloneFlags::CLONE_NEWPID).map_err(|errno| failed(errno.into()))?;
+        // SAFETY: this process has a single thread, so the child can run any code.
+        let pid = match unsafe { fork() }.map_err(|errno| failed(errno.into()))? {
+            ForkResult::Parent { child } => child,
+            ForkResult::Child => run_init(&its, || view::build(dir, launch, isolation, user)),
+        };
+        drop(its);
+        let mut answer = vec![0];
+        ours.read_exact(&mut answer).map_err(failed)?;
+        if answer != [READY] {
+            let _ = ours.read_to_end(&mut answer);
+            return Err(String::from_utf8_lossy(&answer).into_owned());
+        }
+        Ok((Init(ours), Namespaces::open(pid.as_raw(), launch, isolation).map_err(failed)?))
+    }
+
+    /// Lets init exit as soon as the task's orphans have.
+    pub(super) fn release(&self) {
+        let _ = self.0.shutdown(Shutdown::Write);
+    }
+}
+
+/// Reports how the set-up went, and then reaps orphans and follows the node's mounts. It stays root, so the task can't
+/// inspect it.
+fn run_init(supervisor: &UnixStream, build: impl FnOnce() -> Result<NodeMounts, String>) -> ! {
+    // SAFETY: no handler is installed. The kernel then reaps children by itself.
+    let _ = unsafe { signal(Signal::SIGCHLD, SigHandler::SigIgn) };
+    if dup2_stdin(supervisor).is_ok() {
+        // Nothing that owns one of them is used or dropped again.
+        inherited::close_all();
+        let built = build();
+        let answer = built.as_ref().map_or_else(String::as_bytes, |_| &[READY]);
+        let supervisor = io::stdin().as_fd().try_clone_to_owned().map(UnixStream::from);
+        if let Ok(mut supervisor) = supervisor
+            && supervisor.write_all(answer).is_ok()
+            && let Ok(mut mounts) = built
+        {
+            mounts.follow_until_closed(&supervisor);
+            while wait() != Err(Errno::ECHILD) {}
+        }
+    }
+    // SAFETY: _exit ends this process without running what belongs to the supervisor.
+    unsafe { libc::_exit(0) }
+}
+
+/// Whether a process is the first one of a PID namespace below ours.
+pub(super) fn is_init(pid: i32) -> bool {
+    let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
+    status.lines().any(|line| line.starts_with("NSpid:") && line.ends_with("\t1"))
+}
+
+impl Namespaces {
+    /// Those of the init process `pid`.
+    pub(super) fn open(
+        pid: i32,
+        launch: &SupervisorSpec,
+        isolation: &Isolation,
+    ) -> io::Result<Namespaces> {
+        let open = |name| File::open(format!("/proc/{pid}/{name}"));
+        Ok(Namespaces {
+            pid: open("ns/pid")?,
+            mount: open("ns/mnt")?,
+            ipc: open("ns/ipc")?,
+            root: open("root")?,
+            socket_dirs: view::socket_dirs(launch, isolation),
+            writable_dirs: view::writable_dirs(launch, isolation),
+        })
+    }
+
+    /// Puts the future children of this process into the PID namespace.
+    pub(super) fn enter_for_children(&self) -> Result<(), Errno> {
+        setns(&self.pid, CloneFlags::CLONE_NEWPID)
+    }
+
+    /// Moves this process into the others. It alone can also write to the node's directory `extra`.
+    pub(super) fn enter(&self, extra: Option<&Path>) -> Result<(), Errno> {
+        let tree = extra.map(mount_api::clone_tree).transpose()?;
+        setns(&self.ipc, CloneFlags::CLONE_NEWIPC)?;
+        setns(&self.mount, CloneFlags::CLONE_NEWNS)?;
+        fchdir(&self.root)?;
+        chroot(".")?;
+        let Some((tree, path)) = tree.zip(extra) else { return Ok(()) };
+        unshare(CloneFlags::CLONE_NEWNS)?;
+        mount_api::attach(&tree, path)
+    }
+
+    /// Cuts this process off from the node's Unix sockets, and from writing to its later mounts, as far as the kernel
+    /// can. It can't mount afterwards.
+    pub(super) fn restrict(&self) -> Result<(), Errno> {
+        landlock::restrict(&self.socket_dirs, &self.writable_dirs)
+    }
+}

@@ -1,0 +1,107 @@
+//! Volumes of a task that runs as a process: places of the node that only this task sees at other paths.
+
+use std::fs::File;
+use std::os::fd::{AsRawFd as _, OwnedFd};
+use std::path::{Path, PathBuf};
+
+use nix::errno::Errno;
+use nix::fcntl::{OFlag, open};
+use nix::mount::{MsFlags, mount};
+use nix::sched::{CloneFlags, unshare};
+use nix::sys::stat::Mode;
+use nix::sys::statvfs::{FsFlags, statvfs};
+use nix::unistd::{Gid, Uid};
+
+use crate::runtime::containers::{ContainerSpec, docker::Volume, outer_sandbox};
+use crate::sys::safe_path;
+
+const NONE: Option<&str> = None;
+const ISOLATED: &str = "it is missing, hidden or read-only, as this node isolates lent tasks from other \
+                        machines; its operator can add to writable_paths";
+
+/// All volumes to mount, with those directories of the task's executor that it may only read. Each
+/// comes with the sandbox that a relative `host_path` is in.
+pub(super) fn volumes(spec: &ContainerSpec, sandbox: &Path) -> Vec<(PathBuf, Volume)> {
+    let shared = spec.outer().map(|outer| &outer.shared[..]).unwrap_or_default();
+    let outer = outer_sandbox(sandbox).unwrap_or(sandbox);
+    let shared = shared.iter().filter(|shared| shared.read_only).map(|shared| {
+        let volume = Volume {
+            host_path: shared.name.clone(),
+            container_path: shared.container_path.clone(),
+            read_only: true,
+            ..Volume::default()
+        };
+        (outer.to_owned(), volume)
+    });
+    let own = spec.mounts.iter().map(|volume| (sandbox.to_owned(), volume.clone()));
+    own.chain(shared).collect()
+}
+
+/// Mounts the volumes for this process and its children; the error is a sentence.
+pub(super) fn mount_all(
+    volumes: &[(PathBuf, Volume)],
+    sandbox: &Path,
+    owner: Option<(Uid, Gid)>,
+    is_isolated: bool,
+) -> Result<(), String> {
+    if volumes.is_empty() {
+        return Ok(());
+    }
+    // Mounts of the node go on to arrive here, and none of these leaves.
+    let apart = unshare(CloneFlags::CLONE_NEWNS)
+        .and_then(|()| mount(NONE, "/", NONE, MsFlags::MS_REC | MsFlags::MS_SLAVE, NONE));
+    apart.map_err(|errno| format!("cannot mount its volumes: {errno}; the agent needs root"))?;
+    volumes.iter().try_for_each(|(source, volume)| {
+        let Volume { host_path, container_path, .. } = volume;
+        let usable = if is_isolated { check_writable(volume) } else { Ok(()) };
+        usable.and_then(|()| mount_one(volume, source, sandbox, owner)).map_err(|errno| {
+            let why = match errno {
+                Errno::ENOENT | Errno::EROFS if is_isolated => ISOLATED.to_owned(),
+                Errno::ENOENT => "one of them does not exist on the node".to_owned(),
+                other => other.to_string(),
+            };
+            format!("cannot mount the volume {host_path:?} at {container_path:?}: {why}")
+        })
+    })
+}
+
+/// A volume opens nothing that the node has closed.
+fn check_writable(volume: &Volume) -> Result<(), Errno> {
+    let writes_to_node = volume.host_path.starts_with('/') && !volume.read_only;
+    if writes_to_node && statvfs(&*volume.host_path)?.flags().contains(FsFlags::ST_RDONLY) {
+        return Err(Errno::EROFS);
+    }
+    Ok(())
+}
+
+fn mount_one(
+    volume: &Volume,
+    source: &Path,
+    sandbox: &Path,
+    owner: Option<(Uid, Gid)>,
+) -> Result<(), Errno> {
+    let source = place(&volume.host_path, source, owner)?;
+    let target = place(&volume.container_path, sandbox, owner)?;
+    let bind = MsFlags::MS_BIND | MsFlags::MS_REC;
+    mount(Some(&*path_of(&source)), &*path_of(&target), NONE, bind, NONE)?;
+    if volume.read_only {
+        // The old descriptor is of what the mount covers.
+        let mounted = place(&volume.container_path, sandbox, owner)?;
+        let flags = MsFlags::MS_BIND | MsFlags::MS_REMOUNT | MsFlags::MS_RDONLY;
+        mount(NONE, &*path_of(&mounted), NONE, flags, NONE)?;
+    }
+    Ok(())
+}
+
+/// An absolute path must exist. Other paths are made in the sandbox, and lead nowhere else.
+fn place(path: &str, sandbox: &Path, owner: Option<(Uid, Gid)>) -> Result<OwnedFd, Errno> {
+    if path.starts_with('/') {
+        return open(path, OFlag::O_PATH | OFlag::O_CLOEXEC, Mode::empty());
+    }
+    let sandbox = File::open(sandbox).map_err(|_| Errno::ENOENT)?;
+    safe_path::open_or_make(&sandbox.into(), Path::new(path), owner)
+}
+
+fn path_of(opened: &OwnedFd) -> String {
+    format!("/proc/self/fd/{}", opened.as_raw_fd())
+}

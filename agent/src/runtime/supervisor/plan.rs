@@ -1,0 +1,106 @@
+//! Everything the task's process needs, prepared while failing is still easy to report.
+
+use std::collections::BTreeMap;
+use std::ffi::{CString, NulError};
+use std::os::fd::{BorrowedFd, OwnedFd};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use super::confinement::Confinement;
+use super::isolation::Namespaces;
+use super::mounts;
+use super::processes::Members;
+use super::user::TaskUser;
+use crate::runtime::containers::{Command, SupervisorSpec, docker::Volume};
+
+const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+
+/// What the child does between fork and exec.
+pub(super) struct Plan<'a> {
+    pub(super) join_files: Vec<PathBuf>,
+    pub(super) oom_score: i32,
+    pub(super) is_lent: bool,
+    /// Of an isolated task. Its PID namespace is the parent's to enter.
+    pub(super) namespaces: Option<Arc<Namespaces>>,
+    pub(super) user: Option<TaskUser>,
+    pub(super) sandbox: PathBuf,
+    pub(super) volumes: Vec<(PathBuf, Volume)>,
+    pub(super) stdout: BorrowedFd<'a>,
+    pub(super) stderr: BorrowedFd<'a>,
+    pub(super) programs: Vec<CString>,
+    pub(super) argv: Vec<CString>,
+    pub(super) env: Vec<CString>,
+    /// The HOME that a job has brought along, and its environment for the case that it cannot write there.
+    pub(super) home_fallback: Option<(PathBuf, Vec<CString>)>,
+    /// Set for tasks of callers from other machines.
+    pub(super) confinement: Option<Confinement>,
+    pub(super) failure: OwnedFd,
+}
+
+impl<'a> Plan<'a> {
+    /// Prepares `launch`, with its outputs; the error is a sentence for the task's owner.
+    pub(super) fn new(
+        launch: &SupervisorSpec,
+        user: Option<TaskUser>,
+        members: &Members,
+        [stdout, stderr]: [BorrowedFd<'a>; 2],
+        failure: OwnedFd,
+    ) -> Result<Plan<'a>, String> {
+        let spec = &launch.spec;
+        let user = if spec.no_new_privs { user.map(TaskUser::without_power) } else { user };
+        let argv = match &spec.command {
+            Command::Shell(line) => vec!["/bin/sh".into(), "-c".into(), line.clone()],
+            Command::Argv(words) => words.clone(),
+        };
+        let path = spec.env.get("PATH").map_or(DEFAULT_PATH, String::as_str);
+        let programs = candidates(argv.first().map_or("", String::as_str), path);
+        let home = launch.home.as_ref().unwrap_or(&launch.sandbox);
+        let nul = |_: NulError| "the command or its environment holds a NUL".to_owned();
+        let namespaces = || members.namespaces.clone().ok_or("its namespaces are missing");
+        let mut home_fallback = None;
+        if let Some(brought) = spec.env.get("HOME").filter(|_| spec.job.is_some()) {
+            let mut env = spec.env.clone();
+            env.remove("HOME");
+            home_fallback =
+                Some((brought.into(), c_strings(&environment(env, home, path)).map_err(nul)?));
+        }
+        Ok(Plan {
+            home_fallback,
+            join_files: members.join_files(),
+            oom_score: spec.class.oom_score(),
+            is_lent: members.is_lent(spec.class),
+            namespaces: spec.isolation.as_ref().map(|_| namespaces()).transpose()?,
+            stdout,
+            stderr: if spec.one_output { stdout } else { stderr },
+            sandbox: launch.sandbox.clone(),
+            volumes: mounts::volumes(spec, &launch.sandbox),
+            programs: c_strings(&programs).map_err(nul)?,
+            argv: c_strings(&argv).map_err(nul)?,
+            env: c_strings(&environment(spec.env.clone(), home, path)).map_err(nul)?,
+            confinement: spec.no_new_privs.then(Confinement::new).transpose()?,
+            user,
+            failure,
+        })
+    }
+}
+
+/// The files to try, as execvp(3) would with the task's own PATH.
+fn candidates(program: &str, path: &str) -> Vec<String> {
+    if program.contains('/') {
+        return vec![program.to_owned()];
+    }
+    path.split(':')
+        .map(|dir| if dir.is_empty() { "." } else { dir })
+        .map(|dir| format!("{dir}/{program}"))
+        .collect()
+}
+
+fn environment(mut env: BTreeMap<String, String>, home: &Path, path: &str) -> Vec<String> {
+    env.entry("PATH".into()).or_insert_with(|| path.to_owned());
+    env.entry("HOME".into()).or_insert_with(|| home.display().to_string());
+    env.into_iter().map(|(name, value)| format!("{name}={value}")).collect()
+}
+
+fn c_strings(words: &[String]) -> Result<Vec<CString>, NulError> {
+    words.iter().map(|word| CString::new(word.as_str())).collect()
+}

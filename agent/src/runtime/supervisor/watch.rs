@@ -1,0 +1,455 @@
+//! The supervisor's main loop. It handles signals, outputs and deadlines until the container is
+//! empty.
+
+mod batch;
+
+use std::fs::{self, File};
+use std::io::{Read, Write as _};
+use std::os::fd::{AsFd, OwnedFd};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use headroom_agent_core::{
+    exit::{Exit, Outcome},
+    termination::{EndCause, Ending},
+};
+use nix::fcntl::OFlag;
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use nix::sys::signal::Signal;
+use nix::sys::signalfd::SignalFd;
+use nix::sys::wait::WaitStatus;
+use nix::unistd::{ForkResult, Pid, fork, pipe2};
+
+use super::checks::Checks;
+use super::child::{NO_PROGRAM, NOT_EXECUTABLE, become_task};
+use super::fetch::{become_downloader, become_fetcher, needs_download};
+use super::isolation::Init;
+use super::pipes::Pipes;
+use super::plan::Plan;
+use super::processes::{LEFTOVER_TIMEOUT, Members, reap};
+use super::{KILL_FILE, STARTING_FILE, TaskUser, requested_grace, signals, write_exit};
+use crate::runtime::containers::{SupervisorSpec, batch::container_of, docker};
+use crate::runtime::outputs::Outputs;
+use crate::sys::clock::{now, unix_ms};
+
+/// Additional time for killing remaining processes before the supervisor gives up.
+const FINAL_TIMEOUT: Duration = Duration::from_secs(60);
+/// Pause between attempts to kill processes that survive SIGKILL.
+const RETRY: Duration = Duration::from_millis(50);
+/// Maximum length of a child's error message, in bytes.
+const MAX_REASON_BYTES: u64 = 4096;
+const KILLED_BEFORE: &str = "it was killed before it was started";
+
+/// The state of a supervised container.
+pub(super) struct Watch {
+    dir: PathBuf,
+    launch: SupervisorSpec,
+    /// Known once the outputs are open.
+    user: Option<TaskUser>,
+    members: Members,
+    signals: SignalFd,
+    pipes: Option<Pipes>,
+    /// Of an isolated task.
+    init: Option<Init>,
+    main: Option<Pid>,
+    outcome: Option<Outcome>,
+    /// The exit code of a shell for a program that could not be executed.
+    shell_code: Option<i32>,
+    /// Whether the main process or any of its descendants is left.
+    has_children: bool,
+    ending: Ending,
+    /// Who else than the agent has requested the end.
+    requested_by: Option<String>,
+    checks: Option<Checks>,
+    /// The end of the task's time limit.
+    overdue: Option<Instant>,
+    /// Whether the main process is still fetching files.
+    fetching: bool,
+    started_unix_ms: u64,
+    /// Of a batch: it counts as starting until then.
+    starting_until: Option<Instant>,
+}
+
+impl Watch {
+    pub(super) fn new(
+        dir: &Path,
+        launch: SupervisorSpec,
+        members: Members,
+        signals: SignalFd,
+    ) -> Watch {
+        Watch {
+            dir: dir.to_owned(),
+            launch,
+            user: None,
+            members,
+            signals,
+            pipes: None,
+            init: None,
+            main: None,
+            outcome: None,
+            shell_code: None,
+            has_children: false,
+            ending: Ending::default(),
+            requested_by: None,
+            checks: None,
+            overdue: None,
+            fetching: false,
+            started_unix_ms: unix_ms(),
+            starting_until: None,
+        }
+    }
+
+    /// Starts the task and runs until the container is empty.
+    pub(super) fn run(mut self) -> Result<(), String> {
+        let outputs = match self.start() {
+            Ok(outputs) => outputs,
+            Err(reason) => return self.never_started(&reason),
+        };
+        if self.outcome.is_none() && self.launch.spec.docker.is_some() {
+            self.pipes.iter_mut().for_each(Pipes::finish);
+            // From here on, this process starts no others.
+            let Watch { dir, launch, members, signals, .. } = self;
+            return docker::supervise(&dir, launch, members, signals, outputs);
+        }
+        if let Err(reason) = self.run_unless_failed() {
+            self.outcome = Some(Outcome::NotStarted(reason));
+        }
+        self.finish()
+    }
+
+    /// Does all that comes before the task's program.
+    fn start(&mut self) -> Result<Outputs, String> {
+        if self.dir.join(KILL_FILE).exists() {
+            self.end(None);
+            return Err(KILLED_BEFORE.into());
+        }
+        let outputs = self.open_outputs()?;
+        self.isolate().and_then(|()| self.fetch_all()).map(|()| outputs)
+    }
+
+    fn open_outputs(&mut self) -> Result<Outputs, String> {
+        self.user = TaskUser::of(&self.launch.spec)?;
+        let owner = self.user.as_ref().map(TaskUser::ids);
+        let reported = |e| format!("its output files cannot be made: {e}");
+        let outputs = Outputs::create(&self.dir, &self.launch, owner).map_err(reported)?;
+        self.members.pace(self.launch.spec.class).inspect(|pace| outputs.set_pace(pace));
+        self.pipes = Some(Pipes::new(outputs.clone(), owner).map_err(reported)?);
+        Ok(outputs)
+    }
+
+    fn isolate(&mut self) -> Result<(), String> {
+        let Some(isolation) = &self.launch.spec.isolation else { return Ok(()) };
+        self.has_children = true;
+        let (init, namespaces) = Init::start(&self.dir, &self.launch, isolation)?;
+        (self.init, self.members.namespaces) = (Some(init), Some(Arc::new(namespaces)));
+        Ok(())
+    }
+
+    /// Tells the owner of a failed task if its isolation is the likely cause.
+    fn explain_failure(&mut self) {
+        let (Some(isolation), Some(pipes)) = (&self.launch.spec.isolation, &mut self.pipes) else {
+            return;
+        };
+        match &mut self.outcome {
+            Some(Outcome::NotStarted(reason)) => {
+                if let Some(hint) = isolation.visibility().hint(reason, Path::to_owned) {
+                    *reason = format!("{reason}; {hint}");
+                }
+            }
+            Some(Outcome::Exited(code)) if *code != 0 && !self.ending.is_requested() => {
+                pipes.finish();
+                let (errors, mut output) = pipes.last_errors(self.launch.spec.one_output);
+                if let Some(hint) = isolation.visibility().hint(&errors, Path::to_owned) {
+                    let _ = output.write_all(format!("headroom: {hint}\n").as_bytes());
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Writes the exit of a task that never ran.
+    pub(super) fn never_started(mut self, reason: &str) -> Result<(), String> {
+        self.outcome = Some(Outcome::NotStarted(reason.to_owned()));
+        self.finish()
+    }
+
+    fn fetch_all(&mut self) -> Result<(), String> {
+        if needs_download(&self.launch) {
+            self.fetch(become_downloader)?;
+        }
+        if self.outcome.is_none() && !self.launch.spec.uris.is_empty() {
+            self.fetch(become_fetcher)?;
+        }
+        Ok(())
+    }
+
+    /// Runs a child that fetches files. If that fails, the outcome contains the failure of the task.
+    fn fetch(&mut self, child: fn(&Plan<'_>, &SupervisorSpec) -> !) -> Result<(), String> {
+        let failure = self.fork(child)?;
+        self.fetching = true;
+        self.wait(failure);
+        self.fetching = false;
+        match self.outcome.take() {
+            _ if self.ending.is_requested() => Err(KILLED_BEFORE.into()),
+            Some(Outcome::Exited(0)) => {
+                self.main = None;
+                Ok(())
+            }
+            // A signal means that the kernel killed the process for the task's memory limit. The
+            // cgroup's counters show this.
+            other => {
+                self.outcome = other;
+                Ok(())
+            }
+        }
+    }
+
+    fn run_unless_failed(&mut self) -> Result<(), String> {
+        if self.outcome.is_some() {
+            return Ok(());
+        }
+        self.started_unix_ms = unix_ms();
+        let failure = self.fork(|plan, _| become_task(plan))?;
+        self.wait(failure);
+        Ok(())
+    }
+
+    /// Forks the main process. Returns a pipe with its error message if it fails.
+    fn fork(&mut self, child: fn(&Plan<'_>, &SupervisorSpec) -> !) -> Result<OwnedFd, String> {
+        let (reader, writer) =
+            pipe2(OFlag::O_CLOEXEC).map_err(|e| format!("cannot create a pipe: {e}"))?;
+        let outputs = self.pipes.as_ref().ok_or("its outputs are closed")?.writers();
+        let plan = Plan::new(&self.launch, self.user.clone(), &self.members, outputs, writer)?;
+        // SAFETY: this process has a single thread, so the child can run any code.
+        match unsafe { fork() }.map_err(|e| format!("cannot fork: {e}"))? {
+            ForkResult::Parent { child } => {
+                self.main = Some(child);
+                self.has_children = true;
+            }
+            ForkResult::Child => child(&plan, &self.launch),
+        }
+        Ok(reader)
+    }
+
+    fn wait(&mut self, failure: OwnedFd) {
+        let mut failure = Some(failure);
+        while !self.is_over() {
+            let [told, written] = self.sleep(failure.as_ref());
+            if told && let Some(pipe) = failure.take() {
+                self.read_failure(pipe);
+            }
+            if written && let Some(pipes) = &mut self.pipes {
+                pipes.copy();
+            }
+            self.take_signals();
+            self.monitor();
+            self.end_batch_time();
+            self.enforce_deadline();
+        }
+    }
+
+    /// Waits for the next event. Returns whether the child has sent a message, and whether the task
+    /// has written output.
+    fn sleep(&mut self, failure: Option<&OwnedFd>) -> [bool; 2] {
+        let paused = self.pipes.as_mut().and_then(Pipes::paused_until);
+        let timeout = self.timeout(paused);
+        let reported = failure.iter().map(|pipe| pipe.as_fd());
+        let written = self.pipes.iter().filter(|_| paused.is_none()).flat_map(Pipes::readers);
+        let mut fds = vec![self.signals.as_fd()];
+        fds.extend(reported);
+        let outputs = fds.len();
+        fds.extend(written);
+        let mut fds: Vec<_> = fds.iter().map(|fd| PollFd::new(*fd, PollFlags::POLLIN)).collect();
+        // An interrupted wait only causes another round.
+        let _ = poll(&mut fds, timeout);
+        let any = |fds: &[PollFd<'_>]| fds.iter().any(|fd| fd.any().unwrap_or(false));
+        [any(&fds[1..outputs]), any(&fds[outputs..])]
+    }
+
+    /// Whether the main process has ended and no process is left in its grace period.
+    fn is_over(&self) -> bool {
+        let in_grace = self.ending.deadline().is_some();
+        self.outcome.is_some() && !(in_grace && self.has_children)
+    }
+
+    fn timeout(&self, paused: Option<Instant>) -> PollTimeout {
+        let present = Instant::now();
+        let grace = self.ending.deadline().map(|deadline| deadline.since(now()));
+        // Once the grace period has ended, processes are left that survive SIGKILL.
+        let kill = grace.or(self.ending.is_requested().then_some(RETRY));
+        let kill = kill.and_then(|pause| present.checked_add(pause));
+        let checks = self.checks.as_ref().and_then(Checks::next);
+        let Some(next) =
+            [kill, checks, self.overdue, paused, self.starting_until].into_iter().flatten().min()
+        else {
+            return PollTimeout::NONE;
+        };
+        let wait = next.saturating_duration_since(present);
+        // Adds a millisecond, because the timeout is rounded down.
+        PollTimeout::try_from(wait + Duration::from_millis(1)).unwrap_or(PollTimeout::MAX)
+    }
+
+    /// Runs checks and enforces the time limit, unless the task is ending.
+    fn monitor(&mut self) {
+        if self.ending.is_requested() || self.outcome.is_some() {
+            self.stop_monitoring();
+        } else if self.overdue.is_some_and(|at| at <= Instant::now()) {
+            self.end(Some(EndCause::Overdue));
+        } else if let Some(checks) = &mut self.checks
+            && checks.advance(&self.launch, &self.members)
+        {
+            self.end(Some(EndCause::Unhealthy));
+        }
+    }
+
+    fn stop_monitoring(&mut self) {
+        self.overdue = None;
+        if let Some(checks) = self.checks.take() {
+            checks.end();
+        }
+    }
+
+    /// An empty message means that the task runs. Otherwise it names the failed step.
+    fn read_failure(&mut self, pipe: OwnedFd) {
+        let mut reason = String::new();
+        let read = File::from(pipe).take(MAX_REASON_BYTES).read_to_string(&mut reason);
+        if let Some(code) = [NO_PROGRAM, NOT_EXECUTABLE]
+            .into_iter()
+            .find(|code| reason.as_bytes().first() == Some(code))
+        {
+            self.shell_code = Some(code.into());
+            reason.remove(0);
+        }
+        if read.is_ok() && !reason.is_empty() {
+            self.outcome = Some(Outcome::NotStarted(reason));
+        } else if self.fetching {
+            // The process has ended. Its exit status shows how.
+        } else if container_of(&self.launch.spec.id) != self.launch.spec.id {
+            // A batch counts as started when its time is over.
+        } else if let Err(e) = fs::remove_file(self.dir.join(STARTING_FILE)) {
+            eprintln!("cannot record that the task has started: {e}");
+        }
+        if self.outcome.is_none() && !self.fetching {
+            let most = self.launch.spec.monitoring.max_completion_ms.map(Duration::from_millis);
+            self.overdue = most.and_then(|most| Instant::now().checked_add(most));
+            self.checks = Checks::new(&self.dir, &self.launch);
+        }
+    }
+
+    fn take_signals(&mut self) {
+        while let Ok(Some(info)) = self.signals.read_signal() {
+            // Several SIGCHLD can arrive as one, so every child is checked below.
+            if info.ssi_signo == Signal::SIGTERM as u32 {
+                let is_first = !self.ending.is_requested();
+                if is_first && !self.dir.join(KILL_FILE).exists() {
+                    self.requested_by = Some(signals::sender(&info));
+                }
+                self.end(None);
+            }
+        }
+        let mut ended = Vec::new();
+        self.has_children = reap(&mut |pid, status| ended.push((pid, status)));
+        for (pid, status) in &ended {
+            note_main(self.main, &mut self.outcome, *pid, *status);
+        }
+        if self.outcome.is_some() && self.ending.is_requested() {
+            // Orphans have their grace period too, and are init's children.
+            self.init.iter().for_each(Init::release);
+        }
+        // Checks that end together with the task have no result.
+        let Some(checks) = self.checks.as_mut().filter(|_| self.outcome.is_none()) else { return };
+        let Some(pipes) = &self.pipes else { return };
+        let mut unhealthy = false;
+        for (pid, status) in ended {
+            unhealthy |= checks.note(pid, status, pipes.stderr());
+        }
+        if unhealthy && !self.ending.is_requested() {
+            self.end(Some(EndCause::Unhealthy));
+        }
+    }
+
+    /// Sends SIGTERM to all processes, or shortens the grace period if that was done before. `cause`:
+    /// the reason, unless the agent asks.
+    fn end(&mut self, cause: Option<EndCause>) {
+        let grace = requested_grace(&self.dir, self.launch.spec.grace_ms);
+        if self.ending.request(now(), grace, cause) {
+            self.stop_monitoring();
+            self.members.terminate();
+        }
+    }
+
+    fn enforce_deadline(&mut self) {
+        let is_in_grace = self.ending.deadline().is_some_and(|deadline| now() < deadline);
+        let is_empty = self.outcome.is_some() && !self.has_children;
+        if !self.ending.is_requested() || is_in_grace || is_empty {
+            return;
+        }
+        self.ending.force(true);
+        let (main, outcome) = (self.main, &mut self.outcome);
+        let left = self.members.kill_all(LEFTOVER_TIMEOUT, |pid, status| {
+            note_main(main, outcome, pid, status);
+        });
+        self.has_children = !left.is_empty();
+        if self.has_children {
+            eprintln!("processes {left:?} survive SIGKILL; trying again");
+        }
+    }
+
+    /// Kills the remaining processes and writes the exit.
+    fn finish(mut self) -> Result<(), String> {
+        let exit = self.exit();
+        self.record(&exit)
+    }
+
+    /// Kills the remaining processes, and closes the outputs.
+    fn exit(&mut self) -> Exit {
+        // They hold the memory of its `/dev/shm`, which must not wait for the disk below.
+        self.members.namespaces = None;
+        // Without children there is nothing to kill. The agent kills processes that others have
+        // moved into the cgroup.
+        let leftovers = match self.has_children {
+            true => self.members.kill_all(LEFTOVER_TIMEOUT, |_, _| {}),
+            false => Vec::new(),
+        };
+        self.explain_failure();
+        if let Some(pipes) = self.pipes.take() {
+            pipes.close();
+        }
+        let usage = self.members.usage();
+        let has_lost_process = self.launch.spec.fails_on_memory_kill && usage.oom_kills > Some(0);
+        if has_lost_process && self.outcome == Some(Outcome::Exited(0)) {
+            self.outcome = Some(Outcome::Signaled(libc::SIGKILL));
+        }
+        let outcome = self
+            .outcome
+            .take()
+            .unwrap_or_else(|| Outcome::NotStarted("its exit was not observed".into()));
+        let times = [self.started_unix_ms, unix_ms()];
+        let exit = Exit::new(outcome, &self.ending, times, usage, leftovers);
+        Exit { requested_by: self.requested_by.take(), shell_code: self.shell_code, ..exit }
+    }
+
+    fn record(&self, exit: &Exit) -> Result<(), String> {
+        write_exit(&self.dir, exit)?;
+        if !exit.leftovers.is_empty() {
+            let left = self.members.kill_all(FINAL_TIMEOUT, |_, _| {});
+            if !left.is_empty() {
+                return Err(format!("gave up on processes {left:?}, which outlive SIGKILL"));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Stores the exit status of the main process, unless the process has reported an error itself.
+fn note_main(main: Option<Pid>, outcome: &mut Option<Outcome>, pid: Pid, status: WaitStatus) {
+    if main != Some(pid) || outcome.is_some() {
+        return;
+    }
+    *outcome = match status {
+        WaitStatus::Exited(_, code) => Some(Outcome::Exited(code)),
+        WaitStatus::Signaled(_, signal, _) => Some(Outcome::Signaled(signal as i32)),
+        _ => None,
+    };
+}

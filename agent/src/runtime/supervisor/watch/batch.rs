@@ -1,0 +1,96 @@
+//! Runs the tasks of a batch one after the other, for as long as they succeed quickly.
+//!
+//! The container counts as starting until [`BATCH_TIME`] is over, and no task starts after that. So when the agent
+//! reports that it runs, the report names its last task, and a kill cannot hit a later one.
+
+use super::Watch;
+use crate::{
+    cgroup::MemoryPeak,
+    runtime::{
+        containers::{
+            Layout, SupervisorSpec,
+            batch::{ResultWriter, TaskResult},
+        },
+        supervisor::{KILL_FILE, STARTING_FILE, fetch::TemporaryInputs},
+    },
+    sys::clock::unix_ms,
+};
+use headroom_agent_core::exit::{Exit, Outcome};
+use headroom_proto::jobs::BATCH_TIME;
+use std::{
+    fs::{self, File},
+    time::{Instant, SystemTime},
+};
+
+impl Watch {
+    /// The container's exit is that of the last task that has started.
+    pub(in crate::runtime::supervisor) fn run_batch(mut self) -> Result<(), String> {
+        let (tasks, until) =
+            (std::mem::take(&mut self.launch.spec.batch), Instant::now() + BATCH_TIME);
+        let container = self.launch.clone();
+        let results = ResultWriter::create(&self.dir, tasks.len());
+        let (Ok(results), Some(layout)) = (results, Layout::of_container(&self.dir)) else {
+            return self.never_started("the file for its results cannot be written");
+        };
+        let (peak, mut cpu_before, mut last) = (self.members.memory_peak(), 0, None);
+        self.starting_until = Some(until);
+        for (position, one) in tasks.iter().enumerate() {
+            let mut result = TaskResult { started_ms: unix_ms(), ..TaskResult::default() };
+            let _ = results.write(position, result);
+            peak.iter().for_each(MemoryPeak::reset);
+            let mut exit = self.run_one(&layout, container.of_batch_task(&layout, position, one));
+            let usage = &mut exit.usage;
+            usage.memory_peak_bytes = peak.as_ref().and_then(MemoryPeak::bytes);
+            usage.cpu_usage_ns = usage
+                .cpu_usage_ns
+                .map(|ns| ns.saturating_sub(std::mem::replace(&mut cpu_before, ns)));
+            (result.cpu_ns, result.peak_bytes) = (usage.cpu_usage_ns, usage.memory_peak_bytes);
+            // The container's counters and its exit have to be this task's own.
+            let is_clean = exit.outcome == Outcome::Exited(0)
+                && !exit.kill_requested
+                && exit.usage.oom_kills.unwrap_or(0) == 0
+                && !self.has_children;
+            result.finished_ms = Some(exit.finished_unix_ms);
+            let goes_on = is_clean
+                && results.write(position, result).is_ok()
+                && Instant::now() < until
+                && !self.dir.join(KILL_FILE).exists();
+            last = Some(exit);
+            if !goes_on {
+                break;
+            }
+        }
+        last.map_or(Ok(()), |exit| self.record(&exit))
+    }
+
+    fn run_one(&mut self, layout: &Layout, launch: SupervisorSpec) -> Exit {
+        self.launch = launch;
+        (self.main, self.outcome, self.shell_code) = (None, None, None);
+        match layout.make_sandbox(&self.launch.spec) {
+            Ok(sandbox) => {
+                self.launch.home = layout.make_short_way(&self.launch.spec.id, &sandbox).ok();
+                if let Err(reason) = self.start().and_then(|_| self.run_unless_failed()) {
+                    self.outcome = Some(Outcome::NotStarted(reason));
+                }
+            }
+            Err(error) => self.outcome = Some(Outcome::NotStarted(error.to_string())),
+        }
+        self.stop_monitoring();
+        let exit = self.exit();
+        TemporaryInputs::of(&self.launch).remove(&self.dir);
+        self.launch.home.iter().for_each(|link| _ = fs::remove_file(link));
+        if self.starting_until.is_none() {
+            // The age of a sandbox counts from its task's exit.
+            let _ =
+                File::open(&self.launch.sandbox).and_then(|it| it.set_modified(SystemTime::now()));
+        }
+        exit
+    }
+
+    /// Lets the agent report the container as running once the batch's time is over.
+    pub(super) fn end_batch_time(&mut self) {
+        if self.starting_until.take_if(|until| *until <= Instant::now()).is_some() {
+            let _ = fs::remove_file(self.dir.join(STARTING_FILE));
+        }
+    }
+}

@@ -1,0 +1,5 @@
+//! Puts files into a task's sandbox, takes them out, and deletes them.
+
+pub mod archive;
+pub mod fetcher;
+pub(crate) mod removal;

@@ -1,0 +1,13 @@
+//! System calls and kernel interfaces that `nix` lacks. Nothing here knows about tasks.
+
+pub(crate) mod bpf;
+pub(crate) mod clock;
+pub mod cpu_list;
+pub mod descriptors;
+pub(crate) mod inherited;
+pub(crate) mod mount_api;
+pub mod parse;
+pub(crate) mod pidfd;
+pub mod poller;
+pub(crate) mod safe_path;
+pub(crate) mod xattr;

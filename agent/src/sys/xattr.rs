@@ -1,0 +1,36 @@
+//! Extended attributes of cgroups: notes that need no disk, outlive the agent, and go with their cgroup.
+
+use std::ffi::CStr;
+use std::io;
+use std::path::Path;
+
+use nix::{NixPath as _, errno::Errno};
+
+/// A longer value cannot be read. A list of 1,024 CPUs fits.
+const MAX_VALUE_BYTES: usize = 4 << 10;
+
+/// Sets the attribute. An error of the kind `AlreadyExists` if it has a value.
+pub(crate) fn create(dir: &Path, name: &CStr, value: &str) -> io::Result<()> {
+    let (bytes, length) = (value.as_ptr().cast(), value.len());
+    // SAFETY: both strings end with a null, and the value has `length` bytes.
+    let set = |dir: &CStr| unsafe {
+        libc::setxattr(dir.as_ptr(), name.as_ptr(), bytes, length, libc::XATTR_CREATE)
+    };
+    Ok(Errno::result(dir.with_nix_path(set)?).map(drop)?)
+}
+
+pub(crate) fn read(dir: &Path, name: &CStr) -> io::Result<String> {
+    let mut value = vec![0_u8; MAX_VALUE_BYTES];
+    let bytes = value.as_mut_ptr().cast();
+    // SAFETY: both strings end with a null, and the kernel writes at most the size of `value`.
+    let get =
+        |dir: &CStr| unsafe { libc::getxattr(dir.as_ptr(), name.as_ptr(), bytes, MAX_VALUE_BYTES) };
+    let length = Errno::result(dir.with_nix_path(get)?)?.cast_unsigned();
+    Ok(String::from_utf8_lossy(&value[..length]).into_owned())
+}
+
+pub(crate) fn remove(dir: &Path, name: &CStr) -> io::Result<()> {
+    // SAFETY: both strings end with a null.
+    let remove = |dir: &CStr| unsafe { libc::removexattr(dir.as_ptr(), name.as_ptr()) };
+    Ok(Errno::result(dir.with_nix_path(remove)?).map(drop)?)
+}
