@@ -114,7 +114,8 @@ fn main() -> ExitCode {
     // This must come first: the spawner forks, so there must be no async runtime and no other
     // thread.
     if supervisor::is_spawner() {
-        return supervisor::run_spawner();
+        // SAFETY: nothing has started a thread or opened a file yet.
+        return unsafe { supervisor::run_spawner() };
     }
     let arguments: Vec<_> = env::args_os().collect();
     if let Some(code) = slurm::run_command(&arguments) {

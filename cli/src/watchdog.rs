@@ -30,6 +30,9 @@ static PIPE: OnceLock<File> = OnceLock::new();
 /// be no other thread yet. Without a guard, only a command that is killed behaves differently, so a failure
 /// is no error.
 pub(crate) fn start(address: &Allocators) -> bool {
+    if !fs::read_dir("/proc/self/task").is_ok_and(|threads| threads.count() == 1) {
+        return false;
+    }
     let Ok((reader, writer)) = pipe2(OFlag::O_CLOEXEC) else { return false };
     // SAFETY: this process has one thread, so the child may go on as any program.
     match unsafe { fork() } {

@@ -6,10 +6,13 @@ use std::io;
 /// The first descriptor after standard input, output and error.
 const FIRST: u32 = 3;
 
-/// Closes every inherited descriptor. Call this only at the start of a process, before it opens
-/// any.
-pub(crate) fn close_all() {
-    if close_range(0).is_err() {
+/// Closes every descriptor but standard input, output and error.
+///
+/// # Safety
+/// Nothing that owns one of them may be used or dropped afterwards.
+pub(crate) unsafe fn close_all() {
+    // SAFETY: the caller guarantees it.
+    if unsafe { close_range(0) }.is_err() {
         for fd in open_fds() {
             // SAFETY: nothing in this process owns a descriptor yet, by this function's contract.
             unsafe { libc::close(fd) };
@@ -19,7 +22,8 @@ pub(crate) fn close_all() {
 
 /// Marks every descriptor to be closed when this process executes another program.
 pub(crate) fn close_on_exec() {
-    if close_range(libc::CLOSE_RANGE_CLOEXEC as libc::c_uint).is_err() {
+    // SAFETY: with this flag nothing is closed.
+    if unsafe { close_range(libc::CLOSE_RANGE_CLOEXEC as libc::c_uint) }.is_err() {
         for fd in open_fds() {
             // SAFETY: sets a flag on a descriptor number; a closed one is only an error.
             unsafe { libc::fcntl(fd, libc::F_SETFD, libc::FD_CLOEXEC) };
@@ -28,7 +32,10 @@ pub(crate) fn close_on_exec() {
 }
 
 /// Needs Linux 5.9, or 5.11 with a flag.
-fn close_range(flags: libc::c_uint) -> io::Result<()> {
+///
+/// # Safety
+/// Without a flag, as for [`close_all`].
+unsafe fn close_range(flags: libc::c_uint) -> io::Result<()> {
     // SAFETY: takes numbers only; callers say why no owned descriptor is closed under its owner.
     let done = unsafe { libc::syscall(libc::SYS_close_range, FIRST, u32::MAX, flags) };
     if done < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }

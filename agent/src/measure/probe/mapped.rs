@@ -13,9 +13,9 @@ pub(crate) struct Mapped<T> {
 }
 
 // SAFETY: the mapping is ordinary memory, not bound to a thread.
-unsafe impl<T> Send for Mapped<T> {}
+unsafe impl<T: Send> Send for Mapped<T> {}
 // SAFETY: shared references only read, and every read is volatile.
-unsafe impl<T> Sync for Mapped<T> {}
+unsafe impl<T: Sync> Sync for Mapped<T> {}
 
 impl<T: Copy> Mapped<T> {
     /// Maps the first `entries` rows. The kernel aligns rows to 8 bytes.

@@ -97,8 +97,8 @@ fn run_init(supervisor: &UnixStream, build: impl FnOnce() -> Result<NodeMounts, 
     // SAFETY: no handler is installed. The kernel then reaps children by itself.
     let _ = unsafe { signal(Signal::SIGCHLD, SigHandler::SigIgn) };
     if dup2_stdin(supervisor).is_ok() {
-        // Nothing that owns one of them is used or dropped again.
-        inherited::close_all();
+        // SAFETY: nothing that owns one of them is used or dropped again.
+        unsafe { inherited::close_all() };
         let built = build();
         let answer = built.as_ref().map_or_else(String::as_bytes, |_| &[READY]);
         let supervisor = io::stdin().as_fd().try_clone_to_owned().map(UnixStream::from);

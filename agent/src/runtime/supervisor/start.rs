@@ -34,9 +34,13 @@ const PATH_MAX: usize = 4096;
 
 /// The subcommand `spawner`: forks supervisors until the agent, at the other end of standard input, is gone. Must be
 /// the first thing `main` does: it closes inherited descriptors and forks, so there must be no other thread.
+///
+/// # Safety
+/// The process must have one thread, and must not have opened a descriptor.
 #[must_use]
-pub fn run_spawner() -> ExitCode {
-    inherited::close_all();
+pub unsafe fn run_spawner() -> ExitCode {
+    // SAFETY: the caller guarantees it.
+    unsafe { inherited::close_all() };
     signals::forget_inherited();
     if let Some(code) = exec_helper::run() {
         return code;
