@@ -1,4 +1,4 @@
-//! The layers of `core`: each uses only those before it.
+//! The layers of the allocator's core and of the agent: each uses only those before it.
 
 use super::{files, none, read};
 use std::collections::BTreeSet;
@@ -73,4 +73,41 @@ fn a_forbidden_use_of_a_layer_is_found() {
     assert_eq!(forbidden("model", source), ["machine", "policy"]);
     assert_eq!(forbidden("machine", source), [""; 0]);
     assert_eq!(forbidden("policy", "use crate::tasks::Task;"), ["tasks"], "it names no layer");
+}
+
+/// The agent's layers, from the lowest. All may read `config`, which holds their settings.
+const AGENT_LAYERS: [&[&str]; 8] = [
+    &["sys"],
+    &["state"],
+    &["cgroup"],
+    &["measure", "sandbox"],
+    &["runtime", "guard"],
+    &["tasks", "meter"],
+    &["link", "http"],
+    &["daemon", "config", "lib"],
+];
+
+/// What a file of one of the agent's modules uses of higher layers, outside its tests.
+fn higher_layers(module: &str, source: &str) -> Vec<String> {
+    let level = |name: &str| {
+        let level = AGENT_LAYERS.iter().position(|layer| layer.contains(&name));
+        level.unwrap_or_else(|| panic!("agent/src/{name} is in no layer"))
+    };
+    let own = level(module);
+    let code = source.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
+    modules_used(code).into_iter().filter(|used| used != "config" && level(used) > own).collect()
+}
+
+#[test]
+fn layers_of_the_agent_use_no_higher_ones() {
+    assert_eq!(higher_layers("cgroup", "use crate::{guard::Guard, sys::clock};"), ["guard"]);
+    let mut errors = Vec::new();
+    for file in files(".rs") {
+        let Ok(inside) = file.strip_prefix("agent/src") else { continue };
+        let module = inside.iter().next().unwrap_or_default().to_string_lossy();
+        for used in higher_layers(module.trim_end_matches(".rs"), &read(&file)) {
+            errors.push(format!("{} must not use `{used}` (agent/README.md)", file.display()));
+        }
+    }
+    none(&errors);
 }
