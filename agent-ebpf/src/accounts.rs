@@ -15,7 +15,7 @@ use crate::{
     atomic::{add, add_32, compare_exchange},
     kernel::{Css, Task, load},
     maps::MMAPABLE,
-    offsets::{CGROUP_SELF, CSET_CGROUP, TASK_CSET, TASK_FLAGS, TASK_TGID},
+    offsets::{TASK_FLAGS, TASK_TGID},
 };
 
 /// Key: [`cgroup_key`]. The agent fills it. A cgroup without an entry belongs to its parent's payer.
@@ -30,17 +30,13 @@ static IO_ROWS: Array<IoRow, 1, MMAPABLE> = Array::new();
 #[btf_map]
 static IO_TOTALS: Array<IoRow, { TOTAL_ROWS as usize }, MMAPABLE> = Array::new();
 
-/// 1 if the cpu controller is on cgroup v2, where a service may have a cgroup without that controller.
-#[unsafe(no_mangle)]
-static IS_UNIFIED: Global<u32> = Global::new(0);
 /// The agent's PID. 0: unknown.
 #[unsafe(no_mangle)]
 static AGENT_PID: Global<u32> = Global::new(0);
 
 /// `PF_KTHREAD` from include/linux/sched.h.
 const KERNEL_THREAD: u32 = 0x0020_0000;
-/// How many cgroups are tried on the way to the root.
-const MAX_LEVELS: u32 = 8;
+
 /// How many rows of the totals are tried for a key.
 const MAX_PROBES: u32 = 16;
 
@@ -55,19 +51,8 @@ pub(crate) struct Event {
 
 /// The payer of the cgroup, or of its nearest ancestor that has one.
 #[inline(always)]
-pub(crate) fn payer_of(mut css: Css, is_of_io_controller: bool) -> Option<Payer> {
-    for _ in 0..MAX_LEVELS {
-        let inode = css.cgroup_id();
-        if inode == 0 {
-            break;
-        }
-        if let Some(payer) = IO_PAYERS.get_ptr(cgroup_key(inode, is_of_io_controller)) {
-            // SAFETY: the value is in the map.
-            return Some(Payer(unsafe { *payer }));
-        }
-        css = css.parent();
-    }
-    None
+pub(crate) fn payer_of(css: Css, is_of_io_controller: bool) -> Option<Payer> {
+    css.nearest(|inode| IO_PAYERS.get_ptr(cgroup_key(inode, is_of_io_controller))).map(Payer)
 }
 
 /// The payer of the running thread, by the hierarchy in which the agent searches for owners.
@@ -81,12 +66,7 @@ pub(crate) fn current_payer() -> Payer {
         {
             return Payer::BACKGROUND;
         }
-        if IS_UNIFIED.load() != 0 {
-            let cgroup = load::<*const u8>(load(task, &TASK_CSET), &CSET_CGROUP);
-            Css::new(cgroup.add(CGROUP_SELF.load() as usize))
-        } else {
-            Task { task, pid: 0 }.css()
-        }
+        Task { task, pid: 0 }.css()
     };
     payer_of(css, false).unwrap_or(Payer::UNOWNED)
 }

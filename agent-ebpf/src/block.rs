@@ -6,7 +6,7 @@
 #![cfg(target_arch = "bpf")]
 
 use aya_ebpf::{
-    btf_maps::Array,
+    btf_maps::{Array, HashMap},
     helpers::bpf_ktime_get_ns,
     macros::{btf_map, btf_tracepoint},
     programs::BtfTracePointContext,
@@ -17,8 +17,8 @@ use crate::{
     accounts::{Event, charge, current_payer, payer_of},
     kernel::{Css, load},
     offsets::{
-        BDEV_DISK, BIO_BDEV, BIO_BLKG, BLKCG_CSS, BLKG_BLKCG, DISK_MAJOR, DISK_MINOR, RQ_BIO,
-        RQ_CMD_FLAGS, RQ_DATA_LEN, RQ_START_TIME,
+        BDEV_DISK, BIO_BDEV, BIO_BLKG, BLKCG_CSS, BLKG_BLKCG, DISK_MAJOR, DISK_MINOR,
+        DISK_SEQUENCE, RQ_BIO, RQ_CMD_FLAGS, RQ_DATA_LEN, RQ_START_TIME,
     },
 };
 
@@ -35,6 +35,10 @@ const SUBMITTER_BITS: u32 = 14;
 /// payer. A request whose entry is overwritten in flight counts as background.
 #[btf_map]
 static SUBMITTERS: Array<u64, { 1 << SUBMITTER_BITS }> = Array::new();
+
+/// The `dev_t` of a multipath NVMe namespace, by the `diskseq` of each of its hidden paths. The agent fills it.
+#[btf_map]
+static PATH_HEADS: HashMap<u64, u32, 1024> = HashMap::new();
 
 #[btf_tracepoint(function = "block_getrq")]
 pub(crate) fn block_getrq(ctx: BtfTracePointContext) -> i32 {
@@ -97,6 +101,11 @@ fn disk_of(bio: *const u8) -> u32 {
     // SAFETY: `bio` is a `struct bio *`. Loads from null return zero.
     unsafe {
         let disk = load::<*const u8>(load(bio, &BIO_BDEV), &BDEV_DISK);
+        if DISK_SEQUENCE.load() != 0
+            && let Some(head) = PATH_HEADS.get_ptr(load::<u64>(disk, &DISK_SEQUENCE))
+        {
+            return *head;
+        }
         load::<u32>(disk, &DISK_MAJOR) << 20 | load::<u32>(disk, &DISK_MINOR)
     }
 }

@@ -60,6 +60,11 @@ impl Payer {
     pub const fn account(self) -> u32 {
         self.0 >> 2
     }
+
+    #[inline(always)]
+    pub const fn is_owner(self) -> bool {
+        self.0 & 3 == IoClass::Unowned as u32 || self.0 & 3 == IoClass::Owned as u32
+    }
 }
 
 /// The key of a cgroup in the map of payers. On cgroup v1 the hierarchies have the same inode numbers.

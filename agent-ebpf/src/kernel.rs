@@ -2,10 +2,10 @@
 #![cfg(target_arch = "bpf")]
 
 use aya_ebpf::Global;
-use headroom_agent_ebpf::Identity;
 
 use crate::offsets::{
-    CGROUP_KN, CSS_CGROUP, CSS_ID, CSS_SERIAL, KN_ID, TASK_GROUP, TASK_GROUP_CSS,
+    CGROUP_KN, CGROUP_SELF, CSET_CGROUP, CSS_CGROUP, IS_UNIFIED, KN_ID, TASK_CSET, TASK_GROUP,
+    TASK_GROUP_CSS,
 };
 
 /// Loads the field at `offset`. The result is zero if `base` is null or invalid: the kernel handles
@@ -27,11 +27,15 @@ pub(crate) struct Task {
 }
 
 impl Task {
-    /// The thread's cgroup in the cpu controller.
+    /// The thread's cgroup in the hierarchy in which the agent searches for owners.
     #[inline(always)]
     pub(crate) fn css(self) -> Css {
-        // SAFETY: `task_struct.sched_task_group` points to the struct that contains the css.
+        // SAFETY: `css_set.dfl_cgrp` and `task_struct.sched_task_group` point to structs that contain a css.
         unsafe {
+            if IS_UNIFIED.load() != 0 {
+                let cgroup = load::<*const u8>(load(self.task, &TASK_CSET), &CSET_CGROUP);
+                return Css::new(cgroup.add(CGROUP_SELF.load() as usize));
+            }
             let group = load::<*const u8>(self.task, &TASK_GROUP);
             Css::new(group.add(TASK_GROUP_CSS.load() as usize))
         }
@@ -48,21 +52,6 @@ impl Css {
     #[inline(always)]
     pub(crate) unsafe fn new(pointer: *const u8) -> Self {
         Self(pointer)
-    }
-
-    /// The css ID: a small number, unique in its controller. The kernel reuses it after the
-    /// cgroup's end. The root has ID 1.
-    #[inline(always)]
-    pub(crate) fn id(self) -> u32 {
-        // SAFETY: `self` points to a css.
-        unsafe { load::<u32>(self.0, &CSS_ID) }
-    }
-
-    /// The serial number, which the kernel never reuses.
-    #[inline(always)]
-    pub(crate) fn serial(self) -> u64 {
-        // SAFETY: `self` points to a css.
-        unsafe { load::<u64>(self.0, &CSS_SERIAL) }
     }
 
     #[inline(always)]
@@ -82,8 +71,22 @@ impl Css {
         unsafe { Self(load::<*const u8>(self.0, &crate::offsets::CSS_PARENT)) }
     }
 
+    /// The first value that `find` has for the ID of this cgroup or of an ancestor below the root.
     #[inline(always)]
-    pub(crate) fn identity(self) -> Identity {
-        Identity { serial: self.serial(), cgroup_id: self.cgroup_id(), class: 0 }
+    pub(crate) fn nearest(mut self, find: impl Fn(u64) -> Option<*const u32>) -> Option<u32> {
+        const MAX_LEVELS: u32 = 8;
+        const ROOT_ID: u64 = 1;
+        for _ in 0..MAX_LEVELS {
+            let id = self.cgroup_id();
+            if id <= ROOT_ID {
+                break;
+            }
+            if let Some(value) = find(id) {
+                // SAFETY: the verifier checks that the value is in a map.
+                return Some(unsafe { *value });
+            }
+            self = self.parent();
+        }
+        None
     }
 }

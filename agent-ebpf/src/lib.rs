@@ -8,9 +8,11 @@ pub mod network;
 pub mod row;
 
 pub use bucket::{BUCKETS, bucket_of, lower_bound_ns, upper_bound_ns};
-pub use row::{CpuRow, Identity, MAX_WAITING, Move, OF_OTHERS, Preemptor, SchedRow, TaskRow};
+pub use row::{
+    CpuRow, MAX_WAITING, Member, Move, OF_OTHERS, Preemptor, SchedClass, SchedRow, TaskRow,
+};
 
-/// Default number of rows per CPU. Css IDs are small, because the kernel reuses them at once.
+/// Default number of tasks and owners that are counted at the same time.
 pub const DEFAULT_SLOTS: u32 = 1024;
 /// Maximum number of threads whose counters the programs remember between two context switches.
 /// Threads whose PIDs share a row evict each other.

@@ -14,6 +14,7 @@ mod object;
 mod offsets;
 mod pacing;
 mod pacing_packets;
+mod page_reads;
 mod sched;
 mod socket;
 mod socket_bytes;

@@ -4,22 +4,39 @@
 
 use aya_ebpf::{
     bindings::bpf_timer,
-    btf_maps::{Array, RingBuf},
+    btf_maps::{Array, HashMap, RingBuf},
     macros::{btf_map, map},
     maps::PerfEventArray,
 };
-use headroom_agent_ebpf::{CpuRow, Identity, MAX_WAITING, Move, SchedRow, TaskRow};
+use headroom_agent_ebpf::{CpuRow, MAX_WAITING, Member, Move, SchedRow, TaskRow};
+
+use crate::{kernel::Css, offsets::SLOTS};
 
 /// `BPF_F_MMAPABLE`: the agent can read the map without system calls.
 pub(crate) const MMAPABLE: usize = 1 << 10;
 
-/// Index: `cpu * SLOTS + css ID`. Only one CPU writes each row, so additions need not be atomic.
+/// Index: `cpu * SLOTS + slot`. Only one CPU writes each row, so additions need not be atomic.
 #[btf_map]
 pub(crate) static SCHED_ROWS: Array<SchedRow, 1, MMAPABLE> = Array::new();
 
-/// Index: css ID in the cpu controller.
+/// A `Member`, by the cgroup's ID. The agent fills it. A cgroup without an entry belongs to its parent's.
 #[btf_map]
-pub(crate) static SCHED_IDS: Array<Identity, 1, MMAPABLE> = Array::new();
+pub(crate) static SCHED_MEMBERS: HashMap<u64, u32, 1> = HashMap::new();
+
+#[inline(always)]
+pub(crate) fn member_of(css: Css) -> Member {
+    css.nearest(|id| SCHED_MEMBERS.get_ptr(id)).map_or(Member::NONE, Member)
+}
+
+/// `None`: the member has no counters.
+#[inline(always)]
+pub(crate) fn sched_row(cpu: u32, member: Member) -> Option<*mut SchedRow> {
+    if member.slot() == 0 {
+        None
+    } else {
+        SCHED_ROWS.get_ptr_mut(cpu * SLOTS.load() + member.slot())
+    }
+}
 
 /// Index: CPU. Each row has its own cache line.
 #[btf_map]

@@ -5,30 +5,46 @@ pub const SENT: usize = 0;
 /// Index of traffic that lent sockets receive.
 pub const RECEIVED: usize = 1;
 
-/// The limits on lent sockets. The agent writes them.
+/// How many bottlenecks have limits of their own in each direction.
+pub const PATHS: usize = 4;
+/// The path of datagrams, and of the peers that have no other.
+pub const DEFAULT_PATH: usize = 0;
+/// Peers are told apart by a hash of their address, which is below this.
+pub const PEER_SLOTS: usize = 1024;
+
+/// The limits on lent sockets. The agent writes them, and they hold until the next agent starts.
 #[repr(C)]
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug)]
 pub struct Pace {
-    /// On `CLOCK_MONOTONIC`. The programs outlive the agent, and lift its limits at this time.
-    pub expires_ns: u64,
     /// A round trip that takes this much longer than the connection's shortest has met a queue.
     pub queue_delay_us: u64,
     /// For each TCP socket, and for all other sockets together. 0: no limit.
-    pub socket_bytes_per_s: [u64; 2],
+    pub socket_bytes_per_s: [[u64; PATHS]; 2],
+    pub path_of_peer: [[u8; PEER_SLOTS]; 2],
+}
+
+impl Pace {
+    pub const UNLIMITED: Self = Self {
+        queue_delay_us: 0,
+        socket_bytes_per_s: [[0; PATHS]; 2],
+        path_of_peer: [[DEFAULT_PATH as u8; PEER_SLOTS]; 2],
+    };
 }
 
 /// Traffic that leaves or enters the node. The programs write it.
 #[repr(C)]
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug)]
 pub struct Traffic {
-    /// Of lent sockets.
-    pub bytes: [u64; 2],
+    /// Of lent sockets, by direction and path.
+    pub bytes: [[u64; PATHS]; 2],
     /// Those of the bytes that met a queue.
-    pub queued_bytes: [u64; 2],
+    pub queued_bytes: [[u64; PATHS]; 2],
+    /// The same by direction and peer. The counters wrap.
+    pub queued_bytes_of_peer: [[u32; PEER_SLOTS]; 2],
     /// When the datagrams that have passed so far are paid for.
     pub datagrams_due_ns: [u64; 2],
     /// Keeps the fields below in a cache line that is seldom written.
-    pub spare: [u64; 2],
+    pub spare: [u64; 6],
     /// Packets that owners sent, at most one per millisecond. Receivers send acknowledgements.
     pub owner_packets: u64,
     /// The time of the last one.

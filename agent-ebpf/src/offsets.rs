@@ -20,6 +20,11 @@ globals! {
     TASK_ROWS = 1;
     /// 1 if `sched_switch` passes `prev_state` (Linux 5.18 and later).
     HAS_PREV_STATE = 0;
+    /// 1 if the cpu controller is on cgroup v2, where a service may have a cgroup without that controller.
+    IS_UNIFIED = 0;
+    /// One of so many pages is sampled. A power of two.
+    PAGE_STRIDE = 1;
+    PAGE_SHIFT = 12;
     TASK_PID = 0;
     TASK_STATE = 0;
     TASK_SUM_EXEC = 0;
@@ -28,8 +33,6 @@ globals! {
     TASK_GROUP = 0;
     TASK_CPU = 0;
     TASK_GROUP_CSS = 0;
-    CSS_ID = 0;
-    CSS_SERIAL = 0;
     CSS_PARENT = 0;
     CSS_CGROUP = 0;
     CGROUP_KN = 0;
@@ -53,11 +56,9 @@ globals! {
     FILE_INODE = 0;
     INODE_SB = 0;
     SB_DEV = 0;
+    MAPPING_HOST = 0;
+    INODE_NUMBER = 0;
+    INODE_SIZE = 0;
+    /// 0 before Linux 5.15.
+    DISK_SEQUENCE = 0;
 }
-
-/// Inode number of the parent cgroup of guaranteed containers. 0: none.
-#[unsafe(no_mangle)]
-pub(crate) static GUARANTEED_PARENT: Global<u64> = Global::new(0);
-/// Inode number of the parent cgroup of revocable containers. 0: none.
-#[unsafe(no_mangle)]
-pub(crate) static REVOCABLE_PARENT: Global<u64> = Global::new(0);

@@ -21,10 +21,10 @@ use aya_ebpf::{
     macros::{btf_map, sock_ops},
     programs::SockOpsContext,
 };
-use headroom_agent_ebpf::network::{Pace, RECEIVED, SENT};
+use headroom_agent_ebpf::network::{PATHS, Pace, RECEIVED, SENT};
 
 use crate::{
-    atomic::add,
+    atomic::{add, add_32},
     gate::Gate,
     socket::{Socket, TCP_RCV_RTT},
     traffic::{SLOTS, TRAFFIC, note_lent_connection, slot_of},
@@ -152,10 +152,7 @@ fn follow(ops: *mut bpf_sock_ops, is_new: bool) -> Option<()> {
         let mut rates = [0; 2];
         if socket.is_lent() {
             update_min_rtt(ops, socket, flow, now_ns);
-            count(ops, socket, flow, pace, moved);
-            if now_ns < pace.expires_ns {
-                rates = pace.socket_bytes_per_s;
-            }
+            rates = count(ops, socket, flow, pace, moved);
         }
         limit_upload(ops, flow, rates[SENT]);
         limit_download(ops, flow, rates[RECEIVED]);
@@ -183,10 +180,7 @@ fn update_min_rtt(ops: *mut bpf_sock_ops, socket: Socket, flow: &mut Flow, now_n
     if received_us != 0 {
         flow.min_rtt_us = flow.min_rtt_us.min(received_us + TIMESTAMP_US as u32);
     }
-    let address = context!(ops, remote_ip4)
-        ^ context!(ops, remote_ip6[0])
-        ^ context!(ops, remote_ip6[1]).rotate_left(8)
-        ^ context!(ops, remote_ip6[3]).rotate_left(16);
+    let address = peer_address(ops);
     let Some(peer) = PEERS.get_ptr_mut(slot_of(address)) else { return };
     // SAFETY: `peer` is in the map.
     let peer = unsafe { &mut *peer };
@@ -198,9 +192,24 @@ fn update_min_rtt(ops: *mut bpf_sock_ops, socket: Socket, flow: &mut Flow, now_n
     }
 }
 
+/// Folded into 32 bits.
 #[inline(always)]
-fn count(ops: *mut bpf_sock_ops, socket: Socket, flow: &Flow, pace: &Pace, moved: [u64; 2]) {
-    let Some(traffic) = TRAFFIC.get_ptr_mut(0) else { return };
+fn peer_address(ops: *mut bpf_sock_ops) -> u32 {
+    context!(ops, remote_ip4)
+        ^ context!(ops, remote_ip6[0])
+        ^ context!(ops, remote_ip6[1]).rotate_left(8)
+        ^ context!(ops, remote_ip6[3]).rotate_left(16)
+}
+
+/// Adds the bytes to the peer's paths, and returns the rates that hold on them.
+#[inline(always)]
+fn count(
+    ops: *mut bpf_sock_ops,
+    socket: Socket,
+    flow: &Flow,
+    pace: &Pace,
+    moved: [u64; 2],
+) -> [u64; 2] {
     note_lent_connection(socket);
     // Long paths jitter more.
     let calm_us = u64::from(flow.min_rtt_us) * 9 / 8 + pace.queue_delay_us;
@@ -208,17 +217,34 @@ fn count(ops: *mut bpf_sock_ops, socket: Socket, flow: &Flow, pace: &Pace, moved
     let sender_rtt_us = u64::from(context!(ops, srtt_us) >> 3);
     // The peer delays the acknowledgement of a single segment, which is no queue.
     let is_streaming = context!(ops, packets_out) > 1;
+    let peer = slot_of(peer_address(ops)) as usize;
+    let is_download_queued = u64::from(receiver_rtt_us(socket)) > calm_us + TIMESTAMP_US;
+    [
+        count_on_path::<SENT>(pace, peer, moved[SENT], is_streaming && sender_rtt_us > calm_us),
+        count_on_path::<RECEIVED>(pace, peer, moved[RECEIVED], is_download_queued),
+    ]
+}
+
+#[inline(always)]
+fn count_on_path<const DIRECTION: usize>(
+    pace: &Pace,
+    peer: usize,
+    bytes: u64,
+    is_queued: bool,
+) -> u64 {
+    let Some(traffic) = TRAFFIC.get_ptr_mut(0) else { return 0 };
+    // The barrier keeps the compiler from dropping the remainder, which the verifier needs.
+    let peer = core::hint::black_box(peer) % SLOTS;
+    let path = usize::from(pace.path_of_peer[DIRECTION][peer]) % PATHS;
     // SAFETY: `traffic` is in the map.
     unsafe {
-        add(&raw mut (*traffic).bytes[SENT], moved[SENT]);
-        add(&raw mut (*traffic).bytes[RECEIVED], moved[RECEIVED]);
-        if is_streaming && sender_rtt_us > calm_us {
-            add(&raw mut (*traffic).queued_bytes[SENT], moved[SENT]);
-        }
-        if u64::from(receiver_rtt_us(socket)) > calm_us + TIMESTAMP_US {
-            add(&raw mut (*traffic).queued_bytes[RECEIVED], moved[RECEIVED]);
+        add(&raw mut (*traffic).bytes[DIRECTION][path], bytes);
+        if is_queued {
+            add(&raw mut (*traffic).queued_bytes[DIRECTION][path], bytes);
+            add_32(&raw mut (*traffic).queued_bytes_of_peer[DIRECTION][peer], bytes as u32);
         }
     }
+    pace.socket_bytes_per_s[DIRECTION][path]
 }
 
 /// The congestion window bounds the bursts, which on a short path have 64 KiB whatever the pace.

@@ -9,7 +9,7 @@ use aya_ebpf::{
     macros::cgroup_skb,
     programs::SkBuffContext,
 };
-use headroom_agent_ebpf::network::{RECEIVED, SENT, SocketClass};
+use headroom_agent_ebpf::network::{DEFAULT_PATH, RECEIVED, SENT, SocketClass};
 
 use crate::{
     atomic::add,
@@ -74,18 +74,19 @@ fn is_over_limit<const DIRECTION: usize>(packet: *mut __sk_buff, sk: *mut bpf_so
         return false;
     }
     let (Some(pace), Some(traffic)) = (PACE.get(0), TRAFFIC.get_ptr_mut(0)) else { return false };
-    let (bytes, rate) = (u64::from(context!(packet, len)), pace.socket_bytes_per_s[DIRECTION]);
+    let (bytes, rate) =
+        (u64::from(context!(packet, len)), pace.socket_bytes_per_s[DIRECTION][DEFAULT_PATH]);
     // SAFETY: `traffic` is in the map. CPUs that race here let a few packets too many pass.
     unsafe {
         let now_ns = bpf_ktime_get_ns();
-        if rate != 0 && bytes > SMALL_BYTES && now_ns < pace.expires_ns {
+        if rate != 0 && bytes > SMALL_BYTES {
             let due_ns = (*traffic).datagrams_due_ns[DIRECTION].max(now_ns);
             if due_ns > now_ns + BURST_NS {
                 return true;
             }
             (*traffic).datagrams_due_ns[DIRECTION] = due_ns + bytes * 1_000_000_000 / rate;
         }
-        add(&raw mut (*traffic).bytes[DIRECTION], bytes);
+        add(&raw mut (*traffic).bytes[DIRECTION][DEFAULT_PATH], bytes);
     }
     false
 }

@@ -2,17 +2,38 @@
 
 use crate::bucket::BUCKETS;
 
-/// The cgroup that currently owns a css ID. The kernel reuses IDs, but never serials.
-#[repr(C)]
+/// Whose threads the scheduler programs see.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Identity {
-    /// `css.serial_nr`. 0: no cgroup has used the ID yet.
-    pub serial: u64,
-    /// `css.cgroup->kn->id`: the inode number of the cgroup's directory.
-    pub cgroup_id: u64,
-    /// The `cgroup_id` of the agent's parent cgroup that this one is below, guaranteed or revocable.
-    /// 0: neither, or not in the cpu controller.
-    pub class: u64,
+#[repr(u32)]
+pub enum SchedClass {
+    /// Headroom has not started them.
+    Other = 0,
+    Guaranteed = 1,
+    Lent = 2,
+}
+
+/// A [`SchedClass`], and the slot of the task or owner that a cgroup belongs to. Slot 0 has no counters.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[repr(transparent)]
+pub struct Member(pub u32);
+
+impl Member {
+    pub const NONE: Self = Self::new(SchedClass::Other, 0);
+
+    #[inline(always)]
+    pub const fn new(class: SchedClass, slot: u32) -> Self {
+        Self(slot << 2 | class as u32)
+    }
+
+    #[inline(always)]
+    pub const fn slot(self) -> u32 {
+        self.0 >> 2
+    }
+
+    #[inline(always)]
+    pub const fn is(self, class: SchedClass) -> bool {
+        self.0 & 3 == class as u32
+    }
 }
 
 /// Who preempted a runnable thread.
@@ -34,13 +55,11 @@ impl Preemptor {
     pub const COUNT: usize = 4;
 }
 
-/// Counters of one cgroup on one CPU. Only that CPU writes them, at its context switches. A time
+/// Counters of one slot on one CPU. Only that CPU writes them, at its context switches. A time
 /// slice is counted when it ends.
 #[repr(C)]
 #[derive(Clone, Copy)]
 pub struct SchedRow {
-    /// Serial of the cgroup that owns the counters.
-    pub serial: u64,
     /// CPU time.
     pub run_ns: u64,
     /// Time spent runnable on a run queue. A wait is counted when the thread next leaves the CPU.
@@ -58,7 +77,7 @@ pub struct SchedRow {
     pub received_bytes: u64,
     pub sent_bytes: u64,
     /// Pads the row to eight cache lines.
-    pub spare: [u64; 4],
+    pub spare: [u64; 5],
 }
 
 /// A thread's counters at its last switch away from a CPU.
@@ -112,10 +131,11 @@ pub struct CpuRow {
     pub run_delay_ns: u64,
     /// Time slices that were not counted because their start is unknown.
     pub discontinuities: u64,
-    /// Time slices that were not counted because the cgroup's css ID has no row.
-    pub overflow: u64,
-    /// Css ID of the current thread's cgroup.
-    pub slot: u64,
+    /// The current thread's cgroup, and what that belongs to.
+    pub cgroup_id: u64,
+    pub member: Member,
+    /// How often in a row a lent thread was interrupted for those in `waiting`.
+    pub interrupts: u32,
 }
 
 /// Asks the agent to move a thread of a guaranteed task to a CPU that runs lent work, or, if `pid` is 0, to
@@ -130,3 +150,28 @@ pub struct Move {
 const _: () = assert!(size_of::<SchedRow>() == 512);
 const _: () = assert!(size_of::<CpuRow>() == 64);
 const _: () = assert!(size_of::<TaskRow>() == 24);
+
+/// Rows of the table of sampled pages.
+pub const PAGE_ROWS: usize = 1 << 16;
+/// A page is forgotten when it has not been read for this long.
+pub const PAGE_LIFETIME_S: u32 = 2 * 3_600;
+
+/// A sampled page of a file that an owner has read.
+#[repr(C)]
+#[derive(Clone, Copy)]
+pub struct PageRow {
+    /// On `CLOCK_MONOTONIC`.
+    pub read_s: u32,
+    /// Tells the pages apart that have the same row.
+    pub tag: u16,
+    /// 1 if it was read again after a pause.
+    pub is_reread: u16,
+}
+
+impl PageRow {
+    #[inline(always)]
+    #[must_use]
+    pub const fn is_hot(&self, now_s: u32) -> bool {
+        self.is_reread != 0 && now_s < self.read_s + PAGE_LIFETIME_S
+    }
+}

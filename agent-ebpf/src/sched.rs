@@ -1,4 +1,4 @@
-//! `sched_switch`: CPU time, run-queue waits and preemptions for each cgroup.
+//! `sched_switch`: CPU time, run-queue waits and preemptions for each task and owner.
 //!
 //! The program reads no clock, because the kernel keeps both sums for each thread.
 //! `se.sum_exec_runtime` is current when a thread is switched out. `sched_info.run_delay` includes
@@ -14,20 +14,21 @@
 use aya_ebpf::{
     helpers::bpf_get_smp_processor_id, macros::btf_tracepoint, programs::BtfTracePointContext,
 };
-use headroom_agent_ebpf::{CpuRow, Identity, OF_OTHERS, Preemptor, SchedRow, TaskRow, bucket_of};
-
-use crate::{
-    kernel::{Css, Task, load},
-    maps::{CPUS, DISPLACED, SCHED_IDS, SCHED_ROWS, TASKS},
-    offsets::{
-        GUARANTEED_PARENT, HAS_PREV_STATE, REVOCABLE_PARENT, SLOTS, TASK_PCOUNT, TASK_PID,
-        TASK_ROWS, TASK_RUN_DELAY, TASK_STATE, TASK_SUM_EXEC,
-    },
-    waiting::{is_guaranteed, is_lent, is_searching, note},
+use headroom_agent_ebpf::{
+    CpuRow, MAX_WAITING, Member, OF_OTHERS, Preemptor, SchedClass, SchedRow, TaskRow, bucket_of,
 };
 
-/// Css ID of the root cgroup. Autogroups have ID 0. Neither can be a container.
-pub(crate) const ROOT_ID: u32 = 1;
+use crate::{
+    kernel::{Task, load},
+    maps::{CPUS, DISPLACED, TASKS, member_of, sched_row},
+    offsets::{
+        HAS_PREV_STATE, TASK_PCOUNT, TASK_PID, TASK_ROWS, TASK_RUN_DELAY, TASK_STATE, TASK_SUM_EXEC,
+    },
+    waiting::{is_searching, note},
+};
+
+/// A thread that still does not get the CPU has moved to another one, or is stopped by its quota.
+const MAX_INTERRUPTS: u32 = 4;
 
 #[btf_tracepoint(function = "sched_switch")]
 pub(crate) fn sched_switch(ctx: BtfTracePointContext) -> i32 {
@@ -41,23 +42,31 @@ pub(crate) fn sched_switch(ctx: BtfTracePointContext) -> i32 {
     // SAFETY: both arguments are `struct task_struct *`.
     let (prev_pid, next_pid) =
         unsafe { (load::<u32>(prev, &TASK_PID), load::<u32>(next, &TASK_PID)) };
+    let css = Task { task: next, pid: next_pid }.css();
+    let entering = member_of(css);
     if prev_pid != 0 {
-        account_slice(
-            &ctx,
-            Task { task: prev, pid: prev_pid },
-            Task { task: next, pid: next_pid },
-            cpu,
-            state,
-        );
+        switch_out(&ctx, Task { task: prev, pid: prev_pid }, (next_pid, entering), cpu, state);
     }
+    let mut still_waiting = 0;
+    for waiting in &mut state.waiting {
+        if *waiting & !OF_OTHERS == next_pid {
+            *waiting = 0;
+        }
+        still_waiting |= *waiting;
+    }
+    if still_waiting == 0 || next_pid == 0 || state.interrupts >= MAX_INTERRUPTS {
+        state.waiting = [0; MAX_WAITING];
+        state.interrupts = 0;
+    } else if entering.is(SchedClass::Lent) {
+        // The scheduler has picked a lent thread although others wait. It picks again when the agent's
+        // interrupter wakes up here. If the buffer is full, that is awake.
+        state.interrupts += 1;
+        DISPLACED.output(&ctx, &0, 0);
+    }
+    state.cgroup_id = css.cgroup_id();
+    state.member = entering;
     // SAFETY: `next` is a `struct task_struct *`.
     unsafe {
-        for waiting in &mut state.waiting {
-            if *waiting & !OF_OTHERS == next_pid {
-                *waiting = 0;
-            }
-        }
-        state.slot = u64::from(Task { task: next, pid: next_pid }.css().id());
         state.pid = next_pid;
         state.sum_exec_ns = load(next, &TASK_SUM_EXEC);
         state.run_delay_ns = load(next, &TASK_RUN_DELAY);
@@ -67,25 +76,27 @@ pub(crate) fn sched_switch(ctx: BtfTracePointContext) -> i32 {
 
 /// Counts the CPU time and the wait of a thread since it was last switched out.
 #[inline(always)]
-fn account_slice(ctx: &BtfTracePointContext, prev: Task, next: Task, cpu: u32, state: &mut CpuRow) {
+fn switch_out(
+    ctx: &BtfTracePointContext,
+    prev: Task,
+    (next_pid, entering): (u32, Member),
+    cpu: u32,
+    state: &mut CpuRow,
+) {
     let css = prev.css();
-    let slot = css.id();
-    if slot <= ROOT_ID {
-        return;
-    }
-    if slot >= SLOTS.load() {
-        state.overflow += 1;
-        return;
-    }
-    let Some(row) = SCHED_ROWS.get_ptr_mut(cpu * SLOTS.load() + slot) else { return };
-    let serial = css.serial();
-    // SAFETY: only this CPU writes the row.
-    let row = unsafe {
-        if (*row).serial != serial {
-            claim(row, css, slot);
+    let is_known = state.pid == prev.pid && state.cgroup_id == css.cgroup_id();
+    let leaving = if is_known { state.member } else { member_of(css) };
+    let is_preempted = was_runnable(ctx, prev.task);
+    if is_preempted && !leaving.is(SchedClass::Lent) {
+        if is_searching() {
+            note(&mut state.waiting, prev.pid, leaving);
+        } else if entering.is(SchedClass::Lent) {
+            DISPLACED.output(ctx, &0, 0);
         }
-        &mut *row
-    };
+    }
+    let Some(row) = sched_row(cpu, leaving) else { return };
+    // SAFETY: only this CPU writes the row.
+    let row = unsafe { &mut *row };
     // SAFETY: `prev` is a `struct task_struct *`.
     let now = unsafe {
         TaskRow {
@@ -102,18 +113,12 @@ fn account_slice(ctx: &BtfTracePointContext, prev: Task, next: Task, cpu: u32, s
     } else {
         state.discontinuities += 1;
     }
-    if was_runnable(ctx, prev.task) {
+    if is_preempted {
         row.involuntary += 1;
-        if next.pid != 0 {
-            let by = preemptor(next.css(), css);
-            if by as u32 == Preemptor::Revocable as u32 {
-                interrupt(ctx, slot);
-            } else if is_searching() && is_guaranteed(slot) {
-                note(&mut state.waiting, prev.pid);
-            }
-            if let Some(count) = row.preempted_by.get_mut(by as usize) {
-                *count += 1;
-            }
+        if next_pid != 0
+            && let Some(count) = row.preempted_by.get_mut(preemptor(entering, leaving) as usize)
+        {
+            *count += 1;
         }
     }
 }
@@ -164,71 +169,16 @@ fn add_slice(row: &mut SchedRow, run_ns: u64, wait_ns: u64) {
     }
 }
 
-/// A lent thread begins to run although the one that it displaces is runnable. If that is no lent one,
-/// wakes the agent's interrupter on this CPU: then the scheduler picks again, and the lent thread has had
-/// its share. Not inlined, because it is rare.
-#[inline(never)]
-fn interrupt(ctx: &BtfTracePointContext, slot: u32) {
-    if !is_lent(slot) {
-        // If the buffer is full, the interrupter is awake.
-        DISPLACED.output(ctx, &0, 0);
-    }
-}
-
-/// Resets the row for a new cgroup. This happens once for each cgroup and CPU.
 #[inline(always)]
-pub(crate) unsafe fn claim(row: *mut SchedRow, css: Css, slot: u32) {
-    let identity = Identity { class: container(css).1, ..css.identity() };
-    let words = row.cast::<u64>();
-    // SAFETY: the loop stays inside the row. The writes are volatile so that the serial changes
-    // last.
-    unsafe {
-        for word in 0..size_of::<SchedRow>() / size_of::<u64>() {
-            core::ptr::write_volatile(words.add(word), 0);
-        }
-        core::ptr::write_volatile(&raw mut (*row).serial, identity.serial);
-    }
-    if let Some(owner) = SCHED_IDS.get_ptr_mut(slot) {
-        // SAFETY: if several CPUs write at once, they write the same values.
-        unsafe { core::ptr::write_volatile(owner, identity) };
-    }
-}
-
-/// The container of a cgroup, and the ID of the container's class. The class is 0 if the cgroup
-/// belongs to no container of the agent. A process is in the container's own cgroup, or in the one
-/// that Docker creates below it. Deeper levels are ignored, because each level costs four loads.
-#[inline(always)]
-fn container(css: Css) -> (Css, u64) {
-    let parent = css.parent();
-    let class = parent.cgroup_id();
-    if is_class(class) {
-        return (css, class);
-    }
-    let above = parent.parent().cgroup_id();
-    (parent, if is_class(above) { above } else { 0 })
-}
-
-#[inline(always)]
-fn is_class(cgroup_id: u64) -> bool {
-    cgroup_id != 0
-        && (cgroup_id == GUARANTEED_PARENT.load() || cgroup_id == REVOCABLE_PARENT.load())
-}
-
-/// How the next thread's cgroup is related to that of the preempted thread.
-#[inline(always)]
-fn preemptor(next: Css, prev: Css) -> Preemptor {
-    if next.id() == prev.id() {
-        return Preemptor::Same;
-    }
-    let (next_container, class) = container(next);
-    if class == 0 {
-        Preemptor::System
-    } else if next_container.id() == container(prev).0.id() {
+fn preemptor(entering: Member, leaving: Member) -> Preemptor {
+    if entering == leaving {
         Preemptor::Same
-    } else if class == GUARANTEED_PARENT.load() {
+    } else if entering.is(SchedClass::Guaranteed) {
         Preemptor::Guaranteed
-    } else {
+    } else if entering.is(SchedClass::Lent) {
         Preemptor::Revocable
+    } else {
+        Preemptor::System
     }
 }
 

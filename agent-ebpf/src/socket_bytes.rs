@@ -15,9 +15,7 @@ use headroom_agent_ebpf::SchedRow;
 use crate::{
     atomic::add,
     kernel::Task,
-    maps::SCHED_ROWS,
-    offsets::SLOTS,
-    sched::{ROOT_ID, claim},
+    maps::{member_of, sched_row},
     socket::Socket,
 };
 
@@ -53,17 +51,6 @@ fn row_and_bytes(ctx: &BtfTracePointContext) -> Option<(*mut SchedRow, u64)> {
     }
     // SAFETY: the functions have no preconditions.
     let (task, cpu) = unsafe { (bpf_get_current_task_btf(), bpf_get_smp_processor_id()) };
-    let css = Task { task: task.cast(), pid: 0 }.css();
-    let slot = css.id();
-    if slot <= ROOT_ID || slot >= SLOTS.load() {
-        return None;
-    }
-    let row = SCHED_ROWS.get_ptr_mut(cpu * SLOTS.load() + slot)?;
-    // SAFETY: only this CPU writes the row.
-    unsafe {
-        if (*row).serial != css.serial() {
-            claim(row, css, slot);
-        }
-    }
-    Some((row, bytes as u64))
+    let member = member_of(Task { task: task.cast(), pid: 0 }.css());
+    Some((sched_row(cpu, member)?, bytes as u64))
 }

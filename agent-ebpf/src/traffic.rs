@@ -7,7 +7,7 @@ use aya_ebpf::{
     macros::{btf_map, btf_tracepoint},
     programs::BtfTracePointContext,
 };
-use headroom_agent_ebpf::network::{SENT, Traffic};
+use headroom_agent_ebpf::network::{DEFAULT_PATH, PEER_SLOTS, SENT, Traffic};
 
 use crate::{
     atomic::add,
@@ -25,7 +25,7 @@ pub(crate) static TRAFFIC: Array<Traffic, 1, { 1 << 10 }> = Array::new();
 /// The ports of busy lent connections, by [`slot_of`]. Connections that share a slot evict each other.
 #[btf_map]
 static LENT_PORTS: Array<u32, SLOTS, 0> = Array::new();
-pub(crate) const SLOTS: usize = 1024;
+pub(crate) const SLOTS: usize = PEER_SLOTS;
 
 /// A busy owner's packets cost only one comparison for this long after one was counted.
 const OWNER_PAUSE_NS: u64 = 1_000_000;
@@ -60,7 +60,7 @@ unsafe fn observe(packet: *const u8) -> Option<()> {
         if u32::from(socket.field::<u16>(&SK_PROTOCOL)) != IPPROTO_TCP {
             let bytes = load::<u32>(packet, &SKB_LEN);
             if socket.field::<u32>(&SK_WMEM_ALLOC) > BACKLOG_BYTES + 2 * bytes && socket.is_lent() {
-                add(&raw mut (*traffic).queued_bytes[SENT], u64::from(bytes));
+                add(&raw mut (*traffic).queued_bytes[SENT][DEFAULT_PATH], u64::from(bytes));
             }
         }
         let now_ns = bpf_ktime_get_ns();

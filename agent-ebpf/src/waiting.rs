@@ -2,6 +2,7 @@
 //!
 //! - Lent work has the CPU that the thread woke up on, and goes on until the next tick: the scheduler found
 //!   that the thread has had its share. The agent visits that CPU, after which the scheduler picks again.
+//! - The thread waits behind another owner, and the scheduler picks lent work next. `sched_switch` sees that.
 //! - Another CPU has it. An idle CPU fetches waiting threads from others; a CPU with lent work does not. And
 //!   on a busy node the scheduler does not search for a better CPU when a thread wakes up. The agent moves
 //!   the thread there, if it is one of a guaranteed task. It touches no thread that others have started.
@@ -18,12 +19,12 @@ use aya_ebpf::{
     programs::BtfTracePointContext,
 };
 use core::ffi::c_void;
-use headroom_agent_ebpf::{MAX_WAITING, Move, OF_OTHERS};
+use headroom_agent_ebpf::{MAX_WAITING, Member, Move, OF_OTHERS, SchedClass};
 
 use crate::{
     kernel::{Task, load},
-    maps::{ALARMS, Alarm, CPUS, MOVES, SCHED_IDS, SEARCHES},
-    offsets::{CPU_COUNT, GUARANTEED_PARENT, REVOCABLE_PARENT, TASK_CPU, TASK_PID},
+    maps::{ALARMS, Alarm, CPUS, MOVES, SEARCHES, member_of},
+    offsets::{CPU_COUNT, TASK_CPU, TASK_PID},
 };
 
 /// A thread is moved when it has been found waiting twice. So it has waited for one to two periods.
@@ -56,20 +57,21 @@ pub(crate) fn sched_wakeup(ctx: BtfTracePointContext) -> i32 {
     let task: *const u8 = ctx.arg(0);
     // SAFETY: the argument is a `struct task_struct *`.
     let (pid, cpu) = unsafe { (load::<u32>(task, &TASK_PID), load::<u32>(task, &TASK_CPU)) };
-    let slot = Task { task, pid }.css().id();
+
     let Some(state) = CPUS.get_ptr_mut(cpu) else { return 0 };
     // SAFETY: the row is in the map. Another CPU may write it at the same time. Then a thread is
     // forgotten, or moved without need.
     unsafe {
-        if (*state).pid == 0 || is_lent(slot) {
-            // An idle CPU starts it at once.
+        // An idle CPU starts it at once, and a thread can be woken before it has left its CPU.
+        if (*state).pid == 0 || (*state).pid == pid {
             return 0;
         }
-        if is_guaranteed(slot) {
-            note(&mut (*state).waiting, pid);
-        } else if is_lent((*state).slot as u32) {
-            note(&mut (*state).waiting, pid | OF_OTHERS);
-        } else {
+        let member = member_of(Task { task, pid }.css());
+        if member.is(SchedClass::Lent) {
+            return 0;
+        }
+        note(&mut (*state).waiting, pid, member);
+        if !member.is(SchedClass::Guaranteed) && !(*state).member.is(SchedClass::Lent) {
             return 0;
         }
     }
@@ -96,16 +98,17 @@ extern "C" fn fire(_map: *mut c_void, cpu: *const u32, alarm: *mut Alarm) -> i64
             let polls = if (*alarm).seen[at] == pid { (*alarm).polls[at] + 1 } else { 1 };
             (*alarm).seen[at] = pid;
             (*alarm).polls[at] = polls;
-            if pid == 0 {
+            let runs_lent = (*state).member.is(SchedClass::Lent);
+            if pid == 0 || (pid & OF_OTHERS != 0 && !runs_lent) {
                 continue;
             }
             somebody_waits = true;
             // The next thread would go to the same CPU.
             let moves = !has_moved
-                && if is_lent((*state).slot as u32) {
+                && if runs_lent {
                     MOVES.output(&Move { pid: 0, cpu }, 0).is_ok()
                 } else {
-                    polls > 1 && pid & OF_OTHERS == 0 && ask_to_move(pid, cpu)
+                    polls > 1 && ask_to_move(pid, cpu)
                 };
             has_moved |= moves;
             if moves || polls > MAX_POLLS {
@@ -130,7 +133,8 @@ pub(crate) fn is_searching() -> bool {
 
 /// Remembers a waiting thread, if there is room.
 #[inline(always)]
-pub(crate) fn note(waiting: &mut [u32; MAX_WAITING], pid: u32) {
+pub(crate) fn note(waiting: &mut [u32; MAX_WAITING], pid: u32, member: Member) {
+    let pid = if member.is(SchedClass::Guaranteed) { pid } else { pid | OF_OTHERS };
     for one in waiting {
         if *one == pid || *one == 0 {
             *one = pid;
@@ -146,29 +150,10 @@ fn ask_to_move(pid: u32, from: u32) -> bool {
         let cpu = (from + distance).checked_rem(CPU_COUNT.load()).unwrap_or(0);
         let Some(state) = CPUS.get_ptr(cpu) else { return false };
         // SAFETY: the row is in the map.
-        let (current, slot) = unsafe { ((*state).pid, (*state).slot as u32) };
-        if current != 0 && is_lent(slot) {
+        if unsafe { (*state).member }.is(SchedClass::Lent) {
             // If the buffer is full, the agent has other threads to move.
             return MOVES.output(&Move { pid, cpu }, 0).is_ok();
         }
     }
     false
-}
-
-#[inline(always)]
-pub(crate) fn is_guaranteed(slot: u32) -> bool {
-    let parent = GUARANTEED_PARENT.load();
-    parent != 0 && class(slot) == parent
-}
-
-#[inline(always)]
-pub(crate) fn is_lent(slot: u32) -> bool {
-    let parent = REVOCABLE_PARENT.load();
-    parent != 0 && class(slot) == parent
-}
-
-#[inline(always)]
-fn class(slot: u32) -> u64 {
-    // SAFETY: the row is in the map.
-    SCHED_IDS.get_ptr(slot).map_or(0, |identity| unsafe { (*identity).class })
 }

@@ -11,6 +11,7 @@
 //! the ancestors of `<parent>`, as the kernel requires.
 
 mod cache_limit;
+mod ceiling;
 mod container;
 mod control_file;
 mod cpu;
@@ -37,6 +38,7 @@ mod relocate;
 mod remove;
 mod slice;
 mod startup;
+mod swap;
 mod systemd;
 mod tree;
 mod units;
@@ -48,12 +50,13 @@ pub use error::CgroupError;
 pub use group::{Group, GroupDir};
 pub use hierarchy::{Controller, Hierarchy, Mode};
 pub use io::IoLimit;
-pub(crate) use io_class::{enter_idle_io_class, in_idle_io_class};
+pub(crate) use io_class::{enter_idle_io_class, enter_lowest_priority, in_idle_io_class};
 pub(crate) use memory::MemoryPeak;
 pub use naming::{DEFAULT_PARENT, uses_slices};
 pub use owner::{Owner, OwnerError, Ownership};
 pub use slice::{Demotion, Slice};
 pub use startup::set_up;
+pub use swap::SwapPolicy;
 pub use systemd::ping_systemd;
 pub use tree::Tree;
 pub use units::SliceUnit;

@@ -11,6 +11,7 @@ pub use joined::JoinSettings;
 pub use lent_work::IsolationMode;
 
 use crate::{
+    cgroup::SwapPolicy,
     measure::probe::DEFAULT_SLOTS,
     runtime::{
         containers::{Layout, docker},
@@ -143,7 +144,7 @@ pub struct Config {
     pub file_reader: FileReader,
     /// Whether eBPF is used: `"on"` or `"off"`.
     pub ebpf: Switch,
-    /// Maximum number of cgroups that eBPF measures.
+    /// Maximum number of tasks and owners that eBPF measures. Owners get up to half, the busy ones first.
     pub ebpf_slots: u32,
     /// `"off"`: the agent never reclaims lent resources. For benchmarks only.
     pub reclaim: Switch,
@@ -170,6 +171,12 @@ pub struct Config {
     /// Free disk space below which the largest lent tasks are preempted, in MiB; 0: none. Default: 5 % of a
     /// file system, at most 5 GiB.
     pub lent_disk_floor_mib: Option<u64>,
+    /// The most CPUs that all lent tasks together may use, such as `0.4` on a machine with CPU credits. Default: all.
+    pub lent_max_cpus: Option<f64>,
+    /// The most swap that all lent tasks together may use, in MiB.
+    pub lent_swap_mib: u32,
+    /// The most swap that a task may use, in percent of its memory limit.
+    pub task_swap_percent: u32,
     /// Whether lent tasks from other machines are isolated from the node; `"auto"` means on lend-only nodes.
     pub isolation: IsolationMode,
     /// What isolated tasks don't see, besides homes and `/run`.
@@ -247,6 +254,9 @@ impl Default for Config {
             pids_limit: 32_768,
             lent_pids_limit: None,
             lent_disk_floor_mib: None,
+            lent_max_cpus: None,
+            lent_swap_mib: 0,
+            task_swap_percent: SwapPolicy::default().task_percent,
             isolation: IsolationMode::Auto,
             hidden_paths: Vec::new(),
             writable_paths: Vec::new(),
@@ -467,7 +477,20 @@ impl Config {
         names::check_attributes(&self.attributes).map_err(wrong("attributes"))
     }
 
+    pub(crate) fn swap(&self) -> SwapPolicy {
+        SwapPolicy {
+            task_percent: self.task_swap_percent,
+            lent_bytes: u64::from(self.lent_swap_mib) << 20,
+        }
+    }
+
     fn validate_lent_work(&self) -> Result<(), ConfigError> {
+        if let Some(cpus) = self.lent_max_cpus.filter(|cpus| !(0.01..=1e4).contains(cpus)) {
+            let reason = format!(
+                "{cpus} is not between 0.01 and 10000; `headroom lending off` stops lending"
+            );
+            return Err(ConfigError::Value { key: "lent_max_cpus", reason });
+        }
         if self.lent_pids_limit == Some(0) {
             let reason = "0 lets no lent task start; `headroom lending off` stops lending".into();
             return Err(ConfigError::Value { key: "lent_pids_limit", reason });

@@ -7,6 +7,7 @@ pub mod command;
 pub mod init;
 pub mod lending_switch;
 pub(crate) mod shutdown;
+pub mod status;
 
 use crate::{
     cgroup::{self, Class, Controller, Mode, Owner, OwnerError, Tree},
@@ -147,6 +148,7 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> Result<(), D
     let containerizer = Containerizer::new(config.layout(), exe, tree.clone())?
         .with_docker(docker_settings(&config))
         .with_fetch(config.fetch())
+        .with_swap(config.swap())
         .with_network_filter(network_filter.clone().ok().flatten())
         .with_rotation(config.rotation());
     let launcher = containerizer.clone();
@@ -214,6 +216,9 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> Result<(), D
     let janitor = SandboxCollector::new(&config);
     start_thread("headroom-sandboxes", move || janitor.run())?;
     start_downloads(&config)?;
+    if let Err(error) = status::serve(&config.state_dir, report.clone()) {
+        warn!("`headroom doctor` cannot ask this agent: {error}");
+    }
     let (registration, registered) = watch::channel(Registration::default());
     let former = LegacyOutputs::find(config.layout(), config.rotation());
     if !former.is_empty() {
@@ -318,6 +323,7 @@ fn load_probe(config: &Config, tree: Option<&Tree>) -> Probe {
         layout,
         sched: on,
         block: on,
+        page_reads: config.reclaim == Switch::On && crate::sys::memory::has_multi_generation_lru(),
         interrupt: config.reclaim == Switch::On,
     });
     if let Some((io, tree)) = probe.io_mut().zip(tree) {

@@ -2,25 +2,35 @@
 //! [`headroom_agent_core::guard`] decides. It writes only to the cgroups of lent work.
 
 mod cache;
+mod ceilings;
 mod cores;
+mod coverage;
 mod disk;
+mod dying_cgroups;
+mod gap;
+pub(crate) mod kernel_tables;
 mod network;
 mod report;
+mod state_file;
 
 use crate::{
-    cgroup::Tree,
+    cgroup::{Group, Slice, Tree},
     config::{Config, Switch},
-    measure::probe::Probe,
+    measure::probe::{AccountId, Probe},
     sys::clock::now,
 };
 use cache::CacheGuard;
+use ceilings::Ceilings;
 use cores::CoreGuard;
 use disk::DiskLimits;
+use dying_cgroups::DyingCgroups;
 use headroom_agent_core::guard::{ActiveLimit, Protection};
 use headroom_allocator_core::time::Time;
 use headroom_proto::v1 as wire;
 use network::NetworkGuard;
 use report::Counts;
+use state_file::{Learned, StateFile};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// The controllers of all resources. It runs on the meter's thread.
 pub struct Guard {
@@ -30,55 +40,104 @@ pub struct Guard {
     pub(crate) cores: CoreGuard,
     disks: DiskLimits,
     network: Option<NetworkGuard>,
+    parents: Vec<Slice>,
+    ceilings: Ceilings,
+    dying_cgroups: DyingCgroups,
+    state_file: StateFile,
     counts: Counts,
 }
 
 impl Guard {
-    /// Clears the limits that an earlier agent left.
+    /// Takes over what an earlier agent has learned. Its limits hold until this one has decided about them.
     #[must_use]
     pub fn new(config: &Config, tree: Option<&Tree>, probe: &mut Probe) -> Self {
         let protection = match config.reclaim {
             Switch::On => config.protection,
             Switch::Off => Protection::CpuOnly,
         };
+        let parents: Vec<_> =
+            tree.into_iter().flat_map(Tree::with_predecessors).map(Tree::revocable).collect();
+        let state_file = StateFile::load(&config.state_dir);
+        tree.into_iter().flat_map(Tree::with_predecessors).for_each(disk::thaw_all);
         Self {
             protection,
-            cache: CacheGuard::new(tree, protection),
+            cache: CacheGuard::new(parents.clone(), protection, state_file.saved.cache),
             cores: CoreGuard::new(tree, protection),
-            disks: DiskLimits::new(protection, tree),
+            disks: DiskLimits::new(
+                protection,
+                parents.clone(),
+                probe.io().is_some(),
+                &state_file.saved.disks,
+            ),
             network: NetworkGuard::start(probe, tree, protection),
+            ceilings: Ceilings::new(config, parents.clone()),
+            parents,
+            dying_cgroups: DyingCgroups::default(),
+            state_file,
             counts: Counts::default(),
         }
     }
 
     /// A lent task is about to start.
-    pub fn notice_lent_task(&mut self, now: Time) {
-        self.disks.notice_task(now);
+    pub fn add_lent_task(&mut self, handle: u64, group: &Group, account: Option<AccountId>) {
+        self.disks.add_task(now(), handle, group, account);
     }
 
-    /// Runs the disk guard. Called in each step, and at [`Self::next_wake`].
-    pub fn poll_disks(&mut self, now: Time, probe: &Probe, has_lent_tasks: bool) {
-        self.disks.poll(now, probe.io(), has_lent_tasks);
+    /// It has exited, or was promoted.
+    pub fn remove_lent_task(&mut self, handle: u64) {
+        self.disks.remove_task(handle);
+        self.dying_cgroups.note_exit(now());
+    }
+
+    /// Runs the disk guard, at [`Self::next_wake`].
+    pub fn poll_disks(&mut self, now: Time, probe: &Probe) {
+        self.disks.poll(now, probe.io());
+    }
+
+    /// Does what is due once a step.
+    pub fn step(&mut self, now: Time, probe: &Probe, has_lent_tasks: bool) {
+        self.poll_disks(now, probe);
+        self.network.iter_mut().for_each(NetworkGuard::step);
+        self.cache.sample_rereads(now, probe);
+        self.ceilings.apply();
+        self.dying_cgroups.step(now, &self.parents, has_lent_tasks);
+        self.state_file.save_if_due(now, self.learned(now));
+    }
+
+    fn learned(&self, now: Time) -> Learned {
+        Learned { disks: self.disks.save(now), cache: self.cache.save(now) }
+    }
+
+    /// The setting `lent_max_cpus`.
+    #[must_use]
+    pub const fn max_lent_cpus(&self) -> Option<f64> {
+        self.ceilings.cpus
+    }
+
+    /// Whether the kernel refuses a limit for which there is no substitute.
+    #[must_use]
+    pub fn is_lending_unsafe(&self) -> bool {
+        self.ceilings.cpu_gap.get().is_some() || self.cache.is_refused()
     }
 
     /// The limits that hold now, and how often the guard has acted. Called once a step.
     pub fn report(&mut self, now: Time, probe: &Probe) -> wire::Guard {
-        self.network.iter_mut().for_each(NetworkGuard::step);
         let limits = self.limits();
         self.counts.observe(&limits);
-        let harms = self.disks.harms(now, probe.io()).chain(self.cores.harms(now));
+        let harms = self.disks.harms(now).chain(self.cores.harms(now));
         let harms = report::harms(harms.chain(self.cache.harm()).collect());
-        wire::Guard { harms, ..report::guard(self.protection, &limits, &self.counts, now) }
+        wire::Guard {
+            harms,
+            coverage: self.coverage(probe),
+            ..report::guard(self.protection, &limits, &self.counts, now)
+        }
     }
 
-    /// When a controller needs [`Self::wake`] before the next step.
+    /// When a controller needs [`Self::poll_disks`] before the next step.
     #[must_use]
     pub fn next_wake(&self) -> Option<Time> {
         self.disks.next_wake()
     }
-
-    /// Runs the controllers that are due between two steps.
-    pub fn wake(&mut self, _now: Time) {}
 
     /// Called before lent tasks are frozen or killed: a task with throttled I/O does neither until that
     /// I/O is done. It must not wait for a disk.
@@ -86,12 +145,10 @@ impl Guard {
         self.disks.lift(now());
     }
 
-    /// Clears all limits for good, before the agent stops.
-    pub fn stop(&mut self) {
-        self.cache.stop();
-        self.cores.stop();
+    /// Before the agent stops. The kernel keeps all limits, but no task stays frozen.
+    pub async fn stop(&mut self) {
         self.disks.stop();
-        self.network = None;
+        self.state_file.save(self.learned(now())).await;
     }
 
     fn limits(&self) -> Vec<ActiveLimit> {
@@ -99,4 +156,8 @@ impl Guard {
         let others = self.cache.limit().into_iter().chain(self.cores.limit());
         self.disks.limits().cloned().chain(others).chain(network).collect()
     }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -12,7 +12,7 @@ mod event_loop;
 mod forecast;
 mod memory_low;
 mod metered;
-mod nested;
+
 mod observation;
 pub mod owners;
 mod page_cache;
@@ -26,7 +26,7 @@ mod step;
 pub use metered::Metered;
 
 use crate::{
-    cgroup::{Class, Group, Tree},
+    cgroup::{Class, Tree},
     config::{Config, FileReader, Switch},
     guard::Guard,
     measure::{
@@ -49,7 +49,7 @@ use headroom_allocator_core::{
 use headroom_proto::v1 as wire;
 use memory_low::MemoryLow;
 use metered::TaskMeter;
-use nested::Nested;
+
 use observation::Observation;
 use preemption::LentKiller;
 use pressure::ClassUsage;
@@ -197,11 +197,12 @@ impl Meter {
         let files = match task.cgroup.as_ref() {
             Some(cgroup) => {
                 meters.find(cgroup, &mut self.probe);
-                meters.nested = task.nests.then(|| Nested::new(Group::clone(cgroup)));
+
                 if task.class == Class::Guaranteed {
                     meters.memory_low = MemoryLow::of(cgroup);
                 } else {
                     self.killer.add(task.handle, cgroup);
+                    self.guard.add_lent_task(task.handle, cgroup, meters.account);
                 }
                 TaskFiles::open(&mut self.reader, cgroup)
             }
@@ -243,6 +244,9 @@ impl Meter {
             let mut task = self.meters.swap_remove(at);
             self.files.swap_remove(at).close(&mut self.reader);
             task.close(&mut self.probe);
+            if task.class == Class::Revocable {
+                self.guard.remove_lent_task(handle);
+            }
         }
     }
 }

@@ -1,10 +1,12 @@
 //! System calls and kernel interfaces that `nix` lacks. Nothing here knows about tasks.
 
+pub mod block;
 pub(crate) mod bpf;
 pub(crate) mod clock;
 pub mod cpu_list;
 pub mod descriptors;
 pub(crate) mod inherited;
+pub(crate) mod memory;
 pub(crate) mod mount_api;
 pub mod parse;
 pub(crate) mod pidfd;

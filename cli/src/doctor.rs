@@ -7,6 +7,7 @@ mod free_cores;
 mod isolation;
 mod network;
 mod page_cache;
+mod running_agent;
 
 use std::fs;
 use std::net::{Ipv4Addr, TcpListener};
@@ -42,7 +43,7 @@ const LIBRARIES: [&str; 4] =
 /// Check this machine for what Headroom needs, and show how to fix what is missing
 #[derive(Debug, Args)]
 #[command(after_help = "\
-It checks only this machine, and changes nothing. `headroom why NODE` asks a running agent.
+It checks only this machine, and changes nothing. If an agent runs here, it shows which owners that protects on each resource, and what has failed. `headroom why NODE` shows the same from any machine.
 
 Exit code 1 if tasks can't run here, 0 otherwise.")]
 pub(crate) struct DoctorArgs {
@@ -52,6 +53,9 @@ pub(crate) struct DoctorArgs {
     /// The agent's settings file [default: /etc/headroom/agent.toml, if it exists]
     #[arg(long, env = "HEADROOM_AGENT_CONFIG", value_name = "FILE")]
     agent_config: Option<PathBuf>,
+    /// The agent's state directory [default: the agent's setting `state_dir`]
+    #[arg(long, env = "HEADROOM_AGENT_STATE_DIR", value_name = "DIR")]
+    state_dir: Option<PathBuf>,
 }
 
 /// One thing that Headroom uses.
@@ -70,6 +74,9 @@ struct Finding {
 struct Report<'a> {
     can_run_tasks: bool,
     can_lend: bool,
+    agent_runs: bool,
+    /// Why that agent lends nothing now.
+    lending_reason: Option<String>,
     findings: &'a [Finding],
 }
 
@@ -111,7 +118,7 @@ pub(crate) async fn doctor(args: &DoctorArgs, output: Output) -> Result<u8, Fail
         callers(),
         docker(&config.docker_socket, has_slices).await,
     ];
-    let findings: Vec<_> = findings
+    let mut findings: Vec<_> = findings
         .into_iter()
         .chain(network::check(&release(), &config))
         .chain(has_slices.then(systemd))
@@ -122,7 +129,14 @@ pub(crate) async fn doctor(args: &DoctorArgs, output: Output) -> Result<u8, Fail
     let can_run_tasks = findings.iter().all(|it| it.is_there() || !it.is_needed);
     // The first three.
     let can_lend = findings.iter().take(3).all(Finding::is_there);
-    let report = Report { can_run_tasks, can_lend, findings: &findings };
+    let agent = running_agent::check(&config.state_dir, &mut findings);
+    let report = Report {
+        can_run_tasks,
+        can_lend: can_lend || agent.as_ref().is_some_and(|agent| agent.lending),
+        agent_runs: agent.is_some(),
+        lending_reason: agent.filter(|agent| !agent.lending).map(|agent| agent.lending_reason),
+        findings: &findings,
+    };
     output.either(&report, || page(&report, output))?;
     Ok(if can_run_tasks { exit::OK } else { exit::FAILURE })
 }
@@ -130,15 +144,25 @@ pub(crate) async fn doctor(args: &DoctorArgs, output: Output) -> Result<u8, Fail
 fn page(report: &Report<'_>, output: Output) -> String {
     let mut lines = Vec::new();
     for Finding { what, found, cost, fix, .. } in report.findings {
-        let (word, tone) =
-            if cost.is_empty() { ("ok", Tone::Good) } else { ("lacks", Tone::Attention) };
+        let is_unconfirmed =
+            !report.agent_runs && running_agent::GUARDS.iter().any(|it| it.0 == *what);
+        let (word, tone) = if cost.is_empty() {
+            (if is_unconfirmed { "ready" } else { "ok" }, Tone::Good)
+        } else {
+            ("lacks", Tone::Attention)
+        };
         lines.push(format!("{} {what}: {found}", output.paint(format!("{word:6}"), tone)));
         if !cost.is_empty() {
             lines.push(format!("         costs: {cost}"));
             lines.push(format!("         fix:   {fix}"));
         }
     }
+    let of_agent = match &report.lending_reason {
+        Some(reason) => format!("An agent runs here, and lends nothing now: {reason}."),
+        None => "An agent runs here, and can lend what is idle.".to_owned(),
+    };
     let verdict = match (report.can_run_tasks, report.can_lend) {
+        (true, _) if report.agent_runs => &of_agent,
         (false, _) => "No task can run here yet.",
         (true, false) => "Tasks can run here. A cluster that you start now lends nothing.",
         (true, true) => "Tasks can run here, and what they leave idle can be lent.",
@@ -219,6 +243,7 @@ fn there(what: &'static str, path: &str, cost: &'static str, fix: &'static str) 
 fn settings(args: &DoctorArgs) -> (Config, Option<Finding>) {
     let flags = Flags {
         config: args.agent_config.clone(),
+        state_dir: args.state_dir.clone(),
         cgroup_parent: std::env::var("HEADROOM_CGROUP_PARENT").ok(),
         ..Flags::default()
     };
@@ -308,7 +333,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let (file, socket) = (dir.path().join("agent.toml"), dir.path().join("docker.sock"));
         fs::write(&file, format!("docker_socket = {socket:?}")).unwrap();
-        let mut args = DoctorArgs { docker_socket: None, agent_config: Some(file.clone()) };
+        let mut args =
+            DoctorArgs { state_dir: None, docker_socket: None, agent_config: Some(file.clone()) };
         assert_eq!(settings(&args).0.docker_socket, socket);
         // A socket on which nobody listens any more.
         drop(std::os::unix::net::UnixListener::bind(&socket).unwrap());
@@ -324,7 +350,13 @@ mod tests {
     #[test]
     fn each_absence_has_its_cost_and_its_command() {
         let findings = [root(false), kernel("4.9.0"), idle_class("5.4"), root(true)];
-        let report = Report { can_run_tasks: false, can_lend: false, findings: &findings };
+        let report = Report {
+            agent_runs: false,
+            lending_reason: None,
+            can_run_tasks: false,
+            can_lend: false,
+            findings: &findings,
+        };
         let output = Output { json: false, color: false, color_errors: false };
         let page = page(&report, output);
         assert!(page.contains("sudo headroom up") && page.contains("no task can start"), "{page}");

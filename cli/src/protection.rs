@@ -1,6 +1,6 @@
 //! A node's protection and the active limits of its guard, in words and as JSON.
 
-use headroom_proto::v1::{Guard, GuardLimit, GuardResource};
+use headroom_proto::v1::{Guard, GuardCoverage, GuardLimit, GuardResource};
 use serde::Serialize;
 
 use crate::{amount, duration};
@@ -10,6 +10,47 @@ pub(crate) struct ProtectionRecord {
     /// The agent's setting. Null: it has no guard, or is not connected.
     protection: Option<String>,
     guard_limits: Vec<LimitRecord>,
+    guard_coverage: Vec<CoverageRecord>,
+}
+
+#[derive(Debug, Serialize)]
+struct CoverageRecord {
+    resource: &'static str,
+    /// Null: all owners are watched together.
+    owner_count: Option<u32>,
+    owners: Vec<String>,
+    uncovered_owners: Vec<String>,
+    gaps: Vec<String>,
+}
+
+impl From<&GuardCoverage> for CoverageRecord {
+    fn from(coverage: &GuardCoverage) -> Self {
+        let GuardCoverage { owner_count, owners, uncovered_owners, gaps, .. } = coverage.clone();
+        Self { resource: coverage.resource().word(), owner_count, owners, uncovered_owners, gaps }
+    }
+}
+
+/// Whom the guard protects on a resource, and what has failed: `covers 2 busy owners (db, web)`.
+pub(crate) fn coverage(coverage: &GuardCoverage) -> String {
+    let GuardCoverage { owner_count, owners, uncovered_owners, gaps, .. } = coverage;
+    let covered = match *owner_count {
+        None | Some(0) if !gaps.is_empty() || !uncovered_owners.is_empty() => None,
+        None => Some("covers all owners".to_owned()),
+        Some(0) => Some("no owner is busy".to_owned()),
+        Some(count) => {
+            let more = if owners.len() < count as usize { ", ..." } else { "" };
+            let names = if owners.is_empty() {
+                String::new()
+            } else {
+                format!(" ({}{more})", owners.join(", "))
+            };
+            Some(format!("covers {count} busy owner{}{names}", if count == 1 { "" } else { "s" }))
+        }
+    };
+    let advice = if gaps.is_empty() { " (raise ebpf_slots)" } else { "" };
+    let uncovered = (!uncovered_owners.is_empty())
+        .then(|| format!("does not cover {}{advice}", uncovered_owners.join(", ")));
+    covered.into_iter().chain(uncovered).chain(gaps.iter().cloned()).collect::<Vec<_>>().join("; ")
 }
 
 /// Amounts are for all lent tasks together. Null: that is not limited.
@@ -46,6 +87,11 @@ impl From<Option<&Guard>> for ProtectionRecord {
         Self {
             protection: guard.map(|guard| guard.protection.clone()),
             guard_limits: guard.iter().flat_map(|guard| &guard.limits).map(record).collect(),
+            guard_coverage: guard
+                .iter()
+                .flat_map(|guard| &guard.coverage)
+                .map(Into::into)
+                .collect(),
         }
     }
 }

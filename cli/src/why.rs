@@ -186,6 +186,13 @@ fn lines(Node { agent, is_subject }: &Node) -> Vec<String> {
     let mut lines = Vec::from_iter(protection);
     if *is_subject {
         lines.extend(lending::notes(agent));
+        lines.extend(agent.guard.iter().flat_map(|guard| &guard.coverage).map(|it| {
+            format!(
+                "{} guard: {}",
+                it.resource().word().replace('_', " "),
+                crate::protection::coverage(it)
+            )
+        }));
         lines.extend(
             agent.absences.iter().map(|it| format!("it lacks {}: {}", it.signal, it.reason)),
         );

@@ -12,12 +12,17 @@ use std::{
 };
 
 use super::{CgroupError, Controller, Group};
-use crate::sys::parse::{memory_stat, number};
+use crate::sys::{
+    parse::{memory_stat, number},
+    xattr,
+};
 
 const MIB: u64 = 1 << 20;
 /// The agent's limits exceed a whole MiB by this much, so that the next agent can tell them from one that the
 /// operator has set. It is a multiple of every page size.
 const SIGNATURE_BYTES: u64 = 320 << 10;
+/// The operator's limit, while the file holds the agent's.
+const CEILING: &std::ffi::CStr = c"trusted.headroom.memory";
 /// v1 drops this much at a time. Far more cache is left meanwhile, so no task runs out of memory.
 const TRIM_STEP_BYTES: u64 = 16 * MIB;
 /// The guard's next check goes on after so many steps.
@@ -110,6 +115,9 @@ impl CacheLimit {
 
     /// Sets the limit. Below the usage, it returns when the kernel has reclaimed the difference.
     pub fn set(&self, value: LimitValue) -> io::Result<()> {
+        if let (LimitValue::Own(_), LimitValue::Foreign(bytes)) = (value, self.value()?) {
+            xattr::set(&self.dir, CEILING, &bytes.to_string())?;
+        }
         let text = match value {
             LimitValue::Own(bytes) => (bytes / MIB * MIB + SIGNATURE_BYTES).to_string(),
             LimitValue::Foreign(u64::MAX) => if self.is_v2 { "max" } else { "-1" }.to_owned(),
@@ -120,17 +128,26 @@ impl CacheLimit {
         File::options().write(true).open(path)?.write_all(text.as_bytes())
     }
 
-    /// Removes the limit if an agent has set it. `ceiling_bytes` takes its place.
-    pub fn clear(&self, ceiling_bytes: u64) -> io::Result<()> {
+    /// The operator's limit, given the present value. `u64::MAX`: there is none.
+    pub fn ceiling_bytes(&self, value: LimitValue) -> u64 {
+        let noted = || xattr::read(&self.dir, CEILING).ok()?.parse().ok();
+        match value {
+            LimitValue::Own(_) => noted().unwrap_or(u64::MAX),
+            LimitValue::Foreign(bytes) => bytes,
+        }
+    }
+
+    /// Restores the operator's limit.
+    pub fn clear(&self) -> io::Result<()> {
         match self.value()? {
-            LimitValue::Own(_) => self.set(LimitValue::Foreign(ceiling_bytes)),
+            own @ LimitValue::Own(_) => self.set(LimitValue::Foreign(self.ceiling_bytes(own))),
             LimitValue::Foreign(_) => Ok(()),
         }
     }
 
     /// Drops page cache until `cache_bytes` are left, and leaves the limit as it was.
     pub fn trim(&self, cache_bytes: u64) -> io::Result<()> {
-        self.clear(u64::MAX)?;
+        self.clear()?;
         for _ in 0..MAX_TRIM_STEPS {
             let (usage, before) = (self.usage()?, self.value()?);
             let excess = usage.cache_bytes.saturating_sub(cache_bytes).min(TRIM_STEP_BYTES);

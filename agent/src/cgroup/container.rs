@@ -31,7 +31,13 @@ impl ContainerCgroup {
 
     /// A ceiling in CPUs, or none.
     pub fn set_cpu_limit(&self, cpus: Option<f64>) -> Result<(), CgroupError> {
-        self.group.set_bandwidth(cpus.map(|cpus| Bandwidth::new(cpus, CPU_PERIOD_US)))
+        match self.group.set_bandwidth(cpus.map(|cpus| Bandwidth::new(cpus, CPU_PERIOD_US))) {
+            // Cgroup v1 refuses a quota above that of the lent parent, which then holds for the task anyway.
+            Err(error) if self.class == Class::Revocable && error.errno() == Some(libc::EINVAL) => {
+                self.group.set_bandwidth(None)
+            }
+            result => result,
+        }
     }
 
     /// Kills all its processes; an error names the survivors.

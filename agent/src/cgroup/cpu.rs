@@ -2,7 +2,7 @@
 
 use cgroups_rs::fs::cpu::CpuController;
 
-use super::{CgroupError, Controller, Group, GroupDir, Hierarchy, Tree, control_file};
+use super::{CgroupError, Controller, Group, GroupDir, Hierarchy, Tree, ceiling, control_file};
 
 /// Both defaults stand for one CPU: the kernel maps weight 100 to 1024 shares (sched.h).
 const SHARES_PER_CPU: f64 = 1024.0;
@@ -77,12 +77,34 @@ impl Group {
         Ok(())
     }
 
+    /// Sets or removes the agent's quota of a parent, below the operator's.
+    pub fn cap_cpus(&self, cpus: Option<f64>) -> Result<(), CgroupError> {
+        let dir = self.need(Controller::Cpu)?;
+        let file = dir.path.join(if dir.v2 { "cpu.max" } else { QUOTA_V1 });
+        let text = control_file::read(&file)?;
+        let (quota, period_us) = match text.trim().split_once(' ') {
+            Some((quota, period)) => (quota, period.parse().unwrap_or(PERIOD_MAX_US)),
+            None => (text.trim(), control_file::read_u64(&dir.path.join(PERIOD_V1))?),
+        };
+        let quota_us = cpus.map(|cpus| (cpus * period_us as f64).max(QUOTA_MIN_US) as u64);
+        let tighten = |ceiling: &str| ceiling::lower(ceiling, quota_us);
+        ceiling::apply(&dir.path, "quota", quota, tighten, |value| {
+            control_file::write(&file, value)
+        })
+    }
+
     /// Puts the group into the idle class: it runs only when its siblings do not (Linux 5.15).
     pub(super) fn set_cpu_idle(&self, idle: bool) -> Result<(), CgroupError> {
         let dir = self.need(Controller::Cpu)?;
         control_file::write(&dir.path.join("cpu.idle"), if idle { "1" } else { "0" })?;
         self.record(|limits| limits.is_idle = idle);
         Ok(())
+    }
+
+    /// The file with its CPU time.
+    pub fn cpu_usage_file(&self) -> Option<std::path::PathBuf> {
+        let dir = self.dir(Controller::Cpuacct)?;
+        Some(dir.path.join(if dir.v2 { "cpu.stat" } else { "cpuacct.usage" }))
     }
 
     /// The run time used since the group was made.

@@ -9,23 +9,21 @@
 //!   each container that is still lent is narrowed, and not their parent.
 
 use std::collections::BTreeSet;
-use std::ffi::CStr;
+
 use std::fs;
-use std::io::ErrorKind;
+
 use std::path::{Path, PathBuf};
 
 use nix::sys::utsname::uname;
 
-use super::creation::enable;
 use super::group::{children, make_dir, read_procs, subtree};
 use super::{CgroupError, Controller, Hierarchy, Tree, control_file};
+use super::{ceiling, creation::enable};
 use crate::sys::cpu_list::{self, Cpus};
-use crate::sys::xattr;
 
 const CPUS: &str = "cpuset.cpus";
 const MEMS: &str = "cpuset.mems";
-/// What the lent parent had before its limit: an operator may have set `AllowedCPUs=`.
-const FORMER_CPUS: &CStr = c"trusted.headroom.cpus";
+
 /// Before this release, to enable the controller resets the CPU affinity of every process of the machine
 /// (cpuset_attach, kernel/cgroup/cpuset.c).
 const HARMLESS_TO_ENABLE: (u32, u32) = (6, 2);
@@ -41,6 +39,12 @@ impl Hierarchy {
     #[must_use]
     pub fn why_no_cpusets(&self) -> Option<&'static str> {
         self.cpusets().err()
+    }
+
+    /// The mount point of the hierarchy that has the owners' cpusets.
+    #[must_use]
+    pub fn cpuset_root(&self) -> Option<&Path> {
+        self.cpusets().ok().map(|(Mount::V1(mount) | Mount::V2(mount))| mount)
     }
 
     fn cpusets(&self) -> Result<Mount<'_>, &'static str> {
@@ -78,7 +82,7 @@ impl Tree {
             Ok(Mount::V2(mount)) => {
                 let above: Vec<_> = Path::new(lent.name()).ancestors().skip(1).collect();
                 above.iter().rev().try_for_each(|dir| enable(&mount.join(dir), "cpuset"))?;
-                narrow_v2(&mount.join(lent.name()), cpus)
+                narrow_v2(&mount.join(lent.name()), Some(cpus))
             }
             Err(reason) => Err(CgroupError::NoController {
                 controller: "cpuset",
@@ -92,7 +96,7 @@ impl Tree {
     pub fn release_lent_cpus(&self, all: &Cpus) -> Result<(), CgroupError> {
         match self.hierarchy.cpusets() {
             Ok(Mount::V1(mount)) => self.set_containers_v1(mount, None, all),
-            Ok(Mount::V2(mount)) => restore_v2(&mount.join(self.revocable().name())),
+            Ok(Mount::V2(mount)) => narrow_v2(&mount.join(self.revocable().name()), None),
             Err(_) => Ok(()),
         }
     }
@@ -126,34 +130,29 @@ impl Tree {
     }
 }
 
-fn narrow_v2(dir: &Path, cpus: &Cpus) -> Result<(), CgroupError> {
-    let noted = match xattr::create(dir, FORMER_CPUS, &control_file::read(&dir.join(CPUS))?) {
-        Err(error) if error.kind() != ErrorKind::AlreadyExists => Err(error),
-        _ => xattr::read(dir, FORMER_CPUS),
+/// Stays within an `AllowedCPUs=` of the operator. `None` restores that.
+fn narrow_v2(dir: &Path, cpus: Option<&Cpus>) -> Result<(), CgroupError> {
+    let file = dir.join(CPUS);
+    // systemd may have switched the controller off.
+    if cpus.is_none() && !file.exists() {
+        return Ok(());
+    }
+    let tighten = |ceiling: &str| match (cpu_list::parse(ceiling).unwrap_or_default(), cpus) {
+        // An empty list stands for the parent's CPUs.
+        (allowed, Some(cpus)) if allowed.is_empty() => cpu_list::format(cpus),
+        (allowed, Some(cpus)) if !allowed.is_disjoint(cpus) => cpu_list::format(&(&allowed & cpus)),
+        _ => ceiling.to_owned(),
     };
-    let former = noted.map_err(|error| CgroupError::file(dir, "note the CPUs of", error))?;
-    // An empty list stands for the parent's CPUs.
-    let Some(former) = cpu_list::parse(&former).filter(|former| !former.is_empty()) else {
-        return set(dir, cpus);
-    };
-    set(dir, &if former.is_disjoint(cpus) { former } else { &former & cpus })
-}
-
-fn restore_v2(dir: &Path) -> Result<(), CgroupError> {
-    let Ok(former) = xattr::read(dir, FORMER_CPUS) else { return Ok(()) };
-    // The file is gone if systemd has switched the controller off.
-    if dir.join(CPUS).exists() {
-        match set(dir, &cpu_list::parse(&former).unwrap_or_default()) {
+    ceiling::apply(dir, "cpus", &cpu_list::format(&get(dir)?), tighten, |list| {
+        match control_file::write(&file, &format!("{list}\n")) {
             // The list of a cgroup with processes may not become empty (validate_change).
             Err(error) if error.errno() == Some(libc::ENOSPC) => {
-                let of_parent = control_file::read(&dir.with_file_name("cpuset.cpus.effective"))?;
-                control_file::write(&dir.join(CPUS), &of_parent)?;
+                let all = control_file::read(&Path::new(cpu_list::TOPOLOGY).join("possible"))?;
+                control_file::write(&file, &all)
             }
-            result => result?,
+            result => result,
         }
-    }
-    xattr::remove(dir, FORMER_CPUS)
-        .map_err(|error| CgroupError::file(dir, "forget the CPUs of", error))
+    })
 }
 
 /// A new cpuset of v1 has neither CPUs nor memory, and takes no process.

@@ -7,7 +7,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use super::hierarchy::Place;
-use super::naming::is_anchor;
+
 use super::systemd::Systemd;
 use super::{CgroupError, Controller, Hierarchy, control_file};
 
@@ -101,14 +101,6 @@ impl Group {
     /// Directories in hierarchies that only Docker uses. They need not exist.
     pub(super) fn other_dirs(&self) -> &[PathBuf] {
         &self.others
-    }
-
-    /// The inodes of all descendants in the hierarchy of `controller`.
-    pub fn inodes_below(&self, controller: Controller) -> Vec<u64> {
-        let Some(dir) = self.dir(controller) else { return Vec::new() };
-        let below = subtree(&dir.path).unwrap_or_default();
-        let inode = |path: &PathBuf| fs::metadata(path).ok().map(|meta| meta.ino());
-        below.iter().skip(1).filter(|path| !is_anchor(path)).filter_map(inode).collect()
     }
 
     /// Its directory and those of its descendants in the hierarchy of `controller`.

@@ -1,6 +1,7 @@
 //! The idle I/O class (ioprio_set(2)). mq-deadline and BFQ serve it after all other requests.
 //!
-//! The class belongs to a thread, and children inherit it.
+//! Lent threads also have the highest nice value, so that monitoring shows their CPU time as `nice`. Both belong to
+//! a thread, and children inherit them.
 
 use std::fs;
 
@@ -12,6 +13,7 @@ const CLASS_SHIFT: u32 = 13;
 const IDLE: libc::c_long = 3 << CLASS_SHIFT;
 /// The priority follows from the nice value.
 const DEFAULT: libc::c_long = 0;
+const LENT_NICE: i32 = 19;
 const THIS_THREAD: i32 = 0;
 /// A thread that is forked during a pass may have the old class, so passes repeat until none changes anything.
 const MAX_PASSES: usize = 8;
@@ -19,6 +21,12 @@ const MAX_PASSES: usize = 8;
 /// Puts the calling thread and its future children into the idle class. Every user may do that.
 pub(crate) fn enter_idle_io_class() {
     set(THIS_THREAD, IDLE);
+}
+
+/// For the first thread of a lent task.
+pub(crate) fn enter_lowest_priority() {
+    enter_idle_io_class();
+    set_nice(THIS_THREAD, LENT_NICE);
 }
 
 /// Runs `work` in the idle class.
@@ -36,7 +44,12 @@ impl Group {
         let change = |thread: &i32| {
             let is_idle =
                 get(*thread).map(|priority| priority >> CLASS_SHIFT == IDLE >> CLASS_SHIFT);
-            is_idle == Some(!idle) && set(*thread, if idle { IDLE } else { DEFAULT })
+            let has_changed =
+                is_idle == Some(!idle) && set(*thread, if idle { IDLE } else { DEFAULT });
+            if has_changed {
+                set_nice(*thread, if idle { LENT_NICE } else { 0 });
+            }
+            has_changed
         };
         for _ in 0..MAX_PASSES {
             let threads = self.procs().unwrap_or_default().into_iter().flat_map(threads);
@@ -69,6 +82,11 @@ fn get(thread: i32) -> Option<libc::c_long> {
     // SAFETY: takes numbers only.
     let priority = unsafe { libc::syscall(libc::SYS_ioprio_get, WHO_THREAD, thread) };
     (priority >= 0).then_some(priority)
+}
+
+fn set_nice(thread: i32, nice: i32) {
+    // SAFETY: takes numbers only.
+    unsafe { libc::setpriority(libc::PRIO_PROCESS, thread.cast_unsigned(), nice) };
 }
 
 fn set(thread: i32, priority: libc::c_long) -> bool {

@@ -5,6 +5,7 @@ use std::{fs::File, os::unix::fs::FileExt as _, path::PathBuf};
 use cgroups_rs::fs::memory::MemController;
 
 use super::{CgroupError, Controller, Group, GroupDir, control_file};
+use crate::sys::memory::{has_swap, page_bytes};
 
 impl Group {
     /// The memory the group may never pass.
@@ -36,7 +37,16 @@ impl Group {
         let limit = control_file::read(&limit_file(dir))?;
         // v2 writes "max" where there is no limit.
         match limit.trim().parse::<u64>() {
-            Ok(limit) if limit < bytes => self.set_memory_limit(bytes),
+            Ok(limit) if limit < bytes => {
+                let with_swap = dir.path.join(super::swap::V1_LIMIT);
+                if let Ok(both) = control_file::read_u64(&with_swap) {
+                    control_file::write(
+                        &with_swap,
+                        &both.saturating_add(bytes - limit).to_string(),
+                    )?;
+                }
+                self.set_memory_limit(bytes)
+            }
             _ => Ok(()),
         }
     }
@@ -59,6 +69,35 @@ impl Group {
     pub fn reclaim_memory(&self, bytes: u64) -> Result<(), CgroupError> {
         let dir = self.need(Controller::Memory)?;
         control_file::write(&dir.path.join("memory.reclaim"), &bytes.to_string())
+    }
+
+    /// Drops the page cache of the group, and with it the last pages of removed cgroups that were below it.
+    pub fn drop_cache(&self) -> Result<(), CgroupError> {
+        let dir = self.need(Controller::Memory)?;
+        if !dir.v2 {
+            return control_file::write(&dir.path.join("memory.force_empty"), "0");
+        }
+        match self.reclaim_memory(control_file::read_u64(&dir.path.join("memory.current"))?) {
+            // The rest is in use.
+            Err(error) if error.errno() == Some(libc::EAGAIN) => Ok(()),
+            result => result,
+        }
+    }
+
+    /// Its anonymous and shared memory on one NUMA node.
+    pub fn bytes_on_numa_node(&self, node: u32) -> Result<u64, CgroupError> {
+        let dir = self.need(Controller::Memory)?;
+        let text = control_file::read(&dir.path.join("memory.numa_stat"))?;
+        let (rows, unit_bytes) = match dir.v2 {
+            true => (&["anon ", "shmem "][..], 1),
+            false => (&["hierarchical_anon="][..], page_bytes()),
+        };
+        let key = format!("N{node}=");
+        let lines = text.lines().filter(|line| rows.iter().any(|row| line.starts_with(row)));
+        let amounts = lines
+            .flat_map(str::split_whitespace)
+            .filter_map(|word| word.strip_prefix(&key)?.parse::<u64>().ok());
+        Ok(amounts.sum::<u64>() * unit_bytes)
     }
 
     fn only_v2(&self, file: &str) -> CgroupError {
@@ -84,16 +123,25 @@ impl Group {
         control_file::read_keyed(&dir.path.join("memory.events"), "oom")
     }
 
-    /// The most memory the group ever held.
+    /// The most memory and swap that the group ever held.
     pub fn memory_peak_bytes(&self) -> Result<u64, CgroupError> {
-        control_file::read_u64(&peak_file(self.need(Controller::Memory)?))
+        peak_files(self.need(Controller::Memory)?)
+            .iter()
+            .map(|file| control_file::read_u64(file))
+            .sum()
     }
 
     pub(crate) fn open_memory_peak(&self) -> Result<MemoryPeak, CgroupError> {
-        let path = peak_file(self.need(Controller::Memory)?);
-        let file =
-            File::options().read(true).write(true).open(&path).or_else(|_| File::open(&path));
-        file.map(MemoryPeak).map_err(|error| CgroupError::file(&path, "open", error))
+        let open = |path: &PathBuf| {
+            let file =
+                File::options().read(true).write(true).open(path).or_else(|_| File::open(path));
+            file.map_err(|error| CgroupError::file(path, "open", error))
+        };
+        peak_files(self.need(Controller::Memory)?)
+            .iter()
+            .map(open)
+            .collect::<Result<_, _>>()
+            .map(MemoryPeak)
     }
 
     pub(crate) fn oom_file(&self) -> Result<PathBuf, CgroupError> {
@@ -104,23 +152,36 @@ impl Group {
 
 /// A cgroup's peak since the last reset. On cgroup v2 a reset counts only for its own descriptor, and before Linux
 /// 6.12 it does nothing.
-pub(crate) struct MemoryPeak(File);
+pub(crate) struct MemoryPeak(Vec<File>);
 
 impl MemoryPeak {
     pub(crate) fn reset(&self) {
-        let _ = self.0.write_at(b"0", 0);
+        self.0.iter().for_each(|file| _ = file.write_at(b"0", 0));
     }
 
     pub(crate) fn bytes(&self) -> Option<u64> {
-        let mut text = [0; 32];
-        let length = self.0.read_at(&mut text, 0).ok()?;
-        std::str::from_utf8(&text[..length]).ok()?.trim().parse().ok()
+        let read = |file: &File| {
+            let mut text = [0; 32];
+            let length = file.read_at(&mut text, 0).ok()?;
+            std::str::from_utf8(&text[..length]).ok()?.trim().parse::<u64>().ok()
+        };
+        self.0.iter().map(read).sum()
     }
 }
 
-/// memory.peak came with Linux 5.19.
-fn peak_file(dir: &GroupDir) -> PathBuf {
-    dir.path.join(if dir.v2 { "memory.peak" } else { "memory.max_usage_in_bytes" })
+/// The files whose sum is the peak. memory.peak came with Linux 5.19, and memory.swap.peak with 6.5.
+fn peak_files(dir: &GroupDir) -> Vec<PathBuf> {
+    let of_swap = |name| Some(dir.path.join(name)).filter(|file| has_swap() && file.exists());
+    if dir.v2 {
+        return [dir.path.join("memory.peak")]
+            .into_iter()
+            .chain(of_swap("memory.swap.peak"))
+            .collect();
+    }
+    vec![
+        of_swap("memory.memsw.max_usage_in_bytes")
+            .unwrap_or_else(|| dir.path.join("memory.max_usage_in_bytes")),
+    ]
 }
 
 fn limit_file(dir: &GroupDir) -> PathBuf {

@@ -3,18 +3,25 @@
 
 mod lent_group;
 
+use super::gap::Gap;
 use crate::{
-    cgroup::{CacheUsage, Tree},
-    measure::files::memory_info,
-    sys::parse::{MemInfo, high_watermark_pages, value_of},
+    cgroup::{CacheUsage, Slice},
+    measure::{files::memory_info, probe::Probe},
+    sys::{
+        clock::now,
+        memory,
+        parse::{MemInfo, high_watermark_pages, value_of},
+    },
 };
 use headroom_agent_core::guard::{
     ActiveLimit, Protection, Resource,
-    cache::{CacheController, Capacity, Decision, Sample},
+    cache::{
+        CacheController, Capacity, Decision, Sample, SavedCache,
+        numa::{NumaNode, crowded_node},
+    },
 };
 use headroom_allocator_core::time::Time;
 use lent_group::LentGroup;
-use nix::unistd::{SysconfVar, sysconf};
 use std::{
     fs::{self, File},
     os::unix::fs::FileExt as _,
@@ -25,6 +32,7 @@ use std::{
 const VMSTAT_BYTES: usize = 2 << 10;
 /// Formatting /proc/vmstat takes longer than all other files of a check.
 const VMSTAT_INTERVAL: Duration = Duration::from_secs(1);
+const REREADS_INTERVAL: Duration = Duration::from_millis(4_500);
 /// A limit is shown for this long after lent tasks were last held by it.
 const SHOWN_TIME: Duration = Duration::from_secs(5);
 
@@ -33,6 +41,14 @@ pub(crate) struct CacheGuard {
     /// `None`: the cache is not protected.
     controller: Option<CacheController>,
     groups: Vec<LentGroup>,
+    parents: Vec<Slice>,
+    open_gap: Gap,
+    /// Empty if the machine has only one.
+    numa_nodes: Vec<u32>,
+    /// When the probe was asked, and its answer.
+    rereads: (Time, Option<u64>),
+    /// The kernel hides which pages are hot, and the probe does not sample them.
+    is_blind: bool,
     vmstat: Option<File>,
     vmstat_read: Option<Time>,
     page_bytes: u64,
@@ -42,20 +58,34 @@ pub(crate) struct CacheGuard {
 }
 
 impl CacheGuard {
-    /// Clears the limit that an earlier agent left, whatever the protection is now.
-    pub(crate) fn new(tree: Option<&Tree>, protection: Protection) -> Self {
-        let trees = tree.into_iter().flat_map(Tree::with_predecessors);
-        let groups: Vec<_> = trees.filter_map(|tree| LentGroup::open(&tree.revocable())).collect();
-        let page_bytes =
-            sysconf(SysconfVar::PAGE_SIZE).ok().flatten().map_or(4_096, i64::unsigned_abs);
+    pub(super) fn new(parents: Vec<Slice>, protection: Protection, saved: SavedCache) -> Self {
+        let open_gap = Gap::default();
+        let open = |parent: &Slice| {
+            open_gap.record("lent tasks can evict the owners' files", LentGroup::open(parent))
+        };
+        let groups: Vec<_> = parents.iter().filter_map(open).collect();
+        let page_bytes = memory::page_bytes();
         let zones = fs::read("/proc/zoneinfo").unwrap_or_default();
         let capacity = memory_info().filter(|_| !groups.is_empty()).map(|memory| Capacity {
             cpus_milli: (crate::measure::node::cpus() * 1e3) as u64,
             memory_bytes: memory.total_bytes,
             high_watermark_bytes: high_watermark_pages(&zones).saturating_mul(page_bytes),
         });
+        let mut controller =
+            capacity.and_then(|capacity| CacheController::new(protection, capacity));
+        match &mut controller {
+            Some(controller) => controller.restore(now(), saved),
+            None => groups.iter().for_each(LentGroup::clear),
+        }
         Self {
-            controller: capacity.and_then(|capacity| CacheController::new(protection, capacity)),
+            controller,
+            parents,
+            open_gap,
+            numa_nodes: Some(memory::numa_nodes())
+                .filter(|nodes| nodes.len() > 1)
+                .unwrap_or_default(),
+            rereads: (Time::ZERO, None),
+            is_blind: false,
             groups,
             vmstat: File::open("/proc/vmstat").ok(),
             vmstat_read: None,
@@ -84,12 +114,16 @@ impl CacheGuard {
         let active = cache.active_bytes.saturating_sub(lent(|usage| usage.active_bytes));
         // The kernel activates a mapped page only when it tries to evict it.
         let mapped = cache.mapped_bytes.saturating_sub(lent(|usage| usage.mapped_bytes));
+        let owners_refaulted_bytes = self.owners_refaulted_bytes(now, &usages);
+        let is_judged = has_lent_tasks && owners_refaulted_bytes.is_some();
         let sample = Sample {
             available_bytes: memory.available_bytes,
             free_bytes: cache.free_bytes,
             owners_cache_bytes: cache.bytes.saturating_sub(lent_cache_bytes),
             owners_active_bytes: active.max(mapped),
-            owners_refaulted_bytes: self.owners_refaulted_bytes(now, &usages),
+            owners_reread_bytes: self.rereads.1.map_or(0, |bytes| bytes.saturating_add(mapped)),
+            has_full_numa_node: is_judged && self.numa_nodes().any(|node| node.is_full()),
+            owners_refaulted_bytes,
             lent_cache_bytes,
             lent_other_bytes: if has_lent_tasks { lent(|usage| usage.other_bytes) } else { 0 },
             has_lent_tasks,
@@ -151,9 +185,46 @@ impl CacheGuard {
         self.controller.as_ref()?.harm()
     }
 
-    /// Clears the limit for good.
-    pub(super) fn stop(&mut self) {
-        (self.controller, self.active) = (None, None);
-        self.groups.iter().for_each(LentGroup::stop);
+    pub(super) fn sample_rereads(&mut self, now: Time, probe: &Probe) {
+        if now.since(self.rereads.0) >= REREADS_INTERVAL {
+            self.rereads = (now, probe.reread_bytes(now));
+            self.is_blind = self.rereads.1.is_none() && memory::has_multi_generation_lru();
+        }
+    }
+
+    /// Without the bytes of lent tasks.
+    fn numa_nodes(&self) -> impl Iterator<Item = NumaNode> {
+        self.numa_nodes.iter().filter_map(|number| {
+            let (total_bytes, free_bytes) = memory::numa_node_bytes(*number)?;
+            Some(NumaNode { number: *number, total_bytes, free_bytes, lent_bytes: 0 })
+        })
+    }
+
+    /// The full NUMA node of which lent tasks hold most.
+    pub(crate) fn crowded_numa_node(&self) -> Option<u32> {
+        let nodes = self.numa_nodes().map(|node| {
+            let lent_bytes =
+                self.parents.iter().flat_map(|it| it.bytes_on_numa_node(node.number)).sum();
+            NumaNode { lent_bytes, ..node }
+        });
+        crowded_node(&nodes.collect::<Vec<_>>())
+    }
+
+    pub(super) fn save(&self, now: Time) -> SavedCache {
+        self.controller.as_ref().map(|controller| controller.save(now)).unwrap_or_default()
+    }
+
+    pub(super) fn is_refused(&self) -> bool {
+        self.groups.iter().any(|group| group.gap.get().is_some())
+    }
+
+    pub(super) fn gaps(&self) -> [Option<String>; 3] {
+        let blind = "owners lose hot files once before they are protected: the multi-generation LRU hides them, \
+        and sampling reads needs eBPF, Linux 6.12 and an agent that was started with that LRU on";
+        [
+            self.open_gap.get(),
+            self.groups.iter().find_map(|group| group.gap.get()),
+            self.is_blind.then(|| blind.to_owned()),
+        ]
     }
 }

@@ -1,8 +1,9 @@
 //! Keeps cores free of lent work: reads the waits of busy owners, and has a thread write the cpusets.
 //!
-//! The kernel can take long for a cpuset, as it moves processes under a global lock. If the agent is
-//! killed, the limit stays until the next agent starts.
+//! The kernel can take long for a cpuset, as it moves processes under a global lock. While no agent runs,
+//! the limit stays.
 
+use super::gap::Gap;
 use crate::{
     cgroup::Tree,
     measure::probe::RunTimes,
@@ -10,7 +11,7 @@ use crate::{
 };
 use headroom_agent_core::guard::{
     ActiveLimit, Protection,
-    cores::{CoreGuard as Controller, OwnerSample},
+    cores::{CoreGuard as Controller, MAX_BUSY_OWNERS, OwnerSample, Ticks, exclusive_cpus},
 };
 use headroom_allocator_core::time::Time;
 use nix::unistd::Pid;
@@ -18,57 +19,69 @@ use std::{
     collections::BTreeMap,
     mem,
     path::Path,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-        mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel},
-    },
-    thread::{self, JoinHandle},
+    sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel},
+    thread,
     time::Duration,
 };
-use tracing::{debug, info, warn};
+use tracing::{debug, info};
 
 /// How often a limit is written again: for new and promoted tasks, and after a reload of systemd.
 const REPEAT: Duration = Duration::from_secs(1);
 
+/// An earlier agent's limit stays for this many steps, in which this one finds the owners.
+const TAKEOVER_STEPS: u32 = 10;
+const NO_FREE_CORES: &str = "no cores are kept free, and only the idle class protects owners";
+
 pub(crate) struct CoreGuard {
     controller: Controller,
-    /// The counters of busy owners at the last step, by their cgroups.
-    before: BTreeMap<u64, RunTimes>,
+    /// The names and counters of busy owners at the last step, by their cgroups.
+    before: BTreeMap<u64, (String, RunTimes)>,
+    /// Busy owners whose waits are not counted.
+    pub(crate) uncovered: Vec<String>,
+    /// The agent's CPUs, and their cores.
+    topology: (Cpus, Vec<Vec<u32>>),
+    exclusive: BTreeMap<u32, String>,
+    spares_exclusive: bool,
     last_step: Option<Time>,
+    takeover_steps_left: u32,
     /// `None`: this guard does nothing.
-    writer: Option<(SyncSender<Option<Cpus>>, JoinHandle<()>)>,
+    writer: Option<SyncSender<Option<Cpus>>>,
     sent: Option<Cpus>,
-    has_failed: Arc<AtomicBool>,
+    gap: Gap,
 }
 
 impl CoreGuard {
-    /// Clears the limit that an earlier agent left.
     pub(super) fn new(tree: Option<&Tree>, protection: Protection) -> Self {
-        let all = cpu_list::allowed(Pid::this());
-        let controller = Controller::new(protection, cpu_list::cores(Path::new(TOPOLOGY), &all));
-        let has_failed = Arc::new(AtomicBool::new(false));
+        let gap = Gap::default();
         let start = |tree: &Tree| {
+            gap.record(NO_FREE_CORES, tree.hierarchy().why_no_cpusets().map_or(Ok(()), Err))?;
+            let writer = Writer { tree: tree.clone(), gap: gap.clone() };
+            if protection == Protection::CpuOnly {
+                writer.write(None);
+                return None;
+            }
             let (limits, inbox) = sync_channel(1);
-            let writer = Writer { tree: tree.clone(), all, has_failed: Arc::clone(&has_failed) };
             let thread = thread::Builder::new().name("headroom-cores".into());
-            let thread = thread.spawn(move || writer.run(&inbox));
-            Some((
-                limits,
-                thread.inspect_err(|error| warn!("no cores are kept free: {error}")).ok()?,
-            ))
+            gap.record(NO_FREE_CORES, thread.spawn(move || writer.run(&inbox))).map(|_| limits)
         };
-        let writer =
-            tree.filter(|tree| tree.hierarchy().why_no_cpusets().is_none()).and_then(start);
-        let writer = writer.filter(|_| protection != Protection::CpuOnly);
         Self {
-            controller,
+            controller: Controller::new(protection, Vec::new()),
             before: BTreeMap::new(),
+            uncovered: Vec::new(),
+            topology: Default::default(),
+            exclusive: BTreeMap::new(),
+            spares_exclusive: true,
             last_step: None,
-            writer,
+            takeover_steps_left: TAKEOVER_STEPS,
+            writer: tree.and_then(start),
             sent: None,
-            has_failed,
+            gap,
         }
+    }
+
+    /// Takes the cpusets of the owners' cgroups.
+    pub(crate) fn set_cpusets(&mut self, cpusets: &[(String, Cpus)]) {
+        self.exclusive = exclusive_cpus(cpusets, cpu_list::online().len());
     }
 
     /// Whether [`Self::step`] needs measurements.
@@ -81,19 +94,34 @@ impl CoreGuard {
         &mut self,
         now: Time,
         lent_cpus_milli: u64,
-        owners: Vec<(String, RunTimes)>,
+        ticks: Ticks,
+        mut owners: Vec<(String, RunTimes)>,
     ) {
-        let Some((limits, _)) = &self.writer else { return };
+        let Some(limits) = &self.writer else { return };
+        let allowed = cpu_list::allowed(Pid::this());
+        if allowed != self.topology.0 {
+            let cores = cpu_list::cores(Path::new(TOPOLOGY), &allowed);
+            self.topology = (allowed, cores);
+        }
+        self.spares_exclusive = self.controller.set_cores(now, &self.topology.1, &self.exclusive);
+        self.uncovered
+            .extend(owners.drain(owners.len().min(MAX_BUSY_OWNERS)..).map(|(name, _)| name));
         let elapsed = now.since(self.last_step.replace(now).unwrap_or(now));
         let (before, mut samples) = (mem::take(&mut self.before), Vec::new());
         for (name, times) in owners {
             let earlier = before.get(&times.cgroup);
-            samples.extend(earlier.and_then(|earlier| sample(name, elapsed, earlier, &times)));
-            self.before.insert(times.cgroup, times);
+            samples.extend(
+                earlier.and_then(|(_, earlier)| sample(name.clone(), elapsed, earlier, &times)),
+            );
+            self.before.insert(times.cgroup, (name, times));
         }
-        self.controller.step(now, lent_cpus_milli, &samples);
+        self.controller.step(now, lent_cpus_milli, ticks, &samples);
         let wanted = self.controller.lent_cpus().map(Cpus::from_iter);
         debug!(lent_cpus_milli, ?samples, ?wanted, "the waits of busy owners");
+        if self.takeover_steps_left == 1 {
+            let _ = limits.try_send(wanted.clone());
+        }
+        self.takeover_steps_left = self.takeover_steps_left.saturating_sub(1);
         // If the writer is busy, the next step tries again.
         if wanted != self.sent && limits.try_send(wanted.clone()).is_ok() {
             match self.controller.active_limit().zip(wanted.as_ref().map(cpu_list::format)) {
@@ -114,22 +142,21 @@ impl CoreGuard {
     }
 
     pub(super) fn limit(&self) -> Option<ActiveLimit> {
-        self.controller
-            .active_limit()
-            .filter(|_| self.is_on() && !self.has_failed.load(Ordering::Relaxed))
+        self.controller.active_limit().filter(|_| self.is_on() && self.gap.get().is_none())
     }
 
-    /// Returns when lent tasks have all CPUs again.
-    pub(super) fn stop(&mut self) {
-        if let Some((limits, thread)) = self.writer.take() {
-            drop(limits);
-            // A panic has been logged.
-            let _ = thread.join();
-        }
+    pub(super) fn owners(&self) -> impl Iterator<Item = &str> {
+        self.before.values().map(|(name, _)| name.as_str())
+    }
+
+    pub(super) fn gaps(&self) -> [Option<String>; 2] {
+        let shared =
+            "lent tasks run on the owners' exclusive cores, because the agent has no others";
+        [self.gap.get(), (!self.spares_exclusive).then(|| shared.to_owned())]
     }
 }
 
-/// `None` if the owner did nothing, or its counters went back because one of its cgroups was removed.
+/// `None` if the owner did nothing, or its counters went back because it got a new slot.
 fn sample(
     name: String,
     elapsed: Duration,
@@ -149,14 +176,12 @@ fn sample(
 
 struct Writer {
     tree: Tree,
-    all: Cpus,
-    has_failed: Arc<AtomicBool>,
+    gap: Gap,
 }
 
 impl Writer {
-    /// Begins and ends without a limit.
     fn run(&self, inbox: &Receiver<Option<Cpus>>) {
-        let mut wanted = None;
+        let Ok(mut wanted) = inbox.recv() else { return };
         loop {
             let next = match self.write(wanted.as_ref()) && wanted.is_none() {
                 true => inbox.recv().map_err(RecvTimeoutError::from),
@@ -168,20 +193,16 @@ impl Writer {
                 Err(RecvTimeoutError::Disconnected) => break,
             }
         }
-        self.write(None);
     }
 
-    /// Returns whether it worked. Only the first error in a row is logged.
+    /// Returns whether it worked.
     fn write(&self, cpus: Option<&Cpus>) -> bool {
+        let all = cpu_list::allowed(Pid::this());
         let results = self.tree.with_predecessors().map(|tree| match cpus {
-            Some(cpus) => tree.confine_lent(cpus, &self.all),
-            None => tree.release_lent_cpus(&self.all),
+            Some(cpus) => tree.confine_lent(cpus, &all),
+            None => tree.release_lent_cpus(&all),
         });
         let error = results.fold(None, |first, result| first.or(result.err()));
-        let had_failed = self.has_failed.swap(error.is_some(), Ordering::Relaxed);
-        if let Some(error) = error.as_ref().filter(|_| !had_failed) {
-            warn!("cannot change the CPUs of lent tasks, and will try again: {error}");
-        }
-        error.is_none()
+        self.gap.record(NO_FREE_CORES, error.map_or(Ok(()), Err)).is_some()
     }
 }

@@ -3,99 +3,117 @@
 //! Limits are set on the disks themselves, where latencies are measured. Requests keep their cgroup through
 //! partitions, LVM and btrfs.
 //!
-//! | if the agent is killed | then |
+//! | what may fail | what follows |
 //! |---|---|
-//! | while a limit holds | the kernel keeps it, which is safe for owners; the next agent removes it |
-//! | while a task is frozen | it stays so until the next agent thaws it |
-//! | at any time | baselines are lost; the next agent pauses lent I/O for a second to measure them |
+//! | the agent stops or is killed while a limit holds | the kernel's throttle keeps it; the next agent goes on from the state file |
+//! | the agent is killed while a task is frozen | it stays so until the next agent thaws it |
+//! | the agent, at any time | baselines are lost; the next agent pauses lent I/O for a second to measure them |
+//! | the throttle, or the freezer | the other one holds the limit, and the coverage has the error |
 
 mod dirty_files;
+mod dirty_pages;
+mod pacer;
 mod tasks;
 mod throttle;
 mod windows;
 mod writeback;
 
+pub(super) use tasks::thaw_all;
+
+use super::gap::Gap;
 use crate::{
-    cgroup::{IoLimit, Slice, Tree},
+    cgroup::{Group, IoLimit, Slice},
     measure::probe::{AccountId, Device, IoProbe},
+    sys::clock::now,
 };
+use dirty_pages::DirtyPages;
 use headroom_agent_core::guard::{
     ActiveLimit, Harm, Protection, Resource,
-    disk::{Decision, DiskGuard, Rate, dirty::BOUND_BYTES},
+    disk::{Decision, DiskGuard, Rate, SavedDisk, THROTTLE_FACTOR, Window},
 };
 use headroom_allocator_core::time::Time;
+use pacer::{Orders, Pacer};
 use std::{collections::BTreeMap, time::Duration};
 use tasks::LentTasks;
 use throttle::{Limits, Throttle};
-use tracing::{debug, warn};
-use windows::Windows;
+use tracing::debug;
+use windows::{LentCounters, OwnerCounters};
 
 /// The length of a window while lent tasks use a limited disk, while they exist, and without them.
 const SHORT_WINDOW: Duration = Duration::from_millis(250);
 const LENDING_WINDOW: Duration = Duration::from_millis(900);
 const IDLE_WINDOW: Duration = Duration::from_millis(4_900);
-/// A thawed task can dirty a gigabyte in a second, so it is polled this often, for so long.
-const POLL_AFTER_THAW: Duration = Duration::from_millis(10);
-const THAW_ALERT: Duration = Duration::from_millis(1_500);
-const POLL_WHILE_DRAINING: Duration = Duration::from_millis(30);
-/// Windows stay short for this long after lent tasks have used a disk.
+/// Windows stay short for this long after a lent task has started or used a disk.
 const USE_ALERT: Duration = Duration::from_secs(5);
 /// Time for throttled I/O to drain before a kill or a freeze.
 const LIFT_TIME: Duration = Duration::from_secs(1);
-/// On cgroup v1 new cgroups have no limit, so it is written again this often.
-const V1_REFRESH: Duration = Duration::from_secs(2);
+/// Lent jobs are what keeps this service busy, so it has no claim to a disk once it pauses.
+const ALLOCATOR: &str = "headroom-allocator";
 
 struct Disk {
-    guard: DiskGuard<AccountId>,
+    name: String,
+    guard: DiskGuard,
     decision: Decision,
+    /// While a limit holds.
+    pacer: Option<Pacer>,
+    /// How many lent tasks use it.
+    users: usize,
     active: Option<ActiveLimit>,
 }
 
 /// The disk guard.
 pub(super) struct DiskLimits {
     protection: Protection,
-    parents: Vec<Slice>,
     is_v1: bool,
     /// `None`: the guard is off.
     throttle: Option<Throttle>,
-    /// What the throttle has, and since when.
-    applied: (Limits, Time),
+    throttle_gap: Gap,
+    /// What the throttle has. `None`: it must be set in any case.
+    applied: Option<Limits>,
     lifted_until: Time,
-    windows: Windows,
+    lent_counters: LentCounters,
+    owner_counters: OwnerCounters,
     last_window: Time,
-    /// Of all lent tasks at the last window.
-    dirty_bytes: u64,
     disks: BTreeMap<Device, Disk>,
     tasks: LentTasks,
-    last_thaw: Time,
+    dirty_pages: DirtyPages,
     last_use: Time,
-    has_new_task: bool,
     next_wake: Option<Time>,
 }
 
 impl DiskLimits {
-    /// Clears the limits and freezes that an earlier agent left.
-    pub(super) fn new(protection: Protection, tree: Option<&Tree>) -> Self {
-        let trees = tree.into_iter().flat_map(Tree::with_predecessors);
-        let parents: Vec<_> = trees.map(Tree::revocable).collect();
-        let throttle = Throttle::start(parents.clone());
-        let throttle = throttle.inspect_err(|error| warn!("disks are not guarded: {error}")).ok();
+    pub(super) fn new(
+        protection: Protection,
+        parents: Vec<Slice>,
+        is_measured: bool,
+        saved: &BTreeMap<String, SavedDisk>,
+    ) -> Self {
+        let throttle_gap = Gap::default();
+        let mut throttle = throttle_gap.record(
+            "disks are not guarded",
+            Throttle::start(parents.clone(), throttle_gap.clone()),
+        );
+        let is_off = protection == Protection::CpuOnly || !is_measured || parents.is_empty();
+        // A dropped throttle still removes the limits of an earlier agent.
+        throttle.take_if(|_| is_off).inspect(|throttle| throttle.set(Limits::new()));
+        let disks = saved.iter().filter(|_| !is_off).filter_map(|(name, saved)| {
+            let device = Device::named(name)?;
+            Some((device, Disk::new(device, DiskGuard::restore(protection, now(), saved))))
+        });
         Self {
             protection,
             is_v1: parents.iter().any(|parent| !parent.inherits_io_limits()),
-            // A dropped throttle still removes the old limits.
-            throttle: throttle.filter(|_| protection != Protection::CpuOnly && tree.is_some()),
-            parents,
-            applied: Default::default(),
+            throttle,
+            throttle_gap,
+            applied: None,
             lifted_until: Time::ZERO,
-            windows: Windows::default(),
-            last_window: Time::ZERO,
-            dirty_bytes: 0,
-            disks: BTreeMap::new(),
-            tasks: LentTasks::new(tree),
-            last_thaw: Time::ZERO,
+            lent_counters: LentCounters::default(),
+            owner_counters: OwnerCounters::default(),
+            last_window: now(),
+            disks: disks.collect(),
+            tasks: LentTasks::default(),
+            dirty_pages: DirtyPages::new(parents),
             last_use: Time::ZERO,
-            has_new_task: false,
             next_wake: None,
         }
     }
@@ -105,105 +123,117 @@ impl DiskLimits {
     }
 
     /// Has a new lent task get its limits before the next step.
-    pub(super) fn notice_task(&mut self, now: Time) {
-        (self.applied.1, self.has_new_task) = (Time::ZERO, true);
-        (self.last_thaw, self.last_use) = (now, now);
-        self.next_wake = self.throttle.as_ref().map(|_| now);
+    pub(super) fn add_task(
+        &mut self,
+        now: Time,
+        handle: u64,
+        group: &Group,
+        account: Option<AccountId>,
+    ) {
+        if self.throttle.is_some() {
+            self.tasks.add(handle, group, account);
+            self.applied = None;
+            self.last_use = now;
+            self.next_wake = Some(now);
+        }
+    }
+
+    pub(super) fn remove_task(&mut self, handle: u64) {
+        self.tasks.remove(handle);
     }
 
     /// Called in each step, and at [`Self::next_wake`].
-    pub(super) fn poll(&mut self, now: Time, probe: Option<&IoProbe>, has_lent_tasks: bool) {
-        let is_woken = self.next_wake.take().is_some();
+    pub(super) fn poll(&mut self, now: Time, probe: Option<&IoProbe>) {
+        let is_alert = self.next_wake.take().is_some();
         let Some(probe) = probe.filter(|_| self.throttle.is_some()) else { return };
         let is_limited = self.limits().next().is_some();
-        let window = match (is_woken, has_lent_tasks || is_limited) {
+        let window = match (is_alert, !self.tasks.is_empty() || is_limited) {
             (true, _) => SHORT_WINDOW,
             (false, true) => LENDING_WINDOW,
             (false, false) => IDLE_WINDOW,
         };
-        let needs_limit = std::mem::take(&mut self.has_new_task) && !is_limited;
-        if needs_limit || now.since(self.last_window) >= window {
-            self.observe(now, probe, has_lent_tasks);
+        let has_new_task = self.applied.is_none();
+        if (has_new_task && !is_limited) || now.since(self.last_window) >= window {
+            self.observe(now, probe);
         }
-        self.enforce(now);
-    }
-
-    fn observe(&mut self, now: Time, probe: &IoProbe, has_lent_tasks: bool) {
-        let began = std::mem::replace(&mut self.last_window, now);
-        let is_needed = has_lent_tasks && (self.is_v1 || self.limits().next().is_some());
-        let parents = self.parents.iter().filter(|_| is_needed);
-        let dirty_bytes = parents.filter_map(|parent| parent.dirty_bytes().ok()).sum();
-        let is_dirtying = std::mem::replace(&mut self.dirty_bytes, dirty_bytes) != dirty_bytes
-            || self.tasks.last_drain() >= Some(began);
-        // On v1 writeback has no cgroup. It counts as lent while the dirty pages of lent tasks change.
-        for (device, window) in self.windows.take(probe, has_lent_tasks, self.is_v1 && is_dirtying)
-        {
-            let disk = self.disks.entry(device).or_insert_with(|| Disk {
-                guard: DiskGuard::new(self.protection, began),
-                decision: Decision::default(),
-                active: None,
-            });
-            disk.decision = disk.guard.observe(now, &window);
-            disk.describe(device, probe);
-            if disk.active.is_some() {
-                let (bytes, requests) = (window.lent_bytes, window.lent_requests);
-                debug!(%device, bytes, requests, decision = ?disk.decision, "disk guard");
-            }
-        }
-    }
-
-    fn enforce(&mut self, now: Time) {
-        // A limit on a disk that lent tasks leave alone says nothing about their dirty pages.
-        let limited = || self.disks.values().filter(|disk| disk.decision.limit.is_some());
-        let is_used = limited().any(|disk| disk.guard.is_used_by_lent());
-        let relevant = limited().filter(|disk| !is_used || disk.guard.is_used_by_lent());
-        let lowest = relevant.filter_map(|disk| disk.decision.limit);
-        let lowest = lowest.min_by(|a, b| a.bytes_per_s.total_cmp(&b.bytes_per_s));
-        let freeze = limited().any(|disk| disk.decision.freeze);
-        match lowest {
-            None => self.tasks.release(),
-            Some(limit) => self.freeze_tasks(now, limit, freeze, is_used),
-        }
+        let paced = self
+            .disks
+            .iter()
+            .filter_map(|(device, disk)| Some((*device, disk.pacer.as_ref()?.disk())));
+        self.dirty_pages.watch(paced.collect(), self.tasks.all(), has_new_task);
         self.set_throttle(now);
+        if self.limits().next().is_some()
+            && (now.since(self.last_use) < USE_ALERT || now < self.lifted_until)
+        {
+            self.next_wake = Some(self.last_window + SHORT_WINDOW);
+        }
     }
 
-    fn freeze_tasks(&mut self, now: Time, limit: Rate, freeze_users: bool, is_used: bool) {
-        if is_used || self.tasks.is_any_frozen() || self.dirty_bytes > BOUND_BYTES {
-            self.last_use = now;
+    fn observe(&mut self, now: Time, probe: &IoProbe) {
+        let began = std::mem::replace(&mut self.last_window, now);
+        self.tasks.measure(probe, now.since(began));
+        // On v1 writeback has no cgroup. It counts as lent while the dirty pages of lent tasks change.
+        let owns_writeback = |device| self.is_v1 && self.tasks.have_dirtied(device, began);
+        let lent = self.lent_counters.take(probe.totals(), owns_writeback);
+        let mut waits = self.owner_counters.take(probe);
+        for device in waits.keys() {
+            self.disks
+                .entry(*device)
+                .or_insert_with(|| Disk::new(*device, DiskGuard::new(self.protection, began)));
         }
-        let is_alert = now.since(self.last_use) < USE_ALERT || now < self.lifted_until;
-        if !is_alert {
-            return;
+        self.disks.retain(|device, disk| {
+            disk.active.is_none() || waits.contains_key(device) || device.exists()
+        });
+        let exists =
+            |owner: &str| owner != ALLOCATOR && probe.owner_names().any(|name| name == owner);
+        for (device, disk) in &mut self.disks {
+            let window = Window {
+                lent: lent.get(device).copied().unwrap_or_default(),
+                has_lent_tasks: !self.tasks.is_empty(),
+                waits: waits.remove(device).unwrap_or_default(),
+            };
+            disk.decision = disk.guard.observe(now, &window, exists);
+            let Some(limit) = disk.decision.limit else {
+                disk.pacer = None;
+                disk.active = None;
+                continue;
+            };
+            let is_paused = disk.decision.freeze;
+            let users = self.tasks.users(now, *device, (!is_paused).then_some(limit));
+            disk.users = users.len();
+            if disk.users > 0 || disk.guard.is_used_by_lent() {
+                self.last_use = now;
+            }
+            debug!(disk.name, disk.users, ?window.lent, ?disk.decision, "disk guard");
+            let pacer =
+                disk.pacer.get_or_insert_with(|| Pacer::new(*device, probe.shared_totals()));
+            pacer.order(Orders {
+                limit,
+                is_paused,
+                users,
+                owns_writeback: owns_writeback(*device),
+            });
+            disk.describe(now.since(began));
         }
-        self.tasks.update(now, &self.parents);
-        if self.tasks.enforce(now, limit, freeze_users) {
-            self.last_thaw = now;
-        }
-        let is_fresh = now.since(self.last_thaw) < THAW_ALERT && !self.tasks.are_users_frozen();
-        let poll = match self.tasks.last_drain() == Some(now) {
-            _ if is_fresh => POLL_AFTER_THAW,
-            true => POLL_WHILE_DRAINING,
-            false => SHORT_WINDOW,
-        };
-        self.next_wake = Some((now + poll).min(self.last_window + SHORT_WINDOW));
     }
 
     fn set_throttle(&mut self, now: Time) {
-        // On v1 each task has a limit of its own.
-        let parts = if self.is_v1 { self.tasks.disk_users().max(1) as f64 } else { 1.0 };
-        let throttled = self.disks.iter().filter(|(_, disk)| disk.decision.throttle);
-        let limit = |(device, disk): (&Device, &Disk)| {
-            let Rate { bytes_per_s, iops } = disk.decision.limit?;
-            let (bytes_per_s, iops) = ((bytes_per_s / parts) as u64, (iops / parts) as u32);
-            // The kernel refuses limits below 2.
-            Some((device.to_string(), IoLimit { bytes_per_s, iops: iops.max(2) }))
-        };
-        let limits: Limits =
-            throttled.filter_map(limit).filter(|_| now >= self.lifted_until).collect();
-        let is_stale = self.is_v1 && !limits.is_empty() && now.since(self.applied.1) >= V1_REFRESH;
-        if is_stale || differ(&limits, &self.applied.0) {
+        let throttled = self
+            .disks
+            .iter()
+            .filter(|(_, disk)| disk.decision.throttle && now >= self.lifted_until);
+        let limits = throttled.filter_map(|(device, disk)| {
+            // On v1 each task has a limit of its own.
+            let parts = if self.is_v1 { disk.users.max(1) as f64 } else { 1.0 };
+            Some((
+                device.to_string(),
+                io_limit(disk.decision.limit?.times(THROTTLE_FACTOR / parts)),
+            ))
+        });
+        let limits: Limits = limits.collect();
+        if self.applied.as_ref().is_none_or(|applied| differ(&limits, applied)) {
             self.throttle.iter().for_each(|throttle| throttle.set(limits.clone()));
-            self.applied = (limits, now);
+            self.applied = Some(limits);
         }
     }
 
@@ -213,47 +243,85 @@ impl DiskLimits {
         self.set_throttle(now);
     }
 
+    /// Thaws all tasks for good, and leaves the limits to the kernel's throttle.
     pub(super) fn stop(&mut self) {
-        self.tasks.release();
-        self.disks.clear();
+        self.tasks = LentTasks::default();
+        self.set_throttle(self.lifted_until);
         self.throttle.take().into_iter().for_each(Throttle::stop);
+    }
+
+    pub(super) fn save(&self, now: Time) -> BTreeMap<String, SavedDisk> {
+        self.disks
+            .values()
+            .filter_map(|disk| Some((disk.name.clone(), disk.guard.save(now)?)))
+            .collect()
     }
 
     pub(super) fn limits(&self) -> impl Iterator<Item = &ActiveLimit> {
         self.disks.values().filter_map(|disk| disk.active.as_ref())
     }
 
-    pub(super) fn harms(&self, now: Time, probe: Option<&IoProbe>) -> impl Iterator<Item = Harm> {
-        self.disks.iter().flat_map(move |(device, disk)| {
-            disk.guard.harms(now).filter_map(move |(owner, harm)| {
-                Some(Harm { owner: probe?.name(owner)?.to_owned(), device: device.name(), ..harm })
-            })
+    pub(super) fn harms(&self, now: Time) -> impl Iterator<Item = Harm> {
+        self.disks.values().flat_map(move |disk| {
+            disk.guard.harms(now).map(|harm| Harm { device: disk.name.clone(), ..harm })
         })
+    }
+
+    pub(super) fn owners(&self) -> impl Iterator<Item = &str> {
+        self.disks.values().flat_map(|disk| disk.guard.owners())
+    }
+
+    pub(super) fn gaps(&self) -> impl Iterator<Item = Option<String>> {
+        let of_pacers = self.disks.values().filter_map(|disk| disk.pacer.as_ref()).map(Pacer::gap);
+        [&self.throttle_gap, &self.tasks.gap, &self.dirty_pages.gap]
+            .into_iter()
+            .chain(of_pacers)
+            .map(Gap::get)
     }
 }
 
 impl Disk {
-    fn describe(&mut self, device: Device, probe: &IoProbe) {
-        let before = self.active.take();
-        let Some(status) = self.guard.status() else { return };
-        let (name, last_owner) =
-            before.map_or_else(|| (device.name(), String::new()), |it| (it.device, it.owner));
-        let owner = status.owner.map(|owner| probe.name(owner).map_or(last_owner, str::to_owned));
-        self.active = Some(ActiveLimit {
-            device: name,
-            bytes_per_s: Some(status.rate.bytes_per_s as u64),
-            iops: Some(status.rate.iops as u64),
-            frozen_share: Some(status.frozen_share).filter(|share| *share >= 0.01),
-            ..ActiveLimit::new(Resource::Disk, owner.unwrap_or_default(), status.since)
+    fn new(device: Device, guard: DiskGuard) -> Self {
+        Self {
+            name: device.name(),
+            guard,
+            decision: Decision::default(),
+            pacer: None,
+            users: 0,
+            active: None,
+        }
+    }
+
+    fn describe(&mut self, window: Duration) {
+        let frozen_share = self.pacer.as_mut().map(|pacer| pacer.frozen_share(window));
+        self.active = self.guard.status().map(|status| ActiveLimit {
+            device: self.name.clone(),
+            bytes_per_s: Some(status.bytes_per_s as u64),
+            iops: Some(status.iops as u64),
+            frozen_share: frozen_share.filter(|share| *share >= 0.01),
+            ..ActiveLimit::new(
+                Resource::Disk,
+                status.owner.unwrap_or_default().to_owned(),
+                status.since,
+            )
         });
     }
 }
 
-/// Each write of a limit grants a new burst, so small changes wait until they add up.
+fn io_limit(rate: Rate) -> IoLimit {
+    IoLimit {
+        read_bytes_per_s: rate.read_bytes_per_s as u64,
+        write_bytes_per_s: rate.write_bytes_per_s as u64,
+        // The kernel refuses limits below 2.
+        iops: (rate.iops as u64).max(2),
+    }
+}
+
+/// On some kernels each write of a limit grants a new burst, so small changes wait until they add up.
 fn differ(new: &Limits, old: &Limits) -> bool {
-    let is_far = |new: u64, old: u64| new.abs_diff(old) > old / 10;
-    !new.keys().eq(old.keys())
-        || new.values().zip(old.values()).any(|(new, old)| {
-            is_far(new.bytes_per_s, old.bytes_per_s) || is_far(new.iops.into(), old.iops.into())
-        })
+    let mut values = new
+        .values()
+        .zip(old.values())
+        .flat_map(|(new, old)| new.values().into_iter().zip(old.values()));
+    !new.keys().eq(old.keys()) || values.any(|(new, old)| new.abs_diff(old) > old / 10)
 }

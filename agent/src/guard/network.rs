@@ -5,8 +5,8 @@
 //!
 //! | what may fail | what follows |
 //! |---|---|
-//! | the agent, or this thread | the limits' lease runs out, and the programs free each socket |
-//! | the agent, and the next one starts within the lease | its programs replace the old ones, and free each socket |
+//! | the agent | the last limits stay; the next agent's programs replace the old ones, and find the limits again |
+//! | this thread | the limits are lifted, the coverage has the error, and the next step starts another |
 
 mod interfaces;
 mod owner_name;
@@ -14,9 +14,10 @@ mod session;
 #[cfg(test)]
 mod tests;
 
+use super::gap::Gap;
 use crate::{
     cgroup::{Controller, Tree},
-    measure::probe::{Pacing, Probe},
+    measure::probe::{Pacing, Probe, ProbeConfig},
 };
 use headroom_agent_core::guard::{ActiveLimit, Protection, network::MIN_BYTES_PER_S};
 use session::{Session, Shared};
@@ -24,13 +25,15 @@ use std::{
     sync::Arc,
     thread::{self, JoinHandle},
 };
-use tracing::warn;
+
+const UNPACED: &str = "lent traffic is not paced";
 
 pub(super) struct NetworkGuard {
     shared: Arc<Shared>,
     thread: Option<JoinHandle<()>>,
     /// The lent bytes at the last step.
     bytes: u64,
+    pub(super) gap: Gap,
 }
 
 impl NetworkGuard {
@@ -40,8 +43,14 @@ impl NetworkGuard {
         tree: Option<&Tree>,
         protection: Protection,
     ) -> Option<Self> {
-        let tree = tree.filter(|_| protection != Protection::CpuOnly)?;
-        probe.start_pacing(|pacing| Self::new(pacing, tree, protection))
+        let tree = tree?;
+        let guard = (protection != Protection::CpuOnly)
+            .then(|| probe.start_pacing(|pacing| Self::new(pacing, tree, protection)))
+            .flatten();
+        if guard.is_none() {
+            lift_earlier_limits(tree);
+        }
+        guard
     }
 
     /// Attaches the programs, which also clears the limits of an earlier agent.
@@ -56,12 +65,12 @@ impl NetworkGuard {
             pacing.attach(dir, id).map_err(failed)?;
         }
         let shared = Arc::new(Shared::new(pacing, tree.clone(), protection));
-        Ok(Self { shared, thread: None, bytes: 0 })
+        Ok(Self { shared, thread: None, bytes: 0, gap: Gap::default() })
     }
 
     /// Starts the controllers if lent traffic has flowed since the last step.
     pub(super) fn step(&mut self) {
-        let bytes = self.shared.pacing.traffic().bytes.iter().sum();
+        let bytes = self.shared.pacing.traffic().bytes.iter().flatten().sum();
         let moved = bytes - std::mem::replace(&mut self.bytes, bytes);
         let is_running = self.thread.as_ref().is_some_and(|thread| !thread.is_finished());
         if is_running || (moved as f64) < MIN_BYTES_PER_S {
@@ -69,12 +78,9 @@ impl NetworkGuard {
         }
         let shared = Arc::clone(&self.shared);
         let thread = thread::Builder::new().name("headroom-network".to_owned());
-        let started = thread.spawn(move || {
-            if let Err(error) = Session::run(&shared) {
-                warn!("cannot pace lent traffic: {error}");
-            }
-        });
-        self.thread = started.inspect_err(|error| warn!("cannot start a thread: {error}")).ok();
+        let gap = self.gap.clone();
+        let started = thread.spawn(move || _ = gap.record(UNPACED, Session::run(&shared)));
+        self.thread = started.map_err(|error| self.gap.record(UNPACED, Err::<(), _>(error))).ok();
     }
 
     pub(super) fn limits(&self) -> Vec<ActiveLimit> {
@@ -85,5 +91,19 @@ impl NetworkGuard {
 impl Drop for NetworkGuard {
     fn drop(&mut self) {
         self.shared.stop();
+    }
+}
+
+/// Only programs can free the sockets that programs have limited. So an agent without a guard loads them too, if an
+/// earlier one has left some.
+fn lift_earlier_limits(tree: &Tree) {
+    let has_programs = |tree: &Tree| {
+        tree.revocable().dir(Controller::Unified).is_some_and(|dir| Pacing::is_on(&dir.path))
+    };
+    if tree.with_predecessors().any(has_programs) {
+        let config =
+            ProbeConfig { slots: 2, block: false, interrupt: false, ..ProbeConfig::default() };
+        Probe::load(&config)
+            .start_pacing(|pacing| NetworkGuard::new(pacing, tree, Protection::CpuOnly));
     }
 }

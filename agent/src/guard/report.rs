@@ -57,7 +57,7 @@ pub(super) fn guard(
         limits: limits.iter().take(MAX_ROWS).map(|limit| limit_out(limit, now)).collect(),
         counts: counts.counts.iter().map(count).collect(),
         counts_since_ms: counts.since_ms,
-        harms: Vec::new(),
+        ..wire::Guard::default()
     }
 }
 
@@ -85,7 +85,7 @@ fn limit_out(limit: &ActiveLimit, now: Time) -> wire::GuardLimit {
     }
 }
 
-const fn resource_out(resource: Resource) -> wire::GuardResource {
+pub(super) const fn resource_out(resource: Resource) -> wire::GuardResource {
     match resource {
         Resource::Cpu => wire::GuardResource::Cpu,
         Resource::Disk => wire::GuardResource::Disk,

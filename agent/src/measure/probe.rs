@@ -11,7 +11,6 @@ mod fsync;
 mod histogram;
 mod interrupt;
 mod io;
-mod key;
 mod listener;
 mod mapped;
 mod mode;
@@ -20,36 +19,38 @@ mod network;
 mod object;
 mod offsets;
 mod pacing;
+mod page_reads;
 mod sched;
 mod sockets;
 #[cfg(test)]
 mod tests;
 mod workload;
 
-use std::{fs, path::Path, sync::Once};
+use std::{fs, path::Path};
 
+pub use crate::sys::block::Device;
 use aya::Ebpf;
 use btf::{KERNEL_BTF, KernelBtf};
-pub use device_io::{Device, DeviceIo};
+pub use device_io::DeviceIo;
 pub use error::LoadError;
 pub use fsync::untimed_file_systems;
 use headroom_agent_ebpf::MAX_TASK_ROWS;
 pub use headroom_agent_ebpf::{
-    DEFAULT_SLOTS, Preemptor,
+    DEFAULT_SLOTS, Preemptor, SchedClass,
     io_row::{IoClass, IoKind},
 };
 pub use histogram::WaitHistogram;
 use interrupt::Interrupters;
-pub use io::{AccountId, CgroupInodes, IoProbe};
-pub use key::{CgroupKey, Counters, MAX_CGROUPS_PER_TASK};
+pub use io::{AccountId, CgroupInodes, IoProbe, IoTotals};
 pub use mode::{CgroupLayout, MeasurementMode};
 use mover::Mover;
 use object::{Settings, Size};
+pub use page_reads::SIGNAL_PAGE_READS;
 pub use sched::{NetworkBytes, RunTimes, SchedCounters, SchedHealth, SchedKey};
 pub use sockets::{SIGNAL_NETWORK, SIGNAL_PACING};
 pub(crate) use {filter::FilterPrograms, pacing::Pacing};
 
-/// Maximum number of rows in a map. Css IDs end at 65,535.
+/// Maximum number of rows in a map.
 pub const MAX_SLOTS: u32 = 1 << 16;
 
 /// The names of signals in reports.
@@ -69,7 +70,7 @@ const MAX_CPUS: usize = 8192;
 /// What to measure.
 #[derive(Clone, Debug)]
 pub struct ProbeConfig {
-    /// Number of cgroups that can be told apart at the same time. It is rounded up to a power of
+    /// Number of tasks and owners that are counted at the same time. It is rounded up to a power of
     /// two.
     pub slots: u32,
     /// Inode number of the parent cgroup of guaranteed containers.
@@ -82,6 +83,8 @@ pub struct ProbeConfig {
     pub sched: bool,
     /// Whether to measure block I/O and fsync.
     pub block: bool,
+    /// Whether to sample which pages of files owners read.
+    pub page_reads: bool,
     /// Whether to interrupt lent threads that displace guaranteed ones, and to move guaranteed ones
     /// to the CPUs of lent ones.
     pub interrupt: bool,
@@ -96,6 +99,7 @@ impl Default for ProbeConfig {
             layout: CgroupLayout::Legacy,
             sched: true,
             block: true,
+            page_reads: false,
             interrupt: true,
         }
     }
@@ -120,8 +124,7 @@ pub struct Probe {
     absences: Vec<Absence>,
     layout: CgroupLayout,
     ebpf: Option<Ebpf>,
-    /// Logs only once that there are more cgroups than rows.
-    overflow_warning: Once,
+    page_reads: Option<page_reads::PageReads>,
 }
 
 impl Probe {
@@ -137,11 +140,11 @@ impl Probe {
             absences: Vec::new(),
             layout: config.layout,
             ebpf: None,
-            overflow_warning: Once::new(),
+            page_reads: None,
         };
         let settings = probe.prepare(config);
         if let Some(settings) = settings {
-            probe.start(&settings, config.interrupt);
+            probe.start(&settings, config);
         }
         trim_memory();
         probe
@@ -171,9 +174,11 @@ impl Probe {
         let slots = config.slots.clamp(2, MAX_SLOTS).next_power_of_two();
         let size = Size { cpus, slots: slots as usize, tasks: task_rows() };
         let mut settings = Settings {
-            offsets: vec![("SLOTS", slots), ("CPU_COUNT", cpus as u32)],
-            guaranteed_parent: config.guaranteed_parent_inode.unwrap_or(0),
-            revocable_parent: config.revocable_parent_inode.unwrap_or(0),
+            offsets: vec![
+                ("SLOTS", slots),
+                ("CPU_COUNT", cpus as u32),
+                ("IS_UNIFIED", u32::from(config.layout == CgroupLayout::Unified)),
+            ],
             sched: None,
             block: None,
         };
@@ -182,7 +187,8 @@ impl Probe {
             self.prepare_sockets(&btf, &mut settings);
         }
         if config.block {
-            let found = offsets::block(&btf, config.layout == CgroupLayout::Unified, host_pid());
+            let found = offsets::block(&btf, host_pid());
+            settings.offsets.extend(page_reads::globals());
             settings.block = self.resolve(SIGNAL_BLOCK, found, &mut settings, size);
         }
         (settings.sched.is_some() || settings.block.is_some()).then_some(settings)
@@ -209,7 +215,7 @@ impl Probe {
     }
 
     /// Loads and attaches each program independently.
-    fn start(&mut self, settings: &Settings, interrupt: bool) {
+    fn start(&mut self, settings: &Settings, config: &ProbeConfig) {
         let opened = object::open(settings).and_then(|ebpf| Ok((ebpf, object::tracepoints()?)));
         let (mut ebpf, btf) = match opened {
             Ok(opened) => opened,
@@ -226,19 +232,28 @@ impl Probe {
             }
         };
         if let Some(size) = settings.sched {
-            let started = object::attach(&mut ebpf, sched::PROGRAM, sched::TRACEPOINT, &btf)
-                .and_then(|()| sched::Sched::open(&ebpf, size));
-            self.sched = self.ok_or_absence(SIGNAL_SCHED, started);
-            if interrupt {
+            let started = object::attach(&mut ebpf, sched::PROGRAM, sched::TRACEPOINT, &btf);
+            if config.interrupt {
                 let interrupters = Interrupters::start(&mut ebpf, size.cpus);
                 self.interrupters = self.ok_or_absence(SIGNAL_INTERRUPT, interrupters);
                 let mover = Mover::start(&mut ebpf, &btf, size.cpus);
                 self.mover = self.ok_or_absence(SIGNAL_MOVE, mover);
             }
+            let started = started.and_then(|()| sched::Sched::open(&mut ebpf, size));
+            self.sched = self.ok_or_absence(SIGNAL_SCHED, started);
+            for (parent, class) in [
+                (config.guaranteed_parent_inode, SchedClass::Guaranteed),
+                (config.revocable_parent_inode, SchedClass::Lent),
+            ] {
+                self.sched.iter_mut().zip(parent).for_each(|(sched, it)| sched.classify(it, class));
+            }
             self.start_sockets(&mut ebpf, &btf);
         }
         if let Some(size) = settings.block {
             self.start_io(&mut ebpf, &btf, size);
+            if config.page_reads && self.io.is_some() {
+                self.start_page_reads(&mut ebpf, &btf);
+            }
         }
         self.ebpf = Some(ebpf);
     }
@@ -252,6 +267,7 @@ impl Probe {
                 self.add_absence(SIGNAL_FSYNC, &reason);
             }
         }
+        io.follow_paths();
         self.io = Some(io);
     }
 
@@ -286,29 +302,6 @@ impl Probe {
         if let Some(mover) = self.mover.take() {
             mover.stop();
         }
-    }
-
-    /// A task's scheduling counters. `None` if the signal is absent, or there are more cgroups than
-    /// rows. Zero if nothing has run in the cgroup yet.
-    pub fn sched(&self, key: &mut SchedKey) -> Option<SchedCounters> {
-        let sched = self.sched.as_ref()?;
-        let counters = sched.read(key);
-        self.is_counted(key, || sched.health().overflow).then_some(counters)
-    }
-
-    /// Whether the programs have a row for the task. If they had one for each cgroup so far, a task
-    /// without one has done nothing yet.
-    fn is_counted<C: Counters>(&self, key: &CgroupKey<C>, overflow: impl FnOnce() -> u64) -> bool {
-        if key.is_found() || overflow() == 0 {
-            return true;
-        }
-        self.overflow_warning.call_once(|| {
-            tracing::warn!(
-                "the node has more cgroups than `ebpf_slots`, so the waits of some \
-                 tasks come from files or are absent; raise it in the agent's configuration"
-            );
-        });
-        false
     }
 
     /// How often a lent thread was interrupted.

@@ -1,7 +1,7 @@
 //! The node's CPU time over longer than a step: what owners used, and what the hypervisor gave to others.
 
 use crate::sys::parse::CpuTimes;
-use headroom_agent_core::forecast::Average;
+use headroom_agent_core::{forecast::Average, guard::cores::Ticks};
 use headroom_allocator_core::time::Time;
 use std::{collections::VecDeque, time::Duration};
 
@@ -25,6 +25,7 @@ pub(super) struct CpuWatch {
     stolen: Average,
     stolen_milli: u64,
     before: Option<CpuTimes>,
+    pub(super) last_step: Ticks,
 }
 
 impl CpuWatch {
@@ -53,6 +54,7 @@ impl CpuWatch {
         let all = stolen
             .saturating_add(more(|it| it.busy_ticks))
             .saturating_add(more(|it| it.idle_ticks));
+        self.last_step = Ticks { busy: more(|it| it.busy_ticks), stolen };
         let milli = stolen.saturating_mul(1_000) / all.max(1);
         let average = self.stolen.observe(now, milli, STOLEN_AVERAGE, STOLEN_AVERAGE);
         self.stolen_milli = average.unwrap_or_default();

@@ -92,7 +92,7 @@ impl Meter {
             (timers.last_check, timers.next_check) = (woken, woken + interval);
         }
         if self.guard.next_wake().is_some_and(|at| at <= woken) {
-            self.wake_guard(now());
+            self.guard.poll_disks(now(), &self.probe);
         }
         if is_step {
             self.step();
@@ -100,18 +100,12 @@ impl Meter {
         }
     }
 
-    /// Runs the guard between two steps, at the time that `Guard::next_wake` has asked for.
-    fn wake_guard(&mut self, now: Time) {
-        self.guard.poll_disks(now, &self.probe, self.has_lent_tasks());
-        self.guard.wake(now);
-    }
-
     fn handle(&mut self, message: Message, timers: &mut Timers, runtime: &Handle) {
         match message {
             // While lent tasks run, pressure is checked.
             Message::Add(task) if task.class == Class::Revocable => {
                 self.add(&task);
-                self.guard.notice_lent_task(now());
+
                 timers.check_soon();
             }
             Message::Add(task) => self.new.push(*task),
@@ -126,8 +120,8 @@ impl Meter {
             Message::ObserveOwners { time, pause_lent } => self.observe_owners(time, pause_lent),
             Message::Save(answer) => {
                 self.probe.stop_moving();
-                self.guard.stop();
                 self.release_lent();
+                runtime.block_on(self.guard.stop());
                 runtime.block_on(self.forecast.save());
                 let _ = answer.send(());
             }

@@ -218,7 +218,6 @@ mod tests {
             class,
             cgroup: None,
             name: handle.to_string(),
-            nests: false,
             request: Amounts::of(1_000, 64_000),
         };
         let tasks = [task(1 << 32 | 1, Class::Guaranteed), task(1 << 32 | 2, Class::Revocable)];

@@ -1,11 +1,13 @@
 //! The tasks that the meter measures, and their latest samples.
 
-use super::{memory_low::MemoryLow, nested::Nested};
+use super::memory_low::MemoryLow;
 use crate::{
-    cgroup::{Class, ContainerCgroup, Controller},
+    cgroup::{Class, ContainerCgroup},
     measure::{
         io_meter::{IoMeter, IoSample},
-        probe::{AccountId, CgroupInodes, IoClass, Preemptor, Probe, SchedKey, WaitHistogram},
+        probe::{
+            AccountId, CgroupInodes, IoClass, Preemptor, Probe, SchedClass, SchedKey, WaitHistogram,
+        },
     },
 };
 use headroom_agent_core::{
@@ -26,8 +28,7 @@ pub struct Metered {
     pub cgroup: Option<ContainerCgroup>,
     /// The task ID.
     pub name: String,
-    /// Whether the task's processes run in cgroups below its own, as in a Docker container.
-    pub nests: bool,
+
     /// The task's request.
     pub request: Amounts,
 }
@@ -39,7 +40,7 @@ pub(super) struct TaskMeter {
     pub(super) class: Class,
     pub(super) request: Amounts,
     pub(super) since: Time,
-    pub(super) nested: Option<Nested>,
+
     pub(super) memory_low: Option<MemoryLow>,
     pub(super) sched: Option<SchedKey>,
     pub(super) account: Option<AccountId>,
@@ -69,7 +70,7 @@ impl TaskMeter {
             class: task.class,
             request: task.request,
             since,
-            nested: None,
+
             memory_low: None,
             sched: None,
             account: None,
@@ -103,7 +104,7 @@ impl TaskMeter {
     /// Computes block I/O rates over the whole time since the totals were last read. Over a single
     /// step they would be too high, and zero in the steps between.
     pub(super) fn observe_io(&mut self, sample: &Sample, refaults: Option<u64>, probe: &Probe) {
-        let sched = self.sched.as_mut().and_then(|key| probe.sched(key));
+        let sched = self.sched.as_ref().and_then(|key| probe.sched(key));
         let network_bytes = sched.and_then(|sched| sched.network_bytes());
         let refaults = refaults.map(|pages| (pages, sample.at));
         self.io.measure(IoSample {
@@ -118,9 +119,12 @@ impl TaskMeter {
     /// Determines the keys under which the kernel programs count the task: the inodes of its cgroup
     /// directories.
     pub(super) fn find(&mut self, cgroup: &ContainerCgroup, probe: &mut Probe) {
-        self.sched = cgroup.inode(Controller::Cpu).ok().map(SchedKey::new);
-        let class = if self.class == Class::Revocable { IoClass::Lent } else { IoClass::Owned };
+        let (sched_class, class) = match self.class {
+            Class::Revocable => (SchedClass::Lent, IoClass::Lent),
+            Class::Guaranteed => (SchedClass::Guaranteed, IoClass::Owned),
+        };
         let inodes = CgroupInodes::of(cgroup);
+        self.sched = inodes.cpu.and_then(|inode| probe.watch(inode, sched_class));
         self.account = probe.io_mut().and_then(|io| io.open(inodes, class, &self.name));
     }
 
@@ -135,6 +139,7 @@ impl TaskMeter {
     /// Frees what the kernel programs keep for it.
     pub(super) fn close(&mut self, probe: &mut Probe) {
         self.log_scheduling(probe);
+        probe.unwatch(self.sched.take());
         if let Some((io, account)) = probe.io_mut().zip(self.account.take()) {
             io.close(account);
         }
@@ -142,7 +147,7 @@ impl TaskMeter {
 
     /// Logs the scheduling statistics over its whole life.
     fn log_scheduling(&mut self, probe: &Probe) {
-        let Some(sched) = self.sched.as_mut().and_then(|key| probe.sched(key)) else { return };
+        let Some(sched) = self.sched.as_ref().and_then(|key| probe.sched(key)) else { return };
         let millis = |ns: u64| ns as f64 / 1e6;
         let quantile = |p: f64| sched.wait_histogram.quantile_ns(p).map(millis);
         info!(

@@ -6,7 +6,7 @@ use super::{Meter, now};
 use crate::{
     cgroup::{Class, Slice, Tree},
     config::Config,
-    meter::owners::{Lent, Owners},
+    meter::owners::{BUSY_CPUS_MILLI, Lent, Owners},
 };
 use headroom_allocator_core::{command::Usage, time::Time};
 use headroom_proto::v1 as wire;
@@ -16,8 +16,8 @@ use tracing::{info, warn};
 
 /// In steps. Owners are measured at one of them.
 const OWNERS_PERIOD: u64 = 5;
-/// No cores are kept free for those who use less, so that idle services cost nothing.
-const BUSY_CPUS_MILLI: u64 = 10;
+/// In steps. The owners' cpusets are read at one of them.
+const CPUSETS_PERIOD: u64 = 15;
 
 /// What is measured about owners, and why lent tasks are stopped.
 pub(super) struct Observation {
@@ -43,7 +43,7 @@ pub(super) struct Observation {
 impl Observation {
     pub(super) fn new(tree: Option<&Tree>, config: &Config) -> Self {
         Self {
-            owners: Owners::new(tree, config.docker_socket.clone()),
+            owners: Owners::new(tree, config),
             until: None,
             pause_lent: false,
             is_short_of_memory: false,
@@ -132,11 +132,19 @@ impl Meter {
         let busy_tasks = self.meters.iter().zip(tasks).filter(|(task, (_, usage))| {
             task.class == Class::Guaranteed && usage.cpus_milli >= Some(BUSY_CPUS_MILLI)
         });
-        let busy_tasks =
-            busy_tasks.filter_map(|(task, _)| Some((task.name.clone(), task.sched.as_ref()?)));
-        let busy = self.observation.owners.busy(BUSY_CPUS_MILLI).chain(busy_tasks);
-        let times = busy.filter_map(|(name, key)| Some((name, self.probe.run_times(key)?)));
-        self.guard.cores.step(now, lent_cpus_milli, times.collect());
+        if self.step_number.is_multiple_of(CPUSETS_PERIOD) {
+            self.guard.cores.set_cpusets(&self.observation.owners.cpusets());
+        }
+        let busy_tasks = busy_tasks.map(|(task, _)| (task.name.clone(), task.sched.as_ref()));
+        let mut covered = Vec::new();
+        self.guard.cores.uncovered.clear();
+        for (name, key) in self.observation.owners.busy().chain(busy_tasks) {
+            match key.and_then(|key| self.probe.run_times(key)) {
+                Some(times) => covered.push((name, times)),
+                None => self.guard.cores.uncovered.push(name),
+            }
+        }
+        self.guard.cores.step(now, lent_cpus_milli, self.cpu_watch.last_step, covered);
     }
 
     /// Measures owners, if it is time for that.
@@ -147,7 +155,8 @@ impl Meter {
             return None;
         }
         if is_regular {
-            self.observation.owners.search(&mut self.reader, &mut self.probe);
+            self.observation.owners.search(at, &mut self.reader, &mut self.probe);
+            self.probe.io_mut().into_iter().for_each(|io| io.follow_paths());
         }
         self.observation.note();
         let lent = self.observation.lent.take().unwrap_or(Lent::Mixed);

@@ -9,15 +9,26 @@
 //! | after the kill | finds the exit and the mark, and reports a preemption |
 //! | after the reason is stored | reports a preemption, as for any stored kill |
 
-use crate::{cgroup::Group, sys::pidfd};
+use crate::{cgroup::Group, guard::kernel_tables, sys::pidfd, tasks::message::Message};
+use headroom_agent_core::{reclaim::larger_half, status_update::Kill};
+use headroom_allocator_core::tasks::Reason;
 use std::{collections::BTreeMap, fs, sync::Once};
-use tokio::task::spawn_blocking;
+use tokio::{
+    sync::mpsc::Sender,
+    task::{JoinHandle, spawn_blocking},
+};
 use tracing::warn;
 
 /// The cgroups of lent tasks by handle, and whether each was killed.
 #[derive(Default)]
 pub(super) struct LentKiller {
     groups: BTreeMap<u64, (Group, bool)>,
+    aio_scan: Option<JoinHandle<()>>,
+}
+
+/// A preemption without a grace period.
+pub(super) fn immediate(why: &str) -> Kill {
+    Kill { grace_ms: Some(0), ..Kill::new(Reason::Preempted, why) }
 }
 
 impl LentKiller {
@@ -35,6 +46,32 @@ impl LentKiller {
     pub(super) fn is_dead(&self, handle: u64) -> bool {
         let killed = self.groups.get(&handle).filter(|(_, is_killed)| *is_killed);
         killed.is_some_and(|(group, _)| group.procs().is_ok_and(|pids| pids.is_empty()))
+    }
+
+    /// The tasks that hold most of a NUMA node.
+    pub(super) fn largest_on_numa_node(&self, node: u32) -> Vec<u64> {
+        let held = self.groups.iter().filter_map(|(handle, (group, _))| {
+            Some((*handle, group.bytes_on_numa_node(node).ok()?))
+        });
+        larger_half(held.collect())
+    }
+
+    /// Has the task manager kill tasks that take most of the node's slots for asynchronous I/O.
+    pub(super) fn free_aio_slots(&mut self, manager: &Sender<Message>) {
+        if self.groups.is_empty() || self.aio_scan.as_ref().is_some_and(|it| !it.is_finished()) {
+            return;
+        }
+        let Some(slots) = kernel_tables::aio_slots_if_nearly_full() else { return };
+        let tasks: Vec<_> =
+            self.groups.iter().map(|(handle, (group, _))| (*handle, group.clone())).collect();
+        let manager = manager.clone();
+        self.aio_scan = Some(spawn_blocking(move || {
+            for handle in kernel_tables::aio_victims(slots, &tasks) {
+                // If the queue is full, the next step tries again.
+                let _ = manager
+                    .try_send(Message::KillIfLent(handle, immediate(kernel_tables::FOR_AIO)));
+            }
+        }));
     }
 
     /// Sends SIGKILL to all processes of a task, unless it is being promoted.

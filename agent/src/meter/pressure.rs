@@ -1,17 +1,17 @@
 //! Checks for pressure and carries out what [`headroom_agent_core::reclaim`] decides.
 
-use super::{Meter, metered::TaskMeter, now, report};
+use super::{Meter, metered::TaskMeter, now, preemption::immediate, report};
 use crate::{
-    cgroup::{Class, Controller, Tree},
+    cgroup::{Class, Tree},
     measure::files::{FileId, Reader},
     sys::parse::{MemInfo, cpu_usage_ns},
     tasks::message::Message,
 };
 use headroom_agent_core::reclaim::{
-    Action, LentTask, MAX_CHECK_INTERVAL, MIN_CHECK_INTERVAL, Signals,
+    Action, LentTask, MAX_CHECK_INTERVAL, MIN_CHECK_INTERVAL, Policy, Signals,
 };
 use headroom_agent_core::tasks::Input;
-use headroom_allocator_core::time::Time;
+use headroom_allocator_core::{ids::TaskHandle, time::Time};
 use headroom_proto::v1 as wire;
 use std::time::Duration;
 use tracing::{debug, info, warn};
@@ -35,12 +35,10 @@ pub(super) struct Rate {
 
 impl ClassUsage {
     pub(super) fn open(reader: &mut Reader, tree: Option<&Tree>, class: Class) -> Self {
-        let files = tree.into_iter().flat_map(Tree::with_predecessors).filter_map(|tree| {
-            let slice = tree.slice(class);
-            let dir = slice.dir(Controller::Cpuacct)?;
-            let name = if dir.v2 { "cpu.stat" } else { "cpuacct.usage" };
-            reader.open(&dir.path.join(name)).ok()
-        });
+        let files = tree
+            .into_iter()
+            .flat_map(Tree::with_predecessors)
+            .filter_map(|tree| reader.open(&tree.slice(class).cpu_usage_file()?).ok());
         Self { files: files.collect(), ..Self::default() }
     }
 
@@ -104,12 +102,26 @@ impl Meter {
             memory_total_mib: memory.map_or(0, |memory| memory.total_bytes >> 20),
             lent: &lent,
         };
-        let is_for_cache = memory.is_some_and(|memory| available(memory) < memory.available_bytes);
+        let is_for_cache = memory.is_some_and(|memory| {
+            memory.available_bytes / (memory.total_bytes / 1_000).max(1)
+                >= Policy::default().memory_low_milli
+        });
+        if cache.is_some_and(|cache| cache.must_free_numa_node) {
+            self.free_numa_node();
+        }
         for action in self.reclaimer.check(checked_at, &signals) {
             self.act(action, is_for_cache);
         }
         let interval = self.reclaimer.next_check(&signals);
         cache.filter(|_| !lent.is_empty()).map_or(interval, |cache| cache.interval.min(interval))
+    }
+
+    fn free_numa_node(&mut self) {
+        let Some(node) = self.guard.cache.crowded_numa_node() else { return };
+        let kill = immediate(&format!("owners need the memory of NUMA node {node}"));
+        for handle in self.killer.largest_on_numa_node(node) {
+            self.act(Action::Kill(TaskHandle::from_number(handle), kill.clone()), false);
+        }
     }
 
     /// `is_for_cache`: it is the owners' hot page cache that makes memory short.

@@ -37,6 +37,8 @@ pub(super) fn why_not_lending(meter: &Meter) -> Option<&'static str> {
         Some("the agent has no cgroups, so it cannot reclaim lent resources")
     } else if !meter.lent_give_way {
         Some("the kernel refuses lent tasks a lower CPU priority; the agent's log has the reason")
+    } else if meter.guard.is_lending_unsafe() {
+        Some("the kernel refuses a limit on lent tasks; `headroom doctor` there has the reason")
     } else if meter.is_ruled_by_others {
         Some("a sched_ext scheduler is loaded, under which lent tasks need not yield to others")
     } else if meter.reclaim == Switch::On && meter.cpu_watch.is_robbed() {
@@ -94,5 +96,6 @@ pub(super) fn node(
         memory_warmup,
         owners,
         guard: Some(guard),
+        max_lent_cpus: meter.guard.max_lent_cpus(),
     }
 }

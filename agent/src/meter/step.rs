@@ -8,7 +8,7 @@ use crate::{
     config::Switch,
     measure::{
         files::{Cadence, FileSample, NodeFiles, NodeSample},
-        probe::{SchedKey, WaitHistogram},
+        probe::WaitHistogram,
     },
     runtime::containers::free_for_launch,
 };
@@ -48,13 +48,8 @@ impl Meter {
 
     fn step_task(&mut self, at: usize, now: Time, cadence: Cadence) -> (wire::TaskReport, Usage) {
         let task = &mut self.meters[at];
-        if let Some(nested) = &mut task.nested
-            && (cadence == Cadence::All || nested.is_awaited())
-        {
-            nested.update(task.sched.as_mut());
-        }
-        let sched = task.sched.as_mut().and_then(|key| self.probe.sched(key));
-        if task.sched.as_ref().is_some_and(SchedKey::is_found) {
+        let sched = task.sched.as_ref().and_then(|key| self.probe.sched(key));
+        if sched.is_some() {
             self.files[at].leave_out_waits(&mut self.reader);
         }
         let files = self.files[at].sample();
@@ -71,7 +66,8 @@ impl Meter {
             write_bytes_per_s: task.io_rates.write_bytes_per_s,
             ..change.unwrap_or_default()
         };
-        let usage = Usage { memory_milli_mib: sample.memory_bytes.map(milli_mib), ..change.usage };
+        let held_bytes = sample.memory_bytes.map(|bytes| bytes + files.swap_bytes.unwrap_or(0));
+        let usage = Usage { memory_milli_mib: held_bytes.map(milli_mib), ..change.usage };
         let waits = sched.map(|sched| sched.wait_histogram);
         let waits_now = waits.as_ref().filter(|_| !is_throttled(&change));
         let wait_p99_ms = waits_now.and_then(|waits| p99_ms(waits, &task.waits));
@@ -102,7 +98,9 @@ impl Meter {
         let memory_of_tasks = of_tasks(|of| of.memory_milli_mib);
         // In other steps the tasks' memory is older than the node's.
         if cadence == Cadence::All {
-            self.measure_system_memory(now, files.memory, memory_of_tasks);
+            let swapped =
+                milli_mib(self.files.iter().filter_map(|it| it.sample().swap_bytes).sum());
+            self.measure_system_memory(now, files.memory, memory_of_tasks.saturating_sub(swapped));
         }
         self.forecast.observe(&mut self.meters, tasks.iter().map(|(_, usage)| *usage), self.system);
         if cadence == Cadence::All && self.reclaim == Switch::On {
@@ -112,7 +110,10 @@ impl Meter {
         self.name_cache_owner(now, owners.as_ref(), tasks);
         let memory_milli_mib = self.system.memory_milli_mib.map(|system| system + memory_of_tasks);
         self.guard_cores(now, by_class[1], tasks);
-        self.guard.poll_disks(now, &self.probe, self.has_lent_tasks());
+        if self.reclaim == Switch::On {
+            self.killer.free_aio_slots(&self.outputs.tasks);
+        }
+        self.guard.step(now, &self.probe, self.has_lent_tasks());
         let (usage, guard) =
             (Usage { cpus_milli, memory_milli_mib }, self.guard.report(now, &self.probe));
         report::node(self, usage, self.why_refusing(), owners, guard)

@@ -137,7 +137,8 @@ impl Shared {
     fn update_rules(&self) -> io::Result<()> {
         let mut known = self.rules.lock().unwrap_or_else(PoisonError::into_inner);
         let resolvers = rules::name_servers(&fs::read_to_string(RESOLVER_FILE).unwrap_or_default());
-        let wanted = rules::rules(&self.policy, &rules::addresses()?, &resolvers);
+        let wanted =
+            rules::rules(&self.policy, &rules::addresses()?, &rules::guest_routes(), &resolvers);
         for (subnet, rule) in &wanted {
             if known.get(subnet) != Some(rule) {
                 self.programs.set_rule(subnet.address(), subnet.bits(), Some(*rule))?;
@@ -157,11 +158,14 @@ fn v2_dir(cgroup: &Group) -> Result<&Path, String> {
     dir.ok_or_else(|| "the network filter needs cgroup v2, alone or beside v1".to_owned())
 }
 
-/// A socket that gets a message whenever the node gains or loses an address.
+/// A socket that gets a message whenever the node gains or loses an address or a route.
 fn address_changes() -> io::Result<OwnedFd> {
     let (kind, flags) = (SockType::Raw, SockFlag::SOCK_CLOEXEC);
     let changes = socket(AddressFamily::Netlink, kind, flags, SockProtocol::NetlinkRoute)?;
-    let groups = libc::RTMGRP_IPV4_IFADDR | libc::RTMGRP_IPV6_IFADDR;
+    let groups = libc::RTMGRP_IPV4_IFADDR
+        | libc::RTMGRP_IPV6_IFADDR
+        | libc::RTMGRP_IPV4_ROUTE
+        | libc::RTMGRP_IPV6_ROUTE;
     bind(changes.as_raw_fd(), &NetlinkAddr::new(0, groups as u32))?;
     Ok(changes)
 }

@@ -36,6 +36,15 @@ pub fn allowed(thread: Pid) -> Cpus {
     (0..CpuSet::count()).filter(|cpu| set.is_set(*cpu) == Ok(true)).map(|cpu| cpu as u32).collect()
 }
 
+/// Empty if the kernel does not say.
+#[must_use]
+pub fn online() -> Cpus {
+    fs::read_to_string(Path::new(TOPOLOGY).join("online"))
+        .ok()
+        .and_then(|list| parse(&list))
+        .unwrap_or_default()
+}
+
 /// Groups CPUs by their cores. One whose siblings are unknown counts as a core.
 #[must_use]
 pub fn cores(topology: &Path, cpus: &Cpus) -> Vec<Vec<u32>> {

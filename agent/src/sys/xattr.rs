@@ -6,16 +6,23 @@ use std::path::Path;
 
 use nix::{NixPath as _, errno::Errno};
 
-/// A longer value cannot be read. A list of 1,024 CPUs fits.
-const MAX_VALUE_BYTES: usize = 4 << 10;
+/// A longer value cannot be read. Three lists of 1,024 CPUs fit.
+const MAX_VALUE_BYTES: usize = 12 << 10;
 
 /// Sets the attribute. An error of the kind `AlreadyExists` if it has a value.
 pub(crate) fn create(dir: &Path, name: &CStr, value: &str) -> io::Result<()> {
+    write(dir, name, value, libc::XATTR_CREATE)
+}
+
+pub(crate) fn set(dir: &Path, name: &CStr, value: &str) -> io::Result<()> {
+    write(dir, name, value, 0)
+}
+
+fn write(dir: &Path, name: &CStr, value: &str, flags: libc::c_int) -> io::Result<()> {
     let (bytes, length) = (value.as_ptr().cast(), value.len());
     // SAFETY: both strings end with a null, and the value has `length` bytes.
-    let set = |dir: &CStr| unsafe {
-        libc::setxattr(dir.as_ptr(), name.as_ptr(), bytes, length, libc::XATTR_CREATE)
-    };
+    let set =
+        |dir: &CStr| unsafe { libc::setxattr(dir.as_ptr(), name.as_ptr(), bytes, length, flags) };
     Ok(Errno::result(dir.with_nix_path(set)?).map(drop)?)
 }
 

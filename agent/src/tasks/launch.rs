@@ -251,7 +251,6 @@ impl TaskManager {
             class: spec.class,
             cgroup: container.cgroup().cloned(),
             name: spec.task.clone(),
-            nests: spec.docker.is_some(),
             request: self.tasks.held_by(task),
         };
         if self.outputs.meter.try_send(meter::Message::Add(Box::new(metered))).is_err() {

@@ -270,6 +270,8 @@ fn report_in(report: v1::Report) -> Result<AgentReport, Wrong> {
             .map(|cpus| (cpus * 1e3).round() as u64),
         owners_cpus_now_milli: measured("report.node.owners_cpus_now", node.owners_cpus_now)?
             .map(|cpus| (cpus * 1e3).round() as u64),
+        max_lent_cpus_milli: measured("report.node.max_lent_cpus", node.max_lent_cpus)?
+            .map(|cpus| (cpus * 1e3).round() as u64),
         cpu_warmup: node.cpu_warmup.map(quality::warmup_in).transpose()?,
         memory_warmup: node.memory_warmup.map(quality::warmup_in).transpose()?,
         owners: node.owners.map(owners_in).transpose()?,

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 /// Maximum number of limits, and of counts, from one agent.
 const MAX_GUARD_ROWS: usize = 64;
+const MAX_GAP_BYTES: usize = 512;
 /// Replaces a name that the caller may not see. An empty one would mean that nobody was harmed.
 pub(crate) const HIDDEN_OWNER: &str = "an owner";
 
@@ -32,12 +33,21 @@ pub(super) fn guard_in(mut guard: v1::Guard) -> Result<Arc<[u8]>, Wrong> {
             measured("report.node.guard.harms", Some(value))?;
         }
     }
-    // Whoever can name a cgroup chooses these, so they must not get a report refused.
-    for name in owner_names(&mut guard) {
-        *name = name.replace(char::is_control, "?");
-        name.truncate(name.floor_char_boundary(MAX_NAME_BYTES));
+    at_most("report.node.guard.coverage", guard.coverage.len(), MAX_GUARD_ROWS)?;
+    for coverage in &mut guard.coverage {
+        for list in [&coverage.owners, &coverage.uncovered_owners, &coverage.gaps] {
+            at_most("report.node.guard.coverage", list.len(), MAX_GUARD_ROWS)?;
+        }
+        coverage.gaps.iter_mut().for_each(|gap| sanitize(gap, MAX_GAP_BYTES));
     }
+    // Whoever can name a cgroup chooses these, so they must not get a report refused.
+    owner_names(&mut guard).for_each(|name| sanitize(name, MAX_NAME_BYTES));
     Ok(guard.encode_to_vec().into())
+}
+
+fn sanitize(text: &mut String, max_bytes: usize) {
+    *text = text.replace(char::is_control, "?");
+    text.truncate(text.floor_char_boundary(max_bytes));
 }
 
 /// `None`: the agent has no guard, or is not connected.
@@ -55,6 +65,7 @@ pub(crate) fn guard_for(agent: &Agent, sees_owners: bool) -> Option<v1::Guard> {
 }
 
 pub(crate) fn hide_owners(guard: &mut v1::Guard) {
+    guard.coverage.iter_mut().for_each(|coverage| coverage.owners.clear());
     let named = owner_names(guard).filter(|name| !name.is_empty());
     named.for_each(|name| HIDDEN_OWNER.clone_into(name));
 }
@@ -62,7 +73,14 @@ pub(crate) fn hide_owners(guard: &mut v1::Guard) {
 fn owner_names(guard: &mut v1::Guard) -> impl Iterator<Item = &mut String> {
     let of_limits = guard.limits.iter_mut().map(|limit| &mut limit.owner);
     let of_harms = guard.harms.iter_mut().map(|harm| &mut harm.owner);
-    of_limits.chain(of_harms).chain(guard.counts.iter_mut().map(|count| &mut count.owner))
+    let of_coverage = guard
+        .coverage
+        .iter_mut()
+        .flat_map(|it| it.owners.iter_mut().chain(&mut it.uncovered_owners));
+    of_limits
+        .chain(of_harms)
+        .chain(of_coverage)
+        .chain(guard.counts.iter_mut().map(|count| &mut count.owner))
 }
 
 #[cfg(test)]

@@ -48,6 +48,33 @@ impl Space {
     }
 }
 
+/// What must stay free of a file system that the kubelet watches, so that lent tasks go before it evicts pods.
+/// `config`: its configuration file. By default it evicts below 15 % of the bytes and 5 % of the inodes.
+#[must_use]
+pub fn kubelet_floor(size: Space, config: &str) -> Space {
+    let floor = |signal: &str, all: u64, default_percent: u64| {
+        let values = config.split(signal).skip(1).filter_map(|rest| {
+            let value = rest.trim_start_matches(['"', '\'', ':', ' ']);
+            let (number, unit) =
+                value.split_at(value.find(|c: char| !c.is_ascii_digit() && c != '.')?);
+            let unit = match unit.chars().next()? {
+                '%' => all / 100,
+                'M' => 1 << 20,
+                'G' => 1 << 30,
+                _ => 1,
+            };
+            Some((number.parse::<f64>().ok()? * unit as f64) as u64)
+        });
+        // 100 % switches a signal off.
+        let values = values.filter(|value| *value < all / 100 * 100);
+        values.fold(all / 100 * default_percent, u64::max) + all / FLOOR_SHARE
+    };
+    Space {
+        bytes: floor("fs.available", size.bytes, 15),
+        inodes: floor("fs.inodesFree", size.inodes, 5),
+    }
+}
+
 /// The tasks to preempt, so that `shortfall` becomes free: the largest first. `held`: by task.
 #[must_use]
 pub fn victims(mut shortfall: Space, held: &[(u64, Space)]) -> Vec<u64> {
@@ -102,6 +129,17 @@ pub fn poll_pause(above_floor: Space, slack_bytes: u64) -> Duration {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_floor_is_above_the_kubelets_thresholds() {
+        let floor = |config| kubelet_floor(Space { bytes: 100 << 30, inodes: 1_000 }, config);
+        assert_eq!(floor(""), Space { bytes: 20 << 30, inodes: 100 });
+        assert_eq!(floor("evictionHard:\n  nodefs.available: \"25%\"\n").bytes, 30 << 30);
+        assert_eq!(
+            floor(r#"{"imagefs.available": "40Gi", "nodefs.available": "100%"}"#).bytes,
+            45 << 30
+        );
+    }
 
     const fn mib(count: u64) -> Space {
         Space { bytes: count << 20, inodes: 1 }

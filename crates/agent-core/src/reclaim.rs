@@ -28,7 +28,7 @@ pub struct Policy {
     pub memory_freeze_milli: u64,
     /// They go on when more than this has been available for a while.
     pub memory_thaw_milli: u64,
-    /// Else one of them is killed after this time.
+    /// Else some of them are killed after this time.
     pub max_frozen: Duration,
     /// Lent tasks are killed when less memory than this is available, in thousandths of the node's
     /// memory.
@@ -204,14 +204,14 @@ impl Reclaimer {
         if !(short || starved) || !may_kill {
             return;
         }
-        let (why, grace_ms, next) = if short {
-            (MEMORY, Some(0), self.next_for_memory(now, signals))
+        let (why, grace_ms, victims) = if short {
+            (MEMORY, Some(0), self.victims_for_memory(now, signals))
         } else {
             // It may use its grace period. Until it has ended, the others are spared.
             let youngest = signals.lent.iter().max_by_key(|task| (task.since, task.handle));
-            (STARVATION, None, youngest.map(|task| task.handle))
+            (STARVATION, None, Vec::from_iter(youngest.map(|task| task.handle)))
         };
-        if let Some(task) = next {
+        for task in victims {
             self.last_kill = Some(now);
             let kill = Kill { grace_ms, ..Kill::new(Reason::Preempted, why) };
             actions.push(Action::Kill(task, kill));
@@ -224,6 +224,19 @@ fn idle_milli(signals: &Signals<'_>) -> u64 {
     let capacity = signals.capacity_cpus_milli.max(1);
     let used = signals.protected_cpus_milli.unwrap_or(0);
     capacity.saturating_sub(used) * 1_000 / capacity
+}
+
+/// The largest of these tasks, as many as hold half of what all hold together.
+#[must_use]
+pub fn larger_half(mut held: Vec<(u64, u64)>) -> Vec<u64> {
+    held.sort_by_key(|(_, amount)| std::cmp::Reverse(*amount));
+    let mut missing = held.iter().map(|(_, amount)| amount).sum::<u64>().div_ceil(2);
+    let needed = held.into_iter().take_while(|(_, amount)| {
+        let is_needed = missing > 0;
+        missing = missing.saturating_sub(*amount);
+        is_needed
+    });
+    needed.map(|(handle, _)| handle).collect()
 }
 
 fn part(of: Duration, milli: u64) -> Duration {

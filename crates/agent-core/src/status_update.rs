@@ -259,7 +259,9 @@ impl StatusUpdate {
         }
         let reason = kill.map_or(Reason::KilledByFramework, |kill| kill.reason);
         let why = kill.map_or("", |kill| kill.why.as_str());
-        let how = if exit.forced {
+        let how = if kill.is_some_and(Kill::is_immediate_preemption) {
+            "it was killed at once"
+        } else if exit.forced {
             "it did not exit within its grace period and got SIGKILL"
         } else {
             ""

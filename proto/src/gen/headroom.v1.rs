@@ -1920,6 +1920,27 @@ pub struct Guard {
     /// Those nearest to their budget first. At most 64. The network has none: its budget is for a link's queue.
     #[prost(message, repeated, tag = "5")]
     pub harms: ::prost::alloc::vec::Vec<GuardHarm>,
+    /// One for each resource.
+    #[prost(message, repeated, tag = "6")]
+    pub coverage: ::prost::alloc::vec::Vec<GuardCoverage>,
+}
+/// Whom the guard protects on one resource now, and what of that does not work.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GuardCoverage {
+    #[prost(enumeration = "GuardResource", tag = "1")]
+    pub resource: i32,
+    /// The number of busy owners that it watches. Unset: it watches all owners together.
+    #[prost(uint32, optional, tag = "2")]
+    pub owner_count: ::core::option::Option<u32>,
+    /// Some of their names. At most 64.
+    #[prost(string, repeated, tag = "3")]
+    pub owners: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Busy owners that it does not watch. At most 64.
+    #[prost(string, repeated, tag = "4")]
+    pub uncovered_owners: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Each mechanism that has failed or is missing, as a sentence. At most 64.
+    #[prost(string, repeated, tag = "5")]
+    pub gaps: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GuardLimit {
@@ -2392,6 +2413,9 @@ pub struct NodeReport {
     /// Its disk is too full to keep the results of further tasks (JobContext.outputs).
     #[prost(bool, tag = "18")]
     pub refuses_results: bool,
+    /// The setting `lent_max_cpus`. The allocator lends no more than this.
+    #[prost(double, optional, tag = "19")]
+    pub max_lent_cpus: ::core::option::Option<f64>,
 }
 /// What the forecast of one resource counts in full, because it has not been measured for long enough.
 #[derive(Clone, Copy, PartialEq, ::prost::Message)]

@@ -1,6 +1,7 @@
 //! Ordinary users on the reference cluster, whose nodes only lend.
 
 mod credentials;
+mod guard;
 mod homes;
 mod mounts;
 mod published;

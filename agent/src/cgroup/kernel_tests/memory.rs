@@ -22,14 +22,14 @@ fn lent_cache_is_dropped_and_only_the_agents_own_limit_is_cleared() {
     limit.set(ceiling).expect("the operator's limit");
     limit.trim(32 * MIB).expect("trimmed");
     assert!((16..40).contains(&cache_mib()), "{:?}", limit.usage());
-    limit.clear(u64::MAX).expect("nothing to clear");
+    limit.clear().expect("nothing to clear");
     assert_eq!(limit.value().ok(), Some(ceiling));
 
     limit.set(LimitValue::Own(8 * MIB)).expect("the agent's limit");
     assert!(cache_mib() < 16, "{:?}", limit.usage());
     let next_agent = CacheLimit::open(&own.0.revocable()).expect("its files");
-    next_agent.clear(u64::MAX).expect("cleared");
-    assert!(matches!(limit.value(), Ok(LimitValue::Foreign(bytes)) if bytes > 1 << 60));
+    next_agent.clear().expect("cleared");
+    assert_eq!(limit.value().ok(), Some(ceiling));
 }
 
 #[test]

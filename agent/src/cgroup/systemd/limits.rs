@@ -26,6 +26,7 @@ pub(in crate::cgroup) struct Limits {
     /// `memory.oom.group` stays off.
     pub(in crate::cgroup) oom_kills_one_process: bool,
     pub(in crate::cgroup) memory_low_bytes: Option<u64>,
+    pub(in crate::cgroup) swap_max_bytes: Option<u64>,
     pub(in crate::cgroup) pids_max: Option<u64>,
 }
 
@@ -46,6 +47,7 @@ impl Limits {
         Limits {
             cpu_max_us: words.next().flatten().zip(words.next().flatten()),
             memory_max_bytes: number(dir, "memory.max"),
+            swap_max_bytes: number(dir, "memory.swap.max"),
             pids_max: number(dir, "pids.max"),
             ..Limits::of_class(dir)
         }
@@ -67,6 +69,7 @@ impl Limits {
             (CPU_QUOTA_PER_SEC_US, quota),
             (MEMORY_MAX, self.memory_max_bytes),
             (MEMORY_LOW, self.memory_low_bytes),
+            ("MemorySwapMax", self.swap_max_bytes),
             (TASKS_MAX, self.pids_max),
         ];
         values.into_iter().filter_map(|(name, value)| Some((name, value?.into()))).collect()

@@ -13,6 +13,7 @@ use std::{
         unix::fs::{MetadataExt, OpenOptionsExt},
     },
     path::{Path, PathBuf},
+    time::Duration,
 };
 
 /// Maximum number of descriptors, and of directory entries, examined for one task.
@@ -20,8 +21,8 @@ const MAX_DESCRIPTORS: usize = 4_096;
 const MAX_ENTRIES: usize = 50_000;
 const MAX_DEPTH: usize = 16;
 
-/// Gets each file with its size, in a description of its own: a write error is still reported to the task.
-pub(super) type OnFile<'a> = &'a mut dyn FnMut(&File, u64) -> ControlFlow<()>;
+/// Gets each file with its metadata, in a description of its own: a write error is still reported to the task.
+pub(super) type OnFile<'a> = &'a mut dyn FnMut(&File, &Metadata) -> ControlFlow<()>;
 
 /// The files that the task has open for writing.
 pub(super) fn open_files(task: &Group, on_file: OnFile<'_>) -> ControlFlow<()> {
@@ -38,9 +39,18 @@ pub(super) fn open_files(task: &Group, on_file: OnFile<'_>) -> ControlFlow<()> {
     ControlFlow::Continue(())
 }
 
-/// The files below the task's working directories that have changed since this second of the Unix epoch.
-pub(super) fn changed_files(task: &Group, since_s: i64, on_file: OnFile<'_>) -> ControlFlow<()> {
-    let mut search = Search { since_s, entries: 0, seen: BTreeSet::new() };
+/// Since 1970.
+pub(super) fn changed_at(meta: &Metadata) -> Duration {
+    Duration::new(meta.ctime().max(0).cast_unsigned(), meta.ctime_nsec() as u32)
+}
+
+/// The changed files below the task's working directories. `since`: for directories, and for files.
+pub(super) fn changed_files(
+    task: &Group,
+    since: [Duration; 2],
+    on_file: OnFile<'_>,
+) -> ControlFlow<()> {
+    let mut search = Search { since, entries: 0, seen: BTreeSet::new() };
     for pid in task.procs().unwrap_or_default() {
         if let Some((dir, meta)) = pin(Path::new(&format!("/proc/{pid}/cwd")), 0) {
             search.descend(&dir, &meta, 0, on_file)?;
@@ -50,7 +60,7 @@ pub(super) fn changed_files(task: &Group, since_s: i64, on_file: OnFile<'_>) -> 
 }
 
 struct Search {
-    since_s: i64,
+    since: [Duration; 2],
     entries: usize,
     /// Directories, by device and inode.
     seen: BTreeSet<(u64, u64)>,
@@ -68,8 +78,10 @@ impl Search {
             return ControlFlow::Continue(());
         }
         // The task's files are in directories that it has changed. Others would be read from the disk.
-        let has_changed =
-            |meta: &Metadata| meta.ctime() >= self.since_s && meta.dev() == of_dir.dev();
+        let has_changed = |meta: &Metadata| {
+            changed_at(meta) >= self.since[usize::from(!meta.is_dir())]
+                && meta.dev() == of_dir.dev()
+        };
         let entries = fs::read_dir(path_of(dir)).into_iter().flatten().flatten();
         let entries =
             entries.take(MAX_ENTRIES.saturating_sub(self.entries)).inspect(|_| self.entries += 1);
@@ -98,10 +110,7 @@ fn report_if_stored(pinned: &File, meta: &Metadata, on_file: OnFile<'_>) -> Cont
     let is_stored = meta.is_file() && meta.blocks() > 0 && meta.nlink() > 0;
     let open =
         || File::options().read(true).custom_flags(libc::O_NONBLOCK).open(path_of(pinned)).ok();
-    is_stored
-        .then(open)
-        .flatten()
-        .map_or(ControlFlow::Continue(()), |file| on_file(&file, meta.len()))
+    is_stored.then(open).flatten().map_or(ControlFlow::Continue(()), |file| on_file(&file, meta))
 }
 
 fn path_of(pinned: &File) -> PathBuf {

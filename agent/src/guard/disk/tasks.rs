@@ -1,143 +1,171 @@
-//! The lent tasks as the disk guard sees them: which use a disk, and which it has frozen.
+//! The lent tasks as the disk guard sees them: which disks each uses, and who holds it frozen.
 
-use super::writeback::Writeback;
-use crate::cgroup::{Controller, Group, Hierarchy, Slice, Tree};
-use headroom_agent_core::guard::disk::{MAX_FREEZE, QUIET, Rate, dirty::DirtyBound};
+use super::windows::amounts;
+use crate::{
+    cgroup::{Controller, Group, Tree},
+    guard::{gap::Gap, lock},
+    measure::probe::{AccountId, Device, DeviceIo, IoKind, IoProbe},
+};
+use headroom_agent_core::guard::disk::{QUIET, Rate};
 use headroom_allocator_core::time::Time;
-use std::{collections::BTreeMap, time::Duration};
-use tracing::{debug, warn};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+use tracing::warn;
 
-/// A task counts as a user of the disks for this long after its last I/O.
-const USER_TIMEOUT: Duration = Duration::from_secs(5);
+/// Time constant of a task's use of a disk.
+const AVERAGE: Duration = Duration::from_secs(2);
+/// A task counts as a user of a disk for this long after its dirty pages there have changed.
+const DIRTY_TIMEOUT: Duration = Duration::from_secs(5);
+/// Tasks that use less than this share of what the heaviest one uses are not paced.
+const LIGHT_SHARE: f64 = 0.25;
 
-struct Task {
-    group: Group,
-    /// When it was last measured: bytes, requests and dirty bytes.
-    measured: (Time, u64, u64, u64),
-    used_disk: Option<Time>,
-    dirty: DirtyBound,
-    frozen_since: Option<Time>,
+/// Thaws the tasks that an earlier agent left frozen.
+pub(in crate::guard) fn thaw_all(tree: &Tree) {
+    for task in tree.revocable().children(tree.hierarchy(), Controller::Freezer) {
+        if let Err(error) = task.thaw() {
+            warn!("a lent task that an earlier agent froze may stay frozen: {error}");
+        }
+    }
 }
 
-/// By the names of their cgroups.
+/// What the threads of the disk guard share about a task.
+pub(super) struct LentTask {
+    pub(super) group: Group,
+    /// How many [`Frozen`] exist. `None`: the guard has let the task go.
+    freezes: Mutex<Option<u32>>,
+    pub(super) dirty: Mutex<DirtyState>,
+    gap: Gap,
+}
+
+/// What is known about a task's dirty pages.
+#[derive(Clone, Default)]
+pub(super) struct DirtyState {
+    /// Their bytes when they last changed by much, and that time.
+    pub(super) bytes: u64,
+    pub(super) changed: Option<Time>,
+    /// `None`: they can be on any disk.
+    pub(super) disks: Option<BTreeSet<Device>>,
+    /// Writing files back does not help against this many bytes.
+    pub(super) unreachable_bytes: u64,
+    /// When the last complete pass over its files began, since 1970.
+    pub(super) written_back: Duration,
+    pub(super) is_draining: bool,
+}
+
+/// Keeps a task frozen until it is dropped.
+pub(super) struct Frozen(Arc<LentTask>);
+
+impl LentTask {
+    pub(super) fn freeze(self: &Arc<Self>) -> Frozen {
+        self.count_freezes(|count| Some(count + 1));
+        Frozen(Arc::clone(self))
+    }
+
+    pub(super) fn is_guarded(&self) -> bool {
+        lock(&self.freezes).is_some()
+    }
+
+    fn count_freezes(&self, change: impl FnOnce(u32) -> Option<u32>) {
+        let mut freezes = lock(&self.freezes);
+        let was_frozen = *freezes > Some(0);
+        *freezes = freezes.and_then(change);
+        if (*freezes > Some(0)) != was_frozen {
+            let written = if was_frozen { self.group.thaw() } else { self.group.freeze() };
+            if written.is_ok() || self.group.exists() {
+                self.gap
+                    .record("lent tasks cannot be frozen, so their I/O comes in bursts", written);
+            }
+        }
+    }
+
+    fn has_dirtied(&self, disk: Device, is_recent: impl Fn(Time) -> bool) -> bool {
+        let dirty = lock(&self.dirty);
+        dirty.changed.is_some_and(is_recent)
+            && dirty.disks.as_ref().is_none_or(|disks| disks.contains(&disk))
+    }
+}
+
+impl Drop for Frozen {
+    fn drop(&mut self) {
+        self.0.count_freezes(|count| Some(count - 1));
+    }
+}
+
+struct Measured {
+    task: Arc<LentTask>,
+    account: Option<AccountId>,
+    /// Its counters at the last window, and its average use.
+    disks: BTreeMap<Device, (DeviceIo, Rate)>,
+}
+
+impl Drop for Measured {
+    fn drop(&mut self) {
+        self.task.count_freezes(|_| None);
+    }
+}
+
+/// By their handles.
+#[derive(Default)]
 pub(super) struct LentTasks {
-    hierarchy: Option<Hierarchy>,
-    tasks: BTreeMap<String, Task>,
-    writeback: Writeback,
-    last_drain: Option<Time>,
+    tasks: BTreeMap<u64, Measured>,
+    pub(super) gap: Gap,
 }
 
 impl LentTasks {
-    /// Thaws the tasks that an earlier agent left frozen.
-    pub(super) fn new(tree: Option<&Tree>) -> Self {
-        for tree in tree.into_iter().flat_map(Tree::with_predecessors) {
-            for task in tree.revocable().children(tree.hierarchy(), Controller::Freezer) {
-                if let Err(error) = task.thaw() {
-                    warn!("a lent task that an earlier agent froze may stay frozen: {error}");
-                }
+    pub(super) fn add(&mut self, handle: u64, group: &Group, account: Option<AccountId>) {
+        let task = LentTask {
+            group: group.clone(),
+            freezes: Mutex::new(Some(0)),
+            dirty: Mutex::default(),
+            gap: self.gap.clone(),
+        };
+        self.tasks
+            .insert(handle, Measured { task: Arc::new(task), account, disks: BTreeMap::new() });
+    }
+
+    pub(super) fn remove(&mut self, handle: u64) {
+        self.tasks.remove(&handle);
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.tasks.is_empty()
+    }
+
+    pub(super) fn all(&self) -> Vec<Arc<LentTask>> {
+        self.tasks.values().map(|it| Arc::clone(&it.task)).collect()
+    }
+
+    pub(super) fn measure(&mut self, probe: &IoProbe, window: Duration) {
+        let span_s = (window + AVERAGE).as_secs_f64();
+        for task in self.tasks.values_mut() {
+            let totals = task.account.into_iter().flat_map(|account| probe.account(account));
+            for total in totals.filter(|io| io.kind == IoKind::Disk) {
+                let unused = (DeviceIo::zero(total.kind, total.device), Rate::default());
+                let (before, average) = task.disks.entry(total.device).or_insert(unused);
+                let moved = amounts(&total.since(before));
+                *average = average.times(AVERAGE.as_secs_f64()).plus(moved).times(1.0 / span_s);
+                *before = total;
             }
         }
-        let hierarchy = tree.map(|tree| tree.hierarchy().clone());
-        Self {
-            hierarchy,
-            tasks: BTreeMap::new(),
-            writeback: Writeback::default(),
-            last_drain: None,
-        }
     }
 
-    /// Notices tasks that have come and gone, and measures all.
-    pub(super) fn update(&mut self, now: Time, parents: &[Slice]) {
-        let Some(hierarchy) = &self.hierarchy else { return };
-        let groups =
-            parents.iter().flat_map(|parent| parent.children(hierarchy, Controller::Freezer));
-        let mut known = std::mem::take(&mut self.tasks);
-        for group in groups {
-            let name = group.name().to_owned();
-            let mut task = known.remove(&name).unwrap_or_else(|| Task::new(group, now));
-            task.measure(now);
-            self.tasks.insert(name, task);
-        }
+    pub(super) fn have_dirtied(&self, disk: Device, since: Time) -> bool {
+        self.tasks.values().any(|it| it.task.has_dirtied(disk, |at| at >= since))
     }
 
-    pub(super) fn disk_users(&self) -> usize {
-        self.tasks.values().filter(|task| task.used_disk.is_some()).count()
-    }
-
-    pub(super) fn is_any_frozen(&self) -> bool {
-        self.tasks.values().any(|task| task.frozen_since.is_some())
-    }
-
-    /// When a task was last frozen to have its dirty pages written.
-    pub(super) const fn last_drain(&self) -> Option<Time> {
-        self.last_drain
-    }
-
-    /// Whether there are tasks that use a disk, and all of them are frozen.
-    pub(super) fn are_users_frozen(&self) -> bool {
-        let mut users = self.tasks.values().filter(|task| task.used_disk.is_some());
-        self.is_any_frozen() && users.all(|task| task.frozen_since.is_some())
-    }
-
-    /// Freezes the tasks with too many dirty pages, and with `freeze_users` all that use a disk. Thaws the
-    /// others, and returns whether there were any.
-    pub(super) fn enforce(&mut self, now: Time, limit: Rate, freeze_users: bool) -> bool {
-        let (mut draining, mut has_thawed) = (Vec::new(), false);
-        for task in self.tasks.values_mut() {
-            let is_draining = task.dirty.observe(now, task.measured.3);
-            draining.extend(is_draining.then(|| task.group.clone()));
-            let is_overdue = task.frozen_since.is_some_and(|since| now.since(since) >= MAX_FREEZE);
-            let freeze = (is_draining || (freeze_users && task.used_disk.is_some())) && !is_overdue;
-            has_thawed |= task.frozen_since.is_some() && !freeze;
-            task.set_frozen(freeze.then_some(now));
-        }
-        self.writeback.set_rate(Some(limit));
-        if !draining.is_empty() {
-            self.last_drain = Some(now);
-        }
-        self.writeback.start(draining);
-        has_thawed
-    }
-
-    /// Thaws and forgets all.
-    pub(super) fn release(&mut self) {
-        self.writeback.set_rate(None);
-        std::mem::take(&mut self.tasks).values_mut().for_each(|task| task.set_frozen(None));
-    }
-}
-
-impl Task {
-    /// What it has done so far counts as recent.
-    fn new(group: Group, now: Time) -> Self {
-        let dirty = DirtyBound::default();
-        Self { group, measured: (now, 0, 0, 0), used_disk: None, dirty, frozen_since: None }
-    }
-
-    fn measure(&mut self, now: Time) {
-        let (bytes, requests) = self.group.io_totals().unwrap_or_default();
-        let dirty_bytes = self.group.dirty_bytes().unwrap_or_default();
-        let (then, old_bytes, old_requests, old_dirty) = self.measured;
-        self.measured = (now, bytes, requests, dirty_bytes);
-        let seconds = now.since(then).as_secs_f64().max(0.1);
-        let moved_bytes = bytes.saturating_sub(old_bytes).max(dirty_bytes.abs_diff(old_dirty));
-        let used = Rate {
-            bytes_per_s: moved_bytes as f64 / seconds,
-            iops: requests.saturating_sub(old_requests) as f64 / seconds,
-        };
-        let is_user = used.share_of(QUIET) >= 1.0;
-        let is_recent = |at: &Time| self.frozen_since.is_some() || now.since(*at) < USER_TIMEOUT;
-        self.used_disk = is_user.then_some(now).or(self.used_disk.filter(is_recent));
-    }
-
-    fn set_frozen(&mut self, since: Option<Time>) {
-        if since.is_some() == self.frozen_since.is_some() {
-            return;
-        }
-        match if since.is_some() { self.group.freeze() } else { self.group.thaw() } {
-            Ok(()) => self.frozen_since = since,
-            // Mostly the task has just exited.
-            Err(error) => debug!("cannot freeze or thaw a lent task: {error}"),
-        }
-        self.used_disk = self.used_disk.max(since);
+    /// The tasks that use a disk. With a limit, only those that take much of it.
+    pub(super) fn users(&self, now: Time, disk: Device, limit: Option<Rate>) -> Vec<Arc<LentTask>> {
+        let used =
+            |task: &Measured| task.disks.get(&disk).map(|(_, rate)| *rate).unwrap_or_default();
+        let share = |task: &Measured| limit.map_or(1.0, |limit| used(task).share_of(limit));
+        let least_share = LIGHT_SHARE * self.tasks.values().map(share).fold(0.0, f64::max);
+        let users = self.tasks.values().filter(|it| {
+            (used(it).share_of(QUIET) >= 1.0 && share(it) >= least_share)
+                || it.task.has_dirtied(disk, |at| now.since(at) < DIRTY_TIMEOUT)
+        });
+        users.map(|it| Arc::clone(&it.task)).collect()
     }
 }

@@ -2,78 +2,92 @@
 
 use crate::measure::probe::{AccountId, Device, DeviceIo, IoClass, IoKind, IoProbe};
 use headroom_agent_core::guard::{
-    disk::{WaitKind, Waits, Window},
+    disk::{Rate, WaitKind, Waits},
     latency::Bucket,
 };
 use std::collections::BTreeMap;
 
-/// The counters at the last window. The maps of the programs bound their number.
-#[derive(Default)]
-pub(super) struct Windows {
-    totals: BTreeMap<(IoClass, Device), DeviceIo>,
-    owners: BTreeMap<(AccountId, IoKind, Device), DeviceIo>,
+/// The bytes and requests of a difference of two counters.
+pub(super) fn amounts(io: &DeviceIo) -> Rate {
+    Rate {
+        read_bytes_per_s: io.read_bytes as f64,
+        write_bytes_per_s: io.write_bytes as f64,
+        iops: (io.reads + io.writes) as f64,
+    }
 }
 
-impl Windows {
-    /// `lent_owns_writeback`: the writes of kernel threads count as those of lent tasks.
+/// The totals at the last read. The map of the programs bounds their number.
+#[derive(Default)]
+pub(super) struct LentCounters(BTreeMap<(IoClass, Device), DeviceIo>);
+
+impl LentCounters {
+    /// What lent tasks have moved since. `owns_writeback`: the writes of kernel threads and the agent count too.
     pub(super) fn take(
         &mut self,
-        probe: &IoProbe,
-        has_lent_tasks: bool,
-        lent_owns_writeback: bool,
-    ) -> BTreeMap<Device, Window<AccountId>> {
-        let mut windows = BTreeMap::new();
-        for (class, total) in probe.totals().filter(|(_, io)| io.kind == IoKind::Disk) {
-            let empty =
-                || Window { lent_bytes: 0, lent_requests: 0, has_lent_tasks, waits: Vec::new() };
-            let window = windows.entry(total.device).or_insert_with(empty);
-            let before = self.totals.insert((class, total.device), total);
-            let io = before.map_or(total, |before| total.since(&before));
-            if class == IoClass::Lent {
-                window.lent_bytes += io.read_bytes + io.write_bytes;
-                window.lent_requests += io.reads + io.writes;
-            } else if class == IoClass::Background && lent_owns_writeback {
-                window.lent_bytes += io.write_bytes;
-                window.lent_requests += io.writes;
-            }
-        }
-        self.add_waits(probe, &mut windows);
-        windows
-    }
-
-    fn add_waits(&mut self, probe: &IoProbe, windows: &mut BTreeMap<Device, Window<AccountId>>) {
-        let rows = probe.owners().map(|(owner, io)| ((owner, io.kind, io.device), io));
-        let before = std::mem::replace(&mut self.owners, rows.collect());
-        for (key @ (owner, kind, device), total) in &self.owners {
-            let io = before.get(key).map_or(*total, |before| total.since(before));
-            let is_waiting = total.fsyncs_in_flight() > 0;
-            if io.waits == 0 && !is_waiting {
+        totals: impl Iterator<Item = (IoClass, DeviceIo)>,
+        owns_writeback: impl Fn(Device) -> bool,
+    ) -> BTreeMap<Device, Rate> {
+        let mut moved = BTreeMap::<Device, Rate>::new();
+        for (class, total) in totals.filter(|(_, io)| io.kind == IoKind::Disk) {
+            let before = self.0.insert((class, total.device), total);
+            let mut io = before.map_or(total, |before| total.since(&before));
+            if class == IoClass::Background && owns_writeback(total.device) {
+                io.read_bytes = 0;
+                io.reads = 0;
+            } else if class != IoClass::Lent {
                 continue;
             }
-            // The device of an fsync is a partition, a volume, or none. So it counts on each disk that the
-            // owner uses.
-            let uses = |disk: &Device| match kind {
-                IoKind::Disk => disk == device,
-                IoKind::Fsync => self.owners.contains_key(&(*owner, IoKind::Disk, *disk)),
+            let sum = moved.entry(total.device).or_default();
+            *sum = sum.plus(amounts(&io));
+        }
+        moved
+    }
+}
+
+/// The owners' counters at the last window.
+#[derive(Default)]
+pub(super) struct OwnerCounters(BTreeMap<(AccountId, IoKind, Device), DeviceIo>);
+
+impl OwnerCounters {
+    /// The waits since, by disk.
+    pub(super) fn take(&mut self, probe: &IoProbe) -> BTreeMap<Device, Vec<Waits>> {
+        let rows = probe.owners().map(|(owner, io)| ((owner, io.kind, io.device), io));
+        let before = std::mem::replace(&mut self.0, rows.collect());
+        let mut all = BTreeMap::<Device, Vec<Waits>>::new();
+        for (key @ (account, kind, device), total) in &self.0 {
+            let io = before.get(key).map_or(*total, |before| total.since(before));
+            let is_waiting = total.fsyncs_in_flight() > 0;
+            let Some(owner) = probe.name(*account).filter(|_| io.waits > 0 || is_waiting) else {
+                continue;
             };
-            let kind = if *kind == IoKind::Disk { WaitKind::Request } else { WaitKind::Fsync };
-            for (_, window) in windows.iter_mut().filter(|(disk, _)| uses(disk)) {
-                let buckets = buckets(&io);
-                match window
-                    .waits
-                    .last_mut()
-                    .filter(|last| (last.owner, last.kind) == (*owner, kind))
-                {
-                    Some(last) => last.buckets.extend(buckets),
-                    None => window.waits.push(Waits {
-                        owner: *owner,
+            let (kind, disks) = match kind {
+                IoKind::Disk => (WaitKind::Request, vec![*device]),
+                IoKind::Fsync => (WaitKind::Fsync, self.disks_below(*account, *device)),
+            };
+            for disk in disks {
+                let waits = all.entry(disk).or_default();
+                match waits.last_mut().filter(|last| last.owner == owner && last.kind == kind) {
+                    Some(last) => last.buckets.extend(buckets(&io)),
+                    None => waits.push(Waits {
+                        owner: owner.to_owned(),
                         kind,
-                        buckets: buckets.collect(),
+                        buckets: buckets(&io).collect(),
                         is_waiting,
                     }),
                 }
             }
         }
+        all
+    }
+
+    /// The device of an fsync is a partition, a volume, or none. Without one it counts on each disk of the owner.
+    fn disks_below(&self, account: AccountId, device: Device) -> Vec<Device> {
+        let first = |kind| (account, kind, Device::of_number(0));
+        let used = self.0.range(first(IoKind::Disk)..first(IoKind::Fsync));
+        let mut used: Vec<_> = used.map(|((.., disk), _)| *disk).collect();
+        let below = device.disks();
+        used.retain(|disk| below.is_empty() || below.contains(disk));
+        used
     }
 }
 

@@ -1,90 +1,158 @@
-//! Writes the files of lent tasks back to the disk, in small pieces and at a given rate. The kernel's
-//! throttle would release the requests of 100 ms at once.
+//! Writes the files that a lent task has on limited disks back, in small pieces, while the task is frozen.
+//!
+//! The kernel counts a cgroup's dirty pages only for all disks together. So this also finds out which disks they
+//! are for, and a task that writes to others is left alone.
 
-use super::dirty_files::{changed_files, open_files};
-use crate::cgroup::Group;
-use headroom_agent_core::guard::disk::Rate;
-use std::{
-    fs::File,
-    ops::ControlFlow,
-    os::fd::AsRawFd,
-    sync::{Arc, Mutex, PoisonError},
-    thread::{self, JoinHandle},
-    time::{Duration, Instant, SystemTime},
+use super::{
+    dirty_files::{changed_files, open_files},
+    pacer::PacedDisk,
+    tasks::{DirtyState, Frozen, LentTask},
 };
-use tracing::warn;
+use crate::{
+    guard::lock,
+    sys::{
+        block::{Device, write_range},
+        clock::now,
+    },
+};
+use headroom_agent_core::guard::disk::{MAX_FREEZE, pace::PIECE_BYTES};
+use headroom_allocator_core::time::Time;
+use headroom_server::clock::since_1970;
+use nix::sys::statfs::{BTRFS_SUPER_MAGIC, OVERLAYFS_SUPER_MAGIC, fstatfs};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs::{File, Metadata},
+    ops::ControlFlow::{self, Break, Continue},
+    os::unix::fs::MetadataExt as _,
+    sync::Arc,
+    time::Duration,
+};
 
-/// An owner's request waits behind at most one piece.
-const PIECE_BYTES: u64 = 1 << 20;
-/// A piece that took less time had no dirty pages.
-const CLEAN_PIECE: Duration = Duration::from_micros(25);
 /// Of a larger file only the end is examined, where writers append.
 const MAX_FILE_BYTES: u64 = 64 << 30;
 /// By default the kernel writes older pages back itself (`vm.dirty_expire_centisecs`).
 const MAX_DIRTY_AGE: Duration = Duration::from_secs(35);
+/// The times of files come from a clock that is up to a tick late.
+const FILE_CLOCK_LAG: Duration = Duration::from_millis(20);
 
-/// At most one pass runs at a time, on a thread of its own.
-#[derive(Default)]
-pub(super) struct Writeback {
-    pass: Option<JoinHandle<()>>,
-    /// `None` stops the pass.
-    rate: Arc<Mutex<Option<Rate>>>,
+/// The disks that have a limit.
+pub(super) type Disks = BTreeMap<Device, Arc<PacedDisk>>;
+
+struct FileSystem {
+    /// `None`: unknown.
+    disks: Option<BTreeSet<Device>>,
+    /// The size of the changed files that were found in it.
+    changed_bytes: u64,
 }
 
-impl Writeback {
-    pub(super) fn set_rate(&self, rate: Option<Rate>) {
-        *self.rate.lock().unwrap_or_else(PoisonError::into_inner) = rate;
-    }
+/// One pass over a task's files.
+pub(super) struct Pass {
+    task: Arc<LentTask>,
+    disks: Disks,
+    bound_bytes: u64,
+    /// Files that have not changed since are clean.
+    since: Duration,
+    deadline: Time,
+    frozen: Option<Frozen>,
+    file_systems: BTreeMap<u64, FileSystem>,
+}
 
-    /// Starts a pass over the files of these tasks, unless one runs.
-    pub(super) fn start(&mut self, tasks: Vec<Group>) {
-        if tasks.is_empty() || self.pass.as_ref().is_some_and(|pass| !pass.is_finished()) {
-            return;
+impl Pass {
+    pub(super) fn new(
+        task: &Arc<LentTask>,
+        disks: &Disks,
+        dirty: &DirtyState,
+        bound_bytes: u64,
+    ) -> Self {
+        let is_known_writer = dirty.disks.iter().flatten().any(|disk| disks.contains_key(disk));
+        Self {
+            task: Arc::clone(task),
+            disks: disks.clone(),
+            bound_bytes,
+            since: dirty.written_back.max(since_1970().saturating_sub(MAX_DIRTY_AGE)),
+            deadline: now() + MAX_FREEZE,
+            frozen: is_known_writer.then(|| task.freeze()),
+            file_systems: BTreeMap::new(),
         }
-        let rate = Arc::clone(&self.rate);
-        let thread = thread::Builder::new().name("headroom-flush".into());
-        let pass = thread.spawn(move || {
-            let _ = write_back(&tasks, &rate);
-        });
-        self.pass = pass.inspect_err(|error| warn!("cannot write dirty pages back: {error}")).ok();
     }
-}
 
-fn write_back(tasks: &[Group], rate: &Mutex<Option<Rate>>) -> ControlFlow<()> {
-    let mut write = |file: &File, size: u64| write_file(file, size, rate);
-    let since = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().saturating_sub(MAX_DIRTY_AGE);
-    for task in tasks {
-        open_files(task, &mut write)?;
-        // On cgroup v2 the throttle holds the writeback of closed files.
-        if !task.inherits_io_limits() {
-            changed_files(task, since.as_secs().cast_signed(), &mut write)?;
+    pub(super) fn run(mut self) {
+        let began = since_1970().saturating_sub(FILE_CLOCK_LAG);
+        let is_complete = self.write_all().is_continue();
+        let left_bytes = self.dirty_bytes();
+        let mut dirty = lock(&self.task.dirty);
+        let used: Vec<_> = self
+            .file_systems
+            .values()
+            .filter(|it| it.changed_bytes >= self.bound_bytes / 4)
+            .collect();
+        let disks: Option<Vec<_>> = used.iter().map(|it| it.disks.clone()).collect();
+        if !used.is_empty() || left_bytes > self.bound_bytes {
+            dirty.disks =
+                disks.filter(|_| !used.is_empty()).map(|all| all.into_iter().flatten().collect());
         }
+        if is_complete {
+            dirty.written_back = began;
+            dirty.unreachable_bytes = 2 * left_bytes;
+        }
+        dirty.is_draining = false;
     }
-    ControlFlow::Continue(())
-}
 
-fn write_file(file: &File, size: u64, rate: &Mutex<Option<Rate>>) -> ControlFlow<()> {
-    let first = size.saturating_sub(MAX_FILE_BYTES) / PIECE_BYTES * PIECE_BYTES;
-    for offset in (first..size).step_by(PIECE_BYTES as usize) {
-        let Some(rate) = *rate.lock().unwrap_or_else(PoisonError::into_inner) else {
-            return ControlFlow::Break(());
+    fn dirty_bytes(&self) -> u64 {
+        self.task.group.dirty_bytes().unwrap_or_default()
+    }
+
+    /// Tries the cheapest way first.
+    fn write_all(&mut self) -> ControlFlow<()> {
+        let group = self.task.group.clone();
+        for tail_bytes in [2 * self.dirty_bytes(), MAX_FILE_BYTES] {
+            self.file_systems.clear();
+            open_files(&group, &mut |file, meta| self.write(file, meta, tail_bytes))?;
+            if self.dirty_bytes() < self.bound_bytes / 2 {
+                return Continue(());
+            }
+        }
+        let directories_since = since_1970().saturating_sub(MAX_DIRTY_AGE);
+        changed_files(&group, [directories_since, self.since], &mut |file, meta| {
+            self.write(file, meta, MAX_FILE_BYTES)
+        })
+    }
+
+    fn write(&mut self, file: &File, meta: &Metadata, tail_bytes: u64) -> ControlFlow<()> {
+        if now() >= self.deadline {
+            return Break(());
+        }
+        if super::dirty_files::changed_at(meta) < self.since {
+            return Continue(());
+        }
+        let file_system = self
+            .file_systems
+            .entry(meta.dev())
+            .or_insert_with(|| FileSystem { disks: disks_of(file, meta), changed_bytes: 0 });
+        file_system.changed_bytes += meta.len();
+        let is_below = |disk| file_system.disks.as_ref().is_none_or(|disks| disks.contains(disk));
+        let Some((_, disk)) = self.disks.iter().find(|(disk, _)| is_below(disk)) else {
+            return Continue(());
         };
-        let began = Instant::now();
-        if !write_piece(file, offset) {
-            break;
+        // A short log on this disk is no reason to freeze a task that writes to another.
+        if file_system.changed_bytes >= PIECE_BYTES {
+            self.frozen.get_or_insert_with(|| self.task.freeze());
         }
-        if began.elapsed() >= CLEAN_PIECE {
-            let piece = Rate { bytes_per_s: PIECE_BYTES.min(size - offset) as f64, iops: 1.0 };
-            let period = Duration::from_secs_f64(piece.share_of(rate));
-            thread::sleep(period.saturating_sub(began.elapsed()));
+        let first = meta.len().saturating_sub(tail_bytes) / PIECE_BYTES * PIECE_BYTES;
+        for offset in (first..meta.len()).step_by(PIECE_BYTES as usize) {
+            match disk.write_back(|| write_range(file, offset, PIECE_BYTES)) {
+                Some(Ok(())) if now() < self.deadline && self.task.is_guarded() => {}
+                Some(Err(_)) => break,
+                _ => return Break(()),
+            }
         }
+        Continue(())
     }
-    ControlFlow::Continue(())
 }
 
-fn write_piece(file: &File, offset: u64) -> bool {
-    let flags = libc::SYNC_FILE_RANGE_WRITE | libc::SYNC_FILE_RANGE_WAIT_AFTER;
-    let (offset, length) = (offset.cast_signed(), PIECE_BYTES.cast_signed());
-    // SAFETY: the call takes no pointers.
-    unsafe { libc::sync_file_range(file.as_raw_fd(), offset, length, flags) == 0 }
+/// `None`: the file system hides its disks. NFS and tmpfs have none.
+fn disks_of(file: &File, meta: &Metadata) -> Option<BTreeSet<Device>> {
+    let hides_disks = fstatfs(file)
+        .is_ok_and(|it| [BTRFS_SUPER_MAGIC, OVERLAYFS_SUPER_MAGIC].contains(&it.filesystem_type()));
+    (!hides_disks).then(|| Device::of_number(meta.dev()).disks())
 }

@@ -46,6 +46,10 @@ impl Interfaces {
     ) -> (String, u64) {
         let all = || self.moved.iter().map(|(name, bytes)| (name, bytes[way]));
         let can_have = all().filter(|(_, bytes)| *bytes >= lent_bytes - lent_bytes / 4);
+        // The next connection may take another member of a bond.
+        let can_have = can_have.filter(|(name, _)| {
+            !fs::exists(format!("/sys/class/net/{name}/bonding_slave")).unwrap_or(false)
+        });
         all()
             .find(|(name, _)| Some(name.as_str()) == known)
             .or_else(|| can_have.min_by_key(|(_, bytes)| *bytes))

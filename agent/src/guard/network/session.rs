@@ -3,22 +3,19 @@
 use super::{interfaces::Interfaces, owner_name::owner_name};
 use crate::{
     cgroup::{Class, Controller, Tree},
+    guard::lock,
     measure::probe::Pacing,
     sys::clock::now,
 };
 use headroom_agent_core::guard::{
     ActiveLimit, Protection, Resource,
-    network::{Direction, MIN_BYTES_PER_S, OwnerActivity, Pacer, Sample, queue_delay},
+    network::{
+        Direction, MIN_BYTES_PER_S, OwnerActivity, Pacer, Sample, paths::Paths, queue_delay,
+    },
 };
-use headroom_agent_ebpf::network::{RECEIVED, SENT, SocketClass, Traffic};
+use headroom_agent_ebpf::network::{PATHS, PEER_SLOTS, Pace, RECEIVED, SENT, SocketClass, Traffic};
 use headroom_allocator_core::time::Time;
-use std::{
-    collections::BTreeSet,
-    io,
-    sync::{Mutex, MutexGuard, PoisonError},
-    thread::sleep,
-    time::Duration,
-};
+use std::{collections::BTreeSet, io, sync::Mutex, thread::sleep, time::Duration};
 use tracing::info;
 
 /// The time between two samples: while owners may be waiting in a queue, and otherwise.
@@ -50,19 +47,18 @@ impl Shared {
         lock(&self.limits).clone().unwrap_or_default()
     }
 
-    /// Lifts the limits for good. If that fails, their lease does it.
+    /// Ends the session. Its limits stay.
     pub(super) fn stop(&self) {
-        let mut limits = lock(&self.limits);
-        *limits = None;
-        let _ = self.pacing.set([0; 2], queue_delay(self.protection));
+        *lock(&self.limits) = None;
     }
 
     /// Returns false if the agent stops.
-    fn apply(&self, socket_bytes_per_s: [u64; 2], new: Vec<ActiveLimit>) -> io::Result<bool> {
+    fn apply(&self, pace: Pace, new: Vec<ActiveLimit>) -> io::Result<bool> {
         let mut limits = lock(&self.limits);
         let Some(limits) = limits.as_mut() else { return Ok(false) };
         *limits = new;
-        self.pacing.set(socket_bytes_per_s, queue_delay(self.protection))?;
+        let queue_delay_us = queue_delay(self.protection).as_micros() as u64;
+        self.pacing.set(Pace { queue_delay_us, ..pace })?;
         Ok(true)
     }
 
@@ -84,17 +80,15 @@ impl Shared {
     }
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 pub(super) struct Session<'a> {
     shared: &'a Shared,
     interfaces: Interfaces,
     owners: OwnerActivity,
     /// Indexed by [`SENT`] and [`RECEIVED`].
-    pacers: [Pacer; 2],
+    paths: [Paths<PATHS, PEER_SLOTS>; 2],
     limits: [Option<ActiveLimit>; 2],
+    /// The interface of each path that has a limit.
+    carriers: [[Option<String>; PATHS]; 2],
     traffic: Traffic,
     sampled: Time,
     /// When lent traffic last flowed.
@@ -105,17 +99,18 @@ impl<'a> Session<'a> {
     pub(super) fn run(shared: &'a Shared) -> io::Result<()> {
         let _watching = shared.pacing.watch_owners()?;
         let result = Self::new(shared).and_then(Self::control);
-        result.and(shared.apply([0; 2], Vec::new()).map(drop))
+        result.and(shared.apply(Pace::UNLIMITED, Vec::new()).map(drop))
     }
 
     fn new(shared: &'a Shared) -> io::Result<Self> {
         let now = now();
-        let pacer = |direction| Pacer::new(direction, shared.protection, now);
+        let paths = |direction| Paths::new(direction, shared.protection, now);
         Ok(Self {
             shared,
             interfaces: Interfaces::open()?,
             owners: OwnerActivity::default(),
-            pacers: [Direction::Upload, Direction::Download].map(pacer),
+            paths: [Direction::Upload, Direction::Download].map(paths),
+            carriers: Default::default(),
             limits: [None, None],
             traffic: shared.pacing.traffic(),
             sampled: now,
@@ -133,12 +128,20 @@ impl<'a> Session<'a> {
             let rate = |pacer: &Pacer| pacer.limit().map_or(0, |it| it.socket_bytes_per_s as u64);
             let limits: Vec<_> = self.limits.iter().flatten().cloned().collect();
             let is_over = limits.is_empty() && self.sampled.since(self.busy_at) >= IDLE_TIME;
-            if is_over || !self.shared.apply(self.pacers.each_ref().map(rate), limits)? {
+            let pace = Pace {
+                socket_bytes_per_s: self
+                    .paths
+                    .each_ref()
+                    .map(|paths| paths.pacers.each_ref().map(rate)),
+                path_of_peer: self.paths.each_ref().map(|paths| paths.path_of_peer),
+                ..Pace::UNLIMITED
+            };
+            if is_over || !self.shared.apply(pace, limits)? {
                 return Ok(());
             }
             sleep(interval);
             self.sample()?;
-            let is_urgent = self.pacers.iter().any(Pacer::is_urgent);
+            let is_urgent = self.paths.iter().flat_map(|paths| &paths.pacers).any(Pacer::is_urgent);
             interval = if is_urgent { URGENT_INTERVAL } else { CALM_INTERVAL };
         }
     }
@@ -151,35 +154,50 @@ impl<'a> Session<'a> {
         let seconds = elapsed.as_secs_f64();
         self.owners.observe(elapsed, traffic.owner_packets - before.owner_packets);
         for direction in [SENT, RECEIVED] {
-            let bytes = traffic.bytes[direction] - before.bytes[direction];
-            let queued = traffic.queued_bytes[direction] - before.queued_bytes[direction];
-            let shown = self.limits[direction].as_ref().map(|limit| limit.device.as_str());
-            let known = shown.and_then(|shown| shown.split(' ').next());
-            let (interface, link_bytes) = self.interfaces.carrier(direction, bytes, known);
-            let sample = Sample {
-                lent_bytes_per_s: bytes as f64 / seconds,
-                queued_share: queued as f64 / bytes.max(1) as f64,
-                link_bytes_per_s: link_bytes as f64 / seconds,
-                owners_are_active: self.owners.is_active(),
-            };
-            if sample.lent_bytes_per_s >= MIN_BYTES_PER_S {
+            let mut carriers = std::mem::take(&mut self.carriers[direction]);
+            let samples = std::array::from_fn(|path| {
+                let bytes = traffic.bytes[direction][path] - before.bytes[direction][path];
+                let queued =
+                    traffic.queued_bytes[direction][path] - before.queued_bytes[direction][path];
+                let (interface, link_bytes) =
+                    self.interfaces.carrier(direction, bytes, carriers[path].as_deref());
+                if bytes > 0 {
+                    carriers[path] = Some(interface);
+                }
+                Sample {
+                    lent_bytes_per_s: bytes as f64 / seconds,
+                    queued_share: queued as f64 / bytes.max(1) as f64,
+                    link_bytes_per_s: link_bytes as f64 / seconds,
+                    owners_are_active: self.owners.is_active(),
+                }
+            });
+            let [new, old] = [&traffic, &before].map(|it| &it.queued_bytes_of_peer[direction]);
+            self.paths[direction].observe(now, &samples, |peer| new[peer] != old[peer]);
+            if samples.iter().any(|sample| sample.lent_bytes_per_s >= MIN_BYTES_PER_S) {
                 self.busy_at = now;
             }
-            self.pacers[direction].observe(now, &sample);
-            self.describe(direction, &interface);
+            // A new path has come from the default one.
+            self.carriers[direction] = std::array::from_fn(|path| {
+                self.paths[direction].pacers[path].limit()?;
+                carriers[path].clone().or_else(|| carriers[0].clone())
+            });
+            self.describe(direction);
         }
         Ok(())
     }
 
-    /// Updates what operators see. The device is the interface and the direction.
-    fn describe(&mut self, direction: usize, interface: &str) {
-        let Some(limit) = self.pacers[direction].limit() else {
+    /// Updates what operators see: the sum of the paths' limits. The device is the interface and the direction.
+    fn describe(&mut self, direction: usize) {
+        let limits = || self.paths[direction].pacers.iter().filter_map(Pacer::limit);
+        let Some((limit, interface)) =
+            limits().next().zip(self.carriers[direction].iter().flatten().next())
+        else {
             if let Some(ActiveLimit { device, .. }) = self.limits[direction].take() {
                 info!(device, "lifted the limit on lent traffic");
             }
             return;
         };
-        let bytes_per_s = limit.bytes_per_s as u64;
+        let bytes_per_s = limits().map(|limit| limit.bytes_per_s as u64).sum();
         let shown = self.limits[direction].get_or_insert_with(|| {
             let owner = owner_name(&self.shared.tree, self.traffic.owner_cgroup_id);
             let way = if direction == SENT { "upload" } else { "download" };

@@ -126,28 +126,41 @@ fn lent_transfers_are_limited_beside_an_owner_and_freed_again() {
     wait_until(&mut guard, "a promoted task is free", &|| !upload.is_paced());
     assert!(download.is_clamped());
 
-    // The first guard goes on renewing its lease, as if no time passed after it was killed.
     let next = start_guard(&testbed);
     wait_until(&mut guard, "the next agent clears the limit", &|| !download.is_clamped());
     guard = next;
     wait_until(&mut guard, "and finds its own", &|| download.is_clamped());
-    guard.shared.stop();
-    wait_until(&mut guard, "a stopping agent lifts it", &|| !download.is_clamped());
+    drop(guard);
+    sleep(Duration::from_secs(4));
+    assert!(download.is_clamped(), "a stopped agent leaves the limit");
+    super::lift_earlier_limits(&testbed.tree);
+    let is_lifted = (0..300).any(|_| {
+        sleep(Duration::from_millis(100));
+        !download.is_clamped()
+    });
+    assert!(is_lifted, "an agent without a guard lifts it");
 }
 
 #[test]
-fn the_limits_of_a_killed_agent_expire() {
-    let Some(testbed) = Testbed::new("lease") else { return };
+fn a_slow_peers_limit_does_not_hold_for_another_peer() {
+    const OTHER: &str = "192.0.2.3:80";
+    let Some(testbed) = Testbed::new("paths") else { return };
     let server = shape_and_serve(&testbed);
+    let other = testbed.on_remote(|| {
+        run("ip address replace 192.0.2.3/24 dev downlink");
+        TcpListener::bind(OTHER).expect("a port")
+    });
     let mut guard = start_guard(&testbed);
-    let own = connect_from(&testbed.task(Class::Revocable, "upload"), SERVER);
-    let upload = Transfer::start(own.expect("a connection"), &server, true);
+    let task = testbed.task(Class::Revocable, "upload");
+    let slow = Transfer::start(connect_from(&task, SERVER).expect("a connection"), &server, true);
     let owner = datagram_socket(&testbed, Class::Guaranteed);
-    // Nobody renews this limit, or lifts it.
-    guard.shared.stop();
-    guard.shared.pacing.set([BYTES_PER_S / 2; 2], Duration::ZERO).expect("a limit");
-    assert!(run_until(&mut guard, &owner, &|| upload.is_paced()));
-    assert!(run_until(&mut guard, &owner, &|| !upload.is_paced()));
+    assert!(run_until(&mut guard, &owner, &|| slow.is_paced()));
+    let is_paced = |peer| Transfer(connect_from(&task, peer).expect("a connection")).is_paced();
+    assert_eq!([SERVER, OTHER].map(is_paced), [true, false]);
+
+    drop(other.accept());
+    let second = Transfer::start(connect_from(&task, OTHER).expect("a connection"), &other, true);
+    assert!(run_until(&mut guard, &owner, &|| second.is_paced()), "it fills the link too");
 }
 
 #[test]
@@ -159,11 +172,11 @@ fn datagrams_that_queue_in_the_node_are_limited() {
     let [owner, lent] = Class::ALL.map(|class| datagram_socket(&testbed, class));
     let shared = std::sync::Arc::clone(&guard.shared);
     let send = |count| {
-        let before = shared.pacing.traffic().bytes[0];
+        let before = shared.pacing.traffic().bytes[0][0];
         for _ in 0..count {
             lent.send_to(&[0; 1_000], SERVER).expect("a dropped datagram is no error");
         }
-        (shared.pacing.traffic().bytes[0] - before) / 1_000
+        (shared.pacing.traffic().bytes[0][0] - before) / 1_000
     };
     assert!(run_until(&mut guard, &owner, &|| send(40) > 0 && !shared.limits().is_empty()));
     assert!(run_until(&mut guard, &owner, &|| send(400) < 200));

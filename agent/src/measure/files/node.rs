@@ -3,8 +3,10 @@
 use std::{fs, path::Path};
 
 use super::{FileId, Reader};
+use crate::sys::cpu_list;
 use crate::sys::parse::{self, CpuTimes, MemInfo};
 use headroom_agent_core::unavailable::Absence;
+use nix::unistd::Pid;
 
 /// The node's counters at the last read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -39,13 +41,18 @@ pub fn memory_info() -> Option<MemInfo> {
 pub struct NodeFiles {
     ids: Vec<FileId>,
     kinds: Vec<usize>,
+    /// Whether the agent may use only some of the CPUs.
+    is_confined: bool,
     absences: Vec<Absence>,
 }
 
 impl NodeFiles {
     /// Opens all files that this node has.
     pub fn open(reader: &mut Reader) -> NodeFiles {
-        let mut node = NodeFiles { ids: Vec::new(), kinds: Vec::new(), absences: Vec::new() };
+        let is_confined =
+            (1..cpu_list::online().len()).contains(&cpu_list::allowed(Pid::this()).len());
+        let mut node =
+            NodeFiles { is_confined, ids: Vec::new(), kinds: Vec::new(), absences: Vec::new() };
         for (index, (kind, what, path)) in FILES.iter().enumerate() {
             // /proc/stat grows with the number of interrupts and CPUs, ZFS' file with each release. Only
             // their first lines are needed.
@@ -68,7 +75,14 @@ impl NodeFiles {
 
     /// Reads all files in one batch.
     pub fn sample(&mut self, reader: &mut Reader) -> NodeSample {
-        self.sample_from(0, reader)
+        let mut sample = self.sample_from(0, reader);
+        // Tasks inherit the agent's CPUs. What runs on the others takes nothing from them.
+        if self.is_confined {
+            let allowed = cpu_list::allowed(Pid::this());
+            sample.cpu =
+                fs::read("/proc/stat").ok().and_then(|text| parse::cpu_times_of(&text, &allowed));
+        }
+        sample
     }
 
     /// Reads only the memory: /proc/stat takes several times as long.
@@ -125,9 +139,36 @@ impl NodeSample {
                 if let Some(memory) = &mut self.memory {
                     let available = memory.available_bytes.saturating_add(bytes);
                     memory.available_bytes = available.min(memory.total_bytes);
+                    if let Some(cache) = &mut memory.cache {
+                        cache.bytes += bytes;
+                        cache.active_bytes += parse::arc_hot_bytes(text).min(bytes);
+                    }
                 }
                 true
             }),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_cache_of_zfs_is_page_cache_and_its_frequently_used_part_is_hot() {
+        let memory =
+            MemInfo { total_bytes: 1_000, cache: Some(Default::default()), ..MemInfo::default() };
+        let mut sample = NodeSample { cpu: None, memory: Some(memory) };
+        assert!(sample.update(Kind::ZfsCache, b"c_min 4 100\nsize 4 800\nmfu_size 4 300\n"));
+        let cache = sample.memory.and_then(|memory| memory.cache).expect("a cache");
+        assert_eq!((cache.bytes, cache.active_bytes), (700, 200));
+    }
+
+    #[test]
+    fn only_the_agents_cpus_are_counted() {
+        let stat =
+            b"cpu  110 0 0 90 0 0 0 0\ncpu0 10 0 0 90 0 0 0 0\ncpu1 100 0 0 0 0 0 0 0\nintr 5\n";
+        let times = parse::cpu_times_of(stat, &[0].into()).expect("times");
+        assert_eq!((times.busy_ticks, times.idle_ticks), (10, 90));
     }
 }

@@ -67,7 +67,7 @@ impl TaskSampler {
                 let is_first = sample.working_set_bytes.is_none();
                 (is_all || is_first) && task.activity.needs_memory_stat(&sample)
             }
-            Kind::IoStat | Kind::IoBytes => is_all,
+            Kind::Swap | Kind::IoStat | Kind::IoBytes => is_all,
         }
     }
 

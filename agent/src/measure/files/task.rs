@@ -2,7 +2,7 @@
 
 use super::{FileId, Reader};
 use crate::cgroup::{Controller, Group, GroupDir};
-use crate::sys::parse;
+use crate::sys::{memory::has_swap, parse};
 use headroom_agent_core::unavailable::Absence;
 use std::path::PathBuf;
 
@@ -26,6 +26,8 @@ pub struct FileSample {
     pub active_file_bytes: Option<u64>,
     /// File pages that were read again soon after their eviction, read as often.
     pub refaults: Option<u64>,
+    /// Memory that is in swap and nowhere else, read as often.
+    pub swap_bytes: Option<u64>,
     /// Bytes read from block devices.
     pub io_read_bytes: Option<u64>,
     /// Bytes written to block devices.
@@ -42,17 +44,19 @@ pub(super) enum Kind {
     CpuStat,
     MemoryUsage,
     PsiCpu,
+    Swap,
     MemoryStat,
     IoStat,
     IoBytes,
 }
 
 impl Kind {
-    pub(super) const ALL: [Kind; 7] = [
+    pub(super) const ALL: [Kind; 8] = [
         Kind::CpuUsage,
         Kind::CpuStat,
         Kind::MemoryUsage,
         Kind::PsiCpu,
+        Kind::Swap,
         Kind::MemoryStat,
         Kind::IoStat,
         Kind::IoBytes,
@@ -67,6 +71,7 @@ impl Kind {
             Kind::CpuStat => "throttled_ns",
             Kind::MemoryUsage => "memory_bytes",
             Kind::PsiCpu => "psi_cpu",
+            Kind::Swap => "swap_bytes",
             Kind::MemoryStat => "working_set_bytes",
             Kind::IoStat | Kind::IoBytes => "io_bytes",
         }
@@ -76,7 +81,7 @@ impl Kind {
         match self {
             Kind::CpuUsage => Controller::Cpuacct,
             Kind::CpuStat => Controller::Cpu,
-            Kind::MemoryUsage | Kind::MemoryStat => Controller::Memory,
+            Kind::MemoryUsage | Kind::MemoryStat | Kind::Swap => Controller::Memory,
             Kind::IoStat | Kind::IoBytes => Controller::Io,
             Kind::PsiCpu => Controller::Unified,
         }
@@ -93,7 +98,8 @@ impl Kind {
             (Kind::MemoryStat, _) => "memory.stat",
             (Kind::IoStat, true) => "io.stat",
             (Kind::IoBytes, false) => return Some(recursive(dir)),
-            (Kind::IoStat, false) | (Kind::IoBytes, true) => return None,
+            (Kind::Swap, true) if has_swap() => "memory.swap.current",
+            (Kind::Swap, _) | (Kind::IoStat, false) | (Kind::IoBytes, true) => return None,
         };
         Some(dir.path.join(name))
     }
@@ -116,6 +122,7 @@ pub struct TaskFiles {
     sample: FileSample,
     absences: Vec<Absence>,
     gone: bool,
+    charged_swap_bytes: Option<u64>,
     pub(super) activity: Activity,
 }
 
@@ -136,6 +143,7 @@ impl TaskFiles {
             sample: FileSample::default(),
             absences: Vec::new(),
             gone: false,
+            charged_swap_bytes: None,
             activity: Activity::default(),
         };
         let mut cpu_stat_has_usage = false;
@@ -249,7 +257,15 @@ impl TaskFiles {
                 sample.refaults =
                     value("workingset_refault_file").or_else(|| value("workingset_refault"));
                 sample.set_working_set();
+                // Cgroup v1 has it here. On v2 a page that was read back also keeps its place in swap.
+                sample.swap_bytes = value("swap").or(self
+                    .charged_swap_bytes
+                    .map(|bytes| bytes.saturating_sub(value("swapcached").unwrap_or(0))));
                 sample.inactive_file_bytes.is_some()
+            }
+            Kind::Swap => {
+                self.charged_swap_bytes = text.and_then(parse::number);
+                self.charged_swap_bytes.is_some()
             }
             Kind::PsiCpu => {
                 sample.psi_cpu_some_us = text.and_then(parse::pressure_us);

@@ -6,6 +6,7 @@
 
 use std::{
     fs, io,
+    os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
     process,
     thread::sleep,
@@ -79,6 +80,7 @@ pub fn measure(rounds: u32) -> Result<CostReport, CostError> {
     let parent = cpu_hierarchy().ok_or(CostError::NoCpuController)?;
     let cgroup = Cgroup::create(&parent.join(format!("headroom-cost-{}", process::id())))?;
     let settings = settings()?;
+    let inode = fs::metadata(&cgroup.path)?.ino();
     let players = ping_pong(&[&cgroup], 0)?;
     let _timing = ProgramTiming::start()?;
     let mut pairs = Vec::new();
@@ -87,7 +89,8 @@ pub fn measure(rounds: u32) -> Result<CostReport, CostError> {
         // The order alternates, so that gradual changes of the machine affect both programs
         // equally.
         let order = if round % 2 == 0 { [EMPTY, sched::PROGRAM] } else { [sched::PROGRAM, EMPTY] };
-        let [first, second] = [time(&settings, order[0])?, time(&settings, order[1])?];
+        let [first, second] =
+            [time(&settings, inode, order[0])?, time(&settings, inode, order[1])?];
         switches += first.1 + second.1;
         let (empty, ours) = if round % 2 == 0 { (first, second) } else { (second, first) };
         pairs.push((empty.0, ours.0));
@@ -97,10 +100,13 @@ pub fn measure(rounds: u32) -> Result<CostReport, CostError> {
 }
 
 /// Returns nanoseconds per run and the number of runs.
-fn time(settings: &Settings, program: &'static str) -> Result<(f64, u64), CostError> {
+fn time(settings: &Settings, cgroup: u64, program: &'static str) -> Result<(f64, u64), CostError> {
     let btf = object::tracepoints()?;
     let mut ebpf = object::open(settings)?;
     object::attach(&mut ebpf, program, sched::TRACEPOINT, &btf)?;
+    if let Some(size) = settings.sched {
+        sched::Sched::open(&mut ebpf, size)?.watch(cgroup, super::SchedClass::Guaranteed);
+    }
     sleep(WARM_UP);
     let before = object::cost(&ebpf, program).ok_or(CostError::Idle)?;
     sleep(WATCHED);
@@ -118,13 +124,7 @@ fn settings() -> Result<Settings, CostError> {
     let size = Size { cpus, slots: slots as usize, tasks: task_rows() };
     let mut offsets = offsets::sched(&KernelBtf::read(Path::new(KERNEL_BTF))?)?;
     offsets.push(("SLOTS", slots));
-    Ok(Settings {
-        offsets,
-        guaranteed_parent: 0,
-        revocable_parent: 0,
-        sched: Some(size),
-        block: None,
-    })
+    Ok(Settings { offsets, sched: Some(size), block: None })
 }
 
 fn report(pairs: &[(f64, f64)], switches: u64) -> CostReport {

@@ -1,7 +1,5 @@
 //! Cumulative block I/O or fsync calls on one device.
 
-use std::{fmt, fs};
-
 use headroom_agent_ebpf::{
     BUCKETS,
     io_row::{IO_BUCKETS, IoKind, IoRow},
@@ -10,28 +8,7 @@ use headroom_agent_ebpf::{
 
 use super::histogram::WaitHistogram;
 
-/// The number of a block device.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Device {
-    pub major: u32,
-    pub minor: u32,
-}
-
-impl Device {
-    /// The kernel's name from sysfs, such as `nvme0n1`. Hidden devices have only their number.
-    #[must_use]
-    pub fn name(self) -> String {
-        let link = fs::read_link(format!("/sys/dev/block/{self}")).ok();
-        let name = link.as_deref().and_then(|link| link.file_name()?.to_str());
-        name.map_or_else(|| self.to_string(), str::to_owned)
-    }
-}
-
-impl fmt::Display for Device {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "{}:{}", self.major, self.minor)
-    }
-}
+use crate::sys::block::Device;
 
 /// Counters since the programs were loaded or the account was opened. A request or call counts when it
 /// completes.

@@ -5,7 +5,7 @@
 
 use std::{
     collections::{BTreeMap, VecDeque},
-    sync::Once,
+    sync::{Arc, Once},
 };
 
 use aya::{
@@ -18,7 +18,10 @@ use headroom_agent_ebpf::io_row::{
 use nix::sys::mman::ProtFlags;
 
 use super::{device_io::DeviceIo, error::LoadError, mapped::Mapped, object};
-use crate::cgroup::{Controller, Group, Tree};
+use crate::{
+    cgroup::{Controller, Group, Tree},
+    sys::block::{Device, multipath_heads},
+};
 
 /// Names of the programs, and of their tracepoints.
 const PROGRAMS: [&str; 2] = ["block_getrq", "block_rq_complete"];
@@ -66,7 +69,10 @@ struct Account {
 pub struct IoProbe {
     payers: HashMap<MapData, u64, u32>,
     rows: Mapped<IoRow>,
-    totals: Mapped<IoRow>,
+    totals: IoTotals,
+    path_heads: HashMap<MapData, u64, u32>,
+    /// What `path_heads` holds.
+    known_paths: BTreeMap<u64, Device>,
     accounts: BTreeMap<AccountId, Account>,
     /// The index that was freed first is used first, so that requests in flight miss the next account.
     free: VecDeque<u32>,
@@ -76,12 +82,23 @@ pub struct IoProbe {
     pub(super) has_fsync: bool,
 }
 
+/// All I/O of the node. Any thread can read it.
+#[derive(Clone)]
+pub struct IoTotals(Arc<Mapped<IoRow>>);
+
+impl IoTotals {
+    /// By class and device.
+    pub fn read(&self) -> impl Iterator<Item = (IoClass, DeviceIo)> {
+        let rows = (0..self.0.len()).filter_map(|index| used_row(&self.0, index));
+        rows.map(|row| (row.key.class(), DeviceIo::of(&row)))
+    }
+}
+
 impl IoProbe {
     /// Attaches the programs for block I/O. There are `slots - 1` accounts.
     pub(super) fn start(ebpf: &mut Ebpf, btf: &Btf, slots: usize) -> Result<Self, LoadError> {
         PROGRAMS.iter().try_for_each(|name| object::attach(ebpf, name, name, btf))?;
-        let payers = ebpf.take_map("IO_PAYERS").and_then(|map| map.try_into().ok());
-        let payers = payers.ok_or_else(|| LoadError::Missing { name: "IO_PAYERS".to_owned() })?;
+        let payers = object::hash_map(ebpf, "IO_PAYERS")?;
         let writable = ProtFlags::PROT_READ | ProtFlags::PROT_WRITE;
         // SAFETY: the object declares these maps with this type (agent-ebpf/src/accounts.rs).
         let (rows, totals) = unsafe {
@@ -94,7 +111,9 @@ impl IoProbe {
         Ok(Self {
             payers,
             rows,
-            totals,
+            totals: IoTotals(Arc::new(totals)),
+            path_heads: object::hash_map(ebpf, "PATH_HEADS")?,
+            known_paths: BTreeMap::new(),
             accounts: BTreeMap::new(),
             free,
             last_id: 0,
@@ -107,6 +126,20 @@ impl IoProbe {
     #[must_use]
     pub const fn has_fsync(&self) -> bool {
         self.has_fsync
+    }
+
+    /// Has the I/O on each path of a multipath disk counted for that disk, which takes limits and has a name.
+    pub fn follow_paths(&mut self) {
+        let paths = multipath_heads();
+        for gone in self.known_paths.keys().filter(|path| !paths.contains_key(path)) {
+            let _ = self.path_heads.remove(gone);
+        }
+        for (path, head) in paths.iter().filter(|(path, _)| !self.known_paths.contains_key(path)) {
+            if let Err(error) = self.path_heads.insert(path, head.major << 20 | head.minor, 0) {
+                tracing::warn!("cannot count the I/O on a path to {}: {error}", head.name());
+            }
+        }
+        self.known_paths = paths;
     }
 
     /// Counts the agent's cgroups in the totals of their class, also before a task has an account.
@@ -186,8 +219,19 @@ impl IoProbe {
 
     /// All I/O of the node, by class and device.
     pub fn totals(&self) -> impl Iterator<Item = (IoClass, DeviceIo)> {
-        let rows = (0..self.totals.len()).filter_map(|index| used_row(&self.totals, index));
-        rows.map(|row| (row.key.class(), DeviceIo::of(&row)))
+        self.totals.read()
+    }
+
+    /// As [`Self::totals`], for another thread.
+    #[must_use]
+    pub fn shared_totals(&self) -> IoTotals {
+        self.totals.clone()
+    }
+
+    /// The names of all owners and guaranteed tasks that have an account.
+    pub fn owner_names(&self) -> impl Iterator<Item = &str> {
+        let owned = self.accounts.values().filter(|account| account.class == IoClass::Owned);
+        owned.map(|account| account.name.as_str()).chain(self.name(AccountId::UNOWNED))
     }
 
     /// The I/O of each owner and guaranteed task, and of [`AccountId::UNOWNED`], by device.

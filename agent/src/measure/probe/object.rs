@@ -4,7 +4,7 @@ use std::{io, os::fd::OwnedFd};
 
 use aya::{
     Btf, Ebpf, EbpfError, EbpfLoader,
-    maps::Map,
+    maps::{HashMap, Map, MapData},
     programs::{BtfTracePoint, Program, ProgramError},
     sys::{Stats, enable_stats},
 };
@@ -34,8 +34,7 @@ pub(crate) struct Size {
 /// Values that the programs receive before they are loaded.
 pub(crate) struct Settings {
     pub(crate) offsets: Offsets,
-    pub(crate) guaranteed_parent: u64,
-    pub(crate) revocable_parent: u64,
+
     pub(crate) sched: Option<Size>,
     pub(crate) block: Option<Size>,
 }
@@ -48,12 +47,11 @@ pub(crate) fn open(settings: &Settings) -> Result<Ebpf, LoadError> {
     for (name, value) in &settings.offsets {
         loader.override_global(name, value, true);
     }
-    loader.override_global("GUARANTEED_PARENT", &settings.guaranteed_parent, true);
-    loader.override_global("REVOCABLE_PARENT", &settings.revocable_parent, true);
+
     if let Some(size) = &settings.sched {
         loader.override_global("TASK_ROWS", &size.tasks, true);
         loader.map_max_entries("SCHED_ROWS", (size.cpus * size.slots) as u32);
-        loader.map_max_entries("SCHED_IDS", size.slots as u32);
+        loader.map_max_entries("SCHED_MEMBERS", size.slots as u32 + MAX_PARENT_CGROUPS);
         loader.map_max_entries("CPUS", size.cpus as u32);
         loader.map_max_entries("ALARMS", size.cpus as u32);
         loader.map_max_entries("TASKS", size.tasks);
@@ -123,6 +121,15 @@ pub(crate) fn program<'a>(
     let missing = || LoadError::Missing { name: name.to_owned() };
     let program = ebpf.program_mut(name).ok_or_else(missing)?;
     program.try_into().map_err(|_: ProgramError| missing())
+}
+
+/// Takes a hash map that the agent fills.
+pub(crate) fn hash_map(
+    ebpf: &mut Ebpf,
+    name: &str,
+) -> Result<HashMap<MapData, u64, u32>, LoadError> {
+    let map = ebpf.take_map(name).and_then(|map| map.try_into().ok());
+    map.ok_or_else(|| LoadError::Missing { name: name.to_owned() })
 }
 
 /// Maps the rows of an array map into memory.

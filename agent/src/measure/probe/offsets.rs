@@ -7,12 +7,18 @@ use super::btf::{BtfError, KernelBtf};
 pub(super) type Field = (&'static str, &'static [&'static str]);
 
 pub(super) const CGROUP: &[Field] = &[
-    ("CSS_ID", &["cgroup_subsys_state.id"]),
-    ("CSS_SERIAL", &["cgroup_subsys_state.serial_nr"]),
     ("CSS_PARENT", &["cgroup_subsys_state.parent"]),
     ("CSS_CGROUP", &["cgroup_subsys_state.cgroup"]),
     ("CGROUP_KN", &["cgroup.kn"]),
     ("KN_ID", &["kernfs_node.id"]),
+];
+
+const TASK_CGROUP: &[Field] = &[
+    ("TASK_GROUP", &["task_struct.sched_task_group"]),
+    ("TASK_GROUP_CSS", &["task_group.css"]),
+    ("TASK_CSET", &["task_struct.cgroups"]),
+    ("CSET_CGROUP", &["css_set.dfl_cgrp"]),
+    ("CGROUP_SELF", &["cgroup.self"]),
 ];
 
 const SCHED: &[Field] = &[
@@ -21,8 +27,6 @@ const SCHED: &[Field] = &[
     ("TASK_SUM_EXEC", &["task_struct.se.sum_exec_runtime"]),
     ("TASK_RUN_DELAY", &["task_struct.sched_info.run_delay"]),
     ("TASK_PCOUNT", &["task_struct.sched_info.pcount"]),
-    ("TASK_GROUP", &["task_struct.sched_task_group"]),
-    ("TASK_GROUP_CSS", &["task_group.css"]),
     ("TASK_CPU", &["task_struct.thread_info.cpu", "task_struct.cpu"]),
 ];
 
@@ -40,11 +44,9 @@ const BLOCK: &[Field] = &[
     ("DISK_MINOR", &["gendisk.first_minor"]),
     ("TASK_FLAGS", &["task_struct.flags"]),
     ("TASK_TGID", &["task_struct.tgid"]),
-    ("TASK_GROUP", &["task_struct.sched_task_group"]),
-    ("TASK_GROUP_CSS", &["task_group.css"]),
-    ("TASK_CSET", &["task_struct.cgroups"]),
-    ("CSET_CGROUP", &["css_set.dfl_cgrp"]),
-    ("CGROUP_SELF", &["cgroup.self"]),
+    ("MAPPING_HOST", &["address_space.host"]),
+    ("INODE_NUMBER", &["inode.i_ino"]),
+    ("INODE_SIZE", &["inode.i_size"]),
     ("FILE_INODE", &["file.f_inode"]),
     ("INODE_SB", &["inode.i_sb"]),
     ("SB_DEV", &["super_block.s_dev"]),
@@ -58,20 +60,19 @@ pub(crate) type Offsets = Vec<(&'static str, u32)>;
 
 /// The offsets for `sched_switch`.
 pub(crate) fn sched(btf: &KernelBtf) -> Result<Offsets, BtfError> {
-    let mut offsets = resolve(btf, &[CGROUP, SCHED])?;
+    let mut offsets = resolve(btf, &[CGROUP, TASK_CGROUP, SCHED])?;
     let arguments = btf.tracepoint_arguments("sched_switch")?;
     offsets.push(("HAS_PREV_STATE", u32::from(arguments >= ARGUMENTS_WITH_PREV_STATE)));
     Ok(offsets)
 }
 
 /// The offsets for the programs of block I/O and fsync. `agent_pid`: 0 if unknown.
-pub(crate) fn block(
-    btf: &KernelBtf,
-    is_unified: bool,
-    agent_pid: u32,
-) -> Result<Offsets, BtfError> {
-    let mut offsets = resolve(btf, &[CGROUP, BLOCK])?;
-    offsets.extend([("IS_UNIFIED", u32::from(is_unified)), ("AGENT_PID", agent_pid)]);
+pub(crate) fn block(btf: &KernelBtf, agent_pid: u32) -> Result<Offsets, BtfError> {
+    let mut offsets = resolve(btf, &[CGROUP, TASK_CGROUP, BLOCK])?;
+    offsets.extend([
+        ("DISK_SEQUENCE", btf.offset("gendisk.diskseq").unwrap_or(0)),
+        ("AGENT_PID", agent_pid),
+    ]);
     Ok(offsets)
 }
 

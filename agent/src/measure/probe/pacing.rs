@@ -1,13 +1,12 @@
 //! The programs that measure and limit lent traffic (agent-ebpf/src/pacing.rs and traffic.rs).
 
-use std::{io, os::fd::OwnedFd, path::Path, time::Duration};
+use std::{io, os::fd::OwnedFd, path::Path};
 
 use aya::{Btf, Ebpf};
 use aya_obj::generated::bpf_attach_type::{
     self, BPF_CGROUP_INET_EGRESS, BPF_CGROUP_INET_INGRESS, BPF_CGROUP_SOCK_OPS,
 };
 use headroom_agent_ebpf::network::{Pace, SocketClass, Traffic};
-use nix::time::{ClockId, clock_gettime};
 
 use super::{
     error::LoadError,
@@ -24,8 +23,6 @@ const PROGRAMS: [(&str, bpf_attach_type); 3] = [
 ];
 /// The program that notices owners' packets, and its tracepoint.
 const OWNERS_PROGRAM: &str = "net_dev_queue";
-/// Limits end by themselves after this time, so a killed agent leaves none behind.
-const LEASE: Duration = Duration::from_secs(3);
 
 /// The loaded programs. They do nothing before [`Self::attach`].
 pub(crate) struct Pacing {
@@ -58,6 +55,12 @@ impl Pacing {
         self.programs.iter().try_for_each(|program| program.attach(cgroup))
     }
 
+    /// Whether a cgroup has the programs of this agent or of an earlier one.
+    pub(crate) fn is_on(cgroup: &Path) -> bool {
+        let (name, hook) = PROGRAMS[0];
+        bpf::attached::exists(name, hook, cgroup).unwrap_or(false)
+    }
+
     pub(crate) fn set_class(&self, cgroup_id: u64, class: Option<SocketClass>) -> io::Result<()> {
         match class {
             Some(class) => bpf::update(&self.classes, &cgroup_id.to_ne_bytes(), &[class as u8]),
@@ -71,19 +74,11 @@ impl Pacing {
     }
 
     pub(crate) fn traffic(&self) -> Traffic {
-        self.traffic.copy(0).unwrap_or_default()
+        self.traffic.copy(0).expect("the mapping has one row")
     }
 
-    /// Sets the sockets' rates for [`LEASE`]. 0: no limit.
-    pub(crate) fn set(
-        &self,
-        socket_bytes_per_s: [u64; 2],
-        queue_delay: Duration,
-    ) -> io::Result<()> {
-        let expires = Duration::from(clock_gettime(ClockId::CLOCK_MONOTONIC)?) + LEASE;
-        let (expires_ns, queue_delay_us) =
-            (expires.as_nanos() as u64, queue_delay.as_micros() as u64);
-        let pace = Pace { expires_ns, queue_delay_us, socket_bytes_per_s };
+    /// Replaces all limits.
+    pub(crate) fn set(&self, pace: Pace) -> io::Result<()> {
         // SAFETY: the struct has only integers, and no padding.
         let bytes = unsafe { std::mem::transmute::<Pace, [u8; size_of::<Pace>()]>(pace) };
         bpf::update(&self.pace, &[0; 4], &bytes)

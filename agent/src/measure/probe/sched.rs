@@ -3,13 +3,18 @@
 //! The kernel program counts a time slice, and the wait before it, when the thread leaves the CPU.
 //! Counters are therefore up to one time slice late.
 
-use aya::Ebpf;
-use headroom_agent_ebpf::{CpuRow, Identity, Preemptor, SchedRow};
+use std::collections::VecDeque;
+
+use aya::{
+    Ebpf,
+    maps::{HashMap, MapData},
+};
+use headroom_agent_ebpf::{CpuRow, Member, Preemptor, SchedClass, SchedRow};
+use nix::sys::mman::ProtFlags;
 
 use super::{
     error::LoadError,
     histogram::WaitHistogram,
-    key::{CgroupKey, Counters},
     mapped::Mapped,
     object::{self, Size},
 };
@@ -18,7 +23,7 @@ pub(crate) const TRACEPOINT: &str = "sched_switch";
 /// Name of the program in the object.
 pub(crate) const PROGRAM: &str = "sched_switch";
 
-/// A task's scheduling counters since its start.
+/// A task's scheduling counters since it is watched.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SchedCounters {
     /// CPU time.
@@ -58,24 +63,10 @@ impl SchedCounters {
     }
 }
 
-impl Counters for SchedCounters {
-    fn merge(&mut self, other: &Self) {
-        self.run_ns = self.run_ns.saturating_add(other.run_ns);
-        self.wait_ns = self.wait_ns.saturating_add(other.wait_ns);
-        self.switches = self.switches.saturating_add(other.switches);
-        self.involuntary = self.involuntary.saturating_add(other.involuntary);
-        for (count, more) in self.preempted_by.iter_mut().zip(&other.preempted_by) {
-            *count = count.saturating_add(*more);
-        }
-        self.wait_histogram.merge(&other.wait_histogram);
-        self.add_network(other.network.unwrap_or_default());
-    }
-}
-
-/// Where a task has run and how long it has waited, since its cgroups were created.
+/// Where a task has run and how long it has waited, since it is watched.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RunTimes {
-    /// Tells tasks apart: the serial number of one of its cgroups.
+    /// Tells tasks apart: the ID of its cgroup.
     pub cgroup: u64,
     /// By the CPU's number.
     pub run_ns: Vec<u64>,
@@ -85,8 +76,12 @@ pub struct RunTimes {
     pub switches: u64,
 }
 
-/// Identifies a task by its cgroups in the cpu controller.
-pub type SchedKey = CgroupKey<SchedCounters>;
+/// The slot in which a task or an owner is counted, with all cgroups below its own.
+#[derive(Debug)]
+pub struct SchedKey {
+    cgroup: u64,
+    slot: u32,
+}
 
 /// Time slices that the program could not count, since it was loaded.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -94,26 +89,28 @@ pub struct SchedHealth {
     /// The start of the slice is unknown. This happens once for each thread that is older than the
     /// program, and when the kernel's sums for a thread go back.
     pub discontinuities: u64,
-    /// The cgroup's css ID exceeds the table.
-    pub overflow: u64,
 }
 
 /// The counters of the attached program.
 pub(crate) struct Sched {
     rows: Mapped<SchedRow>,
-    ids: Mapped<Identity>,
+    members: HashMap<MapData, u64, u32>,
+    /// The slot that was freed first is used first, so that a running time slice misses its next user.
+    free: VecDeque<u32>,
     cpus: Mapped<CpuRow>,
     slots: usize,
     pub(super) has_network_bytes: bool,
 }
 
 impl Sched {
-    pub(crate) fn open(ebpf: &Ebpf, size: Size) -> Result<Self, LoadError> {
+    pub(crate) fn open(ebpf: &mut Ebpf, size: Size) -> Result<Self, LoadError> {
+        let writable = ProtFlags::PROT_READ | ProtFlags::PROT_WRITE;
         // SAFETY: the object declares these maps with these types (agent-ebpf/src/maps.rs).
         unsafe {
             Ok(Self {
-                rows: object::map(ebpf, "SCHED_ROWS", size.cpus * size.slots)?,
-                ids: object::map(ebpf, "SCHED_IDS", size.slots)?,
+                rows: object::map_with(ebpf, "SCHED_ROWS", size.cpus * size.slots, writable)?,
+                members: object::hash_map(ebpf, "SCHED_MEMBERS")?,
+                free: (1..size.slots as u32).collect(),
                 cpus: object::map(ebpf, "CPUS", size.cpus)?,
                 slots: size.slots,
                 has_network_bytes: false,
@@ -121,55 +118,70 @@ impl Sched {
         }
     }
 
-    pub(crate) fn read(&self, key: &mut SchedKey) -> SchedCounters {
-        let mut counters = key.read(&self.ids, |slot, serial| self.sum(slot as usize, serial));
-        counters.network = self.has_network_bytes.then(|| counters.network.unwrap_or_default());
-        counters
-    }
-
-    /// Adds up a cgroup's rows of all CPUs. On a CPU where the cgroup never ran, the row still
-    /// belongs to an older cgroup.
-    fn sum(&self, slot: usize, serial: u64) -> Option<SchedCounters> {
-        let mut sum = SchedCounters::default();
-        for cpu in 0..self.cpus.len() {
-            let row = self.rows.row(cpu * self.slots + slot)?;
-            // SAFETY: the pointer is inside the mapping.
-            let owner = unsafe { (&raw const (*row).serial).read_volatile() };
-            if owner > serial {
-                return None;
-            }
-            if owner == serial {
-                add(&mut sum, &self.rows.copy(cpu * self.slots + slot)?);
-            }
+    /// Gives a class to the cgroups below this one that have no slot.
+    pub(super) fn classify(&mut self, cgroup: u64, class: SchedClass) {
+        if let Err(error) = self.members.insert(cgroup, Member::new(class, 0).0, 0) {
+            tracing::warn!("the scheduler program cannot tell the classes of new tasks: {error}");
         }
-        Some(sum)
     }
 
-    /// Reads a few words of each row, and no histogram. `None`: the key has no rows yet.
-    fn run_times(&self, key: &SchedKey) -> Option<RunTimes> {
-        let (cgroup, run_ns) = (key.slots().next()?.1, vec![0; self.cpus.len()]);
-        let mut times = RunTimes { cgroup, run_ns, ..RunTimes::default() };
-        for (slot, serial) in key.slots() {
-            for (cpu, sum_ns) in times.run_ns.iter_mut().enumerate() {
-                let row = self.rows.row(cpu * self.slots + slot)?;
-                // SAFETY: the pointers are inside the mapping.
-                let [owner, run_ns, wait_ns, switches] = unsafe {
-                    [
-                        &raw const (*row).serial,
-                        &raw const (*row).run_ns,
-                        &raw const (*row).wait_ns,
-                        &raw const (*row).switches,
-                    ]
-                    .map(|field| field.read_volatile())
-                };
-                if owner == serial {
-                    *sum_ns = sum_ns.saturating_add(run_ns);
-                    times.wait_ns = times.wait_ns.saturating_add(wait_ns);
-                    times.switches = times.switches.saturating_add(switches);
+    pub(super) fn watch(&mut self, cgroup: u64, class: SchedClass) -> Option<SchedKey> {
+        let slot = *self.free.front()?;
+        for cpu in 0..self.cpus.len() {
+            // SAFETY: `rows` was mapped writable.
+            unsafe { self.rows.clear(cpu * self.slots + slot as usize) };
+        }
+        self.members.insert(cgroup, Member::new(class, slot).0, 0).ok()?;
+        self.free.pop_front();
+        Some(SchedKey { cgroup, slot })
+    }
+
+    fn unwatch(&mut self, SchedKey { cgroup, slot }: SchedKey) {
+        // A newer key may have taken over the cgroup.
+        if self.members.get(&cgroup, 0).is_ok_and(|member| Member(member).slot() == slot) {
+            let _ = self.members.remove(&cgroup);
+        }
+        self.free.push_back(slot);
+    }
+
+    /// One for each CPU.
+    fn rows_of(&self, key: &SchedKey) -> impl Iterator<Item = *const SchedRow> {
+        (0..self.cpus.len()).filter_map(|cpu| self.rows.row(cpu * self.slots + key.slot as usize))
+    }
+
+    fn read(&self, key: &SchedKey) -> SchedCounters {
+        let mut sum = SchedCounters::default();
+        for row in self.rows_of(key) {
+            // SAFETY: the row is inside the mapping.
+            unsafe {
+                let signs = [
+                    &raw const (*row).switches,
+                    &raw const (*row).sent_bytes,
+                    &raw const (*row).received_bytes,
+                ];
+                if signs.iter().any(|count| count.read_volatile() != 0) {
+                    add(&mut sum, &row.read_volatile());
                 }
             }
         }
-        Some(times)
+        sum.network = self.has_network_bytes.then(|| sum.network.unwrap_or_default());
+        sum
+    }
+
+    /// Reads a few words of each row, and no histogram.
+    fn run_times(&self, key: &SchedKey) -> RunTimes {
+        let mut times = RunTimes { cgroup: key.cgroup, ..RunTimes::default() };
+        for row in self.rows_of(key) {
+            // SAFETY: the row is inside the mapping.
+            let [run_ns, wait_ns, switches] = unsafe {
+                [&raw const (*row).run_ns, &raw const (*row).wait_ns, &raw const (*row).switches]
+                    .map(|field| field.read_volatile())
+            };
+            times.run_ns.push(run_ns);
+            times.wait_ns = times.wait_ns.saturating_add(wait_ns);
+            times.switches = times.switches.saturating_add(switches);
+        }
+        times
     }
 
     #[cfg(test)]
@@ -178,20 +190,37 @@ impl Sched {
         rows.flat_map(|row| row.waiting).collect()
     }
 
+    #[cfg(test)]
     pub(crate) fn health(&self) -> SchedHealth {
         let mut health = SchedHealth::default();
         for row in (0..self.cpus.len()).filter_map(|cpu| self.cpus.copy(cpu)) {
             health.discontinuities = health.discontinuities.saturating_add(row.discontinuities);
-            health.overflow = health.overflow.saturating_add(row.overflow);
         }
         health
     }
 }
 
 impl super::Probe {
-    /// Cheap enough for every step. `None` until [`Self::sched`] has found the task.
+    /// Begins to count a cgroup and those below it. `None`: the signal is absent, or all slots are in use.
+    pub fn watch(&mut self, cgroup: u64, class: SchedClass) -> Option<SchedKey> {
+        self.sched.as_mut()?.watch(cgroup, class)
+    }
+
+    /// Frees a slot.
+    pub fn unwatch(&mut self, key: Option<SchedKey>) {
+        if let Some((sched, key)) = self.sched.as_mut().zip(key) {
+            sched.unwatch(key);
+        }
+    }
+
+    /// The scheduling counters of a task or an owner.
+    pub fn sched(&self, key: &SchedKey) -> Option<SchedCounters> {
+        Some(self.sched.as_ref()?.read(key))
+    }
+
+    /// Cheap enough for every step.
     pub fn run_times(&self, key: &SchedKey) -> Option<RunTimes> {
-        self.sched.as_ref()?.run_times(key)
+        Some(self.sched.as_ref()?.run_times(key))
     }
 }
 
@@ -221,18 +250,10 @@ mod tests {
 
     #[test]
     fn counters_at_the_end_of_their_range_saturate() {
-        let [run_ns, wait_ns, switches, involuntary] = [u64::MAX - 1; 4];
-        let (preempted_by, wait_histogram) = ([u64::MAX; Preemptor::COUNT], Default::default());
-        let mut sched = SchedCounters {
-            run_ns,
-            wait_ns,
-            switches,
-            involuntary,
-            preempted_by,
-            wait_histogram,
-            network: None,
-        };
-        sched.merge(&sched.clone());
+        // SAFETY: a row has only integers.
+        let row: SchedRow = unsafe { std::mem::transmute([u8::MAX; size_of::<SchedRow>()]) };
+        let mut sched = SchedCounters::default();
+        (0..2).for_each(|_| add(&mut sched, &row));
         assert_eq!([sched.run_ns, sched.wait_ns, sched.preempted_by[0]], [u64::MAX; 3]);
     }
 }

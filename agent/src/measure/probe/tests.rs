@@ -5,6 +5,7 @@ mod block;
 mod btf;
 mod loads;
 mod network;
+mod page_reads;
 mod sched;
 
 use headroom_test_support::{copy_program, skip};
@@ -42,8 +43,12 @@ fn within(got: u64, truth: u64, parts_per_10_000: u64) -> bool {
     got.abs_diff(truth) * 10_000 <= truth * parts_per_10_000
 }
 
+fn layout() -> CgroupLayout {
+    if account::unified() { CgroupLayout::Unified } else { CgroupLayout::Legacy }
+}
+
 fn loaded(config: &ProbeConfig) -> Probe {
-    let probe = Probe::load(config);
+    let probe = Probe::load(&ProbeConfig { layout: layout(), ..config.clone() });
     // The machine may have a file system whose fsync cannot be timed.
     let absent = probe.absences().iter().find(|absence| !absence.reason.starts_with("not on "));
     assert_eq!(absent, None, "this kernel supports all programs");
@@ -56,7 +61,7 @@ fn both_programs_load_on_this_kernel() {
         return;
     }
     let probe = loaded(&ProbeConfig::default());
-    assert_eq!(probe.mode(), MeasurementMode::Ebpf(CgroupLayout::Legacy));
+    assert_eq!(probe.mode(), MeasurementMode::Ebpf(layout()));
     assert!(probe.health().is_some());
 }
 
@@ -119,10 +124,10 @@ fn status_bytes(field: &str) -> u64 {
 #[test]
 fn a_disabled_probe_reports_absences() {
     let config = ProbeConfig { sched: false, block: false, ..ProbeConfig::default() };
-    let probe = Probe::load(&config);
+    let mut probe = Probe::load(&config);
     assert_eq!(probe.absences().len(), 4);
     assert_eq!(probe.mode(), MeasurementMode::Cgroup);
-    assert!(probe.sched(&mut SchedKey::new(1)).is_none());
+    assert!(probe.watch(2, SchedClass::Other).is_none());
     assert!(probe.io().is_none());
 }
 

@@ -10,12 +10,13 @@ use std::{
 };
 
 use nix::{
+    fcntl::OFlag,
     sched::{CpuSet, sched_setaffinity},
     sys::{
         signal::{Signal, kill},
         wait::waitpid,
     },
-    unistd::{ForkResult, Pid, fork, pipe},
+    unistd::{ForkResult, Pid, fork, pipe, pipe2},
 };
 
 /// Number of attempts to remove a cgroup with dying processes, and the pause between them.
@@ -76,16 +77,23 @@ impl Process {
         if let Some(cpu) = cpu {
             set.set(cpu)?;
         }
+        let (ready_out, ready_in) = pipe2(OFlag::O_CLOEXEC)?;
         // SAFETY: the child only makes system calls, as the caller guarantees.
         match unsafe { fork()? } {
-            ForkResult::Parent { child } => Ok(Self { pid: child, ended: false }),
+            ForkResult::Parent { child } => {
+                let process = Self { pid: child, ended: false };
+                drop(ready_in);
+                let refused =
+                    || io::Error::other("the process cannot enter its cgroups or its CPU");
+                read_byte(&ready_out).then_some(process).ok_or_else(refused)
+            }
             ForkResult::Child => {
                 // Kills the child if the parent dies.
                 // SAFETY: prctl has no preconditions here.
                 unsafe { libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL) };
                 let entered = procs_files.iter().all(|file| write_byte(file, b'0'));
                 let pinned = cpu.is_none() || sched_setaffinity(Pid::from_raw(0), &set).is_ok();
-                if entered && pinned {
+                if entered && pinned && write_byte(&ready_in, 1) {
                     body();
                 }
                 // SAFETY: exits without running the parent's exit handlers.

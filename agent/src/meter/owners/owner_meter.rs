@@ -1,28 +1,27 @@
 //! One owner and its latest metrics.
 
-use super::{Lent, names::Names};
+use super::{BUSY_CPUS_MILLI, Lent, names::Names, search::Found};
 use crate::measure::{
     files::FileSample,
     io_meter::{IoMeter, IoSample, add_metrics, add_times},
     probe::{AccountId, Preemptor, Probe, SchedCounters, SchedKey, WaitHistogram},
 };
 use headroom_agent_core::{
-    owners::{Owner, OwnerKind},
+    owners::OwnerKind,
     usage::{Rates, Sample, milli_mib, rates},
 };
 use headroom_allocator_core::time::Time;
 use headroom_proto::v1 as wire;
-use std::path::PathBuf;
 
 pub(super) struct OwnerMeter {
-    pub(super) path: PathBuf,
-    pub(super) owner: Owner,
-    pub(super) inodes: Vec<u64>,
+    pub(super) found: Found,
+    /// When it last used a CPU to speak of.
+    pub(super) last_active: Time,
     pub(super) account: Option<AccountId>,
     /// The count in memory.stat, and when it was read.
     pub(super) refaults: Option<(u64, Time)>,
     io: IoMeter,
-    sched: SchedKey,
+    pub(super) sched: Option<SchedKey>,
     before: Option<(Sample, Seen)>,
     rates: Rates,
     wait_p99_ms: Option<f64>,
@@ -40,50 +39,35 @@ struct Seen {
 }
 
 impl OwnerMeter {
-    /// `inodes`: first its cgroup, then those in it.
     pub(super) fn new(
-        path: PathBuf,
-        owner: Owner,
-        inodes: &[u64],
+        found: Found,
+        last_active: Time,
         account: Option<AccountId>,
+        sched: Option<SchedKey>,
     ) -> Self {
-        let mut meter = Self {
-            path,
-            owner,
-            inodes: Vec::new(),
+        Self {
+            found,
+            last_active,
             account,
             refaults: None,
             io: IoMeter::default(),
-            sched: SchedKey::default(),
+            sched,
             before: None,
             rates: Rates::default(),
             wait_p99_ms: None,
             displaced_by_lent: None,
             beside_lent: wire::OwnerTimes::default(),
             alone: wire::OwnerTimes::default(),
-        };
-        meter.follow(inodes);
-        meter
+        }
     }
 
-    /// Counts new cgroups in that of the owner, and no longer those that are gone.
-    pub(super) fn follow(&mut self, inodes: &[u64]) {
-        self.sched.follow(&mut self.inodes, inodes);
-    }
-
-    /// Its key, unless it is known to use fewer CPUs.
-    pub(super) fn sched_if_busy(&self, cpus_milli: u64) -> Option<&SchedKey> {
-        let is_busy = self.rates.usage.cpus_milli.is_none_or(|used| used >= cpus_milli);
-        (is_busy && self.is_counted()).then_some(&self.sched)
-    }
-
-    /// Whether a kernel program counts its waits.
-    pub(super) fn is_counted(&self) -> bool {
-        self.sched.is_found()
+    /// A new owner counts as busy until it has been measured.
+    pub(super) fn is_busy(&self) -> bool {
+        self.rates.usage.cpus_milli.is_none_or(|used| used >= BUSY_CPUS_MILLI)
     }
 
     pub(super) fn measure(&mut self, now: Time, files: &FileSample, probe: &Probe, lent: Lent) {
-        let counted = probe.sched(&mut self.sched).filter(|_| self.is_counted());
+        let counted = self.sched.as_ref().and_then(|key| probe.sched(key));
         let sample = sample(now, files, counted.as_ref());
         let network_bytes = counted.as_ref().and_then(SchedCounters::network_bytes);
         let seen = counted.map(|counted| Seen {
@@ -96,6 +80,9 @@ impl OwnerMeter {
         let io_times = self.io.measure(IoSample { refaults: self.refaults, network_bytes, ..io });
         if let Some((before, old)) = &self.before {
             self.rates = rates(before, &sample).unwrap_or_default();
+            if self.rates.usage.cpus_milli >= Some(super::ACTIVE_CPUS_MILLI) {
+                self.last_active = now;
+            }
             let seconds = now.since(before.at).as_secs_f64();
             let per_second = |count: u64| count as f64 / seconds;
             let displaced = seen.displaced_by_lent.checked_sub(old.displaced_by_lent);
@@ -128,7 +115,7 @@ impl OwnerMeter {
     }
 
     pub(super) fn row(&self, names: &mut Names) -> wire::Owner {
-        let kind = match self.owner.kind {
+        let kind = match self.found.owner.kind {
             OwnerKind::Service => wire::OwnerKind::Service,
             OwnerKind::Login => wire::OwnerKind::Login,
             OwnerKind::Container => wire::OwnerKind::Container,
@@ -138,7 +125,7 @@ impl OwnerMeter {
         };
         let memory = self.before.as_ref().and_then(|(sample, _)| sample.memory_bytes);
         wire::Owner {
-            name: names.of(&self.owner),
+            name: names.of(&self.found.owner),
             kind: kind.into(),
             usage: Some(wire::Usage {
                 cpus: self.rates.usage.cpus_milli.map(|milli| milli as f64 / 1e3),
@@ -154,7 +141,7 @@ impl OwnerMeter {
     }
 }
 
-/// Not all kernels count waits for the cgroup of each service. Pressure files then say how long at least
+/// Without eBPF, pressure files say how long at least
 /// one of its threads waited. Who used no CPU has not waited for one.
 fn sample(now: Time, files: &FileSample, counted: Option<&SchedCounters>) -> Sample {
     let wait_ns = counted.map(|counted| counted.wait_ns);

@@ -5,7 +5,7 @@ use headroom_agent_core::owners::OwnerKind;
 use std::{collections::BTreeSet, fs};
 
 #[test]
-fn services_and_their_parts_are_found_and_own_cgroups_are_not() {
+fn services_are_found_and_own_cgroups_are_not() {
     let root = tempfile::tempdir().expect("a directory");
     for path in [
         "system.slice/nginx.service/worker",
@@ -18,30 +18,26 @@ fn services_and_their_parts_are_found_and_own_cgroups_are_not() {
         fs::create_dir_all(root.path().join(path)).expect("made");
     }
     let own = ["headroom".to_owned(), "headroom-revocable".to_owned()];
-    let found = search(root.path(), &own);
-    let owners: BTreeSet<_> =
-        found.iter().map(|one| (one.owner.kind, &*one.owner.name, one.inodes.len())).collect();
+    let found = search(root.path(), &own, |_| true);
+    let owners: BTreeSet<_> = found.iter().map(|one| (one.owner.kind, &*one.owner.name)).collect();
     let expected = [
-        (OwnerKind::Service, "nginx", 2),
-        (OwnerKind::Service, "cron", 1),
-        (OwnerKind::Login, "0", 2),
-        (OwnerKind::Other, "a b", 1),
+        (OwnerKind::Service, "nginx"),
+        (OwnerKind::Service, "cron"),
+        (OwnerKind::Login, "0"),
+        (OwnerKind::Other, "a b"),
     ];
     assert_eq!(owners, BTreeSet::from(expected));
 }
 
 /// A cgroup a hundred deep, and thousands beside each other.
 #[test]
-fn deep_and_wide_trees_are_bounded() {
+fn deep_and_wide_trees_are_searched() {
     let root = tempfile::tempdir().expect("a directory");
     let deep = root.path().join("deep").join(["x"; 100].join("/"));
     fs::create_dir_all(deep).expect("made");
     (0..1_200)
         .for_each(|n| fs::create_dir(root.path().join(format!("{n}.service"))).expect("made"));
-    let found = search(root.path(), &[]);
-    assert_eq!(found.len(), 1_000);
-    let deep = found.iter().find(|one| one.owner.name == "deep");
-    assert!(deep.is_none_or(|deep| deep.inodes.len() == 101));
+    assert_eq!(search(root.path(), &[], |_| true).len(), 1_201);
 }
 
 #[test]

@@ -1,8 +1,8 @@
 //! Checks that the state directory has space for one more container.
 
-use std::path::Path;
+use std::{fs, os::unix::fs::MetadataExt as _, path::Path};
 
-use headroom_agent_core::disk_space::Space;
+use headroom_agent_core::disk_space::{Space, kubelet_floor};
 use nix::sys::statvfs::statvfs;
 
 use super::ContainerError;
@@ -55,7 +55,22 @@ pub(crate) fn free_and_floor(path: &Path, floor_bytes: Option<u64>) -> Option<(S
     let bytes = |blocks: u64| blocks.saturating_mul(found.fragment_size());
     let size = Space { bytes: bytes(found.blocks()), inodes: found.files() };
     let free = Space { bytes: bytes(found.blocks_available()), inodes: found.files_available() };
-    Some((free, size.floor(floor_bytes)))
+    let of_kubelet = floor_bytes.is_none().then(|| kubelet_config(path)).flatten();
+    Some((
+        free,
+        of_kubelet.map_or_else(|| size.floor(floor_bytes), |config| kubelet_floor(size, &config)),
+    ))
+}
+
+/// The kubelet's configuration, if it evicts pods when the file system of `path` fills up. Empty: it is elsewhere.
+fn kubelet_config(path: &Path) -> Option<String> {
+    const PODS: &str = "/var/lib/kubelet/pods";
+    const IMAGES: [&str; 3] = ["/var/lib/containerd", "/var/lib/containers", "/var/lib/rancher"];
+    let device = |path: &Path| fs::metadata(path).ok().map(|meta| meta.dev());
+    let of_pods = device(PODS.as_ref())?;
+    let own = device(path)?;
+    let is_watched = own == of_pods || IMAGES.iter().any(|dir| device(dir.as_ref()) == Some(own));
+    is_watched.then(|| fs::read_to_string("/var/lib/kubelet/config.yaml").unwrap_or_default())
 }
 
 /// Fails with instructions for the operator if there is no space for a launch, or there are too few descriptors.

@@ -18,7 +18,7 @@ use crate::runtime::supervisor::{
     self, SPEC_FILE, STARTING_FILE, Spawner, SupervisorError, SupervisorHandle,
 };
 use crate::{
-    cgroup::{CgroupError, Class, ContainerCgroup, Tree},
+    cgroup::{CgroupError, Class, ContainerCgroup, SwapPolicy, Tree},
     runtime::recovery::{Recovery, recover},
 };
 use crate::{runtime::outputs::Rotation, sandbox::fetcher::Fetch, sys::descriptors};
@@ -37,6 +37,7 @@ pub struct Containerizer {
     docker: docker::Settings,
     fetch: Fetch,
     rotation: Rotation,
+    pub(super) swap: SwapPolicy,
     pub(super) network: Option<crate::runtime::network::NetworkFilter>,
 }
 
@@ -61,7 +62,17 @@ impl Containerizer {
         let durable = WriteAhead::start(&layout);
         let durable =
             durable.map_err(io_error("-", layout.state(), "start a thread that syncs"))?;
-        Ok(Containerizer { layout, spawner, durable, tree, docker, fetch, rotation, network })
+        Ok(Containerizer {
+            layout,
+            spawner,
+            durable,
+            tree,
+            docker,
+            fetch,
+            rotation,
+            swap: SwapPolicy::default(),
+            network,
+        })
     }
 
     /// Uses this Docker daemon.
@@ -79,6 +90,12 @@ impl Containerizer {
     #[must_use]
     pub fn with_fetch(self, fetch: Fetch) -> Containerizer {
         Containerizer { fetch, ..self }
+    }
+
+    /// Sets the bounds on swap.
+    #[must_use]
+    pub fn with_swap(self, swap: SwapPolicy) -> Containerizer {
+        Containerizer { swap, ..self }
     }
 
     /// Sets the bound on each output.
@@ -131,7 +148,8 @@ impl Containerizer {
                 fs::write(&path, bytes).map_err(io_error(id, &path, "write"))?;
             }
             let launch = self.describe(spec)?;
-            let cgroup = self.tree.as_ref().map(|tree| limited_group(tree, spec)).transpose();
+            let cgroup =
+                self.tree.as_ref().map(|tree| limited_group(tree, spec, self.swap)).transpose();
             let cgroup = cgroup.map_err(|source| ContainerError::Cgroup { id: id.clone(), source });
             let container = Container::new(&dir, launch, [cgroup?, None], None);
             self.filter_network(spec, container.cgroup.as_ref())?;
@@ -249,12 +267,17 @@ pub(super) fn groups_in(
 pub(super) fn limited_group(
     tree: &Tree,
     spec: &ContainerSpec,
+    swap: SwapPolicy,
 ) -> Result<ContainerCgroup, CgroupError> {
     let cgroup = spec.make_group(tree)?;
     tolerate_absent(cgroup.set_cpu_weight(spec.weight_cpus()))?;
     if !spec.shares_limits() {
         tolerate_absent(cgroup.set_cpu_limit(spec.limit_cpus))?;
         tolerate_absent(cgroup.set_memory_limit(spec.memory_bytes))?;
+        let has_own_limit = spec.docker.as_ref().is_some_and(docker::DockerSpec::limits_swap);
+        if let Some(bytes) = swap.task_bytes(spec.class, spec.memory_bytes, has_own_limit) {
+            tolerate_absent(cgroup.set_swap_limit(spec.memory_bytes, bytes))?;
+        }
     }
     if spec.docker_options().is_some_and(|options| options.oom_kills_one_process) {
         tolerate_absent(cgroup.limit_oom_kill_to_one_process())?;

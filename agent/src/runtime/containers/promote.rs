@@ -23,7 +23,7 @@ impl Containerizer {
         // Whatever becomes of the new cgroup, it goes at the container's end.
         let tree = self.tree_of(&container.launch);
         [container.other, _] = groups_in(tree, &spec).unwrap_or_default();
-        let to = tree.map(|tree| limited_group(tree, &spec)).transpose();
+        let to = tree.map(|tree| limited_group(tree, &spec, self.swap)).transpose();
         let to = to.map_err(|source| ContainerError::Cgroup { id: id.clone(), source })?;
         self.filter_network(&spec, to.as_ref())?;
         let launch = SupervisorSpec { spec, ..container.launch.clone() };

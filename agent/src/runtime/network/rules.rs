@@ -1,12 +1,13 @@
 //! Derives the filter's rules from the settings and the node's addresses. The longest prefix decides.
 
-use super::{NetworkPolicy, Subnet};
+use super::{MAX_POLICY_ENTRIES, NetworkPolicy, Subnet};
 use headroom_agent_ebpf::network::Rule;
 use nix::{ifaddrs::getifaddrs, sys::socket::SockaddrStorage};
 use std::{
     collections::BTreeMap,
-    io,
-    net::{IpAddr, Ipv4Addr},
+    fs::File,
+    io::{self, BufRead as _, BufReader},
+    net::{IpAddr, Ipv4Addr, Ipv6Addr},
 };
 
 pub(super) type Rules = BTreeMap<Subnet, Rule>;
@@ -27,6 +28,29 @@ const DEFAULTS: [(&str, Rule); 11] = [
     ("255.255.255.255", Rule::Denied),
     ("ff00::/8", Rule::Denied),
 ];
+
+/// How Docker, Podman, libvirt, LXC, LXD, Incus and the network plugins of Kubernetes begin the names of interfaces
+/// that lead to containers and virtual machines.
+const GUEST_INTERFACES: [&str; 16] = [
+    "docker",
+    "podman",
+    "virbr",
+    "lxc",
+    "lxdbr",
+    "incusbr",
+    "cni",
+    "cbr",
+    "kube-bridge",
+    "flannel",
+    "cali",
+    "vxlan.calico",
+    "cilium",
+    "weave",
+    "antrea",
+    "ovn-k8s",
+];
+/// Further routes of each protocol are not read.
+const MAX_ROUTES: usize = 10_000;
 
 /// An address of one of the node's interfaces.
 #[derive(Debug)]
@@ -52,6 +76,38 @@ pub(super) fn addresses() -> io::Result<Vec<Address>> {
     Ok(addresses.collect())
 }
 
+/// The networks behind such interfaces. Some plugins give each pod a route, and the interface no address.
+pub(super) fn guest_routes() -> Vec<Subnet> {
+    let tables =
+        ["route", "ipv6_route"].map(|name| File::open(format!("/proc/thread-self/net/{name}")));
+    let lines = tables
+        .into_iter()
+        .flatten()
+        .flat_map(|it| BufReader::new(it).lines().map_while(Result::ok).take(MAX_ROUTES));
+    let routes =
+        lines.filter_map(|line| guest_route(&line)).collect::<std::collections::BTreeSet<_>>();
+    routes.into_iter().take(MAX_POLICY_ENTRIES).collect()
+}
+
+/// Parses a line of either table. IPv4 addresses are in the machine's byte order.
+fn guest_route(line: &str) -> Option<Subnet> {
+    let number = |text| u32::from_str_radix(text, 16).ok();
+    let (interface, ip, bits) = match line.split_whitespace().collect::<Vec<_>>()[..] {
+        [interface, ip, _, _, _, _, _, mask, _, _, _] => {
+            (interface, IpAddr::from(number(ip)?.to_ne_bytes()), number(mask)?.count_ones())
+        }
+        [ip, bits, .., interface] => (
+            interface,
+            Ipv6Addr::from_bits(u128::from_str_radix(ip, 16).ok()?).into(),
+            number(bits)?,
+        ),
+        _ => return None,
+    };
+    let is_link_local = matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local());
+    (is_container_bridge(interface) && bits > 0 && !is_link_local)
+        .then(|| Subnet::new(ip, bits as u8))
+}
+
 /// The name servers in the text of a `resolv.conf`.
 pub(super) fn name_servers(text: &str) -> Vec<IpAddr> {
     let server = |line: &str| {
@@ -61,9 +117,15 @@ pub(super) fn name_servers(text: &str) -> Vec<IpAddr> {
     text.lines().filter_map(server).collect()
 }
 
-pub(super) fn rules(policy: &NetworkPolicy, addresses: &[Address], resolvers: &[IpAddr]) -> Rules {
+pub(super) fn rules(
+    policy: &NetworkPolicy,
+    addresses: &[Address],
+    guests: &[Subnet],
+    resolvers: &[IpAddr],
+) -> Rules {
     let defaults = DEFAULTS.iter().filter_map(|(text, rule)| Some((text.parse().ok()?, *rule)));
-    let mut rules: Rules = defaults.collect();
+    let mut rules: Rules =
+        defaults.chain(guests.iter().map(|subnet| (*subnet, Rule::Denied))).collect();
     for Address { interface, ip, prefix_bits } in addresses {
         match ip {
             // They are denied as a whole, and each container adds one.
@@ -98,7 +160,7 @@ fn rule_of(rules: &Rules, address: Subnet) -> Rule {
 fn is_container_bridge(interface: &str) -> bool {
     let is_id = |id: &str| id.len() == 12 && id.bytes().all(|byte| byte.is_ascii_hexdigit());
     interface.strip_prefix("br-").is_some_and(is_id)
-        || ["docker", "podman", "cni-podman"].iter().any(|engine| interface.starts_with(engine))
+        || GUEST_INTERFACES.iter().any(|engine| interface.starts_with(engine))
 }
 
 #[cfg(test)]
@@ -114,6 +176,7 @@ mod tests {
         };
         let addresses = [
             address("eth0", "10.0.0.5", 24),
+            address("virbr0", "192.168.122.1", 24),
             address("br-lan", "192.168.1.1", 24),
             address("br-0123456789ab", "172.18.0.1", 16),
         ];
@@ -125,11 +188,19 @@ mod tests {
         };
         let resolvers =
             name_servers("# nameserver 10.0.0.3\nnameserver 10.0.0.2\nnameserver fe80::1%eth0");
-        let rules = rules(&policy, &addresses, &resolvers);
+        let routes = [
+            "cali12ab 050010AC 00000000 0005 0 0 0 FFFFFFFF 0 0 0",
+            "eth0 000200C0 00000000 0001 0 0 0 00FFFFFF 0 0 0",
+            "fd000000000000000000000000000000 40 0 00 0 0 0 0 1 lxdbr0",
+        ];
+        let guests: Vec<_> = routes.into_iter().filter_map(guest_route).collect();
+        assert_eq!(guests, ["172.16.0.5", "fd00::/64"].map(subnet));
+        let rules = rules(&policy, &addresses, &guests, &resolvers);
         assert!(DEFAULTS.iter().all(|(text, _)| rules.contains_key(&subnet(text))));
         for (rule, addresses) in [
             (Rule::Host, &["10.0.0.5", "172.18.0.1", "127.0.0.53", "::1"][..]),
             (Rule::Denied, &["10.0.0.3", "172.18.0.2", "192.168.1.255", "2001:db8::1"]),
+            (Rule::Denied, &["192.168.122.9", "172.16.0.5"]),
             (Rule::Allowed, &["10.9.1.1", "172.18.0.7"]),
             (Rule::Resolver, &["10.0.0.2", "fe80::1"]),
             (Rule::Remote, &["192.168.1.2", "192.0.2.1"]),

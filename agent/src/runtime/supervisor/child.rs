@@ -13,7 +13,7 @@ use super::mounts::mount_all;
 use super::plan::Plan;
 use super::signals;
 use super::user::TaskUser;
-use crate::cgroup::enter_idle_io_class;
+use crate::cgroup::enter_lowest_priority;
 use crate::sys::inherited;
 
 /// What a shell answers for a program that does not exist, and for one that cannot be executed. It stands
@@ -48,7 +48,7 @@ pub(super) fn prepare(plan: &Plan<'_>, cache: Option<&Path>) -> Result<(), Strin
         fs::write(file, "0").map_err(|e| format!("cannot join {}: {e}", file.display()))?;
     }
     if plan.is_lent {
-        enter_idle_io_class();
+        enter_lowest_priority();
     }
     setsid().map_err(step("start a session"))?;
     // Standard input is the supervisor's own: /dev/null.

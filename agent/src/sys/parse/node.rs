@@ -18,11 +18,26 @@ pub struct CpuTimes {
 /// Parses the first line of /proc/stat: `cpu user nice system idle iowait irq softirq steal guest
 /// ..`. User time includes guest time (proc(5)).
 pub fn cpu_times(text: &[u8]) -> Option<CpuTimes> {
-    let line = lines(text).next()?;
-    let mut words = words(line);
-    if words.next()? != b"cpu" {
-        return None;
-    }
+    times_in(lines(text).next()?.strip_prefix(b"cpu ")?)
+}
+
+/// The sum of the lines of some CPUs in /proc/stat.
+pub fn cpu_times_of(text: &[u8], cpus: &crate::sys::cpu_list::Cpus) -> Option<CpuTimes> {
+    let each = lines(text).filter_map(|line| {
+        let name = words(line).next()?;
+        let cpu = u32::try_from(digits(name.strip_prefix(b"cpu")?)?).ok()?;
+        times_in(&line[name.len()..]).filter(|_| cpus.contains(&cpu))
+    });
+    each.reduce(|sum, one| CpuTimes {
+        busy_ticks: sum.busy_ticks + one.busy_ticks,
+        idle_ticks: sum.idle_ticks + one.idle_ticks,
+        irq_ticks: sum.irq_ticks + one.irq_ticks,
+        steal_ticks: sum.steal_ticks + one.steal_ticks,
+    })
+}
+
+fn times_in(numbers: &[u8]) -> Option<CpuTimes> {
+    let mut words = words(numbers);
     let mut next = || words.next().and_then(digits);
     let (user, nice, system, idle) = (next()?, next()?, next()?, next()?);
     let (iowait, irq, softirq, steal) = (next()?, next()?, next()?, next()?);
@@ -108,13 +123,19 @@ pub fn high_watermark_pages(text: &[u8]) -> u64 {
 /// The part of ZFS' cache that it gives back when memory is short, from
 /// /proc/spl/kstat/zfs/arcstats: lines of `name type value`.
 pub fn arc_shrinkable_bytes(text: &[u8]) -> Option<u64> {
-    let value = |name: &[u8]| {
-        let mut found = lines(text)
-            .map(words)
-            .filter_map(|mut line| (line.next()? == name).then(|| line.nth(1).and_then(digits)));
-        found.next().flatten()
-    };
-    Some(value(b"size")?.saturating_sub(value(b"c_min")?))
+    Some(arc_value(text, b"size")?.saturating_sub(arc_value(text, b"c_min")?))
+}
+
+/// What ZFS has read more than once, as far as it would give that back.
+pub fn arc_hot_bytes(text: &[u8]) -> u64 {
+    let value = |name| arc_value(text, name).unwrap_or(0);
+    value(b"mfu_size").saturating_sub(value(b"c_min"))
+}
+
+fn arc_value(text: &[u8], name: &[u8]) -> Option<u64> {
+    lines(text)
+        .find(|line| words(line).next() == Some(name))
+        .and_then(|line| digits(words(line).nth(2)?))
 }
 
 #[cfg(test)]

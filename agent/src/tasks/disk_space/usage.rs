@@ -122,7 +122,7 @@ fn open_files(pids: &[i32]) -> impl Iterator<Item = FileStat> {
 }
 
 /// Where a Docker container's changes to its image go, if the storage driver is an overlay.
-fn writable_layer(pid: i32) -> Option<PathBuf> {
+pub(super) fn writable_layer(pid: i32) -> Option<PathBuf> {
     upper_dir(&fs::read_to_string(format!("/proc/{pid}/mountinfo")).ok()?).map(Path::to_owned)
 }
 

@@ -3,7 +3,7 @@
 //! It sleeps while no lent task runs. Otherwise it polls free space, which is cheap, and scans the tasks' files
 //! only if they have a request or space is short. It keeps nothing that the next agent would need.
 
-use super::usage::{UNMEASURABLE, Usage};
+use super::usage::{UNMEASURABLE, Usage, writable_layer};
 use crate::{
     cgroup::{ContainerCgroup, enter_idle_io_class},
     config::Config,
@@ -65,6 +65,8 @@ struct FileSystem<'a> {
 struct Watcher {
     /// One for each file system, by device.
     paths: BTreeMap<u64, PathBuf>,
+    /// Whether `paths` has the file system on which the latest Docker container writes its layer.
+    has_layer: bool,
     floor_bytes: Option<u64>,
     inbox: WeakSender<Message>,
     tasks: BTreeMap<u64, Box<Watched>>,
@@ -93,6 +95,7 @@ pub(super) fn start(config: &Config, inbox: WeakSender<Message>) -> io::Result<S
         let (now, (tasks, preempted, scan_cost)) = (Instant::now(), Default::default());
         let watcher = Watcher {
             paths: paths.collect(),
+            has_layer: true,
             floor_bytes,
             inbox,
             tasks,
@@ -148,6 +151,7 @@ impl Watcher {
                 if task.limit_bytes.is_some() {
                     self.urgent_below_bytes = u64::MAX;
                 }
+                self.has_layer &= !task.is_docker;
                 self.tasks.insert(handle, task);
             }
             Change::Watch(..) => {}
@@ -165,8 +169,19 @@ impl Watcher {
         }
     }
 
+    /// Docker's `data-root` and containerd's store can be on any disk.
+    fn watch_layer(&mut self) -> Option<()> {
+        let containers = self.tasks.values().rev().filter(|task| task.is_docker);
+        let pid = containers.filter_map(|task| task.cgroup.as_ref()?.procs().ok()?.pop()).next()?;
+        // The layer's own directory goes with its container.
+        let store = writable_layer(pid)?.ancestors().nth(2)?.to_owned();
+        self.paths.entry(fs::metadata(&store).ok()?.dev()).or_insert(store);
+        Some(())
+    }
+
     /// Returns the time until the next poll.
     fn poll(&mut self) -> Duration {
+        self.has_layer = self.has_layer || self.watch_layer().is_some();
         let paths = std::mem::take(&mut self.paths);
         let measure = |(device, path)| Some((device, FileSystem::of(path, self.floor_bytes)?));
         let all = paths.iter().map(|(device, path)| (*device, path.as_path()));

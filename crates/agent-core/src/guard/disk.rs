@@ -1,15 +1,15 @@
 //! Limits what lent tasks do on one disk, by the latencies of its owners.
 //!
 //! Requests in a disk's queue cannot be recalled, and one `fsync` can put a gigabyte there. So a limit
-//! holds as soon as an owner is busy on the disk. It doubles each second in which it binds, falls below
-//! the measured use when an owner suffers, and goes when the owners are idle.
+//! holds as soon as an owner is busy on the disk. It grows while busy owners do well, falls below the measured
+//! use when one suffers, and stays as it is while they pause.
 //!
-//! The kernel's throttle misses some I/O: metadata, and writeback on cgroup v1. It can also stall an owner
-//! whose `fsync` waits for throttled data; then it is switched off. In both cases the tasks that use the
-//! disk are frozen until their average is within the limit.
+//! The agent keeps tasks to the limit ([`pace`]). The kernel's throttle backs that up, but can stall an owner
+//! whose `fsync` waits for throttled data; then it is switched off.
 
-pub mod dirty;
+mod claims;
 mod limit;
+pub mod pace;
 
 pub use limit::{FLOOR, Rate};
 
@@ -17,19 +17,24 @@ use super::{
     HARM_SHOWN, Harm, Protection, Resource,
     latency::{Bucket, Latency},
 };
+use claims::{Claims, SavedClaim};
 use headroom_allocator_core::time::Time;
-use limit::Limit;
-use std::{collections::BTreeMap, time::Duration};
+use limit::{Limit, START};
+use serde::{Deserialize, Serialize};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 /// Maximum number of latencies that one disk follows. The one that was idle longest makes way.
 const MAX_LATENCIES: usize = 512;
 /// Lent work below this does not disturb a baseline, and is never blamed.
-pub const QUIET: Rate = Rate { bytes_per_s: 512.0 * 1024.0, iops: 20.0 };
+pub const QUIET: Rate = Rate::both_ways(512.0 * 1024.0, 20.0);
+/// The kernel's throttle is this much above the limit, so that it holds nothing back that the agent has paced.
+pub const THROTTLE_FACTOR: f64 = 1.25;
 /// An owner is busy from this many waits in a second. Daemons that write a log now and then are not.
 const BUSY_WAITS_PER_S: f64 = 20.0;
-/// How long the limit outlasts a busy owner, and one that suffered.
-const BUSY_HOLD: Duration = Duration::from_secs(5);
-const HARM_HOLD: Duration = Duration::from_secs(15);
+
 /// An owner that is blocked for this long, while lent work keeps to its limit, waits for the throttle.
 const STALL_TIMEOUT: Duration = Duration::from_millis(400);
 /// How long the throttle then stays off.
@@ -52,22 +57,32 @@ pub enum WaitKind {
 
 /// The waits of one owner that ended in a window.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Waits<Owner> {
-    pub owner: Owner,
+pub struct Waits {
+    pub owner: String,
     pub kind: WaitKind,
     pub buckets: Vec<Bucket>,
     /// Whether one has begun and not ended.
     pub is_waiting: bool,
 }
 
+impl Waits {
+    fn count(&self) -> u64 {
+        self.buckets.iter().map(|bucket| bucket.count).sum()
+    }
+
+    fn is_busy(&self, seconds: f64) -> bool {
+        self.count() >= 5 && self.count() as f64 >= BUSY_WAITS_PER_S * seconds
+    }
+}
+
 /// What happened on the disk since the last window.
 #[derive(Clone, Debug)]
-pub struct Window<Owner> {
-    pub lent_bytes: u64,
-    pub lent_requests: u64,
+pub struct Window {
+    /// The bytes and requests of lent tasks: amounts, not rates.
+    pub lent: Rate,
     pub has_lent_tasks: bool,
     /// Owners without waits can be left out.
-    pub waits: Vec<Waits<Owner>>,
+    pub waits: Vec<Waits>,
 }
 
 /// What holds until the next window.
@@ -75,20 +90,27 @@ pub struct Window<Owner> {
 pub struct Decision {
     /// What lent tasks may use on average.
     pub limit: Option<Rate>,
-    /// Whether the kernel's throttle enforces it.
+    /// Whether the kernel's throttle backs it up.
     pub throttle: bool,
-    /// Whether lent tasks that use the disk are frozen.
+    /// Whether lent tasks that use the disk are frozen, to measure the owners without them.
     pub freeze: bool,
 }
 
 /// The limit, for operators.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Status<Owner> {
-    pub rate: Rate,
+pub struct Status<'a> {
+    pub bytes_per_s: f64,
+    pub iops: f64,
     /// Who suffered last. `None`: the limit is a precaution.
-    pub owner: Option<Owner>,
+    pub owner: Option<&'a str>,
     pub since: Time,
-    pub frozen_share: f64,
+}
+
+/// What the next agent needs to know about a disk.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct SavedDisk {
+    limit: Rate,
+    claims: Vec<SavedClaim>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -101,9 +123,10 @@ struct OwnerState {
 }
 
 /// What the owners' waits of a window mean.
-struct Verdict<Owner> {
-    harmed: Option<Owner>,
-    stalled: Option<Owner>,
+#[derive(Default)]
+struct Verdict<'a> {
+    harmed: Option<&'a str>,
+    stalled: Option<&'a str>,
     is_busy: bool,
     lacks_baseline: bool,
     is_slow_by_itself: bool,
@@ -111,13 +134,13 @@ struct Verdict<Owner> {
 
 /// The controller of one disk. See the module.
 #[derive(Clone, Debug)]
-pub struct DiskGuard<Owner> {
+pub struct DiskGuard {
     protection: Protection,
     last_window: Time,
-    owners: BTreeMap<(Owner, WaitKind), OwnerState>,
-    limit: Limit<Owner>,
-    /// The limit holds from the first of these times to the second.
-    active: Option<(Time, Time)>,
+    owners: BTreeMap<(String, WaitKind), OwnerState>,
+    limit: Limit,
+    claims: Claims,
+    limited_since: Option<Time>,
     quiet_since: Option<Time>,
     throttle_banned_until: Time,
     /// When busy owners were last measured without lent work.
@@ -125,34 +148,59 @@ pub struct DiskGuard<Owner> {
     last_pause: Option<Time>,
     is_paused: bool,
     decision: Decision,
-    frozen_share: f64,
 }
 
-impl<Owner: Copy + Ord> DiskGuard<Owner> {
+impl DiskGuard {
     #[must_use]
     pub fn new(protection: Protection, now: Time) -> Self {
         Self {
             protection,
             last_window: now,
             owners: BTreeMap::new(),
-            limit: Limit::new(protection),
-            active: None,
+            limit: Limit::new(protection, START),
+            claims: Claims::default(),
+            limited_since: None,
             quiet_since: Some(now),
             throttle_banned_until: Time::ZERO,
             last_sample: now,
             last_pause: None,
             is_paused: false,
             decision: Decision::default(),
-            frozen_share: 0.0,
         }
     }
 
-    /// Takes the window that ends `now`.
-    pub fn observe(&mut self, now: Time, window: &Window<Owner>) -> Decision {
+    /// Goes on where an earlier agent stopped. Baselines are measured again.
+    #[must_use]
+    pub fn restore(protection: Protection, now: Time, saved: &SavedDisk) -> Self {
+        Self {
+            limit: Limit::new(protection, saved.limit),
+            claims: Claims::restore(now, &saved.claims),
+            ..Self::new(protection, now)
+        }
+    }
+
+    /// `None`: no owner uses the disk.
+    #[must_use]
+    pub fn save(&self, now: Time) -> Option<SavedDisk> {
+        self.owners().next()?;
+        Some(SavedDisk { limit: self.limit.rate(), claims: self.claims.save(now) })
+    }
+
+    /// Those who use the disk, or have done so and pause.
+    pub fn owners(&self) -> impl Iterator<Item = &str> {
+        self.claims.owners()
+    }
+
+    /// Takes the window that ends `now`. `exists`: whether an owner is still on the node.
+    pub fn observe(
+        &mut self,
+        now: Time,
+        window: &Window,
+        exists: impl Fn(&str) -> bool,
+    ) -> Decision {
         let seconds = now.since(self.last_window).as_secs_f64().max(1e-3);
         self.last_window = now;
-        let (bytes, requests) = (window.lent_bytes as f64, window.lent_requests as f64);
-        let used = Rate { bytes_per_s: bytes / seconds, iops: requests / seconds };
+        let used = window.lent.times(1.0 / seconds);
         let is_quiet = used.share_of(QUIET) < 1.0;
         // A wait that ends in the first quiet window can have begun beside lent work.
         let is_alone = is_quiet && self.quiet_since.is_some();
@@ -161,16 +209,19 @@ impl<Owner: Copy + Ord> DiskGuard<Owner> {
         if is_alone && verdict.is_busy {
             self.last_sample = now;
         }
-        self.limit.account(used, seconds, self.decision);
-        let frozen = f64::from(u8::from(self.decision.freeze));
-        self.frozen_share += (frozen - self.frozen_share) * (seconds / 5.0).min(1.0);
+        self.limit.account(now, used, seconds);
         self.adjust(now, seconds, &verdict, used);
         self.pause(now, &verdict, is_quiet);
-        let is_limited = window.has_lent_tasks && self.active.is_some();
+        let busy = window.waits.iter().filter(|waits| waits.is_busy(seconds));
+        let users: BTreeSet<_> = busy.map(|waits| &*waits.owner).chain(verdict.harmed).collect();
+        users.into_iter().for_each(|owner| self.claims.renew(now, owner, seconds));
+        self.claims.expire(now, exists);
+        let is_limited = window.has_lent_tasks && self.owners().next().is_some();
+        self.limited_since = is_limited.then(|| self.limited_since.unwrap_or(now));
         self.decision = Decision {
             limit: is_limited.then_some(self.limit.rate()),
             throttle: is_limited && now >= self.throttle_banned_until,
-            freeze: is_limited && (self.is_paused || self.limit.is_overdrawn()),
+            freeze: is_limited && self.is_paused,
         };
         self.decision
     }
@@ -183,48 +234,47 @@ impl<Owner: Copy + Ord> DiskGuard<Owner> {
 
     /// `None`: no limit holds.
     #[must_use]
-    pub fn status(&self) -> Option<Status<Owner>> {
-        let (rate, (began, _)) = self.decision.limit.zip(self.active)?;
-        let cause = self.limit.cause;
-        let since = cause.map_or(began, |cause| cause.since.max(began));
-        let owner = cause.map(|cause| cause.owner);
-        Some(Status { rate, owner, since, frozen_share: self.frozen_share })
+    pub fn status(&self) -> Option<Status<'_>> {
+        let began = self.limited_since?;
+        let cause = self.limit.cause.as_ref();
+        Some(Status {
+            bytes_per_s: self.limit.bytes_per_s(),
+            iops: self.limit.rate().iops,
+            owner: cause.map(|cause| &*cause.owner),
+            since: cause.map_or(began, |cause| cause.since.max(began)),
+        })
     }
 
-    /// Of owners with a baseline. The caller knows their names, and that of the disk.
-    pub fn harms(&self, now: Time) -> impl Iterator<Item = (Owner, Harm)> {
+    /// Of owners with a baseline. The caller knows the name of the disk.
+    pub fn harms(&self, now: Time) -> impl Iterator<Item = Harm> {
         self.owners.iter().filter_map(move |((owner, kind), state)| {
             state.shared.filter(|at| now.since(*at) < HARM_SHOWN)?;
             let (percentile, values) = state.latency.harm(self.protection)?;
             let kind = if *kind == WaitKind::Fsync { "fsync" } else { "request" };
-            Some((*owner, Harm::new(Resource::Disk, format!("{kind}_p{percentile:.0}_ms"), values)))
+            let harm = Harm::new(Resource::Disk, format!("{kind}_p{percentile:.0}_ms"), values);
+            Some(Harm { owner: owner.clone(), ..harm })
         })
     }
 
-    fn judge(
+    fn judge<'a>(
         &mut self,
         now: Time,
         seconds: f64,
-        all: &[Waits<Owner>],
+        all: &'a [Waits],
         is_alone: bool,
-    ) -> Verdict<Owner> {
+    ) -> Verdict<'a> {
         let protection = self.protection;
-        let mut verdict = Verdict {
-            harmed: None,
-            stalled: None,
-            is_busy: false,
-            lacks_baseline: false,
-            is_slow_by_itself: false,
-        };
+        let busy_latencies = all.iter().filter(|waits| waits.is_busy(seconds)).count();
+        let mut verdict = Verdict::default();
         for waits in all {
-            let state = self.owner((waits.owner, waits.kind), now);
-            let count: u64 = waits.buckets.iter().map(|bucket| bucket.count).sum();
-            state.latency.count(count, seconds);
-            let is_busy = count >= 5 && count as f64 >= BUSY_WAITS_PER_S * seconds;
+            let state = self.owner((waits.owner.clone(), waits.kind), now);
+            let count = waits.count();
+            state.latency.count(count, seconds, busy_latencies);
+            let is_busy = waits.is_busy(seconds);
             let is_blocked = waits.is_waiting && count == 0;
             state.blocked_since = is_blocked.then(|| state.blocked_since.unwrap_or(now));
             if state.blocked_since.is_some_and(|since| now.since(since) >= STALL_TIMEOUT) {
-                verdict.stalled = Some(waits.owner);
+                verdict.stalled = Some(&waits.owner);
             }
             if is_alone {
                 verdict.is_slow_by_itself |= state.latency.learn(&waits.buckets, protection);
@@ -232,7 +282,7 @@ impl<Owner: Copy + Ord> DiskGuard<Owner> {
                 state.latency.add_recent(&waits.buckets);
                 state.shared = Some(now);
                 if state.latency.judge(&waits.buckets, protection) {
-                    verdict.harmed = Some(waits.owner);
+                    verdict.harmed = Some(&waits.owner);
                 }
             }
             verdict.is_busy |= is_busy;
@@ -241,10 +291,10 @@ impl<Owner: Copy + Ord> DiskGuard<Owner> {
         verdict
     }
 
-    fn owner(&mut self, key: (Owner, WaitKind), now: Time) -> &mut OwnerState {
+    fn owner(&mut self, key: (String, WaitKind), now: Time) -> &mut OwnerState {
         if self.owners.len() >= MAX_LATENCIES && !self.owners.contains_key(&key) {
             let idlest = self.owners.iter().min_by_key(|(_, state)| state.seen);
-            if let Some(idlest) = idlest.map(|(key, _)| *key) {
+            if let Some(idlest) = idlest.map(|(key, _)| key.clone()) {
                 self.owners.remove(&idlest);
             }
         }
@@ -253,29 +303,24 @@ impl<Owner: Copy + Ord> DiskGuard<Owner> {
         state
     }
 
-    fn adjust(&mut self, now: Time, seconds: f64, verdict: &Verdict<Owner>, used: Rate) {
+    fn adjust(&mut self, now: Time, seconds: f64, verdict: &Verdict<'_>, used: Rate) {
         let share = used.share_of(self.limit.rate());
-        let is_held_back = self.decision.throttle && (0.5..limit::TOLERANCE).contains(&share);
+        let is_held_back = self.decision.throttle && (0.5..1.5 * THROTTLE_FACTOR).contains(&share);
         if verdict.stalled.is_some() && is_held_back {
             self.throttle_banned_until = now + THROTTLE_BAN;
         }
         let stalled = verdict.stalled.filter(|_| self.is_used_by_lent());
-        let harmed = verdict.harmed.or(stalled);
-        match harmed {
+        match verdict.harmed.or(stalled) {
             Some(owner) => self.limit.cut(now, owner),
             None if verdict.is_slow_by_itself && self.is_paused => self.limit.acquit(),
-            None => self.limit.raise(now, seconds),
+            // Owners that pause say nothing about a higher rate.
+            None if !verdict.is_busy || verdict.lacks_baseline => {}
+            None => self.limit.raise(seconds),
         }
-        let hold = harmed.map(|_| HARM_HOLD).or(verdict.is_busy.then_some(BUSY_HOLD));
-        if let Some(hold) = hold {
-            let (began, until) = self.active.unwrap_or((now, now));
-            self.active = Some((began, until.max(now + hold)));
-        }
-        self.active = self.active.filter(|(_, until)| now < *until);
     }
 
     /// Begins or ends a pause of lent work, in which the owners' baselines are measured.
-    fn pause(&mut self, now: Time, verdict: &Verdict<Owner>, is_quiet: bool) {
+    fn pause(&mut self, now: Time, verdict: &Verdict<'_>, is_quiet: bool) {
         let since_pause = self.last_pause.map_or(Duration::MAX, |began| now.since(began));
         if self.is_paused {
             let sampled = self.quiet_since.map_or(Duration::ZERO, |since| now.since(since));

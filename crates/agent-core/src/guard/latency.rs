@@ -2,6 +2,9 @@
 //!
 //! A percentile of one second is noise. So each rule of the budget is a cumulative sum (Page's CUSUM):
 //! slow events add to it, all events drain it at the allowed share, and it trips at a bound.
+//!
+//! Any one of a disk's owners can trip a rule by chance. So the more of them are judged, and the smaller a
+//! baseline is, the more evidence a rule needs.
 
 use super::Protection;
 use std::collections::BTreeMap;
@@ -16,8 +19,15 @@ const SLOW_WITHOUT_BASELINE_NS: f64 = 100e6;
 /// The weight that the baseline keeps when the owner has become slower or faster by itself.
 const STALE_WEIGHT: f64 = 0.25;
 
-/// A stall counts as the events that would have arrived during it, but for at most this time.
-const MAX_STALL_S: f64 = 0.1;
+/// Clients that queue behind one event, such as a group commit, all suffer from it. So an event is a *stall* if
+/// this many more would have arrived while it was late, or if it is late by [`LONG_STALL_S`].
+const STALL_EVENTS: f64 = 2.0;
+/// A longer stall counts as several.
+const LONG_STALL_S: f64 = 0.1;
+/// The rule for stalls trips at so many more than the owner has by itself.
+const STALL_BOUND: f64 = 3.0;
+/// The share of stalls that an owner may have by itself, although its baseline is too small to show one.
+const MAX_UNSEEN_STALL_SHARE: f64 = 0.002;
 /// Time constant of the owner's rate of events.
 const RATE_AVERAGE_S: f64 = 3.0;
 
@@ -101,6 +111,13 @@ impl Histogram {
         }
     }
 
+    fn stalls(&self, threshold_ns: f64, events_per_s: f64) -> f64 {
+        self.weights
+            .iter()
+            .map(|((low_ns, _), weight)| weight * stalls(*low_ns, threshold_ns, events_per_s))
+            .sum()
+    }
+
     fn fade(&mut self, factor: f64) {
         self.weights.values_mut().for_each(|weight| *weight *= factor);
         self.events *= factor;
@@ -126,6 +143,9 @@ pub(super) struct Latency {
     /// The latest events beside lent work. Only operators see them.
     recent: Histogram,
     excess: [f64; 3],
+    excess_stalls: f64,
+    /// The logarithm of the number of latencies that are judged on the disk.
+    doubt: f64,
     events_per_s: f64,
 }
 
@@ -150,7 +170,8 @@ impl Latency {
     }
 
     /// Notes how many events a window of this length has, before they are judged or added to the baseline.
-    pub(super) fn count(&mut self, events: u64, seconds: f64) {
+    pub(super) fn count(&mut self, events: u64, seconds: f64, busy_latencies: usize) {
+        self.doubt = (busy_latencies.max(1) as f64).ln();
         let weight = (seconds / RATE_AVERAGE_S).min(1.0);
         self.events_per_s += (events as f64 / seconds - self.events_per_s) * weight;
     }
@@ -158,22 +179,39 @@ impl Latency {
     /// Adds events from a time with lent work. Returns whether the budget is broken.
     pub(super) fn judge(&mut self, buckets: &[Bucket], protection: Protection) -> bool {
         let events: f64 = buckets.iter().map(|bucket| bucket.count as f64).sum();
-        let mut is_broken = false;
-        for (index, rule) in budget(protection).iter().enumerate() {
-            let threshold_ns = match self.baseline.quantile_ns(rule.quantile) {
-                Some(baseline_ns) => rule.slow_ns(baseline_ns),
-                None => SLOW_WITHOUT_BASELINE_NS,
-            };
-            let slow = buckets.iter().map(|bucket| bucket.slow(threshold_ns, self.events_per_s));
-            let slow: f64 = slow.sum();
-            let excess = &mut self.excess[index];
-            *excess = (*excess + slow - events * rule.allowed_share).max(0.0);
-            is_broken |= *excess >= rule.min_bound.max(rule.bound_s * self.events_per_s);
+        let rules = budget(protection);
+        let thresholds_ns = rules.each_ref().map(|rule| {
+            self.baseline
+                .quantile_ns(rule.quantile)
+                .map_or(SLOW_WITHOUT_BASELINE_NS, |baseline_ns| rule.slow_ns(baseline_ns))
+        });
+        let mut is_broken = self.judge_stalls(buckets, events, thresholds_ns[2]);
+        let known = self.baseline.events.max(MIN_BASELINE_EVENTS);
+        for ((rule, threshold_ns), excess) in rules.iter().zip(thresholds_ns).zip(&mut self.excess)
+        {
+            let slow: f64 = buckets.iter().map(|bucket| bucket.slow(threshold_ns)).sum();
+            let standard_error = (rule.quantile * (1.0 - rule.quantile) / known).sqrt();
+            let allowed_share = rule.allowed_share + (1.5 + self.doubt / 2.0) * standard_error;
+            *excess = (*excess + slow - events * allowed_share).max(0.0);
+            let bound = rule.min_bound.max(rule.bound_s * self.events_per_s);
+            is_broken |= *excess >= bound + 2.0 * self.doubt;
         }
         if is_broken {
             self.excess = [0.0; 3];
+            self.excess_stalls = 0.0;
         }
         is_broken
+    }
+
+    /// All requests that are in flight share a stall, so only the longest of a window counts.
+    fn judge_stalls(&mut self, buckets: &[Bucket], events: f64, threshold_ns: f64) -> bool {
+        let longest_ns = buckets.iter().map(|bucket| bucket.low_ns).max().unwrap_or_default();
+        let seen = stalls(longest_ns, threshold_ns, self.events_per_s);
+        let known = self.baseline.events.max(MIN_BASELINE_EVENTS);
+        let own_share = 2.0 * self.baseline.stalls(threshold_ns, self.events_per_s) / known;
+        let allowed_share = own_share + MAX_UNSEEN_STALL_SHARE.min(STALL_BOUND / known);
+        self.excess_stalls = (self.excess_stalls + seen - events * allowed_share).max(0.0);
+        self.excess_stalls >= STALL_BOUND + self.doubt
     }
 
     /// Adds events from a time without lent work. Returns whether they break the budget all the same: then
@@ -191,22 +229,24 @@ impl Latency {
     fn is_faster(&self, buckets: &[Bucket]) -> bool {
         let Some(median_ns) = self.baseline.quantile_ns(0.5) else { return false };
         let events: u64 = buckets.iter().map(|bucket| bucket.count).sum();
-        let others: f64 = buckets.iter().map(|bucket| bucket.slow(median_ns / 1.25, 0.0)).sum();
+        let others: f64 = buckets.iter().map(|bucket| bucket.slow(median_ns / 1.25)).sum();
         events >= 10 && others < events as f64 / 4.0
     }
 }
 
 impl Bucket {
-    /// The number of events above the threshold, if they are spread evenly in the bucket. Clients that queue
-    /// behind a stall share one event, such as a group commit, so a stall counts for them too.
-    fn slow(&self, threshold_ns: f64, events_per_s: f64) -> f64 {
+    /// The number of events above the threshold, if they are spread evenly in the bucket.
+    fn slow(&self, threshold_ns: f64) -> f64 {
         let (low_ns, high_ns) = (self.low_ns as f64, self.high_ns as f64);
-        let share = ((high_ns - threshold_ns) / (high_ns - low_ns).max(1.0)).clamp(0.0, 1.0);
-        let stall_s = ((low_ns - threshold_ns) / 1e9).clamp(0.0, MAX_STALL_S);
-        // An owner with rare events would never trip a rule.
-        let weight = if stall_s < MAX_STALL_S { 1.0 } else { 5.0 } + stall_s * events_per_s;
-        self.count as f64 * share * weight
+        self.count as f64 * ((high_ns - threshold_ns) / (high_ns - low_ns).max(1.0)).clamp(0.0, 1.0)
     }
+}
+
+/// How many stalls one event counts as.
+fn stalls(latency_ns: u64, threshold_ns: f64, events_per_s: f64) -> f64 {
+    let late_s = (latency_ns as f64 - threshold_ns) / 1e9;
+    let is_stall = late_s >= LONG_STALL_S || late_s * events_per_s >= STALL_EVENTS;
+    if is_stall { (late_s / LONG_STALL_S).clamp(1.0, 2.0 * STALL_BOUND) } else { 0.0 }
 }
 
 #[cfg(test)]
@@ -229,8 +269,20 @@ mod tests {
         let mut latency = with_baseline();
         assert!((0..100).all(|_| !latency.judge(&[ms(1.0, 98), ms(3.0, 2)], Strict)));
         assert!(with_baseline().judge(&[ms(2.0, 40)], Balanced));
-        assert!(with_baseline().judge(&[ms(1.0, 96), ms(8.0, 4)], Balanced));
+        assert!(with_baseline().judge(&[ms(1.0, 95), ms(8.0, 5)], Balanced));
         assert!(with_baseline().judge(&[ms(500.0, 1)], Balanced), "one long stall");
+    }
+
+    #[test]
+    fn stalls_count_only_beyond_those_that_the_owner_has_by_itself() {
+        let trips = |own_stalls, period| {
+            let mut latency = Latency::default();
+            latency.count(600, RATE_AVERAGE_S, 1);
+            latency.learn(&[ms(1.0, 5_000), ms(50.0, own_stalls)], Balanced);
+            let window = |at| [ms(1.0, 50), ms(if at % period == 0 { 50.0 } else { 1.0 }, 1)];
+            (0..1_000).any(|at| latency.judge(&window(at), Balanced))
+        };
+        assert!(trips(0, 10) && !trips(10, 10) && trips(10, 3));
     }
 
     #[test]

@@ -7,6 +7,7 @@
 //!
 //! Only filling the link shows whether it has become faster. That hurts owners, so it is done seldom.
 
+pub mod paths;
 #[cfg(test)]
 mod tests;
 

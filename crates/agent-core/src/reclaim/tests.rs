@@ -210,3 +210,27 @@ fn a_calm_node_is_checked_once_a_second() {
     let busy = Signals { protected_cpus_milli: Some(1_700), ..calm };
     assert_eq!(reclaimer().next_check(&busy), MIN_CHECK_INTERVAL);
 }
+
+#[test]
+fn enough_small_tasks_are_killed_at_once() {
+    let task = |number| LentTask {
+        handle: TaskHandle::from_number(number),
+        since: Time::ZERO,
+        work: Duration::ZERO,
+        memory_mib: 8,
+    };
+    let lent: Vec<_> = (1..=24).map(task).collect();
+    let signals = Signals {
+        memory_available_milli: Some(54),
+        memory_total_mib: 2_000,
+        lent: &lent,
+        ..Signals::default()
+    };
+    let mut reclaimer = Reclaimer::new(Policy::default());
+    let kills = [0, 10_000].map(|ms| {
+        let actions = reclaimer.check(Time::from_millis(ms), &signals);
+        actions.iter().filter(|action| matches!(action, Action::Kill(..))).count()
+    });
+    assert_eq!(kills, [0, 12]);
+    assert_eq!(larger_half(vec![(1, 2), (2, 4), (3, 3), (4, 0)]), [2, 3]);
+}

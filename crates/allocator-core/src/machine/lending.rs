@@ -53,6 +53,7 @@ impl Machine {
             } else {
                 by_forecast.cpus_milli()
             };
+            let cpus = cpus.min(agent.report.max_lent_cpus_milli.unwrap_or(u64::MAX));
             let memory = by_forecast.memory_milli_mib().max(unrequested_memory(agent, settings));
             Amounts::of(cpus, memory)
         } else {

@@ -95,6 +95,8 @@ pub struct AgentReport {
     pub owners_cpus_milli: Option<u64>,
     /// The same over the last few steps.
     pub owners_cpus_now_milli: Option<u64>,
+    /// The most that the node's operator allows lent tasks to use.
+    pub max_lent_cpus_milli: Option<u64>,
     /// What has no CPU forecast yet. None: the agent is of a release that does not report it.
     pub cpu_warmup: Option<Warmup>,
     /// The same for memory.

@@ -698,3 +698,12 @@ fn a_waiting_lent_task_names_the_cause_and_when_it_changes() {
     let notes = state.lending_notes(state.agents.get(waiting.agent).unwrap());
     assert!(notes.len() == 1 && notes[0].ends_with(peak), "{notes:?}");
 }
+
+#[test]
+fn a_node_lends_no_more_cpus_than_its_operator_allows() {
+    let mut waiting = Waiting::new(true, 3_000);
+    let allowing = |milli| AgentReport { max_lent_cpus_milli: Some(milli), ..Default::default() };
+    assert_eq!(waiting.report((0, 0), allowing(2_000)), []);
+    waiting.assert_says("crunch", &["its setting lent_max_cpus allows 2 CPUs"]);
+    assert_eq!(waiting.report((0, 0), allowing(3_000)).len(), 1);
+}

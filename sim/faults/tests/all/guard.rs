@@ -17,3 +17,10 @@ fn each_planted_bug_is_found() {
         assert!((0..SEEDS).any(|seed| run(seed, Some(*planted)).is_err()), "{planted:?}");
     }
 }
+
+#[test]
+fn owners_with_stalls_of_their_own_do_not_hold_a_harmless_task_back() {
+    let shares: Vec<_> = (0..7).map(headroom_fault_sim::guard::harmless_share).collect();
+    println!("{shares:.3?}");
+    assert!(shares.iter().all(|share| *share >= 0.8), "{shares:?}");
+}

@@ -68,18 +68,30 @@ impl Drop for Owner {
     }
 }
 
+/// The lent parent's file with the limit on writes, and what stands before the number in it.
+fn limit_file(cluster: &Cluster) -> Option<(PathBuf, &'static str)> {
+    let (name, key) = if uses_only_cgroup_v2() {
+        ("io.max", "wbps=")
+    } else {
+        ("blkio.throttle.write_bps_device", "")
+    };
+    let tasks = cluster.workspace.cgroups.containers();
+    tasks.iter().map(|task| (task.with_file_name(name), key)).find(|(file, _)| file.exists())
+}
+
+fn write_limit(cluster: &Cluster, disk: &Disk) -> Option<u64> {
+    let (file, key) = limit_file(cluster)?;
+    let text = fs::read_to_string(file).ok()?;
+    let line = text.lines().find_map(|line| line.strip_prefix(&format!("{} ", disk.number())))?;
+    line.split(' ').find_map(|word| word.strip_prefix(key)?.parse().ok())
+}
+
 fn is_throttled(cluster: &Cluster, disk: &Disk) -> bool {
-    let name = if uses_only_cgroup_v2() { "io.max" } else { "blkio.throttle.write_bps_device" };
-    let parents = cluster.workspace.cgroups.containers();
-    let files =
-        parents.iter().filter_map(|task| fs::read_to_string(task.with_file_name(name)).ok());
-    files
-        .into_iter()
-        .any(|text| text.lines().any(|line| line.starts_with(&format!("{} ", disk.number()))))
+    write_limit(cluster, disk).is_some()
 }
 
 #[test]
-fn a_writer_is_limited_while_an_owner_commits_and_no_limit_outlives_its_reason() {
+fn a_writer_is_limited_below_the_operators_limit_also_while_owner_or_agent_pause() {
     if !can_run() {
         return;
     }
@@ -102,22 +114,33 @@ fn a_writer_is_limited_while_an_owner_commits_and_no_limit_outlives_its_reason()
             .any(|line| line.starts_with("headroom_guard_limit_active") && line.contains("disk"))
     });
 
-    // As if the agent had been killed during a freeze.
-    cluster.kill_agent();
-    drop(owner);
-    let freezer = cluster.workspace.cgroups.container_file(&["cgroup.freeze"]).expect("cgroup v2");
-    fs::write(&freezer, "1").expect("a freeze");
-    cluster.start_agent(&settings, &[]);
-    wait_until("the next agent thaws it", || {
-        fs::read_to_string(&freezer).is_ok_and(|it| it == "0\n")
-    });
-    wait_until("the next agent clears the limit", || !is_throttled(&cluster, &disk));
-
-    let _owner = Owner::start(&disk);
-    wait_until("it is throttled again", || is_throttled(&cluster, &disk));
     let before = rounds();
     wait_until("it makes progress all the same", || rounds() > before + 1);
+
+    const OPERATORS: u64 = 1 << 40;
+    let is_guarded =
+        |cluster: &Cluster| write_limit(cluster, &disk).is_some_and(|it| it < OPERATORS);
+    let (file, key) = limit_file(&cluster).expect("the lent parent");
+    fs::write(file, format!("{} {key}{OPERATORS}", disk.number())).expect("the operator's limit");
+    wait_until("the guard's limit is back", || is_guarded(&cluster));
+    // The owner earns a claim of some minutes.
+    thread::sleep(Duration::from_secs(8));
+    drop(owner);
     cluster.stop_agent();
-    assert!(!is_throttled(&cluster, &disk), "a stopped agent leaves no limit");
+    assert!(is_guarded(&cluster), "a stopped agent leaves its limit");
+    let freezer = cluster.workspace.cgroups.container_file(&["cgroup.freeze"]).expect("cgroup v2");
     assert_eq!(fs::read_to_string(&freezer).expect("the file"), "0\n");
+
+    // As if the agent had been killed during a freeze.
+    fs::write(&freezer, "1").expect("a freeze");
+    cluster.start_agent(&settings, &[]);
+    let before = rounds();
+    wait_until("the next agent thaws it", || rounds() > before + 3);
+    assert!(is_guarded(&cluster), "it knows the owner that pauses");
+
+    cluster.kill_agent();
+    cluster.start_agent(&settings, &["--protection", "cpu-only"]);
+    wait_until("without a guard, the operator's limit returns", || {
+        write_limit(&cluster, &disk) == Some(OPERATORS)
+    });
 }

@@ -4,7 +4,7 @@ use std::{fs, path::Path, thread::sleep, time::Duration};
 
 use super::{CPU, CPUACCT, UNIFIED, within};
 use crate::measure::probe::{
-    Probe, SchedCounters, SchedKey,
+    Probe, SchedClass, SchedCounters, SchedKey,
     workload::{Cgroup, Process},
 };
 
@@ -16,16 +16,14 @@ pub(crate) fn unified() -> bool {
     fs::read_to_string(CONTROLLERS).is_ok_and(|list| list.split_whitespace().any(|c| c == "cpu"))
 }
 
-/// The hierarchy whose css IDs the program uses.
+/// The hierarchy that the program uses.
 pub(crate) fn cpu_root() -> &'static Path {
     Path::new(if unified() { UNIFIED } else { CPU })
 }
 
-/// Creates a cgroup with a cpu controller inside another.
+/// Creates a cgroup inside another. On v2 it has no cpu controller, like most services. With one, and with processes
+/// in the outer cgroup, the kernel would let no process enter it.
 pub(crate) fn inside(outer: &Cgroup, name: &str) -> Cgroup {
-    if unified() {
-        fs::write(outer.path().join("cgroup.subtree_control"), "+cpu").unwrap();
-    }
     Cgroup::create(&outer.path().join(name)).unwrap()
 }
 
@@ -47,8 +45,8 @@ impl Container {
         std::iter::once(&self.cpu).chain(&self.acct).collect()
     }
 
-    pub(crate) fn key(&self) -> SchedKey {
-        SchedKey::new(self.cpu.inode().unwrap())
+    pub(crate) fn key(&self, probe: &mut Probe) -> SchedKey {
+        probe.watch(self.cpu.inode().unwrap(), SchedClass::Other).unwrap()
     }
 
     pub(crate) fn usage_ns(&self) -> u64 {
@@ -138,11 +136,11 @@ pub(crate) fn compare(name: &str, before: &Account, after: &Account) -> (u64, u6
 
 /// Compares the counters before and after two seconds of run time.
 pub(crate) fn run_two_seconds(
-    probe: &Probe,
+    probe: &mut Probe,
     containers: &[(&'static str, &Container, &[Process])],
 ) -> Vec<(u64, u64)> {
     let mut keys: Vec<SchedKey> =
-        containers.iter().map(|(_, container, _)| container.key()).collect();
+        containers.iter().map(|(_, container, _)| container.key(probe)).collect();
     let mut round = || -> Vec<Account> {
         containers.iter().flat_map(|(_, _, processes)| *processes).for_each(|p| p.stop().unwrap());
         let each = containers.iter().zip(&mut keys);

@@ -12,8 +12,9 @@ fn bytes_of_ip_sockets_are_counted_once() {
     if skip() {
         return;
     }
-    let probe = loaded(&ProbeConfig { interrupt: false, ..ProbeConfig::default() });
+    let mut probe = loaded(&ProbeConfig { interrupt: false, ..ProbeConfig::default() });
     let container = Container::create("bytes");
+    let key = container.key(&mut probe);
     let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
     socket.connect(socket.local_addr().unwrap()).unwrap();
     let (local, _peer) = UnixDatagram::pair().unwrap();
@@ -30,6 +31,6 @@ fn bytes_of_ip_sockets_are_counted_once() {
     let mut process = unsafe { Process::start(&container.cgroups(), None, talk) }.unwrap();
     waitpid(process.pid, None).unwrap();
     process.ended = true;
-    let counted = probe.sched(&mut container.key()).unwrap().network;
+    let counted = probe.sched(&key).unwrap().network;
     assert_eq!(counted, Some(NetworkBytes { received: 100_000, sent: 100_007 }));
 }

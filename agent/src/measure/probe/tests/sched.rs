@@ -9,7 +9,7 @@ use super::{
     skip, within,
 };
 use crate::measure::probe::{
-    Preemptor, Probe, ProbeConfig, SIGNAL_MOVE, SchedKey,
+    Preemptor, Probe, ProbeConfig, SIGNAL_MOVE, SchedClass,
     workload::{Cgroup, Process, ping_pong},
 };
 
@@ -23,12 +23,12 @@ fn cpu_time_and_waits_match_the_kernels_counters() {
         return;
     }
     let [one, two, three] = ["one", "two", "three"].map(Container::create);
-    let probe = loaded(&ProbeConfig::default());
+    let mut probe = loaded(&ProbeConfig::default());
     let first = [busy_loop(&one.cgroups(), Some(0)).unwrap()];
     let second = [busy_loop(&two.cgroups(), Some(0)).unwrap()];
     let third = ping_pong(&three.cgroups(), 0).unwrap();
     let metrics = run_two_seconds(
-        &probe,
+        &mut probe,
         &[("busy_loop", &one, &first), ("busy_loop", &two, &second), ("ping-pong", &three, &third)],
     );
     assert!(metrics[0].1 > 100_000_000, "processes that share a CPU must wait");
@@ -41,15 +41,15 @@ fn migrating_and_sleeping_tasks_are_counted_completely() {
         return;
     }
     let container = Container::create("moving");
-    let probe = loaded(&ProbeConfig::default());
+    let mut probe = loaded(&ProbeConfig::default());
     let busy_loops: Vec<Process> =
         (0..3).map(|_| busy_loop(&container.cgroups(), None).unwrap()).collect();
-    run_two_seconds(&probe, &[("three busy_loops", &container, &busy_loops)]);
+    run_two_seconds(&mut probe, &[("three busy_loops", &container, &busy_loops)]);
     drop(busy_loops);
     let alternating = Container::create("alternating");
     let alternating_loads: Vec<Process> =
         (0..2).map(|cpu| alternating_load(&alternating.cgroups(), Some(cpu)).unwrap()).collect();
-    run_two_seconds(&probe, &[("alternating_loads", &alternating, &alternating_loads)]);
+    run_two_seconds(&mut probe, &[("alternating_loads", &alternating, &alternating_loads)]);
     println!("health {:?}", probe.health());
 }
 
@@ -59,8 +59,8 @@ fn short_processes_are_counted_completely() {
         return;
     }
     let container = Container::create("brief");
-    let probe = loaded(&ProbeConfig::default());
-    let mut key = container.key();
+    let mut probe = loaded(&ProbeConfig::default());
+    let key = container.key(&mut probe);
     for _ in 0..30 {
         let body = || {
             for _ in 0..2_000_000 {
@@ -71,7 +71,7 @@ fn short_processes_are_counted_completely() {
         let mut brief = unsafe { Process::start(&container.cgroups(), None, body).unwrap() };
         brief.wait().unwrap();
     }
-    let (ours, usage) = (probe.sched(&mut key).unwrap(), container.usage_ns());
+    let (ours, usage) = (probe.sched(&key).unwrap(), container.usage_ns());
     println!("30 short processes: run {} of {usage} ns, health {:?}", ours.run_ns, probe.health());
     // CPU time between the fork and entering the cgroup is counted with the first time slice.
     assert!(within(ours.run_ns, usage, 1_500), "{} of {usage}", ours.run_ns);
@@ -103,12 +103,12 @@ fn preemptions_are_attributed_by_parent_cgroup() {
     let lent = inside(&revocable, "lent");
     // Docker creates a cgroup below the task's.
     let [owner_below, lent_below] = [&owner, &lent].map(|cgroup| inside(cgroup, "below"));
-    let probe = loaded(&config);
-    let mut key = SchedKey::new(owner.inode().unwrap());
+    let mut probe = loaded(&config);
+    let key = probe.watch(owner.inode().unwrap(), SchedClass::Guaranteed).unwrap();
     let watched = busy_loop(&[&owner], Some(0)).unwrap();
-    let mut preempted = || probe.sched(&mut key).unwrap().preempted_by;
+    let preempted = || probe.sched(&key).unwrap().preempted_by;
     // The frequency depends on the machine's load.
-    let mut rise = |by: Preemptor, rival: Process| {
+    let rise = |by: Preemptor, rival: Process| {
         let start = preempted();
         let mut end = start;
         for _ in 0..MAX_POLLS {
@@ -209,19 +209,21 @@ fn in_a_cgroup_without_real_time_lent_threads_are_interrupted_and_nobody_is_move
 }
 
 #[test]
-fn a_task_without_a_row_has_no_counters_instead_of_zeros() {
+fn a_slot_is_used_again_and_starts_at_zero() {
     if skip() {
         return;
     }
-    let container = Container::create("beyond");
-    let probe = loaded(&ProbeConfig { slots: 2, ..ProbeConfig::default() });
-    let _load = busy_loop(&container.cgroups(), None).unwrap();
-    let overflowed = (0..MAX_POLLS).any(|_| {
-        sleep(PAUSE);
-        probe.health().unwrap().overflow > 0
-    });
-    assert!(overflowed);
-    assert_eq!(probe.sched(&mut container.key()), None);
+    let [busy, idle] = ["first", "next"].map(Container::create);
+    let mut probe = loaded(&ProbeConfig { slots: 2, ..ProbeConfig::default() });
+    let key = busy.key(&mut probe);
+    assert!(probe.watch(idle.cpu.inode().unwrap(), SchedClass::Other).is_none());
+    let load = busy_loop(&busy.cgroups(), None).unwrap();
+    load.stop().unwrap();
+    assert!(probe.sched(&key).unwrap().switches > 0);
+    probe.unwatch(Some(key));
+    let key = idle.key(&mut probe);
+    load.resume().and_then(|()| load.stop()).unwrap();
+    assert_eq!(probe.sched(&key).unwrap().switches, 0);
 }
 
 /// CPU time by the scheduler's own count (proc_pid_schedstat).
@@ -236,14 +238,12 @@ fn a_task_includes_all_its_cgroups_even_deleted_ones() {
         return;
     }
     let outer = Container::create("outer");
-    let probe = loaded(&ProbeConfig::default());
-    let mut key = outer.key();
+    let mut probe = loaded(&ProbeConfig::default());
+    let key = outer.key(&mut probe);
     let mut last = 0;
     for round in 0..5 {
-        // The kernel reuses the css ID of the previous round, and with it the row.
         let inner = inside(&outer.cpu, "inner");
-        let inode = inner.inode().unwrap();
-        assert!(key.add(inode));
+
         let worker = busy_loop(&[&inner], None).unwrap();
         // On a busy machine it may take long until the process gets a CPU.
         for _ in 0..MAX_POLLS {
@@ -253,13 +253,13 @@ fn a_task_includes_all_its_cgroups_even_deleted_ones() {
             }
         }
         worker.stop().unwrap();
-        let total = probe.sched(&mut key).unwrap().run_ns;
+        let total = probe.sched(&key).unwrap().run_ns;
         println!("round {round}: {total}");
         assert!(total > last + 10_000_000, "round {round}: {total} after {last}");
         last = total;
         drop(worker);
         drop(inner);
-        key.remove(inode);
-        assert!(probe.sched(&mut key).unwrap().run_ns >= last, "deleted cgroups still count");
+
+        assert!(probe.sched(&key).unwrap().run_ns >= last, "deleted cgroups still count");
     }
 }

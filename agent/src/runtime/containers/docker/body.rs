@@ -3,11 +3,11 @@
 use std::collections::HashMap;
 use std::path::Path;
 
+use crate::sys::memory::page_bytes;
 use bollard::models::{
     ContainerCreateBody, DeviceRequest, HostConfig, HostConfigLogConfig, Mount, PortBinding,
     PortMap,
 };
-use nix::unistd::{SysconfVar, sysconf};
 
 use super::options::text;
 use super::spec::{DockerSpec, SANDBOX};
@@ -21,7 +21,7 @@ pub(super) const OWNER_LABEL: &str = "headroom.agent";
 pub(super) const CONTAINER_LABEL: &str = "headroom.container";
 pub(super) const FRAMEWORK_LABEL: &str = "headroom.framework";
 pub(super) const TASK_LABEL: &str = "headroom.task";
-const PAGE_BYTES: u64 = 4096;
+
 /// Docker refuses a smaller limit.
 pub(super) const LEAST_BYTES: u64 = 6 << 20;
 
@@ -106,7 +106,7 @@ fn host_config(
         // Ours is the limit that holds, for all of the task; this one, a page above it, is for
         // programs that look up in their own group how much memory they may use.
         memory: memory.and_then(|bytes| i64::try_from(bytes).ok()),
-        // As for processes: a limit on memory is none on swap.
+        // The task's cgroup bounds swap.
         memory_swap: memory.map(|_| -1),
         network_mode: Some(docker.network_mode().to_owned()),
         port_bindings: Some(port_bindings(docker)).filter(|ports| !ports.is_empty()),
@@ -119,11 +119,6 @@ fn host_config(
         security_opt: spec.no_new_privs.then(|| vec!["no-new-privileges:true".into()]),
         ..HostConfig::default()
     }
-}
-
-fn page_bytes() -> u64 {
-    let size = sysconf(SysconfVar::PAGE_SIZE).ok().flatten();
-    size.and_then(|size| u64::try_from(size).ok()).unwrap_or(PAGE_BYTES)
 }
 
 /// The task's own variables win over ours.

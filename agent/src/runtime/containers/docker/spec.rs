@@ -152,6 +152,12 @@ pub struct DockerVolume {
 }
 
 impl DockerSpec {
+    /// Whether the task has chosen its own limit on swap.
+    pub(crate) fn limits_swap(&self) -> bool {
+        self.options.as_ref().is_some_and(|options| options.memswap_bytes != 0)
+            || self.parameters.iter().any(|(key, _)| key == "memory-swap")
+    }
+
     /// Checks everything that can be checked without the daemon; the error is a sentence.
     pub fn validate(&self) -> Result<(), String> {
         if !is_image(&self.image) {

@@ -57,6 +57,7 @@ impl Node {
             lent_cache_bytes: self.lent_cache * MIB,
             lent_other_bytes: self.lent_anonymous * MIB,
             has_lent_tasks,
+            ..Sample::default()
         }
     }
 
@@ -177,4 +178,45 @@ fn cache_that_has_cooled_is_lendable_after_a_minute() {
         [hot_mib(0, full()), hot_mib(59, cooled()), hot_mib(60, cooled())],
         [6_000, 6_000, 1_000]
     );
+}
+
+/// Returns the decisions of 10 s in which owners refault every third second.
+fn refault_in_bursts(
+    controller: &mut CacheController,
+    node: &Node,
+    has_full_numa_node: bool,
+) -> Vec<Decision> {
+    let decide = |second: u64| {
+        let node = Node { refaulted: second / 3 * 100, ..node.clone() };
+        controller.decide(
+            Time::from_millis(second * 1_000),
+            &Sample { has_full_numa_node, ..node.sample(true) },
+        )
+    };
+    (0..10).map(decide).collect()
+}
+
+#[test]
+fn a_working_set_that_refaults_have_shown_counts_for_hours_and_after_a_restart() {
+    let calm = Node { hides_heat: true, cold: 0, ..full() };
+    let mut first = controller(Protection::Balanced);
+    refault_in_bursts(&mut first, &Node { hot: 4_000, lent_anonymous: 2_000, ..calm }, false);
+    let mut next = controller(Protection::Balanced);
+    next.restore(Time::ZERO, first.save(Time::from_millis(10_000)));
+    let hot_mib = |hour: u64| {
+        next.decide(Time::from_millis(hour * 3_600_000), &calm.sample(false)).hot_bytes / MIB
+    };
+    assert_eq!([0, 11, 12].map(hot_mib), [6_000, 6_000, 0]);
+}
+
+#[test]
+fn refaults_beside_free_memory_count_if_a_numa_node_is_full() {
+    let node = Node { free: 4_000, lent_anonymous: 2_000, ..full() };
+    for is_full in [false, true] {
+        let decisions = refault_in_bursts(&mut controller(Protection::Balanced), &node, is_full);
+        assert_eq!(
+            decisions.iter().filter(|it| it.must_free_numa_node).count(),
+            usize::from(is_full)
+        );
+    }
 }

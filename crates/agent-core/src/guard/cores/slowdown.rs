@@ -7,12 +7,12 @@ use headroom_allocator_core::time::Time;
 use std::{collections::BTreeMap, time::Duration};
 
 /// Further busy owners are not watched.
-const MAX_BUSY_OWNERS: usize = 256;
+pub const MAX_BUSY_OWNERS: usize = 1_024;
 /// A window is extended until it has this many waits.
 const LEAST_WAITS: u64 = 30;
 /// Lent work that uses less counts as absent, and with at least the second as a possible cause.
 const LENT_ABSENT_MILLI: u64 = 20;
-const LENT_PRESENT_MILLI: u64 = 100;
+pub(super) const LENT_PRESENT_MILLI: u64 = 100;
 /// The weight of a new window in the baseline.
 const BASELINE_WEIGHT: f64 = 0.25;
 /// An owner's load changes, so an old baseline is dropped. Then any wait counts as harm, until a cut has

@@ -42,7 +42,12 @@ impl Node {
         let owners = [OwnerSample { name, elapsed, run_ns, wait_ns, waits: WAITS }];
         self.second += 1;
         let now = Time::from_millis(self.second * 1_000);
-        self.guard.step(now, u64::from(has_lent) * 1_000, &owners[..usize::from(is_busy)]);
+        self.guard.step(
+            now,
+            u64::from(has_lent) * 1_000,
+            Ticks::default(),
+            &owners[..usize::from(is_busy)],
+        );
     }
 
     /// The shares of an hour beside lent work with a limit, and with the owner exposed.
@@ -77,6 +82,51 @@ fn slight_harm_frees_a_core_only_with_strict_and_never_the_only_one() {
     assert!(is_limited(Protection::Strict, 2));
     assert!(!is_limited(Protection::Balanced, 2) && !is_limited(Protection::CpuOnly, 2));
     assert!(!is_limited(Protection::Strict, 1));
+}
+
+/// The mean share of steal time and the mean lent CPUs of an hour. `stolen`: by the CPUs that want to run.
+fn hour_in_a_virtual_machine(stolen: fn(u64) -> u64) -> (f64, f64) {
+    let mut guard = CoreGuard::new(Protection::Balanced, smt_cores(8));
+    let mut sums = (0.0, 0.0);
+    for second in 0..3_600 {
+        let lent = guard.lent_cpus().map_or(16, |cpus| cpus.len() as u64);
+        let ticks = Ticks { busy: 100 * lent - stolen(lent), stolen: stolen(lent) };
+        guard.step(Time::from_millis(second * 1_000), lent * 1_000, ticks, &[]);
+        sums.0 += ticks.stolen as f64 / (100 * lent) as f64 / 3_600.0;
+        sums.1 += lent as f64 / 3_600.0;
+    }
+    sums
+}
+
+#[test]
+fn cores_go_back_under_a_hypervisors_cap_but_not_for_a_busy_neighbour() {
+    let (stolen, cpus) = hour_in_a_virtual_machine(|cpus| 100 * cpus.saturating_sub(8));
+    assert!(stolen < 0.02 && cpus >= 6.0, "{stolen} {cpus}");
+    let (_, cpus) = hour_in_a_virtual_machine(|cpus| 20 * cpus);
+    assert!(cpus > 15.0, "{cpus}");
+}
+
+#[test]
+fn exclusive_cpus_stay_free_and_with_strict_their_siblings() {
+    let cpusets = [("db", 1..2), ("a", 2..4), ("b", 2..4), ("fenced", 0..7)];
+    let exclusive = exclusive_cpus(&cpusets.map(|(owner, cpus)| (owner.into(), cpus.collect())), 8);
+    let lent = |protection, cores| {
+        let mut guard = CoreGuard::new(protection, Vec::new());
+        (guard.set_cores(Time::ZERO, &smt_cores(cores), &exclusive), guard.lent_cpus())
+    };
+    assert_eq!(lent(Protection::Balanced, 4), (true, Some(vec![0, 2, 3, 4, 5, 6, 7])));
+    assert_eq!(lent(Protection::Strict, 4), (true, Some(vec![0, 2, 3, 4, 6, 7])));
+    assert_eq!(lent(Protection::Strict, 1), (false, None));
+}
+
+#[test]
+fn a_limit_follows_cpus_that_go_offline() {
+    let mut node = Node::new(Protection::Balanced, 4, 2, 0.0, 1.0);
+    (0..2).for_each(|_| node.step(true, true));
+    node.guard.set_cores(Time::ZERO, &smt_cores(4)[2..], &BTreeMap::new());
+    assert_eq!(node.guard.lent_cpus(), Some(vec![3, 7]));
+    node.guard.set_cores(Time::ZERO, &smt_cores(4)[2..3], &BTreeMap::new());
+    assert_eq!(node.guard.lent_cpus(), None);
 }
 
 fn protections() -> impl Strategy<Value = Protection> {

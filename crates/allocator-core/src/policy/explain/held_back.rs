@@ -65,7 +65,10 @@ impl Lender<'_> {
         let agent = self.agent;
         let ceiling = self.part(ceiling(agent.total.amounts, self.settings));
         let (lendable, lent) = (self.part(agent.lendable), self.part(agent.lent));
-        let text = if needs > ceiling {
+        let allowed = agent.report.max_lent_cpus_milli.filter(|_| self.resource == Resource::Cpus);
+        let text = if let Some(allowed) = allowed.filter(|allowed| needs > *allowed) {
+            format!("its setting lent_max_cpus allows {}", self.text(allowed))
+        } else if needs > ceiling {
             format!("it never lends more than {}", self.text(ceiling))
         } else if needs <= lendable.saturating_sub(lent) {
             "the rest is in offers that frameworks have not answered yet".to_owned()

@@ -1,0 +1,88 @@
+//! Lets every user of the node ask the running agent what it protects, without a credential of the cluster.
+
+use headroom_proto::v1 as wire;
+use prost::Message as _;
+use std::{
+    fs::{self, File, Permissions},
+    io::{self, Read as _},
+    os::{
+        fd::AsRawFd as _,
+        unix::{
+            fs::{OpenOptionsExt as _, PermissionsExt as _},
+            net::UnixStream,
+        },
+    },
+    path::Path,
+    time::Duration,
+};
+use tokio::{
+    io::AsyncWriteExt as _,
+    net::UnixListener,
+    sync::watch,
+    time::{sleep, timeout},
+};
+
+const TIMEOUT: Duration = Duration::from_secs(10);
+const MAX_ANSWER_BYTES: u64 = 1 << 20;
+/// Between two answers, so that no user can occupy the agent.
+const PAUSE: Duration = Duration::from_millis(10);
+
+/// The state directory's own path may be too long for a socket.
+fn with_socket<T>(state_dir: &Path, act: impl FnOnce(&str) -> io::Result<T>) -> io::Result<T> {
+    let dir = File::options().read(true).custom_flags(libc::O_PATH).open(state_dir)?;
+    act(&format!("/proc/self/fd/{}/status.sock", dir.as_raw_fd()))
+}
+
+/// Answers on the current runtime until the meter stops.
+pub(super) fn serve(
+    state_dir: &Path,
+    mut reports: watch::Receiver<Option<wire::Report>>,
+) -> io::Result<()> {
+    let listener = with_socket(state_dir, |path| {
+        let _ = fs::remove_file(path);
+        let listener = UnixListener::bind(path)?;
+        fs::set_permissions(path, Permissions::from_mode(0o666)).map(|()| listener)
+    })?;
+    tokio::spawn(async move {
+        while reports.wait_for(Option::is_some).await.is_ok() {
+            if let Ok((mut caller, _)) = listener.accept().await {
+                let is_root = caller.peer_cred().is_ok_and(|caller| caller.uid() == 0);
+                let node = reports.borrow().as_ref().and_then(|report| report.node.clone());
+                let answer = summary(node.unwrap_or_default(), is_root).encode_to_vec();
+                let _ = timeout(TIMEOUT, caller.write_all(&answer)).await;
+            }
+            sleep(PAUSE).await;
+        }
+    });
+    Ok(())
+}
+
+fn summary(node: wire::NodeReport, sees_owners: bool) -> wire::NodeReport {
+    let wire::Guard { protection, mut coverage, .. } = node.guard.unwrap_or_default();
+    for coverage in coverage.iter_mut().filter(|_| !sees_owners) {
+        coverage.owners.clear();
+        coverage.uncovered_owners.fill("an owner".to_owned());
+    }
+    wire::NodeReport {
+        lending: node.lending,
+        lending_reason: node.lending_reason,
+        guard: Some(wire::Guard { protection, coverage, ..Default::default() }),
+        ..Default::default()
+    }
+}
+
+/// Whether the agent of this state directory lends, and its guard's coverage. `None`: no agent runs there.
+///
+/// # Errors
+/// There may be one, but it does not answer.
+pub fn ask(state_dir: &Path) -> io::Result<Option<wire::NodeReport>> {
+    use io::ErrorKind::{ConnectionRefused, NotFound};
+    let agent = match with_socket(state_dir, |path| UnixStream::connect(path)) {
+        Err(error) if matches!(error.kind(), NotFound | ConnectionRefused) => return Ok(None),
+        connected => connected?,
+    };
+    agent.set_read_timeout(Some(TIMEOUT))?;
+    let mut answer = Vec::new();
+    agent.take(MAX_ANSWER_BYTES).read_to_end(&mut answer)?;
+    wire::NodeReport::decode(&*answer).map(Some).map_err(io::Error::other)
+}

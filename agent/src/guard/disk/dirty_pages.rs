@@ -1,0 +1,117 @@
+//! Watches the dirty pages of lent tasks while a disk has a limit, and has them written back before they pile up.
+//!
+//! It polls the lent parent. The tasks' own cgroups are read only when that has changed.
+
+use super::{
+    tasks::LentTask,
+    writeback::{self, Disks},
+};
+use crate::{
+    cgroup::Slice,
+    guard::{gap::Gap, lock},
+    sys::{clock::now, cpu_list, memory::page_bytes},
+};
+use headroom_agent_core::guard::disk::pace::dirty_bound_bytes;
+use std::{
+    sync::{Arc, Mutex, Weak},
+    thread::{self, JoinHandle},
+    time::Duration,
+};
+
+/// A task can dirty a gigabyte in a second, so one that writes is polled often.
+const MIN_POLL: Duration = Duration::from_millis(2);
+const MAX_POLL: Duration = Duration::from_millis(250);
+/// Each poll is followed by a pause that is at least so many times as long.
+const PAUSE_FACTOR: u32 = 20;
+/// A change of less than this part of the bound is ignored.
+const NOISE_SHARE: u64 = 16;
+const UNWATCHED: &str = "buffered writes of lent tasks come in bursts";
+
+type Watched = Mutex<(Disks, Vec<Arc<LentTask>>)>;
+
+pub(super) struct DirtyPages {
+    parents: Vec<Slice>,
+    watched: Arc<Watched>,
+    thread: Option<JoinHandle<()>>,
+    pub(super) gap: Gap,
+}
+
+impl DirtyPages {
+    pub(super) fn new(parents: Vec<Slice>) -> Self {
+        Self { parents, watched: Arc::default(), thread: None, gap: Gap::default() }
+    }
+
+    /// `disks`: those with a limit.
+    pub(super) fn watch(&mut self, disks: Disks, tasks: Vec<Arc<LentTask>>, has_new_task: bool) {
+        let is_needed = !disks.is_empty();
+        *lock(&self.watched) = (disks, tasks);
+        if is_needed && self.thread.as_ref().is_none_or(JoinHandle::is_finished) {
+            let watcher = Watcher {
+                parents: self.parents.clone(),
+                watched: Arc::downgrade(&self.watched),
+                bound_bytes: dirty_bound_bytes(cpu_list::online().len() as u64, page_bytes()),
+                gap: self.gap.clone(),
+            };
+            let thread = thread::Builder::new().name("headroom-dirty".into());
+            self.thread = self.gap.record(UNWATCHED, thread.spawn(move || watcher.run()));
+        }
+        self.thread.iter().filter(|_| has_new_task).for_each(|it| it.thread().unpark());
+    }
+}
+
+struct Watcher {
+    parents: Vec<Slice>,
+    watched: Weak<Watched>,
+    bound_bytes: u64,
+    gap: Gap,
+}
+
+impl Watcher {
+    fn run(&self) {
+        let mut poll = MIN_POLL;
+        let mut known_bytes = 0_u64;
+        while let Some((disks, tasks)) = self.watched.upgrade().map(|it| lock(&it).clone())
+            && !disks.is_empty()
+        {
+            let began = now();
+            let bytes: Result<u64, _> = self.parents.iter().map(|it| it.dirty_bytes()).sum();
+            let bytes = self.gap.record(UNWATCHED, bytes).unwrap_or_default();
+            poll = MAX_POLL.min(poll + poll / 2);
+            if bytes.abs_diff(known_bytes) >= self.bound_bytes / NOISE_SHARE {
+                known_bytes = bytes;
+                if tasks.iter().filter(|task| self.check(task, &disks)).count() > 0 {
+                    poll = MIN_POLL;
+                }
+            }
+            thread::sleep(MAX_POLL.min(now().since(began) * PAUSE_FACTOR));
+            let due = began + poll;
+            thread::park_timeout(due.since(now()));
+            // A task has started, or was thawed.
+            if now() < due {
+                poll = MIN_POLL;
+            }
+        }
+    }
+
+    /// Returns whether the task is adding dirty pages that may be for a limited disk.
+    fn check(&self, task: &Arc<LentTask>, disks: &Disks) -> bool {
+        let Ok(bytes) = task.group.dirty_bytes() else { return false };
+        let mut dirty = lock(&task.dirty);
+        let has_grown = bytes > dirty.bytes;
+        if bytes.abs_diff(dirty.bytes) >= self.bound_bytes / NOISE_SHARE {
+            dirty.bytes = bytes;
+            dirty.changed = Some(now());
+        }
+        dirty.unreachable_bytes = dirty.unreachable_bytes.min(2 * bytes);
+        if !dirty.is_draining && bytes > dirty.unreachable_bytes + self.bound_bytes {
+            let pass = writeback::Pass::new(task, disks, &dirty, self.bound_bytes);
+            let watcher = thread::current();
+            let thread = thread::Builder::new().name("headroom-flush".into()).spawn(move || {
+                pass.run();
+                watcher.unpark();
+            });
+            dirty.is_draining = self.gap.record(UNWATCHED, thread).is_some();
+        }
+        has_grown && !dirty.is_draining && dirty.unreachable_bytes <= self.bound_bytes
+    }
+}

@@ -1,0 +1,108 @@
+//! Block devices, as sysfs describes them.
+
+use nix::sys::stat::{major, minor};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    fs::{self, File},
+    io,
+    os::{fd::AsRawFd as _, unix::fs::MetadataExt as _},
+    path::{Path, PathBuf},
+};
+
+/// Maximum number of stacked devices that are followed.
+const MAX_DEPTH: usize = 8;
+
+/// The number of a block device.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Device {
+    pub major: u32,
+    pub minor: u32,
+}
+
+impl Device {
+    pub(crate) const fn of_number(number: u64) -> Self {
+        Self { major: major(number) as u32, minor: minor(number) as u32 }
+    }
+
+    pub(crate) fn named(name: &str) -> Option<Self> {
+        Self::at(&Path::new("/sys/block").join(name))
+    }
+
+    fn at(dir: &Path) -> Option<Self> {
+        let text = fs::read_to_string(dir.join("dev")).ok()?;
+        let (major, minor) = text.trim().split_once(':')?;
+        Some(Self { major: major.parse().ok()?, minor: minor.parse().ok()? })
+    }
+
+    fn dir(self) -> PathBuf {
+        format!("/sys/dev/block/{self}").into()
+    }
+
+    pub(crate) fn exists(self) -> bool {
+        self.dir().exists()
+    }
+
+    /// The kernel's name from sysfs, such as `nvme0n1`. Hidden devices have only their number.
+    #[must_use]
+    pub fn name(self) -> String {
+        let link = fs::read_link(self.dir()).ok();
+        let name = link.as_deref().and_then(|link| link.file_name()?.to_str());
+        name.map_or_else(|| self.to_string(), str::to_owned)
+    }
+
+    /// Its whole disk and those below that. Empty if it is no block device, as with btrfs and overlays.
+    pub(crate) fn disks(self) -> BTreeSet<Self> {
+        disks_at(&self.dir(), MAX_DEPTH)
+    }
+
+    /// Opens a disk, so that `sync_data` flushes its write cache. `None`: it has no volatile one.
+    pub(crate) fn open_write_cache(self) -> io::Result<Option<File>> {
+        if fs::read_to_string(self.dir().join("queue/write_cache"))?.trim() != "write back" {
+            return Ok(None);
+        }
+        let disk = File::open(format!("/dev/{}", self.name()))?;
+        if Self::of_number(disk.metadata()?.rdev()) != self {
+            return Err(io::Error::other("its name in /dev is that of another device"));
+        }
+        Ok(Some(disk))
+    }
+}
+
+impl fmt::Display for Device {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{}:{}", self.major, self.minor)
+    }
+}
+
+fn disks_at(dir: &Path, depth: usize) -> BTreeSet<Device> {
+    let disk = if dir.join("partition").exists() { dir.join("..") } else { dir.to_owned() };
+    let below = fs::read_dir(disk.join("slaves")).into_iter().flatten().flatten();
+    let below = below.filter(|_| depth > 0).flat_map(|it| disks_at(&it.path(), depth - 1));
+    below.chain(Device::at(&disk)).collect()
+}
+
+/// The namespaces of multipath NVMe, by the `diskseq` of each of their paths. A path has no number in sysfs.
+pub(crate) fn multipath_heads() -> BTreeMap<u64, Device> {
+    let head = |path: fs::DirEntry| {
+        let head = Device::named(&head_name(path.file_name().to_str()?)?)?;
+        Some((fs::read_to_string(path.path().join("diskseq")).ok()?.trim().parse().ok()?, head))
+    };
+    fs::read_dir("/sys/block").into_iter().flatten().flatten().filter_map(head).collect()
+}
+
+/// `nvme1c2n3` is the path through controller 2 to `nvme1n3`.
+fn head_name(path: &str) -> Option<String> {
+    let (subsystem, rest) = path.strip_prefix("nvme")?.split_once('c')?;
+    Some(format!("nvme{subsystem}n{}", rest.split_once('n')?.1))
+}
+
+/// Writes the dirty pages of a part of a file, and waits for them.
+pub(crate) fn write_range(file: &File, offset: u64, length: u64) -> nix::Result<()> {
+    let flags = libc::SYNC_FILE_RANGE_WRITE | libc::SYNC_FILE_RANGE_WAIT_AFTER;
+    // SAFETY: the call takes no pointers.
+    let result = unsafe {
+        libc::sync_file_range(file.as_raw_fd(), offset.cast_signed(), length.cast_signed(), flags)
+    };
+    nix::errno::Errno::result(result).map(drop)
+}

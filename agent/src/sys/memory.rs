@@ -1,0 +1,33 @@
+//! How the kernel manages this machine's memory.
+
+use nix::unistd::{SysconfVar, sysconf};
+use std::fs;
+
+pub(crate) fn page_bytes() -> u64 {
+    sysconf(SysconfVar::PAGE_SIZE).ok().flatten().map_or(4_096, i64::unsigned_abs)
+}
+
+/// Bit 0 is its main switch (Documentation/admin-guide/mm/multigen_lru.rst).
+pub(crate) fn has_multi_generation_lru() -> bool {
+    let text = fs::read_to_string("/sys/kernel/mm/lru_gen/enabled").unwrap_or_default();
+    u32::from_str_radix(text.trim().trim_start_matches("0x"), 16).is_ok_and(|bits| bits & 1 != 0)
+}
+
+pub(crate) fn has_swap() -> bool {
+    nix::sys::sysinfo::sysinfo().is_ok_and(|info| info.swap_total() > 0)
+}
+
+const NUMA_NODES: &str = "/sys/devices/system/node";
+
+/// The NUMA nodes that have memory.
+pub(crate) fn numa_nodes() -> Vec<u32> {
+    let list = fs::read_to_string(format!("{NUMA_NODES}/has_memory")).unwrap_or_default();
+    super::cpu_list::parse(&list).into_iter().flatten().collect()
+}
+
+/// All bytes of a NUMA node, and the free ones.
+pub(crate) fn numa_node_bytes(node: u32) -> Option<(u64, u64)> {
+    let text = fs::read_to_string(format!("{NUMA_NODES}/node{node}/meminfo")).ok()?;
+    let kib = |key| text.split_once(key)?.1.split_whitespace().next()?.parse::<u64>().ok();
+    Some((kib("MemTotal:")? << 10, kib("MemFree:")? << 10))
+}

@@ -1,0 +1,56 @@
+//! What the agent of this machine does now. That counts for more than what the machine could do.
+
+use std::path::Path;
+
+use headroom_agent::daemon::status;
+use headroom_proto::v1::{GuardResource, NodeReport};
+
+use super::Finding;
+use crate::{protection, up::default_state_dir};
+
+/// The findings that only a running agent can confirm.
+pub(super) const GUARDS: [(&str, GuardResource); 4] = [
+    ("free cores", GuardResource::Cpu),
+    ("disk limits", GuardResource::Disk),
+    ("page cache", GuardResource::PageCache),
+    ("network pacing", GuardResource::Network),
+];
+
+/// Asks the agent of `state_dir`, or else that of the user's `headroom up`, and corrects the findings by its answer.
+pub(super) fn check(state_dir: &Path, findings: &mut Vec<Finding>) -> Option<NodeReport> {
+    let dirs = [state_dir.to_owned(), default_state_dir().join("agent")];
+    let (dir, answer) =
+        dirs.iter().find_map(|dir| Some((dir.display(), status::ask(dir).transpose()?)))?;
+    let node = match answer {
+        Ok(node) => node,
+        Err(error) => {
+            let cost = "the checks show only what this machine can do";
+            let finding = Finding::new("agent", format!("no answer in {dir}: {error}"));
+            findings.insert(
+                0,
+                finding.or(false, cost, "sudo headroom doctor; journalctl -u headroom-agent"),
+            );
+            return None;
+        }
+    };
+    let guard = node.guard.as_ref()?;
+    for finding in findings.iter_mut() {
+        if finding.what == "rights" {
+            *finding = Finding::new(finding.what, finding.found.clone());
+        }
+        let coverage =
+            guard.coverage.iter().find(|it| GUARDS.contains(&(finding.what, it.resource())));
+        if let Some(coverage) = coverage.filter(|_| finding.is_there()) {
+            *finding = Finding::new(finding.what, protection::coverage(coverage)).or(
+                coverage.gaps.is_empty() && coverage.uncovered_owners.is_empty(),
+                "lent work can slow owners down on this resource",
+                "remove the cause above, or run `sudo headroom lending off --local`",
+            );
+        }
+    }
+    findings.insert(
+        0,
+        Finding::new("agent", format!("runs in {dir}, with protection {}", guard.protection)),
+    );
+    Some(node)
+}

@@ -1,0 +1,91 @@
+//! Spreads the I/O of lent tasks evenly.
+//!
+//! The kernel's throttle releases the requests of 100 ms at once, and an owner's request waits behind all of
+//! them. So the agent freezes lent tasks whenever they are a few milliseconds ahead of their limit. An owner's
+//! commit also waits until the disk has emptied its write cache, so the agent has it emptied after each burst.
+
+use super::{MAX_FREEZE, Rate};
+use headroom_allocator_core::time::Time;
+use std::time::Duration;
+
+/// A burst has the I/O of this time at the limit's rate.
+const BURST: Duration = Duration::from_millis(4);
+/// Each task costs two writes to its cgroup for a burst, so many tasks get longer ones, up to the kernel's.
+const MAX_BURST: Duration = Duration::from_millis(100);
+/// Lent writes after which the write cache is flushed.
+pub const PIECE_BYTES: u64 = 256 << 10;
+/// A task above this many dirty bytes is frozen while the agent writes them back. Otherwise one `fsync` sends
+/// them all at once.
+const DIRTY_BOUND_BYTES: u64 = 8 << 20;
+/// Each CPU adds to a cgroup's counters in batches of so many pages (`MEMCG_CHARGE_BATCH`).
+const COUNTER_BATCH_PAGES: u64 = 64;
+
+/// A leaky bucket for one disk.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Pace {
+    /// When the I/O so far is paid for.
+    due: Time,
+    unflushed_bytes: f64,
+}
+
+impl Pace {
+    /// Adds I/O that has completed. `moved` holds amounts, not rates.
+    pub fn charge(&mut self, now: Time, moved: Rate, limit: Rate) {
+        let cost = Duration::try_from_secs_f64(moved.share_of(limit)).unwrap_or(MAX_FREEZE);
+        self.due = now + (self.due.since(now) + cost).min(MAX_FREEZE);
+        self.unflushed_bytes += moved.write_bytes_per_s;
+    }
+
+    /// Until when so many tasks must wait. `None`: their burst goes on.
+    #[must_use]
+    pub fn pause(&self, now: Time, tasks: usize) -> Option<Time> {
+        let burst = BURST.saturating_mul(tasks.max(1) as u32).min(MAX_BURST);
+        (self.due.since(now) >= burst).then_some(self.due)
+    }
+
+    /// Whether the caller must flush the write cache now.
+    pub fn take_flush(&mut self) -> bool {
+        let is_due = self.unflushed_bytes >= PIECE_BYTES as f64;
+        if is_due {
+            self.unflushed_bytes = 0.0;
+        }
+        is_due
+    }
+}
+
+/// The bound on a task's dirty pages. It is above the error of the kernel's counter.
+#[must_use]
+pub fn dirty_bound_bytes(cpus: u64, page_bytes: u64) -> u64 {
+    DIRTY_BOUND_BYTES.max(2 * COUNTER_BATCH_PAGES * cpus * page_bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{super::FLOOR, *};
+
+    #[test]
+    fn a_greedy_writer_gets_its_limit_in_short_bursts() {
+        let limit = Rate { write_bytes_per_s: 64e6, iops: 1e6, ..FLOOR };
+        let request = Rate { write_bytes_per_s: 64e3, ..Rate::default() };
+        let mut pace = Pace::default();
+        let mut now = Time::ZERO;
+        let mut bursts = vec![0];
+        while now < Time::from_millis(1_000) {
+            now = now + Duration::from_micros(100);
+            pace.charge(now, request, limit);
+            *bursts.last_mut().unwrap() += 1;
+            if let Some(until) = pace.pause(now, 1) {
+                assert!(pace.take_flush() && !pace.take_flush());
+                now = until;
+                bursts.push(0);
+            }
+        }
+        assert!((950..=1_005).contains(&bursts.iter().sum::<u32>()), "{bursts:?}");
+        assert_eq!(bursts.iter().max(), Some(&5));
+    }
+
+    #[test]
+    fn the_dirty_bound_grows_with_the_lag_of_the_counter() {
+        assert_eq!([2, 384].map(|cpus| dirty_bound_bytes(cpus, 4_096) >> 20), [8, 192]);
+    }
+}

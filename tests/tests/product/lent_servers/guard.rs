@@ -1,0 +1,28 @@
+//! What an ordinary user learns about a node's guard, and feels of its ceilings.
+
+use super::with_one_node;
+
+#[test]
+fn doctor_and_why_report_the_running_agent() {
+    let Some(cluster) = with_one_node("true", "") else { return };
+    // The nodes have a guard only with their default settings.
+    let (word, state) = match std::env::var_os("HEADROOM_TEST_DEFAULT_NODES") {
+        Some(_) => ("ok    ", "covers all owners"),
+        None => ("lacks ", "the guard is off"),
+    };
+    let page = cluster.nodes[0].shell("ann").out("headroom doctor --state-dir /srv/state");
+    assert!(page.contains(&format!("{word} page cache: {state}")), "{page}");
+    assert!(page.contains("An agent runs here") && !page.contains("headroom up"), "{page}");
+    let ann = cluster.laptop.shell("ann");
+    ann.until(&format!("headroom why node1 | grep 'network guard: {state}'"));
+    assert_eq!(ann.out("headroom run -c 0.1 -- nice").trim(), "19");
+}
+
+#[test]
+fn lent_work_stays_below_the_operators_ceiling() {
+    let Some(cluster) = with_one_node("true", "lent_max_cpus = 0.5") else { return };
+    let ann = cluster.laptop.shell("ann");
+    let seconds = ann.out("headroom run -c 0.1 --limit-cpus 1 -- bash -c 'TIMEFORMAT=%0U; time timeout 4 sha256sum /dev/zero; true' 2>&1 | tail -n 1");
+    assert!(["0", "1", "2"].contains(&seconds.trim()), "{seconds}");
+    ann.until("timeout 6 headroom run -c 1 -- true 2>&1 | grep 'lent_max_cpus allows 0.5'");
+}
