@@ -12,6 +12,7 @@ mod disk;
 mod job;
 mod link;
 mod load;
+mod loop_disk;
 mod node;
 mod options;
 mod paired;
@@ -71,10 +72,10 @@ fn run_row(
     report: &mut Report,
 ) -> anyhow::Result<()> {
     match row {
-        Row::Disk => disk::run(options, report),
-        Row::DiskIdle => disk::run_idle(options, report),
+        Row::Disk | Row::DiskWake => disk::run(row, options, report),
+        Row::DiskIdle | Row::DiskOther => disk::run_idle(row, options, report),
         Row::Link => link::run(options, report),
-        Row::Cpu | Row::CpuTasks => cpu::run(row, options, report),
+        Row::Cpu | Row::CpuLocal | Row::CpuTasks => cpu::run(row, options, report),
         Row::Agent => agent_cost::run(options, report),
         Row::Cache => cache::run(options, balloon, report),
         Row::TakeBack => take_back::run(options, balloon, report),

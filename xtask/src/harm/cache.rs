@@ -90,7 +90,12 @@ fn job(kind: JobKind) -> anyhow::Result<Job> {
         ),
         _ => format!("{} allocate {mib} 5 3 > /dev/null", workload::command()?),
     };
-    Ok(Job { kind, script: format!("set -e; {work}; echo >> progress"), has_progress: true })
+    Ok(Job {
+        kind,
+        script: format!("set -e; {work}; echo >> progress"),
+        has_progress: true,
+        owner_pause: None,
+    })
 }
 
 /// The percentage of its file that the owner lost, and whether the job was preempted.

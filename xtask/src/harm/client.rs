@@ -4,6 +4,8 @@
 //! CPU itself. That is no delay of the server. So only the time from sending a request until the
 //! kernel has received the answer is measured. From these times follows when a client on a machine of
 //! its own would have had each answer: it sends when a request is due and the last answer is there.
+//!
+//! A *local* client stands for an application on the same server. Its own waits count.
 
 use super::{
     random::Random,
@@ -30,6 +32,7 @@ pub(super) struct Client {
     pub(super) connection: Connection,
     random: Random,
     mean_gap_s: f64,
+    pub(super) is_local: bool,
     /// When the next request is due, or the one that was sent.
     pub(super) due: Duration,
     sent: Duration,
@@ -49,6 +52,7 @@ impl Client {
             connection,
             random,
             mean_gap_s,
+            is_local: false,
             due: zero,
             sent: zero,
             answered: zero,
@@ -83,6 +87,9 @@ impl Client {
         }
         self.received = None;
         self.connection.check_answer()?;
+        if self.is_local {
+            return Ok(Some(begin.elapsed()?.saturating_sub(self.due)));
+        }
         let served = at.duration_since(begin)?.saturating_sub(self.sent);
         self.answered = self.due.max(self.answered) + served;
         Ok(Some(self.answered - self.due))

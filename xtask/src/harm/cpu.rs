@@ -6,11 +6,13 @@ use super::{
     options::{Contender, JobKind, Options, Row},
     paired::{Experiment, Owner, Pair, Series, Targets},
     report::Report,
-    server::Server,
+    server::{MEMCACHED, POSTGRESQL_WRITING, Server},
 };
 use headroom_harness::workspace::Workspace;
 use std::{net::Ipv4Addr, thread::available_parallelism};
 
+/// The servers that get a local client, and its requests in a second.
+const LOCAL: [(&Server, f64); 2] = [(&MEMCACHED, 3_000.0), (&POSTGRESQL_WRITING, 150.0)];
 const JOBS: [JobKind; 2] = [JobKind::Compute, JobKind::Build];
 /// The share of the CPUs that a server reserves as a task.
 const RESERVED: f64 = 0.9;
@@ -25,7 +27,12 @@ pub(super) fn run(row: Row, options: &Options, report: &mut Report) -> anyhow::R
         return Ok(());
     }
     for server in options.servers()? {
-        let requests_per_s = server.requests_per_cpu_s * cpus as f64;
+        let local = LOCAL.into_iter().find(|(local, _)| local.name == server.name);
+        let (server, requests_per_s) = match (row, local) {
+            (Row::CpuLocal, Some(local)) => local,
+            (Row::CpuLocal, None) => continue,
+            _ => (server, server.requests_per_cpu_s * cpus as f64),
+        };
         let experiment = Experiment {
             row,
             options,
@@ -35,17 +42,17 @@ pub(super) fn run(row: Row, options: &Options, report: &mut Report) -> anyhow::R
             requests_per_s,
         };
         let start = || Owner::start(&workspace, server, Ipv4Addr::LOCALHOST.into(), None);
-        let service = (row == Row::Cpu).then(start).transpose()?;
+        let service = (row != Row::CpuTasks).then(start).transpose()?;
         for contender in options.contenders(&Contender::USUAL) {
             let all = match &service {
                 Some(owner) => experiment.run(owner, contender)?,
                 None => run_as_task(&experiment, server, contender)?,
             };
             for series in all {
-                let unguarded = unguarded_p99(report, row, server, series.job);
+                let targets = targets(contender, server, series.job);
                 let percent = |pair: &Pair| 100.0 * pair.beside.share_of_idle_cpu;
                 let share = ("job_percent_of_idle_cpu", &percent as _);
-                report.add(series.line(share, targets(contender, unguarded)));
+                report.add(series.line(share, targets));
             }
         }
     }
@@ -82,7 +89,7 @@ fn job(kind: JobKind, workspace: &Workspace, cpus: usize) -> Job {
         "sha256sum /dev/zero".to_owned()
     };
     let script = format!("for cpu in $(seq {cpus}); do {worker} & done; wait");
-    Job { kind, script, has_progress: is_build }
+    Job { has_progress: is_build, ..Job::new(kind, script) }
 }
 
 fn source() -> String {
@@ -96,17 +103,14 @@ fn source() -> String {
         + &(0..FUNCTIONS).map(function).collect::<String>()
 }
 
-/// The upper end of the interval that `cpu-only` had, if that was measured.
-fn unguarded_p99(report: &Report, row: Row, server: &Server, job: &Job) -> Option<f64> {
-    let wanted = (row, server.name, &*job.kind.to_string(), Contender::CpuOnly);
-    let line =
-        report.lines.iter().find(|it| (it.row, &*it.owner, &*it.job, it.contender) == wanted)?;
-    Some(line.metrics.iter().find(|metric| metric.name == "p99_ratio")?.summary.high)
-}
-
-fn targets(contender: Contender, unguarded_p99: Option<f64>) -> Targets {
+fn targets(contender: Contender, server: &Server, job: &Job) -> Targets {
+    let balanced = match job.kind {
+        _ if server.name != MEMCACHED.name => 1.3,
+        JobKind::Build => 1.5,
+        _ => 1.05,
+    };
     let (p99_ratio, job_percent) = match contender {
-        Contender::Balanced => (unguarded_p99, Some(90.0)),
+        Contender::Balanced => (Some(balanced), Some(90.0)),
         Contender::Strict => (Some(1.15), Some(40.0)),
         _ => (None, None),
     };

@@ -5,6 +5,8 @@
 
 use super::{
     job::{Job, Launcher},
+    load::Load,
+    loop_disk::LoopDisk,
     node::{LEND_ONLY, Node},
     options::{Contender, JobKind, Options, Row},
     paired::{Experiment, Owner, Pair, Targets, job_metric},
@@ -26,7 +28,9 @@ use std::{
     time::Duration,
 };
 
-const JOBS: [JobKind; 3] = [JobKind::Writer, JobKind::Unpacker, JobKind::Reader];
+const JOBS: [JobKind; 4] = [JobKind::Writer, JobKind::Direct, JobKind::Unpacker, JobKind::Reader];
+/// How long the owner sleeps. Rivals keep no state, so the first is enough for them.
+const PAUSES: [Duration; 2] = [Duration::from_secs(5), Duration::from_secs(60)];
 const TRANSACTIONS_PER_S: f64 = 150.0;
 const SPEED: &str = "job_percent_of_its_speed";
 const SPEED_WINDOW_S: u64 = 4;
@@ -87,6 +91,8 @@ impl Device for Disk {
 
 /// The selected jobs with their input files, and the disk that they use.
 struct Setup {
+    /// It is mounted in the workspace, so it must be dropped first.
+    _other_disk: Option<LoopDisk>,
     workspace: Workspace,
     disk: Disk,
     jobs: Vec<Job>,
@@ -94,16 +100,27 @@ struct Setup {
 
 impl Setup {
     /// `None`: no job was selected.
-    fn new(options: &Options) -> anyhow::Result<Option<Self>> {
-        let kinds = options.jobs(&JOBS);
+    fn new(row: Row, options: &Options) -> anyhow::Result<Option<Self>> {
+        let kinds = options.jobs(match row {
+            Row::DiskOther => &JOBS[..1],
+            Row::DiskWake => &JOBS[..2],
+            _ => &JOBS,
+        });
         if kinds.is_empty() {
             return Ok(None);
         }
         let workspace = Workspace::new();
-        let disk = Disk::below(workspace.path())?;
+        let other_disk =
+            (row == Row::DiskOther).then(|| LoopDisk::mount(workspace.path())).transpose()?;
+        let disk = Disk::below(other_disk.as_ref().map_or(workspace.path(), |disk| &disk.0))?;
         let jobs = kinds.into_iter().map(|kind| prepare(kind, workspace.path()));
-        let jobs = jobs.collect::<anyhow::Result<_>>()?;
-        Ok(Some(Self { workspace, disk, jobs }))
+        let mut jobs: Vec<Job> = jobs.collect::<anyhow::Result<_>>()?;
+        if let Some(LoopDisk(dir)) = &other_disk {
+            // Many small files in a window, since the disk gets each one at once.
+            let write = "dd if=/dev/zero of=file bs=1M count=200 conv=fsync status=none";
+            jobs[0].script = format!("cd {} && while {write}; do :; done", dir.display());
+        }
+        Ok(Some(Self { _other_disk: other_disk, workspace, disk, jobs }))
     }
 
     /// The best of two runs, unless there is only one round: the first meets cold caches.
@@ -149,12 +166,17 @@ fn prepare(kind: JobKind, dir: &Path) -> anyhow::Result<Job> {
             write(&input, workload::READ_FILE_MIB),
             format!("{} read {input}", workload::command()?),
         ),
+        JobKind::Direct => (
+            "true".to_owned(),
+            "dd if=/dev/zero of=file bs=64k count=4000 oflag=direct conv=notrunc status=none"
+                .to_owned(),
+        ),
         _ => ("true".to_owned(), format!("{} && rm file", write("file", 1_024))),
     };
     if !Command::new("sh").args(["-c", &preparation]).status()?.success() {
         bail!("cannot prepare the {kind}: `{preparation}` failed");
     }
-    Ok(Job { kind, script: format!("while {work}; do :; done"), has_progress: false })
+    Ok(Job::new(kind, format!("while {work}; do :; done")))
 }
 
 /// The bytes a second in the direction of the job's work.
@@ -162,43 +184,63 @@ fn speed(job: &Job, window: &Window) -> f64 {
     window.bytes_per_s[usize::from(job.kind != JobKind::Reader)]
 }
 
-fn targets(contender: Contender) -> Targets {
+fn targets(row: Row, contender: Contender) -> Targets {
     let p50_ratio = Some(1.15);
     match contender {
-        Contender::Balanced => Targets { p50_ratio, p99_ratio: Some(2.0), job_percent: Some(10.0) },
+        Contender::Balanced | Contender::Strict if row == Row::DiskWake => {
+            Targets { p99_ratio: Some(3.0), ..Targets::default() }
+        }
+        Contender::Balanced => {
+            Targets { p50_ratio: None, p99_ratio: Some(1.5), job_percent: Some(15.0) }
+        }
         Contender::Strict => Targets { p50_ratio, p99_ratio: Some(1.3), job_percent: None },
         _ => Targets::default(),
     }
 }
 
-pub(super) fn run(options: &Options, report: &mut Report) -> anyhow::Result<()> {
-    let Some(setup) = Setup::new(options)? else { return Ok(()) };
+pub(super) fn run(row: Row, options: &Options, report: &mut Report) -> anyhow::Result<()> {
+    let Some(setup) = Setup::new(row, options)? else { return Ok(()) };
     let owner =
         Owner::start(&setup.workspace, &POSTGRESQL_WRITING, Ipv4Addr::LOCALHOST.into(), None)?;
     let full_speeds = setup.jobs.iter().map(|job| setup.full_speed(options, job));
     let full_speeds = full_speeds.collect::<anyhow::Result<Vec<_>>>()?;
-    let experiment = Experiment {
-        row: Row::Disk,
-        options,
-        workspace: &setup.workspace,
-        jobs: &setup.jobs,
-        device: Some(&setup.disk),
-        requests_per_s: TRANSACTIONS_PER_S,
-    };
     for contender in options.contenders(&Contender::USUAL) {
-        for (series, full) in experiment.run(&owner, contender)?.into_iter().zip(&full_speeds) {
+        let pauses = PAUSES.iter().take(if contender.is_headroom() { 2 } else { 1 });
+        let after = |pause: &'static Duration| {
+            setup.jobs.iter().map(|job| Job { owner_pause: Some(*pause), ..job.clone() })
+        };
+        let jobs = if row == Row::DiskWake {
+            pauses.flat_map(after).collect()
+        } else {
+            setup.jobs.clone()
+        };
+        let experiment = Experiment {
+            row,
+            options,
+            workspace: &setup.workspace,
+            jobs: &jobs,
+            device: Some(&setup.disk),
+            requests_per_s: TRANSACTIONS_PER_S,
+        };
+        for (series, full) in
+            experiment.run(&owner, contender)?.into_iter().zip(full_speeds.iter().cycle())
+        {
             let job = series.job;
             let percent =
                 |it: &Pair| 100.0 * (speed(job, &it.beside) - speed(job, &it.alone)) / full;
-            report.add(series.line((SPEED, &percent), targets(contender)));
+            report.add(series.line((SPEED, &percent), targets(row, contender)));
         }
     }
     Ok(())
 }
 
 /// Compares each job as a contender runs it with the same job unrestricted.
-pub(super) fn run_idle(options: &Options, report: &mut Report) -> anyhow::Result<()> {
-    let Some(setup) = Setup::new(options)? else { return Ok(()) };
+pub(super) fn run_idle(row: Row, options: &Options, report: &mut Report) -> anyhow::Result<()> {
+    let Some(setup) = Setup::new(row, options)? else { return Ok(()) };
+    let start =
+        || Owner::start(&setup.workspace, &POSTGRESQL_WRITING, Ipv4Addr::LOCALHOST.into(), None);
+    let owner = (row == Row::DiskOther).then(start).transpose()?;
+    let load = owner.as_ref().map(|it| Load::start(&it.target, TRANSACTIONS_PER_S)).transpose()?;
     for contender in options.contenders(&[Contender::Balanced]) {
         // A new node each time: the unrestricted job is an owner, and a limit outlasts its owner.
         let node = || contender.is_headroom().then(|| Node::start(options, contender, LEND_ONLY));
@@ -211,12 +253,20 @@ pub(super) fn run_idle(options: &Options, report: &mut Report) -> anyhow::Result
                 _ => Ok(Pair { alone: plain()?, beside: lent()? }),
             };
             let pairs =
-                (0..options.rounds.unwrap_or(2)).map(pair).collect::<anyhow::Result<Vec<_>>>();
+                (0..if owner.is_some() { options.rounds() } else { options.rounds.unwrap_or(2) })
+                    .map(pair)
+                    .collect::<anyhow::Result<Vec<_>>>();
             stop::check()?;
             let percent = |it: &Pair| 100.0 * speed(job, &it.beside) / speed(job, &it.alone);
-            let least = (contender == Contender::Balanced).then_some(90.0);
+            let least = (contender == Contender::Balanced).then_some(95.0);
+            load.as_ref().map_or(Ok(()), Load::catch_up)?;
             let metric = pairs.and_then(|pairs| job_metric(&pairs, (SPEED, &percent), least));
-            let line = Line::new(Row::DiskIdle, "none", &job.kind.to_string(), contender);
+            let line = Line::new(
+                row,
+                owner.as_ref().map_or("none", |it| it.name),
+                &job.kind.to_string(),
+                contender,
+            );
             report.add(line.with(metric.map(|metric| vec![metric])));
         }
     }

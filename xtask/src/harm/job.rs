@@ -21,12 +21,28 @@ const REQUEST: [&str; 7] =
     ["--revocable", "--cpus", "0.05", "--memory", "64MiB", "--limit-memory", "65536GiB"];
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 
+#[derive(Clone)]
 pub(super) struct Job {
     pub(super) kind: JobKind,
     /// Runs in an empty directory. Anything on its standard error is a failure.
     pub(super) script: String,
     /// Whether it appends a byte to the file `progress` for each finished piece of work.
     pub(super) has_progress: bool,
+    /// The owner has no load for this long, from the job's start until the window.
+    pub(super) owner_pause: Option<Duration>,
+}
+
+impl Job {
+    pub(super) const fn new(kind: JobKind, script: String) -> Self {
+        Self { kind, script, has_progress: false, owner_pause: None }
+    }
+
+    pub(super) fn label(&self) -> String {
+        self.owner_pause.map_or_else(
+            || self.kind.to_string(),
+            |pause| format!("{}+{}s", self.kind, pause.as_secs()),
+        )
+    }
 }
 
 /// Who starts jobs.

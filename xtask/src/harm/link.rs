@@ -119,7 +119,7 @@ fn job(kind: JobKind, port: u16) -> Job {
         _ => "exec cat /dev/zero >&3",
     };
     let script = format!("exec bash -c 'exec 3<> /dev/tcp/{FAR}/{port} && {transfer}'");
-    Job { kind, script, has_progress: false }
+    Job { kind, script, has_progress: false, owner_pause: None }
 }
 
 /// Serves the jobs until the process exits. Returns the port.

@@ -16,14 +16,17 @@ use serde::Serialize;
 use std::{
     cmp::Reverse,
     collections::BinaryHeap,
+    fs,
     ops::Range,
     os::fd::AsFd as _,
+    path::PathBuf,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     thread::{self, JoinHandle},
     time::{Duration, SystemTime},
 };
 
 const CONNECTIONS: u64 = 32;
+const LOCAL_CONNECTIONS: u64 = 4;
 /// For the server to answer all requests that are overdue.
 const BACKLOG_TIMEOUT: Duration = Duration::from_secs(60);
 /// The longest sleep of the sender, which then notices that it should stop.
@@ -50,6 +53,8 @@ struct Recording {
     /// All requests that were due before have been answered.
     oldest_due: Duration,
     is_stopped: bool,
+    /// Requests that are due meanwhile are left out.
+    is_paused: bool,
     error: Option<String>,
 }
 
@@ -76,22 +81,57 @@ impl Load {
         Self::of(clients.collect::<anyhow::Result<_>>()?)
     }
 
-    fn of(mut clients: Vec<Client>) -> anyhow::Result<Self> {
+    /// The client has the usual priority, and on cgroup v1 the server's cgroup. On v2 a thread cannot move alone.
+    pub(super) fn start_local(
+        target: &Target,
+        per_s: f64,
+        groups: &[PathBuf],
+    ) -> anyhow::Result<Self> {
+        let clients = (0..LOCAL_CONNECTIONS)
+            .map(|seed| Client::open(target, seed, LOCAL_CONNECTIONS as f64 / per_s));
+        let mut clients = clients.collect::<anyhow::Result<Vec<_>>>()?;
+        clients.iter_mut().for_each(|client| client.is_local = true);
+        let files: Vec<_> =
+            groups.iter().map(|dir| dir.join("tasks")).filter(|it| it.exists()).collect();
+        Self::on_thread(clients, move || {
+            Ok(files.iter().try_for_each(|file| fs::write(file, "0"))?)
+        })
+    }
+
+    fn of(clients: Vec<Client>) -> anyhow::Result<Self> {
+        Self::on_thread(clients, || {
+            // SAFETY: a plain system call. It changes this thread alone.
+            let code = unsafe { libc::setpriority(libc::PRIO_PROCESS, 0, HIGHEST_PRIORITY) };
+            Errno::result(code).map(drop).context("cannot raise the priority of the clients")
+        })
+    }
+
+    fn on_thread(
+        mut clients: Vec<Client>,
+        prepare: impl FnOnce() -> anyhow::Result<()> + Send + 'static,
+    ) -> anyhow::Result<Self> {
         let shared = Shared(Arc::new(Mutex::new(Recording {
             window: Duration::ZERO..Duration::ZERO,
             latencies_ns: Histogram::new(SIGNIFICANT_DIGITS)?,
             served: 0,
             oldest_due: Duration::ZERO,
             is_stopped: false,
+            is_paused: false,
             error: None,
         })));
         let (start, recording) = (SystemTime::now(), shared.clone());
         let thread = thread::spawn(move || {
-            if let Err(error) = send(&mut clients, start, &recording) {
+            if let Err(error) = prepare().and_then(|()| send(&mut clients, start, &recording)) {
                 recording.lock().error = Some(format!("{error:#}"));
             }
         });
         Ok(Self { start, shared, thread: Some(thread) })
+    }
+
+    /// Sends nothing until the next window opens.
+    pub(super) fn pause(&self) -> anyhow::Result<()> {
+        self.shared.lock().is_paused = true;
+        self.catch_up()
     }
 
     /// Records the requests that are due from now on, for `length`.
@@ -101,6 +141,7 @@ impl Load {
         recording.window = now..now + length;
         recording.latencies_ns.reset();
         recording.served = 0;
+        recording.is_paused = false;
         Ok(())
     }
 
@@ -153,9 +194,6 @@ impl Recording {
 
 /// Sends requests until the load is stopped.
 fn send(clients: &mut [Client], start: SystemTime, shared: &Shared) -> anyhow::Result<()> {
-    // SAFETY: a plain system call. It changes this thread alone.
-    let raised = unsafe { libc::setpriority(libc::PRIO_PROCESS, 0, HIGHEST_PRIORITY) };
-    Errno::result(raised).context("cannot raise the priority of the clients")?;
     let by_due = clients.iter().enumerate().map(|(at, client)| Reverse((client.due, at)));
     let (mut idle, mut waiting): (BinaryHeap<_>, _) = (by_due.collect(), Vec::new());
     loop {
@@ -166,6 +204,11 @@ fn send(clients: &mut [Client], start: SystemTime, shared: &Shared) -> anyhow::R
                 break;
             }
             idle.pop();
+            if shared.lock().is_paused {
+                clients[at].plan();
+                idle.push(Reverse((clients[at].due, at)));
+                continue;
+            }
             clients[at].ask(start)?;
             waiting.push(at);
         }

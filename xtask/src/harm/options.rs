@@ -10,14 +10,20 @@ use std::{fmt, time::Duration};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Row {
-    /// PostgreSQL commits beside a writer, an unpacker and a random reader
+    /// PostgreSQL commits beside two writers, an unpacker and a random reader
     Disk,
+    /// The first 5 s of these commits after a pause of 5 s and of 60 s, beside the writers
+    DiskWake,
+    /// A writer on another disk than that of PostgreSQL
+    DiskOther,
     /// The speed of these jobs when no owner uses the disk
     DiskIdle,
     /// nginx on a shaped link, beside a download and an upload
     Link,
     /// memcached, nginx and PostgreSQL beside jobs that compute and build
     Cpu,
+    /// memcached and PostgreSQL with a client on the same server, whose waits count too
+    CpuLocal,
     /// As `cpu`, but the servers are guaranteed tasks; only on request
     CpuTasks,
     /// The agent's own CPU time
@@ -42,13 +48,12 @@ pub(crate) enum Contender {
     Chrt,
     /// A cgroup with the lowest weights
     Weights,
-    /// Nothing is done; only on request
+    /// Nothing is done
     Plain,
 }
 
 impl Contender {
-    pub(super) const USUAL: [Self; 5] =
-        [Self::CpuOnly, Self::Balanced, Self::Strict, Self::Chrt, Self::Weights];
+    pub(super) const USUAL: [Self; 2] = [Self::Balanced, Self::Chrt];
 
     pub(super) const fn is_headroom(self) -> bool {
         matches!(self, Self::CpuOnly | Self::Balanced | Self::Strict)
@@ -60,6 +65,7 @@ impl Contender {
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum JobKind {
     Writer,
+    Direct,
     Unpacker,
     Reader,
     Download,
@@ -90,13 +96,13 @@ pub(crate) struct Options {
     /// Only these jobs; rows without them are left out
     #[arg(long, value_delimiter = ',')]
     pub(crate) jobs: Vec<JobKind>,
-    /// Only these contenders
+    /// The contenders [default: balanced, and its rival in the row]
     #[arg(long, value_delimiter = ',')]
     pub(crate) contenders: Vec<Contender>,
     /// The servers of the CPU rows: memcached, nginx, postgresql or redis [default: the first three]
     #[arg(long, value_delimiter = ',')]
     pub(crate) servers: Vec<String>,
-    /// Rounds [default: 3; disk-idle 2, cache 1, take-back 50]
+    /// Rounds [default: 7; disk-idle 2, cache 1, take-back 50]
     #[arg(long, value_parser = value_parser!(u32).range(1..=1_000))]
     pub(crate) rounds: Option<u32>,
     /// The length of each measurement [default: long enough for 1,000 requests]
@@ -117,7 +123,6 @@ impl Options {
         of_row.iter().copied().filter(is_selected).collect()
     }
 
-    /// `cpu-only` comes first, as the targets of others refer to it.
     pub(super) fn contenders(&self, default: &[Contender]) -> Vec<Contender> {
         let mut all = if self.contenders.is_empty() { default } else { &self.contenders }.to_vec();
         all.sort();
@@ -138,7 +143,7 @@ impl Options {
     }
 
     pub(super) fn rounds(&self) -> u32 {
-        self.rounds.unwrap_or(3)
+        self.rounds.unwrap_or(7)
     }
 
     pub(super) fn window(&self, default_s: u64) -> Duration {

@@ -21,7 +21,9 @@ use std::{fs::File, net::IpAddr, path::PathBuf, sync::Arc, time::Duration};
 /// A job that got less of its resource did no work, in percent.
 const LEAST_WORK_PERCENT: f64 = 0.5;
 /// Before the first window: the server warms up, and the agent sees it without lent work.
-const LEAD_IN: Duration = Duration::from_secs(2);
+const LEAD_IN: Duration = Duration::from_secs(10);
+/// An owner that wakes up is measured for this long.
+const WAKE_WINDOW_S: u64 = 5;
 /// With fewer requests in a window, a p99 rests on less than ten.
 const LEAST_REQUESTS: f64 = 1_000.0;
 const SHORTEST_WINDOW_S: u64 = 2;
@@ -109,17 +111,23 @@ impl<'a> Experiment<'a> {
         contender: Contender,
     ) -> anyhow::Result<Vec<Series<'a>>> {
         let per_s = self.options.requests_per_s(self.requests_per_s);
-        let load = Load::start(&owner.target, per_s)?;
+        let load = match self.row {
+            Row::CpuLocal => Load::start_local(&owner.target, per_s, &owner.groups),
+            _ => Load::start(&owner.target, per_s),
+        }?;
         stop::pause(LEAD_IN)?;
         let meter = Meter {
             launcher: Launcher { contender, workspace: self.workspace, node },
             load: Some(&load),
             device: self.device,
             owner_groups: owner.groups.clone(),
-            length: self.options.window(SHORTEST_WINDOW_S.max((LEAST_REQUESTS / per_s) as u64 + 1)),
+            length: self.options.window(match self.row {
+                Row::DiskWake => WAKE_WINDOW_S,
+                _ => SHORTEST_WINDOW_S.max((LEAST_REQUESTS / per_s) as u64 + 1),
+            }),
         };
         let series = |job: &'a Job| {
-            let line = Line::new(self.row, owner.name, &job.kind.to_string(), contender);
+            let line = Line::new(self.row, owner.name, &job.label(), contender);
             Series { job, line, pairs: Ok(Vec::new()) }
         };
         let mut all: Vec<_> = self.jobs.iter().map(series).collect();
@@ -149,10 +157,11 @@ fn run_round(
     label: &str,
 ) -> anyhow::Result<()> {
     let (mut alone, mut besides) = (None, Vec::new());
+    let pause = all.iter().filter_map(|series| series.job.owner_pause).min();
     let show = |name: &str, window: &Window| eprintln!("{label}, {name}: {window}");
     for turn in order(all.len(), round) {
         match turn {
-            None => alone = Some(meter.alone().inspect(|window| show("alone", window))?),
+            None => alone = Some(meter.alone(pause).inspect(|window| show("alone", window))?),
             Some(at) if all[at].pairs.is_ok() => match meter.beside(all[at].job) {
                 Ok(window) => {
                     show(&all[at].line.job, &window);
@@ -199,12 +208,20 @@ fn metrics(pairs: &[Pair], share: JobShare<'_>, targets: Targets) -> anyhow::Res
         let ratios = latencies().map(|(alone, beside)| of(beside) / of(alone));
         Metric::new(name, ratios, most.map(Bound::AtMost))
     };
-    Ok(vec![
+    let mut metrics = vec![
         ratio("p50_ratio", |latency| latency.p50_ms, targets.p50_ratio),
         ratio("p99_ratio", |latency| latency.p99_ms, targets.p99_ratio),
         job_metric(pairs, share, targets.job_percent)?,
         Metric::new("alone_p99_ms", latencies().map(|(alone, _)| alone.p99_ms), None),
-    ])
+        Metric::new("steal_percent", pairs.iter().map(|pair| 100.0 * pair.beside.stolen), None),
+    ];
+    let undisturbed = pairs.iter().filter(|pair| pair.alone.stolen + pair.beside.stolen == 0.0);
+    let ratios: Vec<_> = undisturbed
+        .filter_map(|pair| Some(pair.beside.latency?.p99_ms / pair.alone.latency?.p99_ms))
+        .collect();
+    metrics.push(Metric::new("rounds_without_steal", [ratios.len() as f64], None));
+    metrics.extend((!ratios.is_empty()).then(|| Metric::new("their_p99_ratio", ratios, None)));
+    Ok(metrics)
 }
 
 #[cfg(test)]

@@ -60,7 +60,7 @@ fn measure(
     let launcher = Launcher { contender, workspace: &workspace, node: Some(&node) };
     let (mib, command) = (balloon::mib(LENT_PERCENT)?, workload::command()?);
     let script = format!("exec {command} allocate {mib} 0 {FOR_EVER_S} >> progress");
-    let job = Job { kind: JobKind::Hog, script, has_progress: true };
+    let job = Job { kind: JobKind::Hog, script, has_progress: true, owner_pause: None };
     let (mut outcome, mut lent) = (Outcome::default(), None);
     for round in 1..=options.rounds.unwrap_or(ROUNDS) {
         let mut running = lent.take().map_or_else(|| start_filled(launcher, &job), Ok)?;

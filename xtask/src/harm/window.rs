@@ -56,14 +56,19 @@ pub(super) struct Meter<'a> {
 }
 
 impl Meter<'_> {
-    pub(super) fn alone(&self) -> anyhow::Result<Window> {
+    pub(super) fn alone(&self, pause: Option<Duration>) -> anyhow::Result<Window> {
+        if let Some((load, pause)) = self.load.zip(pause) {
+            load.pause()?;
+            stop::pause(pause)?;
+        }
         self.with_latency(self.observe(None)?)
     }
 
     /// Returns when nothing is left of the job: no process, dirty page or overdue request.
     pub(super) fn beside(&self, job: &Job) -> anyhow::Result<Window> {
+        self.load.filter(|_| job.owner_pause.is_some()).map_or(Ok(()), Load::pause)?;
         let running = self.launcher.start(job)?;
-        stop::pause(WARM_UP)?;
+        stop::pause(job.owner_pause.unwrap_or(WARM_UP))?;
         let window = self.observe(Some(&running))?;
         running.finish()?;
         self.device.map_or(Ok(()), Device::settle)?;
@@ -120,6 +125,11 @@ impl fmt::Display for Window {
             write!(formatter, "in {inward:.1} MB/s, out {outward:.1} MB/s; ")?;
         }
         let [used, job] = [self.cpu_utilization, self.share_of_idle_cpu].map(|share| share * 100.0);
-        write!(formatter, "CPU {used:.0} %, job {job:.0} % of idle, others {:.2}", self.other_cpus)
+        write!(
+            formatter,
+            "CPU {used:.0} %, job {job:.0} % of idle, others {:.2}",
+            self.other_cpus
+        )?;
+        write!(formatter, ", steal {:.1} %", self.stolen * 100.0)
     }
 }
