@@ -20,6 +20,7 @@ pub(crate) struct Arguments {
     /// `drill` kills each daemon 25 times instead of 3; `ha` kills 100 leading allocators instead of 3;
     /// `security` tries what callers have no right to, and prints each refusal; `packages` installs and removes
     /// what `cargo xtask dist` made; `server` runs its package on a Debian with systemd and Docker in qemu;
+    /// `production` runs only its second guest, with swap, NUMA and several disks;
     /// `slurm` runs the clients of Slurm, and `slurm-short` only Dask and submitit;
     /// `lent` runs Spark, YARN, Mesos' clients, gangs and a sweep on the reference cluster;
     /// `prometheus` runs Prometheus with the alert rules and the dashboard's queries;
@@ -30,7 +31,7 @@ pub(crate) struct Arguments {
 type Own = (&'static str, fn() -> Result<()>);
 
 /// Tests that need other people's programs, by the filter that selects them.
-const OWN: [Own; 12] = [
+const OWN: [Own; 13] = [
     (test_lent::WORD, test_lent::run),
     (test_closed::WORD, test_closed::run),
     (test_compose::WORD, test_compose::run),
@@ -40,6 +41,7 @@ const OWN: [Own; 12] = [
     (test_prometheus::WORD, test_prometheus::run),
     (test_web_ui::WORD, test_web_ui::run),
     (test_server::WORD, test_server::run),
+    (test_server::PRODUCTION_WORD, test_server::run_production),
     (test_slurm::WORD, test_slurm::run),
     (test_slurm::SHORT_WORD, test_slurm::run_short),
     (test_yarn::WORD, test_yarn::run),

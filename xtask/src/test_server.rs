@@ -1,5 +1,6 @@
 //! `cargo xtask test server`: uses the Debian package of `cargo xtask dist` on a stock server in qemu, with systemd,
-//! cgroup v2 and Docker as Debian installs them. `test_server/test.sh` has the steps.
+//! cgroup v2 and Docker as Debian installs them. `test_server/test.sh` has the steps. A second guest is a production
+//! server, on which `test_server/production.sh` checks the guard.
 
 use std::{
     env, fs,
@@ -14,30 +15,85 @@ use crate::{install, test_packages, vm::machine, workspace};
 
 /// Selects this test.
 pub(crate) const WORD: &str = "server";
+/// Selects only the second guest.
+pub(crate) const PRODUCTION_WORD: &str = "production";
 /// Names the package of an earlier release, which is installed first. Without it, the package replaces itself.
 const EARLIER_PACKAGE: &str = "HEADROOM_EARLIER_PACKAGE";
-const RELEASE: &str = "bookworm";
+
 /// Without `apparmor`, Docker starts no container on Debian's kernel.
 const PACKAGES: &str = "systemd,systemd-sysv,dbus,udev,kmod,procps,iproute2,sudo,libpam-systemd,\
                         busybox-static,apparmor,docker.io,nfs-kernel-server,linux-image-cloud-amd64";
 /// The only addition to the system.
 const UNIT: &str = include_str!("test_server/test.service");
 const DISK_SIZE: &str = "6G";
-/// The agent leaves 1 GiB of it to the system.
-const MEMORY_MIB: &str = "2048";
+const NVME_BYTES: u64 = 4 << 30;
 const COMMAND_LINE: &str = "root=/dev/vda rw console=ttyS0 quiet mitigations=off";
 /// The last line of `test.sh` begins so.
 const VERDICT: &str = "result: ";
 
+struct Guest {
+    /// Of its directory below the target directory.
+    name: &'static str,
+    script: &'static str,
+    release: &'static str,
+    more_packages: &'static str,
+    /// Arguments of qemu.
+    hardware: &'static str,
+    /// The IDs of its empty drives.
+    drives: &'static [&'static str],
+}
+
+/// The agent leaves 1 GiB of the memory to the system.
+const STOCK: Guest = Guest {
+    name: WORD,
+    script: "test.sh",
+    release: "bookworm",
+    more_packages: "",
+    hardware: "-m 2048",
+    drives: &[],
+};
+
+/// Two NUMA nodes, an NVMe disk with two paths, and a plain one.
+const PRODUCTION: Guest = Guest {
+    name: PRODUCTION_WORD,
+    script: "production.sh",
+    release: "trixie",
+    more_packages: ",docker-cli,python3,lvm2,xfsprogs,e2fsprogs",
+    hardware: "-cpu Nehalem -smp 2,sockets=2 -m 3072 \
+        -object memory-backend-ram,id=m0,size=1536M -numa node,cpus=0,memdev=m0 \
+        -object memory-backend-ram,id=m1,size=1536M -numa node,cpus=1,memdev=m1 \
+        -device nvme-subsys,id=s -device nvme,id=c,serial=data,subsys=s -device nvme,serial=data,subsys=s \
+        -device nvme-ns,drive=data,bus=c,shared=on -device nvme,serial=scratch,drive=scratch",
+    drives: &["data", "scratch"],
+};
+
 pub(crate) fn run() -> Result<()> {
+    test(&STOCK).and_then(|()| run_production())
+}
+
+pub(crate) fn run_production() -> Result<()> {
+    test(&PRODUCTION)
+}
+
+fn test(guest: &Guest) -> Result<()> {
     let package = test_packages::made("deb")?;
     let earlier = env::var_os(EARLIER_PACKAGE).map_or_else(|| package.clone(), PathBuf::from);
-    let dir = workspace::target().join("server");
-    let image = install::once(&dir.join("image"), &format!("{RELEASE} {PACKAGES}"), make_image)?;
+    let dir = workspace::target().join(guest.name);
+    let packages = format!("{PACKAGES}{}", guest.more_packages);
+    let image =
+        install::once(&dir.join("image"), &format!("{} {packages}", guest.release), |dir| {
+            make_image(dir, guest, &packages)
+        })?;
     let archive = make_archive(&dir, &package, &earlier)?;
     let mut qemu = machine::qemu();
     qemu.arg("-kernel").arg(image.join("vmlinuz")).arg("-initrd").arg(image.join("initrd.img"));
-    qemu.args(["-append", COMMAND_LINE, "-m", MEMORY_MIB]);
+    qemu.args(["-append", COMMAND_LINE]).args(guest.hardware.split_whitespace());
+    for id in guest.drives {
+        let file = dir.join(id).with_extension("img");
+        fs::File::create(&file)?.set_len(NVME_BYTES)?;
+        qemu.arg("-drive")
+            .arg(format!("file={},id={id},if=none,format=raw,snapshot=on", file.display()));
+    }
     // The guest's writes outlive its reboot, and never reach the image.
     for (disk, mode) in [(image.join("disk.img"), "snapshot"), (archive, "readonly")] {
         qemu.arg("-drive").arg(format!("file={},if=virtio,format=raw,{mode}=on", disk.display()));
@@ -49,19 +105,19 @@ pub(crate) fn run() -> Result<()> {
         line.starts_with(VERDICT)
     })?;
     if !has_passed {
-        bail!("the package fails on a stock server; see {}", log.display());
+        bail!("the package fails on Debian {}; see {}", guest.release, log.display());
     }
     Ok(())
 }
 
 /// Installs Debian into `disk.img`, and puts its kernel beside it.
-fn make_image(dir: &Path) -> Result<()> {
+fn make_image(dir: &Path, guest: &Guest, packages: &str) -> Result<()> {
     let root = dir.join("root");
     let mut debootstrap = Command::new("debootstrap");
-    debootstrap.args(["--variant=minbase", &format!("--include={PACKAGES}"), RELEASE]);
+    debootstrap.args(["--variant=minbase", &format!("--include={packages}"), guest.release]);
     install::step(debootstrap.arg(&root))?;
     let units = root.join("etc/systemd/system");
-    fs::write(units.join("test.service"), UNIT)?;
+    fs::write(units.join("test.service"), UNIT.replace("test.sh", guest.script))?;
     symlink("../test.service", units.join("multi-user.target.wants/test.service"))?;
     fs::write(root.join("etc/hostname"), "server\n")?;
     fs::write(root.join("etc/hosts"), "127.0.0.1 localhost server\n")?;

@@ -1,4 +1,4 @@
-# What the steps in test.sh are written with.
+# What the steps in test.sh and production.sh are written with.
 CGROUPS=/sys/fs/cgroup
 # The emulated machine is about twenty times slower than its host.
 TIMEOUT_S=360
@@ -10,7 +10,7 @@ fail() {
     timeout 30 headroom --color never ps -a || true
     systemd-cgls --no-pager --xattr=no | grep -v -e '─[0-9]* \[' | cut -c 1-160 || true
     journalctl --no-pager -n 60 -o cat -u headroom-agent -u headroom-allocator -u docker | cut -c 1-400
-    echo 'result: failed'
+    ((BASH_SUBSHELL)) || echo 'result: failed'
     exit 1
 }
 
@@ -49,4 +49,11 @@ install() { dpkg -i "$1" > /tmp/dpkg.log 2>&1 || fail "$(cat /tmp/dpkg.log)"; }
 restart_docker() {
     systemctl reset-failed docker docker.socket
     systemctl restart docker
+}
+
+import_busybox() {
+    mkdir -p /tmp/image/bin
+    cp /bin/busybox /tmp/image/bin
+    chroot /tmp/image /bin/busybox --install -s /bin
+    tar c -C /tmp/image . | docker import - busybox:latest > /dev/null
 }

@@ -11,10 +11,8 @@ prepare() {
     step 'Docker is as Debian installs it'
     equal "$(docker info --format '{{.CgroupDriver}} {{.CgroupVersion}}')" 'systemd 2'
     useradd --create-home --groups docker alice
-    mkdir -p /tmp/image/bin "$PROJECT"
-    cp /bin/busybox /tmp/image/bin
-    chroot /tmp/image /bin/busybox --install -s /bin
-    tar c -C /tmp/image . | docker import - busybox:latest > /dev/null
+    mkdir -p "$PROJECT"
+    import_busybox
     cp compose.yaml "$PROJECT"
 }
 
