@@ -67,6 +67,7 @@ impl Guard {
                 protection,
                 parents.clone(),
                 probe.io().is_some(),
+                config.state_dir.clone(),
                 &state_file.saved.disks,
             ),
             network: NetworkGuard::start(probe, tree, protection),

@@ -20,7 +20,7 @@ mod writeback;
 
 pub(super) use tasks::thaw_all;
 
-use super::gap::Gap;
+use super::{gap::Gap, lock};
 use crate::{
     cgroup::{Group, IoLimit, Slice},
     measure::probe::{AccountId, Device, IoProbe},
@@ -33,7 +33,7 @@ use headroom_agent_core::guard::{
 };
 use headroom_allocator_core::time::Time;
 use pacer::{Orders, Pacer};
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 use tasks::LentTasks;
 use throttle::{Limits, Throttle};
 use tracing::debug;
@@ -58,6 +58,8 @@ struct Disk {
     pacer: Option<Pacer>,
     /// How many lent tasks use it.
     users: usize,
+    /// Whether freezes can keep them to the limit.
+    can_pace: bool,
     active: Option<ActiveLimit>,
 }
 
@@ -65,6 +67,7 @@ struct Disk {
 pub(super) struct DiskLimits {
     protection: Protection,
     is_v1: bool,
+    state_dir: PathBuf,
     /// `None`: the guard is off.
     throttle: Option<Throttle>,
     throttle_gap: Gap,
@@ -86,6 +89,7 @@ impl DiskLimits {
         protection: Protection,
         parents: Vec<Slice>,
         is_measured: bool,
+        state_dir: PathBuf,
         saved: &BTreeMap<String, SavedDisk>,
     ) -> Self {
         let throttle_gap = Gap::default();
@@ -104,6 +108,7 @@ impl DiskLimits {
             protection,
             is_v1: parents.iter().any(|parent| !parent.inherits_io_limits()),
             throttle,
+            state_dir,
             throttle_gap,
             applied: None,
             lifted_until: Time::ZERO,
@@ -201,12 +206,14 @@ impl DiskLimits {
             let is_paused = disk.decision.freeze;
             let users = self.tasks.users(now, *device, (!is_paused).then_some(limit));
             disk.users = users.len();
+            disk.can_pace = disk.users > 0 && !users.iter().any(|it| lock(&it.dirty).is_piled_up);
             if disk.users > 0 || disk.guard.is_used_by_lent() {
                 self.last_use = now;
             }
             debug!(disk.name, disk.users, ?window.lent, ?disk.decision, "disk guard");
-            let pacer =
-                disk.pacer.get_or_insert_with(|| Pacer::new(*device, probe.shared_totals()));
+            let pacer = disk.pacer.get_or_insert_with(|| {
+                Pacer::new(*device, probe.shared_totals(), self.state_dir.clone())
+            });
             pacer.order(Orders {
                 limit,
                 is_paused,
@@ -223,12 +230,12 @@ impl DiskLimits {
             .iter()
             .filter(|(_, disk)| disk.decision.throttle && now >= self.lifted_until);
         let limits = throttled.filter_map(|(device, disk)| {
+            let is_paced =
+                disk.can_pace && !self.tasks.is_empty() && self.tasks.gap.get().is_none();
+            let factor = if is_paced { THROTTLE_FACTOR } else { 1.0 };
             // On v1 each task has a limit of its own.
             let parts = if self.is_v1 { disk.users.max(1) as f64 } else { 1.0 };
-            Some((
-                device.to_string(),
-                io_limit(disk.decision.limit?.times(THROTTLE_FACTOR / parts)),
-            ))
+            Some((device.to_string(), io_limit(disk.decision.limit?.times(factor / parts))))
         });
         let limits: Limits = limits.collect();
         if self.applied.as_ref().is_none_or(|applied| differ(&limits, applied)) {
@@ -288,6 +295,7 @@ impl Disk {
             decision: Decision::default(),
             pacer: None,
             users: 0,
+            can_pace: false,
             active: None,
         }
     }

@@ -6,7 +6,10 @@ use std::{
     fmt,
     fs::{self, File},
     io,
-    os::{fd::AsRawFd as _, unix::fs::MetadataExt as _},
+    os::{
+        fd::AsRawFd as _,
+        unix::fs::{MetadataExt as _, OpenOptionsExt as _},
+    },
     path::{Path, PathBuf},
 };
 
@@ -56,10 +59,20 @@ impl Device {
         disks_at(&self.dir(), MAX_DEPTH)
     }
 
-    /// Opens a disk, so that `sync_data` flushes its write cache. `None`: it has no volatile one.
-    pub(crate) fn open_write_cache(self) -> io::Result<Option<File>> {
+    /// Opens a file whose `sync_data` flushes the disk's write cache. `None`: it has no volatile one.
+    ///
+    /// If `own_dir` is on the disk, that is an empty file there. Otherwise it is the disk itself, which a container may
+    /// not allow.
+    pub(crate) fn open_write_cache(self, own_dir: &Path) -> io::Result<Option<File>> {
         if fs::read_to_string(self.dir().join("queue/write_cache"))?.trim() != "write back" {
             return Ok(None);
+        }
+        if Self::of_number(fs::metadata(own_dir)?.dev()).disks().contains(&self) {
+            return File::options()
+                .write(true)
+                .custom_flags(libc::O_TMPFILE)
+                .open(own_dir)
+                .map(Some);
         }
         let disk = File::open(format!("/dev/{}", self.name()))?;
         if Self::of_number(disk.metadata()?.rdev()) != self {

@@ -28,6 +28,15 @@ pub(crate) fn numa_nodes() -> Vec<u32> {
 /// All bytes of a NUMA node, and the free ones.
 pub(crate) fn numa_node_bytes(node: u32) -> Option<(u64, u64)> {
     let text = fs::read_to_string(format!("{NUMA_NODES}/node{node}/meminfo")).ok()?;
-    let kib = |key| text.split_once(key)?.1.split_whitespace().next()?.parse::<u64>().ok();
-    Some((kib("MemTotal:")? << 10, kib("MemFree:")? << 10))
+    Some((bytes_in(&text, "MemTotal:")?, bytes_in(&text, "MemFree:")?))
+}
+
+/// The machine's pages that are dirty or under writeback.
+pub(crate) fn node_dirty_bytes() -> Option<u64> {
+    let text = fs::read_to_string("/proc/meminfo").ok()?;
+    Some(bytes_in(&text, "\nDirty:")? + bytes_in(&text, "\nWriteback:")?)
+}
+
+fn bytes_in(meminfo: &str, key: &str) -> Option<u64> {
+    Some(meminfo.split_once(key)?.1.split_whitespace().next()?.parse::<u64>().ok()? << 10)
 }

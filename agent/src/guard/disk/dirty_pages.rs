@@ -1,15 +1,21 @@
 //! Watches the dirty pages of lent tasks while a disk has a limit, and has them written back before they pile up.
 //!
-//! It polls the lent parent. The tasks' own cgroups are read only when that has changed.
+//! It polls the lent parent. The tasks' own cgroups are read only when that has changed. A cgroup's counter can
+//! stand still for 2 s, until the kernel's next regular flush of statistics. So when the machine's exact counter leaps,
+//! it also asks the processes of the disks' users what they have written.
 
 use super::{
-    tasks::LentTask,
+    tasks::{DirtyState, LentTask},
     writeback::{self, Disks},
 };
 use crate::{
     cgroup::Slice,
     guard::{gap::Gap, lock},
-    sys::{clock::now, cpu_list, memory::page_bytes},
+    sys::{
+        clock::now,
+        cpu_list,
+        memory::{node_dirty_bytes, page_bytes},
+    },
 };
 use headroom_agent_core::guard::disk::pace::dirty_bound_bytes;
 use std::{
@@ -20,9 +26,11 @@ use std::{
 
 /// A task can dirty a gigabyte in a second, so one that writes is polled often.
 const MIN_POLL: Duration = Duration::from_millis(2);
-const MAX_POLL: Duration = Duration::from_millis(250);
-/// Each poll is followed by a pause that is at least so many times as long.
-const PAUSE_FACTOR: u32 = 20;
+/// While lent tasks use a limited disk, and otherwise.
+const BUSY_POLL: Duration = Duration::from_millis(8);
+const IDLE_POLL: Duration = Duration::from_millis(50);
+/// The pause after the tasks' own cgroups were read, for each of them.
+const PAUSE_PER_TASK: Duration = Duration::from_micros(500);
 /// A change of less than this part of the bound is ignored.
 const NOISE_SHARE: u64 = 16;
 const UNWATCHED: &str = "buffered writes of lent tasks come in bursts";
@@ -70,20 +78,29 @@ impl Watcher {
     fn run(&self) {
         let mut poll = MIN_POLL;
         let mut known_bytes = 0_u64;
+        let mut lowest_of_node = u64::MAX;
         while let Some((disks, tasks)) = self.watched.upgrade().map(|it| lock(&it).clone())
             && !disks.is_empty()
         {
             let began = now();
             let bytes: Result<u64, _> = self.parents.iter().map(|it| it.dirty_bytes()).sum();
             let bytes = self.gap.record(UNWATCHED, bytes).unwrap_or_default();
-            poll = MAX_POLL.min(poll + poll / 2);
+            let users: Vec<_> = disks.values().flat_map(|disk| disk.users()).collect();
+            poll = (poll + poll / 2).min(if users.is_empty() { IDLE_POLL } else { BUSY_POLL });
+            let of_node = (!users.is_empty()).then(node_dirty_bytes).flatten().unwrap_or(u64::MAX);
+            lowest_of_node = if users.is_empty() { u64::MAX } else { lowest_of_node.min(of_node) };
+            if of_node - lowest_of_node > self.bound_bytes {
+                let leap_bytes = of_node - std::mem::replace(&mut lowest_of_node, of_node);
+                users.iter().for_each(|task| self.check_processes(task, &disks, leap_bytes));
+                thread::sleep(PAUSE_PER_TASK * users.len() as u32);
+            }
             if bytes.abs_diff(known_bytes) >= self.bound_bytes / NOISE_SHARE {
                 known_bytes = bytes;
                 if tasks.iter().filter(|task| self.check(task, &disks)).count() > 0 {
                     poll = MIN_POLL;
                 }
+                thread::sleep(PAUSE_PER_TASK * tasks.len() as u32);
             }
-            thread::sleep(MAX_POLL.min(now().since(began) * PAUSE_FACTOR));
             let due = began + poll;
             thread::park_timeout(due.since(now()));
             // A task has started, or was thawed.
@@ -102,16 +119,35 @@ impl Watcher {
             dirty.bytes = bytes;
             dirty.changed = Some(now());
         }
+        dirty.is_piled_up = bytes > 4 * self.bound_bytes;
         dirty.unreachable_bytes = dirty.unreachable_bytes.min(2 * bytes);
-        if !dirty.is_draining && bytes > dirty.unreachable_bytes + self.bound_bytes {
-            let pass = writeback::Pass::new(task, disks, &dirty, self.bound_bytes);
-            let watcher = thread::current();
-            let thread = thread::Builder::new().name("headroom-flush".into()).spawn(move || {
-                pass.run();
-                watcher.unpark();
-            });
-            dirty.is_draining = self.gap.record(UNWATCHED, thread).is_some();
+        if bytes > dirty.unreachable_bytes + self.bound_bytes {
+            self.drain(task, disks, &mut dirty, bytes);
         }
         has_grown && !dirty.is_draining && dirty.unreachable_bytes <= self.bound_bytes
+    }
+
+    fn check_processes(&self, task: &Arc<LentTask>, disks: &Disks, leap_bytes: u64) {
+        let total = task.written_bytes();
+        let mut dirty = lock(&task.dirty);
+        let bytes =
+            total.abs_diff(std::mem::replace(&mut dirty.written_bytes, total)).min(leap_bytes);
+        if bytes > self.bound_bytes / 2 && dirty.unreachable_bytes <= 4 * self.bound_bytes {
+            dirty.changed = Some(now());
+            self.drain(task, disks, &mut dirty, bytes);
+        }
+    }
+
+    fn drain(&self, task: &Arc<LentTask>, disks: &Disks, dirty: &mut DirtyState, bytes: u64) {
+        if dirty.is_draining {
+            return;
+        }
+        let pass = writeback::Pass::new(task, disks, dirty, self.bound_bytes);
+        let watcher = thread::current();
+        let thread = thread::Builder::new().name("headroom-flush".into()).spawn(move || {
+            pass.run(bytes);
+            watcher.unpark();
+        });
+        dirty.is_draining = self.gap.record(UNWATCHED, thread).is_some();
     }
 }

@@ -10,6 +10,7 @@ use headroom_agent_core::guard::disk::{MAX_FREEZE, Rate, pace::Pace};
 use headroom_allocator_core::time::Time;
 use std::{
     fs::File,
+    path::PathBuf,
     sync::{Arc, Mutex},
     thread::{self, JoinHandle, sleep},
     time::Duration,
@@ -52,6 +53,7 @@ struct State {
 pub(super) struct PacedDisk {
     device: Device,
     totals: IoTotals,
+    state_dir: PathBuf,
     state: Mutex<State>,
     /// Open while the disk is flushed often. The inner `None`: it needs no flush.
     write_cache: Mutex<Option<Option<File>>>,
@@ -68,10 +70,11 @@ pub(super) struct Pacer {
 }
 
 impl Pacer {
-    pub(super) fn new(device: Device, totals: IoTotals) -> Self {
+    pub(super) fn new(device: Device, totals: IoTotals, state_dir: PathBuf) -> Self {
         let disk = PacedDisk {
             device,
             totals,
+            state_dir,
             state: Mutex::default(),
             write_cache: Mutex::default(),
             writing: Mutex::default(),
@@ -117,6 +120,10 @@ impl Drop for Pacer {
 impl PacedDisk {
     fn orders(&self) -> Option<Arc<Orders>> {
         lock(&self.state).orders.clone()
+    }
+
+    pub(super) fn users(&self) -> Vec<Arc<LentTask>> {
+        self.orders().map(|orders| orders.users.clone()).unwrap_or_default()
     }
 
     fn pace(&self) {
@@ -192,7 +199,9 @@ impl PacedDisk {
             }
         }
         let consequence = "lent writes pile up in a disk's cache, which cannot be flushed";
-        let open = || self.gap.record(consequence, self.device.open_write_cache()).flatten();
+        let open = || {
+            self.gap.record(consequence, self.device.open_write_cache(&self.state_dir)).flatten()
+        };
         if let Some(disk) = lock(&self.write_cache).get_or_insert_with(open) {
             self.gap.record(consequence, disk.sync_data());
         }

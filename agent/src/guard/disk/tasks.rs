@@ -5,6 +5,7 @@ use crate::{
     cgroup::{Controller, Group, Tree},
     guard::{gap::Gap, lock},
     measure::probe::{AccountId, Device, DeviceIo, IoKind, IoProbe},
+    sys::parse::value_of,
 };
 use headroom_agent_core::guard::disk::{QUIET, Rate};
 use headroom_allocator_core::time::Time;
@@ -53,6 +54,10 @@ pub(super) struct DirtyState {
     /// When the last complete pass over its files began, since 1970.
     pub(super) written_back: Duration,
     pub(super) is_draining: bool,
+    /// [`LentTask::written_bytes`], when it was last read.
+    pub(super) written_bytes: u64,
+    /// It has far more than the bound. No freeze can stop the `fsync` that writes them.
+    pub(super) is_piled_up: bool,
 }
 
 /// Keeps a task frozen until it is dropped.
@@ -62,6 +67,13 @@ impl LentTask {
     pub(super) fn freeze(self: &Arc<Self>) -> Frozen {
         self.count_freezes(|count| Some(count + 1));
         Frozen(Arc::clone(self))
+    }
+
+    /// What its processes and their exited children have written or dirtied (proc_pid_io(5)).
+    pub(super) fn written_bytes(&self) -> u64 {
+        let of_process =
+            |pid| value_of(&std::fs::read(format!("/proc/{pid}/io")).ok()?, b"write_bytes:");
+        self.group.procs().unwrap_or_default().into_iter().filter_map(of_process).sum()
     }
 
     pub(super) fn is_guarded(&self) -> bool {

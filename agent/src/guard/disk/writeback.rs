@@ -13,6 +13,7 @@ use crate::{
     sys::{
         block::{Device, write_range},
         clock::now,
+        memory::node_dirty_bytes,
     },
 };
 use headroom_agent_core::guard::disk::{MAX_FREEZE, pace::PIECE_BYTES};
@@ -76,9 +77,10 @@ impl Pass {
         }
     }
 
-    pub(super) fn run(mut self) {
+    /// `bytes`: about so many are dirty.
+    pub(super) fn run(mut self, bytes: u64) {
         let began = since_1970().saturating_sub(FILE_CLOCK_LAG);
-        let is_complete = self.write_all().is_continue();
+        let is_complete = self.write_all(bytes).is_continue();
         let left_bytes = self.dirty_bytes();
         let mut dirty = lock(&self.task.dirty);
         let used: Vec<_> = self
@@ -99,16 +101,22 @@ impl Pass {
     }
 
     fn dirty_bytes(&self) -> u64 {
-        self.task.group.dirty_bytes().unwrap_or_default()
+        self.task
+            .group
+            .dirty_bytes()
+            .unwrap_or_default()
+            .min(node_dirty_bytes().unwrap_or(u64::MAX))
     }
 
     /// Tries the cheapest way first.
-    fn write_all(&mut self) -> ControlFlow<()> {
+    fn write_all(&mut self, bytes: u64) -> ControlFlow<()> {
         let group = self.task.group.clone();
-        for tail_bytes in [2 * self.dirty_bytes(), MAX_FILE_BYTES] {
+        // The task's own counter may be late.
+        let goal_of_node = node_dirty_bytes().map(|all| all.saturating_sub(bytes / 2));
+        for tail_bytes in [4 * bytes, MAX_FILE_BYTES] {
             self.file_systems.clear();
             open_files(&group, &mut |file, meta| self.write(file, meta, tail_bytes))?;
-            if self.dirty_bytes() < self.bound_bytes / 2 {
+            if self.dirty_bytes() < self.bound_bytes / 2 && node_dirty_bytes() <= goal_of_node {
                 return Continue(());
             }
         }

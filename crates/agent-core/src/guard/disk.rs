@@ -30,8 +30,9 @@ use std::{
 const MAX_LATENCIES: usize = 512;
 /// Lent work below this does not disturb a baseline, and is never blamed.
 pub const QUIET: Rate = Rate::both_ways(512.0 * 1024.0, 20.0);
-/// The kernel's throttle is this much above the limit, so that it holds nothing back that the agent has paced.
-pub const THROTTLE_FACTOR: f64 = 1.25;
+/// While the agent paces tasks, the kernel's throttle is this much above the limit. What it held back would come
+/// in one burst.
+pub const THROTTLE_FACTOR: f64 = 3.0;
 /// An owner is busy from this many waits in a second. Daemons that write a log now and then are not.
 const BUSY_WAITS_PER_S: f64 = 20.0;
 

@@ -73,21 +73,18 @@ const fn upper(factor: f64, allowed_share: f64) -> Rule {
     Rule { quantile: 0.9, factor, slack_ns: 100e3, allowed_share, bound_s: 0.1, min_bound: 8.0 }
 }
 
-const fn tail(factor: f64) -> Rule {
-    Rule {
-        quantile: 0.99,
-        factor,
-        slack_ns: 200e3,
-        allowed_share: 0.01,
-        bound_s: 0.03,
-        min_bound: 3.0,
-    }
+/// A lower limit makes the bursts of lent work rarer, but not shorter than its requests in flight. So a slack below
+/// the length of one burst leaves it next to nothing.
+const fn tail(factor: f64, slack_ns: f64) -> Rule {
+    Rule { quantile: 0.99, factor, slack_ns, allowed_share: 0.01, bound_s: 0.03, min_bound: 3.0 }
 }
 
 const fn budget(protection: Protection) -> [Rule; 3] {
     match protection {
-        Protection::Strict => [median(1.1), upper(1.2, 0.1), tail(1.3)],
-        Protection::Balanced | Protection::CpuOnly => [median(1.15), upper(1.3, 0.14), tail(1.75)],
+        Protection::Strict => [median(1.1), upper(1.2, 0.1), tail(1.3, 200e3)],
+        Protection::Balanced | Protection::CpuOnly => {
+            [median(1.25), upper(1.3, 0.2), tail(1.75, 1e6)]
+        }
     }
 }
 
@@ -320,7 +317,7 @@ mod tests {
         let (percentile, values) = latency.harm(Balanced).expect("a harm");
         assert_eq!(
             (percentile, values.map(|ms| (ms * 100.0).round())),
-            (99.0, [800.0, 100.0, 195.0])
+            (99.0, [800.0, 100.0, 275.0])
         );
     }
 }

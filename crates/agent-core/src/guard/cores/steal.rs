@@ -37,7 +37,7 @@ pub(super) struct Steal {
 
 impl Steal {
     pub(super) fn new(protection: Protection) -> Self {
-        let budget = if protection == Protection::Strict { 0.02 } else { 0.08 };
+        let budget = if protection == Protection::Strict { 0.02 } else { 0.05 };
         Self {
             budget,
             open: Ticks::default(),
