@@ -15,7 +15,7 @@ pub use limit::{FLOOR, Rate};
 
 use super::{
     HARM_SHOWN, Harm, Protection, Resource,
-    latency::{Bucket, Latency},
+    latency::{Bucket, LONG_STALL_S, Latency},
 };
 use claims::{Claims, SavedClaim};
 use headroom_allocator_core::time::Time;
@@ -202,7 +202,12 @@ impl DiskGuard {
         let seconds = now.since(self.last_window).as_secs_f64().max(1e-3);
         self.last_window = now;
         let used = window.lent.times(1.0 / seconds);
-        let is_quiet = used.share_of(QUIET) < 1.0;
+        let buckets = window.waits.iter().flat_map(|waits| &waits.buckets);
+        let longest_s = buckets.map(|bucket| bucket.high_ns).max().unwrap_or(0) as f64 / 1e9;
+        // A disk that stalls completes few requests, also of the lent work that stalls it.
+        let is_stalled_by_lent =
+            longest_s >= LONG_STALL_S && self.is_used_by_lent() && used.iops > 0.0;
+        let is_quiet = used.share_of(QUIET) < 1.0 && !is_stalled_by_lent;
         // A wait that ends in the first quiet window can have begun beside lent work.
         let is_alone = is_quiet && self.quiet_since.is_some();
         self.quiet_since = is_quiet.then(|| self.quiet_since.unwrap_or(now));
@@ -211,6 +216,11 @@ impl DiskGuard {
             self.last_sample = now;
         }
         self.limit.account(now, used, seconds);
+
+        // A stall that has switched the throttle off will not come again.
+        if longest_s >= LONG_STALL_S && now >= self.throttle_banned_until {
+            self.limit.note_stall(longest_s);
+        }
         self.adjust(now, seconds, &verdict, used);
         self.pause(now, &verdict, is_quiet);
         let busy = window.waits.iter().filter(|waits| waits.is_busy(seconds));

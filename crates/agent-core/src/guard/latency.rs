@@ -23,7 +23,7 @@ const STALE_WEIGHT: f64 = 0.25;
 /// this many more would have arrived while it was late, or if it is late by [`LONG_STALL_S`].
 const STALL_EVENTS: f64 = 2.0;
 /// A longer stall counts as several.
-const LONG_STALL_S: f64 = 0.1;
+pub(super) const LONG_STALL_S: f64 = 0.1;
 /// The rule for stalls trips at so many more than the owner has by itself.
 const STALL_BOUND: f64 = 3.0;
 /// The share of stalls that an owner may have by itself, although its baseline is too small to show one.
@@ -83,7 +83,7 @@ const fn budget(protection: Protection) -> [Rule; 3] {
     match protection {
         Protection::Strict => [median(1.1), upper(1.2, 0.1), tail(1.3, 200e3)],
         Protection::Balanced | Protection::CpuOnly => {
-            [median(1.25), upper(1.3, 0.2), tail(1.75, 1e6)]
+            [median(1.2), upper(1.3, 0.16), tail(1.75, 500e3)]
         }
     }
 }
@@ -317,7 +317,7 @@ mod tests {
         let (percentile, values) = latency.harm(Balanced).expect("a harm");
         assert_eq!(
             (percentile, values.map(|ms| (ms * 100.0).round())),
-            (99.0, [800.0, 100.0, 275.0])
+            (99.0, [800.0, 100.0, 225.0])
         );
     }
 }

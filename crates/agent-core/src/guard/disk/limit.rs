@@ -18,6 +18,8 @@ const CUT_FACTOR: f64 = 0.7;
 const CUT_INTERVAL: Duration = Duration::from_millis(700);
 /// After this time without harm, the limit is a precaution again.
 const CAUSE_TIMEOUT: Duration = Duration::from_secs(60);
+/// Long stalls may take this share of the owners' time.
+const STALL_SHARE: f64 = 0.01;
 /// Time constant of the measured use.
 const AVERAGE_S: f64 = 0.5;
 
@@ -90,16 +92,18 @@ pub(super) struct Limit {
     pub(super) cause: Option<Cause>,
     /// After a cut, the growth in a second rises by this much each second.
     acceleration: f64,
+    /// The time that must pass until the owners' long stalls are within their share.
+    stall_debt_s: f64,
 }
 
 impl Limit {
     pub(super) fn new(protection: Protection, rate: Rate) -> Self {
-        let acceleration = if protection == Protection::Strict { 0.02 } else { 0.08 };
+        let acceleration = if protection == Protection::Strict { 0.02 } else { 0.04 };
         let dimensions = std::array::from_fn(|at| {
             let floor = FLOOR.parts()[at];
             Dimension { limit: rate.parts()[at].max(floor), used: 0.0, floor, calm_s: f64::MAX }
         });
-        Self { dimensions, cause: None, acceleration }
+        Self { dimensions, cause: None, acceleration, stall_debt_s: 0.0 }
     }
 
     pub(super) fn rate(&self) -> Rate {
@@ -118,7 +122,15 @@ impl Limit {
         for (dimension, used) in self.dimensions.iter_mut().zip(used.parts()) {
             dimension.used += (used - dimension.used) * weight;
         }
+        self.stall_debt_s = (self.stall_debt_s - seconds).max(0.0);
         self.cause.take_if(|cause| now.since(cause.last_cut) >= CAUSE_TIMEOUT);
+    }
+
+    /// Some stalls come with an amount and not with a rate, as when a large file is deleted and its blocks are
+    /// discarded. Only a limit that stays low makes them rare.
+    pub(super) fn note_stall(&mut self, stall_s: f64) {
+        self.stall_debt_s =
+            (self.stall_debt_s + stall_s / STALL_SHARE).min(CAUSE_TIMEOUT.as_secs_f64());
     }
 
     /// Whether another cut would not slow lent tasks down.
@@ -146,6 +158,9 @@ impl Limit {
     /// is near.
     pub(super) fn raise(&mut self, seconds: f64) {
         for it in self.dimensions.iter_mut().filter(|it| it.share() >= BINDING_SHARE) {
+            if it.calm_s == 0.0 && self.stall_debt_s > 0.0 && self.cause.is_some() {
+                continue;
+            }
             it.calm_s += seconds;
             let growth = (self.acceleration * (1.0 + it.calm_s)).min(1.0);
             it.limit *= (1.0 + growth).powf(seconds.min(1.0));
@@ -156,5 +171,25 @@ impl Limit {
     pub(super) fn acquit(&mut self) {
         self.cause = None;
         self.dimensions.iter_mut().for_each(|it| it.calm_s = f64::MAX);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_limit_stays_low_for_a_hundred_times_the_stall_that_cut_it() {
+        let mut limit = Limit::new(Protection::Balanced, START);
+        limit.account(Time::ZERO, START, 1.0);
+        limit.note_stall(0.25);
+        limit.cut(Time::ZERO, "db");
+        let low = limit.rate();
+        let grows_at = (1..60).find(|second| {
+            limit.account(Time::from_millis(second * 1_000), low, 1.0);
+            limit.raise(1.0);
+            limit.rate() != low
+        });
+        assert_eq!(grows_at, Some(25));
     }
 }
