@@ -84,7 +84,7 @@ impl WriteAhead {
         thread.spawn(move || take_turns(&layout, &log, &calls)).map(|_| ahead)
     }
 
-    /// As [`super::save`] for each path and value, with one wait for the disk.
+    /// As [`crate::state::checkpoint::save`] for each path and value, with one wait for the disk.
     pub(crate) fn save_all<T: Serialize>(
         &self,
         documents: &[(PathBuf, T)],
