@@ -169,7 +169,7 @@ pub struct Config {
     /// The same for all lent tasks together. Default: half of what the kernel allows the node.
     pub lent_pids_limit: Option<u32>,
     /// Free disk space below which the largest lent tasks are preempted, in MiB; 0: none. Default: 5 % of a
-    /// file system, at most 5 GiB.
+    /// file system, at most 5 GiB; beside a kubelet, 5 % above its eviction threshold.
     pub lent_disk_floor_mib: Option<u64>,
     /// The most CPUs that all lent tasks together may use, such as `0.4` on a machine with CPU credits. Default: all.
     pub lent_max_cpus: Option<f64>,

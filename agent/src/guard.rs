@@ -30,7 +30,6 @@ use headroom_proto::v1 as wire;
 use network::NetworkGuard;
 use report::Counts;
 use state_file::{Learned, StateFile};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// The controllers of all resources. It runs on the meter's thread.
 pub struct Guard {
@@ -157,8 +156,4 @@ impl Guard {
         let others = self.cache.limit().into_iter().chain(self.cores.limit());
         self.disks.limits().cloned().chain(others).chain(network).collect()
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -18,15 +18,15 @@ const UNLIMITED: &str = "max";
 pub struct IoLimit {
     pub read_bytes_per_s: u64,
     pub write_bytes_per_s: u64,
-    /// For reads, and again for writes.
-    pub iops: u64,
+    pub read_iops: u64,
+    pub write_iops: u64,
 }
 
 impl IoLimit {
     /// In the kernel's order.
     #[must_use]
     pub const fn values(self) -> [u64; 4] {
-        [self.read_bytes_per_s, self.write_bytes_per_s, self.iops, self.iops]
+        [self.read_bytes_per_s, self.write_bytes_per_s, self.read_iops, self.write_iops]
     }
 }
 

@@ -18,11 +18,12 @@
 mod bus;
 mod limits;
 
+use crate::sys::mutex::lock;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -132,10 +133,6 @@ pub fn ping_systemd(timeout: Duration) -> Result<(), String> {
         Ok(result) => result.map_err(|error| error.to_string()),
         Err(_) => Err(format!("no answer on the system bus within {} s", timeout.as_secs())),
     }
-}
-
-fn lock(wanted: &Mutex<Wanted>) -> MutexGuard<'_, Wanted> {
-    wanted.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 struct Worker {

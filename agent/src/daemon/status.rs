@@ -1,17 +1,12 @@
 //! Lets every user of the node ask the running agent what it protects, without a credential of the cluster.
 
+use crate::sys::unix_socket::with_short_path;
 use headroom_proto::v1 as wire;
 use prost::Message as _;
 use std::{
-    fs::{self, File, Permissions},
+    fs::{self, Permissions},
     io::{self, Read as _},
-    os::{
-        fd::AsRawFd as _,
-        unix::{
-            fs::{OpenOptionsExt as _, PermissionsExt as _},
-            net::UnixStream,
-        },
-    },
+    os::unix::{fs::PermissionsExt as _, net::UnixStream},
     path::Path,
     time::Duration,
 };
@@ -22,23 +17,18 @@ use tokio::{
     time::{sleep, timeout},
 };
 
+const SOCKET: &str = "status.sock";
 const TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_ANSWER_BYTES: u64 = 1 << 20;
 /// Between two answers, so that no user can occupy the agent.
 const PAUSE: Duration = Duration::from_millis(10);
-
-/// The state directory's own path may be too long for a socket.
-fn with_socket<T>(state_dir: &Path, act: impl FnOnce(&str) -> io::Result<T>) -> io::Result<T> {
-    let dir = File::options().read(true).custom_flags(libc::O_PATH).open(state_dir)?;
-    act(&format!("/proc/self/fd/{}/status.sock", dir.as_raw_fd()))
-}
 
 /// Answers on the current runtime until the meter stops.
 pub(super) fn serve(
     state_dir: &Path,
     mut reports: watch::Receiver<Option<wire::Report>>,
 ) -> io::Result<()> {
-    let listener = with_socket(state_dir, |path| {
+    let listener = with_short_path(state_dir, SOCKET, |path| {
         let _ = fs::remove_file(path);
         let listener = UnixListener::bind(path)?;
         fs::set_permissions(path, Permissions::from_mode(0o666)).map(|()| listener)
@@ -77,7 +67,7 @@ fn summary(node: wire::NodeReport, sees_owners: bool) -> wire::NodeReport {
 /// There may be one, but it does not answer.
 pub fn ask(state_dir: &Path) -> io::Result<Option<wire::NodeReport>> {
     use io::ErrorKind::{ConnectionRefused, NotFound};
-    let agent = match with_socket(state_dir, |path| UnixStream::connect(path)) {
+    let agent = match with_short_path(state_dir, SOCKET, |path| UnixStream::connect(path)) {
         Err(error) if matches!(error.kind(), NotFound | ConnectionRefused) => return Ok(None),
         connected => connected?,
     };

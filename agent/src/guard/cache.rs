@@ -60,10 +60,11 @@ pub(crate) struct CacheGuard {
 impl CacheGuard {
     pub(super) fn new(parents: Vec<Slice>, protection: Protection, saved: SavedCache) -> Self {
         let open_gap = Gap::default();
-        let open = |parent: &Slice| {
-            open_gap.record("lent tasks can evict the owners' files", LentGroup::open(parent))
-        };
+        let mut outcome = Ok(());
+        let open =
+            |parent: &Slice| LentGroup::open(parent).map_err(|error| outcome = Err(error)).ok();
         let groups: Vec<_> = parents.iter().filter_map(open).collect();
+        open_gap.record("lent tasks can evict the owners' files", outcome);
         let page_bytes = memory::page_bytes();
         let zones = fs::read("/proc/zoneinfo").unwrap_or_default();
         let capacity = memory_info().filter(|_| !groups.is_empty()).map(|memory| Capacity {

@@ -14,7 +14,9 @@ pub(super) struct Ceilings {
 impl Ceilings {
     pub(super) fn new(config: &Config, parents: Vec<Slice>) -> Self {
         // An earlier agent may have had the setting. Without it, a kernel need not have quotas.
-        parents.iter().for_each(|parent| _ = parent.cap_cpus(config.lent_max_cpus));
+        if config.lent_max_cpus.is_none() {
+            parents.iter().for_each(|parent| _ = parent.cap_cpus(None));
+        }
         let ceilings = Self {
             parents,
             cpus: config.lent_max_cpus,

@@ -20,7 +20,7 @@ mod writeback;
 
 pub(super) use tasks::thaw_all;
 
-use super::{gap::Gap, lock};
+use super::gap::Gap;
 use crate::{
     cgroup::{Group, IoLimit, Slice},
     measure::probe::{AccountId, Device, IoProbe},
@@ -71,8 +71,9 @@ pub(super) struct DiskLimits {
     /// `None`: the guard is off.
     throttle: Option<Throttle>,
     throttle_gap: Gap,
-    /// What the throttle has. `None`: it must be set in any case.
+    /// What the throttle has. `None`: the limits of an earlier agent.
     applied: Option<Limits>,
+    has_new_task: bool,
     lifted_until: Time,
     lent_counters: LentCounters,
     owner_counters: OwnerCounters,
@@ -111,6 +112,7 @@ impl DiskLimits {
             state_dir,
             throttle_gap,
             applied: None,
+            has_new_task: false,
             lifted_until: Time::ZERO,
             lent_counters: LentCounters::default(),
             owner_counters: OwnerCounters::default(),
@@ -137,7 +139,7 @@ impl DiskLimits {
     ) {
         if self.throttle.is_some() {
             self.tasks.add(handle, group, account);
-            self.applied = None;
+            self.has_new_task = true;
             self.last_use = now;
             self.next_wake = Some(now);
         }
@@ -157,16 +159,17 @@ impl DiskLimits {
             (false, true) => LENDING_WINDOW,
             (false, false) => IDLE_WINDOW,
         };
-        let has_new_task = self.applied.is_none();
-        if (has_new_task && !is_limited) || now.since(self.last_window) >= window {
+        let is_urgent = self.applied.is_none() || (self.has_new_task && !is_limited);
+        if is_urgent || now.since(self.last_window) >= window {
             self.observe(now, probe);
         }
         let paced = self
             .disks
             .iter()
             .filter_map(|(device, disk)| Some((*device, disk.pacer.as_ref()?.disk())));
-        self.dirty_pages.watch(paced.collect(), self.tasks.all(), has_new_task);
+        self.dirty_pages.watch(paced.collect(), self.tasks.all(), self.has_new_task);
         self.set_throttle(now);
+        self.has_new_task = false;
         if self.limits().next().is_some()
             && (now.since(self.last_use) < USE_ALERT || now < self.lifted_until)
         {
@@ -206,7 +209,7 @@ impl DiskLimits {
             let is_paused = disk.decision.freeze;
             let users = self.tasks.users(now, *device, (!is_paused).then_some(limit));
             disk.users = users.len();
-            disk.can_pace = disk.users > 0 && !users.iter().any(|it| lock(&it.dirty).is_piled_up);
+            disk.can_pace = disk.users > 0 && users.iter().all(|task| task.can_be_paced());
             if disk.users > 0 || disk.guard.is_used_by_lent() {
                 self.last_use = now;
             }
@@ -230,15 +233,15 @@ impl DiskLimits {
             .iter()
             .filter(|(_, disk)| disk.decision.throttle && now >= self.lifted_until);
         let limits = throttled.filter_map(|(device, disk)| {
-            let is_paced =
-                disk.can_pace && !self.tasks.is_empty() && self.tasks.gap.get().is_none();
+            let is_paced = disk.can_pace && !self.tasks.is_empty();
             let factor = if is_paced { THROTTLE_FACTOR } else { 1.0 };
             // On v1 each task has a limit of its own.
             let parts = if self.is_v1 { disk.users.max(1) as f64 } else { 1.0 };
             Some((device.to_string(), io_limit(disk.decision.limit?.times(factor / parts))))
         });
         let limits: Limits = limits.collect();
-        if self.applied.as_ref().is_none_or(|applied| differ(&limits, applied)) {
+        if self.has_new_task || self.applied.as_ref().is_none_or(|applied| differ(&limits, applied))
+        {
             self.throttle.iter().for_each(|throttle| throttle.set(limits.clone()));
             self.applied = Some(limits);
         }
@@ -247,13 +250,17 @@ impl DiskLimits {
     /// Lets throttled I/O drain.
     pub(super) fn lift(&mut self, now: Time) {
         self.lifted_until = now + LIFT_TIME;
-        self.set_throttle(now);
+        if self.applied.is_some() {
+            self.set_throttle(now);
+        }
     }
 
     /// Thaws all tasks for good, and leaves the limits to the kernel's throttle.
     pub(super) fn stop(&mut self) {
         self.tasks = LentTasks::default();
-        self.set_throttle(self.lifted_until);
+        if self.applied.is_some() {
+            self.set_throttle(self.lifted_until);
+        }
         self.throttle.take().into_iter().for_each(Throttle::stop);
     }
 
@@ -280,8 +287,9 @@ impl DiskLimits {
 
     pub(super) fn gaps(&self) -> impl Iterator<Item = Option<String>> {
         let of_pacers = self.disks.values().filter_map(|disk| disk.pacer.as_ref()).map(Pacer::gap);
-        [&self.throttle_gap, &self.tasks.gap, &self.dirty_pages.gap]
+        [&self.throttle_gap, &self.dirty_pages.gap]
             .into_iter()
+            .chain(self.tasks.first_gap())
             .chain(of_pacers)
             .map(Gap::get)
     }
@@ -321,7 +329,8 @@ fn io_limit(rate: Rate) -> IoLimit {
         read_bytes_per_s: rate.read_bytes_per_s as u64,
         write_bytes_per_s: rate.write_bytes_per_s as u64,
         // The kernel refuses limits below 2.
-        iops: (rate.iops as u64).max(2),
+        read_iops: (rate.read_iops as u64).max(2),
+        write_iops: (rate.write_iops as u64).max(2),
     }
 }
 

@@ -1,36 +1,60 @@
-//! The last error of a mechanism, for `headroom doctor` and `headroom why`.
+//! The errors of a mechanism that still hold, for `headroom doctor` and `headroom why`.
 
-use super::lock;
+use crate::sys::mutex::lock;
 use std::{
+    collections::BTreeMap,
     fmt::Display,
+    panic::Location,
     sync::{Arc, Mutex},
 };
 use tracing::warn;
 
-/// Clones share the error, so the thread that applies a limit can record it.
+/// Clones share the errors, so the thread that applies a limit can record them.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Gap(Arc<Mutex<Option<String>>>);
+pub(super) struct Gap(Arc<Mutex<BTreeMap<&'static Location<'static>, String>>>);
 
 impl Gap {
-    /// `consequence`: what an error means for operators. Only the first error in a row is logged.
+    /// `consequence`: what an error means for operators. It holds until the same call site records a success, and
+    /// is logged once.
+    #[track_caller]
     pub(super) fn record<T>(
         &self,
         consequence: &str,
         result: Result<T, impl Display>,
     ) -> Option<T> {
-        let text = result.as_ref().err().map(|error| format!("{consequence}: {error}"));
-        let before = std::mem::replace(&mut *lock(&self.0), text.clone());
-        if let Some(text) = text.filter(|_| before.is_none()) {
-            warn!("{text}");
+        let site = Location::caller();
+        if let Err(error) = &result {
+            let text = format!("{consequence}: {error}");
+            if lock(&self.0).insert(site, text.clone()).is_none() {
+                warn!("{text}");
+            }
+        } else {
+            lock(&self.0).remove(site);
         }
         result.ok()
     }
 
     pub(super) fn clear(&self) {
-        lock(&self.0).take();
+        lock(&self.0).clear();
     }
 
     pub(super) fn get(&self) -> Option<String> {
-        lock(&self.0).clone()
+        lock(&self.0).values().next().cloned()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_step_that_failed_clears_its_error() {
+        let gap = Gap::default();
+        let write = |result| gap.record("no limit", result);
+        write(Err("refused"));
+        gap.record("no limit", Ok::<_, &str>("a thread has started"));
+        assert_eq!(gap.get().as_deref(), Some("no limit: refused"));
+        write(Ok(()));
+        assert_eq!(gap.get(), None);
     }
 }

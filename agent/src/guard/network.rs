@@ -80,7 +80,7 @@ impl NetworkGuard {
         let thread = thread::Builder::new().name("headroom-network".to_owned());
         let gap = self.gap.clone();
         let started = thread.spawn(move || _ = gap.record(UNPACED, Session::run(&shared)));
-        self.thread = started.map_err(|error| self.gap.record(UNPACED, Err::<(), _>(error))).ok();
+        self.thread = self.gap.record(UNPACED, started);
     }
 
     pub(super) fn limits(&self) -> Vec<ActiveLimit> {

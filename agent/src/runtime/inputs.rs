@@ -3,12 +3,14 @@
 //! A supervisor asks the agent for a missing file, because the allocator does not trust it more than its task. If
 //! the agent exits meanwhile, the supervisor asks the next one.
 
-use crate::{runtime::containers::Layout, sandbox::fetcher::Uri};
+use crate::{
+    runtime::containers::Layout, sandbox::fetcher::Uri, sys::unix_socket::with_short_path,
+};
 use headroom_server::inputs::{self as files, InputId, StoredInput};
 use std::{
     fs::{self, File},
     io::{self, Read as _, Write as _},
-    os::{fd::AsRawFd as _, unix::net::UnixStream},
+    os::unix::net::UnixStream,
     path::PathBuf,
     thread::sleep,
     time::{Duration, Instant, SystemTime},
@@ -35,13 +37,12 @@ pub(crate) fn open(layout: &Layout, uri: &Uri) -> Option<File> {
     files::touch(&layout.inputs(), &InputId::of_uri(&uri.value)?.ok()?).ok()
 }
 
-/// Binds or connects the agent's socket. The state directory's own path may be too long for that.
+/// Binds or connects the agent's socket.
 pub(crate) fn with_socket<T>(
     layout: &Layout,
     act: impl FnOnce(&str) -> io::Result<T>,
 ) -> io::Result<T> {
-    let meta = File::open(layout.meta())?;
-    act(&format!("/proc/self/fd/{}/inputs.sock", meta.as_raw_fd()))
+    with_short_path(&layout.meta(), "inputs.sock", act)
 }
 
 /// Has the agent download the file of an `input:` URI. The error is a sentence for the task's owner.

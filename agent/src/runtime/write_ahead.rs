@@ -20,6 +20,7 @@ use crate::runtime::{
     supervisor::{SPEC_FILE, boot_id},
 };
 use crate::state::checkpoint::{CheckpointError, state_file};
+use crate::sys::mutex::lock;
 use redo::{Entry, Method, settle};
 use serde::Serialize;
 use std::{
@@ -28,7 +29,7 @@ use std::{
     os::unix::fs::OpenOptionsExt as _,
     path::{Path, PathBuf},
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc, Mutex,
         mpsc::{Receiver, SyncSender, sync_channel},
     },
     thread,
@@ -143,10 +144,6 @@ impl WriteAhead {
             File::options().append(true).open(self.layout.meta().join(LOGS[log.turn]))?;
         file.write_all(&lines).map(|()| file)
     }
-}
-
-fn lock(log: &Mutex<Log>) -> MutexGuard<'_, Log> {
-    log.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn take_turns(layout: &Layout, log: &Mutex<Log>, calls: &Receiver<()>) {

@@ -24,7 +24,8 @@ pub struct Device {
 }
 
 impl Device {
-    pub(crate) const fn of_number(number: u64) -> Self {
+    #[must_use]
+    pub const fn of_number(number: u64) -> Self {
         Self { major: major(number) as u32, minor: minor(number) as u32 }
     }
 
@@ -38,7 +39,9 @@ impl Device {
         Some(Self { major: major.parse().ok()?, minor: minor.parse().ok()? })
     }
 
-    fn dir(self) -> PathBuf {
+    /// Its directory in sysfs.
+    #[must_use]
+    pub fn dir(self) -> PathBuf {
         format!("/sys/dev/block/{self}").into()
     }
 
@@ -56,7 +59,7 @@ impl Device {
 
     /// Its whole disk and those below that. Empty if it is no block device, as with btrfs and overlays.
     pub(crate) fn disks(self) -> BTreeSet<Self> {
-        disks_at(&self.dir(), MAX_DEPTH)
+        layers(&self.dir()).iter().filter_map(|dir| Self::at(dir)).collect()
     }
 
     /// Opens a file whose `sync_data` flushes the disk's write cache. `None`: it has no volatile one.
@@ -88,11 +91,17 @@ impl fmt::Display for Device {
     }
 }
 
-fn disks_at(dir: &Path, depth: usize) -> BTreeSet<Device> {
+/// The sysfs directories of a device's whole disk, and of those below that.
+#[must_use]
+pub fn layers(dir: &Path) -> Vec<PathBuf> {
+    layers_within(dir, MAX_DEPTH)
+}
+
+fn layers_within(dir: &Path, depth: usize) -> Vec<PathBuf> {
     let disk = if dir.join("partition").exists() { dir.join("..") } else { dir.to_owned() };
     let below = fs::read_dir(disk.join("slaves")).into_iter().flatten().flatten();
-    let below = below.filter(|_| depth > 0).flat_map(|it| disks_at(&it.path(), depth - 1));
-    below.chain(Device::at(&disk)).collect()
+    let below = below.filter(|_| depth > 0).flat_map(|it| layers_within(&it.path(), depth - 1));
+    below.chain([disk]).collect()
 }
 
 /// The namespaces of multipath NVMe, by the `diskseq` of each of their paths. A path has no number in sysfs.

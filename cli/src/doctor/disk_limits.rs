@@ -5,7 +5,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use headroom_agent::cgroup::{Controller, Hierarchy};
-use nix::sys::stat::{major, minor};
+use headroom_agent::sys::block::{Device, layers};
 use nix::sys::statfs::{FUSE_SUPER_MAGIC, FsType, NFS_SUPER_MAGIC, statfs};
 
 use super::Finding;
@@ -13,8 +13,6 @@ use super::Finding;
 const WHAT: &str = "disk limits";
 /// From OpenZFS' `include/sys/fs/zfs.h`.
 const ZFS_SUPER_MAGIC: FsType = FsType(0x2fc1_2fc1);
-/// Maximum number of stacked block devices that are examined.
-const MAX_DEPTH: usize = 8;
 
 pub(super) fn check(state_dir: &Path) -> Finding {
     let hierarchy = Hierarchy::detect();
@@ -44,24 +42,18 @@ fn anonymous_file_system(dir: &Path) -> Option<&'static str> {
 }
 
 fn anonymous_device(dir: &Path) -> Option<&'static str> {
-    let number = fs::metadata(dir).ok()?.dev();
-    let device = format!("/sys/dev/block/{}:{}", major(number), minor(number));
-    anonymous_layer(Path::new(&device), MAX_DEPTH)
+    anonymous_layer(&Device::of_number(fs::metadata(dir).ok()?.dev()).dir())
 }
 
 /// A layer at or below a device in sysfs that submits requests of its own.
-fn anonymous_layer(device: &Path, depth: usize) -> Option<&'static str> {
-    let disk = if device.join("partition").exists() { device.join("..") } else { device.into() };
-    let read = |file| fs::read_to_string(disk.join(file)).unwrap_or_default();
-    if ["raid4", "raid5", "raid6"].contains(&read("md/level").trim()) {
-        return Some("RAID with parity");
-    }
-    if read("dm/uuid").trim().ends_with("-tpool") {
-        return Some("a thin pool");
-    }
-    let depth = depth.checked_sub(1)?;
-    let mut below = fs::read_dir(disk.join("slaves")).ok()?.flatten();
-    below.find_map(|slave| anonymous_layer(&slave.path(), depth))
+fn anonymous_layer(device: &Path) -> Option<&'static str> {
+    layers(device).iter().find_map(|disk| {
+        let read = |file| fs::read_to_string(disk.join(file)).unwrap_or_default();
+        if ["raid4", "raid5", "raid6"].contains(&read("md/level").trim()) {
+            return Some("RAID with parity");
+        }
+        read("dm/uuid").trim().ends_with("-tpool").then_some("a thin pool")
+    })
 }
 
 #[cfg(test)]
@@ -75,7 +67,7 @@ mod tests {
         fs::create_dir_all(&array).expect("directories");
         for (level, found) in [("raid1\n", None), ("raid6\n", Some("RAID with parity"))] {
             fs::write(array.join("level"), level).expect("a level");
-            assert_eq!(anonymous_layer(volume.path(), MAX_DEPTH), found);
+            assert_eq!(anonymous_layer(volume.path()), found);
         }
     }
 }

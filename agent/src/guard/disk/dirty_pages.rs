@@ -10,11 +10,12 @@ use super::{
 };
 use crate::{
     cgroup::Slice,
-    guard::{gap::Gap, lock},
+    guard::gap::Gap,
     sys::{
         clock::now,
         cpu_list,
         memory::{node_dirty_bytes, page_bytes},
+        mutex::lock,
     },
 };
 use headroom_agent_core::guard::disk::pace::dirty_bound_bytes;
@@ -120,11 +121,14 @@ impl Watcher {
             dirty.changed = Some(now());
         }
         dirty.is_piled_up = bytes > 4 * self.bound_bytes;
-        dirty.unreachable_bytes = dirty.unreachable_bytes.min(2 * bytes);
-        if bytes > dirty.unreachable_bytes + self.bound_bytes {
+        dirty.unreachable_bytes = dirty.unreachable_bytes.min(bytes);
+        let threshold_bytes = dirty.threshold_bytes(self.bound_bytes);
+        if bytes > threshold_bytes {
             self.drain(task, disks, &mut dirty, bytes);
         }
-        has_grown && !dirty.is_draining && dirty.unreachable_bytes <= self.bound_bytes
+        has_grown
+            && !dirty.is_draining
+            && (!dirty.was_in_vain || threshold_bytes <= 2 * self.bound_bytes)
     }
 
     fn check_processes(&self, task: &Arc<LentTask>, disks: &Disks, leap_bytes: u64) {
@@ -132,7 +136,7 @@ impl Watcher {
         let mut dirty = lock(&task.dirty);
         let bytes =
             total.abs_diff(std::mem::replace(&mut dirty.written_bytes, total)).min(leap_bytes);
-        if bytes > self.bound_bytes / 2 && dirty.unreachable_bytes <= 4 * self.bound_bytes {
+        if bytes > self.bound_bytes / 2 && dirty.unreachable_bytes <= 2 * self.bound_bytes {
             dirty.changed = Some(now());
             self.drain(task, disks, &mut dirty, bytes);
         }

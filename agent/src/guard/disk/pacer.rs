@@ -1,12 +1,15 @@
 //! Carries out [`headroom_agent_core::guard::disk::pace`] for one disk. It has a thread while lent tasks use it.
 
-use super::{tasks::LentTask, windows::LentCounters};
-use crate::{
-    guard::{gap::Gap, lock},
-    measure::probe::{Device, IoTotals},
-    sys::clock::now,
+use super::{
+    tasks::{Frozen, LentTask},
+    windows::LentCounters,
 };
-use headroom_agent_core::guard::disk::{MAX_FREEZE, Rate, pace::Pace};
+use crate::{
+    guard::gap::Gap,
+    measure::probe::{Device, IoTotals},
+    sys::{clock::now, mutex::lock},
+};
+use headroom_agent_core::guard::disk::{Rate, pace::Pace};
 use headroom_allocator_core::time::Time;
 use std::{
     fs::File,
@@ -47,6 +50,16 @@ struct State {
     next_flush: Time,
     /// Since the last window.
     frozen: Duration,
+    frozen_until: Time,
+}
+
+impl State {
+    /// Counts the time since `began`, unless another thread has.
+    fn count_freeze(&mut self, began: Time) {
+        let now = now();
+        self.frozen += now.since(began.max(self.frozen_until));
+        self.frozen_until = now;
+    }
 }
 
 /// What the threads that cause I/O on the disk share.
@@ -133,9 +146,9 @@ impl PacedDisk {
             let is_needed = orders.users.iter().any(|task| !lock(&task.dirty).is_draining);
             if is_needed && let Some(until) = self.charge(&orders) {
                 let began = now();
-                let _frozen: Vec<_> = orders.users.iter().map(LentTask::freeze).collect();
-                self.wait(until);
-                lock(&self.state).frozen += now().since(began);
+                let frozen: Vec<_> = orders.users.iter().map(LentTask::freeze).collect();
+                self.wait(until, frozen.iter().map(Frozen::deadline).min().unwrap_or(until));
+                lock(&self.state).count_freeze(began);
                 poll = MIN_POLL.max(now().since(began) / THAW_SHARE);
             } else {
                 poll = MAX_POLL.min(poll + poll / 4);
@@ -148,18 +161,23 @@ impl PacedDisk {
         lock(&self.write_cache).take();
     }
 
-    /// Runs `write` when the limit allows it. `None`: the limit is gone.
-    pub(super) fn write_back<T>(&self, write: impl FnOnce() -> T) -> Option<T> {
-        let _writing = lock(&self.writing);
+    /// Runs `write` when the limit allows it. `None`: the limit is gone, or the deadline has passed.
+    pub(super) fn write_back<T>(&self, deadline: Time, write: impl FnOnce() -> T) -> Option<T> {
         let began = now();
-        lock(&self.state).written_back = began;
-        match self.charge(&*self.orders()?) {
-            Some(until) => self.wait(until),
-            None => self.flush_if_due(),
+        while now() < deadline {
+            let writing = lock(&self.writing);
+            lock(&self.state).written_back = now();
+            let Some(until) = self.charge(&*self.orders()?) else {
+                self.flush_if_due();
+                let written = write();
+                lock(&self.state).count_freeze(began);
+                return Some(written);
+            };
+            // Other tasks have other deadlines.
+            drop(writing);
+            self.wait(until, deadline);
         }
-        let written = write();
-        lock(&self.state).frozen += now().since(began);
-        Some(written)
+        None
     }
 
     /// Adds the I/O since the last call. Returns until when lent tasks must wait.
@@ -177,10 +195,9 @@ impl PacedDisk {
     }
 
     /// Also waits for the end of a pause.
-    fn wait(&self, until: Time) {
-        let deadline = now() + MAX_FREEZE;
+    fn wait(&self, until: Time, deadline: Time) {
         self.flush_if_due();
-        sleep(until.since(now()));
+        sleep(until.min(deadline).since(now()));
         // The requests that were in flight have completed meanwhile.
         if let Some(until) = self.orders().and_then(|orders| self.charge(&orders)) {
             sleep(until.min(deadline).since(now()));

@@ -3,11 +3,11 @@
 use super::windows::amounts;
 use crate::{
     cgroup::{Controller, Group, Tree},
-    guard::{gap::Gap, lock},
+    guard::gap::Gap,
     measure::probe::{AccountId, Device, DeviceIo, IoKind, IoProbe},
-    sys::parse::value_of,
+    sys::{clock::now, mutex::lock, parse::value_of},
 };
-use headroom_agent_core::guard::disk::{QUIET, Rate};
+use headroom_agent_core::guard::disk::{MAX_FREEZE, QUIET, Rate};
 use headroom_allocator_core::time::Time;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -35,10 +35,16 @@ pub(in crate::guard) fn thaw_all(tree: &Tree) {
 /// What the threads of the disk guard share about a task.
 pub(super) struct LentTask {
     pub(super) group: Group,
-    /// How many [`Frozen`] exist. `None`: the guard has let the task go.
-    freezes: Mutex<Option<u32>>,
+    freezes: Mutex<Freezes>,
     pub(super) dirty: Mutex<DirtyState>,
     gap: Gap,
+}
+
+struct Freezes {
+    /// How many [`Frozen`] exist. `None`: the guard has let the task go.
+    count: Option<u32>,
+    /// When the task was last running.
+    since: Time,
 }
 
 /// What is known about a task's dirty pages.
@@ -51,6 +57,8 @@ pub(super) struct DirtyState {
     pub(super) disks: Option<BTreeSet<Device>>,
     /// Writing files back does not help against this many bytes.
     pub(super) unreachable_bytes: u64,
+    /// Whether the last pass found next to nothing on a limited disk.
+    pub(super) was_in_vain: bool,
     /// When the last complete pass over its files began, since 1970.
     pub(super) written_back: Duration,
     pub(super) is_draining: bool,
@@ -58,6 +66,13 @@ pub(super) struct DirtyState {
     pub(super) written_bytes: u64,
     /// It has far more than the bound. No freeze can stop the `fsync` that writes them.
     pub(super) is_piled_up: bool,
+}
+
+impl DirtyState {
+    /// The dirty bytes from which the next pass is due. Passes that find nothing become ever rarer.
+    pub(super) const fn threshold_bytes(&self, bound_bytes: u64) -> u64 {
+        self.unreachable_bytes * if self.was_in_vain { 2 } else { 1 } + bound_bytes
+    }
 }
 
 /// Keeps a task frozen until it is dropped.
@@ -77,18 +92,25 @@ impl LentTask {
     }
 
     pub(super) fn is_guarded(&self) -> bool {
-        lock(&self.freezes).is_some()
+        lock(&self.freezes).count.is_some()
+    }
+
+    pub(super) fn can_be_paced(&self) -> bool {
+        !lock(&self.dirty).is_piled_up && self.gap.get().is_none()
     }
 
     fn count_freezes(&self, change: impl FnOnce(u32) -> Option<u32>) {
         let mut freezes = lock(&self.freezes);
-        let was_frozen = *freezes > Some(0);
-        *freezes = freezes.and_then(change);
-        if (*freezes > Some(0)) != was_frozen {
+        let was_frozen = freezes.count > Some(0);
+        freezes.count = freezes.count.and_then(change);
+        if !was_frozen {
+            freezes.since = now();
+        }
+        if (freezes.count > Some(0)) != was_frozen {
             let written = if was_frozen { self.group.thaw() } else { self.group.freeze() };
             if written.is_ok() || self.group.exists() {
                 self.gap
-                    .record("lent tasks cannot be frozen, so their I/O comes in bursts", written);
+                    .record("a lent task cannot be frozen, so its I/O comes in bursts", written);
             }
         }
     }
@@ -97,6 +119,13 @@ impl LentTask {
         let dirty = lock(&self.dirty);
         dirty.changed.is_some_and(is_recent)
             && dirty.disks.as_ref().is_none_or(|disks| disks.contains(&disk))
+    }
+}
+
+impl Frozen {
+    /// When it must be dropped. Freezes that overlap share their deadline.
+    pub(super) fn deadline(&self) -> Time {
+        lock(&self.0.freezes).since + MAX_FREEZE
     }
 }
 
@@ -123,16 +152,15 @@ impl Drop for Measured {
 #[derive(Default)]
 pub(super) struct LentTasks {
     tasks: BTreeMap<u64, Measured>,
-    pub(super) gap: Gap,
 }
 
 impl LentTasks {
     pub(super) fn add(&mut self, handle: u64, group: &Group, account: Option<AccountId>) {
         let task = LentTask {
             group: group.clone(),
-            freezes: Mutex::new(Some(0)),
+            freezes: Mutex::new(Freezes { count: Some(0), since: Time::ZERO }),
             dirty: Mutex::default(),
-            gap: self.gap.clone(),
+            gap: Gap::default(),
         };
         self.tasks
             .insert(handle, Measured { task: Arc::new(task), account, disks: BTreeMap::new() });
@@ -144,6 +172,10 @@ impl LentTasks {
 
     pub(super) fn is_empty(&self) -> bool {
         self.tasks.is_empty()
+    }
+
+    pub(super) fn first_gap(&self) -> Option<&Gap> {
+        self.tasks.values().map(|it| &it.task.gap).find(|gap| gap.get().is_some())
     }
 
     pub(super) fn all(&self) -> Vec<Arc<LentTask>> {
@@ -179,5 +211,53 @@ impl LentTasks {
                 || it.task.has_dirtied(disk, |at| now.since(at) < DIRTY_TIMEOUT)
         });
         users.map(|it| Arc::clone(&it.task)).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cgroup::Hierarchy;
+    use std::{fs, path::Path};
+
+    /// Only the first of the two has a freezer.
+    fn two_tasks(root: &Path) -> LentTasks {
+        fs::write(root.join("cgroup.controllers"), "").unwrap();
+        let mount = format!("30 25 0:26 / {} rw - cgroup2 cgroup2 rw", root.display());
+        let hierarchy = Hierarchy::from_mountinfo(&mount).unwrap();
+        let mut tasks = LentTasks::default();
+        for (handle, name) in [(1, "good"), (2, "broken")] {
+            fs::create_dir(root.join(name)).unwrap();
+            tasks.add(handle, &Group::of_others(&hierarchy, name), None);
+        }
+        fs::write(root.join("good/cgroup.freeze"), "0").unwrap();
+        tasks
+    }
+
+    #[test]
+    fn a_task_that_freezes_does_not_hide_one_that_cannot() {
+        let root = tempfile::tempdir().unwrap();
+        let mut tasks = two_tasks(root.path());
+        let all = tasks.all();
+        all.iter().rev().for_each(|task| drop(task.freeze()));
+        assert!(all[0].can_be_paced() && !all[1].can_be_paced());
+        assert!(tasks.first_gap().and_then(Gap::get).unwrap().contains("broken"));
+        tasks.remove(2);
+        assert!(tasks.first_gap().is_none());
+    }
+
+    #[test]
+    fn a_second_freeze_does_not_prolong_the_first() {
+        let root = tempfile::tempdir().unwrap();
+        let tasks = two_tasks(root.path());
+        let task = &tasks.all()[0];
+        let first = task.freeze();
+        let deadline = first.deadline();
+        std::thread::sleep(Duration::from_millis(2));
+        let second = task.freeze();
+        drop(first);
+        assert_eq!(second.deadline(), deadline);
+        drop(second);
+        assert!(task.freeze().deadline() > deadline);
     }
 }

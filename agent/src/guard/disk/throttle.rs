@@ -3,7 +3,8 @@
 
 use crate::{
     cgroup::{IoLimit, Slice},
-    guard::{gap::Gap, lock},
+    guard::gap::Gap,
+    sys::mutex::lock,
 };
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -12,7 +12,8 @@ pub(super) fn amounts(io: &DeviceIo) -> Rate {
     Rate {
         read_bytes_per_s: io.read_bytes as f64,
         write_bytes_per_s: io.write_bytes as f64,
-        iops: (io.reads + io.writes) as f64,
+        read_iops: io.reads as f64,
+        write_iops: io.writes as f64,
     }
 }
 
@@ -86,7 +87,8 @@ impl OwnerCounters {
         let used = self.0.range(first(IoKind::Disk)..first(IoKind::Fsync));
         let mut used: Vec<_> = used.map(|((.., disk), _)| *disk).collect();
         let below = device.disks();
-        used.retain(|disk| below.is_empty() || below.contains(disk));
+        // Before Linux 5.15, nothing ties a hidden path of multipath NVMe to its disk.
+        used.retain(|disk| below.is_empty() || below.contains(disk) || !disk.exists());
         used
     }
 }

@@ -8,13 +8,11 @@ use super::{
     pacer::PacedDisk,
     tasks::{DirtyState, Frozen, LentTask},
 };
-use crate::{
-    guard::lock,
-    sys::{
-        block::{Device, write_range},
-        clock::now,
-        memory::node_dirty_bytes,
-    },
+use crate::sys::{
+    block::{Device, write_range},
+    clock::now,
+    memory::node_dirty_bytes,
+    mutex::lock,
 };
 use headroom_agent_core::guard::disk::{MAX_FREEZE, pace::PIECE_BYTES};
 use headroom_allocator_core::time::Time;
@@ -73,6 +71,7 @@ impl Pass {
             since: dirty.written_back.max(since_1970().saturating_sub(MAX_DIRTY_AGE)),
             deadline: now() + MAX_FREEZE,
             frozen: is_known_writer.then(|| task.freeze()),
+
             file_systems: BTreeMap::new(),
         }
     }
@@ -95,9 +94,14 @@ impl Pass {
         }
         if is_complete {
             dirty.written_back = began;
-            dirty.unreachable_bytes = 2 * left_bytes;
+            dirty.unreachable_bytes = left_bytes;
+            dirty.was_in_vain = self.frozen.is_none() || bytes < left_bytes + self.bound_bytes / 4;
         }
         dirty.is_draining = false;
+    }
+
+    fn deadline(&self) -> Time {
+        self.frozen.iter().map(Frozen::deadline).fold(self.deadline, Time::min)
     }
 
     fn dirty_bytes(&self) -> u64 {
@@ -127,7 +131,7 @@ impl Pass {
     }
 
     fn write(&mut self, file: &File, meta: &Metadata, tail_bytes: u64) -> ControlFlow<()> {
-        if now() >= self.deadline {
+        if now() >= self.deadline() {
             return Break(());
         }
         if super::dirty_files::changed_at(meta) < self.since {
@@ -148,8 +152,8 @@ impl Pass {
         }
         let first = meta.len().saturating_sub(tail_bytes) / PIECE_BYTES * PIECE_BYTES;
         for offset in (first..meta.len()).step_by(PIECE_BYTES as usize) {
-            match disk.write_back(|| write_range(file, offset, PIECE_BYTES)) {
-                Some(Ok(())) if now() < self.deadline && self.task.is_guarded() => {}
+            match disk.write_back(self.deadline(), || write_range(file, offset, PIECE_BYTES)) {
+                Some(Ok(())) if self.task.is_guarded() => {}
                 Some(Err(_)) => break,
                 _ => return Break(()),
             }

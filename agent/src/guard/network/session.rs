@@ -3,9 +3,8 @@
 use super::{interfaces::Interfaces, owner_name::owner_name};
 use crate::{
     cgroup::{Class, Controller, Tree},
-    guard::lock,
     measure::probe::Pacing,
-    sys::clock::now,
+    sys::{clock::now, mutex::lock},
 };
 use headroom_agent_core::guard::{
     ActiveLimit, Protection, Resource,

@@ -39,13 +39,6 @@ impl WaitHistogram {
         later
     }
 
-    /// Adds the events of another histogram.
-    pub fn merge(&mut self, other: &Self) {
-        for (count, more) in self.counts.iter_mut().zip(&other.counts) {
-            *count = count.wrapping_add(*more);
-        }
-    }
-
     /// The duration that a share `p` (0 to 1) of all events does not exceed. Assumes that events
     /// are evenly distributed within a bucket. `None` if there are no events.
     pub fn quantile_ns(&self, p: f64) -> Option<u64> {
@@ -112,12 +105,5 @@ mod tests {
         let mut later = earlier.clone();
         later.counts[3] = later.counts[3].wrapping_add(5);
         assert_eq!(later.since(&earlier).count(), 5);
-    }
-
-    #[test]
-    fn merge_adds_the_counts() {
-        let mut one = of(&[1_000_000, 2_000_000]);
-        one.merge(&of(&[1_000_000]));
-        assert_eq!(one.count(), 3);
     }
 }

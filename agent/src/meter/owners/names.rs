@@ -1,6 +1,7 @@
 //! The names by which operators know containers, pods and users. Cgroups have only their numbers.
 
 use crate::runtime::containers::docker::Daemon;
+use crate::sys::mutex::lock;
 use headroom_agent_core::owners::{Owner, OwnerKind, is_container_id, printable};
 use nix::unistd::{Uid, User};
 use serde::Deserialize;
@@ -8,7 +9,7 @@ use std::{
     collections::BTreeMap,
     fs,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
     time::{Duration, Instant},
 };
 use tokio::task::spawn_blocking;
@@ -100,10 +101,6 @@ fn has_number(owner: &Owner) -> bool {
         OwnerKind::Container => is_container_id(&owner.name),
         OwnerKind::Service | OwnerKind::Machine | OwnerKind::Other => false,
     }
-}
-
-fn lock(known: &Known) -> MutexGuard<'_, BTreeMap<Owner, Name>> {
-    known.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn short(owner: &Owner) -> String {

@@ -173,8 +173,13 @@ impl DiskGuard {
     /// Goes on where an earlier agent stopped. Baselines are measured again.
     #[must_use]
     pub fn restore(protection: Protection, now: Time, saved: &SavedDisk) -> Self {
+        let mut rate = saved.limit;
+        // Earlier agents saved one limit for the requests of both directions.
+        if rate.read_iops == 0.0 {
+            rate.read_iops = rate.write_iops;
+        }
         Self {
-            limit: Limit::new(protection, saved.limit),
+            limit: Limit::new(protection, rate),
             claims: Claims::restore(now, &saved.claims),
             ..Self::new(protection, now)
         }
@@ -206,7 +211,7 @@ impl DiskGuard {
         let longest_s = buckets.map(|bucket| bucket.high_ns).max().unwrap_or(0) as f64 / 1e9;
         // A disk that stalls completes few requests, also of the lent work that stalls it.
         let is_stalled_by_lent =
-            longest_s >= LONG_STALL_S && self.is_used_by_lent() && used.iops > 0.0;
+            longest_s >= LONG_STALL_S && self.is_used_by_lent() && used != Rate::default();
         let is_quiet = used.share_of(QUIET) < 1.0 && !is_stalled_by_lent;
         // A wait that ends in the first quiet window can have begun beside lent work.
         let is_alone = is_quiet && self.quiet_since.is_some();
@@ -218,7 +223,7 @@ impl DiskGuard {
         self.limit.account(now, used, seconds);
 
         // A stall that has switched the throttle off will not come again.
-        if longest_s >= LONG_STALL_S && now >= self.throttle_banned_until {
+        if is_stalled_by_lent && now >= self.throttle_banned_until {
             self.limit.note_stall(longest_s);
         }
         self.adjust(now, seconds, &verdict, used);
@@ -248,9 +253,10 @@ impl DiskGuard {
     pub fn status(&self) -> Option<Status<'_>> {
         let began = self.limited_since?;
         let cause = self.limit.cause.as_ref();
+        let [bytes_per_s, iops] = self.limit.binding_direction();
         Some(Status {
-            bytes_per_s: self.limit.bytes_per_s(),
-            iops: self.limit.rate().iops,
+            bytes_per_s,
+            iops,
             owner: cause.map(|cause| &*cause.owner),
             since: cause.map_or(began, |cause| cause.since.max(began)),
         })

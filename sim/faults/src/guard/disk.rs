@@ -134,7 +134,7 @@ impl Disk {
     pub(super) fn tick(&mut self, phase: &Phase, kill_agent: bool, random: &mut Seed) -> Sample {
         self.tick += 1;
         let (used, lent_share) = self.lent_use(phase);
-        let is_held_back = self.is_throttled() && used.iops > 0.0 && lent_share < 1.0;
+        let is_held_back = self.is_throttled() && used.write_iops > 0.0 && lent_share < 1.0;
         let is_owner_blocked =
             phase.is_busy() && phase.shares_journal && is_held_back && !self.traits.is_harmless;
         let excess = if self.traits.is_harmless { 0.0 } else { lent_share - HARMLESS_SHARE };
@@ -164,7 +164,7 @@ impl Disk {
         let Some(bytes) = phase.request_bytes.filter(|_| !self.kernel.freeze) else {
             return (Rate::default(), 0.0);
         };
-        let request = Rate { read_bytes_per_s: 0.0, write_bytes_per_s: bytes, iops: 1.0 };
+        let request = Rate { write_bytes_per_s: bytes, write_iops: 1.0, ..Rate::default() };
         let is_paced = self.agent.is_ok() && self.planted != Some(Planted::FreezeIgnored);
         let pace = self.kernel.limit.filter(|_| is_paced);
         let throttle = self.kernel.limit.filter(|_| self.is_throttled());
@@ -213,7 +213,7 @@ impl Disk {
         let now = Time::from_millis(self.tick * 1_000 / TICKS_PER_S);
         let lent = match self.planted {
             Some(Planted::LentUseHidden) => Rate::default(),
-            Some(Planted::NeverQuiet) => Rate { iops: used.iops.max(50.0), ..used },
+            Some(Planted::NeverQuiet) => Rate { write_iops: used.write_iops.max(50.0), ..used },
             _ => used,
         };
         let mut window = Window { lent: lent.times(TICK_S), has_lent_tasks: true, waits };

@@ -28,21 +28,24 @@ const AVERAGE_S: f64 = 0.5;
 pub struct Rate {
     pub read_bytes_per_s: f64,
     pub write_bytes_per_s: f64,
-    pub iops: f64,
+    #[serde(default)]
+    pub read_iops: f64,
+    #[serde(rename = "iops")]
+    pub write_iops: f64,
 }
 
 impl Rate {
     #[must_use]
     pub const fn both_ways(bytes_per_s: f64, iops: f64) -> Self {
-        Self::of([bytes_per_s, bytes_per_s, iops])
+        Self::of([bytes_per_s, bytes_per_s, iops, iops])
     }
 
-    const fn of([read_bytes_per_s, write_bytes_per_s, iops]: [f64; 3]) -> Self {
-        Self { read_bytes_per_s, write_bytes_per_s, iops }
+    const fn of([read_bytes_per_s, write_bytes_per_s, read_iops, write_iops]: [f64; 4]) -> Self {
+        Self { read_bytes_per_s, write_bytes_per_s, read_iops, write_iops }
     }
 
-    const fn parts(self) -> [f64; 3] {
-        [self.read_bytes_per_s, self.write_bytes_per_s, self.iops]
+    const fn parts(self) -> [f64; 4] {
+        [self.read_bytes_per_s, self.write_bytes_per_s, self.read_iops, self.write_iops]
     }
 
     #[must_use]
@@ -55,7 +58,7 @@ impl Rate {
         Self::of(std::array::from_fn(|at| self.parts()[at] + other.parts()[at]))
     }
 
-    /// The largest of the three shares.
+    /// The largest of the four shares.
     #[must_use]
     pub fn share_of(self, limit: Self) -> f64 {
         self.parts().iter().zip(limit.parts()).map(|(part, limit)| part / limit).fold(0.0, f64::max)
@@ -78,6 +81,8 @@ struct Dimension {
     floor: f64,
     /// How long it has grown since its last cut.
     calm_s: f64,
+    /// The time that must pass until the long stalls that it caused are within their share.
+    stall_debt_s: f64,
 }
 
 impl Dimension {
@@ -88,12 +93,10 @@ impl Dimension {
 
 #[derive(Clone, Debug)]
 pub(super) struct Limit {
-    dimensions: [Dimension; 3],
+    dimensions: [Dimension; 4],
     pub(super) cause: Option<Cause>,
     /// After a cut, the growth in a second rises by this much each second.
     acceleration: f64,
-    /// The time that must pass until the owners' long stalls are within their share.
-    stall_debt_s: f64,
 }
 
 impl Limit {
@@ -101,19 +104,31 @@ impl Limit {
         let acceleration = if protection == Protection::Strict { 0.02 } else { 0.04 };
         let dimensions = std::array::from_fn(|at| {
             let floor = FLOOR.parts()[at];
-            Dimension { limit: rate.parts()[at].max(floor), used: 0.0, floor, calm_s: f64::MAX }
+            Dimension {
+                limit: rate.parts()[at].max(floor),
+                used: 0.0,
+                floor,
+                calm_s: f64::MAX,
+                stall_debt_s: 0.0,
+            }
         });
-        Self { dimensions, cause: None, acceleration, stall_debt_s: 0.0 }
+        Self { dimensions, cause: None, acceleration }
     }
 
     pub(super) fn rate(&self) -> Rate {
         Rate::of(self.dimensions.map(|it| it.limit))
     }
 
-    /// The limit on reads or that on writes, whichever lent tasks are nearer to.
-    pub(super) fn bytes_per_s(&self) -> f64 {
-        let [reads, writes, _] = self.dimensions;
-        if reads.share() > writes.share() { reads.limit } else { writes.limit }
+    /// The bandwidth and requests of reads or of writes, whichever lent tasks are nearer to.
+    pub(super) fn binding_direction(&self) -> [f64; 2] {
+        let direction = self.binding() % 2;
+        [direction, direction + 2].map(|at| self.dimensions[at].limit)
+    }
+
+    /// The index of the dimension that holds lent tasks back, or is nearest to that.
+    fn binding(&self) -> usize {
+        let shares = self.dimensions.iter().map(Dimension::share).enumerate();
+        shares.max_by(|(_, a), (_, b)| a.total_cmp(b)).map_or(0, |(at, _)| at)
     }
 
     /// Notes the use during a window.
@@ -121,16 +136,17 @@ impl Limit {
         let weight = (seconds / AVERAGE_S).min(1.0);
         for (dimension, used) in self.dimensions.iter_mut().zip(used.parts()) {
             dimension.used += (used - dimension.used) * weight;
+            dimension.stall_debt_s = (dimension.stall_debt_s - seconds).max(0.0);
         }
-        self.stall_debt_s = (self.stall_debt_s - seconds).max(0.0);
         self.cause.take_if(|cause| now.since(cause.last_cut) >= CAUSE_TIMEOUT);
     }
 
     /// Some stalls come with an amount and not with a rate, as when a large file is deleted and its blocks are
     /// discarded. Only a limit that stays low makes them rare.
     pub(super) fn note_stall(&mut self, stall_s: f64) {
-        self.stall_debt_s =
-            (self.stall_debt_s + stall_s / STALL_SHARE).min(CAUSE_TIMEOUT.as_secs_f64());
+        let it = &mut self.dimensions[self.binding()];
+        it.stall_debt_s =
+            (it.stall_debt_s + stall_s / STALL_SHARE).min(CAUSE_TIMEOUT.as_secs_f64());
     }
 
     /// Whether another cut would not slow lent tasks down.
@@ -138,18 +154,16 @@ impl Limit {
         self.dimensions.iter().any(|it| it.limit <= it.floor && it.share() >= BINDING_SHARE)
     }
 
-    /// Lowers the dimensions that are nearest to their limits.
+    /// Lowers only the binding dimension. The others would slow the next job, whose requests have another size.
     pub(super) fn cut(&mut self, now: Time, owner: &str) {
         if self.cause.as_ref().is_some_and(|cause| now.since(cause.last_cut) < CUT_INTERVAL) {
             return;
         }
-        let largest = self.dimensions.iter().map(Dimension::share).fold(0.0, f64::max);
-        for it in self.dimensions.iter_mut().filter(|it| it.share() >= largest * BINDING_SHARE) {
-            // Tasks that work in phases use little on average, and their bursts have the limit's rate.
-            let used = it.used.clamp(it.limit * BINDING_SHARE, it.limit);
-            it.limit = (used * CUT_FACTOR).max(it.floor);
-            it.calm_s = 0.0;
-        }
+        let it = &mut self.dimensions[self.binding()];
+        // Tasks that work in phases use little on average, and their bursts have the limit's rate.
+        let used = it.used.clamp(it.limit * BINDING_SHARE, it.limit);
+        it.limit = (used * CUT_FACTOR).max(it.floor);
+        it.calm_s = 0.0;
         let since = self.cause.as_ref().map_or(now, |cause| cause.since);
         self.cause = Some(Cause { owner: owner.to_owned(), since, last_cut: now });
     }
@@ -158,7 +172,7 @@ impl Limit {
     /// is near.
     pub(super) fn raise(&mut self, seconds: f64) {
         for it in self.dimensions.iter_mut().filter(|it| it.share() >= BINDING_SHARE) {
-            if it.calm_s == 0.0 && self.stall_debt_s > 0.0 && self.cause.is_some() {
+            if it.calm_s == 0.0 && it.stall_debt_s > 0.0 && self.cause.is_some() {
                 continue;
             }
             it.calm_s += seconds;
@@ -178,15 +192,34 @@ impl Limit {
 mod tests {
     use super::*;
 
-    #[test]
-    fn a_limit_stays_low_for_a_hundred_times_the_stall_that_cut_it() {
+    const WRITER: Rate = Rate { read_bytes_per_s: 0.0, read_iops: 0.0, write_iops: 500.0, ..START };
+
+    fn after_a_writers_stall() -> Limit {
         let mut limit = Limit::new(Protection::Balanced, START);
-        limit.account(Time::ZERO, START, 1.0);
+        limit.account(Time::ZERO, WRITER, 1.0);
         limit.note_stall(0.25);
         limit.cut(Time::ZERO, "db");
+        limit
+    }
+
+    #[test]
+    fn a_reader_does_not_pay_for_a_writer() {
+        let mut limit = after_a_writers_stall();
+        assert_eq!(Rate { write_bytes_per_s: START.write_bytes_per_s, ..limit.rate() }, START);
+        let later = Time::from_millis(1_000);
+        limit.account(later, Rate { read_iops: START.read_iops, ..Rate::default() }, 1.0);
+        limit.cut(later, "db");
+        let low = limit.rate().read_iops;
+        limit.raise(1.0);
+        assert!(low < START.read_iops && limit.rate().read_iops > low);
+    }
+
+    #[test]
+    fn a_limit_stays_low_for_a_hundred_times_the_stall_that_cut_it() {
+        let mut limit = after_a_writers_stall();
         let low = limit.rate();
         let grows_at = (1..60).find(|second| {
-            limit.account(Time::from_millis(second * 1_000), low, 1.0);
+            limit.account(Time::from_millis(second * 1_000), WRITER, 1.0);
             limit.raise(1.0);
             limit.rate() != low
         });

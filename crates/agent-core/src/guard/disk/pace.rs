@@ -65,7 +65,7 @@ mod tests {
 
     #[test]
     fn a_greedy_writer_gets_its_limit_in_short_bursts() {
-        let limit = Rate { write_bytes_per_s: 64e6, iops: 1e6, ..FLOOR };
+        let limit = Rate { write_bytes_per_s: 64e6, ..FLOOR };
         let request = Rate { write_bytes_per_s: 64e3, ..Rate::default() };
         let mut pace = Pace::default();
         let mut now = Time::ZERO;
