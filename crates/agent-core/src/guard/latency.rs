@@ -83,7 +83,7 @@ const fn budget(protection: Protection) -> [Rule; 3] {
     match protection {
         Protection::Strict => [median(1.1), upper(1.2, 0.1), tail(1.3, 200e3)],
         Protection::Balanced | Protection::CpuOnly => {
-            [median(1.2), upper(1.3, 0.16), tail(1.75, 500e3)]
+            [median(1.3), upper(1.3, 0.16), tail(1.5, 300e3)]
         }
     }
 }
@@ -284,7 +284,7 @@ mod tests {
 
     #[test]
     fn strict_allows_less() {
-        let window = [ms(1.0, 94), ms(4.8, 6)];
+        let window = [ms(1.0, 94), ms(4.5, 6)];
         assert!(
             with_baseline().judge(&window, Strict) && !with_baseline().judge(&window, Balanced)
         );
@@ -317,7 +317,7 @@ mod tests {
         let (percentile, values) = latency.harm(Balanced).expect("a harm");
         assert_eq!(
             (percentile, values.map(|ms| (ms * 100.0).round())),
-            (99.0, [800.0, 100.0, 225.0])
+            (99.0, [800.0, 100.0, 180.0])
         );
     }
 }

@@ -1,7 +1,7 @@
 //! Spreads the I/O of lent tasks evenly.
 //!
 //! The kernel's throttle releases the requests of 100 ms at once, and an owner's request waits behind all of
-//! them. So the agent freezes lent tasks whenever they are a few milliseconds ahead of their limit. An owner's
+//! them. So the agent freezes lent tasks whenever they are slightly ahead of their limit. An owner's
 //! commit also waits until the disk has emptied its write cache, so the agent has it emptied after each burst.
 
 use super::{MAX_FREEZE, Rate};
@@ -9,11 +9,11 @@ use headroom_allocator_core::time::Time;
 use std::time::Duration;
 
 /// A burst has the I/O of this time at the limit's rate.
-const BURST: Duration = Duration::from_millis(4);
+const BURST: Duration = Duration::from_micros(1_500);
 /// Each task costs two writes to its cgroup for a burst, so many tasks get longer ones, up to the kernel's.
 const MAX_BURST: Duration = Duration::from_millis(100);
 /// Lent writes after which the write cache is flushed.
-pub const PIECE_BYTES: u64 = 256 << 10;
+pub const PIECE_BYTES: u64 = 128 << 10;
 /// A task above this many dirty bytes is frozen while the agent writes them back. Otherwise one `fsync` sends
 /// them all at once.
 const DIRTY_BOUND_BYTES: u64 = 8 << 20;
@@ -65,8 +65,8 @@ mod tests {
 
     #[test]
     fn a_greedy_writer_gets_its_limit_in_short_bursts() {
-        let limit = Rate { write_bytes_per_s: 64e6, ..FLOOR };
-        let request = Rate { write_bytes_per_s: 64e3, ..Rate::default() };
+        let limit = Rate { write_bytes_per_s: 65_536e3, ..FLOOR };
+        let request = Rate { write_bytes_per_s: 65_536.0, ..Rate::default() };
         let mut pace = Pace::default();
         let mut now = Time::ZERO;
         let mut bursts = vec![0];
@@ -81,7 +81,7 @@ mod tests {
             }
         }
         assert!((950..=1_005).contains(&bursts.iter().sum::<u32>()), "{bursts:?}");
-        assert_eq!(bursts.iter().max(), Some(&5));
+        assert_eq!(bursts.iter().max(), Some(&2));
     }
 
     #[test]
