@@ -31,6 +31,10 @@ use network::NetworkGuard;
 use report::Counts;
 use state_file::{Learned, StateFile};
 
+/// Lent jobs are what keeps this service busy. So it takes no cores from them, and has no claim to a disk once it
+/// pauses.
+const ALLOCATOR: &str = "headroom-allocator";
+
 /// The controllers of all resources. It runs on the meter's thread.
 pub struct Guard {
     protection: Protection,

@@ -3,7 +3,7 @@
 //! The kernel can take long for a cpuset, as it moves processes under a global lock. While no agent runs,
 //! the limit stays.
 
-use super::gap::Gap;
+use super::{ALLOCATOR, gap::Gap};
 use crate::{
     cgroup::Tree,
     measure::probe::RunTimes,
@@ -104,6 +104,7 @@ impl CoreGuard {
             self.topology = (allowed, cores);
         }
         self.spares_exclusive = self.controller.set_cores(now, &self.topology.1, &self.exclusive);
+        owners.retain(|(name, _)| name != ALLOCATOR);
         self.uncovered
             .extend(owners.drain(owners.len().min(MAX_BUSY_OWNERS)..).map(|(name, _)| name));
         let elapsed = now.since(self.last_step.replace(now).unwrap_or(now));

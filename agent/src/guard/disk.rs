@@ -20,7 +20,7 @@ mod writeback;
 
 pub(super) use tasks::thaw_all;
 
-use super::gap::Gap;
+use super::{ALLOCATOR, gap::Gap};
 use crate::{
     cgroup::{Group, IoLimit, Slice},
     measure::probe::{AccountId, Device, IoProbe},
@@ -47,8 +47,6 @@ const IDLE_WINDOW: Duration = Duration::from_millis(4_900);
 const USE_ALERT: Duration = Duration::from_secs(5);
 /// Time for throttled I/O to drain before a kill or a freeze.
 const LIFT_TIME: Duration = Duration::from_secs(1);
-/// Lent jobs are what keeps this service busy, so it has no claim to a disk once it pauses.
-const ALLOCATOR: &str = "headroom-allocator";
 
 struct Disk {
     name: String,
