@@ -51,9 +51,12 @@ prepare() {
 }
 
 doctor_reports_the_running_agent() {
-    not grep -qw cpu "$CGROUPS/system.slice/cgroup.subtree_control"
-    service web sh -c "$BUSY"
+    service web sh -c "sleep 5; $BUSY"
+    # Docker ran at boot. Without it, services share one cgroup of the cpu controller.
+    echo -cpu > "$CGROUPS/system.slice/cgroup.subtree_control"
+    sleep 15
     eventually says 'cpu guard: covers *owner-web' headroom why server
+    not grep -qw cpu "$CGROUPS/system.slice/cgroup.subtree_control"
     not says headroom-agent headroom owners
     eventually says 'ok     free cores: covers' h doctor
     not says 'headroom up' h doctor
@@ -133,7 +136,9 @@ hot_cache_is_not_lent() {
 }
 
 each_numa_node_is_judged() {
-    lend bound -m 900MiB -- taskset 1 sh -c "$(holding 800)"
+    # set_mempolicy(MPOL_BIND, node 0). An affinity would not outlast a cut of the lent cores.
+    local on_node_0='$nodes = pack "Q", 1; syscall(238, 2, $nodes, 64) == 0 or die; exec @ARGV'
+    lend bound -m 900MiB -- perl -e "$on_node_0" sh -c "$(holding 800)"
     eventually says '"memory_mib":80[0-9].' h ps --json
     truncate -s 800M /data/hot
     service bound -p AllowedMemoryNodes=0 sh -c "$(rereading /data/hot)"
