@@ -21,7 +21,8 @@ echo "@@ controllers: $(cat /sys/fs/cgroup/cgroup.controllers)"
 while read -r name program filters; do
     echo "@@ run $name"
     start=$(cut -d. -f1 /proc/uptime)
-    timeout -s KILL 400 "$program" --show-output $filters
+    # Each cluster of a debug build takes long here. The host notices a single test that hangs by the silence.
+    timeout -s KILL 1800 "$program" --show-output $filters
     code=$?
     echo "@@ end $name $code $(($(cut -d. -f1 /proc/uptime) - start))"
 done < /runs
