@@ -71,7 +71,6 @@ impl Pass {
             since: dirty.written_back.max(since_1970().saturating_sub(MAX_DIRTY_AGE)),
             deadline: now() + MAX_FREEZE,
             frozen: is_known_writer.then(|| task.freeze()),
-
             file_systems: BTreeMap::new(),
         }
     }

@@ -121,8 +121,10 @@ impl Limit {
 
     /// The bandwidth and requests of reads or of writes, whichever lent tasks are nearer to.
     pub(super) fn binding_direction(&self) -> [f64; 2] {
-        let direction = self.binding() % 2;
-        [direction, direction + 2].map(|at| self.dimensions[at].limit)
+        let [read_bytes, write_bytes, reads, writes] = self.rate().parts();
+        let reading = [read_bytes, reads];
+        let writing = [write_bytes, writes];
+        [reading, writing, reading, writing][self.binding()]
     }
 
     /// The index of the dimension that holds lent tasks back, or is nearest to that.
