@@ -32,7 +32,9 @@ impl Pace {
     /// Adds I/O that has completed. `moved` holds amounts, not rates.
     pub fn charge(&mut self, now: Time, moved: Rate, limit: Rate) {
         let cost = Duration::try_from_secs_f64(moved.share_of(limit)).unwrap_or(MAX_FREEZE);
-        self.due = now + (self.due.since(now) + cost).min(MAX_FREEZE);
+        // The I/O began earlier. Without that time tasks stay far below their limit, and it never grows.
+        let idle = now.since(self.due).saturating_sub(BURST);
+        self.due = (self.due + idle + cost).min(now + MAX_FREEZE);
         self.unflushed_bytes += moved.write_bytes_per_s;
     }
 
@@ -71,7 +73,7 @@ mod tests {
         let mut now = Time::ZERO;
         let mut bursts = vec![0];
         while now < Time::from_millis(1_000) {
-            now = now + Duration::from_micros(100);
+            now = now + Duration::from_micros(400);
             pace.charge(now, request, limit);
             *bursts.last_mut().unwrap() += 1;
             if let Some(until) = pace.pause(now, 1) {
@@ -80,8 +82,8 @@ mod tests {
                 bursts.push(0);
             }
         }
-        assert!((950..=1_005).contains(&bursts.iter().sum::<u32>()), "{bursts:?}");
-        assert_eq!(bursts.iter().max(), Some(&2));
+        assert!((995..=1_005).contains(&bursts.iter().sum::<u32>()), "{bursts:?}");
+        assert_eq!(bursts.iter().max(), Some(&3));
     }
 
     #[test]
