@@ -13,6 +13,7 @@ use std::{
         unix::fs::{MetadataExt, OpenOptionsExt},
     },
     path::{Path, PathBuf},
+    thread,
     time::Duration,
 };
 
@@ -85,6 +86,8 @@ impl Search {
         let entries = fs::read_dir(path_of(dir)).into_iter().flatten().flatten();
         let entries =
             entries.take(MAX_ENTRIES.saturating_sub(self.entries)).inspect(|_| self.entries += 1);
+        // The search takes many milliseconds, which an owner on this CPU must not wait for.
+        let entries = entries.inspect(|_| thread::yield_now());
         let changed = entries.filter(|entry| entry.metadata().is_ok_and(|meta| has_changed(&meta)));
         for path in changed.map(|entry| entry.path()).collect::<Vec<_>>() {
             match pin(&path, libc::O_NOFOLLOW) {

@@ -171,12 +171,16 @@ impl PacedDisk {
                 self.flush_if_due();
                 let written = write();
                 lock(&self.state).count_freeze(began);
+                drop(writing);
+                // Clean pieces do not block, and an owner may wait for this CPU.
+                thread::yield_now();
                 return Some(written);
             };
             // Other tasks have other deadlines.
             drop(writing);
             self.wait(until, deadline);
         }
+        lock(&self.state).count_freeze(began);
         None
     }
 
