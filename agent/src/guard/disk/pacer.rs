@@ -22,8 +22,10 @@ use std::{
 /// The counters are polled this often after a thaw, and ever less often while no pause is due.
 const MIN_POLL: Duration = Duration::from_micros(200);
 const MAX_POLL: Duration = Duration::from_millis(10);
-/// After a long freeze tasks run for this part of it in any case, so that signals and health checks get through.
-const THAW_SHARE: u32 = 100;
+/// After the longest freeze tasks run for this long in any case, so that signals and health checks get through.
+const MIN_THAW: Duration = Duration::from_millis(40);
+/// The time that the requests of a slice get to complete.
+const SLICE_DRAIN: Duration = Duration::from_micros(500);
 /// I/O that nobody has polled for this long is not charged: the throttle has held it.
 const MAX_POLL_GAP: Duration = Duration::from_secs(5);
 /// Writes without a cgroup count as lent for this long after the agent has written a file back.
@@ -141,17 +143,22 @@ impl PacedDisk {
 
     fn pace(&self) {
         let mut poll = MIN_POLL;
+        let mut slice = None;
         while let Some(orders) = self.orders().filter(|orders| !orders.users.is_empty()) {
             // Tasks whose files are being written back are frozen already.
             let is_needed = orders.users.iter().any(|task| !lock(&task.dirty).is_draining);
-            if is_needed && let Some(until) = self.charge(&orders) {
+            let end_of_slice = slice.take().map(|_| now() + SLICE_DRAIN);
+            if is_needed && let Some(until) = end_of_slice.or_else(|| self.charge(&orders)) {
                 let began = now();
                 let frozen: Vec<_> = orders.users.iter().map(LentTask::freeze).collect();
-                self.wait(until, frozen.iter().map(Frozen::deadline).min().unwrap_or(until));
-                lock(&self.state).count_freeze(began);
-                poll = MIN_POLL.max(now().since(began) / THAW_SHARE);
+                let deadline = frozen.iter().map(Frozen::deadline).min().unwrap_or(until);
+                self.wait(until, deadline);
+                let mut state = lock(&self.state);
+                state.count_freeze(began);
+                slice = state.pace.thaw(orders.users.len());
+                poll = if now() < deadline { slice.unwrap_or(MIN_POLL) } else { MIN_THAW };
             } else {
-                poll = MAX_POLL.min(poll + poll / 4);
+                poll = (poll + poll / 4).clamp(MIN_POLL, MAX_POLL);
                 if poll == MAX_POLL {
                     self.flush_if_due();
                 }
@@ -203,9 +210,10 @@ impl PacedDisk {
         self.flush_if_due();
         sleep(until.min(deadline).since(now()));
         // The requests that were in flight have completed meanwhile.
-        if let Some(until) = self.orders().and_then(|orders| self.charge(&orders)) {
-            sleep(until.min(deadline).since(now()));
-        }
+        let pause = self.orders().and_then(|orders| self.charge(&orders));
+        let until = pause.unwrap_or_else(|| lock(&self.state).pace.due());
+        self.flush_if_due();
+        sleep(until.min(deadline).since(now()));
         while now() < deadline && self.orders().is_some_and(|orders| orders.is_paused) {
             sleep(MAX_POLL);
         }

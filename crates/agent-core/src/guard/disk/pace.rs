@@ -3,6 +3,9 @@
 //! The kernel's throttle releases the requests of 100 ms at once, and an owner's request waits behind all of
 //! them. So the agent freezes lent tasks whenever they are slightly ahead of their limit. An owner's
 //! commit also waits until the disk has emptied its write cache, so the agent has it emptied after each burst.
+//!
+//! I/O is counted when it completes, and by then each thread of a task has a request in flight. So after a burst that
+//! was too long, tasks get only a slice of time, in which few of their threads run.
 
 use super::{MAX_FREEZE, Rate};
 use headroom_allocator_core::time::Time;
@@ -12,6 +15,9 @@ use std::time::Duration;
 const BURST: Duration = Duration::from_micros(1_500);
 /// Each task costs two writes to its cgroup for a burst, so many tasks get longer ones, up to the kernel's.
 const MAX_BURST: Duration = Duration::from_millis(100);
+/// Bounds of a slice. The kernel's timers add their slack of 50 µs.
+const MIN_SLICE: Duration = Duration::from_micros(5);
+const MAX_SLICE: Duration = Duration::from_micros(200);
 /// Lent writes after which the write cache is flushed.
 pub const PIECE_BYTES: u64 = 128 << 10;
 /// A task above this many dirty bytes is frozen while the agent writes them back. Otherwise one `fsync` sends
@@ -23,9 +29,11 @@ const COUNTER_BATCH_PAGES: u64 = 64;
 /// A leaky bucket for one disk.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Pace {
-    /// When the I/O so far is paid for.
     due: Time,
     unflushed_bytes: f64,
+    /// Of the I/O since the last thaw.
+    burst_cost: Duration,
+    slice: Option<Duration>,
 }
 
 impl Pace {
@@ -35,14 +43,31 @@ impl Pace {
         // The I/O began earlier. Without that time tasks stay far below their limit, and it never grows.
         let idle = now.since(self.due).saturating_sub(BURST);
         self.due = (self.due + idle + cost).min(now + MAX_FREEZE);
+        self.burst_cost = self.burst_cost.saturating_add(cost);
         self.unflushed_bytes += moved.write_bytes_per_s;
     }
 
     /// Until when so many tasks must wait. `None`: their burst goes on.
     #[must_use]
     pub fn pause(&self, now: Time, tasks: usize) -> Option<Time> {
-        let burst = BURST.saturating_mul(tasks.max(1) as u32).min(MAX_BURST);
-        (self.due.since(now) >= burst).then_some(self.due)
+        (self.due.since(now) >= burst(tasks)).then_some(self.due)
+    }
+
+    /// When the I/O so far is paid for.
+    #[must_use]
+    pub const fn due(&self) -> Time {
+        self.due
+    }
+
+    /// Begins the next burst of so many tasks. Returns how long they may run. `None`: until [`Self::pause`].
+    pub fn thaw(&mut self, tasks: usize) -> Option<Duration> {
+        let bursts = std::mem::take(&mut self.burst_cost).div_duration_f64(burst(tasks));
+        if bursts > 2.0 {
+            self.slice = Some(self.slice.unwrap_or(MAX_SLICE).mul_f64(0.7).max(MIN_SLICE));
+        } else if bursts < 0.5 {
+            self.slice = self.slice.map(|it| it.mul_f64(1.3)).filter(|it| *it < MAX_SLICE);
+        }
+        self.slice
     }
 
     /// Whether the caller must flush the write cache now.
@@ -53,6 +78,10 @@ impl Pace {
         }
         is_due
     }
+}
+
+fn burst(tasks: usize) -> Duration {
+    BURST.saturating_mul(tasks.max(1) as u32).min(MAX_BURST)
 }
 
 /// The bound on a task's dirty pages. It is above the error of the kernel's counter.
@@ -84,6 +113,23 @@ mod tests {
         }
         assert!((995..=1_005).contains(&bursts.iter().sum::<u32>()), "{bursts:?}");
         assert_eq!(bursts.iter().max(), Some(&3));
+    }
+
+    #[test]
+    fn slices_split_the_requests_of_many_threads_and_end_with_them() {
+        let limit = Rate::both_ways(128e6, 1e6);
+        let mut pace = Pace::default();
+        let mut slice = None;
+        let mut requests = 0;
+        for _ in 0..20 {
+            // One of 16 threads sends its request every 20 µs.
+            requests = slice.map_or(16, |slice: Duration| slice.as_micros() / 20);
+            let moved = Rate { read_bytes_per_s: 128e3 * requests as f64, ..Rate::default() };
+            pace.charge(pace.due(), moved, limit);
+            slice = pace.thaw(1);
+        }
+        assert!((1..=3).contains(&requests), "{requests}");
+        assert!((0..20).any(|_| pace.thaw(1).is_none()), "a task that computes runs freely again");
     }
 
     #[test]
