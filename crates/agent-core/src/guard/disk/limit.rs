@@ -22,6 +22,9 @@ const CAUSE_TIMEOUT: Duration = Duration::from_secs(60);
 const STALL_SHARE: f64 = 0.01;
 /// Time constant of the measured use.
 const AVERAGE_S: f64 = 0.5;
+/// The indexes of the bandwidth and the requests of each direction, among the parts of a [`Rate`].
+const READS: [usize; 2] = [0, 2];
+const WRITES: [usize; 2] = [1, 3];
 
 /// Bandwidth and requests of a disk. Most disks bear far more reads than writes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -89,6 +92,13 @@ impl Dimension {
     fn share(&self) -> f64 {
         self.used / self.limit
     }
+
+    fn cut(&mut self) {
+        // Tasks that work in phases use little on average, and their bursts have the limit's rate.
+        let used = self.used.clamp(self.limit * BINDING_SHARE, self.limit);
+        self.limit = (used * CUT_FACTOR).max(self.floor);
+        self.calm_s = 0.0;
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -121,16 +131,21 @@ impl Limit {
 
     /// The bandwidth and requests of reads or of writes, whichever lent tasks are nearer to.
     pub(super) fn binding_direction(&self) -> [f64; 2] {
-        let [read_bytes, write_bytes, reads, writes] = self.rate().parts();
-        let reading = [read_bytes, reads];
-        let writing = [write_bytes, writes];
-        [reading, writing, reading, writing][self.binding()]
+        let direction = if READS.contains(&self.binding()) { READS } else { WRITES };
+        direction.map(|at| self.dimensions[at].limit)
     }
 
     /// The index of the dimension that holds lent tasks back, or is nearest to that.
     fn binding(&self) -> usize {
-        let shares = self.dimensions.iter().map(Dimension::share).enumerate();
-        shares.max_by(|(_, a), (_, b)| a.total_cmp(b)).map_or(0, |(at, _)| at)
+        self.binding_of_each_direction()[0]
+    }
+
+    /// That index, and the one that is nearest to its limit in the other direction.
+    fn binding_of_each_direction(&self) -> [usize; 2] {
+        let by_share = |[a, b]: [usize; 2]| {
+            if self.dimensions[a].share() > self.dimensions[b].share() { [a, b] } else { [b, a] }
+        };
+        by_share([READS, WRITES].map(|direction| by_share(direction)[0]))
     }
 
     /// Notes the use during a window.
@@ -156,16 +171,20 @@ impl Limit {
         self.dimensions.iter().any(|it| it.limit <= it.floor && it.share() >= BINDING_SHARE)
     }
 
-    /// Lowers only the binding dimension. The others would slow the next job, whose requests have another size.
+    /// Lowers the binding dimension of reads and that of writes: a reader and a writer can both be at their limits,
+    /// and only one of them may do the harm. The other dimensions would slow the next job, whose requests have another
+    /// size.
     pub(super) fn cut(&mut self, now: Time, owner: &str) {
         if self.cause.as_ref().is_some_and(|cause| now.since(cause.last_cut) < CUT_INTERVAL) {
             return;
         }
-        let it = &mut self.dimensions[self.binding()];
-        // Tasks that work in phases use little on average, and their bursts have the limit's rate.
-        let used = it.used.clamp(it.limit * BINDING_SHARE, it.limit);
-        it.limit = (used * CUT_FACTOR).max(it.floor);
-        it.calm_s = 0.0;
+        let [first, second] = self.binding_of_each_direction();
+        let other = &self.dimensions[second];
+        let is_shielded = self.is_at_floor() && other.used > other.floor;
+        if is_shielded || other.share() >= BINDING_SHARE {
+            self.dimensions[second].cut();
+        }
+        self.dimensions[first].cut();
         let since = self.cause.as_ref().map_or(now, |cause| cause.since);
         self.cause = Some(Cause { owner: owner.to_owned(), since, last_cut: now });
     }
@@ -214,6 +233,16 @@ mod tests {
         let low = limit.rate().read_iops;
         limit.raise(1.0);
         assert!(low < START.read_iops && limit.rate().read_iops > low);
+    }
+
+    #[test]
+    fn a_reader_at_its_limit_does_not_shield_a_writer() {
+        for (read_iops, writers_share) in [(START.read_iops, 0.9), (FLOOR.read_iops, 0.5)] {
+            let mut limit = Limit::new(Protection::Balanced, Rate { read_iops, ..START });
+            limit.account(Time::ZERO, Rate { read_iops, ..WRITER.times(writers_share) }, 1.0);
+            limit.cut(Time::ZERO, "db");
+            assert!(limit.rate().write_bytes_per_s < START.write_bytes_per_s, "{read_iops}");
+        }
     }
 
     #[test]
