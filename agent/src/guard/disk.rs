@@ -196,6 +196,7 @@ impl DiskLimits {
             let window = Window {
                 lent: lent.get(device).copied().unwrap_or_default(),
                 has_lent_tasks: !self.tasks.is_empty(),
+                has_overshoot: disk.pacer.as_ref().is_some_and(|it| it.take_overshoot(disk.users)),
                 waits: waits.remove(device).unwrap_or_default(),
             };
             disk.decision = disk.guard.observe(now, &window, exists);
@@ -218,6 +219,7 @@ impl DiskLimits {
             pacer.order(Orders {
                 limit,
                 is_paused,
+                backoff_until: disk.decision.backoff_until,
                 users,
                 owns_writeback: owns_writeback(*device),
             });

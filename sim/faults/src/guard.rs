@@ -1,7 +1,7 @@
 //! Runs the agent's disk guard on a simulated node with several disks, their owners, lent tasks and faults.
 //!
 //! A seed chooses the disks, the protection and a sequence of phases. In each, a disk's owners are busy, asleep or
-//! gone, its lent task streams, makes small requests or rests, and the disk may be slow by itself. The agent is
+//! gone, its lent task streams, makes small requests, syncs or rests, and the disk may be slow by itself. The agent is
 //! killed at any time and returns some seconds later. The checks see only what owners and tasks experienced.
 
 mod checks;
@@ -33,6 +33,8 @@ pub enum Planted {
     BlockedOwnerHidden,
     /// Lent work seems to go on during a pause, so the baseline is never renewed
     NeverQuiet,
+    /// The guard is not told of bursts that no freeze could split
+    OvershootHidden,
 }
 
 /// Runs one seed.
@@ -76,6 +78,7 @@ pub fn harmless_share(seed: u64) -> f64 {
         slowness: 1.0,
         request_bytes: Some(65_536.0),
         shares_journal: false,
+        syncs: true,
     };
     let mut disk = Disk::new(Protection::Balanced, traits, None);
     let ticks = 0..PHASES as u64 * PHASE_S * TICKS_PER_S;

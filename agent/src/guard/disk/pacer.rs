@@ -37,6 +37,7 @@ const FROZEN_AVERAGE: Duration = Duration::from_secs(5);
 pub(super) struct Orders {
     pub(super) limit: Rate,
     pub(super) is_paused: bool,
+    pub(super) backoff_until: Time,
     pub(super) users: Vec<Arc<LentTask>>,
     pub(super) owns_writeback: bool,
 }
@@ -115,6 +116,10 @@ impl Pacer {
                 thread::Builder::new().name("headroom-pace".into()).spawn(move || disk.pace());
             self.thread = self.disk.gap.record("lent I/O comes in bursts", thread);
         }
+    }
+
+    pub(super) fn take_overshoot(&self, tasks: usize) -> bool {
+        lock(&self.disk.state).pace.take_overshoot(tasks)
     }
 
     /// Call it once after each window.
@@ -202,7 +207,8 @@ impl PacedDisk {
         if now.since(std::mem::replace(&mut state.polled, now)) < MAX_POLL_GAP {
             state.pace.charge(now, moved.unwrap_or_default(), orders.limit);
         }
-        state.pace.pause(now, orders.users.len()).or(orders.is_paused.then_some(now))
+        let backoff = Some(orders.backoff_until).filter(|until| now < *until);
+        state.pace.pause(now, orders.users.len()).max(backoff).or(orders.is_paused.then_some(now))
     }
 
     /// Also waits for the end of a pause.

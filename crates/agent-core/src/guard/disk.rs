@@ -6,6 +6,10 @@
 //!
 //! The agent keeps tasks to the limit ([`pace`]). The kernel's throttle backs that up, but can stall an owner
 //! whose `fsync` waits for throttled data; then it is switched off.
+//!
+//! Some I/O cannot be paced, such as the metadata that a `sync` writes. All clients of a database wait behind it,
+//! but the database counts one slow commit. So when such a burst delays an owner, lent tasks back off until the delay
+//! is a small share of the time.
 
 mod claims;
 mod limit;
@@ -44,6 +48,12 @@ const THROTTLE_BAN: Duration = Duration::from_secs(120);
 const PAUSE_SAMPLE: Duration = Duration::from_secs(1);
 /// No freeze lasts longer, so that signals and health checks of lent tasks get through.
 pub const MAX_FREEZE: Duration = Duration::from_secs(4);
+/// A backoff is so many times as long as the delay. One burst delays several commits in a row, and only the longest
+/// is known, so this keeps all of them within about 0.5 % of the time.
+const BACKOFF_FACTOR: u32 = 400;
+/// Up to this much of the time before a burst counts towards its backoff.
+const BACKOFF_CREDIT: Duration = Duration::from_secs(1);
+const MAX_BACKOFF: Duration = Duration::from_secs(3);
 /// Time between pauses beside busy owners; and while they suffer at the floor, or have no baseline.
 const PAUSE_INTERVAL: Duration = Duration::from_secs(60);
 const URGENT_PAUSE_INTERVAL: Duration = Duration::from_secs(15);
@@ -82,6 +92,8 @@ pub struct Window {
     /// The bytes and requests of lent tasks: amounts, not rates.
     pub lent: Rate,
     pub has_lent_tasks: bool,
+    /// See [`pace::Pace::take_overshoot`].
+    pub has_overshoot: bool,
     /// Owners without waits can be left out.
     pub waits: Vec<Waits>,
 }
@@ -95,6 +107,8 @@ pub struct Decision {
     pub throttle: bool,
     /// Whether lent tasks that use the disk are frozen, to measure the owners without them.
     pub freeze: bool,
+    /// Paced tasks are frozen until then.
+    pub backoff_until: Time,
 }
 
 /// The limit, for operators.
@@ -131,6 +145,8 @@ struct Verdict<'a> {
     is_busy: bool,
     lacks_baseline: bool,
     is_slow_by_itself: bool,
+    /// The longest one among the waits of busy owners.
+    outlier: Option<Duration>,
 }
 
 /// The controller of one disk. See the module.
@@ -148,6 +164,7 @@ pub struct DiskGuard {
     last_sample: Time,
     last_pause: Option<Time>,
     is_paused: bool,
+    backoff_until: Time,
     decision: Decision,
 }
 
@@ -166,6 +183,7 @@ impl DiskGuard {
             last_sample: now,
             last_pause: None,
             is_paused: false,
+            backoff_until: Time::ZERO,
             decision: Decision::default(),
         }
     }
@@ -226,6 +244,11 @@ impl DiskGuard {
         if is_stalled_by_lent && now >= self.throttle_banned_until {
             self.limit.note_stall(longest_s);
         }
+        if let Some(delay) = verdict.outlier.filter(|_| window.has_overshoot) {
+            let idle = now.since(self.backoff_until).saturating_sub(BACKOFF_CREDIT);
+            let until = self.backoff_until + idle + delay * BACKOFF_FACTOR;
+            self.backoff_until = until.min(now + MAX_BACKOFF);
+        }
         self.adjust(now, seconds, &verdict, used);
         self.pause(now, &verdict, is_quiet);
         let busy = window.waits.iter().filter(|waits| waits.is_busy(seconds));
@@ -238,6 +261,7 @@ impl DiskGuard {
             limit: is_limited.then_some(self.limit.rate()),
             throttle: is_limited && now >= self.throttle_banned_until,
             freeze: is_limited && self.is_paused,
+            backoff_until: self.backoff_until,
         };
         self.decision
     }
@@ -298,6 +322,8 @@ impl DiskGuard {
             } else {
                 state.latency.add_recent(&waits.buckets);
                 state.shared = Some(now);
+                let outlier = state.latency.outlier(&waits.buckets, protection);
+                verdict.outlier = verdict.outlier.max(outlier.filter(|_| is_busy));
                 if state.latency.judge(&waits.buckets, protection) {
                     verdict.harmed = Some(&waits.owner);
                 }

@@ -7,7 +7,7 @@
 //! baseline is, the more evidence a rule needs.
 
 use super::Protection;
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 /// The baseline stands for at most this many events. Older ones fade.
 const MAX_BASELINE_EVENTS: f64 = 6_000.0;
@@ -28,6 +28,8 @@ pub(super) const LONG_STALL_S: f64 = 0.1;
 const STALL_BOUND: f64 = 3.0;
 /// The share of stalls that an owner may have by itself, although its baseline is too small to show one.
 const MAX_UNSEEN_STALL_SHARE: f64 = 0.002;
+/// An outlier takes so many times the budget of the tail.
+const OUTLIER_FACTOR: f64 = 3.0;
 /// Time constant of the owner's rate of events.
 const RATE_AVERAGE_S: f64 = 3.0;
 
@@ -171,6 +173,14 @@ impl Latency {
         self.doubt = (busy_latencies.max(1) as f64).ln();
         let weight = (seconds / RATE_AVERAGE_S).min(1.0);
         self.events_per_s += (events as f64 / seconds - self.events_per_s) * weight;
+    }
+
+    /// The longest of these events, if it is far beyond the budget of the tail.
+    pub(super) fn outlier(&self, buckets: &[Bucket], protection: Protection) -> Option<Duration> {
+        let [.., tail] = budget(protection);
+        let least_ns = OUTLIER_FACTOR * tail.slow_ns(self.baseline.quantile_ns(tail.quantile)?);
+        let longest_ns = buckets.iter().map(|it| it.low_ns.midpoint(it.high_ns)).max()?;
+        (longest_ns as f64 >= least_ns).then(|| Duration::from_nanos(longest_ns))
     }
 
     /// Adds events from a time with lent work. Returns whether the budget is broken.

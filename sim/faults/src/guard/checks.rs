@@ -9,6 +9,8 @@ const WAKING_S: u64 = 5;
 const MAX_BLOCKED_S: u64 = 5;
 /// The longest freeze, and a restart of the agent during it.
 const MAX_FROZEN_S: u64 = 9;
+/// Requests that arrive during more of the time would be in the 99th percentile.
+const MAX_SYNC_SHARE: f64 = 0.01;
 
 /// What the disk's earlier phases mean for this one.
 #[derive(Clone, Copy, Debug)]
@@ -48,7 +50,13 @@ pub(super) fn check(history: History, phase: &Phase, samples: &[Sample]) -> Resu
         let worst = waking.map(|at| at.slowdown).fold(1.0, f64::max);
         ensure(worst <= 8.0, || format!("owners that woke up were {worst:.1} times slower"))?;
     }
-    ensure(lent_share >= if history.is_harmless { 0.8 } else { HARMLESS_SHARE / 3.0 }, got)?;
+    let least_share = HARMLESS_SHARE / if phase.syncs { 15.0 } else { 3.0 };
+    ensure(lent_share >= if history.is_harmless { 0.8 } else { least_share }, got)?;
+    let waited = steady_mean(samples, |at| at.sync_share);
+    // A disk that is slow by itself has a wider budget.
+    ensure(waited <= MAX_SYNC_SHARE * phase.slowness, || {
+        format!("owners waited behind syncs for {:.1} % of the time", waited * 100.0)
+    })?;
     let harmed = steady_mean(samples, |at| f64::from(u8::from(at.slowdown > 2.0)));
     ensure(harmed <= 0.1, || format!("owners were harmed for {:.0} % of the time", harmed * 100.0))
 }

@@ -21,6 +21,9 @@ pub(super) const HARMLESS_SHARE: f64 = 0.15;
 
 /// An owner with stalls of its own has one of this length in 1,000 events.
 const OWN_STALL_NS: f64 = 50e6;
+/// A task that syncs does so after running for this long, and then delays so many commits in a row.
+const SYNC_TICKS: u64 = TICKS_PER_S;
+const SYNC_DELAYS_NS: [u64; 3] = [7_000_000, 6_000_000, 5_000_000];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Owners {
@@ -64,6 +67,8 @@ pub(super) struct Phase {
     pub(super) request_bytes: Option<f64>,
     /// The owner's fsync waits for throttled data of the task, as with ext4's `dioread_lock`.
     pub(super) shares_journal: bool,
+    /// Now and then the task sends a burst that no freeze can split.
+    pub(super) syncs: bool,
 }
 
 impl Phase {
@@ -86,6 +91,7 @@ impl Phase {
             request_bytes: [None, Some(4_096.0), Some(1_048_576.0), Some(65_536.0)]
                 [random.below(4)],
             shares_journal: random.per_mille(150),
+            syncs: random.per_mille(200),
         }
     }
 }
@@ -96,6 +102,8 @@ pub(super) struct Sample {
     /// The owner's latency over that without lent work.
     pub(super) slowdown: f64,
     pub(super) is_owner_blocked: bool,
+    /// The share of the tick for which the owner waited behind a sync.
+    pub(super) sync_share: f64,
     /// The task's speed over that without a limit.
     pub(super) lent_share: f64,
     pub(super) is_frozen: bool,
@@ -114,6 +122,7 @@ pub(super) struct Disk {
     /// What the agent has asked for last. The cgroup files keep it when the agent is killed.
     kernel: Decision,
     blocked_ticks: u64,
+    running_ticks: u64,
 }
 
 impl Disk {
@@ -128,6 +137,7 @@ impl Disk {
 
             kernel: Decision::default(),
             blocked_ticks: 0,
+            running_ticks: 0,
         }
     }
 
@@ -138,11 +148,17 @@ impl Disk {
         let is_owner_blocked =
             phase.is_busy() && phase.shares_journal && is_held_back && !self.traits.is_harmless;
         let excess = if self.traits.is_harmless { 0.0 } else { lent_share - HARMLESS_SHARE };
+        self.running_ticks += u64::from(lent_share > 0.0);
+        let has_synced =
+            phase.syncs && lent_share > 0.0 && self.running_ticks.is_multiple_of(SYNC_TICKS);
+        let is_delayed = has_synced && phase.is_busy() && !self.traits.is_harmless;
+        let delay_s = SYNC_DELAYS_NS.iter().sum::<u64>() as f64 / 1e9;
         let sample = Sample {
+            sync_share: if is_delayed { delay_s / TICK_S } else { 0.0 },
             slowdown: 1.0 + 20.0 * excess.max(0.0),
             is_owner_blocked,
             lent_share,
-            is_frozen: self.kernel.freeze,
+            is_frozen: self.is_frozen(),
             has_agent: self.agent.is_ok(),
         };
         let waits = (0..self.traits.owners).map(|owner| self.waits(owner, phase, &sample, random));
@@ -151,8 +167,17 @@ impl Disk {
         if kill_agent {
             self.agent = Err(self.tick + RESTART_TICKS);
         }
-        self.run_agent(phase, used, waits);
+        self.run_agent(phase, used, has_synced, waits);
         sample
+    }
+
+    fn now(&self) -> Time {
+        Time::from_millis(self.tick * 1_000 / TICKS_PER_S)
+    }
+
+    fn is_frozen(&self) -> bool {
+        let backs_off = self.now() <= self.kernel.backoff_until;
+        (self.kernel.freeze || backs_off) && self.planted != Some(Planted::FreezeIgnored)
     }
 
     fn is_throttled(&self) -> bool {
@@ -161,7 +186,7 @@ impl Disk {
 
     /// The task takes all that it can get.
     fn lent_use(&self, phase: &Phase) -> (Rate, f64) {
-        let Some(bytes) = phase.request_bytes.filter(|_| !self.kernel.freeze) else {
+        let Some(bytes) = phase.request_bytes.filter(|_| !self.is_frozen()) else {
             return (Rate::default(), 0.0);
         };
         let request = Rate { write_bytes_per_s: bytes, write_iops: 1.0, ..Rate::default() };
@@ -179,6 +204,9 @@ impl Disk {
         if !sample.is_owner_blocked {
             let blocked_ns = self.blocked_ticks as f64 * TICK_S * 1e9;
             counts.extend((blocked_ns > 0.0).then_some((blocked_ns as u64, 1)));
+            counts.extend(
+                SYNC_DELAYS_NS.iter().filter(|_| sample.sync_share > 0.0).map(|ns| (*ns, 1)),
+            );
             for _ in (0..FSYNCS_PER_TICK).filter(|_| phase.is_busy()) {
                 let noise = [1.0, 1.0, 1.2, 0.8][random.below(4)]
                     * if random.per_mille(20) { 3.0 } else { 1.0 };
@@ -209,14 +237,16 @@ impl Disk {
         });
     }
 
-    fn run_agent(&mut self, phase: &Phase, used: Rate, waits: Vec<Waits>) {
-        let now = Time::from_millis(self.tick * 1_000 / TICKS_PER_S);
+    fn run_agent(&mut self, phase: &Phase, used: Rate, has_synced: bool, waits: Vec<Waits>) {
+        let now = self.now();
         let lent = match self.planted {
             Some(Planted::LentUseHidden) => Rate::default(),
             Some(Planted::NeverQuiet) => Rate { write_iops: used.write_iops.max(50.0), ..used },
             _ => used,
         };
-        let mut window = Window { lent: lent.times(TICK_S), has_lent_tasks: true, waits };
+        let has_overshoot = has_synced && self.planted != Some(Planted::OvershootHidden);
+        let mut window =
+            Window { lent: lent.times(TICK_S), has_lent_tasks: true, has_overshoot, waits };
         if matches!(self.agent, Err(start) if start <= self.tick) {
             self.start_agent(now);
             window = Window { lent: Rate::default(), waits: Vec::new(), ..window };
@@ -227,8 +257,7 @@ impl Disk {
             Some(Planted::GoneOwnersKept) => true,
             _ => phase.owners_exist(),
         };
-        let mut decision = guard.observe(now, &window, |_| exists);
-        decision.freeze &= self.planted != Some(Planted::FreezeIgnored);
+        let decision = guard.observe(now, &window, |_| exists);
         if self.tick.is_multiple_of(SAVE_TICKS) && self.planted != Some(Planted::NothingSaved) {
             self.saved = guard.save(now);
         }

@@ -15,6 +15,8 @@ use std::time::Duration;
 const BURST: Duration = Duration::from_micros(1_500);
 /// Each task costs two writes to its cgroup for a burst, so many tasks get longer ones, up to the kernel's.
 const MAX_BURST: Duration = Duration::from_millis(100);
+/// Tasks that get ahead of their limit by so many bursts have sent I/O that no freeze can split.
+const OVERSHOOT_BURSTS: u32 = 8;
 /// Bounds of a slice. The kernel's timers add their slack of 50 µs.
 const MIN_SLICE: Duration = Duration::from_micros(5);
 const MAX_SLICE: Duration = Duration::from_micros(200);
@@ -34,6 +36,8 @@ pub struct Pace {
     /// Of the I/O since the last thaw.
     burst_cost: Duration,
     slice: Option<Duration>,
+    /// How far tasks have been ahead of their limit.
+    longest_lead: Duration,
 }
 
 impl Pace {
@@ -43,6 +47,7 @@ impl Pace {
         // The I/O began earlier. Without that time tasks stay far below their limit, and it never grows.
         let idle = now.since(self.due).saturating_sub(BURST);
         self.due = (self.due + idle + cost).min(now + MAX_FREEZE);
+        self.longest_lead = self.longest_lead.max(self.due.since(now));
         self.burst_cost = self.burst_cost.saturating_add(cost);
         self.unflushed_bytes += moved.write_bytes_per_s;
     }
@@ -68,6 +73,11 @@ impl Pace {
             self.slice = self.slice.map(|it| it.mul_f64(1.3)).filter(|it| *it < MAX_SLICE);
         }
         self.slice
+    }
+
+    /// Whether so many tasks have sent far more than a burst at once, since the last call.
+    pub fn take_overshoot(&mut self, tasks: usize) -> bool {
+        std::mem::take(&mut self.longest_lead) > burst(tasks) * OVERSHOOT_BURSTS
     }
 
     /// Whether the caller must flush the write cache now.
@@ -113,6 +123,9 @@ mod tests {
         }
         assert!((995..=1_005).contains(&bursts.iter().sum::<u32>()), "{bursts:?}");
         assert_eq!(bursts.iter().max(), Some(&3));
+        assert!(!pace.take_overshoot(1));
+        pace.charge(now, request.times(64.0), limit);
+        assert!(pace.take_overshoot(1) && !pace.take_overshoot(1));
     }
 
     #[test]
