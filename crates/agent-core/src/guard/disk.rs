@@ -250,6 +250,10 @@ impl DiskGuard {
             self.backoff_until = until.min(now + MAX_BACKOFF);
         }
         self.adjust(now, seconds, &verdict, used);
+        if !window.has_lent_tasks {
+            self.limit.forget_cuts();
+            self.backoff_until = Time::ZERO;
+        }
         self.pause(now, &verdict, is_quiet);
         let busy = window.waits.iter().filter(|waits| waits.is_busy(seconds));
         let users: BTreeSet<_> = busy.map(|waits| &*waits.owner).chain(verdict.harmed).collect();

@@ -202,6 +202,12 @@ impl Limit {
         }
     }
 
+    /// The tasks that met the limit are gone. The next ones may be harmless at a far higher rate.
+    pub(super) fn forget_cuts(&mut self) {
+        let without_stalls = self.dimensions.iter_mut().filter(|it| it.stall_debt_s == 0.0);
+        without_stalls.for_each(|it| it.calm_s = f64::MAX);
+    }
+
     /// The owner is slow without lent work too, so the limit may grow quickly again.
     pub(super) fn acquit(&mut self) {
         self.cause = None;
@@ -243,6 +249,21 @@ mod tests {
             limit.cut(Time::ZERO, "db");
             assert!(limit.rate().write_bytes_per_s < START.write_bytes_per_s, "{read_iops}");
         }
+    }
+
+    #[test]
+    fn the_next_tasks_limit_grows_quickly_unless_there_was_a_stall() {
+        let growth = |stall_s| {
+            let mut limit = Limit::new(Protection::Balanced, START);
+            limit.account(Time::ZERO, WRITER, 1.0);
+            limit.note_stall(stall_s);
+            limit.cut(Time::ZERO, "db");
+            let low = limit.rate().write_bytes_per_s;
+            limit.forget_cuts();
+            limit.raise(1.0);
+            limit.rate().write_bytes_per_s / low
+        };
+        assert_eq!([0.0, 0.25].map(growth), [2.0, 1.0]);
     }
 
     #[test]
