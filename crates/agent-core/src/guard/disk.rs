@@ -326,8 +326,11 @@ impl DiskGuard {
             } else {
                 state.latency.add_recent(&waits.buckets);
                 state.shared = Some(now);
-                let outlier = state.latency.outlier(&waits.buckets, protection);
-                verdict.outlier = verdict.outlier.max(outlier.filter(|_| is_busy));
+                // Nobody queues behind an owner that writes now and then.
+                if state.latency.events_per_s() >= BUSY_WAITS_PER_S {
+                    let outlier = state.latency.outlier(&waits.buckets, protection);
+                    verdict.outlier = verdict.outlier.max(outlier);
+                }
                 if state.latency.judge(&waits.buckets, protection) {
                     verdict.harmed = Some(&waits.owner);
                 }

@@ -153,6 +153,10 @@ impl Latency {
         self.baseline.events >= MIN_BASELINE_EVENTS
     }
 
+    pub(super) const fn events_per_s(&self) -> f64 {
+        self.events_per_s
+    }
+
     pub(super) fn add_recent(&mut self, buckets: &[Bucket]) {
         self.recent.add(buckets, MAX_RECENT_EVENTS);
     }
