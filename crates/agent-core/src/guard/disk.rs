@@ -6,11 +6,9 @@
 //!
 //! The agent keeps tasks to the limit ([`pace`]). The kernel's throttle backs that up, but can stall an owner
 //! whose `fsync` waits for throttled data; then it is switched off.
-//!
-//! Some I/O cannot be paced, such as the metadata that a `sync` writes. All clients of a database wait behind it,
-//! but the database counts one slow commit. So when such a burst delays an owner, lent tasks back off until the delay
-//! is a small share of the time.
+//! Tasks back off after I/O that the agent could not pace.
 
+mod backoff;
 mod claims;
 mod limit;
 pub mod pace;
@@ -21,6 +19,7 @@ use super::{
     HARM_SHOWN, Harm, Protection, Resource,
     latency::{Bucket, LONG_STALL_S, Latency},
 };
+use backoff::Backoff;
 use claims::{Claims, SavedClaim};
 use headroom_allocator_core::time::Time;
 use limit::{Limit, START};
@@ -48,12 +47,6 @@ const THROTTLE_BAN: Duration = Duration::from_secs(120);
 const PAUSE_SAMPLE: Duration = Duration::from_secs(1);
 /// No freeze lasts longer, so that signals and health checks of lent tasks get through.
 pub const MAX_FREEZE: Duration = Duration::from_secs(4);
-/// A backoff is so many times as long as the delay. One burst delays several commits in a row, and only the longest
-/// is known, so this keeps all of them within about 0.5 % of the time.
-const BACKOFF_FACTOR: u32 = 400;
-/// Up to this much of the time before a burst counts towards its backoff.
-const BACKOFF_CREDIT: Duration = Duration::from_secs(1);
-const MAX_BACKOFF: Duration = Duration::from_secs(3);
 /// Time between pauses beside busy owners; and while they suffer at the floor, or have no baseline.
 const PAUSE_INTERVAL: Duration = Duration::from_secs(60);
 const URGENT_PAUSE_INTERVAL: Duration = Duration::from_secs(15);
@@ -164,7 +157,7 @@ pub struct DiskGuard {
     last_sample: Time,
     last_pause: Option<Time>,
     is_paused: bool,
-    backoff_until: Time,
+    backoff: Backoff,
     decision: Decision,
 }
 
@@ -183,7 +176,7 @@ impl DiskGuard {
             last_sample: now,
             last_pause: None,
             is_paused: false,
-            backoff_until: Time::ZERO,
+            backoff: Backoff::default(),
             decision: Decision::default(),
         }
     }
@@ -244,15 +237,11 @@ impl DiskGuard {
         if is_stalled_by_lent && now >= self.throttle_banned_until {
             self.limit.note_stall(longest_s);
         }
-        if let Some(delay) = verdict.outlier.filter(|_| window.has_overshoot) {
-            let idle = now.since(self.backoff_until).saturating_sub(BACKOFF_CREDIT);
-            let until = self.backoff_until + idle + delay * BACKOFF_FACTOR;
-            self.backoff_until = until.min(now + MAX_BACKOFF);
-        }
+        self.backoff.observe(now, window.has_overshoot, verdict.outlier);
         self.adjust(now, seconds, &verdict, used);
         if !window.has_lent_tasks {
             self.limit.forget_cuts();
-            self.backoff_until = Time::ZERO;
+            self.backoff.until = Time::ZERO;
         }
         self.pause(now, &verdict, is_quiet);
         let busy = window.waits.iter().filter(|waits| waits.is_busy(seconds));
@@ -265,7 +254,7 @@ impl DiskGuard {
             limit: is_limited.then_some(self.limit.rate()),
             throttle: is_limited && now >= self.throttle_banned_until,
             freeze: is_limited && self.is_paused,
-            backoff_until: self.backoff_until,
+            backoff_until: self.backoff.until,
         };
         self.decision
     }

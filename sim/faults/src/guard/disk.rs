@@ -23,7 +23,7 @@ pub(super) const HARMLESS_SHARE: f64 = 0.15;
 const OWN_STALL_NS: f64 = 50e6;
 /// A task that syncs does so after running for this long, and then delays so many commits in a row.
 const SYNC_TICKS: u64 = TICKS_PER_S;
-const SYNC_DELAYS_NS: [u64; 3] = [7_000_000, 6_000_000, 5_000_000];
+const SYNC_DELAYS_NS: [u64; 3] = [18_000_000, 8_000_000, 4_000_000];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Owners {
