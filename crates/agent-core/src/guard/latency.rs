@@ -16,7 +16,7 @@ const MAX_RECENT_EVENTS: f64 = 1_000.0;
 const MIN_BASELINE_EVENTS: f64 = 50.0;
 /// Without a baseline, only this is slow. Hard disks answer well within it.
 const SLOW_WITHOUT_BASELINE_NS: f64 = 100e6;
-/// The weight that the baseline keeps when the owner has become slower or faster by itself.
+/// The weight that the baseline keeps when the owner has become slower by itself.
 const STALE_WEIGHT: f64 = 0.25;
 
 /// Clients that queue behind one event, such as a group commit, all suffer from it. So an event is a *stall* if
@@ -229,7 +229,10 @@ impl Latency {
     /// the owner has become slower by itself.
     pub(super) fn learn(&mut self, buckets: &[Bucket], protection: Protection) -> bool {
         let is_stale = self.judge(buckets, protection);
-        if is_stale || self.is_faster(buckets) {
+        if self.is_faster(buckets) {
+            // Even a faded rest of it would be the tail of the new one.
+            self.baseline = Histogram::default();
+        } else if is_stale {
             self.baseline.fade(STALE_WEIGHT);
         }
         self.baseline.add(buckets, MAX_BASELINE_EVENTS);
@@ -317,7 +320,7 @@ mod tests {
         assert!((0..4).any(|_| !latency.learn(&slower, Balanced)));
         assert!(!latency.judge(&slower, Balanced));
         (0..4).for_each(|_| assert!(!latency.learn(&[ms(1.0, 40)], Balanced)));
-        assert!(latency.judge(&slower, Balanced));
+        assert!(latency.judge(&[ms(1.0, 90), ms(10.0, 10)], Balanced), "the tail follows too");
     }
 
     #[test]
