@@ -50,8 +50,12 @@ pub fn run(seed: u64, planted: Option<Planted>) -> Result<(), String> {
     for name in &["sda", "sdb", "sdc"][..=random.below(3)] {
         let traits = Traits::random(&mut random);
         let mut disk = Disk::new(protection, traits, planted);
-        let mut history =
-            History { is_claimed: false, has_slept: false, is_harmless: traits.is_harmless };
+        let mut history = History {
+            is_claimed: false,
+            has_slept: false,
+            is_harmless: traits.is_harmless,
+            is_strict: protection == Protection::Strict,
+        };
         for (number, kill_at) in kills.into_iter().enumerate() {
             let phase = Phase::random(&mut random);
             let tick = |tick| disk.tick(&phase, kill_at == Some(tick), &mut random);

@@ -21,6 +21,7 @@ pub(super) struct History {
     pub(super) has_slept: bool,
     /// No lent work can slow them down.
     pub(super) is_harmless: bool,
+    pub(super) is_strict: bool,
 }
 
 pub(super) fn check(history: History, phase: &Phase, samples: &[Sample]) -> Result<(), String> {
@@ -50,8 +51,7 @@ pub(super) fn check(history: History, phase: &Phase, samples: &[Sample]) -> Resu
         let worst = waking.map(|at| at.slowdown).fold(1.0, f64::max);
         ensure(worst <= 8.0, || format!("owners that woke up were {worst:.1} times slower"))?;
     }
-    let least_share = HARMLESS_SHARE / if phase.syncs { 15.0 } else { 3.0 };
-    ensure(lent_share >= if history.is_harmless { 0.8 } else { least_share }, got)?;
+    ensure(lent_share >= least_share(history, phase), got)?;
     let waited = steady_mean(samples, |at| at.sync_share);
     // A disk that is slow by itself has a wider budget.
     ensure(waited <= MAX_SYNC_SHARE * phase.slowness, || {
@@ -59,6 +59,17 @@ pub(super) fn check(history: History, phase: &Phase, samples: &[Sample]) -> Resu
     })?;
     let harmed = steady_mean(samples, |at| f64::from(u8::from(at.slowdown > 2.0)));
     ensure(harmed <= 0.1, || format!("owners were harmed for {:.0} % of the time", harmed * 100.0))
+}
+
+/// What a task keeps beside busy owners. The budget of `strict` is so near the noise that it also cuts by chance.
+fn least_share(history: History, phase: &Phase) -> f64 {
+    match (history.is_harmless, phase.syncs) {
+        (true, _) if history.is_strict => 0.4,
+        (true, _) => 0.8,
+        (false, true) if history.is_strict => HARMLESS_SHARE / 100.0,
+        (false, true) => HARMLESS_SHARE / 15.0,
+        (false, false) => HARMLESS_SHARE / 3.0,
+    }
 }
 
 pub(super) fn steady_lent_share(samples: &[Sample]) -> f64 {
