@@ -66,7 +66,6 @@ fn least_share(history: History, phase: &Phase) -> f64 {
     match (history.is_harmless, phase.syncs) {
         (true, _) if history.is_strict => 0.4,
         (true, _) => 0.8,
-        (false, true) if history.is_strict => HARMLESS_SHARE / 100.0,
         (false, true) => HARMLESS_SHARE / 15.0,
         (false, false) => HARMLESS_SHARE / 3.0,
     }

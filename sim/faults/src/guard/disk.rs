@@ -21,8 +21,8 @@ pub(super) const HARMLESS_SHARE: f64 = 0.15;
 
 /// An owner with stalls of its own has one of this length in 1,000 events.
 const OWN_STALL_NS: f64 = 50e6;
-/// A task that syncs does so after running for this long, and then delays so many commits in a row.
-const SYNC_TICKS: u64 = TICKS_PER_S;
+/// A task that syncs does so after the work of this time at the harmless share, and delays so many commits in a row.
+const SYNC_TICKS: f64 = TICKS_PER_S as f64;
 const SYNC_DELAYS_NS: [u64; 3] = [18_000_000, 8_000_000, 4_000_000];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -122,7 +122,7 @@ pub(super) struct Disk {
     /// What the agent has asked for last. The cgroup files keep it when the agent is killed.
     kernel: Decision,
     blocked_ticks: u64,
-    running_ticks: u64,
+    unsynced_ticks: f64,
 }
 
 impl Disk {
@@ -137,7 +137,7 @@ impl Disk {
 
             kernel: Decision::default(),
             blocked_ticks: 0,
-            running_ticks: 0,
+            unsynced_ticks: 0.0,
         }
     }
 
@@ -148,9 +148,11 @@ impl Disk {
         let is_owner_blocked =
             phase.is_busy() && phase.shares_journal && is_held_back && !self.traits.is_harmless;
         let excess = if self.traits.is_harmless { 0.0 } else { lent_share - HARMLESS_SHARE };
-        self.running_ticks += u64::from(lent_share > 0.0);
-        let has_synced =
-            phase.syncs && lent_share > 0.0 && self.running_ticks.is_multiple_of(SYNC_TICKS);
+        self.unsynced_ticks += (lent_share / HARMLESS_SHARE).min(1.0);
+        let has_synced = phase.syncs && lent_share > 0.0 && self.unsynced_ticks >= SYNC_TICKS;
+        if has_synced {
+            self.unsynced_ticks = 0.0;
+        }
         let is_delayed = has_synced && phase.is_busy() && !self.traits.is_harmless;
         let delay_s = SYNC_DELAYS_NS.iter().sum::<u64>() as f64 / 1e9;
         let sample = Sample {

@@ -14,6 +14,8 @@ pub(super) const START: Rate = Rate::both_ways(32.0 * MIB, 1_000.0);
 const BINDING_SHARE: f64 = 0.6;
 /// A cut leaves this share of the measured use.
 const CUT_FACTOR: f64 = 0.7;
+/// After a cut, the limit that does not bind is at most so many times its use, or that of [`START`].
+const MAX_UNUSED_FACTOR: f64 = 2.0;
 /// Time that a cut needs to show in the owners' latencies.
 const CUT_INTERVAL: Duration = Duration::from_millis(700);
 /// After this time without harm, the limit is a precaution again.
@@ -131,8 +133,7 @@ impl Limit {
 
     /// The bandwidth and requests of reads or of writes, whichever lent tasks are nearer to.
     pub(super) fn binding_direction(&self) -> [f64; 2] {
-        let direction = if READS.contains(&self.binding()) { READS } else { WRITES };
-        direction.map(|at| self.dimensions[at].limit)
+        direction_of(self.binding()).map(|at| self.dimensions[at].limit)
     }
 
     /// The index of the dimension that holds lent tasks back, or is nearest to that.
@@ -172,8 +173,8 @@ impl Limit {
     }
 
     /// Lowers the binding dimension of reads and that of writes: a reader and a writer can both be at their limits,
-    /// and only one of them may do the harm. The other dimensions would slow the next job, whose requests have another
-    /// size.
+    /// and only one of them may do the harm. To cut the other dimensions would slow the next job, whose requests have
+    /// another size.
     pub(super) fn cut(&mut self, now: Time, owner: &str) {
         if self.cause.as_ref().is_some_and(|cause| now.since(cause.last_cut) < CUT_INTERVAL) {
             return;
@@ -182,11 +183,20 @@ impl Limit {
         let other = &self.dimensions[second];
         let is_shielded = self.is_at_floor() && other.used > other.floor;
         if is_shielded || other.share() >= BINDING_SHARE {
-            self.dimensions[second].cut();
+            self.cut_direction(second);
         }
-        self.dimensions[first].cut();
+        self.cut_direction(first);
         let since = self.cause.as_ref().map_or(now, |cause| cause.since);
         self.cause = Some(Cause { owner: owner.to_owned(), since, last_cut: now });
+    }
+
+    fn cut_direction(&mut self, binding: usize) {
+        // The other dimension may have grown while the harm was not noticed yet.
+        for at in direction_of(binding).into_iter().filter(|at| *at != binding) {
+            let it = &mut self.dimensions[at];
+            it.limit = it.limit.min((it.used * MAX_UNUSED_FACTOR).max(START.parts()[at]));
+        }
+        self.dimensions[binding].cut();
     }
 
     /// For a window in which busy owners were not harmed. After a cut it grows slowly, since the harmful rate
@@ -213,6 +223,10 @@ impl Limit {
         self.cause = None;
         self.dimensions.iter_mut().for_each(|it| it.calm_s = f64::MAX);
     }
+}
+
+fn direction_of(dimension: usize) -> [usize; 2] {
+    if READS.contains(&dimension) { READS } else { WRITES }
 }
 
 #[cfg(test)]
@@ -264,6 +278,14 @@ mod tests {
             limit.rate().write_bytes_per_s / low
         };
         assert_eq!([0.0, 0.25].map(growth), [2.0, 1.0]);
+    }
+
+    #[test]
+    fn a_cut_takes_back_what_the_other_dimension_has_grown() {
+        let mut limit = Limit::new(Protection::Balanced, Rate { write_iops: 40_000.0, ..START });
+        limit.account(Time::ZERO, Rate { write_iops: 3_000.0, ..WRITER }, 1.0);
+        limit.cut(Time::ZERO, "db");
+        assert_eq!(limit.rate().write_iops, 6_000.0);
     }
 
     #[test]
