@@ -54,6 +54,7 @@ pub fn run(seed: u64, planted: Option<Planted>) -> Result<(), String> {
             is_claimed: false,
             has_slept: false,
             is_harmless: traits.is_harmless,
+            owners_stall: traits.owners_stall,
             is_strict: protection == Protection::Strict,
         };
         for (number, kill_at) in kills.into_iter().enumerate() {

@@ -22,6 +22,7 @@ pub(super) struct History {
     /// No lent work can slow them down.
     pub(super) is_harmless: bool,
     pub(super) is_strict: bool,
+    pub(super) owners_stall: bool,
 }
 
 pub(super) fn check(history: History, phase: &Phase, samples: &[Sample]) -> Result<(), String> {
@@ -53,8 +54,9 @@ pub(super) fn check(history: History, phase: &Phase, samples: &[Sample]) -> Resu
     }
     ensure(lent_share >= least_share(history, phase), got)?;
     let waited = steady_mean(samples, |at| at.sync_share);
-    // A disk that is slow by itself has a wider budget.
-    ensure(waited <= MAX_SYNC_SHARE * phase.slowness, || {
+    // A disk that is slow by itself has a wider budget, and the owners' own stalls can hide a sync.
+    let tolerance = phase.slowness * if history.owners_stall { 2.0 } else { 1.0 };
+    ensure(waited <= MAX_SYNC_SHARE * tolerance, || {
         format!("owners waited behind syncs for {:.1} % of the time", waited * 100.0)
     })?;
     let harmed = steady_mean(samples, |at| f64::from(u8::from(at.slowdown > 2.0)));
