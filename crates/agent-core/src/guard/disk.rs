@@ -233,13 +233,15 @@ impl DiskGuard {
         }
         self.limit.account(now, used, seconds);
 
-        // A stall that has switched the throttle off will not come again.
-        if is_stalled_by_lent && now >= self.throttle_banned_until {
-            self.limit.note_stall(longest_s);
-        }
         self.backoff.observe(now, window.has_overshoot, verdict.outlier);
-        self.adjust(now, seconds, &verdict, used);
-        if !window.has_lent_tasks {
+        if window.has_lent_tasks {
+            // A stall that has switched the throttle off will not come again.
+            if is_stalled_by_lent && now >= self.throttle_banned_until {
+                self.limit.note_stall(longest_s);
+            }
+            self.adjust(now, seconds, &verdict, used);
+        } else {
+            // The next tasks do not pay for what happens after the last one has exited.
             self.limit.forget_cuts();
             self.backoff.until = Time::ZERO;
         }
@@ -373,5 +375,27 @@ impl DiskGuard {
         if !is_quiet && (is_due || (is_urgent && since_pause >= URGENT_PAUSE_INTERVAL)) {
             (self.is_paused, self.last_pause) = (true, Some(now));
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stall_cuts_the_limit_only_while_lent_tasks_exist() {
+        let limit_after_a_stall = |has_lent_tasks| {
+            let stall = Bucket { low_ns: 900_000_000, high_ns: 1_000_000_000, count: 20 };
+            let owner = "db".to_owned();
+            let waits =
+                Waits { owner, kind: WaitKind::Fsync, buckets: vec![stall], is_waiting: false };
+            let window =
+                Window { lent: START, has_lent_tasks, has_overshoot: false, waits: vec![waits] };
+            let mut guard = DiskGuard::new(Protection::Balanced, Time::ZERO);
+            guard.observe(Time::from_millis(1_000), &window, |_| true);
+            guard.limit.rate()
+        };
+        assert_eq!(limit_after_a_stall(false), START);
+        assert_ne!(limit_after_a_stall(true), START);
     }
 }
