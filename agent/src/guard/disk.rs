@@ -136,7 +136,7 @@ impl DiskLimits {
         account: Option<AccountId>,
     ) {
         if self.throttle.is_some() {
-            self.tasks.add(handle, group, account);
+            self.tasks.add(now, handle, group, account);
             self.has_new_task = true;
             self.last_use = now;
             self.next_wake = Some(now);

@@ -22,6 +22,8 @@ use std::{
 /// The counters are polled this often after a thaw, and ever less often while no pause is due.
 const MIN_POLL: Duration = Duration::from_micros(200);
 const MAX_POLL: Duration = Duration::from_millis(10);
+/// A new task can begin at full speed at any time.
+const NEW_TASK_POLL: Duration = Duration::from_millis(1);
 /// After the longest freeze tasks run for this long in any case, so that signals and health checks get through.
 const MIN_THAW: Duration = Duration::from_millis(40);
 /// The time that the requests of a slice get to complete.
@@ -163,8 +165,10 @@ impl PacedDisk {
                 slice = state.pace.thaw(orders.users.len());
                 poll = if now() < deadline { slice.unwrap_or(MIN_POLL) } else { MIN_THAW };
             } else {
-                poll = (poll + poll / 4).clamp(MIN_POLL, MAX_POLL);
-                if poll == MAX_POLL {
+                let has_new_task = orders.users.iter().any(|task| task.is_new(now()));
+                let max_poll = if has_new_task { NEW_TASK_POLL } else { MAX_POLL };
+                poll = (poll + poll / 4).clamp(MIN_POLL, max_poll);
+                if poll == max_poll {
                     self.flush_if_due();
                 }
             }

@@ -20,6 +20,8 @@ use tracing::warn;
 const AVERAGE: Duration = Duration::from_secs(2);
 /// A task counts as a user of a disk for this long after its dirty pages there have changed.
 const DIRTY_TIMEOUT: Duration = Duration::from_secs(5);
+/// Nothing is known about the I/O of a task for this long.
+const NEW_TIME: Duration = Duration::from_secs(1);
 /// Tasks that use less than this share of what the heaviest one uses are not paced.
 const LIGHT_SHARE: f64 = 0.25;
 
@@ -35,6 +37,7 @@ pub(in crate::guard) fn thaw_all(tree: &Tree) {
 /// What the threads of the disk guard share about a task.
 pub(super) struct LentTask {
     pub(super) group: Group,
+    started: Time,
     freezes: Mutex<Freezes>,
     pub(super) dirty: Mutex<DirtyState>,
     gap: Gap,
@@ -89,6 +92,10 @@ impl LentTask {
         let of_process =
             |pid| value_of(&std::fs::read(format!("/proc/{pid}/io")).ok()?, b"write_bytes:");
         self.group.procs().unwrap_or_default().into_iter().filter_map(of_process).sum()
+    }
+
+    pub(super) fn is_new(&self, now: Time) -> bool {
+        now.since(self.started) < NEW_TIME
     }
 
     pub(super) fn is_guarded(&self) -> bool {
@@ -155,9 +162,16 @@ pub(super) struct LentTasks {
 }
 
 impl LentTasks {
-    pub(super) fn add(&mut self, handle: u64, group: &Group, account: Option<AccountId>) {
+    pub(super) fn add(
+        &mut self,
+        now: Time,
+        handle: u64,
+        group: &Group,
+        account: Option<AccountId>,
+    ) {
         let task = LentTask {
             group: group.clone(),
+            started: now,
             freezes: Mutex::new(Freezes { count: Some(0), since: Time::ZERO }),
             dirty: Mutex::default(),
             gap: Gap::default(),
@@ -201,6 +215,9 @@ impl LentTasks {
     }
 
     /// The tasks that use a disk. With a limit, only those that take much of it.
+    ///
+    /// If none is known, it is the new ones: until the next window, the throttle alone would let their I/O through in
+    /// long bursts. They are frozen only if the limit is exceeded.
     pub(super) fn users(&self, now: Time, disk: Device, limit: Option<Rate>) -> Vec<Arc<LentTask>> {
         let used =
             |task: &Measured| task.disks.get(&disk).map(|(_, rate)| *rate).unwrap_or_default();
@@ -210,7 +227,11 @@ impl LentTasks {
             (used(it).share_of(QUIET) >= 1.0 && share(it) >= least_share)
                 || it.task.has_dirtied(disk, |at| now.since(at) < DIRTY_TIMEOUT)
         });
-        users.map(|it| Arc::clone(&it.task)).collect()
+        let mut users: Vec<_> = users.collect();
+        if users.is_empty() {
+            users.extend(self.tasks.values().filter(|it| it.task.is_new(now)));
+        }
+        users.into_iter().map(|it| Arc::clone(&it.task)).collect()
     }
 }
 
@@ -228,7 +249,7 @@ mod tests {
         let mut tasks = LentTasks::default();
         for (handle, name) in [(1, "good"), (2, "broken")] {
             fs::create_dir(root.join(name)).unwrap();
-            tasks.add(handle, &Group::of_others(&hierarchy, name), None);
+            tasks.add(Time::ZERO, handle, &Group::of_others(&hierarchy, name), None);
         }
         fs::write(root.join("good/cgroup.freeze"), "0").unwrap();
         tasks
@@ -244,6 +265,16 @@ mod tests {
         assert!(tasks.first_gap().and_then(Gap::get).unwrap().contains("broken"));
         tasks.remove(2);
         assert!(tasks.first_gap().is_none());
+    }
+
+    #[test]
+    fn new_tasks_are_paced_until_a_user_of_the_disk_is_known() {
+        let root = tempfile::tempdir().unwrap();
+        let tasks = two_tasks(root.path());
+        let users = |now| tasks.users(now, Device::of_number(1), Some(QUIET)).len();
+        assert_eq!([Time::ZERO, Time::ZERO + NEW_TIME].map(users), [2, 0]);
+        lock(&tasks.all()[0].dirty).changed = Some(Time::ZERO);
+        assert_eq!(users(Time::ZERO), 1);
     }
 
     #[test]
