@@ -16,6 +16,7 @@ pub(crate) fn run() -> Result<()> {
     let run = |filter, variables: &[(&str, PathBuf)]| {
         ignored_tests::run("lent_servers", filter, 1, variables)
     };
+    run("default_nodes_", &[("HEADROOM_TEST_DEFAULT_NODES", "1".into())])?;
     let scikit_learn =
         install::once(&workspace::target().join("scikit-learn"), SCIKIT_LEARN, |dir| {
             install::step(&mut install::venv(dir)?(&["install", SCIKIT_LEARN]))

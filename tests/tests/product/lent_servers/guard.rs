@@ -26,3 +26,26 @@ fn lent_work_stays_below_the_operators_ceiling() {
     assert!(["0", "1", "2"].contains(&seconds.trim()), "{seconds}");
     ann.until("timeout 6 headroom run -c 1 -- true 2>&1 | grep 'lent_max_cpus allows 0.5'");
 }
+
+/// Without the guard's default settings the node has no limit, and with them it needs an idle machine.
+#[test]
+#[ignore = "cargo xtask test lent"]
+fn default_nodes_pace_a_users_job_beside_an_owner_that_commits() {
+    let Some(cluster) = with_one_node("true", "") else { return };
+    let commit = "open F, '>log'; for (1 .. 60000) { sysseek F, 0, 0; syswrite F, 1; F->sync; select undef, undef, undef, 0.005 }";
+    let _owner =
+        cluster.nodes[0].shell("root").spawn(&format!("exec perl -MIO::Handle -e \"{commit}\""));
+    let ann = cluster.laptop.shell("ann");
+    ann.out("headroom run -d -n idle -c 0.1 -m 16MiB sleep 600");
+    ann.until("headroom lending | grep 'on disk'");
+
+    // A buffered writer, a direct one and a reader share the limit, and each must get on.
+    let job = "seq 20000000 > input && sync input
+        dd if=input of=buffered bs=1M conv=fsync status=none &
+        dd if=input of=direct bs=64k oflag=direct status=none &
+        dd if=input of=/dev/null bs=128k iflag=direct status=none &
+        wait; cmp input buffered && cmp input direct && cksum < direct";
+    let sum = ann.out(&format!("headroom run -c 0.2 -m 512MiB -- sh -c '{job}'"));
+    assert_eq!(sum, ann.out("seq 20000000 | cksum"));
+    ann.until("headroom why node1 | grep 'disk guard: covers'");
+}
