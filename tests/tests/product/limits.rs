@@ -105,7 +105,9 @@ async fn few_descriptors_are_enough_for_many_tasks() {
         unsafe { command.pre_exec(lower) };
         command
     };
-    let cluster = Cluster::up_with(&Settings::quick(), workspace, state, bound);
+    // The tasks request more than a small machine offers, and use little of it.
+    let settings = Settings::quick().agent("memory_mib = 2048\n");
+    let cluster = Cluster::up_with(&settings, workspace, state, bound);
     let info = FrameworkInfo { name: "many".into(), ..Default::default() };
     let mut framework = Framework::subscribe(cluster.address(), info).await.expect("subscribed");
     let offer = framework.offer(0.5).await;

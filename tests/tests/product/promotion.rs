@@ -226,7 +226,9 @@ fn contained(sample: &str) -> TaskInfo {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_running_docker_container_and_its_checks_are_promoted() {
-    let Some(docker) = can_run().then(|| Docker::start(&[])).flatten() else { return };
+    // On cgroup v2 a container has its own cgroup namespace by default, in which the check would see only `/`.
+    let flags = ["--default-cgroupns-mode=host"];
+    let Some(docker) = can_run().then(|| Docker::start(&flags)).flatten() else { return };
     let settings = docker.settings(Settings::quick().agent(AGENT));
     let mut cluster = Cluster::start_separately(&settings);
     let line = ["--cpus", NODE_CPUS, "--role", "web", "--", "sleep", "1000"];
