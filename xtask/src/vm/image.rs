@@ -22,18 +22,19 @@ use crate::{toolchain::output, workspace};
 const INIT: &str = include_str!("init.sh");
 /// The script on the disk that runs the tests.
 const GUEST: &str = include_str!("guest.sh");
-/// Programs that tests need in a fuller version than busybox has.
-const TOOLS: [&str; 15] = [
-    "bash", "cut", "dash", "dd", "head", "ionice", "ip", "seq", "setpriv", "setsid", "sleep",
-    "tail", "taskset", "tc", "tr",
+/// Programs that tests need, and that busybox lacks or has with fewer options.
+const TOOLS: [&str; 17] = [
+    "bash", "cut", "dash", "dd", "getent", "head", "ionice", "ip", "seq", "setpriv", "setsid",
+    "sleep", "tail", "taskset", "tc", "tr", "unshare",
 ];
 /// Copied if installed. Without them, tests with Docker are skipped.
 const DOCKER: [&str; 5] = ["containerd", "containerd-shim-runc-v2", "docker", "dockerd", "runc"];
 /// Free space on the disk for the tests.
 const ROOM_MIB: u64 = 1024;
-const PASSWD: &str =
-    "root:x:0:0:root:/root:/bin/sh\nnobody:x:65534:65534:nobody:/nonexistent:/bin/sh\n";
-const GROUP: &str = "root:x:0:\nnogroup:x:65534:\n";
+const PASSWD: &str = "root:x:0:0:root:/root:/bin/sh\n\
+                      daemon:x:1:1:daemon:/usr/sbin:/bin/sh\n\
+                      nobody:x:65534:65534:nobody:/nonexistent:/bin/sh\n";
+const GROUP: &str = "root:x:0:\ndaemon:x:1:\nnogroup:x:65534:\n";
 
 /// Files for qemu.
 #[derive(Debug)]
