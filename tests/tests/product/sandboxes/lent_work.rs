@@ -24,7 +24,10 @@ fn start(cluster: &Cluster, flags: &[&str], line: &str) -> Started {
         fs::write(path("token"), cluster.expect_success(&token)).expect("written");
         fs::write(path("ca.pem"), cluster.expect_success(&["ca"])).expect("written");
     }
-    let mut command = cluster.command(&["run", "--revocable", "-m", "256MiB", "-u", "nobody"]);
+    let mut command = cluster.command(&["run", "--revocable", "-u", "nobody"]);
+    if !flags.contains(&"-m") {
+        command.args(["-m", "64MiB"]);
+    }
     command.args(flags).args(["--", "sh", "-c", line]);
     command.env("HEADROOM_CREDENTIAL", path("token")).env("HEADROOM_CA", path("ca.pem"));
     Started::new(command, cluster.workspace.path())
@@ -164,7 +167,8 @@ fn lent_tasks_leave_the_node_its_disk_and_its_processes() {
 
     let small = start_named(&cluster, "small", &write(10, "file"));
     let line = format!("{}; {}; sleep 1000", write(50, "file"), write(50, "/var/tmp/file"));
-    let large = start(&cluster, &["--name", "large"], &line);
+    // The disk is a tmpfs, so its files count as the task's memory.
+    let large = start(&cluster, &["--name", "large", "-m", "192MiB"], &line);
     wait_until("the largest writer is preempted", || {
         let log = fs::read_to_string(cluster.workspace.path().join("up.log")).unwrap_or_default();
         log.lines().any(|line| line.contains("Preempted") && line.contains("large"))
