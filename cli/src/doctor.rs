@@ -1,6 +1,7 @@
 //! `headroom doctor`: what this machine has and lacks for running tasks, what each absence costs, and the
 //! command that mends it. It needs no running cluster.
 
+mod discard;
 mod disk_limits;
 mod disk_metrics;
 mod free_cores;
@@ -120,6 +121,7 @@ pub(crate) async fn doctor(args: &DoctorArgs, output: Output) -> Result<u8, Fail
     ];
     let mut findings: Vec<_> = findings
         .into_iter()
+        .chain(discard::check(&config.state_dir))
         .chain(network::check(&release(), &config))
         .chain(has_slices.then(systemd))
         .chain(gpus())
@@ -139,6 +141,11 @@ pub(crate) async fn doctor(args: &DoctorArgs, output: Output) -> Result<u8, Fail
     };
     output.either(&report, || page(&report, output))?;
     Ok(if can_run_tasks { exit::OK } else { exit::FAILURE })
+}
+
+/// The directory itself, or the one in which it will be created.
+fn nearest_existing(dir: &Path) -> &Path {
+    dir.ancestors().find(|dir| dir.exists()).unwrap_or(Path::new("/"))
 }
 
 fn page(report: &Report<'_>, output: Output) -> String {

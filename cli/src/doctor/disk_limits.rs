@@ -8,7 +8,7 @@ use headroom_agent::cgroup::{Controller, Hierarchy};
 use headroom_agent::sys::block::{Device, layers};
 use nix::sys::statfs::{FUSE_SUPER_MAGIC, FsType, NFS_SUPER_MAGIC, statfs};
 
-use super::Finding;
+use super::{Finding, nearest_existing};
 
 const WHAT: &str = "disk limits";
 /// From OpenZFS' `include/sys/fs/zfs.h`.
@@ -23,7 +23,7 @@ pub(super) fn check(state_dir: &Path) -> Finding {
             "use a kernel with CONFIG_BLK_DEV_THROTTLING, and do not disable the io controller";
         return Finding::new(WHAT, "no io controller").or(false, cost, fix);
     }
-    let dir = state_dir.ancestors().find(|dir| dir.exists()).unwrap_or(Path::new("/"));
+    let dir = nearest_existing(state_dir);
     let Some(storage) = anonymous_file_system(dir).or_else(|| anonymous_device(dir)) else {
         return Finding::new(WHAT, "lent work is throttled on disks where owners suffer");
     };

@@ -60,6 +60,10 @@ doctor_reports_the_running_agent() {
     not says headroom-agent headroom owners
     eventually says 'ok     free cores: covers' h doctor
     not says 'headroom up' h doctor
+    not says 'periodic trim' h doctor --state-dir /data/agent
+    mount -o remount,discard /data
+    says 'lacks  periodic trim' h doctor --state-dir /data/agent
+    mount -o remount,nodiscard /data
     equal "$(h run --revocable -c 0.1 -m 32MiB -- sh -c 'nice > /home/alice/nice'; cat /data/home/alice/nice)" 19
 }
 
