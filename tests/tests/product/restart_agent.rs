@@ -217,7 +217,8 @@ async fn launches_that_an_agent_s_death_cuts_off_run_exactly_once() {
     if !can_run() {
         return;
     }
-    let settings = Settings::quick().agent("cpus = 64.0\n");
+    // On an emulated machine an agent can take longer to start than the default timeout.
+    let settings = Settings::quick().agent("cpus = 64.0\n").allocator("agent_timeout = \"10m\"\n");
     let mut cluster = Cluster::start_separately(&settings);
     let info = FrameworkInfo { name: "witness".into(), ..Default::default() };
     let mut framework = Framework::subscribe(cluster.address(), info).await.expect("in");
