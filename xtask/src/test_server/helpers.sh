@@ -30,7 +30,8 @@ eventually() {
 
 is_connected() { h status --json | grep -q '"hostname":"server","connected":true'; }
 is_measured() { h ps --json | grep -Eq "\"task_id\":\"$1\"[^}]*}[^}]*\"memory_mib\":(0\.0*)?[1-9]"; }
-has() { [[ $(< "$1") == "$2" ]]; }
+# With `$(< FILE)`, bash 5.2 exits if the file is missing, even in a condition.
+has() { [[ $(cat "$1") == "$2" ]]; }
 ends_with() { [[ $(tail -n 4 "$1" | xargs) == "$2" ]]; }
 
 # Each long-running task of the test is `sleep N`, with a number of its own.

@@ -177,12 +177,14 @@ slots_for_asynchronous_io_come_back() {
 }
 
 cpus_stay_within_their_bounds() {
+    # Not cpuset.cpus.effective, which vanishes when systemd switches the controller off.
+    runs_on() { [[ $(value Cpus_allowed_list: "/proc/$(pid_of 9003)/status") == "$1" ]]; }
     configure 'lent_max_cpus = 0.5'
     lend pinned -m 32MiB -- sleep 9003
     systemctl daemon-reload
     eventually has "$LENT/cpu.max" '50000 100000'
     service exclusive -p AllowedCPUs=0 sleep 900
-    eventually has "$LENT/cpuset.cpus.effective" 1
+    eventually runs_on 1
 
     step '  the only lent CPU goes and returns'
     echo 0 > /sys/devices/system/cpu/cpu1/online
@@ -190,7 +192,7 @@ cpus_stay_within_their_bounds() {
     echo 1 > /sys/devices/system/cpu/cpu1/online
     eventually says 'limited to 1 CPU, to protect owner-exclusive' headroom lending
     systemctl stop owner-exclusive
-    eventually has "$LENT/cpuset.cpus.effective" 0-1
+    eventually runs_on 0-1
 
     step '  a ceiling that the kernel refuses stops lending'
     block_writes "$LENT/cpu.max"
@@ -247,6 +249,6 @@ for check in doctor_reports_the_running_agent swap_is_bounded_and_counted disk_l
     slots_for_asynchronous_io_come_back cpus_stay_within_their_bounds containers_are_bounded_too a_disk_can_vanish; do
     step "${check//_/ }"
     (reset; "$check") &
-    wait $! || result=failed
+    wait $! || { echo "FAILED: $check"; result=failed; }
 done
 echo "result: $result"
