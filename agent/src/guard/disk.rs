@@ -177,7 +177,7 @@ impl DiskLimits {
 
     fn observe(&mut self, now: Time, probe: &IoProbe) {
         let began = std::mem::replace(&mut self.last_window, now);
-        self.tasks.measure(probe, now.since(began));
+        self.tasks.measure(now, probe, now.since(began));
         // On v1 writeback has no cgroup. It counts as lent while the dirty pages of lent tasks change.
         let owns_writeback = |device| self.is_v1 && self.tasks.have_dirtied(device, began);
         let lent = self.lent_counters.take(probe.totals(), owns_writeback);

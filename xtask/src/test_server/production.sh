@@ -97,6 +97,11 @@ disk_limits_hold_below_the_operators() {
     sleep 5
     always 40 has "$(cgroup_of 9001)/cgroup.freeze" 0
     h kill other
+    # Its dirty pages stay below the bound, so the agent never finds out which disk they are for.
+    lend slow -m 32MiB -- sh -c 'sleep 9002 & while dd if=/dev/zero of=/scratch/big bs=1M count=3; do sleep 3; sync /scratch/big; sleep 3; done'
+    eventually pid_of 9002
+    always 40 has "$(cgroup_of 9002)/cgroup.freeze" 0
+    h kill slow
 
     step '  the limit holds while the owner pauses, without an agent, and with the next one'
     systemctl freeze owner-db

@@ -19,6 +19,7 @@ use crate::{
     },
 };
 use headroom_agent_core::guard::disk::pace::dirty_bound_bytes;
+use headroom_allocator_core::time::Time;
 use std::{
     sync::{Arc, Mutex, Weak},
     thread::{self, JoinHandle},
@@ -68,6 +69,13 @@ impl DirtyPages {
     }
 }
 
+/// The tasks whose next dirty pages may be for a limited disk.
+fn possible_users(now: Time, disks: &Disks, tasks: &[Arc<LentTask>]) -> Vec<Arc<LentTask>> {
+    let paced = disks.values().flat_map(|disk| disk.users());
+    let known = paced.filter(|task| !task.dirties_unknown_disk(now));
+    known.chain(tasks.iter().filter(|task| task.dirties_unknown_disk(now)).cloned()).collect()
+}
+
 struct Watcher {
     parents: Vec<Slice>,
     watched: Weak<Watched>,
@@ -86,7 +94,7 @@ impl Watcher {
             let began = now();
             let bytes: Result<u64, _> = self.parents.iter().map(|it| it.dirty_bytes()).sum();
             let bytes = self.gap.record(UNWATCHED, bytes).unwrap_or_default();
-            let users: Vec<_> = disks.values().flat_map(|disk| disk.users()).collect();
+            let users = possible_users(began, &disks, &tasks);
             poll = (poll + poll / 2).min(if users.is_empty() { IDLE_POLL } else { BUSY_POLL });
             let of_node = (!users.is_empty()).then(node_dirty_bytes).flatten().unwrap_or(u64::MAX);
             lowest_of_node = if users.is_empty() { u64::MAX } else { lowest_of_node.min(of_node) };

@@ -72,6 +72,10 @@ pub(super) struct DirtyState {
 }
 
 impl DirtyState {
+    fn is_recent(&self, now: Time) -> bool {
+        self.changed.is_some_and(|at| now.since(at) < DIRTY_TIMEOUT)
+    }
+
     /// The dirty bytes from which the next pass is due. Passes that find nothing become ever rarer.
     pub(super) const fn threshold_bytes(&self, bound_bytes: u64) -> u64 {
         self.unreachable_bytes * if self.was_in_vain { 2 } else { 1 } + bound_bytes
@@ -122,9 +126,20 @@ impl LentTask {
         }
     }
 
-    fn has_dirtied(&self, disk: Device, is_recent: impl Fn(Time) -> bool) -> bool {
+    /// Whether it is dirtying pages whose disk no pass has found.
+    pub(super) fn dirties_unknown_disk(&self, now: Time) -> bool {
         let dirty = lock(&self.dirty);
-        dirty.changed.is_some_and(is_recent)
+        dirty.is_recent(now) && dirty.disks.is_none()
+    }
+
+    fn dirties(&self, now: Time, disk: Device) -> bool {
+        let dirty = lock(&self.dirty);
+        dirty.is_recent(now) && dirty.disks.as_ref().is_some_and(|disks| disks.contains(&disk))
+    }
+
+    fn may_have_dirtied(&self, disk: Device, since: Time) -> bool {
+        let dirty = lock(&self.dirty);
+        dirty.changed.is_some_and(|at| at >= since)
             && dirty.disks.as_ref().is_none_or(|disks| disks.contains(&disk))
     }
 }
@@ -147,6 +162,15 @@ struct Measured {
     account: Option<AccountId>,
     /// Its counters at the last window, and its average use.
     disks: BTreeMap<Device, (DeviceIo, Rate)>,
+    /// When that average was last above [`QUIET`].
+    busy_at: BTreeMap<Device, Time>,
+}
+
+impl Measured {
+    /// Stays true during the longest freeze.
+    fn was_busy(&self, now: Time, disk: Device) -> bool {
+        self.busy_at.get(&disk).is_some_and(|at| now.since(*at) < MAX_FREEZE + AVERAGE)
+    }
 }
 
 impl Drop for Measured {
@@ -176,8 +200,11 @@ impl LentTasks {
             dirty: Mutex::default(),
             gap: Gap::default(),
         };
-        self.tasks
-            .insert(handle, Measured { task: Arc::new(task), account, disks: BTreeMap::new() });
+        let task = Arc::new(task);
+        self.tasks.insert(
+            handle,
+            Measured { task, account, disks: BTreeMap::new(), busy_at: BTreeMap::new() },
+        );
     }
 
     pub(super) fn remove(&mut self, handle: u64) {
@@ -196,7 +223,7 @@ impl LentTasks {
         self.tasks.values().map(|it| Arc::clone(&it.task)).collect()
     }
 
-    pub(super) fn measure(&mut self, probe: &IoProbe, window: Duration) {
+    pub(super) fn measure(&mut self, now: Time, probe: &IoProbe, window: Duration) {
         let span_s = (window + AVERAGE).as_secs_f64();
         for task in self.tasks.values_mut() {
             let totals = task.account.into_iter().flat_map(|account| probe.account(account));
@@ -206,18 +233,21 @@ impl LentTasks {
                 let moved = amounts(&total.since(before));
                 *average = average.times(AVERAGE.as_secs_f64()).plus(moved).times(1.0 / span_s);
                 *before = total;
+                if average.share_of(QUIET) >= 1.0 {
+                    task.busy_at.insert(total.device, now);
+                }
             }
         }
     }
 
     pub(super) fn have_dirtied(&self, disk: Device, since: Time) -> bool {
-        self.tasks.values().any(|it| it.task.has_dirtied(disk, |at| at >= since))
+        self.tasks.values().any(|it| it.task.may_have_dirtied(disk, since))
     }
 
     /// The tasks that use a disk. With a limit, only those that take much of it.
     ///
-    /// If none is known, it is the new ones: until the next window, the throttle alone would let their I/O through in
-    /// long bursts. They are frozen only if the limit is exceeded.
+    /// If none is known, it is those that dirty pages of an unknown disk, or else the new ones: until the next window,
+    /// the throttle alone would let their I/O through in long bursts. They are frozen only if the limit is exceeded.
     pub(super) fn users(&self, now: Time, disk: Device, limit: Option<Rate>) -> Vec<Arc<LentTask>> {
         let used =
             |task: &Measured| task.disks.get(&disk).map(|(_, rate)| *rate).unwrap_or_default();
@@ -225,9 +255,15 @@ impl LentTasks {
         let least_share = LIGHT_SHARE * self.tasks.values().map(share).fold(0.0, f64::max);
         let users = self.tasks.values().filter(|it| {
             (used(it).share_of(QUIET) >= 1.0 && share(it) >= least_share)
-                || it.task.has_dirtied(disk, |at| now.since(at) < DIRTY_TIMEOUT)
+                || it.task.dirties(now, disk)
         });
         let mut users: Vec<_> = users.collect();
+        if users.is_empty() {
+            // A user that looks quiet because it was frozen must not pass its pause on to others.
+            let had_user = self.tasks.values().any(|it| it.was_busy(now, disk));
+            let suspects = self.tasks.values().filter(|it| !had_user || it.was_busy(now, disk));
+            users.extend(suspects.filter(|it| it.task.dirties_unknown_disk(now)));
+        }
         if users.is_empty() {
             users.extend(self.tasks.values().filter(|it| it.task.is_new(now)));
         }
@@ -275,6 +311,31 @@ mod tests {
         assert_eq!([Time::ZERO, Time::ZERO + NEW_TIME].map(users), [2, 0]);
         lock(&tasks.all()[0].dirty).changed = Some(Time::ZERO);
         assert_eq!(users(Time::ZERO), 1);
+    }
+
+    #[test]
+    fn a_writer_of_an_unknown_disk_is_not_paced_beside_a_known_user() {
+        let root = tempfile::tempdir().unwrap();
+        let tasks = two_tasks(root.path());
+        let disk = Device::of_number(1);
+        let all = tasks.all();
+        all.iter().for_each(|task| lock(&task.dirty).changed = Some(Time::ZERO));
+        lock(&all[0].dirty).disks = Some([disk].into());
+        let users = tasks.users(Time::ZERO, disk, Some(QUIET));
+        assert!(matches!(&users[..], [user] if Arc::ptr_eq(user, &all[0])));
+    }
+
+    #[test]
+    fn a_writer_of_an_unknown_disk_does_not_inherit_the_pause_of_a_frozen_user() {
+        let root = tempfile::tempdir().unwrap();
+        let mut tasks = two_tasks(root.path());
+        let disk = Device::of_number(1);
+        tasks.tasks.get_mut(&1).unwrap().busy_at.insert(disk, Time::ZERO);
+        let users = |now| {
+            lock(&tasks.all()[1].dirty).changed = Some(now);
+            tasks.users(now, disk, Some(QUIET)).len()
+        };
+        assert_eq!([Time::ZERO + MAX_FREEZE, Time::ZERO + 2 * MAX_FREEZE].map(users), [0, 1]);
     }
 
     #[test]
