@@ -39,13 +39,14 @@ fn default_nodes_pace_a_users_job_beside_an_owner_that_commits() {
     ann.out("headroom run -d -n idle -c 0.1 -m 16MiB sleep 600");
     ann.until("headroom lending | grep 'on disk'");
 
-    // A buffered writer, a direct one and a reader share the limit, and each must get on.
-    let job = "seq 20000000 > input && sync input
+    // A buffered writer, a direct one and a reader share the limit, and each must get on. The input is
+    // small enough for the lowest limit, which holds while other programs stall the disk.
+    let job = "seq 5000000 > input && sync input
         dd if=input of=buffered bs=1M conv=fsync status=none &
         dd if=input of=direct bs=64k oflag=direct status=none &
         dd if=input of=/dev/null bs=128k iflag=direct status=none &
         wait; cmp input buffered && cmp input direct && cksum < direct";
     let sum = ann.out(&format!("headroom run -c 0.2 -m 512MiB -- sh -c '{job}'"));
-    assert_eq!(sum, ann.out("seq 20000000 | cksum"));
+    assert_eq!(sum, ann.out("seq 5000000 | cksum"));
     ann.until("headroom why node1 | grep 'disk guard: covers'");
 }
