@@ -39,7 +39,7 @@ use crate::{
 use cpu_watch::CpuWatch;
 use forecast::Forecast;
 use headroom_agent_core::{
-    reclaim::{Policy, Reclaimer},
+    reclaim::{Policy, Reclaimer, cpu_lists::CpuLists},
     usage::Sample,
 };
 use headroom_allocator_core::{
@@ -100,6 +100,7 @@ pub struct Meter {
     node_before: Option<Sample>,
     capacity_cpus_milli: u64,
     reclaimer: Reclaimer,
+    cpu_lists: CpuLists,
     killer: LentKiller,
     /// The node's memory that the configuration keeps from tasks.
     withheld_bytes: u64,
@@ -151,6 +152,7 @@ impl Meter {
             node_before: None,
             capacity_cpus_milli: (crate::measure::node::cpus() * 1_000.0) as u64,
             reclaimer: Reclaimer::new(Policy::default()),
+            cpu_lists: CpuLists::default(),
             killer: LentKiller::default(),
             withheld_bytes: page_cache::withheld_bytes(config),
             reclaims: 0,

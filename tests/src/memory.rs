@@ -47,11 +47,11 @@ impl Memory {
         file.and_then(|mut file| file.write_all(text.as_bytes())).expect("a file");
     }
 
-    /// Runs the command in a mount namespace with this file.
+    /// Runs the command in a mount namespace with this file, and without the machine's own zones.
     #[must_use]
     pub fn seen_by(&self, command: &Command) -> Command {
         let mut unshare = Command::new("unshare");
-        let mount = "mount --bind \"$0\" /proc/meminfo && exec \"$@\"";
+        let mount = "mount --bind \"$0\" /proc/meminfo && mount --bind /dev/null /proc/zoneinfo && exec \"$@\"";
         unshare.args(["--mount", "sh", "-c", mount]).arg(&self.file);
         wrapped(unshare, command)
     }

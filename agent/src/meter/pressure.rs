@@ -4,7 +4,10 @@ use super::{Meter, metered::TaskMeter, now, preemption::immediate, report};
 use crate::{
     cgroup::{Class, Tree},
     measure::files::{FileId, Reader},
-    sys::parse::{MemInfo, cpu_usage_ns},
+    sys::{
+        memory::cpu_list_bytes,
+        parse::{MemInfo, cpu_usage_ns},
+    },
     tasks::message::Message,
 };
 use headroom_agent_core::reclaim::{
@@ -92,24 +95,29 @@ impl Meter {
         let cache = memory.and_then(|it| self.guard.cache.check(checked_at, &it, !lent.is_empty()));
         let available =
             |memory: MemInfo| cache.map_or(memory.available_bytes, |it| it.available_bytes);
+        let is_low = |memory: MemInfo, bytes: u64| {
+            bytes / (memory.total_bytes / 1_000).max(1) < Policy::default().memory_low_milli
+        };
+        let is_short = !lent.is_empty() && memory.is_some_and(|it| is_low(it, available(it)));
+        let freed_bytes = self.cpu_lists.freed_bytes(is_short, cpu_list_bytes);
         let protected = guaranteed.zip(self.system.cpus_milli);
         let signals = Signals {
             capacity_cpus_milli: self.capacity_cpus_milli,
             protected_cpus_milli: protected
                 .map(|(guaranteed, system)| guaranteed.saturating_add(system)),
             memory_available_milli: memory
-                .map(|memory| available(memory).saturating_mul(1_000) / memory.total_bytes),
+                .map(|it| (available(it) + freed_bytes).saturating_mul(1_000) / it.total_bytes),
             memory_total_mib: memory.map_or(0, |memory| memory.total_bytes >> 20),
             lent: &lent,
         };
-        let is_for_cache = memory.is_some_and(|memory| {
-            memory.available_bytes / (memory.total_bytes / 1_000).max(1)
-                >= Policy::default().memory_low_milli
-        });
+        let is_for_cache = memory.is_some_and(|it| !is_low(it, it.available_bytes));
         if cache.is_some_and(|cache| cache.must_free_numa_node) {
             self.free_numa_node();
         }
         for action in self.reclaimer.check(checked_at, &signals) {
+            if is_short && matches!(action, Action::Kill(..)) {
+                self.cpu_lists.note_kill(cpu_list_bytes);
+            }
             self.act(action, is_for_cache);
         }
         let interval = self.reclaimer.next_check(&signals);

@@ -37,6 +37,12 @@ pub(crate) fn node_dirty_bytes() -> Option<u64> {
     Some(bytes_in(&text, "\nDirty:")? + bytes_in(&text, "\nWriteback:")?)
 }
 
+/// The free memory that the CPUs keep for themselves. The file grows with their number, so this is not for every poll.
+pub(crate) fn cpu_list_bytes() -> u64 {
+    let zones = fs::read("/proc/zoneinfo").unwrap_or_default();
+    super::parse::cpu_list_pages(&zones).saturating_mul(page_bytes())
+}
+
 fn bytes_in(meminfo: &str, key: &str) -> Option<u64> {
     Some(meminfo.split_once(key)?.1.split_whitespace().next()?.parse::<u64>().ok()? << 10)
 }

@@ -4,8 +4,8 @@
 mod node;
 
 pub use node::{
-    CacheInfo, CpuTimes, MemInfo, arc_hot_bytes, arc_shrinkable_bytes, cpu_times, cpu_times_of,
-    high_watermark_pages, mem_info,
+    CacheInfo, CpuTimes, MemInfo, arc_hot_bytes, arc_shrinkable_bytes, cpu_list_pages, cpu_times,
+    cpu_times_of, high_watermark_pages, mem_info,
 };
 
 /// Parses a file that contains one number.

@@ -7,6 +7,7 @@
 //! 3. Kill lent tasks, as a last resort: when memory runs out, or when they have had no CPU for a
 //!    long time.
 
+pub mod cpu_lists;
 mod memory;
 
 use crate::status_update::Kill;

@@ -155,18 +155,29 @@ each_numa_node_is_judged() {
 }
 
 enough_tasks_are_killed_at_once() {
-    h run -d --revocable --name small --array 1-20 -c 0.1 -m 32MiB -- sh -c "$(holding 10)"
-    eventually says 20 pgrep -c perl
-    sleep 10
-    local mib=$((($(value MemAvailable: /proc/meminfo) - $(value MemTotal: /proc/meminfo) * 55 / 1000) / 1024))
+    lent_work_holds_mib() { (($(< "$LENT/memory.current") >> 20 >= $1)); }
+    # The hot cache has thresholds of its own, which would change the number.
+    configure 'protection = "cpu-only"'
     swapoff /dev/vg/swap
-    service large sh -c "$(holding "$mib")"
+    h run -d --revocable --name small --array 1-20 -c 0.1 -m 32MiB -- sh -c "$(holding 10)"
+    TIMEOUT_S=300 eventually lent_work_holds_mib 205
+    # Huge pages make the cost of an allocation uncertain, so the owner watches what is left.
+    cat > /run/large.pl << 'END'
+sub available_kib { open my $file, '<', '/proc/meminfo'; /^MemAvailable: +(\d+)/ and return $1 while <$file> }
+vec($held[@held], (4 << 20) - 1, 8) = 1 while available_kib() > $ARGV[0];
+sleep 900;
+END
+    service large perl /run/large.pl $(($(value MemTotal: /proc/meminfo) * 6 / 100))
     eventually has "$LENT/cgroup.freeze" 1
-    TIMEOUT_S=30 eventually has "$LENT/cgroup.freeze" 0
-    step "  $(pgrep -c -u alice perl) of 20 are left"
+    eventually has "$LENT/cgroup.freeze" 0
+    # Killed tasks give up their memory at once, but the emulator lets them exit only later.
+    local left_mib=$(($(< "$LENT/memory.current") >> 20))
+    step "  the tasks that are left hold $left_mib MiB"
     systemctl stop owner-large
     swapon /dev/vg/swap
     h kill small
+    # About 11 of the 20 tasks must go to bring 6 % of the memory up to 10 %.
+    ((left_mib >= 60))
 }
 
 cgroups_of_exited_tasks_are_freed() {

@@ -1,4 +1,4 @@
-//! Parses `/proc/stat` and `/proc/meminfo`.
+//! Parses the files of `/proc` that describe the whole node.
 
 use super::{digits, keyed, lines, words};
 
@@ -116,8 +116,17 @@ fn cache_info([free, active, inactive, mapped, shared]: [Option<u64>; 5]) -> Opt
 
 /// The sum of the zones' high watermarks in /proc/zoneinfo. The per-CPU lists there have `high:`.
 pub fn high_watermark_pages(text: &[u8]) -> u64 {
-    let watermarks = lines(text).filter_map(keyed).filter(|(key, _)| *key == b"high");
-    watermarks.map(|(_, pages)| pages).fold(0, u64::saturating_add)
+    sum_of(text, b"high")
+}
+
+/// The free pages in the per-CPU lists of /proc/zoneinfo.
+pub fn cpu_list_pages(text: &[u8]) -> u64 {
+    sum_of(text, b"count:")
+}
+
+fn sum_of(text: &[u8], wanted: &[u8]) -> u64 {
+    let values = lines(text).filter_map(keyed).filter(|(key, _)| *key == wanted);
+    values.map(|(_, value)| value).fold(0, u64::saturating_add)
 }
 
 /// The part of ZFS' cache that it gives back when memory is short, from
@@ -161,6 +170,7 @@ mod tests {
             CacheInfo { bytes: 7168, active_bytes: 3072, mapped_bytes: 2048, free_bytes: 1024 };
         assert_eq!(mem_info(&[&text[..], files].concat()).unwrap().cache, Some(cache));
         assert_eq!(high_watermark_pages(b"  high  21\n   high:  9\n  high 4\n"), 25);
+        assert_eq!(cpu_list_pages(b" cpu: 0\n  count: 7\n  high: 9\n cpu: 1\n  count: 5\n"), 12);
         let zfs = b"13 1 0x01 147 39984\nname type data\nc_min 4 100\nc_max 4 9\nsize 4 350\n";
         assert_eq!((arc_shrinkable_bytes(zfs), arc_shrinkable_bytes(b"size 4")), (Some(250), None));
         for path in ["/proc/stat", "/proc/meminfo"] {
