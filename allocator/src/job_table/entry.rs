@@ -6,6 +6,7 @@ use headroom_allocator_core::{
     command::FrameworkInfo,
     ids::{FrameworkId, TaskHandle},
     machine::State,
+    tasks::TaskState,
 };
 use headroom_proto::{
     jobs::{COMPOSE_PREFIX, GANG_PREFIX},
@@ -124,11 +125,18 @@ impl Entry {
         record.waits_for = job.earlier;
     }
 
-    /// When a task starts again whose last attempt has failed. `None`: it is not in that state.
+    /// When a task starts again whose last attempt has failed. `None`: it is not in that state. It stays there until
+    /// its next attempt runs, because a start that the node refuses each time would flicker between both states.
     pub(super) fn retry_of(&self, state: &State, task_id: &str) -> Option<Option<u64>> {
         let (_, next_ms) = self.retrying.iter().find(|(id, _)| id == task_id)?;
         let has_failed = self.attempts.of_task(task_id).next_back()?.exit_code != Some(0);
-        (has_failed && self.launch_of(state, task_id).is_none()).then_some(*next_ms)
+        match self.launch_of(state, task_id) {
+            _ if !has_failed => None,
+            Some(handle) => {
+                (state.tasks.by_handle.get(&handle)?.state == TaskState::Staging).then_some(None)
+            }
+            None => Some(*next_ms),
+        }
     }
 
     /// The launch of a task that has not exited. If it has several, the latest.

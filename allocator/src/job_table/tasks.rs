@@ -107,8 +107,8 @@ impl<'a> Tasks<'a> {
                 last.as_ref().map_or(JobState::Cancelled, result::state_after)
             }
             _ if !entry.holds_name() => JobState::Cancelling,
-            _ if launch.is_some() => JobState::Running,
             _ if retry.is_some() => JobState::Failing,
+            _ if launch.is_some() => JobState::Running,
             _ if task.next_start_ms.is_some() => JobState::Scheduled,
             _ => JobState::Waiting,
         });

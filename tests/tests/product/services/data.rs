@@ -6,7 +6,7 @@ use nix::{
     sys::signal::{Signal, kill},
     unistd::Pid,
 };
-use std::fs;
+use std::{collections::BTreeSet, fs};
 
 /// Each start adds a line to each volume. The image of `cache` has `VOLUME /data`.
 const NOTES: &str = "\
@@ -190,7 +190,14 @@ fn a_service_waits_while_a_volume_that_it_has_used_is_missing() {
         });
     }
     assert_eq!(shop.docker.run(&["volume", "ls", "--quiet"]), "");
-    assert!(shop.headroom(&["why", "shop"]).out.contains("no longer has it"));
+    // Also while the node is still trying the next start.
+    let mut counts = BTreeSet::new();
+    wait_until("they have failed again", || {
+        let why = shop.headroom(&["why", "shop"]).out;
+        assert!(why.contains("no longer has it"), "{why}");
+        counts.extend(why.split_once("times").map(|(count, _)| count.to_owned()));
+        counts.len() > 2
+    });
 
     let _ = shop.docker.run(&["volume", "create", "shop_data"]);
     has_started(&shop.docker, "shop-db-1", 1);
