@@ -10,7 +10,7 @@ use crate::{
     sys::{
         clock::now,
         memory,
-        parse::{MemInfo, high_watermark_pages, value_of},
+        parse::{MemInfo, value_of},
     },
 };
 use headroom_agent_core::guard::{
@@ -22,11 +22,7 @@ use headroom_agent_core::guard::{
 };
 use headroom_allocator_core::time::Time;
 use lent_group::LentGroup;
-use std::{
-    fs::{self, File},
-    os::unix::fs::FileExt as _,
-    time::Duration,
-};
+use std::{fs::File, os::unix::fs::FileExt as _, time::Duration};
 
 /// The refault counters are among the first lines of /proc/vmstat.
 const VMSTAT_BYTES: usize = 2 << 10;
@@ -66,11 +62,10 @@ impl CacheGuard {
         let groups: Vec<_> = parents.iter().filter_map(open).collect();
         open_gap.record("lent tasks can evict the owners' files", outcome);
         let page_bytes = memory::page_bytes();
-        let zones = fs::read("/proc/zoneinfo").unwrap_or_default();
         let capacity = memory_info().filter(|_| !groups.is_empty()).map(|memory| Capacity {
             cpus_milli: (crate::measure::node::cpus() * 1e3) as u64,
             memory_bytes: memory.total_bytes,
-            high_watermark_bytes: high_watermark_pages(&zones).saturating_mul(page_bytes),
+            high_watermark_bytes: memory::high_watermark_bytes(),
         });
         let mut controller =
             capacity.and_then(|capacity| CacheController::new(protection, capacity));

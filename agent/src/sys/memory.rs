@@ -39,8 +39,16 @@ pub(crate) fn node_dirty_bytes() -> Option<u64> {
 
 /// The free memory that the CPUs keep for themselves. The file grows with their number, so this is not for every poll.
 pub(crate) fn cpu_list_bytes() -> u64 {
-    let zones = fs::read("/proc/zoneinfo").unwrap_or_default();
-    super::parse::cpu_list_pages(&zones).saturating_mul(page_bytes())
+    zone_bytes(super::parse::cpu_list_pages)
+}
+
+/// The free memory up to which the kernel reclaims in the background.
+pub(crate) fn high_watermark_bytes() -> u64 {
+    zone_bytes(super::parse::high_watermark_pages)
+}
+
+fn zone_bytes(pages: fn(&[u8]) -> u64) -> u64 {
+    pages(&fs::read("/proc/zoneinfo").unwrap_or_default()).saturating_mul(page_bytes())
 }
 
 fn bytes_in(meminfo: &str, key: &str) -> Option<u64> {
