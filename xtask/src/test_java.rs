@@ -60,7 +60,7 @@ pub(crate) fn install(tests: &str) -> Result<Vec<(&'static str, PathBuf)>> {
         return Ok(vec![("HEADROOM_SPARK", spark)]);
     }
     let spark = install_spark("spark", SPARK)?;
-    let mut variables = vec![("MESOS_NATIVE_JAVA_LIBRARY", libmesos::build()?)];
+    let mut variables = vec![("MESOS_NATIVE_JAVA_LIBRARY", libmesos::build_for_tests()?)];
     if tests == "flink" {
         variables.push(("HEADROOM_FLINK", install_flink(&spark)?));
     }
@@ -80,7 +80,7 @@ impl Spark {
     pub(crate) fn install() -> Result<Self> {
         let environment = install_spark("spark", SPARK)?;
         let (python, home) = (environment.join("venv/bin/python"), spark_home(&environment)?);
-        Ok(Self { python, home, libmesos: libmesos::build()? })
+        Ok(Self { python, home, libmesos: libmesos::build_for_tests()? })
     }
 }
 

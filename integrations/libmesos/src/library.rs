@@ -13,8 +13,11 @@ use jni::{
 use crate::java;
 
 /// Java calls this when it has loaded the library.
+///
+/// # Safety
+/// `vm` must point to the running Java virtual machine.
 #[unsafe(no_mangle)]
-pub extern "system" fn JNI_OnLoad(vm: *mut jni::sys::JavaVM, _reserved: *mut c_void) -> jint {
+pub unsafe extern "system" fn JNI_OnLoad(vm: *mut jni::sys::JavaVM, _: *mut c_void) -> jint {
     let loaded = catch_unwind(|| {
         // SAFETY: Java passes its own machine.
         let vm = unsafe { JavaVM::from_raw(vm) };

@@ -8,15 +8,17 @@ use std::{
 /// Much longer than any step of a test takes, also on a busy machine.
 pub const LONG: Duration = Duration::from_secs(180);
 pub const PAUSE: Duration = Duration::from_millis(20);
+/// Most polls start a binary, which takes a CPU for 20 ms. A long wait must leave the CPUs to the other tests.
+const MAX_PAUSE: Duration = Duration::from_millis(100);
 
 /// Polls until `is_so` holds. Returns false if it does not within [`LONG`].
 pub fn wait_or(mut is_so: impl FnMut() -> bool) -> bool {
-    let deadline = Instant::now() + LONG;
+    let began = Instant::now();
     while !is_so() {
-        if Instant::now() > deadline {
+        if began.elapsed() > LONG {
             return false;
         }
-        sleep(PAUSE);
+        sleep((began.elapsed() / 10).clamp(PAUSE, MAX_PAUSE));
     }
     true
 }
