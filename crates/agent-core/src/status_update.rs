@@ -259,7 +259,7 @@ impl StatusUpdate {
         }
         let reason = kill.map_or(Reason::KilledByFramework, |kill| kill.reason);
         let why = kill.map_or("", |kill| kill.why.as_str());
-        let how = if kill.is_some_and(Kill::is_immediate_preemption) {
+        let how = if kill.is_some_and(|kill| kill.grace_ms == Some(0)) {
             "it was killed at once"
         } else if exit.forced {
             "it did not exit within its grace period and got SIGKILL"

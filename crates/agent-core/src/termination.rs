@@ -47,6 +47,13 @@ impl Ending {
         self.is_forced |= remain;
     }
 
+    /// Whether its processes have time left. Without any they get no SIGTERM: their handlers would be killed halfway,
+    /// and could leave a broken checkpoint, or report the kill of a child as the task's own failure.
+    #[must_use]
+    pub fn is_in_grace(&self, now: Time) -> bool {
+        self.deadline().is_some_and(|deadline| now < deadline)
+    }
+
     /// Whether somebody has requested the end.
     #[must_use]
     pub const fn is_requested(&self) -> bool {

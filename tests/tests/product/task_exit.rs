@@ -89,6 +89,17 @@ fn who_ignores_sigterm_is_forced_after_its_grace() {
 }
 
 #[test]
+fn a_kill_without_a_grace_period_sends_no_sigterm() {
+    let Some(cluster) = Cluster::quick() else { return };
+    let line = "echo ready; exec sleep 1000";
+    let run = cluster.run_named("hasty", &["--grace", "0s", "--", "sh", "-c", line]);
+    wait_until("the task is ready", || run.out().contains("ready"));
+    cluster.expect_success(&["kill", "hasty"]);
+    let done = run.done();
+    assert_eq!(done.code, 137, "{done:?}");
+}
+
+#[test]
 fn who_leaves_its_session_twice_ends_with_its_task() {
     let Some(cluster) = Cluster::quick() else { return };
     let line = "(setsid sh -c 'trap \"\" TERM HUP; (setsid sleep 1000 &); sleep 1000' &); \

@@ -104,13 +104,17 @@ impl Members {
         pids
     }
 
-    /// Sends SIGTERM to all processes, and thaws them if they are frozen.
-    pub(crate) fn terminate(&self) {
+    /// A frozen process acts on no signal.
+    pub(crate) fn thaw(&self) {
         for group in self.groups.iter().filter(|group| group.exists()) {
             if let Err(e) = group.thaw() {
                 eprintln!("cannot thaw the cgroup: {e}");
             }
         }
+    }
+
+    /// Sends SIGTERM to all processes.
+    pub(crate) fn terminate(&self) {
         for pid in self.pids() {
             let _ = kill(Pid::from_raw(pid), Signal::SIGTERM);
         }

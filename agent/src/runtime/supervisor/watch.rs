@@ -375,14 +375,16 @@ impl Watch {
         let grace = requested_grace(&self.dir, self.launch.spec.grace_ms);
         if self.ending.request(now(), grace, cause) {
             self.stop_monitoring();
-            self.members.terminate();
+            self.members.thaw();
+            if self.ending.is_in_grace(now()) {
+                self.members.terminate();
+            }
         }
     }
 
     fn enforce_deadline(&mut self) {
-        let is_in_grace = self.ending.deadline().is_some_and(|deadline| now() < deadline);
         let is_empty = self.outcome.is_some() && !self.has_children;
-        if !self.ending.is_requested() || is_in_grace || is_empty {
+        if !self.ending.is_requested() || self.ending.is_in_grace(now()) || is_empty {
             return;
         }
         self.ending.force(true);

@@ -224,7 +224,7 @@ impl Life {
     fn end(&mut self, cause: Option<EndCause>, main: &MainProcess) {
         self.duty = None;
         if self.request_end(cause) {
-            main.stop();
+            main.stop(self.ending.is_in_grace(now()));
         }
     }
 

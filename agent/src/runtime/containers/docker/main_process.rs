@@ -38,10 +38,11 @@ impl MainProcess {
         }
     }
 
-    /// Asks it to end, as `docker stop` does.
-    pub(super) fn stop(&self) {
+    /// Asks it to end, as `docker stop` does. Without a grace period it is killed.
+    pub(super) fn stop(&self, is_in_grace: bool) {
+        let signal = if is_in_grace { self.stop_signal } else { libc::SIGKILL };
         // One that has ended cannot be asked, and need not.
-        let _ = pidfd::signal(self.pidfd.get_ref(), self.stop_signal);
+        let _ = pidfd::signal(self.pidfd.get_ref(), signal);
     }
 
     /// The exit code in Docker's form, from the kernel. `None` before Linux 6.15.

@@ -90,7 +90,7 @@ impl Joined {
         self.main.ended().await;
         let note = format!("headroom: stopping, because the service {} has exited\n", self.service);
         let _ = (&stderr).write_all(note.as_bytes());
-        own.stop();
+        own.stop(!grace.is_zero());
         if timeout(grace, own.ended()).await.is_err() {
             members.kill_all(LEFTOVER_TIMEOUT, |_, _| {});
         }
