@@ -11,7 +11,6 @@
 
 use crate::{cgroup::Group, guard::kernel_tables, sys::pidfd, tasks::message::Message};
 use headroom_agent_core::{reclaim::larger_half, status_update::Kill};
-use headroom_allocator_core::tasks::Reason;
 use std::{collections::BTreeMap, fs, sync::Once};
 use tokio::{
     sync::mpsc::Sender,
@@ -24,11 +23,6 @@ use tracing::warn;
 pub(super) struct LentKiller {
     groups: BTreeMap<u64, (Group, bool)>,
     aio_scan: Option<JoinHandle<()>>,
-}
-
-/// A preemption without a grace period.
-pub(super) fn immediate(why: &str) -> Kill {
-    Kill { grace_ms: Some(0), ..Kill::new(Reason::Preempted, why) }
 }
 
 impl LentKiller {
@@ -68,8 +62,10 @@ impl LentKiller {
         self.aio_scan = Some(spawn_blocking(move || {
             for handle in kernel_tables::aio_victims(slots, &tasks) {
                 // If the queue is full, the next step tries again.
-                let _ = manager
-                    .try_send(Message::KillIfLent(handle, immediate(kernel_tables::FOR_AIO)));
+                let _ = manager.try_send(Message::KillIfLent(
+                    handle,
+                    Kill::immediate_preemption(kernel_tables::FOR_AIO),
+                ));
             }
         }));
     }

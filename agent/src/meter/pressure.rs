@@ -1,6 +1,6 @@
 //! Checks for pressure and carries out what [`headroom_agent_core::reclaim`] decides.
 
-use super::{Meter, metered::TaskMeter, now, preemption::immediate, report};
+use super::{Meter, metered::TaskMeter, now, report};
 use crate::{
     cgroup::{Class, Tree},
     measure::files::{FileId, Reader},
@@ -13,6 +13,7 @@ use crate::{
 use headroom_agent_core::reclaim::{
     Action, LentTask, MAX_CHECK_INTERVAL, MIN_CHECK_INTERVAL, Policy, Signals,
 };
+use headroom_agent_core::status_update::Kill;
 use headroom_agent_core::tasks::Input;
 use headroom_allocator_core::{ids::TaskHandle, time::Time};
 use headroom_proto::v1 as wire;
@@ -126,7 +127,8 @@ impl Meter {
 
     fn free_numa_node(&mut self) {
         let Some(node) = self.guard.cache.crowded_numa_node() else { return };
-        let kill = immediate(&format!("owners need the memory of NUMA node {node}"));
+        let kill =
+            Kill::immediate_preemption(&format!("owners need the memory of NUMA node {node}"));
         for handle in self.killer.largest_on_numa_node(node) {
             self.act(Action::Kill(TaskHandle::from_number(handle), kill.clone()), false);
         }
