@@ -18,19 +18,24 @@ pub(crate) struct Arguments {}
 const NEEDED: [&str; 4] = ["libc.so.6", "libm.so.6", "ld-linux-x86-64.so.2", "libgcc_s.so.1"];
 
 pub(crate) fn run(_: &Arguments) -> Result<()> {
-    let library = build("release", "release")?;
+    let library = build()?;
     println!("built {}", library.display());
     println!("frameworks find it by `export MESOS_NATIVE_JAVA_LIBRARY={}`", library.display());
     Ok(())
 }
 
-/// With the profile of the binaries that the tests start, which shares most of its dependencies with them.
-pub(crate) fn build_for_tests() -> Result<PathBuf> {
-    build("test", "debug")
+/// Builds the library as users get it, and returns its path.
+pub(crate) fn build() -> Result<PathBuf> {
+    build_with("release", "release")
 }
 
-/// Builds the library and returns its path. `directory`: that of the profile.
-fn build(profile: &str, directory: &str) -> Result<PathBuf> {
+/// With the profile of the binaries that the tests start, which shares most of its dependencies with them.
+pub(crate) fn build_for_tests() -> Result<PathBuf> {
+    build_with("test", "debug")
+}
+
+/// `directory`: that of the profile.
+fn build_with(profile: &str, directory: &str) -> Result<PathBuf> {
     let mut cargo = workspace::cargo();
     cargo.args(["build", "--profile", profile, "--package", "headroom-libmesos"]);
     cargo.env("CARGO_PROFILE_RELEASE_STRIP", "symbols");

@@ -80,7 +80,7 @@ impl Spark {
     pub(crate) fn install() -> Result<Self> {
         let environment = install_spark("spark", SPARK)?;
         let (python, home) = (environment.join("venv/bin/python"), spark_home(&environment)?);
-        Ok(Self { python, home, libmesos: libmesos::build_for_tests()? })
+        Ok(Self { python, home, libmesos: libmesos::build()? })
     }
 }
 
