@@ -1253,6 +1253,22 @@ pub struct JobContext {
     /// Proves the job to the allocator until it has finished. Empty: the job has no credential.
     #[prost(string, tag = "3")]
     pub secret: ::prost::alloc::string::String,
+    /// Not empty: the content of the file `hostfile` in the task's sandbox.
+    #[prost(string, tag = "4")]
+    pub hostfile: ::prost::alloc::string::String,
+    /// Set for rank 0 of a gang.
+    #[prost(message, optional, tag = "5")]
+    pub pmi: ::core::option::Option<PmiService>,
+}
+/// A server for MPICH's process management interface, which runs beside a task and for as long as that does. After
+/// MPI_Abort the task fails with the exit code of the abort.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PmiService {
+    #[prost(uint32, tag = "1")]
+    pub port: u32,
+    /// By rank: the PMI_ID that proves it.
+    #[prost(uint32, repeated, tag = "2")]
+    pub ids: ::prost::alloc::vec::Vec<u32>,
 }
 /// A directory in an executor's sandbox. The first task that names it creates it.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1554,6 +1570,12 @@ pub struct ContainerStatus {
     /// With JobContext.outputs: for how many seconds after the task's exit the node keeps them.
     #[prost(uint64, optional, tag = "18")]
     pub results_kept_s: ::core::option::Option<u64>,
+    /// Only with a failure. If that came before the task had a container, no other field is set.
+    #[prost(enumeration = "FailureCause", tag = "19")]
+    pub cause: i32,
+    /// As `cpu_seconds`: how long its threads have waited for a CPU.
+    #[prost(double, optional, tag = "20")]
+    pub cpu_wait_seconds: ::core::option::Option<f64>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct BatchTask {
@@ -1579,13 +1601,15 @@ pub struct BatchTaskStatus {
     pub container_id: ::prost::alloc::string::String,
     #[prost(uint64, tag = "3")]
     pub started_ms: u64,
-    /// Set if it has exited with code 0, as are the next two.
+    /// Set if it has exited with code 0, as are the next three.
     #[prost(uint64, optional, tag = "4")]
     pub succeeded_ms: ::core::option::Option<u64>,
     #[prost(double, optional, tag = "5")]
     pub cpu_seconds: ::core::option::Option<f64>,
     #[prost(double, optional, tag = "6")]
     pub peak_memory_mib: ::core::option::Option<f64>,
+    #[prost(double, optional, tag = "7")]
+    pub cpu_wait_seconds: ::core::option::Option<f64>,
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -1754,6 +1778,46 @@ impl Reason {
             "REASON_CHECK" => Some(Self::Check),
             "REASON_AGENT_DRAINING" => Some(Self::AgentDraining),
             "REASON_AGENT_GONE" => Some(Self::AgentGone),
+            _ => None,
+        }
+    }
+}
+/// Says more about a failure than its Reason does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum FailureCause {
+    Unspecified = 0,
+    /// the node has no account of the task's user
+    UnknownUser = 1,
+    /// the node has no space for the task's files
+    NoSpace = 2,
+    /// the node could not reach the allocator for a file
+    InputUnavailable = 3,
+    /// the task has written more than it requested
+    DiskLimit = 4,
+}
+impl FailureCause {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "FAILURE_CAUSE_UNSPECIFIED",
+            Self::UnknownUser => "FAILURE_CAUSE_UNKNOWN_USER",
+            Self::NoSpace => "FAILURE_CAUSE_NO_SPACE",
+            Self::InputUnavailable => "FAILURE_CAUSE_INPUT_UNAVAILABLE",
+            Self::DiskLimit => "FAILURE_CAUSE_DISK_LIMIT",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "FAILURE_CAUSE_UNSPECIFIED" => Some(Self::Unspecified),
+            "FAILURE_CAUSE_UNKNOWN_USER" => Some(Self::UnknownUser),
+            "FAILURE_CAUSE_NO_SPACE" => Some(Self::NoSpace),
+            "FAILURE_CAUSE_INPUT_UNAVAILABLE" => Some(Self::InputUnavailable),
+            "FAILURE_CAUSE_DISK_LIMIT" => Some(Self::DiskLimit),
             _ => None,
         }
     }
@@ -3566,6 +3630,10 @@ pub struct Job {
     /// No other job gets the next so many numbers, so that a client can number the tasks with them. At most 100,000.
     #[prost(uint32, tag = "15")]
     pub reserved_numbers: u32,
+    /// Set: somebody waits for the job, so it comes before the owner's other jobs of its priority. It is cancelled when no
+    /// WatchJob has been attached to it for this many milliseconds.
+    #[prost(uint64, optional, tag = "16")]
+    pub lease_ms: ::core::option::Option<u64>,
 }
 /// All tasks need the same. Each gets the variables of `headroom gang`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3580,6 +3648,12 @@ pub struct JobGang {
     pub restarts: u32,
     #[prost(bool, tag = "4")]
     pub is_launched: bool,
+    /// Each task gets a file `hostfile`, as Open MPI and DeepSpeed read it.
+    #[prost(bool, tag = "5")]
+    pub with_hostfile: bool,
+    /// Each task gets PMI_PORT and PMI_ID, and rank 0's node serves them. That takes one more port for each task.
+    #[prost(bool, tag = "6")]
+    pub with_pmi: bool,
 }
 /// By `number`, or else by `framework_id`, or else by `name`, as in JobSelector.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -10024,6 +10098,21 @@ pub struct JobRecord {
     /// run. Only in ListJobs.
     #[prost(bool, tag = "25")]
     pub is_failing: bool,
+    /// As in SubmitJobRequest.
+    #[prost(string, repeated, tag = "26")]
+    pub columns: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// How many of its successful attempts had a process killed for lack of memory.
+    #[prost(uint32, tag = "27")]
+    pub memory_kills: u32,
+    /// How often a gang has started again after a failure.
+    #[prost(uint32, tag = "28")]
+    pub gang_restarts: u32,
+    /// Why its last change was rolled back. Empty: it was not.
+    #[prost(string, tag = "29")]
+    pub rolled_back: ::prost::alloc::string::String,
+    /// Its tasks may run on different nodes.
+    #[prost(bool, tag = "30")]
+    pub is_spread: bool,
 }
 /// Numbers of tasks.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -10092,6 +10181,16 @@ pub struct TaskAttempt {
     /// Until when its node keeps the job's outputs.
     #[prost(uint64, optional, tag = "17")]
     pub results_expire_ms: ::core::option::Option<u64>,
+    /// As in ContainerStatus, as is the next one.
+    #[prost(enumeration = "FailureCause", tag = "18")]
+    pub cause: i32,
+    #[prost(double, optional, tag = "19")]
+    pub cpu_wait_seconds: ::core::option::Option<f64>,
+    /// What it has held, without ports, and whether that was lent.
+    #[prost(message, optional, tag = "20")]
+    pub resources: ::core::option::Option<Resources>,
+    #[prost(bool, tag = "21")]
+    pub revocable: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TaskRecord {
@@ -10115,6 +10214,14 @@ pub struct TaskRecord {
     pub next_start_ms: ::core::option::Option<u64>,
     #[prost(uint32, tag = "8")]
     pub failures: u32,
+    /// Its line, or the cells of its row. Only the job's owner and operators see them.
+    #[prost(string, optional, tag = "9")]
+    pub line: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "10")]
+    pub cells: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// For a task that is in no array or gang, while its job has a specification.
+    #[prost(message, optional, tag = "11")]
+    pub details: ::core::option::Option<JobTaskState>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SubmitJobRequest {
@@ -10124,6 +10231,17 @@ pub struct SubmitJobRequest {
     /// For an array, one for each task: it becomes HEADROOM_LINE, and replaces each argument that is `{}`.
     #[prost(string, repeated, tag = "2")]
     pub lines: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Instead of `lines`, a row for each task. In each argument, {COLUMN} is replaced by the task's cell of that column.
+    #[prost(string, repeated, tag = "3")]
+    pub columns: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(message, repeated, tag = "4")]
+    pub rows: ::prost::alloc::vec::Vec<Row>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Row {
+    /// One for each column.
+    #[prost(string, repeated, tag = "1")]
+    pub cells: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetJobRequest {
@@ -10131,6 +10249,9 @@ pub struct GetJobRequest {
     pub job: ::core::option::Option<JobSelector>,
     #[prost(bool, tag = "2")]
     pub with_specification: bool,
+    /// Only in WatchJob, for those who may cancel the job: the stream holds the job's lease, and has `tasks`.
+    #[prost(bool, tag = "3")]
+    pub attach: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GetJobResponse {
@@ -10145,6 +10266,9 @@ pub struct GetJobResponse {
     /// Unset if it is another user's, or if its client launches its tasks.
     #[prost(message, optional, tag = "4")]
     pub specification: ::core::option::Option<FrameworkInfo>,
+    /// With `attach`: those of the job's first 1,000 tasks that have changed since the last message.
+    #[prost(message, repeated, tag = "5")]
+    pub tasks: ::prost::alloc::vec::Vec<TaskRecord>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListJobsRequest {
@@ -10229,8 +10353,11 @@ pub struct CancelJobRequest {
     /// Time between SIGTERM and SIGKILL. Unset: each task's own `kill_grace_ms`.
     #[prost(uint64, optional, tag = "2")]
     pub grace_ms: ::core::option::Option<u64>,
+    /// The job's result, if its tasks do not decide that, as for `headroom run -it`.
+    #[prost(uint32, optional, tag = "3")]
+    pub exit_code: ::core::option::Option<u32>,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RetryJobRequest {
     #[prost(message, optional, tag = "1")]
     pub job: ::core::option::Option<JobSelector>,
@@ -10240,6 +10367,15 @@ pub struct RetryJobRequest {
     /// Only these tasks or services. Empty: all.
     #[prost(string, repeated, tag = "3")]
     pub names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// What GetJob has returned, with other sizes, files, commands or earlier jobs, but with the same tasks. It counts for
+    /// all later starts. With it and `only_failed`, a live job need not have a failed task.
+    #[prost(message, optional, tag = "4")]
+    pub specification: ::core::option::Option<FrameworkInfo>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteJobRequest {
+    #[prost(message, optional, tag = "1")]
+    pub job: ::core::option::Option<JobSelector>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RetryJobResponse {
@@ -10693,6 +10829,28 @@ pub mod jobs_client {
             req.extensions_mut().insert(GrpcMethod::new("headroom.v1.Jobs", "RetryJob"));
             self.inner.unary(req, path, codec).await
         }
+        /// Forgets a finished job, with its attempts and input files.
+        pub async fn delete_job(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DeleteJobRequest>,
+        ) -> std::result::Result<tonic::Response<super::JobRecord>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/headroom.v1.Jobs/DeleteJob",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("headroom.v1.Jobs", "DeleteJob"));
+            self.inner.unary(req, path, codec).await
+        }
         /// No task of a paused job starts. Running ones go on.
         pub async fn pause_job(
             &mut self,
@@ -10833,6 +10991,11 @@ pub mod jobs_server {
             tonic::Response<super::RetryJobResponse>,
             tonic::Status,
         >;
+        /// Forgets a finished job, with its attempts and input files.
+        async fn delete_job(
+            &self,
+            request: tonic::Request<super::DeleteJobRequest>,
+        ) -> std::result::Result<tonic::Response<super::JobRecord>, tonic::Status>;
         /// No task of a paused job starts. Running ones go on.
         async fn pause_job(
             &self,
@@ -11265,6 +11428,49 @@ pub mod jobs_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RetryJobSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/headroom.v1.Jobs/DeleteJob" => {
+                    #[allow(non_camel_case_types)]
+                    struct DeleteJobSvc<T: Jobs>(pub Arc<T>);
+                    impl<T: Jobs> tonic::server::UnaryService<super::DeleteJobRequest>
+                    for DeleteJobSvc<T> {
+                        type Response = super::JobRecord;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DeleteJobRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Jobs>::delete_job(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DeleteJobSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
