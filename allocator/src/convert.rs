@@ -53,6 +53,12 @@ impl From<Wrong> for Status {
     }
 }
 
+impl From<Wrong> for Refusal {
+    fn from(wrong: Wrong) -> Self {
+        Self::Invalid(wrong.to_string())
+    }
+}
+
 impl From<CallError> for Status {
     fn from(error: CallError) -> Self {
         let text = error.to_string();

@@ -23,7 +23,7 @@ pub(crate) use initial_config::{InitialConfig, InitialValue};
 
 use crate::{
     history::{History, ReturnedTask},
-    job_table::JobTable,
+    jobs::{Core, Jobs, Request},
     metrics::DriverMetrics,
     registry::Store,
     view::View,
@@ -33,16 +33,17 @@ use headroom_allocator_core::{
     access::Access,
     command::{AgentHello, Command, FrameworkInfo},
     effect::{AgentOrder, FrameworkEvent},
-    frameworks::MAX_TASKS,
+    frameworks::{MAX_FRAMEWORKS, MAX_TASKS},
     gate::Gate,
     ids::{AgentId, FrameworkId, TaskHandle},
-    machine::{Machine, Refusal, Reply, State},
+    machine::{Machine, Refusal, Reply},
     time::Time,
 };
+use headroom_jobs::engine::Submission;
 use replies::{CallSender, Delivery, LinkSender};
 use std::{collections::BTreeSet, io, sync::Arc, thread, time::Instant};
 use thiserror::Error;
-use tokio::sync::{Notify, broadcast, mpsc, oneshot, watch};
+use tokio::sync::{broadcast, mpsc, oneshot, watch};
 
 /// Maximum number of queued inputs. Senders wait while the queue is full.
 pub const INPUT_QUEUE: usize = 8_192;
@@ -73,11 +74,12 @@ pub enum CallError {
 
 /// Maximum number of changes of jobs that wait for one watcher. After more, it reads its job again.
 const JOB_CHANGES: usize = 4_096;
+/// Maximum number of the engine's requests that wait: one of each kind for each job.
+const JOB_REQUESTS: usize = 2 * MAX_FRAMEWORKS;
 
-type Tables<'a> = (&'a Machine, &'a History, &'a JobTable);
+type Tables<'a> = (&'a Machine, &'a History, &'a Jobs);
 type Query = Box<dyn FnOnce(Tables<'_>, Time) -> Delivery + Send>;
-type WithJobs<T> = Box<dyn FnOnce(&State, &mut JobTable) -> Result<T, Refusal> + Send>;
-type JobChange = WithJobs<Vec<Command>>;
+type JobChange = Box<dyn FnOnce(&mut Jobs, &mut Core<'_>) -> Result<(), Refusal> + Send>;
 /// The tasks that an agent names when it registers.
 pub(crate) type ReturnedTasks = Vec<(TaskHandle, ReturnedTask)>;
 
@@ -112,7 +114,10 @@ struct Hello {
 }
 
 struct Subscribing {
-    prepare: WithJobs<(Option<FrameworkId>, FrameworkInfo)>,
+    framework: Option<FrameworkId>,
+    info: FrameworkInfo,
+    /// If it is a job's framework; and whether the client restarts that job.
+    job: Option<(Submission, bool)>,
     suppressed: Vec<String>,
     session: u64,
     outlet: Outlet<FrameworkEvent>,
@@ -145,7 +150,6 @@ pub struct Driver {
     status: watch::Receiver<Status>,
     event_bus: event_bus::EventBus,
     access: watch::Receiver<Arc<Access>>,
-    job_left: Arc<Notify>,
     job_changes: broadcast::Sender<u64>,
 }
 
@@ -181,16 +185,17 @@ impl Driver {
     pub(crate) fn start(
         machine: Machine,
         seeds: InitialConfig,
-        (history, jobs): (History, JobTable),
+        (history, jobs): (History, Jobs),
         store: Box<dyn Store>,
         metrics: Arc<DriverMetrics>,
-    ) -> io::Result<(Self, CoreThread)> {
+    ) -> io::Result<(Self, CoreThread, mpsc::Receiver<Request>)> {
         let (inputs, queue) = mpsc::channel(INPUT_QUEUE);
         let (told, status) = watch::channel(Status { epoch: machine.epoch(), trouble: None });
         let event_bus = event_bus::EventBus::new();
         let (writer, outcomes) = writer::Writer::start(store, Arc::clone(&metrics))?;
         let (shown, access) = watch::channel(Arc::clone(&machine.state().access));
-        let (job_changes, job_left) = (broadcast::Sender::new(JOB_CHANGES), Arc::default());
+        let job_changes = broadcast::Sender::new(JOB_CHANGES);
+        let (job_requests, requested) = mpsc::channel(JOB_REQUESTS);
         let owner = event_loop::Loop {
             start: Instant::now(),
             machine,
@@ -198,6 +203,7 @@ impl Driver {
             history,
             jobs,
             job_changes: job_changes.clone(),
+            job_requests,
             streams: streams::Streams::new(Arc::clone(&metrics), event_bus.clone()),
             gate: Gate::default(),
             writer,
@@ -214,7 +220,7 @@ impl Driver {
             leaving: Vec::new(),
         };
         let core_thread = CoreThread::spawn(owner.run(queue, outcomes))?;
-        Ok((Self { inputs, status, event_bus, access, job_left, job_changes }, core_thread))
+        Ok((Self { inputs, status, event_bus, access, job_changes }, core_thread, requested))
     }
 
     /// Sends a command and waits for its result.
@@ -351,7 +357,24 @@ impl Driver {
         suppressed: Vec<String>,
         session: u64,
     ) -> Result<(FrameworkId, Feed<FrameworkEvent>), CallError> {
-        self.subscribe_with((suppressed, session), move |_, _| Ok((framework, info))).await
+        self.subscribe_with_job((framework, info), None, (suppressed, session)).await
+    }
+
+    /// As [`Self::subscribe`]. With `job`, the engine takes that too.
+    pub(crate) async fn subscribe_with_job(
+        &self,
+        (framework, info): (Option<FrameworkId>, FrameworkInfo),
+        job: Option<(Submission, bool)>,
+        (suppressed, session): (Vec<String>, u64),
+    ) -> Result<(FrameworkId, Feed<FrameworkEvent>), CallError> {
+        let (outlet, feed) = feed::channel(FRAMEWORK_QUEUE);
+        let (answer, answered) = oneshot::channel();
+        let subscribing = Subscribing { framework, info, job, suppressed, session, outlet, answer };
+        self.send(Input::Subscribe(Box::new(subscribing))).await?;
+        match answered.await.map_err(|_| CallError::Stopped)?? {
+            Reply::Framework(id) => Ok((id, feed)),
+            other => Err(event_loop::unexpected("a subscription", &other)),
+        }
     }
 
     /// The reason why records cannot be committed now. None if they can.
@@ -379,11 +402,6 @@ impl Driver {
     /// Subscribes to the cluster events from now on.
     pub(crate) fn cluster_events(&self) -> broadcast::Receiver<ClusterEvent> {
         self.event_bus.0.subscribe()
-    }
-
-    /// Hears when a framework with a job has left.
-    pub(crate) fn job_left(&self) -> &Notify {
-        &self.job_left
     }
 
     /// Returns when the core's thread accepts no more inputs.

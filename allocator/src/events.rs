@@ -74,13 +74,13 @@ impl Publisher {
     }
 
     async fn durable_job_events(&mut self) -> Result<Vec<EventRecord>, CallError> {
-        if self.of_jobs.is_empty() && !self.driver.peek_jobs(|_, jobs| jobs.has_events()).await? {
+        if self.of_jobs.is_empty() && self.driver.peek_jobs(|_, jobs| jobs.events.is_empty()).await? {
             return Ok(Vec::new());
         }
         let (sender, taken) = mpsc::sync_channel(1);
-        let committed = self.driver.change_jobs(move |_, jobs| {
-            let _ = sender.try_send(jobs.take_events());
-            Ok(Vec::new())
+        let committed = self.driver.change_jobs(move |jobs, _| {
+            let _ = sender.try_send(std::mem::take(&mut jobs.events));
+            Ok(())
         });
         let is_durable = committed.await.is_ok() && self.driver.trouble().is_none();
         self.of_jobs.extend(taken.try_iter().flatten());

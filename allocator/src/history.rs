@@ -201,30 +201,20 @@ impl History {
         }
     }
 
-    /// Remembers an effect that leaves. Updates get the details that only the history has.
-    pub(crate) fn observe(&mut self, machine: &Machine, effect: &mut Effect, now_ms: u64) {
+    /// Remembers an effect that leaves. Updates get the details that only the history has. The tasks of a
+    /// framework that `is_job` are not archived: their job has their attempts.
+    pub(crate) fn observe(&mut self, machine: &Machine, effect: &mut Effect, now_ms: u64, is_job: impl Fn(FrameworkId) -> bool) {
         self.counts.effect(effect);
         match effect {
-            Effect::Persist(record) => {
-                if let (Record::FrameworkRemoved(id), Some(past)) = (&*record, &self.past)
-                    && let Some(known) = self.frameworks.get(id)
-                {
-                    archived::stranded(machine.state(), *id, &known.info, now_ms)
-                        .into_iter()
-                        .for_each(|row| past.add(row));
-                }
-                self.record(record, now_ms);
-            }
+            Effect::Persist(record) => self.record(record, now_ms),
             Effect::Agent(agent, order) => self.order(machine, *agent, order, now_ms),
             Effect::Framework(framework, event) => self.event(*framework, event, now_ms),
             Effect::Note(Fact::Ended(ended)) => {
-                for (ended, started_ms) in
-                    archived::tasks_of(ended, &self.task_history(ended.task.handle))
-                {
+                for ended in archived::tasks_of(ended) {
                     self.counts.over(&ended.status);
                     self.outcomes.add(&ended);
-                    self.write_down(&ended, started_ms, now_ms);
                 }
+                self.write_down(ended, is_job(ended.task.framework), now_ms);
                 self.ends(ended, now_ms);
             }
             Effect::Note(Fact::Stored(_) | Fact::Returned(_)) => {}
@@ -233,21 +223,20 @@ impl History {
         }
     }
 
-    fn write_down(&self, ended: &EndedTask, started_ms: Option<u64>, now_ms: u64) {
+    fn write_down(&self, ended: &EndedTask, is_job: bool, now_ms: u64) {
         if self.past.is_none() && self.lending.is_none() {
             return;
         }
         let mut removed = self.ended_frameworks.iter().rev();
         let removed = removed.find(|known| known.id == ended.task.framework);
         let removed = removed.map(|removed| &*removed.known.info);
-        let mut row =
+        let row =
             archived::describe(ended, removed, &self.task_history(ended.task.handle), now_ms);
-        row.started_ms = started_ms.or(row.started_ms);
         if let (Some(lending), Some(reading)) = (&self.lending, archived::last_reading(ended, &row))
         {
             lending.add(vec![reading]);
         }
-        if let Some(past) = &self.past {
+        if let Some(past) = self.past.as_ref().filter(|_| !is_job) {
             past.add(row);
         }
     }

@@ -4,7 +4,7 @@ use crate::{
     driver::Driver,
     events::{EventLog, Webhooks},
     history::now_ms,
-    job_table::JobTable,
+    jobs::{self, Jobs},
     metrics::{
         DriverMetrics, Snapshot,
         jobs::{Activity, MAX_MEASURED_JOBS},
@@ -70,7 +70,7 @@ async fn metrics_page(
     let ok = web.driver.trouble().is_none();
     let viewer = rights.viewer("");
     let usage =
-        move |state: &_, jobs: &JobTable| jobs.usage(state, &viewer, now_ms(), MAX_MEASURED_JOBS);
+        move |state: &_, known: &Jobs| jobs::usage::usage(state, &known.engine, &viewer, now_ms(), MAX_MEASURED_JOBS);
     let activity = Activity {
         jobs: web.driver.peek_jobs(usage).await.unwrap_or_default(),
         events: web.events.counts(),

@@ -1,5 +1,6 @@
 //! The job API: `headroom.v1.Jobs`, and the same as JSON over HTTP.
 
+pub(crate) mod admission;
 pub(crate) mod http;
 mod nodes;
 mod queries;
@@ -12,27 +13,17 @@ use crate::{
     convert::{task::grace_in, wrong},
     driver::Driver,
     inputs::InputStore,
-    job_table::{Cancellation, JobTable, ResolveError, Selected},
-    jobs::{
-        admission::check_retry,
-        changes::{self, Change, Retry},
-    },
+    jobs::records::job_out,
     operator::OperatorService,
     rights::{Rights, owners::Owned},
 };
-use headroom_allocator_core::{
-    authorize::Thing,
-    command::{Caller, Command},
-    ids::FrameworkId,
-    machine::{Refusal, State},
-};
+use headroom_allocator_core::authorize::Thing;
+use headroom_jobs::engine::{ResolveError, Selected};
 use headroom_proto::v1::{self, jobs_server::Jobs};
 use headroom_server::log::AUDIT;
-use std::sync::mpsc;
 use tonic::{Request, Response, Status};
 use tracing::info;
 
-pub(crate) use queries::describe;
 pub(crate) use submit::MAX_SUBMISSION_BYTES;
 
 type Answer<T> = Result<Response<T>, Status>;
@@ -47,12 +38,10 @@ pub(crate) struct JobService {
     pub(crate) slurm_partition: Option<Partition>,
 }
 
-impl From<ResolveError> for Status {
-    fn from(error: ResolveError) -> Self {
-        match error {
-            ResolveError::Unknown(_) => Self::not_found(error.to_string()),
-            ResolveError::OfOther { .. } => Self::failed_precondition(error.to_string()),
-        }
+pub(crate) fn unresolved(error: ResolveError) -> Status {
+    match error {
+        ResolveError::Unknown(_) => Status::not_found(error.to_string()),
+        ResolveError::OfOther { .. } => Status::failed_precondition(error.to_string()),
     }
 }
 
@@ -68,20 +57,12 @@ impl JobService {
         Ok(selected)
     }
 
-    /// Stores a description, and hands the job to its controller.
-    async fn store(
-        &self,
-        session: u64,
-        change: impl FnOnce(&State, &mut JobTable) -> Result<Change, Refusal> + Send + 'static,
-    ) -> Result<FrameworkId, Status> {
-        let (framework, _) = self.driver.subscribe_with((Vec::new(), session), change).await?;
-        self.driver.tell(Command::FrameworkGone(Caller { framework, session })).await;
-        self.driver.job_left().notify_one();
-        Ok(framework)
-    }
-
-    async fn record(&self, rights: &Rights, number: u64) -> Result<Option<v1::JobRecord>, Status> {
-        Ok(self.describe(rights.viewer(""), Selected { number, task_id: None }).await?.job)
+    /// As [`Self::own`], for calls that take no task.
+    async fn own_job(&self, rights: &Rights, job: Option<v1::JobSelector>) -> Result<u64, Status> {
+        match self.own(rights, job).await? {
+            Selected { number, task_id: None } => Ok(number),
+            _ => Err(wrong("job", "names a task; this call is for a whole job").into()),
+        }
     }
 }
 
@@ -124,7 +105,7 @@ impl Jobs for JobService {
     }
 
     async fn watch_job(&self, request: Request<v1::GetJobRequest>) -> Answer<watch::Updates> {
-        self.watch(&Rights::of(&request)?, request.into_inner().job).await.map(Response::new)
+        self.watch(&Rights::of(&request)?, request.into_inner()).await.map(Response::new)
     }
 
     async fn cancel_job(
@@ -135,23 +116,9 @@ impl Jobs for JobService {
         let grace = grace_in("grace_ms", request.grace_ms)?;
         let viewer = rights.viewer(request.job.as_ref().map_or("", |job| &job.login));
         let selected = self.own(&rights, request.job).await?;
-        let (waiting, is_waiting) = mpsc::sync_channel(1);
         let (target, by, number) = (selected.clone(), viewer.name.clone(), selected.number);
-        let cancelled = self.driver.change_jobs(move |state, jobs| {
-            Ok(match jobs.cancel(state, target, (&by, grace))? {
-                Cancellation::Commands(commands) => commands,
-                Cancellation::WaitingTask(id) => {
-                    waiting.try_send(id).map(|()| Vec::new()).unwrap_or_default()
-                }
-            })
-        });
-        cancelled.await?;
-        if let Ok(task_id) = is_waiting.try_recv() {
-            let change = move |state: &State, jobs: &mut JobTable| {
-                changes::cancel_task(state, jobs, number, &task_id)
-            };
-            self.store(rights.session(), change).await?;
-        }
+        let exit_code = request.exit_code.map(|code| code.min(u8::MAX.into()));
+        self.driver.change_jobs(move |jobs, core| jobs.cancel(core, &target, (&by, grace, exit_code))).await?;
         info!(target: AUDIT, job = number, task = selected.task_id, "somebody cancelled a job or its task");
         self.describe(viewer, selected).await.map(Response::new)
     }
@@ -160,45 +127,32 @@ impl Jobs for JobService {
         &self,
         request: Request<v1::RetryJobRequest>,
     ) -> Answer<v1::RetryJobResponse> {
-        let (rights, request) = (Rights::of(&request)?, request.into_inner());
-        let Selected { number, task_id } = self.own(&rights, request.job).await?;
-        let names: Vec<_> = request.names.into_iter().chain(task_id).collect();
-        let which = match (request.only_failed, names.is_empty()) {
-            (true, true) => Retry::Failed,
-            (true, false) => return Err(wrong("only_failed", "is for a whole job").into()),
-            (false, true) => Retry::All,
-            (false, false) => Retry::Tasks(names),
-        };
-        check_retry(&self.driver, &rights, number).await?;
-        let inputs = self.driver.peek_jobs(move |_, jobs| jobs.inputs_of(number).to_vec()).await?;
-        self.inputs.check(inputs.iter().map(String::as_str))?;
-        let (retried, task_ids) = mpsc::sync_channel(1);
-        let stored = self.store(rights.session(), move |state, jobs| {
-            let (change, task_ids) = changes::retry(state, jobs, number, &which)?;
-            let _ = retried.try_send(task_ids);
-            Ok(change)
+        self.retry(&Rights::of(&request)?, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn delete_job(&self, request: Request<v1::DeleteJobRequest>) -> Answer<v1::JobRecord> {
+        let rights = Rights::of(&request)?;
+        let (number, viewer) = (self.own_job(&rights, request.into_inner().job).await?, rights.viewer(""));
+        let deleted = self.driver.change_jobs(move |jobs, _| {
+            let record = jobs.engine.job(number).map(|job| job_out(job, &viewer));
+            jobs.engine.delete(number)?;
+            Ok(record.unwrap_or_default())
         });
-        stored.await?;
-        info!(target: AUDIT, job = number, "somebody retried a job");
-        let task_ids = task_ids.try_recv().unwrap_or_default();
-        Ok(Response::new(v1::RetryJobResponse {
-            job: self.record(&rights, number).await?,
-            task_ids,
-        }))
+        let deleted = deleted.await?;
+        info!(target: AUDIT, job = number, "somebody deleted a job");
+        Ok(Response::new(deleted))
     }
 
     async fn pause_job(&self, request: Request<v1::PauseJobRequest>) -> Answer<v1::JobRecord> {
-        let (rights, v1::PauseJobRequest { job, paused }) =
-            (Rights::of(&request)?, request.into_inner());
-        let Selected { number, task_id: None } = self.own(&rights, job).await? else {
-            return Err(wrong("job", "names a task; only a whole job can be paused").into());
-        };
-        self.store(rights.session(), move |state, jobs| {
-            changes::pause(state, jobs, number, paused)
-        })
-        .await?;
+        let (rights, v1::PauseJobRequest { job, paused }) = (Rights::of(&request)?, request.into_inner());
+        let (number, viewer) = (self.own_job(&rights, job).await?, rights.viewer(""));
+        let changed = self.driver.change_jobs(move |jobs, core| {
+            jobs.engine.pause(core.now, number, paused)?;
+            Ok(jobs.engine.job(number).map(|job| job_out(job, &viewer)).unwrap_or_default())
+        });
+        let changed = changed.await?;
         info!(target: AUDIT, job = number, paused, "somebody paused or resumed a job");
-        Ok(Response::new(self.record(&rights, number).await?.unwrap_or_default()))
+        Ok(Response::new(changed))
     }
 
     async fn read_job_log(

@@ -1,129 +1,331 @@
-//! Jobs: tasks that start again (`headroom run --restart`, `headroom job run`). While nobody is subscribed as their
-//! framework, the allocator is: it acts as any other framework.
-//!
-//! | what may fail | what follows |
-//! |---|---|
-//! | the client, before a task has a place | the allocator asks for one |
-//! | the allocator | the tasks run on, and the next leader asks the core what became of them |
-//! | a task's agent, meanwhile | the core answers when it has returned or counts as lost, so no task runs twice |
-//! | the allocator, between storing an end and acknowledging it | the next leader knows the launch, and does not count its end again |
-//! | the allocator, while it replaces a task | the next leader ends what runs by the earlier description |
-//! | a commit | the term ends, and the next one begins with what is durable |
-//! | the allocator, while a change has to prove itself | the earlier description is stored, and the time begins anew |
-//! | the allocator, while a service leaves a drained node | the next leader ends it there at once |
-//! | the allocator, after a resize | the size that the agent knows counts, and follows the use again |
-//! | the owner loses a right | running tasks go on; none starts until the right is back |
-//! | the allocator, while it launches a gang | the next leader ends those that run, and starts all again |
-//!
-//! `sim/jobs` runs [`JobController`] and the core under these faults.
+//! Connects the job engine ([`headroom_jobs`]) with the core, and converts between its types and the wire's. It does no
+//! I/O: the core's thread runs it, and so does `sim/jobs`.
 
-pub(crate) mod admission;
-pub(crate) mod array;
-pub(crate) mod batch;
-pub mod changes;
-mod controller;
-mod cron;
-pub(crate) mod dependencies;
-pub(crate) mod description;
-mod framework;
-mod placement;
-mod redeploy;
-mod session;
-mod snapshot;
-mod task_exit;
-pub(crate) mod task_updates;
-mod used_volumes;
-mod variables;
-pub(crate) mod why;
+mod credentials;
+pub(crate) mod ended;
+pub(crate) mod events;
+mod launch;
+mod migration;
+pub(crate) mod overview;
+pub mod records;
+pub mod spec;
+pub(crate) mod usage;
 
-use crate::{agents::Directory, driver::Driver, rights::Settings};
-pub use admission::describe;
-pub use controller::{Call, JobController, Now};
+use crate::{convert::task::container_status, task_metadata};
+use credentials::Credentials;
 use headroom_allocator_core::{
-    command::FrameworkInfo, ids::FrameworkId, machine::State, time::Time,
+    command::{Command, FrameworkInfo},
+    effect::{AgentOrder, Effect, Fact},
+    ids::{AgentId, FrameworkId},
+    machine::{Machine, Refusal, Reply, State},
+    record::{NotRestored, Record},
+    tasks::Reason,
+};
+use headroom_jobs::{
+    context::{Action, Event, Now},
+    engine::{Engine, Moment, Retry, Selected, Submission},
+    job::{Job, Summary},
+    spec::JobSpec,
 };
 use headroom_proto::v1;
-use session::Session;
-pub use snapshot::{CoreSnapshot, Question};
-use std::{sync::Arc, time::Duration};
-use tokio::{task::JoinSet, time::timeout};
+use headroom_tls::Key;
+use std::{collections::BTreeMap, time::Duration};
 use tracing::warn;
 
-/// Longest pause between two looks for frameworks that have left.
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// Clients that lose their connection are back sooner.
-const LEFT_FOR: Duration = Duration::from_secs(3);
-/// Maximum number of frameworks that a look finds. The next one finds the others.
-const MAX_FOUND: usize = 1_000;
+/// Later events are dropped.
+const MAX_WAITING_EVENTS: usize = 20_000;
+/// Maximum number of turns before the core's thread takes its next inputs.
+const MAX_TURNS: usize = 4_096;
 
-/// Adds a stored job to what operators see of its framework.
-pub(crate) fn show(info: &FrameworkInfo, framework: &mut v1::FrameworkState) {
-    let stored = description::decode(&info.job).map(|(_, job)| job).unwrap_or_default();
-    let job = array::spread_some(&stored);
-    framework.job_tasks_omitted = (array::size(&stored) - job.tasks.len()) as u32;
-    let owner = [&info.principal, &job.submitter, &info.user].into_iter().find(|it| !it.is_empty());
-    framework.job_owner = owner.filter(|_| framework.has_job).cloned().unwrap_or_default();
-    let earlier = job.earlier.iter().map(|one| v1::After {
-        task_id: one.name.clone(),
-        milestone: v1::Milestone::Succeeded.into(),
-        is_optional: false,
-    });
-    let earlier: Vec<_> = earlier.collect();
-    let state = |one: &v1::JobTask| v1::JobTaskState {
-        task_id: task_updates::name(one).to_owned(),
-        service: one.service.clone(),
-        after: [&earlier[..], &one.after].concat(),
-        failures: one.failures,
-        recent_failures: one.recent_failures,
-        end: one.end,
-        next_ms: one.next_ms,
-        outdated: one.outdated,
-        cpus_follow_use: one.cpus_follow_use,
-        memory_follows_use: one.memory_follows_use,
-        is_on_trial: one.former.is_some(),
-        home: placement::home(&job, one).unwrap_or_default().to_owned(),
-    };
-    framework.job_tasks = job.tasks.iter().map(state).collect();
-    (framework.job_is_spread, framework.job_undone) = (!job.on_one_node, job.undone);
+/// The core, for one decision.
+#[derive(Debug)]
+pub struct Core<'a> {
+    pub now: Now,
+    pub machine: &'a mut Machine,
+    pub effects: &'a mut Vec<Effect>,
 }
 
-/// The tasks of a stored job that have data on a node: their IDs, that node, and whether the volumes are anonymous.
-pub(crate) fn homes(stored: &[u8]) -> Vec<(String, String, bool)> {
-    let job = description::decode(stored).map(|(_, job)| job).unwrap_or_default();
-    let with_home = |one: &v1::JobTask| {
-        Some((
-            task_updates::name(one).to_owned(),
-            placement::home(&job, one)?.to_owned(),
-            one.has_own_volumes,
-        ))
-    };
-    job.tasks.iter().filter_map(with_home).collect()
+/// What the engine needs done outside the core's thread.
+#[derive(Debug)]
+pub enum Request {
+    /// The answer goes to [`Engine::authorized`].
+    Authorize { number: u64, token: u64, principal: String, specification: Box<v1::FrameworkInfo> },
+    Peers(Vec<AgentId>, v1::Peers),
 }
 
-/// Acts for all frameworks that have a job and are away, until the allocator stops.
-pub(crate) async fn keep(driver: Driver, directory: Directory, rights: Arc<Settings>) {
-    // They end with this function.
-    let mut controllers = JoinSet::new();
-    while let Ok(away) = driver.peek(|machine, now| away(machine.state(), now)).await {
-        for (id, info) in away {
-            match Session::open(&driver, &directory, &rights, id, &info).await {
-                Ok(session) => drop(controllers.spawn(session.run())),
-                // Whoever has changed it tells when they have left.
-                Err(error) if error.is_superseded() => {}
-                Err(error) => warn!(framework = %id, "cannot start its tasks: {error}"),
-            }
+/// A client that subscribes as the framework of a job.
+#[derive(Debug)]
+pub(crate) struct Client {
+    pub(crate) info: FrameworkInfo,
+    pub(crate) suppressed: Vec<String>,
+    pub(crate) session: u64,
+}
+
+#[derive(Debug)]
+pub struct Jobs {
+    pub engine: Engine,
+    pub requests: Vec<Request>,
+    /// They wait here until they are durable and published.
+    pub(crate) events: Vec<v1::EventRecord>,
+    credentials: Credentials,
+    /// How many streams hold each job's lease. They outlast a term.
+    attached: BTreeMap<u64, usize>,
+    /// Owns jobs that an earlier release stored without a submitter.
+    operator: String,
+}
+
+impl Core<'_> {
+    fn moment(&self) -> Moment {
+        Moment { now: self.now, next_handle: self.machine.next_handle() }
+    }
+
+    pub(crate) fn decide(&mut self, command: Command) -> Result<Reply, Refusal> {
+        self.machine.decide(self.now.time, command, self.effects)
+    }
+
+    fn subscribe(&mut self, framework: Option<FrameworkId>, client: Client) -> Result<FrameworkId, Refusal> {
+        let Client { info, suppressed, session } = client;
+        match self.decide(Command::Subscribe { framework, info, suppressed, session })? {
+            Reply::Framework(id) => Ok(id),
+            other => Err(Refusal::Invalid(format!("a subscription was answered by {other:?}"))),
         }
-        while controllers.try_join_next().is_some() {}
-        let _ = timeout(POLL_INTERVAL, driver.job_left().notified()).await;
+    }
+
+    /// Subscribes as a job's framework: for `client`, or else for the engine.
+    fn subscriber(
+        &mut self,
+        session: u64,
+        client: Option<Client>,
+    ) -> impl FnOnce(Option<FrameworkId>, &Summary, &JobSpec) -> Result<FrameworkId, Refusal> {
+        move |framework, summary, job| {
+            let mut client = client.unwrap_or(Client { info: FrameworkInfo::default(), suppressed: Vec::new(), session });
+            if !job.tasks.is_empty() {
+                client.info = spec::framework(summary, job)?;
+            }
+            self.subscribe(framework, client)
+        }
     }
 }
 
-fn away(state: &State, now: Time) -> Vec<(FrameworkId, FrameworkInfo)> {
-    let away = state.frameworks.values().filter(|framework| {
-        let has_left = framework.gone_since.is_some_and(|since| {
-            now.since(since) >= LEFT_FOR || description::starts_at_once(&framework.info.job)
-        });
-        !framework.connected && has_left && !framework.info.job.is_empty()
-    });
-    away.take(MAX_FOUND).map(|framework| (framework.id, framework.info.clone())).collect()
+impl Jobs {
+    /// The jobs of a term that begins with these records, which `state` has restored. `session` must be a secret.
+    /// `operator`: the user that the allocator runs as.
+    ///
+    /// # Errors
+    /// A record is damaged.
+    pub fn restore(now: Now, state: &State, records: &[Record], session: u64, operator: &str) -> Result<Self, NotRestored> {
+        let mut engine = Engine::new(session, |bytes| records::container_in(container_status(Some(bytes)).unwrap_or_default()));
+        engine.restore(now, state, records, migration::earlier(state, records)?)?;
+        let mut jobs = Self {
+            engine,
+            requests: Vec::new(),
+            events: Vec::new(),
+            credentials: Credentials::default(),
+            attached: BTreeMap::new(),
+            operator: operator.to_owned(),
+        };
+        state.frameworks.values().for_each(|framework| jobs.adopt(now, framework.id, &framework.info));
+        jobs.take_engine_events(now);
+        Ok(jobs)
+    }
+
+    /// Those of the term that follows this one in the same process.
+    pub(crate) fn next_term(&self, now: Now, state: &State, records: &[Record]) -> Result<Self, NotRestored> {
+        let mut next = Self::restore(now, state, records, self.engine.session(), &self.operator)?;
+        next.attached.clone_from(&self.attached);
+        self.attached.keys().for_each(|number| next.engine.set_attached(now, *number, true, true));
+        Ok(self.credentials.cluster_key().cloned().into_iter().fold(next, Self::with_cluster_key))
+    }
+
+    /// Gives jobs credentials, also those that run already.
+    pub(crate) fn with_cluster_key(mut self, key: Key) -> Self {
+        self.credentials = Credentials::new(key);
+        let started = self.engine.unfinished_below(u64::MAX).filter(|job| job.header().started_ms.is_some());
+        started.for_each(|job| _ = self.credentials.issue(job));
+        self
+    }
+
+    /// The live job that the key with this fingerprint proves.
+    pub(crate) fn proved_by(&self, fingerprint: &str) -> Option<&Job> {
+        self.engine.job(self.credentials.job_of(fingerprint)?)
+    }
+
+    /// Gives a job's framework a record if it has none, as after an upgrade.
+    fn adopt(&mut self, now: Now, id: FrameworkId, info: &FrameworkInfo) {
+        if self.engine.of_framework(id).is_none() {
+            match migration::unrecorded(info, &self.operator) {
+                Ok(job) => job.into_iter().for_each(|job| _ = self.engine.insert(now, job, id)),
+                Err(error) => warn!(framework = %id, "cannot start its tasks: {error}"),
+            }
+        }
+    }
+
+    /// Gives the engine the effects of the core's last command, and completes the launch orders among them.
+    pub fn observe(&mut self, now: Now, machine: &Machine, effects: &mut [Effect]) {
+        for effect in effects {
+            match effect {
+                Effect::Persist(Record::Framework(id, info)) => self.adopt(now, *id, info),
+                Effect::Agent(_, AgentOrder::Launch(order)) => {
+                    let command = || task_metadata::shown(task_metadata::within(&order.payload).as_deref()).command;
+                    self.engine.report_command(order.framework, command);
+                    if let Some(job) = self.engine.of_framework(order.framework) {
+                        launch::add_context(order, job, self.credentials.issue(job));
+                    }
+                }
+                Effect::Note(Fact::Ended(ended)) if ended.status.reason == Reason::Preempted => {
+                    self.emit(events::preempted(self.engine.of_framework(ended.task.framework), ended, now));
+                }
+                _ => {}
+            }
+            self.engine.observe(now, machine, effect);
+        }
+        self.take_engine_events(now);
+    }
+
+    fn take_engine_events(&mut self, now: Now) {
+        for (number, event) in self.engine.take_events() {
+            if matches!(event, Event::Finished) {
+                self.credentials.revoke(number);
+            }
+            let record = self.engine.job(number).map(|job| events::of_job(job, &event, now));
+            record.into_iter().for_each(|record| self.emit(record));
+        }
+    }
+
+    fn emit(&mut self, event: v1::EventRecord) {
+        if self.events.len() < MAX_WAITING_EVENTS {
+            self.events.push(event);
+        }
+    }
+
+    /// The events of jobs that have finished after this time, unless they wait here.
+    pub(crate) fn results_since(&self, time_ms: u64) -> Vec<v1::EventRecord> {
+        let finished = self.engine.finished_since(time_ms.saturating_add(1)).rev();
+        let unpublished = finished.filter(|job| self.events.iter().all(|event| event.job != job.number()));
+        unpublished.map(events::result).collect()
+    }
+
+    /// Gives the jobs the turns that are due, and observes their effects. `inspect` sees each command before the core
+    /// does, and may withhold it. Returns whether there was a turn.
+    pub fn settle(&mut self, core: &mut Core<'_>, mut inspect: impl FnMut(&Machine, &Command) -> bool) -> bool {
+        let mut turns = 0;
+        while turns < MAX_TURNS
+            && let Some((number, actions)) = self.engine.turn(core.now, core.machine)
+        {
+            turns += 1;
+            for action in actions {
+                let observed = core.effects.len();
+                let decided = self.command_for(number, action).and_then(|command| {
+                    command.filter(|command| inspect(core.machine, command)).map(|command| core.decide(command)).transpose()
+                });
+                match decided {
+                    // The task has exited since.
+                    Ok(_) | Err(Refusal::UnknownTask(_)) => {}
+                    Err(refusal) => warn!(job = number, "cannot start its tasks now: {refusal}"),
+                }
+                self.observe(core.now, core.machine, &mut core.effects[observed..]);
+            }
+        }
+        self.take_engine_events(core.now);
+        turns > 0
+    }
+
+    fn command_for(&mut self, number: u64, action: Action) -> Result<Option<Command>, Refusal> {
+        let Some(job) = self.engine.job(number) else { return Ok(None) };
+        let session = self.engine.session();
+        let request = match action {
+            Action::Core(command) => return Ok(Some(*command)),
+            Action::Subscribe => {
+                let info = spec::framework(job.summary(), job.spec())?;
+                return Ok(Some(Command::Subscribe { framework: job.framework, info, suppressed: Vec::new(), session }));
+            }
+            Action::Launch(offer, starts) => {
+                let secret = self.credentials.issue(job);
+                return Ok(launch::accept(job, session, (&offer, starts), &secret));
+            }
+            Action::Authorize(token) => {
+                let specification = Box::new(spec::specification(job));
+                Request::Authorize { number, token, principal: job.summary().principal.clone(), specification }
+            }
+            Action::Peers(agents, peers) => Request::Peers(agents, launch::peers_out(job, peers)),
+        };
+        self.requests.push(request);
+        Ok(None)
+    }
+
+    /// Creates or updates a job, and returns its number. A submission that is repeated changes nothing.
+    ///
+    /// # Errors
+    /// The engine or the core refuses it.
+    pub fn submit(&mut self, core: &mut Core<'_>, submission: Submission) -> Result<u64, Refusal> {
+        if let Some(job) = self.engine.repeated(&submission.summary).filter(|_| submission.framework.is_none()) {
+            return Ok(job.number());
+        }
+        let (moment, session) = (core.moment(), self.engine.session());
+        Ok(self.engine.submit(moment, submission, core.subscriber(session, None))?)
+    }
+
+    /// As [`Self::submit`], for a client that stays. One that names no tasks but `is_retry` restarts its job.
+    pub(crate) fn subscribe(
+        &mut self,
+        core: &mut Core<'_>,
+        (mut submission, is_retry): (Submission, bool),
+        client: Client,
+    ) -> Result<FrameworkId, Refusal> {
+        let repeated = self.engine.repeated(&submission.summary).filter(|job| job.is_live());
+        if let Some(job) = repeated.filter(|_| submission.framework.is_none()) {
+            submission.framework = job.framework;
+            submission.spec.tasks.clear();
+        }
+        let moment = core.moment();
+        let subscriber = core.subscriber(client.session, Some(client));
+        let number = if is_retry {
+            let job = submission.framework.and_then(|id| self.engine.of_framework(id));
+            let number = job.ok_or_else(|| Refusal::Invalid("framework.job.tasks: names none".into()))?.number();
+            self.engine.retry(moment, (number, &Retry::Named(submission.options.again)), None, subscriber)?;
+            number
+        } else {
+            self.engine.submit(moment, submission, subscriber)?
+        };
+        let framework = self.engine.job(number).and_then(|job| job.framework);
+        framework.ok_or_else(|| Refusal::Invalid(format!("job {number} has no framework")))
+    }
+
+    /// As [`Engine::retry`].
+    ///
+    /// # Errors
+    /// The engine or the core refuses it.
+    pub fn retry(&mut self, core: &mut Core<'_>, which: (u64, &Retry), changed: Option<Submission>) -> Result<Vec<String>, Refusal> {
+        let (moment, session) = (core.moment(), self.engine.session());
+        Ok(self.engine.retry(moment, which, changed, core.subscriber(session, None))?)
+    }
+
+    /// As [`Engine::cancel`].
+    ///
+    /// # Errors
+    /// The engine or the core refuses it.
+    pub fn cancel(&mut self, core: &mut Core<'_>, selected: &Selected, how: (&str, Option<Duration>, Option<u32>)) -> Result<(), Refusal> {
+        for command in self.engine.cancel(core.now, selected, how)? {
+            match core.decide(command) {
+                // The teardown has forgotten a task that had exited.
+                Ok(_) | Err(Refusal::UnknownTask(_)) => {}
+                Err(refusal) => return Err(refusal),
+            }
+        }
+        Ok(())
+    }
+
+    /// A stream begins or ceases to hold a job's lease.
+    pub(crate) fn attach(&mut self, now: Now, number: u64, is_attached: bool) {
+        let streams = self.attached.remove(&number).unwrap_or(0);
+        let streams = if is_attached { streams + 1 } else { streams.saturating_sub(1) };
+        self.attached.extend((streams > 0).then_some((number, streams)));
+        self.engine.set_attached(now, number, streams > 0, false);
+    }
+
+    /// The URIs of the files that jobs may still need.
+    pub(crate) fn inputs(&self, only_unfinished: bool) -> Vec<String> {
+        let jobs = self.engine.all_below(u64::MAX).filter(|job| !only_unfinished || !job.is_finished());
+        jobs.flat_map(Job::inputs).cloned().collect()
+    }
 }

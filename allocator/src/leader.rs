@@ -9,7 +9,6 @@ use crate::{
     http::Pages,
     inputs::InputStore,
     job_api::JobService,
-    job_table::JobTable,
     jobs,
     lease::Lease,
     lending_report::recorder::Recorder,
@@ -32,6 +31,8 @@ use headroom_allocator_core::{
     time::Time,
 };
 use headroom_server::log;
+use headroom_jobs::context::Now;
+use uuid::Uuid;
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 use tokio::{task::JoinSet, time::timeout};
 use tracing::{info, warn};
@@ -116,9 +117,10 @@ pub(crate) async fn lead(
     let keys = records.iter().map(Record::key).collect();
     let is_new = records.is_empty() && socket.reaches_others() && !config.open;
     machine.restore(Time::ZERO, records.iter().cloned()).map_err(RegistryError::from)?;
-    let job_table = JobTable::restore(machine.state(), &records, own_user(), now_ms());
+    let now = Now { time: Time::ZERO, unix_ms: now_ms() };
+    let restored = jobs::Jobs::restore(now, machine.state(), &records, Uuid::new_v4().as_u64_pair().1, own_user());
     let cluster_key = socket.tls.authority().cluster().clone();
-    let tables = (history, job_table.map_err(RegistryError::from)?.with_cluster_key(cluster_key));
+    let tables = (history, restored.map_err(RegistryError::from)?.with_cluster_key(cluster_key));
     drop(records);
     let (key, access) = (socket.key(), &machine.state().access);
     // An operator has given the former key up.
@@ -130,7 +132,7 @@ pub(crate) async fn lead(
     applied.map_err(|(name, source)| ServeError::Setting { name, source })?;
     let metrics = Arc::new(DriverMetrics::default());
     let started = Driver::start(machine, seeds, tables, store, Arc::clone(&metrics));
-    let (driver, core_thread) = started.map_err(ServeError::Thread)?;
+    let (driver, core_thread, requests) = started.map_err(ServeError::Thread)?;
     if is_new || is_replaced || (is_exposed && !config.open) {
         close(config, &driver, &key).await?;
     }
@@ -153,7 +155,7 @@ pub(crate) async fn lead(
     let routes = services::routes(config, socket, service, pages).await?;
     tokio::spawn(members::part_with(driver.clone(), socket.table.clone()));
     let rights = Settings::new(config.docker_socket.clone(), driver.clone(), Arc::clone(socket));
-    jobs.spawn(jobs::keep(driver.clone(), directory.clone(), Arc::new(rights)));
+    jobs.spawn(crate::job_api::admission::serve(requests, driver.clone(), directory.clone(), Arc::new(rights)));
     jobs.spawn(lending_report::keep_reading(driver.clone(), recorder));
     jobs.spawn(inputs.sweep());
     let server = HttpServer::open(socket, routes, lease, None)?;

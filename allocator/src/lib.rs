@@ -1,8 +1,8 @@
 //! The allocator: the daemon round `headroom-allocator-core`.
 //!
 //! It owns the services (gRPC for agents, frameworks and operators; text for browsers and scrapers),
-//! the clock, the registry on disk and the thread that the core runs on. It decides nothing: every
-//! decision is `headroom_allocator_core::machine::Machine`'s.
+//! the clock, the registry on disk and the thread that the core runs on. That core decides who gets which
+//! resources, and `headroom-jobs` what becomes of each job's tasks.
 #![forbid(unsafe_code)]
 
 pub mod agents;
@@ -18,7 +18,6 @@ pub mod history;
 pub mod http;
 mod inputs;
 mod job_api;
-pub mod job_table;
 pub mod jobs;
 pub mod join;
 mod leader;

@@ -10,7 +10,7 @@ mod series;
 mod task_io;
 
 use self::{registry::Registry, series::gauge};
-use crate::view::{View, state_seen};
+use crate::{convert::task::state_seen, view::View};
 use headroom_allocator_core::{
     agents::Agent,
     command::Usage,

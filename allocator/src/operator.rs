@@ -86,7 +86,7 @@ impl OperatorService {
 
     async fn find(&self, task: String, framework: String) -> Result<Found, Status> {
         let found = self.driver.query_all(move |state, history, jobs| {
-            let in_job = find_in_job(state, jobs, &task, &framework);
+            let in_job = find_in_job(state, &jobs.engine, &task, &framework);
             in_job.map_or_else(|| find_task(state, history, &task, &framework), Ok)
         });
         found.await?
@@ -183,7 +183,7 @@ impl Operator for OperatorService {
         request: Request<v1::CompareJobRequest>,
     ) -> Result<Response<v1::CompareJobResponse>, Status> {
         let rights = Rights::of(&request)?;
-        jobs::admission::compare(&self.driver, &rights, request.into_inner())
+        crate::job_api::admission::compare(&self.driver, &rights, request.into_inner())
             .await
             .map(Response::new)
     }
@@ -203,14 +203,20 @@ impl Operator for OperatorService {
             if owners {
                 cluster::add_owners(&view.state, &mut cluster);
             }
-            if jobs {
-                cluster::add_jobs(&view.state, &mut cluster);
-            }
+            (view, cluster)
+        };
+        let (view, mut cluster) = tokio::task::spawn_blocking(convert).await.map_err(|_| CallError::Stopped)?;
+        let viewer = rights.viewer("");
+        let completed = self.driver.query_jobs(move |state, known, now| {
+            cluster::add_jobs(state, &known.engine, now, (&viewer, jobs), &mut cluster);
+            cluster
+        });
+        let mut cluster = completed.await?;
+        let hidden = tokio::task::spawn_blocking(move || {
             seer.hide_others(&view.state, &mut cluster);
             cluster
-        };
-        let cluster = tokio::task::spawn_blocking(convert).await;
-        let mut cluster = cluster.map_err(|_| CallError::Stopped)?;
+        });
+        let mut cluster = hidden.await.map_err(|_| CallError::Stopped)?;
         cluster.warnings.extend(rights.warning().map(str::to_owned));
         if let Some(standbys) = self.peers.standbys() {
             if standbys.is_empty() {
@@ -433,14 +439,23 @@ impl Operator for OperatorService {
     ) -> Result<Response<v1::GetEndedResponse>, Status> {
         let (rights, state_dir) = (Rights::of(&request)?, self.state_dir.clone());
         let request = request.into_inner();
+        let (sees_all, most) = (rights.principal.may(Action::See).is_ok(), task_archive::most(&request));
+        let (viewer, query) = (rights.viewer(""), request.clone());
+        let of_jobs = self.driver.query_jobs(move |_, known, _| {
+            jobs::ended::ended(&known.engine, &query, most, |job| sees_all || viewer.sees_all_of(job))
+        });
+        let of_jobs = of_jobs.await?;
         let read = move || {
-            let sees_all = rights.principal.may(Action::See).is_ok();
             let mut is_own = owners::owns(&rights.principal);
-            task_archive::read(&state_dir, &request, |user, made_by| {
-                sees_all || is_own(user, made_by)
-            })
+            task_archive::read(&state_dir, &request, |user, made_by| sees_all || is_own(user, made_by))
         };
-        let tasks = tokio::task::spawn_blocking(read).await.map_err(|_| CallError::Stopped)?;
+        let mut tasks = tokio::task::spawn_blocking(read).await.map_err(|_| CallError::Stopped)?;
+        // Earlier releases archived the tasks of jobs too, and only there with their sizes.
+        let key = |task: &v1::EndedTask| (task.ended_ms, task.framework_id.clone(), task.task_id.clone());
+        let archived: std::collections::BTreeSet<_> = tasks.iter().map(key).collect();
+        tasks.extend(of_jobs.into_iter().filter(|task| !archived.contains(&key(task))));
+        tasks.sort_by_key(|task| std::cmp::Reverse(task.ended_ms));
+        tasks.truncate(most);
         Ok(Response::new(v1::GetEndedResponse { tasks }))
     }
 

@@ -21,11 +21,11 @@ pub(crate) mod visibility;
 
 use crate::{
     driver::{CallError, Driver},
-    job_table::Viewer,
     listeners::Socket,
 };
 use audit::Refusals;
 pub(crate) use credentials::COOKIE;
+use headroom_jobs::engine::Viewer;
 use headroom_allocator_core::{
     access::ALL,
     authorize::{Account, Action, Denied, Owner, Principal, Thing, User},

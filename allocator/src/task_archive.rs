@@ -1,4 +1,4 @@
-//! Ended tasks of the last 30 days, for people: a file for each day in the folder `ended` of the state directory, with a
+//! The finished tasks of the last 30 days that belong to no job: a file for each day in the folder `ended` of the state directory, with a
 //! line of JSON for each task.
 //!
 //! | what may fail | what follows |
@@ -58,18 +58,19 @@ impl TaskArchive {
     fn state(&self) -> TaskState {
         TaskState::from_str_name(&self.state).unwrap_or_default()
     }
+}
 
-    /// Whether somebody who looks for `name` means this one.
-    fn is_called(&self, name: &str) -> bool {
-        let index = self.task.strip_prefix(name).and_then(|rest| rest.strip_prefix('-'));
-        let is_one_of = |index: &str| index.bytes().all(|byte| byte.is_ascii_digit());
-        let framework = self.framework.split_once('-').map(|(_, job)| job);
-        name.is_empty()
-            || self.task == name
-            || self.framework == name
-            || framework == Some(name)
-            || index.is_some_and(is_one_of)
-    }
+/// Whether somebody who looks for `name` means this task of this framework.
+pub(crate) fn is_called(task: &str, framework: &str, name: &str) -> bool {
+    let index = task.strip_prefix(name).and_then(|rest| rest.strip_prefix('-'));
+    let is_one_of = |index: &str| index.bytes().all(|byte| byte.is_ascii_digit());
+    let job = framework.split_once('-').map(|(_, job)| job);
+    name.is_empty() || task == name || framework == name || job == Some(name) || index.is_some_and(is_one_of)
+}
+
+/// How many tasks an answer has at most.
+pub(crate) fn most(query: &v1::GetEndedRequest) -> usize {
+    if query.most == 0 { MAX_TOLD } else { MAX_TOLD.min(query.most as usize) }
 }
 
 impl From<TaskArchive> for v1::EndedTask {
@@ -142,14 +143,11 @@ pub(crate) fn read(
     query: &v1::GetEndedRequest,
     mut may_see: impl FnMut(&str, &str) -> bool,
 ) -> Vec<v1::EndedTask> {
-    let most = match query.most as usize {
-        0 => MAX_TOLD,
-        most => most.min(MAX_TOLD),
-    };
+    let most = most(query);
     let mut known = BTreeSet::new();
     let mut is_wanted = |past: &TaskArchive| {
         past.ended_ms >= query.since_ms
-            && past.is_called(&query.name)
+            && is_called(&past.task, &past.framework, &query.name)
             && !(query.failed && past.state() == TaskState::Finished)
             && may_see(&past.user, &past.principal)
             && known.insert((past.framework_id.clone(), past.task.clone(), past.ended_ms))

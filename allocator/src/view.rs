@@ -6,7 +6,6 @@
 use crate::history::History;
 use headroom_allocator_core::{
     machine::{Machine, State},
-    tasks::{Task, TaskState},
     time::Time,
 };
 
@@ -25,10 +24,4 @@ impl View {
         let state = machine.state().clone();
         Self { now, epoch: machine.epoch(), state, history: history.clone() }
     }
-}
-
-/// The state of a task as readers see it: nobody knows whether the tasks of a silent agent run.
-pub(crate) fn state_seen(state: &State, task: &Task) -> TaskState {
-    let answers = state.agents.get(task.agent).is_some_and(|agent| agent.connected);
-    if answers || task.state.is_terminal() { task.state } else { TaskState::Unreachable }
 }

@@ -7,25 +7,29 @@ pub const JOB_SUCCEEDED: &str = "job.succeeded";
 pub const JOB_FAILED: &str = "job.failed";
 pub const JOB_CANCELLED: &str = "job.cancelled";
 pub const JOB_FAILING: &str = "job.failing";
+pub const JOB_MISSED: &str = "job.missed";
 pub const TASK_PREEMPTED: &str = "task.preempted";
 pub const NODE_JOINED: &str = "node.joined";
 pub const NODE_DISCONNECTED: &str = "node.disconnected";
 pub const NODE_RECONNECTED: &str = "node.reconnected";
 pub const NODE_REMOVED: &str = "node.removed";
+pub const NODE_SET_ASIDE: &str = "node.set_aside";
 pub const GUARD_LIMITED: &str = "guard.limited";
 pub const GUARD_LIFTED: &str = "guard.lifted";
 
-pub const KINDS: [&str; 12] = [
+pub const KINDS: [&str; 14] = [
     JOB_STARTED,
     JOB_SUCCEEDED,
     JOB_FAILED,
     JOB_CANCELLED,
     JOB_FAILING,
+    JOB_MISSED,
     TASK_PREEMPTED,
     NODE_JOINED,
     NODE_DISCONNECTED,
     NODE_RECONNECTED,
     NODE_REMOVED,
+    NODE_SET_ASIDE,
     GUARD_LIMITED,
     GUARD_LIFTED,
 ];

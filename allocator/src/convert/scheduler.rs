@@ -1,7 +1,7 @@
 //! Converts frameworks' calls.
 
 use super::{MAX_NAME_BYTES, Wrong, amounts, at_most, plain, reserved, spec, task, uuid, wrong};
-use crate::{jobs::description, task_metadata};
+use crate::task_metadata;
 use headroom_allocator_core::{
     accept::{AcceptActions, MAX_OPERATIONS, Placed},
     capability::Capabilities,
@@ -44,7 +44,7 @@ pub(crate) fn framework_in(
     if info.name.is_empty() {
         return Err(wrong("framework.name", "is empty"));
     }
-    let (job, queue) = (description::encode(&info), queue_of(&info));
+    let (is_job, queue) = (info.job.is_some(), queue_of(&info));
     let capabilities = capabilities_of(&info);
     let roles = roles_in(info.role, info.roles)?;
     let terms = terms_in(&roles, info.terms, (info.constraints, info.minimum))?;
@@ -59,14 +59,16 @@ pub(crate) fn framework_in(
         only_revocable: info.only_revocable,
         says_wants: info.says_wants,
         // Who starts a task again hears of its end.
-        detached: info.detached && job.is_empty(),
+        detached: info.detached && !is_job,
         capabilities,
         constraints: terms.0,
         minimums: terms.1,
         roles,
         queue,
         payload: Vec::new(),
-        job,
+        is_job,
+        hands_over: false,
+        job: Vec::new(),
     };
     Ok((id, info))
 }
@@ -83,14 +85,10 @@ const fn capabilities_of(info: &v1::FrameworkInfo) -> Capabilities {
     }
 }
 
-/// A user's jobs are in one queue. Services are not: one that has crashed must not wait for its owner's batch work.
-pub(crate) fn queue_of(info: &v1::FrameworkInfo) -> Option<Queue> {
-    let is_batch = [RUN_PREFIX, GANG_PREFIX].iter().any(|prefix| info.name.starts_with(prefix))
-        && info.says_wants
-        && !info.job.iter().flat_map(|job| &job.tasks).any(|one| one.always);
-    // At equal priority, a command whose user is waiting comes before queued jobs.
-    let is_attended = info.job.as_ref().is_none_or(|job| !job.starts_at_once);
-    let priority = info.priority.saturating_mul(2).saturating_add(is_attended.into());
+/// A user's jobs are in one queue. At equal priority, a command whose user is waiting comes before queued jobs.
+fn queue_of(info: &v1::FrameworkInfo) -> Option<Queue> {
+    let is_batch = [RUN_PREFIX, GANG_PREFIX].iter().any(|prefix| info.name.starts_with(prefix)) && info.says_wants;
+    let priority = info.priority.saturating_mul(2).saturating_add(1);
     let name = if info.login.is_empty() { &info.user } else { &info.login };
     is_batch.then(|| Queue { name: name.as_str().into(), priority })
 }
@@ -147,7 +145,7 @@ pub(crate) fn update_in(request: v1::UpdateFrameworkRequest) -> Result<Command, 
     if id.is_some_and(|id| id != caller.framework) {
         return Err(wrong("framework.framework_id", "is another than the caller's"));
     }
-    if !info.job.is_empty() {
+    if info.is_job {
         return Err(wrong("framework.job", "can't change: subscribe with it"));
     }
     at_most("suppressed_roles", request.suppressed_roles.len(), MAX_ROLES_A_FRAMEWORK)?;

@@ -3,8 +3,9 @@
 use super::{MAX_NAME_BYTES, Wrong, cut, uuid, wrong};
 use headroom_allocator_core::{
     ids::AgentId,
+    machine::State,
     names::name_error,
-    tasks::{CheckResult, Reason, TaskState, TaskStatus},
+    tasks::{CheckResult, Reason, Task, TaskState, TaskStatus},
 };
 use headroom_proto::{
     jobs::MAX_BATCH_TASKS,
@@ -38,6 +39,12 @@ pub(crate) fn state_in(field: &str, state: i32) -> Result<TaskState, Wrong> {
 
 pub(crate) fn state_out(state: TaskState) -> v1::TaskState {
     v1::TaskState::try_from(i32::from(state)).unwrap_or_default()
+}
+
+/// The state of a task as readers see it: nobody knows whether the tasks of a silent agent run.
+pub(crate) fn state_seen(state: &State, task: &Task) -> TaskState {
+    let answers = state.agents.get(task.agent).is_some_and(|agent| agent.connected);
+    if answers || task.state.is_terminal() { task.state } else { TaskState::Unreachable }
 }
 
 pub(crate) fn reason_out(reason: Reason) -> v1::Reason {

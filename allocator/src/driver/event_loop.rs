@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     history::{History, now_ms},
-    job_table::JobTable,
+    jobs::{Client, Jobs, Request},
     metrics::DriverMetrics,
     view::View,
 };
@@ -44,7 +44,8 @@ pub(super) struct Loop {
     pub(super) machine: Machine,
     pub(super) seeds: InitialConfig,
     pub(super) history: History,
-    pub(super) jobs: JobTable,
+    pub(super) jobs: Jobs,
+    pub(super) job_requests: mpsc::Sender<Request>,
     pub(super) job_changes: broadcast::Sender<u64>,
     pub(super) streams: Streams,
     pub(super) gate: Gate<Answer>,
@@ -80,7 +81,8 @@ impl Loop {
         step.tick().await;
         let mut last_wake = self.start;
         while !self.stopping || !self.gate.is_idle() {
-            let wake = self.machine.next_deadline().map(|deadline| {
+            let deadlines = self.machine.next_deadline().into_iter().chain(self.jobs.engine.next_deadline());
+            let wake = deadlines.min().map(|deadline| {
                 let due = self.start + Duration::from_nanos(deadline.as_nanos());
                 due.max(last_wake + LEAST_WAKE_GAP)
             });
@@ -122,7 +124,7 @@ impl Loop {
         self.streams.sweep();
         self.gate.end_step(&mut self.leaving);
         if decides {
-            self.jobs.expire(now_ms());
+            self.jobs.engine.expire(now_ms());
             self.turn([Input::Command(Command::Step, None)]);
         } else {
             self.carry_out(self.now());
@@ -158,9 +160,10 @@ impl Loop {
             self.take(now, input);
         }
         self.settle_jobs(now);
-        self.make_offers(now);
         self.show(now);
         self.show_access();
+        // After the access is shown, so that the checks see what this turn has revoked.
+        self.send_job_requests(now);
         self.metrics.decision_seconds.observe(start.elapsed().as_secs_f64());
         self.carry_out(now);
     }
@@ -191,7 +194,7 @@ impl Loop {
         }
     }
 
-    fn make_offers(&mut self, now: Time) {
+    pub(super) fn make_offers(&mut self, now: Time) {
         self.machine.make_offers(now, &mut self.effects);
         self.pass(Ticket::default(), None);
     }
@@ -208,7 +211,8 @@ impl Loop {
             for leaving in self.leaving.drain(..) {
                 match leaving {
                     Leaving::Effect(mut effect) => {
-                        self.history.observe(&self.machine, &mut effect, now_ms);
+                        let is_job = |id| self.jobs.engine.of_framework(id).is_some();
+                        self.history.observe(&self.machine, &mut effect, now_ms, is_job);
                         self.streams.dispatch(effect);
                     }
                     Leaving::Answer(answer) => answer.send(&mut self.history),
@@ -298,7 +302,7 @@ impl Loop {
         let ticket = self.gate.ask(&command);
         let result = match self.machine.decide(now, command, &mut self.effects) {
             Ok(Reply::Agent(agent)) => {
-                self.note_returned(agent, returned, &frameworks);
+                self.note_returned(now, agent, returned, &frameworks);
                 let number = self.streams.agent_arrives(agent, outlet);
                 Ok(AgentLink { agent, number, epoch: self.machine.epoch() })
             }
@@ -324,16 +328,16 @@ impl Loop {
     }
 
     fn subscribe(&mut self, now: Time, subscribing: Subscribing) {
-        let Subscribing { prepare, suppressed, session, outlet, answer } = subscribing;
-        let (framework, info) = match prepare(self.machine.state(), &mut self.jobs) {
-            Ok(prepared) => prepared,
-            Err(refusal) => return self.answer_when_durable(Err(refusal), answer),
-        };
+        let Subscribing { framework, info, job, suppressed, session, outlet, answer } = subscribing;
         self.history.counts.subscribes(framework.is_some());
+        let client = Client { info: info.clone(), suppressed: suppressed.clone(), session };
         let command = Command::Subscribe { framework, info, suppressed, session };
-        let ticket = self.gate.ask(&command);
+        let ticket = if job.is_some() { self.gate.ask_all() } else { self.gate.ask(&command) };
         let counts = self.history.count_command(&self.machine, &command);
-        let result = self.machine.decide(now, command, &mut self.effects);
+        let result = match job {
+            Some(job) => self.with_jobs(now, |jobs, core| jobs.subscribe(core, job, client)).map(Reply::Framework),
+            None => self.machine.decide(now, command, &mut self.effects),
+        };
         if let Ok(Reply::Framework(id)) = result {
             self.streams.framework_arrives(id, session, outlet);
         }

@@ -1,91 +1,62 @@
-//! The job table on the core's thread: calls that read or change it, and how it follows the core.
+//! The job engine on the core's thread: calls that read or change its jobs, and its turns.
 
 use super::{
-    CallError, Driver, Feed, Input, ReturnedTasks, Subscribing,
-    event_loop::{Loop, unexpected},
-    feed,
+    CallError, Driver, Input, ReturnedTasks,
+    event_loop::Loop,
     replies::{Answer, CallSender},
 };
 use crate::{
     history::{History, now_ms},
-    job_table::JobTable,
+    jobs::{Core, Jobs, Request},
 };
 use headroom_allocator_core::{
-    command::{Command, FrameworkInfo},
-    effect::FrameworkEvent,
+    command::Command,
     ids::{AgentId, FrameworkId, TaskHandle},
-    machine::{Machine, Refusal, Reply, State},
+    machine::{Refusal, Reply, State},
     time::Time,
 };
+use headroom_jobs::{context::Now, engine::Returned};
 use std::collections::BTreeMap;
-use tokio::sync::{broadcast, oneshot};
+use tokio::sync::{broadcast, mpsc::error::TrySendError, oneshot};
+
+/// How often in one turn of the loop the jobs answer the offers that their requests have led to.
+const MAX_ROUNDS: usize = 4;
 
 impl Driver {
-    /// Reads a few entries of the job table. Returns when the records of all decisions up to then are durable.
+    /// Reads a few jobs. Returns when the records of all decisions up to then are durable.
     pub(crate) async fn query_jobs<R: Send + 'static>(
         &self,
-        read: impl FnOnce(&State, &JobTable) -> R + Send + 'static,
+        read: impl FnOnce(&State, &Jobs, Now) -> R + Send + 'static,
     ) -> Result<R, CallError> {
-        self.read(Input::Read, move |(machine, _, jobs), _| read(machine.state(), jobs)).await
+        self.read(Input::Read, move |(machine, _, jobs), time| read(machine.state(), jobs, at(time))).await
     }
 
     /// As [`Self::query_jobs`], with the history.
     pub(crate) async fn query_all<R: Send + 'static>(
         &self,
-        read: impl FnOnce(&State, &History, &JobTable) -> R + Send + 'static,
+        read: impl FnOnce(&State, &History, &Jobs) -> R + Send + 'static,
     ) -> Result<R, CallError> {
-        self.read(Input::Read, move |(machine, history, jobs), _| {
-            read(machine.state(), history, jobs)
-        })
-        .await
+        self.read(Input::Read, move |(machine, history, jobs), _| read(machine.state(), history, jobs)).await
     }
 
     /// As [`Self::query_jobs`], without waiting for pending records.
     pub(crate) async fn peek_jobs<R: Send + 'static>(
         &self,
-        read: impl FnOnce(&State, &JobTable) -> R + Send + 'static,
+        read: impl FnOnce(&State, &Jobs) -> R + Send + 'static,
     ) -> Result<R, CallError> {
-        self.peek_machine(move |machine, jobs| read(machine.state(), jobs)).await
+        self.read(Input::Peek, move |(machine, _, jobs), _| read(machine.state(), jobs)).await
     }
 
-    /// As [`Self::peek_jobs`], with more of the core than its state.
-    pub(crate) async fn peek_machine<R: Send + 'static>(
+    /// Changes jobs. Returns when the change is durable.
+    pub(crate) async fn change_jobs<R: Send + 'static>(
         &self,
-        read: impl FnOnce(&Machine, &JobTable) -> R + Send + 'static,
+        change: impl FnOnce(&mut Jobs, &mut Core<'_>) -> Result<R, Refusal> + Send + 'static,
     ) -> Result<R, CallError> {
-        self.read(Input::Peek, move |(machine, _, jobs), _| read(machine, jobs)).await
-    }
-
-    /// Changes the job table, and decides on the commands that follow from that.
-    pub(crate) async fn change_jobs(
-        &self,
-        change: impl FnOnce(&State, &mut JobTable) -> Result<Vec<Command>, Refusal> + Send + 'static,
-    ) -> Result<(), CallError> {
-        let (answer, answered) = oneshot::channel();
-        self.send(Input::ChangeJobs(Box::new(change), answer)).await?;
-        answered.await.map_err(|_| CallError::Stopped)?.map(drop)
-    }
-
-    /// As [`Self::subscribe`], with the framework that `prepare` makes from the present state.
-    pub(crate) async fn subscribe_with(
-        &self,
-        (suppressed, session): (Vec<String>, u64),
-        prepare: impl FnOnce(
-            &State,
-            &mut JobTable,
-        ) -> Result<(Option<FrameworkId>, FrameworkInfo), Refusal>
-        + Send
-        + 'static,
-    ) -> Result<(FrameworkId, Feed<FrameworkEvent>), CallError> {
-        let (outlet, feed) = feed::channel(super::FRAMEWORK_QUEUE);
-        let (answer, answered) = oneshot::channel();
-        let subscribing =
-            Subscribing { prepare: Box::new(prepare), suppressed, session, outlet, answer };
-        self.send(Input::Subscribe(Box::new(subscribing))).await?;
-        match answered.await.map_err(|_| CallError::Stopped)?? {
-            Reply::Framework(id) => Ok((id, feed)),
-            other => Err(unexpected("a subscription", &other)),
-        }
+        let ((answer, answered), (result, changed)) = (oneshot::channel(), oneshot::channel());
+        let change = Box::new(move |jobs: &mut Jobs, core: &mut Core<'_>| change(jobs, core).map(|it| _ = result.send(it)));
+        self.send(Input::ChangeJobs(change, answer)).await?;
+        answered.await.map_err(|_| CallError::Stopped)??;
+        changed.await.map_err(|_| CallError::Stopped)
     }
 
     /// The numbers of jobs that change from now on. 0: all may have changed.
@@ -94,62 +65,71 @@ impl Driver {
     }
 }
 
+pub(super) fn at(time: Time) -> Now {
+    Now { time, unix_ms: now_ms() }
+}
+
 impl Loop {
-    pub(super) fn change_jobs(&mut self, now: Time, change: super::JobChange, answer: CallSender) {
-        let result = change(self.machine.state(), &mut self.jobs).and_then(|commands| {
-            commands.into_iter().try_fold(Reply::Done, |_, command| {
-                self.history.counts.command(&self.machine, &command);
-                self.machine.decide(now, command, &mut self.effects)
-            })
-        });
-        self.answer_when_durable(result, answer);
+    pub(super) fn with_jobs<R>(&mut self, now: Time, change: impl FnOnce(&mut Jobs, &mut Core<'_>) -> R) -> R {
+        self.jobs.engine.set_read_only(self.is_read_only);
+        change(&mut self.jobs, &mut Core { now: at(now), machine: &mut self.machine, effects: &mut self.effects })
     }
 
-    pub(super) fn answer_when_durable(
-        &mut self,
-        result: Result<Reply, Refusal>,
-        answer: CallSender,
-    ) {
+    pub(super) fn change_jobs(&mut self, now: Time, change: super::JobChange, answer: CallSender) {
+        let result = self.with_jobs(now, change).map(|()| Reply::Done).map_err(|refusal| self.refused(refusal));
         let counts = self.history.count_command(&self.machine, &Command::Wake);
-        let result = result.map_err(|refusal| self.refused(refusal));
         self.pass(self.gate.ask_all(), Some(Answer::Call(answer, result, counts)));
     }
 
-    /// Gives the table and the history what an agent knows of the tasks that it has brought.
-    pub(super) fn note_returned(
-        &mut self,
-        agent: AgentId,
-        returned: ReturnedTasks,
-        frameworks: &BTreeMap<TaskHandle, FrameworkId>,
-    ) {
-        let state = self.machine.state();
-        for (handle, returned) in returned {
-            if state.tasks.by_handle.contains_key(&handle) {
-                self.jobs.returned(
-                    state,
-                    handle,
-                    (returned.since_ms, returned.status.as_ref()),
-                    now_ms(),
-                );
-                self.history.add_returned(handle, returned);
-            } else if let Some((id, status)) = frameworks.get(&handle).zip(returned.status) {
-                self.jobs.returned_after_exit(state, (*id, handle, agent), &status, now_ms());
+    /// Gives the engine and the history what an agent knows of the tasks that it has brought.
+    pub(super) fn note_returned(&mut self, now: Time, agent: AgentId, returned: ReturnedTasks, frameworks: &BTreeMap<TaskHandle, FrameworkId>) {
+        self.jobs.engine.set_read_only(self.is_read_only);
+        for (handle, task) in returned {
+            if let Some(&framework) = frameworks.get(&handle) {
+                let returned = Returned { framework, handle, agent, since_ms: task.since_ms, newest: task.status.as_ref() };
+                self.jobs.engine.returned(at(now), &self.machine, returned);
+            }
+            if self.machine.state().tasks.by_handle.contains_key(&handle) {
+                self.history.add_returned(handle, task);
             }
         }
     }
 
-    /// Has the table add its records to the effects of the last command.
+    /// Has the engine add its records to the effects of the last command.
     pub(super) fn observe_jobs(&mut self) {
-        self.jobs.set_read_only(self.is_read_only);
-        self.jobs.observe(self.machine.state(), &mut self.effects, now_ms());
+        self.with_jobs(self.now(), |jobs, core| {
+            jobs.observe(core.now, core.machine, core.effects);
+            jobs.engine.save(core.effects);
+        });
     }
 
-    /// Runs once a turn, before offers are made.
+    /// Makes offers, and has the jobs answer them at once.
     pub(super) fn settle_jobs(&mut self, now: Time) {
-        for teardown in self.jobs.due_teardowns(self.machine.state()) {
-            self.tell(now, teardown);
+        for round in 0..MAX_ROUNDS {
+            let mut core = Core { now: at(now), machine: &mut self.machine, effects: &mut self.effects };
+            let has_decided = self.jobs.settle(&mut core, |machine, command| {
+                let counts = self.history.count_command(machine, command);
+                self.history.count_outcome(counts, true);
+                true
+            });
+            if has_decided {
+                self.jobs.engine.save(&mut self.effects);
+                self.gate.pass(self.gate.ask_for_effects(), &mut self.effects, None, &mut self.leaving);
+            } else if round > 0 {
+                break;
+            }
+            self.make_offers(now);
         }
         // Nobody may be watching.
-        self.jobs.take_changed().into_iter().for_each(|number| _ = self.job_changes.send(number));
+        self.jobs.engine.take_changed().into_iter().for_each(|number| _ = self.job_changes.send(number));
+    }
+
+    pub(super) fn send_job_requests(&mut self, now: Time) {
+        for request in std::mem::take(&mut self.jobs.requests) {
+            // The engine repeats both kinds.
+            if let Err(TrySendError::Full(Request::Authorize { number, token, .. })) = self.job_requests.try_send(request) {
+                self.jobs.engine.authorized(at(now), number, token, Err("too many checks of rights are waiting".to_owned()));
+            }
+        }
     }
 }

@@ -1,8 +1,7 @@
 //! Terms of the core. A term ends when a commit fails or a later epoch must begin. Then all streams
 //! end, waiting answers become errors, and the machine is restored from the durable records.
 
-use super::{CallError, Ended, event_loop::Loop, writer::Outcome};
-use crate::history::now_ms;
+use super::{CallError, Ended, event_loop::Loop, jobs::at, writer::Outcome};
 use headroom_allocator_core::{command::Command, epoch::Epoch, record::Record};
 use tracing::{error, info};
 
@@ -80,7 +79,7 @@ impl Loop {
         let keys = records.iter().map(Record::key).collect();
         let next =
             self.machine.next_term(now, epoch, records.iter().cloned()).and_then(|machine| {
-                Ok((self.jobs.next_term(machine.state(), records, now_ms())?, machine))
+                Ok((self.jobs.next_term(at(now), machine.state(), records)?, machine))
             });
         let _ = self.job_changes.send(0);
         match next {

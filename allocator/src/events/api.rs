@@ -4,10 +4,10 @@ use super::{EventLog, log::Events};
 use crate::{
     convert::{page_size, wrong},
     driver::Driver,
-    job_table::Viewer,
     rights::Rights,
 };
 use headroom_allocator_core::authorize::Action;
+use headroom_jobs::{engine::Viewer, job::Summary};
 use headroom_proto::{events::check_filters, v1};
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
@@ -26,8 +26,8 @@ pub(crate) struct EventService {
 fn visible(viewer: &Viewer, event: &v1::EventRecord) -> Option<v1::EventRecord> {
     let (owner, user, principal) =
         (event.owner.clone(), event.user.clone(), event.principal.clone());
-    let job = v1::JobRecord { owner, user, principal, ..Default::default() };
-    let (sees, sees_detail) = match event.matches(&["job".into(), "task".into()]) {
+    let job = Summary { owner, user, principal, ..Default::default() };
+    let (sees, sees_detail) = match event.matches(&["job", "task", "node.set_aside"].map(String::from)) {
         true => (viewer.sees(&job), viewer.sees_all_of(&job)),
         false => (true, viewer.principal.may(Action::See).is_ok()),
     };

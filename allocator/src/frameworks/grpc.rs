@@ -4,10 +4,7 @@ use super::subscription::Subscription;
 use crate::{
     convert::{self, Wrong, event::events_out, scheduler as wire},
     driver::Driver,
-    jobs::{
-        admission::{Admitted, admit},
-        changes,
-    },
+    job_api::admission::{Admitted, admit},
     rights::{Rights, RightsError},
 };
 use headroom_allocator_core::command::{Caller, Command};
@@ -76,17 +73,13 @@ impl Scheduler for SchedulerService {
     ) -> Result<Response<Events>, Status> {
         let rights = Rights::of(&request)?;
         let v1::SubscribeRequest { framework, suppressed_roles } = request.into_inner();
-        let Admitted { framework, submission, session } =
-            admit(&self.driver, &rights, framework).await?;
-        let (name, has_job) = (framework.1.name.clone(), !framework.1.job.is_empty());
-        let subscribed = self.driver.subscribe_with((suppressed_roles, session), |state, jobs| {
-            changes::submit(state, jobs, framework, submission)
-        });
+        let is_retry = framework.as_ref().and_then(|it| it.job.as_ref()).is_some_and(|job| job.tasks.is_empty());
+        let Admitted { framework, info, session, submission } = admit(&self.driver, &rights, framework).await?;
+        let (name, job) = (info.name.clone(), submission.map(|submission| (submission, is_retry)));
+        let subscribed = self.driver.subscribe_with_job((framework, info), job, (suppressed_roles, session));
         let (framework, feed) = subscribed.await?;
         info!(%framework, name, "subscribed");
-        let mut subscription =
-            Subscription::new(feed, Caller { framework, session }, self.driver.clone());
-        subscription.has_job = has_job;
+        let subscription = Subscription::new(feed, Caller { framework, session }, self.driver.clone());
         Ok(Response::new(Events { subscription, is_over: false }))
     }
 
@@ -184,15 +177,10 @@ impl Scheduler for SchedulerService {
             return self.call(request, |_| Ok(Command::Unregister(caller))).await;
         };
         Rights::of(&request)?.check_session(caller).map_err(RightsError::from)?;
-        let finished = self.driver.change_jobs(move |state, jobs| {
-            if state
-                .frameworks
-                .get(&caller.framework)
-                .is_some_and(|it| it.session == caller.session)
-            {
-                jobs.report_exit_code(caller.framework, exit_code);
-            }
-            Ok(vec![Command::Unregister(caller)])
+        let finished = self.driver.change_jobs(move |jobs, core| {
+            core.decide(Command::Unregister(caller))?;
+            jobs.engine.report_exit_code(caller.framework, exit_code.min(u8::MAX.into()));
+            Ok(())
         });
         finished.await?;
         Ok(Response::new(CallResponse {}))

@@ -22,14 +22,12 @@ pub(crate) struct Subscription<E> {
     heartbeats: Interval,
     pub(crate) caller: Caller,
     driver: Driver,
-    /// The allocator looks after the framework's job while nobody else is subscribed.
-    pub(crate) has_job: bool,
 }
 
 impl<E> Subscription<E> {
     pub(crate) fn new(feed: Feed<FrameworkEvent>, caller: Caller, driver: Driver) -> Self {
         let (waiting, heartbeats) = (VecDeque::new(), heartbeats());
-        Self { feed, waiting, heartbeats, caller, driver, has_job: false }
+        Self { feed, waiting, heartbeats, caller, driver }
     }
 
     /// The next event, or why there are no more.
@@ -57,14 +55,11 @@ impl<E> Subscription<E> {
 
 impl<E> Drop for Subscription<E> {
     fn drop(&mut self) {
-        let (driver, caller, has_job) = (self.driver.clone(), self.caller, self.has_job);
+        let (driver, caller) = (self.driver.clone(), self.caller);
         // Without a runtime, the whole allocator is shutting down.
         if let Ok(runtime) = tokio::runtime::Handle::try_current() {
             runtime.spawn(async move {
                 driver.tell(Command::FrameworkGone(caller)).await;
-                if has_job {
-                    driver.job_left().notify_one();
-                }
             });
         }
     }

@@ -3,38 +3,34 @@
 use super::TaskHistory;
 use crate::{
     convert::task::{container_status, reason_out, state_out, status_time_ms},
-    jobs::{self, batch},
     lending_report::counter::{Phase, Reading, Subject},
     task_archive::TaskArchive,
 };
 use headroom_allocator_core::{
     command::FrameworkInfo,
     executor::Kind,
-    ids::FrameworkId,
-    machine::State,
-    tasks::{EndedTask, Task},
+    tasks::{self, EndedTask, Task, TaskState, TaskStatus},
 };
-use headroom_proto::v1::{Reason, TaskState};
+use headroom_proto::v1::{BatchTaskStatus, ContainerStatus, Reason};
+use prost::Message as _;
 use std::sync::Arc;
 
-/// The tasks that have exited with a launch, each with its start if that is not the launch's: several for a batch.
-pub(super) fn tasks_of(
-    ended: &Arc<EndedTask>,
-    history: &TaskHistory,
-) -> Vec<(Arc<EndedTask>, Option<u64>)> {
-    let earlier = history.container();
-    let Some(updates) =
-        batch::split(&ended.status, !earlier.batch.is_empty(), batch::current(&earlier))
-    else {
-        return vec![(Arc::clone(ended), None)];
+/// The tasks that have exited with a launch: several for a batch.
+pub(super) fn tasks_of(ended: &Arc<EndedTask>) -> Vec<Arc<EndedTask>> {
+    let mut container = container_status(ended.status.container.as_deref()).unwrap_or_default();
+    let batch = std::mem::take(&mut container.batch);
+    let of_task = |BatchTaskStatus { task_id, container_id, succeeded_ms, .. }| {
+        let finished = TaskStatus::of("", ended.status.agent, TaskState::Finished, tasks::Reason::None);
+        let status = succeeded_ms.map_or_else(
+            || TaskStatus::clone(&ended.status),
+            |timestamp_ms| TaskStatus { timestamp_ms, exit_code: Some(0), handle: ended.status.handle, ..finished },
+        );
+        let container = Some(ContainerStatus { container_id, ..container.clone() }.encode_to_vec().into());
+        let task = Task { name: task_id.as_str().into(), state: status.state, ..Task::clone(&ended.task) };
+        let status = TaskStatus { name: task_id, container, ..status };
+        Arc::new(EndedTask { task: Arc::new(task), status: Arc::new(status), ..EndedTask::clone(ended) })
     };
-    let of_task = |batch::TaskUpdate { status, started_ms }| {
-        let mut task = Task::clone(&ended.task);
-        (task.name, task.state) = (status.name.as_str().into(), status.state);
-        let (task, status) = (Arc::new(task), Arc::new(status));
-        (Arc::new(EndedTask { task, status, ..EndedTask::clone(ended) }), started_ms)
-    };
-    updates.into_iter().map(of_task).collect()
+    if batch.is_empty() { vec![Arc::clone(ended)] } else { batch.into_iter().map(of_task).collect() }
 }
 
 /// `removed`: its framework, if that was removed before the task exited.
@@ -46,6 +42,8 @@ pub(super) fn describe(
 ) -> TaskArchive {
     let (task, status) = (&ended.task, &ended.status);
     let container = container_status(status.container.as_deref()).unwrap_or_default();
+    // The container's own counter is that of a batch's last task.
+    let earlier = container.batch.iter().rev().skip(1).filter_map(|task| task.cpu_seconds);
     TaskArchive {
         ended_ms: status_time_ms(status, now_ms),
         started_ms: history.started_ms(),
@@ -63,7 +61,7 @@ pub(super) fn describe(
         signal: status.signal,
         cpus: task.request.amounts.cpus(),
         memory_mib: task.request.amounts.memory_mib(),
-        cpu_seconds: container.cpu_seconds,
+        cpu_seconds: container.cpu_seconds.map(|last| last + earlier.sum::<f64>()),
         peak_memory_mib: container.peak_memory_mib,
         has_own_volumes: container.has_own_volumes || history.container().has_own_volumes,
     }
@@ -90,33 +88,4 @@ pub(super) fn last_reading(ended: &EndedTask, past: &TaskArchive) -> Option<Read
         at_ms: past.ended_ms,
         phase: if is_preempted { Phase::Preempted } else { Phase::Finished },
     })
-}
-
-/// The tasks of a removed job that waited for a lost node. Nothing else says any more that their data is there, and this
-/// allocator may never have seen them run.
-pub(super) fn stranded(
-    state: &State,
-    id: FrameworkId,
-    info: &FrameworkInfo,
-    now_ms: u64,
-) -> Vec<TaskArchive> {
-    let mut homes = jobs::homes(&info.job);
-    homes.retain(|(_, home, _)| {
-        state.agents.iter().all(|agent| agent.node.hostname != *home || !agent.connected)
-    });
-    let row = |(task, host, has_own_volumes)| TaskArchive {
-        ended_ms: now_ms,
-        task,
-        framework_id: id.to_string(),
-        framework: info.name.clone(),
-        role: info.roles.first().cloned().unwrap_or_default(),
-        user: info.user.clone(),
-        principal: info.principal.clone(),
-        host,
-        state: TaskState::Lost.as_str_name().to_owned(),
-        reason: Reason::AgentLost.as_str_name().to_owned(),
-        has_own_volumes,
-        ..TaskArchive::default()
-    };
-    homes.into_iter().map(row).collect()
 }

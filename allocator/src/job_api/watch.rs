@@ -1,10 +1,11 @@
-//! `WatchJob` and `WaitJob`: they sleep until the job table says that their job has changed.
+//! `WatchJob` and `WaitJob`: they sleep until the engine says that their job has changed.
 
-use super::JobService;
-use crate::{
-    job_table::{Selected, Viewer},
-    rights::Rights,
+use super::{
+    JobService,
+    queries::{MAX_TASKS_PER_PAGE, gone},
 };
+use crate::{jobs::records, rights::Rights};
+use headroom_jobs::engine::{Selected, Viewer};
 use headroom_proto::v1::{self, GetJobResponse};
 use std::time::Duration;
 use tokio::{
@@ -26,7 +27,9 @@ struct Watcher {
     viewer: Viewer,
     selected: Selected,
     changes: broadcast::Receiver<u64>,
+    /// With all its `tasks`, if it is attached.
     latest: GetJobResponse,
+    is_attached: bool,
     read_at: Instant,
 }
 
@@ -46,12 +49,22 @@ impl Watcher {
             self.change().await?;
             sleep_until(self.read_at + PAUSE + Duration::from_millis(extra_ms.into())).await;
             self.changes = self.changes.resubscribe();
-            let found = self.service.describe(self.viewer.clone(), self.selected.clone()).await?;
+            let found = self.read().await?;
             self.read_at = Instant::now();
             if std::mem::replace(&mut self.latest, found) != self.latest {
                 return Ok(());
             }
         }
+    }
+
+    async fn read(&self) -> Result<GetJobResponse, Status> {
+        let (viewer, selected, is_attached) = (self.viewer.clone(), self.selected.clone(), self.is_attached);
+        let found = self.service.driver.query_jobs(move |state, jobs, _| {
+            let job = jobs.engine.job(selected.number)?;
+            let tasks = is_attached.then(|| records::list_tasks(state, (job, &viewer), &[], (0, MAX_TASKS_PER_PAGE)).tasks);
+            Some(GetJobResponse { tasks: tasks.unwrap_or_default(), ..records::describe(state, &jobs.engine, &viewer, &selected)? })
+        });
+        found.await?.ok_or_else(gone)
     }
 
     async fn change(&mut self) -> Result<(), Status> {
@@ -73,7 +86,14 @@ impl Watcher {
         mut self,
         to: &mpsc::Sender<Result<GetJobResponse, Status>>,
     ) -> Result<(), Status> {
-        while to.send(Ok(self.latest.clone())).await.is_ok() && !self.is_finished() {
+        let mut sent = Vec::new();
+        loop {
+            let changed = self.latest.tasks.iter().enumerate().filter(|(at, task)| sent.get(*at) != Some(*task));
+            let update = GetJobResponse { tasks: changed.map(|(_, task)| task.clone()).collect(), ..self.latest.clone() };
+            sent.clone_from(&self.latest.tasks);
+            if to.send(Ok(update)).await.is_err() || self.is_finished() {
+                break;
+            }
             tokio::select! {
                 next = self.next() => next?,
                 () = to.closed() => break,
@@ -99,6 +119,7 @@ impl JobService {
             selected,
             changes,
             latest,
+            is_attached: false,
             read_at: Instant::now(),
         })
     }
@@ -106,13 +127,31 @@ impl JobService {
     pub(super) async fn watch(
         &self,
         rights: &Rights,
-        job: Option<v1::JobSelector>,
+        v1::GetJobRequest { job, attach, .. }: v1::GetJobRequest,
     ) -> Result<Updates, Status> {
-        let (watcher, (to, updates)) = (self.watcher(rights, job).await?, mpsc::channel(1));
+        if attach {
+            self.own(rights, job.clone()).await?;
+        }
+        let (mut watcher, (to, updates)) = (self.watcher(rights, job).await?, mpsc::channel(1));
+        let (driver, number) = (self.driver.clone(), watcher.selected.number);
         tokio::spawn(async move {
-            if let Err(status) = watcher.send_all(&to).await {
+            // A change that is not durable has been made all the same.
+            let hold = async |is_held| drop(driver.change_jobs(move |jobs, core| Ok(jobs.attach(core.now, number, is_held))).await);
+            let watched = async {
+                if attach {
+                    hold(true).await;
+                    watcher.is_attached = true;
+                    watcher.latest = watcher.read().await?;
+                }
+                watcher.send_all(&to).await
+            };
+            if let Err(status) = watched.await {
                 // The caller may have left.
                 let _ = to.send(Err(status)).await;
+            }
+            drop(to);
+            if attach {
+                hold(false).await;
             }
         });
         Ok(ReceiverStream::new(updates))

@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     events::{WebhookStatus, Webhooks},
-    job_table::{JobUsage, JobsUsage},
+    jobs::usage::{JobUsage, JobsUsage},
 };
 use headroom_allocator_core::resources::MIB;
 use headroom_proto::v1::{JobCounts, JobState};

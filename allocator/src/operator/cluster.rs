@@ -14,7 +14,8 @@ use crate::convert::{
 use crate::{
     history::{History, TaskHistory, now_ms},
     jobs, task_metadata,
-    view::{View, state_seen},
+    view::View,
+    convert::task::state_seen,
 };
 use headroom_allocator_core::{
     agent_status::{Drain, Standing},
@@ -32,6 +33,10 @@ use headroom_allocator_core::{
     tasks::{EndedTask, MAX_ENDED, Task, TaskStatus},
     time::Time,
     wants::Wants,
+};
+use headroom_jobs::{
+    context::Now,
+    engine::{Engine, Explanation, Selected, Viewer},
 };
 use headroom_proto::v1;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
@@ -80,11 +85,21 @@ pub(super) fn add_owners(state: &State, cluster: &mut v1::Cluster) {
     }
 }
 
-/// Adds the tasks of jobs, whether they have a place or not.
-pub(super) fn add_jobs(state: &State, cluster: &mut v1::Cluster) {
-    for (framework, known) in cluster.frameworks.iter_mut().zip(state.frameworks.values()) {
-        jobs::show(&known.info, framework);
+/// Adds what only the job engine knows: why tasks wait, and which nodes are set aside. `with_tasks`: also the tasks of
+/// jobs, whether they are placed or not.
+pub(super) fn add_jobs(state: &State, engine: &Engine, now: Now, (viewer, with_tasks): (&Viewer, bool), cluster: &mut v1::Cluster) {
+    let job = |id: &str| engine.of_framework(id.parse().ok()?).filter(|job| job.has_spec());
+    for framework in cluster.frameworks.iter_mut().filter(|_| with_tasks) {
+        job(&framework.framework_id).into_iter().for_each(|job| jobs::records::add_to_framework(job, framework));
     }
+    for row in cluster.waiting.iter_mut().filter(|row| !row.reason.is_empty()) {
+        let selected = job(&row.framework_id).map(|job| Selected { number: job.number(), task_id: job.task(&row.name).map(|it| it.id) });
+        if let Some(Explanation::Own(why)) = selected.and_then(|it| engine.why(now, state, &it)) {
+            row.reason = why.summary;
+        }
+    }
+    let set_aside = engine.set_aside().all(now.time).filter(|node| engine.job(node.job).is_some_and(|job| viewer.sees(job.summary())));
+    first_of(&mut cluster.warnings, set_aside.map(|node| jobs::events::set_aside(node, now)), "nodes are set aside");
 }
 
 fn is_over(task: &v1::TaskInstance) -> bool {
@@ -146,7 +161,7 @@ fn instance(
     let (framework, agent) = (state.frameworks.get(&task.framework), state.agents.get(task.agent));
     let shown = task_metadata::shown(task_history.about.as_deref());
     v1::TaskInstance {
-        task_id: task.name.to_string(),
+        task_id: task_history.task_id(task),
         framework_id: task.framework.to_string(),
         framework_name: framework.map(|known| known.info.name.clone()).unwrap_or_default(),
         agent_id: task.agent.to_string(),
@@ -165,7 +180,8 @@ fn instance(
         used_gpus: task.usage.gpus.map(|used| f64::from(used.busy_milli) / 1e3),
         used_gpu_memory_mib: task.usage.gpus.map(|used| used.memory_mib.into()),
         name: task_metadata::name(task_history.about.as_deref())
-            .unwrap_or_else(|| task.name.to_string()),
+            .filter(|name| **name != *task.name)
+            .unwrap_or_else(|| task_history.task_id(task)),
         user: shown.user,
         command: shown.command,
         health: task_history.health().into(),
@@ -296,7 +312,7 @@ pub(crate) fn framework(state: &State, known: &Framework) -> v1::FrameworkState 
         dominant_share: share(state.held_by(known), state.agents.total()),
         accepts_revocable: known.info.accepts_revocable,
         principal: known.info.principal.clone(),
-        has_job: !known.info.job.is_empty(),
+        has_job: known.info.is_job,
         ..Default::default()
     }
 }

@@ -2,7 +2,7 @@
 
 use super::{
     OperatorService,
-    task_lookup::{Found, find_attempt},
+    task_lookup::{Found, find_attempt, find_in_job},
 };
 use crate::{
     agents::Directory,
@@ -148,14 +148,14 @@ impl OperatorService {
         framework: FrameworkId,
     ) -> Result<(Found, String), Status> {
         let handle = id.parse().map_err(|problem| wrong("start_id", problem))?;
-        let (name, start_id) = (task.to_owned(), id.to_owned());
+        let name = task.to_owned();
         let found = self.driver.query_all(move |state, history, jobs| {
-            find_attempt(jobs, framework, &name, &start_id)
+            find_attempt(&jobs.engine, framework, &name, Some(handle))
                 .or_else(|| find_start(state, history, &name, handle))
                 // The task that a batch runs.
                 .or_else(|| {
-                    let task = state.tasks.by_handle.get(&jobs.launch(state, framework, &name)?)?;
-                    (task.handle == handle).then(|| (Found::of(task), String::new()))
+                    let found = find_in_job(state, &jobs.engine, &name, &framework.to_string())?;
+                    (found.handle == handle).then(|| (found, String::new()))
                 })
         });
         let found = found.await?.filter(|(found, _)| found.framework == framework);

@@ -1,11 +1,12 @@
 //! Finds the task that an operator refers to by its full name.
 
-use crate::{history::History, job_table::JobTable, rights::owners::Owned};
+use crate::{history::History, rights::owners::Owned};
 use headroom_allocator_core::{
     ids::{AgentId, FrameworkId, TaskHandle},
     machine::State,
     tasks::{EndedTask, Task},
 };
+use headroom_jobs::{engine::Engine, job::Job};
 use std::sync::Arc;
 use tonic::Status;
 
@@ -32,39 +33,29 @@ impl Found {
     }
 }
 
-/// A finished attempt on a job's record, with the ID of its container. An empty `start_id`: the task's last.
-pub(super) fn find_attempt(
-    jobs: &JobTable,
-    framework: FrameworkId,
-    name: &str,
-    start_id: &str,
-) -> Option<(Found, String)> {
-    let attempt = jobs.attempt(framework, name, start_id)?;
-    let (handle, agent) = (attempt.start_id.parse().ok()?, attempt.agent_id.parse().ok()?);
-    let owner = jobs.ownership(framework).map(|(user, principal)| Owned { user, principal });
-    Some((
-        Found { handle, framework, agent, ended: true, outcome: None, owner },
-        attempt.container_id,
-    ))
+fn owner(job: &Job) -> Option<Owned> {
+    Some(Owned { user: job.summary().user.clone(), principal: job.summary().principal.clone() })
+}
+
+/// A finished attempt on a job's record, with the ID of its container. Without `handle`: the task's last.
+pub(super) fn find_attempt(engine: &Engine, framework: FrameworkId, name: &str, handle: Option<TaskHandle>) -> Option<(Found, String)> {
+    let job = engine.of_framework(framework)?;
+    let mut launched = job.attempts.of_task(name).filter(|it| it.framework == framework && it.handle.is_some());
+    let attempt = launched.rfind(|attempt| handle.is_none() || attempt.handle == handle)?;
+    let found = Found { handle: attempt.handle?, framework, agent: attempt.agent?, ended: true, outcome: None, owner: owner(job) };
+    Some((found, attempt.container_id.clone()))
 }
 
 /// The task of a job's framework: its active launch, or else its last attempt.
-pub(super) fn find_in_job(
-    state: &State,
-    jobs: &JobTable,
-    name: &str,
-    framework: &str,
-) -> Option<Found> {
+pub(super) fn find_in_job(state: &State, engine: &Engine, name: &str, framework: &str) -> Option<Found> {
     let framework = framework.parse().ok()?;
-    let active = jobs.launch(state, framework, name).and_then(|it| state.tasks.by_handle.get(&it));
-    match active.filter(|task| task.framework == framework) {
-        Some(task) if state.frameworks.contains_key(&framework) => Some(Found::of(task)),
-        Some(task) => {
-            let owner =
-                jobs.ownership(framework).map(|(user, principal)| Owned { user, principal });
-            Some(Found { owner, ..Found::of(task) })
-        }
-        None => find_attempt(jobs, framework, name, "").map(|(found, _)| found),
+    let job = engine.of_framework(framework)?;
+    let launch = job.task(name).and_then(|task| task.launch).map(|(handle, _)| handle);
+    // A job that is cancelled may have finished before its launches have.
+    let launch = launch.or_else(|| job.launches.iter().rfind(|(_, it)| job.is_finished() && it.task_id == name).map(|(handle, _)| *handle));
+    match launch.and_then(|handle| state.tasks.by_handle.get(&handle)).filter(|task| task.framework == framework) {
+        Some(task) => Some(Found { owner: owner(job), ..Found::of(task) }),
+        None => find_attempt(engine, framework, name, None).map(|(found, _)| found),
     }
 }
 

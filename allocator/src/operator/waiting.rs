@@ -1,7 +1,7 @@
 //! Tasks that have no place yet, and why.
 
 use super::task_lookup::ambiguous;
-use crate::{convert::amounts::resources_out, jobs};
+use crate::convert::amounts::resources_out;
 use headroom_allocator_core::{
     frameworks::Framework,
     machine::State,
@@ -29,10 +29,7 @@ pub(super) fn waiting(state: &State, now: Time) -> Vec<v1::WaitingTask> {
     rows.sort_by(|a, b| b.waited_ms.cmp(&a.waited_ms).then_with(|| a.name.cmp(&b.name)));
     rows.truncate(MAX_WAITING);
     for row in rows.iter_mut().take(MAX_REASONS) {
-        let framework = row.framework_id.parse().ok().and_then(|id| state.frameworks.get(&id));
-        let of_job = framework.and_then(|framework| jobs::why::of_waiting(framework, &row.name));
-        let of_core = || state.why(now, &row.name).map(|why| why.summary);
-        row.reason = of_job.or_else(of_core).unwrap_or_default();
+        row.reason = state.why(now, &row.name).map(|why| why.summary).unwrap_or_default();
     }
     rows
 }

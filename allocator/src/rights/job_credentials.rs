@@ -1,4 +1,4 @@
-//! The rights of a task that calls from another machine with its job's credential (`job_table/launch_context`).
+//! The rights of a task that calls from another machine with its job's credential (`jobs/credentials`).
 //!
 //! Root on the task's node can read that credential. So it never makes an operator, and a job that runs as root gets
 //! no rights by it.
@@ -50,8 +50,8 @@ impl Settings {
     pub(super) async fn recognise_job(&self, peer: &Peer) -> Option<Recognised> {
         let fingerprint = peer.caller().key()?;
         let wanted = fingerprint.to_owned();
-        let job =
-            self.driver.peek_jobs(move |_, jobs| jobs.proved_by(&wanted).cloned()).await.ok()??;
+        let job = self.driver.peek_jobs(move |_, jobs| jobs.proved_by(&wanted).map(|job| (job.number(), job.summary().clone())));
+        let (number, job) = job.await.ok()??;
         let user = User { is_task: true, ..local_user(&job.user).await };
         if job.user.is_empty() || user.uid == 0 {
             return None;
@@ -69,7 +69,7 @@ impl Settings {
         peer.rests_on(fingerprint);
         self.job_keys.lock().insert(fingerprint.to_owned());
         Some(Recognised {
-            who: format!("{} (job {})", job.owner, job.number),
+            who: format!("{} (job {})", job.owner, number),
             has_proved: false,
             is_lasting: true,
             local_user: principal.own_user().map(|user| user.name.clone()),
@@ -92,7 +92,7 @@ pub(super) async fn close_expired(settings: Weak<Settings>) {
         let expired = settings.driver.peek_jobs(move |_, jobs| {
             let is_revoked =
                 |name: &str| !name.is_empty() && by_name(name, &access, &rules).is_none();
-            keys.retain(|key| jobs.proved_by(key).is_none_or(|job| is_revoked(&job.principal)));
+            keys.retain(|key| jobs.proved_by(key).is_none_or(|job| is_revoked(&job.summary().principal)));
             keys
         });
         let Ok(expired) = expired.await else { return };

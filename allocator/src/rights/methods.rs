@@ -62,7 +62,7 @@ const fn some(act: Act) -> Need {
 }
 
 /// All methods of `headroom.v1`.
-const METHODS: [(&str, Need); 69] = [
+const METHODS: [(&str, Need); 70] = [
     ("AgentLink/Connect", Need::Link),
     ("AgentLink/Attach", Need::Link),
     ("Access/Join", Need::Invitation),
@@ -86,6 +86,7 @@ const METHODS: [(&str, Need); 69] = [
     ("Jobs/WatchJob", Need::Nothing),
     ("Jobs/CancelJob", Need::Ownership),
     ("Jobs/RetryJob", Need::Ownership),
+    ("Jobs/DeleteJob", Need::Ownership),
     ("Jobs/PauseJob", Need::Ownership),
     ("Jobs/ReadJobLog", Need::Ownership),
     ("NodeDocker/Ask", Need::Ownership),

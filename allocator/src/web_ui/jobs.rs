@@ -6,16 +6,20 @@ use super::{
 };
 use crate::{
     history::{History, now_ms},
-    job_api::describe,
-    job_table::{Grid, JobTable, Selected, Viewer},
-    jobs::task_updates,
+    job_api::unresolved,
+    jobs::{
+        Jobs,
+        overview::{Grid, grid},
+        records::{attempt_out, describe, job_out, resolve},
+    },
     rights::{Rights, owners::Owned},
 };
 use axum::{
     Json,
     extract::{Extension, Query, State},
 };
-use headroom_allocator_core::{authorize::Thing, ids::TaskHandle, machine};
+use headroom_allocator_core::{authorize::Thing, machine};
+use headroom_jobs::{engine::Viewer, job::{Job, JobState}, task::Outcome};
 use headroom_proto::v1;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -32,17 +36,13 @@ pub(super) async fn failures(
     Extension(rights): Extension<Rights>,
 ) -> Result<Json<Value>, ApiError> {
     let viewer = rights.viewer("");
-    let read = page.driver.query_jobs(move |state, jobs| {
-        let now_ms = now_ms();
-        jobs.failures(state, &viewer, (now_ms.saturating_sub(FAILED_SINCE_MS), now_ms)).map(|all| {
-            let with_failure = |number: &u64| {
-                let selected = Selected { number: *number, task_id: None };
-                let job = describe(state, jobs, &viewer, &selected).job.unwrap_or_default();
-                v1::JobRecord {
-                    last_attempt: jobs.last_failure(&viewer, *number).map(Box::new),
-                    ..job
-                }
-            };
+    let read = page.driver.query_jobs(move |_, jobs, now| {
+        let failing = jobs.engine.unfinished_below(u64::MAX).filter(|job| job.is_failing(now.unix_ms));
+        let finished = jobs.engine.finished_since(now.unix_ms.saturating_sub(FAILED_SINCE_MS));
+        let failed = finished.filter(|job| job.state() == JobState::Finished(Outcome::Failed));
+        [failing.collect(), failed.collect()].map(|mut all: Vec<_>| {
+            all.retain(|job| viewer.sees(job.summary()));
+            let with_failure = |job: &&Job| v1::JobRecord { last_attempt: last_failure(job, &viewer).map(Box::new), ..job_out(job, &viewer) };
             (all.len(), all.iter().take(MAX_SHOWN).map(with_failure).collect::<Vec<_>>())
         })
     });
@@ -83,41 +83,46 @@ struct Instance {
     is_on_trial: bool,
 }
 
-fn instance(history: &History, one: v1::JobTask, launch: Option<TaskHandle>) -> Instance {
-    let health = launch.and_then(|it| history.task_histories().get(&it)).map(|it| it.health());
+fn last_failure(job: &Job, viewer: &Viewer) -> Option<v1::TaskAttempt> {
+    Some(attempt_out(job.last_failure()?, viewer.sees_all_of(job.summary())))
+}
+
+fn instance(history: &History, job: &Job, position: usize) -> Instance {
+    let (one, task) = (job.spec().task(position), job.task_at(position));
+    let health = task.launch.and_then(|(it, _)| history.task_histories().get(&it)).map(|it| it.health());
     Instance {
-        task_id: task_updates::name(&one).to_owned(),
+        task_id: task.id,
         health: match health.unwrap_or_default() {
             v1::Health::Unspecified => "",
             v1::Health::Starting => "starting",
             v1::Health::Healthy => "healthy",
             v1::Health::Unhealthy => "unhealthy",
         },
-        is_outdated: one.outdated,
+        is_outdated: job.tasks.get(position).is_outdated(),
         is_on_trial: one.former.is_some(),
-        service: one.service,
-        schedule: one.schedule,
-        time_zone: one.time_zone,
+        service: one.service.name.clone(),
+        schedule: one.schedule.clone(),
+        time_zone: one.time_zone.clone(),
     }
 }
 
 fn details(
-    (state, history, jobs): (&machine::State, &History, &JobTable),
+    (state, history, jobs): (&machine::State, &History, &Jobs),
     viewer: &Viewer,
     number: u64,
 ) -> Result<(v1::JobRecord, Details), Status> {
-    let selected = jobs.resolve(viewer, &v1::JobSelector { number, ..Default::default() })?;
-    let (found, overview) =
-        (describe(state, jobs, viewer, &selected), jobs.overview(state, number, now_ms()));
-    let job = v1::JobRecord { is_failing: overview.is_failing, ..found.job.unwrap_or_default() };
-    let instances = overview.tasks.into_iter().map(|(one, launch)| instance(history, one, launch));
+    let selector = v1::JobSelector { number, ..Default::default() };
+    let selected = resolve(&jobs.engine, viewer, &selector).map_err(unresolved)?;
+    let found = jobs.engine.job(number).zip(describe(state, &jobs.engine, viewer, &selected));
+    let (known, found) = found.ok_or_else(|| Status::not_found(format!("there is no job {number}")))?;
+    let job = v1::JobRecord { is_failing: known.is_failing(now_ms()), ..found.job.unwrap_or_default() };
     let details = Details {
         job: to_json(&job),
         task: found.task.as_ref().map(to_json),
-        last_failure: jobs.last_failure(viewer, number).as_ref().map(to_json),
-        grid: overview.grid,
-        instances: instances.collect(),
-        undone: if viewer.sees_all_of(&job) { overview.undone } else { String::new() },
+        last_failure: last_failure(known, viewer).as_ref().map(to_json),
+        grid: grid(known),
+        instances: known.single_tasks().map(|position| instance(history, known, position)).collect(),
+        undone: job.rolled_back.clone(),
         may_change: false,
     };
     Ok((job, details))

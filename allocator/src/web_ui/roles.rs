@@ -105,7 +105,7 @@ fn frameworks(
     params: &Params,
 ) -> Answer {
     let is_wanted = |Framework { id, info, .. }: &&Framework| {
-        let is_job = !info.job.is_empty() || job_name(&info.name).is_some();
+        let is_job = info.is_job || job_name(&info.name).is_some();
         let mut names = info.roles.iter().chain([&info.name]);
         scope.lists(*id)
             && (!is_job || params.show == "jobs")

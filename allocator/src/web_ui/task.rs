@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     convert::{amounts::resources_out, io::task_io_out, task::status_out},
-    job_api::describe,
+    jobs::records::{describe, resolve},
     rights::{Rights, visibility::ViewScope},
     task_metadata,
     view::View,
@@ -98,9 +98,9 @@ pub(super) async fn answer(
     let Params { id: task_id, framework: framework_id, start } = params.clone();
     let gone = ApiError::unknown(format!("there is no record of a task {task_id:?}"));
     let viewer = rights.viewer("");
-    let of_job = page.driver.query_jobs(move |state, jobs| {
+    let of_job = page.driver.query_jobs(move |state, jobs, _| {
         let selector = v1::JobSelector { framework_id, task_id, ..Default::default() };
-        Some(describe(state, jobs, &viewer, &jobs.resolve(&viewer, &selector).ok()?))
+        describe(state, &jobs.engine, &viewer, &resolve(&jobs.engine, &viewer, &selector).ok()?)
     });
     let v1::GetJobResponse { job, task: record, .. } = of_job.await?.unwrap_or_default();
     let view = page.snapshots.shared().await?;

@@ -5,7 +5,8 @@ use crate::{
     convert::millis,
     history::now_ms,
     task_metadata,
-    view::{View, state_seen},
+    view::View,
+    convert::task::state_seen,
 };
 use headroom_allocator_core::{
     command::TaskUsage,

@@ -149,6 +149,12 @@ impl<A> Gate<A> {
         Ticket { answer, ..Ticket::default() }
     }
 
+    /// The job engine's decisions rest on every pending record: those of exits come before their acknowledgements.
+    #[must_use]
+    pub fn ask_for_effects(&self) -> Ticket {
+        Ticket { effects: self.ask_all().answer, ..Ticket::default() }
+    }
+
     /// Takes what one command decided, in order. What may leave now is appended to `leaving`.
     pub fn pass(
         &mut self,

@@ -29,7 +29,7 @@ pub mod lending;
 pub mod losses;
 pub mod maintenance;
 pub mod minimum;
-pub(crate) mod node;
+pub mod node;
 pub mod offer;
 pub(crate) mod offer_responses;
 pub(crate) mod offered_resources;

@@ -1,13 +1,24 @@
-//! The state machines of jobs: which tasks start, restart or are replaced, and at what size.
+//! The job engine: one state machine for tasks, arrays, gangs, services and scheduled jobs.
 //!
-//! Nothing here reads a file, a variable or a clock, but for the system's time zones.
+//! [`engine::Engine`] reads the effects of the allocator's core and users' changes, and answers with commands, launches
+//! and records. It reads no file, variable or clock, except for the system's time zones, and knows no wire format.
+//! The crate's README has the layout, and what may fail.
 #![forbid(unsafe_code)]
 
-pub mod array;
+pub mod attempt;
+pub mod bad_nodes;
+pub mod context;
+mod controller;
 pub mod data_location;
-pub mod gang;
-pub mod job_state;
-pub mod restart;
-pub mod rollout;
+pub mod engine;
+pub mod error;
+mod exit;
+pub mod indices;
+pub mod job;
+pub mod kinds;
+mod rollout;
+pub mod rows;
 pub mod schedule;
 pub mod sizing;
+pub mod spec;
+pub mod task;

@@ -1,6 +1,6 @@
 //! Whether a change of a job has worked, or has to be undone.
 
-use crate::job_state::{Over, Stage};
+use crate::task::{Outcome, Stage};
 use std::{collections::BTreeMap, time::Duration};
 
 /// A new task has to stay well for so long.
@@ -48,9 +48,9 @@ impl Rollout {
                 Stage::Unhealthy if task.is_unhealthy.unwrap_or(lasts > task.healthy_within) => {
                     return Verdict::Unhealthy(task.at);
                 }
-                Stage::Over(Over::Failed) => return Verdict::Failed(task.at),
+                Stage::Finished(Outcome::Failed) => return Verdict::Failed(task.at),
                 Stage::Healthy if lasts >= PROVEN_AFTER => {}
-                Stage::Over(Over::Succeeded | Over::Stopped) => {}
+                Stage::Finished(_) => {}
                 _ => verdict = Verdict::Open,
             }
         }

@@ -107,6 +107,8 @@ pub(super) fn framework_in(
         minimums: minimums.collect::<Result<_, String>>()?,
         payload: info.encode_to_vec(),
         job: Vec::new(),
+        is_job: false,
+        hands_over: false,
         roles,
     })
 }

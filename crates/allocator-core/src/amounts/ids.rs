@@ -3,6 +3,7 @@
 //! An id is an epoch and a count in one number. The registry increments the epoch at every start of
 //! an allocator, so no count has to be durable. Offers have a separate count without gaps.
 
+use serde::{Deserialize, Serialize};
 use std::{fmt, str::FromStr};
 use thiserror::Error;
 
@@ -38,7 +39,7 @@ pub struct NotAnId {
 macro_rules! id {
     ($name:ident, $letter:literal, $kind:literal, $doc:literal) => {
         #[doc = $doc]
-        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
         pub struct $name(u64);
 
         impl $name {

@@ -91,7 +91,7 @@ impl Machine {
     fn is_ended_by_its_job(&self, handle: TaskHandle) -> bool {
         let task = self.state.tasks.by_handle.get(&handle).filter(|task| task.kill.is_none());
         let owner = task.and_then(|task| self.state.frameworks.get(&task.framework));
-        owner.is_some_and(|owner| !owner.info.job.is_empty())
+        owner.is_some_and(|owner| owner.info.hands_over)
     }
 
     /// Frees the name of a running task. It counts as being killed, but the order waits until somebody kills

@@ -93,6 +93,12 @@ impl Machine {
         pending.missing_agents.contains(&agent) || is_older && !is_known
     }
 
+    /// Whether an agent may still bring a task of this name that the core does not have.
+    #[must_use]
+    pub fn may_still_run(&self, framework: FrameworkId, name: &str) -> bool {
+        self.may_run(framework, None) || self.unreachable.contains(framework, name)
+    }
+
     /// An agent has returned or is removed. Unknown tasks that were expected on it are lost. After
     /// the last agent, so are all unknown tasks.
     pub(crate) fn agent_is_accounted_for(&mut self, agent: AgentId, effects: &mut Vec<Effect>) {

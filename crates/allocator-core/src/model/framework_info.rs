@@ -51,8 +51,11 @@ pub struct FrameworkInfo {
     pub queue: Option<Queue>,
     /// The rest of its description, which the core stores unread.
     pub payload: Vec<u8>,
-    /// What the allocator needs to start its task again while it is away, which the core stores unread.
-    /// Empty: nobody does that.
+    /// The allocator's job engine launches its tasks.
+    pub is_job: bool,
+    /// It starts its tasks elsewhere before they are killed on a drained node, so a drain waits for that for a while.
+    pub hands_over: bool,
+    /// Its job, as allocators up to registry format 6 stored it here.
     pub job: Vec<u8>,
 }
 

@@ -28,7 +28,7 @@ use thiserror::Error;
 
 /// The newest format of records that this allocator knows. Format 1 is read too: it stored quotas by
 /// the position of each kind. Up to format 3, the maintenance schedule was one record.
-pub const FORMAT: u64 = 6;
+pub const FORMAT: u64 = 7;
 
 /// Maximum size of a record's value. Every registry can store it.
 pub const MAX_RECORD_BYTES: usize = 256 << 10;
@@ -48,12 +48,18 @@ impl Version {
     pub const OWN: Self = Self { format: FORMAT, needs: 2 };
     /// Allocators up to format 4 would let everybody into a closed cluster.
     const CLOSED: Self = Self { format: FORMAT, needs: 5 };
+    /// Allocators up to format 6 cannot read the records of jobs, and would start none of their tasks.
+    const WITH_JOBS: Self = Self { format: FORMAT, needs: 7 };
 
     /// What a registry has to say from now on, if these records are in it.
     #[must_use]
     pub fn with(self, records: &[Record]) -> Self {
-        let closes = |record: &Record| matches!(record, Record::Closing(Closing::Closed, _));
-        if records.iter().any(closes) { self.max(Self::CLOSED) } else { self }
+        records.iter().fold(self, |version, record| match record {
+            Record::Closing(Closing::Closed, _) => version.max(Self::CLOSED),
+            // Format 6 stored a job as a string.
+            Record::Job(key, Some(json)) if key.starts_with("job/") && json.starts_with('{') => version.max(Self::WITH_JOBS),
+            _ => version,
+        })
     }
 
     /// The version of a registry with records of both.

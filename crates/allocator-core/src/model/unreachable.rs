@@ -52,6 +52,10 @@ impl Unreachable {
         })
     }
 
+    pub(crate) fn contains(&self, framework: FrameworkId, name: &str) -> bool {
+        self.tasks.contains_key(&(framework, name.into()))
+    }
+
     /// Where a task is, if it is unreachable; with `kills` it is killed when its agent returns.
     pub(crate) fn find(
         &mut self,

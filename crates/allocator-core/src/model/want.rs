@@ -3,7 +3,7 @@
 use crate::model::request::Request;
 
 /// A task that a framework wants to run and has no place for yet.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Want {
     /// The task id it will have.
     pub name: String,

@@ -5,11 +5,15 @@
 
 use crate::{
     amounts::{
+        ids::FrameworkId,
         ports::Ports,
         resources::{Amounts, Resources},
     },
     model::{
+        agent_status::Standing,
+        agents::Agent,
         filter::Hides,
+        gang::Gang,
         offer::MAX_WANTS_AN_OFFER,
         offered_resources::OfferedResources,
         request::Request,
@@ -45,6 +49,30 @@ impl State {
         let pair = self.seats.at(candidate.seat).zip(self.agents.at(candidate.agent));
         pair.is_some_and(|(seat, agent)| {
             seat.barrier(agent, self.settings.domain.as_ref()).is_none()
+        })
+    }
+
+    /// Whether the nodes could run a framework's task, or the smallest form of its gang, if they were idle.
+    #[must_use]
+    pub fn could_host(&self, id: FrameworkId, request: &Request, gang: Option<&Gang>) -> bool {
+        let Some(framework) = self.frameworks.get(&id) else { return false };
+        let slots = |agent: &Agent| {
+            let is_right = agent.standing == Standing::Active
+                && request.nodes.as_ref().is_none_or(|nodes| nodes.include(&agent.node.hostname));
+            let seats = self.seats.of(framework);
+            let seats = seats.filter(|seat| is_right && seat.barrier(agent, self.settings.domain.as_ref()).is_none());
+            let capacities = seats.flat_map(|seat| {
+                let guaranteed = (self.takes(seat, false) && !agent.lends_only).then_some(agent.total.amounts);
+                guaranteed.into_iter().chain(self.takes(seat, true).then(|| self.max_lent(agent)))
+            });
+            let times = |has: Amounts| has.0.into_iter().zip(request.amounts.0).filter_map(|(has, needs)| has.checked_div(needs)).min();
+            let slots = capacities.filter_map(times).max().unwrap_or(0) as usize;
+            slots.min(gang.and_then(|gang| gang.per_agent).unwrap_or(slots))
+        };
+        let mut missing = gang.map_or(1, |gang| gang.at_least);
+        self.agents.iter().any(|agent| {
+            missing = missing.saturating_sub(slots(agent));
+            missing == 0
         })
     }
 

@@ -234,12 +234,6 @@ impl State {
             return Why { waiting: true, hints: vec![hint], ..Why::settled(summary) };
         }
         if self.seats.of(framework).all(|seat| seat.suppressed) {
-            if !framework.info.job.is_empty() {
-                let summary = format!(
-                    "a task of {name} exited soon after its start, and restarts after a backoff"
-                );
-                return Why { waiting: true, ..Why::settled(summary) };
-            }
             let hint = "it must revive its offers".to_owned();
             let summary = format!("framework {name} has suppressed its offers");
             return Why { hints: vec![hint], ..Why::settled(summary) };

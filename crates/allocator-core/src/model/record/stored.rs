@@ -45,7 +45,9 @@ pub(super) struct StoredFramework {
     /// What a Mesos framework said of itself, encoded.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     mesos: Vec<u8>,
-    /// How its task starts again, encoded.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_job: bool,
+    /// Up to format 6: its job, encoded.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     job: Vec<u8>,
 }
@@ -66,6 +68,7 @@ impl From<&FrameworkInfo> for StoredFramework {
             partition_aware: info.capabilities.partition_aware,
             detached: info.detached,
             mesos: info.payload.clone(),
+            is_job: info.is_job,
             job: info.job.clone(),
         }
     }
@@ -89,6 +92,7 @@ impl From<StoredFramework> for FrameworkInfo {
                 ..Capabilities::default()
             },
             payload: stored.mesos,
+            is_job: stored.is_job || !stored.job.is_empty(),
             job: stored.job,
             ..Self::default()
         }

@@ -1,0 +1,375 @@
+//! Jobs, tasks and attempts as the wire has them, as far as the caller may see them.
+
+use super::spec::{self, MAX_SINGLE_TASKS, after_out, dependency_out};
+use crate::convert::{
+    amounts::amounts_out,
+    task::{reason_out, state_out, state_seen},
+};
+use headroom_allocator_core::{ids::TaskHandle, machine::State, tasks::TaskState};
+use headroom_client::exit_code;
+use headroom_jobs::{
+    attempt::{Attempt, BatchTask, Cause, Container, Usage},
+    engine::{Engine, ResolveError, Selected, Viewer},
+    job::{Counts, Job, JobState, Launch, TaskView},
+    rows,
+    spec::Kind,
+    task::Outcome,
+};
+use headroom_proto::v1;
+use std::collections::BTreeSet;
+
+/// Maximum number of attempts that are listed of one task: the latest.
+const MAX_LISTED_ATTEMPTS: usize = 20;
+/// Maximum number of tasks that one page looks at for a filter.
+const MAX_SCANNED: usize = 10_000;
+/// A page of tasks ends when their rows have this size, so that it fits into a message.
+const MAX_PAGE_ROW_BYTES: usize = 1 << 20;
+const MAX_NODES: usize = 10;
+const SIGTERM: i32 = 15;
+const CAUSES: [(Cause, v1::FailureCause); 4] = [
+    (Cause::UnknownUser, v1::FailureCause::UnknownUser),
+    (Cause::NoSpace, v1::FailureCause::NoSpace),
+    (Cause::InputUnavailable, v1::FailureCause::InputUnavailable),
+    (Cause::DiskLimit, v1::FailureCause::DiskLimit),
+];
+pub(super) const KINDS: [(Kind, v1::JobKind); 6] = [
+    (Kind::Task, v1::JobKind::Task),
+    (Kind::Service, v1::JobKind::Service),
+    (Kind::Array, v1::JobKind::Array),
+    (Kind::Cron, v1::JobKind::Cron),
+    (Kind::Gang, v1::JobKind::Gang),
+    (Kind::Compose, v1::JobKind::Compose),
+];
+
+pub(super) fn container_in(status: v1::ContainerStatus) -> Container {
+    let batch_task = |task: v1::BatchTaskStatus| {
+        let v1::BatchTaskStatus { task_id, container_id, started_ms, succeeded_ms, cpu_seconds, peak_memory_mib, cpu_wait_seconds } = task;
+        let usage = Usage { cpu_seconds, cpu_wait_seconds, peak_memory_mib, memory_kills: 0 };
+        BatchTask { task_id, container_id, started_ms, succeeded_ms, usage }
+    };
+    let v1::ContainerStatus { cpu_seconds, cpu_wait_seconds, peak_memory_mib, memory_kills, .. } = status;
+    Container {
+        cause: CAUSES.iter().find(|(_, wire)| *wire == status.cause()).map(|(cause, _)| *cause),
+        id: status.container_id,
+        usage: Usage { cpu_seconds, cpu_wait_seconds, peak_memory_mib, memory_kills },
+        results_kept_s: status.results_kept_s,
+        run_ms: status.run_ms,
+        batch: status.batch.into_iter().map(batch_task).collect(),
+        image_id: status.image_id,
+        has_anonymous_volumes: status.has_own_volumes,
+        can_overlap: status.can_overlap,
+        reports_health: status.reports_health,
+        endpoint: Some((status.peer_key, status.peer_port)).filter(|(key, _)| !key.is_empty()),
+    }
+}
+
+pub(crate) const fn state_of(state: JobState) -> v1::JobState {
+    match state {
+        JobState::Waiting => v1::JobState::Waiting,
+        JobState::Scheduled => v1::JobState::Scheduled,
+        JobState::Paused => v1::JobState::Paused,
+        JobState::Running => v1::JobState::Running,
+        JobState::Failing => v1::JobState::Failing,
+        JobState::Cancelling => v1::JobState::Cancelling,
+        JobState::Finished(Outcome::Succeeded) => v1::JobState::Succeeded,
+        JobState::Finished(Outcome::Failed) => v1::JobState::Failed,
+        JobState::Finished(Outcome::Cancelled | Outcome::Unused) => v1::JobState::Cancelled,
+    }
+}
+
+fn kind_out(kind: Kind) -> i32 {
+    KINDS.iter().find(|(own, _)| *own == kind).map_or(0, |(_, wire)| (*wire).into())
+}
+
+const fn end_out(outcome: Option<Outcome>) -> v1::JobTaskEnd {
+    match outcome {
+        None => v1::JobTaskEnd::Unspecified,
+        Some(Outcome::Succeeded) => v1::JobTaskEnd::Succeeded,
+        Some(Outcome::Failed) => v1::JobTaskEnd::Failed,
+        Some(Outcome::Cancelled | Outcome::Unused) => v1::JobTaskEnd::Stopped,
+    }
+}
+
+fn text(id: Option<impl ToString>) -> String {
+    id.map(|id| id.to_string()).unwrap_or_default()
+}
+
+/// Messages name programs and files.
+pub(crate) fn attempt_out(attempt: &Attempt, with_message: bool) -> v1::TaskAttempt {
+    let Usage { cpu_seconds, cpu_wait_seconds, peak_memory_mib, memory_kills } = attempt.usage;
+    v1::TaskAttempt {
+        task_id: attempt.task_id.clone(),
+        framework_id: attempt.framework.to_string(),
+        start_id: text(attempt.handle),
+        agent_id: text(attempt.agent),
+        hostname: attempt.hostname.clone(),
+        container_id: attempt.container_id.clone(),
+        started_ms: attempt.started_ms,
+        finished_ms: Some(attempt.finished_ms),
+        state: state_out(attempt.state).into(),
+        reason: reason_out(attempt.reason).into(),
+        message: if with_message { attempt.message.clone() } else { String::new() },
+        exit_code: attempt.exit_code,
+        signal: attempt.signal,
+        cpu_seconds,
+        cpu_wait_seconds,
+        peak_memory_mib,
+        memory_kills,
+        results_expire_ms: attempt.results_expire_ms,
+        cause: CAUSES.iter().find(|(cause, _)| Some(*cause) == attempt.cause).map_or(0, |(_, wire)| (*wire).into()),
+        resources: (!attempt.request.is_zero()).then(|| amounts_out(attempt.request)),
+        revocable: attempt.is_lent,
+    }
+}
+
+fn active_attempt(state: &State, (handle, launch): (TaskHandle, &Launch)) -> Option<v1::TaskAttempt> {
+    let task = state.tasks.by_handle.get(&handle)?;
+    // It has not exited for its job before its last update has come.
+    let seen = Some(state_seen(state, task)).filter(|seen| !seen.is_terminal());
+    Some(v1::TaskAttempt {
+        task_id: launch.task_id.clone(),
+        framework_id: task.framework.to_string(),
+        start_id: handle.to_string(),
+        agent_id: launch.agent.to_string(),
+        hostname: launch.node.hostname.clone(),
+        started_ms: launch.started_ms,
+        state: state_out(seen.unwrap_or(launch.started_ms.map_or(TaskState::Staging, |_| TaskState::Running))).into(),
+        resources: Some(amounts_out(task.request.amounts)),
+        revocable: task.revocable,
+        ..v1::TaskAttempt::default()
+    })
+}
+
+/// `has_started`: something has run, so that a cancellation counts as a kill.
+fn result_out(outcome: Outcome, attempt: Option<&Attempt>, has_started: bool, with_message: bool) -> v1::JobResult {
+    // Older agents name a program that cannot be executed only in the message.
+    let status = attempt.and_then(|attempt| attempt_out(attempt, true).terminal_status());
+    let attempt = attempt.map(|attempt| Box::new(attempt_out(attempt, with_message)));
+    let (exit_code, attempt) = match (outcome, status.map(|status| exit_code::of(&status, false))) {
+        (Outcome::Succeeded, _) => (0, attempt),
+        // A success before a retry or a restart says nothing about a task that was cancelled later.
+        (Outcome::Cancelled, None | Some(0)) if has_started => (exit_code::of_signal(SIGTERM), None),
+        (_, None | Some(0)) => (exit_code::UNKNOWN, None),
+        (_, Some(code)) => (code, attempt),
+    };
+    v1::JobResult { exit_code: exit_code.into(), attempt }
+}
+
+pub(super) fn job_result(job: &Job, with_message: bool) -> Option<v1::JobResult> {
+    let (result, header) = (job.result()?, job.header());
+    let own = result_out(result.outcome, result.attempt.as_ref(), header.started_ms.is_some(), with_message);
+    let reported = header.reported_exit_code.filter(|code| *code != own.exit_code);
+    Some(reported.map_or(own, |exit_code| v1::JobResult { exit_code, attempt: None }))
+}
+
+#[must_use]
+pub fn job_out(job: &Job, viewer: &Viewer) -> v1::JobRecord {
+    let (header, summary, sees_all) = (job.header(), job.summary().clone(), viewer.sees_all_of(job.summary()));
+    let Counts { total, running, succeeded, failed, cancelled } = job.counts();
+    let waiting = total.saturating_sub(running + succeeded + failed + cancelled);
+    let launches = job.launches.values().filter(|_| !job.is_finished());
+    let nodes: BTreeSet<_> = launches.map(|launch| &launch.node.hostname).collect();
+    v1::JobRecord {
+        number: header.number,
+        name: summary.name,
+        owner: summary.owner,
+        kind: kind_out(summary.kind),
+        state: state_of(job.state()).into(),
+        counts: Some(v1::JobCounts { total, waiting, running, succeeded, failed, cancelled }),
+        result: job_result(job, sees_all),
+        framework_id: text(header.frameworks.last()),
+        role: summary.role,
+        user: summary.user,
+        principal: summary.principal,
+        command: if sees_all { summary.command } else { String::new() },
+        submitted_ms: header.submitted_ms,
+        started_ms: header.started_ms,
+        finished_ms: job.result().map(|result| result.finished_ms),
+        next_start_ms: job.next_start_ms(),
+        waits_for: header.waits_for.iter().map(dependency_out).collect(),
+        last_attempt: job.attempts.last().map(|attempt| Box::new(attempt_out(attempt, sees_all))),
+        nodes: nodes.into_iter().take(MAX_NODES).cloned().collect(),
+        outputs: if sees_all { summary.outputs } else { Vec::new() },
+        cancelled_by: header.cancelled_by.clone(),
+        failures: job.failures(),
+        priority: summary.priority,
+        labels: summary.labels,
+        is_failing: false,
+        columns: if sees_all { job.spec().columns.clone() } else { Vec::new() },
+        memory_kills: header.memory_kills,
+        gang_restarts: header.gang_restarts,
+        rolled_back: if sees_all { header.rolled_back.clone() } else { String::new() },
+        is_spread: job.has_spec() && !job.spec().on_one_node,
+    }
+}
+
+#[must_use]
+pub fn task_out(state: &State, job: &Job, task: TaskView<'_>, viewer: &Viewer) -> v1::TaskRecord {
+    let (spec, sees_all) = (job.spec(), viewer.sees_all_of(job.summary()));
+    let latest: Vec<_> = job.attempts.of_task(&task.id).rev().take(MAX_LISTED_ATTEMPTS).collect();
+    let finished = latest.iter().rev().map(|attempt| attempt_out(attempt, sees_all));
+    let index = task.position.and_then(|position| spec.index(position));
+    let row = task.position.and_then(|position| job.rows().get(position)).filter(|_| sees_all);
+    let JobState::Finished(outcome) = task.state else {
+        return live_task(job, &task, row, finished.chain(task.launch.and_then(|it| active_attempt(state, it))).collect());
+    };
+    let of_job = job_result(job, sees_all).filter(|_| job.summary().kind == Kind::Task && job.counts().total == 1);
+    let result = of_job.unwrap_or_else(|| result_out(outcome, latest.first().copied(), false, sees_all));
+    v1::TaskRecord { result: Some(result), index, ..live_task(job, &task, row, finished.collect()) }
+}
+
+fn live_task(job: &Job, task: &TaskView<'_>, row: Option<&String>, attempts: Vec<v1::TaskAttempt>) -> v1::TaskRecord {
+    let (spec, has_columns) = (job.spec(), !job.spec().columns.is_empty());
+    let index = task.position.and_then(|position| spec.index(position));
+    v1::TaskRecord {
+        task_id: task.id.clone(),
+        index,
+        service: text(task.position.map(|position| &spec.task(position).service.name)),
+        state: state_of(task.state).into(),
+        attempts,
+        result: None,
+        next_start_ms: task.next_start_ms,
+        failures: task.position.and_then(|position| job.tasks.get(position).failures).map_or(0, |it| it.count),
+        line: row.filter(|_| !has_columns).cloned(),
+        cells: row.filter(|_| has_columns).into_iter().flat_map(|row| rows::cells(row)).map(str::to_owned).collect(),
+        details: task.position.filter(|_| index.is_none()).map(|position| details(job, position)),
+    }
+}
+
+fn details(job: &Job, position: usize) -> v1::JobTaskState {
+    let (spec, task) = (job.spec().task(position), job.tasks.get(position));
+    let earlier = job.header().waits_for.iter().map(|dependency| v1::After {
+        task_id: dependency.name.clone(),
+        milestone: v1::Milestone::Succeeded.into(),
+        is_optional: false,
+    });
+    v1::JobTaskState {
+        task_id: job.spec().task_id(position),
+        service: spec.service.name.clone(),
+        after: earlier.chain(spec.after.iter().map(after_out)).collect(),
+        failures: task.counted_failures,
+        recent_failures: task.failures.map(|failures| v1::RecentFailures {
+            count: failures.count,
+            reason: reason_out(failures.last_reason).into(),
+            exit_code: failures.last_exit_code,
+            next_start_ms: job.next_start_of(position),
+        }),
+        end: end_out(task.outcome()).into(),
+        next_ms: task.cron.and_then(|cron| if cron.is_in_run { Some(0) } else { cron.next_ms }),
+        outdated: task.is_outdated(),
+        cpus_follow_use: spec.cpus_follow_use,
+        memory_follows_use: spec.memory_follows_use,
+        is_on_trial: spec.former.is_some(),
+        home: text(job.home(position)),
+    }
+}
+
+/// The job's description, with the progress that the wire has there.
+pub(crate) fn specification_with_progress(job: &Job) -> v1::FrameworkInfo {
+    let mut framework = spec::specification(job);
+    let described = framework.job.iter_mut().flat_map(|described| &mut described.tasks);
+    for ((first, spec), one) in job.spec().groups().zip(described) {
+        if spec.indices.is_some() {
+            one.ends = (first..first + spec.count()).map(|at| end_out(job.tasks.get(at).outcome()) as u8).collect();
+            continue;
+        }
+        let v1::JobTaskState { failures, end, next_ms, outdated, recent_failures, .. } = details(job, first);
+        let task = job.tasks.get(first);
+        let learned = task.learned.clone().unwrap_or_default();
+        let (learnt_cpus, learnt_memory_mib, memory_mib) = (learned.cpus, learned.memory_mib, task.grown_memory_mib);
+        let has_own_volumes = job.has_anonymous_volumes(first);
+        *one = v1::JobTask { failures, end, next_ms, outdated, recent_failures, learnt_cpus, learnt_memory_mib, memory_mib, has_own_volumes, ..one.clone() };
+    }
+    framework
+}
+
+/// Adds a job to what operators see of its framework. Of a large array, that lists only the tasks that are launched or
+/// have not succeeded.
+pub(crate) fn add_to_framework(job: &Job, framework: &mut v1::FrameworkState) {
+    let count = job.tasks.count();
+    let is_shown = |position: &usize| {
+        let task = job.tasks.get(*position);
+        count <= MAX_SINGLE_TASKS || task.is_active() || task.outcome().is_some_and(|it| it != Outcome::Succeeded)
+    };
+    framework.job_tasks = (0..count).filter(is_shown).take(MAX_SINGLE_TASKS).map(|at| details(job, at)).collect();
+    framework.job_tasks_omitted = (count - framework.job_tasks.len()) as u32;
+    let names = [&job.summary().principal, &job.spec().submitter, &job.summary().user];
+    framework.job_owner = text(names.into_iter().find(|name| !name.is_empty()));
+    framework.job_is_spread = !job.spec().on_one_node;
+    framework.job_undone.clone_from(&job.header().rolled_back);
+}
+
+/// # Errors
+/// The selector names nothing that the caller sees, or only a job of another user.
+pub fn resolve(engine: &Engine, viewer: &Viewer, selector: &v1::JobSelector) -> Result<Selected, ResolveError> {
+    let v1::JobSelector { name, number, framework_id, task_id, .. } = selector;
+    let (job, named) = match (number, framework_id.as_str()) {
+        (0, "") => return engine.resolve(viewer, name),
+        (0, id) => (id.parse().ok().and_then(|id| engine.of_framework(id)), id.to_owned()),
+        _ => (engine.job(*number), number.to_string()),
+    };
+    match job.filter(|job| viewer.sees(job.summary())) {
+        None => Err(ResolveError::Unknown(named)),
+        Some(job) if task_id.is_empty() => Ok(Selected { number: job.number(), task_id: None }),
+        Some(job) if job.task(task_id).is_some() => Ok(Selected { number: job.number(), task_id: Some(task_id.clone()) }),
+        Some(_) => Err(ResolveError::Unknown(format!("{named} with a task {task_id:?}"))),
+    }
+}
+
+/// `None`: the job is gone.
+pub(crate) fn describe(state: &State, engine: &Engine, viewer: &Viewer, selected: &Selected) -> Option<v1::GetJobResponse> {
+    let job = engine.job(selected.number)?;
+    let task = selected.task_id.as_ref().map_or_else(|| job.only_task(), |id| job.task(id));
+    Some(v1::GetJobResponse {
+        job: Some(job_out(job, viewer)),
+        task: task.map(|task| task_out(state, job, task, viewer)),
+        is_task: selected.task_id.is_some(),
+        ..v1::GetJobResponse::default()
+    })
+}
+
+/// At most `most` tasks from the position `page` on, in one of `states` unless that is empty.
+pub(crate) fn list_tasks(state: &State, (job, viewer): (&Job, &Viewer), states: &[i32], (page, most): (usize, usize)) -> v1::ListJobTasksResponse {
+    let (mut listed, mut row_bytes) = (v1::ListJobTasksResponse::default(), 0);
+    for (scanned, task) in job.task_views(page).enumerate() {
+        if listed.tasks.len() == most || scanned == MAX_SCANNED || row_bytes > MAX_PAGE_ROW_BYTES {
+            listed.next_page = (page + scanned) as u64;
+            break;
+        }
+        if states.is_empty() || states.contains(&state_of(task.state).into()) {
+            row_bytes += task.position.and_then(|position| job.rows().get(position)).map_or(0, String::len);
+            listed.tasks.push(task_out(state, job, task, viewer));
+        }
+    }
+    listed
+}
+
+/// At most `most` jobs.
+#[must_use]
+pub fn list(engine: &Engine, viewer: &Viewer, request: &v1::ListJobsRequest, (most, now_ms): (usize, u64)) -> v1::ListJobsResponse {
+    let search = request.search.to_lowercase();
+    let below = if request.page == 0 { u64::MAX } else { request.page };
+    let preceding = |number: u64| engine.all_below(number.saturating_add(1)).next().filter(|_| request.or_preceding);
+    let named: BTreeSet<_> = request.numbers.iter().map(|number| preceding(*number).map_or(*number, Job::number)).collect();
+    let jobs: Box<dyn Iterator<Item = &Job>> = match request.all {
+        _ if !named.is_empty() => Box::new(named.range(..below).rev().filter_map(|number| engine.job(*number))),
+        _ if !request.name.is_empty() => Box::new(engine.namesakes(&request.name).filter(|job| job.number() < below)),
+        true => Box::new(engine.all_below(below)),
+        false => Box::new(engine.unfinished_below(below)),
+    };
+    let is = |wanted: &str, has: &str| wanted.is_empty() || wanted == has;
+    let mut jobs = jobs.filter(|job| {
+        let summary = job.summary();
+        is(&request.owner, &summary.owner)
+            && is(&request.name, &summary.name)
+            && (request.label.is_empty() || summary.labels.contains_key(&request.label))
+            && job.result().is_none_or(|result| request.all && result.finished_ms >= request.finished_since_ms)
+            && (search.is_empty() || summary.name.to_lowercase().contains(&search))
+            && (request.kinds.is_empty() || request.kinds.contains(&kind_out(summary.kind)))
+            && (request.states.is_empty() || request.states.contains(&state_of(job.state()).into()))
+            && (!request.only_failing || job.is_failing(now_ms))
+            && viewer.sees(summary)
+    });
+    let page = jobs.by_ref().take(most).map(|job| v1::JobRecord { is_failing: job.is_failing(now_ms), ..job_out(job, viewer) });
+    v1::ListJobsResponse { jobs: page.collect(), next_page: jobs.next().map_or(0, |next| next.number() + 1) }
+}

@@ -1,0 +1,376 @@
+//! Checks the wire's description of a job and converts it to a [`JobSpec`], and back.
+
+use crate::convert::{
+    Wrong,
+    amounts::{amounts_out, resources_in},
+    at_most,
+    scheduler::framework_in,
+    wrong,
+};
+use headroom_allocator_core::command::{FrameworkInfo, Queue};
+use headroom_jobs::{
+    engine::Submission,
+    indices::{Indices, MAX_TASKS, Range},
+    job::{Dependency, Job, Summary},
+    kinds::service::redeploy::{MAX_TASK_SPECS, Options},
+    schedule::Schedule,
+    spec::{After, Apart, GangSpec, JobSpec, Kind, Milestone, Payload, ServiceSpec, TaskSpec},
+};
+use headroom_proto::{
+    jobs::{COMPOSE_PREFIX, GANG_PREFIX, INPUT_SCHEME, job_name},
+    v1::{self, container},
+};
+use headroom_tls::Fingerprint;
+use prost::Message as _;
+use std::{collections::BTreeSet, time::Duration};
+
+/// Maximum size of a job's description.
+const MAX_JOB_BYTES: usize = 1 << 20;
+/// Maximum number of tasks of a job that is not one array.
+pub(super) const MAX_SINGLE_TASKS: usize = 10_000;
+/// Maximum number of jobs that one waits for.
+const MAX_EARLIER: usize = 1_000;
+const MAX_COMMAND_CHARS: usize = 200;
+const MAX_LABELS_BYTES: usize = 4 << 10;
+/// No client comes back for a job's framework: 100 years.
+const FAILOVER_TIMEOUT: Duration = Duration::from_secs(100 * 365 * 24 * 3_600);
+
+/// The name of a framework's job. `None`: it is no job.
+pub(crate) fn name_of(info: &FrameworkInfo) -> Option<&str> {
+    let is_ours = info.says_wants && info.payload.is_empty();
+    match job_name(&info.name) {
+        name if info.is_job => name.or(Some(&info.name)),
+        name => name.filter(|_| is_ours),
+    }
+}
+
+/// What `owner` submits with a framework, which `info` is the core's form of.
+///
+/// # Errors
+/// The description is wrong.
+pub fn submission(owner: String, mut framework: v1::FrameworkInfo, info: &FrameworkInfo) -> Result<Submission, Wrong> {
+    let id = Some(&framework.framework_id).filter(|id| !id.is_empty()).map(|id| id.parse());
+    let id = id.transpose().map_err(|problem| wrong("framework.framework_id", problem))?;
+    at_most("the bytes of framework.job", framework.job.as_ref().map_or(0, |job| job.encoded_len()), MAX_JOB_BYTES)?;
+    let job = framework.job.take().unwrap_or_default();
+    at_most("framework.job.reserved_numbers", job.reserved_numbers as usize, MAX_TASKS)?;
+    at_most("framework.job.earlier", job.earlier.len(), MAX_EARLIER)?;
+    let only = job.tasks.first().filter(|_| job.tasks.len() == 1).and_then(|one| one.task.as_ref());
+    let summary = Summary {
+        name: name_of(info).unwrap_or(&info.name).to_owned(),
+        kind: kind(&info.name, &job),
+        owner,
+        framework_name: info.name.clone(),
+        user: info.user.clone(),
+        principal: info.principal.clone(),
+        role: info.roles.join(", "),
+        priority: framework.priority,
+        command: only.and_then(|task| task.command.as_ref()).map(command_line).unwrap_or_default(),
+        labels: only.map(|task| task.labels.clone()).filter(|labels| labels.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>() <= MAX_LABELS_BYTES).unwrap_or_default(),
+        outputs: framework.outputs.clone(),
+        inputs: std::mem::take(&mut framework.inputs),
+        request_id: framework.request_id,
+    };
+    let mut spec = job_in(&job)?;
+    if !spec.tasks.is_empty() {
+        let job = Some(v1::Job { reserved_numbers: job.reserved_numbers, ..v1::Job::default() });
+        spec.framework = Payload(v1::FrameworkInfo { framework_id: String::new(), job, ..framework }.encode_to_vec().into());
+    }
+    Ok(Submission {
+        framework: id,
+        summary,
+        spec,
+        rows: Default::default(),
+        waits_for: job.earlier.iter().cloned().map(dependency_in).collect(),
+        is_paused: job.is_paused,
+        reserved_numbers: job.reserved_numbers,
+        options: options(job),
+    })
+}
+
+pub(crate) fn options(job: v1::Job) -> Options {
+    let v1::Job { again, keeps_other_services, hostname, homes, .. } = job;
+    Options { again, keeps_other_services, hostname, homes }
+}
+
+/// The wire has no field for it, so this is the one place that infers it.
+fn kind(framework: &str, job: &v1::Job) -> Kind {
+    let has = |is_so: fn(&v1::JobTask) -> bool| job.tasks.iter().any(is_so);
+    match () {
+        () if framework.starts_with(COMPOSE_PREFIX) => Kind::Compose,
+        () if job.gang.is_some() || job.tasks.is_empty() && framework.starts_with(GANG_PREFIX) => Kind::Gang,
+        () if has(|one| !one.schedule.is_empty()) => Kind::Cron,
+        () if has(|one| one.first_index.is_some()) => Kind::Array,
+        () if has(|one| one.always) => Kind::Service,
+        () => Kind::Task,
+    }
+}
+
+/// As it would be typed into a shell.
+fn command_line(command: &v1::Command) -> String {
+    let quoted = |word: &String| match !word.is_empty() && word.chars().all(|c| c.is_alphanumeric() || "-_./:=,+@%{}".contains(c)) {
+        true => word.clone(),
+        false => format!("'{}'", word.replace('\'', r"'\''")),
+    };
+    let words = || command.argv.iter().take(MAX_COMMAND_CHARS).map(quoted).collect::<Vec<_>>().join(" ");
+    if command.shell.is_empty() { words() } else { command.shell.clone() }.chars().take(MAX_COMMAND_CHARS).collect()
+}
+
+pub(super) fn dependency_in(earlier: v1::EarlierJob) -> Dependency {
+    let v1::EarlierJob { framework_id, name, number, any_result, except_success, or_started } = earlier;
+    Dependency { number, framework: framework_id.parse().ok(), name, any_result, except_success, or_started }
+}
+
+pub(super) fn dependency_out(dependency: &Dependency) -> v1::EarlierJob {
+    let Dependency { number, framework, name, any_result, except_success, or_started } = dependency.clone();
+    let framework_id = framework.map(|id| id.to_string()).unwrap_or_default();
+    v1::EarlierJob { framework_id, name, number, any_result, except_success, or_started }
+}
+
+/// Without its framework.
+pub(crate) fn job_in(job: &v1::Job) -> Result<JobSpec, Wrong> {
+    at_most("framework.job.tasks", job.tasks.len(), MAX_TASK_SPECS)?;
+    if job.gang.is_some() && (job.tasks.len() != 1 || job.on_one_node) {
+        return Err(wrong("framework.job.gang", "needs one description for all its tasks"));
+    }
+    let (mut tasks, mut known) = (Vec::new(), BTreeSet::new());
+    for (at, one) in job.tasks.iter().enumerate() {
+        let field = |name: &str| format!("framework.job.tasks[{at}].{name}");
+        let task = task_in(&field, one)?;
+        // Whoever waits for a later one might wait for itself.
+        if let Some(after) = task.after.iter().find(|after| !known.contains(&after.task_id)) {
+            return Err(wrong(field("after"), format_args!("{:?} is no earlier task of the job", after.task_id)));
+        }
+        if !known.insert(task.name.clone()) {
+            return Err(wrong("framework.job.tasks", format_args!("{:?} appears twice", task.name)));
+        }
+        tasks.push(task);
+    }
+    let gang = job.gang.as_ref().map(|gang| {
+        let terms = gang.terms.clone().unwrap_or_default();
+        GangSpec {
+            min_size: positive(terms.at_least),
+            per_node: positive(terms.per_agent),
+            within: Some(terms.within).filter(|name| !name.is_empty()),
+            ports: terms.ports,
+            max_restarts: gang.max_restarts,
+            with_hostfile: gang.with_hostfile,
+            with_pmi: gang.with_pmi,
+        }
+    });
+    let v1::Job { on_one_node, stays, lease_ms, starts_at_once, .. } = *job;
+    let spec = JobSpec { tasks, gang, on_one_node, stays, lease_ms, awaits_client: !starts_at_once, submitter: job.submitter.clone(), ..JobSpec::default() };
+    if spec.array().is_none() {
+        at_most("framework.job.tasks", spec.count(), MAX_SINGLE_TASKS)?;
+    }
+    at_most("framework.job.gang.terms.at_least", spec.gang.as_ref().and_then(|gang| gang.min_size).unwrap_or(0), spec.count())?;
+    match spec.tasks.iter().find(|one| one.indices.is_none() && spec.position(&one.name).is_some_and(|at| spec.task(at) != *one)) {
+        Some(one) => Err(wrong("framework.job.tasks", format_args!("{:?} appears twice", one.name))),
+        None => Ok(spec),
+    }
+}
+
+fn positive(number: u32) -> Option<usize> {
+    (number > 0).then_some(number as usize)
+}
+
+pub(super) fn task_in(field: &dyn Fn(&str) -> String, one: &v1::JobTask) -> Result<TaskSpec, Wrong> {
+    let mut task = one.task.clone().ok_or_else(|| wrong(field("task"), "is missing"))?;
+    let wanted = one.wanted.clone().unwrap_or_default();
+    check(field, one, &task, &wanted)?;
+    let range = |it: &v1::IndexRange| Range { first: it.first, last: it.last, step: it.step.max(1) };
+    let indices = one.first_index.map(|first| {
+        Indices::new(match &one.index_ranges[..] {
+            [] => vec![Range { first, last: one.last_index.unwrap_or(first), step: 1 }],
+            ranges => ranges.iter().map(range).collect(),
+        })
+    });
+    let after = |after: &v1::After| {
+        let milestone = match after.milestone() {
+            v1::Milestone::Unspecified | v1::Milestone::Started => Milestone::Started,
+            v1::Milestone::Healthy => Milestone::Healthy,
+            v1::Milestone::Succeeded => Milestone::Succeeded,
+        };
+        After { task_id: after.task_id.clone(), milestone, is_optional: after.is_optional }
+    };
+    // Only the allocator says which job a launch belongs to.
+    task.job = None;
+    let template = Payload(task.encode_to_vec().into());
+    let service = service_in(one, &mut task);
+    let uris = task.command.iter().flat_map(|command| &command.uris).map(|uri| uri.value.clone());
+    Ok(TaskSpec {
+        name: task.task_id.clone(),
+        template,
+        fingerprint: Fingerprint::of(&task.encode_to_vec()).to_string(),
+        inputs: uris.filter(|uri| uri.starts_with(INPUT_SCHEME)).collect(),
+        indices: indices.transpose().map_err(|error| wrong(field("index_ranges"), error))?,
+        request: resources_in(field("wanted.resources"), wanted.resources.as_ref())?.amounts,
+        ports: wanted.ports,
+        role: wanted.role,
+        limit_cpus: task.limit_cpus,
+        limit_memory_mib: task.limit_memory_mib,
+        cpus_follow_use: one.cpus_follow_use,
+        memory_follows_use: one.memory_follows_use,
+        always: one.always,
+        retries: one.retries,
+        no_requeue: one.no_requeue,
+        requeue_signal: Some(one.requeue_signal).filter(|signal| *signal > 0),
+        max_running: positive(one.max_running),
+        max_failures: one.max_failures.map(|most| most as usize),
+        with_job_variables: one.with_job_variables,
+        schedule: one.schedule.clone(),
+        time_zone: one.time_zone.clone(),
+        hostnames: one.hostnames.clone(),
+        data: one.data.clone(),
+        after: one.after.iter().map(after).collect(),
+        service,
+        former: None,
+    })
+}
+
+fn check(field: &dyn Fn(&str) -> String, one: &v1::JobTask, task: &v1::TaskInfo, wanted: &v1::Wanted) -> Result<(), Wrong> {
+    if !one.schedule.is_empty() {
+        Schedule::new(&one.schedule, &one.time_zone).map_err(|error| wrong(field("schedule"), format_args!("is wrong: {error}")))?;
+    }
+    let (name, problem) = match () {
+        () if one.memory_follows_use && task.limit_memory_mib.is_none() => ("memory_follows_use", "needs `limit_memory_mib`, which stays"),
+        () if !task.batch.is_empty() => ("batches", "are made by the allocator"),
+        () if one.first_index.is_some() && one.apart() != v1::Apart::Unspecified => ("apart", "is not for arrays"),
+        () if wanted.resources.as_ref().is_some_and(|it| !it.ports.is_empty()) => ("wanted.resources.ports", "can't be chosen: say `ports`"),
+        () if wanted.name != task.task_id => ("wanted.name", "is not the task's ID"),
+        () if wanted.ports > u16::MAX.into() => ("wanted.ports", "are too many"),
+        () => return Ok(()),
+    };
+    Err(wrong(field(name), problem))
+}
+
+/// Takes what does not count for the fingerprint out of `task`.
+fn service_in(one: &v1::JobTask, task: &mut v1::TaskInfo) -> ServiceSpec {
+    let mut service = ServiceSpec {
+        name: one.service.clone(),
+        apart: match one.apart() {
+            v1::Apart::Unspecified => Apart::No,
+            v1::Apart::Preferred => Apart::Preferred,
+            v1::Apart::Required => Apart::Required,
+        },
+        has_check: task.check.is_some(),
+        healthy_within_ms: one.well_within_ms,
+        has_anonymous_volumes: one.has_own_volumes,
+        ..ServiceSpec::default()
+    };
+    if let Some(docker) = docker_mut(task) {
+        docker.force_pull = false;
+        docker.never_pull = false;
+        service.image_id = std::mem::take(&mut docker.image_id);
+        service.keeps_volumes = docker.instance.is_some();
+        service.may_overlap = docker.instance.as_ref().is_some_and(|it| it.overlap() != v1::Overlap::Unspecified);
+        // With a driver or options, a volume's data is not in Docker's directory.
+        let local = docker.volumes.iter().filter(|it| ["", "local"].contains(&&*it.driver) && it.driver_options.is_empty());
+        service.volumes = local.map(|it| it.volume_name.clone()).filter(|name| !name.is_empty()).collect();
+    }
+    service
+}
+
+pub(super) fn docker_mut(task: &mut v1::TaskInfo) -> Option<&mut v1::DockerContainer> {
+    let container::Kind::Docker(docker) = task.container.as_mut()?.kind.as_mut()?;
+    Some(docker)
+}
+
+pub(super) fn template(spec: &TaskSpec) -> v1::TaskInfo {
+    v1::TaskInfo::decode(&*spec.template.0).unwrap_or_default()
+}
+
+/// A job's framework, as the core gets it.
+pub(super) fn framework(summary: &Summary, spec: &JobSpec) -> Result<FrameworkInfo, Wrong> {
+    let described = v1::FrameworkInfo::decode(&*spec.framework.0).map_err(|error| wrong("framework", error))?;
+    let (_, info) = framework_in(Some(described))?;
+    // A service that has crashed must not wait for its owner's batch work. At equal priority, a job that somebody waits
+    // for comes before queued ones.
+    let queue = info.queue.filter(|_| spec.tasks.iter().all(|one| !one.always)).map(|queue| {
+        let is_attended = spec.awaits_client || spec.lease_ms.is_some();
+        Queue { priority: summary.priority.saturating_mul(2).saturating_add(is_attended.into()), ..queue }
+    });
+    let (user, principal) = (summary.user.clone(), summary.principal.clone());
+    Ok(FrameworkInfo { user, principal, queue, hands_over: spec.hands_over(), failover_timeout: FAILOVER_TIMEOUT, ..info })
+}
+
+/// The description that a job's tasks start by, without their progress.
+pub(crate) fn specification(job: &Job) -> v1::FrameworkInfo {
+    let (spec, header) = (job.spec(), job.header());
+    let framework = v1::FrameworkInfo::decode(&*spec.framework.0).unwrap_or_default();
+    let gang = spec.gang.clone().map(|gang| v1::JobGang {
+        terms: Some(v1::Gang {
+            at_least: gang.min_size.unwrap_or(0) as u32,
+            per_agent: gang.per_node.unwrap_or(0) as u32,
+            within: gang.within.unwrap_or_default(),
+            ports: gang.ports,
+        }),
+        max_restarts: gang.max_restarts,
+        restarts: header.gang_restarts,
+        is_launched: header.is_gang_launched,
+        with_hostfile: gang.with_hostfile,
+        with_pmi: gang.with_pmi,
+    });
+    let described = v1::Job {
+        tasks: spec.tasks.iter().map(task_out).collect(),
+        starts_at_once: !spec.awaits_client,
+        on_one_node: spec.on_one_node,
+        stays: job.stays(),
+        hostname: header.hostname.clone(),
+        earlier: header.waits_for.iter().map(dependency_out).collect(),
+        homes: header.homes.clone(),
+        gang,
+        undone: header.rolled_back.clone(),
+        submitter: spec.submitter.clone(),
+        is_paused: header.is_paused,
+        lease_ms: spec.lease_ms,
+        ..framework.job.clone().unwrap_or_default()
+    };
+    v1::FrameworkInfo { job: Some(described), user: job.summary().user.clone(), ..framework }
+}
+
+pub(super) fn after_out(after: &After) -> v1::After {
+    let milestone = match after.milestone {
+        Milestone::Started => v1::Milestone::Started,
+        Milestone::Healthy => v1::Milestone::Healthy,
+        Milestone::Succeeded => v1::Milestone::Succeeded,
+    };
+    v1::After { task_id: after.task_id.clone(), milestone: milestone.into(), is_optional: after.is_optional }
+}
+
+fn task_out(spec: &TaskSpec) -> v1::JobTask {
+    let ranges = spec.indices.as_ref().map_or(&[][..], Indices::ranges);
+    let (name, role, resources) = (spec.name.clone(), spec.role.clone(), Some(amounts_out(spec.request)));
+    v1::JobTask {
+        task: Some(template(spec)),
+        wanted: Some(v1::Wanted { name, resources, role, ports: spec.ports }),
+        always: spec.always,
+        retries: spec.retries,
+        after: spec.after.iter().map(after_out).collect(),
+        service: spec.service.name.clone(),
+        schedule: spec.schedule.clone(),
+        time_zone: spec.time_zone.clone(),
+        first_index: ranges.first().map(|range| range.first),
+        last_index: ranges.last().map(|range| range.last),
+        index_ranges: ranges.iter().map(|&Range { first, last, step }| v1::IndexRange { first, last, step }).collect(),
+        hostnames: spec.hostnames.clone(),
+        data: spec.data.clone(),
+        apart: match spec.service.apart {
+            Apart::No => v1::Apart::Unspecified,
+            Apart::Preferred => v1::Apart::Preferred,
+            Apart::Required => v1::Apart::Required,
+        }
+        .into(),
+        cpus_follow_use: spec.cpus_follow_use,
+        memory_follows_use: spec.memory_follows_use,
+        well_within_ms: spec.service.healthy_within_ms,
+        former: spec.former.as_ref().map(|former| Box::new(v1::JobTask { outdated: former.is_replaced, ..task_out(&former.spec) })),
+        has_own_volumes: spec.service.has_anonymous_volumes,
+        max_running: spec.max_running.unwrap_or(0) as u32,
+        max_failures: spec.max_failures.map(|most| most as u32),
+        no_requeue: spec.no_requeue,
+        requeue_signal: spec.requeue_signal.unwrap_or(0),
+        with_job_variables: spec.with_job_variables,
+        ..v1::JobTask::default()
+    }
+}

@@ -1,0 +1,63 @@
+//! What the live jobs use, for metrics.
+
+use super::records::{job_out, state_of};
+use headroom_allocator_core::{machine::State, resources::Amounts};
+use headroom_jobs::{
+    engine::{Engine, Viewer},
+    job::Job,
+    spec::Kind,
+};
+use headroom_proto::v1::{JobRecord, JobState};
+use std::{cmp::Reverse, collections::BTreeMap};
+
+/// Batch jobs get metrics of their own at this age. Short ones would fill Prometheus with series.
+const MEASURED_FROM_MS: u64 = 60_000;
+
+#[derive(Debug)]
+pub(crate) struct JobUsage {
+    pub(crate) job: JobRecord,
+    pub(crate) is_failing: bool,
+    pub(crate) requested: Amounts,
+    /// `None`: no task is measured. The same holds for the next one.
+    pub(crate) used_cpus: Option<f64>,
+    pub(crate) used_memory_mib: Option<f64>,
+}
+
+/// The live jobs that a caller sees.
+#[derive(Debug, Default)]
+pub(crate) struct JobsUsage {
+    pub(crate) by_state: BTreeMap<JobState, usize>,
+    pub(crate) failing: usize,
+    /// Failing jobs first, then the oldest.
+    pub(crate) jobs: Vec<JobUsage>,
+    /// Left out of `jobs` for its bound.
+    pub(crate) omitted: usize,
+}
+
+/// With at most `most` single jobs.
+pub(crate) fn usage(state: &State, engine: &Engine, viewer: &Viewer, now_ms: u64, most: usize) -> JobsUsage {
+    let (mut usage, mut measured) = (JobsUsage::default(), Vec::new());
+    for job in engine.unfinished_below(u64::MAX).filter(|job| viewer.sees(job.summary())) {
+        let is_failing = job.is_failing(now_ms);
+        *usage.by_state.entry(state_of(job.state())).or_default() += 1;
+        usage.failing += usize::from(is_failing);
+        let lasts = matches!(job.summary().kind, Kind::Service | Kind::Compose | Kind::Cron);
+        let is_old = job.header().started_ms.is_some_and(|ms| now_ms >= ms + MEASURED_FROM_MS);
+        measured.extend((lasts || is_old).then_some((is_failing, lasts, job)));
+    }
+    measured.sort_by_key(|(is_failing, lasts, job)| (Reverse((*is_failing, *lasts)), job.number()));
+    usage.omitted = measured.len().saturating_sub(most);
+    let of = |(is_failing, _, job): (bool, bool, &Job)| {
+        let tasks = job.launches.keys().filter_map(|handle| state.tasks.by_handle.get(handle));
+        let sum = |all: &mut dyn Iterator<Item = u64>| all.reduce(|a, b| a + b).map(|it| it as f64 / 1e3);
+        JobUsage {
+            job: job_out(job, viewer),
+            is_failing,
+            requested: tasks.clone().fold(Amounts::ZERO, |all, it| all.plus(it.request.amounts)),
+            used_cpus: sum(&mut tasks.clone().filter_map(|it| it.usage.usage.cpus_milli)),
+            used_memory_mib: sum(&mut tasks.filter_map(|it| it.usage.usage.memory_milli_mib)),
+        }
+    };
+    usage.jobs = measured.into_iter().take(most).map(of).collect();
+    usage
+}

@@ -1,0 +1,70 @@
+//! The nodes that a task may start on.
+
+use crate::{context::Context, job::Job, kinds::gang, spec::Apart};
+use headroom_allocator_core::request::{Nodes, Request};
+use std::{sync::Arc, time::Duration};
+
+/// How long a task waits for a node without another instance of its service.
+const APART_FOR: Duration = Duration::from_secs(1);
+/// How long a retry waits for a node on which the task has not failed.
+const ELSEWHERE_FOR: Duration = Duration::from_secs(10);
+
+/// What a task requests, and where. It avoids the nodes that have failed only as long as another one could run it.
+pub(super) fn request(job: &Job, cx: &Context<'_>, position: usize) -> Request {
+    let (now, task) = (cx.now.time, job.tasks.get(position));
+    let mut request = required(job, cx, position);
+    let set_aside = cx.set_aside.of(now, job.number(), &job.summary().user).map(|node| node.hostname.clone());
+    let is_patient = job.spec().gang.is_none() && job.has_waited(now, position) < ELSEWHERE_FOR;
+    let failed_on = task.failed_on.iter().rev().filter(|_| is_patient).map(|hostname| vec![hostname.clone()]);
+    for hostnames in [unstartable_on(job, position), set_aside.collect()].into_iter().chain(failed_on) {
+        if !hostnames.is_empty()
+            && let Some(narrower) = without(job, cx, &request, hostnames)
+        {
+            request = narrower;
+        }
+    }
+    request
+}
+
+/// Whether a node is left that has not failed to start the task.
+pub(super) fn has_other(job: &Job, cx: &Context<'_>, position: usize) -> bool {
+    without(job, cx, &required(job, cx, position), unstartable_on(job, position)).is_some()
+}
+
+fn unstartable_on(job: &Job, position: usize) -> Vec<String> {
+    match job.spec().gang {
+        Some(_) => job.tasks.detailed(0).flat_map(|(_, task)| task.unstartable_on.clone()).collect(),
+        None => job.tasks.get(position).unstartable_on.clone(),
+    }
+}
+
+/// `None`: no other node could ever run it.
+fn without(job: &Job, cx: &Context<'_>, request: &Request, hostnames: Vec<String>) -> Option<Request> {
+    let mut nodes = request.nodes.as_deref().cloned().unwrap_or_default();
+    nodes.except.extend(hostnames);
+    nodes.except.sort_unstable();
+    nodes.except.dedup();
+    let request = Request { nodes: Some(Arc::new(nodes)), ..request.clone() };
+    let gang = job.spec().gang.as_ref().map(|spec| gang::terms(job, spec));
+    cx.state().could_host(job.framework?, &request, gang.as_ref()).then_some(request)
+}
+
+fn required(job: &Job, cx: &Context<'_>, position: usize) -> Request {
+    let spec = job.spec().task(position);
+    let own_node = Some(job.header().hostname.as_str()).filter(|it| !it.is_empty());
+    let home = own_node.or_else(|| job.home(position));
+    let only = home.map_or_else(|| spec.hostnames.clone(), |home| vec![home.to_owned()]);
+    let is_apart = match spec.service.apart {
+        Apart::No => false,
+        Apart::Preferred => home.is_none() && job.has_waited(cx.now.time, position) < APART_FOR,
+        Apart::Required => true,
+    };
+    let is_same = |other: &usize| job.spec().task(*other).service.name == spec.service.name;
+    let others = job.launches.values().take_while(|_| is_apart).filter(|launch| launch.positions.iter().any(is_same));
+    let nodes = Nodes { only, except: others.map(|launch| launch.node.hostname.clone()).collect() };
+    Request {
+        any_ports: job.spec().gang.as_ref().map_or(spec.ports, |spec| gang::ports(job, spec)),
+        nodes: (nodes != Nodes::default()).then(|| Arc::new(nodes)),
+        ..job.request(position).into()
+    }
+}

@@ -1,0 +1,233 @@
+//! Follows a job's launches. An update counts for a task only while the task names its launch, so one that is repeated
+//! changes nothing.
+
+use super::exits;
+use crate::{
+    attempt::{Attempt, Container},
+    context::{Context, Event},
+    job::{Job, Launch},
+    kinds::{batch, service::volumes},
+    task::{Phase, Task},
+};
+use headroom_allocator_core::{
+    ids::{FrameworkId, TaskHandle},
+    tasks::{Reason, TaskState, TaskStatus},
+    time::Time,
+};
+use std::{sync::Arc, time::Duration};
+
+const MAX_MESSAGE_BYTES: usize = 512;
+/// A job keeps so many attempts for each of its tasks, and at least [`MIN_ATTEMPTS`].
+const ATTEMPTS_PER_TASK: usize = 4;
+const MIN_ATTEMPTS: usize = 1_024;
+
+/// The task that a launch begins with, and whether the launch is a batch.
+fn first_task<'a>(job: &Job, launch: &'a str) -> (&'a str, bool) {
+    let may_be_batch = job.summary().kind == crate::spec::Kind::Array;
+    batch::first_task(launch).filter(|_| may_be_batch).map_or((launch, false), |first| (first, true))
+}
+
+/// The tasks that name a launch. `is_new`: this leader has just ordered it, so a batch's tasks follow its first.
+fn tasks_of(job: &Job, name: &str, handle: Option<TaskHandle>, is_new: bool) -> Vec<usize> {
+    let names_it = |(_, task): &(usize, &Task)| match &task.phase {
+        Phase::Expected { launch, min_handle } => launch == name && handle.is_none_or(|it| it.number() >= *min_handle),
+        Phase::Launched { handle: own, .. } => Some(*own) == handle,
+        Phase::Waiting | Phase::Finished(_) => false,
+    };
+    let (first, is_batch) = first_task(job, name);
+    let Some(first) = job.spec().position(first) else { return Vec::new() };
+    let candidates = job.tasks.detailed(if is_batch && !is_new { 0 } else { first });
+    candidates.take(if is_batch { usize::MAX } else { 1 }).filter(names_it).map(|(position, _)| position).collect()
+}
+
+/// A launch that the engine has not ordered, or has forgotten, counts if nothing newer is known of its task: a client
+/// has made it, the registry is an older copy, or its node was taken for lost.
+fn may_adopt(job: &Job, position: usize, handle: TaskHandle) -> bool {
+    let is_newest = match job.tasks.get(position).phase {
+        Phase::Waiting => true,
+        Phase::Launched { handle: own, .. } => own < handle,
+        Phase::Expected { .. } | Phase::Finished(_) => false,
+    };
+    is_newest && handle.number() >= job.header().min_handle
+}
+
+fn detach(job: &mut Job, position: usize) {
+    if let Some((handle, _)) = job.launch_of(position) {
+        job.launches.entry(handle).and_modify(|launch| launch.positions.retain(|other| *other != position));
+    }
+}
+
+/// The core has a launch of the job. `is_new`: it has just been ordered.
+pub(crate) fn launched(job: &mut Job, cx: &Context<'_>, handle: TaskHandle, is_new: bool) {
+    let task = cx.state().tasks.by_handle.get(&handle).filter(|_| !job.launches.contains_key(&handle));
+    let Some((task, agent)) = task.and_then(|task| Some((task, cx.state().agents.get(task.agent)?))) else { return };
+    let mut positions = tasks_of(job, &task.name, Some(handle), is_new);
+    if positions.is_empty() && !task.is_orphan && !job.attempts.has(&task.name, handle) {
+        positions.extend(job.spec().position(&task.name).filter(|position| may_adopt(job, *position, handle)));
+    }
+    for position in &positions {
+        detach(job, *position);
+        let is_scheduled = job.spec().task(*position).is_scheduled();
+        job.tasks.update(*position, |own| {
+            own.phase = Phase::Launched { handle, agent: agent.id };
+            if is_scheduled {
+                own.cron.get_or_insert_default().is_in_run = true;
+            }
+        });
+        job.controller.waits.entry(*position).and_modify(|wait| wait.due_since = None);
+        job.remember_home(*position, &agent.node.hostname);
+    }
+    if !is_new || positions.is_empty() {
+        job.controller.next_poll = Time::ZERO;
+    }
+    if job.header().started_ms.is_none() {
+        job.header_mut().started_ms = Some(cx.now.unix_ms);
+        job.events.push(Event::Started);
+    }
+    let (task_id, is_batch) = first_task(job, &task.name);
+    let launch = Launch {
+        name: Arc::clone(&task.name),
+        task_id: task_id.to_owned(),
+        agent: agent.id,
+        node: Arc::clone(&agent.node),
+        started_ms: None,
+        positions,
+        is_batch,
+        since: is_new.then_some(cx.now.time),
+        runs: task.state == TaskState::Running,
+        is_killed: task.state == TaskState::Killing,
+        // An agent with very many tasks returns without their last updates.
+        check: (task.state == TaskState::Running).then_some(true),
+        is_unhealthy: None,
+        can_overlap: false,
+        endpoint: None,
+        sizes: Default::default(),
+        sizes_saved: cx.now.time,
+        handover: None,
+    };
+    job.launches.insert(handle, launch);
+}
+
+/// What an update says, as if it were the last one of a task that was launched alone.
+pub(crate) fn attempt(framework: FrameworkId, status: &TaskStatus, container: &Container, now_ms: u64) -> Attempt {
+    let finished_ms = if status.timestamp_ms > 0 { status.timestamp_ms } else { now_ms };
+    Attempt {
+        handle: status.handle,
+        agent: status.agent,
+        container_id: container.id.clone(),
+        reason: status.reason,
+        cause: container.cause,
+        message: status.message[..status.message.floor_char_boundary(MAX_MESSAGE_BYTES)].to_owned(),
+        exit_code: status.exit_code,
+        signal: status.signal,
+        usage: container.usage,
+        results_expire_ms: container.results_kept_s.map(|s| finished_ms.saturating_add(s.saturating_mul(1_000))),
+        has_anonymous_volumes: container.has_anonymous_volumes,
+        ..Attempt::new(status.name.clone(), framework, status.state, finished_ms)
+    }
+}
+
+/// A launch runs. `update`: as [`attempt`] makes it.
+pub(crate) fn running(job: &mut Job, cx: &Context<'_>, update: &Attempt, status: &TaskStatus, container: &Container) {
+    let Some((handle, mut launch)) = update.handle.and_then(|handle| job.launches.remove_entry(&handle)) else { return };
+    launch.runs = true;
+    launch.started_ms.get_or_insert(update.finished_ms);
+    launch.can_overlap = container.can_overlap;
+    launch.endpoint = container.endpoint.clone().or(launch.endpoint);
+    launch.check = status.check.map(|result| result.is_success());
+    let has_failed = matches!(status.check, Some(headroom_allocator_core::tasks::CheckResult::Command(Some(1..))));
+    launch.is_unhealthy = container.reports_health.then_some(has_failed);
+    job.controller.nodes.note_start(&launch.node.hostname);
+    if let Some(last) = container.batch.last().filter(|_| launch.is_batch) {
+        let succeeded = container.batch.iter().filter(|task| task.succeeded_ms.is_some());
+        let current = job.spec().position(&last.task_id).filter(|it| last.succeeded_ms.is_none() && launch.positions.contains(it));
+        launch.positions.retain(|position| Some(*position) != current);
+        let attempts = succeeded.map(|task| batch::attempt_of(task, update)).collect();
+        record(job, cx, attempts, std::mem::replace(&mut launch.positions, Vec::from_iter(current)), Duration::ZERO);
+        launch.task_id.clone_from(&last.task_id);
+        launch.started_ms = Some(last.started_ms);
+        // Its tasks are not short any more, and the current one may have been cancelled.
+        batch::note_run_time(job, update, Some(u64::MAX));
+        job.controller.next_poll = Time::ZERO;
+    }
+    for position in &launch.positions {
+        job.tasks.update(*position, |task| task.unstartable_on.clear());
+        volumes::note_container(job, *position, &launch.node.hostname, container);
+    }
+    job.launches.insert(handle, launch);
+}
+
+/// A launch has exited, or was refused.
+pub(crate) fn exited(job: &mut Job, cx: &Context<'_>, mut exit: Attempt, container: &Container) {
+    let launch = exit.handle.and_then(|handle| job.launches.remove(&handle));
+    let (first, is_batch) = first_task(job, &exit.task_id);
+    let (positions, since) = match launch {
+        Some(launch) => {
+            exit.task_id = launch.task_id;
+            exit.started_ms = launch.started_ms;
+            (launch.positions, launch.since)
+        }
+        None => {
+            let positions = tasks_of(job, &exit.task_id, exit.handle, false);
+            exit.task_id = first.to_owned();
+            (positions, exit.handle.is_none().then_some(cx.now.time))
+        }
+    };
+    batch::note_run_time(job, &exit, container.run_ms);
+    let attempts = match &container.batch[..] {
+        // Its tasks wait for the node to return.
+        _ if exit.state == TaskState::Unreachable => return,
+        _ if exit.reason == Reason::InvalidOffers => Vec::new(),
+        // After a power cut the node may know only that the batch has succeeded, and not which tasks it had run.
+        [] if is_batch && exit.state == TaskState::Finished => Vec::new(),
+        [] => vec![exit],
+        started => started.iter().map(|task| batch::attempt_of(task, &exit)).collect(),
+    };
+    record(job, cx, attempts, positions, since.map_or(Duration::MAX, |since| cx.now.time.since(since)));
+}
+
+/// Adds the attempts of one launch, which has had the tasks at `positions`. Those without an attempt wait again.
+fn record(job: &mut Job, cx: &Context<'_>, attempts: Vec<Attempt>, mut positions: Vec<usize>, ran: Duration) {
+    for attempt in attempts {
+        let is_new = job.attempts.add(attempt.clone());
+        let has_succeeded = attempt.state == TaskState::Finished;
+        if is_new && has_succeeded && attempt.usage.memory_kills > 0 {
+            job.header_mut().memory_kills += 1;
+        }
+        let Some(position) = job.spec().position(&attempt.task_id) else { continue };
+        let is_own = positions.iter().position(|own| *own == position).map(|at| positions.remove(at)).is_some();
+        // Its node was taken for lost, and the task has not started again.
+        let is_late_success = is_new && has_succeeded && job.spec().gang.is_none()
+            && attempt.handle.is_some_and(|handle| may_adopt(job, position, handle));
+        if is_own || is_late_success {
+            detach(job, position);
+            exits::settle(job, cx, position, &attempt, ran);
+        }
+    }
+    positions.into_iter().for_each(|position| job.requeue(position));
+    job.attempts.truncate(MIN_ATTEMPTS.max(job.counts().total as usize * ATTEMPTS_PER_TASK));
+}
+
+/// Gives up the launches of earlier leaders that no node has brought, once no node can any more.
+pub(super) fn find_lost(job: &mut Job, cx: &Context<'_>) {
+    let Some(framework) = job.framework.and_then(|id| cx.state().frameworks.get(&id)) else { return };
+    let is_lost = |(position, task): &(usize, &Task)| {
+        let is_unknown = match &task.phase {
+            Phase::Expected { launch, .. } => !framework.tasks.contains_key(launch),
+            Phase::Launched { handle, .. } => !cx.state().tasks.by_handle.contains_key(handle),
+            Phase::Waiting | Phase::Finished(_) => false,
+        };
+        is_unknown && !cx.machine.may_still_run(framework.id, &job.spec().task_id(*position))
+    };
+    let lost: Vec<_> = job.tasks.detailed(0).filter(is_lost).map(|(at, task)| (at, task.phase.clone())).collect();
+    for (position, phase) in lost {
+        match phase {
+            Phase::Launched { handle, agent } if job.spec().task(position).no_requeue && cx.state().agents.get(agent).is_none() => {
+                let lost = Attempt::new(job.spec().task_id(position), framework.id, TaskState::Lost, cx.now.unix_ms);
+                let lost = Attempt { handle: Some(handle), agent: Some(agent), reason: Reason::AgentLost, ..lost };
+                record(job, cx, vec![lost], vec![position], Duration::MAX);
+            }
+            _ => job.requeue(position),
+        }
+    }
+}

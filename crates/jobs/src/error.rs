@@ -1,0 +1,59 @@
+//! Why the engine refuses a change. Nothing has changed then.
+
+use headroom_allocator_core::machine::Refusal;
+use thiserror::Error;
+
+#[derive(Clone, Debug, Error, PartialEq, Eq)]
+pub enum JobError {
+    #[error(transparent)]
+    Core(#[from] Refusal),
+    #[error("there is no job {0}")]
+    Unknown(u64),
+    #[error("the job has no task or service {0:?}")]
+    UnknownTask(String),
+    #[error(
+        "job {number} is named {name:?} and has not finished; choose another name, or cancel it: \
+         `headroom kill {number}`"
+    )]
+    NameTaken { number: u64, name: String },
+    #[error(
+        "{owner} runs a Compose project named {name:?}; choose another name with -p, or update theirs \
+         with --take-over"
+    )]
+    ProjectTaken { owner: String, name: String },
+    #[error("{0} has finished already")]
+    Finished(String),
+    #[error("{0} is being cancelled")]
+    Cancelling(String),
+    #[error("{0} has not finished; cancel it first: `headroom job cancel {0}`")]
+    Live(String),
+    #[error("{0} was started without --queue, --restart or --retries, so it runs only once; run it again")]
+    RunsOnce(String),
+    #[error("the specification of {0} was deleted to make space for newer jobs; submit it again")]
+    SpecExpired(String),
+    #[error("{0} was stopped; `headroom job run` starts it")]
+    ProjectStopped(String),
+    #[error("no task of the job has failed")]
+    NothingFailed,
+    #[error("a retry cannot add or remove tasks; submit a new job")]
+    OtherTasks,
+    #[error("framework.job.on_one_node: can't change for some services only")]
+    PartlyOnOneNode,
+    #[error("framework.job.hostname: the job is on {0}; stop it to move it")]
+    Moves(String),
+    #[error("{what}: {count} are more than the limit of {limit}")]
+    TooLarge { what: &'static str, count: usize, limit: usize },
+}
+
+pub(crate) const fn at_most(what: &'static str, count: usize, limit: usize) -> Result<(), JobError> {
+    if count <= limit { Ok(()) } else { Err(JobError::TooLarge { what, count, limit }) }
+}
+
+impl From<JobError> for Refusal {
+    fn from(error: JobError) -> Self {
+        match error {
+            JobError::Core(refusal) => refusal,
+            other => Self::Invalid(other.to_string()),
+        }
+    }
+}

@@ -1,0 +1,111 @@
+//! A launch that the core has: one task, or a batch of them.
+
+use super::Job;
+use crate::{
+    context::Context,
+    sizing::Size,
+    task::{Outcome, Phase, Stop},
+};
+use headroom_allocator_core::{
+    command::{Caller, Command, ExpectedAgent},
+    ids::{AgentId, FrameworkId, TaskHandle},
+    node::Node,
+    time::Time,
+};
+use std::sync::Arc;
+
+#[derive(Debug)]
+pub struct Launch {
+    /// As the core knows it.
+    pub name: Arc<str>,
+    /// The task that it runs. Until a batch has reported, that is its first one.
+    pub task_id: String,
+    pub agent: AgentId,
+    pub node: Arc<Node>,
+    pub started_ms: Option<u64>,
+    /// The tasks that it runs, or may still. Empty: it counts for none.
+    pub(crate) positions: Vec<usize>,
+    pub(crate) is_batch: bool,
+    /// `None`: an earlier leader has launched it.
+    pub(crate) since: Option<Time>,
+    pub(crate) runs: bool,
+    pub(crate) is_killed: bool,
+    /// Whether its last check has succeeded.
+    pub(crate) check: Option<bool>,
+    /// `None`: its agent gives no such verdicts.
+    pub(crate) is_unhealthy: Option<bool>,
+    pub(crate) can_overlap: bool,
+    pub(crate) endpoint: Option<(String, u32)>,
+    /// Of CPUs and memory.
+    pub(crate) sizes: [Size; 2],
+    pub(crate) sizes_saved: Time,
+    pub(crate) handover: Option<Handover>,
+}
+
+/// A launch has given up its task, and serves until the next one does.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Handover {
+    pub(crate) position: usize,
+    pub(crate) leaves_drained_node: bool,
+    /// Since when its successor is healthy.
+    pub(crate) relieved_at: Option<Time>,
+}
+
+impl Launch {
+    pub(crate) fn is_healthy(&self, has_check: bool) -> bool {
+        self.check.unwrap_or(!has_check && self.is_unhealthy.is_none())
+    }
+}
+
+impl Job {
+    /// The engine, as the job's framework.
+    pub(crate) fn caller(&self, cx: &Context<'_>) -> Caller {
+        Caller { framework: self.framework.unwrap_or(FrameworkId::from_number(0)), session: cx.session }
+    }
+
+    /// Notes that a task is in the launch of this name, which is about to be ordered.
+    pub(crate) fn expect(&mut self, cx: &Context<'_>, position: usize, launch: &str) {
+        let min_handle = cx.machine.next_handle().number();
+        self.tasks.update(position, |task| task.phase = Phase::Expected { launch: launch.to_owned(), min_handle });
+        self.controller.waits.entry(position).and_modify(|wait| wait.due_since = None);
+    }
+
+    /// Has a task wait again whose launch says nothing about it.
+    pub(crate) fn requeue(&mut self, position: usize) {
+        let stop = self.tasks.get(position).stop;
+        if stop == Some(Stop::Cancel) || !self.is_live() {
+            return self.finish_task(position, Outcome::Cancelled);
+        }
+        self.tasks.update(position, |task| {
+            task.phase = Phase::Waiting;
+            task.stop = None;
+        });
+        if stop.is_some() {
+            self.controller.waits.remove(&position);
+        }
+    }
+
+    /// Kills a launch, unless that is under way.
+    pub(crate) fn kill(&mut self, cx: &mut Context<'_>, handle: TaskHandle) {
+        let caller = self.caller(cx);
+        let Some(launch) = self.launches.get_mut(&handle).filter(|launch| !launch.is_killed) else { return };
+        launch.is_killed = true;
+        let framework = cx.state().frameworks.get(&caller.framework);
+        cx.command(match framework.is_some_and(|it| it.tasks.get(&launch.name) == Some(&handle)) {
+            true => Command::Kill { caller, task: launch.name.to_string(), agent: ExpectedAgent::Any, grace: None },
+            // Its name may be its successor's by now.
+            false => Command::OperatorKill(handle, None),
+        });
+    }
+
+    /// Keeps a task on the node that it has started on, if it has data there.
+    pub(crate) fn remember_home(&mut self, position: usize, hostname: &str) {
+        if self.spec.on_one_node && self.header.hostname.is_empty() {
+            hostname.clone_into(&mut self.header_mut().hostname);
+        }
+        let data = self.data(position).filter(|data| !self.header.homes.contains_key(*data));
+        if let Some(data) = data.map(str::to_owned) {
+            self.header_mut().homes.insert(data, hostname.to_owned());
+        }
+    }
+}

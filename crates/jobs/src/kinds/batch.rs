@@ -1,0 +1,110 @@
+//! A batch is one launch in which a node runs several short tasks of an array, one after the other. It is only a way to
+//! launch them: each gets an attempt of its own, and those that do not start wait again.
+
+use crate::{
+    attempt::{Attempt, BatchTask},
+    context::{Context, Start},
+    job::Job,
+};
+use headroom_allocator_core::{
+    effect::OfferMade,
+    resources::Resources,
+    tasks::{Reason, TaskState},
+};
+use std::time::Duration;
+
+/// No task of a batch starts later than this after the first.
+pub const BATCH_TIME: Duration = Duration::from_millis(500);
+pub const MAX_BATCH_TASKS: usize = 128;
+/// Tasks that ran for longer than this are launched one by one.
+const SHORT_MS: u64 = 100;
+/// A batch takes at most this share of the waiting tasks, so that a small array is spread over the nodes.
+const MAX_SHARE: usize = 16;
+/// Maximum size of the rows of a batch.
+const MAX_ROW_BYTES: usize = 32 << 10;
+/// Maximum number of a job's tasks that may be launched when another batch is made.
+const MAX_ACTIVE_TASKS: usize = 16_384;
+/// A longer name of an array leaves no space for that of a batch.
+const MAX_NAME_BYTES: usize = 200;
+const INFIX: &str = ".batch";
+
+#[must_use]
+pub fn name(first_task: &str, number: u32) -> String {
+    format!("{first_task}{INFIX}{number}")
+}
+
+/// The first task of a batch. `None`: no batch has this name.
+#[must_use]
+pub fn first_task(launch: &str) -> Option<&str> {
+    let (first_task, number) = launch.rsplit_once(INFIX)?;
+    number.parse::<u32>().ok().map(|_| first_task)
+}
+
+/// A node names a task's run time only if it could run such tasks in a batch.
+pub(crate) fn note_run_time(job: &mut Job, attempt: &Attempt, run_ms: Option<u64>) {
+    let Some(agent) = attempt.agent else { return };
+    match run_ms {
+        Some(run_ms) if run_ms <= SHORT_MS => _ = job.controller.run_ms.insert((agent, attempt.is_lent), run_ms),
+        Some(_) => _ = job.controller.run_ms.remove(&(agent, attempt.is_lent)),
+        None => {}
+    }
+}
+
+fn size(job: &Job, offer: &OfferMade) -> Option<usize> {
+    let array = job.spec().array()?;
+    let run_ms = job.controller.run_ms.get(&(offer.agent, offer.revocable))?;
+    let fitting = BATCH_TIME.as_millis() as usize / (*run_ms).max(1) as usize;
+    let size = fitting.min(MAX_BATCH_TASKS).min(job.tasks.count_waiting() / MAX_SHARE);
+    // When a node is lost, nobody knows which tasks of its batches have started.
+    let is_plain = array.max_running.is_none() && !array.always && !array.no_requeue && !array.is_scheduled();
+    let fits = array.name.len() <= MAX_NAME_BYTES && job.tasks.count_active() < MAX_ACTIVE_TASKS;
+    (size > 1 && is_plain && fits && array.request.disk_milli_mib() == 0).then_some(size)
+}
+
+/// A batch that begins with the task at `first`. `None`: that task is launched alone.
+pub(crate) fn make(
+    job: &mut Job,
+    cx: &Context<'_>,
+    (offer, resources): (&OfferMade, &Resources),
+    first: usize,
+) -> Option<Start> {
+    let size = size(job, offer).filter(|_| job.tasks.is_fresh(first))?;
+    let mut bytes = 0;
+    let has_space = |position: &usize| {
+        let before = bytes;
+        bytes += job.rows().get(*position).map_or(0, String::len);
+        before < MAX_ROW_BYTES
+    };
+    let later = job.tasks.waiting().skip_while(|position| *position < first).take(size);
+    let fresh = later.filter(|position| job.tasks.is_fresh(*position) && !job.is_in_backoff(cx.now.time, *position));
+    let positions: Vec<_> = fresh.take_while(has_space).collect();
+    // An earlier leader has counted from 0 too.
+    let launched = &cx.state().frameworks.get(&job.framework?)?.tasks;
+    let task_id = job.spec().task_id(first);
+    let number = (job.controller.last_batch.wrapping_add(1)..).find(|it| !launched.contains_key(&name(&task_id, *it)))?;
+    job.controller.last_batch = number;
+    let name = name(&task_id, number);
+    Some(Start { name, positions, is_batch: true, resources: resources.clone(), gang: None })
+}
+
+/// The attempt of a task that has started in a batch. `launch`: what the update says of the batch as a whole.
+pub(crate) fn attempt_of(task: &BatchTask, launch: &Attempt) -> Attempt {
+    let own = Attempt {
+        task_id: task.task_id.clone(),
+        container_id: task.container_id.clone(),
+        started_ms: Some(task.started_ms),
+        ..launch.clone()
+    };
+    let Some(finished_ms) = task.succeeded_ms else { return own };
+    Attempt {
+        finished_ms,
+        state: TaskState::Finished,
+        reason: Reason::None,
+        cause: None,
+        message: String::new(),
+        exit_code: Some(0),
+        signal: None,
+        usage: task.usage,
+        ..own
+    }
+}

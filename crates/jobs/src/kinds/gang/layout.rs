@@ -1,0 +1,128 @@
+//! Who runs where: the ranks, addresses and ports of a gang's tasks, and the variables that tell them.
+
+use crate::context::Rank;
+use headroom_allocator_core::{
+    effect::OfferMade,
+    ids::OfferId,
+    request::Request,
+    resources::{Amounts, Resources},
+};
+use std::{cmp::Reverse, collections::BTreeMap, net::IpAddr, sync::Arc};
+
+/// Lent resources have no ports, so such a gang uses ports from here on that nobody holds for it.
+const FIRST_UNHELD_PORT: u64 = 20_000;
+const UNHELD_PORTS: u64 = 10_000;
+
+#[derive(Debug)]
+pub(super) struct Placed {
+    pub(super) offer: OfferId,
+    pub(super) resources: Resources,
+    pub(super) rank: Rank,
+}
+
+/// The resources of as many tasks as fit into an offer.
+fn slots(offer: &OfferMade, (amounts, ports): (Amounts, u32)) -> impl Iterator<Item = Resources> {
+    let request = Request { any_ports: if offer.revocable { 0 } else { ports }, ..amounts.into() };
+    let mut free = offer.resources.clone();
+    std::iter::from_fn(move || {
+        let taken = request.with_ports(&free.ports).filter(|taken| taken.fits_in(&free))?;
+        free = free.minus(&taken);
+        Some(taken)
+    })
+}
+
+/// Puts up to `size` tasks on the offers, the node with the most first. `seed` differs from start to start, and
+/// decides which ports a gang on lent resources uses.
+pub(super) fn place(offers: &[Arc<OfferMade>], request: (Amounts, u32), size: usize, seed: u64) -> Vec<Placed> {
+    let mut by_agent = BTreeMap::<_, Vec<_>>::new();
+    for offer in offers {
+        by_agent.entry(offer.agent).or_default().extend(slots(offer, request).take(size).map(|it| (offer, it)));
+    }
+    let mut nodes: Vec<_> = by_agent.into_values().collect();
+    nodes.sort_by_key(|slots| Reverse(slots.len()));
+    let is_one_machine = offers.iter().all(|offer| offer.node.hostname == offers[0].node.hostname);
+    let all = nodes.into_iter().enumerate().flat_map(|(node, slots)| (0..).zip(slots).map(move |slot| (node, slot)));
+    let placed = |(rank, (node, (local_rank, (offer, resources)))): (u64, (_, (_, (&Arc<OfferMade>, Resources))))| {
+        // Handles count the ranks of all gangs, so that those that run together get different ports.
+        let unheld = |extra| (FIRST_UNHELD_PORT + ((seed + rank) * 2 + extra) % UNHELD_PORTS) as u16;
+        let held = resources.ports.ranges();
+        let is_loopback = offer.node.ip.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());
+        let is_useless = offer.node.ip.is_empty() || is_loopback && !is_one_machine;
+        let rank = Rank {
+            address: if is_useless { &offer.node.hostname } else { &offer.node.ip }.clone(),
+            port: held.first().map_or(unheld(0), |range| range.0),
+            last_port: held.last().map_or(unheld(1), |range| range.1),
+            node,
+            local_rank,
+        };
+        Placed { offer: offer.offer, resources, rank }
+    };
+    (0..size as u64).zip(all).map(placed).collect()
+}
+
+fn on_node(ranks: &[Rank], node: usize) -> usize {
+    ranks.iter().filter(|rank| rank.node == node).count()
+}
+
+/// The variables of a task, as PyTorch and others that start by `env://` read them. `torchrun` takes its options from
+/// `PET_*`.
+#[must_use]
+pub fn environment(name: &str, ranks: &[Rank], rank: usize, gpus: usize) -> [(&'static str, String); 14] {
+    let (own, master) = (&ranks[rank], &ranks[0]);
+    let hosts: Vec<_> = ranks.iter().map(|rank| format!("{}:{}", rank.address, rank.port)).collect();
+    [
+        ("RANK", rank.to_string()),
+        ("WORLD_SIZE", ranks.len().to_string()),
+        ("LOCAL_RANK", own.local_rank.to_string()),
+        ("LOCAL_WORLD_SIZE", on_node(ranks, own.node).to_string()),
+        ("GROUP_RANK", own.node.to_string()),
+        ("MASTER_ADDR", master.address.clone()),
+        ("MASTER_PORT", master.port.to_string()),
+        ("HEADROOM_GANG_HOSTS", hosts.join(",")),
+        ("PET_NNODES", ranks.len().to_string()),
+        ("PET_NODE_RANK", rank.to_string()),
+        ("PET_NPROC_PER_NODE", gpus.max(1).to_string()),
+        ("PET_RDZV_BACKEND", "c10d".to_owned()),
+        ("PET_RDZV_ENDPOINT", hosts[0].clone()),
+        ("PET_RDZV_ID", name.to_owned()),
+    ]
+}
+
+/// A line for each node, as Open MPI and DeepSpeed read it.
+#[must_use]
+pub fn hostfile(ranks: &[Rank]) -> String {
+    let firsts = ranks.iter().filter(|rank| rank.local_rank == 0);
+    firsts.map(|first| format!("{} slots={}\n", first.address, on_node(ranks, first.node))).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use headroom_allocator_core::{ids::AgentId, node::Node, ports::Ports};
+
+    fn offer(number: u64, cpus: u64, ip: &str) -> Arc<OfferMade> {
+        let ports = Ports::from_ranges(&[(31_000, 31_009)]).unwrap();
+        Arc::new(OfferMade {
+            offer: OfferId::from_number(number),
+            agent: AgentId::from_number(number),
+            node: Arc::new(Node { hostname: format!("n{number}"), ip: ip.into(), ..Node::default() }),
+            role: "*".into(),
+            resources: Resources { amounts: Amounts::of(cpus * 1_000, 1_000_000), ports },
+            reserved: Default::default(),
+            executors: Vec::new(),
+            revocable: false,
+            expires_in: Default::default(),
+        })
+    }
+
+    #[test]
+    fn the_fullest_node_has_rank_0_and_each_rank_its_own_ports() {
+        let offers = [offer(1, 1, "127.0.0.1"), offer(2, 2, "10.0.0.2")];
+        let ranks: Vec<_> = place(&offers, (Amounts::of(1_000, 1_000), 2), 4, 0).into_iter().map(|it| it.rank).collect();
+        assert_eq!(hostfile(&ranks), "10.0.0.2 slots=2\nn1 slots=1\n");
+        let variables = BTreeMap::from(environment("g", &ranks, 1, 0));
+        assert_eq!(variables["HEADROOM_GANG_HOSTS"], "10.0.0.2:31000,10.0.0.2:31002,n1:31000");
+        assert_eq!([&variables["LOCAL_RANK"], &variables["WORLD_SIZE"]], ["1", "3"]);
+        assert_eq!(ranks[0].last_port, 31_001);
+    }
+}
