@@ -26,6 +26,7 @@ mod mounts;
 mod orphans;
 mod pipes;
 mod plan;
+mod pmi;
 mod processes;
 mod signals;
 mod spawner;
@@ -45,6 +46,7 @@ pub(crate) use check_log::{CheckLog, MAX_CHECK_OUTPUT_BYTES};
 pub(crate) use check_results::CheckResults;
 pub(crate) use check_run::{run_check, timeout};
 pub(crate) use exit::{keep_room, requested_grace, write_exit};
+pub(crate) use pmi::Aborts;
 pub(crate) use processes::{LEFTOVER_TIMEOUT, Members, children};
 pub(crate) use user::TaskUser;
 

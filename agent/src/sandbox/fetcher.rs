@@ -12,7 +12,7 @@ mod cleanup;
 mod download;
 mod error;
 mod proxies;
-mod safe_create;
+pub(crate) mod safe_create;
 mod uri;
 
 pub use cache::{make_room, user_dir};

@@ -6,7 +6,7 @@ mod container;
 use crate::{
     cgroup::Class,
     config::reserved,
-    runtime::containers::{Command, ContainerSpec, JobOfTask, Nesting, VolumeSpec},
+    runtime::containers::{Command, ContainerSpec, JobOfTask, Nesting, PmiService, VolumeSpec},
     sandbox::fetcher::Uri,
     tasks::executors::LENT_ENDING,
 };
@@ -211,7 +211,7 @@ pub fn spec(
         uris: command.uris.into_iter().map(Uri::from).collect(),
         batch: task.batch.into_iter().map(Into::into).collect(),
         one_output: command.one_output,
-        job: task.job.map(|job| JobOfTask { number: job.number, outputs: job.outputs }),
+        job: task.job.map(job_of),
         fails_on_memory_kill: task.fails_on_memory_kill,
         env: command.environment,
         user,
@@ -232,6 +232,11 @@ pub fn spec(
         nesting: Nesting::default(),
         payload: document(&ordered.order),
     })
+}
+
+fn job_of(wire::JobContext { number, outputs, hostfile, pmi, .. }: wire::JobContext) -> JobOfTask {
+    let pmi = pmi.map(|wire::PmiService { port, ids }| PmiService { port, ids });
+    JobOfTask { number, outputs, hostfile, pmi }
 }
 
 /// Neither: what a Docker image runs by itself.

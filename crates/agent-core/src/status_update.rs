@@ -206,6 +206,7 @@ impl StatusUpdate {
     pub fn exit(exit: &Exit, kill: Option<&Kill>) -> Self {
         let update = Self::reason_of(exit, kill);
         let (exit_code, signal) = match exit.outcome {
+            _ if update.exit_code.is_some() => (update.exit_code, None),
             Outcome::Exited(code) => (Some(code), None),
             Outcome::Signaled(signal) => (None, Some(signal)),
             Outcome::NotStarted(_) => (exit.shell_code, None),
@@ -216,8 +217,13 @@ impl StatusUpdate {
         Self { exit_code, signal, memory_kills, usage, ..update }
     }
 
-    /// The state, the reason and the message.
+    /// The state, the reason and the message. The exit code only if it is not the main process's.
     fn reason_of(exit: &Exit, kill: Option<&Kill>) -> Self {
+        if let Some(EndCause::Aborted { rank, code }) = exit.cause {
+            let message = format!("rank {rank} called MPI_Abort({code})");
+            let exit_code = Some((code & 0xff).max(1));
+            return Self { exit_code, ..Self::failed(Reason::CommandFailed, message) };
+        }
         match &exit.outcome {
             _ if exit.cause == Some(EndCause::Overdue) => {
                 let message = "it exceeded its time limit";

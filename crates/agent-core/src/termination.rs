@@ -14,6 +14,8 @@ pub enum EndCause {
     Overdue,
     /// The health check failed too often.
     Unhealthy,
+    /// A rank of the task's gang called `MPI_Abort`.
+    Aborted { rank: u32, code: i32 },
 }
 
 /// The end of a task, from the first request on.

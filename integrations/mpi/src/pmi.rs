@@ -63,9 +63,13 @@ impl PmiServer {
     pub async fn serve(own: IpAddr, size: usize) -> io::Result<Self> {
         let listener = TcpListener::bind((own, 0)).await?;
         headroom_server::task_access::open_to_tasks(&listener);
-        let address = listener.local_addr()?;
+        Self::serve_on(listener, (0..size).map(|_| random_id()).collect())
+    }
+
+    /// `ids`: by rank, the `PMI_ID` that proves it.
+    pub fn serve_on(listener: TcpListener, ids: Vec<u32>) -> io::Result<Self> {
+        let (address, size) = (listener.local_addr()?, ids.len());
         let name = Uuid::new_v4().simple().to_string();
-        let ids: Vec<_> = (0..size).map(|_| random_id()).collect();
         let (sender, aborts) = mpsc::channel(1);
         let gang = Gang { store: KeyValueStore::new(name, size), ids: ids.clone(), aborts: sender };
         let server = tokio::spawn(accept(listener, Arc::new(gang)));

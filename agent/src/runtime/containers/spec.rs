@@ -113,6 +113,17 @@ pub struct ContainerSpec {
 pub struct JobOfTask {
     pub number: u64,
     pub outputs: Vec<String>,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub hostfile: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pmi: Option<PmiService>,
+}
+
+/// As in task.proto.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PmiService {
+    pub port: u32,
+    pub ids: Vec<u32>,
 }
 
 /// `spec.json`: the spec and further settings for the supervisor.

@@ -44,18 +44,11 @@ pub(super) fn become_task(plan: &Plan<'_>) -> ! {
 /// `cache`: a directory of the node that this process needs, though its task is isolated.
 pub(super) fn prepare(plan: &Plan<'_>, cache: Option<&Path>) -> Result<(), String> {
     // First of all, so that everything after is charged to the task.
-    for file in &plan.join_files {
-        fs::write(file, "0").map_err(|e| format!("cannot join {}: {e}", file.display()))?;
-    }
-    if plan.is_lent {
-        enter_lowest_priority();
-    }
+    join(plan)?;
     setsid().map_err(step("start a session"))?;
     // Standard input is the supervisor's own: /dev/null.
     dup2_stdout(plan.stdout).map_err(step("set standard output"))?;
     dup2_stderr(plan.stderr).map_err(step("set standard error"))?;
-    // The supervisor protects itself; its child must not inherit that.
-    let _ = fs::write("/proc/self/oom_score_adj", plan.oom_score.to_string());
     enter_mounts(plan, cache)?;
     if plan.confinement.is_some() {
         Confinement::drop_capabilities().map_err(step("drop the capabilities"))?;
@@ -70,6 +63,19 @@ pub(super) fn prepare(plan: &Plan<'_>, cache: Option<&Path>) -> Result<(), Strin
     inherited::close_on_exec();
     signals::reset().map_err(step("reset the signals"))?;
     plan.confinement.as_ref().map_or(Ok(()), Confinement::enter)
+}
+
+/// Gives this process the task's cgroups and priorities.
+pub(super) fn join(plan: &Plan<'_>) -> Result<(), String> {
+    for file in &plan.join_files {
+        fs::write(file, "0").map_err(|e| format!("cannot join {}: {e}", file.display()))?;
+    }
+    if plan.is_lent {
+        enter_lowest_priority();
+    }
+    // The supervisor protects itself; its child must not inherit that.
+    let _ = fs::write("/proc/self/oom_score_adj", plan.oom_score.to_string());
+    Ok(())
 }
 
 fn enter_mounts(plan: &Plan<'_>, cache: Option<&Path>) -> Result<(), String> {

@@ -68,6 +68,11 @@ impl TaskUser {
         Some(TaskUser { uid, gid, groups: vec![gid] })
     }
 
+    /// Who a helper of a task of `user` is, if it must not be root. `None`: the agent's user, who is not.
+    pub(super) fn unprivileged(user: Option<TaskUser>) -> Option<TaskUser> {
+        user.filter(|user| !user.uid.is_root()).or_else(|| TaskUser::numbered(NOBODY))
+    }
+
     /// For a task that must not become root.
     pub(super) fn without_power(mut self) -> TaskUser {
         let powerful = POWERFUL.map(|name| Group::from_name(name).ok().flatten());

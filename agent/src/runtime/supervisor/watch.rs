@@ -2,6 +2,7 @@
 //! empty.
 
 mod batch;
+mod gang;
 
 use std::fs::{self, File};
 use std::io::{Read, Write as _};
@@ -27,6 +28,7 @@ use super::fetch::{become_downloader, become_fetcher, needs_download};
 use super::isolation::Init;
 use super::pipes::Pipes;
 use super::plan::Plan;
+use super::pmi::{Aborts, Helper};
 use super::processes::{LEFTOVER_TIMEOUT, Members, reap};
 use super::{KILL_FILE, STARTING_FILE, TaskUser, requested_grace, signals, write_exit};
 use crate::runtime::containers::{SupervisorSpec, batch::container_of, docker};
@@ -52,6 +54,10 @@ pub(super) struct Watch {
     pipes: Option<Pipes>,
     /// Of an isolated task.
     init: Option<Init>,
+    /// Of a rank of a gang: its helper until that starts, and then the helper's process and its reports.
+    pmi: Option<Helper>,
+    pmi_process: Option<Pid>,
+    aborts: Option<Aborts>,
     main: Option<Pid>,
     outcome: Option<Outcome>,
     /// The exit code of a shell for a program that could not be executed.
@@ -86,6 +92,9 @@ impl Watch {
             signals,
             pipes: None,
             init: None,
+            pmi: None,
+            pmi_process: None,
+            aborts: None,
             main: None,
             outcome: None,
             shell_code: None,
@@ -108,9 +117,10 @@ impl Watch {
         };
         if self.outcome.is_none() && self.launch.spec.docker.is_some() {
             self.pipes.iter_mut().for_each(Pipes::finish);
+            self.start_pmi_helper();
             // From here on, this process starts no others.
-            let Watch { dir, launch, members, signals, .. } = self;
-            return docker::supervise(&dir, launch, members, signals, outputs);
+            let Watch { dir, launch, members, signals, aborts, .. } = self;
+            return docker::supervise(&dir, launch, members, signals, outputs, aborts);
         }
         if let Err(reason) = self.run_unless_failed() {
             self.outcome = Some(Outcome::NotStarted(reason));
@@ -125,7 +135,12 @@ impl Watch {
             return Err(KILLED_BEFORE.into());
         }
         let outputs = self.open_outputs()?;
-        self.isolate().and_then(|()| self.fetch_all()).map(|()| outputs)
+        self.open_pmi_port(&outputs);
+        self.isolate().and_then(|()| self.fetch_all())?;
+        if self.outcome.is_none() {
+            self.write_hostfile().map_err(|e| format!("its hostfile cannot be written: {e}"))?;
+        }
+        Ok(outputs)
     }
 
     fn open_outputs(&mut self) -> Result<Outputs, String> {
@@ -211,6 +226,7 @@ impl Watch {
         }
         self.started_unix_ms = unix_ms();
         let failure = self.fork(|plan, _| become_task(plan))?;
+        self.start_pmi_helper();
         self.wait(failure);
         Ok(())
     }
@@ -235,12 +251,15 @@ impl Watch {
     fn wait(&mut self, failure: OwnedFd) {
         let mut failure = Some(failure);
         while !self.is_over() {
-            let [told, written] = self.sleep(failure.as_ref());
+            let [told, aborted, written] = self.sleep(failure.as_ref());
             if told && let Some(pipe) = failure.take() {
                 self.read_failure(pipe);
             }
             if written && let Some(pipes) = &mut self.pipes {
                 pipes.copy();
+            }
+            if aborted && let Some(cause) = self.aborts.take().and_then(Aborts::read) {
+                self.end(Some(cause));
             }
             self.take_signals();
             self.monitor();
@@ -249,22 +268,24 @@ impl Watch {
         }
     }
 
-    /// Waits for the next event. Returns whether the child has sent a message, and whether the task
-    /// has written output.
-    fn sleep(&mut self, failure: Option<&OwnedFd>) -> [bool; 2] {
+    /// Waits for the next event. Returns whether the child has sent a message, whether the helper
+    /// for PMI has, and whether the task has written output.
+    fn sleep(&mut self, failure: Option<&OwnedFd>) -> [bool; 3] {
         let paused = self.pipes.as_mut().and_then(Pipes::paused_until);
         let timeout = self.timeout(paused);
         let reported = failure.iter().map(|pipe| pipe.as_fd());
         let written = self.pipes.iter().filter(|_| paused.is_none()).flat_map(Pipes::readers);
         let mut fds = vec![self.signals.as_fd()];
         fds.extend(reported);
+        let aborts = fds.len();
+        fds.extend(self.aborts.iter().map(Aborts::fd));
         let outputs = fds.len();
         fds.extend(written);
         let mut fds: Vec<_> = fds.iter().map(|fd| PollFd::new(*fd, PollFlags::POLLIN)).collect();
         // An interrupted wait only causes another round.
         let _ = poll(&mut fds, timeout);
         let any = |fds: &[PollFd<'_>]| fds.iter().any(|fd| fd.any().unwrap_or(false));
-        [any(&fds[1..outputs]), any(&fds[outputs..])]
+        [any(&fds[1..aborts]), any(&fds[aborts..outputs]), any(&fds[outputs..])]
     }
 
     /// Whether the main process has ended and no process is left in its grace period.
@@ -352,10 +373,12 @@ impl Watch {
         self.has_children = reap(&mut |pid, status| ended.push((pid, status)));
         for (pid, status) in &ended {
             note_main(self.main, &mut self.outcome, *pid, *status);
+            self.pmi_process.take_if(|helper| helper == pid);
         }
         if self.outcome.is_some() && self.ending.is_requested() {
             // Orphans have their grace period too, and are init's children.
             self.init.iter().for_each(Init::release);
+            self.kill_pmi_helper();
         }
         // Checks that end together with the task have no result.
         let Some(checks) = self.checks.as_mut().filter(|_| self.outcome.is_none()) else { return };
@@ -392,7 +415,7 @@ impl Watch {
         let left = self.members.kill_all(LEFTOVER_TIMEOUT, |pid, status| {
             note_main(main, outcome, pid, status);
         });
-        self.has_children = !left.is_empty();
+        (self.has_children, self.pmi_process) = (!left.is_empty(), None);
         if self.has_children {
             eprintln!("processes {left:?} survive SIGKILL; trying again");
         }

@@ -11,7 +11,7 @@ use std::{fs::File, io, os::fd::OwnedFd, path::Path};
 
 /// Makes a file at `place`, which is below `sandbox`, with the directories above it. Whatever had its name goes: a link
 /// there is not followed.
-pub(super) fn create(sandbox: &Path, place: &Path) -> io::Result<File> {
+pub(crate) fn create(sandbox: &Path, place: &Path) -> io::Result<File> {
     let inside = place.strip_prefix(sandbox).map_err(|_| io::ErrorKind::InvalidInput)?;
     let name = inside.file_name().ok_or(io::ErrorKind::InvalidInput)?;
     let above = make_dirs(sandbox, inside.parent().unwrap_or(Path::new("")))?;

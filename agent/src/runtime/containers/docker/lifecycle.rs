@@ -28,7 +28,7 @@ use super::start::{Container, Running};
 use crate::runtime::containers::SupervisorSpec;
 use crate::runtime::outputs::Outputs;
 use crate::runtime::supervisor::{
-    KILL_FILE, LEFTOVER_TIMEOUT, Members, requested_grace, write_exit,
+    Aborts, KILL_FILE, LEFTOVER_TIMEOUT, Members, requested_grace, write_exit,
 };
 use crate::sys::clock::{now, unix_ms, until};
 
@@ -64,6 +64,8 @@ struct Life {
     ending: Ending,
     /// Its checks and time limit, while it runs.
     duty: Option<Duty>,
+    /// Of rank 0 of a gang, until it runs.
+    aborts: Option<Aborts>,
     started_unix_ms: u64,
 }
 
@@ -74,6 +76,7 @@ pub(crate) fn supervise(
     members: Members,
     signals: SignalFd,
     outputs: Outputs,
+    aborts: Option<Aborts>,
 ) -> Result<(), String> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|e| format!("cannot start a runtime: {e}"))?;
@@ -87,6 +90,7 @@ pub(crate) fn supervise(
             signals,
             ending: Ending::default(),
             duty: None,
+            aborts,
             started_unix_ms: unix_ms(),
         };
         let end = life.run().await;
@@ -126,7 +130,7 @@ impl Life {
     /// Stays with the container until it has ended.
     async fn follow(&mut self, running: Running) -> End {
         let Running { daemon, mut copy, main, duty } = running;
-        self.duty = duty;
+        self.duty = Some(Box::pin(done_or_aborted(duty, self.aborts.take())));
         let name = self.container.name().to_owned();
         if let Some(main) = &main {
             // Docker ends the request with the container, or because it goes away itself.
@@ -300,5 +304,12 @@ async fn done(duty: &mut Option<Duty>) -> EndCause {
     match duty {
         Some(duty) => duty.await,
         None => pending().await,
+    }
+}
+
+async fn done_or_aborted(mut duty: Option<Duty>, aborts: Option<Aborts>) -> EndCause {
+    tokio::select! {
+        cause = done(&mut duty) => cause,
+        Some(cause) = async { aborts?.receive().await } => cause,
     }
 }
