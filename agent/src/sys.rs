@@ -5,6 +5,7 @@ pub(crate) mod bpf;
 pub(crate) mod clock;
 pub mod cpu_list;
 pub mod descriptors;
+pub(crate) mod full_disk;
 pub(crate) mod inherited;
 pub(crate) mod memory;
 pub(crate) mod mount_api;

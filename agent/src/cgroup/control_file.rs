@@ -35,7 +35,7 @@ pub(super) fn read_keyed(path: &Path, key: &str) -> Result<u64, CgroupError> {
         .ok_or_else(|| content(path, &text, "a list with the expected key"))
 }
 
-fn content(path: &Path, text: &str, expected: &'static str) -> CgroupError {
+pub(super) fn content(path: &Path, text: &str, expected: &'static str) -> CgroupError {
     const SHOWN: usize = 80;
     let content = text.chars().take(SHOWN).collect();
     CgroupError::Content { path: path.to_owned(), content, expected }

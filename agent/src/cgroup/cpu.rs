@@ -3,6 +3,7 @@
 use cgroups_rs::fs::cpu::CpuController;
 
 use super::{CgroupError, Controller, Group, GroupDir, Hierarchy, Tree, ceiling, control_file};
+use crate::sys::parse::pressure_us;
 
 /// Both defaults stand for one CPU: the kernel maps weight 100 to 1024 shares (sched.h).
 const SHARES_PER_CPU: f64 = 1024.0;
@@ -116,6 +117,14 @@ impl Group {
         } else {
             control_file::read_u64(&dir.path.join("cpuacct.usage"))
         }
+    }
+
+    /// The time for which at least one thread has waited for a CPU since the group was made.
+    pub fn cpu_wait_ns(&self) -> Result<u64, CgroupError> {
+        let path = self.need(Controller::Unified)?.path.join("cpu.pressure");
+        let text = control_file::read(&path)?;
+        let wait_ns = pressure_us(text.as_bytes()).map(|us| us.saturating_mul(1_000));
+        wait_ns.ok_or_else(|| control_file::content(&path, &text, "a total of waiting time"))
     }
 }
 

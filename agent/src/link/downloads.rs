@@ -4,12 +4,16 @@ use crate::runtime::inputs::{DONE, RETRY, with_socket};
 use crate::{
     link::{allocator_check, keep_alive, membership},
     runtime::containers::Layout,
+    sys::full_disk,
+};
+use headroom_agent_core::{
+    disk_space::MIN_FREE_BYTES,
+    failure::{FailureCause, StartFailure},
 };
 use headroom_client::discovery::{Allocators, root_cause};
 use headroom_server::inputs::{self as files, InputError, InputId, STALL_TIMEOUT};
 use std::{
     collections::BTreeMap,
-    error::Error,
     fs, io,
     os::unix::net,
     sync::{Arc, Weak},
@@ -63,12 +67,13 @@ impl Downloads {
         let mut uri = String::new();
         BufReader::new((&mut supervisor).take(MAX_REQUEST_BYTES)).read_line(&mut uri).await?;
         let answer =
-            self.get(uri.trim_end()).await.map_or_else(|it| it.to_string(), |()| DONE.into());
+            self.get(uri.trim_end()).await.map_or_else(|it| it.encode(), |()| DONE.into());
         supervisor.write_all(answer.as_bytes()).await
     }
 
-    async fn get(&self, uri: &str) -> Result<(), Box<dyn Error + Send + Sync>> {
-        let id = InputId::of_uri(uri).ok_or("it is not an input file")??;
+    async fn get(&self, uri: &str) -> Result<(), StartFailure> {
+        let id = InputId::of_uri(uri).ok_or_else(|| "it is not an input file".to_owned())?;
+        let id = id.map_err(|error| failure_of(&error))?;
         let lock = {
             let mut locks = self.locks.lock().await;
             locks.retain(|_, lock| lock.strong_count() > 0);
@@ -79,7 +84,11 @@ impl Downloads {
         let (_held, mut first_failure) = (lock.lock().await, None);
         // This outlasts a restart or failover of the allocator.
         while !id.path_in(&self.layout.inputs()).exists() {
-            let allocators = membership::allocators(&self.layout.meta(), self.allocators.as_ref())?;
+            let allocators = membership::allocators(&self.layout.meta(), self.allocators.as_ref());
+            let allocators = allocators.map_err(|error| StartFailure {
+                cause: Some(FailureCause::InputUnavailable),
+                message: error.to_string(),
+            })?;
             match self.download(&allocators, &id).await {
                 Err(InputError::Call(status))
                     if status.code() != Code::NotFound
@@ -88,7 +97,7 @@ impl Downloads {
                 {
                     sleep(RETRY).await;
                 }
-                result => return Ok(result?),
+                result => return result.map_err(|error| failure_of(&error)),
             }
         }
         Ok(())
@@ -99,6 +108,14 @@ impl Downloads {
         let channel = allocators.connect(keep_alive).await;
         let channel = channel.map_err(|error| unavailable(root_cause(&error)))?;
         allocator_check::check(allocators, true).await.map_err(|it| unavailable(it.to_string()))?;
-        files::download(channel, id, &self.layout.inputs()).await
+        files::download_leaving(channel, id, &self.layout.inputs(), MIN_FREE_BYTES).await
     }
+}
+
+fn failure_of(error: &InputError) -> StartFailure {
+    let cause = match error {
+        InputError::Call(status) if status.code() != Code::NotFound => Some(FailureCause::InputUnavailable),
+        _ => full_disk::cause(error),
+    };
+    StartFailure { cause, message: error.to_string() }
 }

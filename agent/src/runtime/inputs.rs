@@ -6,6 +6,7 @@
 use crate::{
     runtime::containers::Layout, sandbox::fetcher::Uri, sys::unix_socket::with_short_path,
 };
+use headroom_agent_core::failure::{FailureCause, StartFailure};
 use headroom_server::inputs::{self as files, InputId, StoredInput};
 use std::{
     fs::{self, File},
@@ -19,7 +20,7 @@ use std::{
 pub(crate) const RETRY: Duration = Duration::from_millis(200);
 /// How long a supervisor waits for an agent.
 const AGENT_TIMEOUT: Duration = Duration::from_secs(900);
-/// The answer if the file is there. Any other one is an error message.
+/// The answer if the file is there. Any other one is a [`StartFailure`].
 pub(crate) const DONE: &str = "done";
 /// A file that was used so recently stays, also above the cache's size: the next task of its job is likely to come.
 const IN_USE_FOR: Duration = Duration::from_secs(600);
@@ -45,8 +46,11 @@ pub(crate) fn with_socket<T>(
     with_short_path(&layout.meta(), "inputs.sock", act)
 }
 
-/// Has the agent download the file of an `input:` URI. The error is a sentence for the task's owner.
-pub(crate) fn request(layout: &Layout, uri: &Uri) -> Result<(), String> {
+/// Has the agent download the file of an `input:` URI.
+pub(crate) fn request(layout: &Layout, uri: &Uri) -> Result<(), StartFailure> {
+    let failed = |StartFailure { cause, message }| {
+        Err(StartFailure { cause, message: format!("cannot fetch {uri}: {message}") })
+    };
     let ask = || {
         let (mut agent, mut answer) =
             (with_socket(layout, |path| UnixStream::connect(path))?, String::new());
@@ -58,11 +62,12 @@ pub(crate) fn request(layout: &Layout, uri: &Uri) -> Result<(), String> {
         match ask().unwrap_or_default().as_str() {
             DONE => return Ok(()),
             "" => _ = first_failure.get_or_insert_with(Instant::now),
-            error => return Err(format!("cannot fetch {uri}: {error}")),
+            error => return failed(StartFailure::decode(error)),
         }
         sleep(RETRY);
     }
-    Err(format!("cannot fetch {uri}: the node's agent does not answer"))
+    let message = "the node's agent does not answer".to_owned();
+    failed(StartFailure { cause: Some(FailureCause::InputUnavailable), message })
 }
 
 /// Removes files that are old, or too much for a cache of `max_bytes`.

@@ -24,6 +24,8 @@ pub use uri::Uri;
 use budget::Budget;
 use cache::Cache;
 use download::Client;
+use headroom_agent_core::disk_space::MIN_FREE_BYTES;
+use headroom_server::inputs::check_space;
 use serde::{Deserialize, Serialize};
 use std::{
     collections::BTreeMap,
@@ -96,6 +98,10 @@ pub fn run(
             }
             None => inputs.remove(&at).map(|file| (PathBuf::from(&name), file)),
         };
+        if let Some((_, kept)) = &cached {
+            let bytes = kept.metadata().map_or(0, |found| found.len());
+            check_space(sandbox, bytes, MIN_FREE_BYTES).map_err(|error| uri.write(sandbox, error))?;
+        }
         let packed = match cached {
             // An archive is unpacked directly from the cache.
             Some((_, kept)) if kind.is_some() => kept,

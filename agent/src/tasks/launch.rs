@@ -8,6 +8,8 @@ use crate::{
     runtime::containers::{
         Command, Container, ContainerError, ContainerSpec, Nesting, Outer, Shared, docker::Network,
     },
+    runtime::supervisor::TaskUser,
+    sys::full_disk,
     tasks::{
         executors::{ExecutorSession, TOKEN_VARIABLE, decode},
         gpus::GpuRequest,
@@ -15,6 +17,7 @@ use crate::{
     },
 };
 use headroom_agent_core::{
+    failure::FailureCause,
     status_update::StatusUpdate,
     task::{Place, Task},
     tasks::Input,
@@ -166,7 +169,7 @@ impl TaskManager {
         job_environment::add(&mut spec, &secret, &self.allocators);
         // A default executor runs no process.
         if task.place != Place::DefaultExecutor {
-            self.admit(&mut spec).map_err(failed)?;
+            self.admit(&mut spec).map_err(|why| failed(why).with_cause(TaskUser::failure_of(&spec)))?;
         }
         let running = self.tasks.iter().filter(|task| !task.has_ended());
         let held = running.flat_map(|task| {
@@ -264,8 +267,9 @@ fn not_started(fault: &ContainerError) -> StatusUpdate {
         ContainerError::Spec { .. } => StatusUpdate::invalid(fault.to_string()),
         ContainerError::StateDirFull { .. } => {
             StatusUpdate::failed(Reason::StateDirectoryFull, fault.to_string())
+                .with_cause(Some(FailureCause::NoSpace))
         }
-        _ => failed(fault),
+        _ => failed(fault).with_cause(full_disk::cause(fault)),
     }
 }
 

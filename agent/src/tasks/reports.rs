@@ -6,6 +6,7 @@ use crate::runtime::containers::{
     docker::{InstanceStatus, Network},
 };
 use headroom_agent_core::{
+    failure::FailureCause,
     status_update::StatusUpdate,
     task::{Place, Task},
 };
@@ -62,6 +63,8 @@ impl TaskManager {
             results_kept_s: (!container.spec().results().is_empty()).then_some(self.results_kept_s),
             peak_memory_mib: usage.memory_peak_bytes.map(|bytes| bytes as f64 / MIB),
             cpu_seconds: usage.cpu_usage_ns.map(|ns| ns as f64 / 1e9),
+            cpu_wait_seconds: usage.cpu_wait_ns.map(|ns| ns as f64 / 1e9),
+            cause: update.cause.map(cause_out).unwrap_or_default().into(),
             ..status
         })
     }
@@ -87,7 +90,9 @@ impl TaskManager {
     pub(super) fn refuse(&self, task: &Task, update: &StatusUpdate) {
         let Task { name, framework, .. } = task;
         warn!(task = name, framework, "did not launch the task: {}", update.message);
-        self.report(task, update.state, Some(status_out(update, &task.name, Vec::new())));
+        let container = update.cause.map(|cause| wire::ContainerStatus { cause: cause_out(cause).into(), ..Default::default() });
+        let status = wire::TaskStatus { container, ..status_out(update, &task.name, Vec::new()) };
+        self.report(task, update.state, Some(status));
     }
 
     fn report(&self, task: &Task, latest: TaskState, status: Option<wire::TaskStatus>) -> bool {
@@ -137,6 +142,15 @@ impl Container {
             peer_port: names.map_or(0, |names| names.port.into()),
             ..wire::ContainerStatus::default()
         }
+    }
+}
+
+const fn cause_out(cause: FailureCause) -> wire::FailureCause {
+    match cause {
+        FailureCause::UnknownUser => wire::FailureCause::UnknownUser,
+        FailureCause::NoSpace => wire::FailureCause::NoSpace,
+        FailureCause::InputUnavailable => wire::FailureCause::InputUnavailable,
+        FailureCause::DiskLimit => wire::FailureCause::DiskLimit,
     }
 }
 

@@ -153,7 +153,7 @@ fn without_cgroups_all_descendants_still_end_and_metrics_are_absent() {
     let exit = wait_exit(&container);
     assert!(exit.kill_requested && exit.forced && exit.leftovers.is_empty(), "{exit:?}");
     assert_eq!(exit.usage.cpu_usage_ns, None);
-    assert_eq!(exit.usage.absences.len(), 4);
+    assert_eq!(exit.usage.absences.len(), 5);
     let pid = output(&container, "daemon");
     // Init may take a moment to forget it.
     assert!(wait(|| !support::is_there(Path::new(&format!("/proc/{}", pid.trim())))));

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-/// Begins the message of a task that was killed for that. The wire has no reason of its own for it.
+/// Minimum free space for a launch, and after its input files. Running tasks need it for their checkpoints.
+pub const MIN_FREE_BYTES: u64 = 64 << 20;
+/// Begins the message of a task that was killed for that. Clients of earlier releases know it only by this.
 pub const OVER_REQUEST: &str = "it exceeded its disk request";
 /// The default floor is a twentieth of a file system, and at most this.
 const MAX_DEFAULT_FLOOR_BYTES: u64 = 5 << 30;

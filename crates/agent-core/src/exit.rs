@@ -1,6 +1,7 @@
 //! The end of a container, as its supervisor writes it to `exit.json`.
 
 use crate::{
+    failure::FailureCause,
     termination::{EndCause, Ending},
     unavailable::Absence,
 };
@@ -38,6 +39,9 @@ impl Outcome {
 pub struct FinalUsage {
     /// CPU time, in nanoseconds.
     pub cpu_usage_ns: Option<u64>,
+    /// Time for which at least one of its threads waited for a CPU.
+    #[serde(default)]
+    pub cpu_wait_ns: Option<u64>,
     /// Maximum memory usage. For a promoted container, the larger value of both cgroups.
     pub memory_peak_bytes: Option<u64>,
     /// Number of processes that the kernel killed for lack of memory.
@@ -58,6 +62,7 @@ impl FinalUsage {
         self.absences.extend(other.absences);
         Self {
             cpu_usage_ns: both(self.cpu_usage_ns, other.cpu_usage_ns, u64::saturating_add),
+            cpu_wait_ns: both(self.cpu_wait_ns, other.cpu_wait_ns, u64::saturating_add),
             memory_peak_bytes: both(self.memory_peak_bytes, other.memory_peak_bytes, u64::max),
             oom_kills: both(self.oom_kills, other.oom_kills, u64::saturating_add),
             limit_ooms: both(self.limit_ooms, other.limit_ooms, u64::saturating_add),
@@ -100,6 +105,9 @@ pub struct Exit {
     /// If the program could not be executed: what a shell would return.
     #[serde(default)]
     pub shell_code: Option<i32>,
+    /// Why it was not started, if that is the node's problem.
+    #[serde(default)]
+    pub start_failure: Option<FailureCause>,
 }
 
 impl Exit {
@@ -133,6 +141,7 @@ impl Exit {
             usage,
             leftovers,
             shell_code: None,
+            start_failure: None,
         }
     }
 

@@ -6,6 +6,7 @@
 
 pub mod disk_space;
 pub mod exit;
+pub mod failure;
 pub mod forecast;
 pub mod guard;
 pub mod link;

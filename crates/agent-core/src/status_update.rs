@@ -2,6 +2,7 @@
 
 use crate::{
     exit::{Exit, FinalUsage, Outcome},
+    failure::FailureCause,
     termination::EndCause,
 };
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -42,6 +43,9 @@ pub struct StatusUpdate {
     /// Known at the end.
     #[serde(default)]
     pub usage: Option<Box<FinalUsage>>,
+    /// Only with a failure.
+    #[serde(default)]
+    pub cause: Option<FailureCause>,
 }
 
 /// The results of a task's checks, as its supervisor writes them to `checks.json`.
@@ -73,13 +77,16 @@ pub struct Kill {
     /// Whether the task is lost by that, so that its framework starts it again.
     #[serde(default)]
     pub is_loss: bool,
+    /// For the task's last update.
+    #[serde(default)]
+    pub cause: Option<FailureCause>,
 }
 
 impl Kill {
     /// An order that leaves the task its own grace period.
     #[must_use]
     pub fn new(reason: Reason, why: &str) -> Self {
-        Self { reason, why: why.to_owned(), grace_ms: None, is_loss: false }
+        Self { reason, why: why.to_owned(), grace_ms: None, is_loss: false, cause: None }
     }
 
     /// A preemption without a grace period.
@@ -109,6 +116,7 @@ impl StatusUpdate {
             check: None,
             memory_kills: 0,
             usage: None,
+            cause: None,
         }
     }
 
@@ -116,6 +124,11 @@ impl StatusUpdate {
     #[must_use]
     pub fn at(self, timestamp_ms: u64) -> Self {
         Self { timestamp_ms, ..self }
+    }
+
+    #[must_use]
+    pub fn with_cause(self, cause: Option<FailureCause>) -> Self {
+        Self { cause, ..self }
     }
 
     /// The task runs.
@@ -236,6 +249,7 @@ impl StatusUpdate {
             Outcome::Unseen(reason) => Self::lost(reason),
             Outcome::NotStarted(reason) => {
                 Self::failed(Reason::LaunchFailed, format!("it could not be started: {reason}"))
+                    .with_cause(exit.start_failure)
             }
             _ if exit.is_out_of_memory() => {
                 let message = "the kernel killed it for passing its memory limit";
@@ -280,7 +294,7 @@ impl StatusUpdate {
             _ if is_failure => TaskState::Failed,
             _ => TaskState::Killed,
         };
-        Self::new(state, reason, message.collect::<Vec<_>>().join("; "))
+        Self::new(state, reason, message.collect::<Vec<_>>().join("; ")).with_cause(kill.and_then(|kill| kill.cause))
     }
 
     /// Whether it is the last update of its task.

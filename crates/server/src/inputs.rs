@@ -197,6 +197,19 @@ fn write_error(dir: &Path) -> impl Fn(io::Error) -> InputError {
 /// # Errors
 /// The allocator lacks it, the connection breaks, or the disk is full.
 pub async fn download(channel: Channel, id: &InputId, dir: &Path) -> Result<(), InputError> {
+    download_leaving(channel, id, dir, 0).await
+}
+
+/// As [`download`], but stops before the disk has less than `spare_bytes` free. The size is not known in advance.
+///
+/// # Errors
+/// As [`download`].
+pub async fn download_leaving(
+    channel: Channel,
+    id: &InputId,
+    dir: &Path,
+    spare_bytes: u64,
+) -> Result<(), InputError> {
     let stalled = |_| Box::new(Status::unavailable("the allocator has stopped sending it"));
     let (mut client, request) = (InputsClient::new(channel), GetInputRequest { id: id.0.clone() });
     let answer = timeout(STALL_TIMEOUT, client.get_input(request)).await.map_err(stalled)?;
@@ -206,9 +219,25 @@ pub async fn download(channel: Channel, id: &InputId, dir: &Path) -> Result<(), 
         && let Some(chunk) =
             timeout(STALL_TIMEOUT, chunks.message()).await.map_err(stalled)?.map_err(Box::new)?
     {
+        if spare_bytes > 0 {
+            check_space(dir, chunk.data.len() as u64, spare_bytes).map_err(write_error(dir))?;
+        }
         file.write(&chunk.data).await?;
     }
     file.commit(id).await
+}
+
+/// # Errors
+/// With `bytes` more, the file system of `dir` would have less than `spare_bytes` free.
+pub fn check_space(dir: &Path, bytes: u64, spare_bytes: u64) -> io::Result<()> {
+    let Ok(found) = nix::sys::statvfs::statvfs(dir) else { return Ok(()) };
+    let free_bytes = found.blocks_available().saturating_mul(found.fragment_size());
+    if free_bytes >= bytes.saturating_add(spare_bytes) {
+        return Ok(());
+    }
+    let spare_mib = spare_bytes >> 20;
+    let problem = format!("it would leave less than {spare_mib} MiB free on the node's disk");
+    Err(io::Error::new(io::ErrorKind::StorageFull, problem))
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

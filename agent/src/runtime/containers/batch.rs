@@ -16,6 +16,8 @@ use std::{
 
 const RESULTS_FILE: &str = "batch.results";
 const RESULT_BYTES: usize = 32;
+/// The waits for a CPU follow all results. A supervisor of an earlier release writes none.
+const WAIT_BYTES: usize = 8;
 const UNKNOWN: u64 = u64::MAX;
 
 /// What a task of a batch has of its own.
@@ -84,7 +86,7 @@ impl SupervisorSpec {
         if self.spec.batch.is_empty() {
             return Some(self);
         }
-        let position = read_results(dir).iter().position(|result| result.finished_ms.is_none())?;
+        let position = read_results(dir, self.spec.batch.len()).iter().position(|result| result.finished_ms.is_none())?;
         Some(self.of_batch_task(
             &Layout::of_container(dir)?,
             position,
@@ -101,38 +103,47 @@ pub(crate) struct TaskResult {
     pub(crate) finished_ms: Option<u64>,
     pub(crate) cpu_ns: Option<u64>,
     pub(crate) peak_bytes: Option<u64>,
+    pub(crate) cpu_wait_ns: Option<u64>,
 }
 
-pub(crate) struct ResultWriter(File);
+pub(crate) struct ResultWriter {
+    file: File,
+    tasks: usize,
+}
 
 impl ResultWriter {
     /// Takes the space for all results now, so that none is lost on a full disk.
     pub(crate) fn create(dir: &Path, tasks: usize) -> io::Result<Self> {
         let file = File::create(dir.join(RESULTS_FILE))?;
-        file.write_all_at(&vec![0; tasks * RESULT_BYTES], 0).map(|()| Self(file))
+        file.write_all_at(&vec![0; tasks * (RESULT_BYTES + WAIT_BYTES)], 0).map(|()| Self { file, tasks })
     }
 
     pub(crate) fn write(&self, position: usize, result: TaskResult) -> io::Result<()> {
-        let TaskResult { started_ms, finished_ms, cpu_ns, peak_bytes } = result;
+        let TaskResult { started_ms, finished_ms, cpu_ns, peak_bytes, cpu_wait_ns } = result;
+        let wait_at = (self.tasks * RESULT_BYTES + position * WAIT_BYTES) as u64;
+        self.file.write_all_at(&cpu_wait_ns.unwrap_or(UNKNOWN).to_le_bytes(), wait_at)?;
         let words = [Some(started_ms.max(1)), finished_ms, cpu_ns, peak_bytes];
         let bytes = words.map(|word| word.unwrap_or(UNKNOWN).to_le_bytes());
-        self.0.write_all_at(bytes.as_flattened(), (position * RESULT_BYTES) as u64)
+        self.file.write_all_at(bytes.as_flattened(), (position * RESULT_BYTES) as u64)
     }
 }
 
-fn read_results(dir: &Path) -> Vec<TaskResult> {
+fn read_results(dir: &Path, tasks: usize) -> Vec<TaskResult> {
     let bytes = fs::read(dir.join(RESULTS_FILE)).unwrap_or_default();
-    let results = bytes.as_chunks::<8>().0.as_chunks::<4>().0.iter().map(|words| {
-        let [started_ms, finished_ms, cpu_ns, peak_bytes] =
-            words.map(|word| Some(u64::from_le_bytes(word)).filter(|word| *word != UNKNOWN));
-        TaskResult { started_ms: started_ms.unwrap_or(0), finished_ms, cpu_ns, peak_bytes }
+    let (results, waits) = bytes.split_at_checked(tasks * RESULT_BYTES).unwrap_or_default();
+    let known = |word| Some(u64::from_le_bytes(word)).filter(|word| *word != UNKNOWN);
+    let mut waits = waits.as_chunks::<WAIT_BYTES>().0.iter().copied();
+    let results = results.as_chunks::<8>().0.as_chunks::<4>().0.iter().map(|words| {
+        let [started_ms, finished_ms, cpu_ns, peak_bytes] = words.map(known);
+        let (started_ms, cpu_wait_ns) = (started_ms.unwrap_or(0), waits.next().and_then(known));
+        TaskResult { started_ms, finished_ms, cpu_ns, peak_bytes, cpu_wait_ns }
     });
     results.take_while(|result| result.started_ms > 0).collect()
 }
 
 /// The tasks of the batch at `dir` that have started.
 pub(crate) fn status(dir: &Path, spec: &ContainerSpec) -> Vec<wire::BatchTaskStatus> {
-    let started = spec.batch.iter().zip(read_results(dir)).enumerate();
+    let started = spec.batch.iter().zip(read_results(dir, spec.batch.len())).enumerate();
     let status =
         |(position, (one, result)): (usize, (&BatchTask, TaskResult))| wire::BatchTaskStatus {
             task_id: one.task.clone(),
@@ -140,6 +151,7 @@ pub(crate) fn status(dir: &Path, spec: &ContainerSpec) -> Vec<wire::BatchTaskSta
             started_ms: result.started_ms,
             succeeded_ms: result.finished_ms,
             cpu_seconds: result.cpu_ns.map(|ns| ns as f64 / 1e9),
+            cpu_wait_seconds: result.cpu_wait_ns.map(|ns| ns as f64 / 1e9),
             peak_memory_mib: result.peak_bytes.map(|bytes| bytes as f64 / MIB),
         };
     started.map(status).collect()

@@ -2,14 +2,12 @@
 
 use std::{fs, os::unix::fs::MetadataExt as _, path::Path};
 
-use headroom_agent_core::disk_space::{Space, kubelet_floor};
+use headroom_agent_core::disk_space::{MIN_FREE_BYTES, Space, kubelet_floor};
 use nix::sys::statvfs::statvfs;
 
 use super::ContainerError;
 use crate::sys::descriptors;
 
-/// Minimum free space for a launch. Running tasks need the rest for their checkpoints.
-pub const MIN_FREE_BYTES: u64 = 64 << 20;
 /// Minimum number of free inodes for a launch. A container needs about ten.
 pub const MIN_FREE_INODES: u64 = 128;
 

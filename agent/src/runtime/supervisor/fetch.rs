@@ -7,6 +7,8 @@ use super::signals;
 use crate::runtime::containers::{Layout, SupervisorSpec};
 use crate::runtime::inputs;
 use crate::sandbox::fetcher::{self, Uri};
+use crate::sys::full_disk;
+use headroom_agent_core::failure::StartFailure;
 use std::fs::File;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -28,7 +30,7 @@ pub(super) fn needs_download(launch: &SupervisorSpec) -> bool {
 pub(super) fn become_downloader(plan: &Plan<'_>, launch: &SupervisorSpec) -> ! {
     let _ = signals::reset();
     let mut uris = launch.spec.uris.iter().filter(|uri| uri.is_input());
-    let layout = layout().ok_or_else(|| NO_SETTINGS.to_owned());
+    let layout = layout().ok_or_else(|| NO_SETTINGS.to_owned().into());
     exit(plan, layout.and_then(|layout| uris.try_for_each(|uri| inputs::request(&layout, uri))))
 }
 
@@ -38,21 +40,21 @@ pub(super) fn become_fetcher(plan: &Plan<'_>, launch: &SupervisorSpec) -> ! {
     // The task's user cannot open them.
     let open = |(at, uri)| Some((at, inputs::open(&layout()?, uri)?));
     let inputs = launch.spec.uris.iter().enumerate().filter_map(open).collect();
-    let fetched = prepare(plan, cache).and_then(|()| {
-        let fetch = launch.fetch.as_ref().ok_or(NO_SETTINGS)?;
+    let fetched = prepare(plan, cache).map_err(StartFailure::from).and_then(|()| {
+        let fetch = launch.fetch.as_ref().ok_or_else(|| NO_SETTINGS.to_owned())?;
         // Standard error is the sandbox's file by now.
         let reported = |line: &str| eprintln!("{line}");
         fetcher::run(fetch, &launch.spec.uris, inputs, &launch.sandbox, reported)
-            .map_err(|error| error.to_string())
+            .map_err(|error| StartFailure { cause: full_disk::cause(&error), message: error.to_string() })
     });
     exit(plan, fetched)
 }
 
 /// Ends this process, a fork of the supervisor. An error is written where a task would tell that it can't be executed.
-fn exit(plan: &Plan<'_>, result: Result<(), String>) -> ! {
+fn exit(plan: &Plan<'_>, result: Result<(), StartFailure>) -> ! {
     let code = result.is_err().into();
     if let (Err(reason), Ok(failure)) = (result, plan.failure.try_clone()) {
-        let _ = File::from(failure).write_all(reason.as_bytes());
+        let _ = File::from(failure).write_all(reason.encode().as_bytes());
     }
     // SAFETY: _exit ends this process without running what belongs to the supervisor.
     unsafe { libc::_exit(code) }

@@ -160,7 +160,7 @@ impl Members {
             let mut usage = FinalUsage::default();
             let reason = "the agent may not make cgroups here";
             usage.absences.extend(
-                ["cpu_usage_ns", "memory_peak_bytes", "oom_kills", "limit_ooms"]
+                ["cpu_usage_ns", "cpu_wait_ns", "memory_peak_bytes", "oom_kills", "limit_ooms"]
                     .map(|what| Absence::new(what, reason)),
             );
             return usage;
@@ -206,10 +206,11 @@ fn usage_of(group: &ContainerCgroup) -> FinalUsage {
         }
     };
     let cpu_usage_ns = read("cpu_usage_ns", group.cpu_usage_ns());
+    let cpu_wait_ns = read("cpu_wait_ns", group.cpu_wait_ns());
     let memory_peak_bytes = read("memory_peak_bytes", group.memory_peak_bytes());
     let oom_kills = read("oom_kills", group.oom_kills());
     let limit_ooms = read("limit_ooms", group.limit_ooms());
-    FinalUsage { cpu_usage_ns, memory_peak_bytes, oom_kills, limit_ooms, ..usage }
+    FinalUsage { cpu_usage_ns, cpu_wait_ns, memory_peak_bytes, oom_kills, limit_ooms, ..usage }
 }
 
 /// Waits for every ended child. Returns whether others are left.

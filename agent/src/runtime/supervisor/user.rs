@@ -3,6 +3,7 @@
 use std::ffi::CString;
 
 use crate::runtime::containers::ContainerSpec;
+use headroom_agent_core::failure::FailureCause;
 use nix::unistd::{
     Gid, Group, Uid, User, geteuid, getgrouplist, getgroups, setgroups, setresgid, setresuid,
 };
@@ -59,6 +60,11 @@ impl TaskUser {
             }
             found => found.map(Option::flatten),
         }
+    }
+
+    /// `UnknownUser`, if this node has no account for the container that the agent can use.
+    pub(crate) fn failure_of(spec: &ContainerSpec) -> Option<FailureCause> {
+        TaskUser::of(spec).is_err().then_some(FailureCause::UnknownUser)
     }
 
     /// A user that the node does not know, with a group of the same number.

@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 
 use headroom_agent_core::{
     exit::{Exit, Outcome},
+    failure::{FailureCause, StartFailure},
     termination::{EndCause, Ending},
 };
 use nix::fcntl::OFlag;
@@ -31,9 +32,11 @@ use super::plan::Plan;
 use super::pmi::{Aborts, Helper};
 use super::processes::{LEFTOVER_TIMEOUT, Members, reap};
 use super::{KILL_FILE, STARTING_FILE, TaskUser, requested_grace, signals, write_exit};
-use crate::runtime::containers::{SupervisorSpec, batch::container_of, docker};
+use crate::runtime::containers::{SupervisorSpec, batch::container_of, docker, remove_scratch};
 use crate::runtime::outputs::Outputs;
+use crate::sandbox::removal::remove_tree;
 use crate::sys::clock::{now, unix_ms};
+use crate::sys::full_disk;
 
 /// Additional time for killing remaining processes before the supervisor gives up.
 const FINAL_TIMEOUT: Duration = Duration::from_secs(60);
@@ -62,6 +65,7 @@ pub(super) struct Watch {
     outcome: Option<Outcome>,
     /// The exit code of a shell for a program that could not be executed.
     shell_code: Option<i32>,
+    start_failure: Option<FailureCause>,
     /// Whether the main process or any of its descendants is left.
     has_children: bool,
     ending: Ending,
@@ -98,6 +102,7 @@ impl Watch {
             main: None,
             outcome: None,
             shell_code: None,
+            start_failure: None,
             has_children: false,
             ending: Ending::default(),
             requested_by: None,
@@ -138,19 +143,28 @@ impl Watch {
         self.open_pmi_port(&outputs);
         self.isolate().and_then(|()| self.fetch_all())?;
         if self.outcome.is_none() {
-            self.write_hostfile().map_err(|e| format!("its hostfile cannot be written: {e}"))?;
+            let written = self.write_hostfile();
+            written.map_err(|e| self.failed("its hostfile cannot be written", &e))?;
         }
         Ok(outputs)
     }
 
     fn open_outputs(&mut self) -> Result<Outputs, String> {
-        self.user = TaskUser::of(&self.launch.spec)?;
+        let user = TaskUser::of(&self.launch.spec);
+        self.user = user.inspect_err(|_| self.start_failure = Some(FailureCause::UnknownUser))?;
         let owner = self.user.as_ref().map(TaskUser::ids);
-        let reported = |e| format!("its output files cannot be made: {e}");
-        let outputs = Outputs::create(&self.dir, &self.launch, owner).map_err(reported)?;
+        let what = "its output files cannot be made";
+        let outputs = Outputs::create(&self.dir, &self.launch, owner);
+        let outputs = outputs.map_err(|e| self.failed(what, &e))?;
         self.members.pace(self.launch.spec.class).inspect(|pace| outputs.set_pace(pace));
-        self.pipes = Some(Pipes::new(outputs.clone(), owner).map_err(reported)?);
+        self.pipes = Some(Pipes::new(outputs.clone(), owner).map_err(|e| self.failed(what, &e))?);
         Ok(outputs)
+    }
+
+    /// Notes the cause of a failed step, and returns the message.
+    fn failed(&mut self, what: &str, error: &(dyn std::error::Error + 'static)) -> String {
+        self.start_failure = full_disk::cause(error);
+        format!("{what}: {error}")
     }
 
     fn isolate(&mut self) -> Result<(), String> {
@@ -195,6 +209,10 @@ impl Watch {
         }
         if self.outcome.is_none() && !self.launch.spec.uris.is_empty() {
             self.fetch(become_fetcher)?;
+        }
+        if self.start_failure == Some(FailureCause::NoSpace) && self.launch.spec.outer().is_none() {
+            // Half of a folder helps nobody, and would keep the disk full.
+            let _ = remove_scratch(&self.launch.sandbox, &[], remove_tree);
         }
         Ok(())
     }
@@ -343,7 +361,8 @@ impl Watch {
             reason.remove(0);
         }
         if read.is_ok() && !reason.is_empty() {
-            self.outcome = Some(Outcome::NotStarted(reason));
+            let StartFailure { cause, message } = StartFailure::decode(&reason);
+            (self.outcome, self.start_failure) = (Some(Outcome::NotStarted(message)), cause);
         } else if self.fetching {
             // The process has ended. Its exit status shows how.
         } else if container_of(&self.launch.spec.id) != self.launch.spec.id {
@@ -452,7 +471,8 @@ impl Watch {
             .unwrap_or_else(|| Outcome::NotStarted("its exit was not observed".into()));
         let times = [self.started_unix_ms, unix_ms()];
         let exit = Exit::new(outcome, &self.ending, times, usage, leftovers);
-        Exit { requested_by: self.requested_by.take(), shell_code: self.shell_code, ..exit }
+        let (shell_code, start_failure) = (self.shell_code, self.start_failure);
+        Exit { requested_by: self.requested_by.take(), shell_code, start_failure, ..exit }
     }
 
     fn record(&self, exit: &Exit) -> Result<(), String> {

@@ -1,6 +1,7 @@
 //! Unpacking, into the sandbox and never out of it.
 
 use super::{FetchError, Uri, budget::Budget, safe_create};
+use crate::sys::full_disk;
 use bzip2::read::MultiBzDecoder;
 use flate2::read::MultiGzDecoder;
 use lzma_rust2::XzReader;
@@ -148,6 +149,9 @@ impl Unpacking<'_> {
     }
 
     fn damaged(&self, source: io::Error) -> FetchError {
+        if full_disk::cause(&source).is_some() {
+            return self.uri.write(self.sandbox, source.kind().into());
+        }
         FetchError::Archive { uri: self.uri.to_string(), source }
     }
 

@@ -13,6 +13,7 @@ use crate::{
 };
 use headroom_agent_core::{
     disk_space::{MIN_POLL_PAUSE, OVER_REQUEST, Space, has_grown, poll_pause, scan_pause, victims},
+    failure::FailureCause,
     status_update::Kill,
 };
 use headroom_allocator_core::tasks::Reason;
@@ -234,7 +235,8 @@ impl Watcher {
             }
             let (used, limit) = (size(*own_bytes), size(limit_bytes));
             let why = format!("{OVER_REQUEST} of {limit}: it used {used}");
-            self.kill(*handle, Reason::CommandFailed, &why);
+            let cause = Some(FailureCause::DiskLimit);
+            self.kill(*handle, Kill { cause, ..Kill::new(Reason::CommandFailed, &why) });
         }
         slack_bytes
     }
@@ -255,15 +257,15 @@ impl Watcher {
                 size(space.bytes),
                 space.inodes,
             );
-            let task = self.kill(*handle, Reason::Preempted, &why);
+            let task = self.kill(*handle, Kill::new(Reason::Preempted, &why));
             self.preempted.extend(task.map(|task| (*handle, task)));
             self.releasing_until = Instant::now() + MAX_RELEASE_TIME;
         }
     }
 
     /// Without a grace period, in which the task would go on writing.
-    fn kill(&mut self, handle: u64, reason: Reason, why: &str) -> Option<Box<Watched>> {
-        let kill = Kill { grace_ms: Some(0), ..Kill::new(reason, why) };
+    fn kill(&mut self, handle: u64, kill: Kill) -> Option<Box<Watched>> {
+        let kill = Kill { grace_ms: Some(0), ..kill };
         self.inbox.upgrade()?.blocking_send(Message::KillIfLent(handle, kill)).ok()?;
         self.tasks.remove(&handle)
     }

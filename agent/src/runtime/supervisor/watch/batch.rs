@@ -32,7 +32,8 @@ impl Watch {
         let (Ok(results), Some(layout)) = (results, Layout::of_container(&self.dir)) else {
             return self.never_started("the file for its results cannot be written");
         };
-        let (peak, mut cpu_before, mut last) = (self.members.memory_peak(), 0, None);
+        let (peak, mut last) = (self.members.memory_peak(), None);
+        let (mut cpu_before, mut wait_before) = (0, 0);
         self.starting_until = Some(until);
         for (position, one) in tasks.iter().enumerate() {
             let mut result = TaskResult { started_ms: unix_ms(), ..TaskResult::default() };
@@ -41,9 +42,9 @@ impl Watch {
             let mut exit = self.run_one(&layout, container.of_batch_task(&layout, position, one));
             let usage = &mut exit.usage;
             usage.memory_peak_bytes = peak.as_ref().and_then(MemoryPeak::bytes);
-            usage.cpu_usage_ns = usage
-                .cpu_usage_ns
-                .map(|ns| ns.saturating_sub(std::mem::replace(&mut cpu_before, ns)));
+            usage.cpu_usage_ns = increase(usage.cpu_usage_ns, &mut cpu_before);
+            usage.cpu_wait_ns = increase(usage.cpu_wait_ns, &mut wait_before);
+            result.cpu_wait_ns = usage.cpu_wait_ns;
             (result.cpu_ns, result.peak_bytes) = (usage.cpu_usage_ns, usage.memory_peak_bytes);
             // The container's counters and its exit have to be this task's own.
             let is_clean = exit.outcome == Outcome::Exited(0)
@@ -73,7 +74,10 @@ impl Watch {
                     self.outcome = Some(Outcome::NotStarted(reason));
                 }
             }
-            Err(error) => self.outcome = Some(Outcome::NotStarted(error.to_string())),
+            Err(error) => {
+                let reason = self.failed("its sandbox cannot be made", &error);
+                self.outcome = Some(Outcome::NotStarted(reason));
+            }
         }
         self.stop_monitoring();
         let exit = self.exit();
@@ -93,4 +97,9 @@ impl Watch {
             let _ = fs::remove_file(self.dir.join(STARTING_FILE));
         }
     }
+}
+
+/// What a counter of the cgroup has gained since the last call.
+fn increase(total: Option<u64>, before: &mut u64) -> Option<u64> {
+    total.map(|total| total.saturating_sub(std::mem::replace(before, total)))
 }
