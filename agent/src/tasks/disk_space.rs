@@ -7,7 +7,7 @@ use super::{Message, TaskManager};
 use crate::{
     cgroup::Class,
     config::Config,
-    runtime::containers::{ContainerError, private_dir},
+    runtime::containers::{ContainerError, batch::Sandboxes, private_dir},
 };
 use headroom_agent_core::tasks::End;
 use std::sync::mpsc::Sender;
@@ -55,8 +55,9 @@ impl TaskManager {
         let requested_bytes =
             self.tasks.held_by(task).disk_milli_mib().saturating_mul(1 << 20) / 1_000;
         let watched = Watched {
-            dirs: [vec![container.sandbox().to_owned(), private_dir(container.dir())], shared]
-                .concat(),
+            sandbox: container.sandbox().to_owned(),
+            batch: Sandboxes::of(self.containerizer.layout(), spec),
+            other_dirs: [vec![private_dir(container.dir())], shared].concat(),
             cgroup: container.cgroup().cloned(),
             is_docker: spec.docker.is_some(),
             limit_bytes: Some(requested_bytes).filter(|bytes| *bytes > 0 && has_own_limit),
@@ -67,7 +68,9 @@ impl TaskManager {
     /// Frees what a container that has exited needs no more.
     pub(super) fn release_disk_space(&self, handle: u64, end: &End) {
         let Some(spec) = self.containers.get(&handle).map(|it| it.spec()) else { return };
-        if spec.isolation.is_some() && self.containerizer.layout().discard_private_dir(&spec.id) {
+        // The supervisor of a batch has discarded those of its tasks.
+        let layout = self.containerizer.layout();
+        if spec.isolation.is_some() && (layout.discard_private_dir(&spec.id) || !spec.batch.is_empty()) {
             self.remover.wake();
         }
         let was_killed = matches!(&end.exit, Ok(Some(exit)) if exit.kill_requested);

@@ -54,7 +54,9 @@ impl TaskManager {
         if !container.spec().batch.is_empty() && (task.has_ended() || !container.is_starting()) {
             status.batch = batch::status(container.dir(), container.spec());
         }
-        if update.state == TaskState::Finished && task.place == Place::Alone {
+        // A kill for a lent task's disk request could hit the next task of a batch.
+        let has_disk_limit = task.revocable && task.order.amounts.disk_milli_mib() > 0;
+        if update.state == TaskState::Finished && task.place == Place::Alone && !has_disk_limit {
             status.run_ms = container.mean_run_ms(&status.batch);
         }
         let usage = update.usage.as_deref().cloned().unwrap_or_default();

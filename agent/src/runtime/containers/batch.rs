@@ -2,7 +2,6 @@
 //! its own. The supervisor records them in one file, which the agent reads for the container's updates.
 
 use super::{Command, ContainerSpec, Layout, SupervisorSpec};
-use crate::cgroup::Class;
 use headroom_allocator_core::resources::MIB;
 use headroom_proto::v1 as wire;
 use serde::{Deserialize, Serialize};
@@ -11,7 +10,7 @@ use std::{
     fs::{self, File},
     io,
     os::unix::fs::FileExt as _,
-    path::Path,
+    path::{Path, PathBuf},
 };
 
 const RESULTS_FILE: &str = "batch.results";
@@ -44,9 +43,7 @@ pub(crate) fn container_of(sandbox: &str) -> &str {
 impl ContainerSpec {
     /// Whether tasks like this one can share a container. What the agent watches for each task rules that out.
     pub(crate) fn can_be_batch(&self) -> bool {
-        self.class == Class::Guaranteed
-            && self.docker.is_none()
-            && self.isolation.is_none()
+        self.docker.is_none()
             && self.nesting == super::Nesting::default()
             && self.volumes.is_empty()
             && self.monitoring.health.is_none()
@@ -86,13 +83,40 @@ impl SupervisorSpec {
         if self.spec.batch.is_empty() {
             return Some(self);
         }
-        let position = read_results(dir, self.spec.batch.len()).iter().position(|result| result.finished_ms.is_none())?;
+        let position = current_position(dir, self.spec.batch.len())?;
         Some(self.of_batch_task(
             &Layout::of_container(dir)?,
             position,
             self.spec.batch.get(position)?,
         ))
     }
+}
+
+/// Where the tasks of a batch have their files.
+#[derive(Debug)]
+pub(crate) struct Sandboxes {
+    dir: PathBuf,
+    /// By position.
+    all: Vec<PathBuf>,
+}
+
+impl Sandboxes {
+    /// `None`: the container is no batch.
+    pub(crate) fn of(layout: &Layout, spec: &ContainerSpec) -> Option<Self> {
+        let all = spec.batch.iter().enumerate().map(|(position, one)| {
+            layout.runs(&spec.agent, &spec.framework, &one.task).join(spec.sandbox_name(position))
+        });
+        (!spec.batch.is_empty()).then(|| Self { dir: layout.container(&spec.id), all: all.collect() })
+    }
+
+    /// That of the task which has started and has not succeeded.
+    pub(crate) fn current(&self) -> Option<&PathBuf> {
+        self.all.get(current_position(&self.dir, self.all.len())?)
+    }
+}
+
+fn current_position(dir: &Path, tasks: usize) -> Option<usize> {
+    read_results(dir, tasks).iter().position(|result| result.finished_ms.is_none())
 }
 
 /// A task that has started.

@@ -5,7 +5,7 @@ pub mod local_proof;
 
 use grants::DirectoryGrants;
 
-use super::{ContainerSpec, Layout};
+use super::{ContainerSpec, Layout, batch::container_of};
 use crate::{
     cgroup::Class,
     config::{Config, IsolationMode},
@@ -188,9 +188,10 @@ pub(crate) fn private_dir(dir: &Path) -> PathBuf {
 }
 
 impl Layout {
-    /// Hands the private directories of a finished container to the remover. Returns whether it had any.
+    /// Hands the private directories of a finished container, or of the task of a batch with this sandbox, to the
+    /// remover. Returns whether it had any.
     pub(crate) fn discard_private_dir(&self, id: &str) -> bool {
-        let (dir, removed) = (private_dir(&self.container(id)), self.removed());
+        let (dir, removed) = (private_dir(&self.container(container_of(id))), self.removed());
         dir.exists()
             && std::fs::create_dir_all(&removed).is_ok()
             && std::fs::rename(dir, removed.join(format!("{id}.private"))).is_ok()

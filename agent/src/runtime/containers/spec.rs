@@ -243,7 +243,7 @@ impl ContainerSpec {
 
     fn check_batch(&self) -> Result<(), SpecError> {
         if !self.batch.is_empty() && !self.can_be_batch() {
-            let reason = "is that of a batch, which must be a guaranteed process without checks";
+            let reason = "is that of a batch, which must be a process without checks";
             return Err(SpecError::Id { which: "task", value: self.task.clone(), reason });
         }
         self.batch.iter().try_for_each(|one| {

@@ -20,18 +20,19 @@ pub use landlock::{LANDLOCK_ABI_SOCKET_FILES, landlock_abi};
 use std::fs::{self, File};
 use std::io::{self, Read as _, Write as _};
 use std::net::Shutdown;
-use std::os::fd::AsFd as _;
+use std::os::fd::{AsFd as _, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 
 use nix::errno::Errno;
+use nix::poll::{PollFd, PollFlags, poll};
 use nix::sched::{CloneFlags, setns, unshare};
 use nix::sys::signal::{SigHandler, Signal, signal};
 use nix::sys::wait::wait;
 use nix::unistd::{ForkResult, chroot, dup2_stdin, fchdir, fork};
 
 use super::user::TaskUser;
-use crate::sys::inherited;
+use crate::sys::{inherited, pidfd};
 use crate::{
     runtime::containers::{Isolation, SupervisorSpec},
     sys::mount_api,
@@ -40,10 +41,15 @@ use node_mounts::NodeMounts;
 
 /// Init's answer when the namespaces are complete. Anything else is an error message.
 const READY: u8 = 0;
+/// How long the supervisor waits for a killed init, before it looks for processes that are frozen or stuck.
+const EXIT_TIMEOUT_MS: u16 = 10;
 
 /// The supervisor's handle of the init process.
 #[derive(Debug)]
-pub(super) struct Init(UnixStream);
+pub(super) struct Init {
+    socket: UnixStream,
+    pidfd: OwnedFd,
+}
 
 /// The open namespaces of a task.
 #[derive(Debug)]
@@ -69,7 +75,7 @@ impl Init {
         let failed = |error: io::Error| format!("cannot create its namespaces: {error}");
         let user = TaskUser::of(&launch.spec)?;
         let (mut ours, its) = UnixStream::pair().map_err(failed)?;
-        unshare(CloneFlags::CLONE_NEWPID).map_err(|errno| failed(errno.into()))?;
+        new_pid_namespace().map_err(failed)?;
         // SAFETY: this process has a single thread, so the child can run any code.
         let pid = match unsafe { fork() }.map_err(|errno| failed(errno.into()))? {
             ForkResult::Parent { child } => child,
@@ -82,13 +88,30 @@ impl Init {
             let _ = ours.read_to_end(&mut answer);
             return Err(String::from_utf8_lossy(&answer).into_owned());
         }
-        Ok((Init(ours), Namespaces::open(pid.as_raw(), launch, isolation).map_err(failed)?))
+        let init = Init { socket: ours, pidfd: pidfd::open(pid.as_raw()).map_err(failed)? };
+        Ok((init, Namespaces::open(pid.as_raw(), launch, isolation).map_err(failed)?))
     }
 
     /// Lets init exit as soon as the task's orphans have.
     pub(super) fn release(&self) {
-        let _ = self.0.shutdown(Shutdown::Write);
+        let _ = self.socket.shutdown(Shutdown::Write);
     }
+
+    /// Kills init, and so all processes of the namespace. Waits a moment for that.
+    pub(super) fn kill(self) {
+        let _ = pidfd::signal(&self.pidfd, libc::SIGKILL);
+        let _ = poll(&mut [PollFd::new(self.pidfd.as_fd(), PollFlags::POLLIN)], EXIT_TIMEOUT_MS);
+    }
+}
+
+/// For the later children of this process.
+fn new_pid_namespace() -> io::Result<()> {
+    if unshare(CloneFlags::CLONE_NEWPID).is_err() {
+        // In a batch it still has that of the task before.
+        setns(File::open("/proc/self/ns/pid")?, CloneFlags::CLONE_NEWPID)?;
+        unshare(CloneFlags::CLONE_NEWPID)?;
+    }
+    Ok(())
 }
 
 /// Reports how the set-up went, and then reaps orphans and follows the node's mounts. It stays root, so the task can't

@@ -50,6 +50,11 @@ impl Members {
         class == Class::Revocable && !self.groups.get(1).is_some_and(|other| other.exists())
     }
 
+    /// Whether the meter has killed the container, which it does without the supervisor.
+    pub(super) fn is_preempted(&self, class: Class) -> bool {
+        class == Class::Revocable && self.groups.first().is_some_and(|it| it.preemption().is_some())
+    }
+
     /// Puts processes that Docker has started into the idle I/O class, if the container is lent.
     pub(crate) fn set_io_class(&self, class: Class) {
         if let Some(group) = self.groups.first().filter(|_| self.is_lent(class)) {

@@ -79,6 +79,8 @@ pub(super) struct Watch {
     started_unix_ms: u64,
     /// Of a batch: it counts as starting until then.
     starting_until: Option<Instant>,
+    /// Whether the main process has executed the task's program.
+    has_executed: bool,
 }
 
 impl Watch {
@@ -111,6 +113,7 @@ impl Watch {
             fetching: false,
             started_unix_ms: unix_ms(),
             starting_until: None,
+            has_executed: false,
         }
     }
 
@@ -319,8 +322,9 @@ impl Watch {
         let kill = grace.or(self.ending.is_requested().then_some(RETRY));
         let kill = kill.and_then(|pause| present.checked_add(pause));
         let checks = self.checks.as_ref().and_then(Checks::next);
+        let batch = self.starting_until.filter(|_| self.has_executed);
         let Some(next) =
-            [kill, checks, self.overdue, paused, self.starting_until].into_iter().flatten().min()
+            [kill, checks, self.overdue, paused, batch].into_iter().flatten().min()
         else {
             return PollTimeout::NONE;
         };
@@ -371,6 +375,7 @@ impl Watch {
             eprintln!("cannot record that the task has started: {e}");
         }
         if self.outcome.is_none() && !self.fetching {
+            self.has_executed = true;
             let most = self.launch.spec.monitoring.max_completion_ms.map(Duration::from_millis);
             self.overdue = most.and_then(|most| Instant::now().checked_add(most));
             self.checks = Checks::new(&self.dir, &self.launch);
@@ -450,6 +455,11 @@ impl Watch {
     fn exit(&mut self) -> Exit {
         // They hold the memory of its `/dev/shm`, which must not wait for the disk below.
         self.members.namespaces = None;
+        if let Some(init) = self.init.take() {
+            self.kill_pmi_helper();
+            init.kill();
+            self.has_children = reap(&mut |_, _| {});
+        }
         // Without children there is nothing to kill. The agent kills processes that others have
         // moved into the cgroup.
         let leftovers = match self.has_children {

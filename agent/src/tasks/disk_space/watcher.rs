@@ -7,7 +7,7 @@ use super::usage::{UNMEASURABLE, Usage, writable_layer};
 use crate::{
     cgroup::{ContainerCgroup, enter_idle_io_class},
     config::Config,
-    runtime::containers::{free_and_floor, remove_scratch},
+    runtime::containers::{batch::Sandboxes, free_and_floor, remove_scratch},
     sandbox::removal::remove_tree,
     tasks::Message,
 };
@@ -40,11 +40,24 @@ const SETTLE_TIME: Duration = Duration::from_secs(1);
 /// A running lent task.
 #[derive(Debug)]
 pub(super) struct Watched {
-    /// Its sandbox, and then its other directories.
-    pub(super) dirs: Vec<PathBuf>,
+    pub(super) sandbox: PathBuf,
+    pub(super) batch: Option<Sandboxes>,
+    pub(super) other_dirs: Vec<PathBuf>,
     pub(super) cgroup: Option<ContainerCgroup>,
     pub(super) is_docker: bool,
     pub(super) limit_bytes: Option<u64>,
+}
+
+impl Watched {
+    /// The sandboxes of a batch's finished tasks hold results, and do not count.
+    fn current_sandbox(&self) -> Option<&PathBuf> {
+        self.batch.as_ref().map_or(Some(&self.sandbox), Sandboxes::current)
+    }
+
+    fn usage(&self) -> Usage {
+        let dirs: Vec<_> = self.current_sandbox().into_iter().chain(&self.other_dirs).cloned().collect();
+        Usage::of(&dirs, self.cgroup.as_ref(), self.is_docker)
+    }
 }
 
 /// Each task has a few of these in its life, so the number of tasks bounds their queue.
@@ -163,7 +176,7 @@ impl Watcher {
             Change::Exited(handle, was_killed) => {
                 self.tasks.remove(&handle);
                 if let Some(task) = self.preempted.remove(&handle) {
-                    task.dirs.first().filter(|_| was_killed).inspect(|sandbox| empty(sandbox));
+                    task.current_sandbox().filter(|_| was_killed).inspect(|sandbox| empty(sandbox));
                     self.releasing_until = Instant::now() + SETTLE_TIME;
                 }
             }
@@ -216,8 +229,7 @@ impl Watcher {
     fn scan(&mut self, is_short: bool) -> Vec<(u64, Usage)> {
         let started = Instant::now();
         let tasks = self.tasks.iter().filter(|(_, task)| is_short || task.limit_bytes.is_some());
-        let usage = |task: &Watched| Usage::of(&task.dirs, task.cgroup.as_ref(), task.is_docker);
-        let usages = tasks.map(|(handle, task)| (*handle, usage(task))).collect();
+        let usages = tasks.map(|(handle, task)| (*handle, task.usage())).collect();
         (self.scanned, self.scan_cost) = (Instant::now(), started.elapsed());
         usages
     }

@@ -1,7 +1,10 @@
 //! Runs the tasks of a batch one after the other, for as long as they succeed quickly.
 //!
 //! The container counts as starting until [`BATCH_TIME`] is over, and no task starts after that. So when the agent
-//! reports that it runs, the report names its last task, and a kill cannot hit a later one.
+//! reports that it runs, the report names its last task, and a kill cannot hit a later one. A preemption does not
+//! wait for that: it hits the current task, and no further one starts.
+//!
+//! Each isolated task gets new namespaces and new temporary directories.
 
 use super::Watch;
 use crate::{
@@ -10,8 +13,9 @@ use crate::{
         containers::{
             Layout, SupervisorSpec,
             batch::{ResultWriter, TaskResult},
+            private_dir,
         },
-        supervisor::{KILL_FILE, STARTING_FILE, fetch::TemporaryInputs},
+        supervisor::{KILL_FILE, STARTING_FILE, fetch::TemporaryInputs, processes::reap},
     },
     sys::clock::unix_ms,
 };
@@ -19,6 +23,7 @@ use headroom_agent_core::exit::{Exit, Outcome};
 use headroom_proto::jobs::BATCH_TIME;
 use std::{
     fs::{self, File},
+    io,
     time::{Instant, SystemTime},
 };
 
@@ -55,7 +60,9 @@ impl Watch {
             let goes_on = is_clean
                 && results.write(position, result).is_ok()
                 && Instant::now() < until
-                && !self.dir.join(KILL_FILE).exists();
+                && !self.dir.join(KILL_FILE).exists()
+                && !self.members.is_preempted(container.spec.class)
+                && self.discard_private_dir(&layout);
             last = Some(exit);
             if !goes_on {
                 break;
@@ -67,6 +74,7 @@ impl Watch {
     fn run_one(&mut self, layout: &Layout, launch: SupervisorSpec) -> Exit {
         self.launch = launch;
         (self.main, self.outcome, self.shell_code) = (None, None, None);
+        self.has_executed = false;
         match layout.make_sandbox(&self.launch.spec) {
             Ok(sandbox) => {
                 self.launch.home = layout.make_short_way(&self.launch.spec.id, &sandbox).ok();
@@ -81,6 +89,10 @@ impl Watch {
         }
         self.stop_monitoring();
         let exit = self.exit();
+        if self.launch.spec.isolation.is_some() {
+            // Init may have needed a moment longer. What the task has left went with it.
+            self.has_children = reap(&mut |_, _| {});
+        }
         TemporaryInputs::of(&self.launch).remove(&self.dir);
         self.launch.home.iter().for_each(|link| _ = fs::remove_file(link));
         if self.starting_until.is_none() {
@@ -91,9 +103,21 @@ impl Watch {
         exit
     }
 
-    /// Lets the agent report the container as running once the batch's time is over.
+    /// Returns whether the next task will find nothing in `/tmp` and `/var/tmp`.
+    fn discard_private_dir(&self, layout: &Layout) -> bool {
+        // Most tasks leave them empty, and need no remover.
+        let is_removed = |entry: io::Result<fs::DirEntry>| {
+            entry.is_ok_and(|it| fs::remove_dir(it.path()).or_else(|_| fs::remove_file(it.path())).is_ok())
+        };
+        self.launch.spec.isolation.is_none()
+            || fs::read_dir(private_dir(&self.dir)).is_ok_and(|mut all| all.all(is_removed))
+            || layout.discard_private_dir(&self.launch.spec.id)
+    }
+
+    /// Lets the agent report the container as running once the batch's time is over. A promotion may follow, which
+    /// moves only what has joined the cgroup.
     pub(super) fn end_batch_time(&mut self) {
-        if self.starting_until.take_if(|until| *until <= Instant::now()).is_some() {
+        if self.has_executed && self.starting_until.take_if(|until| *until <= Instant::now()).is_some() {
             let _ = fs::remove_file(self.dir.join(STARTING_FILE));
         }
     }
