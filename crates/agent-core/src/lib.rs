@@ -8,6 +8,7 @@ pub mod disk_space;
 pub mod exit;
 pub mod failure;
 pub mod forecast;
+pub mod glob;
 pub mod guard;
 pub mod link;
 pub mod order;

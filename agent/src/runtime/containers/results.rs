@@ -5,6 +5,7 @@
 
 use super::{ContainerSpec, Layout};
 use crate::runtime::outputs::STREAMS;
+use headroom_agent_core::glob;
 use std::{
     ffi::OsStr,
     fs::{self, File},
@@ -36,7 +37,7 @@ impl Layout {
     }
 }
 
-/// Calls `remove` for everything in a sandbox but these results and the task's output. The sandbox keeps its age.
+/// Calls `remove` for everything in a sandbox but these results, which may be patterns, and the task's output. The sandbox keeps its age.
 pub(crate) fn remove_scratch(
     sandbox: &Path,
     results: &[PathBuf],
@@ -49,17 +50,16 @@ pub(crate) fn remove_scratch(
             .collect()
     };
     let results: Vec<PathBuf> = results.iter().map(plain).collect();
+    let results = Vec::from_iter(results.iter().map(PathBuf::as_path));
+    let dir = open_dir(sandbox)?;
     // Such as `best.pt`, which leads to one of many checkpoints.
-    if results.iter().flat_map(|path| path.ancestors()).any(|path| sandbox.join(path).is_symlink())
-    {
+    if has_link(&dir, &results)? {
         return Ok(());
     }
-    let dir = open_dir(sandbox)?;
     let exited = dir.metadata()?.modified()?;
     let removed = remove_others(
         &dir,
-        &Vec::from_iter(results.iter().map(PathBuf::as_path)),
-        is_output,
+&results,        is_output,
         remove,
     );
     if dir.metadata()?.modified()? != exited {
@@ -78,17 +78,49 @@ fn remove_others(
         return Ok(());
     }
     let mut removed = Ok(());
-    // By its descriptor, because the task's user can replace any name in the sandbox by a link.
-    for entry in fs::read_dir(format!("/proc/self/fd/{}", dir.as_raw_fd()))?.flatten() {
-        let below: Vec<_> =
-            results.iter().filter_map(|path| path.strip_prefix(entry.file_name()).ok()).collect();
-        if below.is_empty() && !stays(&entry.file_name()) {
+    for entry in entries(dir)? {
+        let below = below(results, &entry);
+        let is_file = entry.file_type().is_ok_and(|kind| kind.is_file());
+        let is_needed = if is_file { below.contains(&Path::new("")) } else { !below.is_empty() };
+        if !is_needed && !stays(&entry.file_name()) {
             removed = removed.and(remove(&entry.path()));
         } else if let Ok(inner) = open_dir(&entry.path()) {
             removed = removed.and(remove_others(&inner, &below, |_| false, remove));
         }
     }
     removed
+}
+
+/// Whether a result, or a directory on the way to one, is a link.
+fn has_link(dir: &File, results: &[&Path]) -> io::Result<bool> {
+    if results.iter().all(|path| path.as_os_str().is_empty()) {
+        return Ok(false);
+    }
+    for entry in entries(dir)? {
+        let below = below(results, &entry);
+        if !below.is_empty()
+            && (entry.file_type()?.is_symlink()
+                || open_dir(&entry.path()).map_or(Ok(false), |inner| has_link(&inner, &below))?)
+        {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// By the descriptor, because the task's user can replace any name in the sandbox by a link.
+fn entries(dir: &File) -> io::Result<impl Iterator<Item = fs::DirEntry>> {
+    Ok(fs::read_dir(format!("/proc/self/fd/{}", dir.as_raw_fd()))?.flatten())
+}
+
+/// The rest of each result whose first step matches this entry.
+fn below<'a>(results: &[&'a Path], entry: &fs::DirEntry) -> Vec<&'a Path> {
+    let name = entry.file_name();
+    let rest = |path: &&'a Path| {
+        let mut steps = path.iter();
+        glob::matches(&steps.next()?.to_string_lossy(), &name.to_string_lossy()).then_some(steps.as_path())
+    };
+    results.iter().filter_map(rest).collect()
 }
 
 fn open_dir(path: &Path) -> io::Result<File> {

@@ -35,7 +35,7 @@ pub struct Uri {
     /// Whether unchanged copies of an input file are removed when the task exits.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub temporary: bool,
-    /// Except at or below these paths.
+    /// Except at or below these paths, which may be patterns.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub keep: Vec<String>,
 }
