@@ -570,6 +570,8 @@ impl Config {
             task_bytes: self.fetch_task_mib.saturating_mul(1 << 20),
             stall_ms: self.fetch_stall_s.saturating_mul(1_000),
             proxies: Proxies::of(|name| std::env::var(name).ok()),
+            floor_bytes: self.lent_disk_floor_mib.map(|mib| mib.saturating_mul(1 << 20)),
+            ..Fetch::default()
         }
     }
 

@@ -3,3 +3,4 @@
 pub mod archive;
 pub mod fetcher;
 pub(crate) mod removal;
+pub(crate) mod spare;

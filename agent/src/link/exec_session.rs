@@ -10,7 +10,7 @@ use crate::{
     runtime::{
         containers::{Layout, SupervisorSpec, batch::container_of, docker::Daemon},
         exec_streams::{self, Caller},
-        supervisor::{EXIT_FILE, SPEC_FILE, STARTING_FILE, exec_helper},
+        supervisor::{COPIED_FILE, EXIT_FILE, SPEC_FILE, STARTING_FILE, exec_helper},
     },
     state::checkpoint,
 };
@@ -82,12 +82,16 @@ async fn run_session(
         Action::IsFolder(path) => (exec_helper::IS_FOLDER, Some(path)),
     };
     let mut command = exec_helper::command(flag);
+    let dir =
+        layout.container(container_of(&sandbox.file_name().unwrap_or_default().to_string_lossy()));
     if let Some(path) = path.filter(|path| !path.starts_with('/')) {
+        if matches!(action, Action::Unpack(_) | Action::Delete(_)) {
+            // It fails if the container is gone.
+            let _ = std::fs::write(dir.join(COPIED_FILE), "");
+        }
         command.arg(layout.state()).arg(&sandbox).arg(path);
         return process::run(command, None, caller).await;
     }
-    let dir =
-        layout.container(container_of(&sandbox.file_name().unwrap_or_default().to_string_lossy()));
     let launch = running(&dir, &framework_id, &task_id)
         .ok_or("the task does not run now; only files of its sandbox can be copied")?;
     check_access(access, &launch, &action)?;

@@ -31,6 +31,11 @@ impl Layout {
     pub(crate) fn inputs(&self) -> PathBuf {
         self.meta().join("inputs")
     }
+
+    /// `<state>/meta/spare`: unpacked input files that wait for their next task.
+    pub(crate) fn spare_inputs(&self) -> PathBuf {
+        self.meta().join("spare")
+    }
 }
 
 /// The cached file of an `input:` URI.

@@ -12,7 +12,7 @@ pub use gc::{Collected, MIN_AGE, collect, max_age};
 use crate::{
     config::Config,
     runtime::{containers::Layout, inputs},
-    sandbox::fetcher,
+    sandbox::{fetcher, spare},
     state::checkpoint,
 };
 use clock_jump::Moment;
@@ -60,6 +60,7 @@ impl SandboxCollector {
 
     fn collect(&self) {
         self.follow_clock();
+        spare::trim(&self.layout.spare_inputs());
         let max_age = max_age(self.layout.state(), self.delay, self.headroom_percent);
         let collected = collect(
             &self.layout,

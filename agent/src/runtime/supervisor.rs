@@ -59,6 +59,8 @@ pub const SUPERVISOR_FILE: &str = "supervisor.json";
 pub const STARTING_FILE: &str = "starting";
 /// The request to end the task, with its grace period.
 pub const KILL_FILE: &str = "kill.json";
+/// Exists once `headroom cp` has changed the sandbox. Its files are then no plain copy of the inputs.
+pub const COPIED_FILE: &str = "copied";
 /// The last results of the task's checks, if there are any.
 pub const CHECKS_FILE: &str = "checks.json";
 /// The end of the container.

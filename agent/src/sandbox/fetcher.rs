@@ -21,6 +21,7 @@ pub use error::FetchError;
 pub use proxies::Proxies;
 pub use uri::Uri;
 
+use archive::Unpacking;
 use budget::Budget;
 use cache::Cache;
 use download::Client;
@@ -28,7 +29,7 @@ use headroom_agent_core::disk_space::MIN_FREE_BYTES;
 use headroom_server::inputs::check_space;
 use serde::{Deserialize, Serialize};
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fs::{File, Permissions},
     io::{self, Seek as _},
     os::unix::fs::PermissionsExt as _,
@@ -56,13 +57,19 @@ pub struct Fetch {
     /// The node's proxies.
     #[serde(default)]
     pub proxies: Proxies,
+    /// The operator's floor of free space, if it is not the default.
+    #[serde(default)]
+    pub floor_bytes: Option<u64>,
+    /// The entries of the sandbox that an earlier task has handed on. They are left out.
+    #[serde(skip)]
+    pub present: BTreeSet<String>,
 }
 
 impl Default for Fetch {
     fn default() -> Self {
         // As in Mesos: 2 GB of cache, and a minute without data.
-        let (cache, proxies) = Default::default();
-        Self { cache, cache_bytes: 2 << 30, task_bytes: 16 << 30, stall_ms: 60_000, proxies }
+        let (cache, proxies, floor_bytes, present) = Default::default();
+        Self { cache, cache_bytes: 2 << 30, task_bytes: 16 << 30, stall_ms: 60_000, proxies, floor_bytes, present }
     }
 }
 
@@ -91,6 +98,9 @@ pub fn run(
         let place = uri.place(sandbox)?;
         let create = || create(uri, sandbox, &place).map_err(|error| uri.write(&place, error));
         let kind = uri.archive_kind(&name);
+        if kind.is_none() && archive::is_in(&fetch.present, Path::new(&name)) {
+            continue;
+        }
         let cached = match fetch.cache.as_ref().filter(|_| uri.cache && uri.is_remote()) {
             Some(dir) => {
                 let cache = Cache { dir, bytes: fetch.cache_bytes, stall: fetch.stall() };
@@ -119,7 +129,7 @@ pub fn run(
             }
         };
         if let Some(kind) = kind {
-            archive::unpack(kind, uri, packed, &name, sandbox, &mut budget)?;
+            Unpacking { uri, sandbox, present: &fetch.present }.unpack(kind, packed, &name, &mut budget)?;
             if uri.quiet {
                 // The user has sent a folder, and knows of no archive.
                 let _ = std::fs::remove_file(&place);

@@ -16,7 +16,6 @@ use nix::sys::signalfd::SignalFd;
 use nix::sys::socket::{ControlMessage, MsgFlags, recv, sendmsg};
 use nix::unistd::{ForkResult, Pid, dup2_stderr, dup2_stdin, fork, setsid};
 
-use super::fetch::TemporaryInputs;
 use super::orphans::Orphans;
 use super::processes::{Members, open_groups, reap};
 use super::watch::Watch;
@@ -158,7 +157,7 @@ fn supervise(dir: &Path, inherited: Inherited) -> Result<(), String> {
         }
     };
     let missing = launch.cgroup.is_some() && groups.is_empty();
-    let (temporary, is_batch) = (TemporaryInputs::of(&launch), !launch.spec.batch.is_empty());
+    let is_batch = !launch.spec.batch.is_empty();
     let watch = Watch::new(dir, launch, Members::new(groups, outer), signals);
     match recorded {
         // The agent has removed the container: nothing may run.
@@ -166,7 +165,7 @@ fn supervise(dir: &Path, inherited: Inherited) -> Result<(), String> {
         Err(error) => watch.never_started(&error.to_string()),
         Ok(()) if missing => watch.never_started("its control group is missing"),
         Ok(()) if is_batch => watch.run_batch(),
-        Ok(()) => watch.run().map(|()| temporary.remove(dir)),
+        Ok(()) => watch.run(),
     }
 }
 

@@ -3,6 +3,7 @@
 
 mod batch;
 mod gang;
+mod inputs;
 
 use std::fs::{self, File};
 use std::io::{Read, Write as _};
@@ -25,16 +26,16 @@ use nix::unistd::{ForkResult, Pid, fork, pipe2};
 
 use super::checks::Checks;
 use super::child::{NO_PROGRAM, NOT_EXECUTABLE, become_task};
-use super::fetch::{become_downloader, become_fetcher, needs_download};
+use super::fetch::TemporaryInputs;
 use super::isolation::Init;
 use super::pipes::Pipes;
 use super::plan::Plan;
 use super::pmi::{Aborts, Helper};
 use super::processes::{LEFTOVER_TIMEOUT, Members, reap};
 use super::{KILL_FILE, STARTING_FILE, TaskUser, requested_grace, signals, write_exit};
-use crate::runtime::containers::{SupervisorSpec, batch::container_of, docker, remove_scratch};
+use crate::runtime::containers::{SupervisorSpec, batch::container_of, docker};
 use crate::runtime::outputs::Outputs;
-use crate::sandbox::removal::remove_tree;
+use crate::sandbox::spare::Spare;
 use crate::sys::clock::{now, unix_ms};
 use crate::sys::full_disk;
 
@@ -76,6 +77,8 @@ pub(super) struct Watch {
     overdue: Option<Instant>,
     /// Whether the main process is still fetching files.
     fetching: bool,
+    /// Its input files, if the next task can have them.
+    spare: Option<Spare>,
     started_unix_ms: u64,
     /// Of a batch: it counts as starting until then.
     starting_until: Option<Instant>,
@@ -111,6 +114,7 @@ impl Watch {
             checks: None,
             overdue: None,
             fetching: false,
+            spare: None,
             started_unix_ms: unix_ms(),
             starting_until: None,
             has_executed: false,
@@ -128,7 +132,9 @@ impl Watch {
             self.start_pmi_helper();
             // From here on, this process starts no others.
             let Watch { dir, launch, members, signals, aborts, .. } = self;
-            return docker::supervise(&dir, launch, members, signals, outputs, aborts);
+            let temporary = TemporaryInputs::of(&launch);
+            let supervised = docker::supervise(&dir, launch, members, signals, outputs, aborts);
+            return supervised.map(|()| temporary.remove(&dir));
         }
         if let Err(reason) = self.run_unless_failed() {
             self.outcome = Some(Outcome::NotStarted(reason));
@@ -204,20 +210,6 @@ impl Watch {
     pub(super) fn never_started(mut self, reason: &str) -> Result<(), String> {
         self.outcome = Some(Outcome::NotStarted(reason.to_owned()));
         self.finish()
-    }
-
-    fn fetch_all(&mut self) -> Result<(), String> {
-        if needs_download(&self.launch) {
-            self.fetch(become_downloader)?;
-        }
-        if self.outcome.is_none() && !self.launch.spec.uris.is_empty() {
-            self.fetch(become_fetcher)?;
-        }
-        if self.start_failure == Some(FailureCause::NoSpace) && self.launch.spec.outer().is_none() {
-            // Half of a folder helps nobody, and would keep the disk full.
-            let _ = remove_scratch(&self.launch.sandbox, &[], remove_tree);
-        }
-        Ok(())
     }
 
     /// Runs a child that fetches files. If that fails, the outcome contains the failure of the task.
@@ -448,7 +440,7 @@ impl Watch {
     /// Kills the remaining processes and writes the exit.
     fn finish(mut self) -> Result<(), String> {
         let exit = self.exit();
-        self.record(&exit)
+        self.record(&exit).map(|()| self.remove_inputs(&exit))
     }
 
     /// Kills the remaining processes, and closes the outputs.

@@ -6,6 +6,7 @@ use bzip2::read::MultiBzDecoder;
 use flate2::read::MultiGzDecoder;
 use lzma_rust2::XzReader;
 use std::{
+    collections::BTreeSet,
     fs::{File, Permissions},
     io::{self, BufReader, Read},
     os::unix::fs::PermissionsExt as _,
@@ -47,47 +48,56 @@ impl Kind {
     }
 }
 
-/// Unpacks `file`, which is called `name`, into `sandbox`.
-pub(super) fn unpack(
-    kind: Kind,
-    uri: &Uri,
-    file: File,
-    name: &str,
-    sandbox: &Path,
-    budget: &mut Budget,
-) -> Result<(), FetchError> {
-    let unpacking = Unpacking { uri, sandbox };
-    match kind {
-        Kind::Tar => unpacking.tar(BufReader::new(file), budget),
-        Kind::TarGzip => unpacking.tar(MultiGzDecoder::new(BufReader::new(file)), budget),
-        Kind::TarBzip2 => unpacking.tar(MultiBzDecoder::new(BufReader::new(file)), budget),
-        Kind::TarXz => unpacking.tar(XzReader::new(BufReader::new(file), true), budget),
-        Kind::Zip => unpacking.zip(file, budget),
-        Kind::Gzip => {
-            let to = sandbox.join(name.strip_suffix(".gz").unwrap_or(name));
-            let target =
-                safe_create::create(sandbox, &to).map_err(|error| uri.write(&to, error))?;
-            let from = MultiGzDecoder::new(BufReader::new(file));
-            let read = |error| unpacking.damaged(error);
-            budget.copy(uri, from, target, read, |error| uri.write(&to, error)).map(|_| ())
-        }
-    }
+/// Whether this path of a sandbox is at or below one of these entries.
+pub(super) fn is_in(entries: &BTreeSet<String>, path: &Path) -> bool {
+    let first = path.iter().find(|step| *step != ".");
+    first.and_then(|name| name.to_str()).is_some_and(|name| entries.contains(name))
 }
 
-struct Unpacking<'a> {
-    uri: &'a Uri,
-    sandbox: &'a Path,
+pub(super) struct Unpacking<'a> {
+    pub(super) uri: &'a Uri,
+    pub(super) sandbox: &'a Path,
+    /// Entries of the sandbox that are left out of a plain tar archive.
+    pub(super) present: &'a BTreeSet<String>,
 }
 
 impl Unpacking<'_> {
+    /// Unpacks `file`, which is called `name`.
+    pub(super) fn unpack(&self, kind: Kind, file: File, name: &str, budget: &mut Budget) -> Result<(), FetchError> {
+        let Self { uri, sandbox, .. } = *self;
+        match kind {
+            Kind::Tar if !self.present.is_empty() => self.entries(tar::Archive::new(file).entries_with_seek(), budget),
+            Kind::Tar => self.tar(BufReader::new(file), budget),
+            Kind::TarGzip => self.tar(MultiGzDecoder::new(BufReader::new(file)), budget),
+            Kind::TarBzip2 => self.tar(MultiBzDecoder::new(BufReader::new(file)), budget),
+            Kind::TarXz => self.tar(XzReader::new(BufReader::new(file), true), budget),
+            Kind::Zip => self.zip(file, budget),
+            Kind::Gzip => {
+                let to = sandbox.join(name.strip_suffix(".gz").unwrap_or(name));
+                let target =
+                    safe_create::create(sandbox, &to).map_err(|error| uri.write(&to, error))?;
+                let from = MultiGzDecoder::new(BufReader::new(file));
+                let read = |error| self.damaged(error);
+                budget.copy(uri, from, target, read, |error| uri.write(&to, error)).map(|_| ())
+            }
+        }
+    }
+
     fn tar(&self, reader: impl Read, budget: &mut Budget) -> Result<(), FetchError> {
         let mut archive = tar::Archive::new(reader);
-        let entries = archive.entries().map_err(|error| self.damaged(error))?;
+        self.entries(archive.entries(), budget)?;
+        // What packed it has its checksums at the end.
+        let damaged = |error| self.damaged(error);
+        budget.copy(self.uri, archive.into_inner(), io::sink(), damaged, damaged).map(|_| ())
+    }
+
+    fn entries(&self, entries: io::Result<tar::Entries<'_, impl Read>>, budget: &mut Budget) -> Result<(), FetchError> {
+        let entries = entries.map_err(|error| self.damaged(error))?;
         for entry in entries {
             let mut entry = entry.map_err(|error| self.damaged(error))?;
             let path = entry.path().map_err(|error| self.damaged(error))?.into_owned();
             let kind = entry.header().entry_type();
-            if matches!(kind, EntryType::XGlobalHeader | EntryType::XHeader) {
+            if matches!(kind, EntryType::XGlobalHeader | EntryType::XHeader) || is_in(self.present, &path) {
                 continue;
             }
             self.check(&path)?;
@@ -101,9 +111,7 @@ impl Unpacking<'_> {
                 return Err(self.refused(&path, OUTSIDE));
             }
         }
-        // What packed it has its checksums at the end.
-        let damaged = |error| self.damaged(error);
-        budget.copy(self.uri, archive.into_inner(), io::sink(), damaged, damaged).map(|_| ())
+        Ok(())
     }
 
     fn zip(&self, file: File, budget: &mut Budget) -> Result<(), FetchError> {

@@ -5,7 +5,6 @@
 
 use super::{Uri, archive::Kind};
 use crate::sys::safe_path;
-use headroom_agent_core::glob;
 use nix::{
     fcntl::{AtFlags, OFlag},
     sys::stat::{SFlag, fstatat},
@@ -34,7 +33,7 @@ pub fn remove_copies(uri: &Uri, input: &File, sandbox: &OwnedFd) -> io::Result<(
     let name = uri.file_name().map_err(io::Error::other)?;
     let remove = |path: &Path, bytes, modified_s| {
         let path: PathBuf = path.components().filter(|it| *it != Component::CurDir).collect();
-        if !uri.keep.iter().any(|kept| is_at_or_below(&path, kept)) {
+        if !uri.keeps(&path) {
             remove_if_unchanged(sandbox, &path, bytes, modified_s);
         }
     };
@@ -50,12 +49,6 @@ pub fn remove_copies(uri: &Uri, input: &File, sandbox: &OwnedFd) -> io::Result<(
         Some(_) => {}
     }
     Ok(())
-}
-
-fn is_at_or_below(path: &Path, pattern: &str) -> bool {
-    let mut names = path.iter();
-    let mut steps = pattern.split('/').filter(|step| !["", "."].contains(step));
-    steps.all(|step| names.next().is_some_and(|name| glob::matches(step, &name.to_string_lossy())))
 }
 
 fn remove_if_unchanged(sandbox: &OwnedFd, path: &Path, bytes: u64, modified_s: u64) -> Option<()> {

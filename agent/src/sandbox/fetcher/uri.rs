@@ -1,6 +1,7 @@
 //! One file to fetch: its source, its name in the sandbox, and whether it is unpacked.
 
 use super::{FetchError, archive::Kind, budget::Budget};
+use headroom_agent_core::glob;
 use headroom_proto::{jobs::INPUT_SCHEME, v1 as wire};
 use serde::{Deserialize, Serialize};
 use std::{
@@ -72,6 +73,25 @@ impl Uri {
     #[must_use]
     pub fn is_input(&self) -> bool {
         self.value.starts_with(INPUT_SCHEME)
+    }
+
+    /// Whether a task can get it from the one before (`sandbox/spare`).
+    pub(crate) fn can_be_handed_on(&self) -> bool {
+        let is_plain = |name: String| matches!(self.archive_kind(&name), None | Some(Kind::Tar));
+        self.is_input() && self.temporary && self.quiet && self.file_name().is_ok_and(is_plain)
+    }
+
+    /// Whether something that it keeps may be at or below this entry of the sandbox.
+    pub(crate) fn keeps_in(&self, entry: &str) -> bool {
+        self.keep.iter().any(|kept| steps(kept).next().is_none_or(|first| glob::matches(first, entry)))
+    }
+
+    /// Whether this path of the sandbox is at or below one that it keeps.
+    pub(super) fn keeps(&self, path: &Path) -> bool {
+        self.keep.iter().any(|kept| {
+            let mut names = path.iter().map(|name| name.to_string_lossy());
+            steps(kept).all(|step| names.next().is_some_and(|name| glob::matches(step, &name)))
+        })
     }
 
     /// How it is unpacked, if it is. `name`: its [`Self::file_name`].
@@ -174,6 +194,10 @@ impl Uri {
     pub(super) fn write(&self, path: &Path, source: io::Error) -> FetchError {
         FetchError::Write { uri: self.to_string(), path: path.to_owned(), source }
     }
+}
+
+fn steps(pattern: &str) -> impl Iterator<Item = &str> {
+    pattern.split('/').filter(|step| !["", "."].contains(step))
 }
 
 /// With `%2F` and the like as the bytes that they stand for.

@@ -15,7 +15,7 @@ use crate::{
             batch::{ResultWriter, TaskResult},
             private_dir,
         },
-        supervisor::{KILL_FILE, STARTING_FILE, fetch::TemporaryInputs, processes::reap},
+        supervisor::{KILL_FILE, STARTING_FILE, processes::reap},
     },
     sys::clock::unix_ms,
 };
@@ -93,7 +93,7 @@ impl Watch {
             // Init may have needed a moment longer. What the task has left went with it.
             self.has_children = reap(&mut |_, _| {});
         }
-        TemporaryInputs::of(&self.launch).remove(&self.dir);
+        self.remove_inputs(&exit);
         self.launch.home.iter().for_each(|link| _ = fs::remove_file(link));
         if self.starting_until.is_none() {
             // The age of a sandbox counts from its task's exit.
