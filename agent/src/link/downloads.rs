@@ -66,8 +66,7 @@ impl Downloads {
     async fn answer(self: Arc<Self>, mut supervisor: UnixStream) -> io::Result<()> {
         let mut uri = String::new();
         BufReader::new((&mut supervisor).take(MAX_REQUEST_BYTES)).read_line(&mut uri).await?;
-        let answer =
-            self.get(uri.trim_end()).await.map_or_else(|it| it.encode(), |()| DONE.into());
+        let answer = self.get(uri.trim_end()).await.map_or_else(|it| it.encode(), |()| DONE.into());
         supervisor.write_all(answer.as_bytes()).await
     }
 
@@ -114,7 +113,9 @@ impl Downloads {
 
 fn failure_of(error: &InputError) -> StartFailure {
     let cause = match error {
-        InputError::Call(status) if status.code() != Code::NotFound => Some(FailureCause::InputUnavailable),
+        InputError::Call(status) if status.code() != Code::NotFound => {
+            Some(FailureCause::InputUnavailable)
+        }
         _ => full_disk::cause(error),
     };
     StartFailure { cause, message: error.to_string() }

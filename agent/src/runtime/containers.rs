@@ -40,5 +40,7 @@ pub(crate) use network_filter::load_network_filter;
 pub use process::Container;
 pub use remover::Remover;
 pub(crate) use results::remove_scratch;
-pub use spec::{Command, ContainerSpec, JobOfTask, PmiService, SpecError, SupervisorCgroup, SupervisorSpec};
+pub use spec::{
+    Command, ContainerSpec, JobOfTask, PmiService, SpecError, SupervisorCgroup, SupervisorSpec,
+};
 pub use volume::{VolumeSpec, destroy as destroy_volume};

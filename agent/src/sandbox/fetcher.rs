@@ -69,7 +69,15 @@ impl Default for Fetch {
     fn default() -> Self {
         // As in Mesos: 2 GB of cache, and a minute without data.
         let (cache, proxies, floor_bytes, present) = Default::default();
-        Self { cache, cache_bytes: 2 << 30, task_bytes: 16 << 30, stall_ms: 60_000, proxies, floor_bytes, present }
+        Self {
+            cache,
+            cache_bytes: 2 << 30,
+            task_bytes: 16 << 30,
+            stall_ms: 60_000,
+            proxies,
+            floor_bytes,
+            present,
+        }
     }
 }
 
@@ -110,7 +118,8 @@ pub fn run(
         };
         if let Some((_, kept)) = &cached {
             let bytes = kept.metadata().map_or(0, |found| found.len());
-            check_space(sandbox, bytes, MIN_FREE_BYTES).map_err(|error| uri.write(sandbox, error))?;
+            check_space(sandbox, bytes, MIN_FREE_BYTES)
+                .map_err(|error| uri.write(sandbox, error))?;
         }
         let packed = match cached {
             // An archive is unpacked directly from the cache.
@@ -129,7 +138,12 @@ pub fn run(
             }
         };
         if let Some(kind) = kind {
-            Unpacking { uri, sandbox, present: &fetch.present }.unpack(kind, packed, &name, &mut budget)?;
+            Unpacking { uri, sandbox, present: &fetch.present }.unpack(
+                kind,
+                packed,
+                &name,
+                &mut budget,
+            )?;
             if uri.quiet {
                 // The user has sent a folder, and knows of no archive.
                 let _ = std::fs::remove_file(&place);

@@ -84,14 +84,20 @@ struct Content {
 impl Spare {
     /// Moves a waiting copy into the sandbox, if there is one. `None`: the file system may not record every change,
     /// as a tmpfs misses writes through `mmap`.
-    pub(crate) fn take(sandbox: OwnedFd, pool: PathBuf, held: PathBuf, key: String) -> Option<Self> {
+    pub(crate) fn take(
+        sandbox: OwnedFd,
+        pool: PathBuf,
+        held: PathBuf,
+        key: String,
+    ) -> Option<Self> {
         let kind = fstatfs(&sandbox).ok()?.filesystem_type();
         if ![EXT4_SUPER_MAGIC, XFS_SUPER_MAGIC, BTRFS_SUPER_MAGIC].contains(&kind) {
             return None;
         }
         let mut spare = Self { sandbox, pool, held, key, entries: Vec::new() };
         let waiting = fs::read_dir(&spare.pool).into_iter().flatten().flatten();
-        let mut waiting = waiting.filter(|it| it.file_name().to_string_lossy().starts_with(&spare.key));
+        let mut waiting =
+            waiting.filter(|it| it.file_name().to_string_lossy().starts_with(&spare.key));
         // Of several supervisors, one succeeds.
         if waiting.any(|copy| fs::rename(copy.path(), &spare.held).is_ok()) {
             spare.entries = spare.move_in().unwrap_or_default();
@@ -126,12 +132,17 @@ impl Spare {
     }
 
     /// Records the entries that were fetched since `before`. `is_result`: whether the task's results may be in one.
-    pub(crate) fn with_fetched(mut self, before: &Listing, is_result: impl Fn(&str) -> bool) -> Option<Self> {
+    pub(crate) fn with_fetched(
+        mut self,
+        before: &Listing,
+        is_result: impl Fn(&str) -> bool,
+    ) -> Option<Self> {
         self.entries.retain(|entry| entry.content.is_some());
         for (name, _) in list(&self.sandbox)?.difference(before) {
             let text = name.to_str().ok()?;
             let own = self.own_signature(text);
-            let content = (!is_result(text)).then(|| content_of(&self.sandbox, name, u64::MAX)).flatten();
+            let content =
+                (!is_result(text)).then(|| content_of(&self.sandbox, name, u64::MAX)).flatten();
             self.entries.push(Entry { name: text.to_owned(), content, own });
         }
         Some(self)
@@ -164,7 +175,9 @@ impl Spare {
     }
 
     fn is_unchanged(&self, Entry { name, content, own }: &Entry) -> bool {
-        let (Some(content), Ok(c_name)) = (content, CString::new(name.as_str())) else { return false };
+        let (Some(content), Ok(c_name)) = (content, CString::new(name.as_str())) else {
+            return false;
+        };
         own.is_some()
             && *own == self.own_signature(name)
             && content_of(&self.sandbox, &c_name, content.files) == Some(*content)
@@ -233,7 +246,8 @@ pub(crate) fn trim(pool: &Path) {
     let expired = pool.join(EXPIRED);
     let _ = remove_tree_gently(&expired);
     for copy in fs::read_dir(pool).into_iter().flatten().flatten() {
-        let age = copy.metadata().and_then(|it| it.modified()).ok().and_then(|at| at.elapsed().ok());
+        let age =
+            copy.metadata().and_then(|it| it.modified()).ok().and_then(|at| at.elapsed().ok());
         // No supervisor may take half of one.
         if age.is_none_or(|age| age > KEPT_FOR) && fs::rename(copy.path(), &expired).is_ok() {
             let _ = remove_tree_gently(&expired);

@@ -70,7 +70,9 @@ impl TaskManager {
         let Some(spec) = self.containers.get(&handle).map(|it| it.spec()) else { return };
         // The supervisor of a batch has discarded those of its tasks.
         let layout = self.containerizer.layout();
-        if spec.isolation.is_some() && (layout.discard_private_dir(&spec.id) || !spec.batch.is_empty()) {
+        if spec.isolation.is_some()
+            && (layout.discard_private_dir(&spec.id) || !spec.batch.is_empty())
+        {
             self.remover.wake();
         }
         let was_killed = matches!(&end.exit, Ok(Some(exit)) if exit.kill_requested);

@@ -169,7 +169,8 @@ impl TaskManager {
         job_environment::add(&mut spec, &secret, &self.allocators);
         // A default executor runs no process.
         if task.place != Place::DefaultExecutor {
-            self.admit(&mut spec).map_err(|why| failed(why).with_cause(TaskUser::failure_of(&spec)))?;
+            self.admit(&mut spec)
+                .map_err(|why| failed(why).with_cause(TaskUser::failure_of(&spec)))?;
         }
         let running = self.tasks.iter().filter(|task| !task.has_ended());
         let held = running.flat_map(|task| {

@@ -92,7 +92,10 @@ impl TaskManager {
     pub(super) fn refuse(&self, task: &Task, update: &StatusUpdate) {
         let Task { name, framework, .. } = task;
         warn!(task = name, framework, "did not launch the task: {}", update.message);
-        let container = update.cause.map(|cause| wire::ContainerStatus { cause: cause_out(cause).into(), ..Default::default() });
+        let container = update.cause.map(|cause| wire::ContainerStatus {
+            cause: cause_out(cause).into(),
+            ..Default::default()
+        });
         let status = wire::TaskStatus { container, ..status_out(update, &task.name, Vec::new()) };
         self.report(task, update.state, Some(status));
     }

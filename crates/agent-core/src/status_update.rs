@@ -294,7 +294,8 @@ impl StatusUpdate {
             _ if is_failure => TaskState::Failed,
             _ => TaskState::Killed,
         };
-        Self::new(state, reason, message.collect::<Vec<_>>().join("; ")).with_cause(kill.and_then(|kill| kill.cause))
+        Self::new(state, reason, message.collect::<Vec<_>>().join("; "))
+            .with_cause(kill.and_then(|kill| kill.cause))
     }
 
     /// Whether it is the last update of its task.

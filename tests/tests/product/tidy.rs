@@ -14,7 +14,10 @@ use std::{
 
 /// What each crate may depend on among ours, without the prefix `headroom-`.
 const OURS: [(&str, &[&str]); 22] = [
-    ("agent", &["agent-core", "agent-ebpf", "allocator-core", "client", "mpi", "proto", "server", "tls"]),
+    (
+        "agent",
+        &["agent-core", "agent-ebpf", "allocator-core", "client", "mpi", "proto", "server", "tls"],
+    ),
     ("agent-ebpf", &[]),
     ("allocator", &["allocator-core", "client", "jobs", "proto", "server", "tls", "zookeeper"]),
     ("crates/agent-core", &["allocator-core"]),

@@ -106,7 +106,8 @@ impl Sandboxes {
         let all = spec.batch.iter().enumerate().map(|(position, one)| {
             layout.runs(&spec.agent, &spec.framework, &one.task).join(spec.sandbox_name(position))
         });
-        (!spec.batch.is_empty()).then(|| Self { dir: layout.container(&spec.id), all: all.collect() })
+        (!spec.batch.is_empty())
+            .then(|| Self { dir: layout.container(&spec.id), all: all.collect() })
     }
 
     /// That of the task which has started and has not succeeded.
@@ -139,7 +140,8 @@ impl ResultWriter {
     /// Takes the space for all results now, so that none is lost on a full disk.
     pub(crate) fn create(dir: &Path, tasks: usize) -> io::Result<Self> {
         let file = File::create(dir.join(RESULTS_FILE))?;
-        file.write_all_at(&vec![0; tasks * (RESULT_BYTES + WAIT_BYTES)], 0).map(|()| Self { file, tasks })
+        file.write_all_at(&vec![0; tasks * (RESULT_BYTES + WAIT_BYTES)], 0)
+            .map(|()| Self { file, tasks })
     }
 
     pub(crate) fn write(&self, position: usize, result: TaskResult) -> io::Result<()> {

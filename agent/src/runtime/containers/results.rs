@@ -57,11 +57,7 @@ pub(crate) fn remove_scratch(
         return Ok(());
     }
     let exited = dir.metadata()?.modified()?;
-    let removed = remove_others(
-        &dir,
-&results,        is_output,
-        remove,
-    );
+    let removed = remove_others(&dir, &results, is_output, remove);
     if dir.metadata()?.modified()? != exited {
         dir.set_modified(exited)?;
     }
@@ -118,7 +114,8 @@ fn below<'a>(results: &[&'a Path], entry: &fs::DirEntry) -> Vec<&'a Path> {
     let name = entry.file_name();
     let rest = |path: &&'a Path| {
         let mut steps = path.iter();
-        glob::matches(&steps.next()?.to_string_lossy(), &name.to_string_lossy()).then_some(steps.as_path())
+        glob::matches(&steps.next()?.to_string_lossy(), &name.to_string_lossy())
+            .then_some(steps.as_path())
     };
     results.iter().filter_map(rest).collect()
 }

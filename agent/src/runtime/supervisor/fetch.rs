@@ -44,8 +44,9 @@ pub(super) fn become_fetcher(plan: &Plan<'_>, launch: &SupervisorSpec) -> ! {
         let fetch = launch.fetch.as_ref().ok_or_else(|| NO_SETTINGS.to_owned())?;
         // Standard error is the sandbox's file by now.
         let reported = |line: &str| eprintln!("{line}");
-        fetcher::run(fetch, &launch.spec.uris, inputs, &launch.sandbox, reported)
-            .map_err(|error| StartFailure { cause: full_disk::cause(&error), message: error.to_string() })
+        fetcher::run(fetch, &launch.spec.uris, inputs, &launch.sandbox, reported).map_err(|error| {
+            StartFailure { cause: full_disk::cause(&error), message: error.to_string() }
+        })
     });
     exit(plan, fetched)
 }

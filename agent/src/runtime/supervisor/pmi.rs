@@ -118,7 +118,9 @@ impl Helper {
         runtime.block_on(async {
             let listener = tokio::net::TcpListener::from_std(listener)?;
             match self.role {
-                Role::Server(ids) => serve(listener, ids, io::stdout().as_fd().try_clone_to_owned()?).await,
+                Role::Server(ids) => {
+                    serve(listener, ids, io::stdout().as_fd().try_clone_to_owned()?).await
+                }
                 Role::Relay(server) => relay_all(&listener, &server).await,
             }
         })
@@ -137,7 +139,11 @@ fn bind(address: &str, port: u32) -> io::Result<TcpListener> {
     TcpListener::bind((ip, port)).inspect(open_to_tasks)
 }
 
-async fn serve(listener: tokio::net::TcpListener, ids: Vec<u32>, supervisor: OwnedFd) -> io::Result<()> {
+async fn serve(
+    listener: tokio::net::TcpListener,
+    ids: Vec<u32>,
+    supervisor: OwnedFd,
+) -> io::Result<()> {
     let mut server = PmiServer::serve_on(listener, ids)?;
     let Abort { rank, exit_code } = server.aborted().await;
     let words = [(rank as u32).to_le_bytes(), exit_code.to_le_bytes()];
@@ -162,7 +168,9 @@ async fn relay(mut program: TcpStream, address: String) {
     let deadline = Instant::now() + CONNECT_TIMEOUT;
     let mut server = loop {
         // As a literal, an IPv6 address may come without brackets.
-        let parts = address.rsplit_once(':').and_then(|(host, port)| Some((host, port.parse::<u16>().ok()?)));
+        let parts = address
+            .rsplit_once(':')
+            .and_then(|(host, port)| Some((host, port.parse::<u16>().ok()?)));
         let Some((host, port)) = parts else { return };
         match TcpStream::connect((host.trim_matches(['[', ']']), port)).await {
             Ok(server) => break server,
@@ -171,7 +179,8 @@ async fn relay(mut program: TcpStream, address: String) {
         }
     };
     let _ = (program.set_nodelay(true), server.set_nodelay(true));
-    let ((mut requests, mut to_program), (mut answers, mut to_server)) = (program.split(), server.split());
+    let ((mut requests, mut to_program), (mut answers, mut to_server)) =
+        (program.split(), server.split());
     tokio::select! {
         _ = copy(&mut requests, &mut to_server) => {}
         () = async {

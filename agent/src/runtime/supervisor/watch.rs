@@ -315,8 +315,7 @@ impl Watch {
         let kill = kill.and_then(|pause| present.checked_add(pause));
         let checks = self.checks.as_ref().and_then(Checks::next);
         let batch = self.starting_until.filter(|_| self.has_executed);
-        let Some(next) =
-            [kill, checks, self.overdue, paused, batch].into_iter().flatten().min()
+        let Some(next) = [kill, checks, self.overdue, paused, batch].into_iter().flatten().min()
         else {
             return PollTimeout::NONE;
         };

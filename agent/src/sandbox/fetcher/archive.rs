@@ -63,10 +63,18 @@ pub(super) struct Unpacking<'a> {
 
 impl Unpacking<'_> {
     /// Unpacks `file`, which is called `name`.
-    pub(super) fn unpack(&self, kind: Kind, file: File, name: &str, budget: &mut Budget) -> Result<(), FetchError> {
+    pub(super) fn unpack(
+        &self,
+        kind: Kind,
+        file: File,
+        name: &str,
+        budget: &mut Budget,
+    ) -> Result<(), FetchError> {
         let Self { uri, sandbox, .. } = *self;
         match kind {
-            Kind::Tar if !self.present.is_empty() => self.entries(tar::Archive::new(file).entries_with_seek(), budget),
+            Kind::Tar if !self.present.is_empty() => {
+                self.entries(tar::Archive::new(file).entries_with_seek(), budget)
+            }
             Kind::Tar => self.tar(BufReader::new(file), budget),
             Kind::TarGzip => self.tar(MultiGzDecoder::new(BufReader::new(file)), budget),
             Kind::TarBzip2 => self.tar(MultiBzDecoder::new(BufReader::new(file)), budget),
@@ -91,13 +99,19 @@ impl Unpacking<'_> {
         budget.copy(self.uri, archive.into_inner(), io::sink(), damaged, damaged).map(|_| ())
     }
 
-    fn entries(&self, entries: io::Result<tar::Entries<'_, impl Read>>, budget: &mut Budget) -> Result<(), FetchError> {
+    fn entries(
+        &self,
+        entries: io::Result<tar::Entries<'_, impl Read>>,
+        budget: &mut Budget,
+    ) -> Result<(), FetchError> {
         let entries = entries.map_err(|error| self.damaged(error))?;
         for entry in entries {
             let mut entry = entry.map_err(|error| self.damaged(error))?;
             let path = entry.path().map_err(|error| self.damaged(error))?.into_owned();
             let kind = entry.header().entry_type();
-            if matches!(kind, EntryType::XGlobalHeader | EntryType::XHeader) || is_in(self.present, &path) {
+            if matches!(kind, EntryType::XGlobalHeader | EntryType::XHeader)
+                || is_in(self.present, &path)
+            {
                 continue;
             }
             self.check(&path)?;

@@ -83,7 +83,9 @@ impl Uri {
 
     /// Whether something that it keeps may be at or below this entry of the sandbox.
     pub(crate) fn keeps_in(&self, entry: &str) -> bool {
-        self.keep.iter().any(|kept| steps(kept).next().is_none_or(|first| glob::matches(first, entry)))
+        self.keep
+            .iter()
+            .any(|kept| steps(kept).next().is_none_or(|first| glob::matches(first, entry)))
     }
 
     /// Whether this path of the sandbox is at or below one that it keeps.

@@ -55,7 +55,8 @@ impl Watched {
     }
 
     fn usage(&self) -> Usage {
-        let dirs: Vec<_> = self.current_sandbox().into_iter().chain(&self.other_dirs).cloned().collect();
+        let dirs: Vec<_> =
+            self.current_sandbox().into_iter().chain(&self.other_dirs).cloned().collect();
         Usage::of(&dirs, self.cgroup.as_ref(), self.is_docker)
     }
 }

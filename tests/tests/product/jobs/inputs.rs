@@ -90,3 +90,39 @@ fn the_next_leader_has_the_files() {
     assert_eq!(cluster.headroom(&["wait", "later"]).code, 0);
     assert_eq!(cluster.headroom(&["logs", "later"]).out, "after the failover\n");
 }
+
+#[test]
+fn a_task_gets_the_unchanged_files_of_the_one_before_and_none_of_its_changes() {
+    let Some(settings) = can_run().then(|| Settings::quick().agent("lent_disk_floor_mib = 1\n"))
+    else {
+        return;
+    };
+    let cluster = Cluster::start_separately(&settings);
+    let names = ["data/deep/same", "edited/file", "added/file", "linked", "moved", "result.csv"];
+    for path in names.map(|name| cluster.workspace.path().join("in").join(name)) {
+        fs::create_dir_all(path.parent().expect("a folder"))
+            .and_then(|()| fs::write(path, "sent\n"))
+            .expect("a file");
+    }
+    let script = "stat -c '%i %w' data/deep/same; cat */file linked moved added/* | xargs
+        cp -p edited/file old; echo lost > edited/file; touch -r old edited/file
+        echo new > added/new; ln linked link; mv moved other";
+    submit(
+        &cluster,
+        "each",
+        "--array 1-3 --max-running 1 --user nobody --dir in --output *.csv",
+        script,
+    );
+    assert_eq!(exit_code(&cluster, "each"), 0);
+    let outputs =
+        [1, 2, 3].map(|index| cluster.expect_success(&["logs", &format!("each-{index}")]));
+    assert!(outputs.iter().all(|it| it.ends_with("\nsent sent sent sent sent\n")), "{outputs:?}");
+    let kind =
+        nix::sys::statfs::statfs(cluster.workspace.path()).expect("a disk").filesystem_type();
+    if kind == nix::sys::statfs::EXT4_SUPER_MAGIC {
+        assert!(outputs.iter().all(|it| *it == outputs[0]), "{outputs:?}");
+    }
+    for (file, text) in [("result.csv", "sent\n"), ("added/new", "new\n")] {
+        assert_eq!(cluster.expect_success(&["logs", "each-1", "--file", file]), text);
+    }
+}

@@ -71,3 +71,22 @@ fn a_service_that_crashes_leaves_no_copies_of_its_folder() {
     ann.out("headroom kill loop");
     root.until("! find state/slaves -name input | grep .");
 }
+
+#[test]
+fn patterns_name_results_among_scratch_files_and_inputs() {
+    let Some(mut cluster) = with_one_node("", "") else { return };
+    cluster.laptop.shell("ann").out(
+        "mkdir app; touch app/sent.csv app/sent.txt
+        headroom run -n globs --array 1-2 --dir app -o '*.csv' -o 'run[0-9]/r?' sh -c 'mkdir run1 runs; touch made.csv run1/r1 run1/r22 runs/r1'
+        headroom wait globs",
+    );
+    let root = cluster.nodes[0].shell("root");
+    root.until("[ -z \"$(ls state/meta/containers)\" ]");
+    root.out("touch -d '-160 hours' state/slaves/*/frameworks/*/executors/*/runs/*");
+    cluster.join(0, "");
+    let root = cluster.nodes[0].shell("root");
+    root.until("! find state/slaves -name r22 -o -path '*/runs/*/runs' | grep .");
+    let left =
+        "cd state/slaves/*/frameworks/*/executors/globs-1/runs/latest; find -type f | sort | xargs";
+    assert_eq!(root.out(left), "./made.csv ./run1/r1 ./sent.csv ./stderr ./stdout");
+}

@@ -107,7 +107,9 @@ impl Watch {
     fn discard_private_dir(&self, layout: &Layout) -> bool {
         // Most tasks leave them empty, and need no remover.
         let is_removed = |entry: io::Result<fs::DirEntry>| {
-            entry.is_ok_and(|it| fs::remove_dir(it.path()).or_else(|_| fs::remove_file(it.path())).is_ok())
+            entry.is_ok_and(|it| {
+                fs::remove_dir(it.path()).or_else(|_| fs::remove_file(it.path())).is_ok()
+            })
         };
         self.launch.spec.isolation.is_none()
             || fs::read_dir(private_dir(&self.dir)).is_ok_and(|mut all| all.all(is_removed))
@@ -117,7 +119,9 @@ impl Watch {
     /// Lets the agent report the container as running once the batch's time is over. A promotion may follow, which
     /// moves only what has joined the cgroup.
     pub(super) fn end_batch_time(&mut self) {
-        if self.has_executed && self.starting_until.take_if(|until| *until <= Instant::now()).is_some() {
+        if self.has_executed
+            && self.starting_until.take_if(|until| *until <= Instant::now()).is_some()
+        {
             let _ = fs::remove_file(self.dir.join(STARTING_FILE));
         }
     }

@@ -25,7 +25,8 @@ impl Watch {
         match Helper::listen(&mut self.launch.spec) {
             Ok(helper) => self.pmi = helper,
             Err(reason) => {
-                let mut output = if self.launch.spec.one_output { &outputs.stdout } else { &outputs.stderr };
+                let mut output =
+                    if self.launch.spec.one_output { &outputs.stdout } else { &outputs.stderr };
                 let _ = output.write_all(format!("headroom: {reason}\n").as_bytes());
             }
         }
@@ -36,7 +37,8 @@ impl Watch {
         let (Some(helper), Some(pipes)) = (self.pmi.take(), &self.pipes) else { return };
         let start = || {
             let failure = pipes.writers()[1].try_clone_to_owned()?;
-            let plan = Plan::new(&self.launch, self.user.clone(), &self.members, pipes.writers(), failure);
+            let plan =
+                Plan::new(&self.launch, self.user.clone(), &self.members, pipes.writers(), failure);
             let mut plan = plan.map_err(io::Error::other)?;
             // Docker makes cgroups below the task's, which then cannot hold a process.
             if self.launch.spec.docker.is_some() {

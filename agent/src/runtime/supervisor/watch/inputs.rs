@@ -61,10 +61,16 @@ impl Watch {
         if !(has_own_sandbox && is_cached && spec.uris.iter().all(Uri::can_be_handed_on)) {
             return None;
         }
-        let owner = self.user.as_ref().map(TaskUser::ids).map(|(uid, gid)| (uid.as_raw(), gid.as_raw()));
+        let owner =
+            self.user.as_ref().map(TaskUser::ids).map(|(uid, gid)| (uid.as_raw(), gid.as_raw()));
         let key = serde_json::to_vec(&(&self.launch.boot_id, owner, &spec.uris)).ok()?;
         let sandbox = layout.open_sandbox(&self.launch.sandbox).ok()?;
-        Spare::take(sandbox, layout.spare_inputs(), self.dir.join(SPARE_DIR), sha256(&key[..]).ok()?)
+        Spare::take(
+            sandbox,
+            layout.spare_inputs(),
+            self.dir.join(SPARE_DIR),
+            sha256(&key[..]).ok()?,
+        )
     }
 
     pub(super) fn remove_inputs(&mut self, exit: &Exit) {
@@ -80,6 +86,7 @@ impl Watch {
     /// No task answers for a spare copy, so it must not bring the disk near its floor.
     fn has_room(&self) -> bool {
         let floor_bytes = self.launch.fetch.as_ref().and_then(|fetch| fetch.floor_bytes);
-        free_and_floor(&self.dir, floor_bytes).is_some_and(|(free, floor)| floor.plus(floor).minus(free) == Space::default())
+        free_and_floor(&self.dir, floor_bytes)
+            .is_some_and(|(free, floor)| floor.plus(floor).minus(free) == Space::default())
     }
 }
