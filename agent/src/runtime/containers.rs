@@ -27,9 +27,9 @@ mod volume;
 pub use batch::BatchTask;
 pub use checks::{Check, CheckKind, HealthCheck, Monitoring, Tolerance};
 pub(crate) use disk::free_and_floor;
-pub use disk::{MIN_FREE_BYTES, MIN_FREE_INODES, can_keep_results, free_for_launch};
+pub use disk::{MIN_FREE_INODES, can_keep_results, free_for_launch};
 pub use error::ContainerError;
-pub use headroom_agent_core::disk_space::OVER_REQUEST;
+pub use headroom_agent_core::disk_space::{MIN_FREE_BYTES, OVER_REQUEST};
 pub use isolation::{Isolation, local_proof};
 pub(crate) use isolation::{IsolationPolicy, is_this_machine, private_dir};
 pub use launch::Containerizer;
@@ -40,5 +40,7 @@ pub(crate) use network_filter::load_network_filter;
 pub use process::Container;
 pub use remover::Remover;
 pub(crate) use results::remove_scratch;
-pub use spec::{Command, ContainerSpec, JobOfTask, SpecError, SupervisorCgroup, SupervisorSpec};
+pub use spec::{
+    Command, ContainerSpec, JobOfTask, PmiService, SpecError, SupervisorCgroup, SupervisorSpec,
+};
 pub use volume::{VolumeSpec, destroy as destroy_volume};

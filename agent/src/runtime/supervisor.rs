@@ -26,6 +26,7 @@ mod mounts;
 mod orphans;
 mod pipes;
 mod plan;
+mod pmi;
 mod processes;
 mod signals;
 mod spawner;
@@ -45,6 +46,7 @@ pub(crate) use check_log::{CheckLog, MAX_CHECK_OUTPUT_BYTES};
 pub(crate) use check_results::CheckResults;
 pub(crate) use check_run::{run_check, timeout};
 pub(crate) use exit::{keep_room, requested_grace, write_exit};
+pub(crate) use pmi::Aborts;
 pub(crate) use processes::{LEFTOVER_TIMEOUT, Members, children};
 pub(crate) use user::TaskUser;
 
@@ -57,6 +59,8 @@ pub const SUPERVISOR_FILE: &str = "supervisor.json";
 pub const STARTING_FILE: &str = "starting";
 /// The request to end the task, with its grace period.
 pub const KILL_FILE: &str = "kill.json";
+/// Exists once `headroom cp` has changed the sandbox. Its files are then no plain copy of the inputs.
+pub const COPIED_FILE: &str = "copied";
 /// The last results of the task's checks, if there are any.
 pub const CHECKS_FILE: &str = "checks.json";
 /// The end of the container.

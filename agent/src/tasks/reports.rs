@@ -6,6 +6,7 @@ use crate::runtime::containers::{
     docker::{InstanceStatus, Network},
 };
 use headroom_agent_core::{
+    failure::FailureCause,
     status_update::StatusUpdate,
     task::{Place, Task},
 };
@@ -53,7 +54,9 @@ impl TaskManager {
         if !container.spec().batch.is_empty() && (task.has_ended() || !container.is_starting()) {
             status.batch = batch::status(container.dir(), container.spec());
         }
-        if update.state == TaskState::Finished && task.place == Place::Alone {
+        // A kill for a lent task's disk request could hit the next task of a batch.
+        let has_disk_limit = task.revocable && task.order.amounts.disk_milli_mib() > 0;
+        if update.state == TaskState::Finished && task.place == Place::Alone && !has_disk_limit {
             status.run_ms = container.mean_run_ms(&status.batch);
         }
         let usage = update.usage.as_deref().cloned().unwrap_or_default();
@@ -62,6 +65,8 @@ impl TaskManager {
             results_kept_s: (!container.spec().results().is_empty()).then_some(self.results_kept_s),
             peak_memory_mib: usage.memory_peak_bytes.map(|bytes| bytes as f64 / MIB),
             cpu_seconds: usage.cpu_usage_ns.map(|ns| ns as f64 / 1e9),
+            cpu_wait_seconds: usage.cpu_wait_ns.map(|ns| ns as f64 / 1e9),
+            cause: update.cause.map(cause_out).unwrap_or_default().into(),
             ..status
         })
     }
@@ -87,7 +92,12 @@ impl TaskManager {
     pub(super) fn refuse(&self, task: &Task, update: &StatusUpdate) {
         let Task { name, framework, .. } = task;
         warn!(task = name, framework, "did not launch the task: {}", update.message);
-        self.report(task, update.state, Some(status_out(update, &task.name, Vec::new())));
+        let container = update.cause.map(|cause| wire::ContainerStatus {
+            cause: cause_out(cause).into(),
+            ..Default::default()
+        });
+        let status = wire::TaskStatus { container, ..status_out(update, &task.name, Vec::new()) };
+        self.report(task, update.state, Some(status));
     }
 
     fn report(&self, task: &Task, latest: TaskState, status: Option<wire::TaskStatus>) -> bool {
@@ -137,6 +147,15 @@ impl Container {
             peer_port: names.map_or(0, |names| names.port.into()),
             ..wire::ContainerStatus::default()
         }
+    }
+}
+
+const fn cause_out(cause: FailureCause) -> wire::FailureCause {
+    match cause {
+        FailureCause::UnknownUser => wire::FailureCause::UnknownUser,
+        FailureCause::NoSpace => wire::FailureCause::NoSpace,
+        FailureCause::InputUnavailable => wire::FailureCause::InputUnavailable,
+        FailureCause::DiskLimit => wire::FailureCause::DiskLimit,
     }
 }
 

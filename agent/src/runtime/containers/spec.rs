@@ -113,6 +113,17 @@ pub struct ContainerSpec {
 pub struct JobOfTask {
     pub number: u64,
     pub outputs: Vec<String>,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub hostfile: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pmi: Option<PmiService>,
+}
+
+/// As in task.proto.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PmiService {
+    pub port: u32,
+    pub ids: Vec<u32>,
 }
 
 /// `spec.json`: the spec and further settings for the supervisor.
@@ -232,7 +243,7 @@ impl ContainerSpec {
 
     fn check_batch(&self) -> Result<(), SpecError> {
         if !self.batch.is_empty() && !self.can_be_batch() {
-            let reason = "is that of a batch, which must be a guaranteed process without checks";
+            let reason = "is that of a batch, which must be a process without checks";
             return Err(SpecError::Id { which: "task", value: self.task.clone(), reason });
         }
         self.batch.iter().try_for_each(|one| {

@@ -50,6 +50,11 @@ impl Members {
         class == Class::Revocable && !self.groups.get(1).is_some_and(|other| other.exists())
     }
 
+    /// Whether the meter has killed the container, which it does without the supervisor.
+    pub(super) fn is_preempted(&self, class: Class) -> bool {
+        class == Class::Revocable && self.groups.first().is_some_and(|it| it.preemption().is_some())
+    }
+
     /// Puts processes that Docker has started into the idle I/O class, if the container is lent.
     pub(crate) fn set_io_class(&self, class: Class) {
         if let Some(group) = self.groups.first().filter(|_| self.is_lent(class)) {
@@ -160,7 +165,7 @@ impl Members {
             let mut usage = FinalUsage::default();
             let reason = "the agent may not make cgroups here";
             usage.absences.extend(
-                ["cpu_usage_ns", "memory_peak_bytes", "oom_kills", "limit_ooms"]
+                ["cpu_usage_ns", "cpu_wait_ns", "memory_peak_bytes", "oom_kills", "limit_ooms"]
                     .map(|what| Absence::new(what, reason)),
             );
             return usage;
@@ -206,10 +211,11 @@ fn usage_of(group: &ContainerCgroup) -> FinalUsage {
         }
     };
     let cpu_usage_ns = read("cpu_usage_ns", group.cpu_usage_ns());
+    let cpu_wait_ns = read("cpu_wait_ns", group.cpu_wait_ns());
     let memory_peak_bytes = read("memory_peak_bytes", group.memory_peak_bytes());
     let oom_kills = read("oom_kills", group.oom_kills());
     let limit_ooms = read("limit_ooms", group.limit_ooms());
-    FinalUsage { cpu_usage_ns, memory_peak_bytes, oom_kills, limit_ooms, ..usage }
+    FinalUsage { cpu_usage_ns, cpu_wait_ns, memory_peak_bytes, oom_kills, limit_ooms, ..usage }
 }
 
 /// Waits for every ended child. Returns whether others are left.

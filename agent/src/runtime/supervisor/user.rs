@@ -3,6 +3,7 @@
 use std::ffi::CString;
 
 use crate::runtime::containers::ContainerSpec;
+use headroom_agent_core::failure::FailureCause;
 use nix::unistd::{
     Gid, Group, Uid, User, geteuid, getgrouplist, getgroups, setgroups, setresgid, setresuid,
 };
@@ -61,11 +62,21 @@ impl TaskUser {
         }
     }
 
+    /// `UnknownUser`, if this node has no account for the container that the agent can use.
+    pub(crate) fn failure_of(spec: &ContainerSpec) -> Option<FailureCause> {
+        TaskUser::of(spec).is_err().then_some(FailureCause::UnknownUser)
+    }
+
     /// A user that the node does not know, with a group of the same number.
     fn numbered(name: &str) -> Option<TaskUser> {
         let number = name.parse().ok().filter(|_| geteuid().is_root())?;
         let (uid, gid) = (Uid::from_raw(number), Gid::from_raw(number));
         Some(TaskUser { uid, gid, groups: vec![gid] })
+    }
+
+    /// Who a helper of a task of `user` is, if it must not be root. `None`: the agent's user, who is not.
+    pub(super) fn unprivileged(user: Option<TaskUser>) -> Option<TaskUser> {
+        user.filter(|user| !user.uid.is_root()).or_else(|| TaskUser::numbered(NOBODY))
     }
 
     /// For a task that must not become root.

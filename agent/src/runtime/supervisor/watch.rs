@@ -2,6 +2,8 @@
 //! empty.
 
 mod batch;
+mod gang;
+mod inputs;
 
 use std::fs::{self, File};
 use std::io::{Read, Write as _};
@@ -12,6 +14,7 @@ use std::time::{Duration, Instant};
 
 use headroom_agent_core::{
     exit::{Exit, Outcome},
+    failure::{FailureCause, StartFailure},
     termination::{EndCause, Ending},
 };
 use nix::fcntl::OFlag;
@@ -23,15 +26,18 @@ use nix::unistd::{ForkResult, Pid, fork, pipe2};
 
 use super::checks::Checks;
 use super::child::{NO_PROGRAM, NOT_EXECUTABLE, become_task};
-use super::fetch::{become_downloader, become_fetcher, needs_download};
+use super::fetch::TemporaryInputs;
 use super::isolation::Init;
 use super::pipes::Pipes;
 use super::plan::Plan;
+use super::pmi::{Aborts, Helper};
 use super::processes::{LEFTOVER_TIMEOUT, Members, reap};
 use super::{KILL_FILE, STARTING_FILE, TaskUser, requested_grace, signals, write_exit};
 use crate::runtime::containers::{SupervisorSpec, batch::container_of, docker};
 use crate::runtime::outputs::Outputs;
+use crate::sandbox::spare::Spare;
 use crate::sys::clock::{now, unix_ms};
+use crate::sys::full_disk;
 
 /// Additional time for killing remaining processes before the supervisor gives up.
 const FINAL_TIMEOUT: Duration = Duration::from_secs(60);
@@ -52,10 +58,15 @@ pub(super) struct Watch {
     pipes: Option<Pipes>,
     /// Of an isolated task.
     init: Option<Init>,
+    /// Of a rank of a gang: its helper until that starts, and then the helper's process and its reports.
+    pmi: Option<Helper>,
+    pmi_process: Option<Pid>,
+    aborts: Option<Aborts>,
     main: Option<Pid>,
     outcome: Option<Outcome>,
     /// The exit code of a shell for a program that could not be executed.
     shell_code: Option<i32>,
+    start_failure: Option<FailureCause>,
     /// Whether the main process or any of its descendants is left.
     has_children: bool,
     ending: Ending,
@@ -66,9 +77,13 @@ pub(super) struct Watch {
     overdue: Option<Instant>,
     /// Whether the main process is still fetching files.
     fetching: bool,
+    /// Its input files, if the next task can have them.
+    spare: Option<Spare>,
     started_unix_ms: u64,
     /// Of a batch: it counts as starting until then.
     starting_until: Option<Instant>,
+    /// Whether the main process has executed the task's program.
+    has_executed: bool,
 }
 
 impl Watch {
@@ -86,17 +101,23 @@ impl Watch {
             signals,
             pipes: None,
             init: None,
+            pmi: None,
+            pmi_process: None,
+            aborts: None,
             main: None,
             outcome: None,
             shell_code: None,
+            start_failure: None,
             has_children: false,
             ending: Ending::default(),
             requested_by: None,
             checks: None,
             overdue: None,
             fetching: false,
+            spare: None,
             started_unix_ms: unix_ms(),
             starting_until: None,
+            has_executed: false,
         }
     }
 
@@ -108,9 +129,12 @@ impl Watch {
         };
         if self.outcome.is_none() && self.launch.spec.docker.is_some() {
             self.pipes.iter_mut().for_each(Pipes::finish);
+            self.start_pmi_helper();
             // From here on, this process starts no others.
-            let Watch { dir, launch, members, signals, .. } = self;
-            return docker::supervise(&dir, launch, members, signals, outputs);
+            let Watch { dir, launch, members, signals, aborts, .. } = self;
+            let temporary = TemporaryInputs::of(&launch);
+            let supervised = docker::supervise(&dir, launch, members, signals, outputs, aborts);
+            return supervised.map(|()| temporary.remove(&dir));
         }
         if let Err(reason) = self.run_unless_failed() {
             self.outcome = Some(Outcome::NotStarted(reason));
@@ -125,17 +149,31 @@ impl Watch {
             return Err(KILLED_BEFORE.into());
         }
         let outputs = self.open_outputs()?;
-        self.isolate().and_then(|()| self.fetch_all()).map(|()| outputs)
+        self.open_pmi_port(&outputs);
+        self.isolate().and_then(|()| self.fetch_all())?;
+        if self.outcome.is_none() {
+            let written = self.write_hostfile();
+            written.map_err(|e| self.failed("its hostfile cannot be written", &e))?;
+        }
+        Ok(outputs)
     }
 
     fn open_outputs(&mut self) -> Result<Outputs, String> {
-        self.user = TaskUser::of(&self.launch.spec)?;
+        let user = TaskUser::of(&self.launch.spec);
+        self.user = user.inspect_err(|_| self.start_failure = Some(FailureCause::UnknownUser))?;
         let owner = self.user.as_ref().map(TaskUser::ids);
-        let reported = |e| format!("its output files cannot be made: {e}");
-        let outputs = Outputs::create(&self.dir, &self.launch, owner).map_err(reported)?;
+        let what = "its output files cannot be made";
+        let outputs = Outputs::create(&self.dir, &self.launch, owner);
+        let outputs = outputs.map_err(|e| self.failed(what, &e))?;
         self.members.pace(self.launch.spec.class).inspect(|pace| outputs.set_pace(pace));
-        self.pipes = Some(Pipes::new(outputs.clone(), owner).map_err(reported)?);
+        self.pipes = Some(Pipes::new(outputs.clone(), owner).map_err(|e| self.failed(what, &e))?);
         Ok(outputs)
+    }
+
+    /// Notes the cause of a failed step, and returns the message.
+    fn failed(&mut self, what: &str, error: &(dyn std::error::Error + 'static)) -> String {
+        self.start_failure = full_disk::cause(error);
+        format!("{what}: {error}")
     }
 
     fn isolate(&mut self) -> Result<(), String> {
@@ -174,16 +212,6 @@ impl Watch {
         self.finish()
     }
 
-    fn fetch_all(&mut self) -> Result<(), String> {
-        if needs_download(&self.launch) {
-            self.fetch(become_downloader)?;
-        }
-        if self.outcome.is_none() && !self.launch.spec.uris.is_empty() {
-            self.fetch(become_fetcher)?;
-        }
-        Ok(())
-    }
-
     /// Runs a child that fetches files. If that fails, the outcome contains the failure of the task.
     fn fetch(&mut self, child: fn(&Plan<'_>, &SupervisorSpec) -> !) -> Result<(), String> {
         let failure = self.fork(child)?;
@@ -211,6 +239,7 @@ impl Watch {
         }
         self.started_unix_ms = unix_ms();
         let failure = self.fork(|plan, _| become_task(plan))?;
+        self.start_pmi_helper();
         self.wait(failure);
         Ok(())
     }
@@ -235,12 +264,15 @@ impl Watch {
     fn wait(&mut self, failure: OwnedFd) {
         let mut failure = Some(failure);
         while !self.is_over() {
-            let [told, written] = self.sleep(failure.as_ref());
+            let [told, aborted, written] = self.sleep(failure.as_ref());
             if told && let Some(pipe) = failure.take() {
                 self.read_failure(pipe);
             }
             if written && let Some(pipes) = &mut self.pipes {
                 pipes.copy();
+            }
+            if aborted && let Some(cause) = self.aborts.take().and_then(Aborts::read) {
+                self.end(Some(cause));
             }
             self.take_signals();
             self.monitor();
@@ -249,22 +281,24 @@ impl Watch {
         }
     }
 
-    /// Waits for the next event. Returns whether the child has sent a message, and whether the task
-    /// has written output.
-    fn sleep(&mut self, failure: Option<&OwnedFd>) -> [bool; 2] {
+    /// Waits for the next event. Returns whether the child has sent a message, whether the helper
+    /// for PMI has, and whether the task has written output.
+    fn sleep(&mut self, failure: Option<&OwnedFd>) -> [bool; 3] {
         let paused = self.pipes.as_mut().and_then(Pipes::paused_until);
         let timeout = self.timeout(paused);
         let reported = failure.iter().map(|pipe| pipe.as_fd());
         let written = self.pipes.iter().filter(|_| paused.is_none()).flat_map(Pipes::readers);
         let mut fds = vec![self.signals.as_fd()];
         fds.extend(reported);
+        let aborts = fds.len();
+        fds.extend(self.aborts.iter().map(Aborts::fd));
         let outputs = fds.len();
         fds.extend(written);
         let mut fds: Vec<_> = fds.iter().map(|fd| PollFd::new(*fd, PollFlags::POLLIN)).collect();
         // An interrupted wait only causes another round.
         let _ = poll(&mut fds, timeout);
         let any = |fds: &[PollFd<'_>]| fds.iter().any(|fd| fd.any().unwrap_or(false));
-        [any(&fds[1..outputs]), any(&fds[outputs..])]
+        [any(&fds[1..aborts]), any(&fds[aborts..outputs]), any(&fds[outputs..])]
     }
 
     /// Whether the main process has ended and no process is left in its grace period.
@@ -280,8 +314,8 @@ impl Watch {
         let kill = grace.or(self.ending.is_requested().then_some(RETRY));
         let kill = kill.and_then(|pause| present.checked_add(pause));
         let checks = self.checks.as_ref().and_then(Checks::next);
-        let Some(next) =
-            [kill, checks, self.overdue, paused, self.starting_until].into_iter().flatten().min()
+        let batch = self.starting_until.filter(|_| self.has_executed);
+        let Some(next) = [kill, checks, self.overdue, paused, batch].into_iter().flatten().min()
         else {
             return PollTimeout::NONE;
         };
@@ -322,7 +356,8 @@ impl Watch {
             reason.remove(0);
         }
         if read.is_ok() && !reason.is_empty() {
-            self.outcome = Some(Outcome::NotStarted(reason));
+            let StartFailure { cause, message } = StartFailure::decode(&reason);
+            (self.outcome, self.start_failure) = (Some(Outcome::NotStarted(message)), cause);
         } else if self.fetching {
             // The process has ended. Its exit status shows how.
         } else if container_of(&self.launch.spec.id) != self.launch.spec.id {
@@ -331,6 +366,7 @@ impl Watch {
             eprintln!("cannot record that the task has started: {e}");
         }
         if self.outcome.is_none() && !self.fetching {
+            self.has_executed = true;
             let most = self.launch.spec.monitoring.max_completion_ms.map(Duration::from_millis);
             self.overdue = most.and_then(|most| Instant::now().checked_add(most));
             self.checks = Checks::new(&self.dir, &self.launch);
@@ -352,10 +388,12 @@ impl Watch {
         self.has_children = reap(&mut |pid, status| ended.push((pid, status)));
         for (pid, status) in &ended {
             note_main(self.main, &mut self.outcome, *pid, *status);
+            self.pmi_process.take_if(|helper| helper == pid);
         }
         if self.outcome.is_some() && self.ending.is_requested() {
             // Orphans have their grace period too, and are init's children.
             self.init.iter().for_each(Init::release);
+            self.kill_pmi_helper();
         }
         // Checks that end together with the task have no result.
         let Some(checks) = self.checks.as_mut().filter(|_| self.outcome.is_none()) else { return };
@@ -392,7 +430,7 @@ impl Watch {
         let left = self.members.kill_all(LEFTOVER_TIMEOUT, |pid, status| {
             note_main(main, outcome, pid, status);
         });
-        self.has_children = !left.is_empty();
+        (self.has_children, self.pmi_process) = (!left.is_empty(), None);
         if self.has_children {
             eprintln!("processes {left:?} survive SIGKILL; trying again");
         }
@@ -401,13 +439,18 @@ impl Watch {
     /// Kills the remaining processes and writes the exit.
     fn finish(mut self) -> Result<(), String> {
         let exit = self.exit();
-        self.record(&exit)
+        self.record(&exit).map(|()| self.remove_inputs(&exit))
     }
 
     /// Kills the remaining processes, and closes the outputs.
     fn exit(&mut self) -> Exit {
         // They hold the memory of its `/dev/shm`, which must not wait for the disk below.
         self.members.namespaces = None;
+        if let Some(init) = self.init.take() {
+            self.kill_pmi_helper();
+            init.kill();
+            self.has_children = reap(&mut |_, _| {});
+        }
         // Without children there is nothing to kill. The agent kills processes that others have
         // moved into the cgroup.
         let leftovers = match self.has_children {
@@ -429,7 +472,8 @@ impl Watch {
             .unwrap_or_else(|| Outcome::NotStarted("its exit was not observed".into()));
         let times = [self.started_unix_ms, unix_ms()];
         let exit = Exit::new(outcome, &self.ending, times, usage, leftovers);
-        Exit { requested_by: self.requested_by.take(), shell_code: self.shell_code, ..exit }
+        let (shell_code, start_failure) = (self.shell_code, self.start_failure);
+        Exit { requested_by: self.requested_by.take(), shell_code, start_failure, ..exit }
     }
 
     fn record(&self, exit: &Exit) -> Result<(), String> {

@@ -33,11 +33,7 @@ pub fn remove_copies(uri: &Uri, input: &File, sandbox: &OwnedFd) -> io::Result<(
     let name = uri.file_name().map_err(io::Error::other)?;
     let remove = |path: &Path, bytes, modified_s| {
         let path: PathBuf = path.components().filter(|it| *it != Component::CurDir).collect();
-        if !uri
-            .keep
-            .iter()
-            .any(|kept| path.starts_with(kept.trim_start_matches("./")) || kept == ".")
-        {
+        if !uri.keeps(&path) {
             remove_if_unchanged(sandbox, &path, bytes, modified_s);
         }
     };

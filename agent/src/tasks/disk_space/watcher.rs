@@ -7,12 +7,13 @@ use super::usage::{UNMEASURABLE, Usage, writable_layer};
 use crate::{
     cgroup::{ContainerCgroup, enter_idle_io_class},
     config::Config,
-    runtime::containers::{free_and_floor, remove_scratch},
+    runtime::containers::{batch::Sandboxes, free_and_floor, remove_scratch},
     sandbox::removal::remove_tree,
     tasks::Message,
 };
 use headroom_agent_core::{
     disk_space::{MIN_POLL_PAUSE, OVER_REQUEST, Space, has_grown, poll_pause, scan_pause, victims},
+    failure::FailureCause,
     status_update::Kill,
 };
 use headroom_allocator_core::tasks::Reason;
@@ -39,11 +40,25 @@ const SETTLE_TIME: Duration = Duration::from_secs(1);
 /// A running lent task.
 #[derive(Debug)]
 pub(super) struct Watched {
-    /// Its sandbox, and then its other directories.
-    pub(super) dirs: Vec<PathBuf>,
+    pub(super) sandbox: PathBuf,
+    pub(super) batch: Option<Sandboxes>,
+    pub(super) other_dirs: Vec<PathBuf>,
     pub(super) cgroup: Option<ContainerCgroup>,
     pub(super) is_docker: bool,
     pub(super) limit_bytes: Option<u64>,
+}
+
+impl Watched {
+    /// The sandboxes of a batch's finished tasks hold results, and do not count.
+    fn current_sandbox(&self) -> Option<&PathBuf> {
+        self.batch.as_ref().map_or(Some(&self.sandbox), Sandboxes::current)
+    }
+
+    fn usage(&self) -> Usage {
+        let dirs: Vec<_> =
+            self.current_sandbox().into_iter().chain(&self.other_dirs).cloned().collect();
+        Usage::of(&dirs, self.cgroup.as_ref(), self.is_docker)
+    }
 }
 
 /// Each task has a few of these in its life, so the number of tasks bounds their queue.
@@ -162,7 +177,7 @@ impl Watcher {
             Change::Exited(handle, was_killed) => {
                 self.tasks.remove(&handle);
                 if let Some(task) = self.preempted.remove(&handle) {
-                    task.dirs.first().filter(|_| was_killed).inspect(|sandbox| empty(sandbox));
+                    task.current_sandbox().filter(|_| was_killed).inspect(|sandbox| empty(sandbox));
                     self.releasing_until = Instant::now() + SETTLE_TIME;
                 }
             }
@@ -215,8 +230,7 @@ impl Watcher {
     fn scan(&mut self, is_short: bool) -> Vec<(u64, Usage)> {
         let started = Instant::now();
         let tasks = self.tasks.iter().filter(|(_, task)| is_short || task.limit_bytes.is_some());
-        let usage = |task: &Watched| Usage::of(&task.dirs, task.cgroup.as_ref(), task.is_docker);
-        let usages = tasks.map(|(handle, task)| (*handle, usage(task))).collect();
+        let usages = tasks.map(|(handle, task)| (*handle, task.usage())).collect();
         (self.scanned, self.scan_cost) = (Instant::now(), started.elapsed());
         usages
     }
@@ -234,7 +248,8 @@ impl Watcher {
             }
             let (used, limit) = (size(*own_bytes), size(limit_bytes));
             let why = format!("{OVER_REQUEST} of {limit}: it used {used}");
-            self.kill(*handle, Reason::CommandFailed, &why);
+            let cause = Some(FailureCause::DiskLimit);
+            self.kill(*handle, Kill { cause, ..Kill::new(Reason::CommandFailed, &why) });
         }
         slack_bytes
     }
@@ -255,15 +270,15 @@ impl Watcher {
                 size(space.bytes),
                 space.inodes,
             );
-            let task = self.kill(*handle, Reason::Preempted, &why);
+            let task = self.kill(*handle, Kill::new(Reason::Preempted, &why));
             self.preempted.extend(task.map(|task| (*handle, task)));
             self.releasing_until = Instant::now() + MAX_RELEASE_TIME;
         }
     }
 
     /// Without a grace period, in which the task would go on writing.
-    fn kill(&mut self, handle: u64, reason: Reason, why: &str) -> Option<Box<Watched>> {
-        let kill = Kill { grace_ms: Some(0), ..Kill::new(reason, why) };
+    fn kill(&mut self, handle: u64, kill: Kill) -> Option<Box<Watched>> {
+        let kill = Kill { grace_ms: Some(0), ..kill };
         self.inbox.upgrade()?.blocking_send(Message::KillIfLent(handle, kill)).ok()?;
         self.tasks.remove(&handle)
     }

@@ -1,7 +1,10 @@
 //! Runs the tasks of a batch one after the other, for as long as they succeed quickly.
 //!
 //! The container counts as starting until [`BATCH_TIME`] is over, and no task starts after that. So when the agent
-//! reports that it runs, the report names its last task, and a kill cannot hit a later one.
+//! reports that it runs, the report names its last task, and a kill cannot hit a later one. A preemption does not
+//! wait for that: it hits the current task, and no further one starts.
+//!
+//! Each isolated task gets new namespaces and new temporary directories.
 
 use super::Watch;
 use crate::{
@@ -10,8 +13,9 @@ use crate::{
         containers::{
             Layout, SupervisorSpec,
             batch::{ResultWriter, TaskResult},
+            private_dir,
         },
-        supervisor::{KILL_FILE, STARTING_FILE, fetch::TemporaryInputs},
+        supervisor::{KILL_FILE, STARTING_FILE, processes::reap},
     },
     sys::clock::unix_ms,
 };
@@ -19,6 +23,7 @@ use headroom_agent_core::exit::{Exit, Outcome};
 use headroom_proto::jobs::BATCH_TIME;
 use std::{
     fs::{self, File},
+    io,
     time::{Instant, SystemTime},
 };
 
@@ -32,7 +37,8 @@ impl Watch {
         let (Ok(results), Some(layout)) = (results, Layout::of_container(&self.dir)) else {
             return self.never_started("the file for its results cannot be written");
         };
-        let (peak, mut cpu_before, mut last) = (self.members.memory_peak(), 0, None);
+        let (peak, mut last) = (self.members.memory_peak(), None);
+        let (mut cpu_before, mut wait_before) = (0, 0);
         self.starting_until = Some(until);
         for (position, one) in tasks.iter().enumerate() {
             let mut result = TaskResult { started_ms: unix_ms(), ..TaskResult::default() };
@@ -41,9 +47,9 @@ impl Watch {
             let mut exit = self.run_one(&layout, container.of_batch_task(&layout, position, one));
             let usage = &mut exit.usage;
             usage.memory_peak_bytes = peak.as_ref().and_then(MemoryPeak::bytes);
-            usage.cpu_usage_ns = usage
-                .cpu_usage_ns
-                .map(|ns| ns.saturating_sub(std::mem::replace(&mut cpu_before, ns)));
+            usage.cpu_usage_ns = increase(usage.cpu_usage_ns, &mut cpu_before);
+            usage.cpu_wait_ns = increase(usage.cpu_wait_ns, &mut wait_before);
+            result.cpu_wait_ns = usage.cpu_wait_ns;
             (result.cpu_ns, result.peak_bytes) = (usage.cpu_usage_ns, usage.memory_peak_bytes);
             // The container's counters and its exit have to be this task's own.
             let is_clean = exit.outcome == Outcome::Exited(0)
@@ -54,7 +60,9 @@ impl Watch {
             let goes_on = is_clean
                 && results.write(position, result).is_ok()
                 && Instant::now() < until
-                && !self.dir.join(KILL_FILE).exists();
+                && !self.dir.join(KILL_FILE).exists()
+                && !self.members.is_preempted(container.spec.class)
+                && self.discard_private_dir(&layout);
             last = Some(exit);
             if !goes_on {
                 break;
@@ -66,6 +74,7 @@ impl Watch {
     fn run_one(&mut self, layout: &Layout, launch: SupervisorSpec) -> Exit {
         self.launch = launch;
         (self.main, self.outcome, self.shell_code) = (None, None, None);
+        self.has_executed = false;
         match layout.make_sandbox(&self.launch.spec) {
             Ok(sandbox) => {
                 self.launch.home = layout.make_short_way(&self.launch.spec.id, &sandbox).ok();
@@ -73,11 +82,18 @@ impl Watch {
                     self.outcome = Some(Outcome::NotStarted(reason));
                 }
             }
-            Err(error) => self.outcome = Some(Outcome::NotStarted(error.to_string())),
+            Err(error) => {
+                let reason = self.failed("its sandbox cannot be made", &error);
+                self.outcome = Some(Outcome::NotStarted(reason));
+            }
         }
         self.stop_monitoring();
         let exit = self.exit();
-        TemporaryInputs::of(&self.launch).remove(&self.dir);
+        if self.launch.spec.isolation.is_some() {
+            // Init may have needed a moment longer. What the task has left went with it.
+            self.has_children = reap(&mut |_, _| {});
+        }
+        self.remove_inputs(&exit);
         self.launch.home.iter().for_each(|link| _ = fs::remove_file(link));
         if self.starting_until.is_none() {
             // The age of a sandbox counts from its task's exit.
@@ -87,10 +103,31 @@ impl Watch {
         exit
     }
 
-    /// Lets the agent report the container as running once the batch's time is over.
+    /// Returns whether the next task will find nothing in `/tmp` and `/var/tmp`.
+    fn discard_private_dir(&self, layout: &Layout) -> bool {
+        // Most tasks leave them empty, and need no remover.
+        let is_removed = |entry: io::Result<fs::DirEntry>| {
+            entry.is_ok_and(|it| {
+                fs::remove_dir(it.path()).or_else(|_| fs::remove_file(it.path())).is_ok()
+            })
+        };
+        self.launch.spec.isolation.is_none()
+            || fs::read_dir(private_dir(&self.dir)).is_ok_and(|mut all| all.all(is_removed))
+            || layout.discard_private_dir(&self.launch.spec.id)
+    }
+
+    /// Lets the agent report the container as running once the batch's time is over. A promotion may follow, which
+    /// moves only what has joined the cgroup.
     pub(super) fn end_batch_time(&mut self) {
-        if self.starting_until.take_if(|until| *until <= Instant::now()).is_some() {
+        if self.has_executed
+            && self.starting_until.take_if(|until| *until <= Instant::now()).is_some()
+        {
             let _ = fs::remove_file(self.dir.join(STARTING_FILE));
         }
     }
+}
+
+/// What a counter of the cgroup has gained since the last call.
+fn increase(total: Option<u64>, before: &mut u64) -> Option<u64> {
+    total.map(|total| total.saturating_sub(std::mem::replace(before, total)))
 }
