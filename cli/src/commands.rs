@@ -27,7 +27,7 @@ pub(crate) enum Command {
     Ca,
     Key(members::KeyArgs),
     Run(Box<run::args::RunArgs>),
-    Gang(Box<gang::args::GangArgs>),
+    Gang(Box<gang::GangArgs>),
     Job(job::JobArgs),
     #[command(aliases = ["tasks", "list", "ls"])]
     Ps(ps::PsArgs),

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::io;
 use std::time::Duration;
 
-use headroom_client::{ClientError, Framework};
+use headroom_client::{Client, ClientError};
 use headroom_hadoop::YarnError;
 use headroom_sim::{forecast::ForecastError, packing::PackError, schedule::ScheduleError};
 
@@ -47,9 +47,9 @@ impl Failure {
         Failure::NotPlaced { task: task.to_owned(), waited }
     }
 
-    /// The allocator was away for so long that it ends the framework when it returns.
-    pub(crate) fn abandoned(framework: &Framework, task: &str, away: Duration) -> Self {
-        let address = framework.client().address().to_string();
+    /// The allocator was away for so long that it cancels the job when it returns.
+    pub(crate) fn abandoned(client: &Client, task: &str, away: Duration) -> Self {
+        let address = client.address().to_string();
         Failure::Abandoned { address, task: task.to_owned(), gone: duration::print(away) }
     }
 

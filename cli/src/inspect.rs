@@ -62,8 +62,11 @@ pub(crate) async fn inspect(
     client: &Client,
     output: Output,
 ) -> Result<(), Failure> {
-    let request =
-        GetJobRequest { job: Some(job_client::named(&args.name)), with_specification: output.json };
+    let request = GetJobRequest {
+        job: Some(job_client::named(&args.name)),
+        with_specification: output.json,
+        attach: false,
+    };
     let found = client.jobs().get_job(request).await;
     let found = found.map_err(|status| {
         job_client::failure(client, "cannot find the job", &status, &args.name)

@@ -1,11 +1,12 @@
-//! `headroom job`: what somebody wants to run until they say otherwise, above all Docker Compose files.
+//! `headroom job`: submits jobs, attaches to them, and shows or changes them. Most commands are for Compose projects too.
 
 mod advice;
+pub(crate) mod attach;
 mod build;
 mod change;
 mod changes;
 mod data;
-mod fetch;
+pub(crate) mod fetch;
 mod fetched;
 mod history;
 mod images;
@@ -18,15 +19,17 @@ mod lookup;
 mod node_docker;
 pub(crate) mod past_runs;
 mod plan;
+pub(crate) mod print;
 mod progress;
 mod proposal;
 pub(crate) mod results;
 pub(crate) mod revoked;
 pub(crate) mod service;
 pub(crate) mod source;
-pub(crate) mod start;
+mod start;
 mod status;
 pub(crate) mod stop;
+pub(crate) mod submit;
 pub(crate) mod summary;
 
 use clap::{Args, Subcommand};

@@ -8,13 +8,17 @@ use tonic::{Code, Status};
 
 use crate::client::{Client, Subject, Translate as _};
 use crate::failure::Failure;
-use crate::run::user::current_user;
+use crate::user::current_user;
 
 const TASKS_PER_PAGE: u32 = 1_000;
 
 /// What a user has typed.
 pub(crate) fn named(name: &str) -> JobSelector {
     JobSelector { name: name.to_owned(), login: current_user(), ..JobSelector::default() }
+}
+
+pub(crate) fn numbered(number: u64) -> JobSelector {
+    JobSelector { number, ..named("") }
 }
 
 /// The job of a framework.
@@ -73,7 +77,7 @@ pub(crate) fn failure(
 }
 
 async fn ask(client: &Client, job: JobSelector) -> Result<Target, Status> {
-    let request = GetJobRequest { job: Some(job), with_specification: false };
+    let request = GetJobRequest { job: Some(job), ..GetJobRequest::default() };
     Ok(client.jobs().get_job(request).await?.into_inner().into())
 }
 

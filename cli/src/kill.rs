@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
+use headroom_proto::jobs::RUN_PREFIX;
 use headroom_proto::v1::{
     CancelJobRequest, JobKind, OperatorKillRequest, TaskInstance, TaskState,
     TeardownFrameworkRequest,
@@ -14,7 +15,6 @@ use crate::failure::Failure;
 use crate::job::summary;
 use crate::job_client::{self, Target};
 use crate::output::{self, Output};
-use crate::run::plan;
 use crate::{duration, state, task_lookup};
 
 /// Cancel jobs, or kill tasks: SIGTERM, then SIGKILL when the grace has elapsed
@@ -74,6 +74,7 @@ async fn cancel(target: &Target, args: &KillArgs, client: &Client) -> Result<Str
     let request = CancelJobRequest {
         job: Some(target.selector()),
         grace_ms: args.grace.map(duration::millis),
+        exit_code: None,
     };
     let cancelled = client.jobs().cancel_job(request).await;
     cancelled.map_err(|status| job_client::failure(client, "cannot kill it", &status, name))?;
@@ -117,7 +118,7 @@ async fn kill_one(task: &str, args: &KillArgs, client: &Client) -> Result<(), Fa
 /// `headroom run` has no other task and ends with it.
 async fn withdraw(task: &TaskInstance, client: &Client) -> Result<(), Failure> {
     let framework_id = task.framework_id.clone();
-    if task.framework_name != plan::framework_name(&task.task_id) {
+    if task.framework_name.strip_prefix(RUN_PREFIX) != Some(&task.task_id) {
         let message = format!(
             "{} is pending, and its framework still requests it; `headroom teardown {framework_id}` \
              removes the framework",

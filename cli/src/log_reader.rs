@@ -61,8 +61,9 @@ pub(crate) struct LogReader {
     framework_id: String,
     file: String,
     offset: u64,
-    /// Set: reads this start of the task, and does not wait for more output.
-    start_id: Option<String>,
+    /// Empty: the latest start.
+    start_id: String,
+    no_wait: bool,
     timestamps: bool,
 }
 
@@ -75,14 +76,20 @@ impl LogReader {
             framework_id: framework_id.into(),
             file: file.into(),
             offset: 0,
-            start_id: None,
+            start_id: String::new(),
+            no_wait: false,
             timestamps: false,
         }
     }
 
     /// Reads one start of the task, for a caller that polls many.
     pub(crate) fn of_start(self, start_id: &str) -> Self {
-        LogReader { start_id: Some(start_id.into()), ..self }
+        LogReader { start_id: start_id.into(), no_wait: true, ..self }
+    }
+
+    /// Waits a moment for more output at its end.
+    pub(crate) fn waiting(self) -> Self {
+        LogReader { no_wait: false, ..self }
     }
 
     /// Has each line begin with the time when it was written.
@@ -98,8 +105,8 @@ impl LogReader {
             file: self.file.clone(),
             offset: self.offset,
             max_bytes: PIECE_BYTES,
-            start_id: self.start_id.clone().unwrap_or_default(),
-            no_wait: self.start_id.is_some(),
+            start_id: self.start_id.clone(),
+            no_wait: self.no_wait,
             timestamps: self.timestamps,
         };
         let answer = self.client.operator().read_log(request).await?.into_inner();

@@ -9,6 +9,7 @@ mod bar;
 mod client;
 mod commands;
 mod completions;
+mod constraint;
 mod cp;
 mod doctor;
 mod duration;
@@ -20,6 +21,7 @@ mod failure;
 mod frameworks;
 mod gang;
 mod help;
+mod inputs;
 mod inspect;
 mod invite;
 mod io_record;
@@ -35,6 +37,7 @@ mod maintenance;
 mod malloc;
 mod manual;
 mod members;
+mod outcome;
 mod output;
 mod owner_record;
 mod owners;
@@ -64,6 +67,7 @@ mod this_machine;
 mod top;
 mod trial;
 mod up;
+mod user;
 mod version;
 mod wait;
 mod waiting;
@@ -85,6 +89,7 @@ use crate::client::Client;
 use crate::commands::Command;
 use crate::failure::Failure;
 use crate::output::{ColorChoice, Output};
+use crate::run::plan::Mode;
 
 /// Heading of the common flags in `--help`.
 const GLOBAL: &str = "Global options";
@@ -137,8 +142,8 @@ fn main() -> ExitCode {
         return code;
     }
     let has_task = match &cli.command {
-        Command::Run(args) => !args.detach,
-        Command::Gang(args) => !args.detach,
+        Command::Run(args) => args.mode() == Mode::Foreground,
+        Command::Gang(args) => args.mode() == Mode::Foreground,
         _ => false,
     };
     // Before the async runtime and its threads, too.

@@ -4,18 +4,15 @@ use crate::{
     client::{Client, Subject, Translate as _},
     duration, exit,
     failure::Failure,
-    job::summary,
+    job::{print::EventWriter, summary},
     job_client::{self, Lookup, Target},
+    outcome::{self, RunOutcome},
     output::Output,
     retry::RetryWindow,
-    run::{
-        event_writer::EventWriter,
-        outcome::{self, RunOutcome},
-    },
     task_lookup,
 };
 use clap::Args;
-use headroom_proto::v1::{GetJobRequest, JobCounts, JobRecord, JobResult, JobState};
+use headroom_proto::v1::{GetJobRequest, JobCounts, JobRecord};
 use indicatif::{ProgressBar, ProgressStyle};
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
@@ -57,7 +54,7 @@ pub(crate) async fn wait(args: &WaitArgs, client: &Client, output: Output) -> Re
         let left = args.timeout.map_or(Duration::MAX, |all| all.saturating_sub(started.elapsed()));
         let framework = args.framework.clone().unwrap_or_default();
         let ending = match target {
-            Some(target) if target.state().is_final() => Ok(Ok(ending(&target))),
+            Some(target) if target.state().is_final() => Ok(Ok(summary::outcome(&target))),
             Some(target) => timeout(left, for_job(target, client, output)).await,
             None => timeout(left.max(RETRY), for_task(name, framework, client, output)).await,
         };
@@ -66,6 +63,18 @@ pub(crate) async fn wait(args: &WaitArgs, client: &Client, output: Output) -> Re
         code = if code == exit::OK { ending.code } else { code };
     }
     Ok(code)
+}
+
+/// Waits for a job that was just submitted, and returns its exit code.
+pub(crate) async fn to_finish(
+    target: Target,
+    client: &Client,
+    output: Output,
+) -> Result<u8, Failure> {
+    let events = EventWriter::new(output, false, target.name());
+    let ending = for_job(target, client, output).await?;
+    events.ending(&ending);
+    Ok(ending.code)
 }
 
 /// `None`: it may be a task of another framework.
@@ -96,7 +105,7 @@ async fn for_job(
     output: Output,
 ) -> Result<RunOutcome, Failure> {
     let (bar, mut retry_window) = (progress_bar(&target, output), RetryWindow::default());
-    let request = GetJobRequest { job: Some(target.selector()), with_specification: false };
+    let request = GetJobRequest { job: Some(target.selector()), ..GetJobRequest::default() };
     loop {
         let watched = async {
             let mut updates = client.jobs().watch_job(request.clone()).await?.into_inner();
@@ -109,7 +118,7 @@ async fn for_job(
         let watched: Result<(), tonic::Status> = watched.await;
         if target.state().is_final() {
             bar.finish_and_clear();
-            return Ok(ending(&target));
+            return Ok(summary::outcome(&target));
         }
         // A stream that breaks may have any code.
         let is_final = |status: &tonic::Status| {
@@ -160,43 +169,6 @@ async fn for_task(
             Err(failure) => return Err(failure),
         }
         sleep(RETRY).await;
-    }
-}
-
-/// Of a job or task in a final state.
-fn ending(target: &Target) -> RunOutcome {
-    let (job, counts) = (&target.job, target.job.counts.unwrap_or_default());
-    let result = target.named_task().map_or(&job.result, |task| &task.result);
-    let JobResult { exit_code, attempt } = result.clone().unwrap_or_default();
-    let code = u8::try_from(exit_code).unwrap_or(exit::RUN_FAILED);
-    let status = attempt.and_then(|attempt| attempt.terminal_status());
-    let of_attempt = status.as_ref().map(|status| (&status.task_id, outcome::of(status, false)));
-    let by = if job.cancelled_by.is_empty() {
-        String::new()
-    } else {
-        format!(" by {}", job.cancelled_by)
-    };
-    let message = |message: String| RunOutcome { code, message: Some(message), hint: None };
-    let has_many = counts.total > 1 && !target.is_task;
-    match (target.state(), of_attempt) {
-        (JobState::Cancelled, _) if has_many => {
-            message(format!("was cancelled{by}: {}", summary::counts(counts)))
-        }
-        (JobState::Cancelled, Some(_)) if !by.is_empty() => message(format!("was killed{by}")),
-        (JobState::Cancelled, None) => message(format!("was cancelled{by}")),
-        (JobState::Failed, Some((task, ending))) if has_many => RunOutcome {
-            hint: Some(format!("`headroom inspect {}` lists what failed", job.number).into()),
-            ..message(format!(
-                "has a task that failed: {task}{}; {}",
-                ending.how(),
-                summary::counts(counts)
-            ))
-        },
-        (_, Some((_, ending))) => RunOutcome { code, ..ending },
-        (JobState::Failed, None) if code == exit::RUN_FAILED => {
-            message("failed: no node has reported its exit".into())
-        }
-        (_, None) => RunOutcome { code, message: None, hint: None },
     }
 }
 

@@ -1,4 +1,4 @@
-//! Ends the task of a command that was killed. SIGKILL leaves the command no time for that, and the
+//! Cancels the job of a command that was killed. SIGKILL leaves the command no time for that, and the
 //! allocator cannot tell a dead command from a broken network, so a second process watches it.
 
 use std::fs::{self, File, OpenOptions};
@@ -8,16 +8,18 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use headroom_client::{Allocators, Client};
-use headroom_proto::v1::TeardownFrameworkRequest;
+use headroom_proto::v1::CancelJobRequest;
 use nix::fcntl::OFlag;
 use nix::sys::signal::{SigHandler, Signal, signal};
 use nix::unistd::{ForkResult, close, dup2_stderr, dup2_stdin, dup2_stdout, fork, pipe2, setsid};
 use tonic::Code;
 
-/// The last word of a command that has ended its task itself.
+use crate::job_client;
+
+/// The last word of a command that has seen to its job itself.
 const DONE: &str = "done";
-/// How often the guard tries to reach the allocator, and the pause between. Then the framework's
-/// timeout ends the task.
+/// How often the guard tries to reach the allocator, and the pause between. Then the job's
+/// lease expires.
 const ATTEMPTS: u32 = 60;
 const PAUSE: Duration = Duration::from_secs(1);
 /// The descriptor of standard error.
@@ -43,8 +45,8 @@ pub(crate) fn start(address: &Allocators) -> bool {
             detach(pipe.as_raw_fd());
             let mut reported = String::new();
             let _ = pipe.read_to_string(&mut reported);
-            if let Some(framework) = reported.lines().last().filter(|last| *last != DONE) {
-                end(address, framework);
+            if let Some(Ok(number)) = reported.lines().last().map(str::parse) {
+                cancel(address, number);
             }
             return true;
         }
@@ -53,9 +55,9 @@ pub(crate) fn start(address: &Allocators) -> bool {
     false
 }
 
-/// From now on, the end of this process ends this framework.
-pub(crate) fn watch(framework_id: &str) {
-    tell(framework_id);
+/// From now on, the end of this process cancels this job.
+pub(crate) fn watch(number: u64) {
+    tell(&number.to_string());
 }
 
 /// This process has done all that is to do.
@@ -88,15 +90,20 @@ fn detach(pipe: RawFd) {
     }
 }
 
-fn end(address: &Allocators, framework: &str) {
+fn cancel(address: &Allocators, number: u64) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let Ok(runtime) = runtime else { return };
     runtime.block_on(async {
         for _ in 0..ATTEMPTS {
             if let Ok(client) = Client::connect(address).await {
-                let request = TeardownFrameworkRequest { framework_id: framework.to_owned() };
-                match client.operator().teardown_framework(request).await {
-                    Err(error) if error.code() != Code::NotFound => {}
+                let request = CancelJobRequest {
+                    job: Some(job_client::numbered(number)),
+                    ..Default::default()
+                };
+                match client.jobs().cancel_job(request).await {
+                    // The latter: it has finished.
+                    Err(error)
+                        if !matches!(error.code(), Code::NotFound | Code::InvalidArgument) => {}
                     _ => return,
                 }
             }

@@ -13,8 +13,8 @@ use serde_json::json;
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::output::{Output, Tone, cell, number, paint};
-use crate::run::user::default_user;
 use crate::signals::Signals;
+use crate::user::default_user;
 use crate::{
     amount::{self, Memory},
     duration, up,

@@ -84,7 +84,12 @@ pub(super) async fn restart(
     if args.failed && counts.failed + counts.cancelled == 0 {
         return Err(Failure::Usage(format!("no task of {name} has failed")));
     }
-    let request = RetryJobRequest { job: Some(target.selector()), only_failed: args.failed, names };
+    let request = RetryJobRequest {
+        job: Some(target.selector()),
+        only_failed: args.failed,
+        names,
+        specification: None,
+    };
     let retried = client.jobs().retry_job(request).await;
     let retried = retried
         .map_err(|status| job_client::failure(client, "cannot restart the job", &status, name))?;

@@ -4,18 +4,18 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use headroom_proto::v1::{TaskRecord, TaskState, exec_start::Action};
+use headroom_proto::v1::{JobKind, JobRecord, TaskRecord, TaskState, exec_start::Action};
 use serde_json::json;
 use tokio::task::JoinSet;
 
 use super::fetched::FetchedFolder;
 use super::results::{self, sandbox_path};
 use crate::client::Client;
-use crate::cp;
 use crate::exec_stream::ExecStream;
 use crate::failure::Failure;
 use crate::job_client::{self, TaskPages};
 use crate::output::{self, Output};
+use crate::{cp, exit};
 
 /// How many tasks are copied at once.
 const CONCURRENCY: usize = 8;
@@ -23,7 +23,7 @@ const CONCURRENCY: usize = 8;
 const MAX_EXPLAINED: usize = 20;
 
 /// Copy the result files of a job's tasks to this machine
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 #[command(after_help = "\
 Examples:
   headroom job fetch sweep                        what --output named, to sweep/1/, sweep/2/ ...
@@ -57,11 +57,47 @@ struct Transfer {
     deletes: bool,
 }
 
+/// Brings the results of a foreground command to this directory, those of a gang into the folder of its name. Returns
+/// whether they are complete.
+pub(crate) async fn after_run(job: &JobRecord, exit_code: u8, client: &Client) -> bool {
+    if job.kind() == JobKind::Gang && !job.outputs.is_empty() {
+        let args = FetchArgs { job: format!("#{}", job.number), ..FetchArgs::default() };
+        return match copy_all(&args, client).await {
+            Ok(fetched) => fetched.explain() == fetched.missing.len(),
+            Err(failure) => {
+                output::note(format_args!("headroom: {failure}"));
+                false
+            }
+        };
+    }
+    let mut is_whole = true;
+    for path in &job.outputs {
+        let is_partial = exit_code != exit::OK && Path::new(path).exists();
+        let target = if is_partial { results::partial(path.as_ref()) } else { path.into() };
+        let note = match results::copy(client, (&job.name, &job.framework_id), path, &target).await
+        {
+            Ok(()) if !is_partial => continue,
+            Ok(()) => format!(
+                "it is unchanged, because the task has failed; the task's is in {}",
+                target.display()
+            ),
+            Err(why) => why.to_string(),
+        };
+        is_whole = false;
+        output::note(format_args!("headroom: {path}: {note}"));
+    }
+    is_whole
+}
+
 pub(super) async fn fetch(
     args: &FetchArgs,
     client: &Client,
     output: Output,
 ) -> Result<(), Failure> {
+    copy_all(args, client).await?.report(output)
+}
+
+async fn copy_all(args: &FetchArgs, client: &Client) -> Result<Fetched, Failure> {
     let target = job_client::get(client, job_client::named(&args.job)).await?;
     let paths = if args.outputs.is_empty() { &target.job.outputs } else { &args.outputs };
     if paths.is_empty() {
@@ -112,7 +148,7 @@ pub(super) async fn fetch(
         copies.spawn(transfer.clone().run(task, folder.join(dir)));
     }
     results.extend(copies.join_all().await);
-    report(&target.job.name, &folder, &results, output)
+    Ok(Fetched { job: target.job, folder, missing: results })
 }
 
 /// `is_exclusive`: the folder is named after the job, so nothing of another one belongs there.
@@ -134,25 +170,34 @@ fn prepare(
     Ok(())
 }
 
-/// `results`: what is missing of each task.
-fn report(
-    job: &str,
-    folder: &Path,
-    results: &[Vec<String>],
-    output: Output,
-) -> Result<(), Failure> {
-    let missing: Vec<_> = results.iter().flatten().collect();
-    missing.iter().take(MAX_EXPLAINED).for_each(output::note);
-    let (whole, all) = (results.iter().filter(|missing| missing.is_empty()).count(), results.len());
-    let record = json!({ "job": job, "folder": folder, "fetched": whole, "missing": missing });
-    output.either(&record, || {
-        format!("fetched the results of {whole} of {all} tasks to {}", folder.display())
-    })?;
-    let message = format!("those of {} tasks are missing", all - whole);
-    if whole == all {
-        Ok(())
-    } else {
-        Err(Failure::Call { action: "cannot fetch all results", message })
+struct Fetched {
+    job: JobRecord,
+    folder: PathBuf,
+    /// For each task, a sentence for each result that is missing.
+    missing: Vec<Vec<String>>,
+}
+
+impl Fetched {
+    /// Says what is missing. Returns the number of tasks of which nothing is.
+    fn explain(&self) -> usize {
+        self.missing.iter().flatten().take(MAX_EXPLAINED).for_each(output::note);
+        self.missing.iter().filter(|missing| missing.is_empty()).count()
+    }
+
+    fn report(&self, output: Output) -> Result<(), Failure> {
+        let (whole, all, folder) = (self.explain(), self.missing.len(), &self.folder);
+        let missing: Vec<_> = self.missing.iter().flatten().collect();
+        let record =
+            json!({ "job": self.job.name, "folder": folder, "fetched": whole, "missing": missing });
+        output.either(&record, || {
+            format!("fetched the results of {whole} of {all} tasks to {}", folder.display())
+        })?;
+        let message = format!("those of {} tasks are missing", all - whole);
+        if whole == all {
+            Ok(())
+        } else {
+            Err(Failure::Call { action: "cannot fetch all results", message })
+        }
     }
 }
 

@@ -8,12 +8,13 @@ use serde_json::json;
 use super::images::{self, Pull};
 use super::listing::{self, Known};
 use super::proposal::{self, Options, Proposal};
+use super::submit::submit;
 use super::{SourceArgs, build, changes, progress, stop};
-use crate::client::{Client, Subject, Translate as _};
+use crate::client::Client;
+use crate::constraint::group;
 use crate::failure::Failure;
 use crate::output::{self, Output};
-use crate::run::constraint::group;
-use crate::run::user::{current_user, default_user};
+use crate::user::{current_user, default_user};
 use crate::{exit, job_client};
 
 /// Start or update a Docker Compose project
@@ -81,9 +82,11 @@ pub(super) async fn run(
         constraints: group(&[], has_images),
         user: default_user(client).await?,
         job: Some(job),
+        login: current_user(),
         ..FrameworkInfo::default()
     };
-    let JobRecord { number, framework_id, .. } = submit(client, info, Vec::new()).await?;
+    let request = SubmitJobRequest { specification: Some(info), ..SubmitJobRequest::default() };
+    let JobRecord { number, framework_id, .. } = submit(client, request, output).await?;
     let record = json!({ "job": project.name, "number": number, "framework_id": framework_id });
     if !args.detach {
         return progress::follow(project, &framework_id, client, output).await;
@@ -112,16 +115,4 @@ async fn check_owner(client: &Client, known: &Known, takes_over: bool) -> Result
         known.name
     );
     Err(Failure::Call { action: "cannot run it", message })
-}
-
-/// Hands a job to the allocator.
-pub(crate) async fn submit(
-    client: &Client,
-    info: FrameworkInfo,
-    lines: Vec<String>,
-) -> Result<JobRecord, Failure> {
-    let specification = Some(FrameworkInfo { login: current_user(), ..info });
-    let submitted = client.jobs().submit_job(SubmitJobRequest { specification, lines }).await;
-    let failure = |status| client.failure("cannot submit the job", &status, Subject::Nothing);
-    Ok(submitted.map_err(failure)?.into_inner())
 }

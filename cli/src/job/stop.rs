@@ -54,7 +54,7 @@ pub(super) async fn stop(args: &StopArgs, client: &Client, output: Output) -> Re
 /// Kills all tasks of the job at once.
 async fn remove(client: &Client, job: &Known) -> Result<(), Failure> {
     let selector = job_client::of_framework(&job.framework_id);
-    let request = CancelJobRequest { job: Some(selector.clone()), grace_ms: None };
+    let request = CancelJobRequest { job: Some(selector.clone()), ..CancelJobRequest::default() };
     let Err(status) = client.jobs().cancel_job(request).await else { return Ok(()) };
     // Its last task may just have exited.
     match job_client::get(client, selector).await {

@@ -1,11 +1,12 @@
 //! A job's record in words and as JSON, for `job list`, `job status`, `inspect` and `wait`.
 
-use headroom_proto::v1::{JobCounts, JobRecord, JobState, TaskAttempt};
+use headroom_proto::v1::{JobCounts, JobRecord, JobResult, JobState, TaskAttempt};
 use serde::Serialize;
 
+use crate::job_client::Target;
+use crate::outcome::{self, RunOutcome};
 use crate::output::Tone;
-use crate::run::outcome;
-use crate::{duration, state};
+use crate::{duration, exit, state};
 
 /// Times are in milliseconds since 1970.
 #[derive(Debug, Serialize)]
@@ -124,8 +125,7 @@ pub(crate) fn counts(counts: JobCounts) -> String {
 
 /// How a finished attempt has exited: `exit code 3`.
 pub(crate) fn exit(attempt: &TaskAttempt) -> String {
-    let Some(status) = attempt.terminal_status() else { return String::new() };
-    let ending = outcome::of(&status, false);
+    let Some(ending) = outcome::of_attempt(attempt, false) else { return String::new() };
     ending.message.unwrap_or_else(|| format!("exit code {}", ending.code))
 }
 
@@ -153,4 +153,41 @@ pub(crate) fn details(job: &JobRecord) -> String {
         }),
     };
     first.into_iter().chain(next).collect::<Vec<_>>().join("; ")
+}
+
+/// Of a job or task in a final state.
+pub(crate) fn outcome(target: &Target) -> RunOutcome {
+    let (job, counts) = (&target.job, target.job.counts.unwrap_or_default());
+    let result = target.named_task().map_or(&job.result, |task| &task.result);
+    let JobResult { exit_code, attempt } = result.clone().unwrap_or_default();
+    let code = u8::try_from(exit_code).unwrap_or(exit::RUN_FAILED);
+    let of_attempt =
+        attempt.as_ref().and_then(|it| Some((&it.task_id, outcome::of_attempt(it, false)?)));
+    let by = if job.cancelled_by.is_empty() {
+        String::new()
+    } else {
+        format!(" by {}", job.cancelled_by)
+    };
+    let message = |message: String| RunOutcome { code, message: Some(message), hint: None };
+    let has_many = counts.total > 1 && !target.is_task;
+    match (target.state(), of_attempt) {
+        (JobState::Cancelled, _) if has_many => {
+            message(format!("was cancelled{by}: {}", self::counts(counts)))
+        }
+        (JobState::Cancelled, Some(_)) if !by.is_empty() => message(format!("was killed{by}")),
+        (JobState::Cancelled, None) => message(format!("was cancelled{by}")),
+        (JobState::Failed, Some((task, ending))) if has_many => RunOutcome {
+            hint: Some(format!("`headroom inspect {}` lists what failed", job.number).into()),
+            ..message(format!(
+                "has a task that failed: {task}{}; {}",
+                ending.how(),
+                self::counts(counts)
+            ))
+        },
+        (_, Some((_, ending))) => RunOutcome { code, ..ending },
+        (JobState::Failed, None) if code == exit::RUN_FAILED => {
+            message("failed: no node has reported its exit".into())
+        }
+        (_, None) => RunOutcome { code, message: None, hint: None },
+    }
 }

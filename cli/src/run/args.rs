@@ -1,16 +1,16 @@
 //! The flags of `headroom run`.
 
-use super::{constraint, docker::DockerArgs};
+use super::{docker::DockerArgs, plan::Mode};
 use crate::{
     amount::{Cpus, Memory},
-    duration,
+    constraint, duration,
     exec::session::Streams,
     exit,
     job::results::sandbox_path,
 };
 use clap::Args;
 use headroom_allocator_core::names::name_error;
-use headroom_jobs::array::Indices;
+use headroom_jobs::indices::Indices;
 use headroom_proto::v1::{Constraint, Resources};
 use std::{path::PathBuf, time::Duration};
 
@@ -36,17 +36,14 @@ pub(crate) struct RunArgs {
     #[arg(short, long, value_name = "NAME", value_parser = name)]
     pub(crate) name: Option<String>,
     /// Return when the task is running, and print its ID
-    #[arg(short, long)]
+    #[arg(short, long, conflicts_with = "wait")]
     pub(crate) detach: bool,
     /// Restart the task whenever it exits, on any node, until `headroom kill`
-    #[arg(long, help_heading = RESTARTS)]
+    #[arg(long, conflicts_with = "no_requeue", help_heading = RESTARTS)]
     pub(super) restart: bool,
     /// Retry a failed task up to N times; lost and drained nodes do not count
     #[arg(long, value_name = "N", conflicts_with = "restart", help_heading = RESTARTS)]
     pub(super) retries: Option<u32>,
-    /// Queue the job and return immediately; it starts when there is capacity
-    #[arg(long, conflicts_with = "timeout", help_heading = QUEUED)]
-    pub(super) queue: bool,
     /// Queue one task for each index, named NAME-1, NAME-2 ..., with the index in HEADROOM_INDEX
     ///
     /// INDICES is a list of numbers and ranges with optional steps. A suffix %N limits how many tasks run at once.
@@ -65,24 +62,12 @@ pub(crate) struct RunArgs {
     /// With --array or --each-line: cancel the rest when more than N tasks have failed
     #[arg(long, value_name = "N", requires = "many", help_heading = QUEUED)]
     pub(super) max_failures: Option<u32>,
-    /// Result file or directory, relative to the task's working directory; can be repeated
-    ///
-    /// In the foreground it is copied to the current directory when the task has exited. Otherwise use `headroom job
-    /// fetch`.
-    #[arg(short, long = "output", value_name = "PATH", value_parser = sandbox_path, conflicts_with = "here", help_heading = FILES)]
-    pub(super) outputs: Vec<String>,
     /// Run on a crontab schedule (minute, hour, day, month, weekday) until `headroom job stop`
-    #[arg(long, value_name = "SCHEDULE", conflicts_with_all = ["restart", "timeout"], help_heading = QUEUED)]
+    #[arg(long, value_name = "SCHEDULE", conflicts_with_all = ["restart", "timeout", "wait"], help_heading = QUEUED)]
     pub(super) cron: Option<String>,
     /// The time zone of --cron, such as Europe/Berlin [default: this machine's]
     #[arg(long, value_name = "ZONE", requires = "cron", help_heading = QUEUED)]
     pub(super) time_zone: Option<String>,
-    /// Queue the job until JOB has succeeded; can be repeated
-    #[arg(long, value_name = "JOB", conflicts_with = "timeout", help_heading = QUEUED)]
-    pub(super) after: Vec<String>,
-    /// Queue the job until JOB has finished with any result; can be repeated
-    #[arg(long, value_name = "JOB", conflicts_with = "timeout", help_heading = QUEUED)]
-    pub(super) after_any: Vec<String>,
     #[command(flatten)]
     pub(super) streams: Streams,
     #[command(flatten)]
@@ -90,18 +75,20 @@ pub(crate) struct RunArgs {
 }
 
 impl RunArgs {
-    /// Whether the allocator starts it, the first time or later.
     pub(super) fn starts_again(&self) -> bool {
-        self.restart || self.retries.is_some() || self.is_queued()
+        self.restart || self.retries.is_some()
     }
 
     pub(super) fn runs_many_times(&self) -> bool {
         self.array.is_some() || self.each_line.is_some() || self.cron.is_some()
     }
 
-    /// Whether this command leaves before it starts.
-    pub(super) fn is_queued(&self) -> bool {
-        self.queue || self.runs_many_times() || self.after.len() + self.after_any.len() > 0
+    pub(crate) fn mode(&self) -> Mode {
+        match self.detach {
+            _ if self.task.is_queued() || self.runs_many_times() => Mode::Queued,
+            true => Mode::Detached,
+            false => Mode::Foreground,
+        }
     }
 }
 
@@ -191,6 +178,27 @@ pub(crate) struct TaskArgs {
     /// Kill the task without a grace period after this run time; the exit code is 124 [default: no limit]
     #[arg(long, value_name = "DURATION", value_parser = duration::parse_positive, help_heading = RESTARTS)]
     pub(super) max_time: Option<Duration>,
+    /// Queue the job and return immediately; it starts when there is capacity
+    #[arg(long, conflicts_with = "timeout", help_heading = QUEUED)]
+    pub(super) queue: bool,
+    /// Queue the job until JOB has succeeded; can be repeated
+    #[arg(long, value_name = "JOB", conflicts_with = "timeout", help_heading = QUEUED)]
+    pub(super) after: Vec<String>,
+    /// Queue the job until JOB has finished with any result; can be repeated
+    #[arg(long, value_name = "JOB", conflicts_with = "timeout", help_heading = QUEUED)]
+    pub(super) after_any: Vec<String>,
+    /// Wait for a queued job or array as `headroom wait` does, and return its exit code
+    #[arg(long, help_heading = QUEUED)]
+    pub(super) wait: bool,
+    /// Count a lost node, a drain or a preemption as a failure; without retries, a task then runs at most once
+    #[arg(long, help_heading = RESTARTS)]
+    pub(super) no_requeue: bool,
+    /// Result file or directory, relative to the task's working directory; can be repeated
+    ///
+    /// In the foreground it is copied to the current directory when the task has exited. Otherwise use `headroom job
+    /// fetch`.
+    #[arg(short, long = "output", value_name = "PATH", value_parser = sandbox_path, conflicts_with = "here", help_heading = FILES)]
+    pub(super) outputs: Vec<String>,
     /// Report progress on standard error
     #[arg(short, long)]
     pub(crate) verbose: bool,
@@ -202,6 +210,10 @@ pub(crate) struct TaskArgs {
 }
 
 impl TaskArgs {
+    pub(crate) fn is_queued(&self) -> bool {
+        self.queue || self.after.len() + self.after_any.len() > 0
+    }
+
     /// Whether the image brings the program.
     pub(super) fn is_in_image(&self) -> bool {
         self.docker.image.is_some()

@@ -2,9 +2,9 @@
 
 use std::env;
 
-use super::constraint::on_node;
 use super::plan::Plan;
 use crate::client::Client;
+use crate::constraint::on_node;
 use crate::failure::Failure;
 use crate::this_machine;
 

@@ -8,12 +8,13 @@ use nix::sys::signal::Signal;
 use tokio::sync::watch;
 
 use super::args::RunArgs;
-use super::outcome::RunOutcome;
-use super::plan::Plan;
+use super::plan::Mode;
 use crate::client::Client;
 use crate::exec::session::{self, Streams};
 use crate::exit;
 use crate::failure::Failure;
+use crate::job::attach::Running;
+use crate::outcome::RunOutcome;
 
 /// A command that a signal has ended may have ended with its task, whose update says more.
 const LAST_UPDATE: Duration = Duration::from_secs(1);
@@ -21,7 +22,7 @@ const LAST_UPDATE: Duration = Duration::from_secs(1);
 pub(super) fn check(args: &RunArgs) -> Result<(), Failure> {
     let problem = if !args.streams.are_wanted() {
         return Ok(());
-    } else if args.detach || args.starts_again() || args.task.stdin {
+    } else if args.mode() != Mode::Foreground || args.starts_again() || args.task.stdin {
         "-i and -t need this command to stay: leave out --detach, --queue, --stdin and the like"
     } else if args.task.command.is_empty() {
         "-i and -t need a command, such as `sh`"
@@ -34,19 +35,17 @@ pub(super) fn check(args: &RunArgs) -> Result<(), Failure> {
 /// Runs the command once the task runs. Without one it never returns.
 pub(super) async fn attend(
     client: &Client,
-    plan: &Plan,
-    streams: Streams,
-    command: Option<Vec<String>>,
-    mut running: watch::Receiver<String>,
+    command: Option<(Streams, Vec<String>)>,
+    mut running: watch::Receiver<Running>,
 ) -> Result<RunOutcome, Failure> {
-    let Some(argv) = command else { return pending().await };
-    let Ok(framework) = running.wait_for(|id| !id.is_empty()).await.map(|id| id.clone()) else {
+    let Some((streams, argv)) = command else { return pending().await };
+    let task = running.wait_for(|tasks| !tasks.is_empty()).await.ok();
+    let Some((task_id, framework_id)) = task.and_then(|tasks| tasks.clone().pop_first()) else {
         return pending().await;
     };
-    let code = session::attend(client, (&plan.task_id, &framework), streams, argv, None).await?;
+    let code = session::attend(client, (&task_id, &framework_id), streams, argv, None).await?;
     // The task then exits by itself, and is recorded as finished and not as killed.
-    let (task_id, signal) = (plan.task_id.clone(), Signal::SIGALRM as i32);
-    let release = SignalTaskRequest { task_id, framework_id: framework, signal };
+    let release = SignalTaskRequest { task_id, framework_id, signal: Signal::SIGALRM as i32 };
     let is_released = code == exit::OK && client.operator().signal_task(release).await.is_ok();
     if is_released || code > exit::SIGNAL_BASE {
         tokio::time::sleep(LAST_UPDATE).await;

@@ -3,7 +3,7 @@
 use std::path::{Component, Path};
 
 use super::args::TaskArgs;
-use super::upload::Upload;
+use crate::inputs::upload::Upload;
 
 /// Maximum number of files in a hint.
 const MAX_NAMED: usize = 3;

@@ -1,29 +1,29 @@
-//! Creates the task and its framework from the flags of `headroom run`.
+//! Creates a job's specification from the flags of `headroom run` and `headroom gang`.
 
 use super::{
     args::{RunArgs, TaskArgs},
-    constraint,
-    folder::{self, Folder},
-    lines, stored_inputs,
-    upload::{self, Upload},
-    user::default_user,
-    virtual_env,
+    lines, queued, virtual_env,
 };
 use crate::{
     amount::{self, Cpus, Memory},
     client::Client,
-    duration,
+    constraint, duration,
+    exec::session::Streams,
     failure::Failure,
+    inputs::{
+        self, folder, store,
+        upload::{self, Upload},
+    },
     output::{self, Output},
     table,
+    user::{current_user, default_user},
 };
 use headroom_agent::runtime::containers::local_proof;
-use headroom_client::with_resources;
 use headroom_proto::{
     jobs::{JOB_TOKEN_VARIABLE, NO_LIMIT_MIB, RUN_PREFIX, in_directory},
     v1::{
-        Command, Constraint, ConstraintGroup, FrameworkInfo, Job, JobTask, Resources, TaskInfo,
-        Uri, Wanted,
+        Command, Constraint, ConstraintGroup, FrameworkInfo, Job, JobTask, Resources,
+        SubmitJobRequest, TaskInfo, Uri, Wanted,
     },
 };
 use std::{
@@ -31,31 +31,52 @@ use std::{
     env,
     hash::{BuildHasher, Hasher, RandomState},
     io,
-    path::{Path, PathBuf},
+    path::Path,
     time::Duration,
 };
 
-pub(crate) use super::user::current_user;
-
 /// How long a detached task goes on without this command: 100 years, which means for ever.
-const AWAY_DETACHED: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
-/// Maximum number of attempts with offers that expire before they are used.
-pub(crate) const MAX_PLACEMENTS: u32 = 20;
+const DETACHED_LEASE: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
 /// Waits, and exits on SIGTERM and SIGALRM also as the first process of a container.
 const HOLD_PLACE: &str = "trap 'exit 0' TERM ALRM; while :; do sleep 86400 & wait $! || exit; done";
 /// The file with the task's standard input, beside its `stdout` and `stderr`.
 const STDIN: &str = "stdin";
 
-/// The task, and the description of its framework.
+/// How long the command stays with its job.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Mode {
+    /// Until it has finished.
+    Foreground,
+    /// Until its task runs.
+    Detached,
+    /// Until it is submitted.
+    Queued,
+}
+
+/// The parts of a job's specification.
 #[derive(Debug, Clone)]
 pub(crate) struct Plan {
     pub(crate) task_id: String,
+    pub(crate) mode: Mode,
     pub(crate) wanted: Resources,
     pub(crate) ports: u32,
+    /// Without its job.
     pub(crate) framework: FrameworkInfo,
-    pub(crate) uploads: Vec<Upload>,
-    /// How long this command waits for an allocator that is away.
-    pub(crate) away: Duration,
+    /// Without its tasks.
+    pub(crate) job: Job,
+    /// How often and when the task starts.
+    pub(crate) policy: JobTask,
+    /// Its files get into many sandboxes.
+    pub(crate) is_repeated: bool,
+    pub(super) uploads: Vec<Upload>,
+    /// Without sizes, it gets those that its last runs needed.
+    pub(super) learns_size: bool,
+    /// Of `run -it`.
+    pub(super) streams: Option<Streams>,
+    /// What is said of a queued job, after its name.
+    pub(super) remark: Option<String>,
+    /// Without its specification.
+    pub(super) sweep: SubmitJobRequest,
     /// What the folders of `--dir` leave out.
     omissions: Vec<String>,
     reads_input: bool,
@@ -64,35 +85,38 @@ pub(crate) struct Plan {
 
 impl Plan {
     pub(crate) fn of(args: &RunArgs) -> Result<Self, Failure> {
-        let mut plan = Self::of_task(args.name.as_deref(), args.detach, &args.task)?;
-        plan.framework.outputs.clone_from(&args.outputs);
-        if let Some(command) = plan.task.command.as_mut().filter(|_| args.each_line.is_some()) {
-            command.argv = lines::command(std::mem::take(&mut command.argv))?;
-        }
+        let mut plan = Self::of_task(args.name.as_deref(), args.mode(), &args.task)?;
         if args.task.revocable && plan.ports > 0 {
             let text = "lent resources have no ports; leave out --revocable, --ports or --publish";
             return Err(Failure::Usage(text.to_owned()));
         }
-        if args.starts_again() && !args.detach && !args.is_queued() {
-            let text = "--restart and --retries need --detach or --queue: nobody follows what starts again";
-            return Err(Failure::Usage(text.to_owned()));
+        if let Some(path) = &args.each_line {
+            let command = plan.task.command.get_or_insert_default();
+            command.argv = lines::command(std::mem::take(&mut command.argv))?;
+            plan.sweep.lines = lines::read(path)?;
         }
+        (plan.policy.always, plan.policy.retries) =
+            (args.restart, args.retries.unwrap_or_default());
+        plan.policy.no_requeue &= args.task.no_requeue || !args.starts_again();
+        plan.is_repeated = args.runs_many_times() || args.starts_again();
+        plan.streams = args.streams.are_wanted().then_some(args.streams);
+        plan.learns_size = args.name.is_some() && !args.restart && plan.streams.is_none();
+        plan.remark = queued::repeat(&mut plan.policy, args, plan.sweep.lines.len())?;
         Ok(plan)
     }
 
-    /// Has the allocator keep the task's files. `is_temporary`: its sandbox keeps only what it has changed, and its
+    /// Has the allocator keep the task's files. The sandboxes of a repeated task keep only what it has changed, and its
     /// results.
-    pub(crate) async fn store_inputs(
+    pub(super) async fn store_inputs(
         &mut self,
         client: &Client,
-        is_temporary: bool,
         output: Output,
     ) -> Result<(), Failure> {
+        let is_temporary = self.is_repeated;
         for omission in self.omissions.iter().filter(|_| !output.json) {
             output::note(format_args!("headroom: {}", table::clean(omission)));
         }
-        let uris = stored_inputs::store(&self.uploads, client).await?;
-        self.framework.inputs = uris.iter().map(|uri| uri.value.clone()).collect();
+        let uris = store::store(&self.uploads, client).await?;
         let keep = if is_temporary { self.framework.outputs.clone() } else { Vec::new() };
         let uris =
             uris.into_iter().map(|uri| Uri { temporary: is_temporary, keep: keep.clone(), ..uri });
@@ -103,7 +127,7 @@ impl Plan {
     /// The task's name is invented if it has none.
     pub(crate) fn of_task(
         name: Option<&str>,
-        detach: bool,
+        mode: Mode,
         args: &TaskArgs,
     ) -> Result<Self, Failure> {
         check_limits(args)?;
@@ -112,12 +136,10 @@ impl Plan {
         let task_id = name.map_or_else(|| invent_name(named_after(args)), str::to_owned);
         let ports = args.ports.unwrap_or(args.docker.ports());
         args.docker.check(ports).map_err(Failure::Usage)?;
-        let away = if detach { AWAY_DETACHED } else { args.away };
         let framework = FrameworkInfo {
-            name: framework_name(&task_id),
+            name: format!("{RUN_PREFIX}{task_id}"),
             role: args.role.clone(),
             user: user.clone(),
-            failover_timeout_ms: duration::millis(away),
             accepts_revocable: args.revocable,
             only_revocable: args.revocable,
             says_wants: true,
@@ -125,13 +147,13 @@ impl Plan {
             gpu_resources: true,
             region_aware: false,
             constraints: constraint::group(&args.constraints, in_image),
-            detached: detach,
+            outputs: args.outputs.clone(),
             login: current_user(),
             request_id: uuid::Uuid::new_v4().as_u64_pair().1,
             priority: args.priority.into(),
             ..FrameworkInfo::default()
         };
-        let (uploads, omissions) = named_uploads(args)?;
+        let (uploads, omissions) = inputs::of_flags(&args.uploads, &args.folders)?;
         let (uploads, argv) = with_program(args, uploads)?;
         let command = Command {
             shell: String::new(),
@@ -156,8 +178,32 @@ impl Plan {
             max_completion_ms: args.max_time.map(duration::millis),
             ..TaskInfo::default()
         };
-        let (wanted, away, reads_input) = (args.resources(), args.away, args.stdin);
-        Ok(Plan { task_id, wanted, ports, framework, uploads, away, omissions, reads_input, task })
+        let lease = match mode {
+            Mode::Foreground => Some(args.away),
+            Mode::Detached => Some(DETACHED_LEASE),
+            Mode::Queued => None,
+        };
+        Ok(Plan {
+            task_id,
+            mode,
+            wanted: args.resources(),
+            ports,
+            framework,
+            job: Job { lease_ms: lease.map(duration::millis), ..Job::default() },
+            policy: JobTask {
+                no_requeue: args.no_requeue || lease.is_some(),
+                ..JobTask::default()
+            },
+            is_repeated: false,
+            uploads,
+            learns_size: false,
+            streams: None,
+            remark: None,
+            sweep: SubmitJobRequest::default(),
+            omissions,
+            reads_input: args.stdin,
+            task,
+        })
     }
 
     /// Without `--user`, takes a user that the caller may run tasks as.
@@ -210,46 +256,18 @@ impl Plan {
         Ok(())
     }
 
-    /// The task for the launch, with the resources and ports of an offer and further files.
-    pub(crate) fn task_with(&self, resources: Resources, uploads: &[Uri]) -> TaskInfo {
-        let mut task = self.task.clone();
-        if let Some(command) = &mut task.command {
-            command.uris.extend_from_slice(uploads);
-        }
-        with_resources(task, resources)
+    pub(super) fn argv(&self) -> &[String] {
+        self.task.command.as_ref().map_or(&[], |command| &command.argv)
     }
 
-    /// What the task asks for.
-    pub(super) fn want(&self) -> Wanted {
+    pub(super) fn submission(&self) -> SubmitJobRequest {
         let (name, resources) = (self.task_id.clone(), Some(self.wanted.clone()));
-        Wanted { name, resources, ports: self.ports, ..Wanted::default() }
+        let wanted = Some(Wanted { name, resources, ports: self.ports, ..Wanted::default() });
+        let tasks = vec![JobTask { task: Some(self.task.clone()), wanted, ..self.policy.clone() }];
+        let job = Some(Job { tasks, ..self.job.clone() });
+        let specification = Some(FrameworkInfo { job, ..self.framework.clone() });
+        SubmitJobRequest { specification, ..self.sweep.clone() }
     }
-
-    /// Has the allocator start the task again.
-    pub(crate) fn start_again(&mut self, always: bool, retries: u32) -> &mut Job {
-        let (task, wanted) = (Some(self.task.clone()), Some(self.want()));
-        let tasks = vec![JobTask { task, wanted, always, retries, ..JobTask::default() }];
-        // The job names them itself.
-        self.framework.inputs.clear();
-        self.framework.job.insert(Job { tasks, ..Job::default() })
-    }
-}
-
-/// Those of `--dir` and `--upload`, and notes about what the former leave out.
-fn named_uploads(args: &TaskArgs) -> Result<(Vec<Upload>, Vec<String>), Failure> {
-    let one = |path: &PathBuf| Upload::of_flag(path).map_err(|error| unsent(path, &error));
-    let mut uploads = args.uploads.iter().map(one).collect::<Result<Vec<_>, _>>()?;
-    let mut omissions = Vec::new();
-    // Later uploads are unpacked over earlier ones.
-    for (position, path) in args.folders.iter().enumerate().rev() {
-        let name = path.file_name().filter(|_| position > 0).unwrap_or_default();
-        let mut folder =
-            Folder::checkout(path, name.as_ref()).map_err(|error| unsent(path, &error))?;
-        let notes = folder.combine_with(|path| uploads.iter().any(|upload| upload.is_at(path)));
-        omissions.extend(notes.iter().map(|note| format!("--dir {} {note}", path.display())));
-        uploads.insert(0, Upload::of_folder(&folder).map_err(|error| unsent(path, &error))?);
-    }
-    Ok((uploads, omissions))
 }
 
 /// All uploads, and the command's arguments with the program's path in the sandbox.
@@ -279,15 +297,6 @@ fn with_program(
         words.splice(0..0, ["/bin/sh".into(), "-c".into(), line]);
     }
     Ok((uploads, words))
-}
-
-fn unsent(path: &Path, fault: &io::Error) -> Failure {
-    Failure::Usage(format!("cannot send {}: {fault}", path.display()))
-}
-
-/// The framework of `headroom run` has one task, and is named after it.
-pub(crate) fn framework_name(task_id: &str) -> String {
-    format!("{RUN_PREFIX}{task_id}")
 }
 
 fn uri(value: String) -> Uri {
@@ -354,7 +363,6 @@ mod tests {
     use super::super::args::{name, tests::parse};
     use super::*;
     use crate::exit;
-    use headroom_proto::v1::PortRange;
     use proptest::prelude::*;
 
     #[test]
@@ -363,8 +371,7 @@ mod tests {
         let plan = Plan::of(&args).expect("a plan");
         assert_eq!(plan.wanted.cpus, 2.0);
         assert_eq!(plan.wanted.memory_mib, 128.0);
-        let task = plan.task_with(plan.wanted.clone(), &[]);
-        assert_eq!(task.command.expect("a command").argv, ["ls", "-l", "--cpus", "9"]);
+        assert_eq!(plan.argv(), ["ls", "-l", "--cpus", "9"]);
         let without_dashes = parse(&["ls", "-l"]).expect("a line");
         assert_eq!(without_dashes.task.command, ["ls", "-l"]);
     }
@@ -380,14 +387,22 @@ mod tests {
     }
 
     #[test]
-    fn ports_reach_the_task() {
-        let plan = Plan::of(&parse(&["--ports=3", "true"]).expect("a line")).expect("a plan");
-        let ports = vec![PortRange { first: 80, last: 81 }, PortRange { first: 90, last: 90 }];
-        let task = plan.task_with(Resources { ports, ..plan.wanted.clone() }, &[]);
-        let environment = task.command.expect("a command").environment;
-        assert_eq!(environment["PORT0"], "80");
-        assert_eq!(environment["PORT2"], "90");
-        assert_eq!(environment["PORTS"], "80,81,90");
+    fn only_a_task_that_nobody_waits_for_is_requeued_unasked() {
+        for (flags, no_requeue, has_lease) in [
+            (&[][..], true, true),
+            (&["--detach"], true, true),
+            (&["--retries=1"], false, true),
+            (&["--queue"], false, false),
+            (&["--queue", "--no-requeue"], true, false),
+        ] {
+            let plan =
+                Plan::of(&parse(&[flags, &["true"]].concat()).expect("a line")).expect("a plan");
+            assert_eq!(
+                (plan.policy.no_requeue, plan.job.lease_ms.is_some()),
+                (no_requeue, has_lease),
+                "{flags:?}"
+            );
+        }
     }
 
     #[test]
@@ -402,7 +417,7 @@ mod tests {
         assert!(plan.framework.accepts_revocable && plan.framework.only_revocable);
         let plan = Plan::of(&parse(&["true"]).expect("a line")).expect("a plan");
         assert!(!plan.framework.accepts_revocable && !plan.framework.only_revocable);
-        assert_eq!(plan.framework.failover_timeout_ms, 600_000);
+        assert_eq!(plan.job.lease_ms, Some(600_000));
     }
 
     proptest! {

@@ -1,59 +1,52 @@
-//! `headroom run --queue`, `--array`, `--cron` and `--after`: the allocator starts the tasks, and this command leaves.
+//! `--queue`, `--array`, `--cron` and `--after`: this command leaves before the tasks start.
 
 use headroom_jobs::schedule::Schedule;
-use headroom_proto::v1::{EarlierJob, IndexRange, JobState, JobTask, TaskState};
+use headroom_proto::v1::{IndexRange, JobTask};
 use jiff::{SignedDuration, Timestamp, tz::TimeZone};
 use serde_json::json;
-use std::time::Duration;
 
-use super::args::RunArgs;
+use super::args::{RunArgs, TaskArgs};
 use super::plan::Plan;
 use crate::client::Client;
-use crate::exit;
 use crate::failure::Failure;
-use crate::job::start::submit;
-use crate::job_client::{self, Lookup};
-use crate::output::Output;
-use crate::task_lookup::{self, Found};
+use crate::job::submit::submit;
+use crate::job_client::Target;
+use crate::output::{self, Output};
+use crate::{exit, wait};
 
-/// `lines`: those of `--each-line`.
 pub(super) async fn run(
-    mut plan: Plan,
-    args: &RunArgs,
-    lines: Vec<String>,
+    plan: &Plan,
+    args: &TaskArgs,
     client: &Client,
     output: Output,
 ) -> Result<u8, Failure> {
-    let (mut news, job) = (String::new(), plan.framework.job.get_or_insert_default());
-    let after = args.after.iter().map(|name| (name, false));
-    for (name, any_result) in after.chain(args.after_any.iter().map(|name| (name, true))) {
-        job.earlier.extend(find_earlier(client, name, any_result).await?);
-    }
-    for one in &mut job.tasks {
-        if let Some(count) = plan_array(one, args, lines.len()) {
-            news = format!(" runs {count} times");
-        }
-        if let Some(line) = &args.cron {
-            news = format!(" starts at {}", plan_times(one, line, args.time_zone.as_deref())?);
-        }
-    }
-    hand_over(plan, lines, &news, client, output).await
-}
-
-/// Has the allocator start the plan's job. `news` follows its name.
-pub(crate) async fn hand_over(
-    plan: Plan,
-    lines: Vec<String>,
-    news: &str,
-    client: &Client,
-    output: Output,
-) -> Result<u8, Failure> {
-    let job = submit(client, plan.framework, lines).await?;
+    let job = submit(client, plan.submission(), output).await?;
     let record =
         json!({ "task_id": plan.task_id, "framework_id": job.framework_id, "number": job.number });
     // Alone, the ID is what scripts want to read.
-    output.either(&record, || format!("{}{news}", plan.task_id))?;
+    output.either(&record, || plan.task_id.clone())?;
+    if let Some(remark) = plan.remark.as_ref().filter(|_| !output.json) {
+        output::note(format_args!("{} {remark}", plan.task_id));
+    }
+    if args.wait {
+        return wait::to_finish(Target { job, task: None, is_task: false }, client, output).await;
+    }
     Ok(exit::OK)
+}
+
+/// Gives the task the indices or times that the flags ask for. Returns them in words.
+pub(super) fn repeat(
+    one: &mut JobTask,
+    args: &RunArgs,
+    lines: usize,
+) -> Result<Option<String>, Failure> {
+    if let Some(line) = &args.cron {
+        return Ok(Some(format!(
+            "starts at {}",
+            plan_times(one, line, args.time_zone.as_deref())?
+        )));
+    }
+    Ok(plan_array(one, args, lines).map(|count| format!("runs {count} times")))
 }
 
 /// Makes the task an array, if the flags ask for one. Returns its size.
@@ -77,41 +70,6 @@ fn plan_array(one: &mut JobTask, args: &RunArgs, lines: usize) -> Option<usize> 
     one.max_running = limit.into_iter().chain(args.max_running).min().unwrap_or_default();
     one.max_failures = args.max_failures;
     Some(count)
-}
-
-/// The job to wait for. `None`: there is nothing left to wait for.
-async fn find_earlier(
-    client: &Client,
-    name: &str,
-    any_result: bool,
-) -> Result<Option<EarlierJob>, Failure> {
-    let has_succeeded = match job_client::lookup(client, name).await? {
-        Lookup::OfOther(failure) => return Err(failure),
-        Lookup::Found(target) if target.state().is_final() => target.state() == JobState::Succeeded,
-        Lookup::Found(target) if target.is_task => {
-            let job = target.job.name;
-            return Err(Failure::Usage(format!(
-                "{name} is a task that has not finished; name its job, {job}"
-            )));
-        }
-        Lookup::Found(target) => {
-            return Ok(Some(EarlierJob {
-                number: target.job.number,
-                any_result,
-                ..EarlierJob::default()
-            }));
-        }
-        Lookup::Unknown => {
-            match task_lookup::find(client, name, "", Duration::ZERO).await?.and_then(Found::end) {
-                Some(end) => end.state() == TaskState::Finished,
-                None => return Err(task_lookup::unknown(client, "job", name).await),
-            }
-        }
-    };
-    let failed = || {
-        Failure::Usage(format!("{name} has failed or was cancelled, so nothing starts after it"))
-    };
-    if has_succeeded || any_result { Ok(None) } else { Err(failed()) }
 }
 
 /// Gives the task its times. Returns the first.

@@ -4,7 +4,7 @@ use std::env;
 use std::path::{Path, PathBuf};
 
 use super::args::TaskArgs;
-use super::upload::Upload;
+use crate::inputs::upload::Upload;
 
 /// The exit code for a program that does not exist.
 const NOT_FOUND: u8 = 127;

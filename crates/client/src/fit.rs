@@ -3,7 +3,7 @@
 use headroom_proto::v1::{DockerContainer, Offer, PortRange, Resources, TaskInfo, container};
 
 /// Half a thousandth. Amounts have three decimals, and floating-point numbers are inexact.
-pub(crate) const TOLERANCE: f64 = 0.0005;
+const TOLERANCE: f64 = 0.0005;
 
 /// The resources that a task takes from the offer, with this number of ports; none if it does not fit.
 #[must_use]
@@ -14,20 +14,6 @@ pub fn take(wanted: &Resources, ports: u32, offer: &Offer) -> Option<Resources> 
         return None;
     }
     Some(Resources { ports: some_of(&offered.ports, ports)?, ..wanted.clone() })
-}
-
-/// Takes out what [`take`] has given from this offer.
-pub fn take_out(offer: &mut Offer, taken: &Resources) {
-    let Some(offered) = &mut offer.resources else { return };
-    let (has, gone) = (offered.amounts(), taken.amounts());
-    let left = std::array::from_fn(|at| (has[at] - gone[at]).max(0.0));
-    let rest = |range: &PortRange| {
-        let taken = taken.ports.iter().find(|taken| taken.first == range.first);
-        let first = taken.map_or(range.first, |taken| taken.last + 1);
-        (first <= range.last).then_some(PortRange { first, last: range.last })
-    };
-    let ports = offered.ports.iter().filter_map(rest).collect();
-    *offered = Resources { ports, ..Resources::of(left) };
 }
 
 /// The task with its resources. It finds its ports in PORT0, PORT1 ... and all in PORTS.
@@ -90,24 +76,6 @@ mod tests {
         assert_eq!(some_of(&offered, 4), Some(vec![range(10, 11), range(20, 21)]));
         assert_eq!(some_of(&offered, 13), None);
         assert_eq!(some_of(&[], 1), None);
-    }
-
-    #[test]
-    fn nothing_is_given_twice() {
-        let offered = Resources {
-            cpus: 2.0,
-            ports: vec![range(10, 11), range(20, 20)],
-            ..Resources::default()
-        };
-        let mut offer = Offer { resources: Some(offered), ..Offer::default() };
-        let wanted = Resources { cpus: 1.0, ..Resources::default() };
-        for ports in [vec![range(10, 10)], vec![range(11, 11)]] {
-            let taken = take(&wanted, 1, &offer).expect("room");
-            assert_eq!(taken.ports, ports);
-            take_out(&mut offer, &taken);
-        }
-        assert_eq!(take(&wanted, 1, &offer), None);
-        assert_eq!(offer.resources.expect("the rest").ports, [range(20, 20)]);
     }
 
     proptest! {

@@ -8,12 +8,11 @@ pub mod discovery;
 mod error;
 pub mod exit_code;
 mod fit;
-pub mod layout;
 pub mod scheduler;
 mod session;
 
 pub use client::Client;
 pub use discovery::{Allocators, NoLeader, Stream};
 pub use error::{ClientError, is_transport};
-pub use fit::{take, take_out, with_resources};
+pub use fit::{take, with_resources};
 pub use session::{Events, Framework};

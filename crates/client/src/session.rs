@@ -164,16 +164,10 @@ impl Framework {
     /// Ends the framework. Returns whether the allocator has answered; otherwise the failover timeout
     /// ends it later.
     pub async fn teardown(&self) -> bool {
-        self.finish(None).await
-    }
-
-    /// As [`Self::teardown`], with the result of the framework's job.
-    pub async fn finish(&self, exit_code: Option<u8>) -> bool {
         if self.id().is_empty() {
             return true;
         }
-        let request =
-            TeardownRequest { caller: self.caller(), exit_code: exit_code.map(u32::from) };
+        let request = TeardownRequest { caller: self.caller(), exit_code: None };
         let mut scheduler = self.client.scheduler();
         let answer = tokio::time::timeout(TEARDOWN_TIMEOUT, scheduler.teardown(request)).await;
         answer.is_ok_and(|answer| answer.is_ok())

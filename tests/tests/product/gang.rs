@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use headroom_tests::{Cluster, Settings, can_run, wait_until};
+use headroom_tests::{Cluster, Settings, Started, can_run, wait_until};
 use nix::sys::signal::Signal;
 
 /// More CPUs than the machine has, so that four tasks fit.
@@ -101,4 +101,33 @@ fn a_signal_for_the_program_reaches_every_rank() {
     gang.signal(Signal::SIGUSR1);
     let done = gang.done();
     assert_eq!((done.code, done.out.matches("saved").count()), (0, 2), "{done:?}");
+}
+
+#[test]
+fn a_queued_gang_has_dependencies_a_hostfile_pmi_and_results() {
+    let Some(cluster) = cluster() else { return };
+    let dir = cluster.workspace.path();
+    let in_workspace = |flags: &str, script| {
+        let mut command = cluster.command(&flags.split(' ').collect::<Vec<_>>());
+        command.args(["-m", "32MiB", "--", "sh", "-c", script]).current_dir(dir);
+        let done = Started::new(command, dir).done();
+        assert_eq!(done.code, 0, "{done:?}");
+    };
+    in_workspace("run --queue --name first", "true");
+    let script = "test -n \"$PMI_PORT\" && cp hostfile hosts";
+    in_workspace(
+        "gang --name later -n 9 --min 2 --hostfile --after first --retries 1 -o hosts --wait",
+        script,
+    );
+    let fetched = cluster.headroom(&[
+        "job",
+        "fetch",
+        "later",
+        &dir.join("later").to_string_lossy(),
+        "--json",
+    ]);
+    assert_eq!((fetched.code, fetched.json()["fetched"].as_u64()), (0, Some(4)), "{fetched:?}");
+
+    in_workspace("gang --name now -n 2 -o model", "test $RANK = 1 || echo trained > model");
+    assert_eq!(std::fs::read_to_string(dir.join("now/0/model")).expect("a result"), "trained\n");
 }

@@ -6,8 +6,8 @@ use tonic::{Code, Status};
 use crate::client::{Client, Subject, Translate as _};
 use crate::failure::Failure;
 use crate::log_reader::{LogReader, OutputSink, Stream, Tail, note_gap, write_failure};
+use crate::outcome;
 use crate::output::{self, Output, Tone, paint};
-use crate::run::outcome;
 use crate::state;
 
 /// Maximum number of chunks that are read of one stream while others wait for their turn.

@@ -159,7 +159,7 @@ fn list(paths: &[String]) -> String {
 
 /// The absolute path of a command's program that works only where it is: in a virtual environment of
 /// Python, or below `node_modules`.
-pub(super) fn in_its_tree(word: &str) -> Option<String> {
+pub(crate) fn in_its_tree(word: &str) -> Option<String> {
     let path = Path::new(word);
     if !word.contains('/') || path.is_absolute() || !path.is_file() {
         return None;

@@ -41,7 +41,7 @@ impl Upload {
         Upload::written(name, |file| io::copy(&mut input, file).map(drop))
     }
 
-    pub(super) fn of_folder(folder: &Folder) -> io::Result<Upload> {
+    pub(crate) fn of_folder(folder: &Folder) -> io::Result<Upload> {
         // Before it is packed, which would take long.
         check_storable(folder.bytes())?;
         let packed = Upload::written(&folder.name.to_string_lossy(), |file| folder.pack(file))?;
@@ -53,16 +53,11 @@ impl Upload {
     }
 
     /// Where the task finds a virtual environment of this machine, if this upload has it.
-    pub(super) fn path_in_sandbox(&self, virtual_env: &Path) -> Option<PathBuf> {
+    pub(crate) fn path_in_sandbox(&self, virtual_env: &Path) -> Option<PathBuf> {
         let folder = self.folder.as_ref()?;
         let found =
             folder.virtual_envs.iter().find(|path| folder.root.join(path) == virtual_env)?;
         Some(Path::new(&self.name).join(found))
-    }
-
-    /// As the upload, for everybody to read.
-    pub(crate) fn readable(self) -> Upload {
-        Upload { mode: 0o644, ..self }
     }
 
     /// A file that exists as long as this process.
@@ -113,14 +108,14 @@ impl Upload {
     }
 
     /// Whether the task finds the file at this path, relative to its sandbox.
-    pub(super) fn is_at(&self, path: impl AsRef<Path>) -> bool {
+    pub(crate) fn is_at(&self, path: impl AsRef<Path>) -> bool {
         let path: PathBuf =
             path.as_ref().components().filter(|step| *step != Component::CurDir).collect();
         path.starts_with(&self.name)
     }
 
     /// How a task gets it from `value`.
-    pub(super) fn uri(&self, value: String) -> Uri {
+    pub(crate) fn uri(&self, value: String) -> Uri {
         Uri {
             value,
             extract: Some(self.folder.is_some()),
@@ -134,7 +129,7 @@ impl Upload {
         }
     }
 
-    pub(super) fn open(&self) -> io::Result<File> {
+    pub(crate) fn open(&self) -> io::Result<File> {
         File::open(&self.source)
     }
 
@@ -152,7 +147,7 @@ impl Upload {
 }
 
 /// Refuses what is too large for the allocator to store.
-pub(super) fn check_storable(bytes: u64) -> io::Result<()> {
+pub(crate) fn check_storable(bytes: u64) -> io::Result<()> {
     if bytes <= MAX_INPUT_BYTES {
         return Ok(());
     }
@@ -163,7 +158,7 @@ pub(super) fn check_storable(bytes: u64) -> io::Result<()> {
 }
 
 /// Each file once. `taken`: a name that the command itself needs in the sandbox.
-pub(super) fn distinct(
+pub(crate) fn distinct(
     uploads: Vec<Upload>,
     taken: Option<&'static str>,
 ) -> Result<Vec<Upload>, String> {

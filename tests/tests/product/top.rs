@@ -1,13 +1,12 @@
 //! `headroom top` on a real pseudo-terminal: it shows, obeys keys and gives the terminal back.
 
-#[allow(dead_code)]
 use std::fs::File;
 use std::io::{Read, Write};
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
-use crate::fake_cluster::{FakeCluster, Mischief};
+use headroom_tests::{Cluster, program};
 use nix::pty::{Winsize, openpty};
 use nix::sys::signal::{Signal, kill};
 use nix::sys::termios::{LocalFlags, tcgetattr};
@@ -33,7 +32,7 @@ impl Terminal {
         let pty = openpty(Some(&size), None).expect("a pseudo-terminal");
         let line = File::from(pty.slave);
         let stdio = || Stdio::from(line.try_clone().expect("cloned"));
-        let child = Command::new(env!("CARGO_BIN_EXE_headroom"))
+        let child = program("headroom")
             .args(["--address", address, "top", "--interval", "100ms"])
             .env("TERM", "xterm-256color")
             .stdin(stdio())
@@ -94,31 +93,26 @@ impl Drop for Terminal {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn keys_and_signals_give_the_terminal_back() {
-    let directory = tempfile::tempdir().expect("a directory");
-    let cluster = FakeCluster::serve(directory.path().into(), Mischief::default()).await;
-    let address = cluster.address;
-    let snapshots = tokio::task::spawn_blocking(move || {
-        let shown = || {
-            let mut terminal = Terminal::open(&address);
-            terminal.shows(ENTER_SCREEN);
-            terminal.shows("nodes");
-            terminal.shows("q quit");
-            assert!(terminal.is_raw());
-            terminal
-        };
-        for keys in ["q", "\x03", "?xwrn\t\x1b[B\x1b[Aq"] {
-            let mut terminal = shown();
-            terminal.keyboard.write_all(keys.as_bytes()).expect("typed");
-            terminal.ends_well();
-        }
-        for signal in [Signal::SIGTERM, Signal::SIGINT, Signal::SIGHUP] {
-            let terminal = shown();
-            let pid = i32::try_from(terminal.child.id()).expect("a pid");
-            kill(Pid::from_raw(pid), signal).expect("signalled");
-            terminal.ends_well();
-        }
-    });
-    snapshots.await.expect("no panic");
+#[test]
+fn keys_and_signals_give_the_terminal_back() {
+    let Some(cluster) = Cluster::quick() else { return };
+    let shown = || {
+        let mut terminal = Terminal::open(cluster.address());
+        terminal.shows(ENTER_SCREEN);
+        terminal.shows("nodes");
+        terminal.shows("q quit");
+        assert!(terminal.is_raw());
+        terminal
+    };
+    for keys in ["q", "\x03", "?xwrn\t\x1b[B\x1b[Aq"] {
+        let mut terminal = shown();
+        terminal.keyboard.write_all(keys.as_bytes()).expect("typed");
+        terminal.ends_well();
+    }
+    for signal in [Signal::SIGTERM, Signal::SIGINT, Signal::SIGHUP] {
+        let terminal = shown();
+        let pid = i32::try_from(terminal.child.id()).expect("a pid");
+        kill(Pid::from_raw(pid), signal).expect("signalled");
+        terminal.ends_well();
+    }
 }

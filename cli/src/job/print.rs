@@ -1,17 +1,17 @@
-//! Writes the events of a run: sentences on standard error, or JSON lines on standard output.
+//! Writes the events of a job: sentences on standard error, or JSON lines on standard output.
 
-use headroom_client::Framework;
-use headroom_proto::v1::{TaskStatus, WhyAnswer, WhyRequest};
+use headroom_proto::v1::{TaskAttempt, WhyAnswer, WhyRequest};
 use serde_json::{Value, json};
 
-use super::outcome::RunOutcome;
+use crate::client::Client;
+use crate::outcome::RunOutcome;
 use crate::output::{Output, Tone, note, paint};
 use crate::state;
 
 /// Maximum number of nodes in a message. `headroom why` lists all.
 const MOST_NODES: usize = 3;
 
-/// Writes the events of one task.
+/// Writes the events of one job.
 #[derive(Debug, Clone)]
 pub(crate) struct EventWriter {
     output: Output,
@@ -24,9 +24,8 @@ impl EventWriter {
         EventWriter { output, verbose, task_id: task_id.into() }
     }
 
-    /// The task's id if the output is JSON.
-    pub(crate) fn json_task(&self) -> Option<String> {
-        self.output.json.then(|| self.task_id.clone())
+    pub(super) const fn is_json(&self) -> bool {
+        self.output.json
     }
 
     /// Writes an event that only `--verbose` and JSON show.
@@ -51,7 +50,7 @@ impl EventWriter {
     }
 
     /// Writes a change of the task's state.
-    pub(crate) fn state(&self, status: &TaskStatus) {
+    pub(crate) fn state(&self, status: &TaskAttempt) {
         let word = state::state_word(status.state);
         let reason = state::reason_word(status.reason);
         let mut text = format!("{} is {word}", status.task_id);
@@ -70,16 +69,8 @@ impl EventWriter {
         }
     }
 
-    /// Writes why the framework's tasks wait. Nothing depends on it, so there is no error without an
-    /// answer.
-    pub(crate) async fn explain(&self, framework: &Framework) {
-        let subject = framework.id().to_string();
-        if let Ok(answer) = framework.client().operator().why(WhyRequest { subject }).await {
-            self.why(answer.get_ref());
-        }
-    }
-
-    fn why(&self, answer: &WhyAnswer) {
+    /// Writes why the job waits.
+    pub(crate) fn why(&self, answer: &WhyAnswer) {
         let fields = json!({
             "summary": answer.summary, "impossible": answer.impossible, "hints": answer.hints,
         });
@@ -112,6 +103,12 @@ impl EventWriter {
             note(format_args!("{next} {hint}"));
         }
     }
+}
+
+/// Why a job waits. `None`: it does not, or the allocator does not say; nothing depends on that.
+pub(crate) async fn why_it_waits(client: &Client, number: u64) -> Option<WhyAnswer> {
+    let answer = client.operator().why(WhyRequest { subject: format!("#{number}") }).await;
+    Some(answer.ok()?.into_inner()).filter(|answer| answer.waiting || answer.impossible)
 }
 
 fn said(text: &str) -> Option<&str> {

@@ -9,9 +9,9 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status, transport::Channel};
 
 use super::upload::Upload;
-use super::user::current_user;
 use crate::client::Client;
 use crate::failure::Failure;
+use crate::user::current_user;
 
 /// Chunks that wait for the connection.
 const MAX_QUEUED_CHUNKS: usize = 4;

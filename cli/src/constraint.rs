@@ -9,7 +9,7 @@ type Make = fn(String) -> constraint::Predicate;
 /// Parses `rack=r7`, `rack!=r7`, `rack=~r[0-9]+` and `rack!~r[0-9]+` (the whole value matches a
 /// regular expression, or does not), `rack` (is set) and `!rack` (is not set). `@hostname`,
 /// `@region` and `@zone` stand for the node's own properties.
-pub(super) fn parse(text: &str) -> Result<Constraint, String> {
+pub(crate) fn parse(text: &str) -> Result<Constraint, String> {
     // The first operator in the text counts, because the value can contain others.
     let signs: [(&str, Make); 4] = [
         ("!=", constraint::Predicate::NotEquals),

@@ -6,12 +6,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use serde_json::json;
+use headroom_proto::v1::TaskAttempt;
 use tokio::sync::mpsc;
-use tokio::task::{JoinSet, block_in_place};
+use tokio::task::{AbortHandle, JoinSet, block_in_place};
 
-use super::event_writer::EventWriter;
-use super::outcome::RunOutcome;
 use crate::client::Client;
 use crate::log_reader::{self, LogReader, OutputSink, POLL, Stream};
 
@@ -29,40 +27,68 @@ struct Missing {
     unreadable: Option<String>,
 }
 
-/// The readers of the tasks' outputs, two for each task.
+/// The readers of the tasks' outputs, two for each attempt.
 #[derive(Debug)]
-pub(crate) struct Followers {
+pub(super) struct Followers {
     readers: JoinSet<Missing>,
-    /// Whether all tasks have ended, so that they write nothing more.
-    ended: Arc<AtomicBool>,
+    /// Of the readers that are done.
+    missing: Missing,
     /// The first error of a reader that can't write.
     tell: mpsc::Sender<io::Error>,
     unwritable: mpsc::Receiver<io::Error>,
 }
 
-impl Followers {
-    pub(crate) fn new() -> Self {
-        let (tell, unwritable) = mpsc::channel(1);
-        Followers { readers: JoinSet::new(), ended: Arc::default(), tell, unwritable }
+/// The readers of one attempt. Once it is dropped, they expect no further output.
+#[derive(Debug)]
+pub(super) struct Follower {
+    ended: Arc<AtomicBool>,
+    readers: [AbortHandle; 2],
+}
+
+impl Follower {
+    /// Nobody needs the rest of this output.
+    pub(super) fn abort(&self) {
+        self.readers.iter().for_each(AbortHandle::abort);
     }
 
-    /// Follows another task.
-    pub(crate) fn add(
+    pub(super) fn end(&self) {
+        self.ended.store(true, Ordering::Relaxed);
+    }
+}
+
+impl Drop for Follower {
+    fn drop(&mut self) {
+        self.end();
+    }
+}
+
+impl Followers {
+    pub(super) fn new() -> Self {
+        let (tell, unwritable) = mpsc::channel(1);
+        Followers { readers: JoinSet::new(), missing: Missing::default(), tell, unwritable }
+    }
+
+    pub(super) fn add(
         &mut self,
         client: &Client,
-        task_id: &str,
-        framework_id: &str,
+        attempt: &TaskAttempt,
         sink: impl Fn(Stream) -> OutputSink,
-    ) {
-        for stream in [Stream::Stdout, Stream::Stderr] {
-            let reader = LogReader::new(client, task_id, framework_id, stream.name());
-            let (ended, tell) = (Arc::clone(&self.ended), self.tell.clone());
-            self.readers.spawn(follow(reader, sink(stream), ended, tell));
+    ) -> Follower {
+        while let Some(done) = self.readers.try_join_next() {
+            self.missing.add(done.unwrap_or_default());
         }
+        let (TaskAttempt { task_id, framework_id, start_id, .. }, ended) =
+            (attempt, Arc::default());
+        let readers = [Stream::Stdout, Stream::Stderr].map(|stream| {
+            let reader = LogReader::new(client, task_id, framework_id, stream.name());
+            let reader = reader.of_start(start_id).waiting();
+            self.readers.spawn(follow(reader, sink(stream), Arc::clone(&ended), self.tell.clone()))
+        });
+        Follower { ended, readers }
     }
 
     /// Waits until the output can't be written, and returns the error.
-    pub(crate) async fn unwritable(&mut self) -> io::Error {
+    pub(super) async fn unwritable(&mut self) -> io::Error {
         match self.unwritable.recv().await {
             Some(error) => error,
             None => std::future::pending().await,
@@ -70,43 +96,21 @@ impl Followers {
     }
 
     /// Waits for the rest of the output after the tasks' end. Returns the missing part, in words.
-    async fn drain(mut self) -> io::Result<Option<String>> {
-        self.ended.store(true, Ordering::Relaxed);
-        let mut missing = Missing::default();
-        loop {
-            tokio::select! {
-                biased;
-                Some(error) = self.unwritable.recv() => return Err(error),
-                reader = self.readers.join_next() => match reader {
-                    Some(Ok(one)) => {
-                        missing.lost_bytes += one.lost_bytes;
-                        missing.unreadable = missing.unreadable.or(one.unreadable);
-                    }
-                    Some(Err(_)) => {}
-                    None => return Ok(missing.in_words()),
-                },
-            }
+    pub(super) async fn drain(&mut self) -> io::Result<Option<String>> {
+        while let Some(done) = self.readers.join_next().await {
+            self.missing.add(done.unwrap_or_default());
         }
+        self.unwritable.try_recv().map_or(Ok(()), Err)?;
+        Ok(std::mem::take(&mut self.missing).in_words())
     }
 }
 
-/// Waits for the rest of the output after the tasks' end. If some of it is missing, `ending` is no
-/// success any more.
-///
-/// # Errors
-/// The output can't be written.
-pub(crate) async fn finish(
-    followers: Option<Followers>,
-    ending: RunOutcome,
-    events: &EventWriter,
-) -> io::Result<RunOutcome> {
-    let Some(followers) = followers else { return Ok(ending) };
-    let Some(missing) = followers.drain().await? else { return Ok(ending) };
-    events.say("output_incomplete", &missing, json!({ "reason": missing }));
-    Ok(ending.without_all_output())
-}
-
 impl Missing {
+    fn add(&mut self, other: Self) {
+        self.lost_bytes += other.lost_bytes;
+        self.unreadable = self.unreadable.take().or(other.unreadable);
+    }
+
     fn in_words(self) -> Option<String> {
         let rest =
             self.unreadable.map(|why| format!("the rest of the output cannot be read: {why}"));

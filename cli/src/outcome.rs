@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use headroom_agent::runtime::containers::OVER_REQUEST;
 use headroom_client::exit_code;
-use headroom_proto::v1::{Reason, TaskState, TaskStatus};
+use headroom_proto::v1::{FailureCause, Reason, TaskAttempt, TaskState, TaskStatus};
 use nix::sys::signal::Signal;
 
 use crate::{exit, state};
@@ -23,25 +23,12 @@ pub(crate) struct RunOutcome {
 }
 
 impl RunOutcome {
-    pub(super) fn quiet(code: u8) -> Self {
+    pub(crate) fn quiet(code: u8) -> Self {
         RunOutcome { code, message: None, hint: None }
     }
 
     fn said(code: u8, message: String) -> Self {
         RunOutcome { code, message: Some(message), hint: None }
-    }
-
-    /// All tasks have succeeded.
-    pub(crate) fn finished() -> Self {
-        RunOutcome::quiet(exit::OK)
-    }
-
-    /// A task of an MPI program has ended all of them.
-    pub(crate) fn aborted(exit_code: i32) -> Self {
-        // Nobody may take an abort for a success.
-        let code =
-            if exit_code == 0 { exit::FAILURE } else { exit_code::of_exit(exit_code & 0xff) };
-        RunOutcome::said(code, format!("called MPI_Abort({exit_code})"))
     }
 
     /// A signal ended the run while the task was waiting for a node.
@@ -51,7 +38,7 @@ impl RunOutcome {
 
     /// After repeated signals of the user, the run did not wait for the task's end.
     pub(crate) fn left(signal: i32) -> Self {
-        let message = "did not wait for its exit; it is killed with its framework".into();
+        let message = "did not wait for its exit; it is being killed".into();
         RunOutcome::said(exit::of_signal(signal), message)
     }
 
@@ -73,11 +60,25 @@ impl RunOutcome {
             None => format!(" with exit code {}", self.code),
         }
     }
+}
 
-    /// The task keeps running without this process.
-    pub(crate) fn detached() -> Self {
-        RunOutcome::quiet(exit::OK)
-    }
+/// As [`of`]. `None`: the attempt is still active.
+pub(crate) fn of_attempt(attempt: &TaskAttempt, we_asked: bool) -> Option<RunOutcome> {
+    let mut status = attempt.terminal_status()?;
+    status.container.get_or_insert_default().cause = attempt.cause;
+    Some(of(&status, we_asked))
+}
+
+/// The rank that a message names, and what follows it, if that rank has called `MPI_Abort`.
+pub(crate) fn abort_of(message: &str) -> Option<(u32, &str)> {
+    let (rank, rest) = message.strip_prefix("rank ")?.split_once(' ')?;
+    Some((rank.parse().ok()?, rest)).filter(|_| rest.starts_with("called MPI_Abort"))
+}
+
+/// Older agents name the cause only in their message.
+fn has_exceeded_disk(status: &TaskStatus) -> bool {
+    status.container.as_ref().is_some_and(|it| it.cause() == FailureCause::DiskLimit)
+        || status.message.starts_with(OVER_REQUEST)
 }
 
 /// Converts the task's last status to the end of the run. `we_asked`: whether this run killed the
@@ -108,7 +109,7 @@ fn of_main_process(status: &TaskStatus, we_asked: bool) -> RunOutcome {
                 ..said(format!("out of memory: {message}"))
             }
         }
-        (TaskState::Failed, ..) if status.message.starts_with(OVER_REQUEST) => RunOutcome {
+        (TaskState::Failed, ..) if has_exceeded_disk(status) => RunOutcome {
             hint: Some("ask for more with --disk".into()),
             ..said(status.message.clone())
         },
@@ -117,6 +118,9 @@ fn of_main_process(status: &TaskStatus, we_asked: bool) -> RunOutcome {
         }
         (_, Reason::LaunchFailed, _) if code != exit::RUN_FAILED || status.exit_code.is_some() => {
             RunOutcome { hint: shell_hint(&status.message), ..said(status.message.clone()) }
+        }
+        (TaskState::Failed, ..) if abort_of(&status.message).is_some() => {
+            said(status.message.clone())
         }
         (TaskState::Finished, ..) => RunOutcome::quiet(code),
         (TaskState::Failed, _, None) if status.exit_code.is_some_and(|code| code != 0) => {
@@ -187,6 +191,15 @@ mod tests {
         assert_eq!(ending.code, 137);
         assert!(ending.message.expect("said").contains("out of memory"));
         assert!(ending.hint.expect("a hint").contains("--memory"));
+    }
+
+    #[test]
+    fn a_disk_limit_is_known_by_its_cause() {
+        let (state, cause) = (TaskState::Failed.into(), FailureCause::DiskLimit.into());
+        let full = TaskAttempt { state, cause, finished_ms: Some(1), ..TaskAttempt::default() };
+        assert!(
+            of_attempt(&full, false).and_then(|it| it.hint).is_some_and(|it| it.contains("--disk"))
+        );
     }
 
     #[test]
