@@ -17,6 +17,8 @@ use crate::job_client;
 
 const ACTION: &str = "cannot copy that";
 
+type Filter<'a> = &'a dyn Fn(&Path) -> bool;
+
 /// Copy a file or directory to or from a running or finished task
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -43,7 +45,7 @@ pub(crate) async fn cp(args: &CpArgs, client: &Client) -> Result<(), Failure> {
     match (in_task(&args.from), in_task(&args.to)) {
         (Some((task, path)), None) => {
             let (task, framework) = ids(task).await?;
-            fetch(client, (&task, &framework), path, &args.to).await
+            fetch(client, (&task, &framework), path, &args.to, |_| true).await
         }
         (None, Some((task, path))) => {
             let (task, framework) = ids(task).await?;
@@ -71,17 +73,19 @@ fn text(path: &Path) -> String {
     tidy(path).to_string_lossy().into_owned()
 }
 
+/// `is_wanted` gets the path of each entry of the archive.
 pub(crate) async fn fetch(
     client: &Client,
     task: (&str, &str),
     from: &str,
     to: &str,
+    is_wanted: impl Fn(&Path) -> bool + Send + 'static,
 ) -> Result<(), Failure> {
     let local = |source| Failure::Io { action: ACTION, source };
     let exec = ExecStream::open(client, task, Action::Pack(text(from.as_ref()))).await?;
     let (reader, writer) = io::pipe().map_err(local)?;
     let (name, to) = (tidy(from.as_ref()).file_name().map(PathBuf::from), to.to_owned());
-    let unpacked = spawn_blocking(move || receive(reader, name.as_deref(), &to));
+    let unpacked = spawn_blocking(move || receive(reader, name.as_deref(), &to, &is_wanted));
     let sent = finish(exec, writer).await;
     let unpacked = unpacked.await.map_err(io::Error::other).flatten().map_err(local);
     // Whichever side has failed first has made the other one fail.
@@ -89,19 +93,24 @@ pub(crate) async fn fetch(
 }
 
 /// Unpacks an archive of `name`, or without one of a folder's content.
-fn receive(mut from: impl Read, name: Option<&Path>, to: &str) -> io::Result<()> {
+fn receive(
+    mut from: impl Read,
+    name: Option<&Path>,
+    to: &str,
+    is_wanted: Filter<'_>,
+) -> io::Result<()> {
     let place = Path::new(to);
     match name {
         _ if to == "-" => print(&mut from)?,
         Some(name) if !place.is_dir() && !to.ends_with('/') => {
             // Nothing has the name before it is whole.
             let beside = place.with_file_name(format!(".headroom-cp-{}", std::process::id()));
-            let moved = unpack(&mut from, Some(name), &beside)
+            let moved = unpack(&mut from, Some(name), &beside, is_wanted)
                 .and_then(|()| fs::rename(beside.join(name), place));
             let _ = fs::remove_dir_all(beside);
             moved?;
         }
-        _ => unpack(&mut from, name, place)?,
+        _ => unpack(&mut from, name, place, is_wanted)?,
     }
     io::copy(&mut from, &mut io::sink()).map(drop)
 }
@@ -118,13 +127,21 @@ fn print(from: impl Read) -> io::Result<()> {
     Ok(())
 }
 
-fn unpack(from: impl Read, name: Option<&Path>, folder: &Path) -> io::Result<()> {
+fn unpack(
+    from: impl Read,
+    name: Option<&Path>,
+    folder: &Path,
+    is_wanted: Filter<'_>,
+) -> io::Result<()> {
     let (mut archive, mut folders) = (tar::Archive::new(from), Vec::new());
     for entry in archive.entries()? {
         let mut entry = entry?;
         // A node must not write what nobody has asked it for.
         if name.is_some_and(|name| !entry.path().is_ok_and(|path| path.starts_with(name))) {
             return Err(io::Error::other("the node has sent another file"));
+        }
+        if !is_wanted(&tidy(&entry.path()?)) {
+            continue;
         }
         fs::create_dir_all(folder)?;
         match entry.header().entry_type().is_dir() {
@@ -185,9 +202,10 @@ mod tests {
         fs::write(&file, "content").expect("a file");
         archive::pack(&file, Path::new(".bashrc"), &mut packed).expect("packed");
         let to = dir.path().to_string_lossy();
-        assert!(receive(&packed[..], Some(Path::new("result")), &to).is_err());
+        assert!(receive(&packed[..], Some(Path::new("result")), &to, &|_| true).is_err());
         assert!(!dir.path().join(".bashrc").exists());
-        receive(&packed[..], Some(Path::new(".bashrc")), &format!("{to}/copy")).expect("unpacked");
+        receive(&packed[..], Some(Path::new(".bashrc")), &format!("{to}/copy"), &|_| true)
+            .expect("unpacked");
         assert_eq!(fs::read_to_string(dir.path().join("copy")).expect("a copy"), "content");
     }
 

@@ -7,8 +7,8 @@ use serde::Serialize;
 
 use crate::client::Client;
 use crate::failure::Failure;
-use crate::job::logs;
 use crate::job::summary::{self, Attempt, Summary};
+use crate::job::{logs, row};
 use crate::job_client::{self, Target, TaskPages};
 use crate::output::{Output, Tone};
 use crate::table::{self, Column, Item};
@@ -52,6 +52,9 @@ struct Record<'a> {
 struct Task {
     task_id: String,
     index: Option<u32>,
+    line: Option<String>,
+    /// Its cells, by column.
+    row: Option<serde_json::Value>,
     state: String,
     exit_code: Option<u32>,
     attempts: Vec<Attempt>,
@@ -78,7 +81,7 @@ pub(crate) async fn inspect(
     let job = &target.job;
     if output.json {
         let JobRecord { name, owner, framework_id, role, user, command, outputs, .. } = job;
-        let tasks = tasks.into_iter().map(task).collect();
+        let tasks = tasks.into_iter().map(|one| task(&job.columns, one)).collect();
         let summary = job.into();
         return output.json(&Record {
             name,
@@ -109,9 +112,13 @@ async fn print(
             table::clean(&text)
         ))?;
     }
-    let rows: Vec<_> = tasks.iter().flat_map(|task| &task.attempts).map(row).collect();
+    let rows: Vec<_> = tasks.iter().flat_map(|task| &task.attempts).map(cells).collect();
     if !rows.is_empty() {
         output.line(format!("\n{}", table::print(&COLUMNS, rows, table::room(), output)))?;
+    }
+    for task in tasks {
+        let Some(text) = row::text(&target.job.columns, task) else { continue };
+        output.line(format!("{}: {}", task.task_id, table::clean(&text)))?;
     }
     let is_failure =
         |task: &&TaskRecord| matches!(task.state(), JobState::Failed | JobState::Failing);
@@ -137,12 +144,14 @@ async fn shown_tasks(target: &Target, client: &Client) -> Result<Vec<TaskRecord>
     Ok(tasks)
 }
 
-fn task(task: TaskRecord) -> Task {
+fn task(columns: &[String], task: TaskRecord) -> Task {
     Task {
+        row: row::object(columns, &task),
         state: task.state().word(),
         exit_code: task.result.map(|result| result.exit_code),
         task_id: task.task_id,
         index: task.index,
+        line: task.line,
         attempts: task.attempts.into_iter().map(Attempt::from).collect(),
     }
 }
@@ -199,7 +208,7 @@ const COLUMNS: [Column; 8] = [
     Column::sentence("EXIT", 14, 0),
 ];
 
-fn row(attempt: &TaskAttempt) -> Vec<Item> {
+fn cells(attempt: &TaskAttempt) -> Vec<Item> {
     let plain = |text: Option<String>| (text.unwrap_or_default(), Tone::Plain);
     let ran_ms =
         attempt.finished_ms.zip(attempt.started_ms).map(|(to, from)| to.saturating_sub(from));

@@ -3,7 +3,7 @@
 mod advice;
 pub(crate) mod attach;
 mod build;
-mod change;
+pub(crate) mod change;
 mod changes;
 mod data;
 pub(crate) mod fetch;
@@ -23,7 +23,9 @@ pub(crate) mod print;
 mod progress;
 mod proposal;
 pub(crate) mod results;
+mod retry;
 pub(crate) mod revoked;
+pub(crate) mod row;
 pub(crate) mod service;
 pub(crate) mod source;
 mod start;
@@ -62,13 +64,16 @@ enum JobCommand {
     History(history::HistoryArgs),
     Advise(advice::AdviseArgs),
     #[command(visible_alias = "retry")]
-    Restart(change::RestartArgs),
+    Restart(retry::RestartArgs),
     /// Pause a job: it starts no further tasks, and running tasks continue
     Pause(change::PauseArgs),
     /// Resume a paused job
     Resume(change::PauseArgs),
     #[command(visible_alias = "down")]
     Stop(stop::StopArgs),
+    Cancel(change::CancelArgs),
+    #[command(visible_alias = "rm")]
+    Delete(change::DeleteArgs),
 }
 
 /// Show what a Docker Compose file would start or change, and which keys are ignored
@@ -109,8 +114,10 @@ pub(crate) async fn job(
         (JobCommand::Logs(args), _) => logs::logs(args, &client, output).await?,
         (JobCommand::History(args), _) => history::history(args, &client, output).await?,
         (JobCommand::Advise(args), _) => advice::advise(args, &client, output).await?,
-        (JobCommand::Restart(args), _) => change::restart(args, &client, output).await?,
+        (JobCommand::Restart(args), _) => retry::restart(args, &client, output).await?,
         (JobCommand::Stop(args), _) => stop::stop(args, &client, output).await?,
+        (JobCommand::Cancel(args), _) => change::cancel(args, &client, output).await?,
+        (JobCommand::Delete(args), _) => change::delete(args, &client, output).await?,
         (JobCommand::Plan(_) | JobCommand::Run(_), _) => {}
     }
     Ok(exit::OK)

@@ -4,17 +4,14 @@ use std::time::Duration;
 
 use clap::Args;
 use headroom_proto::jobs::RUN_PREFIX;
-use headroom_proto::v1::{
-    CancelJobRequest, JobKind, OperatorKillRequest, TaskInstance, TaskState,
-    TeardownFrameworkRequest,
-};
+use headroom_proto::v1::{OperatorKillRequest, TaskInstance, TaskState, TeardownFrameworkRequest};
 use serde::Serialize;
 
 use crate::client::{Client, Subject, Translate as _};
 use crate::failure::Failure;
-use crate::job::summary;
-use crate::job_client::{self, Target};
-use crate::output::{self, Output};
+use crate::job::change;
+use crate::job_client;
+use crate::output::Output;
 use crate::{duration, state, task_lookup};
 
 /// Cancel jobs, or kill tasks: SIGTERM, then SIGKILL when the grace has elapsed
@@ -45,44 +42,14 @@ struct Ordered<'a> {
 
 /// Kills all given tasks, and returns the first failure.
 pub(crate) async fn kill(args: &KillArgs, client: &Client, output: Output) -> Result<(), Failure> {
-    let mut ended = Ok(());
-    for task in &args.tasks {
-        let text = match job_client::find(client, task, args.framework.as_deref()).await {
-            Ok(Some(target)) => cancel(&target, args, client).await,
-            Ok(None) => kill_one(task, args, client).await.map(|()| format!("killing {task}")),
-            Err(failure) => Err(failure),
+    change::for_each(&args.tasks, output, async |task| {
+        let text = match job_client::find(client, task, args.framework.as_deref()).await? {
+            Some(target) => change::cancel_one(&target, args.grace, client).await?,
+            None => kill_one(task, args, client).await.map(|()| format!("killing {task}"))?,
         };
-        let one =
-            text.and_then(|text| output.either(&Ordered { task_id: task, ordered: true }, || text));
-        if let (Err(failure), Err(_)) = (&one, &ended) {
-            // The caller reports the first failure.
-            output::report(failure, failure.code(), output);
-            continue;
-        }
-        ended = ended.and(one);
-    }
-    ended
-}
-
-/// Returns what it has done, in words.
-async fn cancel(target: &Target, args: &KillArgs, client: &Client) -> Result<String, Failure> {
-    let (name, counts) = (target.name(), target.job.counts.unwrap_or_default());
-    if target.state().is_final() {
-        let message = format!("{name} has finished already");
-        return Err(Failure::Call { action: "cannot kill it", message });
-    }
-    let request = CancelJobRequest {
-        job: Some(target.selector()),
-        grace_ms: args.grace.map(duration::millis),
-        exit_code: None,
-    };
-    let cancelled = client.jobs().cancel_job(request).await;
-    cancelled.map_err(|status| job_client::failure(client, "cannot kill it", &status, name))?;
-    Ok(match target.job.kind() {
-        JobKind::Cron => format!("cancelling {name} and its schedule"),
-        _ if target.task.is_none() => format!("cancelling {name}: {}", summary::counts(counts)),
-        _ => format!("killing {name}"),
+        output.either(&Ordered { task_id: task, ordered: true }, || text)
     })
+    .await
 }
 
 async fn kill_one(task: &str, args: &KillArgs, client: &Client) -> Result<(), Failure> {

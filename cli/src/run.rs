@@ -9,6 +9,7 @@ mod lines;
 mod missing_files;
 pub(crate) mod plan;
 mod queued;
+mod rows;
 mod unread_input;
 mod virtual_env;
 

@@ -1,40 +1,43 @@
-//! `headroom job restart`, `pause` and `resume`.
+//! `headroom job pause`, `resume`, `cancel` and `delete`.
+
+use std::time::Duration;
 
 use clap::Args;
-use headroom_proto::v1::{JobState, PauseJobRequest, RetryJobRequest};
+use headroom_proto::v1::{CancelJobRequest, DeleteJobRequest, JobKind, PauseJobRequest};
 use serde_json::json;
 
 use super::source::project_name;
+use super::{lookup, summary};
 use crate::client::Client;
+use crate::duration;
 use crate::failure::Failure;
 use crate::job_client::{self, Target, TaskPages};
 use crate::output::Output;
-
-/// So many tasks are counted, and fewer are named.
-const MANY: usize = 10;
-
-/// Restart a job's tasks, or run a cron job now
-#[derive(Debug, Args)]
-#[command(after_help = "\
-Tasks of one service start again one after the other, each when the last one is healthy. A job that has finished keeps
-its number, and the results of its other tasks.")]
-pub(super) struct RestartArgs {
-    /// The job's name or number, or a service of the project in this directory [default: that project]
-    #[arg(value_name = "JOB")]
-    job: Option<String>,
-    /// Only these services, or these tasks [default: all]
-    #[arg(value_name = "SERVICE")]
-    services: Vec<String>,
-    /// Only tasks that have failed or were cancelled
-    #[arg(long, conflicts_with = "services")]
-    failed: bool,
-}
 
 #[derive(Debug, Args)]
 pub(super) struct PauseArgs {
     /// The job's name or number
     #[arg(value_name = "JOB")]
     job: String,
+}
+
+/// Cancel jobs, or single tasks of them, without waiting for their exit
+#[derive(Debug, Args)]
+pub(super) struct CancelArgs {
+    /// Jobs, by name or number, or tasks
+    #[arg(value_name = "JOB", required = true)]
+    jobs: Vec<String>,
+    /// Grace period between SIGTERM and SIGKILL [default: the task's own]
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
+    grace: Option<Duration>,
+}
+
+/// Delete the records and input files of finished jobs
+#[derive(Debug, Args)]
+pub(super) struct DeleteArgs {
+    /// The jobs' names or numbers
+    #[arg(value_name = "JOB", required = true)]
+    jobs: Vec<String>,
 }
 
 /// The job, and the services that are named. In a project's directory, the first name may be a service's.
@@ -74,39 +77,6 @@ async fn check_services(
     Err(Failure::NotFound { kind: "service", name: name.clone(), next: next.into() })
 }
 
-pub(super) async fn restart(
-    args: &RestartArgs,
-    client: &Client,
-    output: Output,
-) -> Result<(), Failure> {
-    let (target, names) = with_services(client, args.job.as_ref(), &args.services).await?;
-    let (name, counts) = (&target.job.name, target.job.counts.unwrap_or_default());
-    if args.failed && counts.failed + counts.cancelled == 0 {
-        return Err(Failure::Usage(format!("no task of {name} has failed")));
-    }
-    let request = RetryJobRequest {
-        job: Some(target.selector()),
-        only_failed: args.failed,
-        names,
-        specification: None,
-    };
-    let retried = client.jobs().retry_job(request).await;
-    let retried = retried
-        .map_err(|status| job_client::failure(client, "cannot restart the job", &status, name))?;
-    let again = retried.into_inner().task_ids;
-    output.either(
-        &json!({ "job": name, "number": target.job.number, "restarts": again }),
-        || match (target.job.state(), again.len()) {
-            (JobState::Paused, _) => {
-                format!("{name} is paused; `headroom job resume {name}` lets it start")
-            }
-            (JobState::Scheduled, _) => format!("running {name} now; its schedule stays"),
-            (_, many @ MANY..) => format!("starting {many} tasks again"),
-            _ => format!("starting {} again", again.join(", ")),
-        },
-    )
-}
-
 pub(super) async fn pause(
     args: &PauseArgs,
     paused: bool,
@@ -124,4 +94,83 @@ pub(super) async fn pause(
             false => format!("resumed {}", job.name),
         }
     })
+}
+
+pub(super) async fn cancel(
+    args: &CancelArgs,
+    client: &Client,
+    output: Output,
+) -> Result<(), Failure> {
+    for_each(&args.jobs, output, async |name| {
+        let target = job_client::get(client, job_client::named(name)).await?;
+        let text = cancel_one(&target, args.grace, client).await?;
+        output.either(
+            &json!({ "job": target.name(), "number": target.job.number, "cancelled": true }),
+            || text,
+        )
+    })
+    .await
+}
+
+/// Returns what it has done, in words.
+pub(crate) async fn cancel_one(
+    target: &Target,
+    grace: Option<Duration>,
+    client: &Client,
+) -> Result<String, Failure> {
+    let (name, counts) = (target.name(), target.job.counts.unwrap_or_default());
+    if target.state().is_final() {
+        let message = format!("{name} has finished already");
+        return Err(Failure::Call { action: "cannot kill it", message });
+    }
+    let request = CancelJobRequest {
+        job: Some(target.selector()),
+        grace_ms: grace.map(duration::millis),
+        exit_code: None,
+    };
+    let cancelled = client.jobs().cancel_job(request).await;
+    cancelled.map_err(|status| job_client::failure(client, "cannot kill it", &status, name))?;
+    Ok(match target.job.kind() {
+        JobKind::Cron => format!("cancelling {name} and its schedule"),
+        _ if target.task.is_none() => format!("cancelling {name}: {}", summary::counts(counts)),
+        _ => format!("killing {name}"),
+    })
+}
+
+pub(super) async fn delete(
+    args: &DeleteArgs,
+    client: &Client,
+    output: Output,
+) -> Result<(), Failure> {
+    for_each(&args.jobs, output, async |name| {
+        let job = lookup::record(client, Some(name)).await?;
+        let deleted = client
+            .jobs()
+            .delete_job(DeleteJobRequest { job: Some(job_client::numbered(job.number)) })
+            .await;
+        deleted.map_err(|status| {
+            job_client::failure(client, "cannot delete the job", &status, name)
+        })?;
+        let record = json!({ "job": job.name, "number": job.number, "deleted": true });
+        output.either(&record, || format!("deleted {} (number {})", job.name, job.number))
+    })
+    .await
+}
+
+/// Goes on after a failure. Returns the first one, and reports the others.
+pub(crate) async fn for_each(
+    names: &[String],
+    output: Output,
+    action: impl AsyncFn(&str) -> Result<(), Failure>,
+) -> Result<(), Failure> {
+    let mut result = Ok(());
+    for name in names {
+        match action(name).await {
+            Err(failure) if result.is_err() => {
+                crate::output::report(&failure, failure.code(), output)
+            }
+            one => result = result.and(one),
+        }
+    }
+    result
 }

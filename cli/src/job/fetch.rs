@@ -9,11 +9,12 @@ use serde_json::json;
 use tokio::task::JoinSet;
 
 use super::fetched::FetchedFolder;
-use super::results::{self, sandbox_path};
+use super::results::{self, ResultPath, sandbox_path};
+use super::row;
 use crate::client::Client;
 use crate::exec_stream::ExecStream;
 use crate::failure::Failure;
-use crate::job_client::{self, TaskPages};
+use crate::job_client::{self, Target, TaskPages};
 use crate::output::{self, Output};
 use crate::{cp, exit};
 
@@ -21,6 +22,7 @@ use crate::{cp, exit};
 const CONCURRENCY: usize = 8;
 /// Maximum number of missing results that are explained one by one.
 const MAX_EXPLAINED: usize = 20;
+const MANIFEST: &str = "manifest.csv";
 
 /// Copy the result files of a job's tasks to this machine
 #[derive(Debug, Default, Args)]
@@ -30,7 +32,8 @@ Examples:
   headroom job fetch sweep-7 . --output core      another file of one task
 
 The exit code is 1 if a result is missing or its task has not succeeded; all others are copied. What
-such a task has left gets the ending .partial. Results of an earlier job move to a hidden directory.")]
+such a task has left gets the ending .partial. Results of an earlier job move to a hidden directory.
+For --each-line and --each-row, manifest.csv lists the line or row and the state of each task.")]
 pub(super) struct FetchArgs {
     /// A job, by name or number, or one of its tasks
     #[arg(value_name = "JOB")]
@@ -39,7 +42,7 @@ pub(super) struct FetchArgs {
     /// name]
     #[arg(value_name = "DIR")]
     folder: Option<PathBuf>,
-    /// File or directory in each task's sandbox; can be repeated [default: those of `run --output`]
+    /// File, directory or glob in each task's sandbox; can be repeated [default: those of `run --output`]
     #[arg(short, long = "output", value_name = "PATH", value_parser = sandbox_path)]
     outputs: Vec<String>,
     /// Delete each result on its node once it is on this machine's disk
@@ -51,10 +54,25 @@ pub(super) struct FetchArgs {
 #[derive(Clone)]
 struct Transfer {
     client: Client,
-    paths: Vec<String>,
+    outputs: Vec<String>,
+    columns: Vec<String>,
     /// The user has named files of one task, such as its core dump, so they need not be results.
     takes_any_exit: bool,
     deletes: bool,
+}
+
+/// A result that has not arrived.
+struct Missing {
+    sentence: String,
+    /// The `--output` of which a successful task has left nothing.
+    absent: Option<String>,
+}
+
+struct Fetched {
+    job: JobRecord,
+    folder: PathBuf,
+    /// For each task.
+    missing: Vec<Vec<Missing>>,
 }
 
 /// Brings the results of a foreground command to this directory, those of a gang into the folder of its name. Returns
@@ -62,31 +80,35 @@ struct Transfer {
 pub(crate) async fn after_run(job: &JobRecord, exit_code: u8, client: &Client) -> bool {
     if job.kind() == JobKind::Gang && !job.outputs.is_empty() {
         let args = FetchArgs { job: format!("#{}", job.number), ..FetchArgs::default() };
-        return match copy_all(&args, client).await {
-            Ok(fetched) => fetched.explain() == fetched.missing.len(),
-            Err(failure) => {
-                output::note(format_args!("headroom: {failure}"));
-                false
-            }
-        };
+        let fetched = copy_all(&args, client)
+            .await
+            .inspect_err(|why| output::note(format_args!("headroom: {why}")));
+        return fetched.is_ok_and(|fetched| fetched.explain() == fetched.missing.len());
     }
-    let mut is_whole = true;
-    for path in &job.outputs {
-        let is_partial = exit_code != exit::OK && Path::new(path).exists();
-        let target = if is_partial { results::partial(path.as_ref()) } else { path.into() };
-        let note = match results::copy(client, (&job.name, &job.framework_id), path, &target).await
-        {
-            Ok(()) if !is_partial => continue,
-            Ok(()) => format!(
-                "it is unchanged, because the task has failed; the task's is in {}",
-                target.display()
-            ),
+    let (task, mut is_whole) = ((&*job.name, &*job.framework_id), true);
+    let is_partial = |path: &Path| exit_code != exit::OK && path.exists();
+    for output in &job.outputs {
+        let copied = async {
+            let result = ResultPath::of(output, &[], &[]).map_err(Failure::Usage)?;
+            results::copy(client, task, &result, Path::new(""), is_partial).await
+        };
+        let note = match copied.await.map(|copies| partial_paths(Path::new(""), &copies)) {
+            Ok(None) => continue,
+            Ok(Some(paths)) => {
+                format!("it is unchanged, because the task has failed; the task's is in {paths}")
+            }
             Err(why) => why.to_string(),
         };
         is_whole = false;
-        output::note(format_args!("headroom: {path}: {note}"));
+        output::note(format_args!("headroom: {output}: {note}"));
     }
     is_whole
+}
+
+fn partial_paths(root: &Path, copies: &[(PathBuf, bool)]) -> Option<String> {
+    let partial = copies.iter().filter(|(_, is_partial)| *is_partial);
+    let paths = partial.map(|(path, _)| results::partial(&root.join(path)).display().to_string());
+    paths.take(MAX_EXPLAINED).reduce(|all, one| format!("{all}, {one}"))
 }
 
 pub(super) async fn fetch(
@@ -99,8 +121,8 @@ pub(super) async fn fetch(
 
 async fn copy_all(args: &FetchArgs, client: &Client) -> Result<Fetched, Failure> {
     let target = job_client::get(client, job_client::named(&args.job)).await?;
-    let paths = if args.outputs.is_empty() { &target.job.outputs } else { &args.outputs };
-    if paths.is_empty() {
+    let outputs = if args.outputs.is_empty() { &target.job.outputs } else { &args.outputs };
+    if outputs.is_empty() {
         return Err(Failure::Usage(format!(
             "{} has no outputs that you may read; name a file with --output",
             args.job
@@ -109,84 +131,62 @@ async fn copy_all(args: &FetchArgs, client: &Client) -> Result<Fetched, Failure>
     let folder = args.folder.clone().unwrap_or_else(|| target.name().into());
     let transfer = Transfer {
         client: client.clone(),
-        // The allocator has stored them as their client sent them.
-        paths: paths
-            .iter()
-            .map(|path| sandbox_path(path))
-            .collect::<Result<_, _>>()
-            .map_err(Failure::Usage)?,
+        outputs: outputs.clone(),
+        columns: target.job.columns.clone(),
         takes_any_exit: target.task.is_some() && !args.outputs.is_empty(),
         deletes: args.delete,
     };
-    let mut pages = TaskPages::new(target.selector(), &[]);
-    let mut tasks = Vec::new();
-    while let Some(page) = pages.next(client).await? {
-        tasks.extend(page.into_iter().map(|task| {
-            let name = task.index.map_or(task.task_id.clone(), |index| index.to_string());
-            (if target.task.is_some() { PathBuf::new() } else { name.into() }, task)
-        }));
-    }
+    let dir = |task: &TaskRecord| match (&target.task, task.index) {
+        (Some(_), _) => PathBuf::new(),
+        (None, Some(index)) => index.to_string().into(),
+        // A gang that ran in the foreground has no specification any more.
+        (None, None) if target.job.kind() == JobKind::Gang => {
+            task.task_id.rsplit('-').take(1).collect()
+        }
+        (None, None) => task.task_id.clone().into(),
+    };
+    let tasks = TaskPages::new(target.selector(), &[]).all(client).await?;
+    let tasks: Vec<_> = tasks.into_iter().map(|task| (dir(&task), task)).collect();
     // One task's files go into a named directory as `cp` would put them there.
     if target.task.is_none() || args.folder.is_none() {
-        let prepared = prepare(
-            FetchedFolder::open(&folder, &target.job),
-            &tasks,
-            &transfer.paths,
-            args.folder.is_none(),
-        );
+        let prepared = transfer.prepare(&folder, &target, &tasks, args.folder.is_none());
         prepared.map_err(|source| Failure::Io {
             action: "cannot prepare the folder for the results",
             source,
         })?;
     }
-    let mut copies = JoinSet::new();
-    let mut results = Vec::new();
+    let (mut copies, mut missing) = (JoinSet::new(), Vec::new());
     for (dir, task) in tasks {
         if copies.len() >= CONCURRENCY {
-            results.extend(copies.join_next().await.and_then(Result::ok));
+            missing.extend(copies.join_next().await.and_then(Result::ok));
         }
         copies.spawn(transfer.clone().run(task, folder.join(dir)));
     }
-    results.extend(copies.join_all().await);
-    Ok(Fetched { job: target.job, folder, missing: results })
-}
-
-/// `is_exclusive`: the folder is named after the job, so nothing of another one belongs there.
-fn prepare(
-    mut folder: FetchedFolder,
-    tasks: &[(PathBuf, TaskRecord)],
-    paths: &[String],
-    is_exclusive: bool,
-) -> io::Result<()> {
-    for (dir, task) in tasks {
-        paths.iter().try_for_each(|path| folder.claim(dir, path, task.attempts.last()))?;
+    missing.extend(copies.join_all().await);
+    // In most gangs, one rank writes the results.
+    for output in outputs.iter().filter(|_| target.job.kind() == JobKind::Gang) {
+        let is_absent = |it: &Missing| it.absent.as_ref() == Some(output);
+        if !missing.iter().all(|of_rank| of_rank.iter().any(is_absent)) {
+            missing.iter_mut().for_each(|of_rank| of_rank.retain(|it| !is_absent(it)));
+        }
     }
-    if is_exclusive {
-        folder.clear_other_jobs()?;
-    }
-    if let Some(earlier) = folder.save()? {
-        output::note(format_args!("headroom: moved earlier results to {}", earlier.display()));
-    }
-    Ok(())
-}
-
-struct Fetched {
-    job: JobRecord,
-    folder: PathBuf,
-    /// For each task, a sentence for each result that is missing.
-    missing: Vec<Vec<String>>,
+    Ok(Fetched { job: target.job, folder, missing })
 }
 
 impl Fetched {
+    fn sentences(&self) -> impl Iterator<Item = &String> {
+        self.missing.iter().flatten().map(|it| &it.sentence)
+    }
+
     /// Says what is missing. Returns the number of tasks of which nothing is.
     fn explain(&self) -> usize {
-        self.missing.iter().flatten().take(MAX_EXPLAINED).for_each(output::note);
+        self.sentences().take(MAX_EXPLAINED).for_each(output::note);
         self.missing.iter().filter(|missing| missing.is_empty()).count()
     }
 
     fn report(&self, output: Output) -> Result<(), Failure> {
         let (whole, all, folder) = (self.explain(), self.missing.len(), &self.folder);
-        let missing: Vec<_> = self.missing.iter().flatten().collect();
+        let missing: Vec<_> = self.sentences().collect();
         let record =
             json!({ "job": self.job.name, "folder": folder, "fetched": whole, "missing": missing });
         output.either(&record, || {
@@ -202,58 +202,108 @@ impl Fetched {
 }
 
 impl Transfer {
-    /// Returns a sentence for each result that is missing.
-    async fn run(self, task: TaskRecord, to: PathBuf) -> Vec<String> {
-        let TaskRecord { task_id, .. } = &task;
+    /// `is_exclusive`: the folder is named after the job, so nothing of another one belongs there.
+    fn prepare(
+        &self,
+        root: &Path,
+        target: &Target,
+        tasks: &[(PathBuf, TaskRecord)],
+        is_exclusive: bool,
+    ) -> io::Result<()> {
+        let mut folder = FetchedFolder::open(root, &target.job);
+        for (dir, task) in tasks {
+            let mut results = self
+                .outputs
+                .iter()
+                .filter_map(|it| ResultPath::of(it, &self.columns, &task.cells).ok());
+            results.try_for_each(|result| folder.claim(dir, &result, task.attempts.last()))?;
+        }
+        let is_sweep = target.task.is_none()
+            && tasks.iter().any(|(_, it)| row::text(&self.columns, it).is_some());
+        if is_sweep {
+            folder.claim(
+                Path::new(""),
+                &ResultPath::of(MANIFEST, &[], &[]).map_err(io::Error::other)?,
+                None,
+            )?;
+        }
+        if is_exclusive {
+            folder.clear_other_jobs()?;
+        }
+        if let Some(earlier) = folder.save()? {
+            output::note(format_args!("headroom: moved earlier results to {}", earlier.display()));
+        }
+        if is_sweep { self.write_manifest(&root.join(MANIFEST), tasks) } else { Ok(()) }
+    }
+
+    /// Says for each task's folder which line or row it is of.
+    fn write_manifest(&self, path: &Path, tasks: &[(PathBuf, TaskRecord)]) -> io::Result<()> {
+        let line = self.columns.is_empty().then(|| "line".to_owned());
+        let header = ["folder", "task_id", "state", "exit_code"].map(String::from);
+        let header = header.into_iter().chain(self.columns.clone()).chain(line.clone()).collect();
+        let rows = tasks.iter().map(|(dir, task)| {
+            let code = task.result.as_ref().map(|it| it.exit_code.to_string()).unwrap_or_default();
+            let own = [dir.display().to_string(), task.task_id.clone(), task.state().word(), code];
+            own.into_iter()
+                .chain(task.cells.clone())
+                .chain(line.as_ref().and(task.line.clone()))
+                .collect()
+        });
+        let mut manifest = csv::WriterBuilder::new().flexible(true).from_path(path)?;
+        for mut record in std::iter::once::<Vec<String>>(header).chain(rows) {
+            record.iter_mut().for_each(row::stay_text);
+            manifest.write_record(record)?;
+        }
+        manifest.flush()
+    }
+
+    async fn run(self, task: TaskRecord, to: PathBuf) -> Vec<Missing> {
+        let label = row::label(&self.columns, &task);
         let Some(attempt) =
             task.attempts.last().filter(|it| it.has_sandbox() && it.finished_ms.is_some())
         else {
-            return vec![format!("{task_id} has no results: it is {}", task.state().word())];
+            let sentence = format!("{label} has no results: it is {}", task.state().word());
+            return vec![Missing { sentence, absent: None }];
         };
         let is_result = attempt.state() == TaskState::Finished || self.takes_any_exit;
         let mut missing = Vec::new();
-        for path in &self.paths {
-            let target = if is_result { to.join(path) } else { results::partial(&to.join(path)) };
-            let why = match self.copy((task_id, &attempt.framework_id), path, &target).await {
-                Ok(()) if is_result => continue,
-                Ok(()) => format!(
-                    "the task has not succeeded; what it has left is in {}",
-                    target.display()
-                ),
+        for output in &self.outputs {
+            let copied = self.copy((&task, &attempt.framework_id), output, &to, !is_result).await;
+            let absent = (is_result && copied.as_ref().is_err_and(results::is_absent))
+                .then(|| output.clone());
+            let why = match copied.map(|copies| partial_paths(&to, &copies)) {
+                Ok(None) => continue,
+                Ok(Some(paths)) => {
+                    format!("the task has not succeeded; what it has left is in {paths}")
+                }
                 Err(why) if is_result => why.to_string(),
                 Err(why) => format!("{why}; the task has not succeeded"),
             };
-            missing.push(format!("{task_id} on {}: {path}: {why}", attempt.hostname));
+            missing.push(Missing {
+                sentence: format!("{label} on {}: {output}: {why}", attempt.hostname),
+                absent,
+            });
         }
         missing
     }
 
-    async fn copy(&self, task: (&str, &str), path: &str, target: &Path) -> Result<(), Failure> {
-        results::copy(&self.client, task, path, target).await?;
-        if !self.deletes {
-            return Ok(());
+    async fn copy(
+        &self,
+        (task, framework_id): (&TaskRecord, &str),
+        output: &str,
+        to: &Path,
+        is_partial: bool,
+    ) -> Result<Vec<(PathBuf, bool)>, Failure> {
+        let result = ResultPath::of(output, &self.columns, &task.cells).map_err(Failure::Usage)?;
+        let ids = (&*task.task_id, framework_id);
+        let copies = results::copy(&self.client, ids, &result, to, |_| is_partial).await?;
+        for (path, _) in copies.iter().filter(|_| self.deletes) {
+            let copy = if is_partial { results::partial(&to.join(path)) } else { to.join(path) };
+            let synced = std::fs::File::open(copy).and_then(|copy| Ok(nix::unistd::syncfs(copy)?));
+            synced.map_err(|source| Failure::Io { action: "cannot write it", source })?;
+            let delete = Action::Delete(path.to_string_lossy().into_owned());
+            cp::finish(ExecStream::open(&self.client, ids, delete).await?, io::sink()).await?;
         }
-        let synced = std::fs::File::open(target).and_then(|copy| Ok(nix::unistd::syncfs(copy)?));
-        synced.map_err(|source| Failure::Io { action: "cannot write it", source })?;
-        cp::finish(
-            ExecStream::open(&self.client, task, Action::Delete(path.to_owned())).await?,
-            io::sink(),
-        )
-        .await
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_output_stays_inside_the_sandbox() {
-        assert_eq!(sandbox_path("./out//a.csv").as_deref(), Ok("out/a.csv"));
-        assert!(
-            ["", ".", "/etc/passwd", "../x", "a/../../x"]
-                .iter()
-                .all(|path| sandbox_path(path).is_err())
-        );
+        Ok(copies)
     }
 }

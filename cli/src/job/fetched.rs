@@ -8,7 +8,7 @@ use std::{fs, io};
 use headroom_proto::v1::{JobRecord, TaskAttempt};
 use serde::{Deserialize, Serialize};
 
-use super::results;
+use super::results::{self, ResultPath};
 
 const RECORD_FILE: &str = ".headroom-fetched.json";
 
@@ -48,17 +48,18 @@ impl FetchedFolder {
     pub(super) fn claim(
         &mut self,
         task_dir: &Path,
-        path: &str,
+        result: &ResultPath,
         attempt: Option<&TaskAttempt>,
     ) -> io::Result<()> {
         let origin = Origin {
             job: self.job,
             start_id: attempt.map(|it| it.start_id.clone()).unwrap_or_default(),
         };
-        let path = task_dir.join(path);
+        let path = task_dir.join(&result.text);
         self.task_dirs.extend(path.iter().next().map(PathBuf::from));
         if self.origins.get(&path) != Some(&origin) {
-            self.set_aside(&path)?;
+            let found = result.find(&self.root.join(task_dir));
+            found.iter().try_for_each(|found| self.set_aside(&task_dir.join(found)))?;
             self.origins.insert(path, origin);
         }
         Ok(())
@@ -76,9 +77,12 @@ impl FetchedFolder {
                 name.to_string_lossy().parse::<u32>().is_ok() && !self.task_dirs.contains(name)
             })
             .collect();
-        others.extend(
-            self.origins.extract_if(.., |_, origin| origin.job != self.job).map(|(path, _)| path),
-        );
+        for (path, _) in self.origins.extract_if(.., |_, origin| origin.job != self.job) {
+            let result = ResultPath::of(&path.to_string_lossy(), &[], &[]);
+            others.extend(result.iter().flat_map(|result| result.find(&self.root)));
+        }
+        // A glob of another job may match what this one has fetched.
+        others.retain(|path| !self.origins.contains_key(path));
         others.iter().try_for_each(|path| self.set_aside(path))
     }
 

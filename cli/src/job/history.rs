@@ -1,16 +1,19 @@
 //! `headroom job history`: ended tasks, with what they used.
 
 use headroom_server::clock::since_1970;
+use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
 
 use clap::Args;
-use headroom_proto::v1::{EndedTask, GetEndedRequest, TaskState};
+use headroom_proto::v1::{EndedTask, GetEndedRequest, JobKind, TaskState};
 use serde::Serialize;
 
+use super::row;
 use crate::amount;
 use crate::client::{Client, Subject, Translate as _};
 use crate::failure::Failure;
+use crate::job_client::{self, TaskPages};
 use crate::output::{self, Output, Tone};
 use crate::table::{self, Column, Item};
 use crate::{duration, state};
@@ -60,6 +63,8 @@ struct Ended {
     user: String,
     framework: String,
     framework_id: String,
+    /// Its line or row, if its job was named.
+    line: Option<String>,
 }
 
 #[derive(Serialize)]
@@ -87,6 +92,7 @@ impl From<EndedTask> for Ended {
             user: task.user,
             framework: task.framework_name,
             framework_id: task.framework_id,
+            line: None,
         }
     }
 }
@@ -106,7 +112,10 @@ pub(super) async fn history(
     let answer = client.operator().get_ended(request).await;
     let action = "cannot read the history";
     let answer = answer.map_err(|status| client.failure(action, &status, Subject::Nothing))?;
-    let tasks: Vec<Ended> = answer.into_inner().tasks.into_iter().map(Ended::from).collect();
+    let mut tasks: Vec<Ended> = answer.into_inner().tasks.into_iter().map(Ended::from).collect();
+    if let Some(name) = &args.job {
+        add_lines(&mut tasks, name, client).await?;
+    }
     if tasks.len() == args.most as usize {
         let more = "-n takes up to 10000, and a job's name or a shorter --since narrows it";
         output::note(format!(
@@ -124,13 +133,36 @@ pub(super) async fn history(
             duration::print(args.since).replace("1day", "1 day")
         ));
     }
-    let rows = tasks.iter().map(row).collect();
+    let rows = tasks.iter().map(|task| cells(task).to_vec()).collect();
     let text = || table::print(&COLUMNS, rows, table::room(), output);
     output.either(&Listing { tasks }, text)
 }
 
+/// Gives the tasks of the job with this name their lines or rows.
+async fn add_lines(ended: &mut [Ended], name: &str, client: &Client) -> Result<(), Failure> {
+    let target = job_client::find(client, name, None).await?;
+    let Some(target) = target.filter(|it| it.job.kind() == JobKind::Array) else { return Ok(()) };
+    let (mut pages, mut lines) = (TaskPages::new(target.selector(), &[]), BTreeMap::new());
+    while let Some(page) = pages
+        .next(client)
+        .await?
+        .filter(|page| page.iter().any(|it| row::text(&target.job.columns, it).is_some()))
+    {
+        for task in page {
+            let text = row::text(&target.job.columns, &task);
+            lines.extend(
+                task.attempts.into_iter().map(|it| ((it.framework_id, it.task_id), text.clone())),
+            );
+        }
+    }
+    for one in ended {
+        one.line = lines.get(&(one.framework_id.clone(), one.task_id.clone())).cloned().flatten();
+    }
+    Ok(())
+}
+
 /// The highest rank leaves a narrow terminal first.
-const COLUMNS: [Column; 8] = [
+const COLUMNS: [Column; 9] = [
     Column::name("TASK", 12, 0),
     Column::word("STATE", 0),
     Column::number("CODE", 1),
@@ -139,9 +171,10 @@ const COLUMNS: [Column; 8] = [
     Column::number("RAN", 2),
     Column::number("CPU TIME", 2),
     Column::number("MEMORY", 1),
+    Column::sentence("LINE", 12, 2),
 ];
 
-fn row(task: &Ended) -> Vec<Item> {
+fn cells(task: &Ended) -> [Item; COLUMNS.len()] {
     let plain = |text: String| (text, Tone::Plain);
     let is_well = task.state == state::state_word(TaskState::Finished.into());
     let code = task.exit_code.map(|code| code.to_string());
@@ -151,7 +184,7 @@ fn row(task: &Ended) -> Vec<Item> {
         _ => duration::short((seconds * 1_000.0) as u64),
     });
     let memory = amount::measured(task.peak_memory_mib, amount::memory_short);
-    let cells: [Item; COLUMNS.len()] = [
+    [
         (task.task_id.clone(), Tone::Strong),
         (task.state.clone(), if is_well { Tone::Faint } else { Tone::Attention }),
         plain(code.unwrap_or_default()),
@@ -160,8 +193,8 @@ fn row(task: &Ended) -> Vec<Item> {
         plain(ran.unwrap_or_default()),
         plain(cpu.unwrap_or_default()),
         plain(format!("{memory}/{}", amount::memory_short(task.memory_mib))),
-    ];
-    cells.to_vec()
+        plain(task.line.clone().unwrap_or_default()),
+    ]
 }
 
 fn write(tasks: Vec<Ended>) -> Result<(), Failure> {
@@ -174,7 +207,7 @@ fn write(tasks: Vec<Ended>) -> Result<(), Failure> {
             &mut task.user,
             &mut task.hostname,
         ];
-        texts.into_iter().for_each(stay_text);
+        texts.into_iter().chain(&mut task.line).for_each(row::stay_text);
         let written = rows.serialize(task).map_err(|error| match error.into_kind() {
             csv::ErrorKind::Io(source) => source,
             other => io::Error::other(format!("{other:?}")),
@@ -182,26 +215,4 @@ fn write(tasks: Vec<Ended>) -> Result<(), Failure> {
         written.map_err(|source| Failure::Io { action: "cannot print", source })?;
     }
     rows.flush().map_err(|source| Failure::Io { action: "cannot print", source })
-}
-
-/// A spreadsheet would compute what begins like a formula.
-fn stay_text(text: &mut String) {
-    if text.starts_with(['=', '+', '-', '@', '\t', '\r']) {
-        text.insert(0, '\'');
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn names_are_no_formulas() {
-        let text = |name: &str| {
-            let mut name = name.to_owned();
-            stay_text(&mut name);
-            name
-        };
-        assert_eq!([text("=1+1"), text("a=b")], ["'=1+1", "a=b"]);
-    }
 }

@@ -30,6 +30,9 @@ pub(super) struct Task {
     #[serde(serialize_with = "as_word")]
     pub(super) state: State,
     pub(super) hostname: String,
+    /// Its line or row.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) line: Option<String>,
     /// How often it has failed.
     pub(super) failures: u32,
     /// What it waits for before it can start.
@@ -133,6 +136,7 @@ impl Task {
             service: one.service.clone(),
             state,
             hostname: place.map(|task| task.hostname.clone()).unwrap_or_default(),
+            line: None,
             failures: one.failures,
             after: if state == State::Waits { after(one) } else { Vec::new() },
             next_ms: one.next_ms.filter(|next_ms| *next_ms > 0),

@@ -11,6 +11,7 @@ use headroom_proto::v1::{JobState, TaskAttempt, TaskRecord, TaskState};
 use tokio::time::sleep;
 
 use super::change::with_services;
+use super::row;
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::job_client::{self, Target, TaskPages};
@@ -115,7 +116,7 @@ pub(crate) async fn print(
     let (mut open, mut seen, mut unread) = (Vec::new(), BTreeSet::new(), 0);
     for task in &tasks {
         if has_many && !follow && !output.json {
-            output.line(format!("==> {} <==", task.task_id))?;
+            output.line(format!("==> {} <==", row::label(&selection.target.job.columns, task)))?;
         }
         let attempts: Vec<_> = task.attempts.iter().filter(|attempt| is_shown(attempt)).collect();
         if attempts.is_empty() && !follow {

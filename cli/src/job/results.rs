@@ -1,11 +1,19 @@
-//! Copies one result of a task to this machine.
+//! Finds the results of a task, and copies them to this machine.
 
+use std::ffi::OsStr;
 use std::path::{Component, Path, PathBuf};
 use std::{fs, io};
 
+use globset::{Glob, GlobBuilder, GlobSet};
+use ignore::WalkBuilder;
+
+use super::row;
 use crate::client::Client;
 use crate::cp;
 use crate::failure::Failure;
+
+const WILDCARDS: [char; 3] = ['*', '?', '['];
+const PARTIAL: &str = "partial";
 
 /// A path that stays inside a sandbox, and inside the folder that it is copied to.
 pub(crate) fn sandbox_path(text: &str) -> Result<String, String> {
@@ -19,30 +27,129 @@ pub(crate) fn sandbox_path(text: &str) -> Result<String, String> {
     }
 }
 
-/// The name for what an unsuccessful task has left at the path of a result.
-pub(crate) fn partial(path: &Path) -> PathBuf {
-    path.with_added_extension("partial")
+pub(crate) fn is_glob(output: &str) -> bool {
+    output.contains(WILDCARDS)
 }
 
-/// Copies `path` of a task's sandbox. Nothing changes at `target` before all has arrived. A folder there is merged.
-pub(crate) async fn copy(
+/// The name for what an unsuccessful task has left at the path of a result.
+pub(super) fn partial(path: &Path) -> PathBuf {
+    path.with_added_extension(PARTIAL)
+}
+
+/// What an `--output` means for one task.
+#[derive(Clone, Debug)]
+pub(super) struct ResultPath {
+    /// With the task's cells in place of its columns.
+    pub(super) text: String,
+    /// The directory before the first wildcard, and what matches in it.
+    glob: Option<(PathBuf, GlobSet)>,
+}
+
+impl ResultPath {
+    /// Wildcards in a cell are ordinary characters.
+    pub(super) fn of(output: &str, columns: &[String], cells: &[String]) -> Result<Self, String> {
+        let text = row::fill(output, columns, cells);
+        let text = sandbox_path(&text).map_err(|why| format!("{text}: {why}"))?;
+        let escaped: Vec<_> = cells.iter().map(|cell| globset::escape(cell)).collect();
+        let glob = is_glob(output).then(|| {
+            let pattern = sandbox_path(&row::fill(output, columns, &escaped)).ok()?;
+            let pattern = GlobBuilder::new(&pattern).literal_separator(true).build().ok()?;
+            // As in a shell, a name such as `a[1]` also stands for itself.
+            let set = GlobSet::builder()
+                .add(pattern)
+                .add(Glob::new(&globset::escape(&text)).ok()?)
+                .build()
+                .ok()?;
+            let is_plain = |step: &&OsStr| !is_glob(&step.to_string_lossy());
+            Some((Path::new(&text).iter().take_while(is_plain).collect(), set))
+        });
+        Ok(Self { text, glob: glob.flatten() })
+    }
+
+    /// The paths below `root` that are this result, or would be without their ending `.partial`.
+    pub(super) fn find(&self, root: &Path) -> Vec<PathBuf> {
+        let Some((base, set)) = &self.glob else { return vec![self.text.clone().into()] };
+        let mut found: Vec<PathBuf> = Vec::new();
+        for entry in WalkBuilder::new(root.join(base)).standard_filters(false).build().flatten() {
+            let Ok(path) = entry.path().strip_prefix(root) else { continue };
+            let is_partial =
+                !set.is_match(path) && path.extension().is_some_and(|it| it == PARTIAL);
+            let path = if is_partial { path.with_extension("") } else { path.to_owned() };
+            if is_result(set, &path)
+                && !entry.path_is_symlink()
+                && !found.last().is_some_and(|last| path.starts_with(last))
+            {
+                found.push(path);
+            }
+        }
+        found
+    }
+}
+
+/// Headroom's own files, such as its record of what it has fetched, match no pattern.
+fn is_result(set: &GlobSet, path: &Path) -> bool {
+    !path.as_os_str().is_empty()
+        && set.is_match(path)
+        && !path.iter().any(|step| step.as_encoded_bytes().starts_with(b".headroom-"))
+}
+
+/// Copies a result from a task's sandbox to the same path below `root`, with the ending `.partial` where `is_partial`
+/// says so. Nothing changes there before all has arrived, and a folder there is merged. Returns each copy's path in the
+/// sandbox, and whether it is partial.
+pub(super) async fn copy(
     client: &Client,
     task: (&str, &str),
-    path: &str,
-    target: &Path,
-) -> Result<(), Failure> {
+    result: &ResultPath,
+    root: &Path,
+    is_partial: impl Fn(&Path) -> bool,
+) -> Result<Vec<(PathBuf, bool)>, Failure> {
     let unwritable = |source| Failure::Io { action: "cannot write it", source };
+    let target = |path: &Path, is_partial| {
+        if is_partial { partial(&root.join(path)) } else { root.join(path) }
+    };
+    let source = result.glob.as_ref().map_or(Path::new(&result.text), |(base, _)| base);
     // A folder may be on another file system than its parent.
-    let beside =
-        Path::new(".").join(target.parent().filter(|_| !target.is_dir()).unwrap_or(target));
+    let near = target(source, result.glob.is_none() && is_partial(source));
+    let beside = Path::new(".").join(if result.glob.is_some() || near.is_dir() {
+        &near
+    } else {
+        near.parent().unwrap_or(root)
+    });
     fs::create_dir_all(&beside).map_err(unwritable)?;
     let staging = tempfile::Builder::new()
         .prefix(".headroom-fetch-")
         .tempdir_in(beside)
         .map_err(unwritable)?;
-    cp::fetch(client, task, path, &staging.path().to_string_lossy()).await?;
-    merge(&staging.path().join(Path::new(path).file_name().unwrap_or_default()), target)
-        .map_err(unwritable)
+    // The archive's paths begin with the last step of `source`.
+    let above = source.parent().unwrap_or(source).to_owned();
+    let (into, set) =
+        (staging.path().join(&above), result.glob.as_ref().map(|(_, set)| set.clone()));
+    fs::create_dir_all(&into).map_err(unwritable)?;
+    let is_wanted = move |path: &Path| {
+        set.as_ref().is_none_or(|set| above.join(path).ancestors().any(|it| is_result(set, it)))
+    };
+    cp::fetch(client, task, &source.to_string_lossy(), &into.to_string_lossy(), is_wanted).await?;
+    let mut copies = Vec::new();
+    for path in result.find(staging.path()) {
+        let is_partial = is_partial(&path);
+        let to = target(&path, is_partial);
+        // The node has chosen this path, and an earlier result may have put a link on it.
+        if let Some(link) = to.ancestors().take_while(|it| *it != near).find(|it| it.is_symlink()) {
+            return Err(unwritable(io::Error::other(format!("{} is a link", link.display()))));
+        }
+        let parent = to.parent().map_or(Ok(()), fs::create_dir_all);
+        parent.and_then(|()| merge(&staging.path().join(&path), &to)).map_err(unwritable)?;
+        copies.push((path, is_partial));
+    }
+    if copies.is_empty() {
+        return Err(Failure::Io { action: "no file matches", source: nix::Error::ENOENT.into() });
+    }
+    Ok(copies)
+}
+
+/// Whether [`copy`] has failed because the task has left nothing there. Nodes say so only in words.
+pub(super) fn is_absent(failure: &Failure) -> bool {
+    failure.to_string().ends_with(&io::Error::from(nix::Error::ENOENT).to_string())
 }
 
 fn merge(from: &Path, to: &Path) -> io::Result<()> {
@@ -58,4 +165,20 @@ fn merge(from: &Path, to: &Path) -> io::Result<()> {
         }
         merge(&from.join(name), &to)
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_output_stays_inside_the_sandbox() {
+        assert_eq!(sandbox_path("./out//a.csv").as_deref(), Ok("out/a.csv"));
+        assert!(
+            ["", ".", "/etc/passwd", "../x", "a/../../x"]
+                .iter()
+                .all(|path| sandbox_path(path).is_err())
+        );
+        assert!(ResultPath::of("{name}/x", &["name".into()], &["..".into()]).is_err());
+    }
 }

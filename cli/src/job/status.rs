@@ -19,12 +19,13 @@ pub(super) struct StatusArgs {
     job: Option<String>,
 }
 
-const TASKS: [Column; 5] = [
+const TASKS: [Column; 6] = [
     Column::name("TASK", 12, 0),
     Column::word("STATE", 0),
     Column::name("NODE", 8, 2),
     Column::number("FAILURES", 3),
     Column::sentence("AFTER", 12, 1),
+    Column::sentence("LINE", 12, 1),
 ];
 
 pub(super) async fn status(
@@ -45,6 +46,7 @@ pub(super) async fn status(
             plain(task.hostname.clone()),
             plain(failures),
             plain(task.next_ms.map_or_else(|| task.after.join(", "), duration::local_time)),
+            plain(task.line.clone().unwrap_or_default()),
         ];
         cells.to_vec()
     };

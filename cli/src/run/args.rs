@@ -56,10 +56,16 @@ pub(crate) struct RunArgs {
     /// each line is a shell command.
     #[arg(long, value_name = "FILE", group = "many", conflicts_with_all = ["cron", "timeout"], help_heading = QUEUED)]
     pub(super) each_line: Option<PathBuf>,
-    /// With --array or --each-line: run at most N tasks at once
+    /// Queue one task for each row of FILE, a CSV or TSV table with a header; `-` is standard input
+    ///
+    /// In each argument and --output, {COLUMN} is replaced by the row's cell. A script of `sh -c` finds the cell in
+    /// HEADROOM_ROW_COLUMN instead.
+    #[arg(long, value_name = "FILE", group = "many", conflicts_with_all = ["cron", "timeout"], help_heading = QUEUED)]
+    pub(super) each_row: Option<PathBuf>,
+    /// With --array, --each-line or --each-row: run at most N tasks at once
     #[arg(long, value_name = "N", requires = "many", value_parser = clap::value_parser!(u32).range(1..), help_heading = QUEUED)]
     pub(super) max_running: Option<u32>,
-    /// With --array or --each-line: cancel the rest when more than N tasks have failed
+    /// With --array, --each-line or --each-row: cancel the rest when more than N tasks have failed
     #[arg(long, value_name = "N", requires = "many", help_heading = QUEUED)]
     pub(super) max_failures: Option<u32>,
     /// Run on a crontab schedule (minute, hour, day, month, weekday) until `headroom job stop`
@@ -80,7 +86,10 @@ impl RunArgs {
     }
 
     pub(super) fn runs_many_times(&self) -> bool {
-        self.array.is_some() || self.each_line.is_some() || self.cron.is_some()
+        self.array.is_some()
+            || self.each_line.is_some()
+            || self.each_row.is_some()
+            || self.cron.is_some()
     }
 
     pub(crate) fn mode(&self) -> Mode {
@@ -193,7 +202,7 @@ pub(crate) struct TaskArgs {
     /// Count a lost node, a drain or a preemption as a failure; without retries, a task then runs at most once
     #[arg(long, help_heading = RESTARTS)]
     pub(super) no_requeue: bool,
-    /// Result file or directory, relative to the task's working directory; can be repeated
+    /// Result file, directory or glob, relative to the task's working directory; can be repeated
     ///
     /// In the foreground it is copied to the current directory when the task has exited. Otherwise use `headroom job
     /// fetch`.

@@ -14,22 +14,28 @@ const MAX_LINE_BYTES: usize = 16 << 10;
 const PLACEHOLDER: &str = "{}";
 const VARIABLE: &str = "HEADROOM_LINE";
 
-/// `-` is the standard input.
 pub(super) fn read(path: &Path) -> Result<Vec<String>, Failure> {
     let failure = |why: String| Failure::Usage(format!("--each-line {}: {why}", path.display()));
+    read_text(path).and_then(|text| split(&text)).map_err(failure)
+}
+
+/// `-` is the standard input.
+pub(super) fn read_text(path: &Path) -> Result<String, String> {
     let source: Box<dyn Read> = match path == Path::new("-") {
         true => Box::new(io::stdin()),
-        false => Box::new(File::open(path).map_err(|error| failure(error.to_string()))?),
+        false => Box::new(File::open(path).map_err(|error| error.to_string())?),
     };
     let mut bytes = Vec::new();
-    source
-        .take(MAX_BYTES as u64 + 1)
-        .read_to_end(&mut bytes)
-        .map_err(|error| failure(error.to_string()))?;
+    source.take(MAX_BYTES as u64 + 1).read_to_end(&mut bytes).map_err(|error| error.to_string())?;
     if bytes.len() > MAX_BYTES {
-        return Err(failure(format!("it has more than {} MiB; split it", MAX_BYTES >> 20)));
+        return Err(format!("it has more than {} MiB; split it", MAX_BYTES >> 20));
     }
-    decode(bytes).and_then(|text| split(&text)).map_err(failure)
+    to_text(bytes)
+}
+
+/// Without a byte order mark, and with `\n` at the end of each line.
+fn to_text(bytes: Vec<u8>) -> Result<String, String> {
+    Ok(decode(bytes)?.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n"))
 }
 
 /// UTF-8, or UTF-16 with a byte order mark, which Windows PowerShell writes.
@@ -53,11 +59,8 @@ fn decode(bytes: Vec<u8>) -> Result<String, String> {
 }
 
 fn split(text: &str) -> Result<Vec<String>, String> {
-    let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
     let mut lines = Vec::new();
-    for (number, line) in
-        (1..).zip(text.split(['\n', '\r'])).filter(|(_, line)| !line.trim().is_empty())
-    {
+    for (number, line) in (1..).zip(text.split('\n')).filter(|(_, line)| !line.trim().is_empty()) {
         if line.len() > MAX_LINE_BYTES {
             return Err(format!("line {number} has more than {MAX_LINE_BYTES} bytes"));
         } else if line.contains('\0') {
@@ -83,8 +86,9 @@ pub(super) fn command(mut words: Vec<String>) -> Result<Vec<String>, Failure> {
         return Ok(words);
     }
     if let Some(word) = words.iter().find(|word| word.contains(PLACEHOLDER)) {
-        let text =
-            format!("in {word:?}, {{}} is not a whole argument; use sh -c '... \"${VARIABLE}\"'");
+        let text = format!(
+            "in {word:?}, {{}} is not a whole argument; use sh -c '... \"${VARIABLE}\"', or --each-row"
+        );
         return Err(Failure::Usage(text));
     }
     words.push(PLACEHOLDER.to_owned());
@@ -107,7 +111,7 @@ mod tests {
             utf16(u16::to_be_bytes),
         ] {
             assert_eq!(
-                decode(bytes).and_then(|text| split(&text)).expect("lines"),
+                to_text(bytes).and_then(|text| split(&text)).expect("lines"),
                 ["echo ä", " b c "]
             );
         }

@@ -2,7 +2,7 @@
 
 use super::{
     args::{RunArgs, TaskArgs},
-    lines, queued, virtual_env,
+    lines, queued, rows, virtual_env,
 };
 use crate::{
     amount::{self, Cpus, Memory},
@@ -14,6 +14,7 @@ use crate::{
         self, folder, store,
         upload::{self, Upload},
     },
+    job::results,
     output::{self, Output},
     table,
     user::{current_user, default_user},
@@ -95,13 +96,18 @@ impl Plan {
             command.argv = lines::command(std::mem::take(&mut command.argv))?;
             plan.sweep.lines = lines::read(path)?;
         }
+        if let Some(path) = &args.each_row {
+            (plan.sweep.columns, plan.sweep.rows) =
+                rows::read(path, &args.task.command, &args.task.outputs)?;
+        }
         (plan.policy.always, plan.policy.retries) =
             (args.restart, args.retries.unwrap_or_default());
         plan.policy.no_requeue &= args.task.no_requeue || !args.starts_again();
         plan.is_repeated = args.runs_many_times() || args.starts_again();
         plan.streams = args.streams.are_wanted().then_some(args.streams);
         plan.learns_size = args.name.is_some() && !args.restart && plan.streams.is_none();
-        plan.remark = queued::repeat(&mut plan.policy, args, plan.sweep.lines.len())?;
+        plan.remark =
+            queued::repeat(&mut plan.policy, args, plan.sweep.lines.len() + plan.sweep.rows.len())?;
         Ok(plan)
     }
 
@@ -112,7 +118,9 @@ impl Plan {
         client: &Client,
         output: Output,
     ) -> Result<(), Failure> {
-        let is_temporary = self.is_repeated;
+        // A glob is not meant to match inputs.
+        let is_temporary =
+            self.is_repeated || self.framework.outputs.iter().any(|it| results::is_glob(it));
         for omission in self.omissions.iter().filter(|_| !output.json) {
             output::note(format_args!("headroom: {}", table::clean(omission)));
         }

@@ -5,6 +5,7 @@ mod arrays;
 mod batches;
 mod inputs;
 mod results;
+mod sweeps;
 
 use headroom_tests::{Cluster, Done, Json, Started, wait_for};
 
