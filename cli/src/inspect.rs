@@ -2,7 +2,7 @@
 
 use clap::Args;
 use headroom_proto::json;
-use headroom_proto::v1::{GetJobRequest, JobRecord, JobState, TaskAttempt, TaskRecord};
+use headroom_proto::v1::{GetJobRequest, JobRecord, JobState, JobTask, TaskAttempt, TaskRecord};
 use serde::Serialize;
 
 use crate::client::Client;
@@ -12,7 +12,7 @@ use crate::job::{logs, row};
 use crate::job_client::{self, Target, TaskPages};
 use crate::output::{Output, Tone};
 use crate::table::{self, Column, Item};
-use crate::{amount, duration, state};
+use crate::{amount, duration, state, task_lookup};
 
 /// Maximum number of failed tasks that are listed.
 const MAX_FAILED: usize = 10;
@@ -43,7 +43,7 @@ struct Record<'a> {
     outputs: &'a [String],
     #[serde(flatten)]
     summary: Summary,
-    /// The task that was named, or the only one, or else the first that have failed.
+    /// The task that was named, or the only one, or else the first that have failed or lost a process for lack of memory.
     tasks: Vec<Task>,
     specification: Option<serde_json::Value>,
 }
@@ -67,7 +67,7 @@ pub(crate) async fn inspect(
 ) -> Result<(), Failure> {
     let request = GetJobRequest {
         job: Some(job_client::named(&args.name)),
-        with_specification: output.json,
+        with_specification: true,
         attach: false,
     };
     let found = client.jobs().get_job(request).await;
@@ -75,7 +75,7 @@ pub(crate) async fn inspect(
         job_client::failure(client, "cannot find the job", &status, &args.name)
     })?;
     let mut found = found.into_inner();
-    let specification = found.specification.take().and_then(|it| json::to_value(&it, false).ok());
+    let specification = found.specification.take();
     let target = Target::from(found);
     let tasks = shown_tasks(&target, client).await?;
     let job = &target.job;
@@ -93,23 +93,37 @@ pub(crate) async fn inspect(
             outputs,
             summary,
             tasks,
-            specification,
+            specification: specification.and_then(|it| json::to_value(&it, false).ok()),
         });
     }
-    print(&target, &tasks, client, output).await
+    let own = specification
+        .and_then(|it| it.job)
+        .filter(|job| job.tasks.len() == 1)
+        .and_then(|mut job| job.tasks.pop());
+    let more = [
+        ("requested", requested(&target, own.as_ref()).unwrap_or_default()),
+        ("ports", ports(&target, client).await.unwrap_or_default()),
+        (
+            "schedule",
+            own.map(|it| format!("{} {}", it.schedule, it.time_zone).trim().to_owned())
+                .unwrap_or_default(),
+        ),
+    ];
+    print(&target, &more, &tasks, client, output).await
 }
 
 async fn print(
     target: &Target,
+    more: &[(&'static str, String)],
     tasks: &[TaskRecord],
     client: &Client,
     output: Output,
 ) -> Result<(), Failure> {
-    for (label, text) in fields(target).into_iter().filter(|(_, text)| !text.is_empty()) {
+    for (label, text) in fields(target).iter().chain(more).filter(|(_, text)| !text.is_empty()) {
         output.line(format!(
             "{} {}",
             output.paint(format!("{label:10}"), Tone::Faint),
-            table::clean(&text)
+            table::clean(text)
         ))?;
     }
     let rows: Vec<_> = tasks.iter().flat_map(|task| &task.attempts).map(cells).collect();
@@ -139,6 +153,14 @@ async fn shown_tasks(target: &Target, client: &Client) -> Result<Vec<TaskRecord>
         && let Some(page) = pages.next(client).await?
     {
         tasks.extend(page);
+    }
+    let wanted = (tasks.len() + target.job.memory_kills as usize).min(MAX_FAILED);
+    let mut pages = TaskPages::new(target.selector(), &[JobState::Succeeded]);
+    while target.task.is_none()
+        && tasks.len() < wanted
+        && let Some(page) = pages.next(client).await?
+    {
+        tasks.extend(page.into_iter().filter(summary::has_memory_kill));
     }
     tasks.truncate(MAX_FAILED);
     Ok(tasks)
@@ -180,6 +202,27 @@ fn fields(target: &Target) -> [(&'static str, String); 13] {
         ("started", time(job.started_ms)),
         ("finished", time(job.finished_ms)),
     ]
+}
+
+/// What each task requests, or else what the last attempt has held.
+fn requested(target: &Target, own: Option<&JobTask>) -> Option<String> {
+    let Some(wanted) = own.and_then(|it| it.wanted.as_ref()) else {
+        return Some(amount::both(target.task.as_ref()?.attempts.last()?.resources.as_ref()?));
+    };
+    let ports = match wanted.ports {
+        0 => String::new(),
+        1 => ", 1 port".to_owned(),
+        count => format!(", {count} ports"),
+    };
+    Some(amount::both(wanted.resources.as_ref()?) + &ports)
+}
+
+/// Those of the task, while it runs.
+async fn ports(target: &Target, client: &Client) -> Option<String> {
+    let active = target.task.as_ref()?.attempts.last().filter(|it| it.finished_ms.is_none())?;
+    let task = task_lookup::instance(client, active).await?;
+    let ports = task.resources?.ports.into_iter().flat_map(|range| range.first..=range.last);
+    ports.map(|port| port.to_string()).reduce(|all, one| format!("{all}, {one}"))
 }
 
 /// Until when the results stay on their nodes. Of several tasks, none has exited before the job's start.

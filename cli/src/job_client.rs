@@ -2,7 +2,7 @@
 
 use headroom_proto::v1::{
     GetJobRequest, GetJobResponse, JobRecord, JobSelector, JobState, ListJobTasksRequest,
-    TaskRecord,
+    ListJobsRequest, TaskRecord,
 };
 use tonic::{Code, Status};
 
@@ -10,6 +10,7 @@ use crate::client::{Client, Subject, Translate as _};
 use crate::failure::Failure;
 use crate::user::current_user;
 
+const JOBS_PER_PAGE: usize = 2_000;
 const TASKS_PER_PAGE: u32 = 1_000;
 
 /// What a user has typed.
@@ -134,6 +135,27 @@ pub(crate) async fn task_ids(
         format!("{name} has several tasks; name one that `headroom job status {name}` lists");
     let mut task = task.ok_or(Failure::Usage(several))?;
     Ok((task.task_id, task.attempts.pop().map_or(job.framework_id, |it| it.framework_id)))
+}
+
+/// At most `limit` jobs, the newest first, and whether there are more.
+pub(crate) async fn list(
+    client: &Client,
+    mut request: ListJobsRequest,
+    limit: usize,
+) -> Result<(Vec<JobRecord>, bool), Failure> {
+    let mut jobs = Vec::new();
+    loop {
+        request.page_size = JOBS_PER_PAGE.min(limit - jobs.len()) as u32;
+        let page = client.jobs().list_jobs(request.clone()).await;
+        let page =
+            page.map_err(|status| client.failure("cannot list jobs", &status, Subject::Nothing))?;
+        let page = page.into_inner();
+        jobs.extend(page.jobs);
+        request.page = page.next_page;
+        if request.page == 0 || jobs.len() >= limit {
+            return Ok((jobs, request.page > 0));
+        }
+    }
 }
 
 /// Reads a job's tasks page by page.

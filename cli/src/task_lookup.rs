@@ -67,6 +67,15 @@ pub(crate) async fn find(
     }
 }
 
+/// What the allocator knows of an active attempt besides its record, such as its health and its ports.
+pub(crate) async fn instance(
+    client: &Client,
+    attempt: &headroom_proto::v1::TaskAttempt,
+) -> Option<TaskInstance> {
+    let found = poll(client, &attempt.task_id, &attempt.framework_id, Duration::ZERO).await;
+    Some(found.ok()??.task).filter(|task| !state::is_terminal(task.state))
+}
+
 async fn poll(
     client: &Client,
     name: &str,

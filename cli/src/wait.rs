@@ -4,7 +4,10 @@ use crate::{
     client::{Client, Subject, Translate as _},
     duration, exit,
     failure::Failure,
-    job::{print::EventWriter, summary},
+    job::{
+        print::{self, EventWriter},
+        row, summary,
+    },
     job_client::{self, Lookup, Target},
     outcome::{self, RunOutcome},
     output::Output,
@@ -12,13 +15,15 @@ use crate::{
     task_lookup,
 };
 use clap::Args;
-use headroom_proto::v1::{GetJobRequest, JobCounts, JobRecord};
+use headroom_proto::v1::{GetJobRequest, JobCounts, JobKind, JobRecord, JobSelector, JobState};
 use indicatif::{ProgressBar, ProgressStyle};
 use std::time::Duration;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep, timeout};
 
 /// How long one call waits for a task that belongs to no job.
 const CALL: Duration = Duration::from_secs(15);
+/// How often it asks why a job waits.
+const EXPLAIN: Duration = Duration::from_secs(3);
 /// Pause before the next call if the last one failed.
 const RETRY: Duration = Duration::from_millis(500);
 
@@ -49,12 +54,12 @@ pub(crate) async fn wait(args: &WaitArgs, client: &Client, output: Output) -> Re
     for name in &args.names {
         targets.push(resolve(name, args, client, output).await?);
     }
-    let (started, mut code) = (tokio::time::Instant::now(), exit::OK);
+    let (started, mut code) = (Instant::now(), exit::OK);
     for (name, target) in args.names.iter().zip(targets) {
         let left = args.timeout.map_or(Duration::MAX, |all| all.saturating_sub(started.elapsed()));
         let framework = args.framework.clone().unwrap_or_default();
         let ending = match target {
-            Some(target) if target.state().is_final() => Ok(Ok(summary::outcome(&target))),
+            Some(target) if target.state().is_final() => Ok(Ok(ending(&target, client).await)),
             Some(target) => timeout(left, for_job(target, client, output)).await,
             None => timeout(left.max(RETRY), for_task(name, framework, client, output)).await,
         };
@@ -106,19 +111,37 @@ async fn for_job(
 ) -> Result<RunOutcome, Failure> {
     let (bar, mut retry_window) = (progress_bar(&target, output), RetryWindow::default());
     let request = GetJobRequest { job: Some(target.selector()), ..GetJobRequest::default() };
+    // Standard output has only results.
+    let events = EventWriter::new(Output { json: false, ..output }, false, target.name());
+    let (mut explanations, mut explained) = (interval_at(Instant::now() + EXPLAIN, EXPLAIN), None);
+    explanations.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         let watched = async {
             let mut updates = client.jobs().watch_job(request.clone()).await?.into_inner();
-            while let Some(update) = updates.message().await? {
+            loop {
+                let update = tokio::select! {
+                    update = updates.message() => update?,
+                    _ = explanations.tick(), if is_waiting(&target) && explained != Some(true) => {
+                        let why = print::why_it_waits(client, target.job.number).await;
+                        // It is said once, and again if it becomes hopeless.
+                        if let Some(why) = why.filter(|why| explained.replace(why.impossible) != Some(why.impossible)) {
+                            bar.suspend(|| events.why(&why));
+                        }
+                        continue;
+                    }
+                };
+                let Some(update) = update else { return Ok(()) };
                 (target, retry_window) = (update.into(), RetryWindow::default());
+                if !is_waiting(&target) {
+                    explanations.reset();
+                }
                 show_progress(&bar, &target.job);
             }
-            Ok(())
         };
         let watched: Result<(), tonic::Status> = watched.await;
         if target.state().is_final() {
             bar.finish_and_clear();
-            return Ok(summary::outcome(&target));
+            return Ok(ending(&target, client).await);
         }
         // A stream that breaks may have any code.
         let is_final = |status: &tonic::Status| {
@@ -131,6 +154,28 @@ async fn for_job(
         }
         sleep(RETRY).await;
     }
+}
+
+/// A job of which some tasks run makes progress.
+fn is_waiting(target: &Target) -> bool {
+    matches!(target.job.state(), JobState::Waiting | JobState::Paused) && !target.state().is_final()
+}
+
+/// Of a job or task in a final state. It names the line or row of a task that has failed.
+async fn ending(target: &Target, client: &Client) -> RunOutcome {
+    let mut ending = summary::outcome(target);
+    let failed = target.job.result.as_ref().and_then(|result| result.attempt.as_ref());
+    if let Some(failed) = failed.filter(|_| target.job.kind() == JobKind::Array && !target.is_task)
+        && let Some(message) = &mut ending.message
+        && let Ok(Target { task: Some(task), .. }) = job_client::get(
+            client,
+            JobSelector { task_id: failed.task_id.clone(), ..target.selector() },
+        )
+        .await
+    {
+        *message = message.replacen(&task.task_id, &row::label(&target.job.columns, &task), 1);
+    }
+    ending
 }
 
 /// It is drawn only on a terminal.

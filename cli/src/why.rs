@@ -3,15 +3,13 @@
 use std::time::Duration;
 
 use clap::Args;
-use headroom_proto::v1::{
-    AgentState, JobKind, JobState, TaskRecord, TaskState, TaskStatus, WhyAnswer, WhyRequest,
-};
+use headroom_proto::v1::{AgentState, JobState, TaskState, TaskStatus, WhyAnswer, WhyRequest};
 use serde::Serialize;
 
 use crate::client::{Client, Subject, Translate as _};
 use crate::failure::Failure;
 use crate::job::{logs, summary};
-use crate::job_client::{self, Target};
+use crate::job_client;
 use crate::json::{AbsenceRecord, AgentRecord};
 use crate::output::{Output, Tone, cell};
 use crate::protection::ProtectionRecord;
@@ -101,10 +99,16 @@ async fn of_job_or_other(subject: &str, client: &Client) -> Result<WhyAnswer, Fa
     if state.is_final() && node(subject, client).await.is_some_and(|node| node.is_subject) {
         return ask(subject, client).await;
     }
-    let details = if target.is_task { String::new() } else { summary::details(job) };
+    let details = match target.named_task() {
+        Some(task) if state == JobState::Succeeded && !summary::has_memory_kill(task) => {
+            String::new()
+        }
+        Some(task) => task.attempts.last().map(summary::exit).unwrap_or_default(),
+        None => summary::details(job),
+    };
     let summary = match state {
         JobState::Running | JobState::Waiting | JobState::Paused => {
-            return of_live(&target, client).await;
+            return ask(subject, client).await;
         }
         _ if state.is_final() => {
             let how = if state == JobState::Cancelled { "was" } else { "has" };
@@ -122,7 +126,7 @@ async fn of_job_or_other(subject: &str, client: &Client) -> Result<WhyAnswer, Fa
     let mut answer = WhyAnswer::default();
     if state == JobState::Failing && is_due {
         // Something else than its delay keeps it from starting.
-        answer = of_live(&target, client).await.unwrap_or_default();
+        answer = ask(subject, client).await.unwrap_or_default();
         summary.extend(["\n", &answer.summary].into_iter().filter(|_| answer.waiting));
     }
     Ok(WhyAnswer {
@@ -134,28 +138,6 @@ async fn of_job_or_other(subject: &str, client: &Client) -> Result<WhyAnswer, Fa
 
 fn now_ms() -> u64 {
     jiff::Timestamp::now().as_millisecond().unsigned_abs()
-}
-
-/// The core knows a task by its ID only while that runs or asks for a place, and may know another user's by the same.
-async fn of_live(target: &Target, client: &Client) -> Result<WhyAnswer, Failure> {
-    let is_unique = async |task: &&TaskRecord| {
-        let found =
-            task_lookup::find(client, &task.task_id, "", Duration::ZERO).await.ok().flatten();
-        found.is_some_and(|found| {
-            found.task.framework_id == target.job.framework_id && found.end().is_none()
-        })
-    };
-    match &target.task {
-        Some(task)
-            if target.is_task
-                && task.state() == JobState::Waiting
-                && target.job.kind() == JobKind::Compose =>
-        {
-            ask(&task.task_id, client).await
-        }
-        Some(task) if is_unique(&task).await => ask(&task.task_id, client).await,
-        _ => ask(&target.job.framework_id, client).await,
-    }
 }
 
 pub(crate) async fn ask(subject: &str, client: &Client) -> Result<WhyAnswer, Failure> {

@@ -119,10 +119,15 @@ pub(super) async fn advise(
     client: &Client,
     output: Output,
 ) -> Result<(), Failure> {
-    let cluster = client.cluster_and_jobs().await?;
+    let cluster = client.cluster(false).await?;
     let jobs = match &args.job {
         Some(name) => vec![super::lookup::live(client, Some(name)).await?],
-        None => listing::all_in(&cluster),
+        None => {
+            let (mut jobs, _) =
+                crate::job_client::list(client, Default::default(), usize::MAX).await?;
+            jobs.retain(|job| !job.nodes.is_empty());
+            listing::Known::read_live(client, &jobs).await?
+        }
     };
     let of_job = jobs
         .iter()

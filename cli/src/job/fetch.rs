@@ -10,7 +10,7 @@ use tokio::task::JoinSet;
 
 use super::fetched::FetchedFolder;
 use super::results::{self, ResultPath, sandbox_path};
-use super::row;
+use super::{row, summary};
 use crate::client::Client;
 use crate::exec_stream::ExecStream;
 use crate::failure::Failure;
@@ -146,6 +146,12 @@ async fn copy_all(args: &FetchArgs, client: &Client) -> Result<Fetched, Failure>
         (None, None) => task.task_id.clone().into(),
     };
     let tasks = TaskPages::new(target.selector(), &[]).all(client).await?;
+    for task in tasks.iter().filter(|task| summary::has_memory_kill(task)).take(MAX_EXPLAINED) {
+        let label = row::label(&target.job.columns, task);
+        output::note(format_args!(
+            "{label}: its results may be incomplete, because the kernel killed a process for lack of memory"
+        ));
+    }
     let tasks: Vec<_> = tasks.into_iter().map(|task| (dir(&task), task)).collect();
     // One task's files go into a named directory as `cp` would put them there.
     if target.task.is_none() || args.folder.is_none() {

@@ -6,7 +6,7 @@ use std::io;
 use std::time::Duration;
 
 use clap::Args;
-use headroom_proto::v1::{EndedTask, GetEndedRequest, JobKind, TaskState};
+use headroom_proto::v1::{EndedTask, GetEndedRequest, JobKind, Reason, TaskState};
 use serde::Serialize;
 
 use super::row;
@@ -162,7 +162,7 @@ async fn add_lines(ended: &mut [Ended], name: &str, client: &Client) -> Result<(
 }
 
 /// The highest rank leaves a narrow terminal first.
-const COLUMNS: [Column; 9] = [
+const COLUMNS: [Column; 10] = [
     Column::name("TASK", 12, 0),
     Column::word("STATE", 0),
     Column::number("CODE", 1),
@@ -171,6 +171,7 @@ const COLUMNS: [Column; 9] = [
     Column::number("RAN", 2),
     Column::number("CPU TIME", 2),
     Column::number("MEMORY", 1),
+    Column::sentence("CAUSE", 8, 1),
     Column::sentence("LINE", 12, 2),
 ];
 
@@ -193,8 +194,21 @@ fn cells(task: &Ended) -> [Item; COLUMNS.len()] {
         plain(ran.unwrap_or_default()),
         plain(cpu.unwrap_or_default()),
         plain(format!("{memory}/{}", amount::memory_short(task.memory_mib))),
+        plain(cause(task).unwrap_or_default()),
         plain(task.line.clone().unwrap_or_default()),
     ]
+}
+
+/// What the exit code does not say.
+fn cause(task: &Ended) -> Option<String> {
+    let is_obvious =
+        |word: &&String| state::reason_word(Reason::CommandFailed.into()).as_ref() == Some(word);
+    let reason = task
+        .reason
+        .as_ref()
+        .filter(|word| !is_obvious(word))
+        .map(|word| word.replace(['_', '-'], " "));
+    reason.or_else(|| Some(format!("signal {}", task.signal?)))
 }
 
 fn write(tasks: Vec<Ended>) -> Result<(), Failure> {

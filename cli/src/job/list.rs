@@ -4,14 +4,14 @@ use clap::{Args, ValueEnum};
 use headroom_proto::v1::{JobRecord, JobState, ListJobsRequest};
 use serde::Serialize;
 
-use super::listing::{self, Known};
+use super::listing::Known;
 use super::summary::{self, Summary};
-use crate::client::{Client, Subject, Translate as _};
+use crate::client::Client;
 use crate::failure::Failure;
+use crate::job_client;
 use crate::output::{self, Output, Tone};
 use crate::table::{self, Column, Item};
 
-const JOBS_PER_PAGE: usize = 2_000;
 /// How many jobs are listed if finished ones are among them.
 const DEFAULT_LIMIT: usize = 100;
 
@@ -72,27 +72,6 @@ const COLUMNS: [Column; 10] = [
     Column::sentence("DETAILS", 16, 6),
 ];
 
-/// At most `limit` jobs, the newest first, and whether there are more.
-pub(crate) async fn read(
-    client: &Client,
-    mut request: ListJobsRequest,
-    limit: usize,
-) -> Result<(Vec<JobRecord>, bool), Failure> {
-    let mut jobs = Vec::new();
-    loop {
-        request.page_size = JOBS_PER_PAGE.min(limit - jobs.len()) as u32;
-        let page = client.jobs().list_jobs(request.clone()).await;
-        let page =
-            page.map_err(|status| client.failure("cannot list jobs", &status, Subject::Nothing))?;
-        let page = page.into_inner();
-        jobs.extend(page.jobs);
-        request.page = page.next_page;
-        if request.page == 0 || jobs.len() >= limit {
-            return Ok((jobs, request.page > 0));
-        }
-    }
-}
-
 pub(super) async fn list(args: &ListArgs, client: &Client, output: Output) -> Result<(), Failure> {
     let states: Vec<_> = args.state.iter().map(|state| *state as i32).collect();
     let all = args.all
@@ -100,18 +79,20 @@ pub(super) async fn list(args: &ListArgs, client: &Client, output: Output) -> Re
     let owner = args.owner.clone().unwrap_or_default();
     let limit =
         args.limit.map_or(if all { DEFAULT_LIMIT } else { usize::MAX }, |limit| limit as usize);
-    let (mut jobs, has_more) =
-        read(client, ListJobsRequest { all, owner, states, ..Default::default() }, limit).await?;
+    let (mut jobs, has_more) = job_client::list(
+        client,
+        ListJobsRequest { all, owner, states, ..Default::default() },
+        limit,
+    )
+    .await?;
     jobs.reverse();
     if !all {
         jobs.sort_by(|one, other| one.name.cmp(&other.name));
     }
     if output.json {
-        let mut live = listing::by_framework(&client.cluster_and_jobs().await?);
-        let listed = jobs.iter().map(|job| Listed {
-            known: Known::of_record(job, live.remove(&job.framework_id)),
-            summary: job.into(),
-        });
+        let known = Known::read_live(client, &jobs).await?;
+        let listed =
+            known.into_iter().zip(&jobs).map(|(known, job)| Listed { known, summary: job.into() });
         output.json(&Listing { jobs: listed.collect() })?;
     } else if jobs.is_empty() {
         output.line(if all {

@@ -1,17 +1,26 @@
 //! The jobs of a cluster, and what their tasks do.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use headroom_proto::jobs::{COMPOSE_PREFIX as PREFIX, job_name};
+use headroom_proto::jobs::COMPOSE_PREFIX as PREFIX;
 use headroom_proto::v1::{
-    Cluster, FrameworkState, Health, JobKind, JobRecord, JobState, JobTaskEnd, JobTaskState,
-    Milestone, RecentFailures, TaskInstance, TaskRecord, TaskState, WhyRequest,
+    Health, JobKind, JobRecord, JobState, JobTaskEnd, JobTaskState, ListJobsRequest,
+    ListTaskStartsRequest, Milestone, RecentFailures, TaskInstance, TaskRecord, TaskState,
+    WhyRequest,
 };
 use serde::Serialize;
+use tokio::task::JoinSet;
 
+use super::row;
 use crate::client::Client;
+use crate::failure::Failure;
+use crate::job_client::{self, TaskPages};
 use crate::output::{self, Tone};
-use crate::state;
+use crate::{state, task_lookup};
+
+/// Of a live array, only so many tasks are listed.
+const MAX_LIVE_TASKS: usize = 10_000;
+const JOBS_AT_ONCE: usize = 32;
 
 /// What a task does.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -58,9 +67,9 @@ pub(super) struct Task {
     /// Others depend on it, and none requires it.
     #[serde(skip)]
     pub(super) is_optional: bool,
-    /// The launch that it replaces has not exited.
+    /// The launch that it replaces has not exited, or its own has exited while it was read.
     #[serde(skip)]
-    pub(super) has_predecessor: bool,
+    pub(super) is_changing: bool,
     #[serde(skip)]
     pub(super) recent_failures: Option<RecentFailures>,
 }
@@ -68,9 +77,6 @@ pub(super) struct Task {
 #[derive(Debug, Default, Serialize)]
 pub(crate) struct Known {
     pub(super) name: String,
-    /// Of `headroom job run`, not of `headroom run`.
-    #[serde(skip)]
-    pub(super) is_project: bool,
     pub(crate) framework_id: String,
     /// The role that its resources count for.
     pub(super) role: String,
@@ -82,9 +88,6 @@ pub(crate) struct Known {
     pub(super) undone: String,
     pub(super) tasks: Vec<Task>,
 }
-
-/// The launches that have not ended, by framework and task ID, the newest last.
-type Places<'a> = BTreeMap<(&'a str, &'a str), Vec<&'a TaskInstance>>;
 
 impl State {
     pub(super) fn word(self) -> String {
@@ -124,30 +127,36 @@ fn health_as_word<S: serde::Serializer>(health: &Health, serializer: S) -> Resul
 }
 
 impl Task {
-    fn of(one: &JobTaskState, launches: &[&TaskInstance], is_optional: bool) -> Self {
-        let place = launches.last();
-        let state = match (one.end(), place) {
-            (JobTaskEnd::Unspecified, Some(task)) => State::Has(task.state()),
-            (JobTaskEnd::Unspecified, None) => State::Waits,
-            (end, _) => State::Over(end),
+    /// `instance`: what the allocator knows of its active attempt, if that was asked.
+    fn of(job: &JobRecord, mut task: TaskRecord, instance: Option<&TaskInstance>) -> Self {
+        let (line, last, details) =
+            (row::text(&job.columns, &task), task.attempts.pop(), task.details.take());
+        let state = match (task.state(), &last) {
+            (JobState::Succeeded, _) => State::Over(JobTaskEnd::Succeeded),
+            (JobState::Failed, _) => State::Over(JobTaskEnd::Failed),
+            (JobState::Cancelled, _) => State::Over(JobTaskEnd::Stopped),
+            (_, Some(last)) if last.finished_ms.is_none() => State::Has(last.state()),
+            _ => State::Waits,
         };
+        let has_node = matches!(state, State::Has(_)) || job.state().is_final();
+        let one = details.unwrap_or_default();
         Self {
-            id: one.task_id.clone(),
-            service: one.service.clone(),
+            id: task.task_id,
+            service: task.service,
             state,
-            hostname: place.map(|task| task.hostname.clone()).unwrap_or_default(),
-            line: None,
-            failures: one.failures,
-            after: if state == State::Waits { after(one) } else { Vec::new() },
+            hostname: last.filter(|_| has_node).map(|last| last.hostname).unwrap_or_default(),
+            line,
+            failures: task.failures,
+            after: if state == State::Waits { after(job, &one) } else { Vec::new() },
             next_ms: one.next_ms.filter(|next_ms| *next_ms > 0),
             outdated: one.outdated,
             on_trial: one.is_on_trial,
             follows_use: [one.cpus_follow_use, one.memory_follows_use],
-            health: place.map(|task| task.health()).unwrap_or_default(),
-            home: one.home.clone(),
-            needs: one.after.iter().map(|after| after.task_id.clone()).collect(),
-            is_optional,
-            has_predecessor: launches.len() > 1,
+            health: instance.map(TaskInstance::health).unwrap_or_default(),
+            needs: one.after.into_iter().map(|after| after.task_id).collect(),
+            home: one.home,
+            is_optional: false,
+            is_changing: false,
             recent_failures: one.recent_failures,
         }
     }
@@ -158,60 +167,75 @@ impl Task {
     }
 }
 
-impl From<TaskRecord> for Task {
-    fn from(mut task: TaskRecord) -> Self {
-        let last = task.attempts.pop();
-        let state = match (task.state(), &last) {
-            (JobState::Succeeded, _) => State::Over(JobTaskEnd::Succeeded),
-            (JobState::Failed, _) => State::Over(JobTaskEnd::Failed),
-            (JobState::Cancelled, _) => State::Over(JobTaskEnd::Stopped),
-            (_, Some(last)) if last.finished_ms.is_none() => State::Has(last.state()),
-            _ => State::Waits,
-        };
-        let (hostname, failures) =
-            (last.map(|last| last.hostname).unwrap_or_default(), task.failures);
-        Self {
-            id: task.task_id,
-            service: task.service,
-            state,
-            hostname,
-            failures,
-            ..Self::default()
-        }
-    }
-}
-
 impl Known {
-    /// `live`: what the cluster says of its framework.
-    pub(super) fn of_record(job: &JobRecord, live: Option<Self>) -> Self {
-        let JobRecord { name, framework_id, role, owner, .. } = job.clone();
-        let is_project = job.kind() == JobKind::Compose;
-        Self { name, is_project, framework_id, role, owner, ..live.unwrap_or_default() }
+    /// Without its tasks.
+    pub(super) fn of_record(job: &JobRecord) -> Self {
+        let JobRecord { name, framework_id, role, owner, is_spread, rolled_back, .. } = job.clone();
+        Self { name, framework_id, role, owner, is_spread, undone: rolled_back, tasks: Vec::new() }
     }
 
-    fn of(framework: &FrameworkState, places: &Places<'_>) -> Self {
+    pub(super) async fn read(client: &Client, job: &JobRecord) -> Result<Self, Failure> {
+        let (mut pages, mut records) =
+            (TaskPages::new(job_client::numbered(job.number), &[]), Vec::new());
+        while (job.state().is_final() || records.len() < MAX_LIVE_TASKS)
+            && let Some(page) = pages.next(client).await?
+        {
+            records.extend(page);
+        }
         let needed = |is_optional| -> BTreeSet<_> {
-            let all = framework.job_tasks.iter().flat_map(|one| &one.after);
+            let all = records.iter().flat_map(|task| &task.details).flat_map(|one| &one.after);
             all.filter(|after| after.is_optional == is_optional)
-                .map(|after| &after.task_id)
+                .map(|after| after.task_id.clone())
                 .collect()
         };
-        let (optional, required) = (needed(true), needed(false));
-        let task = |one: &JobTaskState| {
-            let launches = places.get(&(framework.framework_id.as_str(), one.task_id.as_str()));
-            let is_optional = optional.contains(&one.task_id) && !required.contains(&one.task_id);
-            Task::of(one, launches.map_or(&[], Vec::as_slice), is_optional)
+        let (optional, mut known) = (&needed(true) - &needed(false), Self::of_record(job));
+        let doubled = if job.kind() == JobKind::Compose {
+            doubled(client, job).await
+        } else {
+            BTreeSet::new()
         };
-        Self {
-            name: job_name(&framework.name).unwrap_or(&framework.name).to_owned(),
-            is_project: framework.name.starts_with(PREFIX),
-            framework_id: framework.framework_id.clone(),
-            role: framework.role.clone(),
-            owner: framework.job_owner.clone(),
-            is_spread: framework.job_is_spread,
-            undone: framework.job_undone.clone(),
-            tasks: framework.job_tasks.iter().map(task).collect(),
+        for task in records {
+            // The tasks of arrays and gangs have no health.
+            let active = task
+                .attempts
+                .last()
+                .filter(|it| it.finished_ms.is_none() && task.details.is_some());
+            let instance = match active {
+                Some(active) => task_lookup::instance(client, active).await,
+                None => None,
+            };
+            let is_changing =
+                doubled.contains(&task.task_id) || active.is_some() && instance.is_none();
+            let is_optional = optional.contains(&task.task_id);
+            known.tasks.push(Task {
+                is_optional,
+                is_changing,
+                ..Task::of(job, task, instance.as_ref())
+            });
         }
+        Ok(known)
+    }
+
+    /// The same for many jobs, in their order. Finished ones get no tasks.
+    pub(super) async fn read_live(
+        client: &Client,
+        jobs: &[JobRecord],
+    ) -> Result<Vec<Self>, Failure> {
+        let mut all = Vec::new();
+        for some in jobs.chunks(JOBS_AT_ONCE) {
+            let mut reads = JoinSet::new();
+            for (at, job) in
+                some.iter().cloned().enumerate().filter(|(_, job)| !job.state().is_final())
+            {
+                let (at, client) = (all.len() + at, client.clone());
+                reads.spawn(async move { (at, Self::read(&client, &job).await) });
+            }
+            all.extend(some.iter().map(Self::of_record));
+            for (at, known) in reads.join_all().await {
+                all[at] = known?;
+            }
+        }
+        Ok(all)
     }
 
     /// The node that a job on one node is on, or waits for.
@@ -221,41 +245,46 @@ impl Known {
     }
 }
 
-fn after(one: &JobTaskState) -> Vec<String> {
+/// The tasks that run twice, because the launch that one replaces has not exited.
+async fn doubled(client: &Client, job: &JobRecord) -> BTreeSet<String> {
+    let request = ListTaskStartsRequest { framework_id: job.framework_id.clone() };
+    let starts = client.operator().list_task_starts(request).await.map(|it| it.into_inner().starts);
+    let active =
+        starts.into_iter().flatten().filter(|start| start.end.is_none()).map(|start| start.task_id);
+    let mut seen = BTreeSet::new();
+    active.filter(|task_id| !seen.insert(task_id.clone())).collect()
+}
+
+fn after(job: &JobRecord, one: &JobTaskState) -> Vec<String> {
     let word = |after: &headroom_proto::v1::After| match after.milestone() {
         Milestone::Healthy => format!("{} is healthy", after.task_id),
         Milestone::Succeeded => format!("{} has ended", after.task_id),
         Milestone::Unspecified | Milestone::Started => after.task_id.clone(),
     };
     let home = (!one.home.is_empty()).then(|| format!("capacity on {}", one.home));
-    one.after.iter().map(word).chain(home).collect()
+    let is_named = |name: &String| one.after.iter().any(|after| after.task_id == *name);
+    let earlier = job
+        .waits_for
+        .iter()
+        .filter(|it| !is_named(&it.name))
+        .map(|it| format!("{} has ended", it.name));
+    one.after.iter().map(word).chain(earlier).chain(home).collect()
 }
 
 pub(super) fn framework_name(job: &str) -> String {
     format!("{PREFIX}{job}")
 }
 
-fn id_of(task: &TaskInstance) -> (&str, &str) {
-    (&task.framework_id, &task.task_id)
-}
-
-/// The jobs whose tasks the allocator starts, by name.
-pub(super) fn all_in(cluster: &Cluster) -> Vec<Known> {
-    let mut places = Places::new();
-    cluster.tasks.iter().for_each(|task| places.entry(id_of(task)).or_default().push(task));
-    let with_job = cluster.frameworks.iter().filter(|framework| framework.has_job);
-    let mut jobs: Vec<_> = with_job.map(|framework| Known::of(framework, &places)).collect();
-    jobs.sort_by(|a, b| a.name.cmp(&b.name));
-    jobs
-}
-
-pub(super) fn by_framework(cluster: &Cluster) -> BTreeMap<String, Known> {
-    all_in(cluster).into_iter().map(|known| (known.framework_id.clone(), known)).collect()
-}
-
-/// The project with this name, of whichever user.
-pub(super) fn project_in(cluster: &Cluster, name: &str) -> Option<Known> {
-    all_in(cluster).into_iter().find(|known| known.is_project && known.name == name)
+/// The live project with this name, of whichever user.
+pub(super) async fn project(client: &Client, name: &str) -> Result<Option<Known>, Failure> {
+    let request = ListJobsRequest {
+        name: name.to_owned(),
+        kinds: vec![JobKind::Compose.into()],
+        ..Default::default()
+    };
+    let (mut jobs, _) = job_client::list(client, request, 1).await?;
+    jobs.retain(|job| job.state() != JobState::Cancelling);
+    Ok(Known::read_live(client, &jobs).await?.pop())
 }
 
 /// Says what the first task without a place waits for.

@@ -3,7 +3,7 @@
 
 mod attempt;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
 
 use clap::Args;
@@ -22,6 +22,8 @@ use attempt::{AttemptLog, Format};
 
 /// Pause between two reads of all running tasks.
 const POLL: Duration = Duration::from_millis(100);
+/// So many tasks are read at once, and printed in their order.
+const TASKS_AHEAD: usize = 64;
 /// Each task of a job adds this to the pause between two requests for new attempts.
 const LISTING_PAUSE_PER_TASK: Duration = Duration::from_micros(200);
 
@@ -114,7 +116,16 @@ pub(crate) async fn print(
     let has_many = tasks.len() > 1;
     let format = Format { output, stream, timestamps, has_prefix: follow && has_many };
     let (mut open, mut seen, mut unread) = (Vec::new(), BTreeSet::new(), 0);
-    for task in &tasks {
+    let mut reads = tasks.iter().map(|task| {
+        let attempts: Vec<_> = task.attempts.iter().filter(|attempt| is_shown(attempt)).collect();
+        let attempts =
+            attempts.iter().skip(if latest { attempts.len().saturating_sub(1) } else { 0 });
+        let logs = attempts.map(|attempt| AttemptLog::new(client, attempt, format)).collect();
+        (task, tokio::spawn(attempt::read_ahead(logs, tail)))
+    });
+    let mut ahead: VecDeque<_> = reads.by_ref().take(TASKS_AHEAD).collect();
+    while let Some((task, logs)) = ahead.pop_front() {
+        ahead.extend(reads.next());
         if has_many && !follow && !output.json {
             output.line(format!("==> {} <==", row::label(&selection.target.job.columns, task)))?;
         }
@@ -123,10 +134,11 @@ pub(crate) async fn print(
             output::note(not_started(task));
         }
         seen.extend(attempts.iter().filter(|_| follow).map(|attempt| key(attempt)));
-        let attempts =
-            attempts.iter().skip(if latest { attempts.len().saturating_sub(1) } else { 0 });
-        let logs = attempts.map(|attempt| AttemptLog::new(client, attempt, format)).collect();
-        open.extend(attempt::print_all(logs, tail, follow).await?);
+        let logs = logs.await.map_err(|error| Failure::Io {
+            action: "cannot read the output",
+            source: error.into(),
+        })?;
+        open.extend(attempt::print_all(logs, follow).await?);
         unread += take_done(&mut open);
     }
     if follow {

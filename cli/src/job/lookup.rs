@@ -2,11 +2,11 @@
 
 use headroom_proto::v1::{JobRecord, JobState};
 
-use super::listing::{Known, Task, by_framework};
+use super::listing::Known;
 use super::source::project_name;
 use crate::client::Client;
 use crate::failure::Failure;
-use crate::job_client::{self, TaskPages};
+use crate::job_client;
 
 /// The job with this name or number, or else the project of the current directory.
 pub(super) async fn record(client: &Client, name: Option<&str>) -> Result<JobRecord, Failure> {
@@ -17,18 +17,6 @@ pub(super) async fn record(client: &Client, name: Option<&str>) -> Result<JobRec
         return Err(Failure::NotFound { kind: "job", name, next });
     }
     Ok(target.job)
-}
-
-pub(super) async fn with_tasks(client: &Client, job: &JobRecord) -> Result<Known, Failure> {
-    if !job.state().is_final()
-        && let Some(known) =
-            by_framework(&client.cluster_and_jobs().await?).remove(&job.framework_id)
-    {
-        return Ok(Known::of_record(job, Some(known)));
-    }
-    let tasks =
-        TaskPages::new(job_client::of_framework(&job.framework_id), &[]).all(client).await?;
-    Ok(Known { tasks: tasks.into_iter().map(Task::from).collect(), ..Known::of_record(job, None) })
 }
 
 /// As [`record`], with its tasks, if it has not finished.
@@ -42,7 +30,7 @@ pub(super) async fn live(client: &Client, name: Option<&str>) -> Result<Known, F
         );
         return Err(Failure::NotFound { kind: "live job", name: job.name, next: next.into() });
     }
-    with_tasks(client, &job).await
+    Known::read(client, &job).await
 }
 
 fn finished_word(state: JobState) -> String {

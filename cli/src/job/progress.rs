@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use headroom_compose::file::Project;
-use headroom_proto::v1::{Health, JobState, JobTaskEnd, Reason, TaskState};
+use headroom_proto::v1::{
+    GetJobRequest, Health, JobRecord, JobState, JobTaskEnd, Reason, TaskState,
+};
 use serde_json::json;
 use tokio::time::sleep;
 
@@ -16,9 +18,8 @@ use crate::failure::Failure;
 use crate::job_client;
 use crate::output::{self, Output};
 
-/// The interval between two polls doubles from the first to the last.
-const FIRST_POLL: Duration = Duration::from_millis(10);
-const LAST_POLL: Duration = Duration::from_millis(200);
+/// A job's record does not change with the health of its tasks.
+const HEALTH_POLL: Duration = Duration::from_millis(200);
 /// After this time it says what a task waits for.
 const EXPLAIN_AFTER: Duration = Duration::from_secs(5);
 /// How long it waits for the earlier version after a change was undone.
@@ -36,17 +37,26 @@ enum Outcome<'a> {
 
 pub(super) async fn follow(
     project: &Project,
-    id: &str,
+    submitted: &JobRecord,
     client: &Client,
     output: Output,
 ) -> Result<u8, Failure> {
-    let (name, mut reporter, mut pause) = (&project.name, Reporter::default(), FIRST_POLL);
+    let (name, id, mut reporter) = (&project.name, &submitted.framework_id, Reporter::default());
+    let request =
+        GetJobRequest { job: Some(job_client::numbered(submitted.number)), ..Default::default() };
+    let changes = client.jobs().watch_job(request).await;
+    let mut changes = changes
+        .map_err(|status| job_client::failure(client, "cannot follow the job", &status, name))?
+        .into_inner();
     let (mut explain_at, mut undone_at) = (Some(Instant::now() + EXPLAIN_AFTER), None);
     loop {
-        let Some(mut job) = listing::by_framework(&client.cluster_and_jobs().await?).remove(id)
-        else {
-            return finished(client, name, id).await;
-        };
+        let tasks = Known::read(client, submitted).await?.tasks;
+        // Afterwards, so that tasks which were rolled back do not pass for the new ones.
+        let record = job_client::get(client, job_client::numbered(submitted.number)).await?.job;
+        if record.state().is_final() {
+            return Ok(finished(client, &record).await);
+        }
+        let mut job = Known { tasks, ..Known::of_record(&record) };
         job.tasks
             .retain(|task| project.selected.is_empty() || project.selected.contains(&task.service));
         reporter.report(&job, output)?;
@@ -70,19 +80,21 @@ pub(super) async fn follow(
             }
             Outcome::Open | Outcome::Up => return Ok(exit::OK),
         }
-        sleep(pause).await;
-        pause = LAST_POLL.min(pause * 2);
+        tokio::select! {
+            Ok(Some(_)) = changes.message() => {}
+            () = sleep(HEALTH_POLL) => {}
+        }
     }
 }
 
 /// No task of the job starts again.
-async fn finished(client: &Client, name: &str, id: &str) -> Result<u8, Failure> {
-    output::note(format!("{name} has finished; `headroom ps -a` lists its tasks"));
-    if job_client::get(client, job_client::of_framework(id)).await?.state() == JobState::Succeeded {
-        return Ok(exit::OK);
+async fn finished(client: &Client, job: &JobRecord) -> u8 {
+    output::note(format!("{} has finished; `headroom ps -a` lists its tasks", job.name));
+    if job.state() == JobState::Succeeded {
+        return exit::OK;
     }
-    print_last_failure(client, id, "").await;
-    Ok(exit::FAILURE)
+    print_last_failure(client, &job.framework_id, "").await;
+    exit::FAILURE
 }
 
 async fn undone(client: &Client, job: &Known, is_up: bool) -> u8 {
@@ -115,8 +127,7 @@ fn outcome(job: &Known) -> Outcome<'_> {
             Some(_) if task.is_optional => {}
             Some(how) => return Outcome::Failed { task: &task.id, how },
             None => {
-                is_up &=
-                    task.is_up() && !(task.on_trial || task.has_predecessor || is_starting(task))
+                is_up &= task.is_up() && !(task.on_trial || task.is_changing || is_starting(task))
             }
         }
     }

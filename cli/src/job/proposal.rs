@@ -38,9 +38,9 @@ pub(super) async fn of(
     options: Options<'_>,
     client: &Client,
 ) -> Result<Proposal, Failure> {
-    let cluster = client.cluster_and_jobs().await?;
-    check_names(project, options, &cluster)?;
-    let known = listing::project_in(&cluster, &project.name);
+    let cluster = client.cluster(false).await?;
+    check_names(project, options, &cluster, client).await?;
+    let known = listing::project(client, &project.name).await?;
     let here = here(project, client).await?;
     let spread = Spread { nodes: cluster.agents, here };
     let is_spread =
@@ -110,20 +110,26 @@ fn warnings(project: &Project, job: &Job, nodes: &[AgentState]) -> Vec<String> {
     all
 }
 
-fn check_names(project: &Project, options: Options<'_>, cluster: &Cluster) -> Result<(), Failure> {
+async fn check_names(
+    project: &Project,
+    options: Options<'_>,
+    cluster: &Cluster,
+    client: &Client,
+) -> Result<(), Failure> {
     if let Some(name) =
         options.node.filter(|name| cluster.agents.iter().all(|it| it.hostname != *name))
     {
         let next = "`headroom nodes` lists them".into();
         return Err(Failure::NotFound { kind: "node", name: name.to_owned(), next });
     }
-    match project.written_name.as_ref().filter(|name| listing::project_in(cluster, name).is_some())
-    {
-        Some(written) => Err(Failure::Usage(format!(
-            "this project runs as {written}, but Docker Compose calls it {}; continue with `-p {written}`",
-            project.name
-        ))),
-        None => Ok(()),
+    match &project.written_name {
+        Some(written) if listing::project(client, written).await?.is_some() => {
+            Err(Failure::Usage(format!(
+                "this project runs as {written}, but Docker Compose calls it {}; continue with `-p {written}`",
+                project.name
+            )))
+        }
+        _ => Ok(()),
     }
 }
 

@@ -2,7 +2,7 @@
 
 use clap::Args;
 use headroom_compose::file::Project;
-use headroom_proto::v1::{FrameworkInfo, JobRecord, SubmitJobRequest};
+use headroom_proto::v1::{FrameworkInfo, SubmitJobRequest};
 use serde_json::json;
 
 use super::images::{self, Pull};
@@ -86,10 +86,11 @@ pub(super) async fn run(
         ..FrameworkInfo::default()
     };
     let request = SubmitJobRequest { specification: Some(info), ..SubmitJobRequest::default() };
-    let JobRecord { number, framework_id, .. } = submit(client, request, output).await?;
-    let record = json!({ "job": project.name, "number": number, "framework_id": framework_id });
+    let job = submit(client, request, output).await?;
+    let record =
+        json!({ "job": project.name, "number": job.number, "framework_id": job.framework_id });
     if !args.detach {
-        return progress::follow(project, &framework_id, client, output).await;
+        return progress::follow(project, &job, client, output).await;
     }
     output.either(&record, || project.name.clone())?;
     Ok(exit::OK)

@@ -3,7 +3,7 @@
 use clap::Args;
 
 use super::list::Listed;
-use super::listing::{Task, health_word};
+use super::listing::{Known, Task, health_word};
 use super::{lookup, summary};
 use crate::client::Client;
 use crate::duration;
@@ -34,7 +34,7 @@ pub(super) async fn status(
     output: Output,
 ) -> Result<(), Failure> {
     let record = lookup::record(client, args.job.as_deref()).await?;
-    let job = lookup::with_tasks(client, &record).await?;
+    let job = Known::read(client, &record).await?;
     let row = |task: &Task| {
         let plain = |text: String| (text, Tone::Plain);
         let failures = task.failures.max(task.recent_failures.map_or(0, |recent| recent.count));

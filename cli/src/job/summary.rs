@@ -1,6 +1,6 @@
 //! A job's record in words and as JSON, for `job list`, `job status`, `inspect` and `wait`.
 
-use headroom_proto::v1::{JobCounts, JobRecord, JobResult, JobState, TaskAttempt};
+use headroom_proto::v1::{JobCounts, JobRecord, JobResult, JobState, TaskAttempt, TaskRecord};
 use serde::Serialize;
 
 use crate::job_client::Target;
@@ -18,6 +18,8 @@ pub(crate) struct Summary {
     exit_code: Option<u32>,
     counts: Counts,
     failures: u32,
+    /// Successful attempts of which the kernel has killed a process for lack of memory.
+    memory_kills: u32,
     submitted_ms: u64,
     started_ms: Option<u64>,
     finished_ms: Option<u64>,
@@ -51,6 +53,7 @@ pub(crate) struct Attempt {
     finished_ms: Option<u64>,
     cpu_seconds: Option<f64>,
     peak_memory_mib: Option<f64>,
+    memory_kills: u64,
     results_expire_ms: Option<u64>,
 }
 
@@ -65,6 +68,7 @@ impl From<&JobRecord> for Summary {
             exit_code: job.result.as_ref().map(|result| result.exit_code),
             counts: Counts { total, waiting, running, succeeded, failed, cancelled },
             failures: job.failures,
+            memory_kills: job.memory_kills,
             submitted_ms: job.submitted_ms,
             started_ms: job.started_ms,
             finished_ms: job.finished_ms,
@@ -92,6 +96,7 @@ impl From<TaskAttempt> for Attempt {
             finished_ms: it.finished_ms,
             cpu_seconds: it.cpu_seconds,
             peak_memory_mib: it.peak_memory_mib,
+            memory_kills: it.memory_kills,
         }
     }
 }
@@ -129,6 +134,22 @@ pub(crate) fn exit(attempt: &TaskAttempt) -> String {
     ending.message.unwrap_or_else(|| format!("exit code {}", ending.code))
 }
 
+/// Whether the task has succeeded although the kernel has killed one of its processes.
+pub(crate) fn has_memory_kill(task: &TaskRecord) -> bool {
+    task.state() == JobState::Succeeded
+        && task.attempts.last().is_some_and(|it| it.memory_kills > 0)
+}
+
+/// A task can succeed without knowing that its results are incomplete.
+pub(crate) fn memory_warning(job: &JobRecord) -> Option<String> {
+    let tasks = match job.memory_kills {
+        0 => return None,
+        1 => "1 successful task".to_owned(),
+        count => format!("{count} successful tasks"),
+    };
+    Some(format!("the kernel killed a process of {tasks} for lack of memory"))
+}
+
 /// What there is to know besides the state: `failed 15 times, last: exit code 3; next start in 40s`.
 pub(crate) fn details(job: &JobRecord) -> String {
     let next = job.next_start_ms.map(|at_ms| match job.state() {
@@ -152,7 +173,7 @@ pub(crate) fn details(job: &JobRecord) -> String {
             count => format!("failed {count} times, last: {last}"),
         }),
     };
-    first.into_iter().chain(next).collect::<Vec<_>>().join("; ")
+    first.into_iter().chain(next).chain(memory_warning(job)).collect::<Vec<_>>().join("; ")
 }
 
 /// Of a job or task in a final state.
@@ -183,6 +204,10 @@ pub(crate) fn outcome(target: &Target) -> RunOutcome {
                 ending.how(),
                 self::counts(counts)
             ))
+        },
+        (JobState::Succeeded, _) if has_many && job.memory_kills > 0 => RunOutcome {
+            hint: Some(format!("`headroom inspect {}` lists them", job.number).into()),
+            ..message(format!("has succeeded, but {}", memory_warning(job).unwrap_or_default()))
         },
         (_, Some((_, ending))) => RunOutcome { code, ..ending },
         (JobState::Failed, None) if code == exit::RUN_FAILED => {

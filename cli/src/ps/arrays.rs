@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use headroom_proto::v1::{JobCounts, JobKind, JobRecord, ListJobsRequest, TaskInstance, TaskState};
 
 use crate::client::Client;
-use crate::job::{list, summary};
+use crate::job::summary;
 use crate::state;
 
 /// An array with fewer live tasks keeps its rows.
@@ -13,8 +13,9 @@ const LEAST_FOLDED: u32 = 5;
 
 /// The arrays that are folded, by framework. An older allocator lists none.
 pub(super) async fn read(client: &Client) -> BTreeMap<String, JobRecord> {
-    let (jobs, _) =
-        list::read(client, ListJobsRequest::default(), usize::MAX).await.unwrap_or_default();
+    let (jobs, _) = crate::job_client::list(client, ListJobsRequest::default(), usize::MAX)
+        .await
+        .unwrap_or_default();
     let is_large = |job: &JobRecord| {
         job.kind() == JobKind::Array
             && job.counts.is_some_and(|it| it.running + it.waiting >= LEAST_FOLDED)

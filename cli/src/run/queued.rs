@@ -9,6 +9,7 @@ use super::args::{RunArgs, TaskArgs};
 use super::plan::Plan;
 use crate::client::Client;
 use crate::failure::Failure;
+use crate::job::print::{self, EventWriter};
 use crate::job::submit::submit;
 use crate::job_client::Target;
 use crate::output::{self, Output};
@@ -27,6 +28,13 @@ pub(super) async fn run(
     output.either(&record, || plan.task_id.clone())?;
     if let Some(remark) = plan.remark.as_ref().filter(|_| !output.json) {
         output::note(format_args!("{} {remark}", plan.task_id));
+    }
+    if !args.wait
+        && !output.json
+        && let Some(why) =
+            print::why_it_waits(client, job.number).await.filter(|why| why.impossible)
+    {
+        EventWriter::new(output, false, &plan.task_id).why(&why);
     }
     if args.wait {
         return wait::to_finish(Target { job, task: None, is_task: false }, client, output).await;

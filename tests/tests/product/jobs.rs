@@ -1,5 +1,6 @@
 //! Batch jobs as users meet them: results, names, arrays, result files and the job API.
 
+mod answers;
 mod api;
 mod arrays;
 mod batches;

@@ -5,7 +5,7 @@ use tonic::{Code, Status};
 
 use crate::client::{Client, Subject, Translate as _};
 use crate::failure::Failure;
-use crate::log_reader::{LogReader, OutputSink, Stream, Tail, note_gap, write_failure};
+use crate::log_reader::{LogReader, OutputSink, Piece, Stream, Tail, note_gap, write_failure};
 use crate::outcome;
 use crate::output::{self, Output, Tone, paint};
 use crate::state;
@@ -39,6 +39,8 @@ struct StreamLog {
     sink: OutputSink,
     /// What `--tail` has left of the output so far.
     tail: Vec<u8>,
+    /// What was read before it was this attempt's turn.
+    ahead: Option<Result<Piece, Status>>,
     has_read: bool,
     has_ended: bool,
 }
@@ -66,15 +68,22 @@ pub(super) async fn read_tail(reader: &mut LogReader, lines: u32) -> Result<Vec<
     }
 }
 
-/// Prints the attempts of one task, the oldest first. With `follow`, those that still run are not done.
-pub(super) async fn print_all(
-    mut logs: Vec<AttemptLog>,
-    tail: Option<u32>,
-    follow: bool,
-) -> Result<Vec<AttemptLog>, Failure> {
+/// Reads the beginning of what [`print_all`] prints for one task. With `tail`, that is its last lines.
+pub(super) async fn read_ahead(mut logs: Vec<AttemptLog>, tail: Option<u32>) -> Vec<AttemptLog> {
     if let Some(lines) = tail {
         keep_tails(&mut logs, lines).await;
     }
+    for stream in logs.iter_mut().take(1).flat_map(|log| &mut log.streams) {
+        stream.ahead = Some(stream.reader.next().await);
+    }
+    logs
+}
+
+/// Prints the attempts of one task, the oldest first. With `follow`, those that still run are not done.
+pub(super) async fn print_all(
+    mut logs: Vec<AttemptLog>,
+    follow: bool,
+) -> Result<Vec<AttemptLog>, Failure> {
     for log in &mut logs {
         let printed = log.print(usize::MAX).await;
         if !follow
@@ -120,7 +129,14 @@ impl AttemptLog {
                     sink = sink.with_prefix(format!("{} | ", attempt.task_id));
                 }
                 let reader = reader(client, attempt, stream).with_timestamps(format.timestamps);
-                StreamLog { reader, sink, tail: Vec::new(), has_read: false, has_ended: false }
+                StreamLog {
+                    reader,
+                    sink,
+                    tail: Vec::new(),
+                    ahead: None,
+                    has_read: false,
+                    has_ended: false,
+                }
             });
         let (client, attempt, streams) = (client.clone(), attempt.clone(), streams.collect());
         Self { client, attempt, format, streams, is_done: false, is_unread: false }
@@ -162,7 +178,11 @@ impl AttemptLog {
         for stream in self.streams.iter_mut().filter(|stream| !stream.has_ended) {
             stream.sink.write(&std::mem::take(&mut stream.tail)).map_err(Interrupted::Write)?;
             for _ in 0..max_chunks {
-                let piece = stream.reader.next().await.map_err(Interrupted::Read)?;
+                let piece = match stream.ahead.take() {
+                    Some(piece) => piece,
+                    None => stream.reader.next().await,
+                };
+                let piece = piece.map_err(Interrupted::Read)?;
                 note_gap(&piece, !std::mem::replace(&mut stream.has_read, true));
                 stream.sink.write(&piece.data).map_err(Interrupted::Write)?;
                 stream.has_ended = piece.ended;
