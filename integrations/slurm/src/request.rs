@@ -123,7 +123,7 @@ impl Request {
             options.get(name).map(|text| short(text).ok_or_else(too_long)).transpose()
         };
         let array = options.get("array").map(|text| {
-            Indices::parse(text)
+            Indices::parse(&text.replace(['[', ']'], ""))
                 .map_err(|error| Error::Usage(format!("Invalid --array specification: {error}")))
         });
         let nice = |text: &str| if text.is_empty() { Some(100) } else { text.parse::<i32>().ok() };
@@ -162,9 +162,8 @@ impl Request {
                 "mem-per-cpu" => self.memory = mib()?.map(Memory::PerCpu),
                 "mem-per-gpu" => self.memory = mib()?.map(Memory::PerGpu),
                 "requeue" | "no-requeue" => self.no_requeue = *name == "no-requeue",
-                "begin" | "kill-on-invalid-dep" if !["now", "no"].contains(&text.as_str()) => {
-                    return Err(refused(name));
-                }
+                "begin" if text != "now" => return Err(refused(name)),
+                "kill-on-invalid-dep" if text != "no" => self.ignore(name, text),
                 "clusters" if ![CLUSTER_NAME, "all"].contains(&text.as_str()) => {
                     self.ignore(name, text)
                 }

@@ -1,12 +1,18 @@
 //! What is stored with a Slurm job, as JSON. Later releases read it, so new fields need defaults.
 
 use crate::{error::Error, limits::Limits, syntax::job_id::TaskNumbers};
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use flate2::{
+    Compression,
+    read::{ZlibDecoder, ZlibEncoder},
+};
 use nix::sys::signal::Signal;
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, percent_encode};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::BTreeMap,
     ffi::{OsStr, OsString},
+    io::{BufReader, Read as _},
     os::unix::ffi::OsStringExt as _,
 };
 
@@ -14,6 +20,10 @@ use std::{
 pub(crate) const LABEL: &str = "slurm";
 /// The variable with its [`JobSpec`].
 pub(crate) const VARIABLE: &str = "HEADROOM_SLURM_JOB";
+/// The size of its value. Linux passes on no variable of more than 128 KiB.
+const MAX_SPEC_BYTES: usize = 120 << 10;
+/// Slurm's default `max_script_size`.
+pub(crate) const MAX_UNPACKED_SPEC_BYTES: usize = 4 << 20;
 
 /// The runner kills itself with one of these, to report what no exit code can: the script may use all 256.
 pub(crate) const TIMED_OUT: Signal = Signal::SIGALRM;
@@ -96,10 +106,44 @@ pub(crate) struct JobSpec {
 }
 
 impl JobSpec {
-    pub(crate) fn parse(json: &str) -> Result<Self, Error> {
-        serde_json::from_str(json)
-            .map_err(|error| Error::Failed(format!("the job's description is damaged: {error}")))
+    /// The value of [`VARIABLE`]: JSON, which is compressed and in Base64 only if it has to be, because older nodes do
+    /// not read that.
+    pub(crate) fn encode(&self) -> Result<String, Error> {
+        let json = serde_json::to_string(self)
+            .map_err(|error| Error::Failed(format!("cannot encode the job: {error}")))?;
+        if json.len() <= MAX_SPEC_BYTES {
+            return Ok(json);
+        }
+        let mut packed = Vec::new();
+        ZlibEncoder::new(json.as_bytes(), Compression::default())
+            .read_to_end(&mut packed)
+            .map_err(Error::io("cannot compress the job"))?;
+        let text = STANDARD.encode(packed);
+        if json.len() > MAX_UNPACKED_SPEC_BYTES || text.len() > MAX_SPEC_BYTES {
+            Err(too_large())
+        } else {
+            Ok(text)
+        }
     }
+
+    pub(crate) fn parse(text: &str) -> Result<Self, Error> {
+        let spec = match STANDARD.decode(text) {
+            Ok(packed) => serde_json::from_reader(BufReader::new(
+                ZlibDecoder::new(&packed[..]).take(MAX_UNPACKED_SPEC_BYTES as u64),
+            )),
+            Err(_) => serde_json::from_str(text),
+        };
+        spec.map_err(|error| Error::Failed(format!("the job's description is damaged: {error}")))
+    }
+}
+
+pub(crate) fn too_large() -> Error {
+    Error::Failed(format!(
+        "script and environment have more than {} MiB, or {} KiB when compressed; submit a short script that calls this \
+         one, or use --export",
+        MAX_UNPACKED_SPEC_BYTES >> 20,
+        MAX_SPEC_BYTES >> 10
+    ))
 }
 
 /// `--signal`.

@@ -30,8 +30,6 @@ use uuid::Uuid;
 
 /// Slurm's `KillWait`.
 pub(crate) const KILL_WAIT_S: u64 = 30;
-/// Script and environment together, as they are stored. It fits a job's description even if it does not compress.
-pub(crate) const MAX_SPEC_BYTES: usize = 120 << 10;
 const MAX_NAME_CHARS: usize = 40;
 /// Older jobs of a name have finished before these start.
 const MAX_SINGLETON_JOBS: usize = 50;
@@ -133,8 +131,13 @@ pub(crate) async fn submit(
     request: &mut Request,
     mut spec: JobSpec,
 ) -> Result<JobRecord, Error> {
-    let earlier =
-        dependencies(cluster, options.get("dependency").unwrap_or_default(), &spec.summary).await?;
+    let earlier = dependencies(
+        cluster,
+        options.get("dependency").unwrap_or_default(),
+        &spec.summary,
+        &mut request.warnings,
+    )
+    .await?;
     let (nodes, mut placement) = place(cluster, request, &Needs::of(&spec)).await?;
     request.warnings.append(&mut placement.warnings);
     if options.has("mem") && request.memory.is_none() {
@@ -216,6 +219,7 @@ async fn dependencies(
     cluster: &Cluster,
     list: &str,
     own: &Summary,
+    warnings: &mut Vec<String>,
 ) -> Result<Vec<EarlierJob>, Error> {
     if list.contains(['?', '+']) {
         return Err(refused("dependency with ? or +"));
@@ -239,18 +243,28 @@ async fn dependencies(
             kind = word;
             continue;
         }
-        let JobId { number, index: None } = JobId::parse(word)? else {
-            return Err(refused("dependency on one task of an array"));
-        };
+        let JobId { number, index } = JobId::parse(word)?;
+        // Jobs wait only for whole jobs. With these kinds, that never starts one too early.
+        if index.is_some() && !["afterok", "afterany", "aftercorr"].contains(&kind) {
+            return Err(refused(&format!(
+                "dependency={} on one task of an array",
+                kind.escape_debug()
+            )));
+        }
+        if index.is_some() || kind == "aftercorr" {
+            let warning = format!("{kind} waits for all tasks of job {number}");
+            warnings.extend((!warnings.contains(&warning)).then_some(warning));
+        }
         let any = EarlierJob { number, ..any.clone() };
         earlier.push(match kind {
             "afterany" => any,
-            "afterok" => EarlierJob { any_result: false, ..any },
+            "afterok" | "aftercorr" => EarlierJob { any_result: false, ..any },
             "afternotok" => EarlierJob { except_success: true, ..any },
             "after" => EarlierJob { or_started: true, ..any },
             _ => return Err(refused(&format!("dependency={}", kind.escape_debug()))),
         });
     }
+    earlier.dedup();
     // As in `afterok:$ID` with an empty variable.
     if !list.is_empty()
         && !list.ends_with(|it: char| it.is_ascii_digit())
@@ -329,19 +343,11 @@ fn framework(
 
 pub(crate) fn store_spec(spec: &JobSpec, task: &mut TaskInfo) -> Result<(), Error> {
     let unstorable = |error| Error::Failed(format!("cannot encode the job: {error}"));
-    let json = serde_json::to_string(spec).map_err(unstorable)?;
-    if json.len() > MAX_SPEC_BYTES {
-        return Err(too_large());
-    }
-    task.command.get_or_insert_default().environment.insert(spec::VARIABLE.to_owned(), json);
+    task.command
+        .get_or_insert_default()
+        .environment
+        .insert(spec::VARIABLE.to_owned(), spec.encode()?);
     task.labels
         .insert(spec::LABEL.to_owned(), serde_json::to_string(&spec.summary).map_err(unstorable)?);
     Ok(())
-}
-
-pub(crate) fn too_large() -> Error {
-    Error::Failed(format!(
-        "script and environment have more than {} KiB; submit a short script that calls this one, or use --export",
-        MAX_SPEC_BYTES >> 10
-    ))
 }

@@ -6,8 +6,8 @@ use crate::{
     error::{Error, note, print},
     job::{Filter, Job, Row},
     request::{APPLIED, CLUSTER_NAME, IGNORED, REFUSED, Request},
-    spec::{Bytes, JobSpec},
-    submission::{self, MAX_SPEC_BYTES},
+    spec::{self, Bytes, JobSpec},
+    submission,
     syntax::{
         foreign_directives::ForeignDirectives,
         options::{Operands, Options, Table},
@@ -70,7 +70,7 @@ pub(crate) async fn run(arguments: &[OsString], cluster: &Cluster) -> Result<u8,
 fn read_script(options: &Options) -> Result<(String, Vec<u8>), Error> {
     let read = |from: &mut dyn Read| {
         let mut text = Vec::new();
-        from.take(MAX_SPEC_BYTES as u64 + 1).read_to_end(&mut text).map(|_| text)
+        from.take(spec::MAX_UNPACKED_SPEC_BYTES as u64 + 1).read_to_end(&mut text).map(|_| text)
     };
     let (name, text) = match (options.get("wrap"), options.operands.first().map(Path::new)) {
         (Some(_), Some(_)) => {
@@ -90,7 +90,11 @@ fn read_script(options: &Options) -> Result<(String, Vec<u8>), Error> {
         }
     };
     script::check(&text)?;
-    if text.len() > MAX_SPEC_BYTES { Err(submission::too_large()) } else { Ok((name, text)) }
+    if text.len() > spec::MAX_UNPACKED_SPEC_BYTES {
+        Err(spec::too_large())
+    } else {
+        Ok((name, text))
+    }
 }
 
 /// Also returns the directives for other schedulers that are ignored.

@@ -55,6 +55,19 @@ fn each_kind_of_dependency_waits_for_its_own_event() {
 }
 
 #[test]
+fn what_workflow_managers_submit_is_accepted() {
+    let Some(site) = Site::start(&[OWN]) else { return };
+    site.out(r"{ echo '#!/bin/sh'; seq -f ': ln -s /a/long/path/to/one/of/the/inputs/%0100g' 1000; echo 'touch $SLURM_ARRAY_TASK_ID.ran'; } > job.sh");
+    let first = site.out("sbatch --parsable '--array=[1-3]' job.sh");
+    for dependency in [format!("afterok:{first}_2"), format!("aftercorr:{first}")] {
+        let done = site.run(&format!(
+            "sbatch -W --kill-on-invalid-dep=yes -d {dependency} --wrap 'ls 1.ran 2.ran 3.ran'"
+        ));
+        assert!(done.code == 0 && done.err.contains("waits for all tasks"), "{done:?}");
+    }
+}
+
+#[test]
 fn steps_take_turns_on_the_cpus_of_their_job() {
     let Some(site) = Site::start(&[OWN]) else { return };
     site.out(
