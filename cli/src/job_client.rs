@@ -2,19 +2,24 @@
 
 use headroom_proto::v1::{
     GetJobRequest, GetJobResponse, JobRecord, JobSelector, JobState, ListJobTasksRequest,
-    TaskRecord,
+    ListJobsRequest, TaskRecord,
 };
 use tonic::{Code, Status};
 
 use crate::client::{Client, Subject, Translate as _};
 use crate::failure::Failure;
-use crate::run::user::current_user;
+use crate::user::current_user;
 
+const JOBS_PER_PAGE: usize = 2_000;
 const TASKS_PER_PAGE: u32 = 1_000;
 
 /// What a user has typed.
 pub(crate) fn named(name: &str) -> JobSelector {
     JobSelector { name: name.to_owned(), login: current_user(), ..JobSelector::default() }
+}
+
+pub(crate) fn numbered(number: u64) -> JobSelector {
+    JobSelector { number, ..named("") }
 }
 
 /// The job of a framework.
@@ -73,7 +78,7 @@ pub(crate) fn failure(
 }
 
 async fn ask(client: &Client, job: JobSelector) -> Result<Target, Status> {
-    let request = GetJobRequest { job: Some(job), with_specification: false };
+    let request = GetJobRequest { job: Some(job), ..GetJobRequest::default() };
     Ok(client.jobs().get_job(request).await?.into_inner().into())
 }
 
@@ -130,6 +135,27 @@ pub(crate) async fn task_ids(
         format!("{name} has several tasks; name one that `headroom job status {name}` lists");
     let mut task = task.ok_or(Failure::Usage(several))?;
     Ok((task.task_id, task.attempts.pop().map_or(job.framework_id, |it| it.framework_id)))
+}
+
+/// At most `limit` jobs, the newest first, and whether there are more.
+pub(crate) async fn list(
+    client: &Client,
+    mut request: ListJobsRequest,
+    limit: usize,
+) -> Result<(Vec<JobRecord>, bool), Failure> {
+    let mut jobs = Vec::new();
+    loop {
+        request.page_size = JOBS_PER_PAGE.min(limit - jobs.len()) as u32;
+        let page = client.jobs().list_jobs(request.clone()).await;
+        let page =
+            page.map_err(|status| client.failure("cannot list jobs", &status, Subject::Nothing))?;
+        let page = page.into_inner();
+        jobs.extend(page.jobs);
+        request.page = page.next_page;
+        if request.page == 0 || jobs.len() >= limit {
+            return Ok((jobs, request.page > 0));
+        }
+    }
 }
 
 /// Reads a job's tasks page by page.

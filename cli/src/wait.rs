@@ -4,24 +4,26 @@ use crate::{
     client::{Client, Subject, Translate as _},
     duration, exit,
     failure::Failure,
-    job::summary,
+    job::{
+        print::{self, EventWriter},
+        row, summary,
+    },
     job_client::{self, Lookup, Target},
+    outcome::{self, RunOutcome},
     output::Output,
     retry::RetryWindow,
-    run::{
-        event_writer::EventWriter,
-        outcome::{self, RunOutcome},
-    },
     task_lookup,
 };
 use clap::Args;
-use headroom_proto::v1::{GetJobRequest, JobCounts, JobRecord, JobResult, JobState};
+use headroom_proto::v1::{GetJobRequest, JobCounts, JobKind, JobRecord, JobSelector, JobState};
 use indicatif::{ProgressBar, ProgressStyle};
 use std::time::Duration;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep, timeout};
 
 /// How long one call waits for a task that belongs to no job.
 const CALL: Duration = Duration::from_secs(15);
+/// How often it asks why a job waits.
+const EXPLAIN: Duration = Duration::from_secs(3);
 /// Pause before the next call if the last one failed.
 const RETRY: Duration = Duration::from_millis(500);
 
@@ -52,12 +54,12 @@ pub(crate) async fn wait(args: &WaitArgs, client: &Client, output: Output) -> Re
     for name in &args.names {
         targets.push(resolve(name, args, client, output).await?);
     }
-    let (started, mut code) = (tokio::time::Instant::now(), exit::OK);
+    let (started, mut code) = (Instant::now(), exit::OK);
     for (name, target) in args.names.iter().zip(targets) {
         let left = args.timeout.map_or(Duration::MAX, |all| all.saturating_sub(started.elapsed()));
         let framework = args.framework.clone().unwrap_or_default();
         let ending = match target {
-            Some(target) if target.state().is_final() => Ok(Ok(ending(&target))),
+            Some(target) if target.state().is_final() => Ok(Ok(ending(&target, client).await)),
             Some(target) => timeout(left, for_job(target, client, output)).await,
             None => timeout(left.max(RETRY), for_task(name, framework, client, output)).await,
         };
@@ -66,6 +68,18 @@ pub(crate) async fn wait(args: &WaitArgs, client: &Client, output: Output) -> Re
         code = if code == exit::OK { ending.code } else { code };
     }
     Ok(code)
+}
+
+/// Waits for a job that was just submitted, and returns its exit code.
+pub(crate) async fn to_finish(
+    target: Target,
+    client: &Client,
+    output: Output,
+) -> Result<u8, Failure> {
+    let events = EventWriter::new(output, false, target.name());
+    let ending = for_job(target, client, output).await?;
+    events.ending(&ending);
+    Ok(ending.code)
 }
 
 /// `None`: it may be a task of another framework.
@@ -96,20 +110,38 @@ async fn for_job(
     output: Output,
 ) -> Result<RunOutcome, Failure> {
     let (bar, mut retry_window) = (progress_bar(&target, output), RetryWindow::default());
-    let request = GetJobRequest { job: Some(target.selector()), with_specification: false };
+    let request = GetJobRequest { job: Some(target.selector()), ..GetJobRequest::default() };
+    // Standard output has only results.
+    let events = EventWriter::new(Output { json: false, ..output }, false, target.name());
+    let (mut explanations, mut explained) = (interval_at(Instant::now() + EXPLAIN, EXPLAIN), None);
+    explanations.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         let watched = async {
             let mut updates = client.jobs().watch_job(request.clone()).await?.into_inner();
-            while let Some(update) = updates.message().await? {
+            loop {
+                let update = tokio::select! {
+                    update = updates.message() => update?,
+                    _ = explanations.tick(), if is_waiting(&target) && explained != Some(true) => {
+                        let why = print::why_it_waits(client, target.job.number).await;
+                        // It is said once, and again if it becomes hopeless.
+                        if let Some(why) = why.filter(|why| explained.replace(why.impossible) != Some(why.impossible)) {
+                            bar.suspend(|| events.why(&why));
+                        }
+                        continue;
+                    }
+                };
+                let Some(update) = update else { return Ok(()) };
                 (target, retry_window) = (update.into(), RetryWindow::default());
+                if !is_waiting(&target) {
+                    explanations.reset();
+                }
                 show_progress(&bar, &target.job);
             }
-            Ok(())
         };
         let watched: Result<(), tonic::Status> = watched.await;
         if target.state().is_final() {
             bar.finish_and_clear();
-            return Ok(ending(&target));
+            return Ok(ending(&target, client).await);
         }
         // A stream that breaks may have any code.
         let is_final = |status: &tonic::Status| {
@@ -122,6 +154,28 @@ async fn for_job(
         }
         sleep(RETRY).await;
     }
+}
+
+/// A job of which some tasks run makes progress.
+fn is_waiting(target: &Target) -> bool {
+    matches!(target.job.state(), JobState::Waiting | JobState::Paused) && !target.state().is_final()
+}
+
+/// Of a job or task in a final state. It names the line or row of a task that has failed.
+async fn ending(target: &Target, client: &Client) -> RunOutcome {
+    let mut ending = summary::outcome(target);
+    let failed = target.job.result.as_ref().and_then(|result| result.attempt.as_ref());
+    if let Some(failed) = failed.filter(|_| target.job.kind() == JobKind::Array && !target.is_task)
+        && let Some(message) = &mut ending.message
+        && let Ok(Target { task: Some(task), .. }) = job_client::get(
+            client,
+            JobSelector { task_id: failed.task_id.clone(), ..target.selector() },
+        )
+        .await
+    {
+        *message = message.replacen(&task.task_id, &row::label(&target.job.columns, &task), 1);
+    }
+    ending
 }
 
 /// It is drawn only on a terminal.
@@ -160,43 +214,6 @@ async fn for_task(
             Err(failure) => return Err(failure),
         }
         sleep(RETRY).await;
-    }
-}
-
-/// Of a job or task in a final state.
-fn ending(target: &Target) -> RunOutcome {
-    let (job, counts) = (&target.job, target.job.counts.unwrap_or_default());
-    let result = target.named_task().map_or(&job.result, |task| &task.result);
-    let JobResult { exit_code, attempt } = result.clone().unwrap_or_default();
-    let code = u8::try_from(exit_code).unwrap_or(exit::RUN_FAILED);
-    let status = attempt.and_then(|attempt| attempt.terminal_status());
-    let of_attempt = status.as_ref().map(|status| (&status.task_id, outcome::of(status, false)));
-    let by = if job.cancelled_by.is_empty() {
-        String::new()
-    } else {
-        format!(" by {}", job.cancelled_by)
-    };
-    let message = |message: String| RunOutcome { code, message: Some(message), hint: None };
-    let has_many = counts.total > 1 && !target.is_task;
-    match (target.state(), of_attempt) {
-        (JobState::Cancelled, _) if has_many => {
-            message(format!("was cancelled{by}: {}", summary::counts(counts)))
-        }
-        (JobState::Cancelled, Some(_)) if !by.is_empty() => message(format!("was killed{by}")),
-        (JobState::Cancelled, None) => message(format!("was cancelled{by}")),
-        (JobState::Failed, Some((task, ending))) if has_many => RunOutcome {
-            hint: Some(format!("`headroom inspect {}` lists what failed", job.number).into()),
-            ..message(format!(
-                "has a task that failed: {task}{}; {}",
-                ending.how(),
-                summary::counts(counts)
-            ))
-        },
-        (_, Some((_, ending))) => RunOutcome { code, ..ending },
-        (JobState::Failed, None) if code == exit::RUN_FAILED => {
-            message("failed: no node has reported its exit".into())
-        }
-        (_, None) => RunOutcome { code, message: None, hint: None },
     }
 }
 

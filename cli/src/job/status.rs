@@ -3,7 +3,7 @@
 use clap::Args;
 
 use super::list::Listed;
-use super::listing::{Task, health_word};
+use super::listing::{Known, Task, health_word};
 use super::{lookup, summary};
 use crate::client::Client;
 use crate::duration;
@@ -19,12 +19,13 @@ pub(super) struct StatusArgs {
     job: Option<String>,
 }
 
-const TASKS: [Column; 5] = [
+const TASKS: [Column; 6] = [
     Column::name("TASK", 12, 0),
     Column::word("STATE", 0),
     Column::name("NODE", 8, 2),
     Column::number("FAILURES", 3),
     Column::sentence("AFTER", 12, 1),
+    Column::sentence("LINE", 12, 1),
 ];
 
 pub(super) async fn status(
@@ -33,7 +34,7 @@ pub(super) async fn status(
     output: Output,
 ) -> Result<(), Failure> {
     let record = lookup::record(client, args.job.as_deref()).await?;
-    let job = lookup::with_tasks(client, &record).await?;
+    let job = Known::read(client, &record).await?;
     let row = |task: &Task| {
         let plain = |text: String| (text, Tone::Plain);
         let failures = task.failures.max(task.recent_failures.map_or(0, |recent| recent.count));
@@ -45,6 +46,7 @@ pub(super) async fn status(
             plain(task.hostname.clone()),
             plain(failures),
             plain(task.next_ms.map_or_else(|| task.after.join(", "), duration::local_time)),
+            plain(task.line.clone().unwrap_or_default()),
         ];
         cells.to_vec()
     };

@@ -1,10 +1,12 @@
 //! Batch jobs as users meet them: results, names, arrays, result files and the job API.
 
+mod answers;
 mod api;
 mod arrays;
 mod batches;
 mod inputs;
 mod results;
+mod sweeps;
 
 use headroom_tests::{Cluster, Done, Json, Started, wait_for};
 
