@@ -74,7 +74,9 @@ impl Publisher {
     }
 
     async fn durable_job_events(&mut self) -> Result<Vec<EventRecord>, CallError> {
-        if self.of_jobs.is_empty() && self.driver.peek_jobs(|_, jobs| jobs.events.is_empty()).await? {
+        if self.of_jobs.is_empty()
+            && self.driver.peek_jobs(|_, jobs| jobs.events.is_empty()).await?
+        {
             return Ok(Vec::new());
         }
         let (sender, taken) = mpsc::sync_channel(1);

@@ -203,7 +203,13 @@ impl History {
 
     /// Remembers an effect that leaves. Updates get the details that only the history has. The tasks of a
     /// framework that `is_job` are not archived: their job has their attempts.
-    pub(crate) fn observe(&mut self, machine: &Machine, effect: &mut Effect, now_ms: u64, is_job: impl Fn(FrameworkId) -> bool) {
+    pub(crate) fn observe(
+        &mut self,
+        machine: &Machine,
+        effect: &mut Effect,
+        now_ms: u64,
+        is_job: impl Fn(FrameworkId) -> bool,
+    ) {
         self.counts.effect(effect);
         match effect {
             Effect::Persist(record) => self.record(record, now_ms),
@@ -230,8 +236,7 @@ impl History {
         let mut removed = self.ended_frameworks.iter().rev();
         let removed = removed.find(|known| known.id == ended.task.framework);
         let removed = removed.map(|removed| &*removed.known.info);
-        let row =
-            archived::describe(ended, removed, &self.task_history(ended.task.handle), now_ms);
+        let row = archived::describe(ended, removed, &self.task_history(ended.task.handle), now_ms);
         if let (Some(lending), Some(reading)) = (&self.lending, archived::last_reading(ended, &row))
         {
             lending.add(vec![reading]);

@@ -69,8 +69,9 @@ async fn metrics_page(
     let is_plain = accepted.contains("text/plain") && !accepted.contains("openmetrics");
     let ok = web.driver.trouble().is_none();
     let viewer = rights.viewer("");
-    let usage =
-        move |state: &_, known: &Jobs| jobs::usage::usage(state, &known.engine, &viewer, now_ms(), MAX_MEASURED_JOBS);
+    let usage = move |state: &_, known: &Jobs| {
+        jobs::usage::usage(state, &known.engine, &viewer, now_ms(), MAX_MEASURED_JOBS)
+    };
     let activity = Activity {
         jobs: web.driver.peek_jobs(usage).await.unwrap_or_default(),
         events: web.events.counts(),

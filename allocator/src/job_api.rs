@@ -118,7 +118,9 @@ impl Jobs for JobService {
         let selected = self.own(&rights, request.job).await?;
         let (target, by, number) = (selected.clone(), viewer.name.clone(), selected.number);
         let exit_code = request.exit_code.map(|code| code.min(u8::MAX.into()));
-        self.driver.change_jobs(move |jobs, core| jobs.cancel(core, &target, (&by, grace, exit_code))).await?;
+        self.driver
+            .change_jobs(move |jobs, core| jobs.cancel(core, &target, (&by, grace, exit_code)))
+            .await?;
         info!(target: AUDIT, job = number, task = selected.task_id, "somebody cancelled a job or its task");
         self.describe(viewer, selected).await.map(Response::new)
     }
@@ -132,7 +134,8 @@ impl Jobs for JobService {
 
     async fn delete_job(&self, request: Request<v1::DeleteJobRequest>) -> Answer<v1::JobRecord> {
         let rights = Rights::of(&request)?;
-        let (number, viewer) = (self.own_job(&rights, request.into_inner().job).await?, rights.viewer(""));
+        let (number, viewer) =
+            (self.own_job(&rights, request.into_inner().job).await?, rights.viewer(""));
         let deleted = self.driver.change_jobs(move |jobs, _| {
             let record = jobs.engine.job(number).map(|job| job_out(job, &viewer));
             jobs.engine.delete(number)?;
@@ -144,7 +147,8 @@ impl Jobs for JobService {
     }
 
     async fn pause_job(&self, request: Request<v1::PauseJobRequest>) -> Answer<v1::JobRecord> {
-        let (rights, v1::PauseJobRequest { job, paused }) = (Rights::of(&request)?, request.into_inner());
+        let (rights, v1::PauseJobRequest { job, paused }) =
+            (Rights::of(&request)?, request.into_inner());
         let (number, viewer) = (self.own_job(&rights, job).await?, rights.viewer(""));
         let changed = self.driver.change_jobs(move |jobs, core| {
             jobs.engine.pause(core.now, number, paused)?;

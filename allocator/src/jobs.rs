@@ -49,7 +49,12 @@ pub struct Core<'a> {
 #[derive(Debug)]
 pub enum Request {
     /// The answer goes to [`Engine::authorized`].
-    Authorize { number: u64, token: u64, principal: String, specification: Box<v1::FrameworkInfo> },
+    Authorize {
+        number: u64,
+        token: u64,
+        principal: String,
+        specification: Box<v1::FrameworkInfo>,
+    },
     Peers(Vec<AgentId>, v1::Peers),
 }
 
@@ -83,7 +88,11 @@ impl Core<'_> {
         self.machine.decide(self.now.time, command, self.effects)
     }
 
-    fn subscribe(&mut self, framework: Option<FrameworkId>, client: Client) -> Result<FrameworkId, Refusal> {
+    fn subscribe(
+        &mut self,
+        framework: Option<FrameworkId>,
+        client: Client,
+    ) -> Result<FrameworkId, Refusal> {
         let Client { info, suppressed, session } = client;
         match self.decide(Command::Subscribe { framework, info, suppressed, session })? {
             Reply::Framework(id) => Ok(id),
@@ -98,7 +107,11 @@ impl Core<'_> {
         client: Option<Client>,
     ) -> impl FnOnce(Option<FrameworkId>, &Summary, &JobSpec) -> Result<FrameworkId, Refusal> {
         move |framework, summary, job| {
-            let mut client = client.unwrap_or(Client { info: FrameworkInfo::default(), suppressed: Vec::new(), session });
+            let mut client = client.unwrap_or(Client {
+                info: FrameworkInfo::default(),
+                suppressed: Vec::new(),
+                session,
+            });
             if !job.tasks.is_empty() {
                 client.info = spec::framework(summary, job)?;
             }
@@ -113,8 +126,16 @@ impl Jobs {
     ///
     /// # Errors
     /// A record is damaged.
-    pub fn restore(now: Now, state: &State, records: &[Record], session: u64, operator: &str) -> Result<Self, NotRestored> {
-        let mut engine = Engine::new(session, |bytes| records::container_in(container_status(Some(bytes)).unwrap_or_default()));
+    pub fn restore(
+        now: Now,
+        state: &State,
+        records: &[Record],
+        session: u64,
+        operator: &str,
+    ) -> Result<Self, NotRestored> {
+        let mut engine = Engine::new(session, |bytes| {
+            records::container_in(container_status(Some(bytes)).unwrap_or_default())
+        });
         engine.restore(now, state, records, migration::earlier(state, records)?)?;
         let mut jobs = Self {
             engine,
@@ -124,13 +145,21 @@ impl Jobs {
             attached: BTreeMap::new(),
             operator: operator.to_owned(),
         };
-        state.frameworks.values().for_each(|framework| jobs.adopt(now, framework.id, &framework.info));
+        state
+            .frameworks
+            .values()
+            .for_each(|framework| jobs.adopt(now, framework.id, &framework.info));
         jobs.take_engine_events(now);
         Ok(jobs)
     }
 
     /// Those of the term that follows this one in the same process.
-    pub(crate) fn next_term(&self, now: Now, state: &State, records: &[Record]) -> Result<Self, NotRestored> {
+    pub(crate) fn next_term(
+        &self,
+        now: Now,
+        state: &State,
+        records: &[Record],
+    ) -> Result<Self, NotRestored> {
         let mut next = Self::restore(now, state, records, self.engine.session(), &self.operator)?;
         next.attached.clone_from(&self.attached);
         self.attached.keys().for_each(|number| next.engine.set_attached(now, *number, true, true));
@@ -140,7 +169,8 @@ impl Jobs {
     /// Gives jobs credentials, also those that run already.
     pub(crate) fn with_cluster_key(mut self, key: Key) -> Self {
         self.credentials = Credentials::new(key);
-        let started = self.engine.unfinished_below(u64::MAX).filter(|job| job.header().started_ms.is_some());
+        let started =
+            self.engine.unfinished_below(u64::MAX).filter(|job| job.header().started_ms.is_some());
         started.for_each(|job| _ = self.credentials.issue(job));
         self
     }
@@ -166,14 +196,21 @@ impl Jobs {
             match effect {
                 Effect::Persist(Record::Framework(id, info)) => self.adopt(now, *id, info),
                 Effect::Agent(_, AgentOrder::Launch(order)) => {
-                    let command = || task_metadata::shown(task_metadata::within(&order.payload).as_deref()).command;
+                    let command = || {
+                        task_metadata::shown(task_metadata::within(&order.payload).as_deref())
+                            .command
+                    };
                     self.engine.report_command(order.framework, command);
                     if let Some(job) = self.engine.of_framework(order.framework) {
                         launch::add_context(order, job, self.credentials.issue(job));
                     }
                 }
                 Effect::Note(Fact::Ended(ended)) if ended.status.reason == Reason::Preempted => {
-                    self.emit(events::preempted(self.engine.of_framework(ended.task.framework), ended, now));
+                    self.emit(events::preempted(
+                        self.engine.of_framework(ended.task.framework),
+                        ended,
+                        now,
+                    ));
                 }
                 _ => {}
             }
@@ -201,13 +238,18 @@ impl Jobs {
     /// The events of jobs that have finished after this time, unless they wait here.
     pub(crate) fn results_since(&self, time_ms: u64) -> Vec<v1::EventRecord> {
         let finished = self.engine.finished_since(time_ms.saturating_add(1)).rev();
-        let unpublished = finished.filter(|job| self.events.iter().all(|event| event.job != job.number()));
+        let unpublished =
+            finished.filter(|job| self.events.iter().all(|event| event.job != job.number()));
         unpublished.map(events::result).collect()
     }
 
     /// Gives the jobs the turns that are due, and observes their effects. `inspect` sees each command before the core
     /// does, and may withhold it. Returns whether there was a turn.
-    pub fn settle(&mut self, core: &mut Core<'_>, mut inspect: impl FnMut(&Machine, &Command) -> bool) -> bool {
+    pub fn settle(
+        &mut self,
+        core: &mut Core<'_>,
+        mut inspect: impl FnMut(&Machine, &Command) -> bool,
+    ) -> bool {
         let mut turns = 0;
         while turns < MAX_TURNS
             && let Some((number, actions)) = self.engine.turn(core.now, core.machine)
@@ -216,7 +258,10 @@ impl Jobs {
             for action in actions {
                 let observed = core.effects.len();
                 let decided = self.command_for(number, action).and_then(|command| {
-                    command.filter(|command| inspect(core.machine, command)).map(|command| core.decide(command)).transpose()
+                    command
+                        .filter(|command| inspect(core.machine, command))
+                        .map(|command| core.decide(command))
+                        .transpose()
                 });
                 match decided {
                     // The task has exited since.
@@ -237,7 +282,12 @@ impl Jobs {
             Action::Core(command) => return Ok(Some(*command)),
             Action::Subscribe => {
                 let info = spec::framework(job.summary(), job.spec())?;
-                return Ok(Some(Command::Subscribe { framework: job.framework, info, suppressed: Vec::new(), session }));
+                return Ok(Some(Command::Subscribe {
+                    framework: job.framework,
+                    info,
+                    suppressed: Vec::new(),
+                    session,
+                }));
             }
             Action::Launch(offer, starts) => {
                 let secret = self.credentials.issue(job);
@@ -245,7 +295,12 @@ impl Jobs {
             }
             Action::Authorize(token) => {
                 let specification = Box::new(spec::specification(job));
-                Request::Authorize { number, token, principal: job.summary().principal.clone(), specification }
+                Request::Authorize {
+                    number,
+                    token,
+                    principal: job.summary().principal.clone(),
+                    specification,
+                }
             }
             Action::Peers(agents, peers) => Request::Peers(agents, launch::peers_out(job, peers)),
         };
@@ -258,7 +313,9 @@ impl Jobs {
     /// # Errors
     /// The engine or the core refuses it.
     pub fn submit(&mut self, core: &mut Core<'_>, submission: Submission) -> Result<u64, Refusal> {
-        if let Some(job) = self.engine.repeated(&submission.summary).filter(|_| submission.framework.is_none()) {
+        if let Some(job) =
+            self.engine.repeated(&submission.summary).filter(|_| submission.framework.is_none())
+        {
             return Ok(job.number());
         }
         let (moment, session) = (core.moment(), self.engine.session());
@@ -281,8 +338,15 @@ impl Jobs {
         let subscriber = core.subscriber(client.session, Some(client));
         let number = if is_retry {
             let job = submission.framework.and_then(|id| self.engine.of_framework(id));
-            let number = job.ok_or_else(|| Refusal::Invalid("framework.job.tasks: names none".into()))?.number();
-            self.engine.retry(moment, (number, &Retry::Named(submission.options.again)), None, subscriber)?;
+            let number = job
+                .ok_or_else(|| Refusal::Invalid("framework.job.tasks: names none".into()))?
+                .number();
+            self.engine.retry(
+                moment,
+                (number, &Retry::Named(submission.options.again)),
+                None,
+                subscriber,
+            )?;
             number
         } else {
             self.engine.submit(moment, submission, subscriber)?
@@ -295,7 +359,12 @@ impl Jobs {
     ///
     /// # Errors
     /// The engine or the core refuses it.
-    pub fn retry(&mut self, core: &mut Core<'_>, which: (u64, &Retry), changed: Option<Submission>) -> Result<Vec<String>, Refusal> {
+    pub fn retry(
+        &mut self,
+        core: &mut Core<'_>,
+        which: (u64, &Retry),
+        changed: Option<Submission>,
+    ) -> Result<Vec<String>, Refusal> {
         let (moment, session) = (core.moment(), self.engine.session());
         Ok(self.engine.retry(moment, which, changed, core.subscriber(session, None))?)
     }
@@ -304,7 +373,12 @@ impl Jobs {
     ///
     /// # Errors
     /// The engine or the core refuses it.
-    pub fn cancel(&mut self, core: &mut Core<'_>, selected: &Selected, how: (&str, Option<Duration>, Option<u32>)) -> Result<(), Refusal> {
+    pub fn cancel(
+        &mut self,
+        core: &mut Core<'_>,
+        selected: &Selected,
+        how: (&str, Option<Duration>, Option<u32>),
+    ) -> Result<(), Refusal> {
         for command in self.engine.cancel(core.now, selected, how)? {
             match core.decide(command) {
                 // The teardown has forgotten a task that had exited.
@@ -325,7 +399,8 @@ impl Jobs {
 
     /// The URIs of the files that jobs may still need.
     pub(crate) fn inputs(&self, only_unfinished: bool) -> Vec<String> {
-        let jobs = self.engine.all_below(u64::MAX).filter(|job| !only_unfinished || !job.is_finished());
+        let jobs =
+            self.engine.all_below(u64::MAX).filter(|job| !only_unfinished || !job.is_finished());
         jobs.flat_map(Job::inputs).cloned().collect()
     }
 }

@@ -30,12 +30,12 @@ use headroom_allocator_core::{
     record::Record,
     time::Time,
 };
-use headroom_server::log;
 use headroom_jobs::context::Now;
-use uuid::Uuid;
+use headroom_server::log;
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 use tokio::{task::JoinSet, time::timeout};
 use tracing::{info, warn};
+use uuid::Uuid;
 
 /// Time after the beginning of a shutdown when open connections are closed.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(5);
@@ -118,7 +118,13 @@ pub(crate) async fn lead(
     let is_new = records.is_empty() && socket.reaches_others() && !config.open;
     machine.restore(Time::ZERO, records.iter().cloned()).map_err(RegistryError::from)?;
     let now = Now { time: Time::ZERO, unix_ms: now_ms() };
-    let restored = jobs::Jobs::restore(now, machine.state(), &records, Uuid::new_v4().as_u64_pair().1, own_user());
+    let restored = jobs::Jobs::restore(
+        now,
+        machine.state(),
+        &records,
+        Uuid::new_v4().as_u64_pair().1,
+        own_user(),
+    );
     let cluster_key = socket.tls.authority().cluster().clone();
     let tables = (history, restored.map_err(RegistryError::from)?.with_cluster_key(cluster_key));
     drop(records);
@@ -155,7 +161,12 @@ pub(crate) async fn lead(
     let routes = services::routes(config, socket, service, pages).await?;
     tokio::spawn(members::part_with(driver.clone(), socket.table.clone()));
     let rights = Settings::new(config.docker_socket.clone(), driver.clone(), Arc::clone(socket));
-    jobs.spawn(crate::job_api::admission::serve(requests, driver.clone(), directory.clone(), Arc::new(rights)));
+    jobs.spawn(crate::job_api::admission::serve(
+        requests,
+        driver.clone(),
+        directory.clone(),
+        Arc::new(rights),
+    ));
     jobs.spawn(lending_report::keep_reading(driver.clone(), recorder));
     jobs.spawn(inputs.sweep());
     let server = HttpServer::open(socket, routes, lease, None)?;

@@ -205,7 +205,8 @@ impl Operator for OperatorService {
             }
             (view, cluster)
         };
-        let (view, mut cluster) = tokio::task::spawn_blocking(convert).await.map_err(|_| CallError::Stopped)?;
+        let (view, mut cluster) =
+            tokio::task::spawn_blocking(convert).await.map_err(|_| CallError::Stopped)?;
         let viewer = rights.viewer("");
         let completed = self.driver.query_jobs(move |state, known, now| {
             cluster::add_jobs(state, &known.engine, now, (&viewer, jobs), &mut cluster);
@@ -439,19 +440,25 @@ impl Operator for OperatorService {
     ) -> Result<Response<v1::GetEndedResponse>, Status> {
         let (rights, state_dir) = (Rights::of(&request)?, self.state_dir.clone());
         let request = request.into_inner();
-        let (sees_all, most) = (rights.principal.may(Action::See).is_ok(), task_archive::most(&request));
+        let (sees_all, most) =
+            (rights.principal.may(Action::See).is_ok(), task_archive::most(&request));
         let (viewer, query) = (rights.viewer(""), request.clone());
         let of_jobs = self.driver.query_jobs(move |_, known, _| {
-            jobs::ended::ended(&known.engine, &query, most, |job| sees_all || viewer.sees_all_of(job))
+            jobs::ended::ended(&known.engine, &query, most, |job| {
+                sees_all || viewer.sees_all_of(job)
+            })
         });
         let of_jobs = of_jobs.await?;
         let read = move || {
             let mut is_own = owners::owns(&rights.principal);
-            task_archive::read(&state_dir, &request, |user, made_by| sees_all || is_own(user, made_by))
+            task_archive::read(&state_dir, &request, |user, made_by| {
+                sees_all || is_own(user, made_by)
+            })
         };
         let mut tasks = tokio::task::spawn_blocking(read).await.map_err(|_| CallError::Stopped)?;
         // Earlier releases archived the tasks of jobs too, and only there with their sizes.
-        let key = |task: &v1::EndedTask| (task.ended_ms, task.framework_id.clone(), task.task_id.clone());
+        let key =
+            |task: &v1::EndedTask| (task.ended_ms, task.framework_id.clone(), task.task_id.clone());
         let archived: std::collections::BTreeSet<_> = tasks.iter().map(key).collect();
         tasks.extend(of_jobs.into_iter().filter(|task| !archived.contains(&key(task))));
         tasks.sort_by_key(|task| std::cmp::Reverse(task.ended_ms));

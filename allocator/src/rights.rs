@@ -25,7 +25,6 @@ use crate::{
 };
 use audit::Refusals;
 pub(crate) use credentials::COOKIE;
-use headroom_jobs::engine::Viewer;
 use headroom_allocator_core::{
     access::ALL,
     authorize::{Account, Action, Denied, Owner, Principal, Thing, User},
@@ -33,6 +32,7 @@ use headroom_allocator_core::{
     ids::FrameworkId,
     names::name_error,
 };
+use headroom_jobs::engine::Viewer;
 use headroom_server::users;
 use nix::unistd::geteuid;
 use owners::Owned;

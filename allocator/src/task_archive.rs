@@ -65,7 +65,11 @@ pub(crate) fn is_called(task: &str, framework: &str, name: &str) -> bool {
     let index = task.strip_prefix(name).and_then(|rest| rest.strip_prefix('-'));
     let is_one_of = |index: &str| index.bytes().all(|byte| byte.is_ascii_digit());
     let job = framework.split_once('-').map(|(_, job)| job);
-    name.is_empty() || task == name || framework == name || job == Some(name) || index.is_some_and(is_one_of)
+    name.is_empty()
+        || task == name
+        || framework == name
+        || job == Some(name)
+        || index.is_some_and(is_one_of)
 }
 
 /// How many tasks an answer has at most.

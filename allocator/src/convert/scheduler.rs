@@ -87,7 +87,8 @@ const fn capabilities_of(info: &v1::FrameworkInfo) -> Capabilities {
 
 /// A user's jobs are in one queue. At equal priority, a command whose user is waiting comes before queued jobs.
 fn queue_of(info: &v1::FrameworkInfo) -> Option<Queue> {
-    let is_batch = [RUN_PREFIX, GANG_PREFIX].iter().any(|prefix| info.name.starts_with(prefix)) && info.says_wants;
+    let is_batch = [RUN_PREFIX, GANG_PREFIX].iter().any(|prefix| info.name.starts_with(prefix))
+        && info.says_wants;
     let priority = info.priority.saturating_mul(2).saturating_add(1);
     let name = if info.login.is_empty() { &info.user } else { &info.login };
     is_batch.then(|| Queue { name: name.as_str().into(), priority })

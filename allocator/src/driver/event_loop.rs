@@ -81,7 +81,8 @@ impl Loop {
         step.tick().await;
         let mut last_wake = self.start;
         while !self.stopping || !self.gate.is_idle() {
-            let deadlines = self.machine.next_deadline().into_iter().chain(self.jobs.engine.next_deadline());
+            let deadlines =
+                self.machine.next_deadline().into_iter().chain(self.jobs.engine.next_deadline());
             let wake = deadlines.min().map(|deadline| {
                 let due = self.start + Duration::from_nanos(deadline.as_nanos());
                 due.max(last_wake + LEAST_WAKE_GAP)
@@ -335,7 +336,9 @@ impl Loop {
         let ticket = if job.is_some() { self.gate.ask_all() } else { self.gate.ask(&command) };
         let counts = self.history.count_command(&self.machine, &command);
         let result = match job {
-            Some(job) => self.with_jobs(now, |jobs, core| jobs.subscribe(core, job, client)).map(Reply::Framework),
+            Some(job) => self
+                .with_jobs(now, |jobs, core| jobs.subscribe(core, job, client))
+                .map(Reply::Framework),
             None => self.machine.decide(now, command, &mut self.effects),
         };
         if let Ok(Reply::Framework(id)) = result {

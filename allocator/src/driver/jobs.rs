@@ -28,7 +28,10 @@ impl Driver {
         &self,
         read: impl FnOnce(&State, &Jobs, Now) -> R + Send + 'static,
     ) -> Result<R, CallError> {
-        self.read(Input::Read, move |(machine, _, jobs), time| read(machine.state(), jobs, at(time))).await
+        self.read(Input::Read, move |(machine, _, jobs), time| {
+            read(machine.state(), jobs, at(time))
+        })
+        .await
     }
 
     /// As [`Self::query_jobs`], with the history.
@@ -36,7 +39,10 @@ impl Driver {
         &self,
         read: impl FnOnce(&State, &History, &Jobs) -> R + Send + 'static,
     ) -> Result<R, CallError> {
-        self.read(Input::Read, move |(machine, history, jobs), _| read(machine.state(), history, jobs)).await
+        self.read(Input::Read, move |(machine, history, jobs), _| {
+            read(machine.state(), history, jobs)
+        })
+        .await
     }
 
     /// As [`Self::query_jobs`], without waiting for pending records.
@@ -53,7 +59,9 @@ impl Driver {
         change: impl FnOnce(&mut Jobs, &mut Core<'_>) -> Result<R, Refusal> + Send + 'static,
     ) -> Result<R, CallError> {
         let ((answer, answered), (result, changed)) = (oneshot::channel(), oneshot::channel());
-        let change = Box::new(move |jobs: &mut Jobs, core: &mut Core<'_>| change(jobs, core).map(|it| _ = result.send(it)));
+        let change = Box::new(move |jobs: &mut Jobs, core: &mut Core<'_>| {
+            change(jobs, core).map(|it| _ = result.send(it))
+        });
         self.send(Input::ChangeJobs(change, answer)).await?;
         answered.await.map_err(|_| CallError::Stopped)??;
         changed.await.map_err(|_| CallError::Stopped)
@@ -70,23 +78,45 @@ pub(super) fn at(time: Time) -> Now {
 }
 
 impl Loop {
-    pub(super) fn with_jobs<R>(&mut self, now: Time, change: impl FnOnce(&mut Jobs, &mut Core<'_>) -> R) -> R {
+    pub(super) fn with_jobs<R>(
+        &mut self,
+        now: Time,
+        change: impl FnOnce(&mut Jobs, &mut Core<'_>) -> R,
+    ) -> R {
         self.jobs.engine.set_read_only(self.is_read_only);
-        change(&mut self.jobs, &mut Core { now: at(now), machine: &mut self.machine, effects: &mut self.effects })
+        change(
+            &mut self.jobs,
+            &mut Core { now: at(now), machine: &mut self.machine, effects: &mut self.effects },
+        )
     }
 
     pub(super) fn change_jobs(&mut self, now: Time, change: super::JobChange, answer: CallSender) {
-        let result = self.with_jobs(now, change).map(|()| Reply::Done).map_err(|refusal| self.refused(refusal));
+        let result = self
+            .with_jobs(now, change)
+            .map(|()| Reply::Done)
+            .map_err(|refusal| self.refused(refusal));
         let counts = self.history.count_command(&self.machine, &Command::Wake);
         self.pass(self.gate.ask_all(), Some(Answer::Call(answer, result, counts)));
     }
 
     /// Gives the engine and the history what an agent knows of the tasks that it has brought.
-    pub(super) fn note_returned(&mut self, now: Time, agent: AgentId, returned: ReturnedTasks, frameworks: &BTreeMap<TaskHandle, FrameworkId>) {
+    pub(super) fn note_returned(
+        &mut self,
+        now: Time,
+        agent: AgentId,
+        returned: ReturnedTasks,
+        frameworks: &BTreeMap<TaskHandle, FrameworkId>,
+    ) {
         self.jobs.engine.set_read_only(self.is_read_only);
         for (handle, task) in returned {
             if let Some(&framework) = frameworks.get(&handle) {
-                let returned = Returned { framework, handle, agent, since_ms: task.since_ms, newest: task.status.as_ref() };
+                let returned = Returned {
+                    framework,
+                    handle,
+                    agent,
+                    since_ms: task.since_ms,
+                    newest: task.status.as_ref(),
+                };
                 self.jobs.engine.returned(at(now), &self.machine, returned);
             }
             if self.machine.state().tasks.by_handle.contains_key(&handle) {
@@ -106,7 +136,8 @@ impl Loop {
     /// Makes offers, and has the jobs answer them at once.
     pub(super) fn settle_jobs(&mut self, now: Time) {
         for round in 0..MAX_ROUNDS {
-            let mut core = Core { now: at(now), machine: &mut self.machine, effects: &mut self.effects };
+            let mut core =
+                Core { now: at(now), machine: &mut self.machine, effects: &mut self.effects };
             let has_decided = self.jobs.settle(&mut core, |machine, command| {
                 let counts = self.history.count_command(machine, command);
                 self.history.count_outcome(counts, true);
@@ -114,21 +145,37 @@ impl Loop {
             });
             if has_decided {
                 self.jobs.engine.save(&mut self.effects);
-                self.gate.pass(self.gate.ask_for_effects(), &mut self.effects, None, &mut self.leaving);
+                self.gate.pass(
+                    self.gate.ask_for_effects(),
+                    &mut self.effects,
+                    None,
+                    &mut self.leaving,
+                );
             } else if round > 0 {
                 break;
             }
             self.make_offers(now);
         }
         // Nobody may be watching.
-        self.jobs.engine.take_changed().into_iter().for_each(|number| _ = self.job_changes.send(number));
+        self.jobs
+            .engine
+            .take_changed()
+            .into_iter()
+            .for_each(|number| _ = self.job_changes.send(number));
     }
 
     pub(super) fn send_job_requests(&mut self, now: Time) {
         for request in std::mem::take(&mut self.jobs.requests) {
             // The engine repeats both kinds.
-            if let Err(TrySendError::Full(Request::Authorize { number, token, .. })) = self.job_requests.try_send(request) {
-                self.jobs.engine.authorized(at(now), number, token, Err("too many checks of rights are waiting".to_owned()));
+            if let Err(TrySendError::Full(Request::Authorize { number, token, .. })) =
+                self.job_requests.try_send(request)
+            {
+                self.jobs.engine.authorized(
+                    at(now),
+                    number,
+                    token,
+                    Err("too many checks of rights are waiting".to_owned()),
+                );
             }
         }
     }

@@ -73,13 +73,19 @@ impl Scheduler for SchedulerService {
     ) -> Result<Response<Events>, Status> {
         let rights = Rights::of(&request)?;
         let v1::SubscribeRequest { framework, suppressed_roles } = request.into_inner();
-        let is_retry = framework.as_ref().and_then(|it| it.job.as_ref()).is_some_and(|job| job.tasks.is_empty());
-        let Admitted { framework, info, session, submission } = admit(&self.driver, &rights, framework).await?;
+        let is_retry = framework
+            .as_ref()
+            .and_then(|it| it.job.as_ref())
+            .is_some_and(|job| job.tasks.is_empty());
+        let Admitted { framework, info, session, submission } =
+            admit(&self.driver, &rights, framework).await?;
         let (name, job) = (info.name.clone(), submission.map(|submission| (submission, is_retry)));
-        let subscribed = self.driver.subscribe_with_job((framework, info), job, (suppressed_roles, session));
+        let subscribed =
+            self.driver.subscribe_with_job((framework, info), job, (suppressed_roles, session));
         let (framework, feed) = subscribed.await?;
         info!(%framework, name, "subscribed");
-        let subscription = Subscription::new(feed, Caller { framework, session }, self.driver.clone());
+        let subscription =
+            Subscription::new(feed, Caller { framework, session }, self.driver.clone());
         Ok(Response::new(Events { subscription, is_over: false }))
     }
 

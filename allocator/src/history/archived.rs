@@ -20,17 +20,34 @@ pub(super) fn tasks_of(ended: &Arc<EndedTask>) -> Vec<Arc<EndedTask>> {
     let mut container = container_status(ended.status.container.as_deref()).unwrap_or_default();
     let batch = std::mem::take(&mut container.batch);
     let of_task = |BatchTaskStatus { task_id, container_id, succeeded_ms, .. }| {
-        let finished = TaskStatus::of("", ended.status.agent, TaskState::Finished, tasks::Reason::None);
+        let finished =
+            TaskStatus::of("", ended.status.agent, TaskState::Finished, tasks::Reason::None);
         let status = succeeded_ms.map_or_else(
             || TaskStatus::clone(&ended.status),
-            |timestamp_ms| TaskStatus { timestamp_ms, exit_code: Some(0), handle: ended.status.handle, ..finished },
+            |timestamp_ms| TaskStatus {
+                timestamp_ms,
+                exit_code: Some(0),
+                handle: ended.status.handle,
+                ..finished
+            },
         );
-        let container = Some(ContainerStatus { container_id, ..container.clone() }.encode_to_vec().into());
-        let task = Task { name: task_id.as_str().into(), state: status.state, ..Task::clone(&ended.task) };
+        let container =
+            Some(ContainerStatus { container_id, ..container.clone() }.encode_to_vec().into());
+        let mut task = Task::clone(&ended.task);
+        task.name = task_id.as_str().into();
+        task.state = status.state;
         let status = TaskStatus { name: task_id, container, ..status };
-        Arc::new(EndedTask { task: Arc::new(task), status: Arc::new(status), ..EndedTask::clone(ended) })
+        Arc::new(EndedTask {
+            task: Arc::new(task),
+            status: Arc::new(status),
+            ..EndedTask::clone(ended)
+        })
     };
-    if batch.is_empty() { vec![Arc::clone(ended)] } else { batch.into_iter().map(of_task).collect() }
+    if batch.is_empty() {
+        vec![Arc::clone(ended)]
+    } else {
+        batch.into_iter().map(of_task).collect()
+    }
 }
 
 /// `removed`: its framework, if that was removed before the task exited.

@@ -30,7 +30,9 @@ pub(crate) struct TaskHistory {
 impl TaskHistory {
     /// The ID of the task that a launch runs. That of a batch is its current one, or its first until it has reported.
     pub(crate) fn task_id(&self, launch: &headroom_allocator_core::tasks::Task) -> String {
-        let Some(first) = headroom_jobs::kinds::batch::first_task(&launch.name) else { return launch.name.to_string() };
+        let Some(first) = headroom_jobs::kinds::batch::first_task(&launch.name) else {
+            return launch.name.to_string();
+        };
         self.container().batch.pop().map_or_else(|| first.to_owned(), |current| current.task_id)
     }
 

@@ -1,7 +1,10 @@
 //! The APIs of jobs and events as JSON. A request's fields come from its path, its query and its body.
 
 use super::{JobService, MAX_SUBMISSION_BYTES};
-use crate::{convert::http_status, events::api::EventService, mesos::http::Why, operator::logs::MAX_LOG_BYTES, rights::Rights};
+use crate::{
+    convert::http_status, events::api::EventService, mesos::http::Why,
+    operator::logs::MAX_LOG_BYTES, rights::Rights,
+};
 use axum::{
     Extension, Json, Router,
     body::{Body, Bytes},
@@ -83,7 +86,10 @@ async fn watch(
 
 /// The bytes as they are: all that the file has by now, unless the request names a part. Headers say where the next ones
 /// begin, and whether there will be any.
-async fn logs(State(service): State<JobService>, Call(call): Call<v1::ReadJobLogRequest>) -> Result<Response, Error> {
+async fn logs(
+    State(service): State<JobService>,
+    Call(call): Call<v1::ReadJobLogRequest>,
+) -> Result<Response, Error> {
     let (rights, mut request) = (Rights::of(&call).map_err(Status::from)?, call.into_inner());
     let is_whole = request.offset == 0 && request.max_bytes == 0;
     request.max_bytes = if is_whole { MAX_LOG_BYTES } else { request.max_bytes };
@@ -91,10 +97,18 @@ async fn logs(State(service): State<JobService>, Call(call): Call<v1::ReadJobLog
     let mut last_bytes = read.data.len();
     while is_whole && !read.ended && last_bytes >= MAX_LOG_BYTES as usize / 2 {
         if read.data.len() > MAX_WHOLE_FILE_BYTES {
-            let problem = format!("the file has more than {} MiB; read it in parts, with offset and max_bytes", MAX_WHOLE_FILE_BYTES >> 20);
+            let problem = format!(
+                "the file has more than {} MiB; read it in parts, with offset and max_bytes",
+                MAX_WHOLE_FILE_BYTES >> 20
+            );
             return Err(Status::invalid_argument(problem).into());
         }
-        let next = service.read_log(&rights, v1::ReadJobLogRequest { offset: read.next_offset, ..request.clone() }).await?;
+        let next = service
+            .read_log(
+                &rights,
+                v1::ReadJobLogRequest { offset: read.next_offset, ..request.clone() },
+            )
+            .await?;
         last_bytes = next.data.len();
         read.data.extend(next.data);
         read = v1::ReadLogResponse { data: read.data, ..next };
@@ -118,7 +132,9 @@ fn number_request(id: &mut Value) {
     if let Some(text) = id.as_str().filter(|text| text.parse::<u64>().is_err()) {
         let hash = Fingerprint::of(text.as_bytes()).to_string();
         let (first, second) = hash.as_bytes().split_at(hash.len() / 2);
-        *id = (u64::from(crc32fast::hash(first)) << 32 | u64::from(crc32fast::hash(second))).to_string().into();
+        *id = (u64::from(crc32fast::hash(first)) << 32 | u64::from(crc32fast::hash(second)))
+            .to_string()
+            .into();
     }
 }
 
@@ -135,7 +151,9 @@ impl<M: Message + Default, S: Send + Sync> FromRequest<S> for Call<M> {
         let query = form_urlencoded::parse(request.uri().query().unwrap_or_default().as_bytes());
         let mut fields = Map::new();
         // The path says it already.
-        fields.extend(request.uri().path().ends_with("/pause").then(|| ("paused".to_owned(), true.into())));
+        fields.extend(
+            request.uri().path().ends_with("/pause").then(|| ("paused".to_owned(), true.into())),
+        );
         for (name, text) in query {
             match (json::query_value::<M>(&name, &text), fields.get_mut(&*name)) {
                 (Value::Array(more), Some(Value::Array(all))) => all.extend(more),
@@ -149,8 +167,11 @@ impl<M: Message + Default, S: Send + Sync> FromRequest<S> for Call<M> {
                 serde_json::from_slice::<Map<_, _>>(&body).map_err(|error| invalid(&error))?,
             );
         }
-        let specification = fields.get_mut("specification").and_then(Value::as_object_mut).into_iter().flatten();
-        specification.filter(|(name, _)| ["request_id", "requestId"].contains(&name.as_str())).for_each(|(_, id)| number_request(id));
+        let specification =
+            fields.get_mut("specification").and_then(Value::as_object_mut).into_iter().flatten();
+        specification
+            .filter(|(name, _)| ["request_id", "requestId"].contains(&name.as_str()))
+            .for_each(|(_, id)| number_request(id));
         if let Some(job) = job {
             let selector = match fields.remove("task") {
                 Some(task_id) => json!({ "number": job, "task_id": task_id }),

@@ -18,38 +18,70 @@ pub(super) fn gone() -> Status {
 }
 
 impl JobService {
-    pub(super) async fn find(&self, rights: &Rights, selector: Option<v1::JobSelector>, with_specification: bool) -> Result<(Selected, GetJobResponse), Status> {
+    pub(super) async fn find(
+        &self,
+        rights: &Rights,
+        selector: Option<v1::JobSelector>,
+        with_specification: bool,
+    ) -> Result<(Selected, GetJobResponse), Status> {
         let selector = selector.ok_or_else(|| wrong("job", "is missing"))?;
         let viewer = rights.viewer(&selector.login);
         let found = self.driver.query_jobs(move |state, jobs, _| {
             let selected = resolve(&jobs.engine, &viewer, &selector).map_err(unresolved)?;
             let found = describe(state, &jobs.engine, &viewer, &selected).ok_or_else(gone)?;
-            let job = jobs.engine.job(selected.number).filter(|job| with_specification && job.has_spec());
-            let specification = job.filter(|job| viewer.sees_all_of(job.summary())).map(records::specification_with_progress);
+            let job =
+                jobs.engine.job(selected.number).filter(|job| with_specification && job.has_spec());
+            let specification = job
+                .filter(|job| viewer.sees_all_of(job.summary()))
+                .map(records::specification_with_progress);
             Ok((selected, GetJobResponse { specification, ..found }))
         });
         found.await?
     }
 
-    pub(super) async fn describe(&self, viewer: Viewer, selected: Selected) -> Result<GetJobResponse, Status> {
-        let found = self.driver.query_jobs(move |state, jobs, _| describe(state, &jobs.engine, &viewer, &selected));
+    pub(super) async fn describe(
+        &self,
+        viewer: Viewer,
+        selected: Selected,
+    ) -> Result<GetJobResponse, Status> {
+        let found = self
+            .driver
+            .query_jobs(move |state, jobs, _| describe(state, &jobs.engine, &viewer, &selected));
         found.await?.ok_or_else(gone)
     }
 
-    pub(super) async fn list(&self, rights: &Rights, request: v1::ListJobsRequest) -> Result<v1::ListJobsResponse, Status> {
+    pub(super) async fn list(
+        &self,
+        rights: &Rights,
+        request: v1::ListJobsRequest,
+    ) -> Result<v1::ListJobsResponse, Status> {
         let (viewer, most) = (rights.viewer(""), page_size(request.page_size, MAX_JOBS_PER_PAGE));
-        Ok(self.driver.query_jobs(move |_, jobs, now| records::list(&jobs.engine, &viewer, &request, (most, now.unix_ms))).await?)
+        Ok(self
+            .driver
+            .query_jobs(move |_, jobs, now| {
+                records::list(&jobs.engine, &viewer, &request, (most, now.unix_ms))
+            })
+            .await?)
     }
 
-    pub(super) async fn list_tasks(&self, rights: &Rights, request: v1::ListJobTasksRequest) -> Result<v1::ListJobTasksResponse, Status> {
+    pub(super) async fn list_tasks(
+        &self,
+        rights: &Rights,
+        request: v1::ListJobTasksRequest,
+    ) -> Result<v1::ListJobTasksResponse, Status> {
         let selector = request.job.ok_or_else(|| wrong("job", "is missing"))?;
         let viewer = rights.viewer(&selector.login);
         let page = (request.page as usize, page_size(request.page_size, MAX_TASKS_PER_PAGE));
         let listed = self.driver.query_jobs(move |state, jobs, _| {
-            let Selected { number, task_id } = resolve(&jobs.engine, &viewer, &selector).map_err(unresolved)?;
+            let Selected { number, task_id } =
+                resolve(&jobs.engine, &viewer, &selector).map_err(unresolved)?;
             let job = jobs.engine.job(number).ok_or_else(gone)?;
-            let Some(id) = task_id else { return Ok(records::list_tasks(state, (job, &viewer), &request.states, page)) };
-            let tasks = Vec::from_iter(job.task(&id).map(|task| records::task_out(state, job, task, &viewer)));
+            let Some(id) = task_id else {
+                return Ok(records::list_tasks(state, (job, &viewer), &request.states, page));
+            };
+            let tasks = Vec::from_iter(
+                job.task(&id).map(|task| records::task_out(state, job, task, &viewer)),
+            );
             Ok(v1::ListJobTasksResponse { tasks, next_page: 0 })
         });
         listed.await?

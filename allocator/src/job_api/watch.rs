@@ -58,11 +58,17 @@ impl Watcher {
     }
 
     async fn read(&self) -> Result<GetJobResponse, Status> {
-        let (viewer, selected, is_attached) = (self.viewer.clone(), self.selected.clone(), self.is_attached);
+        let (viewer, selected, is_attached) =
+            (self.viewer.clone(), self.selected.clone(), self.is_attached);
         let found = self.service.driver.query_jobs(move |state, jobs, _| {
             let job = jobs.engine.job(selected.number)?;
-            let tasks = is_attached.then(|| records::list_tasks(state, (job, &viewer), &[], (0, MAX_TASKS_PER_PAGE)).tasks);
-            Some(GetJobResponse { tasks: tasks.unwrap_or_default(), ..records::describe(state, &jobs.engine, &viewer, &selected)? })
+            let tasks = is_attached.then(|| {
+                records::list_tasks(state, (job, &viewer), &[], (0, MAX_TASKS_PER_PAGE)).tasks
+            });
+            Some(GetJobResponse {
+                tasks: tasks.unwrap_or_default(),
+                ..records::describe(state, &jobs.engine, &viewer, &selected)?
+            })
         });
         found.await?.ok_or_else(gone)
     }
@@ -88,8 +94,16 @@ impl Watcher {
     ) -> Result<(), Status> {
         let mut sent = Vec::new();
         loop {
-            let changed = self.latest.tasks.iter().enumerate().filter(|(at, task)| sent.get(*at) != Some(*task));
-            let update = GetJobResponse { tasks: changed.map(|(_, task)| task.clone()).collect(), ..self.latest.clone() };
+            let changed = self
+                .latest
+                .tasks
+                .iter()
+                .enumerate()
+                .filter(|(at, task)| sent.get(*at) != Some(*task));
+            let update = GetJobResponse {
+                tasks: changed.map(|(_, task)| task.clone()).collect(),
+                ..self.latest.clone()
+            };
             sent.clone_from(&self.latest.tasks);
             if to.send(Ok(update)).await.is_err() || self.is_finished() {
                 break;
@@ -136,7 +150,13 @@ impl JobService {
         let (driver, number) = (self.driver.clone(), watcher.selected.number);
         tokio::spawn(async move {
             // A change that is not durable has been made all the same.
-            let hold = async |is_held| drop(driver.change_jobs(move |jobs, core| Ok(jobs.attach(core.now, number, is_held))).await);
+            let hold = async |is_held| {
+                drop(
+                    driver
+                        .change_jobs(move |jobs, core| Ok(jobs.attach(core.now, number, is_held)))
+                        .await,
+                )
+            };
             let watched = async {
                 if attach {
                     hold(true).await;

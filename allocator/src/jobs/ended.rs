@@ -15,17 +15,29 @@ use headroom_proto::v1;
 use std::cmp::Reverse;
 
 /// The newest `most`, the newest first.
-pub(crate) fn ended(engine: &Engine, query: &v1::GetEndedRequest, most: usize, may_see: impl Fn(&Summary) -> bool) -> Vec<v1::EndedTask> {
-    let is_recent = |job: &&Job| job.result().is_none_or(|result| result.finished_ms >= query.since_ms);
-    let jobs: Vec<_> = engine.all_below(u64::MAX).filter(is_recent).filter(|job| may_see(job.summary())).collect();
-    let stranded: Vec<_> = jobs.iter().flat_map(|job| stranded(job).map(move |attempt| (*job, attempt))).collect();
-    let attempts = jobs.iter().flat_map(|job| job.attempts.newest_first().map(move |attempt| (*job, attempt)));
+pub(crate) fn ended(
+    engine: &Engine,
+    query: &v1::GetEndedRequest,
+    most: usize,
+    may_see: impl Fn(&Summary) -> bool,
+) -> Vec<v1::EndedTask> {
+    let is_recent =
+        |job: &&Job| job.result().is_none_or(|result| result.finished_ms >= query.since_ms);
+    let jobs: Vec<_> =
+        engine.all_below(u64::MAX).filter(is_recent).filter(|job| may_see(job.summary())).collect();
+    let stranded: Vec<_> =
+        jobs.iter().flat_map(|job| stranded(job).map(move |attempt| (*job, attempt))).collect();
+    let attempts =
+        jobs.iter().flat_map(|job| job.attempts.newest_first().map(move |attempt| (*job, attempt)));
     let is_wanted = |(job, attempt): &(&Job, &Attempt)| {
         attempt.finished_ms >= query.since_ms
             && !(query.failed && attempt.state == TaskState::Finished)
             && is_called(&attempt.task_id, &job.summary().framework_name, &query.name)
     };
-    let mut found: Vec<_> = attempts.chain(stranded.iter().map(|(job, attempt)| (*job, attempt))).filter(is_wanted).collect();
+    let mut found: Vec<_> = attempts
+        .chain(stranded.iter().map(|(job, attempt)| (*job, attempt)))
+        .filter(is_wanted)
+        .collect();
     found.sort_by_key(|(_, attempt)| Reverse(attempt.finished_ms));
     found.into_iter().take(most).map(|(job, attempt)| row(job, attempt)).collect()
 }
@@ -35,10 +47,15 @@ pub(crate) fn ended(engine: &Engine, query: &v1::GetEndedRequest, most: usize, m
 fn stranded(job: &Job) -> impl Iterator<Item = Attempt> {
     let result = job.result().filter(|_| job.summary().kind == Kind::Compose);
     job.single_tasks().filter_map(move |position| {
-        let (finished_ms, home, id) = (result?.finished_ms, job.home(position)?, job.spec().task_id(position));
+        let (finished_ms, home, id) =
+            (result?.finished_ms, job.home(position)?, job.spec().task_id(position));
         let is_known = job.attempts.of_task(&id).any(|attempt| attempt.hostname == home);
         let lost = Attempt::new(id, *job.header().frameworks.last()?, TaskState::Lost, finished_ms);
-        (!is_known).then(|| Attempt { hostname: home.to_owned(), reason: Reason::AgentLost, ..lost })
+        (!is_known).then(|| Attempt {
+            hostname: home.to_owned(),
+            reason: Reason::AgentLost,
+            ..lost
+        })
     })
 }
 
@@ -63,6 +80,7 @@ fn row(job: &Job, attempt: &Attempt) -> v1::EndedTask {
         memory_mib: attempt.request.memory_mib(),
         cpu_seconds: attempt.usage.cpu_seconds,
         peak_memory_mib: attempt.usage.peak_memory_mib,
-        has_own_volumes: attempt.has_anonymous_volumes || position.filter(is_at_home).is_some_and(|it| job.has_anonymous_volumes(it)),
+        has_own_volumes: attempt.has_anonymous_volumes
+            || position.filter(is_at_home).is_some_and(|it| job.has_anonymous_volumes(it)),
     }
 }

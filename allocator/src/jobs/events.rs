@@ -31,15 +31,21 @@ fn event((number, job): (u64, &Summary), kind: &str, words: &str, time_ms: u64) 
 fn with_attempt(event: EventRecord, attempt: &Attempt) -> EventRecord {
     let (task_id, hostname) = (attempt.task_id.clone(), attempt.hostname.clone());
     // The text has the exit code already.
-    let is_plain = attempt.exit_code.is_some() && attempt.reason == Reason::CommandFailed && attempt.usage.memory_kills == 0;
+    let is_plain = attempt.exit_code.is_some()
+        && attempt.reason == Reason::CommandFailed
+        && attempt.usage.memory_kills == 0;
     let detail = if is_plain { String::new() } else { redact_urls(&attempt.message) };
-    let text = if hostname.is_empty() { event.text } else { format!("{} on {hostname}", event.text) };
+    let text =
+        if hostname.is_empty() { event.text } else { format!("{} on {hostname}", event.text) };
     EventRecord { text, task_id, hostname, detail, ..event }
 }
 
 pub(super) fn result(job: &Job) -> EventRecord {
-    let Some((result, wire)) = job.result().zip(job_result(job, false)) else { return EventRecord::default() };
-    let event = |kind, words: &str| event((job.number(), job.summary()), kind, words, result.finished_ms);
+    let Some((result, wire)) = job.result().zip(job_result(job, false)) else {
+        return EventRecord::default();
+    };
+    let event =
+        |kind, words: &str| event((job.number(), job.summary()), kind, words, result.finished_ms);
     let event = match result.outcome {
         Outcome::Succeeded => event(kinds::JOB_SUCCEEDED, "has succeeded"),
         Outcome::Cancelled | Outcome::Unused => event(kinds::JOB_CANCELLED, "was cancelled"),
@@ -48,7 +54,10 @@ pub(super) fn result(job: &Job) -> EventRecord {
             let mut words = format!("has failed with exit code {}", wire.exit_code);
             if result.counts.total > 1 {
                 let example = attempt.map_or("one", |attempt| &attempt.task_id);
-                words += &format!(" in {} of {} tasks, such as {example}", result.counts.failed, result.counts.total);
+                words += &format!(
+                    " in {} of {} tasks, such as {example}",
+                    result.counts.failed, result.counts.total
+                );
             }
             attempt.into_iter().fold(event(kinds::JOB_FAILED, &words), with_attempt)
         }
@@ -63,13 +72,17 @@ pub(super) fn of_job(job: &Job, what: &Event, now: Now) -> EventRecord {
         Event::Finished => result(job),
         Event::Failing(attempt) => {
             let task = if attempt.task_id == job.summary().name { "it" } else { &attempt.task_id };
-            let failing = event(kinds::JOB_FAILING, &format!("is failing: {task} {}", attempt.describe()));
+            let failing =
+                event(kinds::JOB_FAILING, &format!("is failing: {task} {}", attempt.describe()));
             let exit_code = attempt.exit_code.and_then(|code| code.try_into().ok());
             EventRecord { exit_code, ..with_attempt(failing, attempt) }
         }
         Event::Missed { has_started } => {
             let before = if *has_started { "has not finished" } else { "has not started" };
-            event(kinds::JOB_MISSED, &format!("has missed a scheduled run: the one before {before}"))
+            event(
+                kinds::JOB_MISSED,
+                &format!("has missed a scheduled run: the one before {before}"),
+            )
         }
         Event::NodeSetAside(node) => EventRecord {
             text: set_aside(node, now),
@@ -84,7 +97,9 @@ pub(crate) fn set_aside(node: &SetAside, now: Now) -> String {
         Scope::Job(number) => format!("job {number}"),
         Scope::User(user) => format!("user {user}, who has no account there"),
     };
-    let pause = humantime::format_duration(Duration::from_secs(node.until.since(now.time).as_secs().max(1)));
+    let pause = humantime::format_duration(Duration::from_secs(
+        node.until.since(now.time).as_secs().max(1),
+    ));
     format!(
         "node {hostname} is set aside for {whose}: {} {} there, while other nodes run such tasks; it is tried again in {pause}",
         failure.task_id,
@@ -103,7 +118,8 @@ pub(super) fn preempted(job: Option<&Job>, ended: &EndedTask, now: Now) -> Event
     };
     let (number, summary) = job.map_or((0, &foreign), |job| (job.number(), job.summary()));
     let launch = job.and_then(|job| job.launches.get(&ended.task.handle));
-    let task_id = launch.map_or_else(|| ended.task.name.to_string(), |launch| launch.task_id.clone());
+    let task_id =
+        launch.map_or_else(|| ended.task.name.to_string(), |launch| launch.task_id.clone());
     EventRecord {
         text: format!("task {task_id} of {} was preempted on {}", summary.name, ended.hostname),
         detail: redact_urls(&ended.status.message),

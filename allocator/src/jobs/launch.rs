@@ -25,7 +25,12 @@ use prost::Message as _;
 use std::sync::Arc;
 
 /// `secret`: the job's.
-pub(super) fn accept(job: &Job, session: u64, (offer, starts): (&OfferMade, Vec<Start>), secret: &str) -> Option<Command> {
+pub(super) fn accept(
+    job: &Job,
+    session: u64,
+    (offer, starts): (&OfferMade, Vec<Start>),
+    secret: &str,
+) -> Option<Command> {
     let launch = |start: Start| -> Placed {
         launch_in(0, describe(job, &start, &offer.node.hostname, secret)).unwrap_or_else(|error| {
             // The core refuses it, and so the task gets an attempt that says why.
@@ -33,7 +38,10 @@ pub(super) fn accept(job: &Job, session: u64, (offer, starts): (&OfferMade, Vec<
             (RequestedTask { name, request, fault, ..RequestedTask::default() }, None)
         })
     };
-    let actions = AcceptActions { launches: starts.into_iter().map(launch).collect(), ..AcceptActions::default() };
+    let actions = AcceptActions {
+        launches: starts.into_iter().map(launch).collect(),
+        ..AcceptActions::default()
+    };
     let caller = Caller { framework: job.framework?, session };
     Some(Command::Accept { caller, offers: vec![offer.offer], actions, refusal: DEFAULT_REFUSAL })
 }
@@ -44,15 +52,18 @@ fn describe(job: &Job, start: &Start, hostname: &str, secret: &str) -> v1::TaskI
     task.task_id.clone_from(&start.name);
     task.confined |= job.confines();
     if let Some(docker) = docker_mut(&mut task) {
-        let learned = job.tasks.get(position).learned.iter().filter(|learned| !learned.image_id.is_empty());
+        let learned =
+            job.tasks.get(position).learned.iter().filter(|learned| !learned.image_id.is_empty());
         learned.for_each(|learned| docker.image_id.clone_from(&learned.image_id));
-        for instance in &mut docker.instance {
+        if let Some(instance) = &mut docker.instance {
             let required = volumes::required(job, position);
-            instance.used_volumes = required.map(|(names, has_anonymous)| v1::UsedVolumes { names, has_anonymous });
+            instance.used_volumes =
+                required.map(|(names, has_anonymous)| v1::UsedVolumes { names, has_anonymous });
         }
     }
     if let Some(command) = &mut task.command {
-        let mut own: Vec<_> = start.positions.iter().map(|at| own_part(job, *at, &command.argv, hostname)).collect();
+        let mut own: Vec<_> =
+            start.positions.iter().map(|at| own_part(job, *at, &command.argv, hostname)).collect();
         if let Some(only) = own.pop_if(|_| !start.is_batch) {
             command.environment.extend(only.environment);
             if !only.argv.is_empty() {
@@ -67,24 +78,34 @@ fn describe(job: &Job, start: &Start, hostname: &str, secret: &str) -> v1::TaskI
     if let Some(ranks) = &start.gang {
         join_gang(&mut task, job, (ranks, position), secret);
         let port = ranks[position].last_port;
-        let for_pmi = Ports::from_ranges(&[(port, port)]).filter(|_| job.spec().gang.as_ref().is_some_and(|it| it.with_pmi));
+        let for_pmi = Ports::from_ranges(&[(port, port)])
+            .filter(|_| job.spec().gang.as_ref().is_some_and(|it| it.with_pmi));
         visible.ports = visible.ports.minus(&for_pmi.unwrap_or_default());
     }
-    v1::TaskInfo { resources: Some(resources_out(&start.resources)), ..with_resources(task, resources_out(&visible)) }
+    v1::TaskInfo {
+        resources: Some(resources_out(&start.resources)),
+        ..with_resources(task, resources_out(&visible))
+    }
 }
 
 /// What a task has of its own.
 fn own_part(job: &Job, position: usize, argv: &[String], hostname: &str) -> v1::BatchTask {
     let spec = job.spec();
     let mut own = v1::BatchTask { task_id: spec.task_id(position), ..v1::BatchTask::default() };
-    own.environment.extend(spec.index(position).map(|index| (INDEX_VARIABLE.to_owned(), index.to_string())));
+    own.environment
+        .extend(spec.index(position).map(|index| (INDEX_VARIABLE.to_owned(), index.to_string())));
     if let Some(row) = job.rows().get(position) {
         own.argv = argv.iter().map(|word| rows::argument(word, &spec.columns, row)).collect();
         own.environment.extend(rows::variables(&spec.columns, row));
     }
     if spec.task(position).with_job_variables {
-        let restarts = job.attempts.of_task(&own.task_id).filter(|attempt| attempt.has_sandbox()).count();
-        let variables = [(JOB_VARIABLE, job.number().to_string()), (NODE_VARIABLE, hostname.to_owned()), (RESTARTS_VARIABLE, restarts.to_string())];
+        let restarts =
+            job.attempts.of_task(&own.task_id).filter(|attempt| attempt.has_sandbox()).count();
+        let variables = [
+            (JOB_VARIABLE, job.number().to_string()),
+            (NODE_VARIABLE, hostname.to_owned()),
+            (RESTARTS_VARIABLE, restarts.to_string()),
+        ];
         own.environment.extend(variables.map(|(name, value)| (name.to_owned(), value)));
     }
     own
@@ -92,7 +113,8 @@ fn own_part(job: &Job, position: usize, argv: &[String], hostname: &str) -> v1::
 
 fn join_gang(task: &mut v1::TaskInfo, job: &Job, (ranks, rank): (&[Rank], usize), secret: &str) {
     let (Some(spec), Some(command)) = (&job.spec().gang, &mut task.command) else { return };
-    let variables = gang::environment(&job.summary().name, ranks, rank, job.request(rank).gpus() as usize);
+    let variables =
+        gang::environment(&job.summary().name, ranks, rank, job.request(rank).gpus() as usize);
     command.environment.extend(variables.map(|(name, value)| (name.to_owned(), value)));
     let context = task.job.get_or_insert_default();
     if spec.with_hostfile {
@@ -100,24 +122,46 @@ fn join_gang(task: &mut v1::TaskInfo, job: &Job, (ranks, rank): (&[Rank], usize)
     }
     if spec.with_pmi {
         // As C's `int` has it, and never negative. Nobody else can join the gang, or abort it.
-        let id = |rank: usize| crc32fast::hash(Fingerprint::of(format!("pmi {rank} {secret}").as_bytes()).to_string().as_bytes()) >> 1;
+        let id = |rank: usize| {
+            crc32fast::hash(
+                Fingerprint::of(format!("pmi {rank} {secret}").as_bytes()).to_string().as_bytes(),
+            ) >> 1
+        };
         let Rank { address, last_port, .. } = &ranks[0];
         command.environment.insert("PMI_PORT".to_owned(), format!("{address}:{last_port}"));
         command.environment.insert("PMI_ID".to_owned(), id(rank).to_string());
-        context.pmi = (rank == 0).then(|| v1::PmiService { port: (*last_port).into(), ids: (0..ranks.len()).map(id).collect() });
+        context.pmi = (rank == 0).then(|| v1::PmiService {
+            port: (*last_port).into(),
+            ids: (0..ranks.len()).map(id).collect(),
+        });
     }
 }
 
 /// Adds what every launch of a job tells its node, whoever has made it: the job's number, outputs and credential.
 pub(super) fn add_context(order: &mut Arc<LaunchOrder>, job: &Job, secret: String) {
-    let outputs = job.summary().outputs.iter().map(|path| rows::pattern(path, &job.spec().columns)).collect();
-    let job = Some(v1::JobContext { number: job.number(), outputs, secret, ..v1::JobContext::default() });
+    let outputs =
+        job.summary().outputs.iter().map(|path| rows::pattern(path, &job.spec().columns)).collect();
+    let job =
+        Some(v1::JobContext { number: job.number(), outputs, secret, ..v1::JobContext::default() });
     // Protobuf merges messages that follow each other.
-    Arc::make_mut(order).payload.extend(v1::TaskInfo { job, ..v1::TaskInfo::default() }.encode_to_vec());
+    Arc::make_mut(order)
+        .payload
+        .extend(v1::TaskInfo { job, ..v1::TaskInfo::default() }.encode_to_vec());
 }
 
 pub(super) fn peers_out(job: &Job, Peers { known, unknown }: Peers) -> v1::Peers {
-    let peer = |Peer { task_id, service, address, key, is_healthy }| v1::Peer { task_id, service, address, key, is_well: is_healthy };
+    let peer = |Peer { task_id, service, address, key, is_healthy }| v1::Peer {
+        task_id,
+        service,
+        address,
+        key,
+        is_well: is_healthy,
+    };
     let framework_id = job.framework.map(|id| id.to_string()).unwrap_or_default();
-    v1::Peers { epoch: 0, framework_id, peers: known.into_iter().map(peer).collect(), unknown_task_ids: unknown }
+    v1::Peers {
+        epoch: 0,
+        framework_id,
+        peers: known.into_iter().map(peer).collect(),
+        unknown_task_ids: unknown,
+    }
 }

@@ -71,7 +71,8 @@ pub(super) fn earlier(state: &State, records: &[Record]) -> Result<Earlier, NotR
         let (number, mut attempts) = (number.parse()?, Vec::new());
         while !bytes.is_empty() {
             let attempt = attempt_in(v1::TaskAttempt::decode_length_delimited(&mut bytes)?)?;
-            let of_task = handles.entry(number).or_default().entry(attempt.task_id.clone()).or_default();
+            let of_task =
+                handles.entry(number).or_default().entry(attempt.task_id.clone()).or_default();
             of_task.extend(attempt.handle.map(|handle| handle.number()));
             attempts.push(attempt);
         }
@@ -87,20 +88,34 @@ pub(super) fn earlier(state: &State, records: &[Record]) -> Result<Earlier, NotR
     Ok(earlier)
 }
 
-fn each(records: &[Record], kind: &str, mut read: impl FnMut(&str, &[u8]) -> Result<(), Box<dyn Error>>) -> Result<(), NotRestored> {
+fn each(
+    records: &[Record],
+    kind: &str,
+    mut read: impl FnMut(&str, &[u8]) -> Result<(), Box<dyn Error>>,
+) -> Result<(), NotRestored> {
     for record in records {
         if let Record::Job(key, Some(json)) = record
             && let Some(name) = key.strip_prefix(kind).filter(|_| is_earlier_format(json))
         {
             let mut decoded = || read(name, &BASE64.decode(serde_json::from_str::<&str>(json)?)?);
-            decoded().map_err(|error| NotRestored { key: key.clone(), problem: error.to_string() })?;
+            decoded()
+                .map_err(|error| NotRestored { key: key.clone(), problem: error.to_string() })?;
         }
     }
     Ok(())
 }
 
 fn attempt_in(wire: v1::TaskAttempt) -> Result<Attempt, Box<dyn Error>> {
-    let v1::TaskAttempt { started_ms, exit_code, signal, cpu_seconds, peak_memory_mib, memory_kills, results_expire_ms, .. } = wire;
+    let v1::TaskAttempt {
+        started_ms,
+        exit_code,
+        signal,
+        cpu_seconds,
+        peak_memory_mib,
+        memory_kills,
+        results_expire_ms,
+        ..
+    } = wire;
     let state = TaskState::try_from(wire.state)?;
     Ok(Attempt {
         handle: wire.start_id.parse().ok(),
@@ -114,16 +129,25 @@ fn attempt_in(wire: v1::TaskAttempt) -> Result<Attempt, Box<dyn Error>> {
         exit_code,
         signal,
         results_expire_ms,
-        ..Attempt::new(wire.task_id, wire.framework_id.parse()?, state, wire.finished_ms.unwrap_or(0))
+        ..Attempt::new(
+            wire.task_id,
+            wire.framework_id.parse()?,
+            state,
+            wire.finished_ms.unwrap_or(0),
+        )
     })
 }
 
 fn recorded(state: &State, stored: Stored, handles: &Handles) -> Result<Job, Box<dyn Error>> {
     let Stored { record, frameworks, description, sequence, inputs, request_id } = stored;
     let frameworks: Vec<_> = frameworks.into_iter().map(FrameworkId::from_number).collect();
-    let live = frameworks.last().and_then(|id| state.frameworks.get(id)).filter(|_| !record.state().is_final());
+    let live = frameworks
+        .last()
+        .and_then(|id| state.frameworks.get(id))
+        .filter(|_| !record.state().is_final());
     let description = decode(live.map_or(&description, |framework| &framework.info.job))?;
-    let kind = KINDS.iter().find(|(_, wire)| *wire == record.kind()).map_or(Kind::Task, |(kind, _)| *kind);
+    let kind =
+        KINDS.iter().find(|(_, wire)| *wire == record.kind()).map_or(Kind::Task, |(kind, _)| *kind);
     let prefix = match kind {
         Kind::Compose => COMPOSE_PREFIX,
         Kind::Gang => GANG_PREFIX,
@@ -135,22 +159,54 @@ fn recorded(state: &State, stored: Stored, handles: &Handles) -> Result<Job, Box
         v1::JobState::Cancelled => Some(Outcome::Cancelled),
         _ => None,
     };
-    let (result, v1::JobCounts { total, succeeded, failed, cancelled, .. }) = (record.result.clone(), record.counts.unwrap_or_default());
+    let (result, v1::JobCounts { total, succeeded, failed, cancelled, .. }) =
+        (record.result.clone(), record.counts.unwrap_or_default());
     let status = match outcome {
         Some(outcome) => Status::Finished(Box::new(JobResult {
             outcome,
             finished_ms: record.finished_ms.unwrap_or(0),
             counts: Counts { total, running: 0, succeeded, failed, cancelled },
-            attempt: result.clone().and_then(|result| result.attempt).map(|it| attempt_in(*it)).transpose()?,
+            attempt: result
+                .clone()
+                .and_then(|result| result.attempt)
+                .map(|it| attempt_in(*it))
+                .transpose()?,
         })),
         None if record.state() == v1::JobState::Cancelling => Status::Cancelling,
         None => Status::Live,
     };
-    let v1::JobRecord { number, name, owner, user, principal, role, command, priority, labels, outputs, .. } = record;
-    let framework_name = description.as_ref().map_or_else(|| format!("{prefix}{name}"), |it| it.name.clone());
+    let v1::JobRecord {
+        number,
+        name,
+        owner,
+        user,
+        principal,
+        role,
+        command,
+        priority,
+        labels,
+        outputs,
+        ..
+    } = record;
+    let framework_name =
+        description.as_ref().map_or_else(|| format!("{prefix}{name}"), |it| it.name.clone());
     let header = Header {
         number,
-        summary: Summary { name, kind, owner, framework_name, user, principal, role, priority, command, labels, outputs, inputs, request_id },
+        summary: Summary {
+            name,
+            kind,
+            owner,
+            framework_name,
+            user,
+            principal,
+            role,
+            priority,
+            command,
+            labels,
+            outputs,
+            inputs,
+            request_id,
+        },
         status,
         sequence,
         frameworks,
@@ -169,9 +225,16 @@ pub(super) fn unrecorded(info: &FrameworkInfo, operator: &str) -> Result<Option<
         return Ok(None);
     }
     let description = decode(&info.job)?;
-    let submitter = description.as_ref().and_then(|it| it.job.as_ref()).map_or(&info.user, |job| &job.submitter);
-    let owner = [&info.principal, submitter].into_iter().find(|name| !name.is_empty()).map_or(operator, |name| name);
-    let Submission { summary, .. } = spec::submission(owner.to_owned(), description.clone().unwrap_or_default(), info)?;
+    let submitter = description
+        .as_ref()
+        .and_then(|it| it.job.as_ref())
+        .map_or(&info.user, |job| &job.submitter);
+    let owner = [&info.principal, submitter]
+        .into_iter()
+        .find(|name| !name.is_empty())
+        .map_or(operator, |name| name);
+    let Submission { summary, .. } =
+        spec::submission(owner.to_owned(), description.clone().unwrap_or_default(), info)?;
     convert(Header { summary, ..Header::default() }, description, &Handles::new()).map(Some)
 }
 
@@ -184,20 +247,30 @@ fn decode(stored: &[u8]) -> Result<Option<v1::FrameworkInfo>, Wrong> {
     } else {
         stored
     };
-    Ok(Some(v1::FrameworkInfo::decode(stored).map_err(|error| wrong("framework.job", error))?).filter(|it| it.job.is_some()))
+    Ok(Some(v1::FrameworkInfo::decode(stored).map_err(|error| wrong("framework.job", error))?)
+        .filter(|it| it.job.is_some()))
 }
 
-fn convert(mut header: Header, description: Option<v1::FrameworkInfo>, handles: &Handles) -> Result<Job, Wrong> {
+fn convert(
+    mut header: Header,
+    description: Option<v1::FrameworkInfo>,
+    handles: &Handles,
+) -> Result<Job, Wrong> {
     let Some(mut framework) = description else { return Ok(Job::new(header, Default::default())) };
     let old = framework.job.clone().unwrap_or_default();
     // A partial update may have put a task before one that it waits for, which no submission may do.
     framework.job.iter_mut().flat_map(|job| &mut job.tasks).for_each(|one| one.after.clear());
-    let Submission { mut spec, .. } = spec::submission(String::new(), framework, &FrameworkInfo::default())?;
+    let Submission { mut spec, .. } =
+        spec::submission(String::new(), framework, &FrameworkInfo::default())?;
     for (new, one) in spec.tasks.iter_mut().zip(&old.tasks) {
         *new = spec::task_in(&str::to_owned, one)?;
         if let Some(former) = &one.former {
             let (spec, is_replaced) = (spec::task_in(&str::to_owned, former)?, former.outdated);
-            new.former = Some(Box::new(Former { image_id: spec.service.image_id.clone(), spec, is_replaced }));
+            new.former = Some(Box::new(Former {
+                image_id: spec.service.image_id.clone(),
+                spec,
+                is_replaced,
+            }));
         }
     }
     let gang = old.gang.unwrap_or_default();
@@ -215,18 +288,30 @@ fn convert(mut header: Header, description: Option<v1::FrameworkInfo>, handles: 
     };
     let mut job = Job::new(header, spec.clone());
     for ((first, new), one) in spec.groups().zip(&old.tasks) {
-        let batches = one.batches.iter().flat_map(|it| it.positions.iter().map(move |at| (*at as usize, it)));
+        let batches =
+            one.batches.iter().flat_map(|it| it.positions.iter().map(move |at| (*at as usize, it)));
         let batches: BTreeMap<_, _> = batches.collect();
-        let retries: BTreeMap<_, _> = one.array_retries.iter().map(|retry| (retry.position as usize, retry)).collect();
+        let retries: BTreeMap<_, _> =
+            one.array_retries.iter().map(|retry| (retry.position as usize, retry)).collect();
         for offset in 0..new.count() {
             let id = spec.task_id(first + offset);
             // The agent may repeat an exit that was counted.
-            let counted = handles.get(&id).into_iter().flatten().filter(|it| old.counted_handles.contains(it));
+            let counted = handles
+                .get(&id)
+                .into_iter()
+                .flatten()
+                .filter(|it| old.counted_handles.contains(it));
             let min_handle = counted.max().map_or(0, |handle| handle + 1).max(one.min_handle);
-            let launch = batches.get(&offset).map_or(id, |it| batch::name(&spec.task_id(first + it.first as usize), it.number));
+            let launch = batches
+                .get(&offset)
+                .map_or(id, |it| batch::name(&spec.task_id(first + it.first as usize), it.number));
             let expected = Phase::Expected { launch, min_handle };
             let task = match new.indices {
-                Some(_) => array_task(one.ends.get(offset).copied().unwrap_or(0), retries.get(&offset).copied(), expected),
+                Some(_) => array_task(
+                    one.ends.get(offset).copied().unwrap_or(0),
+                    retries.get(&offset).copied(),
+                    expected,
+                ),
                 None => single_task(one, expected),
             };
             job.tasks.set(first + offset, task);
@@ -242,7 +327,9 @@ fn progress(end: i32, is_waiting: bool, is_outdated: bool, expected: Phase) -> T
         v1::JobTaskEnd::Failed => Task::new(Phase::Finished(Outcome::Failed)),
         v1::JobTaskEnd::Stopped => Task::new(Phase::Finished(Outcome::Cancelled)),
         v1::JobTaskEnd::Unspecified if is_waiting && !is_outdated => Task::default(),
-        v1::JobTaskEnd::Unspecified => Task { stop: is_outdated.then_some(Stop::Replace), ..Task::new(expected) },
+        v1::JobTaskEnd::Unspecified => {
+            Task { stop: is_outdated.then_some(Stop::Replace), ..Task::new(expected) }
+        }
     }
 }
 
@@ -257,7 +344,11 @@ fn array_task(state: u8, retry: Option<&v1::ArrayRetry>, expected: Phase) -> Tas
 
 fn single_task(one: &v1::JobTask, expected: Phase) -> Task {
     let is_in_run = one.next_ms == Some(0);
-    let cron = (!one.schedule.is_empty()).then(|| Cron { next_ms: one.next_ms.filter(|_| !is_in_run), is_in_run, has_missed: false });
+    let cron = (!one.schedule.is_empty()).then(|| Cron {
+        next_ms: one.next_ms.filter(|_| !is_in_run),
+        is_in_run,
+        has_missed: false,
+    });
     let awaits_schedule = cron.is_some() && !is_in_run;
     let used = one.used_volumes.clone().unwrap_or_default();
     let learned = Learned {
@@ -269,10 +360,19 @@ fn single_task(one: &v1::JobTask, expected: Phase) -> Task {
     };
     Task {
         counted_failures: one.failures,
-        failures: one.recent_failures.map(|it| Failures { count: it.count, last_reason: it.reason.into(), last_exit_code: it.exit_code }),
+        failures: one.recent_failures.map(|it| Failures {
+            count: it.count,
+            last_reason: it.reason.into(),
+            last_exit_code: it.exit_code,
+        }),
         grown_memory_mib: one.memory_mib,
         cron,
         learned: (learned != Learned::default()).then(|| Box::new(learned)),
-        ..progress(one.end, one.never_launched || awaits_schedule, one.outdated && !awaits_schedule, expected)
+        ..progress(
+            one.end,
+            one.never_launched || awaits_schedule,
+            one.outdated && !awaits_schedule,
+            expected,
+        )
     }
 }

@@ -36,5 +36,8 @@ pub(crate) fn grid(job: &Job) -> Option<Grid> {
         }
         Some(cell)
     };
-    Some(Grid { tasks_per_cell, cells: (0..count).step_by(tasks_per_cell).filter_map(cell).collect() })
+    Some(Grid {
+        tasks_per_cell,
+        cells: (0..count).step_by(tasks_per_cell).filter_map(cell).collect(),
+    })
 }

@@ -43,11 +43,21 @@ pub(super) const KINDS: [(Kind, v1::JobKind); 6] = [
 
 pub(super) fn container_in(status: v1::ContainerStatus) -> Container {
     let batch_task = |task: v1::BatchTaskStatus| {
-        let v1::BatchTaskStatus { task_id, container_id, started_ms, succeeded_ms, cpu_seconds, peak_memory_mib, cpu_wait_seconds } = task;
+        let v1::BatchTaskStatus {
+            task_id,
+            container_id,
+            started_ms,
+            succeeded_ms,
+            cpu_seconds,
+            peak_memory_mib,
+            cpu_wait_seconds,
+        } = task;
         let usage = Usage { cpu_seconds, cpu_wait_seconds, peak_memory_mib, memory_kills: 0 };
         BatchTask { task_id, container_id, started_ms, succeeded_ms, usage }
     };
-    let v1::ContainerStatus { cpu_seconds, cpu_wait_seconds, peak_memory_mib, memory_kills, .. } = status;
+    let v1::ContainerStatus {
+        cpu_seconds, cpu_wait_seconds, peak_memory_mib, memory_kills, ..
+    } = status;
     Container {
         cause: CAUSES.iter().find(|(_, wire)| *wire == status.cause()).map(|(cause, _)| *cause),
         id: status.container_id,
@@ -116,13 +126,19 @@ pub(crate) fn attempt_out(attempt: &Attempt, with_message: bool) -> v1::TaskAtte
         peak_memory_mib,
         memory_kills,
         results_expire_ms: attempt.results_expire_ms,
-        cause: CAUSES.iter().find(|(cause, _)| Some(*cause) == attempt.cause).map_or(0, |(_, wire)| (*wire).into()),
+        cause: CAUSES
+            .iter()
+            .find(|(cause, _)| Some(*cause) == attempt.cause)
+            .map_or(0, |(_, wire)| (*wire).into()),
         resources: (!attempt.request.is_zero()).then(|| amounts_out(attempt.request)),
         revocable: attempt.is_lent,
     }
 }
 
-fn active_attempt(state: &State, (handle, launch): (TaskHandle, &Launch)) -> Option<v1::TaskAttempt> {
+fn active_attempt(
+    state: &State,
+    (handle, launch): (TaskHandle, &Launch),
+) -> Option<v1::TaskAttempt> {
     let task = state.tasks.by_handle.get(&handle)?;
     // It has not exited for its job before its last update has come.
     let seen = Some(state_seen(state, task)).filter(|seen| !seen.is_terminal());
@@ -133,7 +149,10 @@ fn active_attempt(state: &State, (handle, launch): (TaskHandle, &Launch)) -> Opt
         agent_id: launch.agent.to_string(),
         hostname: launch.node.hostname.clone(),
         started_ms: launch.started_ms,
-        state: state_out(seen.unwrap_or(launch.started_ms.map_or(TaskState::Staging, |_| TaskState::Running))).into(),
+        state: state_out(
+            seen.unwrap_or(launch.started_ms.map_or(TaskState::Staging, |_| TaskState::Running)),
+        )
+        .into(),
         resources: Some(amounts_out(task.request.amounts)),
         revocable: task.revocable,
         ..v1::TaskAttempt::default()
@@ -141,14 +160,21 @@ fn active_attempt(state: &State, (handle, launch): (TaskHandle, &Launch)) -> Opt
 }
 
 /// `has_started`: something has run, so that a cancellation counts as a kill.
-fn result_out(outcome: Outcome, attempt: Option<&Attempt>, has_started: bool, with_message: bool) -> v1::JobResult {
+fn result_out(
+    outcome: Outcome,
+    attempt: Option<&Attempt>,
+    has_started: bool,
+    with_message: bool,
+) -> v1::JobResult {
     // Older agents name a program that cannot be executed only in the message.
     let status = attempt.and_then(|attempt| attempt_out(attempt, true).terminal_status());
     let attempt = attempt.map(|attempt| Box::new(attempt_out(attempt, with_message)));
     let (exit_code, attempt) = match (outcome, status.map(|status| exit_code::of(&status, false))) {
         (Outcome::Succeeded, _) => (0, attempt),
         // A success before a retry or a restart says nothing about a task that was cancelled later.
-        (Outcome::Cancelled, None | Some(0)) if has_started => (exit_code::of_signal(SIGTERM), None),
+        (Outcome::Cancelled, None | Some(0)) if has_started => {
+            (exit_code::of_signal(SIGTERM), None)
+        }
         (_, None | Some(0)) => (exit_code::UNKNOWN, None),
         (_, Some(code)) => (code, attempt),
     };
@@ -157,14 +183,20 @@ fn result_out(outcome: Outcome, attempt: Option<&Attempt>, has_started: bool, wi
 
 pub(super) fn job_result(job: &Job, with_message: bool) -> Option<v1::JobResult> {
     let (result, header) = (job.result()?, job.header());
-    let own = result_out(result.outcome, result.attempt.as_ref(), header.started_ms.is_some(), with_message);
+    let own = result_out(
+        result.outcome,
+        result.attempt.as_ref(),
+        header.started_ms.is_some(),
+        with_message,
+    );
     let reported = header.reported_exit_code.filter(|code| *code != own.exit_code);
     Some(reported.map_or(own, |exit_code| v1::JobResult { exit_code, attempt: None }))
 }
 
 #[must_use]
 pub fn job_out(job: &Job, viewer: &Viewer) -> v1::JobRecord {
-    let (header, summary, sees_all) = (job.header(), job.summary().clone(), viewer.sees_all_of(job.summary()));
+    let (header, summary, sees_all) =
+        (job.header(), job.summary().clone(), viewer.sees_all_of(job.summary()));
     let Counts { total, running, succeeded, failed, cancelled } = job.counts();
     let waiting = total.saturating_sub(running + succeeded + failed + cancelled);
     let launches = job.launches.values().filter(|_| !job.is_finished());
@@ -211,14 +243,26 @@ pub fn task_out(state: &State, job: &Job, task: TaskView<'_>, viewer: &Viewer) -
     let index = task.position.and_then(|position| spec.index(position));
     let row = task.position.and_then(|position| job.rows().get(position)).filter(|_| sees_all);
     let JobState::Finished(outcome) = task.state else {
-        return live_task(job, &task, row, finished.chain(task.launch.and_then(|it| active_attempt(state, it))).collect());
+        return live_task(
+            job,
+            &task,
+            row,
+            finished.chain(task.launch.and_then(|it| active_attempt(state, it))).collect(),
+        );
     };
-    let of_job = job_result(job, sees_all).filter(|_| job.summary().kind == Kind::Task && job.counts().total == 1);
-    let result = of_job.unwrap_or_else(|| result_out(outcome, latest.first().copied(), false, sees_all));
+    let of_job = job_result(job, sees_all)
+        .filter(|_| job.summary().kind == Kind::Task && job.counts().total == 1);
+    let result =
+        of_job.unwrap_or_else(|| result_out(outcome, latest.first().copied(), false, sees_all));
     v1::TaskRecord { result: Some(result), index, ..live_task(job, &task, row, finished.collect()) }
 }
 
-fn live_task(job: &Job, task: &TaskView<'_>, row: Option<&String>, attempts: Vec<v1::TaskAttempt>) -> v1::TaskRecord {
+fn live_task(
+    job: &Job,
+    task: &TaskView<'_>,
+    row: Option<&String>,
+    attempts: Vec<v1::TaskAttempt>,
+) -> v1::TaskRecord {
     let (spec, has_columns) = (job.spec(), !job.spec().columns.is_empty());
     let index = task.position.and_then(|position| spec.index(position));
     v1::TaskRecord {
@@ -229,9 +273,17 @@ fn live_task(job: &Job, task: &TaskView<'_>, row: Option<&String>, attempts: Vec
         attempts,
         result: None,
         next_start_ms: task.next_start_ms,
-        failures: task.position.and_then(|position| job.tasks.get(position).failures).map_or(0, |it| it.count),
+        failures: task
+            .position
+            .and_then(|position| job.tasks.get(position).failures)
+            .map_or(0, |it| it.count),
         line: row.filter(|_| !has_columns).cloned(),
-        cells: row.filter(|_| has_columns).into_iter().flat_map(|row| rows::cells(row)).map(str::to_owned).collect(),
+        cells: row
+            .filter(|_| has_columns)
+            .into_iter()
+            .flat_map(|row| rows::cells(row))
+            .map(str::to_owned)
+            .collect(),
         details: task.position.filter(|_| index.is_none()).map(|position| details(job, position)),
     }
 }
@@ -270,15 +322,30 @@ pub(crate) fn specification_with_progress(job: &Job) -> v1::FrameworkInfo {
     let described = framework.job.iter_mut().flat_map(|described| &mut described.tasks);
     for ((first, spec), one) in job.spec().groups().zip(described) {
         if spec.indices.is_some() {
-            one.ends = (first..first + spec.count()).map(|at| end_out(job.tasks.get(at).outcome()) as u8).collect();
+            one.ends = (first..first + spec.count())
+                .map(|at| end_out(job.tasks.get(at).outcome()) as u8)
+                .collect();
             continue;
         }
-        let v1::JobTaskState { failures, end, next_ms, outdated, recent_failures, .. } = details(job, first);
+        let v1::JobTaskState { failures, end, next_ms, outdated, recent_failures, .. } =
+            details(job, first);
         let task = job.tasks.get(first);
         let learned = task.learned.clone().unwrap_or_default();
-        let (learnt_cpus, learnt_memory_mib, memory_mib) = (learned.cpus, learned.memory_mib, task.grown_memory_mib);
+        let (learnt_cpus, learnt_memory_mib, memory_mib) =
+            (learned.cpus, learned.memory_mib, task.grown_memory_mib);
         let has_own_volumes = job.has_anonymous_volumes(first);
-        *one = v1::JobTask { failures, end, next_ms, outdated, recent_failures, learnt_cpus, learnt_memory_mib, memory_mib, has_own_volumes, ..one.clone() };
+        *one = v1::JobTask {
+            failures,
+            end,
+            next_ms,
+            outdated,
+            recent_failures,
+            learnt_cpus,
+            learnt_memory_mib,
+            memory_mib,
+            has_own_volumes,
+            ..one.clone()
+        };
     }
     framework
 }
@@ -289,9 +356,12 @@ pub(crate) fn add_to_framework(job: &Job, framework: &mut v1::FrameworkState) {
     let count = job.tasks.count();
     let is_shown = |position: &usize| {
         let task = job.tasks.get(*position);
-        count <= MAX_SINGLE_TASKS || task.is_active() || task.outcome().is_some_and(|it| it != Outcome::Succeeded)
+        count <= MAX_SINGLE_TASKS
+            || task.is_active()
+            || task.outcome().is_some_and(|it| it != Outcome::Succeeded)
     };
-    framework.job_tasks = (0..count).filter(is_shown).take(MAX_SINGLE_TASKS).map(|at| details(job, at)).collect();
+    framework.job_tasks =
+        (0..count).filter(is_shown).take(MAX_SINGLE_TASKS).map(|at| details(job, at)).collect();
     framework.job_tasks_omitted = (count - framework.job_tasks.len()) as u32;
     let names = [&job.summary().principal, &job.spec().submitter, &job.summary().user];
     framework.job_owner = text(names.into_iter().find(|name| !name.is_empty()));
@@ -301,7 +371,11 @@ pub(crate) fn add_to_framework(job: &Job, framework: &mut v1::FrameworkState) {
 
 /// # Errors
 /// The selector names nothing that the caller sees, or only a job of another user.
-pub fn resolve(engine: &Engine, viewer: &Viewer, selector: &v1::JobSelector) -> Result<Selected, ResolveError> {
+pub fn resolve(
+    engine: &Engine,
+    viewer: &Viewer,
+    selector: &v1::JobSelector,
+) -> Result<Selected, ResolveError> {
     let v1::JobSelector { name, number, framework_id, task_id, .. } = selector;
     let (job, named) = match (number, framework_id.as_str()) {
         (0, "") => return engine.resolve(viewer, name),
@@ -311,13 +385,20 @@ pub fn resolve(engine: &Engine, viewer: &Viewer, selector: &v1::JobSelector) -> 
     match job.filter(|job| viewer.sees(job.summary())) {
         None => Err(ResolveError::Unknown(named)),
         Some(job) if task_id.is_empty() => Ok(Selected { number: job.number(), task_id: None }),
-        Some(job) if job.task(task_id).is_some() => Ok(Selected { number: job.number(), task_id: Some(task_id.clone()) }),
+        Some(job) if job.task(task_id).is_some() => {
+            Ok(Selected { number: job.number(), task_id: Some(task_id.clone()) })
+        }
         Some(_) => Err(ResolveError::Unknown(format!("{named} with a task {task_id:?}"))),
     }
 }
 
 /// `None`: the job is gone.
-pub(crate) fn describe(state: &State, engine: &Engine, viewer: &Viewer, selected: &Selected) -> Option<v1::GetJobResponse> {
+pub(crate) fn describe(
+    state: &State,
+    engine: &Engine,
+    viewer: &Viewer,
+    selected: &Selected,
+) -> Option<v1::GetJobResponse> {
     let job = engine.job(selected.number)?;
     let task = selected.task_id.as_ref().map_or_else(|| job.only_task(), |id| job.task(id));
     Some(v1::GetJobResponse {
@@ -329,7 +410,12 @@ pub(crate) fn describe(state: &State, engine: &Engine, viewer: &Viewer, selected
 }
 
 /// At most `most` tasks from the position `page` on, in one of `states` unless that is empty.
-pub(crate) fn list_tasks(state: &State, (job, viewer): (&Job, &Viewer), states: &[i32], (page, most): (usize, usize)) -> v1::ListJobTasksResponse {
+pub(crate) fn list_tasks(
+    state: &State,
+    (job, viewer): (&Job, &Viewer),
+    states: &[i32],
+    (page, most): (usize, usize),
+) -> v1::ListJobTasksResponse {
     let (mut listed, mut row_bytes) = (v1::ListJobTasksResponse::default(), 0);
     for (scanned, task) in job.task_views(page).enumerate() {
         if listed.tasks.len() == most || scanned == MAX_SCANNED || row_bytes > MAX_PAGE_ROW_BYTES {
@@ -337,7 +423,8 @@ pub(crate) fn list_tasks(state: &State, (job, viewer): (&Job, &Viewer), states: 
             break;
         }
         if states.is_empty() || states.contains(&state_of(task.state).into()) {
-            row_bytes += task.position.and_then(|position| job.rows().get(position)).map_or(0, String::len);
+            row_bytes +=
+                task.position.and_then(|position| job.rows().get(position)).map_or(0, String::len);
             listed.tasks.push(task_out(state, job, task, viewer));
         }
     }
@@ -346,14 +433,29 @@ pub(crate) fn list_tasks(state: &State, (job, viewer): (&Job, &Viewer), states: 
 
 /// At most `most` jobs.
 #[must_use]
-pub fn list(engine: &Engine, viewer: &Viewer, request: &v1::ListJobsRequest, (most, now_ms): (usize, u64)) -> v1::ListJobsResponse {
+pub fn list(
+    engine: &Engine,
+    viewer: &Viewer,
+    request: &v1::ListJobsRequest,
+    (most, now_ms): (usize, u64),
+) -> v1::ListJobsResponse {
     let search = request.search.to_lowercase();
     let below = if request.page == 0 { u64::MAX } else { request.page };
-    let preceding = |number: u64| engine.all_below(number.saturating_add(1)).next().filter(|_| request.or_preceding);
-    let named: BTreeSet<_> = request.numbers.iter().map(|number| preceding(*number).map_or(*number, Job::number)).collect();
+    let preceding = |number: u64| {
+        engine.all_below(number.saturating_add(1)).next().filter(|_| request.or_preceding)
+    };
+    let named: BTreeSet<_> = request
+        .numbers
+        .iter()
+        .map(|number| preceding(*number).map_or(*number, Job::number))
+        .collect();
     let jobs: Box<dyn Iterator<Item = &Job>> = match request.all {
-        _ if !named.is_empty() => Box::new(named.range(..below).rev().filter_map(|number| engine.job(*number))),
-        _ if !request.name.is_empty() => Box::new(engine.namesakes(&request.name).filter(|job| job.number() < below)),
+        _ if !named.is_empty() => {
+            Box::new(named.range(..below).rev().filter_map(|number| engine.job(*number)))
+        }
+        _ if !request.name.is_empty() => {
+            Box::new(engine.namesakes(&request.name).filter(|job| job.number() < below))
+        }
         true => Box::new(engine.all_below(below)),
         false => Box::new(engine.unfinished_below(below)),
     };
@@ -363,13 +465,21 @@ pub fn list(engine: &Engine, viewer: &Viewer, request: &v1::ListJobsRequest, (mo
         is(&request.owner, &summary.owner)
             && is(&request.name, &summary.name)
             && (request.label.is_empty() || summary.labels.contains_key(&request.label))
-            && job.result().is_none_or(|result| request.all && result.finished_ms >= request.finished_since_ms)
+            && job
+                .result()
+                .is_none_or(|result| request.all && result.finished_ms >= request.finished_since_ms)
             && (search.is_empty() || summary.name.to_lowercase().contains(&search))
             && (request.kinds.is_empty() || request.kinds.contains(&kind_out(summary.kind)))
             && (request.states.is_empty() || request.states.contains(&state_of(job.state()).into()))
             && (!request.only_failing || job.is_failing(now_ms))
             && viewer.sees(summary)
     });
-    let page = jobs.by_ref().take(most).map(|job| v1::JobRecord { is_failing: job.is_failing(now_ms), ..job_out(job, viewer) });
-    v1::ListJobsResponse { jobs: page.collect(), next_page: jobs.next().map_or(0, |next| next.number() + 1) }
+    let page = jobs
+        .by_ref()
+        .take(most)
+        .map(|job| v1::JobRecord { is_failing: job.is_failing(now_ms), ..job_out(job, viewer) });
+    v1::ListJobsResponse {
+        jobs: page.collect(),
+        next_page: jobs.next().map_or(0, |next| next.number() + 1),
+    }
 }

@@ -48,10 +48,18 @@ pub(crate) fn name_of(info: &FrameworkInfo) -> Option<&str> {
 ///
 /// # Errors
 /// The description is wrong.
-pub fn submission(owner: String, mut framework: v1::FrameworkInfo, info: &FrameworkInfo) -> Result<Submission, Wrong> {
+pub fn submission(
+    owner: String,
+    mut framework: v1::FrameworkInfo,
+    info: &FrameworkInfo,
+) -> Result<Submission, Wrong> {
     let id = Some(&framework.framework_id).filter(|id| !id.is_empty()).map(|id| id.parse());
     let id = id.transpose().map_err(|problem| wrong("framework.framework_id", problem))?;
-    at_most("the bytes of framework.job", framework.job.as_ref().map_or(0, |job| job.encoded_len()), MAX_JOB_BYTES)?;
+    at_most(
+        "the bytes of framework.job",
+        framework.job.as_ref().map_or(0, |job| job.encoded_len()),
+        MAX_JOB_BYTES,
+    )?;
     let job = framework.job.take().unwrap_or_default();
     at_most("framework.job.reserved_numbers", job.reserved_numbers as usize, MAX_TASKS)?;
     at_most("framework.job.earlier", job.earlier.len(), MAX_EARLIER)?;
@@ -66,7 +74,13 @@ pub fn submission(owner: String, mut framework: v1::FrameworkInfo, info: &Framew
         role: info.roles.join(", "),
         priority: framework.priority,
         command: only.and_then(|task| task.command.as_ref()).map(command_line).unwrap_or_default(),
-        labels: only.map(|task| task.labels.clone()).filter(|labels| labels.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>() <= MAX_LABELS_BYTES).unwrap_or_default(),
+        labels: only
+            .map(|task| task.labels.clone())
+            .filter(|labels| {
+                labels.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>()
+                    <= MAX_LABELS_BYTES
+            })
+            .unwrap_or_default(),
         outputs: framework.outputs.clone(),
         inputs: std::mem::take(&mut framework.inputs),
         request_id: framework.request_id,
@@ -74,7 +88,11 @@ pub fn submission(owner: String, mut framework: v1::FrameworkInfo, info: &Framew
     let mut spec = job_in(&job)?;
     if !spec.tasks.is_empty() {
         let job = Some(v1::Job { reserved_numbers: job.reserved_numbers, ..v1::Job::default() });
-        spec.framework = Payload(v1::FrameworkInfo { framework_id: String::new(), job, ..framework }.encode_to_vec().into());
+        spec.framework = Payload(
+            v1::FrameworkInfo { framework_id: String::new(), job, ..framework }
+                .encode_to_vec()
+                .into(),
+        );
     }
     Ok(Submission {
         framework: id,
@@ -98,7 +116,9 @@ fn kind(framework: &str, job: &v1::Job) -> Kind {
     let has = |is_so: fn(&v1::JobTask) -> bool| job.tasks.iter().any(is_so);
     match () {
         () if framework.starts_with(COMPOSE_PREFIX) => Kind::Compose,
-        () if job.gang.is_some() || job.tasks.is_empty() && framework.starts_with(GANG_PREFIX) => Kind::Gang,
+        () if job.gang.is_some() || job.tasks.is_empty() && framework.starts_with(GANG_PREFIX) => {
+            Kind::Gang
+        }
         () if has(|one| !one.schedule.is_empty()) => Kind::Cron,
         () if has(|one| one.first_index.is_some()) => Kind::Array,
         () if has(|one| one.always) => Kind::Service,
@@ -108,21 +128,36 @@ fn kind(framework: &str, job: &v1::Job) -> Kind {
 
 /// As it would be typed into a shell.
 fn command_line(command: &v1::Command) -> String {
-    let quoted = |word: &String| match !word.is_empty() && word.chars().all(|c| c.is_alphanumeric() || "-_./:=,+@%{}".contains(c)) {
+    let quoted = |word: &String| match !word.is_empty()
+        && word.chars().all(|c| c.is_alphanumeric() || "-_./:=,+@%{}".contains(c))
+    {
         true => word.clone(),
         false => format!("'{}'", word.replace('\'', r"'\''")),
     };
-    let words = || command.argv.iter().take(MAX_COMMAND_CHARS).map(quoted).collect::<Vec<_>>().join(" ");
-    if command.shell.is_empty() { words() } else { command.shell.clone() }.chars().take(MAX_COMMAND_CHARS).collect()
+    let words =
+        || command.argv.iter().take(MAX_COMMAND_CHARS).map(quoted).collect::<Vec<_>>().join(" ");
+    if command.shell.is_empty() { words() } else { command.shell.clone() }
+        .chars()
+        .take(MAX_COMMAND_CHARS)
+        .collect()
 }
 
 pub(super) fn dependency_in(earlier: v1::EarlierJob) -> Dependency {
-    let v1::EarlierJob { framework_id, name, number, any_result, except_success, or_started } = earlier;
-    Dependency { number, framework: framework_id.parse().ok(), name, any_result, except_success, or_started }
+    let v1::EarlierJob { framework_id, name, number, any_result, except_success, or_started } =
+        earlier;
+    Dependency {
+        number,
+        framework: framework_id.parse().ok(),
+        name,
+        any_result,
+        except_success,
+        or_started,
+    }
 }
 
 pub(super) fn dependency_out(dependency: &Dependency) -> v1::EarlierJob {
-    let Dependency { number, framework, name, any_result, except_success, or_started } = dependency.clone();
+    let Dependency { number, framework, name, any_result, except_success, or_started } =
+        dependency.clone();
     let framework_id = framework.map(|id| id.to_string()).unwrap_or_default();
     v1::EarlierJob { framework_id, name, number, any_result, except_success, or_started }
 }
@@ -139,10 +174,16 @@ pub(crate) fn job_in(job: &v1::Job) -> Result<JobSpec, Wrong> {
         let task = task_in(&field, one)?;
         // Whoever waits for a later one might wait for itself.
         if let Some(after) = task.after.iter().find(|after| !known.contains(&after.task_id)) {
-            return Err(wrong(field("after"), format_args!("{:?} is no earlier task of the job", after.task_id)));
+            return Err(wrong(
+                field("after"),
+                format_args!("{:?} is no earlier task of the job", after.task_id),
+            ));
         }
         if !known.insert(task.name.clone()) {
-            return Err(wrong("framework.job.tasks", format_args!("{:?} appears twice", task.name)));
+            return Err(wrong(
+                "framework.job.tasks",
+                format_args!("{:?} appears twice", task.name),
+            ));
         }
         tasks.push(task);
     }
@@ -159,13 +200,30 @@ pub(crate) fn job_in(job: &v1::Job) -> Result<JobSpec, Wrong> {
         }
     });
     let v1::Job { on_one_node, stays, lease_ms, starts_at_once, .. } = *job;
-    let spec = JobSpec { tasks, gang, on_one_node, stays, lease_ms, awaits_client: !starts_at_once, submitter: job.submitter.clone(), ..JobSpec::default() };
+    let spec = JobSpec {
+        tasks,
+        gang,
+        on_one_node,
+        stays,
+        lease_ms,
+        awaits_client: !starts_at_once,
+        submitter: job.submitter.clone(),
+        ..JobSpec::default()
+    };
     if spec.array().is_none() {
         at_most("framework.job.tasks", spec.count(), MAX_SINGLE_TASKS)?;
     }
-    at_most("framework.job.gang.terms.at_least", spec.gang.as_ref().and_then(|gang| gang.min_size).unwrap_or(0), spec.count())?;
-    match spec.tasks.iter().find(|one| one.indices.is_none() && spec.position(&one.name).is_some_and(|at| spec.task(at) != *one)) {
-        Some(one) => Err(wrong("framework.job.tasks", format_args!("{:?} appears twice", one.name))),
+    at_most(
+        "framework.job.gang.terms.at_least",
+        spec.gang.as_ref().and_then(|gang| gang.min_size).unwrap_or(0),
+        spec.count(),
+    )?;
+    match spec.tasks.iter().find(|one| {
+        one.indices.is_none() && spec.position(&one.name).is_some_and(|at| spec.task(at) != *one)
+    }) {
+        Some(one) => {
+            Err(wrong("framework.job.tasks", format_args!("{:?} appears twice", one.name)))
+        }
         None => Ok(spec),
     }
 }
@@ -174,11 +232,15 @@ fn positive(number: u32) -> Option<usize> {
     (number > 0).then_some(number as usize)
 }
 
-pub(super) fn task_in(field: &dyn Fn(&str) -> String, one: &v1::JobTask) -> Result<TaskSpec, Wrong> {
+pub(super) fn task_in(
+    field: &dyn Fn(&str) -> String,
+    one: &v1::JobTask,
+) -> Result<TaskSpec, Wrong> {
     let mut task = one.task.clone().ok_or_else(|| wrong(field("task"), "is missing"))?;
     let wanted = one.wanted.clone().unwrap_or_default();
     check(field, one, &task, &wanted)?;
-    let range = |it: &v1::IndexRange| Range { first: it.first, last: it.last, step: it.step.max(1) };
+    let range =
+        |it: &v1::IndexRange| Range { first: it.first, last: it.last, step: it.step.max(1) };
     let indices = one.first_index.map(|first| {
         Indices::new(match &one.index_ranges[..] {
             [] => vec![Range { first, last: one.last_index.unwrap_or(first), step: 1 }],
@@ -228,15 +290,27 @@ pub(super) fn task_in(field: &dyn Fn(&str) -> String, one: &v1::JobTask) -> Resu
     })
 }
 
-fn check(field: &dyn Fn(&str) -> String, one: &v1::JobTask, task: &v1::TaskInfo, wanted: &v1::Wanted) -> Result<(), Wrong> {
+fn check(
+    field: &dyn Fn(&str) -> String,
+    one: &v1::JobTask,
+    task: &v1::TaskInfo,
+    wanted: &v1::Wanted,
+) -> Result<(), Wrong> {
     if !one.schedule.is_empty() {
-        Schedule::new(&one.schedule, &one.time_zone).map_err(|error| wrong(field("schedule"), format_args!("is wrong: {error}")))?;
+        Schedule::new(&one.schedule, &one.time_zone)
+            .map_err(|error| wrong(field("schedule"), format_args!("is wrong: {error}")))?;
     }
     let (name, problem) = match () {
-        () if one.memory_follows_use && task.limit_memory_mib.is_none() => ("memory_follows_use", "needs `limit_memory_mib`, which stays"),
+        () if one.memory_follows_use && task.limit_memory_mib.is_none() => {
+            ("memory_follows_use", "needs `limit_memory_mib`, which stays")
+        }
         () if !task.batch.is_empty() => ("batches", "are made by the allocator"),
-        () if one.first_index.is_some() && one.apart() != v1::Apart::Unspecified => ("apart", "is not for arrays"),
-        () if wanted.resources.as_ref().is_some_and(|it| !it.ports.is_empty()) => ("wanted.resources.ports", "can't be chosen: say `ports`"),
+        () if one.first_index.is_some() && one.apart() != v1::Apart::Unspecified => {
+            ("apart", "is not for arrays")
+        }
+        () if wanted.resources.as_ref().is_some_and(|it| !it.ports.is_empty()) => {
+            ("wanted.resources.ports", "can't be chosen: say `ports`")
+        }
         () if wanted.name != task.task_id => ("wanted.name", "is not the task's ID"),
         () if wanted.ports > u16::MAX.into() => ("wanted.ports", "are too many"),
         () => return Ok(()),
@@ -263,10 +337,15 @@ fn service_in(one: &v1::JobTask, task: &mut v1::TaskInfo) -> ServiceSpec {
         docker.never_pull = false;
         service.image_id = std::mem::take(&mut docker.image_id);
         service.keeps_volumes = docker.instance.is_some();
-        service.may_overlap = docker.instance.as_ref().is_some_and(|it| it.overlap() != v1::Overlap::Unspecified);
+        service.may_overlap =
+            docker.instance.as_ref().is_some_and(|it| it.overlap() != v1::Overlap::Unspecified);
         // With a driver or options, a volume's data is not in Docker's directory.
-        let local = docker.volumes.iter().filter(|it| ["", "local"].contains(&&*it.driver) && it.driver_options.is_empty());
-        service.volumes = local.map(|it| it.volume_name.clone()).filter(|name| !name.is_empty()).collect();
+        let local = docker
+            .volumes
+            .iter()
+            .filter(|it| ["", "local"].contains(&&*it.driver) && it.driver_options.is_empty());
+        service.volumes =
+            local.map(|it| it.volume_name.clone()).filter(|name| !name.is_empty()).collect();
     }
     service
 }
@@ -282,16 +361,27 @@ pub(super) fn template(spec: &TaskSpec) -> v1::TaskInfo {
 
 /// A job's framework, as the core gets it.
 pub(super) fn framework(summary: &Summary, spec: &JobSpec) -> Result<FrameworkInfo, Wrong> {
-    let described = v1::FrameworkInfo::decode(&*spec.framework.0).map_err(|error| wrong("framework", error))?;
+    let described =
+        v1::FrameworkInfo::decode(&*spec.framework.0).map_err(|error| wrong("framework", error))?;
     let (_, info) = framework_in(Some(described))?;
     // A service that has crashed must not wait for its owner's batch work. At equal priority, a job that somebody waits
     // for comes before queued ones.
     let queue = info.queue.filter(|_| spec.tasks.iter().all(|one| !one.always)).map(|queue| {
         let is_attended = spec.awaits_client || spec.lease_ms.is_some();
-        Queue { priority: summary.priority.saturating_mul(2).saturating_add(is_attended.into()), ..queue }
+        Queue {
+            priority: summary.priority.saturating_mul(2).saturating_add(is_attended.into()),
+            ..queue
+        }
     });
     let (user, principal) = (summary.user.clone(), summary.principal.clone());
-    Ok(FrameworkInfo { user, principal, queue, hands_over: spec.hands_over(), failover_timeout: FAILOVER_TIMEOUT, ..info })
+    Ok(FrameworkInfo {
+        user,
+        principal,
+        queue,
+        hands_over: spec.hands_over(),
+        failover_timeout: FAILOVER_TIMEOUT,
+        ..info
+    })
 }
 
 /// The description that a job's tasks start by, without their progress.
@@ -335,12 +425,17 @@ pub(super) fn after_out(after: &After) -> v1::After {
         Milestone::Healthy => v1::Milestone::Healthy,
         Milestone::Succeeded => v1::Milestone::Succeeded,
     };
-    v1::After { task_id: after.task_id.clone(), milestone: milestone.into(), is_optional: after.is_optional }
+    v1::After {
+        task_id: after.task_id.clone(),
+        milestone: milestone.into(),
+        is_optional: after.is_optional,
+    }
 }
 
 fn task_out(spec: &TaskSpec) -> v1::JobTask {
     let ranges = spec.indices.as_ref().map_or(&[][..], Indices::ranges);
-    let (name, role, resources) = (spec.name.clone(), spec.role.clone(), Some(amounts_out(spec.request)));
+    let (name, role, resources) =
+        (spec.name.clone(), spec.role.clone(), Some(amounts_out(spec.request)));
     v1::JobTask {
         task: Some(template(spec)),
         wanted: Some(v1::Wanted { name, resources, role, ports: spec.ports }),
@@ -352,7 +447,10 @@ fn task_out(spec: &TaskSpec) -> v1::JobTask {
         time_zone: spec.time_zone.clone(),
         first_index: ranges.first().map(|range| range.first),
         last_index: ranges.last().map(|range| range.last),
-        index_ranges: ranges.iter().map(|&Range { first, last, step }| v1::IndexRange { first, last, step }).collect(),
+        index_ranges: ranges
+            .iter()
+            .map(|&Range { first, last, step }| v1::IndexRange { first, last, step })
+            .collect(),
         hostnames: spec.hostnames.clone(),
         data: spec.data.clone(),
         apart: match spec.service.apart {
@@ -364,7 +462,9 @@ fn task_out(spec: &TaskSpec) -> v1::JobTask {
         cpus_follow_use: spec.cpus_follow_use,
         memory_follows_use: spec.memory_follows_use,
         well_within_ms: spec.service.healthy_within_ms,
-        former: spec.former.as_ref().map(|former| Box::new(v1::JobTask { outdated: former.is_replaced, ..task_out(&former.spec) })),
+        former: spec.former.as_ref().map(|former| {
+            Box::new(v1::JobTask { outdated: former.is_replaced, ..task_out(&former.spec) })
+        }),
         has_own_volumes: spec.service.has_anonymous_volumes,
         max_running: spec.max_running.unwrap_or(0) as u32,
         max_failures: spec.max_failures.map(|most| most as u32),

@@ -35,7 +35,13 @@ pub(crate) struct JobsUsage {
 }
 
 /// With at most `most` single jobs.
-pub(crate) fn usage(state: &State, engine: &Engine, viewer: &Viewer, now_ms: u64, most: usize) -> JobsUsage {
+pub(crate) fn usage(
+    state: &State,
+    engine: &Engine,
+    viewer: &Viewer,
+    now_ms: u64,
+    most: usize,
+) -> JobsUsage {
     let (mut usage, mut measured) = (JobsUsage::default(), Vec::new());
     for job in engine.unfinished_below(u64::MAX).filter(|job| viewer.sees(job.summary())) {
         let is_failing = job.is_failing(now_ms);
@@ -49,7 +55,8 @@ pub(crate) fn usage(state: &State, engine: &Engine, viewer: &Viewer, now_ms: u64
     usage.omitted = measured.len().saturating_sub(most);
     let of = |(is_failing, _, job): (bool, bool, &Job)| {
         let tasks = job.launches.keys().filter_map(|handle| state.tasks.by_handle.get(handle));
-        let sum = |all: &mut dyn Iterator<Item = u64>| all.reduce(|a, b| a + b).map(|it| it as f64 / 1e3);
+        let sum =
+            |all: &mut dyn Iterator<Item = u64>| all.reduce(|a, b| a + b).map(|it| it as f64 / 1e3);
         JobUsage {
             job: job_out(job, viewer),
             is_failing,

@@ -12,10 +12,10 @@ use crate::convert::{
     task::{reason_out, state_out},
 };
 use crate::{
+    convert::task::state_seen,
     history::{History, TaskHistory, now_ms},
     jobs, task_metadata,
     view::View,
-    convert::task::state_seen,
 };
 use headroom_allocator_core::{
     agent_status::{Drain, Standing},
@@ -87,19 +87,37 @@ pub(super) fn add_owners(state: &State, cluster: &mut v1::Cluster) {
 
 /// Adds what only the job engine knows: why tasks wait, and which nodes are set aside. `with_tasks`: also the tasks of
 /// jobs, whether they are placed or not.
-pub(super) fn add_jobs(state: &State, engine: &Engine, now: Now, (viewer, with_tasks): (&Viewer, bool), cluster: &mut v1::Cluster) {
+pub(super) fn add_jobs(
+    state: &State,
+    engine: &Engine,
+    now: Now,
+    (viewer, with_tasks): (&Viewer, bool),
+    cluster: &mut v1::Cluster,
+) {
     let job = |id: &str| engine.of_framework(id.parse().ok()?).filter(|job| job.has_spec());
     for framework in cluster.frameworks.iter_mut().filter(|_| with_tasks) {
-        job(&framework.framework_id).into_iter().for_each(|job| jobs::records::add_to_framework(job, framework));
+        job(&framework.framework_id)
+            .into_iter()
+            .for_each(|job| jobs::records::add_to_framework(job, framework));
     }
     for row in cluster.waiting.iter_mut().filter(|row| !row.reason.is_empty()) {
-        let selected = job(&row.framework_id).map(|job| Selected { number: job.number(), task_id: job.task(&row.name).map(|it| it.id) });
+        let selected = job(&row.framework_id).map(|job| Selected {
+            number: job.number(),
+            task_id: job.task(&row.name).map(|it| it.id),
+        });
         if let Some(Explanation::Own(why)) = selected.and_then(|it| engine.why(now, state, &it)) {
             row.reason = why.summary;
         }
     }
-    let set_aside = engine.set_aside().all(now.time).filter(|node| engine.job(node.job).is_some_and(|job| viewer.sees(job.summary())));
-    first_of(&mut cluster.warnings, set_aside.map(|node| jobs::events::set_aside(node, now)), "nodes are set aside");
+    let set_aside = engine
+        .set_aside()
+        .all(now.time)
+        .filter(|node| engine.job(node.job).is_some_and(|job| viewer.sees(job.summary())));
+    first_of(
+        &mut cluster.warnings,
+        set_aside.map(|node| jobs::events::set_aside(node, now)),
+        "nodes are set aside",
+    );
 }
 
 fn is_over(task: &v1::TaskInstance) -> bool {

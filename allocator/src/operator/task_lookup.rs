@@ -38,22 +38,48 @@ fn owner(job: &Job) -> Option<Owned> {
 }
 
 /// A finished attempt on a job's record, with the ID of its container. Without `handle`: the task's last.
-pub(super) fn find_attempt(engine: &Engine, framework: FrameworkId, name: &str, handle: Option<TaskHandle>) -> Option<(Found, String)> {
+pub(super) fn find_attempt(
+    engine: &Engine,
+    framework: FrameworkId,
+    name: &str,
+    handle: Option<TaskHandle>,
+) -> Option<(Found, String)> {
     let job = engine.of_framework(framework)?;
-    let mut launched = job.attempts.of_task(name).filter(|it| it.framework == framework && it.handle.is_some());
+    let mut launched =
+        job.attempts.of_task(name).filter(|it| it.framework == framework && it.handle.is_some());
     let attempt = launched.rfind(|attempt| handle.is_none() || attempt.handle == handle)?;
-    let found = Found { handle: attempt.handle?, framework, agent: attempt.agent?, ended: true, outcome: None, owner: owner(job) };
+    let found = Found {
+        handle: attempt.handle?,
+        framework,
+        agent: attempt.agent?,
+        ended: true,
+        outcome: None,
+        owner: owner(job),
+    };
     Some((found, attempt.container_id.clone()))
 }
 
 /// The task of a job's framework: its active launch, or else its last attempt.
-pub(super) fn find_in_job(state: &State, engine: &Engine, name: &str, framework: &str) -> Option<Found> {
+pub(super) fn find_in_job(
+    state: &State,
+    engine: &Engine,
+    name: &str,
+    framework: &str,
+) -> Option<Found> {
     let framework = framework.parse().ok()?;
     let job = engine.of_framework(framework)?;
     let launch = job.task(name).and_then(|task| task.launch).map(|(handle, _)| handle);
     // A job that is cancelled may have finished before its launches have.
-    let launch = launch.or_else(|| job.launches.iter().rfind(|(_, it)| job.is_finished() && it.task_id == name).map(|(handle, _)| *handle));
-    match launch.and_then(|handle| state.tasks.by_handle.get(&handle)).filter(|task| task.framework == framework) {
+    let launch = launch.or_else(|| {
+        job.launches
+            .iter()
+            .rfind(|(_, it)| job.is_finished() && it.task_id == name)
+            .map(|(handle, _)| *handle)
+    });
+    match launch
+        .and_then(|handle| state.tasks.by_handle.get(&handle))
+        .filter(|task| task.framework == framework)
+    {
         Some(task) => Some(Found { owner: owner(job), ..Found::of(task) }),
         None => find_attempt(engine, framework, name, None).map(|(found, _)| found),
     }

@@ -50,7 +50,9 @@ impl Settings {
     pub(super) async fn recognise_job(&self, peer: &Peer) -> Option<Recognised> {
         let fingerprint = peer.caller().key()?;
         let wanted = fingerprint.to_owned();
-        let job = self.driver.peek_jobs(move |_, jobs| jobs.proved_by(&wanted).map(|job| (job.number(), job.summary().clone())));
+        let job = self.driver.peek_jobs(move |_, jobs| {
+            jobs.proved_by(&wanted).map(|job| (job.number(), job.summary().clone()))
+        });
         let (number, job) = job.await.ok()??;
         let user = User { is_task: true, ..local_user(&job.user).await };
         if job.user.is_empty() || user.uid == 0 {
@@ -92,7 +94,9 @@ pub(super) async fn close_expired(settings: Weak<Settings>) {
         let expired = settings.driver.peek_jobs(move |_, jobs| {
             let is_revoked =
                 |name: &str| !name.is_empty() && by_name(name, &access, &rules).is_none();
-            keys.retain(|key| jobs.proved_by(key).is_none_or(|job| is_revoked(&job.summary().principal)));
+            keys.retain(|key| {
+                jobs.proved_by(key).is_none_or(|job| is_revoked(&job.summary().principal))
+            });
             keys
         });
         let Ok(expired) = expired.await else { return };

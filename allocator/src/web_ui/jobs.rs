@@ -19,7 +19,11 @@ use axum::{
     extract::{Extension, Query, State},
 };
 use headroom_allocator_core::{authorize::Thing, machine};
-use headroom_jobs::{engine::Viewer, job::{Job, JobState}, task::Outcome};
+use headroom_jobs::{
+    engine::Viewer,
+    job::{Job, JobState},
+    task::Outcome,
+};
 use headroom_proto::v1;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -37,12 +41,16 @@ pub(super) async fn failures(
 ) -> Result<Json<Value>, ApiError> {
     let viewer = rights.viewer("");
     let read = page.driver.query_jobs(move |_, jobs, now| {
-        let failing = jobs.engine.unfinished_below(u64::MAX).filter(|job| job.is_failing(now.unix_ms));
+        let failing =
+            jobs.engine.unfinished_below(u64::MAX).filter(|job| job.is_failing(now.unix_ms));
         let finished = jobs.engine.finished_since(now.unix_ms.saturating_sub(FAILED_SINCE_MS));
         let failed = finished.filter(|job| job.state() == JobState::Finished(Outcome::Failed));
         [failing.collect(), failed.collect()].map(|mut all: Vec<_>| {
             all.retain(|job| viewer.sees(job.summary()));
-            let with_failure = |job: &&Job| v1::JobRecord { last_attempt: last_failure(job, &viewer).map(Box::new), ..job_out(job, &viewer) };
+            let with_failure = |job: &&Job| v1::JobRecord {
+                last_attempt: last_failure(job, &viewer).map(Box::new),
+                ..job_out(job, &viewer)
+            };
             (all.len(), all.iter().take(MAX_SHOWN).map(with_failure).collect::<Vec<_>>())
         })
     });
@@ -89,7 +97,8 @@ fn last_failure(job: &Job, viewer: &Viewer) -> Option<v1::TaskAttempt> {
 
 fn instance(history: &History, job: &Job, position: usize) -> Instance {
     let (one, task) = (job.spec().task(position), job.task_at(position));
-    let health = task.launch.and_then(|(it, _)| history.task_histories().get(&it)).map(|it| it.health());
+    let health =
+        task.launch.and_then(|(it, _)| history.task_histories().get(&it)).map(|it| it.health());
     Instance {
         task_id: task.id,
         health: match health.unwrap_or_default() {
@@ -114,14 +123,19 @@ fn details(
     let selector = v1::JobSelector { number, ..Default::default() };
     let selected = resolve(&jobs.engine, viewer, &selector).map_err(unresolved)?;
     let found = jobs.engine.job(number).zip(describe(state, &jobs.engine, viewer, &selected));
-    let (known, found) = found.ok_or_else(|| Status::not_found(format!("there is no job {number}")))?;
-    let job = v1::JobRecord { is_failing: known.is_failing(now_ms()), ..found.job.unwrap_or_default() };
+    let (known, found) =
+        found.ok_or_else(|| Status::not_found(format!("there is no job {number}")))?;
+    let job =
+        v1::JobRecord { is_failing: known.is_failing(now_ms()), ..found.job.unwrap_or_default() };
     let details = Details {
         job: to_json(&job),
         task: found.task.as_ref().map(to_json),
         last_failure: last_failure(known, viewer).as_ref().map(to_json),
         grid: grid(known),
-        instances: known.single_tasks().map(|position| instance(history, known, position)).collect(),
+        instances: known
+            .single_tasks()
+            .map(|position| instance(history, known, position))
+            .collect(),
         undone: job.rolled_back.clone(),
         may_change: false,
     };

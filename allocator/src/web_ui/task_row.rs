@@ -2,11 +2,7 @@
 
 use super::{metric::Metric, owners::wait_ms};
 use crate::{
-    convert::millis,
-    history::now_ms,
-    task_metadata,
-    view::View,
-    convert::task::state_seen,
+    convert::millis, convert::task::state_seen, history::now_ms, task_metadata, view::View,
 };
 use headroom_allocator_core::{
     command::TaskUsage,

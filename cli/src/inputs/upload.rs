@@ -41,7 +41,7 @@ impl Upload {
         Upload::written(name, |file| io::copy(&mut input, file).map(drop))
     }
 
-    pub(crate) fn of_folder(folder: &Folder) -> io::Result<Upload> {
+    pub(super) fn of_folder(folder: &Folder) -> io::Result<Upload> {
         // Before it is packed, which would take long.
         check_storable(folder.bytes())?;
         let packed = Upload::written(&folder.name.to_string_lossy(), |file| folder.pack(file))?;

@@ -101,7 +101,12 @@ pub struct Attempt {
 impl Attempt {
     /// One of which nothing else is known.
     #[must_use]
-    pub fn new(task_id: String, framework: FrameworkId, state: TaskState, finished_ms: u64) -> Self {
+    pub fn new(
+        task_id: String,
+        framework: FrameworkId,
+        state: TaskState,
+        finished_ms: u64,
+    ) -> Self {
         Self {
             task_id,
             framework,
@@ -268,7 +273,8 @@ mod tests {
     use super::*;
 
     fn attempt(number: u64, state: TaskState) -> Attempt {
-        let new = Attempt::new(format!("t-{}", number % 50), FrameworkId::from_number(1), state, number);
+        let new =
+            Attempt::new(format!("t-{}", number % 50), FrameworkId::from_number(1), state, number);
         Attempt { handle: Some(TaskHandle::from_number(number)), ..new }
     }
 

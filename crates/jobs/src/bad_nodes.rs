@@ -49,7 +49,12 @@ impl SetAsideNodes {
         self.0.iter().filter(move |node| node.until > now)
     }
 
-    pub fn of<'a>(&'a self, now: Time, job: u64, user: &'a str) -> impl Iterator<Item = &'a SetAside> {
+    pub fn of<'a>(
+        &'a self,
+        now: Time,
+        job: u64,
+        user: &'a str,
+    ) -> impl Iterator<Item = &'a SetAside> {
         self.all(now).filter(move |node| match &node.scope {
             Scope::Job(number) => *number == job,
             Scope::User(name) => name == user,
@@ -57,7 +62,9 @@ impl SetAsideNodes {
     }
 
     pub(crate) fn add(&mut self, now: Time, node: SetAside) {
-        self.0.retain(|old| old.until > now && (&old.scope, &old.hostname) != (&node.scope, &node.hostname));
+        self.0.retain(|old| {
+            old.until > now && (&old.scope, &old.hostname) != (&node.scope, &node.hostname)
+        });
         if self.0.len() < MAX_SET_ASIDE {
             self.0.push(node);
         }
@@ -100,7 +107,12 @@ impl NodeRecords {
         match exit {
             Exit::Succeeded => {
                 let successes_in_a_row = node.successes_in_a_row.saturating_add(1);
-                *node = NodeRecord { has_started: true, has_succeeded: true, successes_in_a_row, ..NodeRecord::default() };
+                *node = NodeRecord {
+                    has_started: true,
+                    has_succeeded: true,
+                    successes_in_a_row,
+                    ..NodeRecord::default()
+                };
             }
             // It was launched before the node was set aside.
             _ if now < node.set_aside_until => {}
@@ -110,7 +122,9 @@ impl NodeRecords {
                 node.successes_in_a_row = 0;
                 node.failures_in_a_row = node.failures_in_a_row.saturating_add(1);
                 node.longest_failure = node.longest_failure.max(ran);
-                if node.failures_in_a_row >= if node.has_succeeded { FAILURES_AFTER_SUCCESS } else { FAILURES } {
+                if node.failures_in_a_row
+                    >= if node.has_succeeded { FAILURES_AFTER_SUCCESS } else { FAILURES }
+                {
                     node.suspicion = Some((attempt.clone(), false));
                 }
             }
@@ -133,13 +147,17 @@ impl NodeRecords {
         let is_bad = |node: &NodeRecord, is_start: bool| {
             let mut others = self.by_hostname.iter().filter(|(_, other)| other.suspicion.is_none());
             others.any(|(hostname, other)| {
-                let outlasts = longest_run.get(hostname) > Some(&(node.longest_failure * OUTLASTS + MARGIN));
+                let outlasts =
+                    longest_run.get(hostname) > Some(&(node.longest_failure * OUTLASTS + MARGIN));
                 is_start && other.has_started
                     || other.successes_in_a_row >= SUCCESSES
                     || other.failures_in_a_row == 0 && outlasts
             })
         };
-        let bad = self.by_hostname.iter().filter(|(_, node)| node.suspicion.as_ref().is_some_and(|it| is_bad(node, it.1)));
+        let bad = self
+            .by_hostname
+            .iter()
+            .filter(|(_, node)| node.suspicion.as_ref().is_some_and(|it| is_bad(node, it.1)));
         let bad: Vec<_> = bad.map(|(hostname, _)| hostname.clone()).collect();
         let set_aside = |hostname: String| {
             let node = self.by_hostname.get_mut(&hostname)?;
@@ -169,17 +187,29 @@ mod tests {
         let mut records = NodeRecords::default();
         let mut found = Vec::new();
         let all = exits.iter().flat_map(|(hostname, exit, times)| vec![(hostname, exit); *times]);
-        for (now, (hostname, exit)) in (0..).map(|second| Time::from_millis(second * 1_000)).zip(all) {
-            let attempt = Attempt::new("t".into(), FrameworkId::from_number(1), TaskState::Failed, 0);
-            records.note_exit(now, &Attempt { hostname: (*hostname).into(), ..attempt }, *exit, Duration::ZERO);
+        for (now, (hostname, exit)) in
+            (0..).map(|second| Time::from_millis(second * 1_000)).zip(all)
+        {
+            let attempt =
+                Attempt::new("t".into(), FrameworkId::from_number(1), TaskState::Failed, 0);
+            records.note_exit(
+                now,
+                &Attempt { hostname: (*hostname).into(), ..attempt },
+                *exit,
+                Duration::ZERO,
+            );
             found.extend(records.judge(now, (1, "ann"), BTreeMap::new));
         }
-        found.into_iter().map(|node| (node.hostname, node.until.since(Time::ZERO).as_secs())).collect()
+        found
+            .into_iter()
+            .map(|node| (node.hostname, node.until.since(Time::ZERO).as_secs()))
+            .collect()
     }
 
     #[test]
     fn a_node_is_set_aside_only_if_another_one_does_better() {
-        let (good, bad, no_start) = (Exit::Succeeded, Exit::Failed, Exit::NotStarted { is_passing: false });
+        let (good, bad, no_start) =
+            (Exit::Succeeded, Exit::Failed, Exit::NotStarted { is_passing: false });
         assert_eq!(set_aside(&[("a", bad, 50), ("b", bad, 50), ("c", no_start, 50)]), []);
         assert_eq!(set_aside(&[("a", good, 1), ("b", good, 9), ("a", bad, 19)]), []);
         assert_eq!(set_aside(&[("a", no_start, 1), ("b", good, 1)]), [("a".to_owned(), 61)]);

@@ -19,7 +19,9 @@ use crate::{
     spec::Apart,
     task::{Outcome, Stop},
 };
-use headroom_allocator_core::{command::Command, frameworks::Framework, tasks::TaskState, time::Time};
+use headroom_allocator_core::{
+    command::Command, frameworks::Framework, tasks::TaskState, time::Time,
+};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 /// How often it reads what the core does not announce.
@@ -79,14 +81,17 @@ pub(crate) fn turn(job: &mut Job, cx: &mut Context<'_>) -> Option<Time> {
         return Some(now);
     }
     let due = requests::ask(job, cx);
-    let backoffs = job.controller.waits.values().map(|wait| wait.not_before).filter(|time| *time > now);
+    let backoffs =
+        job.controller.waits.values().map(|wait| wait.not_before).filter(|time| *time > now);
     let next_poll = needs_poll(job, cx, &due).then_some(job.controller.next_poll);
     backoffs.chain(next_run).chain(next_poll).chain(job.controller.lease_expires).min()
 }
 
 /// The framework of a single task stays until that has exited, so that its last update names the kill as the reason.
 fn tear_down(job: &Job, cx: &mut Context<'_>, framework: &Framework) -> Option<Time> {
-    let is_killed = |handle| cx.state().tasks.by_handle.get(handle).is_some_and(|it| it.state == TaskState::Killing);
+    let is_killed = |handle| {
+        cx.state().tasks.by_handle.get(handle).is_some_and(|it| it.state == TaskState::Killing)
+    };
     if job.is_live() || !job.is_finished() && !job.launches.keys().any(is_killed) {
         cx.command(Command::Teardown(framework.id));
     }
@@ -117,7 +122,9 @@ fn poll(job: &mut Job, cx: &mut Context<'_>) {
     };
     // Until a batch has reported, a kill might hit another of its tasks.
     let unwanted = job.launches.iter().filter(|(_, launch)| {
-        launch.handover.is_none() && (launch.runs || !launch.is_batch) && launch.positions.iter().all(must_go)
+        launch.handover.is_none()
+            && (launch.runs || !launch.is_batch)
+            && launch.positions.iter().all(must_go)
     });
     for handle in unwanted.map(|(handle, _)| *handle).collect::<Vec<_>>() {
         job.kill(cx, handle);
@@ -135,7 +142,10 @@ fn set_nodes_aside(job: &mut Job, cx: &mut Context<'_>) {
         let mut longest = BTreeMap::new();
         for launch in job.launches.values().filter(|launch| launch.runs) {
             let ran = now.since(launch.since.unwrap_or_default());
-            longest.entry(launch.node.hostname.clone()).and_modify(|most: &mut Duration| *most = ran.max(*most)).or_insert(ran);
+            longest
+                .entry(launch.node.hostname.clone())
+                .and_modify(|most: &mut Duration| *most = ran.max(*most))
+                .or_insert(ran);
         }
         longest
     };

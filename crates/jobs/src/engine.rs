@@ -146,21 +146,30 @@ impl Engine {
     pub fn observe(&mut self, now: Now, machine: &Machine, effect: &Effect) {
         match effect {
             Effect::Agent(_, AgentOrder::Launch(order)) => {
-                self.follow(now, machine, order.framework, |job, cx| updates::launched(job, cx, order.handle, true));
+                self.follow(now, machine, order.framework, |job, cx| {
+                    updates::launched(job, cx, order.handle, true)
+                });
             }
             Effect::Framework(id, FrameworkEvent::Subscribed { .. }) => {
                 self.follow(now, machine, *id, |job, _| job.controller.asked = None);
             }
-            Effect::Framework(id, FrameworkEvent::Offers(offers)) if self.is_subscribed(machine.state(), *id) => {
-                self.follow(now, machine, *id, |job, _| job.controller.offers.extend_from_slice(offers));
+            Effect::Framework(id, FrameworkEvent::Offers(offers))
+                if self.is_subscribed(machine.state(), *id) =>
+            {
+                self.follow(now, machine, *id, |job, _| {
+                    job.controller.offers.extend_from_slice(offers)
+                });
             }
             // The core has forgotten the request of a gang that it has made offers for.
             Effect::Framework(id, FrameworkEvent::Rescind { .. }) => {
                 self.follow(now, machine, *id, |job, _| job.controller.asked = None);
             }
             Effect::Framework(id, FrameworkEvent::Update(status)) => {
-                if let Some(uuid) = status.uuid.filter(|_| self.is_subscribed(machine.state(), *id)) {
-                    self.follow(now, machine, *id, |job, _| job.controller.acknowledgements.push((status.name.clone(), uuid)));
+                if let Some(uuid) = status.uuid.filter(|_| self.is_subscribed(machine.state(), *id))
+                {
+                    self.follow(now, machine, *id, |job, _| {
+                        job.controller.acknowledgements.push((status.name.clone(), uuid))
+                    });
                 }
                 self.updated(now, machine, *id, status);
             }
@@ -172,13 +181,15 @@ impl Engine {
                     ..of_task(machine.state(), &ended.task, exit)
                 });
             }
-            Effect::Persist(Record::FrameworkRemoved(id)) => self.follow(now, machine, *id, |job, _| {
-                job.framework = None;
-                job.controller.acknowledgements.clear();
-                if job.is_live() {
-                    job.header_mut().status = Status::Cancelling;
-                }
-            }),
+            Effect::Persist(Record::FrameworkRemoved(id)) => {
+                self.follow(now, machine, *id, |job, _| {
+                    job.framework = None;
+                    job.controller.acknowledgements.clear();
+                    if job.is_live() {
+                        job.header_mut().status = Status::Cancelling;
+                    }
+                })
+            }
             Effect::Persist(Record::Closing(..) | Record::Credential(..) | Record::Grant(..)) => {
                 for number in self.unfinished.clone() {
                     self.forget_permit(number);
@@ -204,18 +215,37 @@ impl Engine {
         match status.handle.map(|handle| machine.state().tasks.by_handle.get(&handle)) {
             Some(Some(task)) if status.state == TaskState::Running => {
                 let container = self.container(status);
-                let update = of_task(machine.state(), task, updates::attempt(id, status, &container, now.unix_ms));
-                self.follow(now, machine, id, |job, cx| updates::running(job, cx, &update, status, &container));
+                let update = of_task(
+                    machine.state(),
+                    task,
+                    updates::attempt(id, status, &container, now.unix_ms),
+                );
+                self.follow(now, machine, id, |job, cx| {
+                    updates::running(job, cx, &update, status, &container)
+                });
             }
             // A client that sends a launch twice is told that its ID is in use.
-            None if status.state.is_terminal() && machine.state().frameworks.get(&id).is_some_and(|it| !it.tasks.contains_key(&status.name)) => {
+            None if status.state.is_terminal()
+                && machine
+                    .state()
+                    .frameworks
+                    .get(&id)
+                    .is_some_and(|it| !it.tasks.contains_key(&status.name)) =>
+            {
                 self.exited(now, machine, id, status, |exit| exit);
             }
             _ => {}
         }
     }
 
-    fn exited(&mut self, now: Now, machine: &Machine, id: FrameworkId, status: &TaskStatus, complete: impl FnOnce(Attempt) -> Attempt) {
+    fn exited(
+        &mut self,
+        now: Now,
+        machine: &Machine,
+        id: FrameworkId,
+        status: &TaskStatus,
+        complete: impl FnOnce(Attempt) -> Attempt,
+    ) {
         if !self.by_framework.contains_key(&id) {
             return;
         }
@@ -233,7 +263,9 @@ impl Engine {
         if task.is_some_and(|task| !task.state.is_terminal()) {
             self.follow(now, machine, framework, |job, cx| {
                 updates::launched(job, cx, handle, false);
-                job.launches.entry(handle).and_modify(|launch| launch.started_ms = launch.started_ms.or(since_ms));
+                job.launches
+                    .entry(handle)
+                    .and_modify(|launch| launch.started_ms = launch.started_ms.or(since_ms));
             });
         }
         let Some(status) = newest else { return };
@@ -243,16 +275,36 @@ impl Engine {
         }
         // Before the core offers this node again, so that a late success is not repeated.
         self.exited(now, machine, framework, &status, |exit| {
-            let exit = Attempt { hostname: hostname(state, agent), started_ms: since_ms.filter(|_| exit.has_sandbox()), ..exit };
+            let exit = Attempt {
+                hostname: hostname(state, agent),
+                started_ms: since_ms.filter(|_| exit.has_sandbox()),
+                ..exit
+            };
             task.into_iter().fold(exit, |exit, task| of_task(state, task, exit))
         });
     }
 
     /// Changes the job of a framework, and has its next turn be due.
-    fn follow(&mut self, now: Now, machine: &Machine, id: FrameworkId, change: impl FnOnce(&mut Job, &Context<'_>)) {
-        let Some(job) = self.by_framework.get(&id).and_then(|number| self.jobs.get_mut(number)) else { return };
+    fn follow(
+        &mut self,
+        now: Now,
+        machine: &Machine,
+        id: FrameworkId,
+        change: impl FnOnce(&mut Job, &Context<'_>),
+    ) {
+        let Some(job) = self.by_framework.get(&id).and_then(|number| self.jobs.get_mut(number))
+        else {
+            return;
+        };
         let (session, number) = (self.session, job.number());
-        let cx = Context { now, machine, session, set_aside: &mut self.set_aside, last_token: &mut self.last_token, actions: Vec::new() };
+        let cx = Context {
+            now,
+            machine,
+            session,
+            set_aside: &mut self.set_aside,
+            last_token: &mut self.last_token,
+            actions: Vec::new(),
+        };
         change(job, &cx);
         self.touch(now, number);
     }
@@ -267,9 +319,12 @@ impl Engine {
     /// Finishes a job that is done, and passes on what has happened to it.
     fn index(&mut self, now: Now, number: u64) {
         let Some(job) = self.jobs.get_mut(&number) else { return };
-        let is_torn_down = job.framework.is_none() && (job.launches.is_empty() || job.header().reported_exit_code.is_some());
+        let is_torn_down = job.framework.is_none()
+            && (job.launches.is_empty() || job.header().reported_exit_code.is_some());
         // Such a job has one launch, so its client need not come back to finish it.
-        let has_run = !job.has_spec() && job.summary().kind == Kind::Task && job.attempts.last_of(&job.summary().name).is_some();
+        let has_run = !job.has_spec()
+            && job.summary().kind == Kind::Task
+            && job.attempts.last_of(&job.summary().name).is_some();
         if !job.is_finished() && (is_torn_down || has_run) {
             job.finish(now.unix_ms);
             self.unfinished.remove(&number);
@@ -285,7 +340,8 @@ impl Engine {
     }
 
     fn wake_dependents(&mut self, number: u64) {
-        let dependents: Vec<_> = self.dependents.extract_if((number, 0)..(number + 1, 0), |_| true).collect();
+        let dependents: Vec<_> =
+            self.dependents.extract_if((number, 0)..(number + 1, 0), |_| true).collect();
         dependents.into_iter().for_each(|(_, later)| self.schedule(later, Some(Time::ZERO)));
     }
 
@@ -310,14 +366,29 @@ impl Engine {
         let (_, number) = self.timers.pop_first()?;
         let mut pending = self.jobs.get(&number)?.header().waits_for.clone();
         pending.retain(|dependency| !self.is_met(machine.state(), dependency));
-        self.dependents.extend(pending.iter().map(|dependency| (dependency.number, number)).filter(|(earlier, _)| *earlier > 0));
-        let next_poll = pending.iter().any(|dependency| dependency.number == 0).then_some(now.time + POLL_INTERVAL);
+        self.dependents.extend(
+            pending
+                .iter()
+                .map(|dependency| (dependency.number, number))
+                .filter(|(earlier, _)| *earlier > 0),
+        );
+        let next_poll = pending
+            .iter()
+            .any(|dependency| dependency.number == 0)
+            .then_some(now.time + POLL_INTERVAL);
         let job = self.jobs.get_mut(&number)?;
         if pending.len() < job.header().waits_for.len() && job.is_live() {
             job.header_mut().waits_for = pending;
         }
         let session = self.session;
-        let mut cx = Context { now, machine, session, set_aside: &mut self.set_aside, last_token: &mut self.last_token, actions: Vec::new() };
+        let mut cx = Context {
+            now,
+            machine,
+            session,
+            set_aside: &mut self.set_aside,
+            last_token: &mut self.last_token,
+            actions: Vec::new(),
+        };
         let next = controller::turn(job, &mut cx);
         let actions = cx.actions;
         if job.unsaved.header || !job.tasks.unsaved.is_empty() {
@@ -329,7 +400,8 @@ impl Engine {
     }
 
     fn is_met(&self, state: &State, dependency: &Dependency) -> bool {
-        let Dependency { number, framework, any_result, except_success, or_started, .. } = *dependency;
+        let Dependency { number, framework, any_result, except_success, or_started, .. } =
+            *dependency;
         let Some(job) = self.jobs.get(&number).or_else(|| self.of_framework(framework?)) else {
             let Some(id) = framework.filter(|_| number == 0) else { return any_result };
             let last = state.tasks.ended.iter().rev().find(|ended| ended.task.framework == id);
@@ -345,7 +417,11 @@ impl Engine {
 
     /// Takes the answer to [`Action::Authorize`]: whether the job's tasks must be confined, or why none may start.
     pub fn authorized(&mut self, now: Now, number: u64, token: u64, verdict: Result<bool, String>) {
-        let Some(job) = self.jobs.get_mut(&number).filter(|job| job.controller.permit.asked == Some(token)) else { return };
+        let Some(job) =
+            self.jobs.get_mut(&number).filter(|job| job.controller.permit.asked == Some(token))
+        else {
+            return;
+        };
         let permit = &mut job.controller.permit;
         permit.asked = None;
         permit.valid_until = now.time + PERMIT_TIME;

@@ -27,7 +27,9 @@ pub enum JobError {
     Cancelling(String),
     #[error("{0} has not finished; cancel it first: `headroom job cancel {0}`")]
     Live(String),
-    #[error("{0} was started without --queue, --restart or --retries, so it runs only once; run it again")]
+    #[error(
+        "{0} was started without --queue, --restart or --retries, so it runs only once; run it again"
+    )]
     RunsOnce(String),
     #[error("the specification of {0} was deleted to make space for newer jobs; submit it again")]
     SpecExpired(String),
@@ -45,7 +47,11 @@ pub enum JobError {
     TooLarge { what: &'static str, count: usize, limit: usize },
 }
 
-pub(crate) const fn at_most(what: &'static str, count: usize, limit: usize) -> Result<(), JobError> {
+pub(crate) const fn at_most(
+    what: &'static str,
+    count: usize,
+    limit: usize,
+) -> Result<(), JobError> {
     if count <= limit { Ok(()) } else { Err(JobError::TooLarge { what, count, limit }) }
 }
 

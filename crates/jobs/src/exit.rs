@@ -47,7 +47,9 @@ impl Exit {
             | (_, R::Preempted | R::StateDirectoryFull)
             | (_, R::AgentLost | R::AgentRestarted | R::AgentDraining | R::AgentGone) => displaced,
             (_, R::KilledByOperator | R::KilledByFramework | R::FrameworkRemoved) => Self::Killed,
-            _ if spec.requeue_signal.is_some() && attempt.signal == spec.requeue_signal => Self::Displaced,
+            _ if spec.requeue_signal.is_some() && attempt.signal == spec.requeue_signal => {
+                Self::Displaced
+            }
             _ => Self::Failed,
         }
     }
@@ -87,8 +89,13 @@ mod tests {
 
     #[test]
     fn pauses_grow_to_a_bound_and_end_when_the_task_lasts() {
-        let pauses = std::iter::successors(Some(Duration::ZERO), |last| Some(backoff(*last, Duration::ZERO)));
-        assert_eq!(pauses.take(9).map(|it| it.as_secs()).collect::<Vec<_>>(), [0, 1, 2, 4, 8, 16, 32, 60, 60]);
+        let pauses = std::iter::successors(Some(Duration::ZERO), |last| {
+            Some(backoff(*last, Duration::ZERO))
+        });
+        assert_eq!(
+            pauses.take(9).map(|it| it.as_secs()).collect::<Vec<_>>(),
+            [0, 1, 2, 4, 8, 16, 32, 60, 60]
+        );
         assert_eq!(backoff(MAX_BACKOFF, SETTLED), Duration::ZERO);
     }
 }

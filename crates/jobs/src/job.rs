@@ -104,7 +104,13 @@ impl Job {
     #[must_use]
     pub fn new(header: Header, spec: JobSpec) -> Self {
         let unsaved = Unsaved { header: true, spec: true, ..Unsaved::default() };
-        Self { header, tasks: Tasks::new(spec.count()), spec: Arc::new(spec), unsaved, ..Self::default() }
+        Self {
+            header,
+            tasks: Tasks::new(spec.count()),
+            spec: Arc::new(spec),
+            unsaved,
+            ..Self::default()
+        }
     }
 
     #[must_use]
@@ -219,7 +225,9 @@ impl Job {
             (_, Some((_, launch))) if launch.is_killed => Stage::Stopping,
             (_, Some((_, launch))) if !launch.runs => Stage::Starting,
             // An earlier specification may have had no check.
-            (_, Some((_, launch))) => match launch.is_healthy(self.spec.task(position).service.has_check && !task.is_outdated()) {
+            (_, Some((_, launch))) => match launch
+                .is_healthy(self.spec.task(position).service.has_check && !task.is_outdated())
+            {
                 true => Stage::Healthy,
                 false => Stage::Unhealthy,
             },
@@ -279,11 +287,18 @@ impl Job {
         };
         let sizes = task.learned.as_deref();
         let cpus = learned(sizes.and_then(|it| it.cpus), spec.cpus_follow_use, spec.limit_cpus);
-        let memory = learned(sizes.and_then(|it| it.memory_mib), spec.memory_follows_use, spec.limit_memory_mib);
+        let memory = learned(
+            sizes.and_then(|it| it.memory_mib),
+            spec.memory_follows_use,
+            spec.limit_memory_mib,
+        );
         let memory = memory.unwrap_or(spec.request.memory_milli_mib());
-        Amounts::of(cpus.unwrap_or(spec.request.cpus_milli()), memory.max(task.grown_memory_mib.map_or(0, milli)))
-            .with_disk(spec.request.disk_milli_mib())
-            .with_gpus(spec.request.gpus_milli())
+        Amounts::of(
+            cpus.unwrap_or(spec.request.cpus_milli()),
+            memory.max(task.grown_memory_mib.map_or(0, milli)),
+        )
+        .with_disk(spec.request.disk_milli_mib())
+        .with_gpus(spec.request.gpus_milli())
     }
 
     #[must_use]
@@ -296,14 +311,16 @@ impl Job {
     #[must_use]
     pub fn stays(&self) -> bool {
         self.spec.stays
-            || self.spec.on_one_node && self.spec.groups().any(|(first, _)| self.has_anonymous_volumes(first))
+            || self.spec.on_one_node
+                && self.spec.groups().any(|(first, _)| self.has_anonymous_volumes(first))
     }
 
     /// The name of what a task keeps on its node.
     pub(crate) fn data(&self, position: usize) -> Option<&str> {
         let spec = self.spec.task(position);
         match spec.data.as_str() {
-            "" => (!self.spec.on_one_node && self.has_anonymous_volumes(position)).then_some(&spec.name),
+            "" => (!self.spec.on_one_node && self.has_anonymous_volumes(position))
+                .then_some(&spec.name),
             data => Some(data),
         }
     }

@@ -4,21 +4,21 @@ use crate::task::{Outcome, Stage};
 use std::{collections::BTreeMap, time::Duration};
 
 /// A new task has to stay well for so long.
-pub const PROVEN_AFTER: Duration = Duration::from_secs(5);
+pub(crate) const PROVEN_AFTER: Duration = Duration::from_secs(5);
 
 /// A task with a new description.
 #[derive(Clone, Copy, Debug)]
-pub struct Changed {
-    pub at: usize,
+pub(crate) struct Changed {
+    pub(crate) at: usize,
     /// `None`: the earlier one still runs.
-    pub stage: Option<Stage>,
-    pub healthy_within: Duration,
+    pub(crate) stage: Option<Stage>,
+    pub(crate) healthy_within: Duration,
     /// Its agent's verdict, which is sure to come and takes the place of that time. `None`: there will be none.
-    pub is_unhealthy: Option<bool>,
+    pub(crate) is_unhealthy: Option<bool>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub(crate) enum Verdict {
     Open,
     Worked,
     /// This task has found no place in time.
@@ -31,10 +31,10 @@ pub enum Verdict {
 
 /// Since when each changed task is at its stage.
 #[derive(Debug, Default)]
-pub struct Rollout(BTreeMap<usize, (Stage, Duration)>);
+pub(crate) struct Rollout(BTreeMap<usize, (Stage, Duration)>);
 
 impl Rollout {
-    pub fn judge(&mut self, now: Duration, changed: &[Changed]) -> Verdict {
+    pub(crate) fn judge(&mut self, now: Duration, changed: &[Changed]) -> Verdict {
         let mut verdict = Verdict::Worked;
         for task in changed {
             let stage = task.stage.unwrap_or(Stage::Unknown);

@@ -14,7 +14,9 @@ fn replace<'a>(text: &str, columns: &[String], cell: impl Fn(usize) -> &'a str) 
     let mut pieces = text.split('{');
     let mut replaced = pieces.next().unwrap_or_default().to_owned();
     for piece in pieces {
-        let column = piece.split_once('}').and_then(|(name, rest)| Some((columns.iter().position(|it| it == name)?, rest)));
+        let column = piece
+            .split_once('}')
+            .and_then(|(name, rest)| Some((columns.iter().position(|it| it == name)?, rest)));
         replaced.extend(column.map_or(["{", piece], |(at, rest)| [cell(at), rest]));
     }
     replaced
@@ -37,7 +39,9 @@ pub fn pattern(path: &str, columns: &[String]) -> String {
 
 #[must_use]
 pub fn variable(column: &str) -> String {
-    let name = column.chars().map(|c| if c.is_ascii_alphanumeric() { c.to_ascii_uppercase() } else { '_' });
+    let name = column
+        .chars()
+        .map(|c| if c.is_ascii_alphanumeric() { c.to_ascii_uppercase() } else { '_' });
     "HEADROOM_ROW_".chars().chain(name).collect()
 }
 
@@ -45,7 +49,11 @@ pub fn variable(column: &str) -> String {
 pub fn variables(columns: &[String], row: &str) -> Vec<(String, String)> {
     match columns {
         [] => vec![("HEADROOM_LINE".to_owned(), row.to_owned())],
-        _ => columns.iter().zip(cells(row)).map(|(column, cell)| (variable(column), cell.to_owned())).collect(),
+        _ => columns
+            .iter()
+            .zip(cells(row))
+            .map(|(column, cell)| (variable(column), cell.to_owned()))
+            .collect(),
     }
 }
 
@@ -56,9 +64,15 @@ mod tests {
     #[test]
     fn a_cell_stays_text() {
         let (columns, row) = (["lr".to_owned(), "out file".to_owned()], "{out file}; $(id)\0a b");
-        assert_eq!(argument("--lr={lr}:{x}{{out file}}", &columns, row), "--lr={out file}; $(id):{x}{a b}");
+        assert_eq!(
+            argument("--lr={lr}:{x}{{out file}}", &columns, row),
+            "--lr={out file}; $(id):{x}{a b}"
+        );
         assert_eq!(pattern("out/{lr}.txt", &columns), "out/*.txt");
-        assert_eq!(variables(&columns, row)[1], ("HEADROOM_ROW_OUT_FILE".to_owned(), "a b".to_owned()));
+        assert_eq!(
+            variables(&columns, row)[1],
+            ("HEADROOM_ROW_OUT_FILE".to_owned(), "a b".to_owned())
+        );
         assert_eq!([argument("{}", &[], "x y"), argument("a{}", &[], "x y")], ["x y", "a{}"]);
     }
 }

@@ -244,7 +244,9 @@ impl JobSpec {
 
     /// Each [`TaskSpec`], with the position of its first task.
     pub fn groups(&self) -> impl Iterator<Item = (usize, &TaskSpec)> {
-        self.tasks.iter().scan(0, |next, one| Some((std::mem::replace(next, *next + one.count()), one)))
+        self.tasks
+            .iter()
+            .scan(0, |next, one| Some((std::mem::replace(next, *next + one.count()), one)))
     }
 
     pub fn inputs(&self) -> impl Iterator<Item = &String> {

@@ -281,7 +281,9 @@ impl Tasks {
     /// The positions of waiting tasks, in order.
     pub fn waiting(&self) -> impl Iterator<Item = usize> {
         let words = self.waiting.iter().enumerate().filter(|(_, word)| **word != 0);
-        words.flat_map(|(at, word)| (0..64).filter(move |bit| word >> bit & 1 == 1).map(move |bit| at * 64 + bit))
+        words.flat_map(|(at, word)| {
+            (0..64).filter(move |bit| word >> bit & 1 == 1).map(move |bit| at * 64 + bit)
+        })
     }
 
     /// The tasks from this position on that have more than a state. Active ones always do.
@@ -312,7 +314,8 @@ impl Tasks {
             states: slots.iter().map(|slot| char::from(LETTERS[usize::from(*slot)])).collect(),
             detailed: detailed.map(|(position, task)| (*position, task.clone())).collect(),
         };
-        (!segment.detailed.is_empty() || slots.iter().any(|slot| *slot != WAITING)).then_some(segment)
+        (!segment.detailed.is_empty() || slots.iter().any(|slot| *slot != WAITING))
+            .then_some(segment)
     }
 
     /// `None`: it does not fit this job.

@@ -189,7 +189,7 @@ impl Cluster {
         job: JobSelector,
         with_specification: bool,
     ) -> Result<GetJobResponse, Error> {
-        let request = GetJobRequest { job: Some(job), with_specification };
+        let request = GetJobRequest { job: Some(job), with_specification, attach: false };
         self.call(async |client| client.jobs().get_job(request.clone()).await).await
     }
 

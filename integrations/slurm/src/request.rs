@@ -10,7 +10,7 @@ use crate::{
         values::{parse_memory_mib, parse_signal},
     },
 };
-use headroom_jobs::array::Indices;
+use headroom_jobs::indices::Indices;
 
 /// The options of both commands.
 pub(crate) const APPLIED: Table = "

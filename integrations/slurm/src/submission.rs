@@ -167,8 +167,9 @@ pub(crate) async fn submit(
         login: login(),
         ..JobSelector::default()
     });
-    let (lookup, mut is_repeated) = (GetJobRequest { job, with_specification: false }, false);
-    let submission = SubmitJobRequest { specification: Some(framework), lines: Vec::new() };
+    let lookup = GetJobRequest { job, ..Default::default() };
+    let mut is_repeated = false;
+    let submission = SubmitJobRequest { specification: Some(framework), ..Default::default() };
     let submitted = cluster.repeat(async || {
         // The job may have been stored, and may even have finished.
         if std::mem::replace(&mut is_repeated, true) {

@@ -39,7 +39,9 @@ pub struct NotAnId {
 macro_rules! id {
     ($name:ident, $letter:literal, $kind:literal, $doc:literal) => {
         #[doc = $doc]
-        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+        #[derive(
+            Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
+        )]
         pub struct $name(u64);
 
         impl $name {

@@ -57,7 +57,9 @@ impl Version {
         records.iter().fold(self, |version, record| match record {
             Record::Closing(Closing::Closed, _) => version.max(Self::CLOSED),
             // Format 6 stored a job as a string.
-            Record::Job(key, Some(json)) if key.starts_with("job/") && json.starts_with('{') => version.max(Self::WITH_JOBS),
+            Record::Job(key, Some(json)) if key.starts_with("job/") && json.starts_with('{') => {
+                version.max(Self::WITH_JOBS)
+            }
             _ => version,
         })
     }

@@ -60,12 +60,21 @@ impl State {
             let is_right = agent.standing == Standing::Active
                 && request.nodes.as_ref().is_none_or(|nodes| nodes.include(&agent.node.hostname));
             let seats = self.seats.of(framework);
-            let seats = seats.filter(|seat| is_right && seat.barrier(agent, self.settings.domain.as_ref()).is_none());
+            let seats = seats.filter(|seat| {
+                is_right && seat.barrier(agent, self.settings.domain.as_ref()).is_none()
+            });
             let capacities = seats.flat_map(|seat| {
-                let guaranteed = (self.takes(seat, false) && !agent.lends_only).then_some(agent.total.amounts);
+                let guaranteed =
+                    (self.takes(seat, false) && !agent.lends_only).then_some(agent.total.amounts);
                 guaranteed.into_iter().chain(self.takes(seat, true).then(|| self.max_lent(agent)))
             });
-            let times = |has: Amounts| has.0.into_iter().zip(request.amounts.0).filter_map(|(has, needs)| has.checked_div(needs)).min();
+            let times = |has: Amounts| {
+                has.0
+                    .into_iter()
+                    .zip(request.amounts.0)
+                    .filter_map(|(has, needs)| has.checked_div(needs))
+                    .min()
+            };
             let slots = capacities.filter_map(times).max().unwrap_or(0) as usize;
             slots.min(gang.and_then(|gang| gang.per_agent).unwrap_or(slots))
         };

@@ -117,7 +117,9 @@ impl State {
     fn pack_gang(&self, members: &Members<'_>, may: impl Fn(usize) -> bool) -> (Places, usize) {
         let (mut places, mut used, mut placed) = (Places::new(), SlotSet::default(), 0);
         let first = members.tasks.first().map(|(_, want)| &want.request);
-        let may = |agent| may(agent) && first.is_none_or(|it| self.is_at_right_node(members.candidate(agent), it));
+        let may = |agent| {
+            may(agent) && first.is_none_or(|it| self.is_at_right_node(members.candidate(agent), it))
+        };
         let mut take = |agent: usize, placed: &mut usize| {
             if let Some((offered, count)) = self.take_members(members, agent, *placed) {
                 places.push((members.candidate(agent), offered));

@@ -12,7 +12,8 @@ use headroom_allocator_core::{
 
 /// The task "t" of a job runs with one CPU. Nothing is offered.
 fn running() -> (Cluster, TaskHandle) {
-    let mut cluster = Cluster::of(hello(), FrameworkInfo { is_job: true, hands_over: true, ..info("a") });
+    let mut cluster =
+        Cluster::of(hello(), FrameworkInfo { is_job: true, hands_over: true, ..info("a") });
     let request = Amounts::of(1_000, 1_000).into();
     cluster.launch(vec![RequestedTask { name: "t".into(), request, ..RequestedTask::default() }]);
     cluster.apply(Command::Suppress(cluster.caller, vec![]));

@@ -20,14 +20,24 @@ const MAX_FAILED_ON: usize = 3;
 /// A crash loop is reported again after this time.
 const FAILING_REPEAT: Duration = Duration::from_secs(30 * 60);
 
-pub(super) fn settle(job: &mut Job, cx: &Context<'_>, position: usize, attempt: &Attempt, ran: Duration) {
+pub(super) fn settle(
+    job: &mut Job,
+    cx: &Context<'_>,
+    position: usize,
+    attempt: &Attempt,
+    ran: Duration,
+) {
     let (now, job_spec) = (cx.now, Arc::clone(job.spec()));
     let spec = job_spec.task(position);
     let mut exit = Exit::of(attempt, spec);
     match job.tasks.get(position).stop {
         // The kill came too late.
-        Some(Stop::Cancel) if exit == Exit::Succeeded => return job.finish_task(position, Outcome::Succeeded),
-        None if !job.is_live() && exit == Exit::Succeeded => return job.finish_task(position, Outcome::Succeeded),
+        Some(Stop::Cancel) if exit == Exit::Succeeded => {
+            return job.finish_task(position, Outcome::Succeeded);
+        }
+        None if !job.is_live() && exit == Exit::Succeeded => {
+            return job.finish_task(position, Outcome::Succeeded);
+        }
         None if job.is_live() => {}
         _ => return job.requeue(position),
     }
@@ -38,12 +48,15 @@ pub(super) fn settle(job: &mut Job, cx: &Context<'_>, position: usize, attempt: 
     });
     if let Exit::NotStarted { is_passing } = exit {
         job.tasks.update(position, |task| task.unstartable_on.push(attempt.hostname.clone()));
-        if job.tasks.get(position).unstartable_on.len() < MAX_UNSTARTABLE_ON && nodes::has_other(job, cx, position) {
+        if job.tasks.get(position).unstartable_on.len() < MAX_UNSTARTABLE_ON
+            && nodes::has_other(job, cx, position)
+        {
             return;
         }
         job.tasks.update(position, |task| task.unstartable_on.clear());
         // Whoever waits in the foreground wants to hear of it.
-        exit = if is_passing && job_spec.lease_ms.is_none() { Exit::Displaced } else { Exit::Failed };
+        exit =
+            if is_passing && job_spec.lease_ms.is_none() { Exit::Displaced } else { Exit::Failed };
         note_failure(job, cx, (position, spec), attempt);
     } else if matches!(exit, Exit::Failed | Exit::Refused) {
         note_failure(job, cx, (position, spec), attempt);
@@ -76,19 +89,34 @@ pub(super) fn settle(job: &mut Job, cx: &Context<'_>, position: usize, attempt: 
     });
 }
 
-fn note_failure(job: &mut Job, cx: &Context<'_>, (position, spec): (usize, &TaskSpec), attempt: &Attempt) {
+fn note_failure(
+    job: &mut Job,
+    cx: &Context<'_>,
+    (position, spec): (usize, &TaskSpec),
+    attempt: &Attempt,
+) {
     if spec.former.is_some() {
         job.controller.trial_failure = Some(format!("{} {}", attempt.task_id, attempt.describe()));
     }
     // A limit that somebody has chosen stays. With more than the largest node has, it could never start.
-    let grown_mib = (attempt.reason == Reason::MemoryLimit && spec.limit_memory_mib.is_none()).then(|| {
-        let largest = cx.state().agents.iter().map(|agent| agent.total.amounts.memory_mib()).fold(0.0, f64::max);
-        (job.request(position).memory_mib() * GROWTH).min(largest)
-    });
+    let grown_mib = (attempt.reason == Reason::MemoryLimit && spec.limit_memory_mib.is_none())
+        .then(|| {
+            let largest = cx
+                .state()
+                .agents
+                .iter()
+                .map(|agent| agent.total.amounts.memory_mib())
+                .fold(0.0, f64::max);
+            (job.request(position).memory_mib() * GROWTH).min(largest)
+        });
     job.tasks.update(position, |task| {
         task.grown_memory_mib = grown_mib.or(task.grown_memory_mib);
         let count = task.failures.map_or(0, |failures| failures.count).saturating_add(1);
-        task.failures = Some(Failures { count, last_reason: attempt.reason, last_exit_code: attempt.exit_code });
+        task.failures = Some(Failures {
+            count,
+            last_reason: attempt.reason,
+            last_exit_code: attempt.exit_code,
+        });
         if !spec.always && grown_mib.is_none() {
             task.failed_on.retain(|hostname| *hostname != attempt.hostname);
             task.failed_on.drain(..task.failed_on.len().saturating_sub(MAX_FAILED_ON - 1));
@@ -96,7 +124,8 @@ fn note_failure(job: &mut Job, cx: &Context<'_>, (position, spec): (usize, &Task
         }
     });
     let (now, kind) = (cx.now.time, job.summary().kind);
-    let is_due = kind == Kind::Cron || job.controller.reported_failing.is_none_or(|at| now >= at + FAILING_REPEAT);
+    let is_due = kind == Kind::Cron
+        || job.controller.reported_failing.is_none_or(|at| now >= at + FAILING_REPEAT);
     if is_due && attempt.is_failure() && (kind == Kind::Compose || job.restarts_for_ever()) {
         job.controller.reported_failing = Some(now);
         job.events.push(Event::Failing(Box::new(attempt.clone())));

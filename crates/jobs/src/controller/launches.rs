@@ -66,7 +66,9 @@ fn fill(job: &mut Job, cx: &mut Context<'_>, offer: &Arc<OfferMade>) -> bool {
     while let Some(position) = due.pop() {
         let request = nodes::request(job, cx, position);
         let resources = request.with_ports(&free.ports).filter(|taken| taken.fits_in(&free));
-        let Some(resources) = resources.filter(|_| request.nodes.is_none_or(|nodes| nodes.include(hostname))) else {
+        let Some(resources) =
+            resources.filter(|_| request.nodes.is_none_or(|nodes| nodes.include(hostname)))
+        else {
             continue;
         };
         free = free.minus(&resources);

@@ -13,10 +13,14 @@ const ELSEWHERE_FOR: Duration = Duration::from_secs(10);
 pub(super) fn request(job: &Job, cx: &Context<'_>, position: usize) -> Request {
     let (now, task) = (cx.now.time, job.tasks.get(position));
     let mut request = required(job, cx, position);
-    let set_aside = cx.set_aside.of(now, job.number(), &job.summary().user).map(|node| node.hostname.clone());
+    let set_aside =
+        cx.set_aside.of(now, job.number(), &job.summary().user).map(|node| node.hostname.clone());
     let is_patient = job.spec().gang.is_none() && job.has_waited(now, position) < ELSEWHERE_FOR;
-    let failed_on = task.failed_on.iter().rev().filter(|_| is_patient).map(|hostname| vec![hostname.clone()]);
-    for hostnames in [unstartable_on(job, position), set_aside.collect()].into_iter().chain(failed_on) {
+    let failed_on =
+        task.failed_on.iter().rev().filter(|_| is_patient).map(|hostname| vec![hostname.clone()]);
+    for hostnames in
+        [unstartable_on(job, position), set_aside.collect()].into_iter().chain(failed_on)
+    {
         if !hostnames.is_empty()
             && let Some(narrower) = without(job, cx, &request, hostnames)
         {
@@ -33,13 +37,20 @@ pub(super) fn has_other(job: &Job, cx: &Context<'_>, position: usize) -> bool {
 
 fn unstartable_on(job: &Job, position: usize) -> Vec<String> {
     match job.spec().gang {
-        Some(_) => job.tasks.detailed(0).flat_map(|(_, task)| task.unstartable_on.clone()).collect(),
+        Some(_) => {
+            job.tasks.detailed(0).flat_map(|(_, task)| task.unstartable_on.clone()).collect()
+        }
         None => job.tasks.get(position).unstartable_on.clone(),
     }
 }
 
 /// `None`: no other node could ever run it.
-fn without(job: &Job, cx: &Context<'_>, request: &Request, hostnames: Vec<String>) -> Option<Request> {
+fn without(
+    job: &Job,
+    cx: &Context<'_>,
+    request: &Request,
+    hostnames: Vec<String>,
+) -> Option<Request> {
     let mut nodes = request.nodes.as_deref().cloned().unwrap_or_default();
     nodes.except.extend(hostnames);
     nodes.except.sort_unstable();
@@ -60,7 +71,11 @@ fn required(job: &Job, cx: &Context<'_>, position: usize) -> Request {
         Apart::Required => true,
     };
     let is_same = |other: &usize| job.spec().task(*other).service.name == spec.service.name;
-    let others = job.launches.values().take_while(|_| is_apart).filter(|launch| launch.positions.iter().any(is_same));
+    let others = job
+        .launches
+        .values()
+        .take_while(|_| is_apart)
+        .filter(|launch| launch.positions.iter().any(is_same));
     let nodes = Nodes { only, except: others.map(|launch| launch.node.hostname.clone()).collect() };
     Request {
         any_ports: job.spec().gang.as_ref().map_or(spec.ports, |spec| gang::ports(job, spec)),

@@ -15,7 +15,9 @@ const MIN_ASKED: usize = 32;
 const MAX_CONSIDERED: usize = 1_000;
 
 pub(crate) fn may_launch(job: &Job) -> bool {
-    job.header().waits_for.is_empty() && !job.header().is_paused && job.controller.permit.denial.is_none()
+    job.header().waits_for.is_empty()
+        && !job.header().is_paused
+        && job.controller.permit.denial.is_none()
 }
 
 /// The next tasks that need resources now.
@@ -23,16 +25,25 @@ pub(super) fn due(job: &Job, cx: &Context<'_>) -> Vec<usize> {
     let (now, spec) = (cx.now.time, job.spec());
     let framework = job.framework.and_then(|id| cx.state().frameworks.get(&id));
     // The core keeps the name of a launch until its last update is acknowledged.
-    let is_free = |position: &usize| framework.is_some_and(|it| !it.tasks.contains_key(&spec.task_id(*position)));
+    let is_free = |position: &usize| {
+        framework.is_some_and(|it| !it.tasks.contains_key(&spec.task_id(*position)))
+    };
     if let Some(gang) = &spec.gang {
-        let is_due = gang::is_due(job, gang, now) && (0..job.tasks.count()).all(|rank| is_free(&rank));
+        let is_due =
+            gang::is_due(job, gang, now) && (0..job.tasks.count()).all(|rank| is_free(&rank));
         return (0..job.tasks.count()).filter(|_| is_due).collect();
     }
     let (considered, asked) = spec.array().map_or((usize::MAX, MAX_ASKED), |array| {
-        let allowed = array.max_running.map_or(usize::MAX, |most| most.saturating_sub(job.tasks.count_active()));
+        let allowed = array
+            .max_running
+            .map_or(usize::MAX, |most| most.saturating_sub(job.tasks.count_active()));
         (MAX_CONSIDERED, job.launches.len().clamp(MIN_ASKED, MAX_ASKED).min(allowed))
     });
-    let due = job.tasks.waiting().take(considered).filter(|position| job.stage(now, *position) == Stage::Due);
+    let due = job
+        .tasks
+        .waiting()
+        .take(considered)
+        .filter(|position| job.stage(now, *position) == Stage::Due);
     // Where one instance goes decides where the next one may.
     let mut services = BTreeSet::new();
     let is_next = |position: &usize| {
@@ -49,7 +60,8 @@ pub(super) fn whole(job: &Job) -> Option<Request> {
         any_ports: sum.any_ports + job.spec().task(position).ports,
         ..sum
     };
-    (job.spec().on_one_node && job.header().hostname.is_empty()).then(|| job.tasks.waiting().fold(Request::default(), add))
+    (job.spec().on_one_node && job.header().hostname.is_empty())
+        .then(|| job.tasks.waiting().fold(Request::default(), add))
 }
 
 /// Tells the core what has changed. Tasks that may not start yet are listed too, so that users see them, but get no
@@ -60,20 +72,26 @@ pub(super) fn ask(job: &mut Job, cx: &mut Context<'_>) -> Vec<usize> {
     for position in &due {
         job.controller.waits.entry(*position).or_default().due_since.get_or_insert(now);
     }
-    let in_backoff = job.tasks.waiting().take(MAX_ASKED).filter(|position| job.is_in_backoff(now, *position));
+    let in_backoff =
+        job.tasks.waiting().take(MAX_ASKED).filter(|position| job.is_in_backoff(now, *position));
     let listed = if due.is_empty() { in_backoff.collect() } else { due.clone() };
     let want = |name, position, request| {
         let role = Some(job.spec().task(position).role.clone()).filter(|role| !role.is_empty());
         Want { name, role, request }
     };
     let wants: Vec<_> = match (listed.first(), whole(job)) {
-        (Some(first), Some(whole)) => vec![want(job.summary().framework_name.clone(), *first, whole)],
+        (Some(first), Some(whole)) => {
+            vec![want(job.summary().framework_name.clone(), *first, whole)]
+        }
         // A gang's ranks differ at most in their sizes, and all get the largest.
         (Some(_), _) if job.spec().gang.is_some() => {
             let request = Request { amounts: gang::request(job), ..nodes::request(job, cx, 0) };
             listed.iter().map(|at| want(job.spec().task_id(*at), *at, request.clone())).collect()
         }
-        _ => listed.iter().map(|at| want(job.spec().task_id(*at), *at, nodes::request(job, cx, *at))).collect(),
+        _ => listed
+            .iter()
+            .map(|at| want(job.spec().task_id(*at), *at, nodes::request(job, cx, *at)))
+            .collect(),
     };
     let before = job.controller.asked.replace((wants.clone(), is_suppressed));
     if before == job.controller.asked {

@@ -24,20 +24,28 @@ const MIN_ATTEMPTS: usize = 1_024;
 /// The task that a launch begins with, and whether the launch is a batch.
 fn first_task<'a>(job: &Job, launch: &'a str) -> (&'a str, bool) {
     let may_be_batch = job.summary().kind == crate::spec::Kind::Array;
-    batch::first_task(launch).filter(|_| may_be_batch).map_or((launch, false), |first| (first, true))
+    batch::first_task(launch)
+        .filter(|_| may_be_batch)
+        .map_or((launch, false), |first| (first, true))
 }
 
 /// The tasks that name a launch. `is_new`: this leader has just ordered it, so a batch's tasks follow its first.
 fn tasks_of(job: &Job, name: &str, handle: Option<TaskHandle>, is_new: bool) -> Vec<usize> {
     let names_it = |(_, task): &(usize, &Task)| match &task.phase {
-        Phase::Expected { launch, min_handle } => launch == name && handle.is_none_or(|it| it.number() >= *min_handle),
+        Phase::Expected { launch, min_handle } => {
+            launch == name && handle.is_none_or(|it| it.number() >= *min_handle)
+        }
         Phase::Launched { handle: own, .. } => Some(*own) == handle,
         Phase::Waiting | Phase::Finished(_) => false,
     };
     let (first, is_batch) = first_task(job, name);
     let Some(first) = job.spec().position(first) else { return Vec::new() };
     let candidates = job.tasks.detailed(if is_batch && !is_new { 0 } else { first });
-    candidates.take(if is_batch { usize::MAX } else { 1 }).filter(names_it).map(|(position, _)| position).collect()
+    candidates
+        .take(if is_batch { usize::MAX } else { 1 })
+        .filter(names_it)
+        .map(|(position, _)| position)
+        .collect()
 }
 
 /// A launch that the engine has not ordered, or has forgotten, counts if nothing newer is known of its task: a client
@@ -53,17 +61,26 @@ fn may_adopt(job: &Job, position: usize, handle: TaskHandle) -> bool {
 
 fn detach(job: &mut Job, position: usize) {
     if let Some((handle, _)) = job.launch_of(position) {
-        job.launches.entry(handle).and_modify(|launch| launch.positions.retain(|other| *other != position));
+        job.launches
+            .entry(handle)
+            .and_modify(|launch| launch.positions.retain(|other| *other != position));
     }
 }
 
 /// The core has a launch of the job. `is_new`: it has just been ordered.
 pub(crate) fn launched(job: &mut Job, cx: &Context<'_>, handle: TaskHandle, is_new: bool) {
-    let task = cx.state().tasks.by_handle.get(&handle).filter(|_| !job.launches.contains_key(&handle));
-    let Some((task, agent)) = task.and_then(|task| Some((task, cx.state().agents.get(task.agent)?))) else { return };
+    let task =
+        cx.state().tasks.by_handle.get(&handle).filter(|_| !job.launches.contains_key(&handle));
+    let Some((task, agent)) =
+        task.and_then(|task| Some((task, cx.state().agents.get(task.agent)?)))
+    else {
+        return;
+    };
     let mut positions = tasks_of(job, &task.name, Some(handle), is_new);
     if positions.is_empty() && !task.is_orphan && !job.attempts.has(&task.name, handle) {
-        positions.extend(job.spec().position(&task.name).filter(|position| may_adopt(job, *position, handle)));
+        positions.extend(
+            job.spec().position(&task.name).filter(|position| may_adopt(job, *position, handle)),
+        );
     }
     for position in &positions {
         detach(job, *position);
@@ -109,7 +126,12 @@ pub(crate) fn launched(job: &mut Job, cx: &Context<'_>, handle: TaskHandle, is_n
 }
 
 /// What an update says, as if it were the last one of a task that was launched alone.
-pub(crate) fn attempt(framework: FrameworkId, status: &TaskStatus, container: &Container, now_ms: u64) -> Attempt {
+pub(crate) fn attempt(
+    framework: FrameworkId,
+    status: &TaskStatus,
+    container: &Container,
+    now_ms: u64,
+) -> Attempt {
     let finished_ms = if status.timestamp_ms > 0 { status.timestamp_ms } else { now_ms };
     Attempt {
         handle: status.handle,
@@ -121,29 +143,53 @@ pub(crate) fn attempt(framework: FrameworkId, status: &TaskStatus, container: &C
         exit_code: status.exit_code,
         signal: status.signal,
         usage: container.usage,
-        results_expire_ms: container.results_kept_s.map(|s| finished_ms.saturating_add(s.saturating_mul(1_000))),
+        results_expire_ms: container
+            .results_kept_s
+            .map(|s| finished_ms.saturating_add(s.saturating_mul(1_000))),
         has_anonymous_volumes: container.has_anonymous_volumes,
         ..Attempt::new(status.name.clone(), framework, status.state, finished_ms)
     }
 }
 
 /// A launch runs. `update`: as [`attempt`] makes it.
-pub(crate) fn running(job: &mut Job, cx: &Context<'_>, update: &Attempt, status: &TaskStatus, container: &Container) {
-    let Some((handle, mut launch)) = update.handle.and_then(|handle| job.launches.remove_entry(&handle)) else { return };
+pub(crate) fn running(
+    job: &mut Job,
+    cx: &Context<'_>,
+    update: &Attempt,
+    status: &TaskStatus,
+    container: &Container,
+) {
+    let Some((handle, mut launch)) =
+        update.handle.and_then(|handle| job.launches.remove_entry(&handle))
+    else {
+        return;
+    };
     launch.runs = true;
     launch.started_ms.get_or_insert(update.finished_ms);
     launch.can_overlap = container.can_overlap;
     launch.endpoint = container.endpoint.clone().or(launch.endpoint);
     launch.check = status.check.map(|result| result.is_success());
-    let has_failed = matches!(status.check, Some(headroom_allocator_core::tasks::CheckResult::Command(Some(1..))));
+    let has_failed = matches!(
+        status.check,
+        Some(headroom_allocator_core::tasks::CheckResult::Command(Some(1..)))
+    );
     launch.is_unhealthy = container.reports_health.then_some(has_failed);
     job.controller.nodes.note_start(&launch.node.hostname);
     if let Some(last) = container.batch.last().filter(|_| launch.is_batch) {
         let succeeded = container.batch.iter().filter(|task| task.succeeded_ms.is_some());
-        let current = job.spec().position(&last.task_id).filter(|it| last.succeeded_ms.is_none() && launch.positions.contains(it));
+        let current = job
+            .spec()
+            .position(&last.task_id)
+            .filter(|it| last.succeeded_ms.is_none() && launch.positions.contains(it));
         launch.positions.retain(|position| Some(*position) != current);
         let attempts = succeeded.map(|task| batch::attempt_of(task, update)).collect();
-        record(job, cx, attempts, std::mem::replace(&mut launch.positions, Vec::from_iter(current)), Duration::ZERO);
+        record(
+            job,
+            cx,
+            attempts,
+            std::mem::replace(&mut launch.positions, Vec::from_iter(current)),
+            Duration::ZERO,
+        );
         launch.task_id.clone_from(&last.task_id);
         launch.started_ms = Some(last.started_ms);
         // Its tasks are not short any more, and the current one may have been cancelled.
@@ -183,11 +229,23 @@ pub(crate) fn exited(job: &mut Job, cx: &Context<'_>, mut exit: Attempt, contain
         [] => vec![exit],
         started => started.iter().map(|task| batch::attempt_of(task, &exit)).collect(),
     };
-    record(job, cx, attempts, positions, since.map_or(Duration::MAX, |since| cx.now.time.since(since)));
+    record(
+        job,
+        cx,
+        attempts,
+        positions,
+        since.map_or(Duration::MAX, |since| cx.now.time.since(since)),
+    );
 }
 
 /// Adds the attempts of one launch, which has had the tasks at `positions`. Those without an attempt wait again.
-fn record(job: &mut Job, cx: &Context<'_>, attempts: Vec<Attempt>, mut positions: Vec<usize>, ran: Duration) {
+fn record(
+    job: &mut Job,
+    cx: &Context<'_>,
+    attempts: Vec<Attempt>,
+    mut positions: Vec<usize>,
+    ran: Duration,
+) {
     for attempt in attempts {
         let is_new = job.attempts.add(attempt.clone());
         let has_succeeded = attempt.state == TaskState::Finished;
@@ -195,9 +253,15 @@ fn record(job: &mut Job, cx: &Context<'_>, attempts: Vec<Attempt>, mut positions
             job.header_mut().memory_kills += 1;
         }
         let Some(position) = job.spec().position(&attempt.task_id) else { continue };
-        let is_own = positions.iter().position(|own| *own == position).map(|at| positions.remove(at)).is_some();
+        let is_own = positions
+            .iter()
+            .position(|own| *own == position)
+            .map(|at| positions.remove(at))
+            .is_some();
         // Its node was taken for lost, and the task has not started again.
-        let is_late_success = is_new && has_succeeded && job.spec().gang.is_none()
+        let is_late_success = is_new
+            && has_succeeded
+            && job.spec().gang.is_none()
             && attempt.handle.is_some_and(|handle| may_adopt(job, position, handle));
         if is_own || is_late_success {
             detach(job, position);
@@ -210,7 +274,9 @@ fn record(job: &mut Job, cx: &Context<'_>, attempts: Vec<Attempt>, mut positions
 
 /// Gives up the launches of earlier leaders that no node has brought, once no node can any more.
 pub(super) fn find_lost(job: &mut Job, cx: &Context<'_>) {
-    let Some(framework) = job.framework.and_then(|id| cx.state().frameworks.get(&id)) else { return };
+    let Some(framework) = job.framework.and_then(|id| cx.state().frameworks.get(&id)) else {
+        return;
+    };
     let is_lost = |(position, task): &(usize, &Task)| {
         let is_unknown = match &task.phase {
             Phase::Expected { launch, .. } => !framework.tasks.contains_key(launch),
@@ -219,12 +285,26 @@ pub(super) fn find_lost(job: &mut Job, cx: &Context<'_>) {
         };
         is_unknown && !cx.machine.may_still_run(framework.id, &job.spec().task_id(*position))
     };
-    let lost: Vec<_> = job.tasks.detailed(0).filter(is_lost).map(|(at, task)| (at, task.phase.clone())).collect();
+    let lost: Vec<_> =
+        job.tasks.detailed(0).filter(is_lost).map(|(at, task)| (at, task.phase.clone())).collect();
     for (position, phase) in lost {
         match phase {
-            Phase::Launched { handle, agent } if job.spec().task(position).no_requeue && cx.state().agents.get(agent).is_none() => {
-                let lost = Attempt::new(job.spec().task_id(position), framework.id, TaskState::Lost, cx.now.unix_ms);
-                let lost = Attempt { handle: Some(handle), agent: Some(agent), reason: Reason::AgentLost, ..lost };
+            Phase::Launched { handle, agent }
+                if job.spec().task(position).no_requeue
+                    && cx.state().agents.get(agent).is_none() =>
+            {
+                let lost = Attempt::new(
+                    job.spec().task_id(position),
+                    framework.id,
+                    TaskState::Lost,
+                    cx.now.unix_ms,
+                );
+                let lost = Attempt {
+                    handle: Some(handle),
+                    agent: Some(agent),
+                    reason: Reason::AgentLost,
+                    ..lost
+                };
                 record(job, cx, vec![lost], vec![position], Duration::MAX);
             }
             _ => job.requeue(position),

@@ -59,8 +59,14 @@ pub enum Retry {
 }
 
 /// Has the core take a job's framework: a new one, or the one with this ID.
-pub trait Subscribe: FnOnce(Option<FrameworkId>, &Summary, &JobSpec) -> Result<FrameworkId, Refusal> {}
-impl<F: FnOnce(Option<FrameworkId>, &Summary, &JobSpec) -> Result<FrameworkId, Refusal>> Subscribe for F {}
+pub trait Subscribe:
+    FnOnce(Option<FrameworkId>, &Summary, &JobSpec) -> Result<FrameworkId, Refusal>
+{
+}
+impl<F: FnOnce(Option<FrameworkId>, &Summary, &JobSpec) -> Result<FrameworkId, Refusal>> Subscribe
+    for F
+{
+}
 
 impl Engine {
     /// The job that an earlier attempt of this submission has created.
@@ -69,7 +75,8 @@ impl Engine {
         let namesakes = self.by_name.get(&summary.name).filter(|_| summary.request_id != 0)?;
         namesakes.iter().rev().filter_map(|number| self.jobs.get(number)).find(|job| {
             let own = job.summary();
-            (own.request_id, &own.owner, &own.principal) == (summary.request_id, &summary.owner, &summary.principal)
+            (own.request_id, &own.owner, &own.principal)
+                == (summary.request_id, &summary.owner, &summary.principal)
         })
     }
 
@@ -77,18 +84,36 @@ impl Engine {
     ///
     /// # Errors
     /// Its name is taken, it exceeds a limit, or the core refuses its framework.
-    pub fn submit(&mut self, moment: Moment, submission: Submission, subscribe: impl Subscribe) -> Result<u64, JobError> {
-        let Submission { framework, summary, mut spec, rows, waits_for, is_paused, reserved_numbers, options } = submission;
+    pub fn submit(
+        &mut self,
+        moment: Moment,
+        submission: Submission,
+        subscribe: impl Subscribe,
+    ) -> Result<u64, JobError> {
+        let Submission {
+            framework,
+            summary,
+            mut spec,
+            rows,
+            waits_for,
+            is_paused,
+            reserved_numbers,
+            options,
+        } = submission;
         if let Some(stray) = options.again.iter().find(|id| spec.position(id).is_none()) {
             return Err(JobError::UnknownTask(stray.clone()));
         }
-        let known = framework.and_then(|id| self.of_framework(id).filter(|job| job.framework == Some(id)));
+        let known =
+            framework.and_then(|id| self.of_framework(id).filter(|job| job.framework == Some(id)));
         let Some(job) = known else {
             self.check_free(&summary)?;
             self.check_size(&summary.owner, &spec, &rows)?;
             let id = subscribe(framework, &summary, &spec)?;
             let Options { hostname, homes, .. } = options;
-            let mut job = Job::new(Header { summary, waits_for, is_paused, hostname, homes, ..Header::default() }, spec);
+            let mut job = Job::new(
+                Header { summary, waits_for, is_paused, hostname, homes, ..Header::default() },
+                spec,
+            );
             job.set_rows(rows);
             let number = self.insert(moment.now, job, id);
             self.last_number += u64::from(reserved_numbers);
@@ -152,9 +177,11 @@ impl Engine {
     /// The caller's rights have just been checked, and the job has changed.
     fn admitted(&mut self, now: Now, number: u64) {
         let Some(job) = self.jobs.get_mut(&number) else { return };
-        job.controller.permit = crate::job::Permit { valid_until: now.time + PERMIT_TIME, ..Default::default() };
+        job.controller.permit =
+            crate::job::Permit { valid_until: now.time + PERMIT_TIME, ..Default::default() };
         job.controller.next_poll = Time::ZERO;
-        job.controller.lease_expires = job.spec().lease_ms.map(|ms| now.time + Duration::from_millis(ms));
+        job.controller.lease_expires =
+            job.spec().lease_ms.map(|ms| now.time + Duration::from_millis(ms));
         self.touch(now, number);
     }
 
@@ -175,8 +202,11 @@ impl Engine {
             return Ok(());
         }
         let is_own = |old: &Summary| (&old.owner, &old.principal) == (&new.owner, &new.principal);
-        let clashes = |old: &Summary| is_own(old) || new.kind == Kind::Compose && old.kind == Kind::Compose;
-        let Some(holder) = self.named(&new.name, &clashes).filter(|job| job.is_live()) else { return Ok(()) };
+        let clashes =
+            |old: &Summary| is_own(old) || new.kind == Kind::Compose && old.kind == Kind::Compose;
+        let Some(holder) = self.named(&new.name, &clashes).filter(|job| job.is_live()) else {
+            return Ok(());
+        };
         let name = new.name.clone();
         Err(match is_own(holder.summary()) {
             true => JobError::NameTaken { number: holder.number(), name },
@@ -187,13 +217,24 @@ impl Engine {
     fn check_size(&self, owner: &str, spec: &JobSpec, rows: &[String]) -> Result<(), JobError> {
         let unusual = |spec: &JobSpec| spec.bytes().saturating_sub(USUAL_SPEC_BYTES);
         let bytes = unusual(spec) + rows.iter().map(String::len).sum::<usize>();
-        let own = self.unfinished_below(u64::MAX).take_while(|_| bytes > 0).filter(|job| job.summary().owner == owner);
+        let own = self
+            .unfinished_below(u64::MAX)
+            .take_while(|_| bytes > 0)
+            .filter(|job| job.summary().owner == owner);
         let before: usize = own.map(|job| unusual(job.spec()) + job.rows_bytes).sum();
-        at_most("the bytes of lines and specifications in your live jobs", before + bytes, MAX_LIVE_BYTES)
+        at_most(
+            "the bytes of lines and specifications in your live jobs",
+            before + bytes,
+            MAX_LIVE_BYTES,
+        )
     }
 
     const fn check_writable(&self) -> Result<(), JobError> {
-        if self.storage.is_read_only { Err(JobError::Core(Refusal::RegistryReadOnly)) } else { Ok(()) }
+        if self.storage.is_read_only {
+            Err(JobError::Core(Refusal::RegistryReadOnly))
+        } else {
+            Ok(())
+        }
     }
 
     /// A job whose tasks the engine can start.
@@ -208,7 +249,9 @@ impl Engine {
             _ if !job.has_spec() => Err(JobError::RunsOnce(name)),
             JobState::Cancelling => Err(JobError::Cancelling(name)),
             // Only that command checks on which node the project's volumes are by now.
-            JobState::Finished(Outcome::Cancelled) if job.summary().kind == Kind::Compose => Err(JobError::ProjectStopped(name)),
+            JobState::Finished(Outcome::Cancelled) if job.summary().kind == Kind::Compose => {
+                Err(JobError::ProjectStopped(name))
+            }
             _ => Ok(job),
         }
     }
@@ -231,11 +274,20 @@ impl Engine {
         let mut positions = select(job, which, changed.is_some())?;
         let (mut summary, mut spec) = (job.summary().clone(), JobSpec::clone(job.spec()));
         if let Some(changed) = &changed {
-            let shape = |spec: &JobSpec| spec.tasks.iter().map(|one| (one.name.clone(), one.indices.clone())).collect::<Vec<_>>();
+            let shape = |spec: &JobSpec| {
+                spec.tasks
+                    .iter()
+                    .map(|one| (one.name.clone(), one.indices.clone()))
+                    .collect::<Vec<_>>()
+            };
             if shape(&changed.spec) != shape(&spec) {
                 return Err(JobError::OtherTasks);
             }
-            spec = JobSpec { columns: spec.columns, submitter: spec.submitter, ..changed.spec.clone() };
+            spec = JobSpec {
+                columns: spec.columns,
+                submitter: spec.submitter,
+                ..changed.spec.clone()
+            };
             let Summary { command, labels, outputs, priority, role, .. } = changed.summary.clone();
             summary = Summary { command, labels, outputs, priority, role, ..summary };
         }
@@ -246,7 +298,9 @@ impl Engine {
         }
         spec.awaits_client = false;
         let task_ids: Vec<_> = positions.iter().map(|position| spec.task_id(*position)).collect();
-        for one in spec.tasks.iter_mut().filter(|one| one.former.is_some() && task_ids.contains(&one.name)) {
+        for one in
+            spec.tasks.iter_mut().filter(|one| one.former.is_some() && task_ids.contains(&one.name))
+        {
             one.former.iter_mut().for_each(|former| former.is_replaced = true);
             one.former.take_if(|_| is_finished);
         }
@@ -331,7 +385,8 @@ impl Engine {
         } else if job.is_finished() {
             return Err(JobError::Finished(job.summary().name.clone()));
         } else {
-            let is_single = matches!(job.summary().kind, Kind::Task | Kind::Service) && job.launches.len() == 1;
+            let is_single =
+                matches!(job.summary().kind, Kind::Task | Kind::Service) && job.launches.len() == 1;
             if let Some(framework) = job.framework.filter(|_| !is_single) {
                 is_writable?;
                 commands.push(Command::Teardown(framework));
@@ -393,16 +448,27 @@ fn select(job: &Job, which: &Retry, is_changed: bool) -> Result<Vec<usize>, JobE
     match which {
         Retry::All => Ok(all.collect()),
         Retry::Failed => {
-            let has_failed = |at: &usize| matches!(job.tasks.get(*at).outcome(), Some(Outcome::Failed | Outcome::Cancelled));
+            let has_failed = |at: &usize| {
+                matches!(job.tasks.get(*at).outcome(), Some(Outcome::Failed | Outcome::Cancelled))
+            };
             let failed: Vec<_> = all.filter(has_failed).collect();
-            if failed.is_empty() && !(is_changed && job.is_live()) { Err(JobError::NothingFailed) } else { Ok(failed) }
+            if failed.is_empty() && !(is_changed && job.is_live()) {
+                Err(JobError::NothingFailed)
+            } else {
+                Ok(failed)
+            }
         }
-        Retry::Named(names) if names.is_empty() && job.is_finished() => Err(JobError::Finished("the job".to_owned())),
+        Retry::Named(names) if names.is_empty() && job.is_finished() => {
+            Err(JobError::Finished("the job".to_owned()))
+        }
         Retry::Named(names) => {
             let mut positions = BTreeSet::new();
             for name in names {
                 let service = spec.groups().filter(|(_, one)| one.service.name == *name);
-                let found: Vec<_> = service.flat_map(|(first, one)| first..first + one.count()).chain(spec.position(name)).collect();
+                let found: Vec<_> = service
+                    .flat_map(|(first, one)| first..first + one.count())
+                    .chain(spec.position(name))
+                    .collect();
                 if found.is_empty() {
                     return Err(JobError::UnknownTask(name.clone()));
                 }

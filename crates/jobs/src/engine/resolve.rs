@@ -64,7 +64,9 @@ impl Engine {
         let unknown = || ResolveError::Unknown(format!("{text:?}"));
         // Names have no slashes, but those of principals may.
         if let Some((owner, name)) = text.rsplit_once('/') {
-            return self.find(name, &|job| job.owner == owner && viewer.sees(job)).ok_or_else(unknown);
+            return self
+                .find(name, &|job| job.owner == owner && viewer.sees(job))
+                .ok_or_else(unknown);
         }
         let own = self.find(text, &|job| viewer.has_submitted(job));
         if let Some(own) = own.or_else(|| self.find(text, &|job| viewer.is_user_of(job))) {
@@ -74,7 +76,8 @@ impl Engine {
             let job = self.jobs.get(&number).filter(|job| viewer.sees(job.summary()));
             return job.map(|_| Selected { number, task_id: None }).ok_or_else(unknown);
         }
-        let other = self.find(text, &|job| viewer.sees(job)).and_then(|it| self.jobs.get(&it.number));
+        let other =
+            self.find(text, &|job| viewer.sees(job)).and_then(|it| self.jobs.get(&it.number));
         let owner = other.ok_or_else(unknown)?.summary().owner.clone();
         Err(ResolveError::OfOther { name: text.to_owned(), owner })
     }
@@ -87,16 +90,24 @@ impl Engine {
             let task_id = Some(name).filter(|_| stem != name);
             task_id.is_none_or(|id| job.task(id).is_some()).then_some((job, task_id))
         });
-        let (job, task_id) = candidates.max_by_key(|(job, _)| (job.is_live(), job.header().sequence))?;
+        let (job, task_id) =
+            candidates.max_by_key(|(job, _)| (job.is_live(), job.header().sequence))?;
         Some(Selected { number: job.number(), task_id: task_id.map(str::to_owned) })
     }
 
     pub(super) fn named(&self, name: &str, is_meant: &dyn Fn(&Summary) -> bool) -> Option<&Job> {
-        self.namesakes(name).filter(|job| is_meant(job.summary())).max_by_key(|job| (job.is_live(), job.header().sequence))
+        self.namesakes(name)
+            .filter(|job| is_meant(job.summary()))
+            .max_by_key(|job| (job.is_live(), job.header().sequence))
     }
 
     /// The newest first.
     pub fn namesakes(&self, name: &str) -> impl Iterator<Item = &Job> + use<'_> {
-        self.by_name.get(name).into_iter().flatten().rev().filter_map(|number| self.jobs.get(number))
+        self.by_name
+            .get(name)
+            .into_iter()
+            .flatten()
+            .rev()
+            .filter_map(|number| self.jobs.get(number))
     }
 }

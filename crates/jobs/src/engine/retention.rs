@@ -35,7 +35,10 @@ impl Engine {
             false => retention.steps_without_expiry.saturating_sub(1),
         };
         let expires = retention.steps_without_expiry == 0;
-        let old = self.finished.iter().take_while(|(finished_ms, _)| expires && now_ms > finished_ms + KEPT_MS);
+        let old = self
+            .finished
+            .iter()
+            .take_while(|(finished_ms, _)| expires && now_ms > finished_ms + KEPT_MS);
         for (_, number) in old.take(MAX_REMOVALS_PER_STEP).copied().collect::<Vec<_>>() {
             self.remove(number);
         }
@@ -65,7 +68,9 @@ impl Engine {
     fn excess(&mut self, bound: usize, size: fn(&Job) -> usize) -> Vec<u64> {
         let mut sum: usize = self.finished_since(0).map(size).sum();
         let mut by_owner = BTreeMap::<&str, (usize, VecDeque<&Job>)>::new();
-        for job in self.finished_since(0).rev().take_while(|_| sum > bound).filter(|job| size(job) > 0) {
+        for job in
+            self.finished_since(0).rev().take_while(|_| sum > bound).filter(|job| size(job) > 0)
+        {
             let (own, jobs) = by_owner.entry(&job.summary().owner).or_default();
             *own += size(job);
             jobs.push_back(job);

@@ -113,17 +113,24 @@ fn save(job: &mut Job, records: &mut Vec<Record>) {
             rest = later;
             parts += 1;
         }
-        (parts..std::mem::replace(&mut job.unsaved.spec_parts, parts)).for_each(|part| put("spec", part, None));
+        (parts..std::mem::replace(&mut job.unsaved.spec_parts, parts))
+            .for_each(|part| put("spec", part, None));
     }
     if let Some(former) = job.unsaved.former_rows.take() {
         line_parts(&former).into_keys().for_each(|first| put("lines", first, None));
-        line_parts(job.rows()).into_iter().for_each(|(first, lines)| put("lines", first, Some(json(&lines))));
+        line_parts(job.rows())
+            .into_iter()
+            .for_each(|(first, lines)| put("lines", first, Some(json(&lines))));
     }
     for segment in std::mem::take(&mut job.tasks.unsaved) {
         put("tasks", segment, job.tasks.segment(segment).as_ref().map(json));
     }
     for segment in std::mem::take(&mut job.attempts.unsaved) {
-        put("attempts", segment, Some(job.attempts.segment(segment)).filter(|it| !it.is_empty()).as_ref().map(json));
+        put(
+            "attempts",
+            segment,
+            Some(job.attempts.segment(segment)).filter(|it| !it.is_empty()).as_ref().map(json),
+        );
     }
     if std::mem::take(&mut job.unsaved.header) {
         records.push(Record::Job(format!("job/{number}"), Some(json(job.header()).into())));
@@ -148,7 +155,10 @@ fn read_each(
     mut read: impl FnMut((u64, usize), &str) -> Result<(), Box<dyn Error>>,
 ) -> Result<(), NotRestored> {
     parts(records, kind).into_iter().try_for_each(|(key, json)| {
-        read(key, json).map_err(|error| NotRestored { key: format!("{kind}/{}", key.0), problem: error.to_string() })
+        read(key, json).map_err(|error| NotRestored {
+            key: format!("{kind}/{}", key.0),
+            problem: error.to_string(),
+        })
     })
 }
 
@@ -163,8 +173,14 @@ impl Engine {
         let storage = &mut self.storage;
         if storage.is_read_only {
             return effects.retain(|effect| {
-                let Effect::Agent(_, AgentOrder::Acknowledge { task, .. }) = effect else { return true };
-                storage.unsaved_exits.get_mut(task).map(|held| *held = Some(effect.clone())).is_none()
+                let Effect::Agent(_, AgentOrder::Acknowledge { task, .. }) = effect else {
+                    return true;
+                };
+                storage
+                    .unsaved_exits
+                    .get_mut(task)
+                    .map(|held| *held = Some(effect.clone()))
+                    .is_none()
             });
         }
         let mut records = std::mem::take(&mut storage.removals);
@@ -182,7 +198,13 @@ impl Engine {
     ///
     /// # Errors
     /// A record is damaged.
-    pub fn restore(&mut self, now: Now, state: &State, records: &[Record], earlier: Earlier) -> Result<(), NotRestored> {
+    pub fn restore(
+        &mut self,
+        now: Now,
+        state: &State,
+        records: &[Record],
+        earlier: Earlier,
+    ) -> Result<(), NotRestored> {
         let Earlier { jobs, mut attempts } = earlier;
         let mut jobs: BTreeMap<_, _> = jobs.into_iter().map(|job| (job.number(), job)).collect();
         let mut specs = BTreeMap::<u64, (String, usize)>::new();
@@ -194,8 +216,12 @@ impl Engine {
         })?;
         read_each(records, "job", |(number, _), json| {
             if !is_earlier_format(json) {
-                let (text, spec_parts) = specs.remove(&number).unwrap_or_else(|| ("{}".to_owned(), 0));
-                let mut job = Job::new(serde_json::from_str::<Header>(json)?, serde_json::from_str::<JobSpec>(&text)?);
+                let (text, spec_parts) =
+                    specs.remove(&number).unwrap_or_else(|| ("{}".to_owned(), 0));
+                let mut job = Job::new(
+                    serde_json::from_str::<Header>(json)?,
+                    serde_json::from_str::<JobSpec>(&text)?,
+                );
                 job.unsaved = Unsaved { spec_parts, ..Unsaved::default() };
                 jobs.insert(number, job);
             }
@@ -206,8 +232,12 @@ impl Engine {
             Ok(job.tasks.restore(serde_json::from_str(json)?).ok_or("its job has no such tasks")?)
         })?;
         read_each(records, "job_attempts", |key @ (number, segment), json| {
-            let segment_attempts = attempts.remove(&key).map_or_else(|| serde_json::from_str(json), Ok)?;
-            jobs.get_mut(&number).ok_or("its job has no record")?.attempts.restore(segment, segment_attempts);
+            let segment_attempts =
+                attempts.remove(&key).map_or_else(|| serde_json::from_str(json), Ok)?;
+            jobs.get_mut(&number)
+                .ok_or("its job has no record")?
+                .attempts
+                .restore(segment, segment_attempts);
             Ok(())
         })?;
         let mut lines = BTreeMap::<u64, Vec<String>>::new();
@@ -234,7 +264,8 @@ impl Engine {
         self.last_sequence = self.last_sequence.max(header.sequence);
         self.by_name.entry(header.summary.name.clone()).or_default().insert(number);
         self.by_framework.extend(header.frameworks.iter().map(|id| (*id, number)));
-        job.framework = header.frameworks.last().copied().filter(|id| state.frameworks.contains_key(id));
+        job.framework =
+            header.frameworks.last().copied().filter(|id| state.frameworks.contains_key(id));
         let finished_ms = job.result().map(|result| result.finished_ms);
         self.jobs.insert(number, job);
         if let Some(finished_ms) = finished_ms {

@@ -20,7 +20,10 @@ pub enum Explanation {
     /// The core knows it for the request or launch of this name.
     Core(String),
     /// The task comes after the first one, for which the core knows it.
-    Behind { task_id: String, first: String },
+    Behind {
+        task_id: String,
+        first: String,
+    },
 }
 
 fn waits(summary: String, hints: Vec<String>) -> Explanation {
@@ -32,7 +35,10 @@ fn settled(summary: String, hints: Vec<String>) -> Explanation {
 }
 
 fn in_words(time_ms: u64, now: Now) -> String {
-    humantime::format_duration(Duration::from_secs(time_ms.saturating_sub(now.unix_ms).div_ceil(1_000))).to_string()
+    humantime::format_duration(Duration::from_secs(
+        time_ms.saturating_sub(now.unix_ms).div_ceil(1_000),
+    ))
+    .to_string()
 }
 
 impl Engine {
@@ -42,7 +48,9 @@ impl Engine {
         let job = self.jobs.get(&selected.number)?;
         let name = selected.task_id.as_ref().unwrap_or(&job.summary().name);
         let task = selected.task_id.as_ref().map_or_else(|| job.only_task(), |id| job.task(id));
-        if let JobState::Finished(outcome) = task.as_ref().map_or_else(|| job.state(), |task| task.state) {
+        if let JobState::Finished(outcome) =
+            task.as_ref().map_or_else(|| job.state(), |task| task.state)
+        {
             let how = match (outcome, task.and_then(|task| job.attempts.last_of(&task.id))) {
                 (Outcome::Succeeded, _) => "it has succeeded".to_owned(),
                 (Outcome::Failed, Some(last)) => format!("it {}", last.describe()),
@@ -55,28 +63,45 @@ impl Engine {
         if let Some((_, launch)) = position.and_then(|position| job.launch_of(position)) {
             return Some(match (&task?.id, launch.is_batch) {
                 (_, false) => Explanation::Core(launch.name.to_string()),
-                (id, true) if *id == launch.task_id => settled(format!("{id} does not wait: it runs on {}", launch.node.hostname), Vec::new()),
-                (id, true) => waits(format!("{id} is about to start on {}", launch.node.hostname), Vec::new()),
+                (id, true) if *id == launch.task_id => settled(
+                    format!("{id} does not wait: it runs on {}", launch.node.hostname),
+                    Vec::new(),
+                ),
+                (id, true) => {
+                    waits(format!("{id} is about to start on {}", launch.node.hostname), Vec::new())
+                }
             });
         }
         if !job.has_spec() || !job.is_live() {
             return None;
         }
         if job.tasks.count_waiting() == 0 && position.is_none() {
-            return Some(settled(format!("{name} does not wait: all its tasks have started"), Vec::new()));
+            return Some(settled(
+                format!("{name} does not wait: all its tasks have started"),
+                Vec::new(),
+            ));
         }
         if !may_launch(job) {
             return Some(self.why_held(job, name));
         }
-        let candidates = position.into_iter().chain(job.tasks.waiting().take(if position.is_none() { MAX_SEARCHED_TASKS } else { 0 }));
+        let candidates =
+            position.into_iter().chain(job.tasks.waiting().take(if position.is_none() {
+                MAX_SEARCHED_TASKS
+            } else {
+                0
+            }));
         // A task that asks for resources says more about its job than those that wait for it.
-        let position = candidates.min_by_key(|position| job.stage(now.time, *position) != Stage::Due)?;
+        let position =
+            candidates.min_by_key(|position| job.stage(now.time, *position) != Stage::Due)?;
         Some(why_task(job, now, state, position))
     }
 
     fn why_held(&self, job: &Job, name: &str) -> Explanation {
         if job.header().is_paused {
-            return waits(format!("{name} is paused"), vec!["`headroom job resume` lets it start".to_owned()]);
+            return waits(
+                format!("{name} is paused"),
+                vec!["`headroom job resume` lets it start".to_owned()],
+            );
         }
         if let Some(denial) = &job.controller.permit.denial {
             let hint = "grant the right again, or stop the job: `headroom job stop`".to_owned();
@@ -91,13 +116,25 @@ impl Engine {
             }),
             None => (dependency.number > 0).then_some("was deleted"),
         };
-        if let Some((Dependency { number, name: earlier, .. }, result)) = waits_for.iter().find_map(|it| Some((it, result(it)?))) {
+        if let Some((Dependency { number, name: earlier, .. }, result)) =
+            waits_for.iter().find_map(|it| Some((it, result(it)?)))
+        {
             let hints = vec![
                 format!("`headroom job retry {number} --failed` repeats what has failed there"),
-                format!("`headroom job retry {own} --after JOB` waits for another job; `headroom job cancel {own}` gives up"),
+                format!(
+                    "`headroom job retry {own} --after JOB` waits for another job; `headroom job cancel {own}` gives up"
+                ),
             ];
-            let summary = format!("{name} cannot start: it waits for job {number} ({earlier}), which {result}");
-            return Explanation::Own(Why { summary, hints, waiting: true, impossible: true, ..Why::default() });
+            let summary = format!(
+                "{name} cannot start: it waits for job {number} ({earlier}), which {result}"
+            );
+            return Explanation::Own(Why {
+                summary,
+                hints,
+                waiting: true,
+                impossible: true,
+                ..Why::default()
+            });
         }
         let condition = |dependency: &Dependency| {
             let event = match dependency {
@@ -108,9 +145,15 @@ impl Engine {
             };
             format!("{} has {event}", dependency.name)
         };
-        let hint = |it: &Dependency| (it.number > 0).then(|| format!("`headroom inspect {}` shows the state of {}", it.number, it.name));
+        let hint = |it: &Dependency| {
+            (it.number > 0)
+                .then(|| format!("`headroom inspect {}` shows the state of {}", it.number, it.name))
+        };
         let conditions: Vec<_> = waits_for.iter().map(condition).collect();
-        waits(format!("{name} starts once {}", conditions.join(" and ")), waits_for.iter().filter_map(hint).collect())
+        waits(
+            format!("{name} starts once {}", conditions.join(" and ")),
+            waits_for.iter().filter_map(hint).collect(),
+        )
     }
 }
 
@@ -122,25 +165,47 @@ fn why_task(job: &Job, now: Now, state: &State, position: usize) -> Explanation 
         Milestone::Succeeded => format!("{} has exited with code 0", after.task_id),
     });
     let unmet: Vec<_> = unmet.collect();
-    let is_missing = |home: &&str| !state.agents.iter().any(|agent| agent.node.hostname == *home && agent.takes_work());
-    let limit = job.spec().array().and_then(|array| array.max_running).filter(|most| job.tasks.count_active() >= *most);
+    let is_missing = |home: &&str| {
+        !state.agents.iter().any(|agent| agent.node.hostname == *home && agent.takes_work())
+    };
+    let limit = job
+        .spec()
+        .array()
+        .and_then(|array| array.max_running)
+        .filter(|most| job.tasks.count_active() >= *most);
     let asked = job.controller.asked.iter().flat_map(|(wants, _)| wants).map(|want| &want.name);
     if job.tasks.get(position).is_active() {
-        waits(format!("{id} was started before the allocator was, and its node has not connected since"), Vec::new())
+        waits(
+            format!(
+                "{id} was started before the allocator was, and its node has not connected since"
+            ),
+            Vec::new(),
+        )
     } else if let Some(home) = job.home(position).filter(is_missing) {
-        let hint = format!("bring {home} back; or stop the job, and run it without that data: `headroom job run --node NODE`");
+        let hint = format!(
+            "bring {home} back; or stop the job, and run it without that data: `headroom job run --node NODE`"
+        );
         waits(format!("{id} waits for the node {home}, which has its data"), vec![hint])
     } else if !unmet.is_empty() {
         let hint = "`headroom job status` and `headroom job logs` show how far that is".to_owned();
         waits(format!("{id} waits until {}", unmet.join(" and ")), vec![hint])
     } else if job.awaits_schedule(position) {
-        let next = job.next_start_of(position).map(|ms| format!(", in {}", in_words(ms, now))).unwrap_or_default();
+        let next = job
+            .next_start_of(position)
+            .map(|ms| format!(", in {}", in_words(ms, now)))
+            .unwrap_or_default();
         waits(format!("{id} waits for the next time of its schedule{next}"), Vec::new())
     } else if job.is_in_backoff(now.time, position) {
-        let how = job.attempts.last_of(&id).map_or_else(|| "exited".to_owned(), |last| last.describe());
+        let how =
+            job.attempts.last_of(&id).map_or_else(|| "exited".to_owned(), |last| last.describe());
         waits(format!("{id} {how} soon after its start, and restarts after a backoff"), Vec::new())
     } else if let Some(most) = limit {
-        waits(format!("{id} waits: its job may run only {most} at once (--max-running, or %{most} in --array)"), Vec::new())
+        waits(
+            format!(
+                "{id} waits: its job may run only {most} at once (--max-running, or %{most} in --array)"
+            ),
+            Vec::new(),
+        )
     } else if asked.clone().any(|name| *name == id) {
         Explanation::Core(id)
     } else {

@@ -91,8 +91,13 @@ impl Job {
         task.failures.is_some()
             && task.outcome().is_none()
             && !self.awaits_schedule(position)
-            && self.launch_of(position).map_or(!task.is_active(), |(_, launch)| !launch.runs && !launch.is_killed)
-            && self.attempts.last_of(&self.spec.task_id(position)).is_some_and(|last| last.exit_code != Some(0))
+            && self
+                .launch_of(position)
+                .map_or(!task.is_active(), |(_, launch)| !launch.runs && !launch.is_killed)
+            && self
+                .attempts
+                .last_of(&self.spec.task_id(position))
+                .is_some_and(|last| last.exit_code != Some(0))
     }
 
     #[must_use]
@@ -130,7 +135,10 @@ impl Job {
         let has_missed = |at| self.tasks.get(at).cron.is_some_and(|cron| cron.has_missed);
         self.is_live()
             && match self.summary().kind {
-                Kind::Cron => self.attempts.last().is_some_and(Attempt::is_failure) || self.single_tasks().any(has_missed),
+                Kind::Cron => {
+                    self.attempts.last().is_some_and(Attempt::is_failure)
+                        || self.single_tasks().any(has_missed)
+                }
                 _ => {
                     self.tasks.count_of(Outcome::Failed) > 0
                         || self.state() == JobState::Failing
@@ -167,7 +175,9 @@ impl Job {
         let is_only = self.summary().kind == Kind::Task && self.summary().name == id;
         let state = match self.state() {
             _ if launch.is_none() && last.is_none() && !is_only => return None,
-            JobState::Finished(_) if !is_only => JobState::Finished(last.map_or(Outcome::Cancelled, outcome_of)),
+            JobState::Finished(_) if !is_only => {
+                JobState::Finished(last.map_or(Outcome::Cancelled, outcome_of))
+            }
             JobState::Running if launch.is_none() => JobState::Waiting,
             state => state,
         };

@@ -60,13 +60,18 @@ impl Launch {
 impl Job {
     /// The engine, as the job's framework.
     pub(crate) fn caller(&self, cx: &Context<'_>) -> Caller {
-        Caller { framework: self.framework.unwrap_or(FrameworkId::from_number(0)), session: cx.session }
+        Caller {
+            framework: self.framework.unwrap_or(FrameworkId::from_number(0)),
+            session: cx.session,
+        }
     }
 
     /// Notes that a task is in the launch of this name, which is about to be ordered.
     pub(crate) fn expect(&mut self, cx: &Context<'_>, position: usize, launch: &str) {
         let min_handle = cx.machine.next_handle().number();
-        self.tasks.update(position, |task| task.phase = Phase::Expected { launch: launch.to_owned(), min_handle });
+        self.tasks.update(position, |task| {
+            task.phase = Phase::Expected { launch: launch.to_owned(), min_handle }
+        });
         self.controller.waits.entry(position).and_modify(|wait| wait.due_since = None);
     }
 
@@ -88,11 +93,18 @@ impl Job {
     /// Kills a launch, unless that is under way.
     pub(crate) fn kill(&mut self, cx: &mut Context<'_>, handle: TaskHandle) {
         let caller = self.caller(cx);
-        let Some(launch) = self.launches.get_mut(&handle).filter(|launch| !launch.is_killed) else { return };
+        let Some(launch) = self.launches.get_mut(&handle).filter(|launch| !launch.is_killed) else {
+            return;
+        };
         launch.is_killed = true;
         let framework = cx.state().frameworks.get(&caller.framework);
         cx.command(match framework.is_some_and(|it| it.tasks.get(&launch.name) == Some(&handle)) {
-            true => Command::Kill { caller, task: launch.name.to_string(), agent: ExpectedAgent::Any, grace: None },
+            true => Command::Kill {
+                caller,
+                task: launch.name.to_string(),
+                agent: ExpectedAgent::Any,
+                grace: None,
+            },
             // Its name may be its successor's by now.
             false => Command::OperatorKill(handle, None),
         });

@@ -60,7 +60,8 @@ impl Job {
         };
         let result = JobResult { outcome, finished_ms: now_ms, counts, attempt: attempt.cloned() };
         self.header_mut().status = Status::Finished(Box::new(result));
-        *self.controller = super::ControllerState { wake_at: self.controller.wake_at, ..Default::default() };
+        *self.controller =
+            super::ControllerState { wake_at: self.controller.wake_at, ..Default::default() };
         // A foreground command may have passed on its user's whole environment.
         if self.spec.lease_ms.is_some() && self.spec.tasks.iter().all(|one| one.no_requeue) {
             self.drop_spec();
@@ -70,7 +71,8 @@ impl Job {
 
     fn of_tasks(&self) -> (Counts, Option<&Attempt>) {
         let culprit = |outcome| {
-            let positions = (0..self.tasks.count()).filter(|at| self.tasks.get(*at).outcome() == Some(outcome));
+            let positions =
+                (0..self.tasks.count()).filter(|at| self.tasks.get(*at).outcome() == Some(outcome));
             first_failure(positions.filter_map(|at| self.attempts.last_of(&self.spec.task_id(at))))
         };
         let counts = Counts { running: 0, ..self.counts() };
@@ -79,7 +81,8 @@ impl Job {
 
     /// For a job whose client launches its tasks.
     fn of_attempts(&self) -> (Counts, Option<&Attempt>) {
-        let last: Vec<_> = self.attempts.task_ids().filter_map(|id| self.attempts.last_of(id)).collect();
+        let last: Vec<_> =
+            self.attempts.task_ids().filter_map(|id| self.attempts.last_of(id)).collect();
         let count = |outcome| last.iter().filter(|it| outcome_of(it) == outcome).count() as u32;
         let mut counts = Counts {
             total: last.len().max(1) as u32,
@@ -92,7 +95,9 @@ impl Job {
             _ if !last.is_empty() => {}
             Some(0) => counts.succeeded = 1,
             // It was launched, and no node has reported its exit.
-            _ if self.header.started_ms.is_some() && self.header.cancelled_by.is_empty() => counts.failed = 1,
+            _ if self.header.started_ms.is_some() && self.header.cancelled_by.is_empty() => {
+                counts.failed = 1
+            }
             _ => counts.cancelled = 1,
         }
         (counts, first_failure(last.into_iter()))

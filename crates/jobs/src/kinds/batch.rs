@@ -44,7 +44,9 @@ pub fn first_task(launch: &str) -> Option<&str> {
 pub(crate) fn note_run_time(job: &mut Job, attempt: &Attempt, run_ms: Option<u64>) {
     let Some(agent) = attempt.agent else { return };
     match run_ms {
-        Some(run_ms) if run_ms <= SHORT_MS => _ = job.controller.run_ms.insert((agent, attempt.is_lent), run_ms),
+        Some(run_ms) if run_ms <= SHORT_MS => {
+            _ = job.controller.run_ms.insert((agent, attempt.is_lent), run_ms)
+        }
         Some(_) => _ = job.controller.run_ms.remove(&(agent, attempt.is_lent)),
         None => {}
     }
@@ -56,7 +58,8 @@ fn size(job: &Job, offer: &OfferMade) -> Option<usize> {
     let fitting = BATCH_TIME.as_millis() as usize / (*run_ms).max(1) as usize;
     let size = fitting.min(MAX_BATCH_TASKS).min(job.tasks.count_waiting() / MAX_SHARE);
     // When a node is lost, nobody knows which tasks of its batches have started.
-    let is_plain = array.max_running.is_none() && !array.always && !array.no_requeue && !array.is_scheduled();
+    let is_plain =
+        array.max_running.is_none() && !array.always && !array.no_requeue && !array.is_scheduled();
     let fits = array.name.len() <= MAX_NAME_BYTES && job.tasks.count_active() < MAX_ACTIVE_TASKS;
     (size > 1 && is_plain && fits && array.request.disk_milli_mib() == 0).then_some(size)
 }
@@ -76,12 +79,15 @@ pub(crate) fn make(
         before < MAX_ROW_BYTES
     };
     let later = job.tasks.waiting().skip_while(|position| *position < first).take(size);
-    let fresh = later.filter(|position| job.tasks.is_fresh(*position) && !job.is_in_backoff(cx.now.time, *position));
+    let fresh = later.filter(|position| {
+        job.tasks.is_fresh(*position) && !job.is_in_backoff(cx.now.time, *position)
+    });
     let positions: Vec<_> = fresh.take_while(has_space).collect();
     // An earlier leader has counted from 0 too.
     let launched = &cx.state().frameworks.get(&job.framework?)?.tasks;
     let task_id = job.spec().task_id(first);
-    let number = (job.controller.last_batch.wrapping_add(1)..).find(|it| !launched.contains_key(&name(&task_id, *it)))?;
+    let number = (job.controller.last_batch.wrapping_add(1)..)
+        .find(|it| !launched.contains_key(&name(&task_id, *it)))?;
     job.controller.last_batch = number;
     let name = name(&task_id, number);
     Some(Start { name, positions, is_batch: true, resources: resources.clone(), gang: None })

@@ -35,7 +35,8 @@ pub(crate) fn plan(job: &mut Job, now: Now) -> Option<Time> {
             cron.next_ms = next_ms;
             job.tasks.update(position, |task| task.cron = Some(cron));
         }
-        let until_next = next_ms.map_or(MAX_SLEEP, |ms| Duration::from_millis(ms.saturating_sub(now.unix_ms)));
+        let until_next =
+            next_ms.map_or(MAX_SLEEP, |ms| Duration::from_millis(ms.saturating_sub(now.unix_ms)));
         sleep = Some(sleep.unwrap_or(MAX_SLEEP).min(until_next));
     }
     sleep.map(|sleep| now.time + sleep)

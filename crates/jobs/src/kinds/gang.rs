@@ -63,12 +63,19 @@ pub(crate) fn is_due(job: &Job, gang: &GangSpec, now: Time) -> bool {
 pub(crate) fn keep(job: &mut Job, cx: &mut Context<'_>, gang: &GangSpec) {
     match step(job, gang, cx.now.time) {
         Step::Wait | Step::Start => {}
-        Step::KillAll => job.launches.keys().copied().collect::<Vec<_>>().into_iter().for_each(|it| job.kill(cx, it)),
+        Step::KillAll => job
+            .launches
+            .keys()
+            .copied()
+            .collect::<Vec<_>>()
+            .into_iter()
+            .for_each(|it| job.kill(cx, it)),
         Step::Again { has_failed } => {
             let header = job.header_mut();
             header.is_gang_launched = false;
             header.gang_restarts += u32::from(has_failed);
-            (0..job.tasks.count()).for_each(|rank| job.tasks.update(rank, |task| task.phase = Phase::Waiting));
+            (0..job.tasks.count())
+                .for_each(|rank| job.tasks.update(rank, |task| task.phase = Phase::Waiting));
         }
         Step::GiveUp => {
             let waiting: Vec<_> = job.tasks.waiting().collect();
@@ -101,7 +108,12 @@ pub(crate) fn launch(
     mut offers: Vec<Arc<OfferMade>>,
 ) -> Vec<Arc<OfferMade>> {
     let size = job.tasks.count();
-    let places = layout::place(&offers, (request(job), ports(job, gang)), size, cx.machine.next_handle().number());
+    let places = layout::place(
+        &offers,
+        (request(job), ports(job, gang)),
+        size,
+        cx.machine.next_handle().number(),
+    );
     if places.len() < terms(job, gang).at_least {
         return offers;
     }
@@ -130,7 +142,8 @@ mod tests {
 
     #[test]
     fn all_start_together_and_are_killed_with_the_first_failure() {
-        let [failed, cancelled, done] = [Outcome::Failed, Outcome::Cancelled, Outcome::Succeeded].map(Stage::Finished);
+        let [failed, cancelled, done] =
+            [Outcome::Failed, Outcome::Cancelled, Outcome::Succeeded].map(Stage::Finished);
         for (stages, is_launched, may_restart, step) in [
             ([Stage::Due, Stage::Blocked], false, true, Step::Wait),
             ([Stage::Due, Stage::Due], false, false, Step::Start),

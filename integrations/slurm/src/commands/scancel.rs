@@ -110,7 +110,7 @@ async fn cancel(
     index: Option<u32>,
     grace_ms: Option<u64>,
 ) -> Result<(), Error> {
-    let request = CancelJobRequest { job: Some(selector(job, index)), grace_ms };
+    let request = CancelJobRequest { job: Some(selector(job, index)), grace_ms, exit_code: None };
     let Err(error) =
         cluster.call(async |client| client.jobs().cancel_job(request.clone()).await).await
     else {

@@ -20,7 +20,7 @@ use crate::{
         time, values,
     },
 };
-use headroom_jobs::array::MAX_TASKS;
+use headroom_jobs::indices::MAX_TASKS;
 use headroom_proto::v1::{PauseJobRequest, RetryJobRequest};
 use std::{env, ffi::OsString, path::Path};
 

@@ -117,7 +117,8 @@ async fn run_job(
         listen(SignalKind::hangup())?,
     );
     request.warning_line("srun").filter(|_| !options.has("quiet")).inspect(|line| note(line));
-    let cancel = CancelJobRequest { job: Some(selector(&job, None)), grace_ms: None };
+    let cancel =
+        CancelJobRequest { job: Some(selector(&job, None)), grace_ms: None, exit_code: None };
     let cancel =
         async || cluster.call(async |client| client.jobs().cancel_job(cancel.clone()).await).await;
     let mut following = std::pin::pin!(follow(cluster, &job, awaits_stdin, options.has("quiet")));

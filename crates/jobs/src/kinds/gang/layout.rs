@@ -33,18 +33,33 @@ fn slots(offer: &OfferMade, (amounts, ports): (Amounts, u32)) -> impl Iterator<I
 
 /// Puts up to `size` tasks on the offers, the node with the most first. `seed` differs from start to start, and
 /// decides which ports a gang on lent resources uses.
-pub(super) fn place(offers: &[Arc<OfferMade>], request: (Amounts, u32), size: usize, seed: u64) -> Vec<Placed> {
+pub(super) fn place(
+    offers: &[Arc<OfferMade>],
+    request: (Amounts, u32),
+    size: usize,
+    seed: u64,
+) -> Vec<Placed> {
     let mut by_agent = BTreeMap::<_, Vec<_>>::new();
     for offer in offers {
-        by_agent.entry(offer.agent).or_default().extend(slots(offer, request).take(size).map(|it| (offer, it)));
+        by_agent
+            .entry(offer.agent)
+            .or_default()
+            .extend(slots(offer, request).take(size).map(|it| (offer, it)));
     }
     let mut nodes: Vec<_> = by_agent.into_values().collect();
     nodes.sort_by_key(|slots| Reverse(slots.len()));
     let is_one_machine = offers.iter().all(|offer| offer.node.hostname == offers[0].node.hostname);
-    let all = nodes.into_iter().enumerate().flat_map(|(node, slots)| (0..).zip(slots).map(move |slot| (node, slot)));
-    let placed = |(rank, (node, (local_rank, (offer, resources)))): (u64, (_, (_, (&Arc<OfferMade>, Resources))))| {
+    let all = nodes
+        .into_iter()
+        .enumerate()
+        .flat_map(|(node, slots)| (0..).zip(slots).map(move |slot| (node, slot)));
+    let placed = |(rank, (node, (local_rank, (offer, resources)))): (
+        u64,
+        (_, (_, (&Arc<OfferMade>, Resources))),
+    )| {
         // Handles count the ranks of all gangs, so that those that run together get different ports.
-        let unheld = |extra| (FIRST_UNHELD_PORT + ((seed + rank) * 2 + extra) % UNHELD_PORTS) as u16;
+        let unheld =
+            |extra| (FIRST_UNHELD_PORT + ((seed + rank) * 2 + extra) % UNHELD_PORTS) as u16;
         let held = resources.ports.ranges();
         let is_loopback = offer.node.ip.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());
         let is_useless = offer.node.ip.is_empty() || is_loopback && !is_one_machine;
@@ -67,9 +82,15 @@ fn on_node(ranks: &[Rank], node: usize) -> usize {
 /// The variables of a task, as PyTorch and others that start by `env://` read them. `torchrun` takes its options from
 /// `PET_*`.
 #[must_use]
-pub fn environment(name: &str, ranks: &[Rank], rank: usize, gpus: usize) -> [(&'static str, String); 14] {
+pub fn environment(
+    name: &str,
+    ranks: &[Rank],
+    rank: usize,
+    gpus: usize,
+) -> [(&'static str, String); 14] {
     let (own, master) = (&ranks[rank], &ranks[0]);
-    let hosts: Vec<_> = ranks.iter().map(|rank| format!("{}:{}", rank.address, rank.port)).collect();
+    let hosts: Vec<_> =
+        ranks.iter().map(|rank| format!("{}:{}", rank.address, rank.port)).collect();
     [
         ("RANK", rank.to_string()),
         ("WORLD_SIZE", ranks.len().to_string()),
@@ -92,7 +113,9 @@ pub fn environment(name: &str, ranks: &[Rank], rank: usize, gpus: usize) -> [(&'
 #[must_use]
 pub fn hostfile(ranks: &[Rank]) -> String {
     let firsts = ranks.iter().filter(|rank| rank.local_rank == 0);
-    firsts.map(|first| format!("{} slots={}\n", first.address, on_node(ranks, first.node))).collect()
+    firsts
+        .map(|first| format!("{} slots={}\n", first.address, on_node(ranks, first.node)))
+        .collect()
 }
 
 #[cfg(test)]
@@ -105,7 +128,11 @@ mod tests {
         Arc::new(OfferMade {
             offer: OfferId::from_number(number),
             agent: AgentId::from_number(number),
-            node: Arc::new(Node { hostname: format!("n{number}"), ip: ip.into(), ..Node::default() }),
+            node: Arc::new(Node {
+                hostname: format!("n{number}"),
+                ip: ip.into(),
+                ..Node::default()
+            }),
             role: "*".into(),
             resources: Resources { amounts: Amounts::of(cpus * 1_000, 1_000_000), ports },
             reserved: Default::default(),
@@ -118,7 +145,10 @@ mod tests {
     #[test]
     fn the_fullest_node_has_rank_0_and_each_rank_its_own_ports() {
         let offers = [offer(1, 1, "127.0.0.1"), offer(2, 2, "10.0.0.2")];
-        let ranks: Vec<_> = place(&offers, (Amounts::of(1_000, 1_000), 2), 4, 0).into_iter().map(|it| it.rank).collect();
+        let ranks: Vec<_> = place(&offers, (Amounts::of(1_000, 1_000), 2), 4, 0)
+            .into_iter()
+            .map(|it| it.rank)
+            .collect();
         assert_eq!(hostfile(&ranks), "10.0.0.2 slots=2\nn1 slots=1\n");
         let variables = BTreeMap::from(environment("g", &ranks, 1, 0));
         assert_eq!(variables["HEADROOM_GANG_HOSTS"], "10.0.0.2:31000,10.0.0.2:31002,n1:31000");

@@ -31,7 +31,8 @@ pub(crate) fn announce(job: &mut Job, cx: &mut Context<'_>) {
     let now = cx.now.time;
     // Successors come before their predecessors.
     let launches = job.launches.values().rev();
-    let (mut agents, known): (Vec<_>, Vec<_>) = launches.filter_map(|it| Some((it.agent, peer(job, now, it)?))).unzip();
+    let (mut agents, known): (Vec<_>, Vec<_>) =
+        launches.filter_map(|it| Some((it.agent, peer(job, now, it)?))).unzip();
     if known.is_empty() {
         return;
     }
@@ -39,7 +40,8 @@ pub(crate) fn announce(job: &mut Job, cx: &mut Context<'_>) {
         Some((_, launch)) => launch.runs && launch.endpoint.is_none(),
         None => job.tasks.get(*position).is_active(),
     };
-    let unknown = (0..job.tasks.count()).filter(is_unknown).map(|position| job.spec().task_id(position));
+    let unknown =
+        (0..job.tasks.count()).filter(is_unknown).map(|position| job.spec().task_id(position));
     let peers = Peers { known, unknown: unknown.collect() };
     let (announced, at) = &job.controller.peers;
     if peers != *announced || now >= *at + REPEAT {

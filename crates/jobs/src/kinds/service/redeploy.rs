@@ -46,7 +46,9 @@ fn is_changed(job: &Job, position: usize, new: &TaskSpec) -> bool {
 }
 
 fn other_services<'a>(old: &'a JobSpec, new: &JobSpec, options: &Options) -> Vec<&'a TaskSpec> {
-    let is_named = |old: &TaskSpec| new.tasks.iter().any(|new| new.service.name == old.service.name || new.name == old.name);
+    let is_named = |old: &TaskSpec| {
+        new.tasks.iter().any(|new| new.service.name == old.service.name || new.name == old.name)
+    };
     old.tasks.iter().filter(|old| options.keeps_other_services && !is_named(old)).collect()
 }
 
@@ -57,13 +59,18 @@ pub fn compare(job: &Job, new: &JobSpec, options: &Options) -> Comparison {
         let id = new.task_id(position);
         match job.spec().position(&id).filter(|old| job.tasks.get(*old).outcome().is_none()) {
             None => changes.starting.push(id),
-            Some(old) if job.tasks.get(old).is_outdated() || is_changed(job, old, new.task(position)) => changes.replaced.push(id),
+            Some(old)
+                if job.tasks.get(old).is_outdated() || is_changed(job, old, new.task(position)) =>
+            {
+                changes.replaced.push(id)
+            }
             Some(_) => {}
         }
     }
     let kept = other_services(job.spec(), new, options);
     let left = (0..job.tasks.count()).filter(|old| !kept.contains(&job.spec().task(*old)));
-    changes.ending = left.map(|old| job.spec().task_id(old)).filter(|id| new.position(id).is_none()).collect();
+    changes.ending =
+        left.map(|old| job.spec().task_id(old)).filter(|id| new.position(id).is_none()).collect();
     changes.ending.sort();
     changes
 }
@@ -76,10 +83,15 @@ pub(crate) fn prepare(job: &Job, new: &mut JobSpec, options: &Options) -> Result
         return Err(JobError::Moves(current.clone()));
     }
     for one in &mut new.tasks {
-        let Some(position) = old.position(&one.name).filter(|_| one.indices.is_none()) else { continue };
+        let Some(position) = old.position(&one.name).filter(|_| one.indices.is_none()) else {
+            continue;
+        };
         one.service.has_anonymous_volumes |= job.has_anonymous_volumes(position);
         one.former = way_back(job, position, one).map(|former| {
-            Box::new(Former { is_replaced: former.is_replaced || options.again.contains(&one.name), ..former })
+            Box::new(Former {
+                is_replaced: former.is_replaced || options.again.contains(&one.name),
+                ..former
+            })
         });
     }
     let others = other_services(old, new, options);
@@ -103,10 +115,15 @@ fn way_back(job: &Job, position: usize, new: &TaskSpec) -> Option<Former> {
     }
     if let Some(proven) = &old.former {
         // The last change has not proved itself, so the way back leads further.
-        return Some(Former { is_replaced: proven.is_replaced || !task.is_outdated(), ..Former::clone(proven) });
+        return Some(Former {
+            is_replaced: proven.is_replaced || !task.is_outdated(),
+            ..Former::clone(proven)
+        });
     }
-    let running = job.launches.values().filter(|launch| launch.runs).flat_map(|launch| &launch.positions);
-    let serves = running.into_iter().any(|other| job.spec().task(*other).service.name == old.service.name);
+    let running =
+        job.launches.values().filter(|launch| launch.runs).flat_map(|launch| &launch.positions);
+    let serves =
+        running.into_iter().any(|other| job.spec().task(*other).service.name == old.service.name);
     (is_changed(job, position, new) && serves && task.outcome().is_none()).then(|| Former {
         spec: old.clone(),
         image_id: image_id(job, position).to_owned(),
@@ -128,9 +145,13 @@ pub(crate) fn apply(job: &mut Job, new: JobSpec, named: usize, options: Options)
             if is_changed || again.contains(&id) {
                 task.stop = Some(Stop::Replace);
             }
-            task.learned.iter_mut().filter(|_| is_changed).for_each(|learned| learned.image_id.clear());
+            task.learned
+                .iter_mut()
+                .filter(|_| is_changed)
+                .for_each(|learned| learned.image_id.clear());
             let before = job.spec().task(old);
-            let is_planned = (&before.schedule, &before.time_zone) == (&one.schedule, &one.time_zone);
+            let is_planned =
+                (&before.schedule, &before.time_zone) == (&one.schedule, &one.time_zone);
             task.cron.iter_mut().filter(|_| !is_planned).for_each(|cron| cron.next_ms = None);
             task.reset();
         }
@@ -138,12 +159,19 @@ pub(crate) fn apply(job: &mut Job, new: JobSpec, named: usize, options: Options)
         moved.insert(old, position);
     }
     // Data stays where it is, also when a job goes from one node to several.
-    let home = |(_, one): (usize, &TaskSpec)| job.home(job.spec().position(&one.name)?).map(str::to_owned);
+    let home =
+        |(_, one): (usize, &TaskSpec)| job.home(job.spec().position(&one.name)?).map(str::to_owned);
     let former_homes: Vec<_> = new.groups().map(home).collect();
     job.replace_tasks(new, tasks);
     let home = |((first, _), former): ((usize, _), Option<String>)| {
         let data = job.data(first)?;
-        let home = job.header().homes.get(data).cloned().or(former).or_else(|| options.homes.get(data).cloned())?;
+        let home = job
+            .header()
+            .homes
+            .get(data)
+            .cloned()
+            .or(former)
+            .or_else(|| options.homes.get(data).cloned())?;
         Some((data.to_owned(), home))
     };
     let homes = job.spec().groups().zip(former_homes).filter_map(home).collect();
@@ -158,7 +186,8 @@ pub(crate) fn apply(job: &mut Job, new: JobSpec, named: usize, options: Options)
         header.hostname = options.hostname;
     }
     for launch in job.launches.values_mut() {
-        launch.positions = launch.positions.iter().filter_map(|old| moved.get(old).copied()).collect();
+        launch.positions =
+            launch.positions.iter().filter_map(|old| moved.get(old).copied()).collect();
         launch.handover = launch.handover.and_then(|mut handover| {
             handover.position = *moved.get(&handover.position)?;
             Some(handover)

@@ -44,17 +44,32 @@ fn is_its_turn(job: &Job, now: Time, position: usize) -> bool {
         }
         (stage, _) => matches!(stage, Stage::Finished(_)) || job.awaits_schedule(other),
     };
-    let service = job.spec().groups().filter(|(_, one)| !one.service.name.is_empty() && one.service.name == spec.service.name);
+    let service = job
+        .spec()
+        .groups()
+        .filter(|(_, one)| !one.service.name.is_empty() && one.service.name == spec.service.name);
     let mut needed = spec.after.iter().filter_map(|after| job.spec().position(&after.task_id));
     service.flat_map(|(first, one)| first..first + one.count()).all(is_steady)
         && job.unmet(now, position).next().is_none()
-        && !needed.any(|other| job.tasks.get(other).is_outdated() || job.stage(now, other) == Stage::Stopping)
+        && !needed.any(|other| {
+            job.tasks.get(other).is_outdated() || job.stage(now, other) == Stage::Stopping
+        })
 }
 
 /// The launch gives up its task's ID, and runs on.
-fn hand_over(job: &mut Job, cx: &mut Context<'_>, (position, handle): (usize, TaskHandle), leaves_drained_node: bool) {
+fn hand_over(
+    job: &mut Job,
+    cx: &mut Context<'_>,
+    (position, handle): (usize, TaskHandle),
+    leaves_drained_node: bool,
+) {
     let caller = job.caller(cx);
-    let runs = cx.state().tasks.by_handle.get(&handle).is_some_and(|task| task.state == TaskState::Running);
+    let runs = cx
+        .state()
+        .tasks
+        .by_handle
+        .get(&handle)
+        .is_some_and(|task| task.state == TaskState::Running);
     let Some(launch) = job.launches.get_mut(&handle).filter(|_| runs) else { return };
     launch.positions.clear();
     launch.handover = Some(Handover { position, leaves_drained_node, relieved_at: None });
@@ -64,15 +79,20 @@ fn hand_over(job: &mut Job, cx: &mut Context<'_>, (position, handle): (usize, Ta
 
 /// A service starts elsewhere before it is killed on a drained node. The core waits for that for a while.
 pub(crate) fn drained(job: &mut Job, cx: &mut Context<'_>) {
-    let is_drained = |agent| cx.state().agents.get(agent).is_some_and(|it| matches!(it.standing, Standing::Draining(_)));
+    let is_drained = |agent| {
+        cx.state().agents.get(agent).is_some_and(|it| matches!(it.standing, Standing::Draining(_)))
+    };
     let drained = job.launches.iter().filter(|(_, launch)| is_drained(launch.agent));
-    let drained = drained.filter_map(|(handle, launch)| Some((*launch.positions.first()?, *handle)));
+    let drained =
+        drained.filter_map(|(handle, launch)| Some((*launch.positions.first()?, *handle)));
     for (position, handle) in drained.collect::<Vec<_>>() {
         let spec = job.spec().task(position);
         let is_bound = job.stays() || job.data(position).is_some() || spec.hostnames.len() == 1;
         let moves = spec.always && !is_bound && job.tasks.get(position).stop.is_none();
         match job.stage(cx.now.time, position) {
-            Stage::Healthy | Stage::Unhealthy if moves => hand_over(job, cx, (position, handle), true),
+            Stage::Healthy | Stage::Unhealthy if moves => {
+                hand_over(job, cx, (position, handle), true)
+            }
             _ => job.kill(cx, handle),
         }
     }
@@ -83,16 +103,20 @@ pub(crate) fn drained(job: &mut Job, cx: &mut Context<'_>) {
 pub(crate) fn kill_predecessors(job: &mut Job, cx: &mut Context<'_>) {
     let now = cx.now.time;
     let alive = job.launches.iter().filter(|(_, launch)| !launch.is_killed);
-    let (leaving, replaced): (Vec<_>, Vec<_>) =
-        alive.filter_map(|(handle, launch)| Some((*handle, launch.handover?))).partition(|(_, it)| it.leaves_drained_node);
-    if leaving.iter().all(|(_, it)| matches!(job.stage(now, it.position), Stage::Healthy | Stage::Finished(_)))
+    let (leaving, replaced): (Vec<_>, Vec<_>) = alive
+        .filter_map(|(handle, launch)| Some((*handle, launch.handover?)))
+        .partition(|(_, it)| it.leaves_drained_node);
+    if leaving
+        .iter()
+        .all(|(_, it)| matches!(job.stage(now, it.position), Stage::Healthy | Stage::Finished(_)))
         || leaving.iter().any(|(_, it)| job.has_waited(now, it.position) >= NO_CAPACITY_AFTER)
     {
         leaving.into_iter().for_each(|(handle, _)| job.kill(cx, handle));
     }
     for (handle, mut handover) in replaced {
         let stage = job.stage(now, handover.position);
-        handover.relieved_at = (stage == Stage::Healthy).then(|| handover.relieved_at.unwrap_or(now));
+        handover.relieved_at =
+            (stage == Stage::Healthy).then(|| handover.relieved_at.unwrap_or(now));
         job.launches.entry(handle).and_modify(|launch| launch.handover = Some(handover));
         if handover.relieved_at.is_some_and(|since| now >= since + LAST_REQUESTS)
             || matches!(stage, Stage::Finished(_))
@@ -113,7 +137,9 @@ pub(crate) fn free_node(job: &mut Job, now: Time) {
     let is_replaced = |it: Handover| !it.leaves_drained_node;
     let is_changing = job.launches.values().any(|launch| launch.handover.is_some_and(is_replaced))
         || job.spec().tasks.iter().any(|one| one.former.is_some());
-    if !is_changing || job.tasks.waiting().any(|position| job.has_waited(now, position) >= CAPACITY_TIMEOUT) {
+    if !is_changing
+        || job.tasks.waiting().any(|position| job.has_waited(now, position) >= CAPACITY_TIMEOUT)
+    {
         job.header_mut().hostname.clear();
     }
 }

@@ -12,13 +12,16 @@ use std::time::Duration;
 
 fn changed(job: &Job, now: Time, at: usize) -> Changed {
     let stage = job.stage(now, at);
-    let has_predecessor = job.launches.values().any(|launch| launch.handover.is_some_and(|it| it.position == at));
+    let has_predecessor =
+        job.launches.values().any(|launch| launch.handover.is_some_and(|it| it.position == at));
     // The capacity that it waits for may be its predecessor's.
     let has_begun = !(job.tasks.get(at).is_outdated() || stage == Stage::Due && has_predecessor);
     Changed {
         at,
         stage: has_begun.then_some(stage),
-        healthy_within: Duration::from_millis(job.spec().task(at).service.healthy_within_ms.unwrap_or(u64::MAX)),
+        healthy_within: Duration::from_millis(
+            job.spec().task(at).service.healthy_within_ms.unwrap_or(u64::MAX),
+        ),
         is_unhealthy: job.launch_of(at).and_then(|(_, launch)| launch.is_unhealthy),
     }
 }
@@ -32,7 +35,8 @@ pub(crate) fn judge(job: &mut Job, cx: &Context<'_>) {
     }
     let verdict = job.controller.rollout.judge(now.since(Time::ZERO), &changed);
     let late = |at: usize, what: &str| {
-        let limit = Duration::from_millis(job.spec().task(at).service.healthy_within_ms.unwrap_or(0));
+        let limit =
+            Duration::from_millis(job.spec().task(at).service.healthy_within_ms.unwrap_or(0));
         format!("{} {what} within {}", job.spec().task_id(at), humantime::format_duration(limit))
     };
     let has_verdict = |at| changed.iter().any(|task| task.at == at && task.is_unhealthy.is_some());
@@ -40,7 +44,9 @@ pub(crate) fn judge(job: &mut Job, cx: &Context<'_>) {
         (Some(failure), _) => failure,
         (None, Verdict::Open) => return,
         (None, Verdict::NoCapacity(at)) => late(at, "was not scheduled"),
-        (None, Verdict::Unhealthy(at)) if has_verdict(at) => format!("{} is unhealthy", job.spec().task_id(at)),
+        (None, Verdict::Unhealthy(at)) if has_verdict(at) => {
+            format!("{} is unhealthy", job.spec().task_id(at))
+        }
         (None, Verdict::Unhealthy(at)) => late(at, "did not become healthy"),
         (None, Verdict::Failed(at)) => format!("{} has failed", job.spec().task_id(at)),
         (None, Verdict::Worked) => {

@@ -6,7 +6,12 @@
 use crate::{attempt::Container, job::Job};
 use std::sync::Arc;
 
-pub(crate) fn note_container(job: &mut Job, position: usize, hostname: &str, container: &Container) {
+pub(crate) fn note_container(
+    job: &mut Job,
+    position: usize,
+    hostname: &str,
+    container: &Container,
+) {
     // It is no instance of a service, or has not started.
     if container.image_id.is_empty() {
         return;
@@ -30,7 +35,8 @@ pub(crate) fn note_container(job: &mut Job, position: usize, hostname: &str, con
 pub fn required(job: &Job, position: usize) -> Option<(Vec<String>, bool)> {
     let home = job.home(position)?;
     let neighbours = job.tasks.detailed(0).filter(|(other, _)| job.home(*other) == Some(home));
-    let names = neighbours.flat_map(|(_, task)| &task.learned).flat_map(|learned| learned.volumes.clone());
+    let names =
+        neighbours.flat_map(|(_, task)| &task.learned).flat_map(|learned| learned.volumes.clone());
     let learned = job.tasks.get(position).learned.as_ref();
     Some((names.collect(), learned.is_some_and(|learned| learned.has_anonymous_volumes)))
 }

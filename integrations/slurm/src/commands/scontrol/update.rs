@@ -77,6 +77,6 @@ async fn resubmit(
         store_spec(&spec, one.task.get_or_insert_default())?;
     }
     framework.framework_id.clone_from(&job.framework_id);
-    let request = SubmitJobRequest { specification: Some(framework), lines: Vec::new() };
+    let request = SubmitJobRequest { specification: Some(framework), ..Default::default() };
     cluster.call(async |client| client.jobs().submit_job(request.clone()).await).await.map(drop)
 }
