@@ -2,6 +2,7 @@
 //! override the TOML file, which overrides the defaults.
 
 mod checks;
+pub mod history;
 mod overrides;
 mod role;
 mod text;
@@ -12,7 +13,7 @@ pub use role::{RoleConfig, WEIGHT_RANGE, weight_milli};
 pub use text::{Advertise, find_address};
 pub use webhook::WebhookConfig;
 
-use crate::{history, log::Log};
+use crate::log::Log;
 use headroom_allocator_core::{
     access::{ALL, Grant},
     domain::Domain,

@@ -7,16 +7,17 @@ pub(crate) mod event;
 pub(crate) mod guard;
 pub(crate) mod io;
 pub(crate) mod maintenance;
+pub(crate) mod mesos;
 pub(crate) mod owners;
 pub(crate) mod quality;
+pub(crate) mod refusal;
 pub(crate) mod reserved;
 pub(crate) mod scheduler;
 pub(crate) mod spec;
 pub(crate) mod task;
+pub(crate) mod task_metadata;
 
-use crate::driver::{CallError, Ended};
 use axum::http::StatusCode;
-use headroom_allocator_core::machine::Refusal;
 pub(crate) use headroom_allocator_core::time::millis;
 use std::fmt::Display;
 use thiserror::Error;
@@ -59,31 +60,6 @@ impl From<Wrong> for Refusal {
     }
 }
 
-impl From<CallError> for Status {
-    fn from(error: CallError) -> Self {
-        let text = error.to_string();
-        match error {
-            CallError::Stopped => Self::unavailable(text),
-            CallError::Unreadable(_) => Self::internal(text),
-            CallError::NotDurable(_) => Self::resource_exhausted(text),
-            CallError::Refused(refusal) => match refusal {
-                Refusal::UnknownFramework(_)
-                | Refusal::UnknownAgent(_)
-                | Refusal::UnknownTask(_) => Self::not_found(text),
-                Refusal::WrongSession(_) => Self::unauthenticated(text),
-                Refusal::Invalid(_) => Self::invalid_argument(text),
-                Refusal::Reservation(..)
-                | Refusal::AgentGone(_)
-                | Refusal::AgentElsewhere(..)
-                | Refusal::InvitationOver { .. }
-                | Refusal::MachineDown(_) => Self::failed_precondition(text),
-                Refusal::Bound { .. } | Refusal::RegistryReadOnly => Self::resource_exhausted(text),
-                Refusal::LaterEpoch(_) => Self::unavailable(text),
-            },
-        }
-    }
-}
-
 /// How an API over HTTP answers with a gRPC status.
 pub(crate) const fn http_status(code: Code) -> StatusCode {
     match code {
@@ -93,19 +69,6 @@ pub(crate) const fn http_status(code: Code) -> StatusCode {
         Code::FailedPrecondition => StatusCode::CONFLICT,
         Code::Internal | Code::Unknown => StatusCode::INTERNAL_SERVER_ERROR,
         _ => StatusCode::SERVICE_UNAVAILABLE,
-    }
-}
-
-/// The status that ends a stream; `None` if it ends in order.
-pub(crate) fn ended(why: Option<Ended>) -> Option<Status> {
-    // Without a reason, the driver has panicked.
-    let Some(why) = why else { return Some(CallError::Stopped.into()) };
-    let text = why.to_string();
-    match why {
-        Ended::Told => None,
-        Ended::Replaced => Some(Status::aborted(text)),
-        Ended::TooSlow(_) => Some(Status::resource_exhausted(text)),
-        Ended::Stopping | Ended::NewTerm(_) => Some(Status::unavailable(text)),
     }
 }
 

@@ -11,7 +11,9 @@ mod event_loop;
 mod feed;
 mod initial_config;
 mod jobs;
+pub mod metrics;
 mod replies;
+pub(crate) mod status;
 mod streams;
 mod term;
 mod writer;
@@ -22,11 +24,10 @@ pub use feed::{Ended, Feed};
 pub(crate) use initial_config::{InitialConfig, InitialValue};
 
 use crate::{
-    history::{History, ReturnedTask},
+    convert::agent::ReturnedTasks,
+    driver::metrics::DriverMetrics,
     jobs::{Core, Jobs, Request},
-    metrics::DriverMetrics,
-    registry::Store,
-    view::View,
+    state::{history::History, registry::Store, view::View},
 };
 use feed::Outlet;
 use headroom_allocator_core::{
@@ -80,9 +81,6 @@ const JOB_REQUESTS: usize = 2 * MAX_FRAMEWORKS;
 type Tables<'a> = (&'a Machine, &'a History, &'a Jobs);
 type Query = Box<dyn FnOnce(Tables<'_>, Time) -> Delivery + Send>;
 type JobChange = Box<dyn FnOnce(&mut Jobs, &mut Core<'_>) -> Result<(), Refusal> + Send>;
-/// The tasks that an agent names when it registers.
-pub(crate) type ReturnedTasks = Vec<(TaskHandle, ReturnedTask)>;
-
 /// A message to the core's thread.
 enum Input {
     Command(Command, Option<CallSender>),

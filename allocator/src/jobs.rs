@@ -11,7 +11,7 @@ pub mod records;
 pub mod spec;
 pub(crate) mod usage;
 
-use crate::{convert::task::container_status, task_metadata};
+use crate::convert::{task::container_status, task_metadata};
 use credentials::Credentials;
 use headroom_allocator_core::{
     command::{Command, FrameworkInfo},

@@ -5,45 +5,21 @@
 //! resources, and `headroom-jobs` what becomes of each job's tasks.
 #![forbid(unsafe_code)]
 
-pub mod agents;
-mod boxed;
-pub mod command;
+mod access;
+pub mod api;
 pub mod config;
 mod convert;
+pub mod daemon;
 pub mod driver;
-mod ensemble;
-mod events;
-pub mod frameworks;
-pub mod history;
-pub mod http;
-mod inputs;
-mod job_api;
 pub mod jobs;
-pub mod join;
-mod leader;
-mod lease;
-mod lending_report;
-mod listeners;
-mod members;
-mod mesos;
-pub mod metrics;
-pub mod operator;
-mod peers;
-pub mod registry;
-mod rights;
-mod router;
-mod serve_error;
-mod server;
-mod services;
-mod state_file;
-mod task_archive;
-mod task_metadata;
-mod view;
-mod web_ui;
+pub mod state;
 
-pub use boxed::{Boxed, serve, start};
+pub use access::listeners::ListenError;
 pub use config::Config;
 pub use convert::Wrong;
+pub use daemon::{
+    boxed::{Boxed, serve, start},
+    leader::Running,
+    serve_error::ServeError,
+};
 pub use headroom_server::log;
-pub use leader::Running;
-pub use serve_error::ServeError;

@@ -6,7 +6,7 @@ import { readFileSync, readdirSync, writeFileSync } from "node:fs";
 import { gzipSync } from "node:zlib";
 
 const here = new URL(".", import.meta.url);
-const into = new URL("../src/web_ui/bundle/", here);
+const into = new URL("../src/api/web_ui/bundle/", here);
 
 // A test of the allocator computes the same, so that nobody commits an old page.
 const sources = readdirSync(new URL("src/", here)).sort().map((name) => `src/${name}`);

@@ -6,7 +6,7 @@ use crate::{
     runtime::start,
     wire::connect,
 };
-use headroom_allocator::registry::{Embedded, RegistryError, Store as _};
+use headroom_allocator::state::registry::{Embedded, RegistryError, Store as _};
 use headroom_allocator_core::{
     epoch::Epoch,
     ids::{AgentId, number},

@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use clap::Args;
-use headroom_allocator::command;
+use headroom_allocator::daemon::command;
 
 use crate::failure::Failure;
 

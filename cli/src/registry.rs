@@ -1,8 +1,8 @@
 //! `headroom registry`: saves, checks and copies the allocators' registry.
 
 use clap::{Args, Subcommand};
-use headroom_allocator::registry::access::{ANY_ADDRESS, AccessReport};
-use headroom_allocator::registry::transfer::{self, Place, Summary, TransferError};
+use headroom_allocator::state::registry::access::{ANY_ADDRESS, AccessReport};
+use headroom_allocator::state::registry::transfer::{self, Place, Summary, TransferError};
 use headroom_client::Allocators;
 use headroom_proto::v1::{AccessState, CopyRegistryRequest, Granted};
 use serde::Serialize;

@@ -4,7 +4,7 @@ use std::io::{self, IsTerminal as _};
 use std::path::PathBuf;
 
 use clap::Args;
-use headroom_allocator::registry::replace_lost_key;
+use headroom_allocator::state::registry::replace_lost_key;
 use headroom_proto::v1::{Closing, SecureRequest, SecureResponse, Stranger};
 use serde::Serialize;
 

@@ -1,10 +1,10 @@
 //! Whether all values of the configuration can be used.
 
+use super::history;
 use super::{
     Config, ConfigError, SESSION_RANGE, STEP_RANGE, TIMEOUT_RANGE, webhook::MAX_WEBHOOKS,
     weight_milli, wrong,
 };
-use crate::history;
 use headroom_allocator_core::roles::is_role_name;
 use std::time::Duration;
 

@@ -4,7 +4,7 @@ use super::{
     MAX_LABELS, MAX_NAME_BYTES, Wrong, amounts, at_most, cut, guard::guard_in, io::task_io_in,
     measured, millis, owners::owners_in, plain, quality, reserved, task, wrong,
 };
-use crate::{driver::ReturnedTasks, history::ReturnedTask, task_metadata};
+use crate::convert::task_metadata;
 use headroom_allocator_core::{
     agents::MAX_TASKS_AN_AGENT,
     command::{AgentHello, AgentReport, Command, GpuUsage, HeldTask, TaskUsage},
@@ -20,6 +20,22 @@ use headroom_allocator_core::{
 use headroom_proto::v1::{self, agent_message::Message as In, allocator_message::Message as Out};
 use prost::Message as _;
 use std::{collections::BTreeMap, time::Duration};
+
+/// What an agent says of a task that it had before, for people only.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ReturnedTask {
+    /// The task's description ([`crate::convert::task_metadata`]).
+    pub(crate) about: Option<Arc<[u8]>>,
+    /// Its GPUs, by their ids.
+    pub(crate) gpus: Vec<String>,
+    /// Its newest update.
+    pub(crate) status: Option<TaskStatus>,
+    /// When the agent got it, in milliseconds since 1970.
+    pub(crate) since_ms: Option<u64>,
+}
+
+/// The tasks that an agent names when it registers.
+pub(crate) type ReturnedTasks = Vec<(TaskHandle, ReturnedTask)>;
 
 /// Maximum number of tasks in a registration or report. An agent can have tasks that the core has
 /// already forgotten.

@@ -1,7 +1,7 @@
 //! Converts frameworks' calls.
 
 use super::{MAX_NAME_BYTES, Wrong, amounts, at_most, plain, reserved, spec, task, uuid, wrong};
-use crate::task_metadata;
+use crate::convert::task_metadata;
 use headroom_allocator_core::{
     accept::{AcceptActions, MAX_OPERATIONS, Placed},
     capability::Capabilities,

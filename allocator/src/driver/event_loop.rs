@@ -10,10 +10,12 @@ use super::{
     writer::{CopySender, Outcome, Writer},
 };
 use crate::{
-    history::{History, now_ms},
+    driver::metrics::DriverMetrics,
     jobs::{Client, Jobs, Request},
-    metrics::DriverMetrics,
-    view::View,
+    state::{
+        history::{History, now_ms},
+        view::View,
+    },
 };
 use headroom_allocator_core::{
     access::Access,

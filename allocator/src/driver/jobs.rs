@@ -1,13 +1,14 @@
 //! The job engine on the core's thread: calls that read or change its jobs, and its turns.
 
 use super::{
-    CallError, Driver, Input, ReturnedTasks,
+    CallError, Driver, Input,
     event_loop::Loop,
     replies::{Answer, CallSender},
 };
+use crate::convert::agent::ReturnedTasks;
 use crate::{
-    history::{History, now_ms},
     jobs::{Core, Jobs, Request},
+    state::history::{History, now_ms},
 };
 use headroom_allocator_core::{
     command::Command,

@@ -1,7 +1,7 @@
 //! Answers that wait in the gate until their records are durable.
 
 use super::{AgentLink, CallError};
-use crate::history::{History, PendingCounts};
+use crate::state::history::{History, PendingCounts};
 use headroom_allocator_core::machine::Reply;
 use tokio::sync::oneshot;
 

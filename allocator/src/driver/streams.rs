@@ -4,7 +4,7 @@ use super::{
     event_bus::EventBus,
     feed::{Ended, Outlet},
 };
-use crate::metrics::DriverMetrics;
+use crate::driver::metrics::DriverMetrics;
 use headroom_allocator_core::{
     command::{Caller, Command},
     effect::{AgentOrder, Dismissal, Effect, FrameworkEvent, StreamEnd},
@@ -233,9 +233,9 @@ impl Streams {
 mod tests {
     use super::*;
     use crate::{
+        config::history::Bounds,
         driver::{Driver, InitialConfig},
-        history::{Bounds, History},
-        registry::Embedded,
+        state::{history::History, registry::Embedded},
     };
     use headroom_allocator_core::{
         command::AgentHello,

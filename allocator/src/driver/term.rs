@@ -106,9 +106,12 @@ impl Loop {
 mod tests {
     use super::*;
     use crate::{
+        config::history::Bounds,
         driver::{Driver, InitialConfig},
-        history::{Bounds, History},
-        registry::{Content, RegistryError, Store},
+        state::{
+            history::History,
+            registry::{Content, RegistryError, Store},
+        },
     };
     use headroom_allocator_core::{
         command::AgentHello,

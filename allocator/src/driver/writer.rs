@@ -2,8 +2,8 @@
 
 use super::CallError;
 use crate::{
-    metrics::DriverMetrics,
-    registry::{self, RegistryError, Store, export},
+    driver::metrics::DriverMetrics,
+    state::registry::{self, RegistryError, Store, export},
 };
 use headroom_allocator_core::{epoch::Epoch, record::Record};
 use std::{

@@ -2,7 +2,7 @@
 
 use crate::{
     convert::task::{reason_out, state_out},
-    task_archive::is_called,
+    state::task_archive::is_called,
 };
 use headroom_allocator_core::tasks::{Reason, TaskState};
 use headroom_jobs::{

@@ -1,6 +1,6 @@
 //! Damage to the registry's file is refused or reported, never passed over in silence.
 
-use headroom_allocator::registry::{Embedded, Store, begin};
+use headroom_allocator::state::registry::{Embedded, Store, begin};
 use headroom_allocator_core::record::Record;
 use std::fs;
 

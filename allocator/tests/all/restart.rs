@@ -4,7 +4,7 @@ use crate::support::{Server, config, held, hello, info, task};
 use headroom_allocator::{
     Config, ServeError,
     config::RoleConfig,
-    registry::{Embedded, RegistryError, begin},
+    state::registry::{Embedded, RegistryError, begin},
     start,
 };
 use headroom_allocator_core::epoch::Epoch;
@@ -199,7 +199,10 @@ async fn an_occupied_port_is_refused_and_uses_up_no_epoch() {
     let mut taken = config(other.path());
     taken.listen = server.running.address;
     let refused = start(&taken).await.unwrap_err();
-    assert!(matches!(refused, ServeError::AddressInUse(_)), "{refused}");
+    assert!(
+        matches!(refused, ServeError::Listen(headroom_allocator::ListenError::AddressInUse(_))),
+        "{refused}"
+    );
     assert!(!other.path().join("registry.redb").exists());
     server.running.stop().await.unwrap();
 }

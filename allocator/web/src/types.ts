@@ -1,4 +1,4 @@
-// What the allocator answers (allocator/src/web_ui).
+// What the allocator answers (allocator/src/api/web_ui).
 
 /** A number, or the reason why there is none. */
 export type Metric = number | string;

@@ -1,0 +1,101 @@
+//! Whose tasks and frameworks are.
+//!
+//! A framework belongs to its user, and a task to the user that it runs as. The user that a Docker
+//! task names is one of the image, so such a task belongs to its framework's user.
+
+use super::uid_of;
+use crate::{convert::task_metadata, state::history::History};
+use headroom_allocator_core::{
+    authorize::{Named, Principal},
+    command::FrameworkInfo,
+    ids::{FrameworkId, TaskHandle},
+    machine::State,
+    tasks::EndedTask,
+};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Whose something is, as its description says.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Owned {
+    /// Empty: the agent's user.
+    pub(crate) user: String,
+    /// The person or framework that made it. Empty: a user of this machine.
+    pub(crate) principal: String,
+}
+
+impl Owned {
+    pub(crate) fn of(info: &FrameworkInfo) -> Self {
+        Self { user: info.user.clone(), principal: info.principal.clone() }
+    }
+
+    /// The owner of a task whose framework may be gone.
+    pub(crate) fn of_ended(ended: &EndedTask) -> Self {
+        Self { user: ended.framework_user.clone(), principal: ended.framework_principal.clone() }
+    }
+}
+
+/// The owner of an active or ended task. `None`: its framework is forgotten.
+pub(crate) fn of_task(
+    state: &State,
+    history: &History,
+    (handle, framework): (TaskHandle, FrameworkId),
+) -> Option<Owned> {
+    let active = state.tasks.by_handle.get(&handle);
+    let is_executor = active.is_some_and(|task| task.kind.is_executor());
+    let about = history.find_task_history(handle).and_then(|it| it.about.as_deref());
+    let own = about.and_then(|about| task_metadata::user(about, is_executor));
+    let remembered = || {
+        let ended = state.tasks.ended.iter().find(|ended| ended.task.handle == handle);
+        ended.map(|ended| Owned::of_ended(ended))
+    };
+    let framework = of_framework(state, framework).or_else(remembered);
+    match own {
+        Some(user) => Some(Owned { user, ..framework.unwrap_or_default() }),
+        None => framework,
+    }
+}
+
+/// The owner of an active framework.
+pub(crate) fn of_framework(state: &State, id: FrameworkId) -> Option<Owned> {
+    state.frameworks.get(&id).map(|framework| Owned::of(&framework.info))
+}
+
+/// The owner of a framework that is active, or known by its ended tasks.
+pub(crate) fn known_framework(state: &State, id: FrameworkId) -> Option<Owned> {
+    let ended = || state.tasks.ended.iter().rev().find(|ended| ended.task.framework == id);
+    of_framework(state, id).or_else(|| ended().map(|ended| Owned::of_ended(ended)))
+}
+
+/// All frameworks, also those that are known only by their ended tasks, with their owners.
+pub(super) fn of_frameworks(
+    state: &State,
+) -> impl Iterator<Item = (FrameworkId, (&String, &String))> {
+    let active = state.frameworks.values();
+    let active = active.map(|known| (known.id, (&known.info.user, &known.info.principal)));
+    let ended = state.tasks.ended.iter();
+    let ended = ended.map(|it| (it.task.framework, (&it.framework_user, &it.framework_principal)));
+    active.chain(ended)
+}
+
+/// The frameworks of a caller.
+pub(super) fn frameworks_of(state: &State, principal: &Principal) -> BTreeSet<FrameworkId> {
+    let mut is_own = owns(principal);
+    let own = of_frameworks(state).filter(|(_, (user, made_by))| is_own(user, made_by));
+    own.map(|(id, _)| id).collect()
+}
+
+/// Whether the caller owns what this user has, or who has proved this name has made.
+pub(crate) fn owns(principal: &Principal) -> impl FnMut(&str, &str) -> bool {
+    // Many frameworks have the same user, and looking one up may be slow.
+    let mut known = BTreeMap::new();
+    move |user, made_by| match principal {
+        Principal::User(caller) => {
+            let is_own = || user == caller.name || uid_of(user) == Some(caller.uid);
+            let is_launchers = |named: &Named| !named.name.is_empty() && made_by == named.name;
+            caller.launcher.as_deref().is_none_or(is_launchers)
+                && *known.entry(user.to_owned()).or_insert_with(is_own)
+        }
+        Principal::Named(named) => !named.name.is_empty() && made_by == named.name,
+        _ => false,
+    }
+}

@@ -1,0 +1,13 @@
+//! The services for agents, frameworks, operators, browsers and Prometheus.
+
+pub mod agents;
+pub(crate) mod events;
+pub mod frameworks;
+pub mod http;
+pub(crate) mod inputs;
+pub mod jobs;
+pub(crate) mod members;
+pub(crate) mod mesos;
+pub mod metrics;
+pub mod operator;
+pub(crate) mod web_ui;

@@ -1,0 +1,166 @@
+//! The job API: `headroom.v1.Jobs`, and the same as JSON over HTTP.
+
+pub(crate) mod admission;
+pub(crate) mod http;
+mod nodes;
+mod queries;
+mod submit;
+mod watch;
+
+use crate::{
+    access::rights::{Rights, owners::Owned},
+    api::{agents::Directory, inputs::InputStore, operator::OperatorService},
+    config::Partition,
+    convert::{task::grace_in, wrong},
+    driver::Driver,
+    jobs::records::job_out,
+};
+use headroom_allocator_core::authorize::Thing;
+use headroom_jobs::engine::{ResolveError, Selected};
+use headroom_proto::v1::{self, jobs_server::Jobs};
+use headroom_server::log::AUDIT;
+use tonic::{Request, Response, Status};
+use tracing::info;
+
+pub(crate) use submit::MAX_SUBMISSION_BYTES;
+
+type Answer<T> = Result<Response<T>, Status>;
+
+#[derive(Clone, Debug)]
+pub(crate) struct JobService {
+    pub(crate) driver: Driver,
+    /// Reads output from the nodes.
+    pub(crate) operator: OperatorService,
+    pub(crate) inputs: InputStore,
+    pub(crate) directory: Directory,
+    pub(crate) slurm_partition: Option<Partition>,
+}
+
+pub(crate) fn unresolved(error: ResolveError) -> Status {
+    match error {
+        ResolveError::Unknown(_) => Status::not_found(error.to_string()),
+        ResolveError::OfOther { .. } => Status::failed_precondition(error.to_string()),
+    }
+}
+
+impl JobService {
+    /// What the selector names, if the caller may change it.
+    async fn own(&self, rights: &Rights, job: Option<v1::JobSelector>) -> Result<Selected, Status> {
+        let (selected, found) = self.find(rights, job, false).await?;
+        let v1::JobRecord { name, user, principal, .. } = found.job.unwrap_or_default();
+        if !rights.are_all() {
+            let name = selected.task_id.as_ref().unwrap_or(&name);
+            rights.own(Thing::Task(name), &Owned { user, principal }).await?;
+        }
+        Ok(selected)
+    }
+
+    /// As [`Self::own`], for calls that take no task.
+    async fn own_job(&self, rights: &Rights, job: Option<v1::JobSelector>) -> Result<u64, Status> {
+        match self.own(rights, job).await? {
+            Selected { number, task_id: None } => Ok(number),
+            _ => Err(wrong("job", "names a task; this call is for a whole job").into()),
+        }
+    }
+}
+
+#[tonic::async_trait]
+impl Jobs for JobService {
+    type WatchJobStream = watch::Updates;
+
+    async fn submit_job(&self, request: Request<v1::SubmitJobRequest>) -> Answer<v1::JobRecord> {
+        self.submit(&Rights::of(&request)?, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn get_job(&self, request: Request<v1::GetJobRequest>) -> Answer<v1::GetJobResponse> {
+        let (rights, request) = (Rights::of(&request)?, request.into_inner());
+        Ok(Response::new(self.find(&rights, request.job, request.with_specification).await?.1))
+    }
+
+    async fn list_jobs(
+        &self,
+        request: Request<v1::ListJobsRequest>,
+    ) -> Answer<v1::ListJobsResponse> {
+        self.list(&Rights::of(&request)?, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn list_job_tasks(
+        &self,
+        request: Request<v1::ListJobTasksRequest>,
+    ) -> Answer<v1::ListJobTasksResponse> {
+        self.list_tasks(&Rights::of(&request)?, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn list_job_nodes(
+        &self,
+        request: Request<v1::ListJobNodesRequest>,
+    ) -> Answer<v1::ListJobNodesResponse> {
+        self.list_nodes(&Rights::of(&request)?, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn wait_job(&self, request: Request<v1::WaitJobRequest>) -> Answer<v1::GetJobResponse> {
+        self.wait(&Rights::of(&request)?, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn watch_job(&self, request: Request<v1::GetJobRequest>) -> Answer<watch::Updates> {
+        self.watch(&Rights::of(&request)?, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn cancel_job(
+        &self,
+        request: Request<v1::CancelJobRequest>,
+    ) -> Answer<v1::GetJobResponse> {
+        let (rights, request) = (Rights::of(&request)?, request.into_inner());
+        let grace = grace_in("grace_ms", request.grace_ms)?;
+        let viewer = rights.viewer(request.job.as_ref().map_or("", |job| &job.login));
+        let selected = self.own(&rights, request.job).await?;
+        let (target, by, number) = (selected.clone(), viewer.name.clone(), selected.number);
+        let exit_code = request.exit_code.map(|code| code.min(u8::MAX.into()));
+        self.driver
+            .change_jobs(move |jobs, core| jobs.cancel(core, &target, (&by, grace, exit_code)))
+            .await?;
+        info!(target: AUDIT, job = number, task = selected.task_id, "somebody cancelled a job or its task");
+        self.describe(viewer, selected).await.map(Response::new)
+    }
+
+    async fn retry_job(
+        &self,
+        request: Request<v1::RetryJobRequest>,
+    ) -> Answer<v1::RetryJobResponse> {
+        self.retry(&Rights::of(&request)?, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn delete_job(&self, request: Request<v1::DeleteJobRequest>) -> Answer<v1::JobRecord> {
+        let rights = Rights::of(&request)?;
+        let (number, viewer) =
+            (self.own_job(&rights, request.into_inner().job).await?, rights.viewer(""));
+        let deleted = self.driver.change_jobs(move |jobs, _| {
+            let record = jobs.engine.job(number).map(|job| job_out(job, &viewer));
+            jobs.engine.delete(number)?;
+            Ok(record.unwrap_or_default())
+        });
+        let deleted = deleted.await?;
+        info!(target: AUDIT, job = number, "somebody deleted a job");
+        Ok(Response::new(deleted))
+    }
+
+    async fn pause_job(&self, request: Request<v1::PauseJobRequest>) -> Answer<v1::JobRecord> {
+        let (rights, v1::PauseJobRequest { job, paused }) =
+            (Rights::of(&request)?, request.into_inner());
+        let (number, viewer) = (self.own_job(&rights, job).await?, rights.viewer(""));
+        let changed = self.driver.change_jobs(move |jobs, core| {
+            jobs.engine.pause(core.now, number, paused)?;
+            Ok(jobs.engine.job(number).map(|job| job_out(job, &viewer)).unwrap_or_default())
+        });
+        let changed = changed.await?;
+        info!(target: AUDIT, job = number, paused, "somebody paused or resumed a job");
+        Ok(Response::new(changed))
+    }
+
+    async fn read_job_log(
+        &self,
+        request: Request<v1::ReadJobLogRequest>,
+    ) -> Answer<v1::ReadLogResponse> {
+        self.read_log(&Rights::of(&request)?, request.into_inner()).await.map(Response::new)
+    }
+}

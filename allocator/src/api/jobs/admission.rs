@@ -1,0 +1,295 @@
+//! Whether a job may start its tasks: checked for the caller when it is submitted, and for its owner before starts.
+
+use crate::{
+    access::rights::{
+        Rights, Settings,
+        owners::{self, Owned},
+    },
+    api::agents::Directory,
+    convert::{
+        Wrong, at_most,
+        scheduler::{framework_in, launch_in},
+        wrong,
+    },
+    driver::Driver,
+    jobs::{Jobs, Request, records, spec},
+};
+use headroom_allocator_core::{
+    accept::{AcceptActions, Placed},
+    authorize::Thing,
+    command::FrameworkInfo,
+    ids::FrameworkId,
+    machine::State,
+};
+use headroom_client::with_resources;
+use headroom_jobs::{
+    engine::{Submission, Viewer},
+    kinds::service::redeploy::{self, Comparison},
+};
+use headroom_proto::v1::{self, allocator_message::Message};
+use headroom_server::inputs::InputId;
+use prost::Message as _;
+use std::sync::Arc;
+use tokio::{sync::mpsc, task::JoinSet};
+use tonic::Status;
+use tracing::debug;
+
+const MAX_INPUTS: usize = 128;
+const MAX_OUTPUTS: usize = 64;
+const MAX_OUTPUT_BYTES: usize = 512;
+/// Maximum number of owners' rights that are checked at once.
+const MAX_OPEN_CHECKS: usize = 64;
+
+/// A framework that the caller may subscribe as.
+pub(crate) struct Admitted {
+    pub(crate) framework: Option<FrameworkId>,
+    pub(crate) info: FrameworkInfo,
+    pub(crate) session: u64,
+    /// `None`: it is no job.
+    pub(crate) submission: Option<Submission>,
+}
+
+/// Refuses a framework or job that the caller may not run, and confines the job's tasks if a launch would.
+pub(crate) async fn admit(
+    driver: &Driver,
+    rights: &Rights,
+    framework: Option<v1::FrameworkInfo>,
+) -> Result<Admitted, Status> {
+    let mut described = framework.ok_or_else(|| wrong("framework", "is missing"))?;
+    let viewer =
+        rights.viewer(if described.login.is_empty() { &described.user } else { &described.login });
+    check_outputs(&described.outputs)?;
+    check_inputs(&described.inputs)?;
+    // It names the queue, so callers must not choose it.
+    described.login.clone_from(&viewer.name);
+    let (framework, mut info) = framework_in(Some(described.clone()))?;
+    let session = rights.subscribe(driver, framework, &mut info).await?;
+    if let Some(job) = &mut described.job {
+        spec::job_in(job)?;
+        if let Some(at) = job.tasks.iter().position(|one| !one.batches.is_empty()) {
+            return Err(wrong(
+                format_args!("framework.job.tasks[{at}].batches"),
+                "are made by the allocator",
+            )
+            .into());
+        }
+        if let Some(id) = framework.filter(|_| job.tasks.is_empty()) {
+            let number = driver
+                .peek_jobs(move |_, jobs| jobs.engine.of_framework(id).map(|job| job.number()));
+            check_retry(driver, rights, number.await?.unwrap_or_default()).await?;
+        }
+        resolve_dependencies(driver, (rights, &viewer), job).await?;
+        confine_all(rights, &info.user, job).await?;
+        job.submitter = rights.local_user.clone().unwrap_or_default();
+    }
+    let submission = spec::name_of(&info)
+        .map(|_| spec::submission(viewer.name, described, &info))
+        .transpose()?;
+    Ok(Admitted { framework, info, session, submission })
+}
+
+/// A retry keeps the job's owner. Without the owner's rights, its tasks would stop and not start again.
+pub(super) async fn check_retry(
+    driver: &Driver,
+    rights: &Rights,
+    number: u64,
+) -> Result<(), Status> {
+    let found = driver.peek_jobs(move |_, jobs| {
+        let job = jobs.engine.restartable(number).ok()?;
+        Some((job.summary().principal.clone(), spec::specification(job)))
+    });
+    // The retry itself says why there is none.
+    let Some((principal, specification)) = found.await? else { return Ok(()) };
+    let owner = Owned { user: specification.user.clone(), principal: principal.clone() };
+    rights.own(Thing::Framework(&format!("of job {number}")), &owner).await?;
+    check_owner(&rights.settings, principal, specification)
+        .await
+        .map(drop)
+        .map_err(Status::permission_denied)
+}
+
+fn check_inputs(inputs: &[String]) -> Result<(), Wrong> {
+    at_most("framework.inputs", inputs.len(), MAX_INPUTS)?;
+    match inputs.iter().position(|uri| !matches!(InputId::of_uri(uri), Some(Ok(_)))) {
+        Some(at) => Err(wrong(format_args!("framework.inputs[{at}]"), "is not from PutInput")),
+        None => Ok(()),
+    }
+}
+
+fn check_outputs(outputs: &[String]) -> Result<(), Wrong> {
+    at_most("framework.outputs", outputs.len(), MAX_OUTPUTS)?;
+    match outputs.iter().find(|path| path.len() > MAX_OUTPUT_BYTES) {
+        Some(_) => Err(wrong(
+            "framework.outputs",
+            format_args!("a path has more than {MAX_OUTPUT_BYTES} bytes"),
+        )),
+        None => Ok(()),
+    }
+}
+
+/// By the present rights of a job's owner: whether its tasks must be confined, or why none may start.
+pub(crate) async fn check_owner(
+    settings: &Arc<Settings>,
+    principal: String,
+    mut specification: v1::FrameworkInfo,
+) -> Result<bool, String> {
+    let mut job = specification.job.take().unwrap_or_default();
+    let Some(owner) = settings.rights_of_owner(&principal, &job.submitter).await else {
+        return Ok(false);
+    };
+    let checked = async {
+        let (_, info) = framework_in(Some(specification))?;
+        let info = FrameworkInfo { principal, ..info };
+        owner.check_framework(&info).await?;
+        confine_all(&owner, &info.user, &mut job).await
+    };
+    match checked.await {
+        Ok(()) => Ok(owner.principal.named().is_some()),
+        Err(denied) => {
+            Err(format!("the job's owner has lost a right that it needs: {}", denied.message()))
+        }
+    }
+}
+
+/// Does what the engine asks for, until the allocator stops.
+pub(crate) async fn serve(
+    mut requests: mpsc::Receiver<Request>,
+    driver: Driver,
+    directory: Directory,
+    rights: Arc<Settings>,
+) {
+    let mut checks = JoinSet::new();
+    while let Some(request) = requests.recv().await {
+        match request {
+            Request::Peers(agents, peers) => {
+                let peers = v1::Peers { epoch: driver.epoch().into(), ..peers };
+                agents
+                    .into_iter()
+                    .for_each(|agent| _ = directory.tell(agent, Message::Peers(peers.clone())));
+            }
+            Request::Authorize { number, token, principal, specification } => {
+                while checks.try_join_next().is_some()
+                    || checks.len() >= MAX_OPEN_CHECKS && checks.join_next().await.is_some()
+                {
+                }
+                let (driver, rights) = (driver.clone(), Arc::clone(&rights));
+                checks.spawn(async move {
+                    let verdict = check_owner(&rights, principal, *specification).await;
+                    debug!(job = number, ?verdict, "checked the rights of a job's owner");
+                    driver
+                        .change_jobs(move |jobs, core| {
+                            Ok(jobs.engine.authorized(core.now, number, token, verdict))
+                        })
+                        .await
+                });
+            }
+        }
+    }
+}
+
+/// What `CompareJob` answers.
+pub(crate) async fn compare(
+    driver: &Driver,
+    rights: &Rights,
+    request: v1::CompareJobRequest,
+) -> Result<v1::CompareJobResponse, Status> {
+    let (text, mut job) = (request.framework_id, request.job.unwrap_or_default());
+    let id = text.parse().map_err(|problem| wrong("framework_id", problem))?;
+    let unknown = || Status::not_found(format!("there is no job {id}"));
+    let owner = driver
+        .peek(move |machine, _| owners::of_framework(machine.state(), id))
+        .await?
+        .ok_or_else(unknown)?;
+    rights.own(Thing::Framework(&text), &owner).await?;
+    spec::job_in(&job)?;
+    confine_all(rights, &owner.user, &mut job).await?;
+    let (new, options) = (spec::job_in(&job)?, spec::options(job));
+    let compared = driver.query_jobs(move |_, jobs, _| {
+        Some(redeploy::compare(
+            jobs.engine.of_framework(id).filter(|job| job.has_spec())?,
+            &new,
+            &options,
+        ))
+    });
+    let Comparison { starting, replaced, ending } = compared.await?.ok_or_else(unknown)?;
+    Ok(v1::CompareJobResponse { starting, replaced, ending })
+}
+
+/// Gives each earlier job its number. Refuses a job that waits for others' jobs, or for none.
+async fn resolve_dependencies(
+    driver: &Driver,
+    (rights, viewer): (&Rights, &Viewer),
+    job: &mut v1::Job,
+) -> Result<(), Status> {
+    for one in &mut job.earlier {
+        let (named, viewer) = (one.clone(), viewer.clone());
+        let (owner, found) = driver
+            .peek_jobs(move |state, jobs| find_earlier(state, jobs, &viewer, named))
+            .await??;
+        rights.own(Thing::Framework(&found.framework_id), &owner).await?;
+        *one = found;
+    }
+    Ok(())
+}
+
+fn find_earlier(
+    state: &State,
+    jobs: &Jobs,
+    viewer: &Viewer,
+    named: v1::EarlierJob,
+) -> Result<(Owned, v1::EarlierJob), Wrong> {
+    const FIELD: &str = "framework.job.earlier";
+    let v1::EarlierJob { number, framework_id, name, any_result, .. } = named.clone();
+    let selector = v1::JobSelector { number, framework_id, name, ..v1::JobSelector::default() };
+    let job = match records::resolve(&jobs.engine, viewer, &selector) {
+        Ok(selected) => jobs.engine.job(selected.number).filter(|_| selected.task_id.is_none()),
+        // A framework that is no job can be waited for too.
+        Err(error) => {
+            let owner =
+                named.framework_id.parse().ok().and_then(|id| owners::known_framework(state, id));
+            return Ok((
+                owner.ok_or_else(|| wrong(FIELD, error))?,
+                v1::EarlierJob { number: 0, ..named },
+            ));
+        }
+    };
+    let job =
+        job.ok_or_else(|| wrong(FIELD, format_args!("{} is a task, not a job", named.name)))?;
+    let restarts_for_ever = job.restarts_for_ever();
+    let v1::JobRecord { number, framework_id, name, user, principal, .. } =
+        records::job_out(job, viewer);
+    if restarts_for_ever && !any_result {
+        return Err(wrong(
+            FIELD,
+            format_args!("{name} restarts indefinitely, so it never succeeds"),
+        ));
+    }
+    Ok((Owned { user, principal }, v1::EarlierJob { framework_id, name, number, ..named }))
+}
+
+/// `user`: that of the job's framework.
+async fn confine_all(rights: &Rights, user: &str, job: &mut v1::Job) -> Result<(), Status> {
+    let launches = job.tasks.iter().map(first_launch).collect::<Result<_, _>>()?;
+    let checked = rights
+        .restrict_launches(user, &[], AcceptActions { launches, ..AcceptActions::default() })
+        .await?;
+    let tasks = job.tasks.iter_mut().filter_map(|one| one.task.as_mut());
+    for (task, (launch, _)) in tasks.zip(checked.launches) {
+        if let Some(fault) = launch.fault {
+            return Err(Status::permission_denied(fault));
+        }
+        task.confined |= v1::TaskInfo::decode(&*launch.payload).is_ok_and(|task| task.confined);
+    }
+    Ok(())
+}
+
+/// The task's first start. Any ports stand for those that it gets later.
+fn first_launch(one: &v1::JobTask) -> Result<Placed, Wrong> {
+    let wanted = one.wanted.clone().unwrap_or_default();
+    let ports = (wanted.ports > 0).then_some(v1::PortRange { first: 1, last: wanted.ports });
+    let resources = v1::Resources {
+        ports: ports.into_iter().collect(),
+        ..wanted.resources.unwrap_or_default()
+    };
+    launch_in(0, with_resources(one.task.clone().unwrap_or_default(), resources))
+}

@@ -1,0 +1,123 @@
+//! `ListJobNodes`: the sizes of the nodes, and whether they see a client's directory.
+
+use super::JobService;
+use crate::{
+    access::rights::{Rights, RightsError},
+    api::agents::Directory,
+    config::Partition,
+    convert::{Wrong, amounts::amounts_out, at_most, wrong},
+};
+use headroom_allocator_core::{agent_status::Standing, ids::AgentId, machine::State};
+use headroom_proto::{jobs::MARKER_PREFIX, v1};
+use tokio::task::JoinSet;
+use tonic::Status;
+
+/// Maximum number of nodes that one call waits for at once.
+const MAX_OPEN_PROBES: usize = 128;
+const MAX_OTHER_DIRECTORIES: usize = 4;
+const MAX_PATH_BYTES: usize = 4_096;
+const MARKER_DIGITS: usize = 32;
+
+/// With any other marker, the call would tell which files a node has.
+fn check(v1::ClientDirectory { path, marker, .. }: &v1::ClientDirectory) -> Result<(), Wrong> {
+    if !path.starts_with('/') || path.len() > MAX_PATH_BYTES {
+        return Err(wrong(
+            "directory.path",
+            format_args!("is not absolute, or has more than {MAX_PATH_BYTES} bytes"),
+        ));
+    }
+    let is_random =
+        |it: &str| it.len() == MARKER_DIGITS && it.bytes().all(|it| it.is_ascii_hexdigit());
+    if !marker.is_empty() && !marker.strip_prefix(MARKER_PREFIX).is_some_and(is_random) {
+        return Err(wrong(
+            "directory.marker",
+            format_args!("is not {MARKER_PREFIX} and {MARKER_DIGITS} hexadecimal digits"),
+        ));
+    }
+    Ok(())
+}
+
+fn nodes(state: &State) -> Vec<(AgentId, v1::JobNode)> {
+    let nodes = state.agents.iter().map(|agent| {
+        let node = v1::JobNode {
+            hostname: agent.node.hostname.clone(),
+            connected: agent.connected,
+            is_closed: agent.standing != Standing::Active || !agent.report.refusing_work.is_empty(),
+            attributes: agent.node.attributes.clone().into_iter().collect(),
+            total: Some(amounts_out(agent.total.amounts)),
+            max_lent: Some(amounts_out(state.max_lent(agent))),
+            lends_only: agent.lends_only,
+            held_cpus: agent.held.amounts.cpus() + agent.lent.cpus(),
+            directory: None,
+            other_directories: Vec::new(),
+        };
+        (agent.id, node)
+    });
+    nodes.collect()
+}
+
+impl JobService {
+    pub(super) async fn list_nodes(
+        &self,
+        rights: &Rights,
+        v1::ListJobNodesRequest { login, directory, other_directories }: v1::ListJobNodesRequest,
+    ) -> Result<v1::ListJobNodesResponse, Status> {
+        let user = rights.default_user(login).await;
+        let mut nodes = self.driver.peek(|machine, _| nodes(machine.state())).await?;
+        if let Some(directory) = directory {
+            at_most("other_directories", other_directories.len(), MAX_OTHER_DIRECTORIES)?;
+            let directories = [vec![directory], other_directories].concat();
+            directories.iter().try_for_each(check)?;
+            rights.may_run_as(&user).await.map_err(RightsError::from)?;
+            let probes = directories.into_iter().map(|directory| v1::ProbeDirectory {
+                request_id: 0,
+                user: user.clone(),
+                directory: Some(directory),
+                confined: rights.principal.named().is_some(),
+            });
+            self.probe(&mut nodes, &probes.collect::<Vec<_>>()).await;
+        }
+        let mut nodes: Vec<_> = nodes.into_iter().map(|(_, node)| node).collect();
+        nodes.sort_by(|one, other| one.hostname.cmp(&other.hostname));
+        let is_lent_default = match self.slurm_partition {
+            Some(partition) => partition == Partition::Lent,
+            None => nodes.iter().any(|node| node.lends_only),
+        };
+        let role = rights.some_role().pop().unwrap_or_default();
+        Ok(v1::ListJobNodesResponse { nodes, user, role, is_lent_default, reserves_numbers: true })
+    }
+
+    async fn probe(&self, nodes: &mut [(AgentId, v1::JobNode)], probes: &[v1::ProbeDirectory]) {
+        let (mut open, mut next) = (JoinSet::new(), 0);
+        loop {
+            while open.len() < MAX_OPEN_PROBES
+                && let Some(&(agent, _)) = nodes.get(next)
+            {
+                let answers = probe_node(self.directory.clone(), agent, probes.to_vec());
+                open.spawn(async move { (next, answers.await) });
+                next += 1;
+            }
+            let Some(Ok((at, answers))) = open.join_next().await else { return };
+            let mut answers = answers.into_iter();
+            nodes[at].1.directory = answers.next();
+            nodes[at].1.other_directories = answers.collect();
+        }
+    }
+}
+
+/// Stops at the first probe without an answer, or if the node cannot work in the first directory.
+async fn probe_node(
+    agents: Directory,
+    agent: AgentId,
+    probes: Vec<v1::ProbeDirectory>,
+) -> Vec<v1::DirectoryAccess> {
+    let mut answers = Vec::new();
+    for probe in probes {
+        let Some(answer) = agents.probe(agent, probe).await else { break };
+        answers.push(answer);
+        if !answers[0].problem.is_empty() {
+            break;
+        }
+    }
+    answers
+}

@@ -1,0 +1,117 @@
+//! The calls that read jobs, as far as the caller may see them.
+
+use super::{JobService, unresolved};
+use crate::{
+    access::rights::Rights,
+    convert::{page_size, wrong},
+    jobs::records::{self, describe, resolve},
+};
+use headroom_jobs::engine::{Selected, Viewer};
+use headroom_proto::v1::{self, GetJobResponse};
+use tonic::Status;
+
+const MAX_JOBS_PER_PAGE: usize = 10_000;
+pub(super) const MAX_TASKS_PER_PAGE: usize = 1_000;
+
+pub(super) fn gone() -> Status {
+    Status::not_found("the job's record is gone")
+}
+
+impl JobService {
+    pub(super) async fn find(
+        &self,
+        rights: &Rights,
+        selector: Option<v1::JobSelector>,
+        with_specification: bool,
+    ) -> Result<(Selected, GetJobResponse), Status> {
+        let selector = selector.ok_or_else(|| wrong("job", "is missing"))?;
+        let viewer = rights.viewer(&selector.login);
+        let found = self.driver.query_jobs(move |state, jobs, _| {
+            let selected = resolve(&jobs.engine, &viewer, &selector).map_err(unresolved)?;
+            let found = describe(state, &jobs.engine, &viewer, &selected).ok_or_else(gone)?;
+            let job =
+                jobs.engine.job(selected.number).filter(|job| with_specification && job.has_spec());
+            let specification = job
+                .filter(|job| viewer.sees_all_of(job.summary()))
+                .map(records::specification_with_progress);
+            Ok((selected, GetJobResponse { specification, ..found }))
+        });
+        found.await?
+    }
+
+    pub(super) async fn describe(
+        &self,
+        viewer: Viewer,
+        selected: Selected,
+    ) -> Result<GetJobResponse, Status> {
+        let found = self
+            .driver
+            .query_jobs(move |state, jobs, _| describe(state, &jobs.engine, &viewer, &selected));
+        found.await?.ok_or_else(gone)
+    }
+
+    pub(super) async fn list(
+        &self,
+        rights: &Rights,
+        request: v1::ListJobsRequest,
+    ) -> Result<v1::ListJobsResponse, Status> {
+        let (viewer, most) = (rights.viewer(""), page_size(request.page_size, MAX_JOBS_PER_PAGE));
+        Ok(self
+            .driver
+            .query_jobs(move |_, jobs, now| {
+                records::list(&jobs.engine, &viewer, &request, (most, now.unix_ms))
+            })
+            .await?)
+    }
+
+    pub(super) async fn list_tasks(
+        &self,
+        rights: &Rights,
+        request: v1::ListJobTasksRequest,
+    ) -> Result<v1::ListJobTasksResponse, Status> {
+        let selector = request.job.ok_or_else(|| wrong("job", "is missing"))?;
+        let viewer = rights.viewer(&selector.login);
+        let page = (request.page as usize, page_size(request.page_size, MAX_TASKS_PER_PAGE));
+        let listed = self.driver.query_jobs(move |state, jobs, _| {
+            let Selected { number, task_id } =
+                resolve(&jobs.engine, &viewer, &selector).map_err(unresolved)?;
+            let job = jobs.engine.job(number).ok_or_else(gone)?;
+            let Some(id) = task_id else {
+                return Ok(records::list_tasks(state, (job, &viewer), &request.states, page));
+            };
+            let tasks = Vec::from_iter(
+                job.task(&id).map(|task| records::task_out(state, job, task, &viewer)),
+            );
+            Ok(v1::ListJobTasksResponse { tasks, next_page: 0 })
+        });
+        listed.await?
+    }
+
+    pub(super) async fn read_log(
+        &self,
+        rights: &Rights,
+        request: v1::ReadJobLogRequest,
+    ) -> Result<v1::ReadLogResponse, Status> {
+        let v1::ReadJobLogRequest { job, file, offset, max_bytes, start_id, timestamps } = request;
+        let task = self.find(rights, job, false).await?.1.task;
+        let task = task.ok_or_else(|| wrong("job", "has several tasks; name one of them"))?;
+        let mut attempts = task.attempts.into_iter().rev().filter(v1::TaskAttempt::has_sandbox);
+        let attempt = attempts.find(|attempt| start_id.is_empty() || attempt.start_id == start_id);
+        let unstarted =
+            || Status::not_found(format!("{} has no such attempt with output", task.task_id));
+        let v1::TaskAttempt { task_id, framework_id, start_id, .. } =
+            attempt.ok_or_else(unstarted)?;
+        let file = if file.is_empty() { "stdout".to_owned() } else { file };
+        let request = v1::ReadLogRequest {
+            task_id,
+            framework_id,
+            file,
+            offset,
+            max_bytes,
+            start_id,
+            no_wait: false,
+            timestamps,
+        };
+        self.operator.log_chunk(rights, request).await
+    }
+}

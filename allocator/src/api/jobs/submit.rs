@@ -1,0 +1,204 @@
+//! `SubmitJob` and `RetryJob`: complete a specification, check it, and give it to the engine.
+
+use super::{
+    JobService,
+    admission::{admit, check_retry},
+};
+use crate::{
+    access::rights::Rights,
+    convert::{Wrong, at_most, task::task_name, wrong},
+    jobs::records::job_out,
+};
+use headroom_jobs::{
+    engine::{Retry, Selected, Submission},
+    rows,
+    spec::JobSpec,
+};
+use headroom_proto::{
+    jobs::{COMPOSE_PREFIX, GANG_PREFIX, RUN_PREFIX},
+    v1,
+};
+use headroom_server::log::AUDIT;
+use std::collections::BTreeSet;
+use tonic::Status;
+use tracing::info;
+
+/// Maximum size of all lines or rows of a job, and of one. They are stored in the registry.
+const MAX_LINES_BYTES: usize = 8 << 20;
+const MAX_LINE_BYTES: usize = 16 << 10;
+const MAX_COLUMNS: usize = 256;
+const MAX_COLUMN_BYTES: usize = 255;
+/// Each cell takes up to two more bytes in a message than in a row.
+pub(crate) const MAX_SUBMISSION_BYTES: usize = 3 * MAX_LINES_BYTES + (2 << 20);
+
+/// Fills in what follows from the job being the allocator's to run.
+fn complete(specification: Option<v1::FrameworkInfo>) -> Result<v1::FrameworkInfo, Wrong> {
+    let mut info = specification.ok_or_else(|| wrong("specification", "is missing"))?;
+    let job = info.job.as_mut().filter(|job| !job.tasks.is_empty());
+    let job = job.ok_or_else(|| wrong("specification.job.tasks", "names none"))?;
+    // `headroom`, and who sends back what GetJob has returned, name the job's framework. All others name the job.
+    let is_project = info.name.starts_with(COMPOSE_PREFIX)
+        && job.tasks.iter().all(|one| !one.service.is_empty());
+    let is_gang = info.name.starts_with(GANG_PREFIX) && job.gang.is_some();
+    let prefix = if is_project {
+        COMPOSE_PREFIX
+    } else if is_gang {
+        GANG_PREFIX
+    } else {
+        RUN_PREFIX
+    };
+    let name = info
+        .name
+        .strip_prefix(prefix)
+        .filter(|_| info.says_wants || prefix != RUN_PREFIX)
+        .unwrap_or(&info.name);
+    let name = task_name("specification.name", name.to_owned())?;
+    job.starts_at_once = true;
+    for one in &mut job.tasks {
+        let (task, wanted) = (one.task.get_or_insert_default(), one.wanted.get_or_insert_default());
+        if task.task_id.is_empty() {
+            task.task_id.clone_from(&name);
+        }
+        if wanted.name.is_empty() {
+            wanted.name.clone_from(&task.task_id);
+        }
+    }
+    Ok(v1::FrameworkInfo {
+        name: format!("{prefix}{name}"),
+        says_wants: true,
+        gpu_resources: true,
+        ..info
+    })
+}
+
+/// The rows as the engine has them.
+fn rows_in(
+    lines: Vec<String>,
+    columns: &[String],
+    rows: Vec<v1::Row>,
+) -> Result<Vec<String>, Wrong> {
+    at_most("columns", columns.len(), MAX_COLUMNS)?;
+    let mut variables = BTreeSet::new();
+    for column in columns {
+        if column.is_empty() || column.len() > MAX_COLUMN_BYTES || column.contains(['{', '}', '\0'])
+        {
+            return Err(wrong(
+                "columns",
+                format_args!("a name is empty, has braces, or more than {MAX_COLUMN_BYTES} bytes"),
+            ));
+        } else if !variables.insert(column) {
+            return Err(wrong("columns", format_args!("{column:?} appears twice")));
+        }
+    }
+    if columns.is_empty() != rows.is_empty() || !rows.is_empty() && !lines.is_empty() {
+        return Err(wrong("rows", "need `columns`, and exclude `lines`"));
+    }
+    let field = if rows.is_empty() { "lines" } else { "rows" };
+    let lines =
+        lines.into_iter().map(|line| vec![line]).chain(rows.into_iter().map(|row| row.cells));
+    let joined = lines.enumerate().map(|(at, cells)| match cells.join(rows::SEPARATOR) {
+        _ if cells.len() != columns.len().max(1) => Err(wrong(
+            format_args!("rows[{at}]"),
+            format_args!("has {} cells for {} columns", cells.len(), columns.len()),
+        )),
+        row if row.len() <= MAX_LINE_BYTES && rows::cells(&row).count() == cells.len() => Ok(row),
+        _ => Err(wrong(
+            format_args!("{field}[{at}]"),
+            format_args!("has a NUL byte, or more than {MAX_LINE_BYTES} bytes"),
+        )),
+    });
+    let joined = joined.collect::<Result<Vec<_>, _>>()?;
+    at_most(
+        format_args!("the bytes of {field}"),
+        joined.iter().map(String::len).sum(),
+        MAX_LINES_BYTES,
+    )?;
+    Ok(joined)
+}
+
+impl JobService {
+    async fn admit(
+        &self,
+        rights: &Rights,
+        specification: Option<v1::FrameworkInfo>,
+    ) -> Result<Submission, Status> {
+        let admitted = admit(&self.driver, rights, Some(complete(specification)?)).await?;
+        let submission = admitted.submission.ok_or_else(|| wrong("specification", "is no job"))?;
+        self.inputs.check(submission.spec.inputs().map(String::as_str))?;
+        Ok(submission)
+    }
+
+    pub(super) async fn submit(
+        &self,
+        rights: &Rights,
+        request: v1::SubmitJobRequest,
+    ) -> Result<v1::JobRecord, Status> {
+        let v1::SubmitJobRequest { specification, lines, columns, rows } = request;
+        let rows = rows_in(lines, &columns, rows)?;
+        let submission = self.admit(rights, specification).await?;
+        let tasks = submission
+            .spec
+            .array()
+            .filter(|_| submission.framework.is_none())
+            .map(|array| array.count());
+        if !rows.is_empty() && tasks != Some(rows.len()) {
+            let problem = format_args!(
+                "there are {}, so the job must be a new array of as many tasks",
+                rows.len()
+            );
+            return Err(wrong("lines", problem).into());
+        }
+        let viewer = rights.viewer(&submission.summary.owner);
+        let submission = Submission {
+            rows: rows.into(),
+            spec: JobSpec { columns, ..submission.spec },
+            ..submission
+        };
+        let job = self.driver.change_jobs(move |jobs, core| {
+            let number = jobs.submit(core, submission)?;
+            Ok(jobs.engine.job(number).map(|job| job_out(job, &viewer)).unwrap_or_default())
+        });
+        let job = job.await?;
+        info!(target: AUDIT, job = job.number, name = job.name, "somebody submitted a job");
+        Ok(job)
+    }
+
+    pub(super) async fn retry(
+        &self,
+        rights: &Rights,
+        request: v1::RetryJobRequest,
+    ) -> Result<v1::RetryJobResponse, Status> {
+        let Selected { number, task_id } = self.own(rights, request.job).await?;
+        let names: Vec<_> = request.names.into_iter().chain(task_id).collect();
+        let which = match (request.only_failed, names.is_empty()) {
+            (true, true) => Retry::Failed,
+            (true, false) => return Err(wrong("only_failed", "is for a whole job").into()),
+            (false, true) => Retry::All,
+            (false, false) => Retry::Named(names),
+        };
+        check_retry(&self.driver, rights, number).await?;
+        let changed = match request.specification {
+            Some(specification) => Some(self.admit(rights, Some(specification)).await?),
+            None => None,
+        };
+        if changed.is_none() {
+            let inputs = self.driver.peek_jobs(move |_, jobs| {
+                Vec::from_iter(
+                    jobs.engine.job(number).into_iter().flat_map(|job| job.inputs().cloned()),
+                )
+            });
+            self.inputs.check(inputs.await?.iter().map(String::as_str))?;
+        }
+        let viewer = rights.viewer("");
+        let retried = self.driver.change_jobs(move |jobs, core| {
+            let task_ids = jobs.retry(core, (number, &which), changed)?;
+            Ok(v1::RetryJobResponse {
+                job: jobs.engine.job(number).map(|job| job_out(job, &viewer)),
+                task_ids,
+            })
+        });
+        let retried = retried.await?;
+        info!(target: AUDIT, job = number, "somebody retried a job");
+        Ok(retried)
+    }
+}

@@ -1,0 +1,78 @@
+//! `Exec`: checks who may enter a task, and has its agent call back.
+
+use super::OperatorService;
+use crate::{access::rights::Rights, convert::wrong};
+use headroom_allocator_core::authorize::Thing;
+use headroom_proto::v1::{self, allocator_message::Message, exec_input::Input, exec_start::Action};
+use headroom_server::log::AUDIT;
+use prost::Message as _;
+use std::time::Duration;
+use tokio::time::timeout;
+use tonic::{Status, Streaming};
+use tracing::info;
+
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// As for the command of a task.
+const MAX_START_BYTES: usize = 128 << 10;
+
+impl OperatorService {
+    pub(super) async fn open_session(
+        &self,
+        rights: &Rights,
+        mut input: Streaming<v1::ExecInput>,
+    ) -> Result<Streaming<v1::ExecOutput>, Status> {
+        let mut start = start(&mut input).await?;
+        let task = start.task_id.clone();
+        let found = self.find(task.clone(), start.framework_id.clone()).await?;
+        let (thing, what) = match &start.action {
+            Some(Action::Command(_) | Action::CommandAsUser(_)) => {
+                (Thing::Task(&task), "ran a command in a task")
+            }
+            Some(Action::Unpack(_)) => (Thing::Task(&task), "copied files to a task"),
+            Some(Action::Pack(_)) => (Thing::Output(&task), "copied files of a task"),
+            Some(Action::Delete(_)) => (Thing::Task(&task), "deleted a file of a task"),
+            Some(Action::IsFolder(_)) => (Thing::Output(&task), "looked for a folder of a task"),
+            None => return Err(wrong("start.action", "is missing").into()),
+        };
+        self.check_owner(rights, thing, &found).await?;
+        if matches!(thing, Thing::Task(_)) && !rights.are_all() {
+            // To end a task is less than to act as its user.
+            rights.act_as(&self.owner(&found).await?).await?;
+        }
+        let is_command =
+            matches!(start.action, Some(Action::Command(_) | Action::CommandAsUser(_)));
+        if found.ended && is_command {
+            return Err(Status::failed_precondition(format!("task {task:?} has ended")));
+        }
+        start.framework_id = found.framework.to_string();
+        let (epoch, may_use_docker) =
+            (self.driver.epoch().into(), rights.check_docker().await.is_ok());
+        let user_denied = user_denied(rights, &start).await;
+        let send = |ticket| {
+            let start = Some(start);
+            let order = v1::OpenExec { epoch, ticket, start, may_use_docker, user_denied };
+            Ok(self.directory.tell(found.agent, Message::OpenExec(order))?)
+        };
+        info!(target: AUDIT, task, framework = %found.framework, "somebody {what}");
+        self.directory.exec_sessions.open(input, send).await
+    }
+}
+
+/// Why the caller may not be the chosen user on a node; empty if it may. Only the agent knows whether the
+/// name is that of a container's user instead.
+async fn user_denied(rights: &Rights, start: &v1::ExecStart) -> String {
+    let Some(Action::CommandAsUser(asked)) = &start.action else { return String::new() };
+    rights.may_run_as(&asked.user).await.err().map(|denied| denied.to_string()).unwrap_or_default()
+}
+
+async fn start(input: &mut Streaming<v1::ExecInput>) -> Result<v1::ExecStart, Status> {
+    let first = timeout(TIMEOUT, input.message()).await;
+    let first = first.map_err(|_| Status::deadline_exceeded("no start came"))??;
+    match first.and_then(|first| first.input) {
+        Some(Input::Start(start)) if start.encoded_len() <= MAX_START_BYTES => Ok(start),
+        Some(Input::Start(_)) => {
+            Err(wrong("start", format_args!("has more than {MAX_START_BYTES} bytes")).into())
+        }
+        _ => Err(wrong("input", "the first must be a start").into()),
+    }
+}

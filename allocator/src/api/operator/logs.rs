@@ -1,0 +1,220 @@
+//! `ListTaskStarts` and `ReadLog`: the starts of a framework's tasks, and the output of one.
+
+use super::{
+    OperatorService,
+    task_lookup::{Found, find_attempt, find_in_job},
+};
+use crate::{
+    access::rights::{
+        Rights,
+        owners::{self, Owned},
+    },
+    api::agents::Directory,
+    convert::{
+        task::{container_status, status_out},
+        wrong,
+    },
+    driver::CallError,
+    state::{history::History, view::View},
+};
+use headroom_allocator_core::{
+    authorize::Thing,
+    ids::{AgentId, FrameworkId, TaskHandle},
+    machine::State,
+    tasks::{EndedTask, TaskState, TaskStatus},
+};
+use headroom_proto::v1;
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use tokio::{
+    task::spawn_blocking,
+    time::{Instant, sleep},
+};
+use tonic::Status;
+
+/// Maximum size of a log chunk.
+pub(crate) const MAX_LOG_BYTES: u32 = 256 << 10;
+/// Size of a log chunk if the request does not set one.
+const DEFAULT_LOG_BYTES: u32 = 64 << 10;
+/// How long a request at the end of a log waits for more output.
+const LOG_WAIT: Duration = Duration::from_millis(500);
+/// Interval of checks for more output.
+const LOG_POLL: Duration = Duration::from_millis(100);
+/// Maximum number of starts that are listed of one task: the latest.
+const MAX_STARTS: usize = 20;
+
+/// A file of one start of a task.
+#[derive(Debug)]
+pub(crate) struct TaskFile {
+    directory: Directory,
+    agent: AgentId,
+    is_latest: bool,
+    wanted: v1::ReadFile,
+}
+
+impl TaskFile {
+    pub(crate) async fn read(&self, offset: u64, max_bytes: u32) -> Result<v1::FileChunk, Status> {
+        self.ask(v1::ReadFile { offset, max_bytes, ..self.wanted.clone() }).await
+    }
+
+    /// For a directory.
+    pub(crate) async fn list(&self) -> Result<v1::FileChunk, Status> {
+        self.ask(v1::ReadFile { list: true, ..self.wanted.clone() }).await
+    }
+
+    async fn ask(&self, request: v1::ReadFile) -> Result<v1::FileChunk, Status> {
+        let chunk = self.directory.read(self.agent, request).await?;
+        if !self.is_latest && chunk.container_id.is_empty() {
+            return Err(Status::not_found("its agent reads only the latest start; upgrade it"));
+        }
+        Ok(chunk)
+    }
+}
+
+impl OperatorService {
+    pub(super) async fn task_starts(
+        &self,
+        rights: &Rights,
+        request: v1::ListTaskStartsRequest,
+    ) -> Result<v1::ListTaskStartsResponse, Status> {
+        let text = request.framework_id;
+        let id = text.parse().map_err(|problem| wrong("framework_id", problem))?;
+        let view = self.driver.view().await?;
+        let found =
+            spawn_blocking(move || starts(&view, id)).await.map_err(|_| CallError::Stopped)?;
+        let (owner, starts) =
+            found.ok_or_else(|| Status::not_found(format!("there is no framework {id}")))?;
+        if !rights.are_all() {
+            let name = starts.starts.first().map_or(&text, |start| &start.task_id);
+            rights.own(Thing::Output(name), &owner).await?;
+        }
+        Ok(starts)
+    }
+
+    /// Finds the start that a request names, if the caller may read its files.
+    pub(crate) async fn open_file(
+        &self,
+        rights: &Rights,
+        request: v1::ReadLogRequest,
+    ) -> Result<TaskFile, Status> {
+        let max_bytes = match request.max_bytes {
+            0 => DEFAULT_LOG_BYTES,
+            bytes => bytes.min(MAX_LOG_BYTES),
+        };
+        let latest = self.find(request.task_id.clone(), request.framework_id.clone()).await?;
+        let (found, container_id) = match request.start_id.as_str() {
+            "" => (latest.clone(), String::new()),
+            id => self.find_start(&request.task_id, id, latest.framework).await?,
+        };
+        self.check_owner(rights, Thing::Output(&request.task_id), &found).await?;
+        let wanted = v1::ReadFile {
+            framework_id: found.framework.to_string(),
+            task_id: request.task_id,
+            file: request.file,
+            offset: request.offset,
+            max_bytes,
+            container_id,
+            timestamps: request.timestamps,
+            ..v1::ReadFile::default()
+        };
+        let (directory, is_latest) = (self.directory.clone(), found.handle == latest.handle);
+        Ok(TaskFile { directory, agent: found.agent, is_latest, wanted })
+    }
+
+    pub(crate) async fn log_chunk(
+        &self,
+        rights: &Rights,
+        request: v1::ReadLogRequest,
+    ) -> Result<v1::ReadLogResponse, Status> {
+        let wait = if request.no_wait { Duration::ZERO } else { LOG_WAIT };
+        let (offset, file) = (request.offset, self.open_file(rights, request).await?);
+        let until = Instant::now() + wait;
+        loop {
+            let chunk = file.read(offset, file.wanted.max_bytes).await?;
+            if chunk.data.is_empty() && !chunk.ended && Instant::now() + LOG_POLL < until {
+                sleep(LOG_POLL).await;
+                continue;
+            }
+            let v1::FileChunk { data, next_offset, ended, .. } = chunk;
+            return Ok(v1::ReadLogResponse { data, next_offset, ended });
+        }
+    }
+
+    /// One start of a task, and the ID of its container.
+    async fn find_start(
+        &self,
+        task: &str,
+        id: &str,
+        framework: FrameworkId,
+    ) -> Result<(Found, String), Status> {
+        let handle = id.parse().map_err(|problem| wrong("start_id", problem))?;
+        let name = task.to_owned();
+        let found = self.driver.query_all(move |state, history, jobs| {
+            find_attempt(&jobs.engine, framework, &name, Some(handle))
+                .or_else(|| find_start(state, history, &name, handle))
+                // The task that a batch runs.
+                .or_else(|| {
+                    let found = find_in_job(state, &jobs.engine, &name, &framework.to_string())?;
+                    (found.handle == handle).then(|| (found, String::new()))
+                })
+        });
+        let found = found.await?.filter(|(found, _)| found.framework == framework);
+        found.ok_or_else(|| Status::not_found(format!("task {task:?} has no start {id}")))
+    }
+}
+
+fn find_start(
+    state: &State,
+    history: &History,
+    name: &str,
+    handle: TaskHandle,
+) -> Option<(Found, String)> {
+    if let Some(task) = state.tasks.by_handle.get(&handle).filter(|task| &*task.name == name) {
+        let history = history.task_histories().get(&handle);
+        let id = history.and_then(|history| history.statuses.iter().rev().find_map(container_id));
+        return Some((Found::of(task), id.unwrap_or_default()));
+    }
+    let ended = history.outcomes().newest(name, |ended| ended.task.handle == handle)?;
+    let found = Found { ended: true, outcome: Some(Arc::clone(&ended)), ..Found::of(&ended.task) };
+    Some((found, container_id(&ended.status)?))
+}
+
+fn container_id(status: &TaskStatus) -> Option<String> {
+    Some(container_status(status.container.as_deref())?.container_id)
+}
+
+/// The framework's owner and starts. `None`: nothing is known of it.
+fn starts(view: &View, id: FrameworkId) -> Option<(Owned, v1::ListTaskStartsResponse)> {
+    let (state, ends) = (&view.state, view.history.outcomes().of_framework(id));
+    let owner = owners::of_framework(state, id).or_else(|| Some(Owned::of_ended(ends.last()?)))?;
+    let mut by_task: BTreeMap<&str, BTreeMap<TaskHandle, v1::TaskStart>> = BTreeMap::new();
+    let active = state.tasks.by_handle.in_order().filter(|task| task.framework == id);
+    for task in active.filter(|task| task.state != TaskState::Staging) {
+        let start = v1::TaskStart {
+            task_id: task.name.to_string(),
+            start_id: task.handle.to_string(),
+            has_output: true,
+            end: None,
+        };
+        by_task.entry(&task.name).or_default().insert(task.handle, start);
+    }
+    for ended in &ends {
+        by_task.entry(&ended.task.name).or_default().insert(ended.task.handle, ended_start(ended));
+    }
+    let latest = by_task.into_values().flat_map(|starts| {
+        let older = starts.len().saturating_sub(MAX_STARTS);
+        starts.into_iter().skip(older)
+    });
+    let starts = latest.collect::<BTreeMap<_, _>>().into_values().collect();
+    let has_ended = !state.frameworks.contains_key(&id);
+    Some((owner, v1::ListTaskStartsResponse { starts, has_ended }))
+}
+
+fn ended_start(ended: &EndedTask) -> v1::TaskStart {
+    let status = TaskStatus { uuid: None, payload: Vec::new(), ..TaskStatus::clone(&ended.status) };
+    v1::TaskStart {
+        task_id: ended.task.name.to_string(),
+        start_id: ended.task.handle.to_string(),
+        has_output: container_id(&status).is_some(),
+        end: Some(status_out(status)),
+    }
+}

@@ -1,0 +1,127 @@
+//! `Why`: the reason why something waits, as far as the caller may see it.
+
+use crate::{
+    access::rights::{Rights, visibility::ViewScope},
+    driver::{CallError, Driver},
+};
+use headroom_allocator_core::{
+    explain::{Visibility, Why},
+    ids::FrameworkId,
+    machine::State,
+    time::Time,
+};
+use headroom_jobs::{
+    context::Now,
+    engine::{Engine, Explanation, ResolveError, Selected, Viewer},
+};
+use headroom_proto::{jobs::job_name, v1};
+use tokio::task::spawn_blocking;
+use tonic::Status;
+
+pub(super) async fn why(
+    driver: &Driver,
+    rights: &Rights,
+    subject: String,
+) -> Result<v1::WhyAnswer, Status> {
+    let (viewer, named) = (rights.viewer(""), subject.clone());
+    let of_job = driver
+        .query_jobs(move |state, jobs, now| of_job(state, &jobs.engine, now, (&viewer, &named)));
+    let why = match of_job.await? {
+        None => of_core(driver, rights, subject.clone(), None).await?,
+        Some((_, Explanation::Own(why))) => Some(why),
+        Some((framework, Explanation::Core(name))) => {
+            of_core(driver, rights, name, framework).await?
+        }
+        Some((framework, Explanation::Behind { task_id, first })) => {
+            let why = of_core(driver, rights, first, framework).await?.unwrap_or_default();
+            Some(Why {
+                summary: format!("{task_id} waits behind other tasks of its job; {}", why.summary),
+                waiting: true,
+                ..why
+            })
+        }
+    };
+    let mut why = why.ok_or_else(|| {
+        Status::not_found(format!("no task, framework or node is called {subject:?}"))
+    })?;
+    if !rights.see_others() {
+        why.hide_other_frameworks();
+    }
+    let agents = why.agents.into_iter().map(|(agent, hostname, reason)| v1::WhyAgent {
+        agent_id: agent.to_string(),
+        hostname,
+        reason,
+    });
+    let Why { summary, hints, waiting, impossible, .. } = why;
+    Ok(v1::WhyAnswer { summary, agents: agents.collect(), hints, waiting, impossible })
+}
+
+/// What the engine says, if the subject is a job, its framework or one of its tasks. Nodes and other frameworks' tasks
+/// come before a finished job of their name.
+fn of_job(
+    state: &State,
+    engine: &Engine,
+    now: Now,
+    (viewer, subject): (&Viewer, &str),
+) -> Option<(Option<FrameworkId>, Explanation)> {
+    let by_name = |name: &str| match engine.resolve(viewer, name) {
+        Err(ResolveError::OfOther { name, owner }) => {
+            engine.resolve(viewer, &format!("{owner}/{name}")).ok()
+        }
+        found => found.ok(),
+    };
+    let by_id = subject
+        .parse()
+        .ok()
+        .and_then(|id| engine.of_framework(id))
+        .filter(|job| viewer.sees(job.summary()));
+    let by_id = by_id.map(|job| Selected { number: job.number(), task_id: None });
+    let selected = by_id.or_else(|| by_name(subject)).or_else(|| by_name(job_name(subject)?))?;
+    let job = engine.job(selected.number)?;
+    let is_other = || {
+        state.agents.iter().any(|agent| agent.node.hostname == subject)
+            || state.frameworks.values().any(|it| {
+                it.info.name == subject
+                    || it.tasks.contains_key(subject)
+                    || state.seats.wanted_by(it).any(|wants| wants.get(subject).is_some())
+            })
+    };
+    if job.is_finished() && is_other() {
+        return None;
+    }
+    let explanation = engine.why(now, state, &selected).or_else(|| {
+        Some(Explanation::Core(selected.task_id.or_else(|| Some(job.framework?.to_string()))?))
+    });
+    Some((job.framework, explanation?))
+}
+
+/// With `framework`, the subject is a task of that one.
+async fn of_core(
+    driver: &Driver,
+    rights: &Rights,
+    subject: String,
+    framework: Option<FrameworkId>,
+) -> Result<Option<Why>, Status> {
+    let explain = move |state: &State, now: Time, scope: &ViewScope| {
+        let shown = |id| match (
+            scope.is_whole(id),
+            scope.lists(id) && framework.is_none_or(|own| own == id),
+        ) {
+            (true, true) => Visibility::Whole,
+            (false, true) => Visibility::Listed,
+            (_, false) => Visibility::Hidden,
+        };
+        state.why_for(now, &subject, &shown)
+    };
+    if rights.are_all() {
+        return Ok(driver
+            .query(move |machine, now| explain(machine.state(), now, &ViewScope::All))
+            .await?);
+    }
+    // Looking users up may be slow.
+    let (view, principal) = (driver.view().await?, rights.principal.clone());
+    let explained = spawn_blocking(move || {
+        explain(&view.state, view.now, &ViewScope::of(&principal, &view.state))
+    });
+    Ok(explained.await.map_err(|_| CallError::Stopped)?)
+}

@@ -1,0 +1,107 @@
+//! Whether owners wait for the CPUs that they reserved, and what lent work does meanwhile.
+
+use super::{bars::Sums, metric::Metric, strip::LentUse, top_k::Top};
+use crate::state::view::View;
+use headroom_allocator_core::{
+    command::TaskUsage,
+    tasks::{Task, TaskState},
+};
+use serde::Serialize;
+
+/// Tasks that are named: at most.
+const MAX_NAMED: usize = 3;
+/// Owners notice a wait of this length, in milliseconds: the time that the kernel gives to a thread before another one.
+const NOTICED_MS: f64 = 4.0;
+
+/// The guaranteed tasks of the last step.
+#[derive(Clone, Debug, Serialize)]
+pub(super) struct Owners {
+    /// The longest wait for a CPU, but for one in a hundred of each task.
+    wait_ms: Metric,
+    /// Tasks that waited so long that somebody could notice.
+    waited: usize,
+    noticed_ms: f64,
+    measured: usize,
+    /// The longest waits.
+    pub(super) longest: Vec<Wait>,
+}
+
+#[derive(Clone, Debug, Serialize)]
+pub(super) struct Wait {
+    id: String,
+    framework: String,
+    host: String,
+    wait_ms: f64,
+}
+
+/// The 99th percentile of a task's single waits for a CPU in the last step. A task that slept had
+/// none, and did not wait.
+pub(super) fn wait_ms(usage: &TaskUsage) -> Option<f64> {
+    usage.wait_p99_ms.or(usage.wait_ms.filter(|all| *all == 0.0))
+}
+
+/// All active tasks, counted in one pass.
+#[derive(Debug)]
+pub(super) struct Work<'a> {
+    pub(super) running: usize,
+    pub(super) lent: usize,
+    measured: usize,
+    waited: usize,
+    waits: Top<f64, &'a Task>,
+    pub(super) lent_use: LentUse,
+}
+
+impl<'a> Work<'a> {
+    pub(super) fn of(view: &'a View, sums: &mut Sums) -> Self {
+        let waits = Top::new(MAX_NAMED);
+        let (running, lent, measured, waited) = Default::default();
+        let mut work =
+            Self { running, lent, measured, waited, waits, lent_use: LentUse::default() };
+        for task in view.state.tasks.by_handle.in_order().filter(|task| !task.state.is_terminal()) {
+            sums.add_task(task);
+            if task.revocable {
+                let used = task.usage.usage.cpus_milli.unwrap_or_default();
+                *work.lent_use.entry(task.agent).or_default() += used;
+            }
+            if task.kind.is_executor() {
+                continue;
+            }
+            work.running += 1;
+            work.lent += usize::from(task.revocable);
+            work.add_wait(task);
+        }
+        work
+    }
+
+    fn add_wait(&mut self, task: &'a Task) {
+        let is_owner = !task.revocable && task.state == TaskState::Running;
+        let Some(wait_ms) = wait_ms(&task.usage).filter(|_| is_owner) else { return };
+        self.measured += 1;
+        self.waited += usize::from(wait_ms >= NOTICED_MS);
+        self.waits.offer(wait_ms, task);
+    }
+
+    pub(super) fn owners(&self, view: &View) -> Owners {
+        let why_not = match self.running - self.lent {
+            0 => "no owner runs a task",
+            _ => "not measured",
+        };
+        let host = |task: &Task| {
+            let agent = view.state.agents.get(task.agent);
+            agent.map(|agent| agent.node.hostname.clone()).unwrap_or_default()
+        };
+        let longest = self.waits.rows().map(|task| Wait {
+            id: task.name.to_string(),
+            framework: task.framework.to_string(),
+            host: host(task),
+            wait_ms: wait_ms(&task.usage).unwrap_or_default(),
+        });
+        Owners {
+            wait_ms: Metric::of(self.waits.largest().copied(), why_not),
+            waited: self.waited,
+            noticed_ms: NOTICED_MS,
+            measured: self.measured,
+            longest: longest.collect(),
+        }
+    }
+}

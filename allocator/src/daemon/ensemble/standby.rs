@@ -1,0 +1,103 @@
+//! The answers of a standby: it names the leader, and says whether it could lead itself.
+
+use super::standby_auth::{self, StandbyAuth};
+use crate::{
+    access::rights::rule_files::RuleFiles,
+    api::mesos::paths::at,
+    convert::{mesos::master::VERSION, refusal::refuse},
+    state::peers::{Election, Peers},
+};
+use axum::{
+    Json, Router,
+    extract::State,
+    http::{HeaderMap, StatusCode, Uri, header},
+    middleware::from_fn_with_state,
+    response::{IntoResponse as _, Response},
+    routing::{any, get},
+};
+use tonic::{Status, service::Routes};
+
+/// 307 for HTTP and UNAVAILABLE for gRPC, each with the leader's address.
+pub(super) fn routes(peers: &Peers, auth: &StandbyAuth, rules: &RuleFiles) -> Routes {
+    let router = Router::new()
+        .route("/", get(index))
+        .route("/metrics", get(metrics))
+        .route_layer(from_fn_with_state((auth.clone(), rules.clone()), standby_auth::check))
+        .route("/healthz", get(health));
+    let router = at(router, "/health", &any(|| async {}));
+    // pymesos asks the node with the lowest number at once, which may not lead yet.
+    let version = || async { Json(serde_json::json!({ "version": VERSION })) };
+    let router = at(router, "/version", &any(version));
+    let to_leader = |State(peers): State<Peers>| async move { redirect(&peers, "") };
+    let router = at(router, "/redirect", &any(to_leader));
+    router.fallback(refer).with_state(peers.clone()).into()
+}
+
+fn redirect(peers: &Peers, rest: &str) -> Response {
+    let Some(leader) = peers.leader() else {
+        return *refuse(StatusCode::SERVICE_UNAVAILABLE, "no allocator leads; try again soon");
+    };
+    // Without a scheme, as in Mesos.
+    let location = [(header::LOCATION, format!("//{leader}{rest}"))];
+    (StatusCode::TEMPORARY_REDIRECT, location).into_response()
+}
+
+/// The state of this standby in one line.
+fn describe(election: &Election) -> (StatusCode, String) {
+    match election {
+        Election::Among(candidates) => {
+            let leader = candidates.leader.map(|leader| format!("the leader is {leader}"));
+            let leader = leader.unwrap_or("no allocator leads".to_owned());
+            (StatusCode::OK, format!("standby; {leader}\n"))
+        }
+        Election::Outside(reason) => {
+            let text = format!("standby that cannot lead: {reason}; it tries again\n");
+            (StatusCode::SERVICE_UNAVAILABLE, text)
+        }
+        Election::None => (StatusCode::OK, "standby\n".to_owned()),
+    }
+}
+
+async fn health(State(peers): State<Peers>) -> (StatusCode, String) {
+    describe(&peers.election())
+}
+
+async fn index(State(peers): State<Peers>) -> String {
+    let election = peers.election();
+    let (version, (_, state)) = (env!("CARGO_PKG_VERSION"), describe(&election));
+    let mut page = format!("Headroom allocator {version}: {state}");
+    if let Election::Among(candidates) = election {
+        page += "\nStandbys, the next leader first:\n";
+        page.extend(candidates.standbys.iter().map(|standby| format!("  http://{standby}\n")));
+    }
+    page + "\nHere are only /healthz and /metrics. All other requests are redirected to the leader.\n"
+}
+
+async fn metrics(State(peers): State<Peers>) -> String {
+    let metrics = [
+        ("leader", "Whether this allocator leads", 0),
+        ("allocators", "Allocators that lead or can lead next; 0: this one cannot", peers.count()),
+    ];
+    let lines = metrics.map(|(name, help, value)| {
+        format!(
+            "# HELP headroom_{name} {help}.\n# TYPE headroom_{name} gauge\nheadroom_{name} {value}\n"
+        )
+    });
+    lines.concat() + "# EOF\n"
+}
+
+async fn refer(State(peers): State<Peers>, headers: HeaderMap, uri: Uri) -> Response {
+    let is_grpc = headers
+        .get(header::CONTENT_TYPE)
+        .is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"));
+    if !is_grpc {
+        return redirect(&peers, uri.path_and_query().map_or("", |path| path.as_str()));
+    }
+    let problem = match peers.leader() {
+        Some(leader) => format!(
+            "this allocator is a standby; http://{leader} leads: use that address, or those of all allocators"
+        ),
+        None => "this allocator is a standby, and none leads yet; try again soon".to_owned(),
+    };
+    Status::unavailable(problem).into_http::<axum::body::Body>()
+}

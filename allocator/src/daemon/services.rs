@@ -1,0 +1,114 @@
+//! All services of a leading allocator, on one port.
+
+use crate::{
+    access::{
+        listeners::Socket,
+        rights::{self, middleware},
+    },
+    api::{
+        agents::{self, Directory},
+        events::api::EventService,
+        frameworks::{self, MAX_CALL_BYTES},
+        http,
+        jobs::{self as job_api, JobService, MAX_SUBMISSION_BYTES},
+        members,
+        operator::{self, MAX_MESSAGE_BYTES},
+        web_ui,
+    },
+    config::Config,
+    convert::mesos::master::hostname,
+    daemon::serve_error::ServeError,
+    driver::Driver,
+};
+use axum::Router;
+use headroom_allocator_core::machine::entry::MAX_ORDER_BYTES;
+use headroom_proto::{
+    MAX_LINK_MESSAGE_BYTES,
+    v1::{
+        access_server::AccessServer, agent_link_server::AgentLinkServer,
+        events_server::EventsServer, inputs_server::InputsServer, jobs_server::JobsServer,
+        node_docker_server::NodeDockerServer, operator_server::OperatorServer,
+        scheduler_server::SchedulerServer,
+    },
+};
+use std::sync::Arc;
+use tonic::service::Routes;
+
+const _: () = assert!(
+    MAX_CALL_BYTES < MAX_ORDER_BYTES && MAX_ORDER_BYTES < MAX_LINK_MESSAGE_BYTES,
+    "the largest call must fit into a launch order, and the order into a message to the agent"
+);
+
+pub(crate) async fn routes(
+    config: &Config,
+    socket: &Arc<Socket>,
+    jobs: JobService,
+    pages: http::Pages,
+) -> Result<Routes, ServeError> {
+    let JobService { driver, operator, inputs, directory, .. } = jobs.clone();
+    let (driver, directory, epoch) = (&driver, &directory, driver.epoch());
+    let page = web_ui::routes(driver.clone(), directory.clone(), operator.clone(), config);
+    let events = EventService { driver: driver.clone(), log: pages.events.clone() };
+    let grpc = grpc(
+        agents::AgentService::new(driver.clone(), directory.clone(), config.step),
+        frameworks::grpc::SchedulerService::new(driver.clone()),
+        operator,
+        members::AccessService::new(config, driver, directory, socket, &pages.peers),
+        agents::DockerService { driver: driver.clone(), directory: directory.clone() },
+    );
+    let server = JobsServer::new(jobs.clone()).max_decoding_message_size(MAX_SUBMISSION_BYTES);
+    let inputs = InputsServer::new(inputs);
+    let router = grpc
+        .await?
+        .add_service(server)
+        .add_service(inputs)
+        .add_service(EventsServer::new(events.clone()))
+        .into_axum_router()
+        .merge(job_api::http::routes(jobs, events));
+    let router = router.merge(mesos(config, driver, directory, epoch));
+    let router = http::add(router, pages);
+    let router = router.merge(members::browser::routes(driver.clone())).merge(page);
+    let settings =
+        rights::Settings::new(config.docker_socket.clone(), driver.clone(), Arc::clone(socket));
+    Ok(middleware::guard(router, settings).into())
+}
+
+/// Mesos' APIs, for frameworks and for operators.
+fn mesos(config: &Config, driver: &Driver, directory: &Directory, epoch: u32) -> Router {
+    let (calls, known) = (driver.clone(), directory.clone());
+    let frameworks =
+        crate::api::mesos::scheduler::MesosSchedulerApi::new(calls, known, epoch, hostname());
+    let (calls, known) = (driver.clone(), directory.clone());
+    let operators =
+        crate::api::mesos::operator::MesosOperatorApi::new(calls, known, epoch, hostname(), config);
+    frameworks.routes().merge(operators.routes())
+}
+
+async fn grpc(
+    agents: agents::AgentService,
+    frameworks: frameworks::grpc::SchedulerService,
+    operator: operator::OperatorService,
+    access: members::AccessService,
+    docker: agents::DockerService,
+) -> Result<Routes, ServeError> {
+    let reflection = || {
+        tonic_reflection::server::Builder::configure()
+            .register_encoded_file_descriptor_set(headroom_proto::FILE_DESCRIPTOR_SET)
+    };
+    let (reporter, health) = tonic_health::server::health_reporter();
+    let agents = AgentLinkServer::new(agents).max_decoding_message_size(MAX_LINK_MESSAGE_BYTES);
+    let frameworks = SchedulerServer::new(frameworks).max_decoding_message_size(MAX_CALL_BYTES);
+    let operator = OperatorServer::new(operator).max_decoding_message_size(MAX_MESSAGE_BYTES);
+    reporter.set_serving::<AgentLinkServer<agents::AgentService>>().await;
+    reporter.set_serving::<SchedulerServer<frameworks::grpc::SchedulerService>>().await;
+    reporter.set_serving::<OperatorServer<operator::OperatorService>>().await;
+    Ok(Routes::new(agents)
+        .add_service(frameworks)
+        .add_service(operator)
+        .add_service(AccessServer::new(access))
+        .add_service(NodeDockerServer::new(docker))
+        .add_service(reflection().build_v1()?)
+        // Older clients, such as grpcurl before 1.8.8, ask for this one.
+        .add_service(reflection().build_v1alpha()?)
+        .add_service(health))
+}

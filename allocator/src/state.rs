@@ -1,0 +1,12 @@
+//! What the allocator stores and remembers, and its place in the election.
+
+pub(crate) mod candidacy;
+pub mod history;
+pub(crate) mod lease;
+pub(crate) mod lending_report;
+pub(crate) mod peers;
+pub mod registry;
+pub(crate) mod session_timeout;
+pub(crate) mod state_file;
+pub(crate) mod task_archive;
+pub(crate) mod view;

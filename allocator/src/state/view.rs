@@ -1,0 +1,27 @@
+//! The cluster as its readers see it: the command line, Mesos' API and `/metrics`.
+//!
+//! The deciding thread makes a view at most once a turn, and only if somebody asks. It copies the
+//! tables, but shares the tasks and their histories. Readers convert the view on their own threads.
+
+use crate::state::history::History;
+use headroom_allocator_core::{
+    machine::{Machine, State},
+    time::Time,
+};
+
+/// The cluster at the end of one turn.
+#[derive(Debug)]
+pub(crate) struct View {
+    /// That moment, on the core's clock.
+    pub(crate) now: Time,
+    pub(crate) epoch: u32,
+    pub(crate) state: State,
+    pub(crate) history: History,
+}
+
+impl View {
+    pub(crate) fn of(machine: &Machine, history: &History, now: Time) -> Self {
+        let state = machine.state().clone();
+        Self { now, epoch: machine.epoch(), state, history: history.clone() }
+    }
+}
