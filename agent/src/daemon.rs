@@ -163,7 +163,10 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> Result<(), D
     let (lending, lending_change) = watch::channel(None);
 
     let mode = probe.mode();
-    let outputs = meter::Outputs { reports, lending, tasks: tasks.clone() };
+    let manager = tasks.clone();
+    let kills =
+        std::sync::Arc::new(move |kill: meter::KillOrder| manager.try_send(kill.into()).is_ok());
+    let outputs = meter::Outputs { reports, lending, kills };
     let metering = Meter::new(&config, tree, probe, outputs);
     let hello = hello(&config, mode.letter(), metering.absences());
     let mut hello = wire::Hello { address, key, ..hello };

@@ -19,7 +19,7 @@ mod status;
 
 pub use connections::{MAX_CONNECTIONS, run};
 pub use headroom_proto::mesos::files::MAX_READ_BYTES;
-pub use listener::{DEFAULT_LISTEN, ListenError, WebListener, node_ip};
+pub use listener::{DEFAULT_LISTEN, ListenError, WebListener};
 pub use sandbox::MAX_ENTRIES;
 pub use sources::{About, MIN_AGE, Sources};
 

@@ -7,10 +7,10 @@ pub(crate) mod downloads;
 pub(crate) mod exec_session;
 pub mod logs;
 pub mod membership;
+mod node_ip;
 pub mod registration;
 
 use crate::{
-    http,
     link::{
         allocator_check::Stranger,
         directory_probe::DirectoryProber,
@@ -216,7 +216,7 @@ impl Link {
         self.order(tasks::Message::Allocators(self.members.allocators().clone().into()))?;
         let mut hello = self.hello.clone();
         let server: Option<SocketAddr> = hello.address.parse().ok();
-        if let Some(ip) = http::node_ip(server, &self.members.allocators().place()).await {
+        if let Some(ip) = node_ip::node_ip(server, &self.members.allocators().place()).await {
             self.order(tasks::Message::NodeIp(ip))?;
             let reached = server.map(|server| SocketAddr::new(ip, server.port()).to_string());
             hello.address = reached.unwrap_or_default();

@@ -34,7 +34,6 @@ use crate::{
         probe::Probe,
     },
     sys::clock::now,
-    tasks::message::Message as TaskMessage,
 };
 use cpu_watch::CpuWatch;
 use forecast::Forecast;
@@ -68,9 +67,21 @@ pub struct Outputs {
     pub reports: watch::Sender<Option<wire::Report>>,
     /// The latest start or stop of lending between two reports.
     pub lending: watch::Sender<Option<wire::LendingChange>>,
-    /// Receives the lent tasks to kill.
-    pub tasks: mpsc::Sender<TaskMessage>,
+    /// Passes a kill on to the task manager. False: its queue is full.
+    pub kills: KillSink,
 }
+
+/// A lent task to kill.
+#[derive(Debug)]
+pub enum KillOrder {
+    /// The reclaim has chosen it.
+    Preempt(u64, headroom_agent_core::status_update::Kill),
+    /// Unless it has been promoted meanwhile.
+    IfLent(u64, headroom_agent_core::status_update::Kill),
+}
+
+/// See [`Outputs::kills`].
+pub type KillSink = std::sync::Arc<dyn Fn(KillOrder) -> bool + Send + Sync>;
 
 /// Measures and reclaims. See the module.
 pub struct Meter {

@@ -74,6 +74,13 @@ pub(crate) struct GoneArgs {
 #[derive(Serialize)]
 struct Listing {
     agents: Vec<AgentRecord>,
+    lost: Vec<LostNode>,
+}
+
+#[derive(Serialize)]
+struct LostNode {
+    agent_id: String,
+    hostname: String,
 }
 
 /// Finds an agent by its id or its node's name.
@@ -102,6 +109,10 @@ pub(crate) async fn find_id(node: &str, client: &Client) -> Result<String, Failu
     match find(node, client).await {
         Ok(agent) => Ok(agent.agent_id),
         Err(Failure::NotFound { .. }) if is_id(node) => Ok(node.to_owned()),
+        Err(unknown @ Failure::NotFound { .. }) => {
+            let mut lost = client.cluster_and_owners().await?.lost_agents.into_iter();
+            lost.find(|it| it.hostname == node).map(|it| it.agent_id).ok_or(unknown)
+        }
         Err(failure) => Err(failure),
     }
 }
@@ -114,15 +125,27 @@ fn is_id(text: &str) -> bool {
 }
 
 pub(crate) async fn agents(client: &Client, output: Output) -> Result<(), Failure> {
-    let mut agents = client.cluster_and_owners().await?.agents;
+    let Cluster { mut agents, lost_agents, .. } = client.cluster_and_owners().await?;
     agents.sort_by(|a, b| a.hostname.cmp(&b.hostname).then(a.agent_id.cmp(&b.agent_id)));
     if output.json {
-        return output.json(&Listing { agents: agents.iter().map(AgentRecord::from).collect() });
+        let lost = lost_agents
+            .into_iter()
+            .map(|it| LostNode { agent_id: it.agent_id, hostname: it.hostname });
+        return output.json(&Listing {
+            agents: agents.iter().map(AgentRecord::from).collect(),
+            lost: lost.collect(),
+        });
     }
-    if agents.is_empty() {
+    if agents.is_empty() && lost_agents.is_empty() {
         return output.line("no nodes; `headroom invite` prints a command that adds one");
     }
-    let rows = agents.iter().map(|agent| row(agent).to_vec()).collect();
+    let lost = lost_agents.into_iter().map(|it| {
+        let mut row = vec![(it.hostname, Tone::Plain), ("lost".to_owned(), Tone::Bad)];
+        row.resize(COLUMNS.len() - 1, (String::new(), Tone::Plain));
+        row.push((it.agent_id, Tone::Plain));
+        row
+    });
+    let rows = agents.iter().map(|agent| row(agent).to_vec()).chain(lost).collect();
     output.line(table::print(&COLUMNS, rows, table::room(), output))
 }
 

@@ -5,7 +5,6 @@
 //! from `headroom_allocator_core::machine`.
 #![forbid(unsafe_code)]
 
-pub mod bound;
 pub mod forecast;
 pub mod packing;
 pub mod schedule;

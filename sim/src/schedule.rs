@@ -5,6 +5,7 @@
 //! is simulated: time, nodes that share CPUs, and frameworks with queues.
 
 mod arguments;
+pub mod bound;
 mod cluster;
 mod error;
 mod framework;

@@ -6,18 +6,14 @@ use std::{
     io,
     net::{IpAddr, SocketAddr, TcpListener, ToSocketAddrs as _},
     path::Path,
-    time::Duration,
 };
 use thiserror::Error;
-use tokio::{net::lookup_host, time::timeout};
 use tracing::warn;
 
 /// The default address: the port of Mesos' agents, on this machine only.
 pub const DEFAULT_LISTEN: &str = "127.0.0.1:5051";
 /// The file with the last address, in the state directory.
 const FILE: &str = "listened.json";
-/// Names of hosts are usually known by then. Otherwise the agent keeps the address that it had.
-const RESOLVER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The reason why the server can't start.
 #[derive(Debug, Error)]
@@ -118,17 +114,6 @@ fn own_ip(allocator: &str) -> Option<IpAddr> {
     own_ip_towards(allocator.to_socket_addrs().ok()?.next()?).ok()
 }
 
-/// The address by which others reach the node, whether the HTTP server listens there or not.
-/// `server`: the server's own address. `allocator`: a `host:port` in the allocators' network. None if the
-/// resolver does not answer.
-pub async fn node_ip(server: Option<SocketAddr>, allocator: &str) -> Option<IpAddr> {
-    if let Some(server) = server.filter(|server| !server.ip().is_loopback()) {
-        return Some(server.ip());
-    }
-    let found = timeout(RESOLVER_TIMEOUT, lookup_host(allocator)).await.ok()?;
-    own_ip_towards(found.ok()?.next()?).ok()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -143,20 +128,6 @@ mod tests {
         assert!(fault.contains(&address) && fault.contains("--listen"), "{fault}");
         assert!(open(Some("")).unwrap().is_none());
         assert!(open(None).unwrap().is_some());
-    }
-
-    #[tokio::test]
-    async fn others_reach_the_node_where_it_reaches_the_allocator() {
-        let at = |address: &str| Some(address.parse().unwrap());
-        let ip = |ip: &str| Some(ip.parse().unwrap());
-        assert_eq!(node_ip(at("192.0.2.7:5051"), "127.0.0.9:5050").await, ip("192.0.2.7"));
-        let local = node_ip(at("127.0.0.1:5051"), "127.0.0.9:5050").await;
-        assert_eq!(local, ip("127.0.0.1"));
-        // A machine with a network has another address on that route.
-        if let Some(out) = own_ip("192.0.2.1:5050") {
-            assert_eq!(node_ip(at("127.0.0.1:5051"), "192.0.2.1:5050").await, Some(out));
-            assert!(!out.is_loopback());
-        }
     }
 
     #[test]

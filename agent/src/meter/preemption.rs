@@ -9,13 +9,11 @@
 //! | after the kill | finds the exit and the mark, and reports a preemption |
 //! | after the reason is stored | reports a preemption, as for any stored kill |
 
-use crate::{cgroup::Group, guard::kernel_tables, sys::pidfd, tasks::message::Message};
+use super::{KillOrder, KillSink};
+use crate::{cgroup::Group, guard::kernel_tables, sys::pidfd};
 use headroom_agent_core::{reclaim::larger_half, status_update::Kill};
 use std::{collections::BTreeMap, fs, sync::Once};
-use tokio::{
-    sync::mpsc::Sender,
-    task::{JoinHandle, spawn_blocking},
-};
+use tokio::task::{JoinHandle, spawn_blocking};
 use tracing::warn;
 
 /// The cgroups of lent tasks by handle, and whether each was killed.
@@ -51,7 +49,7 @@ impl LentKiller {
     }
 
     /// Has the task manager kill tasks that take most of the node's slots for asynchronous I/O.
-    pub(super) fn free_aio_slots(&mut self, manager: &Sender<Message>) {
+    pub(super) fn free_aio_slots(&mut self, manager: &KillSink) {
         if self.groups.is_empty() || self.aio_scan.as_ref().is_some_and(|it| !it.is_finished()) {
             return;
         }
@@ -62,7 +60,7 @@ impl LentKiller {
         self.aio_scan = Some(spawn_blocking(move || {
             for handle in kernel_tables::aio_victims(slots, &tasks) {
                 // If the queue is full, the next step tries again.
-                let _ = manager.try_send(Message::KillIfLent(
+                manager(KillOrder::IfLent(
                     handle,
                     Kill::immediate_preemption(kernel_tables::FOR_AIO),
                 ));

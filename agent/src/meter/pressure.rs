@@ -8,13 +8,11 @@ use crate::{
         memory::cpu_list_bytes,
         parse::{MemInfo, cpu_usage_ns},
     },
-    tasks::message::Message,
 };
 use headroom_agent_core::reclaim::{
     Action, LentTask, MAX_CHECK_INTERVAL, MIN_CHECK_INTERVAL, Policy, Signals,
 };
 use headroom_agent_core::status_update::Kill;
-use headroom_agent_core::tasks::Input;
 use headroom_allocator_core::{ids::TaskHandle, time::Time};
 use headroom_proto::v1 as wire;
 use std::time::Duration;
@@ -155,8 +153,7 @@ impl Meter {
                     }
                     self.killer.kill(task.number(), &kill.why);
                 }
-                let preempt = Message::Input(Input::Preempt(task.number(), kill));
-                if self.outputs.tasks.try_send(preempt).is_err() {
+                if !(self.outputs.kills)(super::KillOrder::Preempt(task.number(), kill)) {
                     warn!("cannot kill task {task} now: the task manager's queue is full");
                 }
             }

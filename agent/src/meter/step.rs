@@ -111,7 +111,7 @@ impl Meter {
         let memory_milli_mib = self.system.memory_milli_mib.map(|system| system + memory_of_tasks);
         self.guard_cores(now, by_class[1], tasks);
         if self.reclaim == Switch::On {
-            self.killer.free_aio_slots(&self.outputs.tasks);
+            self.killer.free_aio_slots(&self.outputs.kills);
         }
         self.guard.step(now, &self.probe, self.has_lent_tasks());
         let (usage, guard) =

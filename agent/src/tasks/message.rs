@@ -1,7 +1,10 @@
 //! Orders and questions for the task manager.
 
 use super::View;
-use crate::tasks::{executors, gpus::UsageByProcess};
+use crate::{
+    meter::KillOrder,
+    tasks::{executors, gpus::UsageByProcess},
+};
 use headroom_agent_core::{status_update::Kill, tasks::Input};
 use headroom_proto::v1 as wire;
 use std::net::IpAddr;
@@ -57,4 +60,13 @@ pub enum Message {
     Snapshot(oneshot::Sender<View>),
     /// The allocator has welcomed the agent under this id.
     Linked(String),
+}
+
+impl From<KillOrder> for Message {
+    fn from(order: KillOrder) -> Self {
+        match order {
+            KillOrder::Preempt(task, kill) => Self::Input(Input::Preempt(task, kill)),
+            KillOrder::IfLent(task, kill) => Self::KillIfLent(task, kill),
+        }
+    }
 }

@@ -1,6 +1,10 @@
 //! The allocator as a program, called `headroom allocator` or `headroom-allocator`.
 
-use crate::{Config, config::Overrides, daemon::join, log, serve};
+use crate::{
+    config::{Config, Overrides},
+    daemon::{boxed::serve, join},
+    log,
+};
 use anyhow::Context as _;
 use tokio::signal::unix::{SignalKind, signal};
 

@@ -24,6 +24,16 @@ use headroom_tls::Fingerprint;
 use prost::Message as _;
 use std::sync::Arc;
 
+// The engine knows no wire format, so it has its own copy of what agents accept.
+const _: () = {
+    use headroom_jobs::kinds::batch;
+    use headroom_proto::jobs::{BATCH_TIME, MAX_BATCH_TASKS};
+    assert!(
+        batch::MAX_BATCH_TASKS == MAX_BATCH_TASKS
+            && batch::BATCH_TIME.as_millis() == BATCH_TIME.as_millis()
+    );
+};
+
 /// `secret`: the job's.
 pub(super) fn accept(
     job: &Job,

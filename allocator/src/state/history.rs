@@ -102,6 +102,13 @@ pub(crate) struct History {
 }
 
 impl History {
+    /// As [`TaskHistory::task_id`].
+    pub(crate) fn task_id(&self, launch: &headroom_allocator_core::tasks::Task) -> String {
+        self.task_histories()
+            .get(&launch.handle)
+            .map_or_else(|| TaskHistory::default().task_id(launch), |known| known.task_id(launch))
+    }
+
     pub(crate) fn new(bounds: Bounds) -> Self {
         Self {
             tasks: BTreeMap::new(),
@@ -236,6 +243,7 @@ impl History {
             | Record::Quota(..)
             | Record::QuotaRemoved(_)
             | Record::Reservations(..)
+            | Record::LostAgent(..)
             | Record::Removing(..)
             | Record::Standing(..)
             | Record::Lending(..)

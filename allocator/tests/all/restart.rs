@@ -4,8 +4,8 @@ use crate::support::{Server, config, held, hello, info, task};
 use headroom_allocator::{
     Config, ServeError,
     config::RoleConfig,
-    state::registry::{Embedded, RegistryError, begin},
     start,
+    state::registry::{Embedded, RegistryError, begin},
 };
 use headroom_allocator_core::epoch::Epoch;
 use headroom_proto::v1::{self, TaskState, allocator_message::Message as Told};

@@ -30,6 +30,7 @@ export interface Counts {
 }
 
 export interface Job {
+  columns: string[];
   number: number;
   name: string;
   owner: string;
@@ -57,7 +58,13 @@ export interface JobTask {
   attempts: Attempt[];
   next_start_ms?: number;
   failures: number;
+  line?: string;
+  cells?: string[];
 }
+
+/** The line or row that a task of a sweep was made from. */
+export const inputOf = (columns: string[], task: JobTask): string =>
+  task.line ?? (task.cells ?? []).map((cell, at) => `${columns[at] ?? ""}=${cell}`).join(" ");
 
 /** `JOB_STATE_RUNNING` is "running". */
 export const word = (value: string): string =>

@@ -4,7 +4,7 @@ import type { JSX } from "preact";
 import { useEffect } from "preact/hooks";
 import { useAnswer } from "./answer";
 import { ago, count } from "./format";
-import { type Job, type JobTask, hasFailed, nextStart, outcome, word } from "./job_api";
+import { type Job, type JobTask, hasFailed, inputOf, nextStart, outcome, word } from "./job_api";
 import { Cursor, type Params } from "./list";
 import { Fault, Name, Table, Tag } from "./parts";
 import { TASK_STATES, describe } from "./progress";
@@ -64,6 +64,11 @@ function Line({ job, task, instance }: { job: Job; task: JobTask; instance?: Ins
         <a href={toTask({ framework: job.framework_id, id: task.task_id })} class="row">
           <Name>{task.task_id}</Name>
         </a>
+        {inputOf(job.columns, task) && (
+          <div class="muted">
+            <Name>{inputOf(job.columns, task)}</Name>
+          </div>
+        )}
       </th>
       {word(job.kind) === "compose" && (
         <td class="text">

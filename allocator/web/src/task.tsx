@@ -8,7 +8,7 @@ import { Chart, type Curve } from "./chart";
 import { Files } from "./files";
 import { bandwidth, cpus, memory, moment, quoted, span, wait } from "./format";
 import { IoPanel } from "./io";
-import { type Job, type JobTask, hasOutput, message, outcome, word } from "./job_api";
+import { type Job, type JobTask, hasOutput, inputOf, message, outcome, word } from "./job_api";
 import { Output } from "./output";
 import { Amount, Command, Fault, Gauge, Name, Tag } from "./parts";
 import { toJob, toNode, toTask } from "./route";
@@ -224,6 +224,7 @@ export function TaskView({ framework, id, start, step }: { framework: string; id
   const hasStarted = attempt ? hasOutput(attempt) : row !== undefined && !["waiting", "staging"].includes(row.state);
   const source = { task: id, framework: attempt?.framework_id ?? framework, start: attempt?.start_id ?? "" };
   const command = (row && data.command) || data.job?.command;
+  const input = record && inputOf(data.job?.columns ?? [], record);
   const isRunning = row?.state === "running" && (!start || attempt === attempts.at(-1));
   return (
     <>
@@ -235,6 +236,7 @@ export function TaskView({ framework, id, start, step }: { framework: string; id
       {fault && <Fault>{fault}</Fault>}
       <Facts data={data} />
       {command && <code class="line">{command}</code>}
+      {input && <code class="line">{input}</code>}
       {attempt?.finished_ms !== undefined && (
         <p class="outcome">
           The attempt of {moment(attempt.started_ms ?? attempt.finished_ms)}: <b>{outcome(attempt)}</b> <span class="muted">{message(attempt)}</span>

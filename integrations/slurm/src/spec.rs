@@ -25,6 +25,9 @@ const MAX_SPEC_BYTES: usize = 120 << 10;
 /// Slurm's default `max_script_size`.
 pub(crate) const MAX_UNPACKED_SPEC_BYTES: usize = 4 << 20;
 
+/// Slurm's `KillWait`.
+pub(crate) const KILL_WAIT_S: u64 = 30;
+
 /// The runner kills itself with one of these, to report what no exit code can: the script may use all 256.
 pub(crate) const TIMED_OUT: Signal = Signal::SIGALRM;
 pub(crate) const NO_OUTPUT_FILE: Signal = Signal::SIGIO;

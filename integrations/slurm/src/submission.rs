@@ -1,5 +1,6 @@
 //! Turns a request into a job of the job API, and submits it.
 
+use crate::spec::KILL_WAIT_S;
 use crate::{
     cluster::{Cluster, login},
     directories::Needs,
@@ -28,8 +29,6 @@ use nix::sys::stat::{Mode, umask};
 use std::{env, time::Instant};
 use uuid::Uuid;
 
-/// Slurm's `KillWait`.
-pub(crate) const KILL_WAIT_S: u64 = 30;
 const MAX_NAME_CHARS: usize = 40;
 /// Older jobs of a name have finished before these start.
 const MAX_SINGLETON_JOBS: usize = 50;

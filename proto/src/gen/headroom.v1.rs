@@ -5674,6 +5674,16 @@ pub struct Cluster {
     /// Addresses of the other allocators, the next leader first.
     #[prost(string, repeated, tag = "13")]
     pub standbys: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Those that were silent for `agent_timeout`, until they return or are marked as gone. At most 1,000.
+    #[prost(message, repeated, tag = "14")]
+    pub lost_agents: ::prost::alloc::vec::Vec<LostAgent>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LostAgent {
+    #[prost(string, tag = "1")]
+    pub agent_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub hostname: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetLendingRequest {

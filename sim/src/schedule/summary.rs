@@ -4,7 +4,7 @@ use super::{
     Policy, Record, Setup,
     workload::{Repairs, Workload},
 };
-use crate::bound::{
+use crate::schedule::bound::{
     flow::{self, Holds},
     peak,
     slots::{self, Order},

@@ -24,7 +24,7 @@ const OURS: [(&str, &[&str]); 22] = [
     ("crates/allocator-core", &[]),
     ("crates/client", &["proto", "tls", "zookeeper"]),
     ("crates/compose", &["allocator-core", "jobs", "proto"]),
-    ("crates/jobs", &[]),
+    ("crates/jobs", &["allocator-core"]),
     ("crates/server", &["allocator-core", "proto", "tls"]),
     ("crates/tls", &[]),
     ("crates/trial", &["proto"]),
@@ -36,7 +36,7 @@ const OURS: [(&str, &[&str]); 22] = [
     ("proto", &[]),
     ("sim", &["agent-core", "allocator-core"]),
     ("sim/faults", &["agent-core", "allocator-core", "sim", "zookeeper"]),
-    ("sim/jobs", &["agent-core", "allocator", "allocator-core", "proto", "sim"]),
+    ("sim/jobs", &["agent-core", "allocator", "allocator-core", "jobs", "proto", "sim"]),
     ("tests", &["harness", "proto", "test-support"]),
     ("tests/harness", &["test-support"]),
 ];
@@ -45,9 +45,10 @@ const PURE_CRATES: [&str; 4] =
     ["crates/agent-core", "crates/allocator-core", "crates/jobs", "crates/zookeeper"];
 /// All other crates that these four may use: neither tokio, nor sockets, files or clocks. `jiff` reads the
 /// system's time zones.
-const PURE: [&str; 10] = [
+const PURE: [&str; 11] = [
     "base64",
     "croner",
+    "humantime",
     "jiff",
     "percent-encoding",
     "regex-lite",

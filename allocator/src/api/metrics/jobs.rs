@@ -43,9 +43,11 @@ fn count(job: &JobUsage, read: fn(JobCounts) -> u32) -> Option<f64> {
 }
 
 const JOB: [Metric<JobUsage>; 9] = [
-    ("job_failing", "1 while a task of the job keeps crashing, or has failed", |it| {
-        Some(u8::from(it.is_failing).into())
-    }),
+    (
+        "job_failing",
+        "1 while a task of the job keeps crashing, has failed, or has missed a scheduled run",
+        |it| Some(u8::from(it.is_failing).into()),
+    ),
     ("job_waiting_tasks", "Its tasks that wait", |it| count(it, |counts| counts.waiting)),
     ("job_running_tasks", "Its tasks that run", |it| count(it, |counts| counts.running)),
     ("job_succeeded_tasks", "Its tasks that have succeeded", |it| count(it, |all| all.succeeded)),

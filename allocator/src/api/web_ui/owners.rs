@@ -91,7 +91,7 @@ impl<'a> Work<'a> {
             agent.map(|agent| agent.node.hostname.clone()).unwrap_or_default()
         };
         let longest = self.waits.rows().map(|task| Wait {
-            id: task.name.to_string(),
+            id: view.history.task_id(task),
             framework: task.framework.to_string(),
             host: host(task),
             wait_ms: wait_ms(&task.usage).unwrap_or_default(),

@@ -160,8 +160,11 @@ fn details(view: &View, visibility: &ViewScope, params: &Params) -> Option<Detai
 /// The one that runs, or else waits, or else has ended last.
 fn find<'a>(view: &'a View, framework: FrameworkId, name: &str) -> Option<Entry<'a>> {
     let state = &view.state;
-    let handle = state.frameworks.get(&framework).and_then(|known| known.tasks.get(name));
-    let placed = handle.and_then(|handle| state.tasks.by_handle.get(handle));
+    let launches = state.frameworks.get(&framework).map(|known| &known.tasks);
+    let task = |handle| state.tasks.by_handle.get(handle);
+    let in_batch =
+        || launches?.values().filter_map(task).find(|it| view.history.task_id(it) == name);
+    let placed = launches.and_then(|launches| task(launches.get(name)?)).or_else(in_batch);
     let placed = placed.map(|task| Entry::Placed(task));
     let is_it = |entry: &Entry<'_>| entry.id() == name && entry.framework() == framework;
     let wanted = || all_wanted(state).map(Entry::Wanted).find(is_it);

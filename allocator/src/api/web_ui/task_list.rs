@@ -136,7 +136,7 @@ fn matching<'a>(view: &'a View, visibility: &ViewScope, params: &Params) -> Vec<
 fn has(entry: &Entry<'_>, view: &View, search: &str) -> bool {
     let is_part = |text: &str| text.to_lowercase().contains(search);
     search.is_empty()
-        || is_part(entry.id())
+        || is_part(&entry.task_id(view))
         || is_part(entry.framework_name(view))
         || is_part(entry.host(view))
         || entry.name(view).is_some_and(|name| is_part(&name))

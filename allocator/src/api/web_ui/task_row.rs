@@ -15,6 +15,7 @@ use headroom_allocator_core::{
     tasks::{EndedTask, Task, TaskState},
     wants::{Wanted, Wants},
 };
+use headroom_jobs::kinds::batch::first_task;
 use serde::Serialize;
 use std::sync::Arc;
 
@@ -89,6 +90,11 @@ impl<'a> Entry<'a> {
         }
     }
 
+    /// Of a batch: that of its current task.
+    pub(super) fn task_id(&self, view: &View) -> String {
+        self.task().map_or_else(|| self.id().to_owned(), |task| view.history.task_id(task))
+    }
+
     pub(super) fn framework(&self) -> FrameworkId {
         match self {
             Self::Wanted(wanted) => wanted.framework.id,
@@ -147,7 +153,8 @@ impl<'a> Entry<'a> {
     pub(super) fn name(&self, view: &View) -> Option<String> {
         let handle = self.task()?.handle;
         let known = view.history.task_histories().get(&handle)?;
-        task_metadata::name(known.about.as_deref()).filter(|name| name != self.id())
+        task_metadata::name(known.about.as_deref())
+            .filter(|name| name != self.id() && first_task(self.id()).is_none())
     }
 
     fn role(&self, view: &View) -> String {
@@ -186,7 +193,7 @@ impl<'a> Entry<'a> {
             _ => why,
         };
         Row {
-            id: self.id().to_owned(),
+            id: self.task_id(view),
             name: self.name(view),
             framework: self.framework().to_string(),
             framework_name: self.framework_name(view).to_owned(),

@@ -33,6 +33,7 @@ impl Subjects {
             Record::Agent(id, _)
             | Record::AgentRemoved(id)
             | Record::Reservations(id, _)
+            | Record::LostAgent(id, _)
             | Record::Removing(id, _)
             | Record::Standing(id, _)
             | Record::Lending(LendingScope::Agent(id), _) => {

@@ -311,7 +311,10 @@ impl Machine {
             return Ok(Reply::Done);
         }
         // A removed agent may have unreachable tasks and stored reservations.
-        if !self.unreachable.any_on(id) && !self.state.abandoned.contains_key(&id) {
+        if !self.unreachable.any_on(id)
+            && !self.state.abandoned.contains_key(&id)
+            && !self.state.lost.contains_key(&id)
+        {
             self.standing_of(id)?;
         }
         self.make_gone(now, id, effects);
@@ -327,6 +330,7 @@ impl Machine {
         if self.state.abandoned.remove(&id).is_some() {
             effects.push(Effect::Persist(Record::Reservations(id, Parts::default())));
         }
+        self.forget_lost(id, None, effects);
         self.forget_removals(id, effects);
         self.forget_lending_switch(id, effects);
         self.retire_key(id, effects);

@@ -13,13 +13,45 @@
 use crate::{
     amounts::{ids::AgentId, time::Time},
     machine::{Machine, deadline::Deadline},
+    model::record::Record,
     model::{
         effect::{Effect, FrameworkEvent},
         tasks::{Reason, TaskState, TaskStatus},
     },
 };
 
+/// How many lost nodes are listed. Those with the oldest IDs are forgotten first.
+const MAX_LOST_AGENTS: usize = 1_000;
+
 impl Machine {
+    fn note_lost(&mut self, id: AgentId, effects: &mut Vec<Effect>) {
+        let Some(agent) = self.state.agents.get(id) else { return };
+        let hostname = agent.node.hostname.clone();
+        // The node was installed anew.
+        if self.state.agents.iter().any(|it| it.id != id && it.node.hostname == hostname) {
+            return;
+        }
+        if self.state.lost.len() >= MAX_LOST_AGENTS
+            && let Some((oldest, _)) = self.state.lost.pop_first()
+        {
+            effects.push(Effect::Persist(Record::LostAgent(oldest, None)));
+        }
+        self.state.lost.insert(id, hostname.clone());
+        effects.push(Effect::Persist(Record::LostAgent(id, Some(hostname))));
+    }
+
+    /// Stops listing an agent as lost, and any other of that `hostname`.
+    pub(super) fn forget_lost(
+        &mut self,
+        id: AgentId,
+        hostname: Option<&str>,
+        effects: &mut Vec<Effect>,
+    ) {
+        let found =
+            self.state.lost.extract_if(.., |lost, name| *lost == id || hostname == Some(name));
+        effects.extend(found.map(|(lost, _)| Effect::Persist(Record::LostAgent(lost, None))));
+    }
+
     /// An agent has been silent for the agent timeout, unless it returned meanwhile.
     pub(crate) fn agent_overdue(&mut self, now: Time, id: AgentId, effects: &mut Vec<Effect>) {
         let Some(agent) = self.state.agents.get(id) else { return };
@@ -43,6 +75,7 @@ impl Machine {
                     let host = self.state.agents.get(id).map(|agent| &*agent.node.hostname);
                     let host = host.unwrap_or_default();
                     let why = format!("agent {id} on {host} has not answered for too long");
+                    self.note_lost(id, effects);
                     self.give_up(now, id, Reason::AgentLost, true, &why, effects);
                 }
             }

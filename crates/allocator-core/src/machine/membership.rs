@@ -129,6 +129,7 @@ impl Machine {
         self.state.agents.insert(agent).ok_or(TOO_MANY)?;
         self.kept_changed(&Parts::default(), &all);
         effects.push(Effect::Persist(Record::Agent(id, known)));
+        self.forget_lost(id, Some(&hello.hostname), effects);
         if !dynamic.is_empty() {
             effects.push(Effect::Persist(Record::Reservations(id, dynamic)));
         }

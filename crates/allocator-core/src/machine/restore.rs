@@ -63,6 +63,10 @@ impl Machine {
                 self.state.removing.insert(id, volumes);
                 Ok(())
             }
+            Record::LostAgent(id, hostname) => {
+                self.state.lost.extend(hostname.map(|hostname| (id, hostname)));
+                Ok(())
+            }
             Record::Standing(id, standing) => self.restore_standing(id, standing),
             Record::Lending(scope, mode) => {
                 self.state.lending.set(scope, mode);

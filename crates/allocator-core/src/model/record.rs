@@ -88,6 +88,8 @@ pub enum Record {
     Agent(AgentId, KnownAgent),
     /// The agent was removed.
     AgentRemoved(AgentId),
+    /// The name of a node that was declared lost; none: it is back, or gone for good.
+    LostAgent(AgentId, Option<String>),
     /// What operators set of a role.
     Role {
         /// The role.
@@ -180,6 +182,7 @@ impl Record {
         match self {
             Self::Framework(id, _) | Self::FrameworkRemoved(id) => format!("framework/{id}"),
             Self::Agent(id, _) | Self::AgentRemoved(id) => format!("agent/{id}"),
+            Self::LostAgent(id, _) => format!("lost_agent/{id}"),
             Self::Reservations(id, _) => format!("reservations/{id}"),
             Self::Removing(id, _) => format!("removing/{id}"),
             Self::Maintenance(0, _) => "maintenance/schedule".to_owned(),
@@ -222,6 +225,7 @@ impl Record {
             Self::Agent(id, _)
             | Self::AgentRemoved(id)
             | Self::Reservations(id, _)
+            | Self::LostAgent(id, _)
             | Self::Removing(id, _)
             | Self::Standing(id, _)
             | Self::Lending(LendingScope::Agent(id), _) => id.epoch(),
@@ -247,6 +251,7 @@ impl Record {
             Self::Framework(..) | Self::FrameworkRemoved(_) => 2,
             Self::Agent(..) | Self::AgentRemoved(_) => 3,
             Self::Reservations(..)
+            | Self::LostAgent(..)
             | Self::Removing(..)
             | Self::Standing(..)
             | Self::Lending(..)

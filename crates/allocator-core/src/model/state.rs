@@ -50,6 +50,8 @@ pub struct State {
     pub ledger: Ledger,
     /// Reservations of removed agents, should they come back.
     pub abandoned: BTreeMap<AgentId, Parts>,
+    /// The names of the nodes that were declared lost, until they return or an operator declares them gone.
+    pub lost: BTreeMap<AgentId, String>,
     /// Destroyed volumes that agents have not deleted yet.
     pub removing: BTreeMap<AgentId, BTreeSet<VolumeName>>,
     /// Agents that are declared lost, now or when that may be.

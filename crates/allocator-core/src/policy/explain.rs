@@ -101,6 +101,19 @@ fn lack(request: &Request, free: &Resources) -> String {
     if lacking.is_empty() { format!("free: {free}") } else { lacking.join("; ") }
 }
 
+/// The hint for a task that a constraint keeps from a node.
+pub const CONSTRAINT_HINT: &str =
+    "loosen the framework's constraints, or set that attribute on a node";
+
+/// The reason that a node gets if it lacks an attribute that a task needs.
+#[must_use]
+pub fn lacks_attribute(name: &str) -> String {
+    use crate::model::constraint::{Constraint, Predicate, Selector};
+    let constraint =
+        Constraint { selector: Selector::Attribute(name.into()), predicate: Predicate::Exists };
+    Barrier::Constraint(&constraint).to_string()
+}
+
 /// What can be done about a barrier.
 const fn remedy(barrier: &Barrier<'_>) -> &'static str {
     match barrier {
@@ -114,9 +127,7 @@ const fn remedy(barrier: &Barrier<'_>) -> &'static str {
         Barrier::NoSpaceForResults => {
             "free space on the node, for example with `headroom job fetch JOB --delete`"
         }
-        Barrier::Constraint(_) => {
-            "loosen the framework's constraints, or set that attribute on a node"
-        }
+        Barrier::Constraint(_) => CONSTRAINT_HINT,
     }
 }
 
@@ -161,7 +172,7 @@ impl State {
             let by_name = || frameworks.values().filter(|f| f.info.name == subject).find(is_listed);
             by_id.or_else(by_name).map(|framework| self.why_framework(now, framework))
         };
-        let agent = || self.why_agent(subject);
+        let agent = || self.why_agent(subject).or_else(|| self.why_lost(subject));
         wants.or_else(|| self.why_task(subject, visibility)).or_else(framework).or_else(agent)
     }
 
@@ -185,6 +196,17 @@ impl State {
         };
         let hints = self.hints_to_reactivate([agent].into_iter());
         Some(Why { hints, ..Why::settled(why) })
+    }
+
+    fn why_lost(&self, subject: &str) -> Option<Why> {
+        let (id, host) =
+            self.lost.iter().find(|(id, host)| *host == subject || id.to_string() == subject)?;
+        let hint =
+            format!("check its agent and its network; `headroom gone {host}` removes it for good");
+        Some(Why {
+            hints: vec![hint],
+            ..Why::settled(format!("agent {id} on {host} is lost: it has stopped answering"))
+        })
     }
 
     /// How to have agents back that operators have set aside.

@@ -10,7 +10,7 @@ use crate::{
     job::{self, Filter, LISTED_S, Row, State},
     node::job_dir::JobDir,
     request::CLUSTER_NAME,
-    submission::KILL_WAIT_S,
+    spec::KILL_WAIT_S,
     syntax::{
         columns::one_cell,
         file_pattern::{self, Names},

@@ -1,6 +1,6 @@
 //! When a job or step gets its warning, SIGTERM and SIGKILL. Time for which it was frozen does not count.
 
-use crate::{spec::Warning, submission::KILL_WAIT_S};
+use crate::spec::{KILL_WAIT_S, Warning};
 use std::time::Duration;
 
 /// The process that counts is frozen with the job, so a tick that comes much later than this means a freeze.

@@ -125,13 +125,63 @@ fn place(file: &Path) -> Option<(PathBuf, Module)> {
     Some((parts[..=src].iter().collect(), module))
 }
 
+/// One source for each top-level module, which names all that the module and those below it name. Settings are left
+/// out: a daemon's `config` lists those of all its modules, and each of them reads it.
+fn top_level(sources: &BTreeMap<Module, String>) -> BTreeMap<Module, String> {
+    let mut merged = BTreeMap::<Module, String>::new();
+    for (module, source) in sources {
+        let Some(top) = module.first().filter(|top| *top != "config") else { continue };
+        let used = named(module, source)
+            .into_iter()
+            .filter_map(|path| Some(["crate::", path.first()?, ";"].concat()));
+        merged.entry(vec![top.clone()]).or_default().extend(used);
+    }
+    merged
+}
+
 #[test]
-fn imports_run_in_no_circles() {
+fn top_level_modules_import_in_no_cycles() {
+    let mut errors = Vec::new();
+    for (root, sources) in crates() {
+        errors.extend(circles(&top_level(&sources)).into_iter().map(|(module, used)| {
+            format!(
+                "{}: `{}` uses `{}`, which uses it, perhaps through others",
+                root.display(),
+                module[0],
+                used[0]
+            )
+        }));
+    }
+    none(&errors);
+}
+
+#[test]
+fn a_cycle_through_submodules_is_found() {
+    let sources = [
+        ("a", ""),
+        ("a::x", "use crate::b::y::Y;"),
+        ("b", ""),
+        ("b::y", ""),
+        ("b::z", "use super::super::a::A;"),
+    ];
+    let sources = sources
+        .map(|(path, source)| (path.split("::").map(str::to_owned).collect(), source.to_owned()))
+        .into();
+    assert_eq!((circles(&sources).len(), circles(&top_level(&sources)).len()), (0, 2));
+}
+
+fn crates() -> BTreeMap<PathBuf, BTreeMap<Module, String>> {
     let mut crates: BTreeMap<PathBuf, BTreeMap<Module, String>> = BTreeMap::new();
     for file in files(".rs") {
         let Some((root, module)) = place(&file) else { continue };
         crates.entry(root).or_default().entry(module).or_default().push_str(&read(&file));
     }
+    crates
+}
+
+#[test]
+fn imports_run_in_no_circles() {
+    let crates = crates();
     let list = read(Path::new(LIST));
     let mut known: BTreeSet<_> = list.lines().map(str::to_owned).collect();
     let mut errors = Vec::new();

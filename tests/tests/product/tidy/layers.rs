@@ -1,4 +1,4 @@
-//! The layers of the allocator's core and of the agent: each uses only those before it.
+//! The layers of the allocator, its core and the agent: each uses only those before it.
 
 use super::{files, none, read};
 use std::collections::BTreeSet;
@@ -87,11 +87,24 @@ const AGENT_LAYERS: [&[&str]; 8] = [
     &["daemon", "config", "lib"],
 ];
 
-/// What a file of one of the agent's modules uses of higher layers, outside its tests.
-fn higher_layers(module: &str, source: &str) -> Vec<String> {
+/// The allocator's, likewise.
+const ALLOCATOR_LAYERS: [&[&str]; 9] = [
+    &["config", "log"],
+    &["convert"],
+    &["state"],
+    &["jobs"],
+    &["driver"],
+    &["access"],
+    &["api"],
+    &["daemon"],
+    &["lib"],
+];
+
+/// What a file of one of a daemon's modules uses of higher layers, outside its tests.
+fn higher_layers(layers: &[&[&str]], module: &str, source: &str) -> Vec<String> {
     let level = |name: &str| {
-        let level = AGENT_LAYERS.iter().position(|layer| layer.contains(&name));
-        level.unwrap_or_else(|| panic!("agent/src/{name} is in no layer"))
+        let level = layers.iter().position(|layer| layer.contains(&name));
+        level.unwrap_or_else(|| panic!("`{name}` is in no layer"))
     };
     let own = level(module);
     let code = source.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
@@ -99,14 +112,20 @@ fn higher_layers(module: &str, source: &str) -> Vec<String> {
 }
 
 #[test]
-fn layers_of_the_agent_use_no_higher_ones() {
-    assert_eq!(higher_layers("cgroup", "use crate::{guard::Guard, sys::clock};"), ["guard"]);
+fn layers_of_the_daemons_use_no_higher_ones() {
+    assert_eq!(
+        higher_layers(&AGENT_LAYERS, "cgroup", "use crate::{guard::Guard, sys::clock};"),
+        ["guard"]
+    );
     let mut errors = Vec::new();
-    for file in files(".rs") {
-        let Ok(inside) = file.strip_prefix("agent/src") else { continue };
-        let module = inside.iter().next().unwrap_or_default().to_string_lossy();
-        for used in higher_layers(module.trim_end_matches(".rs"), &read(&file)) {
-            errors.push(format!("{} must not use `{used}` (agent/README.md)", file.display()));
+    for (daemon, layers) in [("agent", &AGENT_LAYERS[..]), ("allocator", &ALLOCATOR_LAYERS)] {
+        for file in files(".rs") {
+            let Ok(inside) = file.strip_prefix(format!("{daemon}/src")) else { continue };
+            let module = inside.iter().next().unwrap_or_default().to_string_lossy();
+            for used in higher_layers(layers, module.trim_end_matches(".rs"), &read(&file)) {
+                errors
+                    .push(format!("{} must not use `{used}` ({daemon}/README.md)", file.display()));
+            }
         }
     }
     none(&errors);

@@ -300,6 +300,7 @@ pub(super) fn write(record: &Record) -> Option<Vec<u8>> {
         Record::Maintenance(_, maintenance) if !maintenance.windows().is_empty() => {
             json(&StoredMaintenance::from(maintenance))
         }
+        Record::LostAgent(_, hostname) => hostname.as_ref().and_then(json),
         Record::Removed(ids) if !ids.is_empty() => json(ids),
         Record::Closing(..) | Record::Credential(..) | Record::Grant(..) => write_access(record),
         Record::Lending(scope, mode) => write_switch(scope, *mode),
@@ -348,6 +349,7 @@ pub(super) fn read(key: &str, value: &[u8]) -> Result<Option<Record>, String> {
             Record::Agent(id(name)?, KnownAgent { hostname, instance, start, copies })
         }
         "reservations" => Record::Reservations(id(name)?, of(value)?),
+        "lost_agent" => Record::LostAgent(id(name)?, Some(of(value)?)),
         "removing" => Record::Removing(id(name)?, of(value)?),
         "standing" => Record::Standing(id(name)?, of::<StoredStanding>(value)?.into()),
         "lending" => Record::Lending(lending_scope(name)?, of::<StoredLending>(value)?.mode),
