@@ -33,7 +33,7 @@ pub use abroad::{Abroad, MASTER};
 pub use allocators::{Allocators, Hosts, MEASURED_SESSION, SESSION};
 pub use bridge::Bridge;
 pub use cgroups::{OwnCgroups, uses_only_cgroup_v2};
-pub use cluster::{Cluster, Settings, up_command};
+pub use cluster::{Cluster, Settings, logged_address, up_command};
 pub use command::{Done, Started};
 pub use daemon::{Daemon, program};
 pub use docker::{Docker, IMAGE};

@@ -8,8 +8,8 @@ use anyhow::{Context as _, Result, bail};
 use crate::{
     prebuilt, system, test_binaries, test_closed, test_compose, test_java, test_lent,
     test_mesos::{self, HA_KILLS},
-    test_ml, test_packages, test_prometheus, test_server, test_slurm, test_web_ui, test_yarn,
-    workspace,
+    test_ml, test_packages, test_prometheus, test_server, test_slurm, test_upgrade, test_web_ui,
+    test_yarn, workspace,
 };
 
 #[derive(clap::Args)]
@@ -24,6 +24,7 @@ pub(crate) struct Arguments {
     /// `slurm` runs the clients of Slurm, and `slurm-short` only Dask and submitit;
     /// `lent` runs Spark, YARN, Mesos' clients, gangs and a sweep on the reference cluster;
     /// `prometheus` runs Prometheus with the alert rules and the dashboard's queries;
+    /// `upgrade` upgrades from the last release's binary while its jobs run;
     /// `compose` compares containers with those of Docker Compose
     filter: Option<String>,
 }
@@ -31,7 +32,7 @@ pub(crate) struct Arguments {
 type Own = (&'static str, fn() -> Result<()>);
 
 /// Tests that need other people's programs, by the filter that selects them.
-const OWN: [Own; 13] = [
+const OWN: [Own; 14] = [
     (test_lent::WORD, test_lent::run),
     (test_closed::WORD, test_closed::run),
     (test_compose::WORD, test_compose::run),
@@ -44,6 +45,7 @@ const OWN: [Own; 13] = [
     (test_server::PRODUCTION_WORD, test_server::run_production),
     (test_slurm::WORD, test_slurm::run),
     (test_slurm::SHORT_WORD, test_slurm::run_short),
+    (test_upgrade::WORD, test_upgrade::run),
     (test_yarn::WORD, test_yarn::run),
 ];
 

@@ -3598,7 +3598,7 @@ pub struct Job {
     /// That node's hostname. The allocator sets it; a new job may name it.
     #[prost(string, tag = "6")]
     pub hostname: ::prost::alloc::string::String,
-    /// Other jobs of the same owner, at most 100. Its tasks start once all of theirs have ended well.
+    /// Other jobs of the same owner, at most 1,000. Its tasks start once all of theirs have ended well.
     #[prost(message, repeated, tag = "7")]
     pub earlier: ::prost::alloc::vec::Vec<EarlierJob>,
     /// By JobTask.data: the hostname of the node that has it. The allocator adds them; a new job may name some.

@@ -4,7 +4,10 @@ mod answers;
 mod api;
 mod arrays;
 mod batches;
+mod control;
+mod differential;
 mod inputs;
+mod lost_nodes;
 mod results;
 mod sweeps;
 

@@ -1,5 +1,6 @@
 //! Ordinary users on the reference cluster, whose nodes only lend.
 
+mod bad_nodes;
 mod credentials;
 mod guard;
 mod homes;

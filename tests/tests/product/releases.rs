@@ -4,6 +4,7 @@
 //! of an allocator and its agent, written by that release's own programs, and `said.json` is what that release said
 //! of it. `HEADROOM_RECORD=FOLDER` makes these two from the present programs instead (`releases/record.rs`).
 
+mod earlier_binary;
 mod record;
 mod said;
 mod stored;

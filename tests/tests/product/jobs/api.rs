@@ -8,7 +8,7 @@ use std::{
 };
 
 /// Returns the status and the body.
-fn post(cluster: &Cluster, path: &str, headers: &str, body: &Json) -> (u16, Json) {
+pub(super) fn post(cluster: &Cluster, path: &str, headers: &str, body: &Json) -> (u16, Json) {
     let (address, body, mut answer) = (cluster.address(), body.to_string(), String::new());
     let mut stream = TcpStream::connect(address).expect("a connection");
     stream.set_read_timeout(Some(LONG)).expect("a timeout");
@@ -68,4 +68,31 @@ fn bad_requests_and_foreign_pages_are_refused() {
     let foreign = post(&cluster, "/v1/jobs", "Origin: http://example.org\r\n", &job("a", "true"));
     assert_eq!(foreign.0, 403);
     assert_eq!(get(cluster.address(), "/v1/jobs/a").0, 404);
+}
+
+#[test]
+fn a_name_is_kept_a_request_counts_once_and_parameters_mean_what_they_say() {
+    let Some(cluster) = Cluster::quick() else { return };
+    let read = |path: &str| get_json(cluster.address(), &format!("/v1/jobs{path}"));
+    let mut once = job("job-etl", "seq 200000 > r.csv");
+    once["specification"]["request_id"] = "0b7e4a52-6f0c-4f6e-9d0a-3f1c2b5a7e90".into();
+    let first = post(&cluster, "/v1/jobs", "", &once).1;
+    assert_eq!([&first["name"], &first["kind"]], ["job-etl", "JOB_KIND_TASK"]);
+    assert_eq!(read("/1/wait")["job"]["state"], "JOB_STATE_SUCCEEDED");
+    assert_eq!(post(&cluster, "/v1/jobs", "", &once).1["number"], 1);
+    let (status, file) = get(cluster.address(), "/v1/jobs/1/logs?file=r.csv");
+    assert_eq!((status, file.len()), (200, 1_288_895));
+
+    assert_eq!(post(&cluster, "/v1/jobs", "", &job("bad", "false")).0, 200);
+    assert_eq!(read("/bad/wait")["job"]["state"], "JOB_STATE_FAILED");
+    assert_eq!(
+        read("?all=true&states=failed&states=succeeded")["jobs"].as_array().map(Vec::len),
+        Some(2)
+    );
+
+    assert_eq!(post(&cluster, "/v1/jobs", "", &job("long", "exec sleep 1000")).0, 200);
+    for _ in 0..2 {
+        assert_eq!(post(&cluster, "/v1/jobs/long/pause", "", &json!({})).0, 200);
+        assert_eq!(read("/long")["job"]["state"], "JOB_STATE_PAUSED");
+    }
 }

@@ -76,6 +76,11 @@ fn a_long_task_among_short_ones_is_seen_entered_and_killed_alone() {
     wait_until("the others have finished", || {
         inspect(&cluster, "many")["counts"]["succeeded"] == TASKS - 1
     });
+    assert_eq!(cluster.task("many-200")["state"], "running");
+    assert_eq!(inspect(&cluster, "many-200")["tasks"][0]["state"], "running");
+    assert!(cluster.headroom(&["why", "many-200"]).out.contains("many-200 does not wait"));
+    let page = get_json(cluster.address(), "/page/tasks").to_string();
+    assert!(page.contains("\"many-200\"") && !page.contains(".batch"), "{page}");
     cluster.kill_allocator();
     cluster.start_allocator(&settings);
     wait_until("it is seen again", || cluster.headroom(&["logs", "many-200"]).out == "200\n");
@@ -107,4 +112,24 @@ fn no_task_runs_twice_or_is_skipped_when_the_daemons_are_killed() {
         attempts.iter().filter(|it| it["state"] == "TASK_STATE_FINISHED").count(),
         TASKS - 1
     );
+}
+
+#[test]
+fn no_task_starts_after_the_answer_that_it_is_cancelled() {
+    let Some((cluster, _)) = start() else { return };
+    submit(&cluster, "", "true");
+    let mut cancelled = Vec::new();
+    for count in [50, 150, 250, 350] {
+        wait_until("more have run", || ran(&cluster).len() >= count);
+        let index = ran(&cluster).last().expect("a task") + 20;
+        let path = format!("/v1/jobs/many-{index}");
+        let _ = super::api::post(&cluster, &format!("{path}/cancel"), "", &serde_json::json!({}));
+        let is_cancelled =
+            get_json(cluster.address(), &path)["task"]["state"] == "JOB_STATE_CANCELLED";
+        cancelled.extend((is_cancelled && !ran(&cluster).contains(&index)).then_some(index));
+    }
+    let _ = exit_code(&cluster, "many");
+    assert!(ran(&cluster).iter().all(|index| !cancelled.contains(index)), "{cancelled:?}");
+    let counts = &inspect(&cluster, "many")["counts"];
+    assert!(counts["succeeded"].as_u64() >= Some(TASKS as u64 - 4), "{counts}");
 }
