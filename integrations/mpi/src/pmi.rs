@@ -17,7 +17,7 @@ use std::time::Duration;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::tcp::OwnedReadHalf;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 use uuid::Uuid;
@@ -41,6 +41,8 @@ struct Gang {
     ids: Vec<u32>,
     /// Takes the first `MPI_Abort`.
     aborts: mpsc::Sender<Abort>,
+    /// Has a receiver for each connection that has proved its rank.
+    connected: watch::Sender<()>,
 }
 
 /// A task has called `MPI_Abort`: all tasks have to end.
@@ -57,6 +59,7 @@ pub struct PmiServer {
     ids: Vec<u32>,
     server: JoinHandle<()>,
     aborts: mpsc::Receiver<Abort>,
+    connected: watch::Sender<()>,
 }
 
 impl PmiServer {
@@ -71,9 +74,16 @@ impl PmiServer {
         let (address, size) = (listener.local_addr()?, ids.len());
         let name = Uuid::new_v4().simple().to_string();
         let (sender, aborts) = mpsc::channel(1);
-        let gang = Gang { store: KeyValueStore::new(name, size), ids: ids.clone(), aborts: sender };
+        let (store, connected) = (KeyValueStore::new(name, size), watch::Sender::new(()));
+        let gang = Gang { store, ids: ids.clone(), aborts: sender, connected: connected.clone() };
         let server = tokio::spawn(accept(listener, Arc::new(gang)));
-        Ok(PmiServer { address, ids, server, aborts })
+        Ok(PmiServer { address, ids, server, aborts, connected })
+    }
+
+    /// Waits until no task is connected. A program fails if the server is gone before its `MPI_Finalize` is done.
+    pub fn unused(&self) -> impl Future<Output = ()> + use<> {
+        let connected = self.connected.clone();
+        async move { connected.closed().await }
     }
 
     /// Waits until a task aborts the program.
@@ -132,6 +142,7 @@ async fn accept(listener: TcpListener, gang: Arc<Gang>) {
 async fn answer_all(stream: TcpStream, gang: &Gang) -> io::Result<()> {
     let (read, mut write) = stream.into_split();
     let (mut read, mut known) = (BufReader::new(read), None);
+    let mut connected = None;
     loop {
         let line = next_line(&mut read);
         let line = match known {
@@ -144,6 +155,7 @@ async fn answer_all(stream: TcpStream, gang: &Gang) -> io::Result<()> {
             known = gang.ids.iter().position(|own| id.parse() == Ok(*own));
         }
         let Some(rank) = known else { return Ok(()) };
+        connected.get_or_insert_with(|| gang.connected.subscribe());
         if field(line, "cmd") == Some("abort") {
             let exit_code = field(line, "exitcode").and_then(|code| code.parse().ok()).unwrap_or(1);
             gang.aborts.try_send(Abort { rank, exit_code }).ok();

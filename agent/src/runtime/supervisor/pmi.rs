@@ -8,8 +8,8 @@
 //! A rank in Docker has no relay, which would connect from outside of its cgroup, and so with other rights. The
 //! server's port is open before rank 0 fetches its files or its image.
 
-use std::io::{self, Read as _, Write as _};
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
+use std::io::{self, Read as _};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, Shutdown, SocketAddr, TcpListener};
 use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::time::{Duration, Instant};
@@ -18,8 +18,9 @@ use headroom_agent_core::termination::EndCause;
 use headroom_mpi::pmi::{Abort, PmiServer};
 use headroom_server::{descriptors, task_access::open_to_tasks};
 use nix::sys::prctl::{set_dumpable, set_name, set_no_new_privs};
+use nix::sys::signal::{SigSet, Signal};
 use nix::unistd::{ForkResult, Pid, dup2_stdin, dup2_stdout, fork};
-use tokio::io::{AsyncReadExt as _, copy};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, copy};
 use tokio::net::TcpStream;
 use tokio::time::sleep;
 
@@ -92,7 +93,6 @@ impl Helper {
         unsafe { libc::_exit(1) }
     }
 
-    /// Runs until it is killed. SIGTERM stays blocked for a server, which programs need during their grace period.
     fn run(self, plan: &Plan<'_>, supervisor: &UnixStream) -> io::Result<()> {
         let _ = set_name(c"headroom-pmi");
         // The task must not reach the supervisor's descriptors, nor the node's mounts, through /proc.
@@ -108,6 +108,8 @@ impl Helper {
             Role::Relay(_) => prepare(plan, None).map_err(io::Error::other)?,
         }
         set_dumpable(false)?;
+        // Programs need it during their grace period.
+        SigSet::from(Signal::SIGTERM).thread_block()?;
         dup2_stdin(self.listener)?;
         dup2_stdout(supervisor)?;
         // SAFETY: nothing that owns one of them is used or dropped again.
@@ -139,16 +141,31 @@ fn bind(address: &str, port: u32) -> io::Result<TcpListener> {
     TcpListener::bind((ip, port)).inspect(open_to_tasks)
 }
 
+/// Returns when the supervisor has released it, and the last rank has left.
 async fn serve(
     listener: tokio::net::TcpListener,
     ids: Vec<u32>,
     supervisor: OwnedFd,
 ) -> io::Result<()> {
     let mut server = PmiServer::serve_on(listener, ids)?;
-    let Abort { rank, exit_code } = server.aborted().await;
+    let (mut supervisor, unused) = (asynchronous(supervisor.into())?, server.unused());
+    let finished = async {
+        let _ = supervisor.read_u8().await;
+        unused.await;
+    };
+    let Abort { rank, exit_code } = tokio::select! {
+        biased;
+        abort = server.aborted() => abort,
+        () = finished => return Ok(()),
+    };
     let words = [(rank as u32).to_le_bytes(), exit_code.to_le_bytes()];
-    UnixStream::from(supervisor).write_all(words.as_flattened())?;
+    supervisor.write_all(words.as_flattened()).await?;
     std::future::pending().await
+}
+
+fn asynchronous(stream: UnixStream) -> io::Result<tokio::net::UnixStream> {
+    stream.set_nonblocking(true)?;
+    tokio::net::UnixStream::from_std(stream)
 }
 
 async fn relay_all(listener: &tokio::net::TcpListener, server: &str) -> io::Result<()> {
@@ -191,6 +208,18 @@ async fn relay(mut program: TcpStream, address: String) {
 }
 
 impl Aborts {
+    /// How long the server outlives a rank 0 that has succeeded, for ranks that are still in `MPI_Finalize`.
+    pub(crate) const FINALIZE_TIMEOUT: Duration = Duration::from_secs(30);
+
+    pub(crate) fn try_clone(&self) -> Option<Self> {
+        self.0.try_clone().ok().map(Self)
+    }
+
+    /// Lets the server exit as soon as no rank is connected.
+    pub(crate) fn release(&self) {
+        let _ = self.0.shutdown(Shutdown::Write);
+    }
+
     /// Readable after an abort, and when the helper has exited.
     pub(super) fn fd(&self) -> BorrowedFd<'_> {
         self.0.as_fd()
@@ -205,8 +234,7 @@ impl Aborts {
     /// As [`Self::read`], in an async runtime.
     pub(crate) async fn receive(self) -> Option<EndCause> {
         let mut words = [[0; 4]; 2];
-        self.0.set_nonblocking(true).ok()?;
-        let mut helper = tokio::net::UnixStream::from_std(self.0).ok()?;
+        let mut helper = asynchronous(self.0).ok()?;
         helper.read_exact(words.as_flattened_mut()).await.ok().map(|_| cause_of(words))
     }
 }

@@ -62,6 +62,8 @@ pub(super) struct Watch {
     pmi: Option<Helper>,
     pmi_process: Option<Pid>,
     aborts: Option<Aborts>,
+    /// Set while only the server keeps rank 0 from exiting.
+    serving_until: Option<Instant>,
     main: Option<Pid>,
     outcome: Option<Outcome>,
     /// The exit code of a shell for a program that could not be executed.
@@ -104,6 +106,7 @@ impl Watch {
             pmi: None,
             pmi_process: None,
             aborts: None,
+            serving_until: None,
             main: None,
             outcome: None,
             shell_code: None,
@@ -275,6 +278,7 @@ impl Watch {
                 self.end(Some(cause));
             }
             self.take_signals();
+            self.release_pmi_server();
             self.monitor();
             self.end_batch_time();
             self.enforce_deadline();
@@ -304,7 +308,7 @@ impl Watch {
     /// Whether the main process has ended and no process is left in its grace period.
     fn is_over(&self) -> bool {
         let in_grace = self.ending.deadline().is_some();
-        self.outcome.is_some() && !(in_grace && self.has_children)
+        self.outcome.is_some() && self.serving_until.is_none() && !(in_grace && self.has_children)
     }
 
     fn timeout(&self, paused: Option<Instant>) -> PollTimeout {
@@ -315,7 +319,10 @@ impl Watch {
         let kill = kill.and_then(|pause| present.checked_add(pause));
         let checks = self.checks.as_ref().and_then(Checks::next);
         let batch = self.starting_until.filter(|_| self.has_executed);
-        let Some(next) = [kill, checks, self.overdue, paused, batch].into_iter().flatten().min()
+        let Some(next) = [kill, checks, self.serving_until, self.overdue, paused, batch]
+            .into_iter()
+            .flatten()
+            .min()
         else {
             return PollTimeout::NONE;
         };

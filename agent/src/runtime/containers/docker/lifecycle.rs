@@ -64,7 +64,7 @@ struct Life {
     ending: Ending,
     /// Its checks and time limit, while it runs.
     duty: Option<Duty>,
-    /// Of rank 0 of a gang, until it runs.
+    /// Of rank 0 of a gang.
     aborts: Option<Aborts>,
     started_unix_ms: u64,
 }
@@ -130,7 +130,8 @@ impl Life {
     /// Stays with the container until it has ended.
     async fn follow(&mut self, running: Running) -> End {
         let Running { daemon, mut copy, main, duty } = running;
-        self.duty = Some(Box::pin(done_or_aborted(duty, self.aborts.take())));
+        let aborts = self.aborts.as_ref().and_then(Aborts::try_clone);
+        self.duty = Some(Box::pin(done_or_aborted(duty, aborts)));
         let name = self.container.name().to_owned();
         if let Some(main) = &main {
             // Docker ends the request with the container, or because it goes away itself.
@@ -146,7 +147,23 @@ impl Life {
         } else {
             copy.finish().await
         }
+        if end.outcome == Outcome::Exited(0) && !self.ending.is_requested() {
+            self.release_pmi_server().await;
+        }
         end
+    }
+
+    /// Rank 0 may succeed while the others still need its server.
+    async fn release_pmi_server(&mut self) {
+        let Some(server) = self.aborts.take() else { return };
+        server.release();
+        let aborted = tokio::select! {
+            aborted = timeout(Aborts::FINALIZE_TIMEOUT, server.receive()) => aborted.ok().flatten(),
+            () = asked_to_end(&self.signals) => None,
+        };
+        if aborted.is_some() {
+            self.request_end(aborted);
+        }
     }
 
     /// Docker has stopped, and the output with it. Attaches again when Docker is back. True: the container has ended

@@ -4,15 +4,21 @@ use super::Watch;
 use crate::{
     runtime::{
         outputs::Outputs,
-        supervisor::{TaskUser, plan::Plan, pmi::Helper},
+        supervisor::{
+            TaskUser,
+            plan::Plan,
+            pmi::{Aborts, Helper},
+        },
     },
     sandbox::fetcher::safe_create,
 };
+use headroom_agent_core::exit::Outcome;
 use nix::sys::signal::{Signal, kill};
 use std::{
     fs::Permissions,
     io::{self, Write as _},
     os::unix::fs::PermissionsExt as _,
+    time::Instant,
 };
 
 const HOSTFILE: &str = "hostfile";
@@ -49,6 +55,20 @@ impl Watch {
         match start() {
             Ok((pid, aborts)) => (self.pmi_process, self.aborts) = (Some(pid), Some(aborts)),
             Err(error) => eprintln!("cannot start the helper for PMI: {error}"),
+        }
+    }
+
+    /// Rank 0 may succeed while the others still need its server.
+    pub(super) fn release_pmi_server(&mut self) {
+        let is_server = self.launch.spec.job.as_ref().is_some_and(|job| job.pmi.is_some());
+        let has_succeeded = self.outcome == Some(Outcome::Exited(0)) && !self.ending.is_requested();
+        match self.aborts.as_ref().filter(|_| is_server && has_succeeded) {
+            Some(server) if self.serving_until.is_none() => {
+                server.release();
+                self.serving_until = Some(Instant::now() + Aborts::FINALIZE_TIMEOUT);
+            }
+            Some(_) if self.serving_until > Some(Instant::now()) => {}
+            _ => self.serving_until = None,
         }
     }
 

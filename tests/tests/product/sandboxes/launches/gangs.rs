@@ -4,10 +4,10 @@ use super::{LENDS, Launcher, of_job};
 use headroom_proto::v1::{
     Container, DockerContainer, JobContext, PmiService, TaskInfo, TaskState, container,
 };
-use headroom_tests::{Cluster, Docker, IMAGE, Settings, can_run, free_port, wait_until};
+use headroom_tests::{Cluster, Docker, IMAGE, Settings, can_run, free_port, wait_for, wait_until};
 use std::{
     fs,
-    io::Write as _,
+    io::{BufRead as _, BufReader, Write as _},
     net::{TcpListener, TcpStream},
 };
 
@@ -66,6 +66,25 @@ async fn an_isolated_rank_that_starts_first_finds_the_server_which_outlives_the_
 }
 
 #[tokio::test]
+async fn the_server_stays_for_a_rank_that_finalizes_after_rank_0() {
+    let Some(mut node) = Launcher::start("").await else { return };
+    let port = free_port();
+    node.launch(rank(0, port, "echo $$; until [ -e go ]; do sleep 0.01; done")).await;
+    let pid = wait_for("it runs", || node.read("rank-0", "stdout").trim().parse::<u32>().ok());
+    let mut other = TcpStream::connect(("127.0.0.1", port)).expect("it listens");
+    let mut answers =
+        BufReader::new(other.try_clone().expect("a socket")).lines().map_while(Result::ok);
+    writeln!(other, "cmd=initack pmiid=71").expect("sent");
+    assert_eq!(answers.by_ref().take(4).count(), 4);
+    fs::write(format!("/proc/{pid}/cwd/go"), "").expect("a file");
+    wait_until("it has exited", || !fs::exists(format!("/proc/{pid}")).unwrap_or(true));
+    writeln!(other, "cmd=finalize").expect("sent");
+    assert_eq!(answers.next().as_deref(), Some("cmd=finalize_ack"));
+    drop((other, answers));
+    assert_eq!(node.exit().await.0.state(), TaskState::Finished);
+}
+
+#[tokio::test]
 async fn a_rank_that_is_no_mpi_program_needs_neither_the_port_nor_the_server() {
     let Some(mut node) = Launcher::start("").await else { return };
     let taken = TcpListener::bind("127.0.0.1:0").expect("a port");
@@ -86,7 +105,7 @@ async fn rank_0_in_docker_has_the_hostfile_and_fails_after_an_abort() {
     let Some(docker) = can_run().then(|| Docker::start(&[])).flatten() else { return };
     let settings = docker.settings(Settings::quick());
     let mut node = Launcher::on(Cluster::start_separately(&settings), settings, false).await;
-    let (port, script) = (free_port(), "cat hostfile; exec sleep 1000");
+    let (port, script) = (free_port(), "cat $MESOS_SANDBOX/hostfile; exec sleep 1000");
     let mut task = rank(0, port, script);
     task.command.get_or_insert_default().argv[0] = "sh".into();
     let docker = DockerContainer { image: IMAGE.into(), ..<_>::default() };
