@@ -62,7 +62,7 @@ pub(super) fn prepare(plan: &Plan<'_>, cache: Option<&Path>) -> Result<(), Strin
     umask(Mode::from_bits_truncate(UMASK));
     inherited::close_on_exec();
     signals::reset().map_err(step("reset the signals"))?;
-    plan.confinement.as_ref().map_or(Ok(()), Confinement::enter)
+    plan.confinement.map_or(Ok(()), Confinement::enter)
 }
 
 /// Gives this process the task's cgroups and priorities.

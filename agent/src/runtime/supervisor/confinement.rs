@@ -11,7 +11,7 @@ use seccompiler::{
     BackendError, BpfProgram, SeccompAction, SeccompCmpArgLen, SeccompCmpOp, SeccompCondition,
     SeccompFilter, SeccompRule, apply_filter, sock_filter,
 };
-use std::{collections::BTreeMap, env::consts::ARCH};
+use std::{collections::BTreeMap, env::consts::ARCH, sync::LazyLock};
 
 /// More capabilities than any kernel has; it refuses the first number that it does not know.
 const MAX_CAPABILITIES: c_long = 64;
@@ -93,7 +93,13 @@ pub(super) struct Confinement {
 }
 
 impl Confinement {
-    pub(super) fn new() -> Result<Self, String> {
+    /// Compiles it once for this process and those that it forks.
+    pub(super) fn get() -> Result<&'static Self, String> {
+        static COMPILED: LazyLock<Result<Confinement, String>> = LazyLock::new(Confinement::new);
+        COMPILED.as_ref().map_err(Clone::clone)
+    }
+
+    fn new() -> Result<Self, String> {
         let rules = rules().map_err(|error| failed(&error))?;
         Ok(Self {
             forbidden: compile(rules, Errno::EPERM)?,

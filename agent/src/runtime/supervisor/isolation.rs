@@ -71,9 +71,9 @@ impl Init {
         dir: &Path,
         launch: &SupervisorSpec,
         isolation: &Isolation,
+        user: Option<TaskUser>,
     ) -> Result<(Init, Namespaces), String> {
         let failed = |error: io::Error| format!("cannot create its namespaces: {error}");
-        let user = TaskUser::of(&launch.spec)?;
         let (mut ours, its) = UnixStream::pair().map_err(failed)?;
         new_pid_namespace().map_err(failed)?;
         // SAFETY: this process has a single thread, so the child can run any code.

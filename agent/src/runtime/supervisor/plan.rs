@@ -33,7 +33,7 @@ pub(super) struct Plan<'a> {
     /// The HOME that a job has brought along, and its environment for the case that it cannot write there.
     pub(super) home_fallback: Option<(PathBuf, Vec<CString>)>,
     /// Set for tasks of callers from other machines.
-    pub(super) confinement: Option<Confinement>,
+    pub(super) confinement: Option<&'static Confinement>,
     pub(super) failure: OwnedFd,
 }
 
@@ -77,7 +77,7 @@ impl<'a> Plan<'a> {
             programs: c_strings(&programs).map_err(nul)?,
             argv: c_strings(&argv).map_err(nul)?,
             env: c_strings(&environment(spec.env.clone(), home, path)).map_err(nul)?,
-            confinement: spec.no_new_privs.then(Confinement::new).transpose()?,
+            confinement: spec.no_new_privs.then(Confinement::get).transpose()?,
             user,
             failure,
         })

@@ -16,6 +16,7 @@ use nix::sys::signalfd::SignalFd;
 use nix::sys::socket::{ControlMessage, MsgFlags, recv, sendmsg};
 use nix::unistd::{ForkResult, Pid, dup2_stderr, dup2_stdin, fork, setsid};
 
+use super::confinement::Confinement;
 use super::orphans::Orphans;
 use super::processes::{Members, open_groups, reap};
 use super::watch::Watch;
@@ -67,8 +68,8 @@ fn spawn_all() -> Result<(), String> {
     // Without root this stays as it is; supervisors are then as likely to be chosen as any.
     let _ = fs::write("/proc/self/oom_score_adj", OWN_OOM_SCORE);
     let signals = signals::block().map_err(|e| format!("cannot block signals: {e}"))?;
-    // Supervisors inherit it.
-    let _ = super::boot_id();
+    // Supervisors inherit both.
+    let _ = (super::boot_id(), Confinement::get());
     let inherited = Inherited { signals, hierarchy: Hierarchy::detect() };
     let socket = take_socket().map_err(|e| format!("cannot take over the agent's socket: {e}"))?;
     let mut path = [0; PATH_MAX];

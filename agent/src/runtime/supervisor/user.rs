@@ -20,6 +20,8 @@ pub(crate) struct TaskUser {
     pub(super) uid: Uid,
     pub(super) gid: Gid,
     groups: Vec<Gid>,
+    /// Whether `groups` is known to have none of [`POWERFUL`]. Looking those up is slow.
+    is_powerless: bool,
 }
 
 impl TaskUser {
@@ -46,7 +48,7 @@ impl TaskUser {
             .map_err(|_| format!("the user {name:?} has a NUL in its name"))?;
         let groups = getgrouplist(&c_name, user.gid)
             .map_err(|e| format!("the groups of user {name:?} cannot be looked up: {e}"))?;
-        Ok(Some(TaskUser { uid: user.uid, gid: user.gid, groups }))
+        Ok(Some(TaskUser { uid: user.uid, gid: user.gid, groups, is_powerless: false }))
     }
 
     /// The user of a container, on this node.
@@ -71,7 +73,7 @@ impl TaskUser {
     fn numbered(name: &str) -> Option<TaskUser> {
         let number = name.parse().ok().filter(|_| geteuid().is_root())?;
         let (uid, gid) = (Uid::from_raw(number), Gid::from_raw(number));
-        Some(TaskUser { uid, gid, groups: vec![gid] })
+        Some(TaskUser { uid, gid, groups: vec![gid], is_powerless: false })
     }
 
     /// Who a helper of a task of `user` is, if it must not be root. `None`: the agent's user, who is not.
@@ -81,6 +83,9 @@ impl TaskUser {
 
     /// For a task that must not become root.
     pub(super) fn without_power(mut self) -> TaskUser {
+        if std::mem::replace(&mut self.is_powerless, true) {
+            return self;
+        }
         let powerful = POWERFUL.map(|name| Group::from_name(name).ok().flatten());
         let powerful: Vec<_> = powerful.into_iter().flatten().map(|group| group.gid).collect();
         self.groups.retain(|group| !powerful.contains(group));

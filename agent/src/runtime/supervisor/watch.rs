@@ -162,8 +162,14 @@ impl Watch {
     }
 
     fn open_outputs(&mut self) -> Result<Outputs, String> {
-        let user = TaskUser::of(&self.launch.spec);
-        self.user = user.inspect_err(|_| self.start_failure = Some(FailureCause::UnknownUser))?;
+        // The tasks of a batch have the same.
+        if self.user.is_none() {
+            let user = TaskUser::of(&self.launch.spec);
+            let user =
+                user.inspect_err(|_| self.start_failure = Some(FailureCause::UnknownUser))?;
+            let is_confined = self.launch.spec.no_new_privs;
+            self.user = if is_confined { user.map(TaskUser::without_power) } else { user };
+        }
         let owner = self.user.as_ref().map(TaskUser::ids);
         let what = "its output files cannot be made";
         let outputs = Outputs::create(&self.dir, &self.launch, owner);
@@ -182,7 +188,8 @@ impl Watch {
     fn isolate(&mut self) -> Result<(), String> {
         let Some(isolation) = &self.launch.spec.isolation else { return Ok(()) };
         self.has_children = true;
-        let (init, namespaces) = Init::start(&self.dir, &self.launch, isolation)?;
+        let (init, namespaces) =
+            Init::start(&self.dir, &self.launch, isolation, self.user.clone())?;
         (self.init, self.members.namespaces) = (Some(init), Some(Arc::new(namespaces)));
         Ok(())
     }

@@ -18,7 +18,7 @@ const DOCKER_SANDBOX_OF_ROOT: u32 = 0o750;
 impl Containerizer {
     /// Makes the sandbox, and says what the supervisor needs.
     pub(super) fn describe(&self, spec: &ContainerSpec) -> Result<SupervisorSpec, ContainerError> {
-        let sandbox = self.layout.make_sandbox(spec)?;
+        let sandbox = self.layout.make_sandbox(spec, None)?;
         // Few tasks need it, and those only for sockets. Those of a batch get their own.
         let is_process = spec.docker.is_none() && !spec.is_outer() && spec.batch.is_empty();
         let home = || self.layout.make_short_way(&spec.id, &sandbox).ok();
@@ -64,11 +64,16 @@ impl Containerizer {
 }
 
 impl Layout {
-    pub(crate) fn make_sandbox(&self, spec: &ContainerSpec) -> Result<PathBuf, ContainerError> {
+    /// `user`: that of `spec`, if the caller has looked it up.
+    pub(crate) fn make_sandbox(
+        &self,
+        spec: &ContainerSpec,
+        user: Option<&TaskUser>,
+    ) -> Result<PathBuf, ContainerError> {
         let sandbox = self.sandbox(spec);
         let parent = sandbox.parent().unwrap_or(self.state());
         make_dir(&spec.id, parent, PASSABLE)?;
-        let user = ids_of(spec);
+        let user = user.map(TaskUser::ids).or_else(|| ids_of(spec));
         let mode = match () {
             // Those in it need not be of the same user.
             () if spec.is_outer() => PASSABLE,

@@ -75,7 +75,7 @@ impl Watch {
         self.launch = launch;
         (self.main, self.outcome, self.shell_code) = (None, None, None);
         self.has_executed = false;
-        match layout.make_sandbox(&self.launch.spec) {
+        match layout.make_sandbox(&self.launch.spec, self.user.as_ref()) {
             Ok(sandbox) => {
                 self.launch.home = layout.make_short_way(&self.launch.spec.id, &sandbox).ok();
                 if let Err(reason) = self.start().and_then(|_| self.run_unless_failed()) {
