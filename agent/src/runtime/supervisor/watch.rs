@@ -62,6 +62,8 @@ pub(super) struct Watch {
     pmi: Option<Helper>,
     pmi_process: Option<Pid>,
     aborts: Option<Aborts>,
+    /// Set while only the server keeps rank 0 from exiting.
+    serving_until: Option<Instant>,
     main: Option<Pid>,
     outcome: Option<Outcome>,
     /// The exit code of a shell for a program that could not be executed.
@@ -104,6 +106,7 @@ impl Watch {
             pmi: None,
             pmi_process: None,
             aborts: None,
+            serving_until: None,
             main: None,
             outcome: None,
             shell_code: None,
@@ -159,8 +162,14 @@ impl Watch {
     }
 
     fn open_outputs(&mut self) -> Result<Outputs, String> {
-        let user = TaskUser::of(&self.launch.spec);
-        self.user = user.inspect_err(|_| self.start_failure = Some(FailureCause::UnknownUser))?;
+        // The tasks of a batch have the same.
+        if self.user.is_none() {
+            let user = TaskUser::of(&self.launch.spec);
+            let user =
+                user.inspect_err(|_| self.start_failure = Some(FailureCause::UnknownUser))?;
+            let is_confined = self.launch.spec.no_new_privs;
+            self.user = if is_confined { user.map(TaskUser::without_power) } else { user };
+        }
         let owner = self.user.as_ref().map(TaskUser::ids);
         let what = "its output files cannot be made";
         let outputs = Outputs::create(&self.dir, &self.launch, owner);
@@ -179,7 +188,8 @@ impl Watch {
     fn isolate(&mut self) -> Result<(), String> {
         let Some(isolation) = &self.launch.spec.isolation else { return Ok(()) };
         self.has_children = true;
-        let (init, namespaces) = Init::start(&self.dir, &self.launch, isolation)?;
+        let (init, namespaces) =
+            Init::start(&self.dir, &self.launch, isolation, self.user.clone())?;
         (self.init, self.members.namespaces) = (Some(init), Some(Arc::new(namespaces)));
         Ok(())
     }
@@ -275,6 +285,7 @@ impl Watch {
                 self.end(Some(cause));
             }
             self.take_signals();
+            self.release_pmi_server();
             self.monitor();
             self.end_batch_time();
             self.enforce_deadline();
@@ -304,7 +315,7 @@ impl Watch {
     /// Whether the main process has ended and no process is left in its grace period.
     fn is_over(&self) -> bool {
         let in_grace = self.ending.deadline().is_some();
-        self.outcome.is_some() && !(in_grace && self.has_children)
+        self.outcome.is_some() && self.serving_until.is_none() && !(in_grace && self.has_children)
     }
 
     fn timeout(&self, paused: Option<Instant>) -> PollTimeout {
@@ -315,7 +326,10 @@ impl Watch {
         let kill = kill.and_then(|pause| present.checked_add(pause));
         let checks = self.checks.as_ref().and_then(Checks::next);
         let batch = self.starting_until.filter(|_| self.has_executed);
-        let Some(next) = [kill, checks, self.overdue, paused, batch].into_iter().flatten().min()
+        let Some(next) = [kill, checks, self.serving_until, self.overdue, paused, batch]
+            .into_iter()
+            .flatten()
+            .min()
         else {
             return PollTimeout::NONE;
         };
