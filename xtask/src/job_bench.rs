@@ -8,12 +8,13 @@ pub(crate) mod slurm;
 
 use crate::{demo::stop, harm::Summary};
 use anyhow::{Result, bail};
-use headroom_harness::binaries;
+use headroom_harness::{binaries, wait::wait_until};
 use node::Node;
 use serde::Serialize;
 use std::path::Path;
 
-const PARTS: [&str; 6] = ["throughput", "growth", "queries", "inputs", "webhook", "web-ui"];
+const PARTS: [&str; 8] =
+    ["throughput", "growth", "queries", "foreground", "waiting", "inputs", "webhook", "web-ui"];
 const QUERIES: [&[&str]; 3] = [&["job", "list", "--all"], &["inspect", "big"], &["wait", "big"]];
 
 /// The median of some rounds.
@@ -53,9 +54,11 @@ pub(crate) fn run(
             "throughput" => throughput(tasks, rounds)?,
             "growth" => growth(tasks, rounds)?,
             "queries" => queries(tasks * 10)?,
+            "foreground" => foreground()?,
+            "waiting" => waiting(tasks * 10)?,
             "webhook" => monitoring::webhook()?,
             "web-ui" => monitoring::web_ui(tasks)?,
-            _ => inputs::measure(tasks / 10)?,
+            _ => inputs::measure(tasks / 10, rounds)?,
         });
     }
     print(rows, as_json);
@@ -72,16 +75,46 @@ fn print(rows: Vec<Row>, as_json: bool) {
     }
 }
 
-/// Both run one task on each CPU at a time.
 fn throughput(tasks: u32, rounds: usize) -> Result<Vec<Row>> {
-    let (version, mut ours, mut theirs) = (hyperqueue::version()?, Vec::new(), Vec::new());
-    for _ in 0..rounds {
-        theirs.push(hyperqueue::seconds_for_array(tasks)?);
-        ours.push(Node::start().seconds_for_array("big", tasks, &["--", "true"])?);
+    let (version, mut rows) = (hyperqueue::version()?, Vec::new());
+    for cpus in ["1", "0.1"] {
+        let (mut theirs, mut guaranteed, mut lent) = (Vec::new(), Vec::new(), Vec::new());
+        for _ in 0..rounds {
+            theirs.push(hyperqueue::seconds_for_array(tasks, cpus)?);
+            guaranteed.push(Node::start().seconds_for_array(
+                "big",
+                (tasks, cpus),
+                &["--", "true"],
+            )?);
+            let flags = [&node::BORROWER[..], &["--", "true"]].concat();
+            lent.push(Node::start_lending()?.seconds_for_array("big", (tasks, cpus), &flags)?);
+        }
+        let name = |who: &str| format!("{tasks} `true` of {cpus} CPUs, {who}");
+        for (class, ours) in [("guaranteed", guaranteed), ("lent, isolated", lent)] {
+            rows.push(row(name(&format!("{class} / HyperQueue")), ratios(&ours, &theirs)));
+            rows.push(row(name(&format!("{class}, s")), ours));
+        }
+        rows.push(row(name(&format!("{version}, s")), theirs));
     }
-    let ratio = row("Headroom / HyperQueue", ratios(&ours, &theirs));
-    let name = |who: &str| format!("{tasks} tasks of `true`, {who}, s");
-    Ok(vec![row(name("Headroom"), ours), row(name(&version), theirs), ratio])
+    Ok(rows)
+}
+
+fn foreground() -> Result<Vec<Row>> {
+    let node = Node::start();
+    let times = (0..41).map(|_| Ok(node.time(&["run", "--", "true"])?.0 * 1e3));
+    Ok(vec![row("`run -- true`, ms", times.collect::<Result<_>>()?)])
+}
+
+fn waiting(tasks: u32) -> Result<Vec<Row>> {
+    let node = Node::start();
+    node.time(&["run", "--name", "big", "--array", &format!("1-{tasks}"), "--", "sleep", "1000"])?;
+    wait_until("its first task runs", || {
+        node.cluster.headroom(&["inspect", "big-1", "--json"]).json()["tasks"][0]["state"]
+            == "running"
+    });
+    let mib = node.allocator_peak_mib()?;
+    node.time(&["kill", "big"])?;
+    Ok(vec![row(format!("allocator's peak memory with {tasks} waiting tasks, MiB"), vec![mib])])
 }
 
 fn growth(tasks: u32, rounds: usize) -> Result<Vec<Row>> {
@@ -89,7 +122,7 @@ fn growth(tasks: u32, rounds: usize) -> Result<Vec<Row>> {
     for (at, tasks) in [(0, tasks / 10), (1, tasks)].into_iter().cycle().take(2 * rounds) {
         let node = Node::start();
         let before = node.allocator_cpu_seconds()?;
-        node.seconds_for_array("big", tasks, &["--", "echo", "marker"])?;
+        node.seconds_for_array("big", (tasks, "1"), &["--", "echo", "marker"])?;
         cpu[at].push(node.allocator_cpu_seconds()? - before);
         let (seconds, output) = node.time(&["job", "logs", "big"])?;
         if output.lines().filter(|line| *line == "marker").count() != tasks as usize {
@@ -110,7 +143,7 @@ fn growth(tasks: u32, rounds: usize) -> Result<Vec<Row>> {
 
 fn queries(tasks: u32) -> Result<Vec<Row>> {
     let node = Node::start();
-    let seconds = node.seconds_for_array("big", tasks, &["--", "true"])?;
+    let seconds = node.seconds_for_array("big", (tasks, "1"), &["--", "true"])?;
     let mut rows = vec![row(format!("{tasks} tasks of `true`, s"), vec![seconds])];
     for line in QUERIES {
         let times = (0..11).map(|_| Ok(node.time(line)?.0 * 1e3)).collect::<Result<_>>()?;

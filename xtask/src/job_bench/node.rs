@@ -7,6 +7,9 @@ use std::{fs, time::Instant};
 /// The unit of times in /proc (proc_pid_stat(5)).
 const TICKS_PER_SECOND: f64 = 100.0;
 
+/// The flags of a job on lent resources.
+pub(super) const BORROWER: [&str; 3] = ["--revocable", "--user", "nobody"];
+
 pub(super) struct Node {
     pub(super) cluster: Cluster,
 }
@@ -14,6 +17,19 @@ pub(super) struct Node {
 impl Node {
     pub(super) fn start() -> Self {
         Self { cluster: Cluster::start_separately(&Settings::default()) }
+    }
+
+    /// A node that only lends, once it has run an isolated task.
+    pub(super) fn start_lending() -> Result<Self> {
+        let node = Self {
+            cluster: Cluster::start_separately(&Settings::default().agent("lend_only = true\n")),
+        };
+        // Only in its own PID namespace does a task have so low an ID.
+        node.time(
+            &[&["run", "--timeout", "5m"], &BORROWER[..], &["--", "sh", "-c", "[ $$ -lt 10 ]"]]
+                .concat(),
+        )?;
+        Ok(node)
     }
 
     /// Runs `headroom`, which must succeed. Returns its seconds and its output.
@@ -27,14 +43,26 @@ impl Node {
     }
 
     /// From the submission until `wait` returns. `rest`: further flags, and the command.
-    pub(super) fn seconds_for_array(&self, name: &str, tasks: u32, rest: &[&str]) -> Result<f64> {
+    pub(super) fn seconds_for_array(
+        &self,
+        name: &str,
+        (tasks, cpus): (u32, &str),
+        rest: &[&str],
+    ) -> Result<f64> {
         let indices = format!("1-{tasks}");
-        let submit = [&["run", "--name", name, "--array", &indices, "--cpus", "1"], rest].concat();
+        let submit = [&["run", "--name", name, "--array", &indices, "--cpus", cpus], rest].concat();
         let seconds = self.time(&submit)?.0 + self.time(&["wait", name])?.0;
         let record: serde_json::Value =
             serde_json::from_str(&self.time(&["inspect", name, "--json"])?.1)?;
         ensure!(record["counts"]["succeeded"] == tasks, "not all tasks have run: {record}");
         Ok(seconds)
+    }
+
+    pub(super) fn allocator_peak_mib(&self) -> Result<f64> {
+        let status =
+            fs::read_to_string(format!("/proc/{}/status", self.cluster.allocator().pid()))?;
+        let kib = status.split_whitespace().skip_while(|word| *word != "VmHWM:").nth(1);
+        Ok(kib.context("a process has a peak")?.parse::<f64>()? / 1024.0)
     }
 
     pub(super) fn allocator_cpu_seconds(&self) -> Result<f64> {
