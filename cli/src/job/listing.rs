@@ -139,14 +139,14 @@ impl Task {
             _ => State::Waits,
         };
         let has_node = matches!(state, State::Has(_)) || job.state().is_final();
-        let one = details.unwrap_or_default();
+        let one = details.unwrap_or(JobTaskState { failures: task.failures, ..Default::default() });
         Self {
             id: task.task_id,
             service: task.service,
             state,
             hostname: last.filter(|_| has_node).map(|last| last.hostname).unwrap_or_default(),
             line,
-            failures: task.failures,
+            failures: one.failures,
             after: if state == State::Waits { after(job, &one) } else { Vec::new() },
             next_ms: one.next_ms.filter(|next_ms| *next_ms > 0),
             outdated: one.outdated,

@@ -1,20 +1,14 @@
 //! The line or the row of a sweep's task.
 
+use headroom_jobs::rows;
 use headroom_proto::v1::TaskRecord;
 
-/// Replaces each `{column}` by its cell. What a cell contains is not replaced again.
+/// Replaces each `{column}` by its cell, as the allocator does in arguments.
 pub(super) fn fill(template: &str, columns: &[String], cells: &[String]) -> String {
-    let mut pieces = template.split('{');
-    let mut text = pieces.next().unwrap_or_default().to_owned();
-    for piece in pieces {
-        let cell =
-            |(name, rest)| Some((cells.get(columns.iter().position(|it| it == name)?)?, rest));
-        match piece.split_once('}').and_then(cell) {
-            Some((cell, rest)) => text.extend([cell, rest]),
-            None => text.extend(["{", piece]),
-        }
+    match cells {
+        [] => template.to_owned(),
+        _ => rows::argument(template, columns, &cells.join(rows::SEPARATOR)),
     }
-    text
 }
 
 /// The line, or `lr=0.1 depth=2`. `None`: the task has neither, or the caller may not see it.
@@ -41,16 +35,5 @@ pub(crate) fn object(columns: &[String], task: &TaskRecord) -> Option<serde_json
 pub(super) fn stay_text(text: &mut String) {
     if text.starts_with(['=', '+', '-', '@', '\t', '\r']) {
         text.insert(0, '\'');
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_columns_are_replaced_and_only_once() {
-        let (columns, cells) = (["a", "b"].map(String::from), ["{b}", "2"].map(String::from));
-        assert_eq!(fill("{{a}-{b}{c}{", &columns, &cells), "{{b}-2{c}{");
     }
 }

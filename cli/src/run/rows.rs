@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use csv::{ReaderBuilder, Trim};
-use headroom_jobs::indices::MAX_TASKS;
+use headroom_jobs::{indices::MAX_TASKS, rows::variable};
 use headroom_proto::v1::Row;
 
 use super::lines;
@@ -36,14 +36,6 @@ pub(super) fn read(
         lines::read_text(path).and_then(|text| parse(&text, is_used)).map_err(failure)?;
     check_placeholders(&columns, command, outputs).map_err(failure)?;
     Ok((columns, rows))
-}
-
-/// As the allocator names it.
-fn variable(column: &str) -> String {
-    let name = column
-        .chars()
-        .map(|it| if it.is_ascii_alphanumeric() { it.to_ascii_uppercase() } else { '_' });
-    VARIABLE_PREFIX.chars().chain(name).collect()
 }
 
 /// The rows that are not empty.
