@@ -5,6 +5,7 @@ use std::path::{Component, Path, PathBuf};
 use std::{fs, io};
 
 use globset::{Glob, GlobBuilder, GlobSet};
+use headroom_proto::v1::Uri;
 use ignore::WalkBuilder;
 
 use super::row;
@@ -29,6 +30,15 @@ pub(crate) fn sandbox_path(text: &str) -> Result<String, String> {
 
 pub(crate) fn is_glob(output: &str) -> bool {
     output.contains(WILDCARDS)
+}
+
+/// Has a node remove the copies of an input that a task has not changed, unless an output names them. A glob does not.
+pub(crate) fn temporary(input: Uri, outputs: &[String]) -> Uri {
+    Uri {
+        temporary: true,
+        keep: outputs.iter().filter(|it| !is_glob(it)).cloned().collect(),
+        ..input
+    }
 }
 
 /// The name for what an unsuccessful task has left at the path of a result.

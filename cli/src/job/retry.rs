@@ -10,7 +10,7 @@ use headroom_proto::v1::{
 use serde_json::json;
 
 use super::change::with_services;
-use super::submit;
+use super::{results, submit};
 use crate::amount::{Cpus, Memory};
 use crate::client::Client;
 use crate::failure::Failure;
@@ -144,7 +144,7 @@ async fn changed(
     }
     let (uploads, omissions) = inputs::of_flags(&args.uploads, &args.folders)?;
     omissions.iter().for_each(|it| output::note(format_args!("headroom: {}", table::clean(it))));
-    let temporary = |uri| Uri { temporary: true, keep: target.job.outputs.clone(), ..uri };
+    let temporary = |uri| results::temporary(uri, &target.job.outputs);
     let uris: Vec<_> = store::store(&uploads, client).await?.into_iter().map(temporary).collect();
     job.tasks.iter_mut().for_each(|one| change(one, args, &uris));
     Ok(specification)

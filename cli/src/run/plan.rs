@@ -125,9 +125,10 @@ impl Plan {
             output::note(format_args!("headroom: {}", table::clean(omission)));
         }
         let uris = store::store(&self.uploads, client).await?;
-        let keep = if is_temporary { self.framework.outputs.clone() } else { Vec::new() };
-        let uris =
-            uris.into_iter().map(|uri| Uri { temporary: is_temporary, keep: keep.clone(), ..uri });
+        let outputs = &self.framework.outputs;
+        let uris = uris
+            .into_iter()
+            .map(|uri| if is_temporary { results::temporary(uri, outputs) } else { uri });
         self.task.command.get_or_insert_default().uris.extend(uris);
         Ok(())
     }

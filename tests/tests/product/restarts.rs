@@ -98,7 +98,8 @@ fn a_task_starts_once_a_whole_array_has_ended_well() {
     let Some(cluster) = Cluster::quick() else { return };
     let path = |name: &str| cluster.workspace.path().join(name);
     let (parts, sum) = (path("parts"), path("sum"));
-    let part = format!("sleep 0.3; echo $HEADROOM_INDEX >> {}", parts.display());
+    let wait = format!("until test -e {}; do sleep 0.1; done", path("go").display());
+    let part = format!("{wait}; sleep 0.3; echo $HEADROOM_INDEX >> {}", parts.display());
     start(&cluster, &["parts", "--array", "1-5"], &part);
     let count = format!("wc -l < {} > {}", parts.display(), sum.display());
     start(&cluster, &["sum", "--after", "parts"], &count);
@@ -106,6 +107,7 @@ fn a_task_starts_once_a_whole_array_has_ended_well() {
     assert!(why.out.contains("parts has ended"), "{why:?}");
     let why = cluster.headroom(&["why", "sum"]);
     assert!(why.out.contains("sum starts once parts has succeeded"), "{why:?}");
+    let _ = cluster.workspace.write("go", "");
     has_no_framework(&cluster);
     assert_eq!(fs::read_to_string(sum).expect("a sum").trim(), "5");
 

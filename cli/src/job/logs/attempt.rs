@@ -37,8 +37,6 @@ pub(super) struct AttemptLog {
 struct StreamLog {
     reader: LogReader,
     sink: OutputSink,
-    /// What `--tail` has left of the output so far.
-    tail: Vec<u8>,
     /// What was read before it was this attempt's turn.
     ahead: Option<Result<Piece, Status>>,
     has_read: bool,
@@ -72,6 +70,7 @@ pub(super) async fn read_tail(reader: &mut LogReader, lines: u32) -> Result<Vec<
 pub(super) async fn read_ahead(mut logs: Vec<AttemptLog>, tail: Option<u32>) -> Vec<AttemptLog> {
     if let Some(lines) = tail {
         keep_tails(&mut logs, lines).await;
+        return logs;
     }
     for stream in logs.iter_mut().take(1).flat_map(|log| &mut log.streams) {
         stream.ahead = Some(stream.reader.next().await);
@@ -108,10 +107,11 @@ async fn keep_tails(logs: &mut Vec<AttemptLog>, lines: u32) {
             continue;
         }
         for (stream, left) in log.streams.iter_mut().zip(&mut left) {
-            // Printing meets the same error, and reports it.
-            stream.tail = read_tail(&mut stream.reader, *left).await.unwrap_or_default();
-            stream.has_read = true;
-            let found = stream.tail.split_inclusive(|byte| *byte == b'\n').count();
+            let tail = read_tail(&mut stream.reader, *left).await;
+            let found =
+                tail.iter().flat_map(|tail| tail.split_inclusive(|byte| *byte == b'\n')).count();
+            stream.ahead =
+                Some(tail.map(|data| Piece { data, lost_bytes: 0, caught_up: true, ended: false }));
             *left = left.saturating_sub(u32::try_from(found).unwrap_or(u32::MAX));
         }
     }
@@ -129,14 +129,7 @@ impl AttemptLog {
                     sink = sink.with_prefix(format!("{} | ", attempt.task_id));
                 }
                 let reader = reader(client, attempt, stream).with_timestamps(format.timestamps);
-                StreamLog {
-                    reader,
-                    sink,
-                    tail: Vec::new(),
-                    ahead: None,
-                    has_read: false,
-                    has_ended: false,
-                }
+                StreamLog { reader, sink, ahead: None, has_read: false, has_ended: false }
             });
         let (client, attempt, streams) = (client.clone(), attempt.clone(), streams.collect());
         Self { client, attempt, format, streams, is_done: false, is_unread: false }
@@ -176,7 +169,6 @@ impl AttemptLog {
 
     async fn print(&mut self, max_chunks: usize) -> Result<(), Interrupted> {
         for stream in self.streams.iter_mut().filter(|stream| !stream.has_ended) {
-            stream.sink.write(&std::mem::take(&mut stream.tail)).map_err(Interrupted::Write)?;
             for _ in 0..max_chunks {
                 let piece = match stream.ahead.take() {
                     Some(piece) => piece,
