@@ -54,7 +54,7 @@ use preemption::LentKiller;
 use pressure::ClassUsage;
 use scheduler::demote_lent;
 use std::{mem, path::PathBuf, time::Duration};
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{oneshot, watch};
 use tracing::{info, warn};
 
 /// Maximum number of queued messages. It exceeds the tasks of one agent, which may all be added at

@@ -36,7 +36,7 @@ use headroom_allocator_core::{
     effect::{AgentOrder, FrameworkEvent},
     frameworks::{MAX_FRAMEWORKS, MAX_TASKS},
     gate::Gate,
-    ids::{AgentId, FrameworkId, TaskHandle},
+    ids::{AgentId, FrameworkId},
     machine::{Machine, Refusal, Reply},
     time::Time,
 };

@@ -272,7 +272,7 @@ impl Stream for Outgoing {
             }
             Poll::Ready(None) => {
                 let said = this.trouble.borrow().clone();
-                let ended = || convert::ended(feed.ended());
+                let ended = || crate::driver::status::ended(feed.ended());
                 let status = said.or_else(ended);
                 this.feed = None;
                 return Poll::Ready(status.map(Err));

@@ -30,7 +30,6 @@ use headroom_allocator_core::{
 };
 use headroom_client::discovery::EnsembleUrl;
 use headroom_proto::v1::{self, access_server::Access as Service};
-use headroom_server::clock::since_1970;
 use headroom_server::log::AUDIT;
 use headroom_tls::Fingerprint;
 use name_conflicts::Kind;

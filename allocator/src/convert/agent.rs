@@ -4,6 +4,7 @@ use super::{
     MAX_LABELS, MAX_NAME_BYTES, Wrong, amounts, at_most, cut, guard::guard_in, io::task_io_in,
     measured, millis, owners::owners_in, plain, quality, reserved, task, wrong,
 };
+use std::sync::Arc;
 use crate::convert::task_metadata;
 use headroom_allocator_core::{
     agents::MAX_TASKS_AN_AGENT,

@@ -45,7 +45,7 @@ use crate::{
         registry::{Begun, Ensemble, RegistryError},
     },
 };
-use candidacy::Candidacy;
+use crate::state::candidacy::Candidacy;
 use headroom_client::discovery::EnsembleUrl;
 use headroom_zookeeper::{election::Candidates, isolation::Isolation};
 use input_copies::copy_inputs;

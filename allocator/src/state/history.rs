@@ -16,7 +16,7 @@ pub(crate) use task_history::TaskHistory;
 
 use crate::state::{lending_report::recorder::Recorder, task_archive::Writer};
 use crate::{
-    config::history::{Bounds, DEFAULT_BOUNDS, MAX_ENDED_TASKS},
+    config::history::Bounds,
     convert::agent::ReturnedTask,
 };
 use completed::EndedTasks;
@@ -103,7 +103,7 @@ pub(crate) struct History {
 
 impl History {
     /// As [`TaskHistory::task_id`].
-    pub(crate) fn task_id(&self, launch: &headroom_allocator_core::tasks::Task) -> String {
+    pub(crate) fn task_id(&self, launch: &Task) -> String {
         self.task_histories()
             .get(&launch.handle)
             .map_or_else(|| TaskHistory::default().task_id(launch), |known| known.task_id(launch))

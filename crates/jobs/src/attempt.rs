@@ -155,7 +155,7 @@ impl Attempt {
             (TaskState::Killed, ..) => "was killed".to_owned(),
             (_, Reason::LaunchFailed, ..) | (.., None, None) => "could not start".to_owned(),
             (.., Some(signal), _) => format!("was killed by signal {signal}"),
-            (.., Some(code)) => format!("exited with code {code}"),
+            (.., Some(code)) => format!("failed with exit code {code}"),
         }
     }
 }

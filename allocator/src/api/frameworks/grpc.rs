@@ -213,7 +213,7 @@ impl Stream for Events {
         let next = ready!(self.subscription.poll_next(context, convert, heartbeat));
         self.is_over = next.is_err();
         Poll::Ready(
-            next.map_or_else(|ended| convert::ended(ended).map(Err), |event| Some(Ok(event))),
+            next.map_or_else(|ended| crate::driver::status::ended(ended).map(Err), |event| Some(Ok(event))),
         )
     }
 }

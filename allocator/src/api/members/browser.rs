@@ -2,7 +2,6 @@
 //! programs that preview links would use the invitation up.
 
 use crate::access::now_s;
-use crate::access::rights::methods::SIGN_IN_PATH;
 use crate::{access::rights::COOKIE, convert::refusal::refuse, driver::Driver};
 use axum::{
     Router,

@@ -4,7 +4,7 @@ use crate::convert::refusal::refuse;
 use axum::{
     body::Bytes,
     http::{HeaderMap, StatusCode, header},
-    response::{IntoResponse as _, Response},
+    response::Response,
 };
 use headroom_proto::mesos::json::Kind;
 use prost::{Message, Name};

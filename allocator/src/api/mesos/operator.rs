@@ -18,7 +18,6 @@ mod states;
 mod visibility;
 mod writes;
 
-use crate::convert::mesos::operator_table as table;
 use crate::{
     access::rights::{Rights, visibility::ViewScope},
     api::{

@@ -34,7 +34,8 @@ use axum::{
 };
 use call::{InvalidCall, commands_in};
 use event::EventEncoder;
-use framework::{Traits, framework_in};
+use crate::convert::mesos::traits::Traits;
+use framework::framework_in;
 use headroom_allocator_core::{
     authorize::Denied,
     command::Caller,

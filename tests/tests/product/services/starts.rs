@@ -51,7 +51,8 @@ fn dependencies_hold_at_the_start_and_at_the_stop() {
 
     shop.write(UNHEALTHY);
     shop.refuses("shop-db-1 is unhealthy");
-    assert!(shop.ok(&["why", "shop-app-1"]).contains("waits until shop-db-1 is healthy"));
+    let why = shop.headroom(&["why", "shop-app-1"]);
+    assert!(why.code == 5 && why.out.contains("waits until shop-db-1 is healthy"), "{why:?}");
     shop.ok(&["job", "stop"]);
 
     shop.write("services:\n  app: {<<: *base, command: /missing, restart: always}\n");
