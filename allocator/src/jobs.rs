@@ -9,6 +9,7 @@ mod migration;
 pub(crate) mod overview;
 pub mod records;
 pub mod spec;
+pub mod submission;
 pub(crate) mod usage;
 
 use crate::{convert::task::container_status, task_metadata};

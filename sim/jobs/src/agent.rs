@@ -7,7 +7,7 @@ use headroom_allocator_core::{
     resources::Amounts,
     tasks::{CheckResult, Reason, TaskState, TaskStatus},
 };
-use headroom_proto::v1::{BatchTaskStatus, ContainerStatus, TaskInfo};
+use headroom_proto::v1::{BatchTaskStatus, ContainerStatus, FailureCause, TaskInfo};
 use prost::Message as _;
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -18,9 +18,19 @@ use std::{
 pub(crate) const SICK: &str = "sick";
 /// One with this word ends well as soon as it runs.
 pub(crate) const BRIEF: &str = "brief";
+/// So does one with this word, but it is too long for a batch.
+pub(crate) const STEADY: &str = "steady";
 /// The time of each step in a task's life.
 const STEP: Duration = Duration::from_millis(300);
 const REPEAT: Duration = Duration::from_secs(2);
+
+/// What is wrong with a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Defect {
+    FailsStarts(FailureCause),
+    /// Each task exits with 1.
+    FailsTasks,
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
@@ -42,6 +52,7 @@ pub(crate) struct Task {
     pub(crate) can_overlap: bool,
     /// The tasks of its batch that start, which are not always all.
     batch: Vec<BatchTaskStatus>,
+    defect: Option<Defect>,
     phase: Phase,
     next_step: Duration,
     updates: VecDeque<TaskStatus>,
@@ -74,8 +85,11 @@ impl Task {
         let container_id = self.held.handle.to_string();
         let run_ms = (self.command == BRIEF && state == TaskState::Finished).then_some(20);
         let (can_overlap, batch) = (self.can_overlap, self.batch.clone());
-        let container =
+        let mut container =
             ContainerStatus { can_overlap, container_id, run_ms, batch, ..Default::default() };
+        if let Some(Defect::FailsStarts(cause)) = self.defect {
+            container.set_cause(cause);
+        }
         self.updates.push_back(TaskStatus {
             uuid: Some(number.to_le_bytes()),
             check: check.map(|code| CheckResult::Command(Some(code))),
@@ -106,6 +120,10 @@ impl Task {
     /// Returns the tasks that have just finished.
     fn step(&mut self) -> Vec<String> {
         match self.phase {
+            Phase::Starts if matches!(self.defect, Some(Defect::FailsStarts(_))) => {
+                self.end(TaskState::Failed, Reason::LaunchFailed);
+            }
+            Phase::Warms if self.defect == Some(Defect::FailsTasks) => self.exit(1),
             Phase::Starts => {
                 self.phase = Phase::Warms;
                 let finished = self.succeed(self.batch.len().saturating_sub(1));
@@ -115,7 +133,7 @@ impl Task {
                 }
                 return finished;
             }
-            Phase::Warms if self.command == BRIEF => {
+            Phase::Warms if [BRIEF, STEADY].contains(&self.command.as_str()) => {
                 let finished = self.succeed(usize::MAX);
                 self.end(TaskState::Finished, Reason::None);
                 return if self.batch.is_empty() { vec![self.held.name.clone()] } else { finished };
@@ -138,6 +156,9 @@ pub(crate) struct Agent {
     pub(crate) tasks: BTreeMap<TaskHandle, Task>,
     /// The names of those that have run to their end.
     pub(crate) finished: Vec<String>,
+    /// The names of all its launches.
+    pub(crate) launched: Vec<String>,
+    pub(crate) defect: Option<Defect>,
     /// When it links again. `None`: it is linked.
     pub(crate) away_until: Option<Duration>,
     pub(crate) linked_at: Duration,
@@ -152,6 +173,8 @@ impl Agent {
             total,
             tasks: BTreeMap::new(),
             finished: Vec::new(),
+            launched: Vec::new(),
+            defect: None,
             away_until: Some(Duration::ZERO),
             linked_at: Duration::ZERO,
             hostname: format!("node{number}"),
@@ -222,6 +245,9 @@ impl Agent {
         let batch =
             started.map(|one| BatchTaskStatus { task_id: one.task_id, ..Default::default() });
         self.stored.push(order.handle);
+        if !self.tasks.contains_key(&order.handle) {
+            self.launched.push(held.name.clone());
+        }
         self.tasks.entry(order.handle).or_insert_with(|| Task {
             held,
             command: info.command.unwrap_or_default().shell,
@@ -229,6 +255,7 @@ impl Agent {
             newest: None,
             can_overlap: info.container.is_some(),
             batch: batch.collect(),
+            defect: self.defect,
             phase: Phase::Starts,
             next_step: now + STEP,
             updates: VecDeque::new(),

@@ -1,6 +1,7 @@
 //! Each task of an array runs once, whichever leader dies.
 
-use crate::{Planted, Violation, descriptions, world::World};
+use crate::{Planted, Violation, agent::BRIEF, descriptions, world::World};
+use headroom_allocator::jobs::records;
 use headroom_allocator_core::resources::Amounts;
 use headroom_proto::v1::{TaskRecord, TaskState};
 use std::{collections::BTreeSet, time::Duration};
@@ -30,8 +31,9 @@ impl Scenario {
     }
 
     pub(crate) fn run(&self, seed: u64) -> Result<Outcome, Violation> {
-        let mut world = World::new(seed, self.agents, Amounts::of(800, 64_000_000), self.planted);
-        world.leader.submit(descriptions::framework(None, vec![descriptions::array(self.size)]))?;
+        let mut world = World::new(seed, self.agents, Amounts::of(800, 64_000_000), self.planted)?;
+        let array = descriptions::array(self.size, BRIEF);
+        world.leader.submit("root", descriptions::framework(None, vec![array]))?;
         while !world.leader.machine.state().frameworks.is_empty() && world.now < LONGEST {
             if world.seed.per_mille(self.deaths) {
                 world.doom_leader();
@@ -51,8 +53,11 @@ impl Scenario {
 
     /// Each task has one successful attempt. Returns whether some have shared a launch.
     fn check_record(&self, world: &World) -> Result<bool, Violation> {
-        let (jobs, state) = (&world.leader.jobs, world.leader.machine.state());
-        let tasks = jobs.tasks(state, 1, &[], (0, usize::MAX)).tasks;
+        let (leader, viewer) = (&world.leader, world.leader.viewer("root"));
+        let job =
+            leader.jobs.engine.job(1).ok_or_else(|| Violation::refused("job 1 is unknown"))?;
+        let record = |task| records::task_out(leader.machine.state(), job, task, &viewer);
+        let tasks: Vec<_> = job.task_views(0).map(record).collect();
         let successes = |task: &TaskRecord| {
             task.attempts.iter().filter(|it| it.state() == TaskState::Finished).count()
         };

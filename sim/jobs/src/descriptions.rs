@@ -1,6 +1,5 @@
 //! The jobs of the simulations, as the command line sends them.
 
-use crate::agent::BRIEF;
 use headroom_allocator_core::ids::FrameworkId;
 use headroom_proto::v1::{
     Apart, Check, Command, Container, DockerContainer, FrameworkInfo, Job, JobTask, Overlap,
@@ -56,6 +55,6 @@ pub(crate) fn unsized_service(service: usize) -> JobTask {
     JobTask { always: true, cpus_follow_use: true, memory_follows_use: true, ..one }
 }
 
-pub(crate) fn array(size: u32) -> JobTask {
-    JobTask { first_index: Some(1), last_index: Some(size), ..task("part", BRIEF) }
+pub(crate) fn array(size: u32, command: &str) -> JobTask {
+    JobTask { first_index: Some(1), last_index: Some(size), ..task("part", command) }
 }

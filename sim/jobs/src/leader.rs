@@ -1,47 +1,52 @@
-//! The allocator of one term: the real core and job table, connected as in its `driver`.
+//! The allocator of one term: the real core and job engine, connected as in its `driver`.
 
-mod controllers;
+mod planted;
 
-pub(crate) use controllers::IS_TRACED;
-
-use crate::{Planted, Violation};
-use controllers::Session;
-use headroom_allocator::{
-    job_table::{JobTable, Submission},
-    jobs::{changes, describe},
-};
+use crate::{Planted, Violation, agent::Agent};
+use headroom_allocator::jobs::{Core, Jobs, submission};
 use headroom_allocator_core::{
-    command::{Caller, Command},
-    effect::{AgentOrder, Effect, FrameworkEvent},
-    ids::{AgentId, FrameworkId, TaskHandle},
-    machine::{Machine, Refusal, Reply, Settings, State},
+    authorize::Principal,
+    command::Command,
+    effect::{AgentOrder, Effect, Fact},
+    ids::{AgentId, FrameworkId},
+    machine::{Machine, Refusal, Reply, Settings},
     record::Record,
-    tasks::TaskStatus,
-    time::Time,
+    time::{Time, millis},
+};
+use headroom_jobs::{
+    context::Now,
+    engine::{Returned, Viewer},
 };
 use headroom_proto::v1;
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::BTreeMap,
+    fmt::Debug,
+    sync::atomic::{AtomicBool, Ordering},
+    time::Duration,
+};
 
 /// Agents count as lost after this silence.
 pub(crate) const AGENT_TIMEOUT: Duration = Duration::from_secs(15);
+/// How often in one step the jobs answer the offers that their requests have led to.
+const MAX_ROUNDS: usize = 4;
+
+/// Whether the engine's commands and the exits of tasks are printed.
+pub(crate) static IS_TRACED: AtomicBool = AtomicBool::new(false);
 
 #[derive(Debug)]
 pub(crate) struct Leader {
     pub(crate) machine: Machine,
-    pub(crate) jobs: JobTable,
+    pub(crate) jobs: Jobs,
     /// Those that have passed the gate, and are on their way.
     pub(crate) orders: Vec<(AgentId, AgentOrder)>,
-    /// It dies after so many more calls of controllers: the records of the last one are durable, and its orders are lost.
+    /// It dies after so many more commands of the engine. The orders of its last commit are lost, and for every other
+    /// leader so are the records.
     pub(crate) calls_left: Option<usize>,
     pub(crate) now: Duration,
-    /// As the allocator's history, which adds a task's last check to the core's answers.
-    pub(crate) newest: BTreeMap<TaskHandle, TaskStatus>,
-    registry: BTreeMap<String, Vec<u8>>,
-    sessions: BTreeMap<FrameworkId, Session>,
-    feeds: BTreeMap<FrameworkId, Vec<FrameworkEvent>>,
-    last_session: u64,
     pub(crate) planted: Option<Planted>,
+    registry: BTreeMap<String, Vec<u8>>,
     disk: Disk,
+    has_lost_commit: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,37 +58,56 @@ enum Disk {
     KnownFull,
 }
 
+fn at(now: Duration) -> Now {
+    Now { time: Time::ZERO + now, unix_ms: millis(now) }
+}
+
+fn trace(now: Duration, machine: &Machine, what: &dyn Debug) {
+    if IS_TRACED.load(Ordering::Relaxed) {
+        println!("{now:?} leader {} {what:?}", machine.epoch());
+    }
+}
+
 impl Leader {
-    pub(crate) fn new(epoch: u32, planted: Option<Planted>) -> Self {
+    pub(crate) fn first(planted: Option<Planted>) -> Result<Self, Violation> {
+        Self::restore(1, Duration::ZERO, BTreeMap::new(), planted)
+    }
+
+    fn restore(
+        epoch: u32,
+        now: Duration,
+        registry: BTreeMap<String, Vec<u8>>,
+        planted: Option<Planted>,
+    ) -> Result<Self, Violation> {
+        let records = registry.iter().map(|(key, value)| Record::read(key, value));
+        let records: Vec<_> = records.collect::<Result<_, _>>().map_err(Violation::refused)?;
         let settings = Settings { agent_timeout: AGENT_TIMEOUT, ..Settings::default() };
-        Self {
-            machine: Machine::new(settings, epoch),
-            jobs: JobTable::default(),
+        let mut machine = Machine::new(settings, epoch);
+        machine.restore(Time::ZERO + now, records.clone()).map_err(Violation::refused)?;
+        let jobs = Jobs::restore(at(now), machine.state(), &records, epoch.into(), "root");
+        Ok(Self {
+            machine,
+            jobs: jobs.map_err(Violation::refused)?,
             orders: Vec::new(),
             calls_left: None,
-            now: Duration::ZERO,
-            newest: BTreeMap::new(),
-            registry: BTreeMap::new(),
-            sessions: BTreeMap::new(),
-            feeds: BTreeMap::new(),
-            last_session: 0,
+            now,
             planted,
+            registry,
             disk: Disk::Free,
-        }
+            has_lost_commit: false,
+        })
     }
 
     /// The one that begins with what is durable.
     pub(crate) fn successor(&self, now: Duration) -> Result<Self, Violation> {
-        let records = self.registry.iter().map(|(key, value)| Record::read(key, value));
-        let records: Vec<_> = records.collect::<Result<_, _>>().map_err(Violation::refused)?;
-        let mut next = Self::new(self.machine.epoch() + 1, self.planted);
-        (next.now, next.registry) = (now, self.registry.clone());
-        next.machine.restore(Time::ZERO + now, records.clone()).map_err(Violation::refused)?;
-        let jobs =
-            JobTable::restore(next.machine.state(), &records, "root", now.as_millis() as u64);
-        (next.jobs, next.disk) = (jobs.map_err(Violation::refused)?, self.disk);
+        let epoch = self.machine.epoch() + 1;
+        let mut next = Self::restore(epoch, now, self.registry.clone(), self.planted)?;
+        next.disk = self.disk;
         if next.disk == Disk::KnownFull {
             next.decide(Command::RegistryWritable(false)).map_err(Violation::refused)?;
+        }
+        if next.planted == Some(Planted::Hasty) {
+            planted::give_up_launches(&mut next.jobs.engine, at(now), &next.machine);
         }
         Ok(next)
     }
@@ -101,105 +125,129 @@ impl Leader {
     }
 
     pub(crate) const fn fail_commit(&mut self) {
-        (self.disk, self.calls_left) = (Disk::KnownFull, Some(0));
+        self.disk = Disk::KnownFull;
+        self.calls_left = Some(0);
+        self.has_lost_commit = true;
     }
 
     pub(crate) fn decide(&mut self, command: Command) -> Result<Reply, Refusal> {
-        let forgets = self.planted == Some(Planted::NothingStored)
-            && matches!(command, Command::UpdateFramework { .. });
+        let command = planted::misread(self.planted, &self.machine, command);
+        self.change(|_, core| core.machine.decide(core.now.time, command, core.effects))
+    }
+
+    /// Makes one decision, with one commit.
+    pub(crate) fn change<R>(
+        &mut self,
+        change: impl FnOnce(&mut Jobs, &mut Core<'_>) -> Result<R, Refusal>,
+    ) -> Result<R, Refusal> {
+        let (now, mut effects) = (at(self.now), Vec::new());
+        self.jobs.engine.set_read_only(self.disk == Disk::KnownFull);
+        let mut core = Core { now, machine: &mut self.machine, effects: &mut effects };
+        let result = change(&mut self.jobs, &mut core);
+        if self.planted == Some(Planted::NodesNotRecognized) {
+            planted::rename_nodes(&mut effects);
+        }
+        self.jobs.observe(now, &self.machine, &mut effects);
+        self.commit(effects).and(result)
+    }
+
+    /// Registers an agent, and gives the engine what that knows of its tasks.
+    pub(crate) fn hello(&mut self, agent: &mut Agent) -> Result<AgentId, Refusal> {
+        self.change(|jobs, core| {
+            let id = match core.machine.decide(core.now.time, agent.hello(), core.effects)? {
+                Reply::Agent(id) => id,
+                other => return Err(Refusal::Invalid(format!("{other:?}"))),
+            };
+            for (handle, task) in &agent.tasks {
+                let returned = Returned {
+                    framework: task.held.framework,
+                    handle: *handle,
+                    agent: id,
+                    since_ms: None,
+                    newest: task.newest.as_ref(),
+                };
+                jobs.engine.returned(core.now, core.machine, returned);
+            }
+            Ok(id)
+        })
+    }
+
+    /// Makes offers, and gives the jobs the turns that are due.
+    pub(crate) fn run(&mut self) {
+        for round in 0..MAX_ROUNDS {
+            if self.is_dead() {
+                return;
+            }
+            if !self.settle() && round > 0 {
+                break;
+            }
+            // Offers have no records.
+            let _ = self.change(|_, core| {
+                core.machine.make_offers(core.now.time, core.effects);
+                Ok(())
+            });
+        }
+        self.jobs.engine.take_changed();
+        self.jobs.requests.clear();
+    }
+
+    /// Returns whether there was a turn.
+    fn settle(&mut self) -> bool {
         let mut effects = Vec::new();
-        let reply = self.machine.decide(Time::ZERO + self.now, command, &mut effects);
-        self.pass(effects, forgets).and(reply)
+        let mut core =
+            Core { now: at(self.now), machine: &mut self.machine, effects: &mut effects };
+        let has_decided = self.jobs.settle(&mut core, |machine, command| {
+            trace(self.now, machine, command);
+            self.calls_left = self.calls_left.map(|left| left.saturating_sub(1));
+            !planted::withholds(self.planted, self.now, machine, command)
+        });
+        self.has_lost_commit |= self.is_dead() && self.machine.epoch().is_multiple_of(2);
+        // Nobody waits for an answer.
+        let _ = self.commit(effects);
+        has_decided
     }
 
-    /// With one commit.
-    pub(crate) fn decide_all(&mut self, commands: Vec<Command>) -> Result<(), Refusal> {
-        let (now, mut effects) = (Time::ZERO + self.now, Vec::new());
-        let result = commands
-            .into_iter()
-            .try_for_each(|it| self.machine.decide(now, it, &mut effects).map(drop));
-        self.pass(effects, false).and(result)
-    }
-
-    /// Commits the records among the effects of a decision, and carries out the others.
-    fn pass(&mut self, mut effects: Vec<Effect>, forgets: bool) -> Result<(), Refusal> {
-        self.jobs.set_read_only(self.disk == Disk::KnownFull);
-        self.jobs.observe(self.machine.state(), &mut effects, self.now.as_millis() as u64);
+    /// Commits the records among the effects that the engine has observed, and carries out the others.
+    fn commit(&mut self, mut effects: Vec<Effect>) -> Result<(), Refusal> {
+        self.jobs.engine.save(&mut effects);
         if self.disk == Disk::Full && effects.iter().any(|it| matches!(it, Effect::Persist(_))) {
             self.fail_commit();
         }
-        if self.disk == Disk::KnownFull && self.is_dead() {
+        if self.has_lost_commit {
             return Err(Refusal::RegistryReadOnly);
         }
-        let loses_attempts = self.planted == Some(Planted::AttemptsNotStored);
-        let is_lost =
-            |record: &Record| forgets || loses_attempts && record.key().starts_with("job_attempts");
-        effects.retain(|effect| !matches!(effect, Effect::Persist(record) if is_lost(record)));
-        self.carry_out(effects);
-        Ok(())
-    }
-
-    fn carry_out(&mut self, effects: Vec<Effect>) {
         for effect in effects {
             match effect {
+                Effect::Persist(record) if planted::loses(self.planted, &record) => {}
                 Effect::Persist(record) => match record.value() {
                     Some(value) => _ = self.registry.insert(record.key(), value),
                     None => _ = self.registry.remove(&record.key()),
                 },
                 Effect::Agent(agent, order) if !self.is_dead() => self.orders.push((agent, order)),
-                Effect::Framework(id, mut event) => {
-                    if let FrameworkEvent::Update(status) = &mut event {
-                        self.complete(status);
-                    }
-                    self.feeds.entry(id).or_default().push(event);
-                }
-                Effect::Agent(..) | Effect::Note(_) => {}
+                Effect::Note(Fact::Ended(ended)) => trace(self.now, &self.machine, &ended.status),
+                Effect::Agent(..) | Effect::Framework(..) | Effect::Note(_) => {}
             }
         }
+        Ok(())
     }
 
-    fn complete(&mut self, status: &mut TaskStatus) {
-        let Some(handle) = status.handle else { return };
-        if !status.reason.is_answer() {
-            self.newest.insert(handle, status.clone());
-        } else if let Some(newest) = self.newest.get(&handle) {
-            (status.check, status.container) = (newest.check, newest.container.clone());
-        }
+    /// All users are operators, so nothing but the resolver keeps them from each other's jobs.
+    pub(crate) fn viewer(&self, user: &str) -> Viewer {
+        let name = if self.planted == Some(Planted::SharedNames) { "root" } else { user };
+        Viewer { name: name.to_owned(), proved: String::new(), principal: Principal::Operator }
     }
 
-    /// As `headroom job run`: the client subscribes with the job, and leaves.
+    /// Creates or updates a job, and returns its framework.
     pub(crate) fn submit(
         &mut self,
+        user: &str,
         framework: v1::FrameworkInfo,
     ) -> Result<FrameworkId, Violation> {
-        let change = describe(framework).map_err(Violation::refused)?;
-        let stored =
-            self.store(|state, jobs| changes::submit(state, jobs, change, Submission::default()));
-        stored.map_err(Violation::refused)
-    }
-
-    /// Stores a description, and leaves the job to its next controller.
-    pub(crate) fn store(
-        &mut self,
-        change: impl FnOnce(&State, &mut JobTable) -> Result<changes::Change, Refusal>,
-    ) -> Result<FrameworkId, Refusal> {
-        let change = change(self.machine.state(), &mut self.jobs)?;
-        let caller = self.subscribe(change)?;
-        self.decide(Command::FrameworkGone(caller))?;
-        self.sessions.remove(&caller.framework);
-        Ok(caller.framework)
-    }
-
-    fn subscribe(&mut self, (framework, info): changes::Change) -> Result<Caller, Refusal> {
-        self.last_session += 1;
-        let session = self.last_session;
-        let unread = framework.and_then(|id| self.feeds.get(&id)).map_or(0, Vec::len);
-        match self.decide(Command::Subscribe { framework, info, suppressed: vec![], session })? {
-            Reply::Framework(framework) => {
-                self.feeds.entry(framework).or_default().drain(..unread);
-                Ok(Caller { framework, session })
-            }
-            other => Err(Refusal::Invalid(format!("{other:?}"))),
-        }
+        let submission = submission::of_framework(self.viewer(user).name, framework)
+            .map_err(Violation::refused)?;
+        let number =
+            self.change(|jobs, core| jobs.submit(core, submission)).map_err(Violation::refused)?;
+        let framework = self.jobs.engine.job(number).and_then(|job| job.framework);
+        framework.ok_or_else(|| Violation::refused(format!("job {number} has no framework")))
     }
 }

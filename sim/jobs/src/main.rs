@@ -1,8 +1,9 @@
-//! `cargo xtask sim jobs`: the allocator's real controllers and its real core, with simulated agents and time.
+//! `cargo xtask sim jobs`: the allocator's real job engine and core, with simulated agents and time.
 #![forbid(unsafe_code)]
 
 mod agent;
 mod array;
+mod bad_node;
 mod descriptions;
 mod leader;
 mod records;
@@ -35,7 +36,7 @@ struct Arguments {
     /// Break something, to see a check fail
     #[arg(long, global = true)]
     plant: Option<Planted>,
-    /// Print all that controllers hear and call
+    /// Print the engine's commands and the exits of tasks
     #[arg(long, global = true)]
     verbose: bool,
 }
@@ -47,6 +48,13 @@ enum Run {
         #[arg(long, default_value_t = 0)]
         first_seed: u64,
         #[arg(long, default_value_t = 1_000)]
+        seeds: u64,
+    },
+    /// An array while leaders die, and one node or all fail its tasks
+    BadNode {
+        #[arg(long, default_value_t = 0)]
+        first_seed: u64,
+        #[arg(long, default_value_t = 200)]
         seeds: u64,
     },
     /// Random commands of two users, whose answers are compared with a model
@@ -81,7 +89,7 @@ enum Planted {
     NoKills,
     /// A change that does not get well stays
     NoWayBack,
-    /// What controllers store is not durable
+    /// The progress of tasks is not durable
     NothingStored,
     /// Sizes stay as they were guessed
     NoResizes,
@@ -89,6 +97,14 @@ enum Planted {
     AttemptsNotStored,
     /// All users share the names of jobs
     SharedNames,
+    /// A start that a node has failed counts as the task's failure
+    StartsCharged,
+    /// Each exit seems to come from another node
+    NodesNotRecognized,
+    /// A node that was set aside gets no task again
+    NeverTriedAgain,
+    /// One node's failures are taken for successes
+    FailuresOverlooked,
 }
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -101,6 +117,16 @@ enum Violation {
     NotSettled { right: usize, wrong: Option<String> },
     #[error("{difference}, after:\n{history}")]
     WrongAnswer { difference: String, history: String },
+    #[error("a failed start has used a retry at {at:?}")]
+    RetryCharged { at: Duration },
+    #[error("task {task} was retried on the node that had failed it")]
+    SameNode { task: String },
+    #[error("the bad node is not set aside at {at:?}")]
+    NotSetAside { at: Duration },
+    #[error("{node} is set aside at {at:?}, although no other node does better")]
+    WronglySetAside { node: String, at: Duration },
+    #[error("the bad node has not been tried again at {at:?}")]
+    NotTriedAgain { at: Duration },
     #[error("refused: {0}")]
     Refused(String),
 }
@@ -117,6 +143,7 @@ fn main() -> ExitCode {
     let ran = match run {
         Run::Faults { first_seed, seeds } => faults(first_seed..first_seed + seeds, planted),
         Run::Records { first_seed, seeds } => answers(first_seed..first_seed + seeds, planted),
+        Run::BadNode { first_seed, seeds } => bad_nodes(first_seed..first_seed + seeds, planted),
         Run::Update => update(planted),
         Run::Array => placements(planted),
         Run::Sizes { trace, runs } => days(&trace, runs, planted),
@@ -142,6 +169,17 @@ fn faults(seeds: std::ops::Range<u64>, planted: Option<Planted>) -> Ran {
     println!(
         "seeds {seeds:?}: no violation; services had {leaders} leaders; {batched} arrays had batches"
     );
+    Ok(())
+}
+
+fn bad_nodes(seeds: std::ops::Range<u64>, planted: Option<Planted>) -> Ran {
+    for seed in seeds.clone() {
+        let scenario = bad_node::Scenario::of_seed(seed, planted);
+        scenario
+            .run(seed)
+            .map_err(|violation| format!("seed {seed}, {scenario:?}: {violation}"))?;
+    }
+    println!("seeds {seeds:?}: no violation");
     Ok(())
 }
 

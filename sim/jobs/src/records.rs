@@ -47,7 +47,7 @@ struct Run {
 }
 
 pub(crate) fn run(seed: u64, planted: Option<Planted>) -> Result<(), Violation> {
-    let world = World::new(seed, 2, Amounts::of(8_000, 64_000_000), planted);
+    let world = World::new(seed, 2, Amounts::of(8_000, 64_000_000), planted)?;
     let mut run = Run { world, model: Model::default(), history: Vec::new() };
     run.settle()?;
     (0..COMMANDS).try_for_each(|_| run.step())

@@ -65,7 +65,7 @@ impl Scenario {
 
     pub(crate) fn run(&self, seed: u64) -> Result<Outcome, Violation> {
         let mut world =
-            World::new(seed, self.agents, Amounts::of(16_000, 64_000_000), self.planted);
+            World::new(seed, self.agents, Amounts::of(16_000, 64_000_000), self.planted)?;
         let ids = (0..self.services).map(|service| self.submit(&mut world, None, service, "old"));
         let ids: Vec<_> = ids.collect::<Result<_, _>>()?;
         self.settle(&mut world, 0, |_| "old")?;
@@ -122,7 +122,9 @@ impl Scenario {
             }
             one
         };
-        world.leader.submit(descriptions::framework(id, (0..INSTANCES).map(instance).collect()))
+        world
+            .leader
+            .submit("root", descriptions::framework(id, (0..INSTANCES).map(instance).collect()))
     }
 
     fn strike(&self, world: &mut World, began: Duration) {

@@ -67,11 +67,11 @@ impl Recording {
         step: Duration,
         planted: Option<Planted>,
     ) -> Result<Outcome, Violation> {
-        let mut world = World::new(0, NODES, NODE, planted);
+        let mut world = World::new(0, NODES, NODE, planted)?;
         world.step = step;
         world.advance()?;
         let tasks = (0..self.services.len()).map(descriptions::unsized_service).collect();
-        world.leader.submit(descriptions::framework(None, tasks))?;
+        world.leader.submit("root", descriptions::framework(None, tasks))?;
         let settings = HeadroomSettings::default();
         let mut forecasts = vec![NodeForecast::new(&settings, &settings); NODES];
         let steps = self.services.iter().map(Vec::len).min().unwrap_or_default();

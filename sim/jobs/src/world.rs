@@ -1,7 +1,7 @@
 //! A leader and its agents, in steps of simulated time. A message takes one step.
 
 use crate::{Planted, Violation, agent::Agent, leader::Leader};
-use headroom_allocator_core::{command::Command, machine::Reply, resources::Amounts};
+use headroom_allocator_core::{command::Command, resources::Amounts};
 use headroom_sim::seed::Seed;
 use std::time::{Duration, Instant};
 
@@ -21,16 +21,21 @@ pub(crate) struct World {
 }
 
 impl World {
-    pub(crate) fn new(seed: u64, agents: usize, each: Amounts, planted: Option<Planted>) -> Self {
-        Self {
+    pub(crate) fn new(
+        seed: u64,
+        agents: usize,
+        each: Amounts,
+        planted: Option<Planted>,
+    ) -> Result<Self, Violation> {
+        Ok(Self {
             now: Duration::ZERO,
             seed: Seed::new(seed),
-            leader: Leader::new(1, planted),
+            leader: Leader::first(planted)?,
             agents: (0..agents).map(|number| Agent::new(number, each)).collect(),
             step: Duration::from_millis(100),
             deciding: Duration::ZERO,
             next_report: Duration::ZERO,
-        }
+        })
     }
 
     pub(crate) fn advance(&mut self) -> Result<(), Violation> {
@@ -51,7 +56,7 @@ impl World {
             // Such as an update of a task that the core has forgotten.
             let _ = self.leader.decide(command);
         }
-        self.leader.run()?;
+        self.leader.run();
         self.deciding += began.elapsed();
         Ok(())
     }
@@ -64,25 +69,14 @@ impl World {
         let mut said = Vec::from_iter(reports.then_some(Command::Step));
         for agent in &mut self.agents {
             if agent.away_until.take_if(|until| self.now >= *until).is_some() {
-                let newest =
-                    agent.tasks.iter().filter_map(|(id, it)| Some((*id, it.newest.clone()?)));
-                self.leader.newest.extend(newest);
-                match self.leader.decide(agent.hello()) {
-                    Ok(Reply::Agent(id)) => (agent.id, agent.linked_at) = (Some(id), self.now),
-                    other => return Err(Violation::refused(format!("{other:?}"))),
-                }
-                for (handle, task) in &agent.tasks {
-                    let (jobs, state) = (&mut self.leader.jobs, self.leader.machine.state());
-                    let now_ms = self.now.as_millis() as u64;
-                    jobs.returned(state, *handle, (None, task.newest.as_ref()), now_ms);
-                    if let Some((id, status)) = agent.id.zip(task.newest.as_ref()) {
-                        jobs.returned_after_exit(
-                            state,
-                            (task.held.framework, *handle, id),
-                            status,
-                            now_ms,
-                        );
+                match self.leader.hello(agent) {
+                    Ok(id) => {
+                        agent.id = Some(id);
+                        agent.linked_at = self.now;
                     }
+                    // It tries the next one.
+                    Err(_) if self.leader.is_dead() => agent.away_until = Some(self.now),
+                    Err(refusal) => return Err(Violation::refused(refusal)),
                 }
             }
             let updates = agent.step(self.now);

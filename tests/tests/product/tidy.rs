@@ -36,7 +36,7 @@ const OURS: [(&str, &[&str]); 22] = [
     ("proto", &[]),
     ("sim", &["agent-core", "allocator-core"]),
     ("sim/faults", &["agent-core", "allocator-core", "sim", "zookeeper"]),
-    ("sim/jobs", &["agent-core", "allocator", "allocator-core", "proto", "sim"]),
+    ("sim/jobs", &["agent-core", "allocator", "allocator-core", "jobs", "proto", "sim"]),
     ("tests", &["harness", "proto", "test-support"]),
     ("tests/harness", &["test-support"]),
 ];

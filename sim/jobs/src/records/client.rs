@@ -1,31 +1,17 @@
-//! Users' commands, as the job API carries them out. Both users are operators, so nothing but the resolver keeps them
-//! from each other's jobs.
+//! Users' commands, as the job API carries them out.
 
 use super::model::Specification;
-use crate::{Planted, descriptions, leader::Leader};
-use headroom_allocator::{
-    job_table::{Cancellation, Selected, Submission, Viewer},
-    jobs::{
-        changes::{self, Retry},
-        describe,
-    },
-};
-use headroom_allocator_core::authorize::Principal;
-use headroom_proto::v1::{EarlierJob, JobSelector, JobTask};
+use crate::{descriptions, leader::Leader};
+use headroom_jobs::engine::{Retry, Selected};
+use headroom_proto::v1::{EarlierJob, JobTask};
 
 pub(super) struct Client<'a> {
     pub(super) leader: &'a mut Leader,
     pub(super) user: &'static str,
 }
 
-pub(super) fn viewer(leader: &Leader, user: &str) -> Viewer {
-    let name = if leader.planted == Some(Planted::SharedNames) { "root" } else { user };
-    Viewer { name: name.to_owned(), proved: String::new(), principal: Principal::Operator }
-}
-
 pub(super) fn resolve(leader: &Leader, user: &str, text: &str) -> Option<Selected> {
-    let selector = JobSelector { name: text.to_owned(), ..JobSelector::default() };
-    leader.jobs.resolve(&viewer(leader, user), &selector).ok()
+    leader.jobs.engine.resolve(&leader.viewer(user), text).ok()
 }
 
 /// Each returns `None` if it is refused.
@@ -42,33 +28,20 @@ impl Client<'_> {
             let earlier = EarlierJob { number, name: text, any_result, ..EarlierJob::default() };
             framework.job.get_or_insert_default().earlier.push(earlier);
         }
-        let owner = viewer(self.leader, self.user).name;
-        let (change, submission) =
-            (describe(framework).ok()?, Submission { owner, ..Submission::default() });
-        self.leader
-            .store(|state, jobs| changes::submit(state, jobs, change, submission))
-            .ok()
-            .map(drop)
+        self.leader.submit(self.user, framework).ok().map(drop)
     }
 
     pub(super) fn kill(&mut self, text: &str) -> Option<()> {
         let selected = resolve(self.leader, self.user, text)?;
-        let (leader, number) = (&mut *self.leader, selected.number);
-        match leader.jobs.cancel(leader.machine.state(), selected, (self.user, None)).ok()? {
-            Cancellation::Commands(commands) => leader.decide_all(commands).ok(),
-            Cancellation::WaitingTask(id) => leader
-                .store(|state, jobs| changes::cancel_task(state, jobs, number, &id))
-                .ok()
-                .map(drop),
-        }
+        self.leader.change(|jobs, core| jobs.cancel(core, &selected, (self.user, None, None))).ok()
     }
 
     pub(super) fn retry_failed(&mut self, text: &str) -> Option<()> {
         let number = self.whole_job(text)?;
-        let stored = self
-            .leader
-            .store(|state, jobs| Ok(changes::retry(state, jobs, number, &Retry::Failed)?.0));
-        stored.ok().map(drop)
+        self.leader
+            .change(|jobs, core| jobs.retry(core, (number, &Retry::Failed), None))
+            .ok()
+            .map(drop)
     }
 
     fn whole_job(&self, text: &str) -> Option<u64> {

@@ -6,6 +6,7 @@ use super::{
     texts,
 };
 use crate::{leader::Leader, world::World};
+use headroom_allocator::jobs::records;
 use headroom_allocator_core::ids::TaskHandle;
 use headroom_proto::v1::{JobRecord, JobState, ListJobsRequest, TaskAttempt};
 use std::{collections::BTreeMap, fmt::Debug};
@@ -22,15 +23,15 @@ fn same<T: PartialEq + Debug>(
 
 fn records(leader: &Leader, all: bool) -> Vec<JobRecord> {
     let (viewer, request) =
-        (client::viewer(leader, USERS[0]), ListJobsRequest { all, ..Default::default() });
-    leader.jobs.list(leader.machine.state(), &viewer, &request, (usize::MAX, 0)).jobs
+        (leader.viewer(USERS[0]), ListJobsRequest { all, ..Default::default() });
+    records::list(&leader.jobs.engine, &viewer, &request, (usize::MAX, 0)).jobs
 }
 
 /// `wait`. It returns as soon as it sees a result, so this must hold at every moment.
 pub(super) fn results(leader: &Leader, model: &Model) -> Result<(), String> {
     for (job, number) in model.jobs.iter().zip(1..) {
-        if leader.jobs.stored_state(number).is_some_and(JobState::is_final) {
-            let record = leader.jobs.record(leader.machine.state(), number);
+        if let Some(finished) = leader.jobs.engine.job(number).filter(|it| it.is_finished()) {
+            let record = records::job_out(finished, &leader.viewer(job.owner));
             same(|| format!("wait {number}"), &Some(record.state()), &job.result())?;
             let exit_code = record.result.map(|result| result.exit_code);
             if !exit_code.is_some_and(|code| job.allows(code)) {
@@ -112,7 +113,10 @@ pub(super) fn names(leader: &Leader, model: &Model) -> Result<(), String> {
 pub(super) fn logs(leader: &Leader, model: &Model) -> Result<(), String> {
     for (job, number) in model.jobs.iter().zip(1..) {
         for task in &job.tasks {
-            let record = leader.jobs.task(leader.machine.state(), number, Some(&task.id));
+            let record = leader.jobs.engine.job(number).and_then(|found| {
+                let (state, viewer) = (leader.machine.state(), leader.viewer(job.owner));
+                Some(records::task_out(state, found, found.task(&task.id)?, &viewer))
+            });
             let found =
                 record.and_then(|it| it.attempts.into_iter().rfind(TaskAttempt::has_sandbox));
             let expected = task.launch.map(|handle| handle.to_string());
