@@ -50,7 +50,7 @@ pub enum ListenError {
     Rules(#[from] FileProblem),
     /// The cluster's key can't be used.
     #[error(transparent)]
-    Key(#[from] headroom_tls::KeyError),
+    Key(#[from] KeyError),
     /// The operator's own certificate can't be used.
     #[error(transparent)]
     Certificate(#[from] headroom_tls::CertificateError),

@@ -333,6 +333,7 @@ pub(crate) fn specification_with_progress(job: &Job) -> v1::FrameworkInfo {
         let learned = task.learned.clone().unwrap_or_default();
         let (learnt_cpus, learnt_memory_mib, memory_mib) =
             (learned.cpus, learned.memory_mib, task.grown_memory_mib);
+        one.task.iter_mut().for_each(|task| super::launch::add_learned(job, first, task));
         let has_own_volumes = job.has_anonymous_volumes(first);
         *one = v1::JobTask {
             failures,
