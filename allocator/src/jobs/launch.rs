@@ -56,9 +56,12 @@ pub(super) fn accept(
     Some(Command::Accept { caller, offers: vec![offer.offer], actions, refusal: DEFAULT_REFUSAL })
 }
 
-/// Adds the image and the volumes that a service has run with.
-pub(super) fn add_learned(job: &Job, position: usize, task: &mut v1::TaskInfo) {
-    if let Some(docker) = docker_mut(task) {
+fn describe(job: &Job, start: &Start, hostname: &str, secret: &str) -> v1::TaskInfo {
+    let position = start.positions[0];
+    let mut task = template(job.spec().task(position));
+    task.task_id.clone_from(&start.name);
+    task.confined |= job.confines();
+    if let Some(docker) = docker_mut(&mut task) {
         let learned =
             job.tasks.get(position).learned.iter().filter(|learned| !learned.image_id.is_empty());
         learned.for_each(|learned| docker.image_id.clone_from(&learned.image_id));
@@ -68,14 +71,6 @@ pub(super) fn add_learned(job: &Job, position: usize, task: &mut v1::TaskInfo) {
                 required.map(|(names, has_anonymous)| v1::UsedVolumes { names, has_anonymous });
         }
     }
-}
-
-fn describe(job: &Job, start: &Start, hostname: &str, secret: &str) -> v1::TaskInfo {
-    let position = start.positions[0];
-    let mut task = template(job.spec().task(position));
-    task.task_id.clone_from(&start.name);
-    task.confined |= job.confines();
-    add_learned(job, position, &mut task);
     if let Some(command) = &mut task.command {
         let mut own: Vec<_> =
             start.positions.iter().map(|at| own_part(job, *at, &command.argv, hostname)).collect();

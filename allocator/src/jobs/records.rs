@@ -333,9 +333,10 @@ pub(crate) fn specification_with_progress(job: &Job) -> v1::FrameworkInfo {
         let learned = task.learned.clone().unwrap_or_default();
         let (learnt_cpus, learnt_memory_mib, memory_mib) =
             (learned.cpus, learned.memory_mib, task.grown_memory_mib);
-        one.task.iter_mut().for_each(|task| super::launch::add_learned(job, first, task));
         let has_own_volumes = job.has_anonymous_volumes(first);
+        let used = v1::UsedVolumes { names: learned.volumes, has_anonymous: learned.has_anonymous_volumes };
         *one = v1::JobTask {
+            used_volumes: Some(used).filter(|used| used.has_anonymous || !used.names.is_empty()),
             failures,
             end,
             next_ms,

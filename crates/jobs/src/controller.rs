@@ -70,7 +70,11 @@ pub(crate) fn turn(job: &mut Job, cx: &mut Context<'_>) -> Option<Time> {
         peers::announce(job, cx);
     }
     let failed = job.tasks.count_of(Outcome::Failed);
-    if job.tasks.count_waiting() + job.tasks.count_active() == 0
+    let is_done = job.tasks.count_waiting() + job.tasks.count_active() == 0;
+    if is_done && awaits_last_update(cx, framework) {
+        return Some(now + POLL_INTERVAL);
+    }
+    if is_done
         || spec.array().and_then(|array| array.max_failures).is_some_and(|most| failed > most)
     {
         cx.command(Command::Unregister(job.caller(cx)));
@@ -85,6 +89,12 @@ pub(crate) fn turn(job: &mut Job, cx: &mut Context<'_>) -> Option<Time> {
         job.controller.waits.values().map(|wait| wait.not_before).filter(|time| *time > now);
     let next_poll = needs_poll(job, cx, &due).then_some(job.controller.next_poll);
     backoffs.chain(next_run).chain(next_poll).chain(job.controller.lease_expires).min()
+}
+
+/// An agent that returns names its exits before it sends their updates, by which the core learns of them.
+fn awaits_last_update(cx: &Context<'_>, framework: &Framework) -> bool {
+    let mut tasks = framework.tasks.values().filter_map(|handle| cx.state().tasks.by_handle.get(handle));
+    tasks.any(|task| task.state.is_terminal() && cx.state().agents.get(task.agent).is_some_and(|agent| agent.connected))
 }
 
 /// The framework of a single task stays until that has exited, so that its last update names the kill as the reason.

@@ -33,6 +33,7 @@ impl Exit {
     pub(crate) fn of(attempt: &Attempt, spec: &TaskSpec) -> Self {
         use Reason as R;
         let has_run = attempt.exit_code.or(attempt.signal).is_some()
+            || attempt.state == TaskState::Lost && attempt.reason != R::StateDirectoryFull
             || matches!(attempt.reason, R::AgentLost | R::AgentRestarted | R::AgentGone);
         let displaced = if spec.no_requeue && has_run { Self::Failed } else { Self::Displaced };
         match (attempt.state, attempt.reason) {

@@ -265,7 +265,7 @@ impl Job {
         after.is_optional && is_in_vain
             || match (after.milestone, task.outcome(), launch) {
                 (_, Some(Outcome::Succeeded), _) | (Milestone::Started, Some(_), _) => true,
-                (Milestone::Started, _, Some(launch)) => launch.runs,
+                (Milestone::Started, _, Some(launch)) => launch.runs && !launch.is_killed,
                 (Milestone::Healthy, _, Some(_)) => self.stage(now, other) == Stage::Healthy,
                 _ => false,
             }

@@ -1,6 +1,6 @@
 //! Converts and validates the description of a Mesos framework.
 
-use crate::convert::mesos::traits::{Traits, can};
+use crate::convert::mesos::traits::can;
 use crate::convert::{MAX_NAME_BYTES, plain, scheduler::ROLE_RULE, task::task_name};
 use headroom_allocator_core::{
     capability::Capabilities,
