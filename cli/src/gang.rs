@@ -8,8 +8,8 @@ use headroom_proto::v1::{Gang, JobGang};
 use crate::exit;
 use crate::failure::Failure;
 use crate::output::Output;
-use crate::run::args::{self, TaskArgs};
-use crate::run::plan::{Mode, Plan};
+use crate::run::args::{self, Mode, TaskArgs};
+use crate::run::plan::Plan;
 
 /// Maximum number of tasks. A variable of each task lists the addresses of all.
 const MAX_SIZE: i64 = 1_000;

@@ -89,7 +89,7 @@ use crate::client::Client;
 use crate::commands::Command;
 use crate::failure::Failure;
 use crate::output::{ColorChoice, Output};
-use crate::run::plan::Mode;
+use crate::run::args::Mode;
 
 /// Heading of the common flags in `--help`.
 const GLOBAL: &str = "Global options";

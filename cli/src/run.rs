@@ -9,6 +9,7 @@ mod lines;
 mod missing_files;
 pub(crate) mod plan;
 mod queued;
+mod repetition;
 mod rows;
 mod unread_input;
 mod virtual_env;
@@ -16,8 +17,8 @@ mod virtual_env;
 use headroom_client::Allocators;
 use serde_json::json;
 
-use self::args::{RunArgs, TaskArgs};
-use self::plan::{Mode, Plan};
+use self::args::{Mode, RunArgs, TaskArgs};
+use self::plan::Plan;
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::job::attach::{Attachment, Options};

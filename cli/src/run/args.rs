@@ -1,6 +1,6 @@
 //! The flags of `headroom run`.
 
-use super::{docker::DockerArgs, plan::Mode};
+use super::docker::DockerArgs;
 use crate::{
     amount::{Cpus, Memory},
     constraint, duration,
@@ -26,6 +26,17 @@ const SCHEDULING: &str = "Scheduling";
 const QUEUED: &str = "Queued jobs and arrays";
 const RESTARTS: &str = "Restarts and time limits";
 const FILES: &str = "Files and environment";
+
+/// How long the command stays with its job.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Mode {
+    /// Until it has finished.
+    Foreground,
+    /// Until its task runs.
+    Detached,
+    /// Until it is submitted.
+    Queued,
+}
 
 /// Run a command somewhere in the cluster, as if it ran here
 #[derive(Debug, Args)]

@@ -7,8 +7,7 @@ use headroom_proto::v1::SignalTaskRequest;
 use nix::sys::signal::Signal;
 use tokio::sync::watch;
 
-use super::args::RunArgs;
-use super::plan::Mode;
+use super::args::{Mode, RunArgs};
 use crate::client::Client;
 use crate::exec::session::{self, Streams};
 use crate::exit;

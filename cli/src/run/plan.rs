@@ -1,8 +1,8 @@
 //! Creates a job's specification from the flags of `headroom run` and `headroom gang`.
 
 use super::{
-    args::{RunArgs, TaskArgs},
-    lines, queued, rows, virtual_env,
+    args::{Mode, RunArgs, TaskArgs},
+    lines, repetition, rows, virtual_env,
 };
 use crate::{
     amount::{self, Cpus, Memory},
@@ -42,17 +42,6 @@ const DETACHED_LEASE: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
 const HOLD_PLACE: &str = "trap 'exit 0' TERM ALRM; while :; do sleep 86400 & wait $! || exit; done";
 /// The file with the task's standard input, beside its `stdout` and `stderr`.
 const STDIN: &str = "stdin";
-
-/// How long the command stays with its job.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Mode {
-    /// Until it has finished.
-    Foreground,
-    /// Until its task runs.
-    Detached,
-    /// Until it is submitted.
-    Queued,
-}
 
 /// The parts of a job's specification.
 #[derive(Debug, Clone)]
@@ -106,8 +95,11 @@ impl Plan {
         plan.is_repeated = args.runs_many_times() || args.starts_again();
         plan.streams = args.streams.are_wanted().then_some(args.streams);
         plan.learns_size = args.name.is_some() && !args.restart && plan.streams.is_none();
-        plan.remark =
-            queued::repeat(&mut plan.policy, args, plan.sweep.lines.len() + plan.sweep.rows.len())?;
+        plan.remark = repetition::plan(
+            &mut plan.policy,
+            args,
+            plan.sweep.lines.len() + plan.sweep.rows.len(),
+        )?;
         Ok(plan)
     }
 

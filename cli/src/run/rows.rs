@@ -103,8 +103,8 @@ fn parse(text: &str, is_used: impl Fn(&str) -> bool) -> Result<(Vec<String>, Vec
             true if cells == header => Err(format!("line {line} repeats the header; delete it")),
             true => Ok(Row { cells: pick(cells) }),
             false => Err(format!(
-                "the number of cells is {needed} in line {first}, but {has} in line {line}; {TITLE_HINT} and notes \
-                 below, and put a cell that contains {:?} in quotes",
+                "the number of cells is {needed} in line {first}, but {has} in line {line}; delete a title above the \
+                 header and notes below the rows, and put a cell that contains {:?} in quotes",
                 char::from(delimiter)
             )),
         }

@@ -1,9 +1,12 @@
 //! `headroom run` in the foreground: it submits a job, stays attached to it, and cancels it when its user gives up.
 
-use std::io::{BufRead as _, BufReader, Read as _};
+use std::io::{self, BufRead as _, BufReader, Read as _};
+use std::net::{Shutdown, TcpListener, TcpStream};
 use std::process::Stdio;
+use std::sync::mpsc;
+use std::thread;
 
-use headroom_tests::{Cluster, Json, Settings, Started, can_run, wait_until};
+use headroom_tests::{Cluster, Json, Settings, Started, can_run, program, wait_until};
 use nix::sys::signal::Signal;
 
 const FOR_EVER: &str = "echo ready; while :; do sleep 0.1; done";
@@ -152,12 +155,47 @@ fn an_exit_and_its_output_outlive_the_allocator() {
 }
 
 #[test]
+fn a_command_that_was_away_for_too_long_learns_that_its_task_was_killed() {
+    let Some(cluster) = Cluster::quick() else { return };
+    let (listener, allocator) =
+        (TcpListener::bind("127.0.0.1:0").expect("a port"), cluster.socket());
+    let mut command = program("headroom");
+    command.args(["--address", &listener.local_addr().expect("an address").to_string()]);
+    command.args(["run", "--name", "asleep", "--away", "2s", "--", "sh", "-c", FOR_EVER]);
+    let (sender, connections) = mpsc::channel();
+    thread::spawn(move || {
+        for near in listener.incoming().flatten() {
+            let Ok(far) = TcpStream::connect(allocator) else { return };
+            for pair in [[&near, &far], [&far, &near]] {
+                let [mut from, mut to] = pair.map(|it| it.try_clone().expect("a socket"));
+                thread::spawn(move || io::copy(&mut from, &mut to));
+            }
+            let _ = sender.send([near, far]);
+        }
+    });
+    let run = Started::new(command, cluster.workspace.path());
+    wait_until("it is ready", || run.out().contains("ready"));
+    // As a laptop that sleeps.
+    run.signal(Signal::SIGSTOP);
+    wait_until("its lease has expired", || {
+        connections.try_iter().flatten().for_each(|socket| _ = socket.shutdown(Shutdown::Both));
+        cluster.task("asleep")["state"] == "killed"
+    });
+    run.signal(Signal::SIGCONT);
+    let done = run.done();
+    assert!(done.code == 143 && done.err.contains("--away"), "{done:?}");
+}
+
+#[test]
 fn a_third_interrupt_does_not_wait_even_where_a_call_hangs() {
     let Some(cluster) = separately() else { return };
     let mut run = start(&cluster, "--name left", FOR_EVER);
     cluster.allocator().signal(Signal::SIGSTOP);
     // On a busy machine, two of them may count as one.
-    wait_until("it has left", || run.has_ended() || (run.signal(Signal::SIGINT), false).1);
+    wait_until("it has left", || {
+        run.signal(Signal::SIGINT);
+        run.has_ended()
+    });
     cluster.allocator().signal(Signal::SIGCONT);
     assert_eq!(run.done().code, 130);
     wait_until_cancelled(&cluster, "left");
