@@ -4,9 +4,8 @@ use std::time::Duration;
 
 use headroom_proto::v1::event::Event as Payload;
 use headroom_proto::v1::{
-    AcceptRequest, AcknowledgeRequest, Caller, DeclineRequest, Event, FrameworkInfo, Gang,
-    KillRequest, ReconcileRequest, RequestRequest, ReviveRequest, SubscribeRequest,
-    SuppressRequest, TaskInfo, TaskStatus, TeardownRequest, Wanted,
+    AcceptRequest, AcknowledgeRequest, Caller, DeclineRequest, Event, FrameworkInfo, KillRequest,
+    ReviveRequest, SubscribeRequest, SuppressRequest, TaskInfo, TaskStatus, TeardownRequest,
 };
 use tonic::{Status, Streaming};
 
@@ -93,16 +92,6 @@ impl Framework {
         }
     }
 
-    /// Requests places for these tasks: for each by itself, or for all of a gang.
-    pub async fn request(
-        &self,
-        wanted: Vec<Wanted>,
-        gang: Option<Gang>,
-    ) -> Result<(), ClientError> {
-        let request = RequestRequest { caller: self.caller(), wanted, gang };
-        self.done("cannot request resources", self.client.scheduler().request(request).await)
-    }
-
     pub async fn accept(&self, offer_id: String, tasks: Vec<TaskInfo>) -> Result<(), ClientError> {
         let request = AcceptRequest {
             caller: self.caller(),
@@ -150,14 +139,6 @@ impl Framework {
         self.done(
             "cannot acknowledge an update",
             self.client.scheduler().acknowledge(request).await,
-        )
-    }
-
-    pub async fn reconcile(&self, task_ids: Vec<String>) -> Result<(), ClientError> {
-        let request = ReconcileRequest { caller: self.caller(), task_ids };
-        self.done(
-            "cannot ask for the state of tasks",
-            self.client.scheduler().reconcile(request).await,
         )
     }
 
