@@ -12,6 +12,7 @@ use crate::{
     amounts::ids::{AgentId, FrameworkId},
     machine::Machine,
     model::{
+        agents::Agent,
         command::ExpectedAgent,
         effect::{Effect, FrameworkEvent},
         pending_reconciliation::{Request, Subject},
@@ -97,6 +98,12 @@ impl Machine {
     #[must_use]
     pub fn may_still_run(&self, framework: FrameworkId, name: &str) -> bool {
         self.may_run(framework, None) || self.unreachable.contains(framework, name)
+    }
+
+    /// The agents of earlier leaders that may still return. Their resources are not known until then.
+    pub fn missing_agents(&self) -> impl Iterator<Item = &Agent> {
+        let missing = self.pending_reconciliation.missing_agents.iter();
+        missing.filter_map(|id| self.state.agents.get(*id))
     }
 
     /// An agent has returned or is removed. Unknown tasks that were expected on it are lost. After
