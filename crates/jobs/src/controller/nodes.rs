@@ -55,9 +55,12 @@ fn without(
     nodes.except.extend(hostnames);
     nodes.except.sort_unstable();
     nodes.except.dedup();
+    // After a failover the failing node may be the first to return.
+    let may_return = cx.machine.missing_agents().any(|agent| nodes.include(&agent.node.hostname));
     let request = Request { nodes: Some(Arc::new(nodes)), ..request.clone() };
     let gang = job.spec().gang.as_ref().map(|spec| gang::terms(job, spec));
-    cx.state().could_host(job.framework?, &request, gang.as_ref()).then_some(request)
+    (may_return || cx.state().could_host(job.framework?, &request, gang.as_ref()))
+        .then_some(request)
 }
 
 fn required(job: &Job, cx: &Context<'_>, position: usize) -> Request {
