@@ -121,6 +121,12 @@ impl NodeRecords {
                 node.has_started |= attempt.exit_code.or(attempt.signal).is_some();
                 node.successes_in_a_row = 0;
                 node.failures_in_a_row = node.failures_in_a_row.saturating_add(1);
+                // Only the node knows how long the launch of an earlier leader has run.
+                let reported = attempt.started_ms.map(|ms| attempt.finished_ms.saturating_sub(ms));
+                let ran = match ran {
+                    Duration::MAX => Duration::from_millis(reported.unwrap_or(0)),
+                    measured => measured,
+                };
                 node.longest_failure = node.longest_failure.max(ran);
                 if node.failures_in_a_row
                     >= if node.has_succeeded { FAILURES_AFTER_SUCCESS } else { FAILURES }
