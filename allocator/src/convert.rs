@@ -18,8 +18,8 @@ pub(crate) mod task;
 pub(crate) mod task_metadata;
 
 use axum::http::StatusCode;
-pub(crate) use headroom_allocator_core::time::millis;
 use headroom_allocator_core::machine::Refusal;
+pub(crate) use headroom_allocator_core::time::millis;
 use std::fmt::Display;
 use thiserror::Error;
 use tonic::{Code, Status};

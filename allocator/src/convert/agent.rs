@@ -4,7 +4,6 @@ use super::{
     MAX_LABELS, MAX_NAME_BYTES, Wrong, amounts, at_most, cut, guard::guard_in, io::task_io_in,
     measured, millis, owners::owners_in, plain, quality, reserved, task, wrong,
 };
-use std::sync::Arc;
 use crate::convert::task_metadata;
 use headroom_allocator_core::{
     agents::MAX_TASKS_AN_AGENT,
@@ -20,6 +19,7 @@ use headroom_allocator_core::{
 };
 use headroom_proto::v1::{self, agent_message::Message as In, allocator_message::Message as Out};
 use prost::Message as _;
+use std::sync::Arc;
 use std::{collections::BTreeMap, time::Duration};
 
 /// What an agent says of a task that it had before, for people only.

@@ -34,6 +34,7 @@ mod peer_list;
 mod standby;
 mod standby_auth;
 
+use crate::state::candidacy::Candidacy;
 use crate::{
     access::listeners::Socket,
     api::inputs,
@@ -45,7 +46,6 @@ use crate::{
         registry::{Begun, Ensemble, RegistryError},
     },
 };
-use crate::state::candidacy::Candidacy;
 use headroom_client::discovery::EnsembleUrl;
 use headroom_zookeeper::{election::Candidates, isolation::Isolation};
 use input_copies::copy_inputs;

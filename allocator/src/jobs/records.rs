@@ -334,7 +334,10 @@ pub(crate) fn specification_with_progress(job: &Job) -> v1::FrameworkInfo {
         let (learnt_cpus, learnt_memory_mib, memory_mib) =
             (learned.cpus, learned.memory_mib, task.grown_memory_mib);
         let has_own_volumes = job.has_anonymous_volumes(first);
-        let used = v1::UsedVolumes { names: learned.volumes, has_anonymous: learned.has_anonymous_volumes };
+        let used = v1::UsedVolumes {
+            names: learned.volumes,
+            has_anonymous: learned.has_anonymous_volumes,
+        };
         *one = v1::JobTask {
             used_volumes: Some(used).filter(|used| used.has_anonymous || !used.names.is_empty()),
             failures,

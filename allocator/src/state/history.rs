@@ -15,10 +15,7 @@ pub(crate) use offers::Offers;
 pub(crate) use task_history::TaskHistory;
 
 use crate::state::{lending_report::recorder::Recorder, task_archive::Writer};
-use crate::{
-    config::history::Bounds,
-    convert::agent::ReturnedTask,
-};
+use crate::{config::history::Bounds, convert::agent::ReturnedTask};
 use completed::EndedTasks;
 use headroom_allocator_core::{
     command::{Command, FrameworkInfo},

@@ -70,11 +70,10 @@ pub(crate) fn turn(job: &mut Job, cx: &mut Context<'_>) -> Option<Time> {
         peers::announce(job, cx);
     }
     let failed = job.tasks.count_of(Outcome::Failed);
-    let is_done = job.tasks.count_waiting() + job.tasks.count_active() == 0;
-    if is_done && awaits_last_update(cx, framework) {
+    if job.is_done() && awaits_last_update(cx, framework) {
         return Some(now + POLL_INTERVAL);
     }
-    if is_done
+    if job.is_done()
         || spec.array().and_then(|array| array.max_failures).is_some_and(|most| failed > most)
     {
         cx.command(Command::Unregister(job.caller(cx)));
@@ -93,8 +92,12 @@ pub(crate) fn turn(job: &mut Job, cx: &mut Context<'_>) -> Option<Time> {
 
 /// An agent that returns names its exits before it sends their updates, by which the core learns of them.
 fn awaits_last_update(cx: &Context<'_>, framework: &Framework) -> bool {
-    let mut tasks = framework.tasks.values().filter_map(|handle| cx.state().tasks.by_handle.get(handle));
-    tasks.any(|task| task.state.is_terminal() && cx.state().agents.get(task.agent).is_some_and(|agent| agent.connected))
+    let mut tasks =
+        framework.tasks.values().filter_map(|handle| cx.state().tasks.by_handle.get(handle));
+    tasks.any(|task| {
+        task.state.is_terminal()
+            && cx.state().agents.get(task.agent).is_some_and(|agent| agent.connected)
+    })
 }
 
 /// The framework of a single task stays until that has exited, so that its last update names the kill as the reason.
@@ -102,7 +105,13 @@ fn tear_down(job: &Job, cx: &mut Context<'_>, framework: &Framework) -> Option<T
     let is_killed = |handle| {
         cx.state().tasks.by_handle.get(handle).is_some_and(|it| it.state == TaskState::Killing)
     };
-    if job.is_live() || !job.is_finished() && !job.launches.keys().any(is_killed) {
+    // A client that launches its tasks removes its framework itself.
+    let is_due = if job.is_finished() {
+        framework.info.is_job
+    } else {
+        job.is_live() || !job.launches.keys().any(is_killed)
+    };
+    if is_due {
         cx.command(Command::Teardown(framework.id));
     }
     (!job.is_finished()).then(|| cx.now.time + POLL_INTERVAL)

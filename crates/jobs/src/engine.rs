@@ -325,7 +325,9 @@ impl Engine {
         let has_run = !job.has_spec()
             && job.summary().kind == Kind::Task
             && job.attempts.last_of(&job.summary().name).is_some();
-        if !job.is_finished() && (is_torn_down || has_run) {
+        // Its framework cannot be removed now. The nodes keep the exits until they are saved, so the result is safe.
+        let is_done = self.storage.is_read_only && job.has_spec() && job.is_done();
+        if !job.is_finished() && (is_torn_down || has_run || is_done) {
             job.finish(now.unix_ms);
             self.unfinished.remove(&number);
             self.finished.insert((now.unix_ms, number));

@@ -184,6 +184,11 @@ impl Job {
         matches!(self.header.status, Status::Finished(_))
     }
 
+    /// Whether each of its tasks has a result.
+    pub(crate) const fn is_done(&self) -> bool {
+        self.tasks.count_waiting() + self.tasks.count_active() == 0
+    }
+
     /// Whether it is neither finished nor cancelled. Only then it holds its name.
     #[must_use]
     pub const fn is_live(&self) -> bool {

@@ -212,8 +212,9 @@ impl Stream for Events {
         let convert = |event| events_out(framework, event);
         let next = ready!(self.subscription.poll_next(context, convert, heartbeat));
         self.is_over = next.is_err();
-        Poll::Ready(
-            next.map_or_else(|ended| crate::driver::status::ended(ended).map(Err), |event| Some(Ok(event))),
-        )
+        Poll::Ready(next.map_or_else(
+            |ended| crate::driver::status::ended(ended).map(Err),
+            |event| Some(Ok(event)),
+        ))
     }
 }

@@ -15,6 +15,7 @@ mod task;
 
 use crate::api::frameworks::{MAX_CALL_BYTES, subscription::Subscription};
 use crate::api::mesos::{master::Master, paths};
+use crate::convert::mesos::traits::Traits;
 use crate::{
     access::rights::{Rights, RightsError},
     api::agents::Directory,
@@ -34,7 +35,6 @@ use axum::{
 };
 use call::{InvalidCall, commands_in};
 use event::EventEncoder;
-use crate::convert::mesos::traits::Traits;
 use framework::framework_in;
 use headroom_allocator_core::{
     authorize::Denied,
