@@ -154,6 +154,13 @@ impl Jobs {
         Ok(jobs)
     }
 
+    #[cfg(test)]
+    pub(crate) fn empty() -> Self {
+        let machine = Machine::new(Default::default(), 1);
+        let now = Now { time: Default::default(), unix_ms: 0 };
+        Self::restore(now, machine.state(), &[], 1, "root").unwrap()
+    }
+
     /// Those of the term that follows this one in the same process.
     pub(crate) fn next_term(
         &self,
@@ -258,16 +265,30 @@ impl Jobs {
             turns += 1;
             for action in actions {
                 let observed = core.effects.len();
+                let requester = match &action {
+                    Action::Core(command) => match &**command {
+                        Command::Want(caller, _) | Command::WantGang { caller, .. } => {
+                            Some(caller.framework)
+                        }
+                        _ => None,
+                    },
+                    _ => None,
+                };
                 let decided = self.command_for(number, action).and_then(|command| {
                     command
                         .filter(|command| inspect(core.machine, command))
                         .map(|command| core.decide(command))
                         .transpose()
                 });
-                match decided {
+                match (decided, requester) {
                     // The task has exited since.
-                    Ok(_) | Err(Refusal::UnknownTask(_)) => {}
-                    Err(refusal) => warn!(job = number, "cannot start its tasks now: {refusal}"),
+                    (Ok(_) | Err(Refusal::UnknownTask(_)), _) => {}
+                    (Err(Refusal::Invalid(why)), Some(id)) => {
+                        self.engine.request_refused(core.now, core.machine, id, &why)
+                    }
+                    (Err(refusal), _) => {
+                        warn!(job = number, "cannot start its tasks now: {refusal}")
+                    }
                 }
                 self.observe(core.now, core.machine, &mut core.effects[observed..]);
             }
@@ -281,6 +302,11 @@ impl Jobs {
         let session = self.engine.session();
         let request = match action {
             Action::Core(command) => return Ok(Some(*command)),
+            Action::RolledBack => {
+                let (name, why) = (&job.summary().framework_name, &job.header().rolled_back);
+                warn!(job = name, "rolling back to its previous specification: {why}");
+                return Ok(None);
+            }
             Action::Subscribe => {
                 let info = spec::framework(job.summary(), job.spec())?;
                 return Ok(Some(Command::Subscribe {
@@ -388,6 +414,22 @@ impl Jobs {
             }
         }
         Ok(())
+    }
+
+    /// As [`Engine::authorized`].
+    pub(crate) fn authorized(
+        &mut self,
+        now: Now,
+        number: u64,
+        token: u64,
+        verdict: Result<bool, String>,
+    ) {
+        if let (Some(job), Err(denial)) =
+            (self.engine.job(number).filter(|job| !job.is_denied()), &verdict)
+        {
+            warn!(job = job.summary().framework_name, "none of its tasks starts: {denial}");
+        }
+        self.engine.authorized(now, number, token, verdict);
     }
 
     /// A stream begins or ceases to hold a job's lease.

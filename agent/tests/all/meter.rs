@@ -46,7 +46,8 @@ async fn the_memory_of_a_node_includes_files_that_its_tasks_use_often() {
     };
 
     let (reports, mut report) = watch::channel(None);
-    let outputs = Outputs { reports, lending: watch::channel(None).0, tasks: mpsc::channel(1).0 };
+    let outputs =
+        Outputs { reports, lending: watch::channel(None).0, kills: std::sync::Arc::new(|_| false) };
     let config = Config { state_dir: bench.state.path().to_owned(), ..Config::default() };
     let probe = Probe::load(&ProbeConfig { sched: false, block: false, ..ProbeConfig::default() });
     let meter = Meter::new(&config, Some(bench.tree.clone()), probe, outputs);

@@ -36,6 +36,7 @@ pub(crate) struct JobService {
     pub(crate) slurm_partition: Option<Partition>,
 }
 
+#[expect(clippy::needless_pass_by_value, reason = "it is passed to `map_err`")]
 pub(crate) fn unresolved(error: ResolveError) -> Status {
     match error {
         ResolveError::Unknown(_) => Status::not_found(error.to_string()),
@@ -47,8 +48,10 @@ impl JobService {
     /// What the selector names, if the caller may change it.
     async fn own(&self, rights: &Rights, job: Option<v1::JobSelector>) -> Result<Selected, Status> {
         let (selected, found) = self.find(rights, job, false).await?;
-        let v1::JobRecord { name, user, principal, .. } = found.job.unwrap_or_default();
-        if !rights.are_all() {
+        let v1::JobRecord { name, owner, user, principal, .. } = found.job.unwrap_or_default();
+        // A grant lets a user of this machine submit jobs that run as somebody else.
+        let has_submitted = principal.is_empty() && rights.local_user.as_ref() == Some(&owner);
+        if !rights.are_all() && !has_submitted {
             let name = selected.task_id.as_ref().unwrap_or(&name);
             rights.own(Thing::Task(name), &Owned { user, principal }).await?;
         }

@@ -254,11 +254,11 @@ mod tests {
         let started = Driver::start(
             machine,
             InitialConfig::default(),
-            (history, Default::default()),
+            (history, crate::jobs::Jobs::empty()),
             store,
             Arc::clone(&metrics),
         );
-        let (driver, _core_thread) = started.unwrap();
+        let (driver, _core_thread, _requests) = started.unwrap();
         let hello = AgentHello { hostname: "n".to_owned(), ..AgentHello::default() };
         let (link, feed) = driver.connect_agent(hello.clone(), Vec::new()).await.unwrap();
         drop(feed);

@@ -160,11 +160,11 @@ mod tests {
         let started = Driver::start(
             machine,
             InitialConfig::default(),
-            (history, Default::default()),
+            (history, crate::jobs::Jobs::empty()),
             store,
             metrics,
         );
-        let (driver, _core_thread) = started.unwrap();
+        let (driver, _core_thread, _requests) = started.unwrap();
         let set = || driver.call(Command::SetWeights(vec![("a".into(), 2_000)]));
         assert!(matches!(set().await, Err(CallError::NotDurable(_))));
         let (agent, hostname) = (Some(AGENT), "n".to_owned());

@@ -236,6 +236,7 @@ pub fn job_out(job: &Job, viewer: &Viewer) -> v1::JobRecord {
 }
 
 #[must_use]
+#[expect(clippy::needless_pass_by_value, reason = "it is passed to `map`")]
 pub fn task_out(state: &State, job: &Job, task: TaskView<'_>, viewer: &Viewer) -> v1::TaskRecord {
     let (spec, sees_all) = (job.spec(), viewer.sees_all_of(job.summary()));
     let latest: Vec<_> = job.attempts.of_task(&task.id).rev().take(MAX_LISTED_ATTEMPTS).collect();

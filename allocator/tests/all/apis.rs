@@ -124,12 +124,12 @@ impl Apis {
                 v1::SubscribeRequest { framework, ..Default::default() }.encode_to_vec()
             }
             "Jobs/SubmitJob" => {
-                v1::SubmitJobRequest { specification: Some(hidden_job()), lines: Vec::new() }
+                v1::SubmitJobRequest { specification: Some(hidden_job()), ..Default::default() }
                     .encode_to_vec()
             }
             _ if method.starts_with("Jobs/") && method != "Jobs/ListJobs" => {
                 let job = Some(v1::JobSelector { number: 1, ..Default::default() });
-                v1::GetJobRequest { job, with_specification: false }.encode_to_vec()
+                v1::GetJobRequest { job, ..Default::default() }.encode_to_vec()
             }
             // All calls of frameworks begin with the caller.
             _ if method.starts_with("Scheduler/") => {

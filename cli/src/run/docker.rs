@@ -150,12 +150,10 @@ fn parameter(text: &str) -> Result<DockerParameter, String> {
 mod tests {
     use super::super::{args::tests::parse, plan::Plan};
     use super::*;
-    use headroom_proto::v1::{PortRange, Resources};
 
     fn docker(line: &[&str]) -> DockerContainer {
         let plan = Plan::of(&parse(line).expect("a line")).expect("a plan");
-        let ports = vec![PortRange { first: 31_005, last: 31_006 }];
-        let task = plan.task_with(Resources { ports, ..plan.wanted.clone() }, &[]);
+        let task = plan.task;
         let Some(Container { kind: Some(container::Kind::Docker(docker)) }) = task.container else {
             panic!("no container: {task:?}");
         };
@@ -169,12 +167,9 @@ mod tests {
             [&line[..], &["53/udp", "--volume", "/a:/b:ro,rslave", "--volume", "/c:d"]].concat();
         let made = docker(&[&line[..], &["--docker-parameter", "init", "--pull"]].concat());
         assert_eq!((made.image.as_str(), made.network()), ("web:2", DockerNetwork::Bridge));
-        let ports: Vec<_> = made
-            .port_mappings
-            .iter()
-            .map(|p| (p.host_port, p.container_port, p.protocol.as_str()))
-            .collect();
-        assert_eq!(ports, [(31_005, 80, "tcp"), (31_006, 53, "udp")]);
+        let ports: Vec<_> =
+            made.port_mappings.iter().map(|p| (p.container_port, p.protocol.as_str())).collect();
+        assert_eq!(ports, [(80, "tcp"), (53, "udp")]);
         assert!(made.volumes[0].read_only && !made.volumes[1].read_only && made.force_pull);
         assert_eq!(made.volumes[0].propagation(), MountPropagation::HostToContainer);
         assert_eq!(made.volumes[1].container_path, "d");
@@ -188,8 +183,7 @@ mod tests {
         let plan = Plan::of(&parse(&["--docker", "host:5/team/web:2"]).expect("a line"));
         let plan = plan.expect("a plan");
         assert!(plan.task_id.starts_with("web-"), "{}", plan.task_id);
-        let task = plan.task_with(plan.wanted.clone(), &[]);
-        let command = task.command.expect("a command");
+        let command = plan.task.command.expect("a command");
         assert!(command.argv.is_empty() && command.user.is_empty(), "{command:?}");
     }
 

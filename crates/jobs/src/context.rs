@@ -30,6 +30,8 @@ pub enum Action {
     /// Check the owner's rights, and answer with this token.
     Authorize(u64),
     Peers(Vec<AgentId>, Peers),
+    /// Log that its last change is rolled back.
+    RolledBack,
 }
 
 /// One launch: a task, or a batch of them.

@@ -284,6 +284,11 @@ impl Engine {
         });
     }
 
+    /// The core has refused the job's last request for resources, so the tasks in it could never start.
+    pub fn request_refused(&mut self, now: Now, machine: &Machine, id: FrameworkId, message: &str) {
+        self.follow(now, machine, id, |job, cx| updates::refused(job, cx, id, message));
+    }
+
     /// Changes the job of a framework, and has its next turn be due.
     fn follow(
         &mut self,

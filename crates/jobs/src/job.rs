@@ -208,6 +208,12 @@ impl Job {
         self.spec.inputs().chain(self.header.summary.inputs.iter().filter(|_| !self.is_finished()))
     }
 
+    /// Whether its owner lacks a right that its tasks need.
+    #[must_use]
+    pub const fn is_denied(&self) -> bool {
+        self.controller.permit.denial.is_some()
+    }
+
     /// Whether its tasks must be confined now, whatever their templates say.
     #[must_use]
     pub fn confines(&self) -> bool {

@@ -178,7 +178,8 @@ pub(crate) async fn serve(
                     debug!(job = number, ?verdict, "checked the rights of a job's owner");
                     driver
                         .change_jobs(move |jobs, core| {
-                            Ok(jobs.engine.authorized(core.now, number, token, verdict))
+                            jobs.authorized(core.now, number, token, verdict);
+                            Ok(())
                         })
                         .await
                 });

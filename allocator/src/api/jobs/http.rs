@@ -91,7 +91,7 @@ async fn logs(
     State(service): State<JobService>,
     Call(call): Call<v1::ReadJobLogRequest>,
 ) -> Result<Response, Error> {
-    let (rights, mut request) = (Rights::of(&call).map_err(Status::from)?, call.into_inner());
+    let (rights, mut request) = (Rights::of(&call)?, call.into_inner());
     let is_whole = request.offset == 0 && request.max_bytes == 0;
     request.max_bytes = if is_whole { MAX_LOG_BYTES } else { request.max_bytes };
     let mut read = service.read_log(&rights, request.clone()).await?;

@@ -151,11 +151,11 @@ impl JobService {
         tokio::spawn(async move {
             // A change that is not durable has been made all the same.
             let hold = async |is_held| {
-                drop(
-                    driver
-                        .change_jobs(move |jobs, core| Ok(jobs.attach(core.now, number, is_held)))
-                        .await,
-                )
+                let held = driver.change_jobs(move |jobs, core| {
+                    jobs.attach(core.now, number, is_held);
+                    Ok(())
+                });
+                drop(held.await);
             };
             let watched = async {
                 if attach {

@@ -238,6 +238,28 @@ pub(crate) fn exited(job: &mut Job, cx: &Context<'_>, mut exit: Attempt, contain
     );
 }
 
+/// Fails the tasks of the job's last request.
+pub(crate) fn refused(job: &mut Job, cx: &Context<'_>, framework: FrameworkId, message: &str) {
+    let wants = job.controller.asked.take().map(|(wants, _)| wants).unwrap_or_default();
+    let mut positions: Vec<_> =
+        wants.iter().filter_map(|want| job.spec().position(&want.name)).collect();
+    if positions.is_empty() {
+        // A job on one node asks for all its tasks at once.
+        positions.extend(job.tasks.waiting());
+    }
+    for position in positions {
+        let status = TaskStatus::of(
+            &job.spec().task_id(position),
+            None,
+            TaskState::Error,
+            Reason::InvalidTask,
+        );
+        let refusal =
+            attempt(framework, &status.saying(message), &Container::default(), cx.now.unix_ms);
+        record(job, cx, vec![refusal], vec![position], Duration::ZERO);
+    }
+}
+
 /// Adds the attempts of one launch, which has had the tasks at `positions`. Those without an attempt wait again.
 fn record(
     job: &mut Job,

@@ -57,7 +57,7 @@ impl Engine {
                 (Outcome::Failed, None) => "it has failed".to_owned(),
                 _ => "it was cancelled".to_owned(),
             };
-            return Some(settled(format!("{name} does not wait: {how}"), Vec::new()));
+            return Some(settled(format!("{name} has finished: {how}"), Vec::new()));
         }
         let position = task.as_ref().and_then(|task| task.position);
         if let Some((_, launch)) = position.and_then(|position| job.launch_of(position)) {
@@ -173,7 +173,7 @@ fn why_task(job: &Job, now: Now, state: &State, position: usize) -> Explanation 
         .array()
         .and_then(|array| array.max_running)
         .filter(|most| job.tasks.count_active() >= *most);
-    let asked = job.controller.asked.iter().flat_map(|(wants, _)| wants).map(|want| &want.name);
+    let mut asked = job.controller.asked.iter().flat_map(|(wants, _)| wants).map(|want| &want.name);
     if job.tasks.get(position).is_active() {
         waits(
             format!(
@@ -209,7 +209,7 @@ fn why_task(job: &Job, now: Now, state: &State, position: usize) -> Explanation 
     } else if asked.clone().any(|name| *name == id) {
         Explanation::Core(id)
     } else {
-        match asked.cloned().next() {
+        match asked.next().cloned() {
             // A job on one node asks for all its tasks at once.
             Some(whole) if whole == job.summary().framework_name => Explanation::Core(whole),
             Some(first) => Explanation::Behind { task_id: id, first },

@@ -51,7 +51,7 @@ fn answers(cluster: &Cluster, task: &str) -> Json {
         "state": record["state"],
         "attempts": attempts.iter().map(|it| of(it, &["state", "reason", "exit_code", "signal"])).collect::<Json>(),
         "history": of(&history["tasks"][0], &["state", "reason", "exit_code", "cpus", "memory_mib"]),
-        "logs": [logs.out, logs.err],
+        "logs": [logs.out, logs.err.replace(task, "TASK")],
         "why": cause,
     })
 }

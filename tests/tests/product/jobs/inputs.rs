@@ -110,7 +110,7 @@ fn a_task_gets_the_unchanged_files_of_the_one_before_and_none_of_its_changes() {
     submit(
         &cluster,
         "each",
-        "--array 1-3 --max-running 1 --user nobody --dir in --output *.csv",
+        "--array 1-3 --max-running 1 --user nobody --dir in --output result.csv",
         script,
     );
     assert_eq!(exit_code(&cluster, "each"), 0);

@@ -88,5 +88,5 @@ fn patterns_name_results_among_scratch_files_and_inputs() {
     root.until("! find state/slaves -name r22 -o -path '*/runs/*/runs' | grep .");
     let left =
         "cd state/slaves/*/frameworks/*/executors/globs-1/runs/latest; find -type f | sort | xargs";
-    assert_eq!(root.out(left), "./made.csv ./run1/r1 ./sent.csv ./stderr ./stdout");
+    assert_eq!(root.out(left), "./made.csv ./run1/r1 ./stderr ./stdout");
 }

@@ -29,7 +29,9 @@ impl Far {
         let settings = self.docker.settings(Settings::quick()).agent("hostname = \"far\"\n");
         let command = shop.cluster.agent_command(&settings, "far", self.workspace.cgroups.parent());
         self.agent = Some(Daemon::start(command, &self.workspace.path().join("agent.log")));
-        wait_until("it has joined", || shop.ok(&["nodes"]).contains("far"));
+        wait_until("it has joined", || {
+            shop.headroom(&["why", "far"]).out.contains("accepts new tasks")
+        });
     }
 
     /// As a power cut: nobody sees the containers exit.
@@ -49,7 +51,7 @@ impl Far {
         }
         let running = self.docker.run(&["ps", "--quiet"]);
         let _ = self.docker.run(&[&["kill"][..], &Vec::from_iter(running.lines())].concat());
-        wait_until("it counts as lost", || !shop.ok(&["nodes"]).contains("far"));
+        wait_until("it counts as lost", || shop.ok(&["why", "far"]).contains("is lost"));
     }
 }
 

@@ -53,10 +53,8 @@ pub(super) fn place(
         .into_iter()
         .enumerate()
         .flat_map(|(node, slots)| (0..).zip(slots).map(move |slot| (node, slot)));
-    let placed = |(rank, (node, (local_rank, (offer, resources)))): (
-        u64,
-        (_, (_, (&Arc<OfferMade>, Resources))),
-    )| {
+    let placed = |(rank, (node, (local_rank, slot))): (u64, (_, (_, _)))| {
+        let (offer, resources): (&Arc<OfferMade>, Resources) = slot;
         // Handles count the ranks of all gangs, so that those that run together get different ports.
         let unheld =
             |extra| (FIRST_UNHELD_PORT + ((seed + rank) * 2 + extra) % UNHELD_PORTS) as u16;

@@ -1,7 +1,7 @@
 //! Goes back to the earlier specifications when a change does not become healthy.
 
 use crate::{
-    context::Context,
+    context::{Action, Context},
     job::Job,
     rollout::{Changed, Rollout, Verdict},
     spec::JobSpec,
@@ -26,7 +26,7 @@ fn changed(job: &Job, now: Time, at: usize) -> Changed {
     }
 }
 
-pub(crate) fn judge(job: &mut Job, cx: &Context<'_>) {
+pub(crate) fn judge(job: &mut Job, cx: &mut Context<'_>) {
     let now = cx.now.time;
     let on_trial = job.spec().groups().filter(|(_, one)| one.former.is_some());
     let changed: Vec<_> = on_trial.map(|(at, _)| changed(job, now, at)).collect();
@@ -58,7 +58,7 @@ pub(crate) fn judge(job: &mut Job, cx: &Context<'_>) {
     roll_back(job, cx, why);
 }
 
-fn roll_back(job: &mut Job, cx: &Context<'_>, why: String) {
+fn roll_back(job: &mut Job, cx: &mut Context<'_>, why: String) {
     let mut spec = JobSpec::clone(job.spec());
     let firsts: Vec<_> = spec.groups().map(|(first, _)| first).collect();
     for (position, one) in firsts.into_iter().zip(&mut spec.tasks) {
@@ -80,4 +80,5 @@ fn roll_back(job: &mut Job, cx: &Context<'_>, why: String) {
     let header = job.header_mut();
     header.rolled_back = why;
     header.min_handle = cx.machine.next_handle().number();
+    cx.actions.push(Action::RolledBack);
 }

@@ -36,6 +36,7 @@ pub(super) struct Container {
 }
 
 #[derive(Clone, Debug)]
+#[expect(clippy::large_enum_variant, reason = "a simulated node has few containers")]
 pub(super) enum Process {
     Starting,
     Running,
