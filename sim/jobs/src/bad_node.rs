@@ -80,7 +80,7 @@ impl Scenario {
                 world.doom_leader();
             }
             world.advance()?;
-            self.check_set_aside(&mut world, &mut observed)?;
+            self.check_set_aside(&world, &mut observed)?;
             self.check_retries(&world)?;
         }
         if !self.is_everywhere && !observed.is_tried_again {
@@ -89,7 +89,7 @@ impl Scenario {
         self.check_result(&world)
     }
 
-    fn check_set_aside(&self, world: &mut World, observed: &mut Observed) -> Result<(), Violation> {
+    fn check_set_aside(&self, world: &World, observed: &mut Observed) -> Result<(), Violation> {
         let (at, launches) = (world.now, world.agents[0].launched.len());
         let mut until = None;
         for node in world.leader.jobs.engine.set_aside().all(Time::ZERO + at) {
@@ -101,8 +101,6 @@ impl Scenario {
         if self.is_everywhere || at < NOTICED || observed.is_tried_again {
             return Ok(());
         }
-        // The next leader would begin to judge it anew.
-        world.leader.calls_left.take_if(|left| *left > 0);
         let pause = observed.pause.or(until.map(|until| (until, launches)));
         let (until, before) = pause.ok_or(Violation::NotSetAside { at })?;
         observed.pause = pause;

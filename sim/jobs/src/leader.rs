@@ -39,8 +39,8 @@ pub(crate) struct Leader {
     pub(crate) jobs: Jobs,
     /// Those that have passed the gate, and are on their way.
     pub(crate) orders: Vec<(AgentId, AgentOrder)>,
-    /// It dies after so many more commands of the engine. The orders of its last commit are lost, and for every other
-    /// leader so are the records.
+    /// It dies after so many more steps or commands of the engine. The orders of its last commit are lost, and for
+    /// every other leader so are the records.
     pub(crate) calls_left: Option<usize>,
     pub(crate) now: Duration,
     pub(crate) planted: Option<Planted>,
@@ -187,6 +187,8 @@ impl Leader {
                 Ok(())
             });
         }
+        // An idle engine has no commands, and its leader must die all the same.
+        self.calls_left = self.calls_left.map(|left| left.saturating_sub(1));
         self.jobs.engine.take_changed();
         self.jobs.requests.clear();
     }

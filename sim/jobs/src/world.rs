@@ -103,7 +103,7 @@ impl World {
         Ok(())
     }
 
-    /// The leader dies within its next calls.
+    /// The leader dies within its next commands or steps.
     pub(crate) fn doom_leader(&mut self) {
         let calls = self.seed.below(12) + 1;
         self.leader.calls_left.get_or_insert(calls);
