@@ -1,7 +1,7 @@
 //! An array runs while leaders die, and one of three nodes fails each of its tasks, or all nodes do.
 
 use crate::{
-    Planted, Violation,
+    BAD, NOTICED, Planted, Violation,
     agent::{BRIEF, Defect, STEADY},
     descriptions,
     world::World,
@@ -11,12 +11,8 @@ use headroom_jobs::{job::Job, task::Outcome};
 use headroom_proto::v1::{FailureCause, JobTask};
 use std::{collections::BTreeMap, time::Duration};
 
-/// The hostname of the first node.
-pub(crate) const BAD: &str = "node0";
 /// Leaders die for so long.
 const STORM: Duration = Duration::from_secs(20);
-/// By then the last leader has set the node aside.
-pub(crate) const NOTICED: Duration = Duration::from_secs(40);
 /// A node gets a task within this time after its pause.
 const TRIED_WITHIN: Duration = Duration::from_secs(5);
 const LONGEST: Duration = Duration::from_secs(1_200);

@@ -26,6 +26,10 @@ use std::{
 /// What a trace's 100 % stand for.
 const WHOLE: Amounts = Amounts::of(2_000, 2_048_000);
 const SERVICES: usize = 20;
+/// The hostname of the first node, which the scenario `bad-node` breaks.
+const BAD: &str = "node0";
+/// By then the last leader has set that node aside.
+const NOTICED: Duration = Duration::from_secs(40);
 
 /// Runs jobs in a simulated cluster
 #[derive(Debug, Parser)]

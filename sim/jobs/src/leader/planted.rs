@@ -1,9 +1,6 @@
 //! The bugs that can be planted between the engine, the core and the registry.
 
-use crate::{
-    Planted,
-    bad_node::{BAD, NOTICED},
-};
+use crate::{BAD, NOTICED, Planted};
 use headroom_allocator_core::{
     command::Command,
     effect::{Effect, Fact},
