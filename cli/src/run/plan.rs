@@ -70,7 +70,7 @@ pub(crate) struct Plan {
     /// What the folders of `--dir` leave out.
     omissions: Vec<String>,
     reads_input: bool,
-    task: TaskInfo,
+    pub(super) task: TaskInfo,
 }
 
 impl Plan {

@@ -204,7 +204,11 @@ fn only_removals_wait_while_the_registry_cannot_be_written() {
     let removed = records(&cluster.apply(Command::RegistryWritable(true)));
     assert_eq!(
         removed,
-        [Record::AgentRemoved(cluster.agent), Record::FrameworkRemoved(caller.framework)]
+        [
+            Record::LostAgent(cluster.agent, Some("n".into())),
+            Record::AgentRemoved(cluster.agent),
+            Record::FrameworkRemoved(caller.framework)
+        ]
     );
 }
 
