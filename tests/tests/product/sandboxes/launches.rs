@@ -6,8 +6,8 @@ mod gangs;
 
 use super::small;
 use headroom_proto::v1::{
-    AcceptRequest, Command, ContainerStatus, FrameworkInfo, JobContext, TaskInfo, TaskState,
-    TaskStatus,
+    AcceptRequest, Command, ContainerStatus, FrameworkInfo, JobContext, ReviveRequest,
+    SuppressRequest, TaskInfo, TaskState, TaskStatus,
 };
 use headroom_tests::{Cluster, Framework, Settings, can_run, task};
 use std::fs;
@@ -43,8 +43,13 @@ impl Launcher {
     }
 
     async fn launch(&mut self, task: TaskInfo) {
-        let offer_ids = vec![self.framework.offer(0.1).await.offer_id];
         let (caller, tasks) = (Some(self.framework.caller.clone()), vec![task]);
+        let revive = ReviveRequest { caller: caller.clone(), roles: Vec::new() };
+        self.framework.client.revive(revive).await.expect("revived");
+        let offer_ids = vec![self.framework.offer(0.1).await.offer_id];
+        // An offer among the updates would be dropped, and the next one would come only after its timeout.
+        let suppress = SuppressRequest { caller: caller.clone(), roles: Vec::new() };
+        self.framework.client.suppress(suppress).await.expect("suppressed");
         let accept =
             AcceptRequest { caller, offer_ids, tasks, refuse_ms: Some(0), ..<_>::default() };
         self.framework.client.accept(accept).await.expect("accepted");
