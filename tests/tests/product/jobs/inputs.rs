@@ -34,6 +34,17 @@ fn an_array_gets_its_folder_once_and_keeps_only_what_it_changed() {
 }
 
 #[test]
+fn an_ordinary_user_gets_the_files_of_a_read_only_directory() {
+    let Some(cluster) = Cluster::quick() else { return };
+    let data = cluster.workspace.path().join("in/data");
+    fs::create_dir_all(&data).expect("a folder");
+    let _ = cluster.workspace.write("in/data/file", "sent\n");
+    fs::set_permissions(&data, fs::Permissions::from_mode(0o555)).expect("a folder");
+    let done = try_submit(&cluster, "reader", "--user nobody --dir in", "cat data/file");
+    assert_eq!((done.code, &*done.out), (0, "sent\n"), "{done:?}");
+}
+
+#[test]
 fn a_script_and_its_input_outlast_their_sender_and_the_allocator() {
     let Some(settings) = can_run().then(Settings::quick) else { return };
     let mut cluster = Cluster::without_agent(&settings, Workspace::new());
