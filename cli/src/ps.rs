@@ -1,6 +1,7 @@
 //! `headroom ps`: lists tasks.
 
 mod arrays;
+mod rows;
 
 use clap::Args;
 use headroom_proto::v1::{AgentState, PortRange, Reason, Resources, TaskInstance, TaskState};
@@ -13,6 +14,7 @@ use crate::json::TaskRecord;
 use crate::output::{Output, Tone};
 use crate::table::{self, Column, Item};
 use crate::{amount, duration, state, waiting};
+use rows::Rows;
 
 /// Enough of `GPU-0a1b2c3d-...` to tell a node's GPUs apart.
 const GPU_ID_LENGTH: usize = 12;
@@ -53,7 +55,15 @@ pub(crate) struct PsArgs {
 
 #[derive(Serialize)]
 struct Listing {
-    tasks: Vec<TaskRecord>,
+    tasks: Vec<Listed>,
+}
+
+#[derive(Serialize)]
+struct Listed {
+    #[serde(flatten)]
+    task: TaskRecord,
+    /// Of a sweep: the task's line, or its row as `COLUMN=CELL`.
+    line: Option<String>,
 }
 
 pub(crate) async fn ps(args: &PsArgs, client: &Client, output: Output) -> Result<(), Failure> {
@@ -71,7 +81,9 @@ pub(crate) async fn ps(args: &PsArgs, client: &Client, output: Output) -> Result
         return Err(Failure::NotFound { kind: "node", name: node.clone(), next });
     }
     if output.json {
-        let tasks = tasks.iter().map(TaskRecord::from).collect();
+        let rows = Rows::read(client, &tasks).await;
+        let tasks =
+            tasks.iter().map(|task| Listed { task: task.into(), line: rows.of(task) }).collect();
         return output.json(&Listing { tasks });
     }
     if args.quiet {
@@ -85,7 +97,11 @@ pub(crate) async fn ps(args: &PsArgs, client: &Client, output: Output) -> Result
         tasks = arrays::fold(tasks, &arrays::read(client).await);
     }
     let room = table::room();
-    let show = Show { all: args.long, nodes: cluster.agents.len() > 1 };
+    let show = Show {
+        all: args.long,
+        nodes: cluster.agents.len() > 1,
+        lines: Rows::read(client, &tasks).await,
+    };
     output.line(table::print(&COLUMNS, show.rows(&tasks), room, output))?;
     if room.is_some() && tasks.iter().any(waits) {
         let hint = "`headroom why TASK` says what a task waits for";
@@ -107,7 +123,7 @@ impl PsArgs {
 }
 
 /// The highest rank leaves a narrow terminal first.
-const COLUMNS: [Column; 20] = [
+const COLUMNS: [Column; 21] = [
     Column::name("TASK", 20, 0),
     Column::name("NAME", 12, 6),
     Column::word("STATE", 0),
@@ -126,6 +142,7 @@ const COLUMNS: [Column; 20] = [
     Column::name("PORTS", 11, 11),
     Column::name("USER", 8, 12),
     Column::name("GPUS", GPU_ID_LENGTH, 6),
+    Column::sentence("LINE", 12, 5),
     Column::sentence("WHY", 12, 3),
     Column::sentence("COMMAND", 16, 15),
 ];
@@ -136,6 +153,7 @@ struct Show {
     all: bool,
     /// Whether the cluster has several.
     nodes: bool,
+    lines: Rows,
 }
 
 impl Show {
@@ -172,6 +190,7 @@ impl Show {
             when(self.all, ports(&requested)),
             when(self.all, task.user.clone()),
             plain(gpus(task)),
+            plain(self.lines.of(task).unwrap_or_default()),
             plain(why(task)),
             when(self.all, task.command.clone()),
         ]

@@ -32,7 +32,7 @@ fn filters_join() {
 
 fn list(tasks: &[TaskInstance], all: bool, room: Option<usize>) -> String {
     let output = Output { json: false, color: false, color_errors: false };
-    let show = Show { all, nodes: true };
+    let show = Show { all, nodes: true, lines: Rows::default() };
     table::print(&COLUMNS, show.rows(tasks), room, output)
 }
 

@@ -43,7 +43,14 @@ fn a_failed_row_is_shown_repaired_and_fetched() {
         &[&flags[..], &SMALL, &["--", "sh", "job.sh", "--note={note}"]].concat(),
     );
     assert_eq!((done.code, &*done.out), (7, "grid\n"), "{done:?}");
-    for shows in ["inspect grid", "job status grid", "job logs grid", "job history grid --csv"] {
+    for shows in [
+        "inspect grid",
+        "job status grid",
+        "job logs grid",
+        "job history grid --csv",
+        "ps -a",
+        "ps -a --json",
+    ] {
         assert!(headroom(&cluster, shows).out.contains("run name=two note==1+1"), "{shows}");
     }
     assert_eq!(inspect(&cluster, "grid-2")["tasks"][0]["row"]["note"], "=1+1");
