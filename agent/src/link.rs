@@ -2,6 +2,7 @@
 //! [`LinkSession`] decides whom the agent obeys and when it connects again.
 
 pub(crate) mod allocator_check;
+mod directory_identity;
 pub(crate) mod directory_probe;
 pub(crate) mod downloads;
 pub(crate) mod exec_session;

@@ -28,7 +28,7 @@ use headroom_jobs::{
     job::{Job, Summary},
     spec::JobSpec,
 };
-use headroom_proto::v1;
+use headroom_proto::{jobs::MAX_DIRECTORY_NODES, v1};
 use headroom_tls::Key;
 use std::{collections::BTreeMap, time::Duration};
 use tracing::warn;
@@ -72,7 +72,7 @@ pub struct Jobs {
     pub engine: Engine,
     pub requests: Vec<Request>,
     /// They wait here until they are durable and published.
-    pub(crate) events: Vec<v1::EventRecord>,
+    pub events: Vec<v1::EventRecord>,
     credentials: Credentials,
     /// How many streams hold each job's lease. They outlast a term.
     attached: BTreeMap<u64, usize>,
@@ -414,6 +414,29 @@ impl Jobs {
             }
         }
         Ok(())
+    }
+
+    /// Lets a job use a node that has given these `answers` about the directories of `wanted`. Returns false if the job
+    /// has other directories by now.
+    pub(crate) fn add_node(
+        &mut self,
+        now: Now,
+        number: u64,
+        (wanted, hostname): (&v1::LaterNodes, String),
+        answers: &[v1::DirectoryAccess],
+    ) -> Result<bool, Refusal> {
+        let Some(job) = self.engine.job(number).filter(|job| job.is_live()) else {
+            return Ok(true);
+        };
+        let is_same = spec::later_nodes(job.spec()).is_some_and(|(now, _)| now == *wanted);
+        let ([one], true) = (&job.spec().tasks[..], is_same) else { return Ok(false) };
+        if (1..MAX_DIRECTORY_NODES).contains(&one.hostnames.len())
+            && !one.hostnames.contains(&hostname)
+            && let Ok(wider) = spec::with_node(one, hostname, (&wanted.directories, answers))
+        {
+            self.engine.widen(now, number, wider)?;
+        }
+        Ok(true)
     }
 
     /// As [`Engine::authorized`].

@@ -28,6 +28,10 @@ pub const HOME_GRANTS_VARIABLE: &str = "HEADROOM_HOME_GRANTS";
 pub const JOB_ADDRESS_VARIABLE: &str = "HEADROOM_JOB_ADDRESS";
 /// The fingerprint of the cluster's key, a dot, and `JobContext.secret`.
 pub const JOB_TOKEN_VARIABLE: &str = "HEADROOM_JOB_TOKEN";
+/// Maximum number of nodes that a job names because they have its directories.
+pub const MAX_DIRECTORY_NODES: usize = 1_000;
+/// Maximum length of `ListJobNodesRequest.other_directories`.
+pub const MAX_OTHER_DIRECTORIES: usize = 4;
 /// See `ClientDirectory.marker`.
 pub const MARKER_PREFIX: &str = ".headroom-probe-";
 
@@ -35,6 +39,18 @@ pub const MARKER_PREFIX: &str = ".headroom-probe-";
 pub const NO_LIMIT_MIB: f64 = 1e9;
 /// The attribute of nodes that can run Docker containers.
 pub const DOCKER_ATTRIBUTE: &str = "docker";
+
+/// Adds a node's grant, if it has given one, to the value of [`GRANTS_VARIABLE`] or [`HOME_GRANTS_VARIABLE`].
+pub fn add_grant(lines: &mut String, access: &crate::v1::DirectoryAccess) {
+    if access.grant.is_empty() {
+        return;
+    }
+    let ending = format!(":{}\n", access.real_path);
+    match lines.find(&ending) {
+        Some(at) => lines.insert_str(at, &format!(",{}", access.grant)),
+        None => lines.extend([access.grant.as_str(), &ending]),
+    }
+}
 
 /// The words before a command that runs in this directory.
 #[must_use]

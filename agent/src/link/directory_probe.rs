@@ -1,14 +1,18 @@
 //! Answers whether this node sees the directory that a client works in, and whether its tasks can work there.
 
+use super::directory_identity;
 use crate::{
     config::NodeAccess,
-    runtime::{containers::IsolationPolicy, supervisor::TaskUser},
+    runtime::{
+        containers::IsolationPolicy,
+        supervisor::{TaskUser, boot_id},
+    },
 };
 use headroom_proto::v1::{ClientDirectory, DirectoryAccess, FileChunk, ProbeDirectory};
 use nix::{
     errno::Errno,
     fcntl::{AtFlags, OFlag, open},
-    sys::stat::{Mode, fstat, fstatat},
+    sys::stat::{Mode, fstat, fstatat, major, minor},
     unistd::{Uid, geteuid},
 };
 use prost::Message as _;
@@ -44,8 +48,7 @@ impl DirectoryProber {
         let prober = self.clone();
         // Without an answer the client asks again.
         let _ = thread::Builder::new().name("headroom-probe".into()).spawn(move || {
-            let access =
-                prober.access(&probe.user, &probe.directory.unwrap_or_default(), probe.confined);
+            let access = prober.access(probe);
             let access =
                 access.unwrap_or_else(|problem| DirectoryAccess { problem, ..<_>::default() });
             answer(FileChunk { data: access.encode_to_vec(), ..chunk });
@@ -53,18 +56,19 @@ impl DirectoryProber {
         });
     }
 
-    fn access(
-        &self,
-        user: &str,
-        directory: &ClientDirectory,
-        is_confined: bool,
-    ) -> Result<DirectoryAccess, String> {
-        self.access.check_user(Some(user))?;
-        let user = TaskUser::resolve(user)?;
+    fn access(&self, probe: ProbeDirectory) -> Result<DirectoryAccess, String> {
+        let ProbeDirectory { user, directory, confined: is_confined, identity, .. } = probe;
+        let directory = directory.unwrap_or_default();
+        self.access.check_user(Some(&user))?;
+        let user = TaskUser::resolve(&user)?;
         let uid = user.as_ref().map_or(geteuid(), |user| user.ids().0);
-        let (real, marker_owner) = TaskUser::with_file_access(user.as_ref(), || find(directory))?;
-        let mut access =
-            DirectoryAccess { real_path: real.display().to_string(), ..<_>::default() };
+        let Found { real, hash, marker_owner } =
+            TaskUser::with_file_access(user.as_ref(), || find(&directory, &identity))?;
+        let mut access = DirectoryAccess {
+            real_path: real.display().to_string(),
+            identity: directory_identity::encode(&hash, marker_owner),
+            ..<_>::default()
+        };
         access.isolates = self.isolation.grants(is_confined).is_some();
         // A client that is not confined now may be when its job starts.
         let Some(grants) = self.isolation.grants(true) else { return Ok(access) };
@@ -92,14 +96,32 @@ impl DirectoryProber {
     }
 }
 
-/// The directory's path without links, and who owns the marker, if there is one.
-fn find(directory: &ClientDirectory) -> Result<(PathBuf, Option<Uid>), String> {
+struct Found {
+    /// Without links.
+    real: PathBuf,
+    hash: String,
+    /// `None`: the client could place no marker.
+    marker_owner: Option<Uid>,
+}
+
+/// By the `identity` that another node has found, or else by the marker or the inode.
+fn find(directory: &ClientDirectory, identity: &str) -> Result<Found, String> {
     const OTHER: &str = "it has another directory of that name";
     let unusable = |errno: Errno| errno.desc().to_lowercase();
     let flags = OFlag::O_PATH | OFlag::O_DIRECTORY | OFlag::O_CLOEXEC;
     let dir = open(directory.path.as_str(), flags, Mode::empty()).map_err(unusable)?;
+    let status = fstat(&dir).map_err(unusable)?;
+    let mountinfo = fs::read("/proc/self/mountinfo").map_err(|error| error.to_string())?;
+    let hash = directory_identity::hash(
+        &String::from_utf8_lossy(&mountinfo),
+        &boot_id().map_err(|error| error.to_string())?,
+        &format!("{}:{}", major(status.st_dev), minor(status.st_dev)),
+        status.st_ino,
+    );
+    let (known_hash, known_owner) = directory_identity::decode(identity);
     let marker_owner = match directory.marker.as_str() {
-        "" if fstat(&dir).map_err(unusable)?.st_ino == directory.inode => None,
+        "" if known_hash == hash => known_owner,
+        "" if identity.is_empty() && status.st_ino == directory.inode => None,
         "" => return Err(OTHER.into()),
         marker => match fstatat(&dir, marker, AtFlags::AT_SYMLINK_NOFOLLOW) {
             Err(Errno::ENOENT) => return Err(OTHER.into()),
@@ -107,5 +129,5 @@ fn find(directory: &ClientDirectory) -> Result<(PathBuf, Option<Uid>), String> {
         },
     };
     let real = fs::read_link(format!("/proc/self/fd/{}", dir.as_raw_fd()));
-    Ok((real.map_err(|error| error.to_string())?, marker_owner))
+    Ok(Found { real: real.map_err(|error| error.to_string())?, hash, marker_owner })
 }

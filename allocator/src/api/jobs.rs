@@ -2,6 +2,7 @@
 
 pub(crate) mod admission;
 pub(crate) mod http;
+pub(crate) mod later_nodes;
 mod nodes;
 mod queries;
 mod submit;
@@ -33,6 +34,7 @@ pub(crate) struct JobService {
     pub(crate) operator: OperatorService,
     pub(crate) inputs: InputStore,
     pub(crate) directory: Directory,
+    pub(crate) cluster_key: headroom_tls::Key,
     pub(crate) slurm_partition: Option<Partition>,
 }
 

@@ -10,7 +10,7 @@ use crate::{
         events::{EventLog, Publisher, Webhooks},
         http::Pages,
         inputs::InputStore,
-        jobs::JobService,
+        jobs::{JobService, later_nodes::LaterNodes},
         members,
         operator::{OperatorService, lending_report},
     },
@@ -130,7 +130,8 @@ pub(crate) async fn lead(
         own_user(),
     );
     let cluster_key = socket.tls.authority().cluster().clone();
-    let tables = (history, restored.map_err(RegistryError::from)?.with_cluster_key(cluster_key));
+    let tables =
+        (history, restored.map_err(RegistryError::from)?.with_cluster_key(cluster_key.clone()));
     drop(records);
     let (key, access) = (socket.key(), &machine.state().access);
     // An operator has given the former key up.
@@ -155,6 +156,7 @@ pub(crate) async fn lead(
         operator,
         inputs: inputs.clone(),
         directory: directory.clone(),
+        cluster_key: cluster_key.clone(),
         slurm_partition: config.slurm_partition,
     };
     let (mut jobs, events) = (JoinSet::new(), EventLog::open(&config.state_dir));
@@ -173,6 +175,9 @@ pub(crate) async fn lead(
     ));
     jobs.spawn(lending_report::keep_reading(driver.clone(), recorder));
     jobs.spawn(inputs.sweep());
+    jobs.spawn(
+        LaterNodes { driver: driver.clone(), agents: directory.clone(), cluster_key }.serve(),
+    );
     let server = HttpServer::open(socket, routes, lease, None)?;
     info!(%address, epoch, "listening");
     if socket.reaches_others() && !driver.access().is_closed() {

@@ -17,7 +17,10 @@ use headroom_jobs::{
     spec::{After, Apart, GangSpec, JobSpec, Kind, Milestone, Payload, ServiceSpec, TaskSpec},
 };
 use headroom_proto::{
-    jobs::{COMPOSE_PREFIX, GANG_PREFIX, INPUT_SCHEME, job_name},
+    jobs::{
+        COMPOSE_PREFIX, GANG_PREFIX, GRANTS_VARIABLE, HOME_GRANTS_VARIABLE, INPUT_SCHEME,
+        MAX_OTHER_DIRECTORIES, add_grant, job_name,
+    },
     v1::{self, container},
 };
 use headroom_tls::Fingerprint;
@@ -63,6 +66,8 @@ pub fn submission(
     let job = framework.job.take().unwrap_or_default();
     at_most("framework.job.reserved_numbers", job.reserved_numbers as usize, MAX_TASKS)?;
     at_most("framework.job.earlier", job.earlier.len(), MAX_EARLIER)?;
+    let directories = job.later_nodes.as_ref().map_or(0, |nodes| nodes.directories.len());
+    at_most("framework.job.later_nodes.directories", directories, MAX_OTHER_DIRECTORIES + 1)?;
     let only = job.tasks.first().filter(|_| job.tasks.len() == 1).and_then(|one| one.task.as_ref());
     let summary = Summary {
         name: name_of(info).unwrap_or(&info.name).to_owned(),
@@ -87,7 +92,11 @@ pub fn submission(
     };
     let mut spec = job_in(&job)?;
     if !spec.tasks.is_empty() {
-        let job = Some(v1::Job { reserved_numbers: job.reserved_numbers, ..v1::Job::default() });
+        let job = Some(v1::Job {
+            reserved_numbers: job.reserved_numbers,
+            later_nodes: job.later_nodes.clone(),
+            ..v1::Job::default()
+        });
         spec.framework = Payload(
             v1::FrameworkInfo { framework_id: String::new(), job, ..framework }
                 .encode_to_vec()
@@ -143,23 +152,55 @@ fn command_line(command: &v1::Command) -> String {
 }
 
 pub(super) fn dependency_in(earlier: v1::EarlierJob) -> Dependency {
-    let v1::EarlierJob { framework_id, name, number, any_result, except_success, or_started } =
-        earlier;
     Dependency {
-        number,
-        framework: framework_id.parse().ok(),
-        name,
-        any_result,
-        except_success,
-        or_started,
+        number: earlier.number,
+        framework: earlier.framework_id.parse().ok(),
+        name: earlier.name,
+        any_result: earlier.any_result,
+        except_success: earlier.except_success,
+        or_started: earlier.or_started,
+        index: earlier.index,
+        same_index: earlier.same_index,
+        or_cancel: earlier.or_cancel,
+        is_unsatisfiable: false,
     }
 }
 
 pub(super) fn dependency_out(dependency: &Dependency) -> v1::EarlierJob {
-    let Dependency { number, framework, name, any_result, except_success, or_started } =
-        dependency.clone();
-    let framework_id = framework.map(|id| id.to_string()).unwrap_or_default();
-    v1::EarlierJob { framework_id, name, number, any_result, except_success, or_started }
+    v1::EarlierJob {
+        number: dependency.number,
+        framework_id: dependency.framework.map(|id| id.to_string()).unwrap_or_default(),
+        name: dependency.name.clone(),
+        any_result: dependency.any_result,
+        except_success: dependency.except_success,
+        or_started: dependency.or_started,
+        index: dependency.index,
+        same_index: dependency.same_index,
+        or_cancel: dependency.or_cancel,
+        is_unsatisfiable: dependency.is_unsatisfiable,
+    }
+}
+
+/// With whether the job runs on lent resources.
+pub(crate) fn later_nodes(spec: &JobSpec) -> Option<(v1::LaterNodes, bool)> {
+    let framework = v1::FrameworkInfo::decode(&*spec.framework.0).ok()?;
+    Some((framework.job?.later_nodes?, framework.accepts_revocable))
+}
+
+/// `answers`: the node's, for each of `directories`.
+pub(super) fn with_node(
+    spec: &TaskSpec,
+    hostname: String,
+    (directories, answers): (&[v1::ClientDirectory], &[v1::DirectoryAccess]),
+) -> Result<TaskSpec, Wrong> {
+    let mut one = task_out(spec);
+    one.hostnames.push(hostname);
+    let command = one.task.get_or_insert_default().command.get_or_insert_default();
+    for (directory, answer) in directories.iter().zip(answers).filter(|it| !it.1.grant.is_empty()) {
+        let variable = if directory.is_home { HOME_GRANTS_VARIABLE } else { GRANTS_VARIABLE };
+        add_grant(command.environment.entry(variable.to_owned()).or_default(), answer);
+    }
+    Ok(TaskSpec { former: spec.former.clone(), ..task_in(&str::to_owned, &one)? })
 }
 
 /// Without its framework.

@@ -16,7 +16,7 @@ const FAILURES_AFTER_SUCCESS: u32 = 20;
 /// Another node shows that the job can work by so many successes in a row.
 const SUCCESSES: u32 = 3;
 /// Or by a task that has run for so many times as long as the failed ones, and for this margin.
-const OUTLASTS: u32 = 3;
+const RUN_TIME_FACTOR: u32 = 3;
 const MARGIN: Duration = Duration::from_secs(5);
 /// A node is tried again after this time, which doubles whenever it still fails.
 const FIRST_PAUSE: Duration = Duration::from_secs(60);
@@ -153,11 +153,11 @@ impl NodeRecords {
         let is_bad = |node: &NodeRecord, is_start: bool| {
             let mut others = self.by_hostname.iter().filter(|(_, other)| other.suspicion.is_none());
             others.any(|(hostname, other)| {
-                let outlasts =
-                    longest_run.get(hostname) > Some(&(node.longest_failure * OUTLASTS + MARGIN));
+                let runs_longer = longest_run.get(hostname)
+                    > Some(&(node.longest_failure * RUN_TIME_FACTOR + MARGIN));
                 is_start && other.has_started
                     || other.successes_in_a_row >= SUCCESSES
-                    || other.failures_in_a_row == 0 && outlasts
+                    || other.failures_in_a_row == 0 && runs_longer
             })
         };
         let bad = self

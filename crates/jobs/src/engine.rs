@@ -2,6 +2,7 @@
 //! its own records to the effects.
 
 mod changes;
+mod dependencies;
 mod resolve;
 mod retention;
 mod storage;
@@ -16,10 +17,9 @@ use crate::{
     attempt::{Attempt, Container},
     bad_nodes::SetAsideNodes,
     context::{Action, Context, Event, Now},
-    controller::{self, POLL_INTERVAL, updates},
-    job::{Dependency, Job, Status},
+    controller::{self, updates},
+    job::{Job, Status},
     spec::Kind,
-    task::Outcome,
 };
 use headroom_allocator_core::{
     effect::{AgentOrder, Effect, Fact, FrameworkEvent},
@@ -126,6 +126,12 @@ impl Engine {
     #[must_use]
     pub fn finished_since(&self, time_ms: u64) -> impl DoubleEndedIterator<Item = &Job> {
         self.finished.range((time_ms, 0)..).rev().filter_map(|(_, number)| self.jobs.get(number))
+    }
+
+    /// The greatest [`crate::job::Header::sequence`].
+    #[must_use]
+    pub const fn last_sequence(&self) -> u64 {
+        self.last_sequence
     }
 
     #[must_use]
@@ -346,12 +352,6 @@ impl Engine {
         }
     }
 
-    fn wake_dependents(&mut self, number: u64) {
-        let dependents: Vec<_> =
-            self.dependents.extract_if((number, 0)..(number + 1, 0), |_| true).collect();
-        dependents.into_iter().for_each(|(_, later)| self.schedule(later, Some(Time::ZERO)));
-    }
-
     fn schedule(&mut self, number: u64, at: Option<Time>) {
         let Some(job) = self.jobs.get_mut(&number) else { return };
         if let Some(before) = std::mem::replace(&mut job.controller.wake_at, at) {
@@ -371,22 +371,8 @@ impl Engine {
     pub fn turn(&mut self, now: Now, machine: &Machine) -> Option<(u64, Vec<Action>)> {
         self.next_deadline().filter(|at| *at <= now.time)?;
         let (_, number) = self.timers.pop_first()?;
-        let mut pending = self.jobs.get(&number)?.header().waits_for.clone();
-        pending.retain(|dependency| !self.is_met(machine.state(), dependency));
-        self.dependents.extend(
-            pending
-                .iter()
-                .map(|dependency| (dependency.number, number))
-                .filter(|(earlier, _)| *earlier > 0),
-        );
-        let next_poll = pending
-            .iter()
-            .any(|dependency| dependency.number == 0)
-            .then_some(now.time + POLL_INTERVAL);
+        let next_check = self.check_dependencies(now, machine.state(), number);
         let job = self.jobs.get_mut(&number)?;
-        if pending.len() < job.header().waits_for.len() && job.is_live() {
-            job.header_mut().waits_for = pending;
-        }
         let session = self.session;
         let mut cx = Context {
             now,
@@ -401,25 +387,9 @@ impl Engine {
         if job.unsaved.header || !job.tasks.unsaved.is_empty() {
             self.changed.insert(number);
         }
-        self.schedule(number, next.into_iter().chain(next_poll).min());
+        self.schedule(number, next.into_iter().chain(next_check).min());
         self.index(now, number);
         Some((number, actions))
-    }
-
-    fn is_met(&self, state: &State, dependency: &Dependency) -> bool {
-        let Dependency { number, framework, any_result, except_success, or_started, .. } =
-            *dependency;
-        let Some(job) = self.jobs.get(&number).or_else(|| self.of_framework(framework?)) else {
-            let Some(id) = framework.filter(|_| number == 0) else { return any_result };
-            let last = state.tasks.ended.iter().rev().find(|ended| ended.task.framework == id);
-            let has_succeeded = last.is_some_and(|ended| ended.status.state == TaskState::Finished);
-            return !state.frameworks.contains_key(&id) && (any_result || has_succeeded);
-        };
-        match job.result().map(|result| result.outcome) {
-            Some(Outcome::Succeeded) => !except_success,
-            Some(_) => any_result,
-            None => any_result && or_started && job.header().started_ms.is_some(),
-        }
     }
 
     /// Takes the answer to [`Action::Authorize`]: whether the job's tasks must be confined, or why none may start.

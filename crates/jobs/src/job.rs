@@ -67,6 +67,9 @@ pub(crate) struct ControllerState {
     /// The last request to the core, and whether offers are suppressed.
     pub(crate) asked: Option<(Vec<Want>, bool)>,
     pub(crate) waits: BTreeMap<usize, Wait>,
+    /// By position: whether a task waits for the one with its index in another array. Empty: none does.
+    pub(crate) held: Vec<bool>,
+    pub(crate) next_dependency_check: Time,
     pub(crate) permit: Permit,
     /// When its lease expires. `None`: it has none, or a client is attached.
     pub(crate) lease_expires: Option<Time>,
@@ -247,8 +250,18 @@ impl Job {
 
     fn is_blocked(&self, now: Time, position: usize) -> bool {
         self.is_in_backoff(now, position)
+            || self.is_held(position)
             || self.awaits_schedule(position)
             || self.unmet(now, position).next().is_some()
+    }
+
+    pub(crate) fn waits_by_task(&self, dependency: &Dependency) -> bool {
+        dependency.same_index && self.spec.array().is_some()
+    }
+
+    /// Whether a task waits for the one with its index in another array.
+    pub(crate) fn is_held(&self, position: usize) -> bool {
+        self.controller.held.get(position) == Some(&true)
     }
 
     pub(crate) fn is_in_backoff(&self, now: Time, position: usize) -> bool {

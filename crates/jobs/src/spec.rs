@@ -242,6 +242,12 @@ impl JobSpec {
         self.groups().find_map(|(first, one)| Some(first + one.offset(task_id)?))
     }
 
+    /// The position of the task of an array that has this index.
+    #[must_use]
+    pub fn position_of(&self, index: u32) -> Option<usize> {
+        self.array()?.indices.as_ref()?.position(index)
+    }
+
     /// Each [`TaskSpec`], with the position of its first task.
     pub fn groups(&self) -> impl Iterator<Item = (usize, &TaskSpec)> {
         self.tasks

@@ -83,7 +83,13 @@ impl Marker {
         let marker =
             fs::File::create_new(Path::new(path).join(&name)).map(|_| name).unwrap_or_default();
         let inode = fs::metadata(path).map_or(0, |found| found.ino());
-        Self(ClientDirectory { path: path.to_owned(), marker, inode, is_home })
+        Self(ClientDirectory {
+            path: path.to_owned(),
+            marker,
+            inode,
+            is_home,
+            proof: String::new(),
+        })
     }
 }
 

@@ -97,15 +97,13 @@ pub(crate) struct Job {
     pub(crate) summary: Summary,
     /// Empty unless a command has asked for it.
     pub(crate) spec: Option<Box<JobSpec>>,
-    /// A job that it waits for has finished with the wrong result.
-    pub(crate) is_doomed: bool,
 }
 
 impl Job {
     /// `None`: it is no Slurm job.
     pub(crate) fn of(record: JobRecord) -> Option<Self> {
         let summary = Summary::of(&record)?;
-        Some(Self { record, summary, spec: None, is_doomed: false })
+        Some(Self { record, summary, spec: None })
     }
 
     pub(crate) fn is_array(&self) -> bool {
@@ -220,13 +218,15 @@ impl Row {
     pub(crate) fn dependencies(&self) -> String {
         let waits = self.job.record.waits_for.iter().map(|job| {
             let kinds = [
+                (job.same_index, "aftercorr"),
                 (job.or_started, "after"),
                 (job.except_success, "afternotok"),
                 (job.any_result, "afterany"),
             ];
             let kind =
                 kinds.into_iter().find(|(is_it, _)| *is_it).map_or("afterok", |(_, kind)| kind);
-            format!("{kind}:{}(unfulfilled)", job.number)
+            let state = if job.is_unsatisfiable { "failed" } else { "unfulfilled" };
+            format!("{kind}:{}({state})", JobId { number: job.number, index: job.index })
         });
         waits.reduce(|all, one| all + "," + &one).unwrap_or("(null)".into())
     }
@@ -266,11 +266,13 @@ impl Row {
     }
 
     pub(crate) fn reason(&self) -> &'static str {
-        let (Job { record, summary, is_doomed, .. }, running) =
+        let (Job { record, summary, .. }, running) =
             (&*self.job, self.job.record.counts.map_or(0, |it| it.running));
         match self.state {
             State::Pending if record.state() == JobState::Paused => "JobHeldUser",
-            State::Pending if *is_doomed => "DependencyNeverSatisfied",
+            State::Pending if record.waits_for.iter().any(|it| it.is_unsatisfiable) => {
+                "DependencyNeverSatisfied"
+            }
             State::Pending if !record.waits_for.is_empty() => "Dependency",
             State::Pending if summary.max_running > 0 && running >= summary.max_running => {
                 "JobArrayTaskLimit"
@@ -413,22 +415,6 @@ pub(crate) async fn add_specs(cluster: &Cluster, jobs: &mut [Job]) -> Result<(),
     Ok(())
 }
 
-pub(crate) async fn mark_doomed(cluster: &Cluster, jobs: &mut [Job]) -> Result<(), Error> {
-    let awaited = jobs.iter().flat_map(|job| &job.record.waits_for);
-    let awaited: Vec<_> = awaited.map(|it| JobId { number: it.number, index: None }).collect();
-    let finished =
-        cluster.jobs_by_id(&awaited).await?.into_iter().filter(|it| it.state().is_final());
-    let results: BTreeSet<_> =
-        finished.map(|it| (it.number, it.state() == JobState::Succeeded)).collect();
-    for job in jobs {
-        job.is_doomed = job.record.waits_for.iter().any(|it| {
-            !it.any_result && results.contains(&(it.number, false))
-                || it.except_success && results.contains(&(it.number, true))
-        });
-    }
-    Ok(())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -446,12 +432,7 @@ mod tests {
         };
         let row = |no_requeue, state| {
             let summary = Summary { no_requeue, ..Summary::default() };
-            let job = Rc::new(Job {
-                record: JobRecord::default(),
-                summary,
-                spec: None,
-                is_doomed: false,
-            });
+            let job = Rc::new(Job { record: JobRecord::default(), summary, spec: None });
             let row = Row::new(&job, None, state, std::slice::from_ref(&preempted));
             (row.state, row.exit, row.restarts)
         };
@@ -471,8 +452,7 @@ mod tests {
             started_ms: Some(1),
             ..JobRecord::default()
         };
-        let job =
-            Rc::new(Job { record, summary: Summary::default(), spec: None, is_doomed: false });
+        let job = Rc::new(Job { record, summary: Summary::default(), spec: None });
         assert_eq!(Row::of_record(&job).state, State::Running);
     }
 }

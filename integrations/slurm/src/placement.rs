@@ -1,30 +1,36 @@
 //! Chooses a job's partition, and the nodes on which it may run.
 
 use crate::{directories::Needs, error::Error, request::Request, spec::partition};
-use headroom_proto::v1::{DirectoryAccess, JobNode, ListJobNodesResponse, Resources};
-use std::{collections::BTreeMap, time::Duration};
+use headroom_proto::{
+    jobs::{MAX_DIRECTORY_NODES, add_grant},
+    v1::{ClientDirectory, DirectoryAccess, JobNode, LaterNodes, ListJobNodesResponse, Resources},
+};
+use std::{collections::BTreeSet, time::Duration};
 
-/// Their names are stored with the job.
-const MAX_ALLOWED_NODES: usize = 1_000;
 const MAX_NAMED_NODES: usize = 5;
 /// Agents try to reconnect every second.
 const RETURN_TIME: Duration = Duration::from_secs(3);
 const UNAVAILABLE: &str =
     "Batch job submission failed: Requested node configuration is not available";
 
-#[derive(Debug, Default, PartialEq, Eq)]
+#[derive(Debug, Default, PartialEq)]
 pub(crate) struct Placement {
     pub(crate) is_lent: bool,
     pub(crate) hostnames: Vec<String>,
     /// The value of `GRANTS_VARIABLE`.
     pub(crate) grants: String,
     pub(crate) home_grants: String,
+    pub(crate) later_nodes: Option<LaterNodes>,
     pub(crate) warnings: Vec<String>,
 }
 
 /// The names and values of a node's attributes are its features.
 fn has_feature(node: &JobNode, feature: &str) -> bool {
     node.attributes.iter().any(|(name, value)| name == feature || value == feature)
+}
+
+fn features(constraint: &str) -> impl Iterator<Item = &str> {
+    constraint.split(|it| "&,|[]()*".contains(it)).filter(|it| !it.is_empty())
 }
 
 /// Keeps the nodes that `--nodelist`, `--exclude` and `--constraint` allow. Names that this cluster does not know come
@@ -38,9 +44,8 @@ fn select<'a>(request: &mut Request, nodes: &'a [JobNode]) -> Result<Vec<&'a Job
         _ => selected.retain(|node| request.nodes.contains(&node.hostname)),
     }
     let constraint = request.constraint.clone();
-    let mut features = constraint.split(|it| "&,|[]()*".contains(it)).filter(|it| !it.is_empty());
     let is_known = |feature: &str| nodes.iter().any(|node| has_feature(node, feature));
-    if constraint.contains(['[', '(', '*']) && features.any(is_known) {
+    if constraint.contains(['[', '(', '*']) && features(&constraint).any(is_known) {
         return Err(crate::request::refused("constraint with brackets or counts"));
     }
     for alternatives in constraint.split(['&', ',']).filter(|it| !it.is_empty()) {
@@ -57,10 +62,14 @@ fn select<'a>(request: &mut Request, nodes: &'a [JobNode]) -> Result<Vec<&'a Job
 pub(crate) fn choose(
     request: &mut Request,
     cluster: &ListJobNodesResponse,
-    needs: &Needs,
+    (needs, asked): (&Needs, &[ClientDirectory]),
     waited: Duration,
 ) -> Result<Placement, Error> {
-    let placement = choose_among_known(request, cluster, needs);
+    let placement = choose_among_known(request, cluster, needs).and_then(|placement| {
+        let allowed = select(request, &cluster.nodes)?;
+        let later_nodes = later_nodes(request, &allowed, (needs, asked), &placement, cluster);
+        Ok(Placement { later_nodes, ..placement })
+    });
     // An allocator that has restarted knows only the name of a node until that is back.
     let is_awaited = |node: &&JobNode| node.total.as_ref().is_none_or(|it| it.cpus == 0.0);
     match cluster.nodes.iter().filter(|node| !node.connected).find(is_awaited) {
@@ -69,6 +78,43 @@ pub(crate) fn choose(
         }
         _ => placement,
     }
+}
+
+/// The nodes that may be added after the submission. `None`: there are none, or the allocator cannot add them.
+fn later_nodes(
+    request: &Request,
+    allowed: &[&JobNode],
+    (needs, asked): (&Needs, &[ClientDirectory]),
+    placement: &Placement,
+    cluster: &ListJobNodesResponse,
+) -> Option<LaterNodes> {
+    let with_proof = |(at, directory): (usize, &ClientDirectory)| {
+        let answers = cluster
+            .nodes
+            .iter()
+            .filter_map(|node| node.directory.iter().chain(&node.other_directories).nth(at));
+        let proof = answers.map(|answer| &answer.proof).find(|proof| !proof.is_empty());
+        let proof = proof.cloned().unwrap_or_default();
+        ClientDirectory { proof, marker: String::new(), ..directory.clone() }
+    };
+    let directories: Vec<_> = asked.iter().enumerate().map(with_proof).collect();
+    directories.first().filter(|directory| !directory.proof.is_empty())?;
+    let is_selected = |node: &JobNode| request.nodes.contains(&node.hostname);
+    let constraint = &request.constraint;
+    let is_wanted = |node: &JobNode| features(constraint).any(|feature| has_feature(node, feature));
+    // The features of a node that is yet to join are not known.
+    let only = match cluster.nodes.iter().any(is_wanted) {
+        true => allowed.iter().map(|node| node.hostname.clone()).collect(),
+        false if cluster.nodes.iter().any(is_selected) => request.nodes.clone(),
+        false => Vec::new(),
+    };
+    let callback = needs.calls_back_to.iter().filter(|_| placement.is_lent);
+    let chosen = BTreeSet::from_iter(&placement.hostnames);
+    let has_it = |node: &&&JobNode| node.directory.as_ref().is_some_and(|it| it.problem.is_empty());
+    let unfit = allowed.iter().filter(has_it).map(|node| &node.hostname);
+    let unfit = unfit.filter(|hostname| !chosen.contains(hostname)).take(MAX_DIRECTORY_NODES);
+    let except = request.excluded.iter().chain(callback).chain(unfit).cloned().collect();
+    Some(LaterNodes { directories, needs_home: needs.depends_on_home, only, except })
 }
 
 fn choose_among_known(
@@ -164,7 +210,7 @@ fn among_usable(mut nodes: Vec<&JobNode>, is_lent: bool, needs: &Needs) -> Place
     if nodes.iter().any(is_fit) {
         nodes.retain(is_fit);
     }
-    nodes.truncate(MAX_ALLOWED_NODES);
+    nodes.truncate(MAX_DIRECTORY_NODES);
     let warnings =
         nodes.iter().filter(|_| is_lent).map(|node| {
             Vec::from_iter(obstacles(node, needs).iter().map(|it| {
@@ -181,6 +227,7 @@ fn among_usable(mut nodes: Vec<&JobNode>, is_lent: bool, needs: &Needs) -> Place
                 .filter(|_| needs.home.is_some())
                 .filter_map(|node| node.other_directories.first()),
         ),
+        later_nodes: None,
         warnings: warnings.max_by_key(Vec::len).unwrap_or_default(),
     }
 }
@@ -226,11 +273,9 @@ fn obstacles(node: &JobNode, needs: &Needs) -> Vec<Obstacle> {
 }
 
 fn grant_lines<'a>(answers: impl Iterator<Item = &'a DirectoryAccess>) -> String {
-    let mut by_path = BTreeMap::<_, Vec<_>>::new();
-    for access in answers.filter(|access| !access.grant.is_empty()) {
-        by_path.entry(&access.real_path).or_default().push(access.grant.as_str());
-    }
-    by_path.iter().map(|(path, grants)| format!("{}:{path}\n", grants.join(","))).collect()
+    let mut lines = String::new();
+    answers.for_each(|access| add_grant(&mut lines, access));
+    lines
 }
 
 #[cfg(test)]
@@ -279,7 +324,7 @@ mod tests {
         let chosen = |line: &str| match choose(
             &mut request(line).expect("a request"),
             &cluster,
-            &in_d(),
+            (&in_d(), &[]),
             Duration::ZERO,
         ) {
             Ok(it) => {
@@ -306,8 +351,9 @@ mod tests {
         let back = JobNode { connected: true, ..node("back", false, Some(Default::default())) };
         let nodes = vec![back, JobNode { hostname: "away".into(), ..JobNode::default() }];
         let cluster = ListJobNodesResponse { nodes, ..ListJobNodesResponse::default() };
-        let chosen =
-            |line, waited| choose(&mut request(line).expect(line), &cluster, &in_d(), waited);
+        let chosen = |line, waited| {
+            choose(&mut request(line).expect(line), &cluster, (&in_d(), &[]), waited)
+        };
         assert!(matches!(chosen("", Duration::ZERO), Err(Error::Unreachable(_))));
         assert!(chosen("", RETURN_TIME).is_ok_and(|it| it.hostnames == ["back"]));
         assert!(matches!(chosen("-c9", RETURN_TIME), Err(Error::Unreachable(_))));

@@ -163,7 +163,9 @@ impl Request {
                 "mem-per-gpu" => self.memory = mib()?.map(Memory::PerGpu),
                 "requeue" | "no-requeue" => self.no_requeue = *name == "no-requeue",
                 "begin" if text != "now" => return Err(refused(name)),
-                "kill-on-invalid-dep" if text != "no" => self.ignore(name, text),
+                "kill-on-invalid-dep" if !["yes", "no"].contains(&&*text.to_lowercase()) => {
+                    return Err(invalid(name, text));
+                }
                 "clusters" if ![CLUSTER_NAME, "all"].contains(&text.as_str()) => {
                     self.ignore(name, text)
                 }

@@ -17,6 +17,7 @@ use crate::{
         options::Options,
     },
 };
+use headroom_client::Client;
 use headroom_proto::{
     jobs::{GRANTS_VARIABLE, HOME_GRANTS_VARIABLE, NO_LIMIT_MIB},
     v1::{
@@ -130,13 +131,7 @@ pub(crate) async fn submit(
     request: &mut Request,
     mut spec: JobSpec,
 ) -> Result<JobRecord, Error> {
-    let earlier = dependencies(
-        cluster,
-        options.get("dependency").unwrap_or_default(),
-        &spec.summary,
-        &mut request.warnings,
-    )
-    .await?;
+    let earlier = dependencies(cluster, options, &spec.summary).await?;
     let (nodes, mut placement) = place(cluster, request, &Needs::of(&spec)).await?;
     request.warnings.append(&mut placement.warnings);
     if options.has("mem") && request.memory.is_none() {
@@ -200,16 +195,27 @@ async fn place(
     let mut first_answer = None;
     let placed = cluster.repeat(async || {
         let markers = needs.place_markers();
-        let mut directories = markers.iter().map(|marker| marker.0.clone());
-        let question = ListJobNodesRequest {
+        let directories: Vec<_> = markers.iter().map(|marker| marker.0.clone()).collect();
+        let mut question = ListJobNodesRequest {
             login: login(),
-            directory: directories.next(),
-            other_directories: directories.collect(),
+            directory: directories.first().cloned(),
+            other_directories: directories.iter().skip(1).cloned().collect(),
+            skips_slow_nodes: first_answer.is_none(),
         };
-        let nodes =
-            cluster.call_once(async |client| client.jobs().list_job_nodes(question).await).await?;
-        let waited = first_answer.get_or_insert_with(Instant::now).elapsed();
-        placement::choose(request, &nodes, needs, waited).map(|placement| (nodes, placement))
+        loop {
+            let asked =
+                async |client: &Client| client.jobs().list_job_nodes(question.clone()).await;
+            let nodes = cluster.call_once(asked).await?;
+            let waited = first_answer.get_or_insert_with(Instant::now).elapsed();
+            let placement = placement::choose(request, &nodes, (needs, &directories), waited);
+            let has_skipped = std::mem::take(&mut question.skips_slow_nodes)
+                && nodes.nodes.iter().any(|node| node.connected && node.directory.is_none());
+            // A slow node may be a better one, and the allocator can add it only with a proof.
+            let will_do = |it: &Placement| it.warnings.is_empty() && it.later_nodes.is_some();
+            if !has_skipped || placement.as_ref().is_ok_and(will_do) {
+                return placement.map(|placement| (nodes, placement));
+            }
+        }
     });
     placed.await
 }
@@ -217,15 +223,16 @@ async fn place(
 /// `afterok:1:2,afterany:3`, or `singleton`.
 async fn dependencies(
     cluster: &Cluster,
-    list: &str,
+    options: &Options,
     own: &Summary,
-    warnings: &mut Vec<String>,
 ) -> Result<Vec<EarlierJob>, Error> {
+    let list = options.get("dependency").unwrap_or_default();
     if list.contains(['?', '+']) {
         return Err(refused("dependency with ? or +"));
     }
     let (mut earlier, any) = (Vec::new(), EarlierJob { any_result: true, ..EarlierJob::default() });
     let mut kind = "afterany";
+    let mut named = Vec::new();
     for word in list.split([',', ':']).filter(|word| !word.is_empty()) {
         if word == "singleton" {
             let jobs =
@@ -243,22 +250,17 @@ async fn dependencies(
             kind = word;
             continue;
         }
-        let JobId { number, index } = JobId::parse(word)?;
-        // Jobs wait only for whole jobs. With these kinds, that never starts one too early.
-        if index.is_some() && !["afterok", "afterany", "aftercorr"].contains(&kind) {
-            return Err(refused(&format!(
-                "dependency={} on one task of an array",
-                kind.escape_debug()
-            )));
-        }
-        if index.is_some() || kind == "aftercorr" {
-            let warning = format!("{kind} waits for all tasks of job {number}");
-            warnings.extend((!warnings.contains(&warning)).then_some(warning));
-        }
-        let any = EarlierJob { number, ..any.clone() };
+        named.push((kind, JobId::parse(word)?));
+    }
+    let or_cancel =
+        options.get("kill-on-invalid-dep").is_some_and(|it| it.eq_ignore_ascii_case("yes"));
+    let ids = cluster.resolve(named.iter().map(|(_, id)| *id).collect()).await?;
+    for ((kind, _), JobId { number, index }) in named.into_iter().zip(ids) {
+        let any = EarlierJob { number, index, or_cancel, ..any.clone() };
         earlier.push(match kind {
             "afterany" => any,
-            "afterok" | "aftercorr" => EarlierJob { any_result: false, ..any },
+            "afterok" => EarlierJob { any_result: false, ..any },
+            "aftercorr" => EarlierJob { any_result: false, same_index: index.is_none(), ..any },
             "afternotok" => EarlierJob { except_success: true, ..any },
             "after" => EarlierJob { or_started: true, ..any },
             _ => return Err(refused(&format!("dependency={}", kind.escape_debug()))),
@@ -333,7 +335,11 @@ fn framework(
         name: unique_name(&spec.summary.name),
         accepts_revocable: placement.is_lent,
         only_revocable: placement.is_lent,
-        job: Some(v1::Job { tasks: vec![one], ..v1::Job::default() }),
+        job: Some(v1::Job {
+            tasks: vec![one],
+            later_nodes: placement.later_nodes,
+            ..v1::Job::default()
+        }),
         login: login(),
         priority: request.priority,
         request_id: Uuid::new_v4().as_u64_pair().1,

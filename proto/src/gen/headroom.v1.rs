@@ -2743,6 +2743,9 @@ pub struct ProbeDirectory {
     /// As TaskInfo.confined, for the tasks of this client.
     #[prost(bool, tag = "4")]
     pub confined: bool,
+    /// Compared in place of marker and inode: what another node has answered for this user and directory.
+    #[prost(string, tag = "5")]
+    pub identity: ::prost::alloc::string::String,
 }
 /// A directory of a client's machine. A node sees the same one if it finds the marker at this path.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2759,6 +2762,9 @@ pub struct ClientDirectory {
     /// It is the client's home. A node may refuse that, and takes its grant from HEADROOM_HOME_GRANTS.
     #[prost(bool, tag = "4")]
     pub is_home: bool,
+    /// Only in LaterNodes: DirectoryAccess.proof.
+    #[prost(string, tag = "5")]
+    pub proof: ::prost::alloc::string::String,
 }
 /// Whether a node's tasks can work in a ClientDirectory.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2779,6 +2785,12 @@ pub struct DirectoryAccess {
     /// Whether the node isolates this client's lent tasks.
     #[prost(bool, tag = "5")]
     pub isolates: bool,
+    /// From the node to the allocator. It is equal on the nodes that share the directory.
+    #[prost(string, tag = "6")]
+    pub identity: ::prost::alloc::string::String,
+    /// From the allocator to the client: the identity, signed.
+    #[prost(string, tag = "7")]
+    pub proof: ::prost::alloc::string::String,
 }
 /// See Operator.ForgetCpuPeaks.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3634,6 +3646,9 @@ pub struct Job {
     /// WatchJob has been attached to it for this many milliseconds.
     #[prost(uint64, optional, tag = "16")]
     pub lease_ms: ::core::option::Option<u64>,
+    /// For a job with one description of its tasks.
+    #[prost(message, optional, tag = "17")]
+    pub later_nodes: ::core::option::Option<LaterNodes>,
 }
 /// All tasks need the same. Each gets the variables of `headroom gang`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3673,6 +3688,34 @@ pub struct EarlierJob {
     /// With `any_result`: and already when its first task has started.
     #[prost(bool, tag = "6")]
     pub or_started: bool,
+    /// Only the task of that array with this index counts.
+    #[prost(uint32, optional, tag = "7")]
+    pub index: ::core::option::Option<u32>,
+    /// Each task of an array waits only for the task with its own index, or for the whole job if that has none.
+    #[prost(bool, tag = "8")]
+    pub same_index: bool,
+    /// What waits is cancelled when the result is another one.
+    #[prost(bool, tag = "9")]
+    pub or_cancel: bool,
+    /// Set by the allocator: the result is another one, so only a retry of that job can end the wait.
+    #[prost(bool, tag = "10")]
+    pub is_unsatisfiable: bool,
+}
+/// The nodes that the allocator adds to `JobTask.hostnames`, with their grants, when they join or return. They must have
+/// the same directories as the nodes that ListJobNodes has asked.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct LaterNodes {
+    /// As in ListJobNodesRequest, with the working directory first, and with `proof` in place of `marker`. At most 5.
+    #[prost(message, repeated, tag = "1")]
+    pub directories: ::prost::alloc::vec::Vec<ClientDirectory>,
+    /// A node that would isolate the task from its home will not do.
+    #[prost(bool, tag = "2")]
+    pub needs_home: bool,
+    /// Hostnames. Empty: all.
+    #[prost(string, repeated, tag = "3")]
+    pub only: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "4")]
+    pub except: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct JobTask {
@@ -10431,6 +10474,9 @@ pub struct ListJobNodesRequest {
     /// The nodes that can work in `directory` are asked about these too. At most 4.
     #[prost(message, repeated, tag = "3")]
     pub other_directories: ::prost::alloc::vec::Vec<ClientDirectory>,
+    /// The answer does not wait long for other nodes once one can work in `directory`.
+    #[prost(bool, tag = "4")]
+    pub skips_slow_nodes: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListJobNodesResponse {

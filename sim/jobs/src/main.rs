@@ -5,6 +5,8 @@ mod agent;
 mod array;
 mod bad_node;
 mod descriptions;
+#[cfg(test)]
+mod examples;
 mod leader;
 mod records;
 mod services;

@@ -27,7 +27,7 @@ pub(crate) fn source(name: &str) -> PathBuf {
 /// A cluster with the nodes `node1`, `node2` and so on, and a user who has installed the commands.
 pub(crate) struct Site {
     // The agents end before their files go.
-    _agents: Vec<(Daemon, Workspace)>,
+    agents: Vec<(Daemon, Workspace)>,
     pub(crate) cluster: Cluster,
 }
 
@@ -40,32 +40,25 @@ impl Site {
     fn start_with(nodes: &[&str], change: impl Fn(Command) -> Command) -> Option<Self> {
         let cluster =
             can_run().then(|| Cluster::without_agent(&Settings::quick(), Workspace::new()))?;
-        let agents = (1..).zip(nodes).map(|(number, settings)| {
-            let (workspace, mut agent) = (Workspace::new(), program("headroom"));
-            let config =
-                workspace.write("agent.toml", &format!("hostname = \"node{number}\"\n{settings}"));
-            agent
-                .args([
-                    "agent",
-                    "--allocator",
-                    cluster.address(),
-                    "--listen",
-                    "127.0.0.1:0",
-                    "--config",
-                ])
-                .arg(config);
-            agent
-                .args(["--cgroup-parent", workspace.cgroups.parent(), "--state-dir"])
-                .arg(workspace.state());
-            (Daemon::start(change(agent), &workspace.path().join("agent.log")), workspace)
-        });
-        let site = Self { _agents: agents.collect(), cluster };
+        let mut site = Self { agents: Vec::new(), cluster };
+        nodes.iter().for_each(|settings| site.add_node(settings, &change));
         fs::create_dir(site.dir())
             .and_then(|()| fs::set_permissions(site.dir(), fs::Permissions::from_mode(0o777)))
             .expect("a directory");
         site.cluster.expect_success(&["slurm", "install", &site.bin().display().to_string()]);
         site.until(&format!("[ $(sinfo -h -N -p lent -o %t | grep -c idle) = {} ]", nodes.len()));
         Some(site)
+    }
+
+    fn add_node(&mut self, settings: &str, change: impl Fn(Command) -> Command) {
+        let (workspace, mut agent) = (Workspace::new(), program("headroom"));
+        let settings = format!("hostname = \"node{}\"\n{settings}", self.agents.len() + 1);
+        agent.args(["agent", "--allocator", self.cluster.address(), "--listen", "127.0.0.1:0"]);
+        agent.arg("--config").arg(workspace.write("agent.toml", &settings));
+        agent.args(["--cgroup-parent", workspace.cgroups.parent()]);
+        agent.arg("--state-dir").arg(workspace.state());
+        let agent = Daemon::start(change(agent), &workspace.path().join("agent.log"));
+        self.agents.push((agent, workspace));
     }
 
     fn bin(&self) -> PathBuf {

@@ -70,6 +70,11 @@ impl Directory {
         self.lock().iter().map(|(id, known)| (*id, known.introduction.clone())).collect()
     }
 
+    /// The same, each with the number of its stream.
+    pub(crate) fn streams(&self) -> Vec<(AgentId, u64)> {
+        self.lock().iter().map(|(id, known)| (*id, known.number)).collect()
+    }
+
     /// The address of the agent's HTTP server, as the agent reported it.
     pub(crate) fn address(&self, agent: AgentId) -> Option<String> {
         let agents = self.lock();

@@ -256,6 +256,11 @@ fn find_earlier(
     };
     let job =
         job.ok_or_else(|| wrong(FIELD, format_args!("{} is a task, not a job", named.name)))?;
+    if let Some(index) = named.index.filter(|_| job.has_spec())
+        && job.spec().position_of(index).is_none()
+    {
+        return Err(wrong(FIELD, format_args!("job {} has no task {index}", job.number())));
+    }
     let restarts_for_ever = job.restarts_for_ever();
     let v1::JobRecord { number, framework_id, name, user, principal, .. } =
         records::job_out(job, viewer);

@@ -1,6 +1,6 @@
 //! `ListJobNodes`: the sizes of the nodes, and whether they see a client's directory.
 
-use super::JobService;
+use super::{JobService, later_nodes};
 use crate::{
     access::rights::{Rights, RightsError},
     api::agents::Directory,
@@ -8,13 +8,18 @@ use crate::{
     convert::{Wrong, amounts::amounts_out, at_most, wrong},
 };
 use headroom_allocator_core::{agent_status::Standing, ids::AgentId, machine::State};
-use headroom_proto::{jobs::MARKER_PREFIX, v1};
-use tokio::task::JoinSet;
+use headroom_proto::{
+    jobs::{MARKER_PREFIX, MAX_OTHER_DIRECTORIES},
+    v1,
+};
+use std::time::Duration;
+use tokio::{task::JoinSet, time::timeout};
 use tonic::Status;
 
 /// Maximum number of nodes that one call waits for at once.
 const MAX_OPEN_PROBES: usize = 128;
-const MAX_OTHER_DIRECTORIES: usize = 4;
+/// With `skips_slow_nodes`: how long it waits for each further answer.
+const SLOW: Duration = Duration::from_millis(200);
 const MAX_PATH_BYTES: usize = 4_096;
 const MARKER_DIGITS: usize = 32;
 
@@ -60,7 +65,7 @@ impl JobService {
     pub(super) async fn list_nodes(
         &self,
         rights: &Rights,
-        v1::ListJobNodesRequest { login, directory, other_directories }: v1::ListJobNodesRequest,
+        v1::ListJobNodesRequest { login, directory, other_directories, skips_slow_nodes }: v1::ListJobNodesRequest,
     ) -> Result<v1::ListJobNodesResponse, Status> {
         let user = rights.default_user(login).await;
         let mut nodes = self.driver.peek(|machine, _| nodes(machine.state())).await?;
@@ -74,8 +79,9 @@ impl JobService {
                 user: user.clone(),
                 directory: Some(directory),
                 confined: rights.principal.named().is_some(),
+                identity: String::new(),
             });
-            self.probe(&mut nodes, &probes.collect::<Vec<_>>()).await;
+            self.probe(&mut nodes, &probes.collect::<Vec<_>>(), skips_slow_nodes).await;
         }
         let mut nodes: Vec<_> = nodes.into_iter().map(|(_, node)| node).collect();
         nodes.sort_by(|one, other| one.hostname.cmp(&other.hostname));
@@ -87,8 +93,14 @@ impl JobService {
         Ok(v1::ListJobNodesResponse { nodes, user, role, is_lent_default, reserves_numbers: true })
     }
 
-    async fn probe(&self, nodes: &mut [(AgentId, v1::JobNode)], probes: &[v1::ProbeDirectory]) {
+    async fn probe(
+        &self,
+        nodes: &mut [(AgentId, v1::JobNode)],
+        probes: &[v1::ProbeDirectory],
+        skips_slow_nodes: bool,
+    ) {
         let (mut open, mut next) = (JoinSet::new(), 0);
+        let mut patience = Duration::MAX;
         loop {
             while open.len() < MAX_OPEN_PROBES
                 && let Some(&(agent, _)) = nodes.get(next)
@@ -97,7 +109,20 @@ impl JobService {
                 open.spawn(async move { (next, answers.await) });
                 next += 1;
             }
-            let Some(Ok((at, answers))) = open.join_next().await else { return };
+            let Ok(Some(Ok((at, mut answers)))) = timeout(patience, open.join_next()).await else {
+                // Each ends by its own timeout, which frees its request.
+                return open.detach_all();
+            };
+            if skips_slow_nodes && answers.first().is_some_and(|it| it.problem.is_empty()) {
+                patience = SLOW;
+            }
+            for (answer, probe) in answers.iter_mut().zip(probes) {
+                let identity = std::mem::take(&mut answer.identity);
+                if let Some(directory) = probe.directory.as_ref().filter(|_| !identity.is_empty()) {
+                    answer.proof =
+                        later_nodes::sign(&self.cluster_key, &probe.user, directory, &identity);
+                }
+            }
             let mut answers = answers.into_iter();
             nodes[at].1.directory = answers.next();
             nodes[at].1.other_directories = answers.collect();

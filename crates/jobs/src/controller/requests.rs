@@ -15,7 +15,7 @@ const MIN_ASKED: usize = 32;
 const MAX_CONSIDERED: usize = 1_000;
 
 pub(crate) fn may_launch(job: &Job) -> bool {
-    job.header().waits_for.is_empty()
+    job.header().waits_for.iter().all(|dependency| job.waits_by_task(dependency))
         && !job.header().is_paused
         && job.controller.permit.denial.is_none()
 }
@@ -42,6 +42,7 @@ pub(super) fn due(job: &Job, cx: &Context<'_>) -> Vec<usize> {
     let due = job
         .tasks
         .waiting()
+        .filter(|position| !job.is_held(*position))
         .take(considered)
         .filter(|position| job.stage(now, *position) == Stage::Due);
     // Where one instance goes decides where the next one may.

@@ -8,7 +8,7 @@ use crate::{
     error::{JobError, at_most},
     job::{Dependency, Header, Job, JobState, Status, Summary},
     kinds::service::redeploy::{self, Options},
-    spec::{JobSpec, Kind},
+    spec::{JobSpec, Kind, TaskSpec},
     task::{Outcome, Stop},
 };
 use headroom_allocator_core::{
@@ -172,6 +172,7 @@ impl Engine {
         header.reported_exit_code = None;
         self.by_framework.insert(framework, number);
         self.unfinished.insert(number);
+        self.wake_dependents(number);
     }
 
     /// The caller's rights have just been checked, and the job has changed.
@@ -180,6 +181,7 @@ impl Engine {
         job.controller.permit =
             crate::job::Permit { valid_until: now.time + PERMIT_TIME, ..Default::default() };
         job.controller.next_poll = Time::ZERO;
+        job.controller.next_dependency_check = Time::ZERO;
         job.controller.lease_expires =
             job.spec().lease_ms.map(|ms| now.time + Duration::from_millis(ms));
         self.touch(now, number);
@@ -333,9 +335,22 @@ impl Engine {
             header.gang_restarts = 0;
         }
         job.controller.next_poll = Time::ZERO;
+        job.controller.next_dependency_check = Time::ZERO;
         self.forget_permit(number);
         self.touch(moment.now, number);
         Ok(task_ids)
+    }
+
+    /// Replaces the one description of a job's tasks by one that allows more nodes. Those that run go on.
+    ///
+    /// # Errors
+    /// The registry cannot be written.
+    pub fn widen(&mut self, now: Now, number: u64, wider: TaskSpec) -> Result<(), JobError> {
+        self.check_writable()?;
+        let job = self.jobs.get_mut(&number).ok_or(JobError::Unknown(number))?;
+        job.set_spec(JobSpec { tasks: vec![wider], ..JobSpec::clone(job.spec()) });
+        self.touch(now, number);
+        Ok(())
     }
 
     /// No task of a paused job starts. Scheduled times that pass meanwhile are left out.

@@ -93,6 +93,9 @@ impl Engine {
         // A task that asks for resources says more about its job than those that wait for it.
         let position =
             candidates.min_by_key(|position| job.stage(now.time, *position) != Stage::Due)?;
+        if job.is_held(position) {
+            return Some(self.why_held(job, name));
+        }
         Some(why_task(job, now, state, position))
     }
 
@@ -108,16 +111,23 @@ impl Engine {
             return waits(format!("{name} does not start: {denial}"), vec![hint]);
         }
         let (own, waits_for) = (job.number(), &job.header().waits_for);
-        let result = |dependency: &Dependency| match self.jobs.get(&dependency.number) {
-            Some(earlier) => earlier.result().map(|result| match result.outcome {
-                Outcome::Succeeded => "has succeeded",
-                Outcome::Failed => "has failed",
+        let result = |dependency: &Dependency| {
+            let Some(earlier) = self.jobs.get(&dependency.number) else { return "was deleted" };
+            let position = dependency.index.and_then(|index| earlier.spec().position_of(index));
+            let of_task = position.and_then(|position| earlier.tasks.get(position).outcome());
+            match of_task.or(earlier.result().map(|result| result.outcome)) {
+                Some(Outcome::Succeeded) => "has succeeded",
+                Some(Outcome::Failed) => "has failed",
                 _ => "was cancelled",
-            }),
-            None => (dependency.number > 0).then_some("was deleted"),
+            }
         };
-        if let Some((Dependency { number, name: earlier, .. }, result)) =
-            waits_for.iter().find_map(|it| Some((it, result(it)?)))
+        let task_of = |dependency: &Dependency| match dependency.index {
+            _ if job.waits_by_task(dependency) => "the task with the same index of ".to_owned(),
+            Some(index) => format!("task {index} of "),
+            None => String::new(),
+        };
+        if let Some(dependency @ Dependency { number, name: earlier, .. }) =
+            waits_for.iter().find(|dependency| dependency.is_unsatisfiable)
         {
             let hints = vec![
                 format!("`headroom job retry {number} --failed` repeats what has failed there"),
@@ -126,7 +136,9 @@ impl Engine {
                 ),
             ];
             let summary = format!(
-                "{name} cannot start: it waits for job {number} ({earlier}), which {result}"
+                "{name} cannot start: it waits for {}job {number} ({earlier}), which {}",
+                task_of(dependency),
+                result(dependency)
             );
             return Explanation::Own(Why {
                 summary,
@@ -143,7 +155,7 @@ impl Engine {
                 Dependency { except_success: true, .. } => "failed",
                 _ => "finished",
             };
-            format!("{} has {event}", dependency.name)
+            format!("{}{} has {event}", task_of(dependency), dependency.name)
         };
         let hint = |it: &Dependency| {
             (it.number > 0)

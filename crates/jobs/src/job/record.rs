@@ -1,7 +1,7 @@
 //! What is stored of a job besides its specification, its tasks and their attempts.
 
 use super::JobResult;
-use crate::spec::Kind;
+use crate::{spec::Kind, task::is_default};
 use headroom_allocator_core::ids::FrameworkId;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -39,7 +39,7 @@ pub enum Status {
     Finished(Box<JobResult>),
 }
 
-/// Another job that all tasks wait for.
+/// Another job, or one of its tasks, that tasks wait for.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Dependency {
@@ -53,6 +53,18 @@ pub struct Dependency {
     pub except_success: bool,
     /// With `any_result`: and already when it has started.
     pub or_started: bool,
+    /// Only the task of that array with this index counts.
+    #[serde(skip_serializing_if = "is_default")]
+    pub index: Option<u32>,
+    /// Each task of an array waits only for the one with its own index.
+    #[serde(skip_serializing_if = "is_default")]
+    pub same_index: bool,
+    /// What waits is cancelled when the result is another one.
+    #[serde(skip_serializing_if = "is_default")]
+    pub or_cancel: bool,
+    /// The result is another one. Each turn finds that out again.
+    #[serde(skip)]
+    pub is_unsatisfiable: bool,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]

@@ -78,7 +78,8 @@ pub(crate) fn make(
         bytes += job.rows().get(*position).map_or(0, String::len);
         before < MAX_ROW_BYTES
     };
-    let later = job.tasks.waiting().skip_while(|position| *position < first).take(size);
+    let later = job.tasks.waiting().skip_while(|position| *position < first);
+    let later = later.filter(|position| !job.is_held(*position)).take(size);
     let fresh = later.filter(|position| {
         job.tasks.is_fresh(*position) && !job.is_in_backoff(cx.now.time, *position)
     });

@@ -90,7 +90,6 @@ async fn show_jobs(cluster: &Cluster, ids: Vec<JobId>, is_one_line: bool) -> Res
     let mut jobs =
         squeue::list(cluster, &filter.ids, true, async |jobs| Ok(filter.jobs(jobs))).await?;
     job::add_specs(cluster, &mut jobs).await?;
-    job::mark_doomed(cluster, &mut jobs).await?;
     let rows = job::fold(filter.rows(cluster, jobs).await?);
     match &*paragraphs(rows.iter().map(lines), is_one_line) {
         "" if filter.ids.is_empty() => print("No jobs in the system\n"),

@@ -114,9 +114,6 @@ pub(crate) async fn run(arguments: &[OsString], cluster: &Cluster) -> Result<u8,
         if format.has("Zo") {
             job::add_specs(cluster, &mut jobs).await?;
         }
-        if format.has("rR") {
-            job::mark_doomed(cluster, &mut jobs).await?;
-        }
         let rows = filter.rows(cluster, jobs).await?;
         let rows = if options.has("array") { rows } else { job::fold(rows) };
         Ok(rows.iter().map(|row| Line::of(row, &format, &keys)).collect())

@@ -59,12 +59,39 @@ fn what_workflow_managers_submit_is_accepted() {
     let Some(site) = Site::start(&[OWN]) else { return };
     site.out(r"{ echo '#!/bin/sh'; seq -f ': ln -s /a/long/path/to/one/of/the/inputs/%0100g' 1000; echo 'touch $SLURM_ARRAY_TASK_ID.ran'; } > job.sh");
     let first = site.out("sbatch --parsable '--array=[1-3]' job.sh");
-    for dependency in [format!("afterok:{first}_2"), format!("aftercorr:{first}")] {
-        let done = site.run(&format!(
-            "sbatch -W --kill-on-invalid-dep=yes -d {dependency} --wrap 'ls 1.ran 2.ran 3.ran'"
-        ));
-        assert!(done.code == 0 && done.err.contains("waits for all tasks"), "{done:?}");
+    let held = site.out("for _ in $(seq 101); do sbatch --parsable -H --wrap true; done");
+    let held = held.replace('\n', ":");
+    let last = site.out(&format!("sbatch --parsable -d afterok:{first}:{held} --wrap 'ls 3.ran'"));
+    assert_eq!(site.out(&format!("squeue -h -j {last} -o %r")), "Dependency");
+    site.out(&format!("scontrol release {}", held.replace(':', ",")));
+    site.until_result(&last, "COMPLETED|0:0");
+}
+
+#[test]
+fn a_job_can_depend_on_single_tasks_and_be_cancelled_when_they_fail() {
+    let Some(site) = Site::start(&[OWN]) else { return };
+    let first = site.out(
+        "sbatch --parsable -a 1-3 --wrap 'case $SLURM_ARRAY_TASK_ID in 1) exit 1;; 3) sleep 600;; esac'",
+    );
+    let after = |options: &str| {
+        site.out(&format!("sbatch --parsable {} --wrap true", options.replace("ID", &first)))
+    };
+    let second = first.parse::<u64>().expect("a number") + 2;
+    for met in ["afterok:ID_2", "afternotok:ID_1", "after:ID_3", &format!("afterok:{second}")] {
+        site.until_result(&after(&format!("-d {met}")), "COMPLETED|0:0");
     }
+    site.until_result(&after("--kill-on-invalid-dep=yes -d afterok:ID_1"), "CANCELLED|0:0");
+    let stuck = after("-d afterok:ID_1");
+    site.until(&format!("scontrol show job {stuck} | grep 'NeverSatisfied .*:{first}_1(failed)'"));
+    let each = after("-a 1-3 --kill-on-invalid-dep=yes -d aftercorr:ID");
+    site.until_result(&format!("{each}_2"), "COMPLETED|0:0");
+    site.until_result(&format!("{each}_1"), "CANCELLED|0:0");
+    assert_eq!(
+        site.out(&format!("squeue -h -j {each} -o '%i %r'")),
+        format!("{each}_[3] Dependency")
+    );
+    let done = site.run(&format!("sbatch -d afterok:{first}_4 --wrap true"));
+    assert!(done.code == 1 && done.err.contains("has no task 4"), "{done:?}");
 }
 
 #[test]

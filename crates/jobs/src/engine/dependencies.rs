@@ -1,0 +1,136 @@
+//! Whether the jobs and tasks that a job waits for have got far enough.
+
+use super::Engine;
+use crate::{
+    context::Now,
+    controller::POLL_INTERVAL,
+    job::{Dependency, Job, Status},
+    task::Outcome,
+};
+use headroom_allocator_core::{machine::State, tasks::TaskState, time::Time};
+
+/// A wait for several is as far as the greatest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Verdict {
+    Met,
+    Pending,
+    /// Only a retry of the earlier job can still meet it.
+    Unsatisfiable,
+}
+
+/// By the task of `earlier` that has this index, or by the whole job if there is none.
+fn judge(dependency: &Dependency, earlier: Option<&Job>, index: Option<u32>) -> Verdict {
+    let Dependency { any_result, except_success, or_started, .. } = *dependency;
+    let met_if = |is_met, otherwise| if is_met { Verdict::Met } else { otherwise };
+    let Some(earlier) = earlier else { return met_if(any_result, Verdict::Unsatisfiable) };
+    let of_job = earlier.result().map(|result| result.outcome);
+    let (outcome, has_started) = match index.and_then(|index| earlier.spec().position_of(index)) {
+        Some(position) => (
+            earlier.tasks.get(position).outcome().or(of_job),
+            earlier.launch_of(position).is_some_and(|(_, launch)| launch.runs)
+                || earlier.tasks.get(position).failures.is_some(),
+        ),
+        None => (of_job, earlier.header().started_ms.is_some()),
+    };
+    match outcome {
+        Some(Outcome::Succeeded) => met_if(!except_success, Verdict::Unsatisfiable),
+        Some(_) => met_if(any_result, Verdict::Unsatisfiable),
+        None => met_if(any_result && or_started && has_started, Verdict::Pending),
+    }
+}
+
+impl Engine {
+    /// Drops the dependencies of a live job that are met, and cancels what should not wait for ever. Returns when to look
+    /// again: only the start and the result of a whole job wake those that wait for it.
+    pub(super) fn check_dependencies(
+        &mut self,
+        now: Now,
+        state: &State,
+        number: u64,
+    ) -> Option<Time> {
+        self.jobs.get(&number).filter(|job| job.is_live())?;
+        let next_check = self.check_tasks(now.time, number);
+        let job = self.jobs.get(&number)?;
+        let mut pending = Vec::new();
+        let mut needs_poll = false;
+        for dependency in &job.header().waits_for {
+            let earlier = self.earlier(dependency);
+            let verdict = match (earlier, dependency.number) {
+                _ if job.waits_by_task(dependency) => match job.controller.held.contains(&true) {
+                    true => judge(dependency, earlier, None).max(Verdict::Pending),
+                    false => Verdict::Met,
+                },
+                (None, 0) => judge_framework(state, dependency),
+                _ => judge(dependency, earlier, dependency.index),
+            };
+            if verdict != Verdict::Met {
+                let is_under_way = |it: &Job| !it.is_finished() && it.header().started_ms.is_some();
+                needs_poll |= dependency.number == 0
+                    || dependency.index.is_some() && earlier.is_some_and(is_under_way);
+                let is_unsatisfiable = verdict == Verdict::Unsatisfiable;
+                pending.push(Dependency { is_unsatisfiable, ..dependency.clone() });
+            }
+        }
+        let jobs = pending.iter().filter(|dependency| dependency.number > 0);
+        self.dependents.extend(jobs.map(|dependency| (dependency.number, number)));
+        let job = self.jobs.get_mut(&number)?;
+        let gives_up =
+            |it: &Dependency| it.is_unsatisfiable && it.or_cancel && !job.waits_by_task(it);
+        if pending.iter().any(gives_up) {
+            job.header_mut().status = Status::Cancelling;
+        }
+        if pending != job.header().waits_for {
+            job.header_mut().waits_for = pending;
+        }
+        next_check.or(needs_poll.then_some(now.time + POLL_INTERVAL))
+    }
+
+    /// Finds the tasks of an array that wait for those with the same index. That reads all, so not in every turn.
+    fn check_tasks(&mut self, now: Time, number: u64) -> Option<Time> {
+        let job = self.jobs.get(&number)?;
+        let by_task = job.header().waits_for.iter().filter(|it| job.waits_by_task(it));
+        let by_task: Vec<_> = by_task.map(|it| (it, self.earlier(it))).collect();
+        if !by_task.is_empty() && now < job.controller.next_dependency_check {
+            return Some(job.controller.next_dependency_check);
+        }
+        let mut held = Vec::new();
+        let mut cancelled = Vec::new();
+        for position in (0..job.tasks.count()).take_while(|_| !by_task.is_empty()) {
+            let index = job.spec().index(position);
+            let mut verdicts = by_task.iter().map(|(it, earlier)| (it, judge(it, *earlier, index)));
+            held.push(verdicts.clone().any(|(_, verdict)| verdict != Verdict::Met));
+            if job.tasks.is_fresh(position)
+                && verdicts.any(|(it, verdict)| it.or_cancel && verdict == Verdict::Unsatisfiable)
+            {
+                cancelled.push(position);
+            }
+        }
+        let job = self.jobs.get_mut(&number)?;
+        cancelled.into_iter().for_each(|position| job.finish_task(position, Outcome::Cancelled));
+        job.controller.held = held;
+        job.controller.next_dependency_check = now + POLL_INTERVAL;
+        job.controller.held.contains(&true).then_some(now + POLL_INTERVAL)
+    }
+
+    fn earlier(&self, dependency: &Dependency) -> Option<&Job> {
+        self.jobs.get(&dependency.number).or_else(|| self.of_framework(dependency.framework?))
+    }
+
+    pub(super) fn wake_dependents(&mut self, number: u64) {
+        let dependents: Vec<_> =
+            self.dependents.extract_if((number, 0)..(number + 1, 0), |_| true).collect();
+        dependents.into_iter().for_each(|(_, later)| self.schedule(later, Some(Time::ZERO)));
+    }
+}
+
+/// For a framework that is no job.
+fn judge_framework(state: &State, dependency: &Dependency) -> Verdict {
+    let has_succeeded = |id| {
+        let last = state.tasks.ended.iter().rev().find(|ended| ended.task.framework == id);
+        last.is_some_and(|ended| ended.status.state == TaskState::Finished)
+    };
+    let is_met = dependency.framework.map_or(dependency.any_result, |id| {
+        !state.frameworks.contains_key(&id) && (dependency.any_result || has_succeeded(id))
+    });
+    if is_met { Verdict::Met } else { Verdict::Pending }
+}

@@ -1,0 +1,116 @@
+//! Single cases that need simulated time, or more data than a test of the programs should write.
+
+use crate::{agent::BRIEF, descriptions, world::World};
+use headroom_allocator_core::resources::Amounts;
+use headroom_jobs::{
+    engine::{Retry, Selected},
+    job::{Job, JobState},
+    task::Outcome,
+};
+use headroom_proto::v1::{EarlierJob, JobTask};
+use std::time::Duration;
+
+fn world(agents: usize) -> World {
+    World::new(1, agents, Amounts::of(4_000, 4_000_000), None).expect("a world")
+}
+
+fn submit(world: &mut World, name: &str, task: JobTask, earlier: Option<EarlierJob>) {
+    let mut framework = descriptions::framework(None, vec![task]);
+    framework.name = format!("run-{name}");
+    framework.job.get_or_insert_default().earlier.extend(earlier);
+    world.leader.submit("root", framework).expect("a job");
+}
+
+fn pass(world: &mut World, seconds: u64) {
+    let until = world.now + Duration::from_secs(seconds);
+    while world.now < until {
+        world.advance().expect("a step");
+    }
+}
+
+fn job(world: &World, number: u64) -> &Job {
+    world.leader.jobs.engine.job(number).expect("a job")
+}
+
+fn cancel(world: &mut World, number: u64, task_id: Option<&str>) {
+    let selected = Selected { number, task_id: task_id.map(str::to_owned) };
+    let how = ("root", None, None);
+    world.leader.change(|jobs, core| jobs.cancel(core, &selected, how)).expect("a live job");
+}
+
+#[test]
+fn a_scheduled_run_that_hangs_or_has_no_node_is_reported() {
+    for agents in [0, 1] {
+        let mut world = world(agents);
+        let task = JobTask { schedule: "* * * * *".into(), ..descriptions::task("tick", "hang") };
+        submit(&mut world, "tick", task, None);
+        let mut missed = Vec::new();
+        while world.now < Duration::from_secs(125) {
+            world.advance().expect("a step");
+            missed.append(&mut world.leader.jobs.events);
+        }
+        missed.retain(|event| event.kind == "job.missed");
+        let cause = if agents == 0 { "has not started" } else { "has not finished" };
+        assert!(matches!(&missed[..], [one] if one.text.contains(cause)), "{missed:?}");
+        assert!(job(&world, 1).is_failing(125_000));
+    }
+}
+
+#[test]
+fn a_task_waits_only_for_the_one_with_its_index_also_under_the_next_leader() {
+    // More than an array considers at once.
+    const SIZE: u32 = 1_200;
+    const CANCELLED: u32 = 1_100;
+    for or_cancel in [false, true] {
+        let mut world = world(2);
+        submit(&mut world, "first", descriptions::array(SIZE, BRIEF), None);
+        (1..=CANCELLED).for_each(|index| cancel(&mut world, 1, Some(&format!("part-{index}"))));
+        let on = EarlierJob { number: 1, or_cancel, ..EarlierJob::default() };
+        let by_index = EarlierJob { same_index: true, ..on.clone() };
+        submit(&mut world, "each", descriptions::array(SIZE, BRIEF), Some(by_index));
+        for (name, index) in [("good", SIZE), ("bad", 1)] {
+            let one = EarlierJob { index: Some(index), ..on.clone() };
+            submit(&mut world, name, descriptions::task(name, BRIEF), Some(one));
+        }
+        for _ in 0..3 {
+            world.doom_leader();
+            pass(&mut world, 30);
+        }
+        let each = job(&world, 2).counts();
+        assert_eq!(each.succeeded, SIZE - CANCELLED);
+        assert_eq!(each.cancelled, if or_cancel { CANCELLED } else { 0 });
+        assert_eq!(job(&world, 3).state(), JobState::Finished(Outcome::Succeeded));
+        if or_cancel {
+            assert_eq!(job(&world, 4).state(), JobState::Finished(Outcome::Cancelled));
+            continue;
+        }
+        assert!(job(&world, 4).header().waits_for[0].is_unsatisfiable);
+        let retry = Retry::Named(vec!["part-1".into()]);
+        world.leader.change(|jobs, core| jobs.retry(core, (1, &retry), None)).expect("a retry");
+        pass(&mut world, 30);
+        assert_eq!(job(&world, 2).counts().succeeded, SIZE - CANCELLED + 1);
+        assert_eq!(job(&world, 4).state(), JobState::Finished(Outcome::Succeeded));
+    }
+}
+
+#[test]
+fn the_large_sweeps_of_one_user_push_out_only_their_own_lines() {
+    let mut world = world(1);
+    submit(&mut world, "small", descriptions::task("small", BRIEF), None);
+    pass(&mut world, 5);
+    for number in 2..=10 {
+        let framework = descriptions::framework(None, vec![descriptions::array(1_000, BRIEF)]);
+        let mut submission =
+            headroom_allocator::jobs::submission::of_framework("ann".into(), framework)
+                .expect("a submission");
+        submission.rows = vec!["x".repeat(7_900); 1_000].into();
+        submission.is_paused = true;
+        world.leader.change(|jobs, core| jobs.submit(core, submission)).expect("a job");
+        cancel(&mut world, number, None);
+        pass(&mut world, 2);
+    }
+    let now_ms = world.now.as_millis() as u64;
+    world.leader.jobs.engine.expire(now_ms);
+    let without_lines = (1..=10).filter(|number| job(&world, *number).header().is_spec_expired);
+    assert_eq!(without_lines.collect::<Vec<_>>(), [2]);
+}
