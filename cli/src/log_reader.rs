@@ -5,7 +5,8 @@ mod tail;
 use std::io::{self, Write};
 use std::time::Duration;
 
-use headroom_proto::v1::ReadLogRequest;
+use headroom_proto::jobs::MAX_LOG_READ_BYTES;
+use headroom_proto::v1::{ReadLogRequest, ReadLogResponse, ReadLogsRequest};
 use serde::Serialize;
 use tonic::Status;
 
@@ -99,24 +100,44 @@ impl LogReader {
 
     /// Reads the output since the last call; empty if there is none.
     pub(crate) async fn next(&mut self) -> Result<Piece, Status> {
-        let request = ReadLogRequest {
+        let answer = self.client.operator().read_log(self.request(PIECE_BYTES)).await?;
+        Ok(self.piece(answer.into_inner(), PIECE_BYTES))
+    }
+
+    /// The next piece of each of up to `MAX_LOG_READS` readers, if one call can get it.
+    pub(crate) async fn next_of_all(readers: Vec<&mut Self>) -> Vec<Option<Piece>> {
+        let Some(client) = readers.first().map(|reader| &reader.client) else { return Vec::new() };
+        let reads = readers.iter().map(|reader| reader.request(MAX_LOG_READ_BYTES)).collect();
+        // `next` says what is wrong, and also works with an older allocator.
+        let answer = client.operator().read_logs(ReadLogsRequest { reads }).await;
+        let mut chunks = answer.map(|answer| answer.into_inner().chunks).unwrap_or_default();
+        let piece = |(at, reader): (u32, &mut Self)| {
+            Some(reader.piece(chunks.remove(&at)?, MAX_LOG_READ_BYTES))
+        };
+        (0..).zip(readers).map(piece).collect()
+    }
+
+    fn request(&self, max_bytes: u32) -> ReadLogRequest {
+        ReadLogRequest {
             task_id: self.task_id.clone(),
             framework_id: self.framework_id.clone(),
             file: self.file.clone(),
             offset: self.offset,
-            max_bytes: PIECE_BYTES,
+            max_bytes,
             start_id: self.start_id.clone(),
             no_wait: self.no_wait,
             timestamps: self.timestamps,
-        };
-        let answer = self.client.operator().read_log(request).await?.into_inner();
+        }
+    }
+
+    fn piece(&mut self, answer: ReadLogResponse, max_bytes: u32) -> Piece {
         // Without progress, the same piece would be printed forever.
         let next = answer.next_offset.max(self.offset);
         let data = if next > self.offset { answer.data } else { Vec::new() };
         let lost_bytes = (next - self.offset).saturating_sub(data.len() as u64);
         self.offset = next;
-        let caught_up = data.len() < PIECE_BYTES as usize;
-        Ok(Piece { data, lost_bytes, caught_up, ended: answer.ended })
+        let caught_up = data.len() < max_bytes as usize;
+        Piece { data, lost_bytes, caught_up, ended: answer.ended }
     }
 }
 

@@ -16,6 +16,10 @@ pub const MAX_INPUT_BYTES: u64 = 16 << 30;
 pub const BATCH_TIME: Duration = Duration::from_millis(500);
 pub const MAX_BATCH_TASKS: usize = 128;
 
+/// The limits of `Operator.ReadLogs`.
+pub const MAX_LOG_READS: usize = 64;
+pub const MAX_LOG_READ_BYTES: u32 = 8 << 10;
+
 /// The variables of `JobTask.with_job_variables`, and the index of an array's task.
 pub const JOB_VARIABLE: &str = "HEADROOM_JOB";
 pub const NODE_VARIABLE: &str = "HEADROOM_NODE";

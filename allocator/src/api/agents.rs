@@ -38,7 +38,7 @@ use tracing::{debug, info, warn};
 /// Time within which an agent must register after opening its stream.
 pub const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number of file requests that wait for one agent's stream.
-const READ_QUEUE: usize = 64;
+const READ_QUEUE: usize = 256;
 
 #[derive(Clone, Debug)]
 pub struct AgentService {

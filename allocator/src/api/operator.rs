@@ -577,6 +577,14 @@ impl Operator for OperatorService {
         self.log_chunk(&rights, request.into_inner()).await.map(Response::new)
     }
 
+    async fn read_logs(
+        &self,
+        request: Request<v1::ReadLogsRequest>,
+    ) -> Result<Response<v1::ReadLogsResponse>, Status> {
+        let rights = Rights::of(&request)?;
+        self.log_chunks(&rights, request.into_inner().reads).await.map(Response::new)
+    }
+
     async fn list_task_starts(
         &self,
         request: Request<v1::ListTaskStartsRequest>,

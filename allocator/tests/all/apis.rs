@@ -31,7 +31,7 @@ const GUEST: &str = "Basic Z3Vlc3Q6d2Vhaw==";
 /// In the names of what the caller may not see.
 const HIDDEN: &str = "hidden";
 /// Calls that answer everybody. They leave out what the caller may not see.
-const OPEN: [&str; 8] = [
+const OPEN: [&str; 9] = [
     "Events/ListEvents",
     "Jobs/ListJobNodes",
     "Jobs/ListJobs",
@@ -39,6 +39,7 @@ const OPEN: [&str; 8] = [
     "Operator/GetDefaultUser",
     "Operator/GetEnded",
     "Operator/GetLendingReport",
+    "Operator/ReadLogs",
     "Access/GetAuthority",
 ];
 

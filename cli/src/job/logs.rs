@@ -7,8 +7,9 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use headroom_proto::jobs::MAX_LOG_READS;
 use headroom_proto::v1::{JobState, TaskAttempt, TaskRecord, TaskState};
-use tokio::time::sleep;
+use tokio::{task::JoinError, time::sleep};
 
 use super::change::with_services;
 use super::row;
@@ -22,8 +23,9 @@ use attempt::{AttemptLog, Format};
 
 /// Pause between two reads of all running tasks.
 const POLL: Duration = Duration::from_millis(100);
-/// So many tasks are read at once, and printed in their order.
-const TASKS_AHEAD: usize = 64;
+/// Tasks are read in groups, and printed in their order. One call has both streams of each.
+const GROUP_TASKS: usize = MAX_LOG_READS / 2;
+const GROUPS_AHEAD: usize = 2;
 /// Each task of a job adds this to the pause between two requests for new attempts.
 const LISTING_PAUSE_PER_TASK: Duration = Duration::from_micros(200);
 
@@ -116,16 +118,25 @@ pub(crate) async fn print(
     let has_many = tasks.len() > 1;
     let format = Format { output, stream, timestamps, has_prefix: follow && has_many };
     let (mut open, mut seen, mut unread) = (Vec::new(), BTreeSet::new(), 0);
-    let mut reads = tasks.iter().map(|task| {
+    let logs_of = |task: &TaskRecord| {
         let attempts: Vec<_> = task.attempts.iter().filter(|attempt| is_shown(attempt)).collect();
         let attempts =
             attempts.iter().skip(if latest { attempts.len().saturating_sub(1) } else { 0 });
-        let logs = attempts.map(|attempt| AttemptLog::new(client, attempt, format)).collect();
-        (task, tokio::spawn(attempt::read_ahead(logs, tail)))
-    });
-    let mut ahead: VecDeque<_> = reads.by_ref().take(TASKS_AHEAD).collect();
-    while let Some((task, logs)) = ahead.pop_front() {
-        ahead.extend(reads.next());
+        attempts.map(|attempt| AttemptLog::new(client, attempt, format)).collect()
+    };
+    let mut groups = tasks
+        .chunks(GROUP_TASKS)
+        .map(|group| tokio::spawn(attempt::read_ahead(group.iter().map(logs_of).collect(), tail)));
+    let mut ahead: VecDeque<_> = groups.by_ref().take(GROUPS_AHEAD).collect();
+    let mut group = Vec::new().into_iter();
+    let crashed =
+        |error: JoinError| Failure::Io { action: "cannot read the output", source: error.into() };
+    for task in &tasks {
+        if let Some(next) = ahead.pop_front_if(|_| group.len() == 0) {
+            group = next.await.map_err(crashed)?.into_iter();
+            ahead.extend(groups.next());
+        }
+        let Some(logs) = group.next() else { break };
         if has_many && !follow && !output.json {
             output.line(format!("==> {} <==", row::label(&selection.target.job.columns, task)))?;
         }
@@ -134,10 +145,7 @@ pub(crate) async fn print(
             output::note(not_started(task));
         }
         seen.extend(attempts.iter().filter(|_| follow).map(|attempt| key(attempt)));
-        let logs = logs.await.map_err(|error| Failure::Io {
-            action: "cannot read the output",
-            source: error.into(),
-        })?;
+        let logs = logs.await.map_err(crashed)?;
         open.extend(attempt::print_all(logs, follow).await?);
         unread += take_done(&mut open);
     }

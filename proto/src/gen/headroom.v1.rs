@@ -6365,6 +6365,18 @@ pub struct ReadLogResponse {
     #[prost(bool, tag = "3")]
     pub ended: bool,
 }
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReadLogsRequest {
+    /// Each with `framework_id` and `start_id`. At most 8 KiB of each are read.
+    #[prost(message, repeated, tag = "1")]
+    pub reads: ::prost::alloc::vec::Vec<ReadLogRequest>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReadLogsResponse {
+    /// By their position in the request.
+    #[prost(btree_map = "uint32, message", tag = "1")]
+    pub chunks: ::prost::alloc::collections::BTreeMap<u32, ReadLogResponse>,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListTaskStartsRequest {
     #[prost(string, tag = "1")]
@@ -7197,6 +7209,31 @@ pub mod operator_client {
                 .insert(GrpcMethod::new("headroom.v1.Operator", "ReadLog"));
             self.inner.unary(req, path, codec).await
         }
+        /// Reads the beginning of up to 64 outputs of finished attempts of jobs at once. ReadLog reads what this leaves out.
+        pub async fn read_logs(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReadLogsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReadLogsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/headroom.v1.Operator/ReadLogs",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("headroom.v1.Operator", "ReadLogs"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Lists the starts of a framework's tasks, whose output ReadLog can read.
         pub async fn list_task_starts(
             &mut self,
@@ -7477,6 +7514,14 @@ pub mod operator_server {
             &self,
             request: tonic::Request<super::ReadLogRequest>,
         ) -> std::result::Result<tonic::Response<super::ReadLogResponse>, tonic::Status>;
+        /// Reads the beginning of up to 64 outputs of finished attempts of jobs at once. ReadLog reads what this leaves out.
+        async fn read_logs(
+            &self,
+            request: tonic::Request<super::ReadLogsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReadLogsResponse>,
+            tonic::Status,
+        >;
         /// Lists the starts of a framework's tasks, whose output ReadLog can read.
         async fn list_task_starts(
             &self,
@@ -8730,6 +8775,49 @@ pub mod operator_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ReadLogSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/headroom.v1.Operator/ReadLogs" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReadLogsSvc<T: Operator>(pub Arc<T>);
+                    impl<T: Operator> tonic::server::UnaryService<super::ReadLogsRequest>
+                    for ReadLogsSvc<T> {
+                        type Response = super::ReadLogsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReadLogsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Operator>::read_logs(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReadLogsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -90,6 +90,12 @@ fn an_ordinary_user_runs_sees_and_ends_their_own_tasks() {
     let done = person.headroom(&["kill", "own"]);
     assert_eq!(done.code, 0, "{done:?}");
     cluster.wait_for_state("own", "killed");
+    // The output of finished tasks is read by another call.
+    cluster.expect_success(&["kill", "theirs"]);
+    cluster.wait_for_state("theirs", "killed");
+    assert_eq!(cluster.expect_success(&["job", "logs", "theirs"]), "secret\n");
+    let done = person.headroom(&["job", "logs", "root/theirs"]);
+    assert!(done.out.is_empty() && done.err.contains("belongs to root"), "{done:?}");
 
     let mut example = Command::new("python3");
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../examples/mesos/run.py");

@@ -62,7 +62,7 @@ const fn some(act: Act) -> Need {
 }
 
 /// All methods of `headroom.v1`.
-const METHODS: [(&str, Need); 70] = [
+const METHODS: [(&str, Need); 71] = [
     ("AgentLink/Connect", Need::Link),
     ("AgentLink/Attach", Need::Link),
     ("Access/Join", Need::Invitation),
@@ -102,6 +102,7 @@ const METHODS: [(&str, Need); 70] = [
     ("Operator/SignalTask", Need::Ownership),
     ("Operator/TeardownFramework", Need::Ownership),
     ("Operator/ReadLog", Need::Ownership),
+    ("Operator/ReadLogs", Need::Ownership),
     ("Operator/Exec", Need::Ownership),
     ("Operator/CompareJob", Need::Ownership),
     ("Operator/SetRole", some(Act::UpdateWeights)),

@@ -1,4 +1,4 @@
-//! `ListTaskStarts` and `ReadLog`: the starts of a framework's tasks, and the output of one.
+//! `ListTaskStarts`, `ReadLog` and `ReadLogs`: the starts of a framework's tasks, and their output.
 
 use super::{
     OperatorService,
@@ -11,6 +11,7 @@ use crate::{
     },
     api::agents::Directory,
     convert::{
+        at_most,
         task::{container_status, status_out},
         wrong,
     },
@@ -23,10 +24,13 @@ use headroom_allocator_core::{
     machine::State,
     tasks::{EndedTask, TaskState, TaskStatus},
 };
-use headroom_proto::v1;
+use headroom_proto::{
+    jobs::{MAX_LOG_READ_BYTES, MAX_LOG_READS},
+    v1,
+};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::{
-    task::spawn_blocking,
+    task::{JoinSet, spawn_blocking},
     time::{Instant, sleep},
 };
 use tonic::Status;
@@ -96,28 +100,47 @@ impl OperatorService {
         rights: &Rights,
         request: v1::ReadLogRequest,
     ) -> Result<TaskFile, Status> {
-        let max_bytes = match request.max_bytes {
-            0 => DEFAULT_LOG_BYTES,
-            bytes => bytes.min(MAX_LOG_BYTES),
-        };
         let latest = self.find(request.task_id.clone(), request.framework_id.clone()).await?;
         let (found, container_id) = match request.start_id.as_str() {
             "" => (latest.clone(), String::new()),
             id => self.find_start(&request.task_id, id, latest.framework).await?,
         };
         self.check_owner(rights, Thing::Output(&request.task_id), &found).await?;
-        let wanted = v1::ReadFile {
-            framework_id: found.framework.to_string(),
-            task_id: request.task_id,
-            file: request.file,
-            offset: request.offset,
-            max_bytes,
-            container_id,
-            timestamps: request.timestamps,
-            ..v1::ReadFile::default()
-        };
         let (directory, is_latest) = (self.directory.clone(), found.handle == latest.handle);
+        let wanted = read_file(request, found.framework, container_id);
         Ok(TaskFile { directory, agent: found.agent, is_latest, wanted })
+    }
+
+    /// Leaves out what is on no job's record, or cannot be read now.
+    pub(super) async fn log_chunks(
+        &self,
+        rights: &Rights,
+        reads: Vec<v1::ReadLogRequest>,
+    ) -> Result<v1::ReadLogsResponse, Status> {
+        at_most("reads", reads.len(), MAX_LOG_READS)?;
+        let found = self.driver.query_jobs(move |_, jobs, _| {
+            let find = |(position, read): (u32, v1::ReadLogRequest)| {
+                let (framework, handle) = (read.framework_id.parse(), read.start_id.parse());
+                let found =
+                    find_attempt(&jobs.engine, framework.ok()?, &read.task_id, Some(handle.ok()?))?;
+                Some((position, read, found))
+            };
+            (0..).zip(reads).filter_map(find).collect::<Vec<_>>()
+        });
+        let (mut open, mut checked) = (JoinSet::new(), None);
+        for (position, read, (found, container_id)) in found.await? {
+            if checked.replace(found.framework) != Some(found.framework) {
+                self.check_owner(rights, Thing::Output(&read.task_id), &found).await?;
+            }
+            let wanted = read_file(read, found.framework, container_id);
+            let (offset, max_bytes) = (wanted.offset, wanted.max_bytes.min(MAX_LOG_READ_BYTES));
+            let directory = self.directory.clone();
+            let file = TaskFile { directory, agent: found.agent, is_latest: false, wanted };
+            open.spawn(async move { Some((position, file.read(offset, max_bytes).await.ok()?)) });
+        }
+        let chunks = open.join_all().await.into_iter().flatten();
+        let chunks = chunks.map(|(position, chunk)| (position, chunk_out(chunk))).collect();
+        Ok(v1::ReadLogsResponse { chunks })
     }
 
     pub(crate) async fn log_chunk(
@@ -134,8 +157,7 @@ impl OperatorService {
                 sleep(LOG_POLL).await;
                 continue;
             }
-            let v1::FileChunk { data, next_offset, ended, .. } = chunk;
-            return Ok(v1::ReadLogResponse { data, next_offset, ended });
+            return Ok(chunk_out(chunk));
         }
     }
 
@@ -160,6 +182,31 @@ impl OperatorService {
         let found = found.await?.filter(|(found, _)| found.framework == framework);
         found.ok_or_else(|| Status::not_found(format!("task {task:?} has no start {id}")))
     }
+}
+
+fn read_file(
+    request: v1::ReadLogRequest,
+    framework: FrameworkId,
+    container_id: String,
+) -> v1::ReadFile {
+    let max_bytes = match request.max_bytes {
+        0 => DEFAULT_LOG_BYTES,
+        bytes => bytes.min(MAX_LOG_BYTES),
+    };
+    v1::ReadFile {
+        framework_id: framework.to_string(),
+        task_id: request.task_id,
+        file: request.file,
+        offset: request.offset,
+        max_bytes,
+        container_id,
+        timestamps: request.timestamps,
+        ..v1::ReadFile::default()
+    }
+}
+
+fn chunk_out(v1::FileChunk { data, next_offset, ended, .. }: v1::FileChunk) -> v1::ReadLogResponse {
+    v1::ReadLogResponse { data, next_offset, ended }
 }
 
 fn find_start(

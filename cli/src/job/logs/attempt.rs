@@ -1,6 +1,7 @@
 //! The output of one attempt of a task.
 
 use headroom_proto::v1::{TaskAttempt, TaskState, TaskStatus};
+use tokio::task::JoinHandle;
 use tonic::{Code, Status};
 
 use crate::client::{Client, Subject, Translate as _};
@@ -66,13 +67,30 @@ pub(super) async fn read_tail(reader: &mut LogReader, lines: u32) -> Result<Vec<
     }
 }
 
-/// Reads the beginning of what [`print_all`] prints for one task. With `tail`, that is its last lines.
-pub(super) async fn read_ahead(mut logs: Vec<AttemptLog>, tail: Option<u32>) -> Vec<AttemptLog> {
+/// Reads the beginning of what [`print_all`] prints for each of some tasks. With `tail`, that is their last lines.
+pub(super) async fn read_ahead(
+    mut tasks: Vec<Vec<AttemptLog>>,
+    tail: Option<u32>,
+) -> Vec<JoinHandle<Vec<AttemptLog>>> {
+    let first = tasks.iter_mut().filter_map(|logs| logs.first_mut());
+    let finished = first.filter(|log| log.attempt.finished_ms.is_some() && tail.is_none());
+    let (readers, pieces): (_, Vec<_>) = finished
+        .flat_map(|log| &mut log.streams)
+        .map(|stream| (&mut stream.reader, &mut stream.ahead))
+        .unzip();
+    for (ahead, piece) in pieces.into_iter().zip(LogReader::next_of_all(readers).await) {
+        *ahead = piece.map(Ok);
+    }
+    tasks.into_iter().map(|logs| tokio::spawn(read_rest_ahead(logs, tail))).collect()
+}
+
+async fn read_rest_ahead(mut logs: Vec<AttemptLog>, tail: Option<u32>) -> Vec<AttemptLog> {
     if let Some(lines) = tail {
         keep_tails(&mut logs, lines).await;
         return logs;
     }
-    for stream in logs.iter_mut().take(1).flat_map(|log| &mut log.streams) {
+    let streams = logs.iter_mut().take(1).flat_map(|log| &mut log.streams);
+    for stream in streams.filter(|stream| stream.ahead.is_none()) {
         stream.ahead = Some(stream.reader.next().await);
     }
     logs
