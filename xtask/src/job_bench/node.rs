@@ -2,28 +2,36 @@
 
 use anyhow::{Context as _, Result, ensure};
 use headroom_harness::cluster::{Cluster, Settings};
-use std::{fs, time::Instant};
+use std::{fs, path::PathBuf, time::Instant};
 
 /// The unit of times in /proc (proc_pid_stat(5)).
 const TICKS_PER_SECOND: f64 = 100.0;
 
 /// The flags of a job on lent resources.
-pub(super) const BORROWER: [&str; 3] = ["--revocable", "--user", "nobody"];
+pub(super) const BORROWER: [&str; 5] = ["--revocable", "--user", "nobody", "--role", "lab"];
 
 pub(super) struct Node {
     pub(super) cluster: Cluster,
+    /// The variables of the signed-in user whose commands these are. Empty: they are root's.
+    user: Vec<(&'static str, PathBuf)>,
 }
 
 impl Node {
     pub(super) fn start() -> Self {
-        Self { cluster: Cluster::start_separately(&Settings::default()) }
+        Self { cluster: Cluster::start_separately(&Settings::default()), user: Vec::new() }
     }
 
     /// A node that only lends, once it has run an isolated task.
     pub(super) fn start_lending() -> Result<Self> {
-        let node = Self {
-            cluster: Cluster::start_separately(&Settings::default().agent("lend_only = true\n")),
-        };
+        let cluster = Cluster::start_separately(&Settings::default().agent("lend_only = true\n"));
+        // Those who could log in on the node are not isolated.
+        let token = cluster
+            .expect_success(&["token", "create", "ann", "--role", "lab", "--user", "nobody"]);
+        let user = vec![
+            ("HEADROOM_CREDENTIAL", cluster.workspace.write("token", &token)),
+            ("HEADROOM_CA", cluster.workspace.write("ca", &cluster.expect_success(&["ca"]))),
+        ];
+        let node = Self { cluster, user };
         // Only in its own PID namespace does a task have so low an ID.
         node.time(
             &[&["run", "--timeout", "5m"], &BORROWER[..], &["--", "sh", "-c", "[ $$ -lt 10 ]"]]
@@ -36,7 +44,7 @@ impl Node {
     pub(super) fn time(&self, line: &[&str]) -> Result<(f64, String)> {
         crate::demo::stop::check()?;
         let began = Instant::now();
-        let output = self.cluster.command(line).output()?;
+        let output = self.cluster.command(line).envs(self.user.clone()).output()?;
         let (seconds, errors) = (began.elapsed().as_secs_f64(), output.stderr);
         ensure!(output.status.success(), "{line:?}: {}", String::from_utf8_lossy(&errors));
         Ok((seconds, String::from_utf8(output.stdout)?))
