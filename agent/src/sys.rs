@@ -15,4 +15,5 @@ pub(crate) mod pidfd;
 pub mod poller;
 pub(crate) mod safe_path;
 pub(crate) mod unix_socket;
+pub(crate) mod vfork;
 pub(crate) mod xattr;

@@ -13,7 +13,7 @@ pub const INPUT_SCHEME: &str = "input:";
 pub const MAX_INPUT_BYTES: u64 = 16 << 30;
 
 /// No task of a batch starts later than this after the first.
-pub const BATCH_TIME: Duration = Duration::from_millis(500);
+pub const BATCH_TIME: Duration = Duration::from_secs(2);
 pub const MAX_BATCH_TASKS: usize = 128;
 
 /// The limits of `Operator.ReadLogs`.

@@ -27,7 +27,10 @@ use nix::{
 use std::{
     fs::File,
     io,
-    os::{fd::OwnedFd, unix::fs::FileExt as _},
+    os::{
+        fd::OwnedFd,
+        unix::fs::{FileExt as _, MetadataExt as _},
+    },
     path::{Path, PathBuf},
     thread::sleep,
     time::Duration,
@@ -233,7 +236,10 @@ fn open_all(
         return Ok(own);
     }
     let dir = layout.open_sandbox(sandbox)?;
-    open_series(|at| open_plain(&dir, &numbered(stream, at)))
+    let files = open_series(|at| open_plain(&dir, &numbered(stream, at)))?;
+    // A batch may have made this directory its next task's sandbox meanwhile.
+    let is_same = fstat(&dir)?.st_ino == std::fs::symlink_metadata(sandbox)?.ino();
+    Ok(if is_same { files } else { Vec::new() })
 }
 
 fn open_series(

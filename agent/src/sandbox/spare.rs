@@ -4,6 +4,8 @@
 //! `cp`, the disk guard and an agent without root handle as any others. The unit is an entry of the sandbox itself, a
 //! file or a whole directory: if anything in it has changed, it stays, and the next task unpacks it again.
 //!
+//! Within a batch, the directory itself becomes the next sandbox if that moves fewer files.
+//!
 //! A change shows in a file's ctime, which no task can set. Everything is opened by descriptor and without links.
 //!
 //! | what fails | what follows |
@@ -13,13 +15,15 @@
 //! | the node's power | the boot is part of the key, so no copy is used that may not have reached the disk |
 
 use super::removal::{remove_tree, remove_tree_gently};
+use crate::sys::xattr;
 use nix::{
     dir::Dir,
-    fcntl::{AtFlags, OFlag, RenameFlags, renameat2},
+    fcntl::{AT_FDCWD, AtFlags, OFlag, RenameFlags, renameat2},
     sys::{
         stat::{FileStat, Mode, fstatat},
         statfs::{BTRFS_SUPER_MAGIC, EXT4_SUPER_MAGIC, XFS_SUPER_MAGIC, fstatfs},
     },
+    unistd::{UnlinkatFlags, linkat, unlinkat},
 };
 use serde::{Deserialize, Serialize};
 use std::{
@@ -30,7 +34,7 @@ use std::{
     io,
     os::{
         fd::{AsFd, OwnedFd},
-        unix::fs::DirBuilderExt as _,
+        unix::fs::{DirBuilderExt as _, MetadataExt as _},
     },
     path::{Path, PathBuf},
     time::Duration,
@@ -174,6 +178,31 @@ impl Spare {
         Ok(moved == entries.len())
     }
 
+    /// After the task's last process: gives its directory, at `own`, the place of the empty one at `next`, and that one
+    /// all but the input files. Each of these other files stays at its path all the time. `None`: use [`Self::give_back`].
+    pub(crate) fn exchange(&self, own: &Path, next: &Path) -> Option<()> {
+        let inputs: BTreeSet<_> = self.entries.iter().map(|entry| entry.name.as_bytes()).collect();
+        let mut others: Vec<_> = list(&self.sandbox)?.into_iter().map(|(name, _)| name).collect();
+        others.retain(|name| !inputs.contains(name.to_bytes()) && name != c"." && name != c"..");
+        let empty = File::open(next).ok()?;
+        let is_worth_it = others.len() < inputs.len()
+            && attributes(own)? == attributes(next)?
+            && self.entries.iter().all(|entry| self.is_unchanged(entry));
+        is_worth_it.then_some(())?;
+        // This fails for a directory.
+        let link =
+            |name: &CString| linkat(&self.sandbox, &**name, &empty, &**name, AtFlags::empty());
+        let exchanged = others
+            .iter()
+            .try_for_each(link)
+            .and_then(|()| renameat2(AT_FDCWD, own, AT_FDCWD, next, RenameFlags::RENAME_EXCHANGE));
+        let at_next = if exchanged.is_ok() { self.sandbox.as_fd() } else { empty.as_fd() };
+        for name in &others {
+            let _ = unlinkat(at_next, &**name, UnlinkatFlags::NoRemoveDir);
+        }
+        exchanged.ok()
+    }
+
     fn is_unchanged(&self, Entry { name, content, own }: &Entry) -> bool {
         let (Some(content), Ok(c_name)) = (content, CString::new(name.as_str())) else {
             return false;
@@ -190,6 +219,12 @@ impl Spare {
 
 fn rename(from: impl AsFd, name: &str, to: impl AsFd) -> bool {
     renameat2(from, name, to, name, RenameFlags::RENAME_NOREPLACE).is_ok()
+}
+
+/// What a task can change of its sandbox itself. Access control lists are extended attributes.
+fn attributes(dir: &Path) -> Option<(u32, u32, u32, usize)> {
+    let found = fs::symlink_metadata(dir).ok()?;
+    Some((found.mode(), found.uid(), found.gid(), xattr::names_bytes(dir).ok()?))
 }
 
 fn list(dir: &OwnedFd) -> Option<Listing> {

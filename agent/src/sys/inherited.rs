@@ -31,6 +31,13 @@ pub(crate) fn close_on_exec() {
     }
 }
 
+/// Whether [`close_on_exec`] needs no list of the descriptors.
+pub(crate) fn has_close_range() -> bool {
+    let flags = libc::CLOSE_RANGE_CLOEXEC;
+    // SAFETY: with this flag nothing is closed, and no descriptor has this number.
+    unsafe { libc::syscall(libc::SYS_close_range, u32::MAX, u32::MAX, flags) == 0 }
+}
+
 /// Needs Linux 5.9, or 5.11 with a flag.
 ///
 /// # Safety

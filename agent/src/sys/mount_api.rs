@@ -55,8 +55,15 @@ pub(crate) fn attach_at(tree: &OwnedFd, dir: impl AsFd, path: &Path) -> Result<(
 
 /// Makes a mount read-only, and with `is_recursive` all below it.
 pub(crate) fn set_read_only(mount: impl AsFd, is_recursive: bool) -> Result<(), Errno> {
-    // `struct mount_attr`: what to set, what to clear, the propagation and a user namespace.
-    let change = [MOUNT_ATTR_RDONLY, 0, 0, 0];
+    set_attributes(mount, [MOUNT_ATTR_RDONLY, 0, 0, 0], is_recursive)
+}
+
+pub(crate) fn set_writable(mount: impl AsFd) -> Result<(), Errno> {
+    set_attributes(mount, [0, MOUNT_ATTR_RDONLY, 0, 0], false)
+}
+
+/// `change` is `struct mount_attr`: what to set, what to clear, the propagation and a user namespace.
+fn set_attributes(mount: impl AsFd, change: [u64; 4], is_recursive: bool) -> Result<(), Errno> {
     let flags = libc::AT_EMPTY_PATH | if is_recursive { libc::AT_RECURSIVE } else { 0 };
     let (fd, size) = (mount.as_fd().as_raw_fd(), size_of_val(&change));
     // SAFETY: the kernel reads one C string and `size` bytes.

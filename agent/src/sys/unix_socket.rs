@@ -1,5 +1,10 @@
 //! Unix sockets in directories whose path may be too long for a socket address.
 
+use nix::{
+    cmsg_space,
+    sys::socket::{ControlMessage, ControlMessageOwned, MsgFlags, recvmsg, sendmsg},
+};
+use std::os::fd::{AsFd, FromRawFd as _, OwnedFd};
 use std::{
     fs::File,
     io,
@@ -15,4 +20,36 @@ pub(crate) fn with_short_path<T>(
 ) -> io::Result<T> {
     let dir = File::options().read(true).custom_flags(libc::O_PATH).open(dir)?;
     act(&format!("/proc/self/fd/{}/{name}", dir.as_raw_fd()))
+}
+
+/// Sends one message with a copy of a descriptor.
+pub(crate) fn send_with_descriptor(
+    socket: impl AsFd,
+    data: &[u8],
+    descriptor: impl AsFd,
+) -> nix::Result<usize> {
+    let descriptors = [descriptor.as_fd().as_raw_fd()];
+    let rights = [ControlMessage::ScmRights(&descriptors)];
+    let socket = socket.as_fd().as_raw_fd();
+    sendmsg::<()>(socket, &[io::IoSlice::new(data)], &rights, MsgFlags::MSG_NOSIGNAL, None)
+}
+
+/// Returns the length of the message, and the descriptor that came with it.
+pub(crate) fn receive_with_descriptor(
+    socket: impl AsFd,
+    data: &mut [u8],
+) -> nix::Result<(usize, Option<OwnedFd>)> {
+    let mut space = cmsg_space!(i32);
+    let mut parts = [io::IoSliceMut::new(data)];
+    let flags = MsgFlags::MSG_CMSG_CLOEXEC;
+    let received = recvmsg::<()>(socket.as_fd().as_raw_fd(), &mut parts, Some(&mut space), flags)?;
+    let mut descriptor = None;
+    for message in received.cmsgs()? {
+        if let ControlMessageOwned::ScmRights(descriptors) = message {
+            // SAFETY: the kernel has just created these descriptors for this process.
+            let owned = descriptors.iter().map(|fd| unsafe { OwnedFd::from_raw_fd(*fd) });
+            descriptor = owned.collect::<Vec<_>>().pop();
+        }
+    }
+    Ok((received.bytes, descriptor))
 }

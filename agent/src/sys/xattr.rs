@@ -1,4 +1,4 @@
-//! Extended attributes of cgroups: notes that need no disk, outlive the agent, and go with their cgroup.
+//! Extended attributes. Those of cgroups are notes that need no disk, outlive the agent, and go with their cgroup.
 
 use std::ffi::CStr;
 use std::io;
@@ -40,4 +40,13 @@ pub(crate) fn remove(dir: &Path, name: &CStr) -> io::Result<()> {
     // SAFETY: both strings end with a null.
     let remove = |dir: &CStr| unsafe { libc::removexattr(dir.as_ptr(), name.as_ptr()) };
     Ok(Errno::result(dir.with_nix_path(remove)?).map(drop)?)
+}
+
+/// The length of the names of all its attributes.
+pub(crate) fn names_bytes(path: &Path) -> nix::Result<usize> {
+    // SAFETY: the kernel reads one C string, and with a size of 0 writes nothing.
+    let length = path.with_nix_path(|path| unsafe {
+        libc::llistxattr(path.as_ptr(), std::ptr::null_mut(), 0)
+    })?;
+    Errno::result(length).map(isize::unsigned_abs)
 }

@@ -17,7 +17,7 @@ impl Layout {
         self.state().join("s")
     }
 
-    fn short_way(&self, id: &str) -> PathBuf {
+    pub(crate) fn short_way(&self, id: &str) -> PathBuf {
         self.short_ways().join(id.get(..ID_BYTES).unwrap_or(id))
     }
 

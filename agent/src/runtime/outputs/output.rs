@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     cgroup::in_idle_io_class,
-    runtime::containers::{Layout, SupervisorSpec},
+    runtime::containers::{Layout, SupervisorSpec, batch::container_of},
     state::checkpoint,
     sys::clock::unix_ms,
 };
@@ -25,6 +25,7 @@ use std::{
     fs,
     io::{self, Write},
     mem,
+    os::fd::OwnedFd,
     path::Path,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Instant,
@@ -61,13 +62,9 @@ impl Outputs {
         });
         let files = |name: &'static str| {
             let id = place.as_ref().map(|(_, id)| id.as_str()).unwrap_or_default();
-            let access = Access { owner: None, mode: KEPT };
-            let kept = own_dir.as_ref().map(|dir| {
-                Series::create(Arc::clone(dir), kept_name(id, name), access).inspect_err(|error| {
-                    eprintln!("{name} is only kept in the sandbox: {error}");
-                })
-            });
-            let kept = kept.and_then(Result::ok);
+            let mut kept_later = own_dir.clone().map(|dir| (dir, kept_name(id, name)));
+            // Most tasks of a batch leave an output empty, and a file costs as much as their start.
+            let kept = kept_later.take_if(|_| container_of(id) == id).and_then(create_kept);
             let access = Access { owner, mode: SHOWN };
             let shown = match Series::create(Arc::clone(&sandbox), name.to_owned(), access) {
                 Ok(shown) => Some(shown),
@@ -79,7 +76,19 @@ impl Outputs {
             };
             let (rotation, place) = (launch.rotation, place.clone());
             let (pace, times, length, cut, lost) = Default::default();
-            Ok(Files { name, rotation, place, kept, shown, pace, times, length, cut, lost })
+            Ok(Files {
+                name,
+                rotation,
+                place,
+                kept,
+                kept_later,
+                shown,
+                pace,
+                times,
+                length,
+                cut,
+                lost,
+            })
         };
         let output = |name| files(name).map(|files| Output(Arc::new(Mutex::new(files))));
         Ok(Outputs { stdout: output("stdout")?, stderr: output("stderr")? })
@@ -91,6 +100,11 @@ impl Outputs {
             output.files().pace = Some(pace.clone());
         }
     }
+}
+
+fn create_kept((dir, name): (Arc<OwnedFd>, String)) -> Option<Series> {
+    let created = Series::create(dir, name, Access { owner: None, mode: KEPT });
+    created.inspect_err(|error| eprintln!("an output is only kept in the sandbox: {error}")).ok()
 }
 
 /// The name of an output's file in the agent's own directory.
@@ -107,6 +121,11 @@ impl Output {
     /// readers expect no more.
     pub(crate) fn finish(&self) {
         self.files().finish();
+    }
+
+    /// Readers may come from now on, and must not take a file of the task for its output.
+    pub(crate) fn keep(&self) {
+        self.files().keep();
     }
 
     /// The writer should take no more from the task until then.
@@ -154,6 +173,8 @@ struct Files {
     place: Option<(Layout, String)>,
     /// Out of the task's reach; none if it could not be made.
     kept: Option<Series>,
+    /// Directory and name of that file, until it is needed.
+    kept_later: Option<(Arc<OwnedFd>, String)>,
     /// The copy in the sandbox, until the task changes it.
     shown: Option<Series>,
     /// Of a task that started on lent resources.
@@ -168,8 +189,15 @@ struct Files {
 }
 
 impl Files {
+    fn keep(&mut self) {
+        if let Some(place) = self.kept_later.take() {
+            self.kept = create_kept(place);
+        }
+    }
+
     /// Writes as much as fits into the newest file.
     fn write(&mut self, data: &[u8]) -> io::Result<usize> {
+        self.keep();
         let bound = self.rotation.bytes;
         if self.kept.is_some() && self.shown.as_ref().is_some_and(|shown| !shown.is_untouched()) {
             self.shown = None;
@@ -221,6 +249,8 @@ impl Files {
     /// Leaves one of the two.
     fn finish(&mut self) {
         let is_copied = self.shown.take().is_some_and(|shown| shown.is_whole());
+        self.kept_later.take_if(|_| is_copied);
+        self.keep();
         let has_rotated = self.cut > 0;
         if let Some(kept) = self.kept.take().filter(|_| is_copied) {
             if has_rotated {

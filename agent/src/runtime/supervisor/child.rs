@@ -1,12 +1,19 @@
-//! The task's process between fork and exec.
+//! The task's process between fork and exec. Only the mounts of volumes allocate here, so that all other tasks can start
+//! with [`vfork`].
 
-use std::fs;
+use std::fmt;
 use std::io::{self, Write};
+use std::os::fd::{AsFd as _, BorrowedFd};
 use std::path::Path;
 
 use nix::errno::Errno;
+use nix::fcntl::{FcntlArg, OFlag, fcntl, open};
+use nix::sys::prctl::set_no_new_privs;
 use nix::sys::stat::{Mode, umask};
-use nix::unistd::{AccessFlags, access, chdir, dup2_stderr, dup2_stdout, execve, setsid};
+use nix::unistd::{
+    AccessFlags, ForkResult, Pid, access, chdir, dup2_stderr, dup2_stdout, fork, setsid, write,
+};
+use thiserror::Error;
 
 use super::confinement::Confinement;
 use super::mounts::mount_all;
@@ -14,7 +21,7 @@ use super::plan::Plan;
 use super::signals;
 use super::user::TaskUser;
 use crate::cgroup::enter_lowest_priority;
-use crate::sys::inherited;
+use crate::sys::{inherited, vfork::vfork};
 
 /// What a shell answers for a program that does not exist, and for one that cannot be executed. It stands
 /// before the message, as one byte.
@@ -23,96 +30,171 @@ pub(super) const NOT_EXECUTABLE: u8 = 126;
 const NOT_RUN: i32 = NO_PROGRAM as i32;
 /// The task's new files are writable by their owner only.
 const UMASK: u32 = 0o022;
+/// nix copies a longer path to the heap.
+const MAX_STACK_PATH_BYTES: usize = 1_023;
 
-/// Becomes the task, or reports why not and ends. The process is a fork of a single-threaded one,
-/// so allocating is fine.
+#[derive(Debug, Error)]
+pub(super) enum SetupError<'a> {
+    #[error("cannot {0}: {1}")]
+    Step(&'static str, Errno),
+    #[error("cannot {0} {path}: {2}", path = .1.display())]
+    Path(&'static str, &'a Path, Errno),
+    #[error("{0}")]
+    Volumes(String),
+}
+
+impl From<SetupError<'_>> for String {
+    fn from(error: SetupError<'_>) -> Self {
+        error.to_string()
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct ExecError<'a> {
+    program: &'a str,
+    errno: Errno,
+}
+
+impl ExecError<'_> {
+    pub(super) fn shell_code(&self) -> u8 {
+        if self.errno == Errno::ENOENT { NO_PROGRAM } else { NOT_EXECUTABLE }
+    }
+}
+
+impl fmt::Display for ExecError<'_> {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { program, errno } = *self;
+        write!(
+            formatter,
+            "cannot execute {program:?}: {} (os error {})",
+            errno.desc(),
+            errno as i32
+        )
+    }
+}
+
+/// Starts the task's process, which reports to `plan.failure` why it cannot become the task.
+///
+/// With [`vfork`], this returns only after that. If the child is frozen or starved until then, a kill waits for the agent,
+/// which kills the cgroup when the grace period is over.
+///
+/// # Safety
+/// This process must have a single thread.
+pub(super) unsafe fn start_task(plan: &Plan<'_>) -> Result<Pid, Errno> {
+    let isolated = plan.namespaces.iter().flat_map(|namespaces| namespaces.paths());
+    let mut paths = isolated.chain(&plan.join_files).chain([&plan.sandbox]).chain(plan.home());
+    if plan.volumes.is_empty()
+        && inherited::has_close_range()
+        && paths.all(|path| path.as_os_str().len() <= MAX_STACK_PATH_BYTES)
+    {
+        // SAFETY: supervisors install no signal handlers, and with these conditions the child does not allocate.
+        return unsafe { vfork(&|| become_task(plan)) };
+    }
+    // SAFETY: with a single thread, the child can run any code.
+    match unsafe { fork() }? {
+        ForkResult::Parent { child } => Ok(child),
+        ForkResult::Child => become_task(plan),
+    }
+}
+
+/// Becomes the task, or reports why not and exits.
 pub(super) fn become_task(plan: &Plan<'_>) -> ! {
-    let reason = match prepare(plan, None) {
-        Ok(()) => exec(plan),
-        Err(reason) => reason.into_bytes(),
+    let mut failure = Pipe(plan.failure.as_fd());
+    let _ = match prepare(plan, None).map(|()| exec(plan)) {
+        Ok(error) => write!(failure, "{}{error}", char::from(error.shell_code())),
+        Err(error) => write!(failure, "{error}"),
     };
-    let mut failure = fs::File::from(match plan.failure.try_clone() {
-        Ok(fd) => fd,
-        // SAFETY: _exit ends this process without running what belongs to the supervisor.
-        Err(_) => unsafe { libc::_exit(NOT_RUN) },
-    });
-    let _ = failure.write_all(&reason);
-    // SAFETY: as above.
+    // SAFETY: _exit ends this process without running what belongs to the supervisor.
     unsafe { libc::_exit(NOT_RUN) }
 }
 
+/// Drops what does not fit, because the supervisor may not read before this process has exited.
+struct Pipe<'a>(BorrowedFd<'a>);
+
+impl Write for Pipe<'_> {
+    fn write(&mut self, data: &[u8]) -> io::Result<usize> {
+        fcntl(self.0, FcntlArg::F_SETFL(OFlag::O_NONBLOCK))?;
+        Ok(write(self.0, data)?)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
 /// `cache`: a directory of the node that this process needs, though its task is isolated.
-pub(super) fn prepare(plan: &Plan<'_>, cache: Option<&Path>) -> Result<(), String> {
+pub(super) fn prepare<'a>(plan: &'a Plan<'_>, cache: Option<&Path>) -> Result<(), SetupError<'a>> {
     // First of all, so that everything after is charged to the task.
     join(plan)?;
     setsid().map_err(step("start a session"))?;
     // Standard input is the supervisor's own: /dev/null.
     dup2_stdout(plan.stdout).map_err(step("set standard output"))?;
     dup2_stderr(plan.stderr).map_err(step("set standard error"))?;
-    enter_mounts(plan, cache)?;
+    if let Some(namespaces) = &plan.namespaces {
+        namespaces.enter(cache).map_err(step("enter the task's namespaces"))?;
+    }
+    let owner = plan.user.as_ref().map(TaskUser::ids);
+    mount_all(&plan.volumes, &plan.sandbox, owner, plan.namespaces.is_some())
+        .map_err(SetupError::Volumes)?;
     if plan.confinement.is_some() {
         Confinement::drop_capabilities().map_err(step("drop the capabilities"))?;
     }
     if let Some(user) = &plan.user {
         user.become_it().map_err(step("become the task's user"))?;
     }
-    // After the switch: the task's user must be able to enter its sandbox.
+    // As the user, because a file server may refuse root.
+    if let Some(namespaces) = &plan.namespaces {
+        let restricted = set_no_new_privs().and_then(|()| namespaces.restrict());
+        restricted.map_err(step("restrict it with Landlock"))?;
+    }
     chdir(&plan.sandbox)
-        .map_err(|e| format!("cannot enter the sandbox {}: {e}", plan.sandbox.display()))?;
+        .map_err(|errno| SetupError::Path("enter the sandbox", &plan.sandbox, errno))?;
     umask(Mode::from_bits_truncate(UMASK));
     inherited::close_on_exec();
     signals::reset().map_err(step("reset the signals"))?;
-    plan.confinement.map_or(Ok(()), Confinement::enter)
+    plan.confinement.map_or(Ok(()), Confinement::enter).map_err(step("confine the task"))
 }
 
 /// Gives this process the task's cgroups and priorities.
-pub(super) fn join(plan: &Plan<'_>) -> Result<(), String> {
+pub(super) fn join<'a>(plan: &'a Plan<'_>) -> Result<(), SetupError<'a>> {
+    let set = |path: &Path, value: &str| {
+        write(open(path, OFlag::O_WRONLY | OFlag::O_CLOEXEC, Mode::empty())?, value.as_bytes())
+    };
     for file in &plan.join_files {
-        fs::write(file, "0").map_err(|e| format!("cannot join {}: {e}", file.display()))?;
+        set(file, "0").map_err(|errno| SetupError::Path("join", file, errno))?;
     }
     if plan.is_lent {
         enter_lowest_priority();
     }
     // The supervisor protects itself; its child must not inherit that.
-    let _ = fs::write("/proc/self/oom_score_adj", plan.oom_score.to_string());
+    let _ = set(Path::new("/proc/self/oom_score_adj"), &plan.oom_score);
     Ok(())
 }
 
-fn enter_mounts(plan: &Plan<'_>, cache: Option<&Path>) -> Result<(), String> {
-    let owner = plan.user.as_ref().map(TaskUser::ids);
-    let mount = || mount_all(&plan.volumes, &plan.sandbox, owner, plan.namespaces.is_some());
-    let Some(namespaces) = &plan.namespaces else { return mount() };
-    namespaces.enter(cache).map_err(step("enter the task's namespaces"))?;
-    mount()?;
-    TaskUser::with_file_access(plan.user.as_ref(), || namespaces.restrict())
-        .map_err(step("restrict it with Landlock"))
-}
-
-/// Returns only if it fails: a shell's exit code, and then the reason.
-pub(super) fn exec(plan: &Plan<'_>) -> Vec<u8> {
+/// Returns only if it fails.
+pub(super) fn exec<'a>(plan: &'a Plan<'_>) -> ExecError<'a> {
     let mut refused = Errno::ENOENT;
     let env = match &plan.home_fallback {
         Some((home, env)) if access(home, AccessFlags::W_OK).is_err() => env,
         _ => &plan.env,
     };
-    for program in &plan.programs {
-        let Err(errno) = execve(program, &plan.argv, env);
-        match errno {
+    for program in plan.programs.iter() {
+        // SAFETY: these are C strings, and arrays of them that end with a null pointer.
+        unsafe { libc::execve(program.as_ptr(), plan.argv.as_ptr(), env.as_ptr()) };
+        match Errno::last() {
             Errno::ENOENT | Errno::ENOTDIR => {}
             // Another entry of PATH may hold one that can be run.
-            Errno::EACCES => refused = errno,
-            _ => {
+            Errno::EACCES => refused = Errno::EACCES,
+            errno => {
                 refused = errno;
                 break;
             }
         }
     }
-    let name = plan.argv.first().map(|name| name.to_string_lossy()).unwrap_or_default();
-    let code = if refused == Errno::ENOENT { NO_PROGRAM } else { NOT_EXECUTABLE };
-    let reason = format!("cannot execute {name:?}: {}", io::Error::from(refused));
-    [&[code][..], reason.as_bytes()].concat()
+    let program = plan.argv.iter().next().and_then(|name| name.to_str().ok()).unwrap_or_default();
+    ExecError { program, errno: refused }
 }
 
-fn step(what: &'static str) -> impl Fn(Errno) -> String {
-    move |errno| format!("cannot {what}: {errno}")
+fn step<'a>(what: &'static str) -> impl Fn(Errno) -> SetupError<'a> {
+    move |errno| SetupError::Step(what, errno)
 }

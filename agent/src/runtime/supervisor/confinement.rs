@@ -11,7 +11,14 @@ use seccompiler::{
     BackendError, BpfProgram, SeccompAction, SeccompCmpArgLen, SeccompCmpOp, SeccompCondition,
     SeccompFilter, SeccompRule, apply_filter, sock_filter,
 };
-use std::{collections::BTreeMap, env::consts::ARCH, sync::LazyLock};
+use std::{
+    collections::BTreeMap,
+    env::consts::ARCH,
+    sync::{
+        LazyLock,
+        atomic::{AtomicBool, Ordering},
+    },
+};
 
 /// More capabilities than any kernel has; it refuses the first number that it does not know.
 const MAX_CAPABILITIES: c_long = 64;
@@ -31,6 +38,9 @@ const PERSONALITIES: [u64; 5] = [0, 0x8, 0x2_0000, 0x2_0008, 0xffff_ffff];
 const X32: u32 = 0x4000_0000;
 /// Version 3 of the kernel's capability sets (capget(2)), which are three, of two words each.
 const SETS: u32 = 0x2008_0522;
+
+const IS_EQUAL: u32 = libc::BPF_JMP | libc::BPF_JEQ | libc::BPF_K;
+const IS_AT_LEAST: u32 = libc::BPF_JMP | libc::BPF_JGE | libc::BPF_K;
 
 const FORBIDDEN: &[c_long] = &[
     libc::SYS_acct,
@@ -84,13 +94,10 @@ const FORBIDDEN: &[c_long] = &[
     libc::SYS_iopl,
 ];
 
-/// The filter, compiled before the fork.
-pub(super) struct Confinement {
-    /// Most calls fail with EPERM, as without the privilege.
-    forbidden: BpfProgram,
-    /// Its flags can't be examined. ENOSYS makes libraries use clone(2) instead.
-    unknown: BpfProgram,
-}
+static HAS_DROPPED: AtomicBool = AtomicBool::new(false);
+
+/// The filter, compiled before the fork. It is a single one, because the kernel takes long to install each.
+pub(super) struct Confinement(BpfProgram);
 
 impl Confinement {
     /// Compiles it once for this process and those that it forks.
@@ -101,14 +108,27 @@ impl Confinement {
 
     fn new() -> Result<Self, String> {
         let rules = rules().map_err(|error| failed(&error))?;
-        Ok(Self {
-            forbidden: compile(rules, Errno::EPERM)?,
-            unknown: compile(BTreeMap::from([(libc::SYS_clone3, Vec::new())]), Errno::ENOSYS)?,
-        })
+        let architecture = ARCH.try_into().map_err(|error| failed(&error))?;
+        let refusal = SeccompAction::Errno(Errno::EPERM as u32);
+        let filter = SeccompFilter::new(rules, SeccompAction::Allow, refusal, architecture);
+        let by_arguments: Result<BpfProgram, _> =
+            filter.map_err(|error| failed(&error))?.try_into();
+        let mut program = by_arguments.map_err(|error| failed(&error))?;
+        // What these rules allow is then judged by its number.
+        for (distance, instruction) in (0..).zip(program.iter_mut().rev()) {
+            if *instruction == answer(libc::SECCOMP_RET_ALLOW) {
+                *instruction = step(libc::BPF_JMP | libc::BPF_JA, [0, 0], distance);
+            }
+        }
+        program.extend(by_number());
+        Ok(Self(program))
     }
 
     /// Before the process becomes the task's user, who may not do this.
     pub(super) fn drop_capabilities() -> Result<(), Errno> {
+        if HAS_DROPPED.load(Ordering::Relaxed) {
+            return Ok(());
+        }
         for capability in 0..MAX_CAPABILITIES {
             // SAFETY: prctl with these arguments changes only this process.
             let dropped = unsafe { libc::prctl(libc::PR_CAPBSET_DROP, capability, 0, 0, 0) };
@@ -123,14 +143,16 @@ impl Confinement {
         Ok(())
     }
 
+    /// Does that once for all later children of this process, which keeps the capabilities that it has.
+    pub(super) fn drop_capabilities_of_children() {
+        HAS_DROPPED.store(Self::drop_capabilities().is_ok(), Ordering::Relaxed);
+    }
+
     /// The last step before the task's program, or before its files are fetched.
-    pub(super) fn enter(&self) -> Result<(), String> {
-        set_no_new_privs().map_err(|errno| format!("cannot give up new privileges: {errno}"))?;
-        empty_capabilities().map_err(|errno| format!("cannot give up capabilities: {errno}"))?;
-        #[cfg(target_arch = "x86_64")]
-        apply_filter(&without_x32()).map_err(|error| failed(&error))?;
-        apply_filter(&self.forbidden).map_err(|error| failed(&error))?;
-        apply_filter(&self.unknown).map_err(|error| failed(&error))
+    pub(super) fn enter(&self) -> Result<(), Errno> {
+        set_no_new_privs()?;
+        empty_capabilities()?;
+        apply_filter(&self.0).map_err(|_| Errno::last())
     }
 }
 
@@ -147,7 +169,7 @@ fn empty_capabilities() -> Result<(), Errno> {
     Errno::result(emptied).map(drop)
 }
 
-/// The calls that fail, each with the arguments for which it does; none: for all.
+/// The calls that fail for some arguments.
 fn rules() -> Result<BTreeMap<c_long, Vec<SeccompRule>>, BackendError> {
     let first_is = |op, value| SeccompCondition::new(0, SeccompCmpArgLen::Qword, op, value);
     let namespaces = (0..u64::BITS).map(|bit| 1 << bit).filter(|flag| NAMESPACES & flag != 0);
@@ -165,26 +187,74 @@ fn rules() -> Result<BTreeMap<c_long, Vec<SeccompRule>>, BackendError> {
         (libc::SYS_personality, vec![personality]),
         (libc::SYS_socket, vec![SeccompRule::new(vec![vsock])?]),
     ];
-    Ok(FORBIDDEN.iter().map(|call| (*call, Vec::new())).chain(some).collect())
+    Ok(some.into())
 }
 
-/// Such calls do not exist on most kernels.
-#[cfg(target_arch = "x86_64")]
-fn without_x32() -> [sock_filter; 4] {
-    let step = |code: u32, jt, jf, k| sock_filter { code: code as u16, jt, jf, k };
-    [
+/// Forbidden calls fail with EPERM, as without the privilege. The flags of clone3(2) cannot be examined, and ENOSYS makes
+/// libraries use clone(2) instead.
+fn by_number() -> BpfProgram {
+    let forbidden = FORBIDDEN.iter().map(|call| (*call as u32, Errno::EPERM));
+    let mut calls: Vec<_> = forbidden.chain([(libc::SYS_clone3 as u32, Errno::ENOSYS)]).collect();
+    calls.sort_unstable_by_key(|(number, _)| *number);
+    let start = [
         // The call's number is the first word.
-        step(libc::BPF_LD | libc::BPF_W | libc::BPF_ABS, 0, 0, 0),
-        step(libc::BPF_JMP | libc::BPF_JGE | libc::BPF_K, 0, 1, X32),
-        step(libc::BPF_RET | libc::BPF_K, 0, 0, libc::SECCOMP_RET_ERRNO | libc::ENOSYS as u32),
-        step(libc::BPF_RET | libc::BPF_K, 0, 0, libc::SECCOMP_RET_ALLOW),
-    ]
+        step(libc::BPF_LD | libc::BPF_W | libc::BPF_ABS, [0, 0], 0),
+        step(IS_AT_LEAST, [0, 1], X32),
+        answer(libc::SECCOMP_RET_ERRNO | Errno::ENOSYS as u32),
+    ];
+    [&start[..], &search(&calls)].concat()
 }
 
-fn compile(rules: BTreeMap<c_long, Vec<SeccompRule>>, answer: Errno) -> Result<BpfProgram, String> {
-    let architecture = ARCH.try_into().map_err(|error| failed(&error))?;
-    let answer = SeccompAction::Errno(answer as u32);
-    let filter = SeccompFilter::new(rules, SeccompAction::Allow, answer, architecture);
-    let program: Result<BpfProgram, _> = filter.map_err(|error| failed(&error))?.try_into();
-    program.map_err(|error| failed(&error))
+/// A binary search. The kernel runs a new filter for each of its calls, with interrupts disabled, and took 0.6 ms for the
+/// list that seccompiler makes.
+fn search(calls: &[(u32, Errno)]) -> BpfProgram {
+    if let [(number, errno)] = *calls {
+        let refusal = answer(libc::SECCOMP_RET_ERRNO | errno as u32);
+        return vec![step(IS_EQUAL, [0, 1], number), refusal, answer(libc::SECCOMP_RET_ALLOW)];
+    }
+    let (lower, upper) = calls.split_at(calls.len() / 2);
+    let lower = search(lower);
+    [vec![step(IS_AT_LEAST, [lower.len() as u8, 0], upper[0].0)], lower, search(upper)].concat()
+}
+
+/// A jump skips `jt` instructions if its condition holds, and otherwise `jf`.
+const fn step(code: u32, [jt, jf]: [u8; 2], k: u32) -> sock_filter {
+    sock_filter { code: code as u16, jt, jf, k }
+}
+
+const fn answer(value: u32) -> sock_filter {
+    step(libc::BPF_RET | libc::BPF_K, [0, 0], value)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn run(program: &[sock_filter], number: u32) -> u32 {
+        let mut at = 1;
+        loop {
+            let sock_filter { code, jt, jf, k } = program[at];
+            let holds = match u32::from(code) {
+                IS_EQUAL => number == k,
+                IS_AT_LEAST => number >= k,
+                _ => return k,
+            };
+            at += 1 + usize::from(if holds { jt } else { jf });
+        }
+    }
+
+    #[test]
+    fn the_search_refuses_exactly_the_listed_calls() {
+        let program = by_number();
+        for number in (0..1_000).chain([X32, X32 + 1]) {
+            let expected = match c_long::from(number) {
+                call if FORBIDDEN.contains(&call) => libc::SECCOMP_RET_ERRNO | libc::EPERM as u32,
+                call if call == libc::SYS_clone3 || number >= X32 => {
+                    libc::SECCOMP_RET_ERRNO | libc::ENOSYS as u32
+                }
+                _ => libc::SECCOMP_RET_ALLOW,
+            };
+            assert_eq!(run(&program, number), expected, "call {number}");
+        }
+    }
 }

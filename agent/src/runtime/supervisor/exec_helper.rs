@@ -100,9 +100,8 @@ fn enter(dir: &Path, term: &str, user: &str, argv: &[OsString]) -> Result<u8, St
         unsafe { libc::ioctl(libc::STDIN_FILENO, libc::TIOCSCTTY, 0) };
     }
     let failed = exec(&plan);
-    let (code, reason) = failed.split_first().ok_or("nothing was executed")?;
-    eprintln!("headroom: {}", String::from_utf8_lossy(reason));
-    Ok(*code)
+    eprintln!("headroom: {failed}");
+    Ok(failed.shell_code())
 }
 
 /// `None`: the task is not isolated.

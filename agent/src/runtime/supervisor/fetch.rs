@@ -40,7 +40,7 @@ pub(super) fn become_fetcher(plan: &Plan<'_>, launch: &SupervisorSpec) -> ! {
     // The task's user cannot open them.
     let open = |(at, uri)| Some((at, inputs::open(&layout()?, uri)?));
     let inputs = launch.spec.uris.iter().enumerate().filter_map(open).collect();
-    let fetched = prepare(plan, cache).map_err(StartFailure::from).and_then(|()| {
+    let fetched = prepare(plan, cache).map_err(|error| error.to_string().into()).and_then(|()| {
         let fetch = launch.fetch.as_ref().ok_or_else(|| NO_SETTINGS.to_owned())?;
         // Standard error is the sandbox's file by now.
         let reported = |line: &str| eprintln!("{line}");

@@ -12,15 +12,18 @@
 
 mod landlock;
 mod node_mounts;
+mod reuse;
 mod view;
 
 pub use crate::sys::mount_api::can_isolate;
 pub use landlock::{LANDLOCK_ABI_SOCKET_FILES, landlock_abi};
 
+use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::io::{self, Read as _, Write as _};
 use std::net::Shutdown;
 use std::os::fd::{AsFd as _, OwnedFd};
+use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 
@@ -32,15 +35,18 @@ use nix::sys::wait::wait;
 use nix::unistd::{ForkResult, chroot, dup2_stdin, fchdir, fork};
 
 use super::user::TaskUser;
-use crate::sys::{inherited, pidfd};
+use crate::sys::{inherited, pidfd, unix_socket};
 use crate::{
     runtime::containers::{Isolation, SupervisorSpec},
     sys::mount_api,
 };
 use node_mounts::NodeMounts;
+use reuse::Reuse;
 
 /// Init's answer when the namespaces are complete. Anything else is an error message.
 const READY: u8 = 0;
+/// Asks init whether its namespaces can be used again. The path of a sandbox, with its mount, has it prepare that.
+const IS_CLEAN: &[u8] = b"?";
 /// How long the supervisor waits for a killed init, before it looks for processes that are frozen or stuck.
 const EXIT_TIMEOUT_MS: u16 = 10;
 
@@ -88,8 +94,34 @@ impl Init {
             let _ = ours.read_to_end(&mut answer);
             return Err(String::from_utf8_lossy(&answer).into_owned());
         }
-        let init = Init { socket: ours, pidfd: pidfd::open(pid.as_raw()).map_err(failed)? };
-        Ok((init, Namespaces::open(pid.as_raw(), launch, isolation).map_err(failed)?))
+        let pid = pid.as_raw();
+        let init = Init { socket: ours, pidfd: pidfd::open(pid).map_err(failed)? };
+        Ok((init, Namespaces::open(pid, launch, isolation).map_err(failed)?))
+    }
+
+    /// After the exit of a task: whether the next one of its batch can have the same namespaces.
+    pub(super) fn is_clean(&self) -> bool {
+        (&self.socket).write_all(IS_CLEAN).is_ok() && self.agrees()
+    }
+
+    /// Prepares the namespaces for that next task. `None`: it needs new ones.
+    pub(super) fn reuse(
+        &self,
+        before: Namespaces,
+        launch: &SupervisorSpec,
+        isolation: &Isolation,
+    ) -> Option<Namespaces> {
+        let tree = mount_api::clone_tree(&launch.sandbox).ok()?;
+        let path = launch.sandbox.as_os_str().as_bytes();
+        unix_socket::send_with_descriptor(&self.socket, path, &tree).ok()?;
+        let socket_dirs = view::socket_dirs(launch, isolation);
+        let writable_dirs = view::writable_dirs(launch, isolation);
+        self.agrees().then_some(Namespaces { socket_dirs, writable_dirs, ..before })
+    }
+
+    fn agrees(&self) -> bool {
+        let mut answer = [!READY];
+        (&self.socket).read_exact(&mut answer).is_ok() && answer == [READY]
     }
 
     /// Lets init exit as soon as the task's orphans have.
@@ -116,7 +148,10 @@ fn new_pid_namespace() -> io::Result<()> {
 
 /// Reports how the set-up went, and then reaps orphans and follows the node's mounts. It stays root, so the task can't
 /// inspect it.
-fn run_init(supervisor: &UnixStream, build: impl FnOnce() -> Result<NodeMounts, String>) -> ! {
+fn run_init(
+    supervisor: &UnixStream,
+    build: impl FnOnce() -> Result<(NodeMounts, Option<Reuse>), String>,
+) -> ! {
     // SAFETY: no handler is installed. The kernel then reaps children by itself.
     let _ = unsafe { signal(Signal::SIGCHLD, SigHandler::SigIgn) };
     if dup2_stdin(supervisor).is_ok() {
@@ -127,14 +162,33 @@ fn run_init(supervisor: &UnixStream, build: impl FnOnce() -> Result<NodeMounts, 
         let supervisor = io::stdin().as_fd().try_clone_to_owned().map(UnixStream::from);
         if let Ok(mut supervisor) = supervisor
             && supervisor.write_all(answer).is_ok()
-            && let Ok(mut mounts) = built
+            && let Ok((mounts, reuse)) = built
         {
-            mounts.follow_until_closed(&supervisor);
+            serve(&supervisor, mounts, reuse);
             while wait() != Err(Errno::ECHILD) {}
         }
     }
     // SAFETY: _exit ends this process without running what belongs to the supervisor.
     unsafe { libc::_exit(0) }
+}
+
+/// Answers the supervisor until that closes its end.
+fn serve(mut supervisor: &UnixStream, mut mounts: NodeMounts, mut reuse: Option<Reuse>) {
+    let mut request = [0; libc::PATH_MAX as usize];
+    loop {
+        mounts.follow_until_readable(supervisor);
+        let Ok((length @ 1.., tree)) =
+            unix_socket::receive_with_descriptor(supervisor, &mut request)
+        else {
+            return;
+        };
+        let sandbox = Path::new(OsStr::from_bytes(&request[..length]));
+        let is_done = reuse.as_mut().is_some_and(|reuse| match &tree {
+            Some(tree) => reuse.switch(&mut mounts, sandbox.to_owned(), tree).is_ok(),
+            None => reuse.is_clean(),
+        });
+        let _ = supervisor.write_all(&[if is_done { READY } else { !READY }]);
+    }
 }
 
 /// Whether a process is the first one of a PID namespace below ours.
@@ -159,6 +213,11 @@ impl Namespaces {
             socket_dirs: view::socket_dirs(launch, isolation),
             writable_dirs: view::writable_dirs(launch, isolation),
         })
+    }
+
+    /// All that [`Self::restrict`] opens.
+    pub(super) fn paths(&self) -> impl Iterator<Item = &PathBuf> {
+        self.writable_dirs.iter()
     }
 
     /// Puts the future children of this process into the PID namespace.

@@ -71,6 +71,11 @@ impl Pipes {
         &self.stderr.output
     }
 
+    /// As [`Output::keep`].
+    pub(super) fn keep(&self) {
+        [&self.stdout, &self.stderr].into_iter().for_each(|pipe| pipe.output.keep());
+    }
+
     /// The descriptors to poll.
     pub(super) fn readers(&self) -> [BorrowedFd<'_>; 2] {
         [self.stdout.reader.as_fd(), self.stderr.reader.as_fd()]

@@ -1,7 +1,7 @@
 //! Everything the task's process needs, prepared while failing is still easy to report.
 
 use std::collections::BTreeMap;
-use std::ffi::{CString, NulError};
+use std::ffi::{CString, NulError, c_char};
 use std::os::fd::{BorrowedFd, OwnedFd};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -18,7 +18,7 @@ const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/s
 /// What the child does between fork and exec.
 pub(super) struct Plan<'a> {
     pub(super) join_files: Vec<PathBuf>,
-    pub(super) oom_score: i32,
+    pub(super) oom_score: String,
     pub(super) is_lent: bool,
     /// Of an isolated task. Its PID namespace is the parent's to enter.
     pub(super) namespaces: Option<Arc<Namespaces>>,
@@ -27,11 +27,11 @@ pub(super) struct Plan<'a> {
     pub(super) volumes: Vec<(PathBuf, Volume)>,
     pub(super) stdout: BorrowedFd<'a>,
     pub(super) stderr: BorrowedFd<'a>,
-    pub(super) programs: Vec<CString>,
-    pub(super) argv: Vec<CString>,
-    pub(super) env: Vec<CString>,
+    pub(super) programs: CStrings,
+    pub(super) argv: CStrings,
+    pub(super) env: CStrings,
     /// The HOME that a job has brought along, and its environment for the case that it cannot write there.
-    pub(super) home_fallback: Option<(PathBuf, Vec<CString>)>,
+    pub(super) home_fallback: Option<(PathBuf, CStrings)>,
     /// Set for tasks of callers from other machines.
     pub(super) confinement: Option<&'static Confinement>,
     pub(super) failure: OwnedFd,
@@ -62,25 +62,30 @@ impl<'a> Plan<'a> {
             let mut env = spec.env.clone();
             env.remove("HOME");
             home_fallback =
-                Some((brought.into(), c_strings(&environment(env, home, path)).map_err(nul)?));
+                Some((brought.into(), CStrings::new(&environment(env, home, path)).map_err(nul)?));
         }
         Ok(Plan {
             home_fallback,
             join_files: members.join_files(),
-            oom_score: spec.class.oom_score(),
+            oom_score: spec.class.oom_score().to_string(),
             is_lent: members.is_lent(spec.class),
             namespaces: spec.isolation.as_ref().map(|_| namespaces()).transpose()?,
             stdout,
             stderr: if spec.one_output { stdout } else { stderr },
             sandbox: launch.sandbox.clone(),
             volumes: mounts::volumes(spec, &launch.sandbox),
-            programs: c_strings(&programs).map_err(nul)?,
-            argv: c_strings(&argv).map_err(nul)?,
-            env: c_strings(&environment(spec.env.clone(), home, path)).map_err(nul)?,
+            programs: CStrings::new(&programs).map_err(nul)?,
+            argv: CStrings::new(&argv).map_err(nul)?,
+            env: CStrings::new(&environment(spec.env.clone(), home, path)).map_err(nul)?,
             confinement: spec.no_new_privs.then(Confinement::get).transpose()?,
             user,
             failure,
         })
+    }
+
+    /// The HOME that a job has brought along.
+    pub(super) fn home(&self) -> Option<&PathBuf> {
+        self.home_fallback.as_ref().map(|(home, _)| home)
     }
 }
 
@@ -101,6 +106,25 @@ fn environment(mut env: BTreeMap<String, String>, home: &Path, path: &str) -> Ve
     env.into_iter().map(|(name, value)| format!("{name}={value}")).collect()
 }
 
-fn c_strings(words: &[String]) -> Result<Vec<CString>, NulError> {
-    words.iter().map(|word| CString::new(word.as_str())).collect()
+/// An array for execve(2).
+pub(super) struct CStrings {
+    strings: Vec<CString>,
+    pointers: Vec<*const c_char>,
+}
+
+impl CStrings {
+    fn new(words: &[String]) -> Result<Self, NulError> {
+        let strings = words.iter().map(|word| CString::new(word.as_str()));
+        let strings = strings.collect::<Result<Vec<_>, _>>()?;
+        let pointers = strings.iter().map(|it| it.as_ptr()).chain([std::ptr::null()]).collect();
+        Ok(Self { strings, pointers })
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = &CString> {
+        self.strings.iter()
+    }
+
+    pub(super) fn as_ptr(&self) -> *const *const c_char {
+        self.pointers.as_ptr()
+    }
 }

@@ -99,13 +99,15 @@ impl Helper {
         set_dumpable(false)?;
         match self.role {
             Role::Server(_) => {
-                join(plan).map_err(io::Error::other)?;
+                join(plan).map_err(String::from).map_err(io::Error::other)?;
                 let _ = descriptors::raise();
                 TaskUser::unprivileged(plan.user.clone()).map_or(Ok(()), |it| it.become_it())?;
                 set_no_new_privs()?;
             }
             // It reaches only what the task could.
-            Role::Relay(_) => prepare(plan, None).map_err(io::Error::other)?,
+            Role::Relay(_) => {
+                prepare(plan, None).map_err(String::from).map_err(io::Error::other)?
+            }
         }
         set_dumpable(false)?;
         // Programs need it during their grace period.

@@ -6,24 +6,23 @@
 
 use std::ffi::OsStr;
 use std::io;
-use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
+use std::os::fd::{AsRawFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use nix::cmsg_space;
 use nix::errno::Errno;
 use nix::sys::socket::{
-    AddressFamily, ControlMessageOwned, MsgFlags, SockFlag, SockType, recvmsg, send, setsockopt,
-    socketpair, sockopt,
+    AddressFamily, MsgFlags, SockFlag, SockType, send, setsockopt, socketpair, sockopt,
 };
 use nix::sys::time::TimeVal;
 use tracing::warn;
 
 use super::{SupervisorError, SupervisorHandle};
 use crate::cgroup::Group;
+use crate::sys::unix_socket::receive_with_descriptor;
 
 /// The hidden subcommand of both programs that calls [`super::run_spawner`].
 pub(super) const SUBCOMMAND: &str = "spawner";
@@ -151,18 +150,7 @@ impl Process {
     /// The supervisor's pid and pidfd, or the reason why there is none.
     fn answer(&self) -> io::Result<(i32, OwnedFd)> {
         let mut word = [0; size_of::<i32>()];
-        let mut space = cmsg_space!(i32);
-        let mut parts = [io::IoSliceMut::new(&mut word)];
-        let flags = MsgFlags::MSG_CMSG_CLOEXEC;
-        let answer = recvmsg::<()>(self.socket.as_raw_fd(), &mut parts, Some(&mut space), flags)?;
-        let (length, mut pidfd) = (answer.bytes, None);
-        for message in answer.cmsgs()? {
-            if let ControlMessageOwned::ScmRights(descriptors) = message {
-                // SAFETY: the kernel has just created these descriptors for this process.
-                let owned = descriptors.iter().map(|fd| unsafe { OwnedFd::from_raw_fd(*fd) });
-                pidfd = owned.collect::<Vec<_>>().pop();
-            }
-        }
+        let (length, pidfd) = receive_with_descriptor(&self.socket, &mut word)?;
         let word = i32::from_ne_bytes(word);
         match pidfd {
             Some(pidfd) => Ok((word, pidfd)),

@@ -13,7 +13,7 @@ use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::prctl::{set_child_subreaper, set_name};
 use nix::sys::signalfd::SignalFd;
-use nix::sys::socket::{ControlMessage, MsgFlags, recv, sendmsg};
+use nix::sys::socket::{MsgFlags, recv, sendmsg};
 use nix::unistd::{ForkResult, Pid, dup2_stderr, dup2_stdin, fork, setsid};
 
 use super::confinement::Confinement;
@@ -26,6 +26,7 @@ use crate::runtime::containers::SupervisorSpec;
 use crate::state::checkpoint::{self, CheckpointError};
 use crate::sys::inherited;
 use crate::sys::pidfd;
+use crate::sys::unix_socket::send_with_descriptor;
 
 /// The kernel prefers almost everything else when the machine runs out of memory.
 const OWN_OOM_SCORE: &str = "-900";
@@ -113,13 +114,8 @@ fn take_socket() -> io::Result<OwnedFd> {
 fn answer(socket: &OwnedFd, child: Pid) {
     match pidfd::open(child.as_raw()) {
         Ok(pidfd) => {
-            let word = child.as_raw().to_ne_bytes();
-            let descriptors = [pidfd.as_raw_fd()];
-            let rights = [ControlMessage::ScmRights(&descriptors)];
-            let parts = [IoSlice::new(&word)];
             // An agent that is gone finds the supervisor by its record.
-            let _ =
-                sendmsg::<()>(socket.as_raw_fd(), &parts, &rights, MsgFlags::MSG_NOSIGNAL, None);
+            let _ = send_with_descriptor(socket, &child.as_raw().to_ne_bytes(), pidfd);
         }
         Err(error) => {
             refuse(socket, Errno::from_raw(error.raw_os_error().unwrap_or(libc::EIO)));

@@ -25,7 +25,7 @@ use nix::sys::wait::WaitStatus;
 use nix::unistd::{ForkResult, Pid, fork, pipe2};
 
 use super::checks::Checks;
-use super::child::{NO_PROGRAM, NOT_EXECUTABLE, become_task};
+use super::child::{NO_PROGRAM, NOT_EXECUTABLE, start_task};
 use super::fetch::TemporaryInputs;
 use super::isolation::Init;
 use super::pipes::Pipes;
@@ -188,6 +188,15 @@ impl Watch {
     fn isolate(&mut self) -> Result<(), String> {
         let Some(isolation) = &self.launch.spec.isolation else { return Ok(()) };
         self.has_children = true;
+        let before =
+            self.members.namespaces.take().and_then(Arc::into_inner).zip(self.init.as_ref());
+        if let Some(namespaces) =
+            before.and_then(|(before, init)| init.reuse(before, &self.launch, isolation))
+        {
+            self.members.namespaces = Some(Arc::new(namespaces));
+            return Ok(());
+        }
+        self.init.take().into_iter().for_each(Init::kill);
         let (init, namespaces) =
             Init::start(&self.dir, &self.launch, isolation, self.user.clone())?;
         (self.init, self.members.namespaces) = (Some(init), Some(Arc::new(namespaces)));
@@ -224,7 +233,11 @@ impl Watch {
 
     /// Runs a child that fetches files. If that fails, the outcome contains the failure of the task.
     fn fetch(&mut self, child: fn(&Plan<'_>, &SupervisorSpec) -> !) -> Result<(), String> {
-        let failure = self.fork(child)?;
+        // SAFETY: this process has a single thread, so the child can run any code.
+        let failure = self.spawn(|plan, launch| match unsafe { fork() }? {
+            ForkResult::Parent { child } => Ok(child),
+            ForkResult::Child => child(plan, launch),
+        })?;
         self.fetching = true;
         self.wait(failure);
         self.fetching = false;
@@ -248,26 +261,24 @@ impl Watch {
             return Ok(());
         }
         self.started_unix_ms = unix_ms();
-        let failure = self.fork(|plan, _| become_task(plan))?;
+        // SAFETY: this process has a single thread.
+        let failure = self.spawn(|plan, _| unsafe { start_task(plan) })?;
         self.start_pmi_helper();
         self.wait(failure);
         Ok(())
     }
 
-    /// Forks the main process. Returns a pipe with its error message if it fails.
-    fn fork(&mut self, child: fn(&Plan<'_>, &SupervisorSpec) -> !) -> Result<OwnedFd, String> {
+    /// Starts the main process. Returns a pipe with its error message if it fails.
+    fn spawn(
+        &mut self,
+        start: impl FnOnce(&Plan<'_>, &SupervisorSpec) -> nix::Result<Pid>,
+    ) -> Result<OwnedFd, String> {
         let (reader, writer) =
             pipe2(OFlag::O_CLOEXEC).map_err(|e| format!("cannot create a pipe: {e}"))?;
         let outputs = self.pipes.as_ref().ok_or("its outputs are closed")?.writers();
         let plan = Plan::new(&self.launch, self.user.clone(), &self.members, outputs, writer)?;
-        // SAFETY: this process has a single thread, so the child can run any code.
-        match unsafe { fork() }.map_err(|e| format!("cannot fork: {e}"))? {
-            ForkResult::Parent { child } => {
-                self.main = Some(child);
-                self.has_children = true;
-            }
-            ForkResult::Child => child(&plan, &self.launch),
-        }
+        self.main = Some(start(&plan, &self.launch).map_err(|e| format!("cannot fork: {e}"))?);
+        self.has_children = true;
         Ok(reader)
     }
 
@@ -458,12 +469,12 @@ impl Watch {
 
     /// Kills the remaining processes, and closes the outputs.
     fn exit(&mut self) -> Exit {
-        // They hold the memory of its `/dev/shm`, which must not wait for the disk below.
-        self.members.namespaces = None;
-        if let Some(init) = self.init.take() {
-            self.kill_pmi_helper();
-            init.kill();
-            self.has_children = reap(&mut |_, _| {});
+        let has_next = self.starting_until.is_some() && self.outcome == Some(Outcome::Exited(0));
+        if has_next && !self.ending.is_requested() && self.init.as_ref().is_some_and(Init::is_clean)
+        {
+            self.has_children = false;
+        } else {
+            self.kill_init();
         }
         // Without children there is nothing to kill. The agent kills processes that others have
         // moved into the cgroup.
@@ -488,6 +499,16 @@ impl Watch {
         let exit = Exit::new(outcome, &self.ending, times, usage, leftovers);
         let (shell_code, start_failure) = (self.shell_code, self.start_failure);
         Exit { requested_by: self.requested_by.take(), shell_code, start_failure, ..exit }
+    }
+
+    fn kill_init(&mut self) {
+        // They hold the memory of its `/dev/shm`, which must not wait for a disk.
+        self.members.namespaces = None;
+        if let Some(init) = self.init.take() {
+            self.kill_pmi_helper();
+            init.kill();
+            self.has_children = reap(&mut |_, _| {});
+        }
     }
 
     fn record(&self, exit: &Exit) -> Result<(), String> {

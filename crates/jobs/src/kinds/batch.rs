@@ -14,12 +14,10 @@ use headroom_allocator_core::{
 use std::time::Duration;
 
 /// No task of a batch starts later than this after the first.
-pub const BATCH_TIME: Duration = Duration::from_millis(500);
+pub const BATCH_TIME: Duration = Duration::from_secs(2);
 pub const MAX_BATCH_TASKS: usize = 128;
 /// Tasks that ran for longer than this are launched one by one.
-const SHORT_MS: u64 = 100;
-/// A batch takes at most this share of the waiting tasks, so that a small array is spread over the nodes.
-const MAX_SHARE: usize = 16;
+const SHORT_MS: u64 = 250;
 /// Maximum size of the rows of a batch.
 const MAX_ROW_BYTES: usize = 32 << 10;
 /// Maximum number of a job's tasks that may be launched when another batch is made.
@@ -55,8 +53,11 @@ pub(crate) fn note_run_time(job: &mut Job, attempt: &Attempt, run_ms: Option<u64
 fn size(job: &Job, offer: &OfferMade) -> Option<usize> {
     let array = job.spec().array()?;
     let run_ms = job.controller.run_ms.get(&(offer.agent, offer.revocable))?;
-    let fitting = BATCH_TIME.as_millis() as usize / (*run_ms).max(1) as usize;
-    let size = fitting.min(MAX_BATCH_TASKS).min(job.tasks.count_waiting() / MAX_SHARE);
+    let fitting = |time_ms: u64| (time_ms / (*run_ms).max(1)) as usize;
+    // Batches shrink towards the end, so that all finish at about the same time, but stay worth their launch.
+    let share = job.tasks.count_waiting().div_ceil(job.launches.len() + 1).max(fitting(SHORT_MS));
+    let size = share.min(fitting(BATCH_TIME.as_millis() as u64)).min(MAX_BATCH_TASKS);
+    let size = size.min(job.tasks.count_waiting());
     // When a node is lost, nobody knows which tasks of its batches have started.
     let is_plain =
         array.max_running.is_none() && !array.always && !array.no_requeue && !array.is_scheduled();

@@ -70,6 +70,29 @@ fn each_task_has_its_own_result_output_files_and_usage() {
 }
 
 #[test]
+fn each_task_finds_its_input_files_and_nothing_else() {
+    let Some((cluster, _)) = start() else { return };
+    fs::create_dir(cluster.workspace.path().join("in")).expect("a folder");
+    for name in ["a", "b", "c", "d", "e", "f"] {
+        let _ = cluster.workspace.write(&format!("in/{name}"), name);
+    }
+    let more = "echo $(stat -c %a .) * $(cat a b c)
+        case $((i % 40)) in 5) echo >> a;; 15) rm b;; 25) mkdir more;; 35) chmod 755 .;; esac";
+    submit(&cluster, "--dir in", more);
+    assert_eq!(exit_code(&cluster, "many"), 0);
+    assert_eq!(attempts(&cluster).len(), TASKS);
+    let expected = |it| format!("==> many-{it} <==\n{it}\n700 a b c d e f out stderr stdout abc\n");
+    let output = cluster.expect_success(&["job", "logs", "many"]);
+    assert_eq!(output, String::from_iter((1..=TASKS).map(expected)));
+    assert_eq!(in_workspace(&cluster, &["job", "fetch", "many", "got"]).code, 0);
+    for index in 1..=TASKS {
+        let result = cluster.workspace.path().join(format!("got/{index}/out"));
+        assert_eq!(fs::read_to_string(result).expect("a file"), format!("{index}\n"));
+    }
+    assert_eq!(cluster.sandbox_file("c"), None);
+}
+
+#[test]
 fn a_long_task_among_short_ones_is_seen_entered_and_killed_alone() {
     let Some((mut cluster, settings)) = start() else { return };
     submit(&cluster, "", "if [ $i = 200 ]; then exec sleep 1000; fi");

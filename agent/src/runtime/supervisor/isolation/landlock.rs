@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use nix::errno::Errno;
 use nix::fcntl::{OFlag, open};
-use nix::sys::stat::Mode;
+use nix::sys::stat::{Mode, fstat};
 
 /// From linux/landlock.h.
 const CREATE_RULESET_VERSION: u32 = 1;
@@ -41,7 +41,7 @@ pub fn landlock_abi() -> i64 {
     unsafe { libc::syscall(call, no_ruleset, 0_usize, CREATE_RULESET_VERSION) }.max(0)
 }
 
-/// Leaves this process and its children their own sockets, and those below `socket_dirs`.
+/// Leaves this process and its children their own sockets, and those below `socket_dirs`, which are all `writable`.
 pub(super) fn restrict(socket_dirs: &[PathBuf], writable: &[PathBuf]) -> Result<(), Errno> {
     let abi = landlock_abi();
     if abi < ABI_WRITES {
@@ -61,22 +61,21 @@ pub(super) fn restrict(socket_dirs: &[PathBuf], writable: &[PathBuf]) -> Result<
     // Any ruleset about files forbids renames between directories unless it allows them.
     allow(&ruleset, Path::new("/"), ACCESS_FS_REFER)?;
     for path in writable {
-        let of_dirs = if path.is_dir() { ACCESS_FS_CHANGE_DIR } else { 0 };
-        allow(&ruleset, path, ACCESS_FS_CHANGE_FILE | of_dirs)?;
-    }
-    if sockets != 0 {
-        socket_dirs.iter().try_for_each(|dir| allow(&ruleset, dir, sockets))?;
+        let sockets = if socket_dirs.contains(path) { sockets } else { 0 };
+        allow(&ruleset, path, ACCESS_FS_CHANGE_FILE | ACCESS_FS_CHANGE_DIR | sockets)?;
     }
     // SAFETY: takes numbers only.
     let done = unsafe { libc::syscall(libc::SYS_landlock_restrict_self, ruleset.as_raw_fd(), 0) };
     Errno::result(done).map(drop)
 }
 
-fn allow(ruleset: &OwnedFd, path: &Path, allowed_access: u64) -> Result<(), Errno> {
+fn allow(ruleset: &OwnedFd, path: &Path, access: u64) -> Result<(), Errno> {
     // What can't be opened stays closed.
     let Ok(parent) = open(path, OFlag::O_PATH | OFlag::O_CLOEXEC, Mode::empty()) else {
         return Ok(());
     };
+    let is_dir = fstat(&parent)?.st_mode & libc::S_IFMT == libc::S_IFDIR;
+    let allowed_access = if is_dir { access } else { access & !ACCESS_FS_CHANGE_DIR };
     let rule = PathBeneath { allowed_access, parent_fd: parent.as_raw_fd() };
     let (call, ruleset) = (libc::SYS_landlock_add_rule, ruleset.as_raw_fd());
     // SAFETY: the kernel reads one rule of the named kind.

@@ -84,7 +84,7 @@ pub(super) struct NodeMounts {
 }
 
 impl NodeMounts {
-    pub(super) fn follow_until_closed(&mut self, socket: impl AsFd) {
+    pub(super) fn follow_until_readable(&mut self, socket: impl AsFd) {
         loop {
             let mut polled = [
                 PollFd::new(socket.as_fd(), PollFlags::POLLIN),

@@ -15,6 +15,8 @@ use nix::sched::{CloneFlags, unshare};
 use nix::sys::stat::{Mode, SFlag, mkdirat, mknodat, umask};
 
 use super::node_mounts::{MountTable, NodeMounts, detach};
+use super::reuse::Reuse;
+use crate::runtime::containers::batch::container_of;
 use crate::runtime::containers::{Isolation, Layout, SupervisorSpec, outer_sandbox, private_dir};
 use crate::runtime::supervisor::user::TaskUser;
 use crate::sys::mount_api::{
@@ -77,7 +79,7 @@ pub(super) fn build(
     launch: &SupervisorSpec,
     isolation: &Isolation,
     user: Option<TaskUser>,
-) -> Result<NodeMounts, String> {
+) -> Result<(NodeMounts, Option<Reuse>), String> {
     if !can_isolate() {
         return Err("its node isolates lent tasks, which needs Linux 5.12; the node's operator \
                     can set isolation = \"off\""
@@ -243,7 +245,11 @@ impl View {
         Ok(())
     }
 
-    fn mount(mut self, launch: &SupervisorSpec, node: MountTable) -> io::Result<NodeMounts> {
+    fn mount(
+        mut self,
+        launch: &SupervisorSpec,
+        node: MountTable,
+    ) -> io::Result<(NodeMounts, Option<Reuse>)> {
         let mut task = MountTable::open()?;
         let mut mount_points = task.paths()?;
         let mut layers = std::mem::take(&mut self.layers);
@@ -252,17 +258,31 @@ impl View {
         let mut hidden = Vec::new();
         for layer in &layers {
             layer.release_covered(&mut mount_points).map_err(at(&layer.path))?;
-            hidden.extend(self.mount_layer(layer).map_err(at(&layer.path))?);
+            let mounted = self.mount_layer(layer).map_err(at(&layer.path))?;
+            hidden.extend(mounted.map(|dir| (&layer.real, dir)));
         }
         restore_links(&layers, launch)?;
         for path in KERNEL_SETTINGS.iter().map(Path::new).filter(|path| path.exists()) {
             let tree = clone_tree(path)?;
             set_read_only(&tree, true).and_then(|()| attach(&tree, path))?;
         }
-        hidden.iter().try_for_each(|dir| set_read_only(dir, false))?;
+        hidden.iter().try_for_each(|(_, dir)| set_read_only(dir, false))?;
+        let is_reusable = container_of(&launch.spec.id) != launch.spec.id
+            && self.user.as_ref().is_some_and(|user| !user.ids().0.is_root())
+            && layers.iter().any(|layer| layer.real == launch.sandbox);
+        let reuse = is_reusable.then(|| {
+            let around = hidden.into_iter().rfind(|(path, _)| launch.sandbox.starts_with(path));
+            let temporary = [&TEMPORARY[..], &[SHARED_MEMORY]].concat();
+            Reuse::new(
+                (&launch.sandbox, launch.home.as_ref()),
+                around.map(|(_, dir)| dir),
+                &temporary,
+            )
+            .ok()
+        });
         let layers = layers.iter().map(|layer| (layer.real.clone(), layer.is_shared()));
         let layers = layers.chain(KERNEL_SETTINGS.map(|path| (path.into(), false))).collect();
-        Ok(NodeMounts { node, task, layers, _held: self.held })
+        Ok((NodeMounts { node, task, layers, _held: self.held }, reuse.flatten()))
     }
 
     /// Returns a hidden directory, which stays writable until all mount points are in it.

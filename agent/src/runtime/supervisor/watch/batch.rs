@@ -1,10 +1,10 @@
 //! Runs the tasks of a batch one after the other, for as long as they succeed quickly.
 //!
-//! The container counts as starting until [`BATCH_TIME`] is over, and no task starts after that. So when the agent
-//! reports that it runs, the report names its last task, and a kill cannot hit a later one. A preemption does not
+//! No task starts after [`BATCH_TIME`]. The container counts as starting until one has run for [`LONG`], and that is its
+//! last. So when the agent reports that it runs, a kill cannot hit a later task. A preemption does not
 //! wait for that: it hits the current task, and no further one starts.
 //!
-//! Each isolated task gets new namespaces and new temporary directories.
+//! An isolated task gets new namespaces and temporary directories, unless the one before has left nothing in its own.
 
 use super::Watch;
 use crate::{
@@ -15,7 +15,9 @@ use crate::{
             batch::{ResultWriter, TaskResult},
             private_dir,
         },
-        supervisor::{KILL_FILE, STARTING_FILE, processes::reap},
+        supervisor::{
+            KILL_FILE, STARTING_FILE, confinement::Confinement, pipes::Pipes, processes::reap,
+        },
     },
     sys::clock::unix_ms,
 };
@@ -24,8 +26,10 @@ use headroom_proto::jobs::BATCH_TIME;
 use std::{
     fs::{self, File},
     io,
-    time::{Instant, SystemTime},
+    time::{Duration, Instant, SystemTime},
 };
+
+const LONG: Duration = Duration::from_millis(500);
 
 impl Watch {
     /// The container's exit is that of the last task that has started.
@@ -37,14 +41,21 @@ impl Watch {
         let (Ok(results), Some(layout)) = (results, Layout::of_container(&self.dir)) else {
             return self.never_started("the file for its results cannot be written");
         };
+        if container.spec.no_new_privs {
+            Confinement::drop_capabilities_of_children();
+        }
         let (peak, mut last) = (self.members.memory_peak(), None);
         let (mut cpu_before, mut wait_before) = (0, 0);
-        self.starting_until = Some(until);
         for (position, one) in tasks.iter().enumerate() {
+            self.starting_until = Some(Instant::now() + LONG);
             let mut result = TaskResult { started_ms: unix_ms(), ..TaskResult::default() };
             let _ = results.write(position, result);
             peak.iter().for_each(MemoryPeak::reset);
-            let mut exit = self.run_one(&layout, container.of_batch_task(&layout, position, one));
+            let mut exit = self.run_one(
+                &layout,
+                container.of_batch_task(&layout, position, one),
+                last.as_ref(),
+            );
             let usage = &mut exit.usage;
             usage.memory_peak_bytes = peak.as_ref().and_then(MemoryPeak::bytes);
             usage.cpu_usage_ns = increase(usage.cpu_usage_ns, &mut cpu_before);
@@ -59,6 +70,7 @@ impl Watch {
             result.finished_ms = Some(exit.finished_unix_ms);
             let goes_on = is_clean
                 && results.write(position, result).is_ok()
+                && self.starting_until.is_some()
                 && Instant::now() < until
                 && !self.dir.join(KILL_FILE).exists()
                 && !self.members.is_preempted(container.spec.class)
@@ -68,16 +80,29 @@ impl Watch {
                 break;
             }
         }
-        last.map_or(Ok(()), |exit| self.record(&exit))
+        self.kill_init();
+        let Some(exit) = last else { return Ok(()) };
+        self.remove_inputs(&exit);
+        // The age of a sandbox counts from its task's exit.
+        let _ = File::open(&self.launch.sandbox).and_then(|it| it.set_modified(SystemTime::now()));
+        self.record(&exit)
     }
 
-    fn run_one(&mut self, layout: &Layout, launch: SupervisorSpec) -> Exit {
+    fn run_one(&mut self, layout: &Layout, launch: SupervisorSpec, before: Option<&Exit>) -> Exit {
+        let sandbox = layout.make_sandbox(&launch.spec, self.user.as_ref());
+        if let Some(exit) = before {
+            self.pass_inputs_on(exit, sandbox.as_deref().ok());
+        }
         self.launch = launch;
         (self.main, self.outcome, self.shell_code) = (None, None, None);
         self.has_executed = false;
-        match layout.make_sandbox(&self.launch.spec, self.user.as_ref()) {
+        match sandbox {
             Ok(sandbox) => {
-                self.launch.home = layout.make_short_way(&self.launch.spec.id, &sandbox).ok();
+                // An isolated task does not see the node's link, and gets one in its namespace.
+                self.launch.home = match self.launch.spec.isolation {
+                    Some(_) => Some(layout.short_way(&self.launch.spec.id)),
+                    None => layout.make_short_way(&self.launch.spec.id, &sandbox).ok(),
+                };
                 if let Err(reason) = self.start().and_then(|_| self.run_unless_failed()) {
                     self.outcome = Some(Outcome::NotStarted(reason));
                 }
@@ -89,17 +114,12 @@ impl Watch {
         }
         self.stop_monitoring();
         let exit = self.exit();
-        if self.launch.spec.isolation.is_some() {
+        if self.launch.spec.isolation.is_some() && self.init.is_none() {
             // Init may have needed a moment longer. What the task has left went with it.
             self.has_children = reap(&mut |_, _| {});
         }
-        self.remove_inputs(&exit);
-        self.launch.home.iter().for_each(|link| _ = fs::remove_file(link));
-        if self.starting_until.is_none() {
-            // The age of a sandbox counts from its task's exit.
-            let _ =
-                File::open(&self.launch.sandbox).and_then(|it| it.set_modified(SystemTime::now()));
-        }
+        let of_node = self.launch.home.iter().filter(|_| self.launch.spec.isolation.is_none());
+        of_node.for_each(|link| _ = fs::remove_file(link));
         exit
     }
 
@@ -112,16 +132,18 @@ impl Watch {
             })
         };
         self.launch.spec.isolation.is_none()
+            || self.init.is_some()
             || fs::read_dir(private_dir(&self.dir)).is_ok_and(|mut all| all.all(is_removed))
             || layout.discard_private_dir(&self.launch.spec.id)
     }
 
-    /// Lets the agent report the container as running once the batch's time is over. A promotion may follow, which
+    /// Lets the agent report the container as running once its task has run for long. A promotion may follow, which
     /// moves only what has joined the cgroup.
     pub(super) fn end_batch_time(&mut self) {
         if self.has_executed
             && self.starting_until.take_if(|until| *until <= Instant::now()).is_some()
         {
+            self.pipes.iter().for_each(Pipes::keep);
             let _ = fs::remove_file(self.dir.join(STARTING_FILE));
         }
     }

@@ -13,6 +13,7 @@ use crate::{
 };
 use headroom_agent_core::{disk_space::Space, exit::Exit, failure::FailureCause};
 use headroom_server::inputs::sha256;
+use std::path::Path;
 
 /// In the directory of the container's state files.
 const SPARE_DIR: &str = "spare";
@@ -33,7 +34,7 @@ impl Watch {
     }
 
     fn fetch_missing(&mut self) -> Result<(), String> {
-        let spare = self.take_spare();
+        let spare = self.spare.take().or_else(|| self.take_spare());
         if spare.as_ref().is_some_and(Spare::is_complete) {
             self.spare = spare;
             return Ok(());
@@ -71,6 +72,14 @@ impl Watch {
             self.dir.join(SPARE_DIR),
             sha256(&key[..]).ok()?,
         )
+    }
+
+    /// As [`Self::remove_inputs`], when the next task of its batch has an empty sandbox at `next`.
+    pub(super) fn pass_inputs_on(&mut self, exit: &Exit, next: Option<&Path>) {
+        let spare = self.spare.as_ref().zip(next);
+        if spare.and_then(|(spare, next)| spare.exchange(&self.launch.sandbox, next)).is_none() {
+            self.remove_inputs(exit);
+        }
     }
 
     pub(super) fn remove_inputs(&mut self, exit: &Exit) {

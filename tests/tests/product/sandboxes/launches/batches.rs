@@ -30,6 +30,39 @@ async fn no_task_finds_what_the_one_before_has_left() {
 }
 
 #[tokio::test]
+async fn a_task_gets_the_namespaces_of_the_one_before_only_if_that_has_left_nothing() {
+    let Some(mut node) = Launcher::start(LENDS).await else { return };
+    let leftovers = [
+        "true",
+        ": > /tmp/left",
+        ": > /var/tmp/left",
+        ": > /dev/shm/left",
+        "ipcmk -M 1",
+        "ipcmk -S 1",
+        "ipcmk -Q",
+        // mq_open(2), with O_CREAT.
+        r#"perl -e 'my $name = "left"; syscall($ARGV[0], $name, 64, 0600, 0) >= 0 or die' MQ_OPEN"#,
+        "(sleep 1000 &)",
+    ];
+    for leave in leftovers.map(|it| it.replace("MQ_OPEN", &nix::libc::SYS_mq_open.to_string())) {
+        let script = format!(
+            "set -e; grep -q 'CapBnd:.0*$' /proc/self/status; echo $$ ../../../*; echo own > $HOME/file; cat file; ! cat ../../../.*/*/runs/*/file; {leave} >&2"
+        );
+        // On a busy machine, a task may be too slow for the batch to go on.
+        let mut started = 0;
+        while started < 3 {
+            let (status, container) = node.run(batch(3, &script)).await;
+            assert_eq!(status.state(), TaskState::Finished, "{leave}: {status:?}");
+            started = container.batch.len();
+        }
+        let output = node.read("t-2", "stdout");
+        let (pid, rest) = output.split_once(' ').expect("an output");
+        assert_eq!((pid == "2", rest), (leave != "true", "../../../t-2\nown\n"), "{leave}");
+    }
+    assert!(node.cluster.workspace.cgroups.task_pids().is_empty());
+}
+
+#[tokio::test]
 async fn a_preemption_kills_the_current_task_and_no_further_one_starts() {
     let Some(mut node) = Launcher::start(LENDS).await else { return };
     node.launch(batch(3, "echo ready; exec sleep 1000")).await;
