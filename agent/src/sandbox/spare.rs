@@ -179,7 +179,8 @@ impl Spare {
     }
 
     /// After the task's last process: gives its directory, at `own`, the place of the empty one at `next`, and that one
-    /// all but the input files. Each of these other files stays at its path all the time. `None`: use [`Self::give_back`].
+    /// all but the input files. Each of these other files stays at its path all the time. `None`: use
+    /// [`Self::give_back`].
     pub(crate) fn exchange(&self, own: &Path, next: &Path) -> Option<()> {
         let inputs: BTreeSet<_> = self.entries.iter().map(|entry| entry.name.as_bytes()).collect();
         let mut others: Vec<_> = list(&self.sandbox)?.into_iter().map(|(name, _)| name).collect();

@@ -1,5 +1,5 @@
-//! Starts a child that uses this process's memory until it executes a program, as posix_spawn(3) does. A fork would copy
-//! the page tables, and both processes would then fault on each page that they use.
+//! Starts a child that uses this process's memory until it executes a program, as posix_spawn(3) does. A fork would
+//! copy the page tables, and both processes would then fault on each page that they use.
 
 use nix::{
     errno::Errno,
@@ -13,8 +13,8 @@ const STACK_BYTES: usize = 96 << 10;
 /// Returns when the child has executed a program or has exited. What `child` returns is its exit code.
 ///
 /// # Safety
-/// This process must have one thread and no signal handlers. `child` must change no memory but its stack, and so must not
-/// allocate: it can be killed at any instruction.
+/// This process must have one thread and no signal handlers. `child` must change no memory but its stack, and so must
+/// not allocate: it can be killed at any instruction.
 pub(crate) unsafe fn vfork<F: Fn() -> c_int>(child: &F) -> Result<Pid, Errno> {
     extern "C" fn run<F: Fn() -> c_int>(child: *mut c_void) -> c_int {
         // SAFETY: this is the reference below, whose owner waits.

@@ -1,5 +1,5 @@
-//! The task's process between fork and exec. Only the mounts of volumes allocate here, so that all other tasks can start
-//! with [`vfork`].
+//! The task's process between fork and exec. Only the mounts of volumes allocate here, so that all other tasks can
+//! start with [`vfork`].
 
 use std::fmt;
 use std::io::{self, Write};
@@ -75,8 +75,8 @@ impl fmt::Display for ExecError<'_> {
 
 /// Starts the task's process, which reports to `plan.failure` why it cannot become the task.
 ///
-/// With [`vfork`], this returns only after that. If the child is frozen or starved until then, a kill waits for the agent,
-/// which kills the cgroup when the grace period is over.
+/// With [`vfork`], this returns only after that. If the child is frozen or starved until then, a kill waits for the
+/// agent, which kills the cgroup when the grace period is over.
 ///
 /// # Safety
 /// This process must have a single thread.

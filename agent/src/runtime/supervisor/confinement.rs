@@ -190,8 +190,8 @@ fn rules() -> Result<BTreeMap<c_long, Vec<SeccompRule>>, BackendError> {
     Ok(some.into())
 }
 
-/// Forbidden calls fail with EPERM, as without the privilege. The flags of clone3(2) cannot be examined, and ENOSYS makes
-/// libraries use clone(2) instead.
+/// Forbidden calls fail with EPERM, as without the privilege. The flags of clone3(2) cannot be examined, and ENOSYS
+/// makes libraries use clone(2) instead.
 fn by_number() -> BpfProgram {
     let forbidden = FORBIDDEN.iter().map(|call| (*call as u32, Errno::EPERM));
     let mut calls: Vec<_> = forbidden.chain([(libc::SYS_clone3 as u32, Errno::ENOSYS)]).collect();
@@ -205,8 +205,8 @@ fn by_number() -> BpfProgram {
     [&start[..], &search(&calls)].concat()
 }
 
-/// A binary search. The kernel runs a new filter for each of its calls, with interrupts disabled, and took 0.6 ms for the
-/// list that seccompiler makes.
+/// A binary search. The kernel runs a new filter for each of its calls, with interrupts disabled, and took 0.6 ms for
+/// the list that seccompiler makes.
 fn search(calls: &[(u32, Errno)]) -> BpfProgram {
     if let [(number, errno)] = *calls {
         let refusal = answer(libc::SECCOMP_RET_ERRNO | errno as u32);

@@ -1,7 +1,7 @@
 //! Adds the nodes that join or return to the jobs that were waiting for nodes with their directories.
 //!
-//! The client's markers are gone by then. But a node that has seen one has named the directory's identity, the allocator
-//! has signed that, and the job carries the signature.
+//! The client's markers are gone by then. But a node that has seen one has named the directory's identity, the
+//! allocator has signed that, and the job carries the signature.
 //!
 //! | what happens | what follows |
 //! |---|---|

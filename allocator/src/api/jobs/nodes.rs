@@ -100,7 +100,7 @@ impl JobService {
         skips_slow_nodes: bool,
     ) {
         let (mut open, mut next) = (JoinSet::new(), 0);
-        let mut patience = Duration::MAX;
+        let mut max_wait = Duration::MAX;
         loop {
             while open.len() < MAX_OPEN_PROBES
                 && let Some(&(agent, _)) = nodes.get(next)
@@ -109,12 +109,12 @@ impl JobService {
                 open.spawn(async move { (next, answers.await) });
                 next += 1;
             }
-            let Ok(Some(Ok((at, mut answers)))) = timeout(patience, open.join_next()).await else {
+            let Ok(Some(Ok((at, mut answers)))) = timeout(max_wait, open.join_next()).await else {
                 // Each ends by its own timeout, which frees its request.
                 return open.detach_all();
             };
             if skips_slow_nodes && answers.first().is_some_and(|it| it.problem.is_empty()) {
-                patience = SLOW;
+                max_wait = SLOW;
             }
             for (answer, probe) in answers.iter_mut().zip(probes) {
                 let identity = std::mem::take(&mut answer.identity);

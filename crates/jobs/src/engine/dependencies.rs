@@ -40,8 +40,8 @@ fn judge(dependency: &Dependency, earlier: Option<&Job>, index: Option<u32>) -> 
 }
 
 impl Engine {
-    /// Drops the dependencies of a live job that are met, and cancels what should not wait for ever. Returns when to look
-    /// again: only the start and the result of a whole job wake those that wait for it.
+    /// Drops the dependencies of a live job that are met, and cancels what should not wait for ever. Returns when to
+    /// look again: only the start and the result of a whole job wake those that wait for it.
     pub(super) fn check_dependencies(
         &mut self,
         now: Now,

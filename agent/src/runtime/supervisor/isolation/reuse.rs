@@ -26,8 +26,8 @@ use std::{
 
 /// Each has a line of headings, and one for each object (proc_sysvipc(5)).
 const SYSTEM_V: [&str; 3] = ["/proc/sysvipc/msg", "/proc/sysvipc/sem", "/proc/sysvipc/shm"];
-/// Beside the tasks' directories, and closed to them. It takes the mounts of earlier sandboxes, because an unmount would
-/// interrupt all CPUs and wait for them.
+/// Beside the tasks' directories, and closed to them. It takes the mounts of earlier sandboxes, because an unmount
+/// would interrupt all CPUs and wait for them.
 const EARLIER: &str = ".earlier";
 
 #[derive(Debug)]

@@ -1,8 +1,8 @@
 //! Runs the tasks of a batch one after the other, for as long as they succeed quickly.
 //!
-//! No task starts after [`BATCH_TIME`]. The container counts as starting until one has run for [`LONG`], and that is its
-//! last. So when the agent reports that it runs, a kill cannot hit a later task. A preemption does not
-//! wait for that: it hits the current task, and no further one starts.
+//! No task starts after [`BATCH_TIME`]. The container counts as starting until one has run for [`LONG`], and that is
+//! its last. So when the agent reports that it runs, a kill cannot hit a later task. A preemption does not wait for
+//! that: it hits the current task, and no further one starts.
 //!
 //! An isolated task gets new namespaces and temporary directories, unless the one before has left nothing in its own.
 
