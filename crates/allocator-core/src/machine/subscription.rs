@@ -228,9 +228,10 @@ impl Machine {
             effects.push(Effect::Agent(task.agent, AgentOrder::Acknowledge { task: handle, uuid }));
         }
         task.is_orphan = true;
-        if task.state.is_terminal() {
+        // Its agent may have named its exit in an earlier update. Then the last one is still to come, with the result.
+        if task.unacknowledged.as_ref().is_some_and(|last| last.state.is_terminal()) {
             self.forget(handle, effects);
-        } else {
+        } else if !task.state.is_terminal() {
             let kill = Kill { grace: None, reason };
             (task.state, task.kill) = (TaskState::Killing, Some(kill));
             effects.push(Effect::Agent(task.agent, kill.order(handle)));

@@ -6,12 +6,12 @@ use headroom_allocator_core::{
     agents::MAX_TASKS_AN_AGENT,
     capability::Capabilities,
     command::{AgentHello, Caller, Command, ExpectedAgent, FrameworkInfo, HeldTask, RequestedTask},
-    effect::{AgentOrder, Effect, FrameworkEvent},
+    effect::{AgentOrder, Effect, Fact, FrameworkEvent},
     executor::{Executor, Kind},
     ids::TaskHandle,
     machine::{entry::MAX_ORDER_BYTES, launch::MAX_REPEATS},
     resources::Amounts,
-    tasks::{Reason, TaskState},
+    tasks::{Reason, TaskState, TaskStatus},
 };
 use std::{sync::Arc, time::Duration};
 
@@ -505,4 +505,19 @@ fn an_agent_without_reports_still_gets_work() {
         refusal,
     });
     assert_eq!(launched(&effects).len(), 1);
+}
+
+/// The job of such a task stayed `cancelling` for ever.
+#[test]
+fn an_exit_that_waits_behind_another_update_is_noted_after_a_teardown() {
+    let mut cluster = plain();
+    let (agent, task) = (cluster.agent, launched(&cluster.launch(vec![task("t")]))[0][0]);
+    let running = TaskStatus::of("t", None, TaskState::Running, Reason::None);
+    let status = TaskStatus { uuid: Some(UUID), latest: Some(TaskState::Failed), ..running };
+    cluster.apply(Command::Status { agent, task, status: Box::new(status) });
+    cluster.apply(Command::Teardown(cluster.caller.framework));
+    let effects = cluster.status(task, TaskState::Failed);
+    let is_noted = |effect: &Effect| matches!(effect, Effect::Note(Fact::Ended(_)));
+    assert!(effects.iter().any(is_noted), "{effects:?}");
+    assert!(!cluster.machine.state().tasks.by_handle.contains_key(&task));
 }
