@@ -7,6 +7,7 @@ mod homes;
 mod mounts;
 mod published;
 mod results;
+mod sweeps;
 mod uploads;
 
 use headroom_tests::ReferenceCluster;
