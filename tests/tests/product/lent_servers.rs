@@ -5,6 +5,7 @@ mod credentials;
 mod guard;
 mod homes;
 mod mounts;
+mod options;
 mod published;
 mod results;
 mod sweeps;
