@@ -6,7 +6,8 @@
 //!
 //! Within a batch, the directory itself becomes the next sandbox if that moves fewer files.
 //!
-//! A change shows in a file's ctime, which no task can set. Everything is opened by descriptor and without links.
+//! A change shows in a file's ctime, which no task can set. Everything in a sandbox is opened by descriptor and
+//! without links.
 //!
 //! | what fails | what follows |
 //! |---|---|

@@ -1,4 +1,4 @@
-//! Unix sockets in directories whose path may be too long for a socket address.
+//! Unix sockets: those whose path may be too long for a socket address, and messages that carry a descriptor.
 
 use nix::{
     cmsg_space,

@@ -8,7 +8,7 @@
 //! | the allocator restarts, or another one takes over | it asks the nodes that a job does not name again |
 //! | a node does not answer | it is asked again; the others do not wait for it |
 //! | a node does not have the directory | it is asked again when it has reconnected |
-//! | the job is changed while a node is asked | the answer is dropped, and the node is asked again |
+//! | the job's directories change while a node is asked | the answer is dropped, and the node is asked again |
 //! | the cluster's key is replaced | earlier jobs keep the nodes that they have |
 
 use crate::{
