@@ -27,7 +27,7 @@ mod spark;
 mod yarn;
 mod zookeeper;
 
-use headroom_harness::{cgroups, cluster, command, daemon, ports, wait, workspace};
+use headroom_harness::{cgroups, cluster, command, daemon, guard, ports, wait, workspace};
 
 pub use abroad::{Abroad, MASTER};
 pub use allocators::{Allocators, Hosts, MEASURED_SESSION, SESSION};

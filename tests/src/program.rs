@@ -2,11 +2,11 @@
 
 use std::{
     fs,
-    path::PathBuf,
+    path::{Path, PathBuf},
     process::{Child, Command, Stdio},
 };
 
-use crate::{cgroups::mount_points, wait::wait_until};
+use crate::{cgroups::mount_points, guard, wait::wait_until};
 
 /// The program ends, and its cgroups are removed, when this is dropped.
 #[derive(Debug)]
@@ -25,7 +25,7 @@ impl Program {
         let group = |mount: PathBuf| mount.join(format!("{name}.service"));
         let groups: Vec<_> = mount_points().into_iter().map(group).collect();
         // A hierarchy that can't have groups has none of the agent's either.
-        let groups = groups.into_iter().filter(|group| fs::create_dir(group).is_ok()).collect();
+        let groups = groups.into_iter().filter(|group| create(group)).collect();
         let child = Command::new(command[0]).args(&command[1..]).stdin(Stdio::null()).spawn();
         let program = Self { child: child.expect("started"), groups };
         for group in &program.groups {
@@ -33,6 +33,17 @@ impl Program {
         }
         program
     }
+}
+
+/// Replaces the empty cgroup of an earlier run that was killed together with its guard.
+fn create(group: &Path) -> bool {
+    let _ = fs::remove_dir(group);
+    assert!(!group.exists(), "{} is in use: does this test run twice?", group.display());
+    let is_created = fs::create_dir(group).is_ok();
+    if is_created {
+        guard::add_cgroup(group);
+    }
+    is_created
 }
 
 impl Drop for Program {

@@ -6,7 +6,7 @@ pub mod cgroups;
 pub mod cluster;
 pub mod command;
 pub mod daemon;
-mod guard;
+pub mod guard;
 pub mod ports;
 pub mod receiver;
 pub mod wait;
