@@ -136,24 +136,13 @@ impl Folder {
         let mut archive = tar::Builder::new(BufWriter::new(into));
         archive.follow_symlinks(false);
         for path in self.entries.keys().filter(|path| self.name.join(path) != Path::new("")) {
-            append(&mut archive, &self.root.join(path), &self.name.join(path)).map_err(
-                |error| io::Error::new(error.kind(), format!("{}: {error}", path.display())),
-            )?;
+            let added = archive.append_path_with_name(self.root.join(path), self.name.join(path));
+            added.map_err(|error| {
+                io::Error::new(error.kind(), format!("{}: {error}", path.display()))
+            })?;
         }
         archive.into_inner()?.flush()
     }
-}
-
-/// A directory is writable for its owner, who could not unpack files into it otherwise.
-fn append(archive: &mut tar::Builder<impl io::Write>, path: &Path, name: &Path) -> io::Result<()> {
-    let metadata = fs::symlink_metadata(path)?;
-    if !metadata.is_dir() {
-        return archive.append_path_with_name(path, name);
-    }
-    let mut header = tar::Header::new_gnu();
-    header.set_metadata(&metadata);
-    header.set_mode(header.mode()? | 0o700);
-    archive.append_data(&mut header, name, io::empty())
 }
 
 fn leads_out(link: &Path, target: &Path) -> bool {

@@ -7,7 +7,7 @@ use flate2::read::MultiGzDecoder;
 use lzma_rust2::XzReader;
 use std::{
     collections::BTreeSet,
-    fs::{File, Permissions},
+    fs::{self, File, Permissions},
     io::{self, BufReader, Read},
     os::unix::fs::PermissionsExt as _,
     path::{Component, Path, PathBuf},
@@ -17,6 +17,7 @@ use zip::ZipArchive;
 
 const OUTSIDE: &str = "which is outside of the sandbox; pack it with plain paths";
 const SPECIAL: &str = "which is neither file, directory nor link";
+const OWNER_RWX: u32 = 0o700;
 
 /// What is packed how.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -123,6 +124,13 @@ impl Unpacking<'_> {
             let inside = entry.unpack_in(self.sandbox).map_err(|error| self.damaged(error))?;
             if !inside {
                 return Err(self.refused(&path, OUTSIDE));
+            }
+            // Only root could unpack the files of a read-only directory otherwise.
+            let mode = entry.header().mode().unwrap_or(OWNER_RWX) & 0o777;
+            if kind.is_dir() && mode & OWNER_RWX != OWNER_RWX {
+                let to = self.sandbox.join(&path);
+                fs::set_permissions(&to, Permissions::from_mode(mode | OWNER_RWX))
+                    .map_err(|error| self.uri.write(&to, error))?;
             }
         }
         Ok(())
