@@ -69,6 +69,8 @@ pub(crate) struct ControllerState {
     pub(crate) waits: BTreeMap<usize, Wait>,
     /// By position: whether a task waits for the one with its index in another array. Empty: none does.
     pub(crate) held: Vec<bool>,
+    /// Whether each task that has not started waits for one that has failed.
+    pub(crate) is_stuck: bool,
     pub(crate) next_dependency_check: Time,
     pub(crate) permit: Permit,
     /// When its lease expires. `None`: it has none, or a client is attached.

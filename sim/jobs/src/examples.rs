@@ -3,7 +3,7 @@
 use crate::{agent::BRIEF, descriptions, world::World};
 use headroom_allocator_core::resources::Amounts;
 use headroom_jobs::{
-    engine::{Retry, Selected},
+    engine::{Explanation, Retry, Selected},
     job::{Job, JobState},
     task::Outcome,
 };
@@ -91,6 +91,30 @@ fn a_task_waits_only_for_the_one_with_its_index_also_under_the_next_leader() {
         assert_eq!(job(&world, 2).counts().succeeded, SIZE - CANCELLED + 1);
         assert_eq!(job(&world, 4).state(), JobState::Finished(Outcome::Succeeded));
     }
+}
+
+#[test]
+fn only_the_task_whose_predecessor_has_failed_cannot_start() {
+    let mut world = world(1);
+    submit(&mut world, "first", descriptions::array(100, BRIEF), None);
+    cancel(&mut world, 1, Some("part-1"));
+    let by_index = EarlierJob { number: 1, same_index: true, ..EarlierJob::default() };
+    // The node has no capacity for all of them.
+    submit(&mut world, "each", descriptions::array(100, "hang"), Some(by_index));
+    pass(&mut world, 60);
+    assert!(job(&world, 1).is_finished());
+    assert!(!job(&world, 2).header().waits_for[0].is_unsatisfiable);
+    for (task_id, expected) in [(None, false), (Some("part-1"), true), (Some("part-100"), false)] {
+        let selected = Selected { number: 2, task_id: task_id.map(str::to_owned) };
+        let why = world
+            .leader
+            .change(|jobs, core| Ok(jobs.engine.why(core.now, core.machine.state(), &selected)));
+        let is_impossible = matches!(why, Ok(Some(Explanation::Own(why))) if why.impossible);
+        assert_eq!(is_impossible, expected, "{task_id:?}");
+    }
+    (2..=100).for_each(|index| cancel(&mut world, 2, Some(&format!("part-{index}"))));
+    pass(&mut world, 30);
+    assert!(job(&world, 2).header().waits_for[0].is_unsatisfiable);
 }
 
 #[test]

@@ -11,28 +11,33 @@ use headroom_allocator_core::{machine::State, tasks::TaskState, time::Time};
 
 /// A wait for several is as far as the greatest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Verdict {
+pub(super) enum Verdict {
     Met,
     Pending,
     /// Only a retry of the earlier job can still meet it.
     Unsatisfiable,
 }
 
+/// That of the task of `earlier` with this index, or that of the whole job.
+pub(super) fn outcome_of(earlier: &Job, index: Option<u32>) -> Option<Outcome> {
+    let position = index.and_then(|index| earlier.spec().position_of(index));
+    let of_task = position.and_then(|position| earlier.tasks.get(position).outcome());
+    of_task.or(earlier.result().map(|result| result.outcome))
+}
+
 /// By the task of `earlier` that has this index, or by the whole job if there is none.
-fn judge(dependency: &Dependency, earlier: Option<&Job>, index: Option<u32>) -> Verdict {
+pub(super) fn judge(dependency: &Dependency, earlier: Option<&Job>, index: Option<u32>) -> Verdict {
     let Dependency { any_result, except_success, or_started, .. } = *dependency;
     let met_if = |is_met, otherwise| if is_met { Verdict::Met } else { otherwise };
     let Some(earlier) = earlier else { return met_if(any_result, Verdict::Unsatisfiable) };
-    let of_job = earlier.result().map(|result| result.outcome);
-    let (outcome, has_started) = match index.and_then(|index| earlier.spec().position_of(index)) {
-        Some(position) => (
-            earlier.tasks.get(position).outcome().or(of_job),
+    let has_started = match index.and_then(|index| earlier.spec().position_of(index)) {
+        Some(position) => {
             earlier.launch_of(position).is_some_and(|(_, launch)| launch.runs)
-                || earlier.tasks.get(position).failures.is_some(),
-        ),
-        None => (of_job, earlier.header().started_ms.is_some()),
+                || earlier.tasks.get(position).failures.is_some()
+        }
+        None => earlier.header().started_ms.is_some(),
     };
-    match outcome {
+    match outcome_of(earlier, index) {
         Some(Outcome::Succeeded) => met_if(!except_success, Verdict::Unsatisfiable),
         Some(_) => met_if(any_result, Verdict::Unsatisfiable),
         None => met_if(any_result && or_started && has_started, Verdict::Pending),
@@ -57,7 +62,10 @@ impl Engine {
             let earlier = self.earlier(dependency);
             let verdict = match (earlier, dependency.number) {
                 _ if job.waits_by_task(dependency) => match job.controller.held.contains(&true) {
-                    true => judge(dependency, earlier, None).max(Verdict::Pending),
+                    true if job.controller.is_stuck => {
+                        judge(dependency, earlier, None).max(Verdict::Pending)
+                    }
+                    true => Verdict::Pending,
                     false => Verdict::Met,
                 },
                 (None, 0) => judge_framework(state, dependency),
@@ -95,10 +103,13 @@ impl Engine {
         }
         let mut held = Vec::new();
         let mut cancelled = Vec::new();
+        let mut is_stuck = true;
         for position in (0..job.tasks.count()).take_while(|_| !by_task.is_empty()) {
             let index = job.spec().index(position);
             let mut verdicts = by_task.iter().map(|(it, earlier)| (it, judge(it, *earlier, index)));
-            held.push(verdicts.clone().any(|(_, verdict)| verdict != Verdict::Met));
+            let worst = verdicts.clone().map(|(_, verdict)| verdict).max();
+            held.push(worst != Some(Verdict::Met));
+            is_stuck &= worst == Some(Verdict::Unsatisfiable) || !job.tasks.is_fresh(position);
             if job.tasks.is_fresh(position)
                 && verdicts.any(|(it, verdict)| it.or_cancel && verdict == Verdict::Unsatisfiable)
             {
@@ -108,11 +119,12 @@ impl Engine {
         let job = self.jobs.get_mut(&number)?;
         cancelled.into_iter().for_each(|position| job.finish_task(position, Outcome::Cancelled));
         job.controller.held = held;
+        job.controller.is_stuck = is_stuck;
         job.controller.next_dependency_check = now + POLL_INTERVAL;
         job.controller.held.contains(&true).then_some(now + POLL_INTERVAL)
     }
 
-    fn earlier(&self, dependency: &Dependency) -> Option<&Job> {
+    pub(super) fn earlier(&self, dependency: &Dependency) -> Option<&Job> {
         self.jobs.get(&dependency.number).or_else(|| self.of_framework(dependency.framework?))
     }
 

@@ -1,6 +1,9 @@
 //! Why a job or a task does not run, where the core cannot know that.
 
-use super::{Engine, Selected};
+use super::{
+    Engine, Selected,
+    dependencies::{Verdict, judge, outcome_of},
+};
 use crate::{
     context::Now,
     controller::may_launch,
@@ -81,8 +84,9 @@ impl Engine {
                 Vec::new(),
             ));
         }
+        let index = position.and_then(|position| job.spec().index(position));
         if !may_launch(job) {
-            return Some(self.why_held(job, name));
+            return Some(self.why_held(job, name, index));
         }
         let candidates =
             position.into_iter().chain(job.tasks.waiting().take(if position.is_none() {
@@ -94,12 +98,13 @@ impl Engine {
         let position =
             candidates.min_by_key(|position| job.stage(now.time, *position) != Stage::Due)?;
         if job.is_held(position) {
-            return Some(self.why_held(job, name));
+            return Some(self.why_held(job, name, index));
         }
         Some(why_task(job, now, state, position))
     }
 
-    fn why_held(&self, job: &Job, name: &str) -> Explanation {
+    /// `index`: that of the task that was asked about.
+    fn why_held(&self, job: &Job, name: &str, index: Option<u32>) -> Explanation {
         if job.header().is_paused {
             return waits(
                 format!("{name} is paused"),
@@ -111,11 +116,14 @@ impl Engine {
             return waits(format!("{name} does not start: {denial}"), vec![hint]);
         }
         let (own, waits_for) = (job.number(), &job.header().waits_for);
+        let own_index = |it: &Dependency| index.filter(|_| job.waits_by_task(it));
+        let is_unsatisfiable = |it: &&Dependency| match own_index(it) {
+            Some(index) => judge(it, self.earlier(it), Some(index)) == Verdict::Unsatisfiable,
+            None => it.is_unsatisfiable,
+        };
         let result = |dependency: &Dependency| {
-            let Some(earlier) = self.jobs.get(&dependency.number) else { return "was deleted" };
-            let position = dependency.index.and_then(|index| earlier.spec().position_of(index));
-            let of_task = position.and_then(|position| earlier.tasks.get(position).outcome());
-            match of_task.or(earlier.result().map(|result| result.outcome)) {
+            let Some(earlier) = self.earlier(dependency) else { return "was deleted" };
+            match outcome_of(earlier, own_index(dependency).or(dependency.index)) {
                 Some(Outcome::Succeeded) => "has succeeded",
                 Some(Outcome::Failed) => "has failed",
                 _ => "was cancelled",
@@ -127,7 +135,7 @@ impl Engine {
             None => String::new(),
         };
         if let Some(dependency @ Dependency { number, name: earlier, .. }) =
-            waits_for.iter().find(|dependency| dependency.is_unsatisfiable)
+            waits_for.iter().find(is_unsatisfiable)
         {
             let hints = vec![
                 format!("`headroom job retry {number} --failed` repeats what has failed there"),
