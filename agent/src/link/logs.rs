@@ -8,7 +8,7 @@ use crate::{
     runtime::{
         containers::{
             Layout,
-            batch::container_of,
+            batch::{container_of, shares_container},
             docker::{Daemon, DockerError},
         },
         outputs::{Cuts, STREAMS, TimeReader, numbered},
@@ -153,7 +153,7 @@ fn signal(layout: &Layout, request: &wire::ReadFile) -> Result<(), LogError> {
     let (_, id) = find(layout, request)?;
     let dir = layout.container(container_of(&id));
     let running = exec_session::running(&dir, &request.framework_id, &request.task_id);
-    if running.is_none() && container_of(&id) != id {
+    if running.is_none() && shares_container(&id) {
         // Its container runs another task by now.
         let (framework, task) = (request.framework_id.clone(), request.task_id.clone());
         return Err(LogError::NoSuchTask { framework, task });

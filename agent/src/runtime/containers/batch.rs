@@ -40,6 +40,11 @@ pub(crate) fn container_of(sandbox: &str) -> &str {
     sandbox.split_once('.').map_or(sandbox, |(container, _)| container)
 }
 
+/// Whether a sandbox is that of a task that has joined the container of another.
+pub(crate) fn shares_container(sandbox: &str) -> bool {
+    container_of(sandbox) != sandbox
+}
+
 impl ContainerSpec {
     /// Whether tasks like this one can share a container. What the agent watches for each task rules that out.
     pub(crate) fn can_be_batch(&self) -> bool {

@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     cgroup::in_idle_io_class,
-    runtime::containers::{Layout, SupervisorSpec, batch::container_of},
+    runtime::containers::{Layout, SupervisorSpec, batch::shares_container},
     state::checkpoint,
     sys::clock::unix_ms,
 };
@@ -64,7 +64,7 @@ impl Outputs {
             let id = place.as_ref().map(|(_, id)| id.as_str()).unwrap_or_default();
             let mut kept_later = own_dir.clone().map(|dir| (dir, kept_name(id, name)));
             // Most tasks of a batch leave an output empty, and a file costs as much as their start.
-            let kept = kept_later.take_if(|_| container_of(id) == id).and_then(create_kept);
+            let kept = kept_later.take_if(|_| !shares_container(id)).and_then(create_kept);
             let access = Access { owner, mode: SHOWN };
             let shown = match Series::create(Arc::clone(&sandbox), name.to_owned(), access) {
                 Ok(shown) => Some(shown),

@@ -33,7 +33,7 @@ use super::plan::Plan;
 use super::pmi::{Aborts, Helper};
 use super::processes::{LEFTOVER_TIMEOUT, Members, reap};
 use super::{KILL_FILE, STARTING_FILE, TaskUser, requested_grace, signals, write_exit};
-use crate::runtime::containers::{SupervisorSpec, batch::container_of, docker};
+use crate::runtime::containers::{SupervisorSpec, batch::shares_container, docker};
 use crate::runtime::outputs::Outputs;
 use crate::sandbox::spare::Spare;
 use crate::sys::clock::{now, unix_ms};
@@ -385,7 +385,7 @@ impl Watch {
             (self.outcome, self.start_failure) = (Some(Outcome::NotStarted(message)), cause);
         } else if self.fetching {
             // The process has ended. Its exit status shows how.
-        } else if container_of(&self.launch.spec.id) != self.launch.spec.id {
+        } else if shares_container(&self.launch.spec.id) {
             // A batch counts as started when its time is over.
         } else if let Err(e) = fs::remove_file(self.dir.join(STARTING_FILE)) {
             eprintln!("cannot record that the task has started: {e}");

@@ -16,7 +16,7 @@ use nix::sys::stat::{Mode, SFlag, mkdirat, mknodat, umask};
 
 use super::node_mounts::{MountTable, NodeMounts, detach};
 use super::reuse::Reuse;
-use crate::runtime::containers::batch::container_of;
+use crate::runtime::containers::batch::shares_container;
 use crate::runtime::containers::{Isolation, Layout, SupervisorSpec, outer_sandbox, private_dir};
 use crate::runtime::supervisor::user::TaskUser;
 use crate::sys::mount_api::{
@@ -267,7 +267,7 @@ impl View {
             set_read_only(&tree, true).and_then(|()| attach(&tree, path))?;
         }
         hidden.iter().try_for_each(|(_, dir)| set_read_only(dir, false))?;
-        let is_reusable = container_of(&launch.spec.id) != launch.spec.id
+        let is_reusable = shares_container(&launch.spec.id)
             && self.user.as_ref().is_some_and(|user| !user.ids().0.is_root())
             && layers.iter().any(|layer| layer.real == launch.sandbox);
         let reuse = is_reusable.then(|| {
