@@ -23,7 +23,7 @@ pub(crate) fn run() -> Result<()> {
         })?;
     test_mesos::with_clients(|clients| run("mesos_", &[(test_mesos::CLIENTS, clients)]))?;
     let mut spark = test_java::install("spark")?;
-    spark.push(("HEADROOM_LIBMESOS_DIR", workspace::target().join("release")));
+    spark.push(("HEADROOM_LIBMESOS_DIR", workspace::target().join("debug")));
     run("spark_", &spark)?;
     test_ml::with_libraries(|libraries| run("gangs_", &[(test_ml::LIBRARIES, libraries)]))?;
     test_yarn::with_hadoop(|variables| run("yarn_", variables))?;
