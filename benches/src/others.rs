@@ -31,6 +31,8 @@ impl Services {
             let pid = sleeper.id().to_string();
             services.processes.push(sleeper);
             for group in mounts.iter().map(|mount| mount.join(format!("bench-{at}.service"))) {
+                // A run that was killed leaves it behind, and the sleeper would stay outside.
+                let _ = fs::remove_dir(&group);
                 // Some hierarchies can't have groups.
                 if fs::create_dir(&group).is_ok() {
                     let _ = fs::write(group.join("cgroup.procs"), &pid);
