@@ -42,7 +42,8 @@ impl Cluster {
         tasks.into_iter().find(|task| task["task_id"] == name).unwrap_or_default()
     }
 
-    /// Waits until the task is in this state.
+    /// Waits until the task is in this state, and for an end also until its reason or exit code is known. An agent
+    /// reports the state at once, and the rest when the task's earlier updates are acknowledged.
     ///
     /// # Panics
     /// The task does not reach the state.
@@ -50,7 +51,9 @@ impl Cluster {
         let mut task = Json::Null;
         let is_so = wait_or(|| {
             task = self.task(name);
-            task["state"] == state
+            let is_end = matches!(state, "finished" | "failed" | "killed" | "lost");
+            let is_explained = !task["reason"].is_null() || !task["exit_code"].is_null();
+            task["state"] == state && (!is_end || is_explained)
         });
         assert!(is_so, "timed out waiting for task {name} to be {state}; it is {task}");
         task
