@@ -38,7 +38,8 @@ pub struct Allocators {
     others: Vec<(Daemon, Workspace)>,
     allocators: Vec<Option<Daemon>>,
     addresses: Vec<String>,
-    session: Duration,
+    /// Session timeout of the allocators that start from now on.
+    pub session: Duration,
     /// The ensemble.
     pub zookeeper: ZooKeeper,
     /// Environment variables of the daemons.

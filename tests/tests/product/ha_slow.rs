@@ -2,10 +2,12 @@
 
 use std::time::{Duration, Instant};
 
-use headroom_tests::{Allocators, SESSION, SmallDisk, Workspace, can_run, wait_until};
+use headroom_tests::{Allocators, SmallDisk, Workspace, can_run, wait_until};
 
+/// Longer than in other tests: the slow links use up much of it, and a busy machine needs the rest.
+const SESSION: Duration = Duration::from_secs(8);
 /// A tenth of the session timeout there, and the same back.
-const DELAY: Duration = Duration::from_millis(400);
+const DELAY: Duration = Duration::from_millis(800);
 
 fn set(cluster: &Allocators, weight: u32) -> bool {
     cluster.headroom(&["role", "set", "web", "--weight", &weight.to_string()]).code == 0
@@ -23,6 +25,7 @@ fn slow_links_to_the_ensemble_cost_no_leadership() {
     let Some(mut cluster) = can_run().then(Allocators::start).flatten() else { return };
     let run = cluster.start_waiting_task();
     cluster.zookeeper.slow_down(DELAY);
+    cluster.session = SESSION;
     for number in 0..3 {
         cluster.kill(number);
         cluster.start_allocator(number);

@@ -30,8 +30,8 @@ struct Idle {
 }
 
 impl Idle {
-    fn start() -> Self {
-        let cluster = Cluster::up(&Settings::quick().agent(AGENT));
+    fn start(settings: Settings) -> Self {
+        let cluster = Cluster::up(&settings.agent(AGENT));
         let line = ["--cpus", "63", "--role", "web", "--", "sh", "-c", SERVICE];
         let service = cluster.run_named("service", &line);
         let output = wait_for("the sandbox", || cluster.sandbox_file("stdout"));
@@ -104,7 +104,7 @@ fn idle_resources_are_offered_and_reclaimed_under_pressure() {
     if !can_run() {
         return;
     }
-    let mut idle = Idle::start();
+    let mut idle = Idle::start(Settings::quick());
     let set = idle.cluster.headroom(&["role", "set", "batch", "--opportunistic", "true"]);
     assert_eq!(set.code, 0, "{set:?}");
     // The framework does not accept revocable offers, and its task needs more than is unreserved.
@@ -142,7 +142,8 @@ fn only_eligible_frameworks_get_revocable_offers_and_why_explains_it() {
     if !can_run() {
         return;
     }
-    let mut idle = Idle::start();
+    // Other tests may keep the real CPUs busy, and the node must lend all the same.
+    let mut idle = Idle::start(Settings::quick().agent("reclaim = \"off\"\n"));
     let line = ["--cpus", "2", "--name", "plain", "--", "true"];
     let plain = idle.cluster.start(&[&["run", "--memory", "64MiB"], &line[..]].concat());
     let why = wait_for("headroom why knows the task", || {

@@ -7,8 +7,9 @@ const AGENT: &str =
     "cpus = 64.0\nforecast_young_s = 1\nforecast_horizon_s = 3\nforecast_average_s = 1\n";
 const SHADOW: &str = "[lending]\nmode = \"shadow\"\n";
 
+/// With `reclaim`, the node would lend nothing more for as long as other tests keep the real CPUs busy.
 fn settings() -> Settings {
-    Settings::quick().agent(AGENT)
+    Settings::quick().agent(AGENT).agent("reclaim = \"off\"\n")
 }
 
 /// Starts a lent task, and waits until it runs.

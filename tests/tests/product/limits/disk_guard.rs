@@ -95,7 +95,7 @@ fn a_writer_is_limited_below_the_operators_limit_also_while_owner_or_agent_pause
     if !can_run() {
         return;
     }
-    let settings = Settings::quick().agent("lend_only = true\n");
+    let settings = Settings::quick().agent("lend_only = true\ncpus = 64.0\n");
     let mut cluster = Cluster::start_separately(&settings);
     let disk = Disk::new(cluster.workspace.path());
     let rounds = || fs::metadata(disk.0.join("rounds")).map_or(0, |meta| meta.len());
