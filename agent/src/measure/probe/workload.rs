@@ -22,6 +22,8 @@ use nix::{
 /// Number of attempts to remove a cgroup with dying processes, and the pause between them.
 const REMOVE_TRIES: u32 = 100;
 const REMOVE_PAUSE: Duration = Duration::from_millis(10);
+/// A child looks for eBPF objects among so many descriptors. The tests together have far fewer.
+const MAX_DESCRIPTORS: i32 = 4_096;
 
 /// A cgroup. Dropping it removes the directory.
 pub(crate) struct Cgroup {
@@ -91,6 +93,7 @@ impl Process {
                 // Kills the child if the parent dies.
                 // SAFETY: prctl has no preconditions here.
                 unsafe { libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL) };
+                close_ebpf_objects();
                 let entered = procs_files.iter().all(|file| write_byte(file, b'0'));
                 let pinned = cpu.is_none() || sched_setaffinity(Pid::from_raw(0), &set).is_ok();
                 if entered && pinned && write_byte(&ready_in, 1) {
@@ -128,6 +131,20 @@ pub(crate) fn ping_pong(cgroups: &[&Cgroup], cpu: usize) -> io::Result<[Process;
             while read_byte(&ping_out) && write_byte(&pong_in, 1) {}
         })?;
         Ok([first, second])
+    }
+}
+
+/// A program stays attached while any process has its link, and a load never calls `exec`. Links are anonymous
+/// inodes, which have no file type; no load inherits another one that it needs.
+fn close_ebpf_objects() {
+    for descriptor in 0..MAX_DESCRIPTORS {
+        // SAFETY: only system calls, with a buffer on the stack. The child drops no owner of these descriptors.
+        unsafe {
+            let mut stat: libc::stat = std::mem::zeroed();
+            if libc::fstat(descriptor, &raw mut stat) == 0 && stat.st_mode & libc::S_IFMT == 0 {
+                libc::close(descriptor);
+            }
+        }
     }
 }
 

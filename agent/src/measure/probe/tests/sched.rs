@@ -164,6 +164,8 @@ fn waiting_threads_move_to_the_cpus_of_lent_ones_and_stay_free() {
         probe.moves() > 5
     });
     assert!(moved, "{} threads were moved", probe.moves());
+    // Other tests fork their loads at any time, and those must not keep the search attached.
+    let _later = busy_loop(&[&lent], None).unwrap();
     probe.set_lending(false);
     sleep(Duration::from_millis(100));
     let mut known = probe.waiting();
