@@ -139,12 +139,16 @@ mod tests {
 
     #[test]
     fn a_restarted_agent_is_where_its_executors_expect_it() {
-        let state = tempfile::tempdir().unwrap();
-        let open = || WebListener::open(None, "", state.path()).unwrap().unwrap();
-        let default = TcpListener::bind(DEFAULT_LISTEN);
-        let first = open();
-        let address = first.address();
-        drop((first, default));
-        assert_eq!(open().address(), address);
+        let keeps_its_address = |_| {
+            let state = tempfile::tempdir().unwrap();
+            let open = || WebListener::open(None, "", state.path()).unwrap().unwrap();
+            let default = TcpListener::bind(DEFAULT_LISTEN);
+            let first = open();
+            let address = first.address();
+            drop((first, default));
+            open().address() == address
+        };
+        // A process that another test forks meanwhile inherits the socket, and keeps its port taken.
+        assert!((0..5).any(keeps_its_address));
     }
 }

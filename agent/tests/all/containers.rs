@@ -87,7 +87,9 @@ fn a_fork_bomb_is_bounded_and_leaves_an_empty_group() {
     };
     let container = bench.containers.launch(&bomb).expect("launch");
     assert!(wait(|| procs(&container).len() >= 40), "the bomb never grew");
-    assert!(procs(&container).len() <= 64);
+    // A list is no snapshot while processes come and go. Those in two lists have lived at the same time.
+    let (first, second) = (procs(&container), procs(&container));
+    assert!(first.iter().filter(|pid| second.contains(pid)).count() <= 64);
     container.kill(None).expect("kill");
     let exit = wait_exit(&container);
     assert!(exit.kill_requested && exit.leftovers.is_empty(), "{exit:?}");
