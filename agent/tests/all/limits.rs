@@ -284,6 +284,8 @@ fn a_supervisor_is_small_and_idle() {
         field("status", "RssAnon:"),
         field("status", "Threads:")
     );
+    // Pages of a program that was linked a moment ago are dirty until they are on the disk.
+    std::fs::File::open(format!("/proc/{pid}/exe")).and_then(|it| it.sync_all()).expect("a sync");
     // Nearly all of RssAnon is the program's relocations, which a supervisor shares with the process that forked it.
     let private_kib = field("smaps_rollup", "Private_Dirty:");
     println!("private {private_kib} KiB");

@@ -3,7 +3,7 @@
 use std::{
     fs::{self, File, OpenOptions},
     io,
-    os::fd::{AsRawFd, OwnedFd},
+    os::fd::{AsRawFd, OwnedFd, RawFd},
     path::{Path, PathBuf},
     thread::sleep,
     time::Duration,
@@ -22,7 +22,7 @@ use nix::{
 /// Number of attempts to remove a cgroup with dying processes, and the pause between them.
 const REMOVE_TRIES: u32 = 100;
 const REMOVE_PAUSE: Duration = Duration::from_millis(10);
-/// A child looks for eBPF objects among so many descriptors. The tests together have far fewer.
+/// A child checks so many inherited descriptors. The tests together have far fewer.
 const MAX_DESCRIPTORS: i32 = 4_096;
 
 /// A cgroup. Dropping it removes the directory.
@@ -73,6 +73,20 @@ impl Process {
         cpu: Option<usize>,
         body: impl FnOnce(),
     ) -> io::Result<Self> {
+        // SAFETY: as the caller guarantees.
+        unsafe { Self::start_with_sockets(cgroups, cpu, &[], body) }
+    }
+
+    /// As [`Self::start`], for a body that uses these sockets of the parent.
+    ///
+    /// # Safety
+    /// As for [`Self::start`].
+    pub(crate) unsafe fn start_with_sockets(
+        cgroups: &[&Cgroup],
+        cpu: Option<usize>,
+        sockets: &[RawFd],
+        body: impl FnOnce(),
+    ) -> io::Result<Self> {
         let procs_files =
             cgroups.iter().map(|c| c.procs_file()).collect::<io::Result<Vec<File>>>()?;
         let mut set = CpuSet::new();
@@ -93,7 +107,7 @@ impl Process {
                 // Kills the child if the parent dies.
                 // SAFETY: prctl has no preconditions here.
                 unsafe { libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL) };
-                close_ebpf_objects();
+                close_sockets_and_links(sockets);
                 let entered = procs_files.iter().all(|file| write_byte(file, b'0'));
                 let pinned = cpu.is_none() || sched_setaffinity(Pid::from_raw(0), &set).is_ok();
                 if entered && pinned && write_byte(&ready_in, 1) {
@@ -134,14 +148,15 @@ pub(crate) fn ping_pong(cgroups: &[&Cgroup], cpu: usize) -> io::Result<[Process;
     }
 }
 
-/// A program stays attached while any process has its link, and a load never calls `exec`. Links are anonymous
-/// inodes, which have no file type; no load inherits another one that it needs.
-fn close_ebpf_objects() {
-    for descriptor in 0..MAX_DESCRIPTORS {
+/// A load never calls `exec`, so it would keep other tests' ports taken and their eBPF programs attached. Links of
+/// those are anonymous inodes, which have no file type.
+fn close_sockets_and_links(except: &[RawFd]) {
+    for descriptor in (libc::STDERR_FILENO + 1..MAX_DESCRIPTORS).filter(|it| !except.contains(it)) {
         // SAFETY: only system calls, with a buffer on the stack. The child drops no owner of these descriptors.
         unsafe {
             let mut stat: libc::stat = std::mem::zeroed();
-            if libc::fstat(descriptor, &raw mut stat) == 0 && stat.st_mode & libc::S_IFMT == 0 {
+            let is_open = libc::fstat(descriptor, &raw mut stat) == 0;
+            if is_open && matches!(stat.st_mode & libc::S_IFMT, 0 | libc::S_IFSOCK) {
                 libc::close(descriptor);
             }
         }

@@ -1,6 +1,9 @@
 //! Compares the counted network bytes with what a process has sent and received.
 
-use std::{net::UdpSocket, os::unix::net::UnixDatagram};
+use std::{
+    net::UdpSocket,
+    os::{fd::AsRawFd as _, unix::net::UnixDatagram},
+};
 
 use nix::sys::wait::waitpid;
 
@@ -27,8 +30,10 @@ fn bytes_of_ip_sockets_are_counted_once() {
         }
         let _ = (socket.send(&buffer[..7]), local.send(&buffer));
     };
+    let sockets = [socket.as_raw_fd(), local.as_raw_fd()];
     // SAFETY: the body only makes system calls.
-    let mut process = unsafe { Process::start(&container.cgroups(), None, talk) }.unwrap();
+    let mut process =
+        unsafe { Process::start_with_sockets(&container.cgroups(), None, &sockets, talk) }.unwrap();
     waitpid(process.pid, None).unwrap();
     process.ended = true;
     let counted = probe.sched(&key).unwrap().network;
