@@ -117,6 +117,8 @@ fn own_ip(allocator: &str) -> Option<IpAddr> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use headroom_harness::wait::wait_until;
+    use std::net::TcpStream;
 
     #[test]
     fn a_taken_port_is_an_error_if_it_was_asked_for() {
@@ -139,16 +141,14 @@ mod tests {
 
     #[test]
     fn a_restarted_agent_is_where_its_executors_expect_it() {
-        let keeps_its_address = |_| {
-            let state = tempfile::tempdir().unwrap();
-            let open = || WebListener::open(None, "", state.path()).unwrap().unwrap();
-            let default = TcpListener::bind(DEFAULT_LISTEN);
-            let first = open();
-            let address = first.address();
-            drop((first, default));
-            open().address() == address
-        };
-        // A process that another test forks meanwhile inherits the socket, and keeps its port taken.
-        assert!((0..5).any(keeps_its_address));
+        let state = tempfile::tempdir().unwrap();
+        let open = || WebListener::open(None, "", state.path()).unwrap().unwrap();
+        let default = TcpListener::bind(DEFAULT_LISTEN);
+        let first = open();
+        let address = first.address();
+        drop((first, default));
+        // A process that another test has just forked keeps the socket until it closes what it has inherited.
+        wait_until("the port is free", || TcpStream::connect(address).is_err());
+        assert_eq!(open().address(), address);
     }
 }

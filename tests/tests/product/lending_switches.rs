@@ -82,7 +82,7 @@ fn shadow_mode_lends_nothing_and_shows_what_it_would_lend() {
     if !can_run() {
         return;
     }
-    let cluster = Cluster::up(&settings().allocator(SHADOW));
+    let cluster = Cluster::up(&Settings::quick().agent(AGENT).allocator(SHADOW));
     wait_until("the node would lend", || cluster.node()["would_lend"]["cpus"].as_f64() > Some(4.0));
     let node = cluster.node();
     assert_eq!((&node["lending"], &node["lendable"]["cpus"]), (&false.into(), &0.0.into()));
