@@ -19,6 +19,7 @@ use crate::{
         downloads::Downloads,
         membership::{self, MemberFile},
         registration::Registration,
+        uploads::{self, Uploads},
     },
     measure::{
         node,
@@ -236,6 +237,12 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> Result<(), D
         start_thread("headroom-web", move || http::run(listener, router, shut))?;
     }
     let link = Link {
+        uploads: Uploads {
+            layout: config.layout(),
+            tree: own_tree.clone(),
+            meter: meter.clone(),
+            tasks: tasks.clone(),
+        },
         members,
         closed,
         session: LinkSession::new(identity),
@@ -291,6 +298,7 @@ async fn save(meter: &mpsc::Sender<meter::Message>) {
 
 /// Removes the agent's cgroups unless tasks still run in them.
 fn leave(tree: Option<&Tree>) {
+    tree.into_iter().for_each(uploads::clear_all);
     let remain = |tree: &Tree| Class::ALL.map(|class| tree.ids(class).unwrap_or_default().len());
     let running: usize = tree.into_iter().flat_map(Tree::with_predecessors).flat_map(remain).sum();
     info!(running, "shutting down; tasks keep running");

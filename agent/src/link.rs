@@ -10,6 +10,8 @@ pub mod logs;
 pub mod membership;
 mod node_ip;
 pub mod registration;
+pub mod uploader;
+pub(crate) mod uploads;
 
 use crate::{
     link::{
@@ -156,6 +158,7 @@ pub struct Link {
     /// Answers requests for the node's Docker.
     pub docker: docker::Requests,
     pub(crate) directories: DirectoryProber,
+    pub(crate) uploads: uploads::Uploads,
     /// What the agent's pages say of the link.
     pub registration: watch::Sender<Registration>,
 }
@@ -249,6 +252,7 @@ impl Link {
             key: self.members.key()?,
             answers_docker: true,
             probes_directories: true,
+            uploads_files: true,
             ..hello
         })
     }
@@ -391,7 +395,16 @@ impl Link {
                 let reported = peers::seen_from_here(reported, &self.members.allocators().place());
                 self.order(tasks::Message::Peers(reported))
             }
+            Down::UploadFiles(order) if self.session.obeys(order.epoch) => {
+                tokio::spawn(self.uploads.clone().answer(
+                    order,
+                    self.members.allocators().clone(),
+                    up.clone(),
+                ));
+                Ok(())
+            }
             Down::Launch(_)
+            | Down::UploadFiles(_)
             | Down::AskDocker(_)
             | Down::OpenExec(_)
             | Down::Peers(_)

@@ -23,7 +23,7 @@ mod report;
 mod scheduler;
 mod step;
 
-pub use metered::Metered;
+pub use metered::{Metered, Workload};
 
 use crate::{
     cgroup::{Class, Tree},
@@ -110,6 +110,8 @@ pub struct Meter {
     cpu_watch: CpuWatch,
     node_before: Option<Sample>,
     capacity_cpus_milli: u64,
+    /// What the node offers.
+    total: Amounts,
     reclaimer: Reclaimer,
     cpu_lists: CpuLists,
     killer: LentKiller,
@@ -162,6 +164,8 @@ impl Meter {
             cpu_watch: CpuWatch::default(),
             node_before: None,
             capacity_cpus_milli: (crate::measure::node::cpus() * 1_000.0) as u64,
+            total: Amounts::from_units(crate::measure::node::total(config).amounts())
+                .unwrap_or_default(),
             reclaimer: Reclaimer::new(Policy::default()),
             cpu_lists: CpuLists::default(),
             killer: LentKiller::default(),
@@ -239,6 +243,12 @@ impl Meter {
         }
     }
 
+    fn note_checkpoint(&mut self, handle: u64) {
+        if let Some(task) = self.meters.iter_mut().find(|task| task.handle == handle) {
+            task.saved_cpu_ns = task.before.and_then(|sample| sample.cpu_ns).unwrap_or_default();
+        }
+    }
+
     fn note_gpus(&mut self, usage: &[(u64, GpuUsage)]) {
         for (handle, usage) in usage {
             if let Some(task) = self.meters.iter_mut().find(|task| task.handle == *handle) {
@@ -288,6 +298,8 @@ pub enum Message {
     Resize(u64, Amounts),
     /// Changes the request of a task whose size follows its use. What is known of that use still holds.
     Follow(u64, Amounts),
+    /// The work of a task so far is in a checkpoint.
+    Checkpointed(u64),
     /// What tasks use of the GPUs, by handle.
     Gpus(Vec<(u64, GpuUsage)>),
     /// Sets the length of a step, as received from the allocator.

@@ -3,4 +3,5 @@
 pub mod archive;
 pub mod fetcher;
 pub(crate) mod removal;
+pub mod snapshot;
 pub(crate) mod spare;

@@ -23,6 +23,7 @@ mod recovery;
 mod reports;
 mod state_files;
 mod view;
+mod warning;
 mod watch;
 mod weight;
 
@@ -223,6 +224,16 @@ impl TaskManager {
                 let _ = answer.send(self.credentials(&framework, &executor));
             }
             Message::Executor(call) => self.executor_calls(*call),
+            Message::Warn(handle) => self.warn(handle),
+            Message::Checkpointed { framework, task } => {
+                let saved = self
+                    .tasks
+                    .iter()
+                    .find(|it| it.framework == framework && it.name == task && !it.has_ended());
+                saved.inspect(|it| {
+                    _ = self.outputs.meter.try_send(meter::Message::Checkpointed(it.handle()))
+                });
+            }
             Message::GpuUsage(used) => self.observe_gpus(&used),
             Message::Allocators(allocators) => self.allocators = *allocators,
             Message::NodeIp(ip) => self.place.ip = Some(ip),
@@ -284,8 +295,10 @@ impl TaskManager {
         let task = self.tasks.get(kill.handle);
         let own_ms = task.and_then(|task| task.grace_ms);
         let most_ms = kill.max_grace_ms.filter(|most| own_ms.is_none_or(|own| own > *most));
-        let kill =
+        let plain =
             Kill { grace_ms: kill.grace_ms.or(most_ms), ..Kill::new(kill.reason.into(), "") };
+        let warning = self.containers.get(&kill.handle).and_then(|it| it.spec().monitoring.warning);
+        let kill = warning::added(plain, kill, warning, own_ms);
         task.iter().fold(kill, |kill, task| task.with_notice(kill))
     }
 

@@ -5,11 +5,13 @@ mod checks;
 pub mod history;
 mod overrides;
 mod role;
+mod store;
 mod text;
 mod webhook;
 
 pub use overrides::Overrides;
 pub use role::{RoleConfig, WEIGHT_RANGE, weight_milli};
+pub use store::StoreUrl;
 pub use text::{Advertise, find_address};
 pub use webhook::WebhookConfig;
 
@@ -74,11 +76,24 @@ pub struct Config {
     /// Everybody who reaches a new cluster is root on its nodes. Operators
     /// close such a cluster with `headroom secure`.
     pub open: bool,
-    /// The embedded registry, finished tasks, input files, events and the lending report. Each allocator needs its own.
+    /// The embedded registry, finished tasks, the store, events and the lending report. Each allocator needs its own.
     pub state_dir: PathBuf,
     /// ZooKeeper ensemble with the registry of several allocators (`"zk://a,b,c/headroom"`), or
     /// `"file:///PATH"` of a file with that URL.
     pub registry: Option<EnsembleUrl>,
+    /// Where input files, results and checkpoints are kept: `"s3://BUCKET/PREFIX"`. Default: in `state_dir`.
+    pub store: Option<StoreUrl>,
+    /// The address of the S3 server, such as `"https://s3.example.com"`. Default: that of AWS for `store_region`.
+    pub store_endpoint: Option<String>,
+    /// The bucket's region.
+    pub store_region: String,
+    /// A file with the lines `AWS_ACCESS_KEY_ID=...` and `AWS_SECRET_ACCESS_KEY=...`. Default: these variables.
+    pub store_credentials: Option<PathBuf>,
+    /// How much of each user's results and checkpoints the store keeps, in MiB.
+    pub store_user_mib: u64,
+    /// For how long after a task's exit the store keeps its results and output: 1 s to 30 days.
+    #[serde(deserialize_with = "duration")]
+    pub store_retention: Duration,
     /// Address at which other machines reach this allocator, also in invitations. Default: `listen`.
     pub advertise: Option<Advertise>,
     /// A leader that the ensemble does not hear for this time is replaced: 1 s to 60 s.
@@ -166,6 +181,12 @@ impl Default for Config {
             open: false,
             state_dir: PathBuf::from("/var/lib/headroom/allocator"),
             registry: None,
+            store: None,
+            store_endpoint: None,
+            store_region: "us-east-1".to_owned(),
+            store_credentials: None,
+            store_user_mib: 64 << 10,
+            store_retention: Duration::from_secs(7 * 86_400),
             advertise: None,
             session_timeout: Duration::from_secs(10),
             step: settings.step,

@@ -1,6 +1,7 @@
 //! Connects the job engine ([`headroom_jobs`]) with the core, and converts between its types and the wire's. It does no
 //! I/O: the core's thread runs it, and so does `sim/jobs`.
 
+pub mod backup;
 mod credentials;
 pub(crate) mod ended;
 pub(crate) mod events;
@@ -8,6 +9,7 @@ mod launch;
 mod migration;
 pub(crate) mod overview;
 pub mod records;
+pub(crate) mod results_of;
 pub mod spec;
 pub mod submission;
 pub(crate) mod usage;
@@ -198,6 +200,41 @@ impl Jobs {
         }
     }
 
+    /// Gives a job its record back that the registry has lost, by the description of a task that an agent has brought.
+    pub(crate) fn adopt_orphan(
+        &mut self,
+        now: Now,
+        state: &State,
+        id: FrameworkId,
+        about: Option<&[u8]>,
+    ) {
+        let framework =
+            state.frameworks.get(&id).filter(|_| self.engine.of_framework(id).is_none());
+        let Some((framework, job)) =
+            framework.and_then(|it| Some((it, task_metadata::job(about?)?)))
+        else {
+            return;
+        };
+        let summary = Summary {
+            name: headroom_proto::jobs::job_name(&job.framework_name)
+                .unwrap_or(&job.framework_name)
+                .to_owned(),
+            kind: records::KINDS
+                .iter()
+                .find(|(_, wire)| *wire as i32 == job.kind)
+                .map(|(kind, _)| *kind)
+                .unwrap_or_default(),
+            role: framework.info.roles.join(", "),
+            command: task_metadata::shown(about).command,
+            owner: job.owner,
+            framework_name: job.framework_name,
+            user: job.user,
+            principal: job.principal,
+            ..Summary::default()
+        };
+        self.engine.insert_orphan(now, job.number, summary, id);
+    }
+
     /// Gives the engine the effects of the core's last command, and completes the launch orders among them.
     pub fn observe(&mut self, now: Now, machine: &Machine, effects: &mut [Effect]) {
         for effect in effects {
@@ -258,11 +295,12 @@ impl Jobs {
         core: &mut Core<'_>,
         mut inspect: impl FnMut(&Machine, &Command) -> bool,
     ) -> bool {
-        let mut turns = 0;
+        let mut turns = usize::from(self.announce_uploads(core));
         while turns < MAX_TURNS
             && let Some((number, actions)) = self.engine.turn(core.now, core.machine)
         {
             turns += 1;
+            self.announce_uploads(core);
             for action in actions {
                 let observed = core.effects.len();
                 let requester = match &action {
@@ -297,6 +335,15 @@ impl Jobs {
         turns > 0
     }
 
+    /// Returns whether the core had anything to learn.
+    fn announce_uploads(&mut self, core: &mut Core<'_>) -> bool {
+        let (commands, observed) = (self.engine.take_commands(), core.effects.len());
+        let has_any = !commands.is_empty();
+        commands.into_iter().for_each(|command| _ = core.decide(command));
+        self.observe(core.now, core.machine, &mut core.effects[observed..]);
+        has_any
+    }
+
     fn command_for(&mut self, number: u64, action: Action) -> Result<Option<Command>, Refusal> {
         let Some(job) = self.engine.job(number) else { return Ok(None) };
         let session = self.engine.session();
@@ -318,7 +365,7 @@ impl Jobs {
             }
             Action::Launch(offer, starts) => {
                 let secret = self.credentials.issue(job);
-                return Ok(launch::accept(job, session, (&offer, starts), &secret));
+                return Ok(launch::accept((&self.engine, job), (&offer, starts), &secret));
             }
             Action::Authorize(token) => {
                 let specification = Box::new(spec::specification(job));
@@ -461,12 +508,5 @@ impl Jobs {
         let streams = if is_attached { streams + 1 } else { streams.saturating_sub(1) };
         self.attached.extend((streams > 0).then_some((number, streams)));
         self.engine.set_attached(now, number, streams > 0, false);
-    }
-
-    /// The URIs of the files that jobs may still need.
-    pub(crate) fn inputs(&self, only_unfinished: bool) -> Vec<String> {
-        let jobs =
-            self.engine.all_below(u64::MAX).filter(|job| !only_unfinished || !job.is_finished());
-        jobs.flat_map(Job::inputs).cloned().collect()
     }
 }

@@ -1,5 +1,6 @@
 //! What the allocator stores and remembers, and its place in the election.
 
+pub(crate) mod bucket;
 pub(crate) mod candidacy;
 pub mod history;
 pub(crate) mod lease;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::Args;
 use headroom_proto::v1::{
     AgentStanding, AgentState, Cluster, DeactivateAgentRequest, Drain, DrainAgentRequest,
-    MarkAgentGoneRequest, ReactivateAgentRequest,
+    ListNodeResultsRequest, MarkAgentGoneRequest, ReactivateAgentRequest,
 };
 use serde::Serialize;
 
@@ -22,6 +22,7 @@ use crate::{amount, bar, duration, state, words};
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Maximum number of tasks that `--wait` lists.
 const MAX_NAMED: usize = 5;
+const MAX_NAMED_RESULTS: usize = 20;
 
 /// Stop scheduling tasks on a node; running tasks continue
 #[derive(Debug, Args)]
@@ -249,7 +250,26 @@ pub(crate) async fn drain(
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
+    name_unstored_results(&agent_id, client).await;
     tell(&agent, output)
+}
+
+/// Warns of results that the store lacks.
+async fn name_unstored_results(agent_id: &str, client: &Client) {
+    let listed = client
+        .jobs()
+        .list_node_results(ListNodeResultsRequest { agent_id: agent_id.to_owned() })
+        .await;
+    let Some(listed) = listed.ok().map(tonic::Response::into_inner).filter(|it| it.count > 0)
+    else {
+        return;
+    };
+    note(format_args!("headroom: the results of {} tasks are only on this node:", listed.count));
+    for attempt in listed.attempts.iter().take(MAX_NAMED_RESULTS) {
+        let why =
+            Some(&*attempt.store_problem).filter(|it| !it.is_empty()).unwrap_or("not yet uploaded");
+        note(format_args!("  {}", table::clean(&format!("{}: {why}", attempt.task_id))));
+    }
 }
 
 /// Describes the tasks that are still running on an agent.
@@ -259,7 +279,7 @@ fn left_on(agent_id: &str, cluster: &Cluster) -> String {
         left.map(|task| format!("{} ({})", task.task_id, state::state_word(task.state))).collect();
     let more = left.len().saturating_sub(MAX_NAMED);
     match left.len() {
-        0 => "the last tasks' exits to be acknowledged".into(),
+        0 => "the last tasks' exits to be acknowledged, and their files to be stored".into(),
         count if more > 0 => {
             format!("{count} tasks: {} and {more} more", left[..MAX_NAMED].join(", "))
         }
@@ -281,6 +301,7 @@ pub(crate) async fn reactivate(
 
 pub(crate) async fn gone(args: &GoneArgs, client: &Client, output: Output) -> Result<(), Failure> {
     let agent_id = find_id(&args.node, client).await?;
+    name_unstored_results(&agent_id, client).await;
     let request = MarkAgentGoneRequest { agent_id: agent_id.clone() };
     let answer = client.operator().mark_agent_gone(request).await;
     let subject = Subject::Node(&args.node);

@@ -127,7 +127,7 @@ fn print(from: impl Read) -> io::Result<()> {
     Ok(())
 }
 
-fn unpack(
+pub(crate) fn unpack(
     from: impl Read,
     name: Option<&Path>,
     folder: &Path,

@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use headroom_client::{Client, ClientError};
 use headroom_hadoop::YarnError;
-use headroom_sim::{forecast::ForecastError, packing::PackError, schedule::ScheduleError};
+use headroom_sim::{
+    forecast::ForecastError, long_jobs::LongJobsError, packing::PackError, schedule::ScheduleError,
+};
 
 use crate::{duration, exit};
 
@@ -39,6 +41,8 @@ pub(crate) enum Failure {
     Schedule(#[from] ScheduleError),
     #[error(transparent)]
     Pack(#[from] PackError),
+    #[error(transparent)]
+    LongJobs(#[from] LongJobsError),
 }
 
 impl Failure {
@@ -88,6 +92,7 @@ impl Failure {
             | Failure::Io { .. }
             | Failure::Forecast(_)
             | Failure::Schedule(_)
+            | Failure::LongJobs(_)
             | Failure::Pack(_) => None,
         }
     }

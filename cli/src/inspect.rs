@@ -58,6 +58,16 @@ struct Task {
     state: String,
     exit_code: Option<u32>,
     attempts: Vec<Attempt>,
+    checkpoint: Option<Checkpoint>,
+}
+
+#[derive(Serialize)]
+struct Checkpoint {
+    /// Null: none is stored.
+    saved_ms: Option<u64>,
+    size_bytes: u64,
+    /// Why the last try to save one has failed.
+    problem: Option<String>,
 }
 
 pub(crate) async fn inspect(
@@ -174,11 +184,16 @@ fn task(columns: &[String], task: TaskRecord) -> Task {
         task_id: task.task_id,
         index: task.index,
         line: task.line,
+        checkpoint: task.checkpoint.map(|it| Checkpoint {
+            saved_ms: it.saved_ms,
+            size_bytes: it.size_bytes,
+            problem: Some(it.problem).filter(|it| !it.is_empty()),
+        }),
         attempts: task.attempts.into_iter().map(Attempt::from).collect(),
     }
 }
 
-fn fields(target: &Target) -> [(&'static str, String); 13] {
+fn fields(target: &Target) -> [(&'static str, String); 14] {
     let job = &target.job;
     let counts = job.counts.filter(|counts| counts.total > 1);
     let time = |at_ms: Option<u64>| at_ms.map(duration::local_time).unwrap_or_default();
@@ -194,6 +209,7 @@ fn fields(target: &Target) -> [(&'static str, String); 13] {
         ("task", task.unwrap_or_default()),
         ("command", job.command.clone()),
         ("outputs", job.outputs.join(", ") + &expiry(target).unwrap_or_default()),
+        ("checkpoint", checkpoint(target).unwrap_or_default()),
         ("owner", job.owner.clone()),
         ("runs as", if job.user == job.owner { String::new() } else { job.user.clone() }),
         ("role", if job.role == "*" { String::new() } else { job.role.clone() }),
@@ -225,19 +241,37 @@ async fn ports(target: &Target, client: &Client) -> Option<String> {
     ports.map(|port| port.to_string()).reduce(|all, one| format!("{all}, {one}"))
 }
 
-/// Until when the results stay on their nodes. Of several tasks, none has exited before the job's start.
+/// Where the results are, and until when. Of several tasks, none has exited before the job's start.
 fn expiry(target: &Target) -> Option<String> {
-    let until_ms = match &target.task {
-        Some(task) => task.attempts.last()?.results_expire_ms?,
+    let (last, until_ms) = match &target.task {
+        Some(task) => {
+            task.attempts.last().and_then(|last| Some((last, last.results_expire_ms?)))?
+        }
         None => {
-            let last = target.job.last_attempt.as_ref()?;
-            target
-                .job
-                .started_ms?
-                .saturating_add(last.results_expire_ms?.saturating_sub(last.finished_ms?))
+            let last = target.job.last_attempt.as_deref()?;
+            let kept_ms = last.results_expire_ms?.saturating_sub(last.finished_ms?);
+            (last, target.job.started_ms?.saturating_add(kept_ms))
         }
     };
-    Some(format!(" (kept until {})", duration::local_time(until_ms)))
+    let place = match &*last.store_problem {
+        "" if last.has_stored_results => " in the store".to_owned(),
+        "" => String::new(),
+        problem => format!(", but only on {}: {problem}", last.hostname),
+    };
+    Some(format!(" (kept until {}{place})", duration::local_time(until_ms)))
+}
+
+fn checkpoint(target: &Target) -> Option<String> {
+    let state = target.task.as_ref()?.checkpoint.as_ref()?;
+    let size = amount::memory(state.size_bytes as f64 / f64::from(1 << 20));
+    let saved = state.saved_ms.map_or("none is stored".to_owned(), |at| {
+        format!("{size}, saved {}", duration::local_time(at))
+    });
+    Some(if state.problem.is_empty() {
+        saved
+    } else {
+        format!("{saved}; the last try has failed: {}", state.problem)
+    })
 }
 
 const COLUMNS: [Column; 8] = [

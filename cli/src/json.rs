@@ -104,6 +104,8 @@ pub(crate) struct AgentRecord {
     pub(crate) forecast: Measured,
     pub(crate) lending: bool,
     pub(crate) lending_reason: Option<String>,
+    /// From 0 to 1. Null if the node does not report it.
+    pub(crate) reclaim_risk: Option<f64>,
     /// The node's own switch: `on`, `shadow` or `off`.
     pub(crate) lending_switch: &'static str,
     /// In shadow mode: what the node would lend in total.
@@ -207,6 +209,7 @@ pub(crate) struct LedgerRecord {
     pub(crate) held_memory_mib_s: f64,
     pub(crate) used_memory_mib_s: f64,
     pub(crate) lent_cpu_s: f64,
+    pub(crate) lost_cpu_s: f64,
     /// Null until any usage has been measured.
     pub(crate) held_to_used_cpu: Option<f64>,
     pub(crate) held_to_used_memory: Option<f64>,
@@ -281,6 +284,7 @@ impl From<&AgentState> for AgentRecord {
             forecast: measured(a.forecast.as_ref()),
             lending: a.lending,
             lending_reason: said(&a.lending_reason),
+            reclaim_risk: a.reclaim_risk,
             lending_switch: crate::words::lending(a.lending_switch()),
             would_lend: amounts(a.would_lend.as_ref()),
             reclaims: a.reclaims,
@@ -372,6 +376,7 @@ impl From<&Ledger> for LedgerRecord {
         LedgerRecord {
             steps: l.steps,
             held_cpu_s: l.held_cpu_s,
+            lost_cpu_s: l.lost_cpu_s,
             used_cpu_s: l.used_cpu_s,
             held_memory_mib_s: l.held_memory_mib_s,
             used_memory_mib_s: l.used_memory_mib_s,

@@ -81,7 +81,7 @@ use std::pin::Pin;
 use std::process::ExitCode;
 
 use clap::Parser;
-use headroom_agent::{daemon::init, runtime::supervisor};
+use headroom_agent::{daemon::init, link::uploader, runtime::supervisor};
 use headroom_client::Allocators;
 use nix::sys::signal::Signal;
 
@@ -121,6 +121,9 @@ fn main() -> ExitCode {
     if supervisor::is_spawner() {
         // SAFETY: nothing has started a thread or opened a file yet.
         return unsafe { supervisor::run_spawner() };
+    }
+    if uploader::is_uploader() {
+        return uploader::run();
     }
     let arguments: Vec<_> = env::args_os().collect();
     if let Some(code) = slurm::run_command(&arguments) {

@@ -1,6 +1,11 @@
 //! `headroom registry`: saves, checks and copies the allocators' registry.
 
+mod files;
+
+use std::path::PathBuf;
+
 use clap::{Args, Subcommand};
+use headroom_allocator::jobs::backup::{Contents, LiveJob};
 use headroom_allocator::state::registry::access::{ANY_ADDRESS, AccessReport};
 use headroom_allocator::state::registry::transfer::{self, Place, Summary, TransferError};
 use headroom_client::Allocators;
@@ -13,14 +18,15 @@ use crate::failure::Failure;
 use crate::members::{Row, rows};
 use crate::output::Output;
 
-/// Maximum number of nodes that a restore names; `--json` has all.
-const MAX_NAMED_NODES: usize = 20;
+/// Maximum number of nodes, and of jobs, that a restore names; `--json` has all.
+const MAX_NAMED: usize = 20;
 
 /// Back up, restore, check or move the allocators' registry
 #[derive(Debug, Args)]
 #[command(after_help = "\
 A place is a state directory, the zk:// URL of an ensemble, or a file. The name of a new file ends in
 .jsonl, .json or .gz, which compresses it.
+The files of the store are in a directory beside it, whose name ends in .files.
 All but `save` need the allocators to be stopped.
 
 Examples:
@@ -42,6 +48,9 @@ enum Action {
         /// Overwrite an existing file
         #[arg(long)]
         replace: bool,
+        /// Leave out the files of the store: inputs, results and checkpoints
+        #[arg(long)]
+        without_files: bool,
     },
     /// Check that an allocator can load a registry, and count its records
     Check {
@@ -58,6 +67,12 @@ enum Action {
         /// Overwrite an existing registry
         #[arg(long)]
         replace: bool,
+        /// Leave out the files of the store: inputs, results and checkpoints
+        #[arg(long)]
+        without_files: bool,
+        /// For a zk:// URL: the state directory of one of its allocators, which has or gets the files
+        #[arg(long, value_name = "DIR", conflicts_with = "without_files")]
+        files: Option<PathBuf>,
     },
 }
 
@@ -67,19 +82,32 @@ pub(crate) async fn registry(
     output: Output,
 ) -> Result<(), Failure> {
     let (place, done, summary) = match &args.action {
-        Action::Save { file, replace } => {
+        Action::Save { file, replace, .. } => {
             (file, "has it now", save(file, *replace, address).await?)
         }
         Action::Check { place } => (place, "is sound", transfer::check(place).await),
-        Action::Copy { from, to, replace } => {
+        Action::Copy { from, to, replace, .. } => {
             (to, "has it now", transfer::copy(from, to, *replace).await)
         }
     };
-    let Summary { epoch, records, access } = summary.map_err(|error| Failure::Call {
-        action: "cannot use the registry",
-        message: error.to_string(),
-    })?;
+    let unusable = |message| Failure::Call { action: "cannot use the registry", message };
+    let Summary { epoch, records, access, content, is_paused } =
+        summary.map_err(|error| unusable(error.to_string()))?;
+    let Contents { live_jobs, files: named } =
+        Contents::of(&content).map_err(|error| unusable(error.to_string()))?;
     let mut record = json!({ "place": place.to_string(), "epoch": epoch, "records": records });
+    let copied = match &args.action {
+        Action::Save { file, without_files: false, .. } => {
+            files::save(&named, address, file).await?
+        }
+        Action::Copy { from, to, without_files: false, files, .. } => {
+            files::copy(&named, (from, to), files.as_deref()).await?
+        }
+        _ => files::Copied::default(),
+    };
+    record["files"] = json!(copied);
+    let paused = if is_paused { live_jobs } else { Vec::new() };
+    record["paused_jobs"] = json!(paused);
     let counts: Vec<_> = records.iter().map(|(kind, count)| format!("{count} {kind}")).collect();
     let counts = if counts.is_empty() { "none".to_owned() } else { counts.join(", ") };
     let restored = access.map(Restored::from);
@@ -87,7 +115,29 @@ pub(crate) async fn registry(
         record["access"] = json!(restored);
     }
     let access = restored.map(|restored| restored.describe()).unwrap_or_default();
-    output.either(&record, || format!("{place} {done}: epoch {epoch}; records: {counts}{access}"))
+    let (copied, paused) = (copied.describe(), describe_paused(&paused));
+    output.either(&record, || {
+        format!("{place} {done}: epoch {epoch}; records: {counts}{copied}{access}{paused}")
+    })
+}
+
+fn describe_paused(jobs: &[LiveJob]) -> String {
+    if jobs.is_empty() {
+        return String::new();
+    }
+    let line = |job: &LiveJob| {
+        format!(
+            "\n  {}",
+            crate::table::clean(&format!("{} {}/{}", job.number, job.owner, job.name))
+        )
+    };
+    let mut text: String = jobs.iter().take(MAX_NAMED).map(line).collect();
+    if jobs.len() > MAX_NAMED {
+        text += &format!("\n  and {} more jobs", jobs.len() - MAX_NAMED);
+    }
+    format!(
+        "\nThese jobs may have run since the backup, so they start no tasks until `headroom job resume JOB`:{text}"
+    )
 }
 
 /// Who gets in after a restore.
@@ -162,10 +212,10 @@ fn section(heading: &str, rows: &[Row]) -> String {
         return String::new();
     }
     let (nodes, others): (Vec<_>, Vec<_>) = rows.iter().partition(|row| row.kind == "node");
-    let named = others.iter().chain(nodes.iter().take(MAX_NAMED_NODES));
+    let named = others.iter().chain(nodes.iter().take(MAX_NAMED));
     let mut text: String = named.map(|row| format!("\n  {row}")).collect();
-    if nodes.len() > MAX_NAMED_NODES {
-        text += &format!("\n  and {} more nodes", nodes.len() - MAX_NAMED_NODES);
+    if nodes.len() > MAX_NAMED {
+        text += &format!("\n  and {} more nodes", nodes.len() - MAX_NAMED);
     }
     format!("\n{heading}{text}")
 }

@@ -3,7 +3,7 @@
 use std::io::{self, IsTerminal};
 
 use clap::{Args, Subcommand};
-use headroom_sim::{forecast, packing, schedule};
+use headroom_sim::{forecast, long_jobs, packing, schedule};
 
 use crate::failure::Failure;
 use crate::output::Output;
@@ -23,6 +23,8 @@ enum Simulation {
     Schedule(Box<schedule::Arguments>),
     #[command(after_help = PACK_HELP)]
     Pack(Box<packing::Arguments>),
+    #[command(after_help = LONG_JOBS_HELP)]
+    LongJobs(Box<long_jobs::Arguments>),
 }
 
 const FORECAST_HELP: &str = "\
@@ -41,6 +43,11 @@ const PACK_HELP: &str = "\
 Example:
   headroom simulate pack --pods openb_pod_list_default.csv.xz --nodes openb_node_list_all_node.csv.xz";
 
+const LONG_JOBS_HELP: &str = "\
+Examples:
+  headroom simulate long-jobs --trace rnd-2013-08-cpumem.csv.xz --format bitbrains
+  headroom simulate long-jobs --trace mine.csv --format csv --node-cpus 32 --demand 50 --checkpoint 30m";
+
 pub(crate) fn simulate(args: &SimulateArgs, output: Output) -> Result<(), Failure> {
     let (mut text, json, progress) = (Vec::new(), output.json, io::stderr().is_terminal());
     let out = &mut text;
@@ -54,6 +61,7 @@ pub(crate) fn simulate(args: &SimulateArgs, output: Output) -> Result<(), Failur
         Simulation::Pack(arguments) => {
             packing::run(arguments, &mut packing::RunContext { out, json })?
         }
+        Simulation::LongJobs(arguments) => long_jobs::run(arguments, out, json)?,
     }
     output.line(String::from_utf8_lossy(&text).trim_end())
 }

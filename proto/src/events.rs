@@ -16,8 +16,9 @@ pub const NODE_REMOVED: &str = "node.removed";
 pub const NODE_SET_ASIDE: &str = "node.set_aside";
 pub const GUARD_LIMITED: &str = "guard.limited";
 pub const GUARD_LIFTED: &str = "guard.lifted";
+pub const EVENTS_GAP: &str = "events.gap";
 
-pub const KINDS: [&str; 14] = [
+pub const KINDS: [&str; 15] = [
     JOB_STARTED,
     JOB_SUCCEEDED,
     JOB_FAILED,
@@ -32,6 +33,7 @@ pub const KINDS: [&str; 14] = [
     NODE_SET_ASIDE,
     GUARD_LIMITED,
     GUARD_LIFTED,
+    EVENTS_GAP,
 ];
 
 fn selects(filter: &str, kind: &str) -> bool {

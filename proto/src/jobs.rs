@@ -20,10 +20,11 @@ pub const MAX_BATCH_TASKS: usize = 128;
 pub const MAX_LOG_READS: usize = 64;
 pub const MAX_LOG_READ_BYTES: u32 = 8 << 10;
 
-/// The variables of `JobTask.with_job_variables`, and the index of an array's task.
+/// The variables of `JobTask.with_job_variables`, the number of an attempt, and the index of an array's task.
 pub const JOB_VARIABLE: &str = "HEADROOM_JOB";
 pub const NODE_VARIABLE: &str = "HEADROOM_NODE";
 pub const RESTARTS_VARIABLE: &str = "HEADROOM_RESTARTS";
+pub const ATTEMPT_VARIABLE: &str = "HEADROOM_ATTEMPT";
 pub const INDEX_VARIABLE: &str = "HEADROOM_INDEX";
 /// See `DirectoryAccess.grant`.
 pub const GRANTS_VARIABLE: &str = "HEADROOM_DIRECTORY_GRANTS";

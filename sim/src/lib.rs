@@ -6,6 +6,7 @@
 #![forbid(unsafe_code)]
 
 pub mod forecast;
+pub mod long_jobs;
 pub mod packing;
 pub mod schedule;
 pub mod seed;

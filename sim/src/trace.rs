@@ -63,6 +63,8 @@ pub struct Series {
     pub first: usize,
     /// The maximum usage.
     pub limit: f32,
+    /// What `limit` is in CPUs or MiB, if the format says that.
+    pub size: Option<f32>,
     /// Usage in each step, at most `limit`.
     pub used: Vec<f32>,
 }
@@ -177,6 +179,7 @@ pub(crate) mod tests {
         let series: Vec<Series> = series
             .iter()
             .map(|(first, used)| Series {
+                size: None,
                 name: String::new(),
                 first: *first,
                 limit: 10.0,

@@ -34,6 +34,8 @@ pub struct ReferenceCluster {
     pub allocator: Machine,
     pub nodes: [Machine; 2],
     pub claimed_cpus: u32,
+    /// Lines of `allocator.toml` for its next start.
+    pub allocator_settings: String,
     _shared: Workspace,
     _network: Network,
 }
@@ -69,6 +71,7 @@ impl ReferenceCluster {
             allocator,
             nodes: [node1, node2],
             claimed_cpus: 64,
+            allocator_settings: String::new(),
             _shared: shared,
             _network: network,
         };
@@ -97,13 +100,30 @@ impl ReferenceCluster {
     }
 
     pub fn start_allocator(&mut self) {
-        let line = format!("allocator --listen {}", self.address());
+        self.kill_allocator();
+        self.operator()
+            .out(&format!("cat > allocator.toml <<'END'\n{}\nEND", self.allocator_settings));
+        let line = format!("allocator --config allocator.toml --listen {}", self.address());
         self.allocator_daemon = Some(start_daemon(&self.allocator, &line));
         self.operator().until("headroom status");
     }
 
     pub fn kill_allocator(&mut self) {
         self.allocator_daemon = None;
+    }
+
+    /// Destroys a node with its tasks and its disk, and has the operator say so. It can join again.
+    pub fn destroy(&mut self, node: usize) {
+        self.agents[node] = None;
+        headroom_harness::cgroups::remove(&self.nodes[node].workspace.cgroups.parents());
+        self.nodes[node].shell("root").out("rm -rf state");
+        self.operator().out(&format!("headroom gone node{}", node + 1));
+    }
+
+    /// The processes of the allocator and the agents.
+    #[must_use]
+    pub fn daemon_pids(&self) -> Vec<i32> {
+        self.agents.iter().chain([&self.allocator_daemon]).flatten().map(Daemon::pid).collect()
     }
 
     fn join_line(&self, invitation_flags: &str) -> String {

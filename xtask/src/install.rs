@@ -61,6 +61,17 @@ pub(crate) fn venv(dir: &Path) -> Result<impl Fn(&[&str]) -> Command> {
     })
 }
 
+/// Installs a package of conda-forge. Returns its prefix.
+pub(crate) fn conda_package(name: &str, package: &str) -> Result<PathBuf> {
+    step(Command::new("micromamba").arg("--version"))?;
+    let dir = once(&crate::workspace::target().join(name), package, |dir| {
+        let mut create = Command::new("micromamba");
+        create.args(["create", "--yes", "--channel", "conda-forge", package, "--prefix"]);
+        step(create.arg(dir.join("env")))
+    })?;
+    Ok(dir.join("env"))
+}
+
 /// Runs a command. Shows its output only if it fails.
 pub(crate) fn step(command: &mut Command) -> Result<()> {
     let output = command.output().with_context(|| format!("cannot run {command:?}"))?;

@@ -28,6 +28,7 @@ mod test_prometheus;
 mod test_server;
 mod test_skips;
 mod test_slurm;
+mod test_store;
 mod test_upgrade;
 mod test_web_ui;
 mod test_yarn;

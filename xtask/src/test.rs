@@ -8,8 +8,8 @@ use anyhow::{Context as _, Result, bail};
 use crate::{
     prebuilt, system, test_binaries, test_closed, test_compose, test_java, test_lent,
     test_mesos::{self, HA_KILLS},
-    test_ml, test_packages, test_prometheus, test_server, test_slurm, test_upgrade, test_web_ui,
-    test_yarn, workspace,
+    test_ml, test_packages, test_prometheus, test_server, test_slurm, test_store, test_upgrade,
+    test_web_ui, test_yarn, workspace,
 };
 
 #[derive(clap::Args)]
@@ -22,9 +22,10 @@ pub(crate) struct Arguments {
     /// what `cargo xtask dist` made; `server` runs its package on a Debian with systemd and Docker in qemu;
     /// `production` runs only its second guest, with swap, NUMA and several disks;
     /// `slurm` runs the clients of Slurm, and `slurm-short` only Dask and submitit;
-    /// `lent` runs Spark, YARN, Mesos' clients, gangs and a sweep on the reference cluster;
+    /// `lent` runs Spark, YARN, Mesos' clients, gangs, a training and a sweep on the reference cluster;
     /// `prometheus` runs Prometheus with the alert rules and the dashboard's queries;
     /// `upgrade` upgrades from the last release's binary while its jobs run;
+    /// `s3` runs the store on SeaweedFS, and `store-sizes` with 1,000 results and one of 5 GiB;
     /// `compose` compares containers with those of Docker Compose
     filter: Option<String>,
 }
@@ -32,7 +33,7 @@ pub(crate) struct Arguments {
 type Own = (&'static str, fn() -> Result<()>);
 
 /// Tests that need other people's programs, by the filter that selects them.
-const OWN: [Own; 14] = [
+const OWN: [Own; 16] = [
     (test_lent::WORD, test_lent::run),
     (test_closed::WORD, test_closed::run),
     (test_compose::WORD, test_compose::run),
@@ -45,6 +46,8 @@ const OWN: [Own; 14] = [
     (test_server::PRODUCTION_WORD, test_server::run_production),
     (test_slurm::WORD, test_slurm::run),
     (test_slurm::SHORT_WORD, test_slurm::run_short),
+    (test_store::WORD, test_store::run),
+    (test_store::SIZES_WORD, test_store::run_sizes),
     (test_upgrade::WORD, test_upgrade::run),
     (test_yarn::WORD, test_yarn::run),
 ];

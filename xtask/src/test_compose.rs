@@ -1,11 +1,11 @@
 //! `cargo xtask test compose`: runs small projects under Docker Compose and under Headroom, and compares their
 //! containers (`tests/tests/product/compose/differential.rs`).
 
-use std::{env, path::PathBuf, process::Command};
+use std::{env, path::PathBuf};
 
 use anyhow::{Context as _, Result};
 
-use crate::{ignored_tests, install, workspace};
+use crate::{ignored_tests, install};
 
 /// The argument of `cargo xtask test` that selects this test.
 pub(crate) const WORD: &str = "compose";
@@ -21,11 +21,5 @@ pub(crate) fn run() -> Result<()> {
 
 fn install() -> Result<PathBuf> {
     let next = || format!("install micromamba, or set {COMPOSE} to a docker-compose binary");
-    install::step(Command::new("micromamba").arg("--version")).with_context(next)?;
-    let dir = install::once(&workspace::target().join("compose"), PACKAGE, |dir| {
-        let mut create = Command::new("micromamba");
-        create.args(["create", "--yes", "--channel", "conda-forge", PACKAGE, "--prefix"]);
-        install::step(create.arg(dir.join("env")))
-    })?;
-    Ok(dir.join("env/bin/docker-compose"))
+    Ok(install::conda_package(WORD, PACKAGE).with_context(next)?.join("bin/docker-compose"))
 }

@@ -26,6 +26,7 @@ pub(crate) fn run() -> Result<()> {
     spark.push(("HEADROOM_LIBMESOS_DIR", workspace::target().join("debug")));
     run("spark_", &spark)?;
     test_ml::with_libraries(|libraries| run("gangs_", &[(test_ml::LIBRARIES, libraries)]))?;
+    test_ml::with_libraries(|libraries| run("training_", &[(test_ml::LIBRARIES, libraries)]))?;
     test_yarn::with_hadoop(|variables| run("yarn_", variables))?;
     run("sweep_", &[("HEADROOM_SCIKIT_LEARN", scikit_learn)])
 }

@@ -94,8 +94,12 @@ fn fetch_nextflow(dir: &Path) -> Result<()> {
 }
 
 fn check_python(dir: &Path) -> Result<()> {
-    let (programs, sources) = (dir.join("venv/bin"), workspace::root().join("tests/slurm/clients"));
-    install::step(Command::new(programs.join("ruff")).args(["check", "--no-cache"]).arg(&sources))?;
+    let programs = dir.join("venv/bin");
+    let sources =
+        ["tests/slurm/clients", "examples/checkpoints"].map(|it| workspace::root().join(it));
+    install::step(
+        Command::new(programs.join("ruff")).args(["check", "--no-cache"]).args(&sources),
+    )?;
     let mut mypy = Command::new(programs.join("mypy"));
     // The clients' own sources would take a minute.
     mypy.args([
@@ -104,5 +108,5 @@ fn check_python(dir: &Path) -> Result<()> {
         "--ignore-missing-imports",
         "--cache-dir=/dev/null",
     ]);
-    install::step(mypy.arg(sources))
+    install::step(mypy.args(sources))
 }

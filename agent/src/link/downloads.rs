@@ -1,5 +1,7 @@
 //! Downloads input files from the allocator when supervisors ask for them, each only once.
 
+mod parts;
+
 use crate::runtime::inputs::{DONE, RETRY, with_socket};
 use crate::{
     link::{allocator_check, keep_alive, membership},
@@ -11,7 +13,10 @@ use headroom_agent_core::{
     failure::{FailureCause, StartFailure},
 };
 use headroom_client::discovery::{Allocators, root_cause};
-use headroom_server::inputs::{self as files, InputError, InputId, STALL_TIMEOUT};
+use headroom_server::{
+    store::{ObjectId, STALL_TIMEOUT, StoreError},
+    transfer::Content,
+};
 use std::{
     collections::BTreeMap,
     fs, io,
@@ -25,7 +30,7 @@ use tokio::{
     sync::Mutex,
     time::sleep,
 };
-use tonic::{Code, Status};
+use tonic::{Code, Status, transport::Channel};
 
 const MAX_REQUEST_BYTES: u64 = 256;
 
@@ -34,7 +39,7 @@ pub(crate) struct Downloads {
     /// Those of the agent's settings.
     allocators: Option<Allocators>,
     /// Whoever downloads a file holds its lock.
-    locks: Mutex<BTreeMap<InputId, Weak<Mutex<()>>>>,
+    locks: Mutex<BTreeMap<ObjectId, Weak<Mutex<()>>>>,
 }
 
 impl Downloads {
@@ -71,7 +76,7 @@ impl Downloads {
     }
 
     async fn get(&self, uri: &str) -> Result<(), StartFailure> {
-        let id = InputId::of_uri(uri).ok_or_else(|| "it is not an input file".to_owned())?;
+        let id = ObjectId::of_uri(uri).ok_or_else(|| "it is not an input file".to_owned())?;
         let id = id.map_err(|error| failure_of(&error))?;
         let lock = {
             let mut locks = self.locks.lock().await;
@@ -83,14 +88,11 @@ impl Downloads {
         let (_held, mut first_failure) = (lock.lock().await, None);
         // This outlasts a restart or failover of the allocator.
         while !id.path_in(&self.layout.inputs()).exists() {
-            let allocators = membership::allocators(&self.layout.meta(), self.allocators.as_ref());
-            let allocators = allocators.map_err(|error| StartFailure {
-                cause: Some(FailureCause::InputUnavailable),
-                message: error.to_string(),
-            })?;
-            match self.download(&allocators, &id).await {
-                Err(InputError::Call(status))
-                    if status.code() != Code::NotFound
+            match self.download(&id).await {
+                // The next try goes through the allocator.
+                Err(StoreError::Direct(_)) => {}
+                Err(StoreError::Call(status))
+                    if ![Code::NotFound, Code::DataLoss].contains(&status.code())
                         && first_failure.get_or_insert_with(Instant::now).elapsed()
                             < STALL_TIMEOUT =>
                 {
@@ -102,18 +104,44 @@ impl Downloads {
         Ok(())
     }
 
-    async fn download(&self, allocators: &Allocators, id: &InputId) -> Result<(), InputError> {
-        let unavailable = |problem: String| Box::new(Status::unavailable(problem));
-        let channel = allocators.connect(keep_alive).await;
-        let channel = channel.map_err(|error| unavailable(root_cause(&error)))?;
-        allocator_check::check(allocators, true).await.map_err(|it| unavailable(it.to_string()))?;
-        files::download_leaving(channel, id, &self.layout.inputs(), MIN_FREE_BYTES).await
+    async fn download(&self, id: &ObjectId) -> Result<(), StoreError> {
+        let allocators = allocators(&self.layout, self.allocators.as_ref())?;
+        let (channel, dir) = (connect(&allocators, true).await?, self.layout.inputs());
+        match Content::get(channel.clone(), id).await? {
+            Content::File(chunks) => chunks.save(id, &dir, MIN_FREE_BYTES).await,
+            Content::Parts(parts) => parts::join(channel, parts, id, &dir).await,
+        }
     }
 }
 
-fn failure_of(error: &InputError) -> StartFailure {
+fn unavailable(problem: String) -> StoreError {
+    Box::new(Status::unavailable(problem)).into()
+}
+
+/// `given`: the allocators of the agent's settings.
+pub(crate) fn allocators(
+    layout: &Layout,
+    given: Option<&Allocators>,
+) -> Result<Allocators, StoreError> {
+    membership::allocators(&layout.meta(), given).map_err(|error| unavailable(error.to_string()))
+}
+
+/// Opens a connection beside the link. `is_checked`: see [`allocator_check`].
+pub(crate) async fn connect(
+    allocators: &Allocators,
+    is_checked: bool,
+) -> Result<Channel, StoreError> {
+    let channel = allocators.connect(keep_alive).await;
+    let channel = channel.map_err(|error| unavailable(root_cause(&error)))?;
+    if is_checked {
+        allocator_check::check(allocators, true).await.map_err(|it| unavailable(it.to_string()))?;
+    }
+    Ok(channel)
+}
+
+fn failure_of(error: &StoreError) -> StartFailure {
     let cause = match error {
-        InputError::Call(status) if status.code() != Code::NotFound => {
+        StoreError::Call(status) if status.code() != Code::NotFound => {
             Some(FailureCause::InputUnavailable)
         }
         _ => full_disk::cause(error),

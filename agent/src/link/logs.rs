@@ -9,21 +9,23 @@ use crate::{
         containers::{
             Layout,
             batch::{container_of, shares_container},
-            docker::{Daemon, DockerError},
+            signal::{SignalError, signal_main},
         },
         outputs::{Cuts, STREAMS, TimeReader, numbered},
-        supervisor::{EXIT_FILE, SupervisorError, SupervisorHandle},
+        supervisor::EXIT_FILE,
     },
     sys::safe_path,
 };
 use headroom_allocator_core::names::name_error;
 use headroom_proto::v1 as wire;
+use headroom_server::timestamps::stamp;
 use nix::{
     dir::Dir,
     errno::Errno,
     fcntl::{AtFlags, OFlag, openat},
     sys::stat::{Mode, SFlag, fstat, fstatat},
 };
+use prost::Message as _;
 use std::{
     fs::File,
     io,
@@ -36,11 +38,16 @@ use std::{
     time::Duration,
 };
 use thiserror::Error;
-use tokio::runtime::Handle;
 
 /// The longest piece that one answer carries.
 pub const MAX_CHUNK_BYTES: u32 = 256 * 1_024;
 const MAX_LISTED_FILES: usize = 1_000;
+/// The store gets so much of the end of each output.
+const TAIL_BYTES: u64 = 64 << 10;
+/// A report gets no further tails above this size.
+const MAX_REPORT_BYTES: usize = 1 << 20;
+/// Later output has the time of the last one of so many marks.
+const MAX_TAIL_MARKS: usize = 16_384;
 /// How often a read is repeated when the files are being rotated, and the pause between.
 const ATTEMPTS: u32 = 20;
 const PAUSE: Duration = Duration::from_millis(1);
@@ -57,10 +64,8 @@ enum LogError {
     NoSuchTask { framework: String, task: String },
     #[error("cannot read {}: {source}", path.display())]
     Read { path: PathBuf, source: io::Error },
-    #[error("cannot signal the task: {0}")]
-    Signal(SupervisorError),
-    #[error("cannot signal the task: {0}")]
-    Docker(DockerError),
+    #[error(transparent)]
+    Signal(#[from] SignalError),
 }
 
 /// Answers a request; the answer carries what went wrong.
@@ -118,13 +123,76 @@ fn chunk(layout: &Layout, request: &wire::ReadFile) -> Result<(u64, Vec<u8>, boo
             let before = piece(&files, cuts.of(stream), start.saturating_sub(1), 1);
             let begins_line = before.is_none_or(|(at, byte)| at == start || byte == b"\n");
             let times = TimeReader::open(layout, &id, stream);
-            let (text, used) = times.stamp((start, &data), begins_line, max_bytes);
+            let (text, used) =
+                stamp(|offset| times.find(offset), (start, &data), begins_line, max_bytes);
             return Ok((start + used as u64, text, false));
         }
         sleep(PAUSE);
     }
     // The task writes faster than it can be read: the next request may be luckier.
     Ok((request.offset, Vec::new(), false))
+}
+
+/// The ends of the outputs of the first tasks, as many as fit into a report.
+pub(super) fn tails(layout: &Layout, uploads: &[wire::Upload]) -> wire::UploadReport {
+    let (mut answers, mut bytes) = (Vec::new(), 0);
+    for upload in uploads {
+        let tails = |(sandbox, id): (PathBuf, String)| {
+            STREAMS.iter().map(|stream| tail(layout, &sandbox, &id, stream)).collect()
+        };
+        let tails: Option<io::Result<Vec<_>>> = sandbox_of(layout, upload).map(tails);
+        let mut answer = wire::UploadAnswer::default();
+        match tails.unwrap_or_else(|| Err(io::ErrorKind::NotFound.into())) {
+            Ok(tails) => answer.tails = tails.into_iter().flatten().collect(),
+            Err(error) => {
+                answer.problem = error.to_string();
+                answer.is_temporary = error.kind() != io::ErrorKind::NotFound;
+            }
+        }
+        bytes += answer.encoded_len();
+        answers.push(answer);
+        if bytes > MAX_REPORT_BYTES {
+            break;
+        }
+    }
+    wire::UploadReport { answers }
+}
+
+/// `None`: the task has written nothing there.
+fn tail(
+    layout: &Layout,
+    sandbox: &Path,
+    id: &str,
+    stream: &str,
+) -> io::Result<Option<wire::OutputTail>> {
+    let files = open_all(layout, sandbox, id, stream)?;
+    if files.iter().all(|(_, length)| *length == 0) {
+        return Ok(None);
+    }
+    let cut = Cuts::load(layout, id).of(stream);
+    let end = cut + files[0].1;
+    let (offset, data) = piece(&files, cut, end.saturating_sub(TAIL_BYTES), TAIL_BYTES as usize)
+        .ok_or(io::ErrorKind::UnexpectedEof)?;
+    let reader = TimeReader::open(layout, id, stream);
+    let mark = |at| (at, reader.find(at));
+    let marks = std::iter::successors(Some(mark(offset)), |(_, (_, until))| {
+        (*until < end).then(|| mark(*until))
+    });
+    let times =
+        marks.take(MAX_TAIL_MARKS).filter_map(|(at, (unix_ms, _))| Some((at, unix_ms?))).collect();
+    Ok(Some(wire::OutputTail {
+        container_id: id.to_owned(),
+        stream: stream.to_owned(),
+        offset,
+        data,
+        times,
+    }))
+}
+
+/// As [`find`].
+pub(crate) fn sandbox_of(layout: &Layout, upload: &wire::Upload) -> Option<(PathBuf, String)> {
+    let wire::Upload { framework_id, task_id, container_id, .. } = upload.clone();
+    find(layout, &wire::ReadFile { framework_id, task_id, container_id, ..Default::default() }).ok()
 }
 
 /// The sandbox of the requested container, or else the task's newest, and its container's id.
@@ -158,15 +226,8 @@ fn signal(layout: &Layout, request: &wire::ReadFile) -> Result<(), LogError> {
         let (framework, task) = (request.framework_id.clone(), request.task_id.clone());
         return Err(LogError::NoSuchTask { framework, task });
     }
-    if let Some(docker) = running.and_then(|launch| launch.docker) {
-        let send =
-            async { Daemon::connect(&docker.socket).await?.signal(&id, request.signal).await };
-        return Handle::current().block_on(send).map_err(LogError::Docker);
-    }
-    let supervisor = SupervisorHandle::open(&dir);
-    supervisor
-        .and_then(|supervisor| supervisor.signal_main(request.signal))
-        .map_err(LogError::Signal)
+    let docker = running.and_then(|launch| launch.docker);
+    Ok(signal_main(&dir, &id, docker.as_ref(), request.signal)?)
 }
 
 /// A part of a file that is no output.

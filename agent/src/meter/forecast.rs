@@ -219,6 +219,7 @@ mod tests {
             cgroup: None,
             name: handle.to_string(),
             request: Amounts::of(1_000, 64_000),
+            workload: crate::meter::Workload::FrameworkTask,
         };
         let tasks = [task(1 << 32 | 1, Class::Guaranteed), task(1 << 32 | 2, Class::Revocable)];
         tasks.iter().map(|task| TaskMeter::new(task, Time::ZERO)).collect()

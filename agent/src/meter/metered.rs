@@ -31,6 +31,16 @@ pub struct Metered {
 
     /// The task's request.
     pub request: Amounts,
+    pub workload: Workload,
+}
+
+/// What runs in a cgroup.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Workload {
+    FrameworkTask,
+    JobTask,
+    /// It is limited and reclaimed like a task, but the allocator does not know it.
+    Upload,
 }
 
 /// A task and its latest samples.
@@ -39,7 +49,10 @@ pub(super) struct TaskMeter {
     pub(super) name: String,
     pub(super) class: Class,
     pub(super) request: Amounts,
+    pub(super) workload: Workload,
     pub(super) since: Time,
+    /// Its CPU time at its last checkpoint.
+    pub(super) saved_cpu_ns: u64,
 
     pub(super) memory_low: Option<MemoryLow>,
     pub(super) sched: Option<SchedKey>,
@@ -69,7 +82,9 @@ impl TaskMeter {
             name: task.name.clone(),
             class: task.class,
             request: task.request,
+            workload: task.workload,
             since,
+            saved_cpu_ns: 0,
 
             memory_low: None,
             sched: None,

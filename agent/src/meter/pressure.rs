@@ -1,6 +1,6 @@
 //! Checks for pressure and carries out what [`headroom_agent_core::reclaim`] decides.
 
-use super::{Meter, metered::TaskMeter, now, report};
+use super::{Meter, Workload, metered::TaskMeter, now, report};
 use crate::{
     cgroup::{Class, Tree},
     measure::files::{FileId, Reader},
@@ -75,7 +75,10 @@ fn lent_task(task: &TaskMeter) -> LentTask {
     LentTask {
         handle: task.handle(),
         since: task.since,
-        work: Duration::from_nanos(used.cpu_ns.unwrap_or_default()),
+        work: Duration::from_nanos(
+            used.cpu_ns.unwrap_or_default().saturating_sub(task.saved_cpu_ns),
+        ),
+        is_of_job: task.workload != Workload::FrameworkTask,
         memory_mib: used.memory_bytes.unwrap_or_default() >> 20,
     }
 }

@@ -96,6 +96,11 @@ pub(super) fn node(
         memory_warmup,
         owners,
         guard: Some(guard),
+        reclaim_risk: meter
+            .forecast
+            .node
+            .risk_milli(meter.total)
+            .map(|milli| thousandths(milli.into())),
         max_lent_cpus: meter.guard.max_lent_cpus(),
     }
 }

@@ -1,7 +1,7 @@
 //! One step: samples every task, computes rates, updates the node's forecast and produces a report.
 
 use super::{
-    Meter, now, report,
+    Meter, Workload, now, report,
     scheduler::{self, SCHED_EXT},
 };
 use crate::{
@@ -38,9 +38,13 @@ impl Meter {
             report.forecast = Some(headroom_server::wire::usage_out(self.forecast.of_task(task)));
         }
         self.step_number += 1;
+        let known = tasks
+            .into_iter()
+            .zip(&self.meters)
+            .filter(|(_, task)| task.workload != Workload::Upload);
         let report = wire::Report {
             sequence: self.step_number,
-            tasks: tasks.into_iter().map(|(task, _)| task).collect(),
+            tasks: known.map(|((task, _), _)| task).collect(),
             node: Some(node),
         };
         self.outputs.reports.send_replace(Some(report));

@@ -21,11 +21,12 @@ mod promote;
 mod remover;
 mod results;
 mod short_paths;
+pub(crate) mod signal;
 mod spec;
 mod volume;
 
 pub use batch::BatchTask;
-pub use checks::{Check, CheckKind, HealthCheck, Monitoring, Tolerance};
+pub use checks::{Check, CheckKind, HealthCheck, Monitoring, Tolerance, Warning};
 pub(crate) use disk::free_and_floor;
 pub use disk::{MIN_FREE_INODES, can_keep_results, free_for_launch};
 pub use error::ContainerError;

@@ -7,7 +7,7 @@ use crate::{
     runtime::containers::Layout, sandbox::fetcher::Uri, sys::unix_socket::with_short_path,
 };
 use headroom_agent_core::failure::{FailureCause, StartFailure};
-use headroom_server::inputs::{self as files, InputId, StoredInput};
+use headroom_server::store::{self as files, ObjectId, StoredObject};
 use std::{
     fs::{self, File},
     io::{self, Read as _, Write as _},
@@ -40,7 +40,7 @@ impl Layout {
 
 /// The cached file of an `input:` URI.
 pub(crate) fn open(layout: &Layout, uri: &Uri) -> Option<File> {
-    files::touch(&layout.inputs(), &InputId::of_uri(&uri.value)?.ok()?).ok()
+    files::touch(&layout.inputs(), &ObjectId::of_uri(&uri.value)?.ok()?).ok()
 }
 
 /// Binds or connects the agent's socket.
@@ -84,7 +84,7 @@ pub(crate) fn trim(layout: &Layout, max_bytes: u64) {
 }
 
 /// `files`: the least recently used first.
-fn expired(files: &[StoredInput], max_bytes: u64, now: SystemTime) -> &[StoredInput] {
+fn expired(files: &[StoredObject], max_bytes: u64, now: SystemTime) -> &[StoredObject] {
     let mut total: u64 = files.iter().map(|file| file.bytes).sum();
     let expired = files.iter().take_while(|file| {
         let kept_for = if total > max_bytes { IN_USE_FOR } else { KEPT_FOR };
@@ -102,8 +102,8 @@ mod tests {
     fn the_cache_keeps_what_fits_and_what_is_in_use() {
         let now = SystemTime::UNIX_EPOCH + KEPT_FOR * 3;
         let files = [KEPT_FOR * 2, IN_USE_FOR * 3, IN_USE_FOR * 2, Duration::ZERO].map(|age| {
-            let id = InputId::new("ann", &format!("{:064x}", age.as_secs())).unwrap();
-            StoredInput { id, bytes: 10, used: now - age }
+            let id = ObjectId::new("ann", &format!("{:064x}", age.as_secs())).unwrap();
+            StoredObject { id, bytes: 10, used: now - age }
         });
         assert_eq!([40, 20, 0].map(|bytes| expired(&files, bytes, now).len()), [1, 2, 3]);
     }

@@ -26,7 +26,7 @@ use budget::Budget;
 use cache::Cache;
 use download::Client;
 use headroom_agent_core::disk_space::MIN_FREE_BYTES;
-use headroom_server::inputs::check_space;
+use headroom_server::store::check_space;
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},

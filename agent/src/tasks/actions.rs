@@ -67,6 +67,7 @@ impl TaskManager {
                 error!("{error}");
                 return Some(Input::Undelivered(handle));
             }
+            Action::Warn(handle) => self.warn(handle),
             Action::Force(handle) => {
                 let error = self.containers.get(&handle)?.force().err()?;
                 error!("{error}");

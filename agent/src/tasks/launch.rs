@@ -4,7 +4,7 @@ use super::{
     TaskManager, actions::LEAST_MEMORY_BYTES, batch::at_once, job_environment, state_files,
 };
 use crate::{
-    meter::{self, Metered},
+    meter::{self, Metered, Workload},
     runtime::containers::{
         Command, Container, ContainerError, ContainerSpec, Nesting, Outer, Shared, docker::Network,
     },
@@ -256,6 +256,7 @@ impl TaskManager {
             cgroup: container.cgroup().cloned(),
             name: spec.task.clone(),
             request: self.tasks.held_by(task),
+            workload: if spec.job.is_some() { Workload::JobTask } else { Workload::FrameworkTask },
         };
         if self.outputs.meter.try_send(meter::Message::Add(Box::new(metered))).is_err() {
             warn!(task = spec.task, "the meter is overloaded: it does not measure the task");

@@ -48,6 +48,10 @@ pub enum Message {
     GpuUsage(UsageByProcess),
     /// A task's checks have a new result.
     Checked(u64),
+    /// The store has a new checkpoint of a running task.
+    Checkpointed { framework: String, task: String },
+    /// A task's time limit is near.
+    Warn(u64),
     /// A supervisor has ended.
     Ended(u64),
     /// The address by which others reach the node, before a hello.

@@ -6,7 +6,9 @@ mod container;
 use crate::{
     cgroup::Class,
     config::reserved,
-    runtime::containers::{Command, ContainerSpec, JobOfTask, Nesting, PmiService, VolumeSpec},
+    runtime::containers::{
+        Command, ContainerSpec, JobOfTask, Nesting, PmiService, VolumeSpec, Warning,
+    },
     sandbox::fetcher::Uri,
     tasks::executors::LENT_ENDING,
 };
@@ -200,7 +202,9 @@ pub fn spec(
         .map(|container| container::docker_in(container, &command.user))
         .transpose()?;
     let user = [command.user, launch.framework_user].into_iter().find(|user| !user.is_empty());
-    let monitoring = checks::monitoring(task.max_completion_ms, task.health_check, task.check)?;
+    let mut monitoring = checks::monitoring(task.max_completion_ms, task.health_check, task.check)?;
+    monitoring.warning =
+        task.warning.map(|wire::Warning { signal, lead_ms }| Warning { signal, lead_ms });
     Ok(ContainerSpec {
         id: container_id(&launch.framework_id, task.confined),
         agent: agent.to_owned(),
@@ -234,9 +238,10 @@ pub fn spec(
     })
 }
 
-fn job_of(wire::JobContext { number, outputs, hostfile, pmi, .. }: wire::JobContext) -> JobOfTask {
+fn job_of(job: wire::JobContext) -> JobOfTask {
+    let wire::JobContext { number, outputs, hostfile, pmi, checkpoint_directory, .. } = job;
     let pmi = pmi.map(|wire::PmiService { port, ids }| PmiService { port, ids });
-    JobOfTask { number, outputs, hostfile, pmi }
+    JobOfTask { number, outputs, hostfile, pmi, checkpoint_directory }
 }
 
 /// Neither: what a Docker image runs by itself.

@@ -1,6 +1,7 @@
 //! Watches a container: its start, the results of its checks, its end.
 
-use super::{Message, TaskManager};
+use super::{Message, TaskManager, warning};
+use crate::sys::clock::unix_ms;
 use headroom_agent_core::tasks::Input;
 use headroom_allocator_core::tasks::TaskState;
 use std::{fs, os::fd::OwnedFd, path::Path, sync::Arc, time::Duration};
@@ -35,6 +36,11 @@ impl TaskManager {
         let staging = task.state == TaskState::Staging;
         let starting = staging.then(|| container.starting_file());
         let checks = container.checks_file();
+        let created_ms = container.created_unix_ms().filter(|_| !staging);
+        let has_run =
+            Duration::from_millis(created_ms.map_or(0, |at| unix_ms().saturating_sub(at)));
+        let until_warning = warning::due_after(&container.spec().monitoring)
+            .and_then(|due| due.checked_sub(has_run));
         tokio::spawn(async move {
             if let Some(pidfd) = pidfd {
                 if let Some(starting) = starting
@@ -43,10 +49,16 @@ impl TaskManager {
                 {
                     let _ = inbox.send(Message::Input(Input::Started(handle))).await;
                 }
-                if let Some(checks) = checks {
-                    follow_checks(&pidfd, &checks, handle, &inbox).await;
+                let exit = async {
+                    if let Some(checks) = checks {
+                        follow_checks(&pidfd, &checks, handle, &inbox).await;
+                    }
+                    let _ = pidfd.readable().await;
+                };
+                tokio::select! {
+                    () = exit => {}
+                    () = warning::send_after(until_warning, handle, &inbox) => {}
                 }
-                let _ = pidfd.readable().await;
             }
             if let Some(inbox) = inbox.upgrade() {
                 let _ = inbox.send(Message::Ended(handle)).await;

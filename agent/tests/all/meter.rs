@@ -57,6 +57,7 @@ async fn the_memory_of_a_node_includes_files_that_its_tasks_use_often() {
         class: Class::Guaranteed,
         cgroup: Some(cgroup.clone()),
         name: "reader".into(),
+        workload: headroom_agent::meter::Workload::FrameworkTask,
         request: Amounts::ZERO,
     };
     orders.send(Message::Add(Box::new(task))).await.expect("added");

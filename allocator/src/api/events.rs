@@ -3,11 +3,12 @@
 //! | what may fail | what follows |
 //! |---|---|
 //! | a commit to the registry | the events of jobs wait until their records are durable |
-//! | the allocator, between a job's end and its event | with an embedded registry, the next start adds the event |
+//! | the allocator, between a job's end and its event | the next start adds the event |
 //! | the allocator, between a delivery and its cursor | the webhook gets these events again, with the same IDs |
 //! | the disk | events are still listed and delivered, but are gone after a restart |
 //! | a receiver is away, or hangs | only its own queue grows, up to a bound |
-//! | another allocator leads | each has its own log, and delivers only what happened while it led |
+//! | another allocator leads | each has its own log, and delivers what happened while it led, also as a standby |
+//! | it leads again | its log names the gap, and gets the results of the jobs that finished in it |
 
 pub(crate) mod api;
 mod log;
@@ -19,11 +20,11 @@ pub(crate) use webhooks::{WebhookStatus, Webhooks};
 
 use crate::{
     driver::{CallError, Driver},
-    state::history::now_ms,
+    state::{history::now_ms, state_file},
 };
 use headroom_proto::{events as kinds, v1::EventRecord};
 use nodes::{NodeSample, NodeWatcher};
-use std::{collections::BTreeMap, sync::mpsc, time::Duration};
+use std::{collections::BTreeMap, path::Path, sync::mpsc, time::Duration};
 use tokio::time::{Instant, sleep, timeout};
 
 /// Jobs that change within this time share one write.
@@ -31,6 +32,18 @@ const PAUSE: Duration = Duration::from_millis(100);
 const NODE_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum number of events that wait for the registry. Later ones are dropped.
 const MAX_UNPUBLISHED: usize = 20_000;
+
+/// Maximum number of results that are added after a failover: the latest.
+const MAX_RECOVERED: usize = 5_000;
+
+/// Notes that this allocator leads in `epoch`. Returns whether another one has led before it.
+pub(crate) async fn note_epoch(state_dir: &Path, epoch: u32) -> bool {
+    let file = state_dir.join("events-epoch.json");
+    let last: Option<u32> = state_file::read(&file);
+    // If this fails, the next term names a gap that may be none.
+    let _ = state_file::write(&file, &epoch).await;
+    last.unwrap_or(0) + 1 != epoch
+}
 
 /// Finds events, and adds them to the log.
 pub(crate) struct Publisher {
@@ -42,17 +55,27 @@ pub(crate) struct Publisher {
 }
 
 impl Publisher {
-    /// Call it before agents can connect, so that it knows which ones are new. `is_only_leader`: no other allocator
-    /// has led since this one did.
+    /// Call it before agents can connect, so that it knows which ones are new. `has_gap`: another allocator has led
+    /// since this one did.
     pub(crate) async fn new(
         driver: Driver,
         log: EventLog,
-        is_only_leader: bool,
+        has_gap: bool,
     ) -> Result<Self, CallError> {
-        let since_ms = log.latest_job_ms().filter(|_| is_only_leader).unwrap_or(u64::MAX);
+        let since_ms = log.latest_job_ms().unwrap_or(if has_gap { 0 } else { u64::MAX });
         let read = driver
             .peek_jobs(move |state, jobs| (NodeSample::all(state), jobs.results_since(since_ms)));
-        let (nodes, of_jobs) = read.await?;
+        let (nodes, mut of_jobs) = read.await?;
+        if has_gap {
+            of_jobs.drain(..of_jobs.len().saturating_sub(MAX_RECOVERED));
+            of_jobs.iter_mut().for_each(|event| event.is_recovered = true);
+            of_jobs.push(EventRecord {
+                time_ms: now_ms(),
+                kind: kinds::EVENTS_GAP.to_owned(),
+                text: "another allocator has led until now; of its events, only the results of jobs are listed here".to_owned(),
+                ..EventRecord::default()
+            });
+        }
         Ok(Self { driver, log, nodes: NodeWatcher::new(now_ms(), &nodes), of_jobs })
     }
 

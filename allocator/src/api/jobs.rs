@@ -5,12 +5,17 @@ pub(crate) mod http;
 pub(crate) mod later_nodes;
 mod nodes;
 mod queries;
+mod results;
 mod submit;
 mod watch;
 
 use crate::{
     access::rights::{Rights, owners::Owned},
-    api::{agents::Directory, inputs::InputStore, operator::OperatorService},
+    api::{
+        agents::Directory,
+        operator::OperatorService,
+        store::{ChunkStream, FileStore},
+    },
     config::Partition,
     convert::{task::grace_in, wrong},
     driver::Driver,
@@ -32,7 +37,7 @@ pub(crate) struct JobService {
     pub(crate) driver: Driver,
     /// Reads output from the nodes.
     pub(crate) operator: OperatorService,
-    pub(crate) inputs: InputStore,
+    pub(crate) store: FileStore,
     pub(crate) directory: Directory,
     pub(crate) cluster_key: headroom_tls::Key,
     pub(crate) slurm_partition: Option<Partition>,
@@ -49,15 +54,25 @@ pub(crate) fn unresolved(error: ResolveError) -> Status {
 impl JobService {
     /// What the selector names, if the caller may change it.
     async fn own(&self, rights: &Rights, job: Option<v1::JobSelector>) -> Result<Selected, Status> {
+        Ok(self.find_own(rights, job, |name| Thing::Task(name)).await?.0)
+    }
+
+    /// What the selector names, if the caller has the right to this `thing` of it.
+    async fn find_own(
+        &self,
+        rights: &Rights,
+        job: Option<v1::JobSelector>,
+        thing: fn(&str) -> Thing<'_>,
+    ) -> Result<(Selected, Option<v1::TaskRecord>), Status> {
         let (selected, found) = self.find(rights, job, false).await?;
         let v1::JobRecord { name, owner, user, principal, .. } = found.job.unwrap_or_default();
         // A grant lets a user of this machine submit jobs that run as somebody else.
         let has_submitted = principal.is_empty() && rights.local_user.as_ref() == Some(&owner);
         if !rights.are_all() && !has_submitted {
             let name = selected.task_id.as_ref().unwrap_or(&name);
-            rights.own(Thing::Task(name), &Owned { user, principal }).await?;
+            rights.own(thing(name), &Owned { user, principal }).await?;
         }
-        Ok(selected)
+        Ok((selected, found.task))
     }
 
     /// As [`Self::own`], for calls that take no task.
@@ -72,6 +87,25 @@ impl JobService {
 #[tonic::async_trait]
 impl Jobs for JobService {
     type WatchJobStream = watch::Updates;
+    type ReadResultStream = ChunkStream;
+
+    async fn read_result(&self, request: Request<v1::ResultRequest>) -> Answer<ChunkStream> {
+        self.result(&Rights::of(&request)?, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn delete_result(
+        &self,
+        request: Request<v1::ResultRequest>,
+    ) -> Answer<v1::DeleteResultResponse> {
+        self.forget_result(&Rights::of(&request)?, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn list_node_results(
+        &self,
+        request: Request<v1::ListNodeResultsRequest>,
+    ) -> Answer<v1::ListNodeResultsResponse> {
+        self.node_results(&Rights::of(&request)?, request.get_ref()).await.map(Response::new)
+    }
 
     async fn submit_job(&self, request: Request<v1::SubmitJobRequest>) -> Answer<v1::JobRecord> {
         self.submit(&Rights::of(&request)?, request.into_inner()).await.map(Response::new)

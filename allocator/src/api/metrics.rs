@@ -118,6 +118,7 @@ fn ledger(registry: &mut Registry, state: &State) {
         ("held_cpu_seconds", "CPU time held by tasks", sums.held_cpus),
         ("used_cpu_seconds", "CPU time used by tasks, where measured", sums.used_cpus),
         ("lent_cpu_seconds", "The part of held_cpu_seconds that was lent", sums.lent_cpus),
+        ("lost_cpu_seconds", "The part of held_cpu_seconds whose work was lost", sums.lost_cpus),
         ("held_memory_mib_seconds", "Memory held by tasks", sums.held_memory_mib),
         ("used_memory_mib_seconds", "Memory used by tasks, where measured", sums.used_memory_mib),
     ];

@@ -22,6 +22,7 @@ use crate::{
         standby_keys,
     },
     api::agents::{Directory, FileError},
+    api::store::FileStore,
     config::weight_milli,
     convert::{
         amounts::quota_in,
@@ -69,19 +70,26 @@ pub struct OperatorService {
     /// The allocator's.
     state_dir: PathBuf,
     lending: Recorder,
+    store: FileStore,
 }
 
 impl OperatorService {
     /// `directory` provides access to files on agents.
+    /// What keeps the allocator from storing records or files.
+    pub(crate) fn trouble(&self) -> Option<String> {
+        self.driver.trouble().or_else(|| self.store.warning())
+    }
+
     pub(crate) fn new(
         driver: &Driver,
         directory: &Directory,
         peers: &Peers,
         state_dir: &Path,
         lending: Recorder,
+        store: FileStore,
     ) -> Self {
         let (driver, directory, peers) = (driver.clone(), directory.clone(), peers.clone());
-        Self { driver, directory, peers, state_dir: state_dir.to_owned(), lending }
+        Self { driver, directory, peers, state_dir: state_dir.to_owned(), lending, store }
     }
 
     async fn find(&self, task: String, framework: String) -> Result<Found, Status> {
@@ -160,7 +168,7 @@ impl From<FileError> for Status {
         match error {
             FileError::NotConnected(_) => Self::unavailable(text),
             FileError::Busy => Self::resource_exhausted(text),
-            FileError::Silent(_) => Self::deadline_exceeded(text),
+            FileError::Silent(..) => Self::deadline_exceeded(text),
             FileError::Unreadable { .. } => Self::not_found(text),
         }
     }
@@ -195,7 +203,7 @@ impl Operator for OperatorService {
         let rights = Rights::of(&request)?;
         let v1::GetClusterRequest { ended, owners, jobs } = request.into_inner();
         let directory = self.directory.snapshot();
-        let trouble = self.driver.trouble();
+        let trouble = self.trouble();
         let view = self.driver.view().await?;
         let seer = rights.clone();
         let convert = move || {

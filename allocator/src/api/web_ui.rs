@@ -85,6 +85,7 @@ pub(crate) fn routes(
         ("/page/output", get(output::piece)),
         ("/page/search", get(output::search)),
         ("/page/download", get(output::download)),
+        ("/page/result", get(output::result)),
         ("/page/files", get(output::list)),
         ("/page/nodes", get(agent_list::answer)),
         ("/page/node", get(node::answer)),

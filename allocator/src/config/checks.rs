@@ -19,6 +19,7 @@ impl Config {
         check_range("offer_timeout", self.offer_timeout, TIMEOUT_RANGE)?;
         check_range("agent_timeout", self.agent_timeout, TIMEOUT_RANGE)?;
         check_range("agent_loss_window", self.agent_loss_window, TIMEOUT_RANGE)?;
+        self.check_store()?;
         check_share("agent_loss_limit", self.agent_loss_limit)?;
         if self.state_dir.as_os_str().is_empty() {
             return Err(wrong("state_dir", "is empty; name a directory"));
@@ -51,6 +52,20 @@ impl Config {
             webhook.check(name).map_err(|problem| wrong(&format!("webhooks.{name:?}"), problem))?;
         }
         crate::log::check_level(&self.log.level).map_err(|problem| wrong("log.level", problem))
+    }
+
+    fn check_store(&self) -> Result<(), ConfigError> {
+        // A job's record is kept for no longer.
+        let longest = Duration::from_secs(30 * 86_400);
+        check_range("store_retention", self.store_retention, (Duration::from_secs(1), longest))?;
+        let is_http = |url: &String| url.starts_with("http://") || url.starts_with("https://");
+        match (&self.store, &self.store_endpoint) {
+            (None, Some(_)) => Err(wrong("store_endpoint", "has no effect without `store`")),
+            (_, Some(url)) if !is_http(url) => {
+                Err(wrong("store_endpoint", "must begin with http:// or https://"))
+            }
+            _ => Ok(()),
+        }
     }
 
     fn check_roles(&self) -> Result<(), ConfigError> {

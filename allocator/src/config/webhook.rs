@@ -19,7 +19,8 @@ pub struct WebhookConfig {
 
 impl WebhookConfig {
     pub(crate) fn kinds(&self) -> Vec<String> {
-        let default = [kinds::JOB_FAILED, kinds::JOB_FAILING, kinds::NODE_DISCONNECTED];
+        let default =
+            [kinds::JOB_FAILED, kinds::JOB_FAILING, kinds::NODE_DISCONNECTED, kinds::EVENTS_GAP];
         self.events.clone().unwrap_or_else(|| default.map(str::to_owned).into())
     }
 

@@ -68,6 +68,7 @@ pub(crate) struct Introduction {
     pub(crate) key: String,
     pub(crate) answers_docker: bool,
     pub(crate) probes_directories: bool,
+    pub(crate) uploads_files: bool,
 }
 
 pub(crate) fn hello_in(
@@ -89,6 +90,13 @@ pub(crate) fn hello_in(
         plain("hello.attributes", value.clone(), MAX_NAME_BYTES)?;
     }
     at_most("hello.tasks", hello.tasks.len(), MAX_AGENT_TASKS)?;
+    let job_of = |held: &v1::HeldTask| {
+        Some((
+            held.framework_id.parse().ok()?,
+            task_metadata::job(&held.about)?.framework(&held.role),
+        ))
+    };
+    let jobs = hello.tasks.iter().filter_map(job_of).collect();
     let returned = hello.tasks.iter_mut().filter_map(|held| {
         let about = task_metadata::returned(std::mem::take(&mut held.about));
         let gpus: Vec<_> =
@@ -118,6 +126,7 @@ pub(crate) fn hello_in(
         key: plain("hello.key", hello.key, MAX_NAME_BYTES)?,
         answers_docker: hello.answers_docker,
         probes_directories: hello.probes_directories,
+        uploads_files: hello.uploads_files,
     };
     let hostname = plain("hello.hostname", hello.hostname, MAX_NAME_BYTES)?;
     let instance = plain("hello.instance", hello.instance, MAX_NAME_BYTES)?;
@@ -142,6 +151,7 @@ pub(crate) fn hello_in(
         reserved,
         tasks,
         given_ids,
+        jobs,
     };
     Ok((hello, introduction, returned))
 }
@@ -287,6 +297,8 @@ fn report_in(report: v1::Report) -> Result<AgentReport, Wrong> {
             .map(|cpus| (cpus * 1e3).round() as u64),
         owners_cpus_now_milli: measured("report.node.owners_cpus_now", node.owners_cpus_now)?
             .map(|cpus| (cpus * 1e3).round() as u64),
+        risk_milli: measured("report.node.reclaim_risk", node.reclaim_risk)?
+            .map(|risk| (risk.min(1.0) * 1e3).round() as u16),
         max_lent_cpus_milli: measured("report.node.max_lent_cpus", node.max_lent_cpus)?
             .map(|cpus| (cpus * 1e3).round() as u64),
         cpu_warmup: node.cpu_warmup.map(quality::warmup_in).transpose()?,

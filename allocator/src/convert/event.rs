@@ -91,5 +91,6 @@ pub(crate) fn offer_out(made: &OfferMade) -> v1::Offer {
         domain: reserved::domain_out(made.node.domain.as_ref()),
         unavailability: made.node.unavailability.map(maintenance::unavailability_out),
         address: made.node.ip.clone(),
+        reclaim_risk: made.risk_milli.map(|milli| f64::from(milli) / 1e3),
     }
 }

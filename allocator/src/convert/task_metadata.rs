@@ -4,9 +4,10 @@
 //! The description travels in encoded form: the allocator adds it to the launch order, and the
 //! agent returns it when it registers. So it survives a restart of the allocator.
 
+use headroom_allocator_core::command::FrameworkInfo;
 use headroom_proto::{mesos::v1 as mesos, v1};
 use prost::Message;
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 /// Maximum size of a description, in bytes. If a task or executor has a larger one, only its name
 /// and source are kept.
@@ -145,6 +146,58 @@ struct Named {
 struct Commanded {
     #[prost(string, tag = "1001")]
     command: String,
+}
+
+/// Whose job a task is of, so that its owner can control it after the registry has lost the job.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct JobIdentity {
+    #[prost(uint64, tag = "1")]
+    pub(crate) number: u64,
+    #[prost(string, tag = "2")]
+    pub(crate) framework_name: String,
+    #[prost(string, tag = "3")]
+    pub(crate) owner: String,
+    #[prost(string, tag = "4")]
+    pub(crate) user: String,
+    #[prost(string, tag = "5")]
+    pub(crate) principal: String,
+    /// A `headroom.v1.JobKind`.
+    #[prost(int32, tag = "6")]
+    pub(crate) kind: i32,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct OfJob {
+    #[prost(message, optional, tag = "1002")]
+    job: Option<JobIdentity>,
+}
+
+impl JobIdentity {
+    /// Nobody subscribes as it, and it ends with its last task.
+    pub(crate) fn framework(self, role: &str) -> FrameworkInfo {
+        let Self { framework_name: name, user, principal, .. } = self;
+        let (roles, failover_timeout) =
+            (vec![role.to_owned()], Duration::from_secs(100 * 365 * 86_400));
+        FrameworkInfo {
+            name,
+            user,
+            principal,
+            roles,
+            failover_timeout,
+            detached: true,
+            ..FrameworkInfo::default()
+        }
+    }
+
+    /// A description with it, if that has the space.
+    pub(crate) fn added_to(self, about: Option<&[u8]>) -> Vec<u8> {
+        let both = [about.unwrap_or_default(), &OfJob { job: Some(self) }.encode_to_vec()].concat();
+        if both.len() <= MAX_ABOUT_BYTES { both } else { Vec::new() }
+    }
+}
+
+pub(crate) fn job(about: &[u8]) -> Option<JobIdentity> {
+    OfJob::decode(about).ok()?.job
 }
 
 /// What lists show of a description on demand.

@@ -37,7 +37,10 @@ mod standby_auth;
 use crate::state::candidacy::Candidacy;
 use crate::{
     access::listeners::Socket,
-    api::inputs,
+    api::{
+        events::{EventLog, Webhooks},
+        store,
+    },
     config::Config,
     daemon::{leader, router::HttpServer, serve_error::ServeError},
     state::{
@@ -58,7 +61,10 @@ use std::{
     sync::Arc,
     time::Duration,
 };
-use tokio::{task::spawn_blocking, time::sleep};
+use tokio::{
+    task::{JoinSet, spawn_blocking},
+    time::sleep,
+};
 use tracing::{info, warn};
 
 /// Pause after a failure, before the next attempt.
@@ -123,12 +129,21 @@ impl Member<'_> {
             let mut candidacy = None;
             let (socket, peers, auth) =
                 (Arc::clone(&self.socket), self.peers.clone(), self.auth.clone());
-            let (own, inputs) = (self.address, inputs::dir(&self.config.state_dir));
+            let (own, inputs) = (self.address, store::dir(&self.config.state_dir));
+            // What it has not delivered while it led.
+            let (mut deliveries, state_dir) = (JoinSet::new(), &self.config.state_dir);
+            Webhooks::start(
+                &self.config.webhooks,
+                state_dir,
+                &EventLog::open(state_dir),
+                &mut deliveries,
+            );
             let elected = tokio::select! {
                 elected = self.elect(&mut candidacy) => elected,
                 never = copy_inputs(&socket, &peers, &auth, (own, &inputs)) => match never {},
                 () = &mut shutdown => Ok(Turn::Over),
             };
+            deliveries.shutdown().await;
             server.close();
             let is_over = match (elected, &candidacy) {
                 (Ok(Turn::Elected), Some(candidacy)) => {

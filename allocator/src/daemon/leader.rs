@@ -7,12 +7,12 @@ use crate::{
     },
     api::{
         agents::Directory,
-        events::{EventLog, Publisher, Webhooks},
+        events::{self, EventLog, Publisher, Webhooks},
         http::Pages,
-        inputs::InputStore,
         jobs::{JobService, later_nodes::LaterNodes},
         members,
         operator::{OperatorService, lending_report},
+        store::{self as file_store, FileStore},
     },
     config::{Config, ConfigError, RoleConfig, weight_milli},
     daemon::{router::HttpServer, serve_error::ServeError, services},
@@ -132,6 +132,7 @@ pub(crate) async fn lead(
     let cluster_key = socket.tls.authority().cluster().clone();
     let tables =
         (history, restored.map_err(RegistryError::from)?.with_cluster_key(cluster_key.clone()));
+    let registry_name = file_store::registry_name(&records);
     drop(records);
     let (key, access) = (socket.key(), &machine.state().access);
     // An operator has given the former key up.
@@ -148,22 +149,30 @@ pub(crate) async fn lead(
         close(config, &driver, &key).await?;
     }
     let (address, directory) = (socket.address, Directory::default());
-    let operator =
-        OperatorService::new(&driver, &directory, peers, &config.state_dir, recorder.clone());
-    let inputs = InputStore::open(&driver, peers, &config.state_dir);
+    let files = FileStore::open(&driver, peers, config)?;
+    let operator = OperatorService::new(
+        &driver,
+        &directory,
+        peers,
+        &config.state_dir,
+        recorder.clone(),
+        files.clone(),
+    );
     let service = JobService {
         driver: driver.clone(),
         operator,
-        inputs: inputs.clone(),
+        store: files.clone(),
         directory: directory.clone(),
         cluster_key: cluster_key.clone(),
         slurm_partition: config.slurm_partition,
     };
-    let (mut jobs, events) = (JoinSet::new(), EventLog::open(&config.state_dir));
-    let webhooks = Webhooks::start(&config.webhooks, &config.state_dir, &events, &mut jobs);
-    let publisher = Publisher::new(driver.clone(), events.clone(), config.registry.is_none());
+    let (mut jobs, log) = (JoinSet::new(), EventLog::open(&config.state_dir));
+    let webhooks = Webhooks::start(&config.webhooks, &config.state_dir, &log, &mut jobs);
+    let has_gap = config.registry.is_some() && events::note_epoch(&config.state_dir, epoch).await;
+    let publisher = Publisher::new(driver.clone(), log.clone(), has_gap);
     jobs.spawn(publisher.await.map_err(|_| ServeError::CoreEnded)?.run());
-    let pages = Pages { driver: driver.clone(), metrics, peers: peers.clone(), events, webhooks };
+    let pages =
+        Pages { driver: driver.clone(), metrics, peers: peers.clone(), events: log, webhooks };
     let routes = services::routes(config, socket, service, pages).await?;
     tokio::spawn(members::part_with(driver.clone(), socket.table.clone()));
     let rights = Settings::new(config.docker_socket.clone(), driver.clone(), Arc::clone(socket));
@@ -174,7 +183,8 @@ pub(crate) async fn lead(
         Arc::new(rights),
     ));
     jobs.spawn(lending_report::keep_reading(driver.clone(), recorder));
-    jobs.spawn(inputs.sweep());
+    jobs.spawn(files.clone().maintain(registry_name));
+    jobs.spawn(files.collect(directory.clone()));
     jobs.spawn(
         LaterNodes { driver: driver.clone(), agents: directory.clone(), cluster_key }.serve(),
     );

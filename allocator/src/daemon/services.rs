@@ -45,7 +45,7 @@ pub(crate) async fn routes(
     jobs: JobService,
     pages: http::Pages,
 ) -> Result<Routes, ServeError> {
-    let JobService { driver, operator, inputs, directory, .. } = jobs.clone();
+    let JobService { driver, operator, store, directory, .. } = jobs.clone();
     let (driver, directory, epoch) = (&driver, &directory, driver.epoch());
     let page = web_ui::routes(driver.clone(), directory.clone(), operator.clone(), config);
     let events = EventService { driver: driver.clone(), log: pages.events.clone() };
@@ -57,7 +57,7 @@ pub(crate) async fn routes(
         agents::DockerService { driver: driver.clone(), directory: directory.clone() },
     );
     let server = JobsServer::new(jobs.clone()).max_decoding_message_size(MAX_SUBMISSION_BYTES);
-    let inputs = InputsServer::new(inputs);
+    let inputs = InputsServer::new(store);
     let router = grpc
         .await?
         .add_service(server)

@@ -111,6 +111,12 @@ impl Loop {
         self.jobs.engine.set_read_only(self.is_read_only);
         for (handle, task) in returned {
             if let Some(&framework) = frameworks.get(&handle) {
+                self.jobs.adopt_orphan(
+                    at(now),
+                    self.machine.state(),
+                    framework,
+                    task.about.as_deref(),
+                );
                 let returned = Returned {
                     framework,
                     handle,

@@ -1,7 +1,15 @@
 //! Makes the description of each launch from its job's template.
 
-use super::spec::{docker_mut, template};
-use crate::convert::{amounts::resources_out, scheduler::launch_in};
+use super::{
+    records::kind_out,
+    results_of,
+    spec::{docker_mut, template},
+};
+use crate::convert::{
+    amounts::resources_out,
+    scheduler::launch_in,
+    task_metadata::{self, JobIdentity},
+};
 use headroom_allocator_core::{
     accept::{AcceptActions, Placed, RequestedTask},
     command::{Caller, Command},
@@ -12,12 +20,17 @@ use headroom_allocator_core::{
 use headroom_client::with_resources;
 use headroom_jobs::{
     context::{Peer, Peers, Rank, Start},
+    engine::Engine,
     job::Job,
     kinds::{gang, service::volumes},
     rows,
+    spec::Kind,
 };
 use headroom_proto::{
-    jobs::{INDEX_VARIABLE, JOB_VARIABLE, NODE_VARIABLE, RESTARTS_VARIABLE},
+    jobs::{
+        ATTEMPT_VARIABLE, INDEX_VARIABLE, INPUT_SCHEME, JOB_VARIABLE, NODE_VARIABLE,
+        RESTARTS_VARIABLE,
+    },
     v1,
 };
 use headroom_tls::Fingerprint;
@@ -36,13 +49,20 @@ const _: () = {
 
 /// `secret`: the job's.
 pub(super) fn accept(
-    job: &Job,
-    session: u64,
+    (engine, job): (&Engine, &Job),
     (offer, starts): (&OfferMade, Vec<Start>),
     secret: &str,
 ) -> Option<Command> {
     let launch = |start: Start| -> Placed {
-        launch_in(0, describe(job, &start, &offer.node.hostname, secret)).unwrap_or_else(|error| {
+        launch_in(
+            0,
+            with_stored_files(
+                describe(job, &start, &offer.node.hostname, secret),
+                (engine, job),
+                &start,
+            ),
+        )
+        .unwrap_or_else(|error| {
             // The core refuses it, and so the task gets an attempt that says why.
             let (name, request, fault) = (start.name, start.resources, Some(error.to_string()));
             (RequestedTask { name, request, fault, ..RequestedTask::default() }, None)
@@ -52,7 +72,7 @@ pub(super) fn accept(
         launches: starts.into_iter().map(launch).collect(),
         ..AcceptActions::default()
     };
-    let caller = Caller { framework: job.framework?, session };
+    let caller = Caller { framework: job.framework?, session: engine.session() };
     Some(Command::Accept { caller, offers: vec![offer.offer], actions, refusal: DEFAULT_REFUSAL })
 }
 
@@ -98,6 +118,43 @@ fn describe(job: &Job, start: &Start, hostname: &str, secret: &str) -> v1::TaskI
     }
 }
 
+/// Adds the results of other jobs, and the task's checkpoint, which replaces files of the same names.
+fn with_stored_files(
+    mut task: v1::TaskInfo,
+    (engine, job): (&Engine, &Job),
+    start: &Start,
+) -> v1::TaskInfo {
+    let archive = |value: String| v1::Uri {
+        value,
+        output_file: ".headroom-stored.tar".to_owned(),
+        quiet: true,
+        ..v1::Uri::default()
+    };
+    let sources = job.spec().inputs_from.iter().filter_map(|number| engine.job(*number));
+    let keep: Vec<_> = job
+        .summary()
+        .outputs
+        .iter()
+        .filter(|it| !rows::is_glob(it))
+        .map(|it| rows::pattern(it, &job.spec().columns))
+        .collect();
+    let results = sources.map(|source| v1::Uri {
+        temporary: true,
+        keep: keep.clone(),
+        ..archive(results_of::id(source).uri())
+    });
+    let position = start.positions[0];
+    let checkpoint = job.tasks.get(position).checkpoints.as_ref().and_then(|it| it.saved.last());
+    let checkpoint = checkpoint.map(|it| archive(format!("{INPUT_SCHEME}{}", it.archive.id)));
+    if let Some(command) = &mut task.command {
+        command.uris.extend(results.chain(checkpoint));
+    }
+    if let Some(checkpoint) = &job.spec().task(position).checkpoint {
+        task.job.get_or_insert_default().checkpoint_directory.clone_from(&checkpoint.directory);
+    }
+    task
+}
+
 /// What a task has of its own.
 fn own_part(job: &Job, position: usize, argv: &[String], hostname: &str) -> v1::BatchTask {
     let spec = job.spec();
@@ -108,9 +165,13 @@ fn own_part(job: &Job, position: usize, argv: &[String], hostname: &str) -> v1::
         own.argv = argv.iter().map(|word| rows::argument(word, &spec.columns, row)).collect();
         own.environment.extend(rows::variables(&spec.columns, row));
     }
+    let restarts =
+        job.attempts.of_task(&own.task_id).filter(|attempt| attempt.has_sandbox()).count();
+    // A service of a Compose project has the variables that Docker Compose would give it.
+    if job.summary().kind != Kind::Compose {
+        own.environment.insert(ATTEMPT_VARIABLE.to_owned(), (restarts + 1).to_string());
+    }
     if spec.task(position).with_job_variables {
-        let restarts =
-            job.attempts.of_task(&own.task_id).filter(|attempt| attempt.has_sandbox()).count();
         let variables = [
             (JOB_VARIABLE, job.number().to_string()),
             (NODE_VARIABLE, hostname.to_owned()),
@@ -147,16 +208,26 @@ fn join_gang(task: &mut v1::TaskInfo, job: &Job, (ranks, rank): (&[Rank], usize)
     }
 }
 
-/// Adds what every launch of a job tells its node, whoever has made it: the job's number, outputs and credential.
+/// Adds what every launch of a job tells its node, whoever has made it: the job's identity, outputs and credential.
 pub(super) fn add_context(order: &mut Arc<LaunchOrder>, job: &Job, secret: String) {
+    let summary = job.summary();
+    let identity = JobIdentity {
+        number: job.number(),
+        framework_name: summary.framework_name.clone(),
+        owner: summary.owner.clone(),
+        user: summary.user.clone(),
+        principal: summary.principal.clone(),
+        kind: kind_out(summary.kind),
+    };
     let outputs =
-        job.summary().outputs.iter().map(|path| rows::pattern(path, &job.spec().columns)).collect();
+        summary.outputs.iter().map(|path| rows::pattern(path, &job.spec().columns)).collect();
     let job =
         Some(v1::JobContext { number: job.number(), outputs, secret, ..v1::JobContext::default() });
+    let about = identity.added_to(task_metadata::within(&order.payload).as_deref());
     // Protobuf merges messages that follow each other.
     Arc::make_mut(order)
         .payload
-        .extend(v1::TaskInfo { job, ..v1::TaskInfo::default() }.encode_to_vec());
+        .extend(v1::TaskInfo { job, about, ..v1::TaskInfo::default() }.encode_to_vec());
 }
 
 pub(super) fn peers_out(job: &Job, Peers { known, unknown }: Peers) -> v1::Peers {

@@ -13,6 +13,7 @@ use headroom_jobs::{
     job::{Counts, Job, JobState, Launch, TaskView},
     rows,
     spec::Kind,
+    stored::{Archive, StoredResults},
     task::Outcome,
 };
 use headroom_proto::v1;
@@ -87,7 +88,7 @@ pub(crate) const fn state_of(state: JobState) -> v1::JobState {
     }
 }
 
-fn kind_out(kind: Kind) -> i32 {
+pub(super) fn kind_out(kind: Kind) -> i32 {
     KINDS.iter().find(|(own, _)| *own == kind).map_or(0, |(_, wire)| (*wire).into())
 }
 
@@ -107,6 +108,12 @@ fn text(id: Option<impl ToString>) -> String {
 /// Messages name programs and files.
 pub(crate) fn attempt_out(attempt: &Attempt, with_message: bool) -> v1::TaskAttempt {
     let Usage { cpu_seconds, cpu_wait_seconds, peak_memory_mib, memory_kills } = attempt.usage;
+    let has_stored_results = matches!(attempt.stored.results, StoredResults::In(_));
+    let stored_file = |it: &Archive| v1::StoredFile {
+        id: it.id.clone(),
+        size_bytes: it.bytes,
+        output: it.path.clone(),
+    };
     v1::TaskAttempt {
         task_id: attempt.task_id.clone(),
         framework_id: attempt.framework.to_string(),
@@ -125,7 +132,26 @@ pub(crate) fn attempt_out(attempt: &Attempt, with_message: bool) -> v1::TaskAtte
         cpu_wait_seconds,
         peak_memory_mib,
         memory_kills,
-        results_expire_ms: attempt.results_expire_ms,
+        results_expire_ms: if has_stored_results {
+            Some(attempt.stored.until_ms)
+        } else {
+            attempt.results_expire_ms
+        },
+        has_stored_results,
+        stored_results: attempt
+            .stored
+            .archives()
+            .iter()
+            .filter(|_| with_message && has_stored_results)
+            .map(stored_file)
+            .collect(),
+        store_problem: attempt
+            .stored
+            .problem()
+            .filter(|_| with_message)
+            .unwrap_or_default()
+            .to_owned(),
+        continues: attempt.continues,
         cause: CAUSES
             .iter()
             .find(|(cause, _)| Some(*cause) == attempt.cause)
@@ -231,6 +257,7 @@ pub fn job_out(job: &Job, viewer: &Viewer) -> v1::JobRecord {
         memory_kills: header.memory_kills,
         gang_restarts: header.gang_restarts,
         rolled_back: if sees_all { header.rolled_back.clone() } else { String::new() },
+        is_orphan: header.is_orphan,
         is_spread: job.has_spec() && !job.spec().on_one_node,
     }
 }
@@ -243,19 +270,28 @@ pub fn task_out(state: &State, job: &Job, task: TaskView<'_>, viewer: &Viewer) -
     let finished = latest.iter().rev().map(|attempt| attempt_out(attempt, sees_all));
     let index = task.position.and_then(|position| spec.index(position));
     let row = task.position.and_then(|position| job.rows().get(position)).filter(|_| sees_all);
+    let checkpoints =
+        task.position.and_then(|at| job.tasks.get(at).checkpoints.as_ref()).filter(|_| sees_all);
+    let checkpoint = checkpoints.map(|checkpoints| v1::CheckpointState {
+        saved_ms: checkpoints.saved.last().map(|it| it.saved_ms),
+        size_bytes: checkpoints.saved.last().map_or(0, |it| it.archive.bytes),
+        problem: checkpoints.problem.clone(),
+    });
     let JobState::Finished(outcome) = task.state else {
-        return live_task(
-            job,
-            &task,
-            row,
-            finished.chain(task.launch.and_then(|it| active_attempt(state, it))).collect(),
-        );
+        let attempts =
+            finished.chain(task.launch.and_then(|it| active_attempt(state, it))).collect();
+        return v1::TaskRecord { checkpoint, ..live_task(job, &task, row, attempts) };
     };
     let of_job = job_result(job, sees_all)
         .filter(|_| job.summary().kind == Kind::Task && job.counts().total == 1);
     let result =
         of_job.unwrap_or_else(|| result_out(outcome, latest.first().copied(), false, sees_all));
-    v1::TaskRecord { result: Some(result), index, ..live_task(job, &task, row, finished.collect()) }
+    v1::TaskRecord {
+        result: Some(result),
+        index,
+        checkpoint,
+        ..live_task(job, &task, row, finished.collect())
+    }
 }
 
 fn live_task(
@@ -273,6 +309,7 @@ fn live_task(
         state: state_of(task.state).into(),
         attempts,
         result: None,
+        checkpoint: None,
         next_start_ms: task.next_start_ms,
         failures: task
             .position

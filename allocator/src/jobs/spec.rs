@@ -7,13 +7,17 @@ use crate::convert::{
     scheduler::framework_in,
     wrong,
 };
-use headroom_allocator_core::command::{FrameworkInfo, Queue};
+use headroom_allocator_core::{
+    command::{FrameworkInfo, Queue},
+    time::millis,
+};
 use headroom_jobs::{
     engine::Submission,
     indices::{Indices, MAX_TASKS, Range},
     job::{Dependency, Job, Summary},
     kinds::service::redeploy::{MAX_TASK_SPECS, Options},
     schedule::Schedule,
+    spec::CheckpointSpec,
     spec::{After, Apart, GangSpec, JobSpec, Kind, Milestone, Payload, ServiceSpec, TaskSpec},
 };
 use headroom_proto::{
@@ -33,6 +37,8 @@ const MAX_JOB_BYTES: usize = 1 << 20;
 pub(super) const MAX_SINGLE_TASKS: usize = 10_000;
 /// Maximum number of jobs that one waits for.
 const MAX_EARLIER: usize = 1_000;
+const MAX_INPUTS_FROM: usize = 16;
+const CHECKPOINT_INTERVAL_MS: u64 = 600_000;
 const MAX_COMMAND_CHARS: usize = 200;
 const MAX_LABELS_BYTES: usize = 4 << 10;
 /// No client comes back for a job's framework: 100 years.
@@ -209,6 +215,13 @@ pub(crate) fn job_in(job: &v1::Job) -> Result<JobSpec, Wrong> {
     if job.gang.is_some() && (job.tasks.len() != 1 || job.on_one_node) {
         return Err(wrong("framework.job.gang", "needs one description for all its tasks"));
     }
+    at_most("framework.job.inputs_from", job.inputs_from.len(), MAX_INPUTS_FROM)?;
+    if job.gang.is_some() && job.tasks.iter().any(|one| one.checkpoint.is_some()) {
+        return Err(wrong(
+            "framework.job.gang",
+            "cannot have checkpoints: those of its ranks would not match",
+        ));
+    }
     let (mut tasks, mut known) = (Vec::new(), BTreeSet::new());
     for (at, one) in job.tasks.iter().enumerate() {
         let field = |name: &str| format!("framework.job.tasks[{at}].{name}");
@@ -249,6 +262,7 @@ pub(crate) fn job_in(job: &v1::Job) -> Result<JobSpec, Wrong> {
         lease_ms,
         awaits_client: !starts_at_once,
         submitter: job.submitter.clone(),
+        inputs_from: job.inputs_from.clone(),
         ..JobSpec::default()
     };
     if spec.array().is_none() {
@@ -318,6 +332,16 @@ pub(super) fn task_in(
         retries: one.retries,
         no_requeue: one.no_requeue,
         requeue_signal: Some(one.requeue_signal).filter(|signal| *signal > 0),
+        checkpoint: one.checkpoint.clone().map(|v1::Checkpointing { directory, interval_ms }| {
+            CheckpointSpec {
+                directory,
+                interval_ms: if interval_ms == 0 {
+                    CHECKPOINT_INTERVAL_MS
+                } else {
+                    interval_ms.min(millis(FAILOVER_TIMEOUT))
+                },
+            }
+        }),
         max_running: positive(one.max_running),
         max_failures: one.max_failures.map(|most| most as usize),
         with_job_variables: one.with_job_variables,
@@ -345,6 +369,12 @@ fn check(
         () if one.memory_follows_use && task.limit_memory_mib.is_none() => {
             ("memory_follows_use", "needs `limit_memory_mib`, which stays")
         }
+        () if one.checkpoint.as_ref().is_some_and(|it| !is_in_sandbox(&it.directory)) => {
+            ("checkpoint.directory", "must be relative to the sandbox, without `.` and `..`")
+        }
+        () if task.warning.is_some_and(|it| !(1..=64).contains(&it.signal)) => {
+            ("task.warning.signal", "is no signal")
+        }
         () if !task.batch.is_empty() => ("batches", "are made by the allocator"),
         () if one.first_index.is_some() && one.apart() != v1::Apart::Unspecified => {
             ("apart", "is not for arrays")
@@ -357,6 +387,12 @@ fn check(
         () => return Ok(()),
     };
     Err(wrong(field(name), problem))
+}
+
+fn is_in_sandbox(path: &str) -> bool {
+    path.len() < 4_096
+        && !path.contains('\0')
+        && path.split('/').all(|step| !["", ".", ".."].contains(&step))
 }
 
 /// Takes what does not count for the fingerprint out of `task`.
@@ -453,6 +489,7 @@ pub(crate) fn specification(job: &Job) -> v1::FrameworkInfo {
         gang,
         undone: header.rolled_back.clone(),
         submitter: spec.submitter.clone(),
+        inputs_from: spec.inputs_from.clone(),
         is_paused: header.is_paused,
         lease_ms: spec.lease_ms,
         ..framework.job.clone().unwrap_or_default()
@@ -512,6 +549,9 @@ fn task_out(spec: &TaskSpec) -> v1::JobTask {
         no_requeue: spec.no_requeue,
         requeue_signal: spec.requeue_signal.unwrap_or(0),
         with_job_variables: spec.with_job_variables,
+        checkpoint: spec.checkpoint.clone().map(|CheckpointSpec { directory, interval_ms }| {
+            v1::Checkpointing { directory, interval_ms }
+        }),
         ..v1::JobTask::default()
     }
 }

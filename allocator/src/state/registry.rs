@@ -23,6 +23,9 @@ use thiserror::Error;
 use tracing::warn;
 use uuid::Uuid;
 
+/// The directory of the store, in a state directory.
+pub(crate) const STORE_DIR: &str = "inputs";
+
 /// Keys and values of records.
 pub type Values = BTreeMap<String, Vec<u8>>;
 

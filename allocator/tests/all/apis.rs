@@ -31,10 +31,11 @@ const GUEST: &str = "Basic Z3Vlc3Q6d2Vhaw==";
 /// In the names of what the caller may not see.
 const HIDDEN: &str = "hidden";
 /// Calls that answer everybody. They leave out what the caller may not see.
-const OPEN: [&str; 9] = [
+const OPEN: [&str; 10] = [
     "Events/ListEvents",
     "Jobs/ListJobNodes",
     "Jobs/ListJobs",
+    "Jobs/ListNodeResults",
     "Operator/GetCluster",
     "Operator/GetDefaultUser",
     "Operator/GetEnded",
@@ -123,6 +124,9 @@ impl Apis {
             "Scheduler/Subscribe" => {
                 let framework = Some(info("guest"));
                 v1::SubscribeRequest { framework, ..Default::default() }.encode_to_vec()
+            }
+            "Jobs/ListNodeResults" => {
+                v1::ListNodeResultsRequest { agent_id: self.agent.id.clone() }.encode_to_vec()
             }
             "Jobs/SubmitJob" => {
                 v1::SubmitJobRequest { specification: Some(hidden_job()), ..Default::default() }

@@ -1,4 +1,4 @@
-// The files in an attempt's sandbox. They are downloaded, and never shown.
+// The files in an attempt's sandbox, and its results in the store. They are downloaded, and never shown.
 
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
@@ -10,6 +10,8 @@ import { Name } from "./parts";
 interface Listing {
   entries: { name: string; is_directory: boolean; size_bytes: number }[];
   is_all: boolean;
+  results: { name: string; size_bytes: number }[];
+  problem: string | null;
 }
 
 export function Files({ step, ...source }: Source & { step: number }): JSX.Element {
@@ -37,8 +39,17 @@ export function Files({ step, ...source }: Source & { step: number }): JSX.Eleme
             <span class="value muted">{!is_directory && size(size_bytes)}</span>
           </li>
         ))}
+        {path.length === 0 &&
+          data?.results.map(({ name, size_bytes }) => (
+            <li key={`stored ${name}`}>
+              <a href={fileUrl("result", source, name)} download>
+                <Name>{`${name} (stored, as tar)`}</Name>
+              </a>
+              <span class="value muted">{size(size_bytes)}</span>
+            </li>
+          ))}
       </ul>
-      <p class="note">{fault ?? (data?.is_all === false ? "There are more; `headroom cp` copies all." : data?.entries.length === 0 && "None.")}</p>
+      <p class="note">{fault ?? data?.problem ?? (data?.is_all === false ? "There are more; `headroom cp` copies all." : data?.entries.length === 0 && "None.")}</p>
     </section>
   );
 }

@@ -1,9 +1,10 @@
-//! Sends files to the allocator, from which nodes fetch them. So nobody has to connect to this machine.
+//! Sends files to the store, from which nodes fetch them. So nobody has to connect to this machine.
 
-use std::io::{self, Read as _, Seek as _};
+use std::io::{self, Seek as _};
 
-use headroom_proto::v1::{PutInputRequest, Uri, inputs_client::InputsClient};
-use headroom_server::inputs::{CHUNK_BYTES, sha256};
+use headroom_proto::v1::{PutFileRequest, PutInputRequest, Uri, inputs_client::InputsClient};
+use headroom_server::store::{StoreError, sha256};
+use headroom_server::transfer::{self, Chunks, MAX_QUEUED_CHUNKS, Sender};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status, transport::Channel};
@@ -12,9 +13,6 @@ use super::upload::Upload;
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::user::current_user;
-
-/// Chunks that wait for the connection.
-const MAX_QUEUED_CHUNKS: usize = 4;
 
 /// Returns the URIs by which tasks get the files. What the allocator has already is not sent again.
 pub(crate) async fn store(uploads: &[Upload], client: &Client) -> Result<Vec<Uri>, Failure> {
@@ -41,31 +39,64 @@ pub(crate) async fn store(uploads: &[Upload], client: &Client) -> Result<Vec<Uri
 
 async fn store_one(upload: &Upload, inputs: &mut InputsClient<Channel>) -> Result<String, Status> {
     let unreadable = |error: io::Error| Status::invalid_argument(error.to_string());
-    let mut file = upload.open().map_err(unreadable)?;
+    let file = upload.open().map_err(unreadable)?;
     let size_bytes = file.metadata().map_err(unreadable)?.len();
     super::upload::check_storable(size_bytes).map_err(unreadable)?;
     let sha256 = sha256(&file).map_err(unreadable)?;
-    let header = PutInputRequest { size_bytes, sha256, login: current_user(), data: Vec::new() };
-    let known = inputs.put_input(tokio_stream::once(header.clone())).await?.into_inner().uri;
+    let header = PutFileRequest { size_bytes, sha256, login: current_user(), ..Default::default() };
+    let open = || {
+        let mut file = file.try_clone()?;
+        file.rewind()?;
+        Ok(Chunks::of((&header.sha256, Some(size_bytes)), move |to| {
+            io::copy(&mut file, to).map(drop)
+        }))
+    };
+    let stored = match transfer::put(inputs, (Sender::User, &header), &open).await {
+        Err(StoreError::Call(status)) if status.code() == Code::Unimplemented => {
+            put_input(inputs, &header, open().map_err(unreadable)?).await
+        }
+        stored => stored,
+    };
+    stored.map_err(|error| match error {
+        StoreError::Call(status) => *status,
+        StoreError::Checksum => Status::invalid_argument("it has changed while it was sent"),
+        error => Status::invalid_argument(error.to_string()),
+    })
+}
+
+/// For allocators before 0.6.
+async fn put_input(
+    inputs: &mut InputsClient<Channel>,
+    header: &PutFileRequest,
+    mut chunks: Chunks,
+) -> Result<String, StoreError> {
+    let PutFileRequest { size_bytes, sha256, login, .. } = header.clone();
+    let header = PutInputRequest { size_bytes, sha256, login, data: Vec::new() };
+    let known = inputs
+        .put_input(tokio_stream::once(header.clone()))
+        .await
+        .map_err(Box::new)?
+        .into_inner()
+        .uri;
     if !known.is_empty() {
         return Ok(known);
     }
-    file.rewind().map_err(unreadable)?;
     let (sender, messages) = mpsc::channel(MAX_QUEUED_CHUNKS);
     // After a read error the allocator gets too little, and refuses the file.
-    std::thread::spawn(move || {
+    tokio::spawn(async move {
         let mut next = Some(header);
-        while next.take().is_some_and(|message| sender.blocking_send(message).is_ok()) {
-            let mut data = Vec::with_capacity(CHUNK_BYTES);
-            let read = (&file).take(CHUNK_BYTES as u64).read_to_end(&mut data);
-            next =
-                read.is_ok_and(|it| it > 0).then(|| PutInputRequest { data, ..Default::default() });
+        while let Some(message) = next
+            && sender.send(message).await.is_ok()
+        {
+            next = chunks
+                .next()
+                .await
+                .ok()
+                .flatten()
+                .map(|data| PutInputRequest { data, ..Default::default() });
         }
     });
-    let uri = inputs.put_input(ReceiverStream::new(messages)).await?.into_inner().uri;
-    if uri.is_empty() {
-        Err(Status::invalid_argument("it has changed while it was sent"))
-    } else {
-        Ok(uri)
-    }
+    let uri =
+        inputs.put_input(ReceiverStream::new(messages)).await.map_err(Box::new)?.into_inner().uri;
+    if uri.is_empty() { Err(StoreError::Checksum) } else { Ok(uri) }
 }

@@ -1,15 +1,19 @@
-//! `headroom job fetch`: brings the result files of a job's tasks back from their nodes.
+//! `headroom job fetch`: brings the result files of a job's tasks from the store, or else from their nodes.
 
 use std::io;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use headroom_proto::v1::{JobKind, JobRecord, TaskRecord, TaskState, exec_start::Action};
+use headroom_proto::v1::{
+    JobKind, JobRecord, JobSelector, ResultRequest, TaskAttempt, TaskRecord, TaskState,
+    exec_start::Action,
+};
 use serde_json::json;
 use tokio::task::JoinSet;
+use tonic::Code;
 
 use super::fetched::FetchedFolder;
-use super::results::{self, ResultPath, sandbox_path};
+use super::results::{self, ResultPath, Source, sandbox_path};
 use super::{row, summary};
 use crate::client::Client;
 use crate::exec_stream::ExecStream;
@@ -45,7 +49,7 @@ pub(super) struct FetchArgs {
     /// File, directory or glob in each task's sandbox; can be repeated [default: those of `run --output`]
     #[arg(short, long = "output", value_name = "PATH", value_parser = sandbox_path)]
     outputs: Vec<String>,
-    /// Delete each result on its node once it is on this machine's disk
+    /// Delete each result in the store and on its node once it is on this machine's disk
     #[arg(long)]
     delete: bool,
 }
@@ -54,6 +58,9 @@ pub(super) struct FetchArgs {
 #[derive(Clone)]
 struct Transfer {
     client: Client,
+    job: u64,
+    /// Those of the job. The store has no others.
+    declared: Vec<String>,
     outputs: Vec<String>,
     columns: Vec<String>,
     /// The user has named files of one task, such as its core dump, so they need not be results.
@@ -90,7 +97,7 @@ pub(crate) async fn after_run(job: &JobRecord, exit_code: u8, client: &Client) -
     for output in &job.outputs {
         let copied = async {
             let result = ResultPath::of(output, &[], &[]).map_err(Failure::Usage)?;
-            results::copy(client, task, &result, Path::new(""), is_partial).await
+            results::copy(client, Source::Node(task), &result, Path::new(""), is_partial).await
         };
         let note = match copied.await.map(|copies| partial_paths(Path::new(""), &copies)) {
             Ok(None) => continue,
@@ -131,6 +138,8 @@ async fn copy_all(args: &FetchArgs, client: &Client) -> Result<Fetched, Failure>
     let folder = args.folder.clone().unwrap_or_else(|| target.name().into());
     let transfer = Transfer {
         client: client.clone(),
+        job: target.job.number,
+        declared: target.job.outputs.clone(),
         outputs: outputs.clone(),
         columns: target.job.columns.clone(),
         takes_any_exit: target.task.is_some() && !args.outputs.is_empty(),
@@ -198,7 +207,10 @@ impl Fetched {
         output.either(&record, || {
             format!("fetched the results of {whole} of {all} tasks to {}", folder.display())
         })?;
-        let message = format!("those of {} tasks are missing", all - whole);
+        let message = format!(
+            "those of {} tasks are missing; `headroom job retry` runs tasks again",
+            all - whole
+        );
         if whole == all {
             Ok(())
         } else {
@@ -274,7 +286,7 @@ impl Transfer {
         let is_result = attempt.state() == TaskState::Finished || self.takes_any_exit;
         let mut missing = Vec::new();
         for output in &self.outputs {
-            let copied = self.copy((&task, &attempt.framework_id), output, &to, !is_result).await;
+            let copied = self.copy((&task, attempt), output, &to, !is_result).await;
             let absent = (is_result && copied.as_ref().is_err_and(results::is_absent))
                 .then(|| output.clone());
             let why = match copied.map(|copies| partial_paths(&to, &copies)) {
@@ -295,21 +307,60 @@ impl Transfer {
 
     async fn copy(
         &self,
-        (task, framework_id): (&TaskRecord, &str),
+        (task, attempt): (&TaskRecord, &TaskAttempt),
         output: &str,
         to: &Path,
         is_partial: bool,
     ) -> Result<Vec<(PathBuf, bool)>, Failure> {
         let result = ResultPath::of(output, &self.columns, &task.cells).map_err(Failure::Usage)?;
-        let ids = (&*task.task_id, framework_id);
-        let copies = results::copy(&self.client, ids, &result, to, |_| is_partial).await?;
+        let job =
+            Some(JobSelector { task_id: task.task_id.clone(), ..job_client::numbered(self.job) });
+        let request = ResultRequest { job, output: output.to_owned(), direct: false };
+        let ids = (&*task.task_id, &*attempt.framework_id);
+        let copy =
+            async |from| results::copy(&self.client, from, &result, to, |_| is_partial).await;
+        let is_stored = attempt.has_stored_results && self.declared.iter().any(|it| it == output);
+        let from_store = match attempt.stored_results.iter().find(|file| file.output == output) {
+            Some(file) => Some(copy(Source::Store(&request, file)).await),
+            None => is_stored.then(|| Err(results::absent())),
+        };
+        let copies = match from_store {
+            Some(Ok(copies)) => copies,
+            Some(Err(failure)) => copy(Source::Node(ids)).await.map_err(|_| failure)?,
+            None => copy(Source::Node(ids)).await?,
+        };
         for (path, _) in copies.iter().filter(|_| self.deletes) {
             let copy = if is_partial { results::partial(&to.join(path)) } else { to.join(path) };
             let synced = std::fs::File::open(copy).and_then(|copy| Ok(nix::unistd::syncfs(copy)?));
             synced.map_err(|source| Failure::Io { action: "cannot write it", source })?;
-            let delete = Action::Delete(path.to_string_lossy().into_owned());
-            cp::finish(ExecStream::open(&self.client, ids, delete).await?, io::sink()).await?;
+        }
+        if self.deletes {
+            self.delete(request, ids, &copies, is_stored).await?;
         }
         Ok(copies)
+    }
+
+    /// The node of a stored result may be gone.
+    async fn delete(
+        &self,
+        request: ResultRequest,
+        ids: (&str, &str),
+        copies: &[(PathBuf, bool)],
+        is_stored: bool,
+    ) -> Result<(), Failure> {
+        if self.declared.contains(&request.output)
+            && let Err(status) = self.client.jobs().delete_result(request).await
+            && status.code() != Code::Unimplemented
+        {
+            return Err(self.client.error("it has arrived, but cannot be deleted", &status).into());
+        }
+        for (path, _) in copies {
+            let delete = Action::Delete(path.to_string_lossy().into_owned());
+            let deleted = async {
+                cp::finish(ExecStream::open(&self.client, ids, delete).await?, io::sink()).await
+            };
+            deleted.await.or_else(|failure| if is_stored { Ok(()) } else { Err(failure) })?;
+        }
+        Ok(())
     }
 }

@@ -1,11 +1,16 @@
 //! Finds the results of a task, and copies them to this machine.
 
-use std::ffi::OsStr;
 use std::path::{Component, Path, PathBuf};
 use std::{fs, io};
 
-use globset::{Glob, GlobBuilder, GlobSet};
-use headroom_proto::v1::Uri;
+use globset::GlobSet;
+use headroom_agent::sandbox::snapshot::{self, matches as is_result};
+use headroom_jobs::rows::is_glob;
+use headroom_proto::v1::{ResultRequest, StoredFile, Uri};
+use headroom_server::{
+    store::StoreError,
+    transfer::{Content, may_go_direct},
+};
 use ignore::WalkBuilder;
 
 use super::row;
@@ -13,7 +18,6 @@ use crate::client::Client;
 use crate::cp;
 use crate::failure::Failure;
 
-const WILDCARDS: [char; 3] = ['*', '?', '['];
 const PARTIAL: &str = "partial";
 
 /// A path that stays inside a sandbox, and inside the folder that it is copied to.
@@ -26,10 +30,6 @@ pub(crate) fn sandbox_path(text: &str) -> Result<String, String> {
         None => Err("name a file or folder relative to the task's working directory, without `..`"
             .to_owned()),
     }
-}
-
-pub(crate) fn is_glob(output: &str) -> bool {
-    output.contains(WILDCARDS)
 }
 
 /// Has a node remove the copies of an input that a task has not changed, unless an output names them. A glob does not.
@@ -62,16 +62,7 @@ impl ResultPath {
         let text = sandbox_path(&text).map_err(|why| format!("{text}: {why}"))?;
         let escaped: Vec<_> = cells.iter().map(|cell| globset::escape(cell)).collect();
         let glob = is_glob(output).then(|| {
-            let pattern = sandbox_path(&row::fill(output, columns, &escaped)).ok()?;
-            let pattern = GlobBuilder::new(&pattern).literal_separator(true).build().ok()?;
-            // As in a shell, a name such as `a[1]` also stands for itself.
-            let set = GlobSet::builder()
-                .add(pattern)
-                .add(Glob::new(&globset::escape(&text)).ok()?)
-                .build()
-                .ok()?;
-            let is_plain = |step: &&OsStr| !is_glob(&step.to_string_lossy());
-            Some((Path::new(&text).iter().take_while(is_plain).collect(), set))
+            snapshot::pattern(&text, &sandbox_path(&row::fill(output, columns, &escaped)).ok()?)
         });
         Ok(Self { text, glob: glob.flatten() })
     }
@@ -96,19 +87,42 @@ impl ResultPath {
     }
 }
 
-/// Headroom's own files, such as its record of what it has fetched, match no pattern.
-fn is_result(set: &GlobSet, path: &Path) -> bool {
-    !path.as_os_str().is_empty()
-        && set.is_match(path)
-        && !path.iter().any(|step| step.as_encoded_bytes().starts_with(b".headroom-"))
+/// Where a result is read.
+#[derive(Clone, Copy)]
+pub(super) enum Source<'a> {
+    /// The IDs of the task and its framework.
+    Node((&'a str, &'a str)),
+    Store(&'a ResultRequest, &'a StoredFile),
 }
 
-/// Copies a result from a task's sandbox to the same path below `root`, with the ending `.partial` where `is_partial`
+async fn unpack_stored(
+    client: &Client,
+    (request, file): (&ResultRequest, &StoredFile),
+    into: &Path,
+) -> Result<(), Failure> {
+    let unpack = async || {
+        let (mut jobs, into) = (client.jobs(), into.to_owned());
+        let call = jobs.read_result(ResultRequest { direct: may_go_direct(), ..request.clone() });
+        let chunks = Content::of(&file.id.parse()?, call).await?.file()?;
+        chunks.read_with(move |from| cp::unpack(from, None, &into, &|_| true)).await
+    };
+    let unpacked = match unpack().await {
+        Err(StoreError::Direct(_)) => unpack().await,
+        unpacked => unpacked,
+    };
+    let unpacked = unpacked.map_err(|error| Failure::Call {
+        action: "cannot read it from the store",
+        message: error.to_string(),
+    });
+    unpacked?.map_err(|source| Failure::Io { action: "cannot write it", source })
+}
+
+/// Copies a result to its path in the sandbox below `root`, with the ending `.partial` where `is_partial`
 /// says so. Nothing changes there before all has arrived, and a folder there is merged. Returns each copy's path in the
 /// sandbox, and whether it is partial.
 pub(super) async fn copy(
     client: &Client,
-    task: (&str, &str),
+    from: Source<'_>,
     result: &ResultPath,
     root: &Path,
     is_partial: impl Fn(&Path) -> bool,
@@ -138,7 +152,15 @@ pub(super) async fn copy(
     let is_wanted = move |path: &Path| {
         set.as_ref().is_none_or(|set| above.join(path).ancestors().any(|it| is_result(set, it)))
     };
-    cp::fetch(client, task, &source.to_string_lossy(), &into.to_string_lossy(), is_wanted).await?;
+    match from {
+        Source::Node(task) => {
+            cp::fetch(client, task, &source.to_string_lossy(), &into.to_string_lossy(), is_wanted)
+                .await?
+        }
+        Source::Store(request, file) => {
+            unpack_stored(client, (request, file), staging.path()).await?
+        }
+    }
     let mut copies = Vec::new();
     for path in result.find(staging.path()) {
         let is_partial = is_partial(&path);
@@ -152,9 +174,13 @@ pub(super) async fn copy(
         copies.push((path, is_partial));
     }
     if copies.is_empty() {
-        return Err(Failure::Io { action: "no file matches", source: nix::Error::ENOENT.into() });
+        return Err(absent());
     }
     Ok(copies)
+}
+
+pub(super) fn absent() -> Failure {
+    Failure::Io { action: "no file matches", source: nix::Error::ENOENT.into() }
 }
 
 /// Whether [`copy`] has failed because the task has left nothing there. Nodes say so only in words.

@@ -52,6 +52,29 @@ pub(crate) async fn earlier_jobs(
     Ok(earlier)
 }
 
+/// The jobs of `--input-from`. One that has not succeeded must be in `after_any` too.
+pub(crate) async fn sources(
+    client: &Client,
+    names: &[String],
+    after_any: &[String],
+) -> Result<Vec<u64>, Failure> {
+    let mut numbers = Vec::new();
+    for name in names {
+        let target = job_client::get(client, job_client::named(name)).await?;
+        let (job, state) = (&target.job.name, target.job.state());
+        if target.is_task && target.job.counts.is_some_and(|counts| counts.total > 1) {
+            return Err(Failure::Usage(format!("{name} is a task; name its job, {job}")));
+        }
+        if state.is_final() && state != JobState::Succeeded && !after_any.contains(name) {
+            let next =
+                format!("add `--after-any {name}` to take the results of its successful tasks");
+            return Err(Failure::Usage(format!("{job} has not succeeded; {next}")));
+        }
+        numbers.push(target.job.number);
+    }
+    Ok(numbers)
+}
+
 /// The job to wait for. `None`: there is nothing left to wait for.
 async fn find_earlier(
     client: &Client,

@@ -55,6 +55,9 @@ pub(crate) struct Attempt {
     peak_memory_mib: Option<f64>,
     memory_kills: u64,
     results_expire_ms: Option<u64>,
+    has_stored_results: bool,
+    /// Why its results are only on its node.
+    store_problem: Option<String>,
 }
 
 impl From<&JobRecord> for Summary {
@@ -92,6 +95,8 @@ impl From<TaskAttempt> for Attempt {
             exit_code: it.exit_code,
             signal: it.signal,
             results_expire_ms: it.results_expire_ms,
+            has_stored_results: it.has_stored_results,
+            store_problem: Some(it.store_problem).filter(|it| !it.is_empty()),
             started_ms: it.started_ms,
             finished_ms: it.finished_ms,
             cpu_seconds: it.cpu_seconds,
@@ -130,6 +135,9 @@ pub(crate) fn counts(counts: JobCounts) -> String {
 
 /// How a finished attempt has exited: `exit code 3`.
 pub(crate) fn exit(attempt: &TaskAttempt) -> String {
+    if attempt.continues {
+        return "exit code 85, to go on from its checkpoint".to_owned();
+    }
     let Some(ending) = outcome::of_attempt(attempt, false) else { return String::new() };
     ending.message.unwrap_or_else(|| format!("exit code {}", ending.code))
 }
@@ -173,7 +181,16 @@ pub(crate) fn details(job: &JobRecord) -> String {
             count => format!("failed {count} times, last: {last}"),
         }),
     };
-    first.into_iter().chain(next).chain(memory_warning(job)).collect::<Vec<_>>().join("; ")
+    let orphan = job
+        .is_orphan
+        .then(|| "the restored backup lacks it, so none of its tasks starts again".to_owned());
+    first
+        .into_iter()
+        .chain(next)
+        .chain(orphan)
+        .chain(memory_warning(job))
+        .collect::<Vec<_>>()
+        .join("; ")
 }
 
 /// Of a job or task in a final state.

@@ -11,7 +11,8 @@ use crate::{
 use clap::Args;
 use headroom_allocator_core::names::name_error;
 use headroom_jobs::indices::Indices;
-use headroom_proto::v1::{Constraint, Resources};
+use headroom_proto::v1::{Constraint, Resources, Warning};
+use nix::sys::signal::Signal;
 use std::{path::PathBuf, time::Duration};
 
 /// What a task gets if its user names no size.
@@ -19,6 +20,8 @@ const USUAL_MEMORY_MIB: f64 = 128.0;
 const LEAST_LENT_CPUS: f64 = 0.1;
 /// Maximum number of ports per task.
 const MAX_PORTS: u32 = 1000;
+
+const USUAL_LEAD: Duration = Duration::from_secs(60);
 
 // Headings of the help.
 const RESOURCES: &str = "Resources";
@@ -55,6 +58,18 @@ pub(crate) struct RunArgs {
     /// Retry a failed task up to N times; lost and drained nodes do not count
     #[arg(long, value_name = "N", conflicts_with = "restart", help_heading = RESTARTS)]
     pub(super) retries: Option<u32>,
+    /// Save this directory of the sandbox, and give it to the task's next attempt on any node
+    ///
+    /// It is saved at intervals, after a preemption or drain, and when the task exits with 85. In all of these cases
+    /// the task starts again.
+    #[arg(long, value_name = "DIR", value_parser = sandbox_path, conflicts_with_all = ["here", "cron"], help_heading = RESTARTS)]
+    pub(super) checkpoint: Option<String>,
+    /// How often --checkpoint is saved while the task runs [default: 10m]
+    #[arg(long, value_name = "DURATION", requires = "checkpoint", value_parser = duration::parse_positive, help_heading = RESTARTS)]
+    pub(super) checkpoint_interval: Option<Duration>,
+    /// Send this signal before a drain, a move to another node or --max-time: USR1, or USR1@5m [default lead: 1m]
+    #[arg(long, value_name = "SIGNAL[@LEAD]", value_parser = warning, help_heading = RESTARTS)]
+    pub(super) signal: Option<Warning>,
     /// Queue one task for each index, named NAME-1, NAME-2 ..., with the index in HEADROOM_INDEX
     ///
     /// INDICES is a list of numbers and ranges with optional steps. A suffix %N limits how many tasks run at once.
@@ -93,7 +108,7 @@ pub(crate) struct RunArgs {
 
 impl RunArgs {
     pub(super) fn starts_again(&self) -> bool {
-        self.restart || self.retries.is_some()
+        self.restart || self.retries.is_some() || self.checkpoint.is_some()
     }
 
     pub(super) fn runs_many_times(&self) -> bool {
@@ -114,6 +129,25 @@ impl RunArgs {
 
 fn array(text: &str) -> Result<(Indices, Option<u32>), String> {
     Indices::parse(text).map_err(|error| error.to_string())
+}
+
+/// A lead without a unit is in seconds, as in Slurm.
+fn warning(text: &str) -> Result<Warning, String> {
+    let (name, lead) = text.split_once('@').map_or((text, None), |(name, lead)| (name, Some(lead)));
+    let name = name.trim().to_ascii_uppercase();
+    let signal = match name.parse::<i32>() {
+        Ok(number) => Signal::try_from(number),
+        Err(_) => format!("SIG{}", name.strip_prefix("SIG").unwrap_or(&name)).parse(),
+    };
+    let signal = signal.ok().filter(|it| ![Signal::SIGKILL, Signal::SIGSTOP].contains(it));
+    let signal =
+        signal.ok_or("name a signal that a program can handle, such as USR1 or USR1@90s")?;
+    let seconds = lead
+        .and_then(|lead| lead.parse().ok())
+        .filter(|seconds| *seconds > 0)
+        .map(Duration::from_secs);
+    let lead = seconds.map(Ok).or(lead.map(duration::parse_positive)).unwrap_or(Ok(USUAL_LEAD))?;
+    Ok(Warning { signal: signal as i32, lead_ms: duration::millis(lead) })
 }
 
 /// The flags that describe a task, whether it runs alone or in a gang.
@@ -207,6 +241,11 @@ pub(crate) struct TaskArgs {
     /// Queue the job until JOB has finished with any result; can be repeated
     #[arg(long, value_name = "JOB", conflicts_with = "timeout", help_heading = QUEUED)]
     pub(super) after_any: Vec<String>,
+    /// Queue the job until JOB has succeeded, and put its results into the sandbox; can be repeated
+    ///
+    /// They are in a directory of JOB's name, as `headroom job fetch JOB` would put them.
+    #[arg(long, value_name = "JOB", conflicts_with_all = ["timeout", "here"], help_heading = QUEUED)]
+    pub(super) input_from: Vec<String>,
     /// Wait for a queued job or array as `headroom wait` does, and return its exit code
     #[arg(long, help_heading = QUEUED)]
     pub(super) wait: bool,
@@ -231,7 +270,7 @@ pub(crate) struct TaskArgs {
 
 impl TaskArgs {
     pub(crate) fn is_queued(&self) -> bool {
-        self.queue || self.after.len() + self.after_any.len() > 0
+        self.queue || self.after.len() + self.after_any.len() + self.input_from.len() > 0
     }
 
     /// Whether the image brings the program.

@@ -23,8 +23,8 @@ use headroom_agent::runtime::containers::local_proof;
 use headroom_proto::{
     jobs::{JOB_TOKEN_VARIABLE, NO_LIMIT_MIB, RUN_PREFIX, in_directory},
     v1::{
-        Command, Constraint, ConstraintGroup, FrameworkInfo, Job, JobTask, Resources,
-        SubmitJobRequest, TaskInfo, Uri, Wanted,
+        Checkpointing, Command, Constraint, ConstraintGroup, FrameworkInfo, Job, JobTask,
+        Resources, SubmitJobRequest, TaskInfo, Uri, Wanted,
     },
 };
 use std::{
@@ -91,6 +91,10 @@ impl Plan {
         }
         (plan.policy.always, plan.policy.retries) =
             (args.restart, args.retries.unwrap_or_default());
+        let interval_ms = args.checkpoint_interval.map_or(0, duration::millis);
+        plan.policy.checkpoint =
+            args.checkpoint.clone().map(|directory| Checkpointing { directory, interval_ms });
+        plan.task.warning = args.signal;
         plan.policy.no_requeue &= args.task.no_requeue || !args.starts_again();
         plan.is_repeated = args.runs_many_times() || args.starts_again();
         plan.streams = args.streams.are_wanted().then_some(args.streams);
@@ -111,8 +115,8 @@ impl Plan {
         output: Output,
     ) -> Result<(), Failure> {
         // A glob is not meant to match inputs.
-        let is_temporary =
-            self.is_repeated || self.framework.outputs.iter().any(|it| results::is_glob(it));
+        let is_temporary = self.is_repeated
+            || self.framework.outputs.iter().any(|it| headroom_jobs::rows::is_glob(it));
         for omission in self.omissions.iter().filter(|_| !output.json) {
             output::note(format_args!("headroom: {}", table::clean(omission)));
         }

@@ -9,6 +9,7 @@ mod maximum_ring;
 mod node;
 mod predictor;
 mod quality;
+mod risk;
 mod score_histogram;
 mod seasonal;
 mod settings;

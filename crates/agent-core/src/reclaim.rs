@@ -5,7 +5,7 @@
 //! 1. Lend nothing more while guaranteed tasks leave next to no CPU or memory free.
 //! 2. Stop lent tasks while memory is short ([`memory`]).
 //! 3. Kill lent tasks, as a last resort: when memory runs out, or when they have had no CPU for a
-//!    long time.
+//!    long time. The latter spares the tasks of jobs: the allocator knows whether they would finish sooner elsewhere.
 
 pub mod cpu_lists;
 mod memory;
@@ -67,8 +67,10 @@ pub struct LentTask {
     pub handle: TaskHandle,
     /// Start time. Of tasks that lose equally much, the youngest is killed first.
     pub since: Time,
-    /// The CPU time that it has used, which is lost if it is killed.
+    /// The CPU time that it has used since its last checkpoint, which is lost if it is killed.
     pub work: Duration,
+    /// Whether it belongs to a job.
+    pub is_of_job: bool,
     /// The memory that its end frees.
     pub memory_mib: u64,
 }
@@ -126,8 +128,7 @@ struct Starvation {
     idle: Duration,
 }
 
-const STARVATION: &str =
-    "owners have left no CPU to lent tasks for too long: another node suits them better";
+const STARVATION: &str = "owners have left no CPU to lent tasks for too long";
 const MEMORY: &str = "the node is running out of memory";
 const BUSY: &str = "owners need the CPUs";
 const CALM: &str = "";
@@ -209,7 +210,8 @@ impl Reclaimer {
             (MEMORY, Some(0), self.victims_for_memory(now, signals))
         } else {
             // It may use its grace period. Until it has ended, the others are spared.
-            let youngest = signals.lent.iter().max_by_key(|task| (task.since, task.handle));
+            let others = signals.lent.iter().filter(|task| !task.is_of_job);
+            let youngest = others.max_by_key(|task| (task.since, task.handle));
             (STARVATION, None, Vec::from_iter(youngest.map(|task| task.handle)))
         };
         for task in victims {

@@ -74,6 +74,9 @@ pub struct Kill {
     /// The time from the request to the force, in milliseconds. `None`: the task's own.
     #[serde(default)]
     pub grace_ms: Option<u64>,
+    /// The task first gets its warning signal, and this much time to exit, in milliseconds. 0: it gets none.
+    #[serde(default)]
+    pub warning_ms: u64,
     /// Whether the task is lost by that, so that its framework starts it again.
     #[serde(default)]
     pub is_loss: bool,
@@ -86,7 +89,14 @@ impl Kill {
     /// An order that leaves the task its own grace period.
     #[must_use]
     pub fn new(reason: Reason, why: &str) -> Self {
-        Self { reason, why: why.to_owned(), grace_ms: None, is_loss: false, cause: None }
+        Self {
+            reason,
+            why: why.to_owned(),
+            grace_ms: None,
+            warning_ms: 0,
+            is_loss: false,
+            cause: None,
+        }
     }
 
     /// A preemption without a grace period.

@@ -81,6 +81,8 @@ pub struct Task {
     pub(crate) is_handed_over: bool,
     /// The request to end its container.
     pub(crate) request: Option<KillRequest>,
+    /// It has got its warning signal, and is asked to end at this time.
+    pub(crate) warned_until: Option<Time>,
     /// Updates that its executor repeats until the agent has stored them.
     pub(crate) unconfirmed: Vec<Uuid>,
 }
@@ -106,6 +108,7 @@ impl Task {
             is_stored: true,
             is_handed_over: false,
             request: None,
+            warned_until: None,
             unconfirmed: Vec::new(),
         }
     }

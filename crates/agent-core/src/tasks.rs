@@ -101,7 +101,9 @@ impl Tasks {
             Input::EndLent => self.end_lent(turn),
             Input::Preempt(handle, kill) => self.preempt(turn, handle, &kill),
             Input::Undelivered(handle) => self.undelivered(handle),
-            Input::Unheard(handle) | Input::GraceOver(handle) => self.force_executor(turn, handle),
+            Input::Unheard(handle) | Input::GraceOver(handle) => {
+                self.end_after_notice(turn, handle)
+            }
             Input::Promote(order) => self.promote(turn, *order),
             Input::Promoted { handle, memory_bytes, is_done } => {
                 self.promoted(handle, memory_bytes, is_done);

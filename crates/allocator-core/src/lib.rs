@@ -19,6 +19,6 @@ pub use model::{
     accept, access, agent_status, agents, allocations, allowed_users, capability, command,
     constraint, domain, effect, epoch, executor, feedback, filter, fit, forecast, frameworks, gang,
     inverse, ledger, lending, losses, maintenance, minimum, node, offer, pattern, quota, record,
-    request, reservation, roles, seat, shared_gpus, tasks, volume, wants,
+    report, request, reservation, roles, seat, shared_gpus, tasks, volume, wants,
 };
 pub use policy::{acls, authorize, explain};

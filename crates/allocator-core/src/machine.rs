@@ -276,6 +276,12 @@ impl Machine {
             }
             Command::RegistryWritable(writable) => self.registry_writable(now, writable, effects),
             Command::Step => self.step(now, effects),
+            Command::Move(task) => {
+                self.end_task(task, None, crate::model::tasks::Reason::Preempted, effects);
+                Ok(Reply::Done)
+            }
+            Command::WorkSaved(task) => Ok(self.work_saved(task)),
+            Command::Uploading(agent, is_uploading) => Ok(self.set_uploading(agent, is_uploading)),
             Command::Wake => Ok(Reply::Done),
         }
     }

@@ -39,7 +39,7 @@ pub(crate) mod pending_reconciliation;
 pub mod quota;
 pub mod record;
 pub(crate) mod reply;
-pub(crate) mod report;
+pub mod report;
 pub mod request;
 pub mod reservation;
 pub mod roles;

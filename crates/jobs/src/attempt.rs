@@ -1,6 +1,6 @@
 //! An attempt is one start of a task. A job keeps its finished attempts in the order of their exits.
 
-use crate::task::is_default;
+use crate::{sparse::is_default, stored::Stored};
 use headroom_allocator_core::{
     ids::{AgentId, FrameworkId, TaskHandle},
     resources::Amounts,
@@ -96,6 +96,11 @@ pub struct Attempt {
     pub is_lent: bool,
     #[serde(default, skip_serializing_if = "is_default")]
     pub has_anonymous_volumes: bool,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub stored: Stored,
+    /// It has exited in order to start again from its checkpoint.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub continues: bool,
 }
 
 impl Attempt {
@@ -127,13 +132,15 @@ impl Attempt {
             results_expire_ms: None,
             is_lent: false,
             has_anonymous_volumes: false,
+            stored: Stored::default(),
+            continues: false,
         }
     }
 
     /// Kills, preemptions and lost nodes are no failures.
     #[must_use]
     pub const fn is_failure(&self) -> bool {
-        matches!(self.state, TaskState::Failed | TaskState::Error)
+        matches!(self.state, TaskState::Failed | TaskState::Error) && !self.continues
             || matches!(self.reason, Reason::HealthCheck | Reason::MemoryLimit)
     }
 
@@ -147,6 +154,7 @@ impl Attempt {
     pub fn describe(&self) -> String {
         match (self.state, self.reason, self.signal, self.exit_code) {
             (TaskState::Finished, ..) => "succeeded".to_owned(),
+            _ if self.continues => "exited to save a checkpoint".to_owned(),
             (_, Reason::MemoryLimit, ..) => "ran out of memory".to_owned(),
             (_, Reason::HealthCheck, ..) => "failed its health check".to_owned(),
             (_, Reason::MaxCompletionTime, ..) => "exceeded its time limit".to_owned(),
@@ -168,6 +176,8 @@ pub struct Attempts {
     by_task: BTreeMap<Box<str>, Vec<usize>>,
     /// The segments that have changed since they were saved.
     pub(crate) unsaved: BTreeSet<usize>,
+    /// The numbers of those that were added since the engine last asked.
+    pub(crate) added: Vec<usize>,
 }
 
 impl Attempts {
@@ -190,7 +200,30 @@ impl Attempts {
             }
         };
         self.unsaved.insert(number / SEGMENT);
+        self.added.push(number);
         true
+    }
+
+    pub(crate) fn last_number_of(&self, task_id: &str) -> Option<usize> {
+        self.by_task.get(task_id)?.last().copied()
+    }
+
+    pub(crate) fn numbers(&self) -> std::ops::Range<usize> {
+        self.first..self.first + self.all.len()
+    }
+
+    pub(crate) fn get(&self, number: usize) -> Option<&Attempt> {
+        self.all.get(number.checked_sub(self.first)?)
+    }
+
+    pub(crate) fn update_stored(&mut self, number: usize, change: impl FnOnce(&mut Stored)) {
+        let Some(attempt) = number.checked_sub(self.first).and_then(|at| self.all.get_mut(at))
+        else {
+            return;
+        };
+        let before = attempt.stored.clone();
+        change(&mut attempt.stored);
+        self.unsaved.extend((attempt.stored != before).then_some(number / SEGMENT));
     }
 
     fn push(&mut self, attempt: Attempt) -> usize {

@@ -105,7 +105,7 @@ impl NodeRecords {
     pub(crate) fn note_exit(&mut self, now: Time, attempt: &Attempt, exit: Exit, ran: Duration) {
         let node = self.by_hostname.entry(attempt.hostname.clone()).or_default();
         match exit {
-            Exit::Succeeded => {
+            Exit::Succeeded | Exit::Continues => {
                 let successes_in_a_row = node.successes_in_a_row.saturating_add(1);
                 *node = NodeRecord {
                     has_started: true,

@@ -3,6 +3,7 @@
 use crate::{
     attempt::Attempt,
     bad_nodes::{SetAside, SetAsideNodes},
+    starvation::Moves,
 };
 use headroom_allocator_core::{
     command::Command,
@@ -95,6 +96,7 @@ pub(crate) struct Context<'a> {
     pub(crate) machine: &'a Machine,
     pub(crate) session: u64,
     pub(crate) set_aside: &'a mut SetAsideNodes,
+    pub(crate) moves: &'a mut Moves,
     pub(crate) last_token: &'a mut u64,
     pub(crate) actions: Vec<Action>,
 }

@@ -1,8 +1,10 @@
 //! Decides for one job, in turns. A turn is due after each update, offer or change, and at the time that the last one
 //! has named.
 
+mod checkpoints;
 mod exits;
 mod launches;
+mod moves;
 mod nodes;
 mod requests;
 pub(crate) mod updates;
@@ -152,6 +154,8 @@ fn poll(job: &mut Job, cx: &mut Context<'_>) {
         replace::drained(job, cx);
     }
     sizes::follow_use(job, cx);
+    moves::follow(job, cx);
+    checkpoints::poll(job, cx);
 }
 
 fn set_nodes_aside(job: &mut Job, cx: &mut Context<'_>) {
@@ -183,6 +187,7 @@ fn needs_poll(job: &Job, cx: &Context<'_>, due: &[usize]) -> bool {
     !job.launches.is_empty()
         || job.tasks.count_active() > 0
         || job.controller.permit.denial.is_some()
+        || job.tasks.detailed(0).any(|(_, task)| task.awaited().is_some())
         || due.iter().any(changes_with_time)
         || cx.set_aside.of(cx.now.time, job.number(), &job.summary().user).next().is_some()
 }

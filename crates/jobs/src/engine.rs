@@ -6,11 +6,15 @@ mod dependencies;
 mod resolve;
 mod retention;
 mod storage;
+mod stored_files;
+mod uploads;
 mod why;
 
 pub use changes::{Moment, Retry, Submission, Subscribe};
 pub use resolve::{ResolveError, Selected, Viewer};
 pub use storage::{Earlier, is_earlier_format};
+pub use stored_files::{NamedFiles, ResultFile};
+pub use uploads::{Upload, UploadKind, UploadOrder, UploadPath, Uploaded};
 pub use why::Explanation;
 
 use crate::{
@@ -20,6 +24,7 @@ use crate::{
     controller::{self, updates},
     job::{Job, Status},
     spec::Kind,
+    starvation::Moves,
 };
 use headroom_allocator_core::{
     effect::{AgentOrder, Effect, Fact, FrameworkEvent},
@@ -63,6 +68,8 @@ pub struct Engine {
     /// The next turns.
     timers: BTreeSet<(Time, u64)>,
     set_aside: SetAsideNodes,
+    moves: Moves,
+    uploads: uploads::Uploads,
     last_number: u64,
     last_sequence: u64,
     last_token: u64,
@@ -87,6 +94,8 @@ impl Engine {
             dependents: BTreeSet::new(),
             timers: BTreeSet::new(),
             set_aside: SetAsideNodes::default(),
+            moves: Moves::default(),
+            uploads: uploads::Uploads::default(),
             last_number: 0,
             last_sequence: 0,
             last_token: 0,
@@ -313,6 +322,7 @@ impl Engine {
             machine,
             session,
             set_aside: &mut self.set_aside,
+            moves: &mut self.moves,
             last_token: &mut self.last_token,
             actions: Vec::new(),
         };
@@ -345,6 +355,7 @@ impl Engine {
             self.set_aside.forget_job(number);
             self.retention.has_grown = true;
         }
+        self.uploads.take_new(job);
         self.storage.touch(number);
         if !job.events.is_empty() {
             self.events.extend(job.events.drain(..).map(|event| (number, event)));
@@ -372,6 +383,8 @@ impl Engine {
         self.next_deadline().filter(|at| *at <= now.time)?;
         let (_, number) = self.timers.pop_first()?;
         let next_check = self.check_dependencies(now, machine.state(), number);
+        let next_check =
+            next_check.into_iter().chain(self.check_inputs_from(now.time, number)).min();
         let job = self.jobs.get_mut(&number)?;
         let session = self.session;
         let mut cx = Context {
@@ -379,6 +392,7 @@ impl Engine {
             machine,
             session,
             set_aside: &mut self.set_aside,
+            moves: &mut self.moves,
             last_token: &mut self.last_token,
             actions: Vec::new(),
         };

@@ -35,6 +35,10 @@ pub enum JobError {
     SpecExpired(String),
     #[error("{0} was stopped; `headroom job run` starts it")]
     ProjectStopped(String),
+    #[error("the registry has lost the specification of {0}; cancel it, and submit it again")]
+    Orphan(String),
+    #[error("a job that has not finished needs the results of {0}; wait for it, or cancel it")]
+    ResultsNeeded(String),
     #[error("no task of the job has failed")]
     NothingFailed,
     #[error("a retry cannot add or remove tasks; submit a new job")]

@@ -23,6 +23,8 @@ pub(crate) enum Exit {
     },
     /// Its node was lost or drained, or has taken its resources back.
     Displaced,
+    /// It wants to start again from its checkpoint.
+    Continues,
     /// Somebody has killed it.
     Killed,
     /// It can never start as it is described.
@@ -39,6 +41,7 @@ impl Exit {
         match (attempt.state, attempt.reason) {
             (TaskState::Finished, _) => Self::Succeeded,
             (TaskState::Error, _) => Self::Refused,
+            _ if attempt.continues => Self::Continues,
             (_, R::StateDirectoryFull) if !has_run => Self::NotStarted { is_passing: true },
             // A program that cannot be executed has an exit code, as in a shell.
             (_, R::LaunchFailed) if !has_run => Self::NotStarted {

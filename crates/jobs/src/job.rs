@@ -44,6 +44,8 @@ pub struct Job {
     pub framework: Option<FrameworkId>,
     pub(crate) unsaved: Unsaved,
     pub(crate) events: Vec<Event>,
+    /// The tasks that may have a checkpoint to upload, until the engine takes them.
+    pub(crate) due_checkpoints: Vec<usize>,
     pub(crate) controller: Box<ControllerState>,
 }
 
@@ -72,6 +74,9 @@ pub(crate) struct ControllerState {
     /// Whether each task that has not started waits for one that has failed.
     pub(crate) is_stuck: bool,
     pub(crate) next_dependency_check: Time,
+    /// The job whose results it needs, and which the store does not have yet.
+    pub(crate) awaited_results: Option<u64>,
+    pub(crate) next_results_check: Time,
     pub(crate) permit: Permit,
     /// When its lease expires. `None`: it has none, or a client is attached.
     pub(crate) lease_expires: Option<Time>,
@@ -253,6 +258,7 @@ impl Job {
     fn is_blocked(&self, now: Time, position: usize) -> bool {
         self.is_in_backoff(now, position)
             || self.is_held(position)
+            || self.tasks.get(position).awaited().is_some()
             || self.awaits_schedule(position)
             || self.unmet(now, position).next().is_some()
     }
@@ -361,12 +367,13 @@ impl Job {
         Some(home.as_str()).filter(|home| !home.is_empty())
     }
 
-    /// Gives a task its result. A task of an array keeps nothing else.
+    /// Gives a task its result. A task of an array keeps nothing else, but for the checkpoints that a retry goes on from.
     pub(crate) fn finish_task(&mut self, position: usize, outcome: Outcome) {
-        let phase = Phase::Finished(outcome);
+        let (phase, before) = (Phase::Finished(outcome), self.tasks.get(position));
+        let checkpoints = before.checkpoints.clone().filter(|_| outcome != Outcome::Succeeded);
         let task = match self.spec.array() {
-            Some(_) => Task::new(phase),
-            None => Task { phase, stop: None, cron: None, ..self.tasks.get(position).clone() },
+            Some(_) => Task { checkpoints, ..Task::new(phase) },
+            None => Task { phase, stop: None, cron: None, checkpoints, ..before.clone() },
         };
         self.tasks.set(position, task);
         self.controller.waits.remove(&position);

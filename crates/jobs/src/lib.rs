@@ -7,6 +7,7 @@
 
 pub mod attempt;
 pub mod bad_nodes;
+pub mod checkpoint;
 pub mod context;
 mod controller;
 pub mod data_location;
@@ -20,5 +21,8 @@ mod rollout;
 pub mod rows;
 pub mod schedule;
 pub mod sizing;
+mod sparse;
 pub mod spec;
+mod starvation;
+pub mod stored;
 pub mod task;

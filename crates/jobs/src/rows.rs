@@ -37,6 +37,24 @@ pub fn pattern(path: &str, columns: &[String]) -> String {
     replace(path, columns, |_| "*")
 }
 
+/// A path with the cells of this row.
+#[must_use]
+pub fn fill(path: &str, columns: &[String], row: &str) -> String {
+    replace(path, columns, |at| cells(row).nth(at).unwrap_or_default())
+}
+
+#[must_use]
+pub fn is_glob(path: &str) -> bool {
+    path.contains(['*', '?', '['])
+}
+
+/// As [`fill`], for a glob. Wildcards in a cell are ordinary characters.
+#[must_use]
+pub fn glob(path: &str, columns: &[String], row: &str) -> String {
+    let escape = |c: char| if "*?[]{}\\".contains(c) { format!("[{c}]") } else { c.into() };
+    fill(path, columns, &row.chars().map(escape).collect::<String>())
+}
+
 #[must_use]
 pub fn variable(column: &str) -> String {
     let name = column

@@ -1,6 +1,6 @@
 //! What a user has asked for. It is stored once, and only a user's change or a rollback replaces it.
 
-use crate::indices::Indices;
+use crate::{indices::Indices, sparse::is_default};
 use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
 use headroom_allocator_core::resources::Amounts;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
@@ -53,6 +53,16 @@ pub struct JobSpec {
     pub awaits_client: bool,
     /// The user of the allocator's machine whose rights its tasks need, unless that is an operator.
     pub submitter: String,
+    /// The jobs whose results its tasks get as input files.
+    #[serde(skip_serializing_if = "is_default")]
+    pub inputs_from: Vec<u64>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CheckpointSpec {
+    /// Relative to the sandbox.
+    pub directory: String,
+    pub interval_ms: u64,
 }
 
 /// One task, or one for each index.
@@ -83,6 +93,8 @@ pub struct TaskSpec {
     pub no_requeue: bool,
     /// If this signal kills it, it starts again as after a preemption.
     pub requeue_signal: Option<i32>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub checkpoint: Option<CheckpointSpec>,
     pub max_running: Option<usize>,
     pub max_failures: Option<usize>,
     pub with_job_variables: bool,

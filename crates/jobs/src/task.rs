@@ -1,6 +1,7 @@
 //! The progress of a job's tasks. A task that only waits, or has only a result, takes one byte.
 
-use crate::spec::TaskSpec;
+use crate::sparse::is_default;
+use crate::{checkpoint::Checkpoints, spec::TaskSpec};
 use headroom_allocator_core::{
     ids::{AgentId, TaskHandle},
     resources::Amounts,
@@ -74,10 +75,6 @@ pub struct Learned {
     pub volumes: Vec<String>,
 }
 
-pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
-    *value == T::default()
-}
-
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Task {
@@ -102,6 +99,8 @@ pub struct Task {
     pub cron: Option<Cron>,
     #[serde(skip_serializing_if = "is_default")]
     pub learned: Option<Box<Learned>>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub checkpoints: Option<Box<Checkpoints>>,
 }
 
 impl Task {
@@ -117,6 +116,7 @@ impl Task {
             failed_on: Vec::new(),
             cron: None,
             learned: None,
+            checkpoints: None,
         }
     }
 
@@ -134,6 +134,12 @@ impl Task {
     #[must_use]
     pub fn is_outdated(&self) -> bool {
         self.stop == Some(Stop::Replace)
+    }
+
+    /// The attempt whose checkpoint its next start waits for.
+    #[must_use]
+    pub fn awaited(&self) -> Option<&crate::checkpoint::Awaited> {
+        self.checkpoints.as_ref()?.awaited.as_ref()
     }
 
     /// Has it begin anew, with what is known of its sizes and data.

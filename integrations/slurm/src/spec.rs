@@ -32,6 +32,8 @@ pub(crate) const KILL_WAIT_S: u64 = 30;
 pub(crate) const TIMED_OUT: Signal = Signal::SIGALRM;
 pub(crate) const NO_OUTPUT_FILE: Signal = Signal::SIGIO;
 pub(crate) const REQUEUE: Signal = Signal::SIGVTALRM;
+/// Tells the runner that a drain or a move is near. A process without a handler ignores it.
+pub(crate) const STOPS_SOON: Signal = Signal::SIGURG;
 
 /// What everybody who sees the job may know.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

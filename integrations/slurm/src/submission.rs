@@ -30,6 +30,9 @@ use nix::sys::stat::{Mode, umask};
 use std::{env, time::Instant};
 use uuid::Uuid;
 
+/// A drain waits at most so long for a job that has got the signal of its `--signal`.
+const MAX_LEAD_S: u64 = 300;
+
 const MAX_NAME_CHARS: usize = 40;
 /// Older jobs of a name have finished before these start.
 const MAX_SINGLETON_JOBS: usize = 50;
@@ -307,6 +310,10 @@ fn framework(
         kill_grace_ms: Some(KILL_WAIT_S * 1_000),
         fails_on_memory_kill: true,
         preemption_notice: request.no_requeue,
+        warning: request.warning.map(|it| v1::Warning {
+            signal: spec::STOPS_SOON as i32,
+            lead_ms: u64::from(it.before_limit_s).clamp(1, MAX_LEAD_S) * 1_000,
+        }),
         ..TaskInfo::default()
     };
     store_spec(spec, &mut task)?;

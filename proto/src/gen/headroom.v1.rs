@@ -1238,9 +1238,21 @@ pub struct TaskInfo {
     /// It fails with REASON_MEMORY_LIMIT if the kernel kills any of its processes for memory, whatever its exit code is.
     #[prost(bool, tag = "38")]
     pub fails_on_memory_kill: bool,
+    /// Unset: it gets none.
+    #[prost(message, optional, tag = "39")]
+    pub warning: ::core::option::Option<Warning>,
     /// Only for executors and their tasks, if a Mesos framework launched them.
     #[prost(message, optional, tag = "30")]
     pub mesos: ::core::option::Option<Mesos>,
+}
+/// A signal that the main process of a task gets before its time limit, a drain of its node, or a move to another one.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Warning {
+    #[prost(int32, tag = "1")]
+    pub signal: i32,
+    /// How long before. A drain with a maximum grace period may leave less.
+    #[prost(uint64, tag = "2")]
+    pub lead_ms: u64,
 }
 /// What a node needs to know of the job that a task belongs to.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1259,6 +1271,9 @@ pub struct JobContext {
     /// Set for rank 0 of a gang.
     #[prost(message, optional, tag = "5")]
     pub pmi: ::core::option::Option<PmiService>,
+    /// As in Checkpointing. The node creates it before the task starts.
+    #[prost(string, tag = "6")]
+    pub checkpoint_directory: ::prost::alloc::string::String,
 }
 /// A server for MPICH's process management interface, which runs beside a task and for as long as that does. After
 /// MPI_Abort the task fails with the exit code of the abort.
@@ -2223,6 +2238,1033 @@ pub struct TrialRow {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RecordTrialResponse {}
+/// The first message has no data, and the others have only data.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PutInputRequest {
+    /// At most 16 GiB.
+    #[prost(uint64, tag = "1")]
+    pub size_bytes: u64,
+    /// In hexadecimal. If it is set and no data follows, the call only asks whether the file is stored.
+    #[prost(string, tag = "2")]
+    pub sha256: ::prost::alloc::string::String,
+    /// As in FrameworkInfo.
+    #[prost(string, tag = "3")]
+    pub login: ::prost::alloc::string::String,
+    #[prost(bytes = "vec", tag = "4")]
+    pub data: ::prost::alloc::vec::Vec<u8>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PutInputResponse {
+    /// For Uri.value: `input:ID`. Empty: the file is not stored.
+    #[prost(string, tag = "1")]
+    pub uri: ::prost::alloc::string::String,
+}
+/// The first message describes the file. Unless the answer has its URI, the next ones have its data, or one has `etags`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PutFileRequest {
+    /// The first three are as in PutInputRequest. Without `sha256`, the call only asks whether there is space.
+    #[prost(uint64, tag = "1")]
+    pub size_bytes: u64,
+    #[prost(string, tag = "2")]
+    pub sha256: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub login: ::prost::alloc::string::String,
+    #[prost(bytes = "vec", tag = "4")]
+    pub data: ::prost::alloc::vec::Vec<u8>,
+    /// The caller can send the file to `urls`.
+    #[prost(bool, tag = "5")]
+    pub direct: bool,
+    /// One for each of `urls`, from its answer.
+    #[prost(string, repeated, tag = "6")]
+    pub etags: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Only in PutResult.
+    #[prost(bytes = "vec", tag = "7")]
+    pub ticket: ::prost::alloc::vec::Vec<u8>,
+    /// Only in ReturnFile: the part of the file's ID before its hash.
+    #[prost(string, tag = "8")]
+    pub owner_key: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PutFileResponse {
+    /// Set in the last message.
+    #[prost(string, tag = "1")]
+    pub uri: ::prost::alloc::string::String,
+    /// Where to PUT each `part_bytes` of the file. Empty: send it in this call.
+    #[prost(string, repeated, tag = "2")]
+    pub urls: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(uint64, tag = "3")]
+    pub part_bytes: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetInputRequest {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    /// The caller can get the file from `url`.
+    #[prost(bool, tag = "2")]
+    pub direct: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct InputChunk {
+    #[prost(bytes = "vec", tag = "1")]
+    pub data: ::prost::alloc::vec::Vec<u8>,
+    /// In the only message: where to GET the file.
+    #[prost(string, tag = "2")]
+    pub url: ::prost::alloc::string::String,
+    /// Instead of data: the file is a tar archive with the content of these.
+    #[prost(message, repeated, tag = "3")]
+    pub parts: ::prost::alloc::vec::Vec<InputPart>,
+}
+/// A tar archive in the store, whose paths go below a directory.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct InputPart {
+    #[prost(string, tag = "1")]
+    pub directory: ::prost::alloc::string::String,
+    /// Empty: the part is only the directory.
+    #[prost(string, tag = "2")]
+    pub id: ::prost::alloc::string::String,
+}
+/// Has an agent send files of finished tasks, or checkpoints, to the store. Its answer is a FileChunk whose data is an
+/// encoded UploadReport. If the stream breaks, it stops, and the allocator orders them again.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct UploadFiles {
+    #[prost(uint64, tag = "1")]
+    pub epoch: u64,
+    #[prost(uint64, tag = "2")]
+    pub request_id: u64,
+    #[prost(enumeration = "UploadKind", tag = "3")]
+    pub kind: i32,
+    /// For Inputs.PutResult. It is good until the answer.
+    #[prost(bytes = "vec", tag = "4")]
+    pub ticket: ::prost::alloc::vec::Vec<u8>,
+    #[prost(message, repeated, tag = "5")]
+    pub uploads: ::prost::alloc::vec::Vec<Upload>,
+    /// The upload counts as lent work.
+    #[prost(bool, tag = "6")]
+    pub is_lent: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Upload {
+    /// As in ReadFile.
+    #[prost(string, tag = "1")]
+    pub framework_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub task_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub container_id: ::prost::alloc::string::String,
+    /// Each becomes a tar archive.
+    #[prost(message, repeated, tag = "4")]
+    pub paths: ::prost::alloc::vec::Vec<UploadPath>,
+    /// That of the checkpoint that is stored already. 0: none.
+    #[prost(uint64, tag = "5")]
+    pub version: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UploadPath {
+    /// A file or directory of the sandbox.
+    #[prost(string, tag = "1")]
+    pub path: ::prost::alloc::string::String,
+    /// Not empty: the archive has what matches this glob too.
+    #[prost(string, tag = "2")]
+    pub glob: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct UploadReport {
+    /// For the first uploads of the order.
+    #[prost(message, repeated, tag = "1")]
+    pub answers: ::prost::alloc::vec::Vec<UploadAnswer>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct UploadAnswer {
+    /// One for each path. Its ID is empty if nothing is there.
+    #[prost(message, repeated, tag = "1")]
+    pub archives: ::prost::alloc::vec::Vec<StoredFile>,
+    /// Changes with the files.
+    #[prost(uint64, tag = "2")]
+    pub version: u64,
+    /// The checkpoint has the version of the order.
+    #[prost(bool, tag = "3")]
+    pub is_unchanged: bool,
+    #[prost(message, repeated, tag = "4")]
+    pub tails: ::prost::alloc::vec::Vec<OutputTail>,
+    /// Why nothing was stored, and whether another try would help.
+    #[prost(string, tag = "5")]
+    pub problem: ::prost::alloc::string::String,
+    #[prost(bool, tag = "6")]
+    pub is_temporary: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StoredFile {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub size_bytes: u64,
+    /// Of a result: which of its job's outputs it is.
+    #[prost(string, tag = "3")]
+    pub output: ::prost::alloc::string::String,
+}
+/// The last part of what a task has written to one stream. The store keeps those of several tasks as one OutputTails.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct OutputTail {
+    #[prost(string, tag = "1")]
+    pub container_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub stream: ::prost::alloc::string::String,
+    /// Where `data` begins.
+    #[prost(uint64, tag = "3")]
+    pub offset: u64,
+    #[prost(bytes = "vec", tag = "4")]
+    pub data: ::prost::alloc::vec::Vec<u8>,
+    /// Offsets, and when the bytes from there on were written, in milliseconds since 1970.
+    #[prost(btree_map = "uint64, uint64", tag = "5")]
+    pub times: ::prost::alloc::collections::BTreeMap<u64, u64>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct OutputTails {
+    #[prost(message, repeated, tag = "1")]
+    pub tails: ::prost::alloc::vec::Vec<OutputTail>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListInputsRequest {
+    /// The caller's address in the election.
+    #[prost(string, tag = "1")]
+    pub standby: ::prost::alloc::string::String,
+    /// `sequence` of the last answer, once the caller has all its files. 0: list all.
+    #[prost(uint64, tag = "2")]
+    pub after: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListInputsResponse {
+    /// What was stored since `after`.
+    #[prost(string, repeated, tag = "1")]
+    pub ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(uint64, tag = "2")]
+    pub sequence: u64,
+    /// If all are listed: files that jobs name, and that this allocator lacks. The caller returns those that it has.
+    #[prost(string, repeated, tag = "3")]
+    pub missing: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum UploadKind {
+    Unspecified = 0,
+    /// the answer has the last part of stdout and stderr
+    Output = 1,
+    Results = 2,
+    /// the task may still run
+    Checkpoint = 3,
+}
+impl UploadKind {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "UPLOAD_KIND_UNSPECIFIED",
+            Self::Output => "UPLOAD_KIND_OUTPUT",
+            Self::Results => "UPLOAD_KIND_RESULTS",
+            Self::Checkpoint => "UPLOAD_KIND_CHECKPOINT",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "UPLOAD_KIND_UNSPECIFIED" => Some(Self::Unspecified),
+            "UPLOAD_KIND_OUTPUT" => Some(Self::Output),
+            "UPLOAD_KIND_RESULTS" => Some(Self::Results),
+            "UPLOAD_KIND_CHECKPOINT" => Some(Self::Checkpoint),
+            _ => None,
+        }
+    }
+}
+/// Generated client implementations.
+pub mod inputs_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// The store (docs/guides/store.md): input files, results and checkpoints of jobs. It has each file once for each user.
+    #[derive(Debug, Clone)]
+    pub struct InputsClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl<T> InputsClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InputsClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            InputsClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Stores a file. It is durable, and on the standbys, when the call returns. Unless a job names it, it is removed
+        /// after an hour. RESOURCE_EXHAUSTED: it is too large for the user's limit or for the disk.
+        pub async fn put_input(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<Message = super::PutInputRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PutInputResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/headroom.v1.Inputs/PutInput",
+            );
+            let mut req = request.into_streaming_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("headroom.v1.Inputs", "PutInput"));
+            self.inner.client_streaming(req, path, codec).await
+        }
+        /// As PutInput, but the file need not pass through the allocator.
+        pub async fn put_file(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<Message = super::PutFileRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::PutFileResponse>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/headroom.v1.Inputs/PutFile",
+            );
+            let mut req = request.into_streaming_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("headroom.v1.Inputs", "PutFile"));
+            self.inner.streaming(req, path, codec).await
+        }
+        /// The same for a node, with the ticket of UploadFiles. OUT_OF_RANGE: the file is too large ever to be stored.
+        pub async fn put_result(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<Message = super::PutFileRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::PutFileResponse>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/headroom.v1.Inputs/PutResult",
+            );
+            let mut req = request.into_streaming_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("headroom.v1.Inputs", "PutResult"));
+            self.inner.streaming(req, path, codec).await
+        }
+        /// The same for a standby, with a file that the leader lacks.
+        pub async fn return_file(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<Message = super::PutFileRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::PutFileResponse>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/headroom.v1.Inputs/ReturnFile",
+            );
+            let mut req = request.into_streaming_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("headroom.v1.Inputs", "ReturnFile"));
+            self.inner.streaming(req, path, codec).await
+        }
+        /// As GetInput, for an operator's backup.
+        pub async fn copy_file(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetInputRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::InputChunk>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/headroom.v1.Inputs/CopyFile",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("headroom.v1.Inputs", "CopyFile"));
+            self.inner.server_streaming(req, path, codec).await
+        }
+        /// For agents and standbys. DATA_LOSS: the file is damaged or lost, and the task can start again without it.
+        pub async fn get_input(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetInputRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::InputChunk>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/headroom.v1.Inputs/GetInput",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("headroom.v1.Inputs", "GetInput"));
+            self.inner.server_streaming(req, path, codec).await
+        }
+        /// For standbys. If nothing is new, it waits a few seconds.
+        pub async fn list_inputs(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListInputsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListInputsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/headroom.v1.Inputs/ListInputs",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("headroom.v1.Inputs", "ListInputs"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod inputs_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with InputsServer.
+    #[async_trait]
+    pub trait Inputs: std::marker::Send + std::marker::Sync + 'static {
+        /// Stores a file. It is durable, and on the standbys, when the call returns. Unless a job names it, it is removed
+        /// after an hour. RESOURCE_EXHAUSTED: it is too large for the user's limit or for the disk.
+        async fn put_input(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::PutInputRequest>>,
+        ) -> std::result::Result<
+            tonic::Response<super::PutInputResponse>,
+            tonic::Status,
+        >;
+        /// Server streaming response type for the PutFile method.
+        type PutFileStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::PutFileResponse, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// As PutInput, but the file need not pass through the allocator.
+        async fn put_file(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::PutFileRequest>>,
+        ) -> std::result::Result<tonic::Response<Self::PutFileStream>, tonic::Status>;
+        /// Server streaming response type for the PutResult method.
+        type PutResultStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::PutFileResponse, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// The same for a node, with the ticket of UploadFiles. OUT_OF_RANGE: the file is too large ever to be stored.
+        async fn put_result(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::PutFileRequest>>,
+        ) -> std::result::Result<tonic::Response<Self::PutResultStream>, tonic::Status>;
+        /// Server streaming response type for the ReturnFile method.
+        type ReturnFileStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::PutFileResponse, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// The same for a standby, with a file that the leader lacks.
+        async fn return_file(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::PutFileRequest>>,
+        ) -> std::result::Result<tonic::Response<Self::ReturnFileStream>, tonic::Status>;
+        /// Server streaming response type for the CopyFile method.
+        type CopyFileStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::InputChunk, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// As GetInput, for an operator's backup.
+        async fn copy_file(
+            &self,
+            request: tonic::Request<super::GetInputRequest>,
+        ) -> std::result::Result<tonic::Response<Self::CopyFileStream>, tonic::Status>;
+        /// Server streaming response type for the GetInput method.
+        type GetInputStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::InputChunk, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// For agents and standbys. DATA_LOSS: the file is damaged or lost, and the task can start again without it.
+        async fn get_input(
+            &self,
+            request: tonic::Request<super::GetInputRequest>,
+        ) -> std::result::Result<tonic::Response<Self::GetInputStream>, tonic::Status>;
+        /// For standbys. If nothing is new, it waits a few seconds.
+        async fn list_inputs(
+            &self,
+            request: tonic::Request<super::ListInputsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListInputsResponse>,
+            tonic::Status,
+        >;
+    }
+    /// The store (docs/guides/store.md): input files, results and checkpoints of jobs. It has each file once for each user.
+    #[derive(Debug)]
+    pub struct InputsServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> InputsServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for InputsServer<T>
+    where
+        T: Inputs,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/headroom.v1.Inputs/PutInput" => {
+                    #[allow(non_camel_case_types)]
+                    struct PutInputSvc<T: Inputs>(pub Arc<T>);
+                    impl<
+                        T: Inputs,
+                    > tonic::server::ClientStreamingService<super::PutInputRequest>
+                    for PutInputSvc<T> {
+                        type Response = super::PutInputResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                tonic::Streaming<super::PutInputRequest>,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Inputs>::put_input(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PutInputSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.client_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/headroom.v1.Inputs/PutFile" => {
+                    #[allow(non_camel_case_types)]
+                    struct PutFileSvc<T: Inputs>(pub Arc<T>);
+                    impl<
+                        T: Inputs,
+                    > tonic::server::StreamingService<super::PutFileRequest>
+                    for PutFileSvc<T> {
+                        type Response = super::PutFileResponse;
+                        type ResponseStream = T::PutFileStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                tonic::Streaming<super::PutFileRequest>,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Inputs>::put_file(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PutFileSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/headroom.v1.Inputs/PutResult" => {
+                    #[allow(non_camel_case_types)]
+                    struct PutResultSvc<T: Inputs>(pub Arc<T>);
+                    impl<
+                        T: Inputs,
+                    > tonic::server::StreamingService<super::PutFileRequest>
+                    for PutResultSvc<T> {
+                        type Response = super::PutFileResponse;
+                        type ResponseStream = T::PutResultStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                tonic::Streaming<super::PutFileRequest>,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Inputs>::put_result(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PutResultSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/headroom.v1.Inputs/ReturnFile" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReturnFileSvc<T: Inputs>(pub Arc<T>);
+                    impl<
+                        T: Inputs,
+                    > tonic::server::StreamingService<super::PutFileRequest>
+                    for ReturnFileSvc<T> {
+                        type Response = super::PutFileResponse;
+                        type ResponseStream = T::ReturnFileStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                tonic::Streaming<super::PutFileRequest>,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Inputs>::return_file(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReturnFileSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/headroom.v1.Inputs/CopyFile" => {
+                    #[allow(non_camel_case_types)]
+                    struct CopyFileSvc<T: Inputs>(pub Arc<T>);
+                    impl<
+                        T: Inputs,
+                    > tonic::server::ServerStreamingService<super::GetInputRequest>
+                    for CopyFileSvc<T> {
+                        type Response = super::InputChunk;
+                        type ResponseStream = T::CopyFileStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetInputRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Inputs>::copy_file(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CopyFileSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.server_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/headroom.v1.Inputs/GetInput" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetInputSvc<T: Inputs>(pub Arc<T>);
+                    impl<
+                        T: Inputs,
+                    > tonic::server::ServerStreamingService<super::GetInputRequest>
+                    for GetInputSvc<T> {
+                        type Response = super::InputChunk;
+                        type ResponseStream = T::GetInputStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetInputRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Inputs>::get_input(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetInputSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.server_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/headroom.v1.Inputs/ListInputs" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListInputsSvc<T: Inputs>(pub Arc<T>);
+                    impl<T: Inputs> tonic::server::UnaryService<super::ListInputsRequest>
+                    for ListInputsSvc<T> {
+                        type Response = super::ListInputsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListInputsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Inputs>::list_inputs(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListInputsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for InputsServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "headroom.v1.Inputs";
+    impl<T> tonic::server::NamedService for InputsServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AgentMessage {
     #[prost(oneof = "agent_message::Message", tags = "1, 2, 3, 4, 5, 6, 7, 20")]
@@ -2312,6 +3354,9 @@ pub struct Hello {
     /// The agent answers ProbeDirectory.
     #[prost(bool, tag = "18")]
     pub probes_directories: bool,
+    /// The agent answers UploadFiles.
+    #[prost(bool, tag = "19")]
+    pub uploads_files: bool,
 }
 /// A signal that the agent cannot measure, with the reason.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2480,6 +3525,9 @@ pub struct NodeReport {
     /// The setting `lent_max_cpus`. The allocator lends no more than this.
     #[prost(double, optional, tag = "19")]
     pub max_lent_cpus: ::core::option::Option<f64>,
+    /// From 0 to 1: the share of half hours in which owners are expected to need lent resources back.
+    #[prost(double, optional, tag = "20")]
+    pub reclaim_risk: ::core::option::Option<f64>,
 }
 /// What the forecast of one resource counts in full, because it has not been measured for long enough.
 #[derive(Clone, Copy, PartialEq, ::prost::Message)]
@@ -2687,7 +3735,7 @@ pub struct FileEntry {
 pub struct AllocatorMessage {
     #[prost(
         oneof = "allocator_message::Message",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 20, 21, 22, 23, 24, 25, 26, 27, 28"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29"
     )]
     pub message: ::core::option::Option<allocator_message::Message>,
 }
@@ -2729,6 +3777,8 @@ pub mod allocator_message {
         ForgetCpuPeaks(super::ForgetCpuPeaks),
         #[prost(message, tag = "28")]
         ProbeDirectory(super::ProbeDirectory),
+        #[prost(message, tag = "29")]
+        UploadFiles(super::UploadFiles),
     }
 }
 /// The answer is a FileChunk with an encoded DirectoryAccess.
@@ -3649,6 +4699,10 @@ pub struct Job {
     /// For a job with one description of its tasks.
     #[prost(message, optional, tag = "17")]
     pub later_nodes: ::core::option::Option<LaterNodes>,
+    /// The numbers of jobs whose results its tasks get, where `headroom job fetch` would put them. No task starts before
+    /// these jobs have finished. At most 16.
+    #[prost(uint64, repeated, tag = "18")]
+    pub inputs_from: ::prost::alloc::vec::Vec<u64>,
 }
 /// All tasks need the same. Each gets the variables of `headroom gang`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3833,6 +4887,9 @@ pub struct JobTask {
     /// Set by the allocator.
     #[prost(message, optional, tag = "39")]
     pub used_volumes: ::core::option::Option<UsedVolumes>,
+    /// Not for a gang.
+    #[prost(message, optional, tag = "40")]
+    pub checkpoint: ::core::option::Option<Checkpointing>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ArrayBatch {
@@ -4085,6 +5142,10 @@ pub struct Offer {
     /// The node's IPv4 address. Empty if unknown.
     #[prost(string, tag = "12")]
     pub address: ::prost::alloc::string::String,
+    /// Of lent resources, from 0 to 1: the share of half hours in which the node is expected to need them back. Offers with
+    /// a lower one come first. Unset: the node does not report it.
+    #[prost(double, optional, tag = "13")]
+    pub reclaim_risk: ::core::option::Option<f64>,
 }
 /// The offer is no longer valid.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -4289,6 +5350,16 @@ pub struct TeardownRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CallResponse {}
+/// A directory that follows a task from one attempt to the next (docs/guides/checkpoints.md).
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Checkpointing {
+    /// Relative to the sandbox.
+    #[prost(string, tag = "1")]
+    pub directory: ::prost::alloc::string::String,
+    /// How often it is saved while the task runs. 0: every 10 minutes.
+    #[prost(uint64, tag = "2")]
+    pub interval_ms: u64,
+}
 /// Whether tasks of one service share a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -5809,6 +6880,10 @@ pub struct Ledger {
     pub wait_steps_mean: f64,
     #[prost(uint64, tag = "9")]
     pub wait_steps_max: u64,
+    /// The part of `held_cpu_s` whose work was lost: from the start or the last checkpoint of each task that was preempted,
+    /// drained or lost.
+    #[prost(double, tag = "10")]
+    pub lost_cpu_s: f64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AgentState {
@@ -5909,6 +6984,9 @@ pub struct AgentState {
     /// What the agent can lend now, including what it has lent or offered.
     #[prost(message, optional, tag = "35")]
     pub total_lendable: ::core::option::Option<Resources>,
+    /// As in Offer.
+    #[prost(double, optional, tag = "36")]
+    pub reclaim_risk: ::core::option::Option<f64>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Drain {
@@ -10254,6 +11332,9 @@ pub struct JobRecord {
     /// Its tasks may run on different nodes.
     #[prost(bool, tag = "30")]
     pub is_spread: bool,
+    /// The registry has lost it, and its nodes have brought its tasks back. None of them starts again.
+    #[prost(bool, tag = "31")]
+    pub is_orphan: bool,
 }
 /// Numbers of tasks.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -10319,7 +11400,7 @@ pub struct TaskAttempt {
     pub peak_memory_mib: ::core::option::Option<f64>,
     #[prost(uint64, tag = "16")]
     pub memory_kills: u64,
-    /// Until when its node keeps the job's outputs.
+    /// Until when the job's outputs are kept: by the store if that has them, or else by its node.
     #[prost(uint64, optional, tag = "17")]
     pub results_expire_ms: ::core::option::Option<u64>,
     /// As in ContainerStatus, as is the next one.
@@ -10332,6 +11413,18 @@ pub struct TaskAttempt {
     pub resources: ::core::option::Option<Resources>,
     #[prost(bool, tag = "21")]
     pub revocable: bool,
+    /// Whether the store has its results. If so, these are all that it has left. Only the job's owner and operators see
+    /// them, and the next field.
+    #[prost(bool, tag = "22")]
+    pub has_stored_results: bool,
+    #[prost(message, repeated, tag = "23")]
+    pub stored_results: ::prost::alloc::vec::Vec<StoredFile>,
+    /// Why its results are only on its node. Empty: no upload has failed.
+    #[prost(string, tag = "24")]
+    pub store_problem: ::prost::alloc::string::String,
+    /// It has exited with 85, in order to start again from its checkpoint.
+    #[prost(bool, tag = "25")]
+    pub continues: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TaskRecord {
@@ -10363,6 +11456,46 @@ pub struct TaskRecord {
     /// For a task that is in no array or gang, while its job has a specification.
     #[prost(message, optional, tag = "11")]
     pub details: ::core::option::Option<JobTaskState>,
+    /// Only the job's owner and operators see it.
+    #[prost(message, optional, tag = "12")]
+    pub checkpoint: ::core::option::Option<CheckpointState>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CheckpointState {
+    /// Of the newest one. Unset: there is none.
+    #[prost(uint64, optional, tag = "1")]
+    pub saved_ms: ::core::option::Option<u64>,
+    #[prost(uint64, tag = "2")]
+    pub size_bytes: u64,
+    /// Why the last try to save one has failed. Empty: it has not.
+    #[prost(string, tag = "3")]
+    pub problem: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ResultRequest {
+    #[prost(message, optional, tag = "1")]
+    pub job: ::core::option::Option<JobSelector>,
+    /// One of the job's outputs.
+    #[prost(string, tag = "2")]
+    pub output: ::prost::alloc::string::String,
+    /// As in GetInputRequest.
+    #[prost(bool, tag = "3")]
+    pub direct: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteResultResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListNodeResultsRequest {
+    #[prost(string, tag = "1")]
+    pub agent_id: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListNodeResultsResponse {
+    /// The attempts that have left them, at most 1,000.
+    #[prost(message, repeated, tag = "1")]
+    pub attempts: ::prost::alloc::vec::Vec<TaskAttempt>,
+    #[prost(uint32, tag = "2")]
+    pub count: u32,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SubmitJobRequest {
@@ -10973,7 +12106,7 @@ pub mod jobs_client {
             req.extensions_mut().insert(GrpcMethod::new("headroom.v1.Jobs", "RetryJob"));
             self.inner.unary(req, path, codec).await
         }
-        /// Forgets a finished job, with its attempts and input files.
+        /// Forgets a finished job, with its attempts, input files and stored results.
         pub async fn delete_job(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteJobRequest>,
@@ -11039,6 +12172,81 @@ pub mod jobs_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("headroom.v1.Jobs", "ReadJobLog"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Reads a result of the selected task, or of the job's only task, from the store: a tar archive.
+        pub async fn read_result(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ResultRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::InputChunk>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/headroom.v1.Jobs/ReadResult",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("headroom.v1.Jobs", "ReadResult"));
+            self.inner.server_streaming(req, path, codec).await
+        }
+        /// Deletes it from the store.
+        pub async fn delete_result(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ResultRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteResultResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/headroom.v1.Jobs/DeleteResult",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("headroom.v1.Jobs", "DeleteResult"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// The results that only this node has, as far as the caller may see their jobs.
+        pub async fn list_node_results(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListNodeResultsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListNodeResultsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/headroom.v1.Jobs/ListNodeResults",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("headroom.v1.Jobs", "ListNodeResults"));
             self.inner.unary(req, path, codec).await
         }
         /// What a client needs to choose nodes for a job: their sizes, and whether they see its working directory.
@@ -11135,7 +12343,7 @@ pub mod jobs_server {
             tonic::Response<super::RetryJobResponse>,
             tonic::Status,
         >;
-        /// Forgets a finished job, with its attempts and input files.
+        /// Forgets a finished job, with its attempts, input files and stored results.
         async fn delete_job(
             &self,
             request: tonic::Request<super::DeleteJobRequest>,
@@ -11150,6 +12358,33 @@ pub mod jobs_server {
             &self,
             request: tonic::Request<super::ReadJobLogRequest>,
         ) -> std::result::Result<tonic::Response<super::ReadLogResponse>, tonic::Status>;
+        /// Server streaming response type for the ReadResult method.
+        type ReadResultStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::InputChunk, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Reads a result of the selected task, or of the job's only task, from the store: a tar archive.
+        async fn read_result(
+            &self,
+            request: tonic::Request<super::ResultRequest>,
+        ) -> std::result::Result<tonic::Response<Self::ReadResultStream>, tonic::Status>;
+        /// Deletes it from the store.
+        async fn delete_result(
+            &self,
+            request: tonic::Request<super::ResultRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteResultResponse>,
+            tonic::Status,
+        >;
+        /// The results that only this node has, as far as the caller may see their jobs.
+        async fn list_node_results(
+            &self,
+            request: tonic::Request<super::ListNodeResultsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListNodeResultsResponse>,
+            tonic::Status,
+        >;
         /// What a client needs to choose nodes for a job: their sizes, and whether they see its working directory.
         async fn list_job_nodes(
             &self,
@@ -11716,6 +12951,140 @@ pub mod jobs_server {
                     };
                     Box::pin(fut)
                 }
+                "/headroom.v1.Jobs/ReadResult" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReadResultSvc<T: Jobs>(pub Arc<T>);
+                    impl<
+                        T: Jobs,
+                    > tonic::server::ServerStreamingService<super::ResultRequest>
+                    for ReadResultSvc<T> {
+                        type Response = super::InputChunk;
+                        type ResponseStream = T::ReadResultStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ResultRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Jobs>::read_result(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReadResultSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.server_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/headroom.v1.Jobs/DeleteResult" => {
+                    #[allow(non_camel_case_types)]
+                    struct DeleteResultSvc<T: Jobs>(pub Arc<T>);
+                    impl<T: Jobs> tonic::server::UnaryService<super::ResultRequest>
+                    for DeleteResultSvc<T> {
+                        type Response = super::DeleteResultResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ResultRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Jobs>::delete_result(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DeleteResultSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/headroom.v1.Jobs/ListNodeResults" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListNodeResultsSvc<T: Jobs>(pub Arc<T>);
+                    impl<
+                        T: Jobs,
+                    > tonic::server::UnaryService<super::ListNodeResultsRequest>
+                    for ListNodeResultsSvc<T> {
+                        type Response = super::ListNodeResultsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListNodeResultsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Jobs>::list_node_results(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListNodeResultsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
                 "/headroom.v1.Jobs/ListJobNodes" => {
                     #[allow(non_camel_case_types)]
                     struct ListJobNodesSvc<T: Jobs>(pub Arc<T>);
@@ -11799,511 +13168,6 @@ pub mod jobs_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
-/// The first message has no data, and the others have only data.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct PutInputRequest {
-    /// At most 16 GiB.
-    #[prost(uint64, tag = "1")]
-    pub size_bytes: u64,
-    /// In hexadecimal. If it is set and no data follows, the call only asks whether the file is stored.
-    #[prost(string, tag = "2")]
-    pub sha256: ::prost::alloc::string::String,
-    /// As in FrameworkInfo.
-    #[prost(string, tag = "3")]
-    pub login: ::prost::alloc::string::String,
-    #[prost(bytes = "vec", tag = "4")]
-    pub data: ::prost::alloc::vec::Vec<u8>,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct PutInputResponse {
-    /// For Uri.value: `input:ID`. Empty: the file is not stored.
-    #[prost(string, tag = "1")]
-    pub uri: ::prost::alloc::string::String,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct GetInputRequest {
-    #[prost(string, tag = "1")]
-    pub id: ::prost::alloc::string::String,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct InputChunk {
-    #[prost(bytes = "vec", tag = "1")]
-    pub data: ::prost::alloc::vec::Vec<u8>,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ListInputsRequest {
-    /// The caller's address in the election.
-    #[prost(string, tag = "1")]
-    pub standby: ::prost::alloc::string::String,
-    /// `sequence` of the last answer, once the caller has all its files. 0: list all.
-    #[prost(uint64, tag = "2")]
-    pub after: u64,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ListInputsResponse {
-    /// What was stored since `after`.
-    #[prost(string, repeated, tag = "1")]
-    pub ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    #[prost(uint64, tag = "2")]
-    pub sequence: u64,
-    /// If all are listed: files that jobs name, and that this allocator lacks.
-    #[prost(string, repeated, tag = "3")]
-    pub missing: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-}
-/// Generated client implementations.
-pub mod inputs_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
-    use tonic::codegen::http::Uri;
-    /// Input files of jobs (docs/guides/batch-jobs.md). The allocator stores each once for each user, and nodes download it once.
-    #[derive(Debug, Clone)]
-    pub struct InputsClient<T> {
-        inner: tonic::client::Grpc<T>,
-    }
-    impl<T> InputsClient<T>
-    where
-        T: tonic::client::GrpcService<tonic::body::Body>,
-        T::Error: Into<StdError>,
-        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
-        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
-    {
-        pub fn new(inner: T) -> Self {
-            let inner = tonic::client::Grpc::new(inner);
-            Self { inner }
-        }
-        pub fn with_origin(inner: T, origin: Uri) -> Self {
-            let inner = tonic::client::Grpc::with_origin(inner, origin);
-            Self { inner }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InputsClient<InterceptedService<T, F>>
-        where
-            F: tonic::service::Interceptor,
-            T::ResponseBody: Default,
-            T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
-        {
-            InputsClient::new(InterceptedService::new(inner, interceptor))
-        }
-        /// Compress requests with the given encoding.
-        ///
-        /// This requires the server to support it otherwise it might respond with an
-        /// error.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.send_compressed(encoding);
-            self
-        }
-        /// Enable decompressing responses.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.accept_compressed(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_decoding_message_size(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_encoding_message_size(limit);
-            self
-        }
-        /// Stores a file. It is durable, and on the standbys, when the call returns. Unless a job names it, it is removed
-        /// after an hour. RESOURCE_EXHAUSTED: it is too large for the user's limit or for the disk.
-        pub async fn put_input(
-            &mut self,
-            request: impl tonic::IntoStreamingRequest<Message = super::PutInputRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::PutInputResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/headroom.v1.Inputs/PutInput",
-            );
-            let mut req = request.into_streaming_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("headroom.v1.Inputs", "PutInput"));
-            self.inner.client_streaming(req, path, codec).await
-        }
-        /// For agents and standbys.
-        pub async fn get_input(
-            &mut self,
-            request: impl tonic::IntoRequest<super::GetInputRequest>,
-        ) -> std::result::Result<
-            tonic::Response<tonic::codec::Streaming<super::InputChunk>>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/headroom.v1.Inputs/GetInput",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("headroom.v1.Inputs", "GetInput"));
-            self.inner.server_streaming(req, path, codec).await
-        }
-        /// For standbys. If nothing is new, it waits a few seconds.
-        pub async fn list_inputs(
-            &mut self,
-            request: impl tonic::IntoRequest<super::ListInputsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListInputsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/headroom.v1.Inputs/ListInputs",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("headroom.v1.Inputs", "ListInputs"));
-            self.inner.unary(req, path, codec).await
-        }
-    }
-}
-/// Generated server implementations.
-pub mod inputs_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with InputsServer.
-    #[async_trait]
-    pub trait Inputs: std::marker::Send + std::marker::Sync + 'static {
-        /// Stores a file. It is durable, and on the standbys, when the call returns. Unless a job names it, it is removed
-        /// after an hour. RESOURCE_EXHAUSTED: it is too large for the user's limit or for the disk.
-        async fn put_input(
-            &self,
-            request: tonic::Request<tonic::Streaming<super::PutInputRequest>>,
-        ) -> std::result::Result<
-            tonic::Response<super::PutInputResponse>,
-            tonic::Status,
-        >;
-        /// Server streaming response type for the GetInput method.
-        type GetInputStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<super::InputChunk, tonic::Status>,
-            >
-            + std::marker::Send
-            + 'static;
-        /// For agents and standbys.
-        async fn get_input(
-            &self,
-            request: tonic::Request<super::GetInputRequest>,
-        ) -> std::result::Result<tonic::Response<Self::GetInputStream>, tonic::Status>;
-        /// For standbys. If nothing is new, it waits a few seconds.
-        async fn list_inputs(
-            &self,
-            request: tonic::Request<super::ListInputsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListInputsResponse>,
-            tonic::Status,
-        >;
-    }
-    /// Input files of jobs (docs/guides/batch-jobs.md). The allocator stores each once for each user, and nodes download it once.
-    #[derive(Debug)]
-    pub struct InputsServer<T> {
-        inner: Arc<T>,
-        accept_compression_encodings: EnabledCompressionEncodings,
-        send_compression_encodings: EnabledCompressionEncodings,
-        max_decoding_message_size: Option<usize>,
-        max_encoding_message_size: Option<usize>,
-    }
-    impl<T> InputsServer<T> {
-        pub fn new(inner: T) -> Self {
-            Self::from_arc(Arc::new(inner))
-        }
-        pub fn from_arc(inner: Arc<T>) -> Self {
-            Self {
-                inner,
-                accept_compression_encodings: Default::default(),
-                send_compression_encodings: Default::default(),
-                max_decoding_message_size: None,
-                max_encoding_message_size: None,
-            }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
-        where
-            F: tonic::service::Interceptor,
-        {
-            InterceptedService::new(Self::new(inner), interceptor)
-        }
-        /// Enable decompressing requests with the given encoding.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.accept_compression_encodings.enable(encoding);
-            self
-        }
-        /// Compress responses with the given encoding, if the client supports it.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.send_compression_encodings.enable(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.max_decoding_message_size = Some(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.max_encoding_message_size = Some(limit);
-            self
-        }
-    }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for InputsServer<T>
-    where
-        T: Inputs,
-        B: Body + std::marker::Send + 'static,
-        B::Error: Into<StdError> + std::marker::Send + 'static,
-    {
-        type Response = http::Response<tonic::body::Body>;
-        type Error = std::convert::Infallible;
-        type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
-            Poll::Ready(Ok(()))
-        }
-        fn call(&mut self, req: http::Request<B>) -> Self::Future {
-            match req.uri().path() {
-                "/headroom.v1.Inputs/PutInput" => {
-                    #[allow(non_camel_case_types)]
-                    struct PutInputSvc<T: Inputs>(pub Arc<T>);
-                    impl<
-                        T: Inputs,
-                    > tonic::server::ClientStreamingService<super::PutInputRequest>
-                    for PutInputSvc<T> {
-                        type Response = super::PutInputResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                tonic::Streaming<super::PutInputRequest>,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Inputs>::put_input(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = PutInputSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.client_streaming(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/headroom.v1.Inputs/GetInput" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetInputSvc<T: Inputs>(pub Arc<T>);
-                    impl<
-                        T: Inputs,
-                    > tonic::server::ServerStreamingService<super::GetInputRequest>
-                    for GetInputSvc<T> {
-                        type Response = super::InputChunk;
-                        type ResponseStream = T::GetInputStream;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::ResponseStream>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GetInputRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Inputs>::get_input(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetInputSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.server_streaming(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/headroom.v1.Inputs/ListInputs" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListInputsSvc<T: Inputs>(pub Arc<T>);
-                    impl<T: Inputs> tonic::server::UnaryService<super::ListInputsRequest>
-                    for ListInputsSvc<T> {
-                        type Response = super::ListInputsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListInputsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Inputs>::list_inputs(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListInputsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
-            }
-        }
-    }
-    impl<T> Clone for InputsServer<T> {
-        fn clone(&self) -> Self {
-            let inner = self.inner.clone();
-            Self {
-                inner,
-                accept_compression_encodings: self.accept_compression_encodings,
-                send_compression_encodings: self.send_compression_encodings,
-                max_decoding_message_size: self.max_decoding_message_size,
-                max_encoding_message_size: self.max_encoding_message_size,
-            }
-        }
-    }
-    /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "headroom.v1.Inputs";
-    impl<T> tonic::server::NamedService for InputsServer<T> {
-        const NAME: &'static str = SERVICE_NAME;
-    }
-}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct EventRecord {
     /// Grows with each event, also across restarts, and across failovers if the allocators' clocks agree.
@@ -12342,6 +13206,9 @@ pub struct EventRecord {
     /// How many further tasks of the job were preempted at the same time.
     #[prost(uint32, tag = "14")]
     pub more_tasks: u32,
+    /// It happened while another allocator led, and was made again from its job's record. No webhook gets it.
+    #[prost(bool, tag = "15")]
+    pub is_recovered: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListEventsRequest {

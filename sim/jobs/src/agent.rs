@@ -45,6 +45,8 @@ enum Phase {
 pub(crate) struct Task {
     pub(crate) held: HeldTask,
     pub(crate) command: String,
+    /// The URI of the last file that it has got.
+    pub(crate) input: Option<String>,
     pub(crate) usage: TaskUsage,
     /// Its last update, acknowledged or not.
     pub(crate) newest: Option<TaskStatus>,
@@ -250,6 +252,7 @@ impl Agent {
         }
         self.tasks.entry(order.handle).or_insert_with(|| Task {
             held,
+            input: info.command.as_ref().and_then(|it| it.uris.last()).map(|uri| uri.value.clone()),
             command: info.command.unwrap_or_default().shell,
             usage: TaskUsage::default(),
             newest: None,

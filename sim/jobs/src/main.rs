@@ -4,6 +4,7 @@
 mod agent;
 mod array;
 mod bad_node;
+mod checkpoints;
 mod descriptions;
 #[cfg(test)]
 mod examples;
@@ -63,6 +64,13 @@ enum Run {
         #[arg(long, default_value_t = 200)]
         seeds: u64,
     },
+    /// An array with checkpoints while tasks are preempted, nodes are cut off and leaders die
+    Checkpoints {
+        #[arg(long, default_value_t = 0)]
+        first_seed: u64,
+        #[arg(long, default_value_t = 1_000)]
+        seeds: u64,
+    },
     /// Random commands of two users, whose answers are compared with a model
     Records {
         #[arg(long, default_value_t = 0)]
@@ -111,6 +119,10 @@ enum Planted {
     NeverTriedAgain,
     /// One node's failures are taken for successes
     FailuresOverlooked,
+    /// The directory of a preempted task is not saved
+    LastCheckpointSkipped,
+    /// No result gets into the store
+    ResultsRefused,
 }
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -133,6 +145,8 @@ enum Violation {
     WronglySetAside { node: String, at: Duration },
     #[error("the bad node has not been tried again at {at:?}")]
     NotTriedAgain { at: Duration },
+    #[error("task {task} starts from step {found}, although it had got to {owed}")]
+    WorkLost { task: String, found: u64, owed: u64 },
     #[error("refused: {0}")]
     Refused(String),
 }
@@ -150,6 +164,9 @@ fn main() -> ExitCode {
         Run::Faults { first_seed, seeds } => faults(first_seed..first_seed + seeds, planted),
         Run::Records { first_seed, seeds } => answers(first_seed..first_seed + seeds, planted),
         Run::BadNode { first_seed, seeds } => bad_nodes(first_seed..first_seed + seeds, planted),
+        Run::Checkpoints { first_seed, seeds } => {
+            resumptions(first_seed..first_seed + seeds, planted)
+        }
         Run::Update => update(planted),
         Run::Array => placements(planted),
         Run::Sizes { trace, runs } => days(&trace, runs, planted),
@@ -186,6 +203,15 @@ fn bad_nodes(seeds: std::ops::Range<u64>, planted: Option<Planted>) -> Ran {
             .map_err(|violation| format!("seed {seed}, {scenario:?}: {violation}"))?;
     }
     println!("seeds {seeds:?}: no violation");
+    Ok(())
+}
+
+fn resumptions(seeds: std::ops::Range<u64>, planted: Option<Planted>) -> Ran {
+    let run = |seed| {
+        checkpoints::run(seed, planted).map_err(|violation| format!("seed {seed}: {violation}"))
+    };
+    let resumed = seeds.clone().map(run).sum::<Result<usize, _>>()?;
+    println!("seeds {seeds:?}: no violation; {resumed} attempts began with a checkpoint");
     Ok(())
 }
 

@@ -302,6 +302,7 @@ impl Node {
                 handle: task.handle,
                 since: task.since,
                 work: Duration::from_nanos(task.cpu_ns),
+                is_of_job: false,
                 memory_mib: task.memory_milli_mib / 1_000,
             })
             .collect();

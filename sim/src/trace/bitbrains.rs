@@ -30,12 +30,29 @@ struct Form {
 const PUBLISHED: Form = Form { separator: ';', fields: 11, cpu: (2, 3), memory: (5, 6) };
 const ONE_FILE: Form = Form { separator: ',', fields: 6, cpu: (2, 3), memory: (4, 5) };
 
+/// In both forms.
+const CORES_FIELD: usize = 1;
+
+/// The samples of one VM, and the most CPUs or MiB that it has had.
+#[derive(Default)]
+struct Vm {
+    samples: Samples,
+    size: f64,
+}
+
+impl Vm {
+    fn close(self, name: &str, gatherer: &mut Gatherer) {
+        gatherer.close_sized(name, &self.samples, Some(self.size as f32));
+    }
+}
+
 impl Form {
     fn sample(
         &self,
         place: Place<'_>,
         line: &str,
         resource: Resource,
+        vm: &mut Vm,
     ) -> Result<Sample, TraceError> {
         let fields: Vec<_> = line.split(self.separator).map(str::trim).collect();
         if fields.len() != self.fields {
@@ -48,9 +65,14 @@ impl Form {
         };
         let time = place.seconds("time", fields[0])?;
         let time_s = if time > LAST_SECOND { time / 1_000.0 } else { time };
+        let limit = place.number("provisioned", fields[limit])?;
+        vm.size = vm.size.max(match resource {
+            Resource::Cpu => fields[CORES_FIELD].parse().unwrap_or_default(),
+            Resource::Memory => limit / 1_024.0,
+        });
         Ok(Sample {
             time_s: time_s.floor() as i64,
-            limit: place.number("provisioned", fields[limit])?,
+            limit,
             used: place.number("used", fields[used])?,
         })
     }
@@ -72,40 +94,40 @@ fn published(path: &Path, reading: &Reading, gatherer: &mut Gatherer) -> Result<
         let is_wanted = reading.only.as_ref().is_none_or(|only| name.starts_with(only));
         let Some(vm) = name.strip_suffix(".csv").filter(|_| is_wanted) else { return Ok(()) };
         let mut lines = Lines::new(format!("{}: {name}", path.display()), BufReader::new(content));
-        let mut samples = Samples::default();
+        let mut read = Vm::default();
         while let Some((place, line)) = lines.next()? {
             if !line.is_empty() && !line.starts_with("Timestamp") {
-                let sample = PUBLISHED.sample(place, line, reading.resource)?;
-                gatherer.note(&mut samples, sample, place)?;
+                let sample = PUBLISHED.sample(place, line, reading.resource, &mut read)?;
+                gatherer.note(&mut read.samples, sample, place)?;
             }
         }
-        gatherer.close(vm, &samples);
+        read.close(vm, gatherer);
         Ok(())
     })
 }
 
 fn one_file(path: &Path, reading: &Reading, gatherer: &mut Gatherer) -> Result<(), TraceError> {
     let mut lines = Lines::new(path.display(), source::open(path)?);
-    let (mut vm, mut samples) = (None::<String>, Samples::default());
+    let (mut vm, mut read) = (None::<String>, Vm::default());
     while let Some((place, line)) = lines.next()? {
         if let Some(next) = line.strip_prefix("#vm") {
             let next = next.trim().to_owned();
             if let Some(vm) = vm.replace(next) {
-                gatherer.close(&vm, &std::mem::take(&mut samples));
+                std::mem::take(&mut read).close(&vm, gatherer);
             }
             continue;
         }
         if line.is_empty() || line.starts_with('#') {
             continue;
         }
-        let sample = ONE_FILE.sample(place, line, reading.resource)?;
+        let sample = ONE_FILE.sample(place, line, reading.resource, &mut read)?;
         if vm.is_none() {
             return Err(place.fault("a sample before the first `#vm` line"));
         }
-        gatherer.note(&mut samples, sample, place)?;
+        gatherer.note(&mut read.samples, sample, place)?;
     }
     if let Some(vm) = vm {
-        gatherer.close(&vm, &samples);
+        read.close(&vm, gatherer);
     }
     Ok(())
 }

@@ -109,6 +109,11 @@ impl Gatherer {
 
     /// Adds a task with all its samples.
     pub(crate) fn close(&mut self, name: &str, samples: &Samples) {
+        self.close_sized(name, samples, None);
+    }
+
+    /// As [`Self::close`], with [`Series::size`].
+    pub(crate) fn close_sized(&mut self, name: &str, samples: &Samples, size: Option<f32>) {
         let step_of = |time_s: i64| time_s.div_euclid(self.step_s);
         let cells = samples.0.iter().map(|sample| step_of(sample.0));
         let (Some(first), Some(last)) = (cells.clone().min(), cells.max()) else {
@@ -137,7 +142,7 @@ impl Gatherer {
             counts[at] += 1;
         }
         let used = self.fill(&sums, &counts);
-        self.series.push((first, Series { name: name.to_owned(), first: 0, limit, used }));
+        self.series.push((first, Series { name: name.to_owned(), first: 0, limit, size, used }));
     }
 
     fn fill(&mut self, sums: &[f64], counts: &[u32]) -> Vec<f32> {

@@ -4,6 +4,7 @@
 
 mod bad_input;
 mod forecast;
+mod long_jobs;
 mod packing;
 mod published;
 mod schedule;

@@ -114,10 +114,10 @@ fn save_backups(workspace: &Workspace, backups: [(&str, u32); 2]) {
     assert_eq!(allocator.done().code, 0);
 }
 
-/// The records in a backup, without what it says of itself.
+/// The records in a backup, without what it says of itself, and what a restore adds about the numbers of jobs.
 fn records(workspace: &Workspace, file: &str) -> BTreeSet<String> {
     let text = fs::read_to_string(workspace.path().join(file)).expect("a backup");
-    text.lines().skip(1).map(str::to_owned).collect()
+    text.lines().skip(1).filter(|line| !line.contains("\"job_")).map(str::to_owned).collect()
 }
 
 /// Kills restores at different times. The registry has all records of one backup each time.

@@ -145,3 +145,14 @@ async fn a_signal_for_the_program_reaches_its_container() {
     let done = run.done();
     assert_eq!((done.code, done.out.as_str()), (4, "ready\nsaved\n"), "{done:?}");
 }
+
+#[test]
+fn a_container_is_warned_of_its_time_limit_and_goes_on_from_its_checkpoint() {
+    let Some(docker) = can_run().then(|| Docker::start(&[])).flatten() else { return };
+    let cluster = Cluster::up(&docker.settings(Settings::quick()));
+    let script = "cd /mnt/mesos/sandbox/state; trap 'echo saved > n; exit 85' USR1; [ ! -e n ] || exec cat n; sleep 600 & wait";
+    let flags =
+        ["--checkpoint", "state", "--max-time", "10m", "--signal", "USR1@590", "--docker", IMAGE];
+    let done = cluster.run(&[&flags[..], &["--", "sh", "-c", script]].concat());
+    assert_eq!((done.code, &*done.out), (0, "saved\n"), "{done:?}");
+}

@@ -35,7 +35,7 @@ const CONNECTED: &str = "until headroom status --json 2> /dev/null | grep '\"con
 const README: &str = "README.md";
 const AS_USER: &str = "HOME=/ setpriv --reuid 65534 --regid 65534 --clear-groups bash -eo pipefail";
 /// How many blocks are not run. Whoever adds one gives its reason there and counts it here.
-const NOT_RUN: usize = 39;
+const NOT_RUN: usize = 40;
 
 #[derive(Debug)]
 struct Block {
@@ -213,6 +213,8 @@ macro_rules! documents {
 documents! {
     readme: README,
     batch: "docs/guides/batch-jobs.md",
+    checkpoints: "docs/guides/checkpoints.md",
+    store: "docs/guides/store.md",
     slurm: "docs/guides/slurm.md",
     forecast: "docs/guides/evaluating-forecasts.md",
     forecaster: "docs/concepts/forecasting.md",

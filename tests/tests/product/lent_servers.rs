@@ -1,6 +1,7 @@
 //! Ordinary users on the reference cluster, whose nodes only lend.
 
 mod bad_nodes;
+mod checkpoints;
 mod credentials;
 mod guard;
 mod homes;
@@ -8,6 +9,7 @@ mod mounts;
 mod options;
 mod published;
 mod results;
+mod store;
 mod sweeps;
 mod uploads;
 

@@ -34,7 +34,7 @@ const OURS: [(&str, &[&str]); 22] = [
     ("integrations/mpi", &["client", "proto", "server"]),
     ("integrations/slurm", &["client", "jobs", "mpi", "proto", "server"]),
     ("proto", &[]),
-    ("sim", &["agent-core", "allocator-core"]),
+    ("sim", &["agent-core", "allocator-core", "jobs"]),
     ("sim/faults", &["agent-core", "allocator-core", "sim", "zookeeper"]),
     ("sim/jobs", &["agent-core", "allocator", "allocator-core", "jobs", "proto", "sim"]),
     ("tests", &["harness", "proto", "test-support"]),

@@ -16,6 +16,16 @@ pub struct Monitoring {
     pub health: Option<HealthCheck>,
     /// A check whose results are only reported.
     pub check: Option<Check>,
+    /// The agent sends it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warning: Option<Warning>,
+}
+
+/// As in task.proto.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Warning {
+    pub signal: i32,
+    pub lead_ms: u64,
 }
 
 /// A periodic check.

@@ -8,6 +8,7 @@ use std::time::SystemTime;
 use headroom_agent_core::{exit::Exit, status_update::Checked};
 
 use super::launch::io_error;
+use super::signal::signal_main;
 use super::{ContainerError, ContainerSpec, Layout, SupervisorSpec, docker};
 use crate::cgroup::{CgroupError, ContainerCgroup};
 use crate::runtime::supervisor::{CHECKS_FILE, STARTING_FILE, SupervisorHandle, boot_id};
@@ -57,6 +58,15 @@ impl Container {
     /// supervisor, either `exit` has the container's end, or the container is lost.
     pub fn supervisor(&self) -> Option<&SupervisorHandle> {
         self.supervisor.as_ref()
+    }
+
+    /// Sends a signal to its main process, on another thread.
+    pub(crate) fn signal(&self, signal: i32) {
+        let (dir, id, docker) = (self.dir.clone(), self.id(), self.launch.docker.clone());
+        tokio::task::spawn_blocking(move || {
+            signal_main(&dir, &id, docker.as_ref(), signal)
+                .inspect_err(|error| tracing::warn!(container = id, "{error}"))
+        });
     }
 
     /// This file exists until the task executes its program.

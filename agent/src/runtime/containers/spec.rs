@@ -117,6 +117,8 @@ pub struct JobOfTask {
     pub hostfile: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pmi: Option<PmiService>,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub checkpoint_directory: String,
 }
 
 /// As in task.proto.

@@ -4,10 +4,8 @@
 use crate::runtime::containers::Layout;
 use std::{
     fs::{self, File},
-    io::Write as _,
     os::unix::fs::FileExt as _,
     path::PathBuf,
-    time::{Duration, SystemTime},
 };
 
 /// Output that follows a mark within this time gets that mark's time.
@@ -66,7 +64,7 @@ impl TimeReader {
     }
 
     /// The time of the byte at `offset`, and the offset up to which that holds.
-    fn find(&self, offset: u64) -> (Option<u64>, u64) {
+    pub(crate) fn find(&self, offset: u64) -> (Option<u64>, u64) {
         let mut until = u64::MAX;
         for (file, count) in &self.files {
             let (mut low, mut high, mut found) = (0, *count, None);
@@ -84,35 +82,6 @@ impl TimeReader {
             }
         }
         (None, until)
-    }
-
-    /// Puts its time before each line of `data`, which is at `offset`; `-` if that is unknown. Stops after the line
-    /// that brings the text to `max_bytes`. Returns the text, and how much of `data` it has.
-    pub(crate) fn stamp(
-        &self,
-        (offset, data): (u64, &[u8]),
-        begins_line: bool,
-        max_bytes: usize,
-    ) -> (Vec<u8>, usize) {
-        let (mut text, mut used, mut stamp, mut until) = (Vec::new(), 0, String::new(), 0);
-        for line in data.split_inclusive(|byte| *byte == b'\n') {
-            if offset + used as u64 >= until {
-                let (unix_ms, end) = self.find(offset + used as u64);
-                let time = unix_ms.map(|ms| SystemTime::UNIX_EPOCH + Duration::from_millis(ms));
-                stamp =
-                    time.map_or("-".into(), |it| humantime::format_rfc3339_millis(it).to_string());
-                until = end;
-            }
-            if used > 0 || begins_line {
-                let _ = write!(text, "{stamp} ");
-            }
-            text.extend_from_slice(line);
-            used += line.len();
-            if text.len() >= max_bytes {
-                break;
-            }
-        }
-        (text, used)
     }
 }
 
@@ -137,7 +106,12 @@ mod tests {
         let reader = TimeReader::open(&layout, "c", "stdout");
         let stamp = |offset: usize, begins_line, max_bytes| {
             let data = &b"a\nb\nc\ndd\ne"[offset..];
-            let (text, used) = reader.stamp((offset as u64, data), begins_line, max_bytes);
+            let (text, used) = headroom_server::timestamps::stamp(
+                |at| reader.find(at),
+                (offset as u64, data),
+                begins_line,
+                max_bytes,
+            );
             (String::from_utf8(text).unwrap().replace("1970-01-01T00:00:0", ""), used)
         };
         assert_eq!(

@@ -25,7 +25,7 @@ pub(super) fn monitoring(
         })
     });
     let check = given.map(check).transpose()?;
-    Ok(Monitoring { max_completion_ms, health: health.transpose()?, check })
+    Ok(Monitoring { max_completion_ms, health: health.transpose()?, check, warning: None })
 }
 
 fn check(given: wire::Check) -> Result<Check, OrderError> {

@@ -24,19 +24,29 @@ pub(super) struct Launcher<'a> {
 }
 
 /// Gives each launch that is not allowed its reason. Of a group all get it.
-pub(super) fn check(launcher: &Launcher<'_>, actions: &mut AcceptActions) {
-    let denied = |launch: &RequestedTask| launch_is_allowed(launcher, launch).err();
-    for (launch, _) in &mut actions.launches {
-        if let Some(denied) = denied(launch) {
-            launch.fault.get_or_insert(denied.to_string());
-        }
-    }
-    for group in &mut actions.groups {
+fn deny(actions: &mut AcceptActions, denied: impl Fn(&RequestedTask) -> Option<Denied>) {
+    let singles = actions.launches.iter_mut().map(std::slice::from_mut);
+    for group in singles.chain(actions.groups.iter_mut().map(Vec::as_mut_slice)) {
         let Some(denied) = group.iter().find_map(|(launch, _)| denied(launch)) else { continue };
         for (launch, _) in group {
             launch.fault.get_or_insert(denied.to_string());
         }
     }
+}
+
+/// Denies the launches with a URI that `check` refuses.
+pub(super) fn check_files(actions: &mut AcceptActions, check: impl Fn(&str) -> Result<(), Denied>) {
+    deny(actions, |launch| {
+        let payloads =
+            launch.executor.iter().map(|executor| &executor.payload).chain([&launch.payload]);
+        let commands =
+            payloads.filter_map(|payload| v1::TaskInfo::decode(&**payload).ok()?.command);
+        commands.flat_map(|command| command.uris).find_map(|uri| check(&uri.value).err())
+    });
+}
+
+pub(super) fn check(launcher: &Launcher<'_>, actions: &mut AcceptActions) {
+    deny(actions, |launch| launch_is_allowed(launcher, launch).err());
     if launcher.principal.named().is_some() {
         let singles = actions.launches.iter_mut();
         singles.chain(actions.groups.iter_mut().flatten()).for_each(|(launch, _)| confine(launch));

@@ -25,7 +25,7 @@ pub(super) enum Need {
     Admission,
     /// To be a node.
     Link,
-    /// An invitation, which the method itself checks.
+    /// An invitation or a ticket, which the method itself checks.
     Invitation,
 }
 
@@ -62,7 +62,7 @@ const fn some(act: Act) -> Need {
 }
 
 /// All methods of `headroom.v1`.
-const METHODS: [(&str, Need); 71] = [
+const METHODS: [(&str, Need); 78] = [
     ("AgentLink/Connect", Need::Link),
     ("AgentLink/Attach", Need::Link),
     ("Access/Join", Need::Invitation),
@@ -75,6 +75,10 @@ const METHODS: [(&str, Need); 71] = [
     ("Access/Secure", Need::Admission),
     ("Events/ListEvents", Need::Nothing),
     ("Inputs/PutInput", Need::Ownership),
+    ("Inputs/PutFile", Need::Ownership),
+    ("Inputs/PutResult", Need::Invitation),
+    ("Inputs/ReturnFile", Need::Link),
+    ("Inputs/CopyFile", OTHER),
     ("Inputs/GetInput", Need::Link),
     ("Inputs/ListInputs", Need::Link),
     ("Jobs/SubmitJob", Need::Ownership),
@@ -89,6 +93,9 @@ const METHODS: [(&str, Need); 71] = [
     ("Jobs/DeleteJob", Need::Ownership),
     ("Jobs/PauseJob", Need::Ownership),
     ("Jobs/ReadJobLog", Need::Ownership),
+    ("Jobs/ReadResult", Need::Ownership),
+    ("Jobs/DeleteResult", Need::Ownership),
+    ("Jobs/ListNodeResults", Need::Nothing),
     ("NodeDocker/Ask", Need::Ownership),
     ("Operator/GetCluster", Need::Nothing),
     ("Operator/GetMaintenance", Need::Reading(Act::GetMaintenanceSchedules)),

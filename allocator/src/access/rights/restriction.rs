@@ -11,6 +11,7 @@ use headroom_allocator_core::{
     authorize::Denied,
     command::{Caller, Command},
 };
+use headroom_server::store::ObjectId;
 use tokio::task::spawn_blocking;
 
 impl Rights {
@@ -41,10 +42,23 @@ impl Rights {
                 // The core refuses an unknown framework.
                 let Some((user, roles)) = known.await? else { return Ok(command) };
                 *actions = self.restrict_launches(&user, &roles, std::mem::take(actions)).await?;
+                launches::check_files(actions, |uri| self.check_file(uri));
             }
             _ => {}
         }
         Ok(command)
+    }
+
+    /// To know the URI of a file in the store is no right to it.
+    pub(crate) fn check_file(&self, uri: &str) -> Result<(), Denied> {
+        match ObjectId::of_uri(uri) {
+            Some(Ok(id))
+                if !self.are_all() && id.owner_key() != ObjectId::key_of(&self.viewer("").name) =>
+            {
+                Err(Denied::OthersFile(uri.to_owned()))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Gives each launch that the caller may not make its reason, and confines the others if the caller's

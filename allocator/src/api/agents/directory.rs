@@ -2,7 +2,7 @@
 
 use super::{
     exec_sessions::ExecSessions,
-    files::{FileError, Reads},
+    files::{FileError, READ_TIMEOUT, Reads},
 };
 use crate::{convert::agent::Introduction, driver::AgentLink};
 use headroom_allocator_core::ids::AgentId;
@@ -110,9 +110,36 @@ impl Directory {
         agent: AgentId,
         request: impl FnOnce(u64) -> Out,
     ) -> Result<v1::FileChunk, FileError> {
-        let way = self.lock().get(&agent).map(|known| known.way.clone());
-        let way = way.ok_or(FileError::NotConnected(agent))?;
-        self.reads.ask(agent, &way, request).await
+        self.reads.ask(agent, &self.known(agent)?.0, request, READ_TIMEOUT).await
+    }
+
+    /// The way to an agent, and whether it uploads files.
+    fn known(&self, agent: AgentId) -> Result<(mpsc::Sender<Out>, bool), FileError> {
+        let known = self
+            .lock()
+            .get(&agent)
+            .map(|known| (known.way.clone(), known.introduction.uploads_files));
+        known.ok_or(FileError::NotConnected(agent))
+    }
+
+    pub(crate) fn is_connected(&self, agent: AgentId) -> bool {
+        self.lock().contains_key(&agent)
+    }
+
+    /// Has an agent upload files, and waits for that while its stream stands.
+    pub(crate) async fn upload(
+        &self,
+        agent: AgentId,
+        order: v1::UploadFiles,
+    ) -> Result<v1::UploadReport, FileError> {
+        let unreadable = |problem: String| FileError::Unreadable { agent, problem };
+        let (way, true) = self.known(agent)? else {
+            return Err(unreadable("it uploads nothing; upgrade it".to_owned()));
+        };
+        let request = |request_id| Out::UploadFiles(v1::UploadFiles { request_id, ..order });
+        let answer =
+            self.reads.ask(agent, &way, request, headroom_server::s3::URL_LIFETIME).await?;
+        v1::UploadReport::decode(&*answer.data).map_err(|error| unreadable(error.to_string()))
     }
 
     /// Whether the agent is connected, and of a release that ignores requests for its Docker.

@@ -28,8 +28,8 @@ pub enum FileError {
     #[error("too many requests to agents are unanswered; try again in a second")]
     Busy,
     /// The agent did not answer in time.
-    #[error("agent {0} did not answer within {READ_TIMEOUT:?}")]
-    Silent(AgentId),
+    #[error("agent {0} did not answer within {1:?}")]
+    Silent(AgentId, Duration),
     /// The agent could not read the file.
     #[error("agent {agent}: {problem}")]
     Unreadable { agent: AgentId, problem: String },
@@ -66,6 +66,7 @@ impl Reads {
         agent: AgentId,
         way: &mpsc::Sender<Out>,
         request: impl FnOnce(u64) -> Out,
+        longest: Duration,
     ) -> Result<FileChunk, FileError> {
         let id = self.last.fetch_add(1, Ordering::Relaxed) + 1;
         let (answer, answered) = oneshot::channel();
@@ -81,10 +82,15 @@ impl Reads {
             mpsc::error::TrySendError::Full(_) => FileError::Busy,
             mpsc::error::TrySendError::Closed(_) => FileError::NotConnected(agent),
         })?;
-        match tokio::time::timeout(READ_TIMEOUT, answered).await {
+        let answered = tokio::select! {
+            biased;
+            answered = tokio::time::timeout(longest, answered) => answered,
+            () = way.closed() => return Err(FileError::NotConnected(agent)),
+        };
+        match answered {
             Ok(Ok(chunk)) if chunk.error.is_empty() => Ok(chunk),
             Ok(Ok(chunk)) => Err(FileError::Unreadable { agent, problem: chunk.error }),
-            Ok(Err(_)) | Err(_) => Err(FileError::Silent(agent)),
+            Ok(Err(_)) | Err(_) => Err(FileError::Silent(agent, longest)),
         }
     }
 

@@ -98,7 +98,11 @@ impl Webhook {
             }
             {
                 let all = events.borrow_and_update();
-                self.queue.extend(all.after(self.read_id).filter(|it| it.matches(&kinds)).cloned());
+                self.queue.extend(
+                    all.after(self.read_id)
+                        .filter(|it| it.matches(&kinds) && !it.is_recovered)
+                        .cloned(),
+                );
                 self.read_id = self.read_id.max(all.last_id());
             }
             self.drop_events(excess(&self.queue, now_ms()));

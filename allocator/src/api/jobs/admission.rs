@@ -1,5 +1,6 @@
 //! Whether a job may start its tasks: checked for the caller when it is submitted, and for its owner before starts.
 
+use crate::state::history::now_ms;
 use crate::{
     access::rights::{
         Rights, Settings,
@@ -22,12 +23,13 @@ use headroom_allocator_core::{
     machine::State,
 };
 use headroom_client::with_resources;
+use headroom_jobs::{attempt::Attempt, stored::StoredResults};
 use headroom_jobs::{
     engine::{Submission, Viewer},
     kinds::service::redeploy::{self, Comparison},
 };
 use headroom_proto::v1::{self, allocator_message::Message};
-use headroom_server::inputs::InputId;
+use headroom_server::store::ObjectId;
 use prost::Message as _;
 use std::sync::Arc;
 use tokio::{sync::mpsc, task::JoinSet};
@@ -78,6 +80,10 @@ pub(crate) async fn admit(
                 .peek_jobs(move |_, jobs| jobs.engine.of_framework(id).map(|job| job.number()));
             check_retry(driver, rights, number.await?.unwrap_or_default()).await?;
         }
+        job.inputs()
+            .try_for_each(|uri| rights.check_file(uri))
+            .map_err(|denied| Status::permission_denied(denied.to_string()))?;
+        check_sources(driver, &viewer, job).await?;
         resolve_dependencies(driver, (rights, &viewer), job).await?;
         confine_all(rights, &info.user, job).await?;
         job.submitter = rights.local_user.clone().unwrap_or_default();
@@ -110,7 +116,7 @@ pub(super) async fn check_retry(
 
 fn check_inputs(inputs: &[String]) -> Result<(), Wrong> {
     at_most("framework.inputs", inputs.len(), MAX_INPUTS)?;
-    match inputs.iter().position(|uri| !matches!(InputId::of_uri(uri), Some(Ok(_)))) {
+    match inputs.iter().position(|uri| !matches!(ObjectId::of_uri(uri), Some(Ok(_)))) {
         Some(at) => Err(wrong(format_args!("framework.inputs[{at}]"), "is not from PutInput")),
         None => Ok(()),
     }
@@ -217,6 +223,42 @@ pub(crate) async fn compare(
 }
 
 /// Gives each earlier job its number. Refuses a job that waits for others' jobs, or for none.
+/// Checks the jobs whose results this one takes, and has it wait for those that have not finished.
+async fn check_sources(driver: &Driver, viewer: &Viewer, job: &mut v1::Job) -> Result<(), Status> {
+    for &number in &job.inputs_from {
+        let viewer = viewer.clone();
+        let read = driver.peek_jobs(move |_, jobs| {
+            let source =
+                jobs.engine.job(number).filter(|source| viewer.sees_all_of(source.summary()));
+            let source = source.ok_or_else(|| format!("you have no job {number}"))?;
+            let (name, now_ms) = (&source.summary().name, now_ms());
+            let is_expired =
+                |it: &Attempt| !it.stored.archives().is_empty() && it.stored.until_ms <= now_ms;
+            match source.unstored_result() {
+                _ if source.summary().outputs.is_empty() => {
+                    Err(format!("{name} has no results; run it with --output"))
+                }
+                _ if !source.is_finished() => Ok(false),
+                _ if source.attempts.count() == 0 || source.last_attempts().any(is_expired) => {
+                    Err(format!("the results of {name} have expired"))
+                }
+                Some(it) if !matches!(it.stored.results, StoredResults::Due(_)) => Err(format!(
+                    "the store lacks the results of {}: {}",
+                    it.task_id,
+                    it.stored.problem().unwrap_or("they are too old")
+                )),
+                _ => Ok(true),
+            }
+        });
+        let has_finished =
+            read.await?.map_err(|problem| wrong("framework.job.inputs_from", problem))?;
+        if !has_finished && job.earlier.iter().all(|earlier| earlier.number != number) {
+            job.earlier.push(v1::EarlierJob { number, ..v1::EarlierJob::default() });
+        }
+    }
+    Ok(())
+}
+
 async fn resolve_dependencies(
     driver: &Driver,
     (rights, viewer): (&Rights, &Viewer),

@@ -47,6 +47,7 @@ pub(crate) fn routes(service: JobService, events: EventService) -> Router {
         .route("/v1/jobs/{job}/wait", get(call!(wait_job)))
         .route("/v1/jobs/{job}/watch", get(watch))
         .route("/v1/jobs/{job}/logs", get(logs))
+        .route("/v1/jobs/{job}/result", get(result).delete(call!(delete_result)))
         .route("/v1/jobs/{job}/cancel", post(call!(cancel_job)))
         .route("/v1/jobs/{job}/retry", post(call!(retry_job)))
         .route("/v1/jobs/{job}/pause", post(call!(pause_job)))
@@ -68,9 +69,22 @@ async fn put_input(
     let chunks = request.into_body().into_data_stream();
     let chunks = chunks.map(|chunk| chunk.map_err(|error| Status::aborted(error.to_string())));
     let header = v1::PutInputRequest { size_bytes, ..Default::default() };
-    let id = service.inputs.upload(&rights, &header, chunks).await?;
+    let id = service.store.upload(&rights, &header, chunks).await?;
     let id = id.ok_or_else(|| Status::invalid_argument("the file is missing"))?;
     Ok(Json(json!({ "uri": id.uri() })))
+}
+
+/// A tar archive. If it turns out to be damaged, the connection breaks.
+async fn result(
+    State(service): State<JobService>,
+    Call(mut request): Call<v1::ResultRequest>,
+) -> Result<Response, Error> {
+    request.get_mut().direct = false;
+    let data =
+        service.read_result(request).await?.into_inner().map(|chunk| chunk.map(|chunk| chunk.data));
+    let headers =
+        [(header::CONTENT_TYPE, "application/x-tar"), (header::X_CONTENT_TYPE_OPTIONS, "nosniff")];
+    Ok((headers, Body::from_stream(data)).into_response())
 }
 
 /// One line of JSON for each change.

@@ -124,7 +124,7 @@ impl JobService {
     ) -> Result<Submission, Status> {
         let admitted = admit(&self.driver, rights, Some(complete(specification)?)).await?;
         let submission = admitted.submission.ok_or_else(|| wrong("specification", "is no job"))?;
-        self.inputs.check(submission.spec.inputs().map(String::as_str))?;
+        self.store.check(submission.spec.inputs().cloned().collect()).await?;
         Ok(submission)
     }
 
@@ -187,7 +187,7 @@ impl JobService {
                     jobs.engine.job(number).into_iter().flat_map(|job| job.inputs().cloned()),
                 )
             });
-            self.inputs.check(inputs.await?.iter().map(String::as_str))?;
+            self.store.check(inputs.await?).await?;
         }
         let viewer = rights.viewer("");
         let retried = self.driver.change_jobs(move |jobs, core| {

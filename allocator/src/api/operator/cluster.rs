@@ -288,6 +288,7 @@ pub(super) fn agent(
         lending_switch: lending_out(state.lending.agent(known.id)).into(),
         would_lend: Some(amounts_out(known.would_lend)),
         lends_only: known.lends_only,
+        reclaim_risk: report.risk_milli.map(|milli| f64::from(milli) / 1e3),
         total_lendable: Some(amounts_out(known.lendable)),
         owners: None,
         guard: None,
@@ -365,6 +366,7 @@ fn ledger(sums: &Ledger, step: Duration) -> v1::Ledger {
         held_memory_mib_s: sums.held_memory_mib * step_s,
         used_memory_mib_s: sums.used_memory_mib * step_s,
         lent_cpu_s: sums.lent_cpus * step_s,
+        lost_cpu_s: sums.lost_cpus * step_s,
         waits: sums.waits,
         wait_steps_mean: if sums.waits == 0 {
             0.0

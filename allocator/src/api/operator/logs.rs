@@ -9,14 +9,17 @@ use crate::{
         Rights,
         owners::{self, Owned},
     },
-    api::agents::Directory,
+    api::store::ChunkStream,
     convert::{
         at_most,
         task::{container_status, status_out},
         wrong,
     },
     driver::CallError,
-    state::{history::History, view::View},
+    state::{
+        history::{History, now_ms},
+        view::View,
+    },
 };
 use headroom_allocator_core::{
     authorize::Thing,
@@ -24,6 +27,7 @@ use headroom_allocator_core::{
     machine::State,
     tasks::{EndedTask, TaskState, TaskStatus},
 };
+use headroom_jobs::stored::{Archive, Stored, StoredOutput};
 use headroom_proto::{
     jobs::{MAX_LOG_READ_BYTES, MAX_LOG_READS},
     v1,
@@ -49,15 +53,32 @@ const MAX_STARTS: usize = 20;
 /// A file of one start of a task.
 #[derive(Debug)]
 pub(crate) struct TaskFile {
-    directory: Directory,
+    operator: OperatorService,
+    start: (FrameworkId, TaskHandle),
     agent: AgentId,
     is_latest: bool,
     wanted: v1::ReadFile,
 }
 
 impl TaskFile {
+    /// The node has all of an output. Without the node, the store has its last part.
     pub(crate) async fn read(&self, offset: u64, max_bytes: u32) -> Result<v1::FileChunk, Status> {
-        self.ask(v1::ReadFile { offset, max_bytes, ..self.wanted.clone() }).await
+        let request = v1::ReadFile { offset, max_bytes, ..self.wanted.clone() };
+        let status = match self.ask(request.clone()).await {
+            Err(status) if ["stdout", "stderr"].contains(&request.file.as_str()) => status,
+            answer => return answer,
+        };
+        match self.stored().await? {
+            Some((container_id, stored))
+                if stored.output == StoredOutput::Empty || stored.output_id().is_some() =>
+            {
+                self.operator
+                    .store
+                    .read_output(stored.output_id(), &v1::ReadFile { container_id, ..request })
+                    .await
+            }
+            _ => Err(status),
+        }
     }
 
     /// For a directory.
@@ -65,8 +86,41 @@ impl TaskFile {
         self.ask(v1::ReadFile { list: true, ..self.wanted.clone() }).await
     }
 
+    /// What the store has of this start and has not expired, with the ID of its container.
+    async fn stored(&self) -> Result<Option<(String, Stored)>, Status> {
+        let ((framework, handle), task_id) = (self.start, self.wanted.task_id.clone());
+        let found = self.operator.driver.peek_jobs(move |_, jobs| {
+            let attempt = jobs
+                .engine
+                .of_framework(framework)?
+                .attempts
+                .of_task(&task_id)
+                .rfind(|it| it.handle == Some(handle))?;
+            Some((attempt.container_id.clone(), attempt.stored.clone()))
+        });
+        Ok(found.await?.filter(|(_, stored)| stored.until_ms == 0 || now_ms() < stored.until_ms))
+    }
+
+    pub(crate) async fn stored_results(&self) -> Result<Vec<Archive>, Status> {
+        Ok(self.stored().await?.map(|(_, stored)| stored.archives().to_vec()).unwrap_or_default())
+    }
+
+    /// The archive of the output that this file is named after.
+    pub(crate) async fn stored_result(&self) -> Result<ChunkStream, Status> {
+        let archive = self
+            .stored_results()
+            .await?
+            .into_iter()
+            .find(|archive| archive.path == self.wanted.file);
+        let id = archive.and_then(|archive| archive.id.parse().ok());
+        self.operator
+            .store
+            .send(&id.ok_or_else(|| Status::not_found("the store has no such result"))?, false)
+            .await
+    }
+
     async fn ask(&self, request: v1::ReadFile) -> Result<v1::FileChunk, Status> {
-        let chunk = self.directory.read(self.agent, request).await?;
+        let chunk = self.operator.directory.read(self.agent, request).await?;
         if !self.is_latest && chunk.container_id.is_empty() {
             return Err(Status::not_found("its agent reads only the latest start; upgrade it"));
         }
@@ -106,9 +160,9 @@ impl OperatorService {
             id => self.find_start(&request.task_id, id, latest.framework).await?,
         };
         self.check_owner(rights, Thing::Output(&request.task_id), &found).await?;
-        let (directory, is_latest) = (self.directory.clone(), found.handle == latest.handle);
+        let (start, is_latest) = ((found.framework, found.handle), found.handle == latest.handle);
         let wanted = read_file(request, found.framework, container_id);
-        Ok(TaskFile { directory, agent: found.agent, is_latest, wanted })
+        Ok(TaskFile { operator: self.clone(), start, agent: found.agent, is_latest, wanted })
     }
 
     /// Leaves out what is on no job's record, or cannot be read now.
@@ -134,8 +188,14 @@ impl OperatorService {
             }
             let wanted = read_file(read, found.framework, container_id);
             let (offset, max_bytes) = (wanted.offset, wanted.max_bytes.min(MAX_LOG_READ_BYTES));
-            let directory = self.directory.clone();
-            let file = TaskFile { directory, agent: found.agent, is_latest: false, wanted };
+            let start = (found.framework, found.handle);
+            let file = TaskFile {
+                operator: self.clone(),
+                start,
+                agent: found.agent,
+                is_latest: false,
+                wanted,
+            };
             open.spawn(async move { Some((position, file.read(offset, max_bytes).await.ok()?)) });
         }
         let chunks = open.join_all().await.into_iter().flatten();

@@ -126,7 +126,7 @@ async fn snapshot(page: &Arc<Page>) -> Result<(Cluster, Duration), CallError> {
         }
     };
     let pace = page.snapshots.pace(&view);
-    let (said, trouble) = (page.directory.snapshot(), page.driver.trouble());
+    let (said, trouble) = (page.directory.snapshot(), page.operator.trouble());
     let cluster = spawn_blocking(move || {
         let begun = Instant::now();
         (Cluster::of(&view, &said, trouble), begun.elapsed())

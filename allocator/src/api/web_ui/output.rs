@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use tokio::sync::mpsc;
-use tokio_stream::wrappers::ReceiverStream;
+use tokio_stream::{StreamExt as _, wrappers::ReceiverStream};
 use tonic::Status;
 
 /// The first answer begins so many bytes before the end of the output.
@@ -138,9 +138,27 @@ pub(super) async fn download(Opened(file, params): Opened) -> Result<Response, A
     Ok((INERT, saved, Body::from_stream(ReceiverStream::new(chunks))).into_response())
 }
 
+/// A stored result, as a tar archive.
+pub(super) async fn result(Opened(file, params): Opened) -> Result<Response, ApiError> {
+    let data = file.stored_result().await?.map(|chunk| chunk.map(|chunk| chunk.data));
+    let name = header_safe_name(params.file.rsplit('/').next().unwrap_or_default());
+    let saved = [(header::CONTENT_DISPOSITION, format!("attachment; filename={name}.tar"))];
+    Ok((INERT, saved, Body::from_stream(data)).into_response())
+}
+
+/// With the stored results, which are all that is left when the node is gone.
 pub(super) async fn list(Opened(directory, _): Opened) -> Result<Json<Value>, ApiError> {
-    let v1::FileChunk { entries, ended, .. } = directory.list().await?;
-    Ok(Json(json!({ "entries": entries.iter().map(to_json).collect::<Value>(), "is_all": ended })))
+    let results = directory.stored_results().await?;
+    let results: Vec<_> =
+        results.iter().map(|it| json!({ "name": it.path, "size_bytes": it.bytes })).collect();
+    let (v1::FileChunk { entries, ended, .. }, problem) = match directory.list().await {
+        Err(status) if !results.is_empty() => {
+            (v1::FileChunk::default(), Some(status.message().to_owned()))
+        }
+        listed => (listed?, None),
+    };
+    let entries: Value = entries.iter().map(to_json).collect();
+    Ok(Json(json!({ "entries": entries, "is_all": ended, "results": results, "problem": problem })))
 }
 
 #[derive(Debug, Default, Serialize)]

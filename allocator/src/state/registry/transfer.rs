@@ -7,8 +7,14 @@ use super::{
     export,
 };
 use crate::{config::Config, state::candidacy::Candidacy};
-use headroom_allocator_core::{epoch::Epoch, machine::Machine, time::Time};
+use headroom_allocator_core::{
+    epoch::Epoch,
+    machine::Machine,
+    record::Record,
+    time::{Time, millis},
+};
 use headroom_client::discovery::{EnsembleUrl, NoSession};
+use headroom_jobs::engine::Engine;
 use headroom_server::{clock::since_1970, ownership::keep_owner};
 use headroom_tls::replace_private;
 use std::{
@@ -90,6 +96,10 @@ pub struct Summary {
     pub records: BTreeMap<String, usize>,
     /// Who gets in from now on, if it was restored for allocators to use.
     pub access: Option<AccessReport>,
+    /// All its records.
+    pub content: Vec<Record>,
+    /// Whether its unfinished jobs were paused, because it is older than what the cluster has done.
+    pub is_paused: bool,
 }
 
 /// Reads a registry and restores it, as an allocator would.
@@ -145,6 +155,15 @@ fn restore(
     let epoch = Epoch::after(last, &content.records, found.heard.max(unseen), is_complete);
     let epoch = epoch.ok_or(RegistryError::LastEpoch { last: number })?;
     let summary = summarize(&content)?;
+    if !content.is_complete {
+        for record in
+            Engine::records_for_restore(&content.records, &found.records, millis(since_1970()))
+        {
+            content.values.extend(record.value().map(|value| (record.key(), value)));
+            content.records.retain(|other| other.key() != record.key());
+            content.records.push(record);
+        }
+    }
     // A cluster that has served members from here has its port, or does without one on purpose. A port without a
     // registry is safe, because a new cluster closes itself.
     if let Place::Directory(directory) = &place
@@ -153,7 +172,12 @@ fn restore(
         report.members_port = keep_members_port(directory, access::members_port(&content, now_s))?;
     }
     store.replace(epoch, &content)?;
-    Ok(Summary { epoch: epoch.number, access: Some(report), ..summary })
+    Ok(Summary {
+        epoch: epoch.number,
+        access: Some(report),
+        is_paused: !content.is_complete,
+        ..summary
+    })
 }
 
 /// Stores the address of the members' port, unless there is one. Returns what it has stored.
@@ -194,7 +218,13 @@ fn summarize(content: &Content) -> Result<Summary, TransferError> {
     }
     let mut machine = Machine::new(Config::default().settings(), epoch);
     machine.restore(Time::ZERO, content.records.clone()).map_err(RegistryError::from)?;
-    Ok(Summary { epoch: epoch.number, records, access: None })
+    Ok(Summary {
+        epoch: epoch.number,
+        records,
+        access: None,
+        is_paused: false,
+        content: content.records.clone(),
+    })
 }
 
 async fn read(place: &Place) -> Result<Content, TransferError> {
@@ -242,6 +272,18 @@ fn has_file_name(path: &Path) -> bool {
 
 fn file_error(path: &Path, source: io::Error) -> TransferError {
     TransferError::File { path: path.to_owned(), source }
+}
+
+impl Place {
+    /// The directory with the files of its store. `None`: each allocator has its own.
+    #[must_use]
+    pub fn files(&self) -> Option<PathBuf> {
+        match self {
+            Self::Directory(path) => Some(path.join(super::STORE_DIR)),
+            Self::File(path) => Some(path.with_added_extension("files")),
+            Self::Ensemble(_) => None,
+        }
+    }
 }
 
 impl FromStr for Place {

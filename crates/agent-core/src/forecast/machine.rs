@@ -4,7 +4,7 @@
 use super::{
     Step,
     calibration::{Calibration, Outcome},
-    digest::{Digest, WEEK},
+    digest::{Digest, HalfHours, WEEK},
     seasonal::{Features, Past},
 };
 use headroom_allocator_core::{forecast::DayPeak, ids::TaskHandle};
@@ -141,6 +141,10 @@ impl MachineForecast {
     #[must_use]
     pub fn history(&self) -> Duration {
         self.digest.history()
+    }
+
+    pub(super) const fn half_hours(&self) -> &HalfHours {
+        &self.digest.half_hours
     }
 
     /// Forgets past usage, and the pending forecasts that rest on it.

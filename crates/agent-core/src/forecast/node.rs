@@ -6,6 +6,7 @@
 
 use super::{
     Headroom, HeadroomSettings, Predictor as _, Step, TaskSample, digest::SYSTEM, quality::quality,
+    risk::risk_milli,
 };
 use headroom_allocator_core::{
     command::Usage,
@@ -168,6 +169,16 @@ impl NodeForecast {
     #[must_use]
     pub fn cpu_day_peak(&self) -> Option<DayPeak> {
         self.cpus.known.then(|| self.cpus.predictor.machine().day_peak(SYSTEM)).flatten()
+    }
+
+    /// The risk that owners need lent resources back, on a node of this size. Absent if the system is not measured.
+    #[must_use]
+    pub fn risk_milli(&self, total: Amounts) -> Option<u16> {
+        let [cpus, memory] =
+            [&self.cpus, &self.memory].map(|it| it.predictor.machine().half_hours());
+        self.cpus
+            .known
+            .then(|| risk_milli([(cpus, total.cpus_milli()), (memory, total.memory_milli_mib())]))
     }
 
     /// What has no forecast yet, of CPUs and of memory. `tasks` are those of the last step.

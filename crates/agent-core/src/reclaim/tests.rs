@@ -7,7 +7,7 @@ const TASK: LentTask = task(7, Time::ZERO);
 
 const fn task(number: u64, since: Time) -> LentTask {
     let handle = TaskHandle::from_number(number);
-    LentTask { handle, since, work: Duration::from_secs(1), memory_mib: 100 }
+    LentTask { handle, since, work: Duration::from_secs(1), is_of_job: false, memory_mib: 100 }
 }
 
 /// Of a node with two CPUs.
@@ -118,6 +118,13 @@ fn a_starved_task_is_killed() {
 }
 
 #[test]
+fn a_starved_task_of_a_job_is_left_to_the_allocator() {
+    const OF_JOB: LentTask = LentTask { is_of_job: true, ..YOUNG };
+    let starved = |_| Signals { lent: &[OF_JOB], ..signals(2_000) };
+    assert!(kills(&mut reclaimer(), 0..10_000, starved).is_empty());
+}
+
+#[test]
 fn a_short_pause_of_the_owner_does_not_save_a_starved_task() {
     assert_eq!(starve(|check| if check == 2_000 { 0 } else { 1_990 }), Some(3_000));
 }
@@ -217,6 +224,7 @@ fn enough_small_tasks_are_killed_at_once() {
         handle: TaskHandle::from_number(number),
         since: Time::ZERO,
         work: Duration::ZERO,
+        is_of_job: false,
         memory_mib: 8,
     };
     let lent: Vec<_> = (1..=24).map(task).collect();

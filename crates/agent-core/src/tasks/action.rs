@@ -36,6 +36,8 @@ pub enum Action {
     Kill(u64, Option<u64>),
     /// Kill all processes of a container without the help of its supervisor.
     Force(u64),
+    /// Send a task its warning signal.
+    Warn(u64),
     /// Ask an executor to end. Answered by `Unheard` at once, or by `GraceOver` after these milliseconds.
     ShutDown(u64, u64),
     /// Send an executor the launches of these tasks, which start together.

@@ -27,7 +27,7 @@ impl Tasks {
 
     fn kill_container(&mut self, turn: &mut Turn<'_>, handle: u64, kill: Kill) {
         let Some(task) = self.tasks.get_mut(&handle) else { return };
-        let Kill { reason, grace_ms, .. } = kill;
+        let Kill { reason, grace_ms, warning_ms, .. } = kill;
         let is_executor = task.place == Place::Executor;
         let was_running = task.state == TaskState::Running;
         task.kill = Some(kill);
@@ -42,9 +42,28 @@ impl Tasks {
         }
         if is_executor && ![Reason::Preempted, Reason::ExecutorSilent].contains(&reason) {
             turn.act(Action::ShutDown(handle, grace_ms.unwrap_or(own_ms)));
-        } else {
+        } else if warning_ms == 0 || !self.warn(turn, handle, (warning_ms, was_running)) {
             self.end_container(turn, handle, grace_ms);
         }
+    }
+
+    /// Returns whether the task has time to answer its warning. Another call can only shorten that.
+    fn warn(
+        &mut self,
+        turn: &mut Turn<'_>,
+        handle: u64,
+        (warning_ms, was_running): (u64, bool),
+    ) -> bool {
+        let Some(task) = self.tasks.get_mut(&handle).filter(|task| task.request.is_none()) else {
+            return false;
+        };
+        let until = turn.now.time + Duration::from_millis(warning_ms);
+        task.warned_until = task.warned_until.map(|earlier| earlier.min(until));
+        if was_running {
+            task.warned_until = Some(until);
+            turn.act(Action::Warn(handle));
+        }
+        task.warned_until.is_some()
     }
 
     /// Has a container's supervisor end it. Another call can only shorten the grace period.
@@ -67,7 +86,13 @@ impl Tasks {
     /// Repeats a request that was not delivered. Ends a task by force if its supervisor does not, because
     /// a task of root can stop its supervisor.
     pub(super) fn insist(&mut self, turn: &mut Turn<'_>, handle: u64) {
-        let Some(request) = self.alive(handle).and_then(|task| task.request) else { return };
+        let Some(task) = self.alive(handle) else { return };
+        let Some(request) = task.request else {
+            if task.warned_until.is_some_and(|until| turn.now.time >= until) {
+                self.end_after_notice(turn, handle);
+            }
+            return;
+        };
         if turn.now.time >= request.deadline + MARGIN {
             turn.act(Action::Force(handle));
         } else if !request.is_delivered {
@@ -76,8 +101,8 @@ impl Tasks {
         }
     }
 
-    /// An executor could not be asked to end, or has not ended in its grace period.
-    pub(super) fn force_executor(&mut self, turn: &mut Turn<'_>, handle: u64) {
+    /// A task has not exited after its warning; or an executor could not be asked to end, or has not done so in time.
+    pub(super) fn end_after_notice(&mut self, turn: &mut Turn<'_>, handle: u64) {
         let Some(task) = self.alive(handle) else { return };
         let grace_ms = task.kill.as_ref().and_then(|kill| kill.grace_ms);
         self.end_container(turn, handle, grace_ms);
@@ -164,6 +189,12 @@ impl Tasks {
         let Some(task) = self.alive(handle) else { return };
         if task.kill.as_ref().is_some_and(Kill::is_immediate_preemption) {
             end.exit = end.exit.map(|exit| exit.map(Exit::after_direct_kill));
+        }
+        // Its supervisor knows nothing of a warning, and an exit with 0 after one is no success.
+        if let (Some(1..), Ok(Some(exit))) =
+            (task.kill.as_ref().map(|it| it.warning_ms), &mut end.exit)
+        {
+            exit.kill_requested = true;
         }
         let update = match &end.exit {
             // At a shutdown, the system asks all processes to end.

@@ -238,6 +238,7 @@ impl World {
                 self.exit(handle, Outcome::Signaled(15));
                 None
             }
+            Action::Warn(_) => None,
             Action::ShutDown(executor, _) => Some(Input::Unheard(executor)),
             Action::HandOver(executor, tasks) => {
                 let names =

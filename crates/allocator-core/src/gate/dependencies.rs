@@ -180,6 +180,9 @@ impl Subjects {
             | Command::StopMaintenance(_) => self.maintenance,
             Command::Access(_) => self.access,
             Command::OperatorKill(..)
+            | Command::Move(_)
+            | Command::WorkSaved(_)
+            | Command::Uploading(..)
             | Command::RegistryWritable(_)
             | Command::Step
             | Command::Wake => false,

@@ -149,7 +149,9 @@ impl Machine {
             };
             let Standing::Draining(drain) = agent.standing else { continue };
             // With an agent that is gone for good, unacknowledged updates would be lost.
-            if agent.tasks.is_empty() || !drain.mark_gone && !self.has_active_tasks(agent) {
+            let is_idle =
+                agent.tasks.is_empty() || !drain.mark_gone && !self.has_active_tasks(agent);
+            if is_idle && !self.may_upload(agent) {
                 match self.postponed.is_some() {
                     true => postponed.push(id),
                     false => self.drained(now, id, drain, effects),
@@ -161,6 +163,22 @@ impl Machine {
             }
         }
         self.draining_check.extend(postponed);
+    }
+
+    /// Whether an exit leaves files to upload is known only once its job has acknowledged it.
+    fn may_upload(&self, agent: &Agent) -> bool {
+        let tasks = agent.tasks.iter().filter_map(|handle| self.state.tasks.by_handle.get(handle));
+        let mut owners = tasks.filter_map(|task| self.state.frameworks.get(&task.framework));
+        self.state.uploading.contains(&agent.id) || owners.any(|it| it.info.is_job && it.connected)
+    }
+
+    pub(crate) fn set_uploading(&mut self, id: AgentId, is_uploading: bool) -> Reply {
+        if is_uploading {
+            self.state.uploading.insert(id);
+        } else if self.state.uploading.remove(&id) {
+            self.draining_check.insert(id);
+        }
+        Reply::Done
     }
 
     fn active_tasks<'a>(&'a self, agent: &'a Agent) -> impl Iterator<Item = &'a Task> {

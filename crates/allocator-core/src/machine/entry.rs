@@ -233,6 +233,7 @@ impl Machine {
             kind,
             state: TaskState::Staging,
             since: now,
+            unsaved_since_step: self.state.ledger.steps,
             usage: TaskUsage::default(),
             unacknowledged: None,
             is_orphan: false,

@@ -160,6 +160,7 @@ impl Machine {
             kind: held.kind,
             state: held.state,
             since: now,
+            unsaved_since_step: self.state.ledger.steps,
             usage: TaskUsage::default(),
             unacknowledged: None,
             is_orphan: false,

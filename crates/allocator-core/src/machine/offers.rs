@@ -60,21 +60,32 @@ impl Machine {
         !self.unplaced.is_empty() || !self.state.agents.dirty.is_empty()
     }
 
-    /// Offers what the marked agents have free.
+    /// Offers what the marked agents have free. Lent resources come last, those of the calmest agent first.
     fn offer_dirty_agents(&mut self, now: Time) {
         let (mut from, mut read) = (0, 0);
+        let mut lenders = SmallVec::<[_; 4]>::new();
         while let Some(agent) = self.state.agents.dirty.next(from) {
             read = self.read_marked(agent, read);
             if self.orders.of(false).is_empty() && self.orders.of(true).is_empty() {
                 self.state.agents.dirty.clear();
                 return;
             }
-            self.state.agents.dirty.remove(agent);
             from = agent;
-            self.offer_kept(now, agent);
-            self.offer_agent(now, agent, false);
-            self.offer_agent(now, agent, true);
+            self.offer_guaranteed(now, agent);
+            let lent = self.state.agents.columns(true);
+            if lent.some().contains(agent) && !self.orders.of(true).is_empty() {
+                lenders.push((lent.order(agent), agent));
+            }
         }
+        lenders.sort_unstable();
+        lenders.into_iter().for_each(|(_, agent)| self.offer_agent(now, agent, true));
+    }
+
+    /// Begins the turn of a marked agent.
+    pub(super) fn offer_guaranteed(&mut self, now: Time, agent: usize) {
+        self.state.agents.dirty.remove(agent);
+        self.offer_kept(now, agent);
+        self.offer_agent(now, agent, false);
     }
 
     /// Offers an agent's reserved resources, together with unreserved ones, to the most entitled
@@ -108,7 +119,7 @@ impl Machine {
         })
     }
 
-    fn offer_agent(&mut self, now: Time, agent: usize, revocable: bool) {
+    pub(super) fn offer_agent(&mut self, now: Time, agent: usize, revocable: bool) {
         while self.state.agents.columns(revocable).some().contains(agent)
             && !self.orders.of(revocable).is_empty()
         {
@@ -178,6 +189,7 @@ impl Machine {
             reserved,
             executors: owner.executors_on(of.id, revocable, &self.state.tasks),
             revocable: revocable && owner.takes(true, false),
+            risk_milli: if revocable { of.report.risk_milli } else { None },
             expires_in: self.state.settings.offer_timeout,
         };
         let made = self.state.offers.tell(agent, new);

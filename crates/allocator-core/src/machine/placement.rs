@@ -167,6 +167,8 @@ impl Picking<'_> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Search {
     Placed,
+    /// Offers were made, perhaps to others.
+    Again,
     /// An agent has room, but is not for this framework or this request.
     NotForIt,
     /// No agent has room.
@@ -215,6 +217,7 @@ impl Machine {
             let (name, request) = (Arc::clone(name), want.request.clone());
             match self.place_want(now, slot, revocable, &name, &request) {
                 Search::Placed => {}
+                Search::Again => continue,
                 Search::NotForIt => _ = in_vain.insert(request),
                 Search::NoRoom => too_large = Some(request.amounts),
             }
@@ -241,6 +244,12 @@ impl Machine {
                 Ok(agent) => agent,
                 Err(search) => return search,
             };
+            if self.state.agents.dirty.contains(agent) {
+                // It gets its turn now, or else the request would go to an agent with a higher risk.
+                self.offer_guaranteed(now, agent);
+                self.offer_agent(now, agent, true);
+                return Search::Again;
+            }
             let candidate = Candidate { seat, agent, revocable };
             let (useful, by) = self.state.useful(candidate, Some(name));
             if by.is_some() {
@@ -269,7 +278,7 @@ impl Machine {
         let (state, mut left_out) = (&self.state, false);
         let best = state.agents.columns(revocable).best(request.amounts, |agent| {
             let candidate = Candidate { seat, agent, revocable };
-            if state.agents.dirty.contains(agent) {
+            if !revocable && state.agents.dirty.contains(agent) {
                 // Its turn comes when all that are demanding have been asked.
                 return false;
             }

@@ -188,13 +188,14 @@ impl Machine {
             if !self.has_lost_framework(held) {
                 continue;
             }
-            let info = FrameworkInfo {
+            let unknown = || FrameworkInfo {
                 name: held.framework.to_string(),
                 given_id: hello.given_ids.get(&held.framework).cloned().unwrap_or_default(),
                 roles: vec![held.role.clone()],
                 failover_timeout: RECOVERED_TIMEOUT,
                 ..FrameworkInfo::default()
             };
+            let info = hello.jobs.get(&held.framework).cloned().unwrap_or_else(unknown);
             // Beyond the bound on frameworks its tasks end as those of a framework that is gone.
             if self.restore_framework(now, held.framework, info.clone()).is_ok() {
                 effects.push(Effect::Persist(Record::Framework(held.framework, info.into())));

@@ -192,9 +192,32 @@ impl Machine {
                 status,
             };
             let ended = Arc::new(ended);
+            self.count_lost_work(&ended);
             effects.push(Effect::Note(Fact::Ended(Arc::clone(&ended))));
             self.state.tasks.remember(ended);
         }
+    }
+
+    /// A task that the cluster has stopped starts over. A service that hands over has no work to lose.
+    fn count_lost_work(&mut self, EndedTask { task, status, .. }: &EndedTask) {
+        let is_displaced = status.state == TaskState::Lost
+            || matches!(
+                status.reason,
+                Reason::Preempted | Reason::AgentDraining | Reason::AgentGone
+            );
+        if is_displaced
+            && !self.state.frameworks.get(&task.framework).is_some_and(|it| it.info.hands_over)
+        {
+            let steps = self.state.ledger.steps.saturating_sub(task.unsaved_since_step);
+            self.state.ledger.lost_cpus += task.request.amounts.cpus() * steps as f64;
+        }
+    }
+
+    pub(crate) fn work_saved(&mut self, handle: TaskHandle) -> Reply {
+        if let Some(task) = self.state.tasks.by_handle.get_mut(&handle) {
+            task.unsaved_since_step = self.state.ledger.steps;
+        }
+        Reply::Done
     }
 
     /// Takes an ended task out of all tables.

@@ -112,6 +112,9 @@ impl Machine {
             | Command::FromExecutor { .. }
             | Command::EndExecutor { .. }
             | Command::OperatorKill(..)
+            | Command::Move(_)
+            | Command::WorkSaved(_)
+            | Command::Uploading(..)
             | Command::AnswerInverse { .. }
             | Command::RegistryWritable(_)
             | Command::Step

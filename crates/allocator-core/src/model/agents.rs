@@ -10,7 +10,7 @@ use crate::{
     },
     model::{
         filter::{Filters, Hides},
-        fit::Columns,
+        fit::{Columns, Rank},
         shared_gpus::GpuNumber,
         slot::SeatSlot,
     },
@@ -156,6 +156,8 @@ impl Agents {
         let lendable = agent.free_revocable();
         self.lending_since[slot] = agent.lends_by_report();
         self.keeping.set(slot, !agent.kept.is_empty());
+        let (risk_milli, cpus_milli) = (agent.risk_milli(), agent.total.amounts.cpus_milli());
+        self.columns[1].set_rank(slot, Rank { risk_milli, cpus_milli });
         if self.columns[1].set(slot, lendable) {
             self.dirty.insert(slot);
         }

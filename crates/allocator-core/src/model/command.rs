@@ -222,6 +222,12 @@ pub enum Command {
     Access(AccessChange),
     /// The operator kills a task; the time is from SIGTERM to SIGKILL.
     OperatorKill(TaskHandle, Option<Duration>),
+    /// Preempts a task, with its own grace period, so that it can start on another agent.
+    Move(TaskHandle),
+    /// What a task has done up to now is in a checkpoint.
+    WorkSaved(TaskHandle),
+    /// Whether files of jobs are on their way from an agent to the store. Its drain waits for them.
+    Uploading(AgentId, bool),
     /// The operator changes a role; absent settings stay.
     SetRole {
         /// The role.

@@ -145,6 +145,8 @@ pub struct OfferMade {
     pub executors: Vec<Arc<str>>,
     /// Lent, and the framework asked to be told.
     pub revocable: bool,
+    /// Of lent resources: [`crate::model::report::AgentReport::risk_milli`].
+    pub risk_milli: Option<u16>,
     /// How long it stands.
     pub expires_in: Duration,
 }

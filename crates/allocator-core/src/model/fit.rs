@@ -12,6 +12,9 @@
 //! where there are GPUs, the best agent is the one on which a request strands the fewest of them;
 //! among equals, the smallest. How many CPUs a GPU needs beside it, the tasks with GPUs tell that
 //! run already.
+//!
+//! A tight fit would put lent work on the busiest agent. So in the columns of lent resources an agent's [`Rank`]
+//! stands in place of its size.
 
 use crate::amounts::{
     kind::KINDS,
@@ -36,6 +39,23 @@ const NO_CLASS: u16 = u16::MAX;
 /// The average agent's total of one kind adds this much to its size.
 const AVERAGE: f64 = (1 << 20) as f64;
 
+/// One thousandth of risk counts as so many thousandths of an agent's CPUs that are busy now.
+const RISK_WEIGHT: u64 = 16;
+
+/// What decides between agents that lend: the calmer one comes first, and then the one with more idle CPUs.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Rank {
+    pub(crate) risk_milli: u16,
+    pub(crate) cpus_milli: u64,
+}
+
+impl Rank {
+    fn of(self, free: Amounts) -> i32 {
+        let idle_milli = (free.cpus_milli() * 1_000 / self.cpus_milli.max(1)).min(1_000);
+        small(u64::from(self.risk_milli) * RISK_WEIGHT + 1_000 - idle_milli)
+    }
+}
+
 /// The free resources of all agents, by slot.
 #[derive(Clone, Debug, Default)]
 pub struct Columns {
@@ -43,6 +63,8 @@ pub struct Columns {
     /// Free amounts by kind, at most `i32::MAX`, padded to whole blocks.
     kinds: [Vec<i32>; KINDS],
     size: Vec<i32>,
+    /// Empty: agents are chosen by their size.
+    ranks: Vec<Rank>,
     /// By slot.
     class: Vec<u16>,
     classes: Vec<Class>,
@@ -118,7 +140,6 @@ impl Columns {
         for (kind, amount) in self.kinds.iter_mut().zip(free.0) {
             kind[slot] = small(amount);
         }
-        self.size[slot] = self.size_of(free);
         self.classify(slot);
         self.some.set(slot, free.cpus_milli() > 0 || free.memory_milli_mib() > 0);
         self.with_gpus.set(slot, free.gpus_milli() > 0);
@@ -126,7 +147,27 @@ impl Columns {
         !free.fits_in(before)
     }
 
+    /// Call it before [`Self::set`].
+    pub(crate) fn set_rank(&mut self, slot: usize, rank: Rank) {
+        if slot >= self.ranks.len() {
+            self.ranks.resize(slot + 1, Rank::default());
+        }
+        if std::mem::replace(&mut self.ranks[slot], rank) != rank && slot < self.free.len() {
+            self.classify(slot);
+        }
+    }
+
+    /// [`Self::best`] prefers the agent with the lower one.
+    pub(crate) fn order(&self, slot: usize) -> i32 {
+        self.size.get(slot).copied().unwrap_or(i32::MAX)
+    }
+
     fn classify(&mut self, slot: usize) {
+        if let Some(rank) = self.ranks.get(slot) {
+            self.size[slot] = rank.of(self.free[slot]);
+            return;
+        }
+        self.size[slot] = self.size_of(self.free[slot]);
         if self.classes.is_empty() {
             self.classes.resize_with(CLASSES, Class::default);
         }
@@ -159,7 +200,6 @@ impl Columns {
         let count = agents.max(1) as f64;
         self.parts = total.0.map(|all| if all == 0 { 0.0 } else { AVERAGE * count / all as f64 });
         for slot in 0..self.free.len() {
-            self.size[slot] = self.size_of(self.free[slot]);
             self.classify(slot);
         }
     }
@@ -244,7 +284,7 @@ impl Columns {
         request: Amounts,
         allowed: &mut impl FnMut(usize) -> bool,
     ) -> ControlFlow<Option<usize>> {
-        if !has_both(request) {
+        if !has_both(request) || !self.ranks.is_empty() {
             return ControlFlow::Continue(());
         }
         let mut left = self.free.len() / BY_CLASS_PART + BLOCK;

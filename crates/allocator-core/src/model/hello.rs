@@ -6,8 +6,8 @@ use crate::{
         resources::Resources,
     },
     model::{
-        domain::Domain, executor::Kind, reservation::Parts, shared_gpus::GpuNumber,
-        tasks::status::TaskState,
+        domain::Domain, executor::Kind, framework_info::FrameworkInfo, reservation::Parts,
+        shared_gpus::GpuNumber, tasks::status::TaskState,
     },
 };
 use std::collections::BTreeMap;
@@ -46,6 +46,8 @@ pub struct AgentHello {
     pub tasks: Vec<HeldTask>,
     /// The ids that their frameworks chose themselves, where they did.
     pub given_ids: BTreeMap<FrameworkId, String>,
+    /// The frameworks of those that belong to jobs, for a registry that has lost them.
+    pub jobs: BTreeMap<FrameworkId, FrameworkInfo>,
 }
 
 /// A task that an agent already has.

@@ -22,6 +22,8 @@ pub struct Ledger {
     pub lent_cpus: f64,
     /// Memory allocated to revocable tasks in MiB, summed over steps.
     pub lent_memory_mib: f64,
+    /// CPUs allocated to tasks whose work was then lost, summed over the steps since their last checkpoint.
+    pub lost_cpus: f64,
     /// Number of workloads that were placed after waiting.
     pub waits: u64,
     /// Sum of their waiting times, in steps from the request to the first allocation.

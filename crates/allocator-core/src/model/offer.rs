@@ -44,6 +44,7 @@ pub(crate) struct NewOffer<'a> {
     pub(crate) reserved: Parts,
     pub(crate) executors: Vec<Arc<str>>,
     pub(crate) revocable: bool,
+    pub(crate) risk_milli: Option<u16>,
     pub(crate) expires_in: Duration,
 }
 
@@ -58,6 +59,7 @@ impl NewOffer<'_> {
             reserved: self.reserved,
             executors: self.executors,
             revocable: self.revocable,
+            risk_milli: self.risk_milli,
             expires_in: self.expires_in,
         }
     }
@@ -73,6 +75,7 @@ impl NewOffer<'_> {
         (made.offer, made.agent, made.revocable) = (self.offer, self.agent, self.revocable);
         (made.resources, made.reserved) = (self.resources, self.reserved);
         (made.executors, made.expires_in) = (self.executors, self.expires_in);
+        made.risk_milli = self.risk_milli;
     }
 }
 
@@ -233,6 +236,7 @@ mod tests {
             reserved: Parts::default(),
             executors: Vec::new(),
             revocable: false,
+            risk_milli: None,
             expires_in: Duration::ZERO,
         };
         Offer {

@@ -6,6 +6,9 @@ use crate::{
 };
 use std::{collections::BTreeMap, ops::AddAssign, sync::Arc};
 
+/// The risk of a node of which nothing is known: it comes after the calm ones, and before those that are often busy.
+pub const UNKNOWN_RISK_MILLI: u16 = 100;
+
 /// CPUs and memory, each absent where it could not be measured or predicted; thousandths.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Usage {
@@ -79,6 +82,8 @@ pub struct AgentReport {
     pub joint_forecast: Usage,
     /// The highest CPU usage of the last day.
     pub cpu_day_peak: Option<DayPeak>,
+    /// In how many of a thousand half hours its owners are expected to need lent resources back.
+    pub risk_milli: Option<u16>,
     /// How good such forecasts were of late.
     pub forecast_quality: Vec<Quality>,
     /// Whether it lends now.

@@ -54,6 +54,8 @@ pub struct State {
     pub lost: BTreeMap<AgentId, String>,
     /// Destroyed volumes that agents have not deleted yet.
     pub removing: BTreeMap<AgentId, BTreeSet<VolumeName>>,
+    /// Agents from which files of jobs are on their way to the store.
+    pub uploading: BTreeSet<AgentId>,
     /// Agents that are declared lost, now or when that may be.
     pub losses: Losses,
     /// Decisions of operators about removed agents.

@@ -45,6 +45,8 @@ pub struct Task {
     pub state: TaskState,
     /// When it was accepted, or relearned.
     pub since: Time,
+    /// The step since which its work is in no checkpoint.
+    pub(crate) unsaved_since_step: u64,
     /// The last report on it.
     pub usage: TaskUsage,
     /// The update its framework has not acknowledged yet (agents send one at a time).

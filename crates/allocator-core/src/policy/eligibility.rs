@@ -85,6 +85,30 @@ impl State {
         })
     }
 
+    /// The agents that have enough free for a framework's task now, each with how much.
+    pub fn hosts<'a>(
+        &'a self,
+        id: FrameworkId,
+        request: &'a Request,
+    ) -> impl Iterator<Item = (&'a Agent, Amounts)> {
+        let seats = self.frameworks.get(&id).into_iter().flat_map(|it| self.seats.of(it));
+        let kinds = seats.flat_map(|seat| [(seat, false), (seat, true)]);
+        kinds.filter(|(seat, revocable)| self.takes(seat, *revocable)).flat_map(
+            move |(seat, revocable)| {
+                let free =
+                    self.agents.iter().map(move |agent| (agent, agent.free_of(revocable).amounts));
+                free.filter(move |(agent, free)| {
+                    request.amounts.fits_in(*free)
+                        && request
+                            .nodes
+                            .as_ref()
+                            .is_none_or(|nodes| nodes.include(&agent.node.hostname))
+                        && seat.barrier(agent, self.settings.domain.as_ref()).is_none()
+                })
+            },
+        )
+    }
+
     /// What no guarantee keeps back of all that is free.
     pub(crate) fn spare(&self) -> Amounts {
         self.agents.columns(false).total().minus(self.roles.unmet)

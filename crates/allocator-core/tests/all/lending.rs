@@ -707,3 +707,55 @@ fn a_node_lends_no_more_cpus_than_its_operator_allows() {
     waiting.assert_says("crunch", &["its setting lent_max_cpus allows 2 CPUs"]);
     assert_eq!(waiting.report((0, 0), allowing(3_000)).len(), 1);
 }
+
+#[test]
+fn the_calm_node_is_offered_first_and_work_since_a_checkpoint_counts_as_lost() {
+    for risks in [[Some(300), None, Some(0)], [Some(0), Some(300), None]] {
+        let mut cluster = Cluster::new();
+        for (number, risk_milli) in risks.into_iter().enumerate() {
+            let total = Amounts::of(4_000, 4_000_000).into();
+            let hello = AgentHello {
+                hostname: format!("node{number}"),
+                total,
+                lends_only: true,
+                ..Default::default()
+            };
+            let welcome = cluster.apply(Command::AgentHello(hello)).into_iter().find_map(
+                |effect| match effect {
+                    Effect::Agent(id, AgentOrder::Welcome) => Some(id),
+                    _ => None,
+                },
+            );
+            let usage = Usage { cpus_milli: Some(100), memory_milli_mib: Some(1_000) };
+            let report = AgentReport {
+                usage,
+                owners_cpus_milli: usage.cpus_milli,
+                lending: true,
+                risk_milli,
+                ..Default::default()
+            };
+            cluster.apply(Command::AgentReport(welcome.unwrap(), Box::new(report)));
+        }
+        let (batch, effects) = cluster.framework(
+            "batch",
+            FrameworkInfo {
+                accepts_revocable: true,
+                only_revocable: true,
+                ..FrameworkInfo::default()
+            },
+        );
+        let offered = offers(&effects, batch.framework);
+        assert_eq!(
+            offered.iter().map(|offer| offer.risk_milli).collect::<Vec<_>>(),
+            [Some(0), None, Some(300)]
+        );
+
+        let (agent, task) = (offered[0].agent, cluster.launch(batch, &offered[0], "job", 2_000));
+        (0..5).for_each(|_| _ = cluster.apply(Command::Step));
+        cluster.apply(Command::WorkSaved(task));
+        (0..3).for_each(|_| _ = cluster.apply(Command::Step));
+        let status = Box::new(TaskStatus::of("job", None, TaskState::Killed, Reason::Preempted));
+        cluster.apply(Command::Status { agent, task, status });
+        assert!((cluster.machine.state().ledger.lost_cpus - 6.0).abs() < 1e-9);
+    }
+}

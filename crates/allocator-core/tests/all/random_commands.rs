@@ -56,6 +56,8 @@ enum Step {
     Revive(u8, u8),
     Suppress(u8, u8),
     Kill(u8, u8),
+    /// What the job engine says of a task or of its agent.
+    Job(u8, u8),
     Status(u8, u8),
     Newest(u8, u8),
     Acknowledge(u8),
@@ -105,6 +107,7 @@ fn any_step() -> impl Strategy<Value = Step> {
         2 => (any::<u8>(), 0u8..10).prop_map(|(a, r)| Step::Revive(a, r)),
         1 => (any::<u8>(), 0u8..10).prop_map(|(a, r)| Step::Suppress(a, r)),
         2 => any::<(u8, u8)>().prop_map(|(a, b)| Step::Kill(a, b)),
+        2 => any::<(u8, u8)>().prop_map(|(a, b)| Step::Job(a, b)),
         6 => any::<(u8, u8)>().prop_map(|(a, b)| Step::Status(a, b)),
         3 => any::<(u8, u8)>().prop_map(|(a, b)| Step::Newest(a, b)),
         4 => any::<u8>().prop_map(Step::Acknowledge),
@@ -342,6 +345,13 @@ impl World {
                 let name = pick(&self.launched, which).map_or("none".into(), |task| task.3);
                 Command::Kill { caller, task: name, agent: ExpectedAgent::Any, grace: None }
             }),
+            Step::Job(at, which) => {
+                pick(&self.launched, at).map(|(agent, task, ..)| match which % 4 {
+                    0 => Command::Move(task),
+                    1 => Command::WorkSaved(task),
+                    _ => Command::Uploading(agent, which % 4 == 2),
+                })
+            }
             Step::Status(at, state) => self.status(at, state),
             Step::Newest(at, state) => pick(&self.launched, at).map(|(agent, task, ..)| {
                 let states = [TaskState::Running, TaskState::Killing, TaskState::Finished];

@@ -129,6 +129,16 @@ fn an_agent_is_drained_as_soon_as_its_tasks_have_ended() {
 }
 
 #[test]
+fn a_drain_waits_for_uploads() {
+    let mut cluster = cluster();
+    cluster.apply(Command::Uploading(cluster.agent, true));
+    cluster.drain(DRAIN);
+    assert_eq!(cluster.standing(), Some(Standing::Draining(DRAIN)));
+    cluster.apply(Command::Uploading(cluster.agent, false));
+    assert_eq!(cluster.standing(), Some(Standing::Drained(DRAIN)));
+}
+
+#[test]
 fn a_drain_ends_executors_after_their_tasks() {
     let mut cluster = cluster();
     let request = Amounts::of(100, 32_000).into();

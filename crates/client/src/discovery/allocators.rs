@@ -103,15 +103,22 @@ impl Allocators {
     /// # Errors
     /// Nobody answers, nobody leads, or the leader can't prove the cluster's key.
     pub async fn open(&self) -> Result<Box<dyn Stream>, NoLeader> {
-        let leader = match &self.places {
+        redirects::connect(&self.leader().await?, self.trust()).await
+    }
+
+    /// The `host:port` of the leading allocator, or of one that redirects to it.
+    ///
+    /// # Errors
+    /// As [`Self::open`].
+    pub async fn leader(&self) -> Result<String, NoLeader> {
+        Ok(match &self.places {
             Places::One(address) => address.place(),
             Places::Several(addresses) => {
                 let places = addresses.iter().map(Address::place).collect();
                 redirects::first_of(places, self.trust()).await?
             }
             Places::Ensemble(follower) => follower.leader(self.trust()).await?,
-        };
-        redirects::connect(&leader, self.trust()).await
+        })
     }
 
     /// A `host:port` in the allocators' network.

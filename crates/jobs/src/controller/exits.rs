@@ -46,6 +46,14 @@ pub(super) fn settle(
         task.phase = Phase::Waiting;
         task.learn_sizes(spec, attempt.request);
     });
+    if spec.checkpoint.is_some() {
+        let mut was_torn = false;
+        job.tasks.update(position, |task| {
+            was_torn = task.checkpoints.get_or_insert_default().exited(attempt, exit, now.unix_ms);
+        });
+        job.due_checkpoints.push(position);
+        exit = if was_torn { Exit::Displaced } else { exit };
+    }
     if let Exit::NotStarted { is_passing } = exit {
         job.tasks.update(position, |task| task.unstartable_on.push(attempt.hostname.clone()));
         if job.tasks.get(position).unstartable_on.len() < MAX_UNSTARTABLE_ON
@@ -83,6 +91,7 @@ pub(super) fn settle(
     job.controller.waits.remove(&position);
     job.tasks.update(position, |task| {
         task.counted_failures = 0;
+        task.checkpoints = None;
         let cron = task.cron.get_or_insert_default();
         cron.is_in_run = false;
         cron.has_missed = false;

@@ -4,6 +4,7 @@
 use super::exits;
 use crate::{
     attempt::{Attempt, Container},
+    checkpoint,
     context::{Context, Event},
     job::{Job, Launch},
     kinds::{batch, service::volumes},
@@ -121,6 +122,8 @@ pub(crate) fn launched(job: &mut Job, cx: &Context<'_>, handle: TaskHandle, is_n
         sizes: Default::default(),
         sizes_saved: cx.now.time,
         handover: None,
+        progress: None,
+        saving: Default::default(),
     };
     job.launches.insert(handle, launch);
 }
@@ -268,13 +271,17 @@ fn record(
     mut positions: Vec<usize>,
     ran: Duration,
 ) {
-    for attempt in attempts {
+    for mut attempt in attempts {
+        let position = job.spec().position(&attempt.task_id);
+        attempt.continues = (attempt.reason, attempt.exit_code)
+            == (Reason::CommandFailed, Some(checkpoint::EXIT_CODE))
+            && position.is_some_and(|position| job.spec().task(position).checkpoint.is_some());
         let is_new = job.attempts.add(attempt.clone());
         let has_succeeded = attempt.state == TaskState::Finished;
         if is_new && has_succeeded && attempt.usage.memory_kills > 0 {
             job.header_mut().memory_kills += 1;
         }
-        let Some(position) = job.spec().position(&attempt.task_id) else { continue };
+        let Some(position) = position else { continue };
         let is_own = positions
             .iter()
             .position(|own| *own == position)

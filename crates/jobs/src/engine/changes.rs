@@ -158,6 +158,24 @@ impl Engine {
         number
     }
 
+    /// Enters a job that only its tasks have brought, after the registry has lost it. It keeps its number, unless
+    /// another job has that by now.
+    pub fn insert_orphan(
+        &mut self,
+        now: Now,
+        number: u64,
+        summary: Summary,
+        framework: FrameworkId,
+    ) {
+        let last_number = self.last_number;
+        if number > 0 && !self.jobs.contains_key(&number) {
+            self.last_number = number - 1;
+        }
+        let header = Header { summary, is_orphan: true, ..Header::default() };
+        self.insert(now, Job::new(header, JobSpec::default()), framework);
+        self.last_number = self.last_number.max(last_number);
+    }
+
     /// Makes a new or finished job live.
     fn open(&mut self, number: u64, framework: FrameworkId) {
         let Some(job) = self.jobs.get_mut(&number) else { return };
@@ -231,7 +249,7 @@ impl Engine {
         )
     }
 
-    const fn check_writable(&self) -> Result<(), JobError> {
+    pub(super) const fn check_writable(&self) -> Result<(), JobError> {
         if self.storage.is_read_only {
             Err(JobError::Core(Refusal::RegistryReadOnly))
         } else {
@@ -248,6 +266,7 @@ impl Engine {
         let name = job.summary().name.clone();
         match job.state() {
             _ if job.header().is_spec_expired => Err(JobError::SpecExpired(name)),
+            _ if job.header().is_orphan => Err(JobError::Orphan(name)),
             _ if !job.has_spec() => Err(JobError::RunsOnce(name)),
             JobState::Cancelling => Err(JobError::Cancelling(name)),
             // Only that command checks on which node the project's volumes are by now.
@@ -443,6 +462,9 @@ impl Engine {
         let job = self.jobs.get(&number).ok_or(JobError::Unknown(number))?;
         if !job.is_finished() {
             return Err(JobError::Live(job.summary().name.clone()));
+        }
+        if self.sources().contains(&number) {
+            return Err(JobError::ResultsNeeded(job.summary().name.clone()));
         }
         self.remove(number);
         Ok(())

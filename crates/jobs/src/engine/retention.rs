@@ -35,10 +35,10 @@ impl Engine {
             false => retention.steps_without_expiry.saturating_sub(1),
         };
         let expires = retention.steps_without_expiry == 0;
-        let old = self
-            .finished
-            .iter()
-            .take_while(|(finished_ms, _)| expires && now_ms > finished_ms + KEPT_MS);
+        let is_old = |(finished_ms, _): &&(u64, u64)| expires && now_ms > finished_ms + KEPT_MS;
+        let sources = std::cell::LazyCell::new(|| self.sources());
+        let old =
+            self.finished.iter().take_while(is_old).filter(|(_, number)| !sources.contains(number));
         for (_, number) in old.take(MAX_REMOVALS_PER_STEP).copied().collect::<Vec<_>>() {
             self.remove(number);
         }
@@ -75,6 +75,10 @@ impl Engine {
             *own += size(job);
             jobs.push_back(job);
         }
+        // Stored results go with their job's record, so that comes last.
+        for (_, jobs) in by_owner.values_mut() {
+            jobs.make_contiguous().sort_by_cached_key(|job| job.has_stored_results());
+        }
         let mut excess = Vec::new();
         while sum > bound
             && excess.len() < MAX_REMOVALS_PER_STEP
@@ -99,6 +103,7 @@ impl Engine {
         if self.by_name.get(&name).is_some_and(|namesakes| namesakes.is_empty()) {
             self.by_name.remove(&name);
         }
+        self.uploads.forget_job(number);
         job.drop_spec();
         job.attempts.truncate(0);
         self.storage.remove(job);

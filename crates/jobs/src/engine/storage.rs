@@ -3,6 +3,7 @@
 //! | key | value |
 //! |---|---|
 //! | `job_counter/last` | the last number |
+//! | `job_counter/restored` | `true`, from the restore of a backup until the next leader has paused the jobs |
 //! | `job/NUMBER` | the [`Header`] |
 //! | `job_spec/NUMBER-PART` | a string with a part of the [`JobSpec`]'s JSON |
 //! | `job_tasks/NUMBER-SEGMENT` | the progress of up to 128 tasks; missing while they only wait |
@@ -33,6 +34,10 @@ const LINES_PART_BYTES: usize = 24 << 10;
 /// Bytes of a specification in one record. Quoting it can make two of one.
 const SPEC_PART_BYTES: usize = 96 << 10;
 const COUNTER: &str = "job_counter/last";
+const RESTORED: &str = "job_counter/restored";
+/// So many numbers may have been given out since a backup, and so many more for each second since its newest job.
+const UNSEEN_NUMBERS: u64 = 1_000_000;
+const UNSEEN_NUMBERS_PER_S: u64 = 10;
 
 #[derive(Debug, Default)]
 pub(super) struct Storage {
@@ -245,18 +250,44 @@ impl Engine {
             lines.entry(number).or_default().extend(serde_json::from_str::<Vec<String>>(json)?);
             Ok(())
         })?;
-        let counter = records.iter().find_map(|record| match record {
-            Record::Job(key, Some(json)) if key == COUNTER => json.parse().ok(),
-            _ => None,
-        });
+        let counter = Self::last_number(records);
         self.last_number = jobs.keys().copied().chain(counter).max().unwrap_or_default();
+        let is_backup =
+            records.iter().any(|it| matches!(it, Record::Job(key, Some(_)) if key == RESTORED));
+        self.storage.removals.extend(is_backup.then(|| Record::Job(RESTORED.to_owned(), None)));
         for (number, mut job) in jobs {
+            // It may have finished, or have been cancelled, since the backup.
+            if is_backup && job.is_live() && job.has_spec() {
+                job.header_mut().is_paused = true;
+            }
             job.set_rows(lines.remove(&number).unwrap_or_default().into());
             job.unsaved.former_rows = None;
             self.restore_job(now, state, job);
         }
         self.retention.has_grown = true;
         Ok(())
+    }
+
+    /// What to add to the records of a backup when it replaces those that were `found`.
+    #[must_use]
+    pub fn records_for_restore(backup: &[Record], found: &[Record], now_ms: u64) -> [Record; 2] {
+        let headers = parts(backup, "job")
+            .into_values()
+            .filter_map(|json| serde_json::from_str::<Header>(json).ok());
+        let newest_ms = headers.map(|header| header.submitted_ms).max().unwrap_or(now_ms);
+        let unseen =
+            UNSEEN_NUMBERS + now_ms.saturating_sub(newest_ms) / 1_000 * UNSEEN_NUMBERS_PER_S;
+        let last =
+            Self::last_number(found).max(Some(Self::last_number(backup).unwrap_or(0) + unseen));
+        [(COUNTER, json(&last.unwrap_or(0).next_multiple_of(1_000))), (RESTORED, json(&true))]
+            .map(|(key, value)| Record::Job(key.to_owned(), Some(value.into())))
+    }
+
+    fn last_number(records: &[Record]) -> Option<u64> {
+        records.iter().find_map(|record| match record {
+            Record::Job(key, Some(json)) if key == COUNTER => json.parse().ok(),
+            _ => None,
+        })
     }
 
     fn restore_job(&mut self, now: Now, state: &State, mut job: Job) {
@@ -267,6 +298,7 @@ impl Engine {
         job.framework =
             header.frameworks.last().copied().filter(|id| state.frameworks.contains_key(id));
         let finished_ms = job.result().map(|result| result.finished_ms);
+        self.uploads.restore(now.unix_ms, &mut job);
         self.jobs.insert(number, job);
         if let Some(finished_ms) = finished_ms {
             self.finished.insert((finished_ms, number));

@@ -7,7 +7,7 @@ use super::{
 use crate::{
     context::Now,
     controller::may_launch,
-    job::{Dependency, Job, JobState},
+    job::{Dependency, Job, JobState, Launch},
     spec::Milestone,
     task::{Outcome, Stage},
 };
@@ -63,6 +63,17 @@ impl Engine {
             return Some(settled(format!("{name} has finished: {how}"), Vec::new()));
         }
         let position = task.as_ref().and_then(|task| task.position);
+        let launches =
+            job.launches.values().filter(|it| position.is_none_or(|at| it.positions.contains(&at)));
+        let starved = launches
+            .filter(|it| it.progress.is_some_and(|it| it.is_starved()))
+            .max_by_key(|it| it.progress.map(|it| it.lost));
+        if let Some(why) = starved
+            .filter(|_| position.is_some() || job.tasks.count_waiting() == 0)
+            .and_then(|it| why_starved(job, it))
+        {
+            return Some(why);
+        }
         if let Some((_, launch)) = position.and_then(|position| job.launch_of(position)) {
             return Some(match (&task?.id, launch.is_batch) {
                 (_, false) => Explanation::Core(launch.name.to_string()),
@@ -103,6 +114,23 @@ impl Engine {
         Some(why_task(job, now, state, position))
     }
 
+    fn why_no_results(&self, name: &str, number: u64) -> Explanation {
+        let Some(source) = self.jobs.get(&number) else {
+            return waits(
+                format!("{name} needs the results of job {number}, which was deleted"),
+                Vec::new(),
+            );
+        };
+        let summary =
+            format!("{name} waits until the store has the results of {}", source.summary().name);
+        let hint = source.unstored_result().map(|attempt| {
+            let problem = attempt.stored.problem().unwrap_or("they are too old");
+            let problem = if problem.is_empty() { "they are being uploaded" } else { problem };
+            format!("those of {} are on {}: {problem}", attempt.task_id, attempt.hostname)
+        });
+        waits(summary, Vec::from_iter(hint))
+    }
+
     /// `index`: that of the task that was asked about.
     fn why_held(&self, job: &Job, name: &str, index: Option<u32>) -> Explanation {
         if job.header().is_paused {
@@ -116,6 +144,9 @@ impl Engine {
             return waits(format!("{name} does not start: {denial}"), vec![hint]);
         }
         let (own, waits_for) = (job.number(), &job.header().waits_for);
+        if let Some(source) = job.controller.awaited_results.filter(|_| waits_for.is_empty()) {
+            return self.why_no_results(name, source);
+        }
         let own_index = |it: &Dependency| index.filter(|_| job.waits_by_task(it));
         let is_unsatisfiable = |it: &&Dependency| match own_index(it) {
             Some(index) => judge(it, self.earlier(it), Some(index)) == Verdict::Unsatisfiable,
@@ -177,6 +208,32 @@ impl Engine {
     }
 }
 
+fn why_starved(job: &Job, launch: &Launch) -> Option<Explanation> {
+    let (progress, spec) = (launch.progress?, job.spec().task(*launch.positions.first()?));
+    let in_words = |time: Duration| humantime::format_duration(Duration::from_secs(time.as_secs()));
+    let summary = format!(
+        "{} is starved on {}: it gets {:.0} % of the CPU time that it could use, and has lost {} by that",
+        launch.task_id,
+        launch.node.hostname,
+        progress.speed() * 100.0,
+        in_words(progress.lost)
+    );
+    let next = if spec.no_requeue {
+        "it stays, because it may start only once; a job with --queue or --retries can move"
+            .to_owned()
+    } else if progress.should_move(spec) {
+        "it moves as soon as a node that is about as calm has capacity for it".to_owned()
+    } else {
+        format!(
+            "a move would cost {}, so it stays until it has lost as much",
+            in_words(progress.move_cost(spec))
+        )
+    };
+    let advice = (spec.checkpoint.is_none() && !spec.always)
+        .then(|| "--checkpoint makes a move cheap".to_owned());
+    Some(settled(summary, [next].into_iter().chain(advice).collect()))
+}
+
 fn why_task(job: &Job, now: Now, state: &State, position: usize) -> Explanation {
     let id = job.spec().task_id(position);
     let unmet = job.unmet(now.time, position).map(|after| match after.milestone {
@@ -206,6 +263,11 @@ fn why_task(job: &Job, now: Now, state: &State, position: usize) -> Explanation 
             "bring {home} back; or stop the job, and run it without that data: `headroom job run --node NODE`"
         );
         waits(format!("{id} waits for the node {home}, which has its data"), vec![hint])
+    } else if let Some(checkpoints) =
+        job.tasks.get(position).checkpoints.as_ref().filter(|it| it.awaited.is_some())
+    {
+        let hint = Some(checkpoints.problem.clone()).filter(|problem| !problem.is_empty());
+        waits(format!("{id} waits until the store has its last checkpoint"), Vec::from_iter(hint))
     } else if !unmet.is_empty() {
         let hint = "`headroom job status` and `headroom job logs` show how far that is".to_owned();
         waits(format!("{id} waits until {}", unmet.join(" and ")), vec![hint])

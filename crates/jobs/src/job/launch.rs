@@ -4,6 +4,7 @@ use super::Job;
 use crate::{
     context::Context,
     sizing::Size,
+    starvation::Progress,
     task::{Outcome, Phase, Stop},
 };
 use headroom_allocator_core::{
@@ -40,6 +41,18 @@ pub struct Launch {
     pub(crate) sizes: [Size; 2],
     pub(crate) sizes_saved: Time,
     pub(crate) handover: Option<Handover>,
+    /// Of one that runs on lent resources.
+    pub(crate) progress: Option<Progress>,
+    pub(crate) saving: Saving,
+}
+
+/// The checkpoints of a running launch.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Saving {
+    /// When the next one is due.
+    pub(crate) next: Option<Time>,
+    /// What its node has called the state of the directory that was saved last. 0: none.
+    pub(crate) version: u64,
 }
 
 /// A launch has given up its task, and serves until the next one does.

@@ -1,7 +1,7 @@
 //! What is stored of a job besides its specification, its tasks and their attempts.
 
 use super::JobResult;
-use crate::{spec::Kind, task::is_default};
+use crate::{sparse::is_default, spec::Kind};
 use headroom_allocator_core::ids::FrameworkId;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -99,4 +99,7 @@ pub struct Header {
     pub memory_kills: u32,
     /// Its specification was deleted to make space.
     pub is_spec_expired: bool,
+    /// The registry has lost it, and its nodes have brought its tasks back.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_orphan: bool,
 }

@@ -59,8 +59,11 @@ fn size(job: &Job, offer: &OfferMade) -> Option<usize> {
     let size = share.min(fitting(BATCH_TIME.as_millis() as u64)).min(MAX_BATCH_TASKS);
     let size = size.min(job.tasks.count_waiting());
     // When a node is lost, nobody knows which tasks of its batches have started.
-    let is_plain =
-        array.max_running.is_none() && !array.always && !array.no_requeue && !array.is_scheduled();
+    let is_plain = array.max_running.is_none()
+        && !array.always
+        && !array.no_requeue
+        && !array.is_scheduled()
+        && array.checkpoint.is_none();
     let fits = array.name.len() <= MAX_NAME_BYTES && job.tasks.count_active() < MAX_ACTIVE_TASKS;
     (size > 1 && is_plain && fits && array.request.disk_milli_mib() == 0).then_some(size)
 }

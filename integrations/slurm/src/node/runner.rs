@@ -288,6 +288,7 @@ async fn supervise(
     report: &mut dyn FnMut(&str),
 ) -> io::Result<ExitStatus> {
     let mut terminate = signal(SignalKind::terminate())?;
+    let mut stops_soon = signal(SignalKind::from_raw(spec::STOPS_SOON as i32))?;
     let mut script: Child = command.spawn()?;
     drop(command);
     let leader = script.id().map(|id| Pid::from_raw(id as i32));
@@ -302,6 +303,7 @@ async fn supervise(
                 is_terminated = true;
                 report("CANCELLED OR PREEMPTED");
             }
+            _ = stops_soon.recv() => limit.warn_now(),
             status = script.wait(), if exit.is_none() => exit = Some(status?),
             () = sleep(limit.tick()) => {}
         }

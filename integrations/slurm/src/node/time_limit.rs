@@ -21,6 +21,8 @@ pub(super) struct TimeLimit {
     used: Duration,
     /// The next one last.
     events: Vec<(Duration, Event)>,
+    /// That of a job without a limit.
+    spare_warning: Option<Event>,
     has_expired: bool,
 }
 
@@ -36,6 +38,7 @@ impl TimeLimit {
             [(limit + Duration::from_secs(KILL_WAIT_S), Event::Kill), (limit, Event::Terminate)];
         Self {
             events: events.into_iter().chain(warning).filter(|_| limit_min > 0).collect(),
+            spare_warning: warning.filter(|_| limit_min == 0).map(|(_, event)| event),
             ..Self::default()
         }
     }
@@ -47,6 +50,13 @@ impl TimeLimit {
 
     pub(super) const fn has_expired(&self) -> bool {
         self.has_expired
+    }
+
+    /// The warning comes now, unless it has come already.
+    pub(super) fn warn_now(&mut self) {
+        let planned = self.events.pop_if(|(_, event)| matches!(event, Event::Warn(_)));
+        let warning = planned.map(|(_, event)| event).or(self.spare_warning.take());
+        self.events.extend(warning.map(|event| (self.used, event)));
     }
 
     /// SIGTERM comes now, for another reason.
@@ -81,5 +91,12 @@ mod tests {
         let mut overdue = TimeLimit::new(1, Some(Warning { before_limit_s: 90, ..warning }));
         assert_eq!((1..2_000).find(|_| overdue.advance(TICK).is_some()), Some(300));
         assert_eq!(TimeLimit::new(0, Some(warning)).advance(TICK), None);
+        for mut drained in [0, 60].map(|minutes| TimeLimit::new(minutes, Some(warning))) {
+            let events = [(); 2].map(|()| {
+                drained.warn_now();
+                drained.advance(TICK)
+            });
+            assert_eq!(events, [Some(Event::Warn(warning)), None]);
+        }
     }
 }

@@ -1,7 +1,7 @@
 //! Many commands as one job, and their result files.
 
 use super::{SMALL, exit_code, in_workspace, inspect, submit, try_submit};
-use headroom_tests::{Cluster, Settings, can_run, wait_until};
+use headroom_tests::{Cluster, Settings, can_run, get, get_json, wait_until};
 use std::fs;
 
 #[test]
@@ -61,10 +61,34 @@ fn result_files_come_back_and_missing_ones_are_named() {
     assert_eq!(read("three/1/result").as_deref(), Some("one\n"));
     assert!(fetched.err.contains("three-3") && read("three/3/result").is_none(), "{fetched:?}");
 
+    wait_until("it is stored", || {
+        cluster.expect_success(&["inspect", "three-1"]).contains("in the store")
+    });
     cluster.stop_agent();
     wait_until("the node is away", || cluster.node()["connected"] != true);
-    let away = in_workspace(&cluster, &["job", "fetch", "three-1", "later"]);
-    assert!(away.code == 1 && read("later/result").is_none(), "{away:?}");
+    let away = in_workspace(
+        &cluster,
+        &["job", "fetch", "three-1", "later", "-o", "result", "-o", "stdout"],
+    );
+    assert!(away.code == 1 && read("later/stdout").is_none(), "{away:?}");
+    assert_eq!(read("later/result").as_deref(), Some("one\n"));
+
+    let (address, job) = (cluster.address(), get_json(cluster.address(), "/v1/jobs/three"));
+    let task =
+        format!("task=three-1&framework={}", job["job"]["framework_id"].as_str().expect("an ID"));
+    assert_eq!(
+        get_json(address, &format!("/page/files?{task}&file="))["results"][0]["name"],
+        "result"
+    );
+    for path in
+        [format!("/page/result?{task}&file=result"), "/v1/jobs/three-1/result?output=result".into()]
+    {
+        let (status, archive) = get(address, &path);
+        assert!(
+            status == 200 && String::from_utf8_lossy(&archive).contains("one\n"),
+            "{path}: {status}"
+        );
+    }
 }
 
 #[test]

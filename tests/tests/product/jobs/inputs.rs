@@ -22,7 +22,10 @@ fn an_array_gets_its_folder_once_and_keeps_only_what_it_changed() {
         assert_eq!(exit_code(&cluster, name), 0);
     }
     assert_eq!(cluster.expect_success(&["logs", "second-8"]), "sent\nsent\n");
-    assert_eq!(stored_files(&cluster), 1);
+    let stored =
+        fs::read_dir(cluster.workspace.state().join("allocator/inputs")).expect("the store");
+    let contents = stored.flatten().filter_map(|file| fs::read(file.path()).ok());
+    assert_eq!(contents.filter(|it| String::from_utf8_lossy(it).contains("unchanged")).count(), 1);
     assert_eq!(cluster.allocator().log().matches("sending an input file").count(), 1);
     assert_eq!(cluster.sandbox_file("unchanged"), None);
     assert_eq!(in_workspace(&cluster, &["job", "fetch", "second"]).code, 0);

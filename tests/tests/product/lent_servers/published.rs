@@ -1,6 +1,6 @@
 //! Published programs, unchanged, for an ordinary user in an opportunistic role. `cargo xtask test lent` installs them.
 
-use headroom_tests::{LONG, ReferenceCluster, Shell};
+use headroom_tests::{LONG, ReferenceCluster, Shell, wait_for};
 use std::{
     env,
     path::{Path, PathBuf},
@@ -115,6 +115,57 @@ fn gangs_train_as_their_guide_says() {
             words,
         );
     }
+}
+
+/// The newest number after `words` in the output of the job `train`.
+fn last_number(ann: Shell<'_>, words: &str) -> Option<u32> {
+    let line = format!("headroom logs train | sed -n 's/^{words} //p' | tail -1");
+    ann.out(&line).parse().ok()
+}
+
+#[test]
+#[ignore = "cargo xtask test lent"]
+fn training_ends_with_the_same_model_after_twelve_disturbances() {
+    let mut cluster = without_nodes(&[("HEADROOM_ML", "/mnt/ml")]);
+    cluster.join_both("");
+    let script = "/mnt/ml/venv/bin/python /mnt/examples/checkpoints/train.py 700";
+    let ann = cluster.laptop.shell("ann");
+    let undisturbed =
+        ann.spawn(&format!("mkdir state; {script} | tail -1")).done_within(10 * LONG).out;
+    ann.out(&format!("headroom run --queue -n train -m 512MiB -c 0.5 --checkpoint state --checkpoint-interval 2s {script}"));
+    let mut resumed = 0;
+    for event in 1..=12 {
+        let ann = cluster.laptop.shell("ann");
+        // The training gets on between two events.
+        ann.until(&format!(
+            "[ $(headroom logs train | sed -n 's/^round //p' | tail -1) -ge {} ]",
+            event * 40
+        ));
+        let (node, reached) = (
+            super::checkpoints::node_of(ann, "train"),
+            last_number(ann, "round").expect("a round"),
+        );
+        match event {
+            4 => {
+                cluster.start_allocator();
+                continue;
+            }
+            12 => cluster.destroy(usize::from(node == "node2")),
+            _ => _ = cluster.operator().out(&format!("headroom lending off --node {node}")),
+        }
+        let start = || {
+            last_number(cluster.laptop.shell("ann"), "starts at round")
+                .filter(|round| *round != resumed)
+        };
+        resumed = wait_for("the next attempt starts", start);
+        println!("event {event} on {node} after round {reached}: goes on from round {resumed}");
+        assert!(resumed >= if event == 12 { 440 } else { reached });
+        cluster.operator().out(&format!("[ {event} = 12 ] || headroom lending on --node {node}"));
+    }
+    let finished =
+        cluster.laptop.shell("ann").spawn("headroom wait train >&2; headroom logs train | tail -1");
+    assert!(undisturbed.starts_with("model "), "{undisturbed}");
+    assert_eq!(finished.done_within(10 * LONG).out, undisturbed);
 }
 
 #[test]

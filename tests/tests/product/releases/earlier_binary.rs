@@ -138,7 +138,7 @@ fn jobs_run_on_through_an_interrupted_migration() {
     // The way back is refused, and changes nothing.
     cluster.kill_allocator();
     let mut refused = Daemon::start(earlier(allocator_arguments(&cluster)), &dir.join("back.log"));
-    assert!(refused.wait() != 0 && refused.log().contains("format 7"), "{}", refused.log());
+    assert!(refused.wait() != 0 && refused.log().contains("format 8"), "{}", refused.log());
     cluster.start_allocator(&settings);
     cluster.expect_success(&["wait", "sweep"]);
 }

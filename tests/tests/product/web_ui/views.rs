@@ -65,7 +65,7 @@ fn files_are_listed_searched_and_downloaded_but_never_rendered() {
     let entries = json!([{ "name": "<b>\".html", "is_directory": false, "size_bytes": 19 }]);
     assert_eq!(
         get_json(address, &path("files", "dir")),
-        json!({ "entries": entries, "is_all": true })
+        json!({ "entries": entries, "is_all": true, "problem": null, "results": [] })
     );
     for outside in ["etc", "..", "/etc", "dir/pipe"] {
         assert_ne!(get(address, &path("files", outside)).0, 200, "{outside}");

@@ -7,6 +7,7 @@ use crate::runtime::containers::{
 use crate::runtime::containers::{docker::DockerContext, layout::PRIVATE, nesting, volume};
 use crate::runtime::supervisor::{TaskUser, boot_id};
 use crate::sandbox::fetcher::{self, Fetch};
+use crate::sys::safe_path;
 use nix::unistd::{Gid, Uid};
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
@@ -97,6 +98,12 @@ impl Layout {
         // Nothing runs in an outer container itself: its sandbox stays the agent's.
         let given = volume::give(&sandbox, user.filter(|_| !spec.is_outer()));
         given.map_err(io_error(&spec.id, &sandbox, "change the owner of the sandbox"))?;
+        if let Some(job) = spec.job.as_ref().filter(|job| !job.checkpoint_directory.is_empty()) {
+            let make =
+                |root| Ok(safe_path::open_or_make(&root, job.checkpoint_directory.as_ref(), user)?);
+            let made = fs::File::open(&sandbox).map(Into::into).and_then(make);
+            made.map_err(io_error(&spec.id, &sandbox, "create the checkpoint directory in"))?;
+        }
         Ok(sandbox)
     }
 

@@ -12,7 +12,7 @@ use crate::{
     sandbox::{fetcher::Uri, removal::remove_tree, spare::Spare},
 };
 use headroom_agent_core::{disk_space::Space, exit::Exit, failure::FailureCause};
-use headroom_server::inputs::sha256;
+use headroom_server::store::sha256;
 use std::path::Path;
 
 /// In the directory of the container's state files.

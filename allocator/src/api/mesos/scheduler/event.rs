@@ -139,6 +139,8 @@ impl EventEncoder {
             revocable: made.revocable,
         };
         let node = &made.node;
+        let risk = made.risk_milli.map(|milli| (f64::from(milli) / 1e3).to_string());
+        let risk = risk.map(|risk| attribute((&"headroom_reclaim_risk".to_owned(), &risk)));
         Offer {
             id: OfferId { value: made.offer.to_string() },
             framework_id: self.framework_id(),
@@ -149,7 +151,7 @@ impl EventEncoder {
             unavailability: node.unavailability.map(unavailability_out),
             resources: resources_out(&made.resources, &made.reserved, style),
             executor_ids: made.executors.iter().map(|id| executor_id(id)).collect(),
-            attributes: node.attributes.iter().map(attribute).collect(),
+            attributes: node.attributes.iter().map(attribute).chain(risk).collect(),
             allocation_info: role.clone().map(|role| AllocationInfo { role: Some(role) }),
         }
     }

@@ -12,6 +12,7 @@ const LENT: [LentTask; 1] = [LentTask {
     handle: TaskHandle::from_number(1),
     since: Time::ZERO,
     work: Duration::ZERO,
+    is_of_job: false,
     memory_mib: 1,
 }];
 

@@ -14,7 +14,7 @@ use crate::{
         node::Node,
         peaks::Peaks,
         record::KnownAgent,
-        report::{AgentReport, Usage},
+        report::{AgentReport, UNKNOWN_RISK_MILLI, Usage},
         reservation::Parts,
         shared_gpus::{GpuNumber, SharedGpus},
     },
@@ -198,6 +198,12 @@ impl Agent {
             return Amounts::ZERO;
         }
         self.lendable.minus(self.lent).minus(self.lent_offered).minus(self.offered.amounts)
+    }
+
+    /// Its risk of a reclaim, as placement counts it.
+    #[must_use]
+    pub fn risk_milli(&self) -> u16 {
+        self.report.risk_milli.unwrap_or(UNKNOWN_RISK_MILLI)
     }
 
     /// When the report came on which its lending rests. `None`: it lends nothing, and would not.

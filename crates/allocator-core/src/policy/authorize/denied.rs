@@ -23,6 +23,8 @@ pub enum Denied {
     NoDocker(String),
     #[error("{0} may not mount paths of the node into tasks: leave the volumes out, or use sudo")]
     NoMounts(String),
+    #[error("{0} is another user's file: upload your own")]
+    OthersFile(String),
     #[error(
         "the kernel does not say whose connection this is: call from this machine, and keep the \
              connection open"

@@ -136,6 +136,7 @@ mod tests {
             reserved: Default::default(),
             executors: Vec::new(),
             revocable: false,
+            risk_milli: None,
             expires_in: Default::default(),
         })
     }

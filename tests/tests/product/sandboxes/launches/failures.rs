@@ -63,6 +63,8 @@ async fn files_that_do_not_fit_leave_the_disk_as_it_was_and_a_wrong_uri_has_no_c
     fs::create_dir_all(&store)
         .and_then(|()| fs::hard_link(&archive, store.join(&id)))
         .expect("stored");
+    cluster.kill_allocator();
+    cluster.start_allocator(&settings);
     cluster.start_agent(&settings, &[]);
     let mut node = Launcher::on(cluster, settings, false).await;
 

@@ -1,10 +1,7 @@
-//! Input files of jobs, as allocators and agents keep them: in one directory, each under its ID. A file gets that
-//! name only when it is whole, checked and durable.
+//! Files of the store, as allocators and agents keep them: in one directory, each under its ID. A file gets that name
+//! only when it is whole, checked and durable.
 
-use headroom_proto::{
-    jobs::{INPUT_SCHEME, MAX_INPUT_BYTES},
-    v1::{GetInputRequest, inputs_client::InputsClient},
-};
+use headroom_proto::jobs::INPUT_SCHEME;
 use ring::digest::{Context, SHA256, digest};
 use std::{
     fmt,
@@ -17,8 +14,8 @@ use std::{
     time::{Duration, SystemTime},
 };
 use thiserror::Error;
-use tokio::{fs::File, io::AsyncWriteExt as _, time::timeout};
-use tonic::{Status, transport::Channel};
+use tokio::{fs::File, io::AsyncWriteExt as _};
+use tonic::Status;
 
 pub const CHUNK_BYTES: usize = 256 << 10;
 /// A transfer fails after so long without data.
@@ -30,25 +27,40 @@ const ABANDONED_AFTER: Duration = Duration::from_secs(600);
 
 /// `OWNER-SHA256`, both in hexadecimal. With the owner in it, nobody learns what others have stored.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct InputId(String);
+pub struct ObjectId(String);
 
 #[derive(Debug, Error)]
-pub enum InputError {
-    #[error("{0:?} is not the ID of an input file")]
+pub enum StoreError {
+    #[error("{0:?} is not the ID of a file in the store")]
     Id(String),
-    #[error("cannot store the input file in {}: {source}", path.display())]
+    #[error("cannot store the file in {}: {source}", path.display())]
     Write { path: PathBuf, source: io::Error },
-    #[error("the input file has changed or was damaged on its way; send it again")]
+    #[error("the file has changed or was damaged on its way; send it again")]
     Checksum,
+    #[error("{0}")]
+    Read(io::Error),
+    /// A transfer that did not pass through the allocator has failed. The next ones do.
+    #[error("the S3 server: {0}")]
+    Direct(String),
     #[error("{}", .0.message())]
     Call(#[from] Box<Status>),
 }
 
-impl InputId {
+impl ObjectId {
     /// # Errors
     /// `sha256` is not 64 hexadecimal digits.
-    pub fn new(owner: &str, sha256: &str) -> Result<Self, InputError> {
+    pub fn new(owner: &str, sha256: &str) -> Result<Self, StoreError> {
         format!("{}-{}", Self::key_of(owner), sha256.to_ascii_lowercase()).parse()
+    }
+
+    /// An ID that is no hash of its file, but of a description of it.
+    #[must_use]
+    pub fn derived(owner: &str, description: &str) -> Self {
+        Self(format!(
+            "{}-{}",
+            Self::key_of(owner),
+            hex(digest(&SHA256, description.as_bytes()).as_ref())
+        ))
     }
 
     /// What [`Self::owner_key`] is for this owner's files.
@@ -59,7 +71,7 @@ impl InputId {
 
     /// `None`: the URI has another scheme.
     #[must_use]
-    pub fn of_uri(uri: &str) -> Option<Result<Self, InputError>> {
+    pub fn of_uri(uri: &str) -> Option<Result<Self, StoreError>> {
         uri.strip_prefix(INPUT_SCHEME).map(str::parse)
     }
 
@@ -74,15 +86,20 @@ impl InputId {
     }
 
     #[must_use]
+    pub fn sha256(&self) -> &str {
+        &self.0[OWNER_DIGITS + 1..]
+    }
+
+    #[must_use]
     pub fn path_in(&self, dir: &Path) -> PathBuf {
         dir.join(&self.0)
     }
 }
 
-impl FromStr for InputId {
-    type Err = InputError;
+impl FromStr for ObjectId {
+    type Err = StoreError;
 
-    fn from_str(text: &str) -> Result<Self, InputError> {
+    fn from_str(text: &str) -> Result<Self, StoreError> {
         let is_hex = |text: &str, digits| {
             text.len() == digits && text.bytes().all(|it| matches!(it, b'0'..=b'9' | b'a'..=b'f'))
         };
@@ -90,18 +107,18 @@ impl FromStr for InputId {
             Some((owner, hash)) if is_hex(owner, OWNER_DIGITS) && is_hex(hash, SHA256_DIGITS) => {
                 Ok(Self(text.to_owned()))
             }
-            _ => Err(InputError::Id(text.to_owned())),
+            _ => Err(StoreError::Id(text.to_owned())),
         }
     }
 }
 
-impl fmt::Display for InputId {
+impl fmt::Display for ObjectId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.0)
     }
 }
 
-fn hex(bytes: &[u8]) -> String {
+pub(crate) fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
@@ -124,28 +141,34 @@ pub struct PartialFile {
     dir: PathBuf,
     path: PathBuf,
     file: File,
-    hash: Context,
     bytes: u64,
 }
 
 impl PartialFile {
     /// # Errors
     /// The directory cannot be written.
-    pub async fn create(dir: &Path) -> Result<Self, InputError> {
+    pub async fn create(dir: &Path) -> Result<Self, StoreError> {
         static COUNT: AtomicU64 = AtomicU64::new(0);
         let number = COUNT.fetch_add(1, Ordering::Relaxed);
         let path = dir.join(format!("{}-{number}.partial", std::process::id()));
         create_dir(dir)?;
         let file = File::create(&path).await.map_err(write_error(dir))?;
-        Ok(Self { dir: dir.to_owned(), path, file, hash: Context::new(&SHA256), bytes: 0 })
+        Ok(Self { dir: dir.to_owned(), path, file, bytes: 0 })
     }
 
     /// # Errors
     /// The disk is full.
-    pub async fn write(&mut self, data: &[u8]) -> Result<(), InputError> {
-        self.hash.update(data);
+    pub async fn write(&mut self, data: &[u8]) -> Result<(), StoreError> {
         self.bytes += data.len() as u64;
         self.file.write_all(data).await.map_err(write_error(&self.dir))
+    }
+
+    /// For code that blocks, in place of [`Self::write`].
+    ///
+    /// # Errors
+    /// The process has too many open files.
+    pub async fn writer(&self) -> Result<fs::File, StoreError> {
+        Ok(self.file.try_clone().await.map_err(write_error(&self.dir))?.into_std().await)
     }
 
     #[must_use]
@@ -153,17 +176,11 @@ impl PartialFile {
         self.bytes
     }
 
-    #[must_use]
-    pub fn sha256(&self) -> String {
-        hex(self.hash.clone().finish().as_ref())
-    }
-
+    /// The caller has checked the content.
+    ///
     /// # Errors
-    /// The content is not what `id` says, or the disk is full.
-    pub async fn commit(mut self, id: &InputId) -> Result<(), InputError> {
-        if !id.0.ends_with(&self.sha256()) {
-            return Err(InputError::Checksum);
-        }
+    /// The disk is full.
+    pub async fn commit(mut self, id: &ObjectId) -> Result<(), StoreError> {
         let committed = async {
             self.file.flush().await?;
             self.file.sync_all().await?;
@@ -184,47 +201,12 @@ impl Drop for PartialFile {
 ///
 /// # Errors
 /// Its parent cannot be written.
-pub fn create_dir(dir: &Path) -> Result<(), InputError> {
+pub fn create_dir(dir: &Path) -> Result<(), StoreError> {
     DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(write_error(dir))
 }
 
-fn write_error(dir: &Path) -> impl Fn(io::Error) -> InputError {
-    |source| InputError::Write { path: dir.to_owned(), source }
-}
-
-/// Copies a file from the leading allocator into `dir`.
-///
-/// # Errors
-/// The allocator lacks it, the connection breaks, or the disk is full.
-pub async fn download(channel: Channel, id: &InputId, dir: &Path) -> Result<(), InputError> {
-    download_leaving(channel, id, dir, 0).await
-}
-
-/// As [`download`], but stops before the disk has less than `spare_bytes` free. The size is not known in advance.
-///
-/// # Errors
-/// As [`download`].
-pub async fn download_leaving(
-    channel: Channel,
-    id: &InputId,
-    dir: &Path,
-    spare_bytes: u64,
-) -> Result<(), InputError> {
-    let stalled = |_| Box::new(Status::unavailable("the allocator has stopped sending it"));
-    let (mut client, request) = (InputsClient::new(channel), GetInputRequest { id: id.0.clone() });
-    let answer = timeout(STALL_TIMEOUT, client.get_input(request)).await.map_err(stalled)?;
-    let mut chunks = answer.map_err(Box::new)?.into_inner();
-    let mut file = PartialFile::create(dir).await?;
-    while file.bytes() <= MAX_INPUT_BYTES
-        && let Some(chunk) =
-            timeout(STALL_TIMEOUT, chunks.message()).await.map_err(stalled)?.map_err(Box::new)?
-    {
-        if spare_bytes > 0 {
-            check_space(dir, chunk.data.len() as u64, spare_bytes).map_err(write_error(dir))?;
-        }
-        file.write(&chunk.data).await?;
-    }
-    file.commit(id).await
+pub(crate) fn write_error(dir: &Path) -> impl Fn(io::Error) -> StoreError {
+    |source| StoreError::Write { path: dir.to_owned(), source }
 }
 
 /// # Errors
@@ -241,8 +223,8 @@ pub fn check_space(dir: &Path, bytes: u64, spare_bytes: u64) -> io::Result<()> {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct StoredInput {
-    pub id: InputId,
+pub struct StoredObject {
+    pub id: ObjectId,
     pub bytes: u64,
     /// As [`touch`] has set it.
     pub used: SystemTime,
@@ -250,14 +232,14 @@ pub struct StoredInput {
 
 /// The files in `dir`, the least recently used first. Removes temporary files that nobody writes.
 #[must_use]
-pub fn scan(dir: &Path) -> Vec<StoredInput> {
+pub fn scan(dir: &Path) -> Vec<StoredObject> {
     let stored = |entry: fs::DirEntry| {
         let metadata = entry.metadata().ok()?;
         let (id, used) = (entry.file_name().to_str()?.parse().ok(), metadata.modified().ok()?);
         if id.is_none() && used.elapsed().is_ok_and(|age| age > ABANDONED_AFTER) {
             let _ = fs::remove_file(entry.path());
         }
-        Some(StoredInput { id: id?, bytes: metadata.len(), used })
+        Some(StoredObject { id: id?, bytes: metadata.len(), used })
     };
     let mut all: Vec<_> =
         fs::read_dir(dir).into_iter().flatten().flatten().filter_map(stored).collect();
@@ -269,7 +251,7 @@ pub fn scan(dir: &Path) -> Vec<StoredInput> {
 ///
 /// # Errors
 /// There is no such file.
-pub fn touch(dir: &Path, id: &InputId) -> io::Result<fs::File> {
+pub fn touch(dir: &Path, id: &ObjectId) -> io::Result<fs::File> {
     let file = fs::File::open(id.path_in(dir))?;
     let _ = file.set_modified(SystemTime::now());
     Ok(file)
@@ -281,24 +263,11 @@ mod tests {
 
     #[test]
     fn an_id_cannot_name_another_file() {
-        let id = InputId::new("ann", &"AB".repeat(32)).unwrap();
-        assert_eq!(InputId::of_uri(&id.uri()).unwrap().unwrap(), id);
-        assert_eq!(id.owner_key(), InputId::key_of("ann"));
+        let id = ObjectId::new("ann", &"AB".repeat(32)).unwrap();
+        assert_eq!(ObjectId::of_uri(&id.uri()).unwrap().unwrap(), id);
+        assert_eq!(id.owner_key(), ObjectId::key_of("ann"));
         for text in ["", "../key", &format!("{id}/.."), &id.0.replacen('-', "/", 1), &id.0[1..]] {
-            assert!(text.parse::<InputId>().is_err(), "{text:?}");
+            assert!(text.parse::<ObjectId>().is_err(), "{text:?}");
         }
-    }
-
-    #[tokio::test]
-    async fn only_the_right_content_gets_its_name() {
-        let dir = tempfile::tempdir().unwrap();
-        let id = InputId::new("ann", &sha256(&b"right"[..]).unwrap()).unwrap();
-        for (content, files) in [("wrong", 0), ("right", 1)] {
-            let mut file = PartialFile::create(dir.path()).await.unwrap();
-            file.write(content.as_bytes()).await.unwrap();
-            assert_eq!(file.commit(&id).await.is_ok(), files == 1);
-            assert_eq!(fs::read_dir(dir.path()).unwrap().count(), files);
-        }
-        assert_eq!(scan(dir.path()).into_iter().map(|it| it.id).collect::<Vec<_>>(), [id]);
     }
 }

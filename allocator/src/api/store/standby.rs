@@ -1,11 +1,16 @@
-//! A standby copies the leader's input files, so that it has them when it leads.
+//! A standby copies the leader's input files, so that it has them when it leads. It returns the files
+//! that the leader lacks.
 
 use headroom_client::discovery::Allocators;
-use headroom_proto::v1::{ListInputsRequest, inputs_client::InputsClient};
-use headroom_server::inputs::{self as files, InputError, InputId};
+use headroom_proto::v1::{ListInputsRequest, PutFileRequest, inputs_client::InputsClient};
+use headroom_server::store::{self as files, ObjectId, StoreError};
+use headroom_server::transfer::{self, Chunks, Content, Sender};
 use std::{collections::BTreeSet, error::Error, fs, net::SocketAddr, path::Path, time::Duration};
 use tokio::time::Instant;
-use tonic::{Code, transport::Endpoint};
+use tonic::{
+    Code,
+    transport::{Channel, Endpoint},
+};
 
 /// After so long it lists all files again, and removes those that the leader has removed.
 const FULL_LIST_INTERVAL: Duration = Duration::from_secs(600);
@@ -32,17 +37,42 @@ pub(crate) async fn follow(
             removed.for_each(|file| _ = fs::remove_file(file.id.path_in(dir)));
         }
         for id in &list.ids {
-            let id: InputId = id.parse()?;
+            let id: ObjectId = id.parse()?;
             if id.path_in(dir).exists() {
                 continue;
             }
-            match files::download(channel.clone(), &id, dir).await {
+            let copied =
+                async { Content::get(channel.clone(), &id).await?.file()?.save(&id, dir, 0).await };
+            match copied.await {
                 // The leader has removed it meanwhile.
-                Err(InputError::Call(status)) if status.code() == Code::NotFound => {}
+                Err(StoreError::Call(status))
+                    if [Code::NotFound, Code::DataLoss].contains(&status.code()) => {}
                 downloaded => downloaded?,
             }
+        }
+        for id in &list.missing {
+            // The leader may be of a release that takes none back, or be full.
+            let _ = give_back(&mut client, &id.parse()?, dir).await;
         }
         after = list.sequence;
     }
     Ok(())
+}
+
+async fn give_back(
+    client: &mut InputsClient<Channel>,
+    id: &ObjectId,
+    dir: &Path,
+) -> Result<String, StoreError> {
+    let path = id.path_in(dir);
+    let header = PutFileRequest {
+        size_bytes: fs::metadata(&path).map_err(StoreError::Read)?.len(),
+        sha256: id.sha256().to_owned(),
+        owner_key: id.owner_key().to_owned(),
+        ..PutFileRequest::default()
+    };
+    transfer::put(client, (Sender::Standby, &header), || {
+        Ok(Chunks::of_file(id, fs::File::open(&path)?))
+    })
+    .await
 }

@@ -1,0 +1,75 @@
+//! The signal that tells a task to write a checkpoint, because it will be stopped soon.
+
+use super::{Message, TaskManager};
+use crate::runtime::containers::{Monitoring, Warning};
+use headroom_agent_core::status_update::Kill;
+use headroom_allocator_core::tasks::Reason;
+use headroom_proto::v1 as wire;
+use std::time::Duration;
+use tokio::{sync::mpsc, time::sleep};
+
+const MOVED: &str = "it was moved, because it will finish sooner on another node";
+
+/// Gives a kill its warning, if nobody waits for the task's resources. `own_ms`: the task's grace period.
+pub(super) fn added(
+    kill: Kill,
+    order: &wire::KillTask,
+    warning: Option<Warning>,
+    own_ms: Option<u64>,
+) -> Kill {
+    let is_move = kill.reason == Reason::Preempted && order.grace_ms.is_none();
+    let can_wait = is_move || (kill.reason == Reason::AgentDraining && order.grace_ms.is_none());
+    let kill = Kill { why: if is_move { MOVED.to_owned() } else { kill.why }, ..kill };
+    let Some(Warning { lead_ms, .. }) = warning.filter(|_| can_wait) else { return kill };
+    // The warning and the grace period together stay within a drain's maximum.
+    let most_ms = order.max_grace_ms.unwrap_or(u64::MAX);
+    let warning_ms = lead_ms.min(most_ms / 2);
+    Kill { warning_ms, grace_ms: own_ms.map(|own_ms| own_ms.min(most_ms - warning_ms)), ..kill }
+}
+
+/// The run time after which a task is warned of its time limit. At the start, the signal would kill it.
+pub(super) fn due_after(monitoring: &Monitoring) -> Option<Duration> {
+    let (limit_ms, lead_ms) = (monitoring.max_completion_ms?, monitoring.warning?.lead_ms);
+    Some(Duration::from_millis(if lead_ms < limit_ms { limit_ms - lead_ms } else { limit_ms / 2 }))
+}
+
+/// Never returns.
+pub(super) async fn send_after(
+    pause: Option<Duration>,
+    handle: u64,
+    inbox: &mpsc::WeakSender<Message>,
+) {
+    if let Some(pause) = pause {
+        sleep(pause).await;
+        if let Some(inbox) = inbox.upgrade() {
+            let _ = inbox.send(Message::Warn(handle)).await;
+        }
+    }
+    std::future::pending().await
+}
+
+impl TaskManager {
+    pub(super) fn warn(&self, handle: u64) {
+        let Some(container) = self.containers.get(&handle) else { return };
+        container.spec().monitoring.warning.inspect(|warning| container.signal(warning.signal));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_drain_or_a_move_waits_for_a_warning() {
+        let times = |reason, grace_ms, max_grace_ms| {
+            let order = wire::KillTask { grace_ms, max_grace_ms, ..Default::default() };
+            let warning = Some(Warning { signal: 10, lead_ms: 60 });
+            let kill = added(Kill { grace_ms, ..Kill::new(reason, "") }, &order, warning, Some(20));
+            (kill.warning_ms, kill.grace_ms)
+        };
+        assert_eq!(times(Reason::Preempted, None, None), (60, Some(20)));
+        assert_eq!(times(Reason::AgentDraining, None, Some(30)), (15, Some(15)));
+        assert_eq!(times(Reason::Preempted, Some(0), None), (0, Some(0)));
+        assert_eq!(times(Reason::KilledByFramework, None, None), (0, None));
+    }
+}

@@ -1,0 +1,185 @@
+//! Has nodes upload what the job engine says is due, and gives it their answers.
+
+use super::{FileStore, index::Class, write::Owner};
+use crate::{api::agents::Directory, driver::CallError};
+use headroom_jobs::{
+    engine::{Upload, UploadKind, UploadOrder, Uploaded},
+    stored::Archive,
+};
+use headroom_proto::v1;
+use headroom_server::store::ObjectId;
+use prost::Message as _;
+use std::time::{Duration, SystemTime};
+use tokio::{
+    task::JoinSet,
+    time::{sleep, timeout},
+};
+use tonic::Status;
+
+/// Maximum number of orders to all nodes together.
+const MAX_ORDERS: usize = 64;
+/// Tasks that exit within this time share an order.
+const PAUSE: Duration = Duration::from_millis(200);
+/// Intervals of checkpoints and pauses after failures end unannounced.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+const MAX_PROBLEM_BYTES: usize = 512;
+
+/// Lets a node store files of one user. They stay at least until it is dropped.
+struct Ticket<'a> {
+    store: &'a FileStore,
+    owner: Owner,
+    secret: Vec<u8>,
+}
+
+impl Drop for Ticket<'_> {
+    fn drop(&mut self) {
+        let mut index = self.store.index();
+        let ids = index.tickets.remove(&self.secret).into_iter().flat_map(|(_, ids)| ids);
+        ids.for_each(|id| _ = index.touch(&id, SystemTime::now()));
+    }
+}
+
+fn upload_out(upload: &Upload) -> v1::Upload {
+    let path = |it: &headroom_jobs::engine::UploadPath| v1::UploadPath {
+        path: it.path.clone(),
+        glob: it.glob.clone(),
+    };
+    v1::Upload {
+        framework_id: upload.framework.to_string(),
+        task_id: upload.task_id.clone(),
+        container_id: upload.container_id.clone(),
+        paths: upload.paths.iter().map(path).collect(),
+        version: upload.version,
+    }
+}
+
+impl Ticket<'_> {
+    /// A node can name only what it has stored with this ticket.
+    fn archives(&self, upload: &Upload, files: Vec<v1::StoredFile>) -> Option<Vec<Archive>> {
+        let index = self.store.index();
+        let stored = upload.paths.iter().zip(files).filter(|(_, file)| !file.id.is_empty());
+        let archive = |(path, file): (&headroom_jobs::engine::UploadPath, v1::StoredFile)| {
+            let id: ObjectId = file.id.parse().ok()?;
+            let is_own = index.tickets.get(&self.secret)?.1.contains(&id) && index.contains(&id);
+            is_own.then(|| Archive { path: path.name.clone(), id: file.id, bytes: file.size_bytes })
+        };
+        stored.map(archive).collect()
+    }
+
+    /// Stores the output of all tasks of an answer as one file.
+    async fn store_tails(&self, answers: &[v1::UploadAnswer]) -> Result<Option<Box<str>>, Status> {
+        let tails: Vec<_> = answers.iter().flat_map(|answer| answer.tails.clone()).collect();
+        if tails.is_empty() {
+            return Ok(None);
+        }
+        let bytes = v1::OutputTails { tails }.encode_to_vec();
+        let reservation = self.store.reserve(&self.owner, bytes.len() as u64, false).await?;
+        let id = self.store.put(reservation, None, tokio_stream::once(Ok(bytes))).await?;
+        Ok(Some(id.to_string().into()))
+    }
+
+    async fn carry_out(
+        &self,
+        directory: &Directory,
+        order: &UploadOrder,
+    ) -> Result<Vec<Uploaded>, Status> {
+        let kind = match order.kind {
+            UploadKind::Output => v1::UploadKind::Output,
+            UploadKind::Results => v1::UploadKind::Results,
+            UploadKind::Checkpoint => v1::UploadKind::Checkpoint,
+        };
+        let files = v1::UploadFiles {
+            epoch: self.store.driver.epoch().into(),
+            request_id: 0,
+            kind: kind.into(),
+            ticket: self.secret.clone(),
+            uploads: order.uploads.iter().map(upload_out).collect(),
+            is_lent: order.uploads.iter().any(|upload| upload.is_lent),
+        };
+        let answers = directory.upload(order.agent, files).await?.answers;
+        let tails = self.store_tails(&answers).await?;
+        let uploaded = |(upload, mut answer): (&Upload, v1::UploadAnswer)| {
+            answer.problem.truncate(answer.problem.floor_char_boundary(MAX_PROBLEM_BYTES));
+            match answer.problem.is_empty() {
+                false if answer.is_temporary => Uploaded::Failed(answer.problem),
+                false => Uploaded::Refused(answer.problem),
+                true if order.kind == UploadKind::Output => {
+                    Uploaded::Output(tails.clone().filter(|_| !answer.tails.is_empty()))
+                }
+                true if answer.is_unchanged => Uploaded::Unchanged,
+                true => match self.archives(upload, answer.archives) {
+                    Some(archives) => Uploaded::Archives(archives, answer.version),
+                    None => Uploaded::Failed(
+                        "the store does not have what its node has named".to_owned(),
+                    ),
+                },
+            }
+        };
+        Ok(order.uploads.iter().zip(answers).map(uploaded).collect())
+    }
+}
+
+impl FileStore {
+    async fn collect_order(self, directory: Directory, order: UploadOrder) {
+        let (key, secret) =
+            (ObjectId::key_of(&order.owner), uuid::Uuid::new_v4().as_bytes().to_vec());
+        self.index().tickets.insert(secret.clone(), (key.clone(), Default::default()));
+        let owner = Owner { key, class: Class::Result, ticket: Some(secret.clone()) };
+        let ticket = Ticket { store: &self, owner, secret };
+        let answers = ticket.carry_out(&directory, &order).await;
+        let answers = answers.unwrap_or_else(|status| {
+            vec![Uploaded::Failed(status.message().to_owned()); order.uploads.len()]
+        });
+        let kept_ms = self.kept_ms;
+        let noted = self.driver.change_jobs(move |jobs, core| {
+            jobs.engine.uploaded(core.now, order, answers, kept_ms);
+            Ok(())
+        });
+        // If its records are lost, the next term orders it again.
+        let _ = noted.await;
+    }
+
+    async fn due_orders(
+        &self,
+        directory: &Directory,
+        most: usize,
+    ) -> Result<Vec<UploadOrder>, CallError> {
+        let agents = directory.clone();
+        let is_connected = move |agent| agents.is_connected(agent);
+        let asked = is_connected.clone();
+        if most == 0
+            || !self
+                .driver
+                .query_jobs(move |_, jobs, now| jobs.engine.has_due_uploads(now.time, asked))
+                .await?
+        {
+            return Ok(Vec::new());
+        }
+        self.driver
+            .change_jobs(move |jobs, core| {
+                Ok(jobs.engine.take_uploads(core.now.time, most, is_connected))
+            })
+            .await
+    }
+
+    /// Runs for as long as the allocator leads.
+    pub(crate) async fn collect(self, directory: Directory) {
+        let (mut changes, mut running) = (self.driver.job_changes(), JoinSet::new());
+        loop {
+            match self.due_orders(&directory, MAX_ORDERS - running.len()).await {
+                Ok(orders) => orders.into_iter().for_each(|order| {
+                    _ = running.spawn(self.clone().collect_order(directory.clone(), order))
+                }),
+                Err(CallError::Stopped) => return,
+                Err(_) => {}
+            }
+            tokio::select! {
+                Some(_) = running.join_next() => {}
+                _ = timeout(POLL_INTERVAL, changes.recv()) => {}
+            }
+            sleep(PAUSE).await;
+            while running.try_join_next().is_some() {}
+            changes = changes.resubscribe();
+        }
+    }
+}

@@ -1,0 +1,190 @@
+//! Reads files of the store, and acts on those that are damaged or lost.
+
+use super::{FileStore, to_status};
+use headroom_proto::v1::{self, InputChunk};
+use headroom_server::{
+    store::{ObjectId, STALL_TIMEOUT, StoreError},
+    timestamps::stamp,
+    transfer::{Chunks, MAX_QUEUED_CHUNKS},
+};
+use prost::Message as _;
+use std::{
+    collections::VecDeque,
+    fs::File,
+    io,
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::Status;
+use tracing::warn;
+
+/// For so long a new leader expects the last one to come back with the files that only that one has.
+const RETURN_TIMEOUT: Duration = Duration::from_secs(15 * 60);
+/// `job logs` reads the output of many tasks from the same few files.
+const MAX_CACHED_TAILS: usize = 8;
+const PARTS_PER_MESSAGE: usize = 1_000;
+
+pub(crate) type ChunkStream = ReceiverStream<Result<InputChunk, Status>>;
+
+/// The files of output that were read last.
+#[derive(Clone, Debug, Default)]
+pub(super) struct TailCache(Arc<Mutex<VecDeque<CachedTails>>>);
+
+type CachedTails = (ObjectId, Arc<v1::OutputTails>);
+
+fn stream_of(chunks: Vec<InputChunk>) -> ChunkStream {
+    let (sender, stream) = mpsc::channel(chunks.len().max(1));
+    chunks.into_iter().for_each(|chunk| _ = sender.try_send(Ok(chunk)));
+    ReceiverStream::new(stream)
+}
+
+pub(super) fn stream_of_parts(parts: &[v1::InputPart]) -> ChunkStream {
+    let message = |parts: &[_]| InputChunk { parts: parts.to_vec(), ..InputChunk::default() };
+    stream_of(parts.chunks(PARTS_PER_MESSAGE).map(message).collect())
+}
+
+impl FileStore {
+    async fn chunks(&self, id: &ObjectId) -> Result<Chunks, Status> {
+        self.listed().await?;
+        let is_listed = self.index().contains(id);
+        match (File::open(id.path_in(&self.dir)), &self.bucket) {
+            (Ok(file), _) if is_listed => Ok(Chunks::of_file(id, file)),
+            (Err(_), Some(bucket)) if is_listed => Ok(Chunks::of_url(id, bucket.get_url(id))),
+            (Err(error), _) if is_listed && error.kind() != io::ErrorKind::NotFound => {
+                Err(Status::unavailable(format!("the store cannot read the file: {error}")))
+            }
+            _ if is_listed => Err(self.lose(id, "lost").await),
+            _ => Err(Status::not_found("the store does not have the file")),
+        }
+    }
+
+    async fn next(&self, id: &ObjectId, chunks: &mut Chunks) -> Result<Option<Vec<u8>>, Status> {
+        match chunks.next().await {
+            Ok(chunk) => Ok(chunk),
+            Err(StoreError::Checksum) => Err(self.lose(id, "damaged").await),
+            Err(StoreError::Read(error)) if error.kind() == io::ErrorKind::NotFound => {
+                Err(self.lose(id, "lost").await)
+            }
+            Err(error) if self.bucket.is_some() => Err(self.bucket_failed(&error)),
+            Err(error) => Err(to_status(error)),
+        }
+    }
+
+    async fn lose(&self, id: &ObjectId, how: &str) -> Status {
+        warn!(file = %id, "a file of the store is {how}");
+        self.index().doom(id);
+        let _ = self.purge().await;
+        self.drop_checkpoint(id).await;
+        self.upload_again([id].into_iter()).await;
+        Status::data_loss(format!("the store's copy of the file is {how}"))
+    }
+
+    /// Returns whether a task had it.
+    async fn drop_checkpoint(&self, id: &ObjectId) -> bool {
+        let id = id.to_string();
+        let dropped = self
+            .driver
+            .change_jobs(move |jobs, core| Ok(jobs.engine.drop_checkpoint(core.now, &id)));
+        dropped.await.unwrap_or(false)
+    }
+
+    /// What a node hears of a file that the store does not have.
+    pub(super) async fn explain_absence(&self, id: &ObjectId) -> Status {
+        if self.is_one_of_several && self.opened.elapsed() < RETURN_TIMEOUT {
+            Status::unavailable("only an allocator that has led before has a file of this job")
+        } else if self.drop_checkpoint(id).await {
+            Status::data_loss("the store has lost the task's checkpoint")
+        } else {
+            Status::not_found(super::MISSING)
+        }
+    }
+
+    /// `direct`: the caller can take a URL.
+    pub(crate) async fn send(&self, id: &ObjectId, direct: bool) -> Result<ChunkStream, Status> {
+        self.listed().await?;
+        if let Some(bucket) =
+            self.bucket.as_ref().filter(|_| direct && !id.path_in(&self.dir).exists())
+            && self.index().contains(id)
+        {
+            return Ok(stream_of(vec![InputChunk {
+                url: bucket.get_url(id),
+                ..InputChunk::default()
+            }]));
+        }
+        let (store, mut chunks, id) = (self.clone(), self.chunks(id).await?, id.clone());
+        let (sender, stream) = mpsc::channel(MAX_QUEUED_CHUNKS);
+        tokio::spawn(async move {
+            while let Some(next) = store.next(&id, &mut chunks).await.transpose() {
+                let has_failed = next.is_err();
+                let next = next.map(|data| InputChunk { data, ..InputChunk::default() });
+                if sender.send_timeout(next, STALL_TIMEOUT).await.is_err() || has_failed {
+                    return;
+                }
+            }
+        });
+        Ok(ReceiverStream::new(stream))
+    }
+
+    async fn tails(&self, id: &ObjectId) -> Result<Arc<v1::OutputTails>, Status> {
+        let cache = || self.tails.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some((_, tails)) = cache().iter().find(|(cached, _)| cached == id) {
+            return Ok(Arc::clone(tails));
+        }
+        let (mut chunks, mut bytes) = (self.chunks(id).await?, Vec::new());
+        while let Some(data) = self.next(id, &mut chunks).await? {
+            bytes.extend(data);
+        }
+        let tails = Arc::new(
+            v1::OutputTails::decode(&*bytes)
+                .map_err(|error| Status::data_loss(error.to_string()))?,
+        );
+        let mut cache = cache();
+        cache.truncate(MAX_CACHED_TAILS - 1);
+        cache.push_front((id.clone(), Arc::clone(&tails)));
+        Ok(tails)
+    }
+
+    /// Answers as the task's node would. `id`: of the file with its output; `None`: it wrote nothing.
+    pub(crate) async fn read_output(
+        &self,
+        id: Option<&str>,
+        request: &v1::ReadFile,
+    ) -> Result<v1::FileChunk, Status> {
+        let tails = match id {
+            Some(id) => self.tails(&id.parse().map_err(to_status)?).await?,
+            None => Arc::default(),
+        };
+        let mut tails = tails.tails.iter();
+        let tail =
+            tails.find(|it| it.container_id == request.container_id && it.stream == request.file);
+        Ok(read_tail(tail.unwrap_or(&v1::OutputTail::default()), request))
+    }
+}
+
+fn read_tail(tail: &v1::OutputTail, request: &v1::ReadFile) -> v1::FileChunk {
+    let (start, max_bytes) = (request.offset.max(tail.offset), request.max_bytes.max(1) as usize);
+    let at = usize::try_from(start - tail.offset).unwrap_or(usize::MAX);
+    let rest = tail.data.get(at..).unwrap_or_default();
+    let piece = &rest[..rest.len().min(max_bytes)];
+    let (data, used) = match request.timestamps && !piece.is_empty() {
+        false => (piece.to_vec(), piece.len()),
+        true => {
+            let find = |offset| {
+                let until =
+                    tail.times.range(offset + 1..).next().map_or(u64::MAX, |(from, _)| *from);
+                (tail.times.range(..=offset).next_back().map(|(_, unix_ms)| *unix_ms), until)
+            };
+            stamp(find, (start, piece), at == 0 || tail.data[at - 1] == b'\n', max_bytes)
+        }
+    };
+    let container_id = request.container_id.clone();
+    v1::FileChunk {
+        ended: data.is_empty(),
+        data,
+        next_offset: start + used as u64,
+        container_id,
+        ..v1::FileChunk::default()
+    }
+}

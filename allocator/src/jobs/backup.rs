@@ -1,0 +1,55 @@
+//! What the jobs in a copy of the registry need besides it.
+
+use super::Jobs;
+use crate::state::history::now_ms;
+use headroom_allocator_core::{
+    machine::{Machine, Settings},
+    record::{NotRestored, Record},
+    time::Time,
+};
+use headroom_jobs::context::Now;
+use headroom_server::store::ObjectId;
+use serde::Serialize;
+use std::collections::BTreeSet;
+
+#[derive(Debug, Serialize)]
+pub struct LiveJob {
+    pub number: u64,
+    pub name: String,
+    pub owner: String,
+}
+
+#[derive(Debug)]
+pub struct Contents {
+    /// Those that a restore pauses, the oldest first.
+    pub live_jobs: Vec<LiveJob>,
+    /// The files of the store that the jobs name.
+    pub files: BTreeSet<ObjectId>,
+}
+
+impl Contents {
+    /// # Errors
+    /// A record is damaged.
+    pub fn of(records: &[Record]) -> Result<Self, NotRestored> {
+        let (mut machine, now) =
+            (Machine::new(Settings::default(), 1), Now { time: Time::ZERO, unix_ms: now_ms() });
+        machine.restore(now.time, records.iter().cloned())?;
+        let engine = Jobs::restore(now, machine.state(), records, 0, "")?.engine;
+        let live = engine.unfinished_below(u64::MAX).filter(|job| job.is_live() && job.has_spec());
+        let mut live_jobs: Vec<_> = live
+            .map(|job| LiveJob {
+                number: job.number(),
+                name: job.summary().name.clone(),
+                owner: job.summary().owner.clone(),
+            })
+            .collect();
+        live_jobs.reverse();
+        // What the store has deleted since is left out later.
+        let named = engine.named_files(now.unix_ms, now.unix_ms);
+        let inputs = named.inputs.iter().filter_map(|(uri, _)| ObjectId::of_uri(uri)?.ok());
+        Ok(Self {
+            live_jobs,
+            files: inputs.chain(named.uploaded.iter().filter_map(|id| id.parse().ok())).collect(),
+        })
+    }
+}

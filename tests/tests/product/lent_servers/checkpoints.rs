@@ -1,0 +1,141 @@
+//! A task goes on where it was stopped, on any node.
+
+use super::with_one_node;
+use headroom_tests::{ReferenceCluster, Shell};
+
+/// Counts its attempts in its checkpoint, until it finds `last` there.
+fn counter(last: u32) -> String {
+    format!(
+        "sh -c 'echo $HEADROOM_ATTEMPT >> state/seen; echo ready $HEADROOM_ATTEMPT
+        if [ $(wc -l < state/seen) = {last} ]; then xargs < state/seen > seen; else sleep 600; fi'"
+    )
+}
+
+/// The node of the job's newest attempt.
+pub(super) fn node_of(user: Shell<'_>, job: &str) -> String {
+    user.out(&format!("headroom inspect {job} | grep -o 'node[12]' | tail -1"))
+}
+
+#[test]
+fn a_checkpoint_outlives_a_preemption_a_drain_a_node_and_an_allocator() {
+    let Some(mut cluster) = ReferenceCluster::start() else { return };
+    let is_ready = |cluster: &ReferenceCluster, attempt: u32| {
+        let ann = cluster.laptop.shell("ann");
+        ann.until(&format!("headroom logs long | grep 'ready {attempt}'"));
+        node_of(ann, "long")
+    };
+    cluster
+        .laptop
+        .shell("ann")
+        .out(&format!("headroom run --queue -n long --checkpoint state -o seen {}", counter(4)));
+    let first = is_ready(&cluster, 1);
+    cluster.operator().out(&format!("headroom lending off --node {first}"));
+    let second = is_ready(&cluster, 2);
+    assert_ne!(first, second);
+    cluster.operator().out(&format!("headroom lending on --node {first}"));
+    cluster.start_allocator();
+    cluster.operator().until(&format!("headroom nodes | grep '{second} *lend-only'"));
+    cluster.operator().out(&format!("headroom drain {second} --wait"));
+    cluster.destroy(usize::from(second == "node2"));
+    is_ready(&cluster, 3);
+    cluster.operator().out("headroom lending off; headroom lending on");
+    let ann = cluster.laptop.shell("ann");
+    assert_eq!(
+        ann.out("headroom wait long >&2; headroom job fetch long >&2; cat long/seen"),
+        "1 2 3 4"
+    );
+}
+
+#[test]
+fn a_running_task_is_saved_at_intervals_and_only_when_its_files_are_whole() {
+    let Some(mut cluster) = with_one_node("", "") else { return };
+    let ann = cluster.laptop.shell("ann");
+    ann.out(
+        "headroom run --queue -n long --checkpoint state --checkpoint-interval 1s sh -c '
+        if [ $HEADROOM_ATTEMPT = 2 ]; then ls state; cat state/model; exit; fi
+        echo good > state/model
+        until [ -e half ]; do sleep 0.1; done; exec 3> state/model; echo bad >&3
+        until [ -e link ]; do sleep 0.1; done; ln -s /etc/shadow state/link; exec 3>&-; sleep 600'",
+    );
+    ann.until("headroom inspect long | grep 'checkpoint .*saved'");
+    ann.out("touch half link; headroom cp half long:");
+    ann.until("headroom inspect long | grep 'state/model is still being written'");
+    ann.out("headroom cp link long:");
+    ann.until("headroom inspect long | grep 'state/link is a link that leads out'");
+    cluster.destroy(0);
+    cluster.join(1, "");
+    assert_eq!(
+        cluster.laptop.shell("ann").out("headroom wait long >&2; headroom logs long | tail -2"),
+        "model\ngood"
+    );
+}
+
+#[test]
+fn exit_code_85_asks_for_a_restart_and_a_signal_warns() {
+    let Some(cluster) = with_one_node("", "") else { return };
+    let ann = cluster.laptop.shell("ann");
+    let steps = "--checkpoint state sh -c 'echo $HEADROOM_ATTEMPT >> state/n; [ $HEADROOM_ATTEMPT = 3 ] || exit 85; xargs < state/n'";
+    assert_eq!(ann.out(&format!("headroom run {steps}")), "1 2 3");
+    assert_eq!(
+        ann.out(&format!(
+            "mkdir -p app/state; echo 0 > app/state/n; headroom run --dir app {steps}"
+        )),
+        "0 1 2 3"
+    );
+    ann.out("! headroom run -n empty --checkpoint state sh -c 'exit 85'; headroom inspect empty | grep 'directory is empty'");
+
+    let warned = "--checkpoint state sh -c 'trap \"echo warned > state/n; exit 85\" USR1
+        [ ! -e state/n ] || exec cat state/n; echo ready >&2; sleep 600 & wait'";
+    assert_eq!(
+        ann.out(&format!("headroom run --max-time 10m --signal usr1@590 {warned}")),
+        "warned"
+    );
+    ann.out(&format!("headroom run --queue -n drained --signal USR1 {warned}"));
+    ann.until("headroom logs drained 2>&1 | grep ready");
+    cluster.operator().out("headroom drain node1 --wait; headroom reactivate node1");
+    assert_eq!(ann.out("headroom wait drained >&2; headroom logs drained | tail -1"), "warned");
+}
+
+#[test]
+fn a_checkpoint_that_is_torn_or_damaged_gives_way_to_the_one_before() {
+    let Some(cluster) = with_one_node("", "") else { return };
+    let ann = cluster.laptop.shell("ann");
+    for (job, second) in [("torn", "torn"), ("damaged", "whole later")] {
+        ann.out(&format!(
+            "headroom run --queue -n {job} --checkpoint state sh -c 'case $HEADROOM_ATTEMPT in
+            1) echo whole > state/model; exit 85;; 2) echo {second} > state/model; echo ready; sleep 600;;
+            *) grep whole state/model;; esac'"
+        ));
+        ann.until(&format!("headroom logs {job} | grep ready"));
+        cluster.operator().out("headroom lending off");
+        cluster.operator().until(&format!("grep -lax '.*{second}' state/inputs/*-*[^l]"));
+        cluster.operator().out("sed -i s/later/LATER/ state/inputs/*-*[^l]; headroom lending on");
+        assert_eq!(
+            ann.out(&format!("headroom wait {job} >&2; headroom logs {job} | tail -1")),
+            "whole"
+        );
+    }
+}
+
+#[test]
+#[ignore = "cargo xtask test lent"]
+fn default_nodes_say_that_a_task_is_starved() {
+    let Some(cluster) = with_one_node("", "") else { return };
+    let ann = cluster.laptop.shell("ann");
+    ann.out("headroom run -d -n long -c 0.5 -m 16MiB sh -c 'while :; do :; done'");
+    let busy = "while [ $SECONDS -lt 180 ]; do :; done";
+    let cpus = std::thread::available_parallelism().map_or(2, usize::from);
+    let _owners: Vec<_> = (0..cpus).map(|_| cluster.nodes[0].shell("root").spawn(busy)).collect();
+    ann.until("headroom why long | grep starved");
+    ann.until("headroom nodes --json | grep 'reclaim_risk.:0'");
+}
+
+#[test]
+fn a_slurm_job_gets_its_signal_before_a_drain() {
+    let Some(cluster) = with_one_node("", "") else { return };
+    let ann = cluster.login.shell("ann");
+    ann.out("sbatch -t 60 --signal=B:USR1@90 --wrap 'trap \"touch saved; exit\" USR1; touch ready; sleep 600 & wait'");
+    ann.until("[ -e ready ]");
+    cluster.operator().out("headroom drain node1 --wait");
+    ann.out("[ -e saved ]");
+}

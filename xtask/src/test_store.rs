@@ -1,0 +1,29 @@
+//! `cargo xtask test s3` and `store-sizes`: the store with a real S3 server (`tests/tests/product/lent_servers/store.rs`).
+
+use std::{env, path::PathBuf};
+
+use anyhow::{Context as _, Result};
+
+use crate::{ignored_tests, install};
+
+pub(crate) const WORD: &str = "s3";
+pub(crate) const SIZES_WORD: &str = "store-sizes";
+
+/// Names a directory with `bin/weed`. Without it, conda-forge's is installed.
+const SEAWEEDFS: &str = "HEADROOM_SEAWEEDFS";
+const PACKAGE: &str = "seaweedfs=4.18";
+
+pub(crate) fn run() -> Result<()> {
+    run_named("store::s3_")
+}
+
+pub(crate) fn run_sizes() -> Result<()> {
+    run_named("store::sizes_")
+}
+
+fn run_named(filter: &str) -> Result<()> {
+    let next = || format!("install micromamba, or set {SEAWEEDFS} to a directory with bin/weed");
+    let install = || install::conda_package("seaweedfs", PACKAGE).with_context(next);
+    let prefix = env::var_os(SEAWEEDFS).map(PathBuf::from).map_or_else(install, Ok)?;
+    ignored_tests::run("lent_servers", filter, 1, &[(SEAWEEDFS, prefix)])
+}
