@@ -13,8 +13,8 @@ use crate::{
 use headroom_client::Allocators;
 use headroom_proto::v1::{self as wire, inputs_client::InputsClient};
 use headroom_server::{
-    store::{ObjectId, StoreError},
-    transfer::{self, Chunks, Hasher, Sender},
+    store::{Hasher, ObjectId, StoreError},
+    transfer::{self, Chunks, Sender},
 };
 use nix::sys::signal::{SigHandler, Signal, raise, signal};
 use prost::Message as _;

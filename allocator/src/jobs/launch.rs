@@ -131,16 +131,13 @@ fn with_stored_files(
         ..v1::Uri::default()
     };
     let sources = job.spec().inputs_from.iter().filter_map(|number| engine.job(*number));
-    let keep: Vec<_> = job
-        .summary()
-        .outputs
-        .iter()
-        .filter(|it| !rows::is_glob(it))
-        .map(|it| rows::pattern(it, &job.spec().columns))
-        .collect();
+    let keep = || {
+        let named = job.summary().outputs.iter().filter(|it| !rows::is_glob(it));
+        named.map(|it| rows::pattern(it, &job.spec().columns)).collect()
+    };
     let results = sources.map(|source| v1::Uri {
         temporary: true,
-        keep: keep.clone(),
+        keep: keep(),
         ..archive(results_of::id(source).uri())
     });
     let position = start.positions[0];

@@ -142,7 +142,7 @@ pub(crate) fn attempt_out(attempt: &Attempt, with_message: bool) -> v1::TaskAtte
             .stored
             .archives()
             .iter()
-            .filter(|_| with_message && has_stored_results)
+            .filter(|_| with_message)
             .map(stored_file)
             .collect(),
         store_problem: attempt

@@ -134,12 +134,8 @@ fn array(text: &str) -> Result<(Indices, Option<u32>), String> {
 /// A lead without a unit is in seconds, as in Slurm.
 fn warning(text: &str) -> Result<Warning, String> {
     let (name, lead) = text.split_once('@').map_or((text, None), |(name, lead)| (name, Some(lead)));
-    let name = name.trim().to_ascii_uppercase();
-    let signal = match name.parse::<i32>() {
-        Ok(number) => Signal::try_from(number),
-        Err(_) => format!("SIG{}", name.strip_prefix("SIG").unwrap_or(&name)).parse(),
-    };
-    let signal = signal.ok().filter(|it| ![Signal::SIGKILL, Signal::SIGSTOP].contains(it));
+    let signal = headroom_slurm::parse_signal(name.trim());
+    let signal = signal.filter(|it| ![Signal::SIGKILL, Signal::SIGSTOP].contains(it));
     let signal =
         signal.ok_or("name a signal that a program can handle, such as USR1 or USR1@90s")?;
     let seconds = lead

@@ -6,7 +6,7 @@ use ring::digest::{Context, SHA256, digest};
 use std::{
     fmt,
     fs::{self, DirBuilder},
-    io::{self, Read},
+    io::{self, BufReader, Read, Write},
     os::unix::fs::DirBuilderExt as _,
     path::{Path, PathBuf},
     str::FromStr,
@@ -118,22 +118,55 @@ impl fmt::Display for ObjectId {
     }
 }
 
-pub(crate) fn hex(bytes: &[u8]) -> String {
+fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+/// SHA-256 of what is written to it.
+#[derive(Clone)]
+pub struct Hasher {
+    context: Context,
+    pub bytes: u64,
+}
+
+impl Default for Hasher {
+    fn default() -> Self {
+        Self { context: Context::new(&SHA256), bytes: 0 }
+    }
+}
+
+impl Hasher {
+    pub fn update(&mut self, data: &[u8]) {
+        self.context.update(data);
+        self.bytes += data.len() as u64;
+    }
+
+    /// In hexadecimal.
+    #[must_use]
+    pub fn sha256(&self) -> String {
+        hex(self.context.clone().finish().as_ref())
+    }
+}
+
+impl Write for Hasher {
+    fn write(&mut self, data: &[u8]) -> io::Result<usize> {
+        self.update(data);
+        Ok(data.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
 }
 
 /// In hexadecimal.
 ///
 /// # Errors
 /// `reader` fails.
-pub fn sha256(mut reader: impl Read) -> io::Result<String> {
-    let (mut hash, mut buffer) = (Context::new(&SHA256), vec![0; CHUNK_BYTES]);
-    loop {
-        match reader.read(&mut buffer)? {
-            0 => return Ok(hex(hash.finish().as_ref())),
-            length => hash.update(&buffer[..length]),
-        }
-    }
+pub fn sha256(reader: impl Read) -> io::Result<String> {
+    let mut hasher = Hasher::default();
+    io::copy(&mut BufReader::with_capacity(CHUNK_BYTES, reader), &mut hasher)?;
+    Ok(hasher.sha256())
 }
 
 /// A file that is being received. It is removed unless it is committed.
@@ -141,7 +174,6 @@ pub struct PartialFile {
     dir: PathBuf,
     path: PathBuf,
     file: File,
-    bytes: u64,
 }
 
 impl PartialFile {
@@ -153,13 +185,12 @@ impl PartialFile {
         let path = dir.join(format!("{}-{number}.partial", std::process::id()));
         create_dir(dir)?;
         let file = File::create(&path).await.map_err(write_error(dir))?;
-        Ok(Self { dir: dir.to_owned(), path, file, bytes: 0 })
+        Ok(Self { dir: dir.to_owned(), path, file })
     }
 
     /// # Errors
     /// The disk is full.
     pub async fn write(&mut self, data: &[u8]) -> Result<(), StoreError> {
-        self.bytes += data.len() as u64;
         self.file.write_all(data).await.map_err(write_error(&self.dir))
     }
 
@@ -169,11 +200,6 @@ impl PartialFile {
     /// The process has too many open files.
     pub async fn writer(&self) -> Result<fs::File, StoreError> {
         Ok(self.file.try_clone().await.map_err(write_error(&self.dir))?.into_std().await)
-    }
-
-    #[must_use]
-    pub const fn bytes(&self) -> u64 {
-        self.bytes
     }
 
     /// The caller has checked the content.

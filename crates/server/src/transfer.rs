@@ -5,12 +5,11 @@
 
 use crate::s3;
 use crate::store::{
-    CHUNK_BYTES, ObjectId, PartialFile, STALL_TIMEOUT, StoreError, check_space, hex, write_error,
+    CHUNK_BYTES, Hasher, ObjectId, PartialFile, STALL_TIMEOUT, StoreError, check_space, write_error,
 };
 use headroom_proto::v1::{
     GetInputRequest, InputChunk, InputPart, PutFileRequest, inputs_client::InputsClient,
 };
-use ring::digest::{Context, SHA256};
 use std::{
     io::{self, BufWriter, Read, Write},
     path::Path,
@@ -45,43 +44,6 @@ fn direct_failure(error: &StoreError) -> StoreError {
 
 fn stalled<T>(_: T) -> StoreError {
     Box::new(Status::unavailable("the transfer has stalled")).into()
-}
-
-/// SHA-256 of what is written to it.
-#[derive(Clone)]
-pub struct Hasher {
-    context: Context,
-    pub bytes: u64,
-}
-
-impl Default for Hasher {
-    fn default() -> Self {
-        Self { context: Context::new(&SHA256), bytes: 0 }
-    }
-}
-
-impl Hasher {
-    pub fn update(&mut self, data: &[u8]) {
-        self.context.update(data);
-        self.bytes += data.len() as u64;
-    }
-
-    /// In hexadecimal.
-    #[must_use]
-    pub fn sha256(&self) -> String {
-        hex(self.context.clone().finish().as_ref())
-    }
-}
-
-impl Write for Hasher {
-    fn write(&mut self, data: &[u8]) -> io::Result<usize> {
-        self.update(data);
-        Ok(data.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
 }
 
 struct ChunkWriter(mpsc::Sender<io::Result<Vec<u8>>>);

@@ -30,6 +30,7 @@ mod submission;
 mod syntax;
 
 pub use install::{InstallError, Installed, install};
+pub use syntax::values::parse_signal;
 
 use cluster::Cluster;
 use commands::{accounts, sacct, sbatch, scancel, scontrol, sinfo, squeue, srun};

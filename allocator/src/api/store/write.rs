@@ -9,8 +9,10 @@ use crate::state::bucket::{BucketUpload, PART_BYTES};
 use headroom_proto::v1::{PutFileRequest, PutFileResponse};
 use headroom_server::{
     s3::URL_LIFETIME,
-    store::{self as files, ObjectId, PartialFile, STALL_TIMEOUT, StoreError, StoredObject},
-    transfer::{Chunks, Hasher},
+    store::{
+        self as files, Hasher, ObjectId, PartialFile, STALL_TIMEOUT, StoreError, StoredObject,
+    },
+    transfer::Chunks,
 };
 use std::{
     collections::BTreeMap,

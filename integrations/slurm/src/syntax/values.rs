@@ -21,7 +21,8 @@ pub(crate) fn memory(mib: u64) -> String {
 }
 
 /// `USR1`, `sigusr1` or `10`.
-pub(crate) fn parse_signal(text: &str) -> Option<Signal> {
+#[must_use]
+pub fn parse_signal(text: &str) -> Option<Signal> {
     let name = text.to_ascii_uppercase();
     match text.parse::<i32>() {
         Ok(number) => number.try_into().ok(),
