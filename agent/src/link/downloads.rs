@@ -15,7 +15,7 @@ use headroom_agent_core::{
 use headroom_client::discovery::{Allocators, root_cause};
 use headroom_server::{
     store::{ObjectId, STALL_TIMEOUT, StoreError},
-    transfer::Content,
+    transfer::{Content, with_fallback},
 };
 use std::{
     collections::BTreeMap,
@@ -88,9 +88,7 @@ impl Downloads {
         let (_held, mut first_failure) = (lock.lock().await, None);
         // This outlasts a restart or failover of the allocator.
         while !id.path_in(&self.layout.inputs()).exists() {
-            match self.download(&id).await {
-                // The next try goes through the allocator.
-                Err(StoreError::Direct(_)) => {}
+            match with_fallback(|direct| self.download(&id, direct)).await {
                 Err(StoreError::Call(status))
                     if ![Code::NotFound, Code::DataLoss].contains(&status.code())
                         && first_failure.get_or_insert_with(Instant::now).elapsed()
@@ -104,12 +102,12 @@ impl Downloads {
         Ok(())
     }
 
-    async fn download(&self, id: &ObjectId) -> Result<(), StoreError> {
+    async fn download(&self, id: &ObjectId, direct: bool) -> Result<(), StoreError> {
         let allocators = allocators(&self.layout, self.allocators.as_ref())?;
         let (channel, dir) = (connect(&allocators, true).await?, self.layout.inputs());
-        match Content::get(channel.clone(), id).await? {
+        match Content::get(channel.clone(), id, direct).await? {
             Content::File(chunks) => chunks.save(id, &dir, MIN_FREE_BYTES).await,
-            Content::Parts(parts) => parts::join(channel, parts, id, &dir).await,
+            Content::Parts(parts) => parts::join(channel, parts, id, &dir, direct).await,
         }
     }
 }

@@ -153,7 +153,7 @@ struct Uploader<'a> {
 }
 
 impl Uploader<'_> {
-    async fn answer_all(mut self) -> wire::UploadReport {
+    async fn answer_all(self) -> wire::UploadReport {
         let (began, mut answers) = (Instant::now(), Vec::new());
         for upload in self.order.uploads.iter().take_while(|_| began.elapsed() < ORDER_TIME) {
             answers.push(self.answer(upload).await.unwrap_or_else(|error| wire::UploadAnswer {
@@ -165,7 +165,7 @@ impl Uploader<'_> {
         wire::UploadReport { answers }
     }
 
-    async fn answer(&mut self, upload: &wire::Upload) -> Result<wire::UploadAnswer, UploadError> {
+    async fn answer(&self, upload: &wire::Upload) -> Result<wire::UploadAnswer, UploadError> {
         let sandbox = logs::sandbox_of(&self.layout, upload)
             .and_then(|(path, _)| self.layout.open_sandbox(&path).ok());
         let (sandbox, mut answer) =
@@ -193,14 +193,14 @@ impl Uploader<'_> {
     }
 
     /// Packs the files twice, for their hash and for the store. So no copy needs space on the node.
-    async fn send(&mut self, snapshot: Arc<Snapshot>) -> Result<wire::StoredFile, StoreError> {
+    async fn send(&self, snapshot: Arc<Snapshot>) -> Result<wire::StoredFile, StoreError> {
         let mut header = wire::PutFileRequest {
             ticket: self.order.ticket.clone(),
             size_bytes: snapshot.least_bytes(),
             ..Default::default()
         };
         if header.size_bytes > SMALL_BYTES {
-            transfer::put(&mut self.store, (Sender::Node, &header), || {
+            transfer::put(&self.store, (Sender::Node, &header), || {
                 Err(io::ErrorKind::Unsupported.into())
             })
             .await?;
@@ -213,7 +213,7 @@ impl Uploader<'_> {
             let snapshot = Arc::clone(&snapshot);
             Ok(Chunks::of((&header.sha256, Some(header.size_bytes)), move |to| snapshot.pack(to)))
         };
-        let uri = transfer::put(&mut self.store, (Sender::Node, &header), open).await?;
+        let uri = transfer::put(&self.store, (Sender::Node, &header), open).await?;
         let id = ObjectId::of_uri(&uri).unwrap_or(Err(StoreError::Id(uri)))?;
         Ok(wire::StoredFile {
             id: id.to_string(),

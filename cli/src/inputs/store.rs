@@ -1,6 +1,6 @@
 //! Sends files to the store, from which nodes fetch them. So nobody has to connect to this machine.
 
-use std::io::{self, Seek as _};
+use std::io;
 
 use headroom_proto::v1::{PutFileRequest, PutInputRequest, Uri, inputs_client::InputsClient};
 use headroom_server::store::{StoreError, sha256};
@@ -45,8 +45,8 @@ async fn store_one(upload: &Upload, inputs: &mut InputsClient<Channel>) -> Resul
     let sha256 = sha256(&file).map_err(unreadable)?;
     let header = PutFileRequest { size_bytes, sha256, login: current_user(), ..Default::default() };
     let open = || {
-        let mut file = file.try_clone()?;
-        file.rewind()?;
+        // The thread of a failed try may still be reading, so each try needs an offset of its own.
+        let mut file = upload.open()?;
         Ok(Chunks::of((&header.sha256, Some(size_bytes)), move |to| {
             io::copy(&mut file, to).map(drop)
         }))

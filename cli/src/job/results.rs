@@ -5,15 +5,11 @@ use std::{fs, io};
 
 use globset::GlobSet;
 use headroom_agent::sandbox::snapshot::{self, matches as is_result};
-use headroom_jobs::rows::is_glob;
+use headroom_jobs::rows::{self, is_glob};
 use headroom_proto::v1::{ResultRequest, StoredFile, Uri};
-use headroom_server::{
-    store::StoreError,
-    transfer::{Content, may_go_direct},
-};
+use headroom_server::transfer::{Content, with_fallback};
 use ignore::WalkBuilder;
 
-use super::row;
 use crate::client::Client;
 use crate::cp;
 use crate::failure::Failure;
@@ -58,11 +54,13 @@ pub(super) struct ResultPath {
 impl ResultPath {
     /// Wildcards in a cell are ordinary characters.
     pub(super) fn of(output: &str, columns: &[String], cells: &[String]) -> Result<Self, String> {
-        let text = row::fill(output, columns, cells);
+        // The caller may not see the cells.
+        let columns = if cells.is_empty() { &[] } else { columns };
+        let row = cells.join(rows::SEPARATOR);
+        let text = rows::fill(output, columns, &row);
         let text = sandbox_path(&text).map_err(|why| format!("{text}: {why}"))?;
-        let escaped: Vec<_> = cells.iter().map(|cell| globset::escape(cell)).collect();
         let glob = is_glob(output).then(|| {
-            snapshot::pattern(&text, &sandbox_path(&row::fill(output, columns, &escaped)).ok()?)
+            snapshot::pattern(&text, &sandbox_path(&rows::glob(output, columns, &row)).ok()?)
         });
         Ok(Self { text, glob: glob.flatten() })
     }
@@ -100,17 +98,13 @@ async fn unpack_stored(
     (request, file): (&ResultRequest, &StoredFile),
     into: &Path,
 ) -> Result<(), Failure> {
-    let unpack = async || {
+    let unpack = async |direct| {
         let (mut jobs, into) = (client.jobs(), into.to_owned());
-        let call = jobs.read_result(ResultRequest { direct: may_go_direct(), ..request.clone() });
+        let call = jobs.read_result(ResultRequest { direct, ..request.clone() });
         let chunks = Content::of(&file.id.parse()?, call).await?.file()?;
         chunks.read_with(move |from| cp::unpack(from, None, &into, &|_| true)).await
     };
-    let unpacked = match unpack().await {
-        Err(StoreError::Direct(_)) => unpack().await,
-        unpacked => unpacked,
-    };
-    let unpacked = unpacked.map_err(|error| Failure::Call {
+    let unpacked = with_fallback(unpack).await.map_err(|error| Failure::Call {
         action: "cannot read it from the store",
         message: error.to_string(),
     });

@@ -1,15 +1,6 @@
 //! The line or the row of a sweep's task.
 
-use headroom_jobs::rows;
 use headroom_proto::v1::TaskRecord;
-
-/// Replaces each `{column}` by its cell, as the allocator does in arguments.
-pub(super) fn fill(template: &str, columns: &[String], cells: &[String]) -> String {
-    match cells {
-        [] => template.to_owned(),
-        _ => rows::argument(template, columns, &cells.join(rows::SEPARATOR)),
-    }
-}
 
 /// The line, or `lr=0.1 depth=2`. `None`: the task has neither, or the caller may not see it.
 pub(crate) fn text(columns: &[String], task: &TaskRecord) -> Option<String> {

@@ -9,7 +9,7 @@ use headroom_client::Allocators;
 use headroom_proto::v1::GetInputRequest;
 use headroom_server::ownership::keep_owner;
 use headroom_server::store::{self, ObjectId, StoreError};
-use headroom_server::transfer::{Chunks, Content, may_go_direct};
+use headroom_server::transfer::{Chunks, Content, with_fallback};
 use serde::Serialize;
 use tokio::{runtime::Handle, task::block_in_place};
 use tonic::Code;
@@ -53,18 +53,18 @@ fn is_lacking(error: &StoreError) -> bool {
 async fn copy_each(
     named: &BTreeSet<ObjectId>,
     dir: &Path,
-    mut open: impl AsyncFnMut(&ObjectId) -> Result<Chunks, StoreError>,
+    open: impl AsyncFn(&ObjectId, bool) -> Result<Chunks, StoreError>,
 ) -> Result<Copied, Failure> {
     let mut copied = Copied { advice: LACKING, ..Copied::default() };
     for id in named {
-        let mut copy = async || {
-            if id.path_in(dir).exists() { Ok(()) } else { open(id).await?.save(id, dir, 0).await }
+        let copy = async |direct| {
+            if id.path_in(dir).exists() {
+                Ok(())
+            } else {
+                open(id, direct).await?.save(id, dir, 0).await
+            }
         };
-        let done = match copy().await {
-            Err(StoreError::Direct(_)) => copy().await,
-            done => done,
-        };
-        match done {
+        match with_fallback(copy).await {
             Ok(()) => copied.count += 1,
             Err(error) if is_lacking(&error) => copied.missing += 1,
             Err(error) => {
@@ -85,11 +85,11 @@ pub(super) async fn save(
     address: &Allocators,
     file: &Place,
 ) -> Result<Copied, Failure> {
-    let (dir, mut inputs) =
+    let (dir, inputs) =
         (file.files().unwrap_or_default(), Client::connect(address).await?.inputs().await?);
-    let open = async |id: &ObjectId| {
-        let request = GetInputRequest { id: id.to_string(), direct: may_go_direct() };
-        Content::of(id, inputs.copy_file(request)).await?.file()
+    let open = async |id: &ObjectId, direct| {
+        let request = GetInputRequest { id: id.to_string(), direct };
+        Content::of(id, inputs.clone().copy_file(request)).await?.file()
     };
     let copied = copy_each(named, &dir, open).await?;
     let outdated = store::scan(&dir).into_iter().filter(|file| !named.contains(&file.id));
@@ -109,7 +109,7 @@ pub(super) async fn copy(
         let advice = "each allocator of an ensemble has its own, so name the state directory of one with --files";
         return Ok(Copied { count: 0, missing: named.len(), advice });
     };
-    let open = async |id: &ObjectId| {
+    let open = async |id: &ObjectId, _| {
         Ok(Chunks::of_file(id, File::open(id.path_in(&from)).map_err(StoreError::Read)?))
     };
     // Root may restore for the allocator's user.

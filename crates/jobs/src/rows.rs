@@ -27,7 +27,7 @@ fn replace<'a>(text: &str, columns: &[String], cell: impl Fn(usize) -> &'a str) 
 pub fn argument(word: &str, columns: &[String], row: &str) -> String {
     match columns {
         [] => if word == LINE { row } else { word }.to_owned(),
-        _ => replace(word, columns, |at| cells(row).nth(at).unwrap_or_default()),
+        _ => fill(word, columns, row),
     }
 }
 

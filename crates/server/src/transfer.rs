@@ -28,18 +28,21 @@ const DIRECT_PAUSE: Duration = Duration::from_secs(600);
 
 static DIRECT_FAILED_AT: Mutex<Option<Instant>> = Mutex::new(None);
 
-/// Whether to ask for URLs.
-#[must_use]
-pub fn may_go_direct() -> bool {
-    DIRECT_FAILED_AT
-        .lock()
-        .unwrap_or_else(PoisonError::into_inner)
-        .is_none_or(|at| at.elapsed() > DIRECT_PAUSE)
-}
-
-fn direct_failure(error: &StoreError) -> StoreError {
-    *DIRECT_FAILED_AT.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
-    StoreError::Direct(error.to_string())
+/// Runs a transfer, whose argument says whether to ask for URLs. If the S3 server fails, it runs once more without them.
+///
+/// # Errors
+/// Those of its last run.
+pub async fn with_fallback<T, F: Future<Output = Result<T, StoreError>>>(
+    transfer: impl Fn(bool) -> F,
+) -> Result<T, StoreError> {
+    let failed_at = || DIRECT_FAILED_AT.lock().unwrap_or_else(PoisonError::into_inner);
+    if failed_at().is_none_or(|at| at.elapsed() > DIRECT_PAUSE) {
+        match transfer(true).await {
+            Err(StoreError::Direct(_)) => *failed_at() = Some(Instant::now()),
+            done => return done,
+        }
+    }
+    transfer(false).await
 }
 
 fn stalled<T>(_: T) -> StoreError {
@@ -136,7 +139,9 @@ impl Chunks {
                 Ok(chunk)
             }
         });
-        checked.map_err(|error| if self.is_direct { direct_failure(&error) } else { error })
+        checked.map_err(
+            |error| if self.is_direct { StoreError::Direct(error.to_string()) } else { error },
+        )
     }
 
     async fn receive(&mut self) -> Result<Option<Vec<u8>>, StoreError> {
@@ -277,12 +282,12 @@ impl Content {
         })))
     }
 
-    /// Asks the leading allocator, as a node or a standby.
+    /// Asks the leading allocator, as a node or a standby. `direct`: as in [`with_fallback`].
     ///
     /// # Errors
     /// The store lacks it, or the connection breaks.
-    pub async fn get(channel: Channel, id: &ObjectId) -> Result<Self, StoreError> {
-        let request = GetInputRequest { id: id.to_string(), direct: may_go_direct() };
+    pub async fn get(channel: Channel, id: &ObjectId, direct: bool) -> Result<Self, StoreError> {
+        let request = GetInputRequest { id: id.to_string(), direct };
         Self::of(id, InputsClient::new(channel).get_input(request)).await
     }
 
@@ -307,25 +312,18 @@ pub enum Sender {
 /// # Errors
 /// The store refuses it, the file has changed, or the connection breaks.
 pub async fn put(
-    client: &mut InputsClient<Channel>,
+    client: &InputsClient<Channel>,
     (sender, header): (Sender, &PutFileRequest),
     open: impl Fn() -> io::Result<Chunks>,
 ) -> Result<String, StoreError> {
-    match put_once(
-        client,
-        sender,
-        PutFileRequest { direct: may_go_direct(), ..header.clone() },
-        &open,
-    )
+    with_fallback(|direct| {
+        put_once(client.clone(), sender, PutFileRequest { direct, ..header.clone() }, &open)
+    })
     .await
-    {
-        Err(StoreError::Direct(_)) => put_once(client, sender, header.clone(), &open).await,
-        done => done,
-    }
 }
 
 async fn put_once(
-    client: &mut InputsClient<Channel>,
+    mut client: InputsClient<Channel>,
     sender: Sender,
     header: PutFileRequest,
     open: &impl Fn() -> io::Result<Chunks>,
@@ -352,10 +350,7 @@ async fn put_once(
         {
         }
     } else {
-        let etags = chunks.put(size, first.urls, first.part_bytes).await;
-        let etags = etags.map_err(|error| {
-            if matches!(error, StoreError::Direct(_)) { direct_failure(&error) } else { error }
-        })?;
+        let etags = chunks.put(size, first.urls, first.part_bytes).await?;
         let _ = requests.send(PutFileRequest { etags, ..PutFileRequest::default() }).await;
     }
     drop(requests);

@@ -19,6 +19,7 @@ pub(super) async fn join(
     parts: Vec<InputPart>,
     id: &ObjectId,
     dir: &Path,
+    direct: bool,
 ) -> Result<(), StoreError> {
     let unwritable = |source| StoreError::Write { path: dir.to_owned(), source };
     let file = PartialFile::create(dir).await?;
@@ -29,7 +30,7 @@ pub(super) async fn join(
             continue;
         }
         let (chunks, dir) =
-            (Content::get(channel.clone(), &part.parse()?).await?.file()?, dir.to_owned());
+            (Content::get(channel.clone(), &part.parse()?, direct).await?.file()?, dir.to_owned());
         let added = chunks.read_with(move |from| {
             add(&mut joined, from, (directory.as_ref(), &dir)).map(|()| joined)
         });

@@ -41,8 +41,9 @@ pub(crate) async fn follow(
             if id.path_in(dir).exists() {
                 continue;
             }
-            let copied =
-                async { Content::get(channel.clone(), &id).await?.file()?.save(&id, dir, 0).await };
+            let copied = async {
+                Content::get(channel.clone(), &id, false).await?.file()?.save(&id, dir, 0).await
+            };
             match copied.await {
                 // The leader has removed it meanwhile.
                 Err(StoreError::Call(status))
@@ -52,7 +53,7 @@ pub(crate) async fn follow(
         }
         for id in &list.missing {
             // The leader may be of a release that takes none back, or be full.
-            let _ = give_back(&mut client, &id.parse()?, dir).await;
+            let _ = give_back(&client, &id.parse()?, dir).await;
         }
         after = list.sequence;
     }
@@ -60,7 +61,7 @@ pub(crate) async fn follow(
 }
 
 async fn give_back(
-    client: &mut InputsClient<Channel>,
+    client: &InputsClient<Channel>,
     id: &ObjectId,
     dir: &Path,
 ) -> Result<String, StoreError> {
