@@ -57,6 +57,18 @@ impl Stored {
     }
 
     #[must_use]
+    pub const fn is_expired(&self, now_ms: u64) -> bool {
+        self.until_ms > 0 && now_ms >= self.until_ms
+    }
+
+    /// The ID of the archive of one of the job's outputs, unless it has expired.
+    #[must_use]
+    pub fn result_id(&self, output: &str, now_ms: u64) -> Option<&str> {
+        let archive = self.archives().iter().find(|archive| archive.path == output)?;
+        (!self.is_expired(now_ms)).then_some(&archive.id)
+    }
+
+    #[must_use]
     pub fn output_id(&self) -> Option<&str> {
         if let StoredOutput::In(id) = &self.output { Some(id) } else { None }
     }

@@ -29,8 +29,7 @@ impl JobService {
         let missing = format!("the store has no result {output:?} of {task_id}");
         let id = self.driver.peek_jobs(move |_, jobs| {
             let stored = &jobs.engine.job(selected.number)?.attempts.last_of(&task_id)?.stored;
-            let archive = stored.archives().iter().find(|archive| archive.path == output)?;
-            archive.id.parse().ok().filter(|_| now_ms() < stored.until_ms)
+            stored.result_id(&output, now_ms())?.parse().ok()
         });
         self.store.send(&id.await?.ok_or_else(|| Status::not_found(missing))?, direct).await
     }

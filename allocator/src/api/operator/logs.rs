@@ -98,7 +98,7 @@ impl TaskFile {
                 .rfind(|it| it.handle == Some(handle))?;
             Some((attempt.container_id.clone(), attempt.stored.clone()))
         });
-        Ok(found.await?.filter(|(_, stored)| stored.until_ms == 0 || now_ms() < stored.until_ms))
+        Ok(found.await?.filter(|(_, stored)| !stored.is_expired(now_ms())))
     }
 
     pub(crate) async fn stored_results(&self) -> Result<Vec<Archive>, Status> {
@@ -107,12 +107,8 @@ impl TaskFile {
 
     /// The archive of the output that this file is named after.
     pub(crate) async fn stored_result(&self) -> Result<ChunkStream, Status> {
-        let archive = self
-            .stored_results()
-            .await?
-            .into_iter()
-            .find(|archive| archive.path == self.wanted.file);
-        let id = archive.and_then(|archive| archive.id.parse().ok());
+        let (_, stored) = self.stored().await?.unwrap_or_default();
+        let id = stored.result_id(&self.wanted.file, now_ms()).and_then(|id| id.parse().ok());
         self.operator
             .store
             .send(&id.ok_or_else(|| Status::not_found("the store has no such result"))?, false)
