@@ -111,7 +111,16 @@ impl FileStore {
             sleep(LISTING_RETRY).await;
         }
         let mut missing = BTreeSet::new();
-        while let Ok(named) = self.sweep().await {
+        loop {
+            let named = match self.sweep().await {
+                Ok(named) => named,
+                Err(CallError::Stopped) => return,
+                // A commit has failed. If the disk is full, the next sweep may be what frees it.
+                Err(_) => {
+                    sleep(LISTING_RETRY).await;
+                    continue;
+                }
+            };
             self.is_listed.send_replace(true);
             let _ = self.purge().await;
             while let Some(file) = local.last()
