@@ -266,12 +266,14 @@ fn checkpoint_upload(job: &Job, agent: AgentId, position: usize) -> Option<Uploa
 fn note_attempt(stored: &mut Stored, kind: UploadKind, uploaded: Uploaded, until_ms: u64) {
     let is_stored = matches!(uploaded, Uploaded::Archives(..) | Uploaded::Output(Some(_)));
     match (uploaded, kind) {
+        // The store has lost a file, and the node was asked again. Unchanged results have their former IDs. If the node
+        // has less by now, the record stays, because another allocator may still return what it names.
+        (_, UploadKind::Results) if !matches!(stored.results, StoredResults::Due(_)) => {}
+        (Uploaded::Output(None), _) if stored.output_id().is_some() => {}
         (Uploaded::Archives(archives, _), _) => stored.results = StoredResults::In(archives.into()),
         (Uploaded::Output(id), _) => {
             stored.output = id.map_or(StoredOutput::Empty, StoredOutput::In)
         }
-        // What the store has lost may still come back from another allocator.
-        (_, UploadKind::Results) if !matches!(stored.results, StoredResults::Due(_)) => {}
         (Uploaded::Refused(why), UploadKind::Results) => {
             stored.results = StoredResults::Refused(why.into())
         }
@@ -454,5 +456,31 @@ impl Engine {
             commands.extend(has_changed.then_some(Command::Uploading(agent, is_uploading)));
         }
         commands
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_repeated_upload_takes_nothing_from_the_record() {
+        let archive = |id: &str| Archive { path: "out".into(), id: id.into(), bytes: 1 };
+        let before = Stored {
+            output: StoredOutput::In("tails".into()),
+            results: StoredResults::In([archive("whole")].into()),
+            until_ms: 9,
+        };
+        for (kind, answer) in [
+            (UploadKind::Results, Uploaded::Archives(Vec::new(), 1)),
+            (UploadKind::Results, Uploaded::Archives(vec![archive("part")], 1)),
+            (UploadKind::Results, Uploaded::Refused("deleted".into())),
+            (UploadKind::Output, Uploaded::Output(None)),
+            (UploadKind::Output, Uploaded::Refused("deleted".into())),
+        ] {
+            let mut stored = before.clone();
+            note_attempt(&mut stored, kind, answer, 9);
+            assert_eq!(stored, before);
+        }
     }
 }

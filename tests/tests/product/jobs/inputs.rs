@@ -1,7 +1,7 @@
 //! Files that a queued job takes along.
 
 use super::{SMALL, exit_code, in_workspace, submit, try_submit};
-use headroom_tests::{Allocators, Cluster, Settings, Started, Workspace, can_run};
+use headroom_tests::{Allocators, Cluster, Settings, Started, Workspace, can_run, wait_until};
 use std::{fs, os::unix::fs::PermissionsExt as _};
 
 fn stored_files(cluster: &Cluster) -> usize {
@@ -103,6 +103,52 @@ fn the_next_leader_has_the_files() {
     cluster.start_agent();
     assert_eq!(cluster.headroom(&["wait", "later"]).code, 0);
     assert_eq!(cluster.headroom(&["logs", "later"]).out, "after the failover\n");
+}
+
+#[test]
+fn a_former_leader_returns_the_files_that_only_it_has() {
+    let Some(mut cluster) = can_run().then(Allocators::start).flatten() else { return };
+    let former = cluster.wait_for_leader(None);
+    let standbys = [(former + 1) % 3, (former + 2) % 3];
+    standbys.into_iter().for_each(|number| cluster.kill(number));
+    let run = |cluster: &Allocators, flags: &[&str]| {
+        let done = cluster.headroom(&[&["run", "--queue"], &SMALL[..], flags].concat());
+        assert_eq!(done.code, 0, "{done:?}");
+    };
+    run(&cluster, &["--name", "first", "--output", "result", "sh", "-c", "echo result > result"]);
+    wait_until("it is stored", || {
+        cluster.headroom(&["inspect", "first"]).out.contains("in the store")
+    });
+    cluster.kill_agent();
+    // So only the former leader can bring it back.
+    let result = cluster.sandbox_file("result").expect("the result");
+    fs::remove_file(result).expect("removed");
+    let file = cluster.workspace.write("data", "input\n");
+    run(
+        &cluster,
+        &[
+            "--name",
+            "later",
+            "--input-from",
+            "first",
+            "--upload",
+            &file.to_string_lossy(),
+            "cat",
+            "data",
+            "first/result",
+        ],
+    );
+    cluster.kill(former);
+    standbys.into_iter().for_each(|number| cluster.start_allocator(number));
+    let leader = cluster.wait_for_leader(Some(former));
+    cluster.start_agent();
+    wait_until("the node has asked in vain", || {
+        cluster.log(leader).matches("sending an input file").count() > 2
+    });
+    cluster.start_allocator(former);
+    let done = cluster.headroom(&["wait", "later"]);
+    assert_eq!(done.code, 0, "{done:?}");
+    assert_eq!(cluster.headroom(&["logs", "later"]).out, "input\nresult\n");
 }
 
 #[test]
