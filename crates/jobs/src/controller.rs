@@ -187,7 +187,7 @@ fn needs_poll(job: &Job, cx: &Context<'_>, due: &[usize]) -> bool {
     !job.launches.is_empty()
         || job.tasks.count_active() > 0
         || job.controller.permit.denial.is_some()
-        || job.tasks.detailed(0).any(|(_, task)| task.awaited().is_some())
+        || checkpoints::is_any_awaited(job)
         || due.iter().any(changes_with_time)
         || cx.set_aside.of(cx.now.time, job.number(), &job.summary().user).next().is_some()
 }

@@ -14,7 +14,7 @@ const MOVE_COST: Duration = Duration::from_secs(240);
 /// What unsaved work counts for. A task with checkpoints may save it when it is stopped. One without them loses it,
 /// takes that capacity from other tasks, and runs the same risk again.
 const WEIGHT_WITH_CHECKPOINTS: f64 = 0.5;
-const WEIGHT_WITHOUT_CHECKPOINTS: f64 = 3.0;
+const WEIGHT_WITHOUT_CHECKPOINTS: f64 = 5.0;
 /// Capacity that a task is moving to counts as taken for so long.
 const MOVE_TIME: Duration = Duration::from_secs(120);
 /// Further tasks move later.
@@ -122,7 +122,7 @@ mod tests {
     #[test]
     fn a_task_waits_the_longer_the_more_it_would_lose() {
         let checkpoint = Some(CheckpointSpec::default());
-        assert!(matches!(minutes_until_move(&TaskSpec::default()), Some(300..320)));
+        assert!(matches!(minutes_until_move(&TaskSpec::default()), Some(750..770)));
         assert!(matches!(
             minutes_until_move(&TaskSpec { checkpoint, ..TaskSpec::default() }),
             Some(38..44)

@@ -92,7 +92,7 @@ pub struct Task {
     /// The nodes that could not start it since its last counted failure.
     #[serde(skip_serializing_if = "is_default")]
     pub unstartable_on: Vec<String>,
-    /// The nodes of its last failures, the latest last.
+    /// The nodes of its last failures and moves, the latest last.
     #[serde(skip_serializing_if = "is_default")]
     pub failed_on: Vec<String>,
     #[serde(skip_serializing_if = "is_default")]
@@ -140,6 +140,14 @@ impl Task {
     #[must_use]
     pub fn awaited(&self) -> Option<&crate::checkpoint::Awaited> {
         self.checkpoints.as_ref()?.awaited.as_ref()
+    }
+
+    /// Has its next starts prefer other nodes.
+    pub(crate) fn avoid(&mut self, hostname: &str) {
+        const MAX_FAILED_ON: usize = 3;
+        self.failed_on.retain(|other| other != hostname);
+        self.failed_on.drain(..self.failed_on.len().saturating_sub(MAX_FAILED_ON - 1));
+        self.failed_on.push(hostname.to_owned());
     }
 
     /// Has it begin anew, with what is known of its sizes and data.

@@ -161,6 +161,8 @@ pub(crate) struct Agent {
     /// The names of all its launches.
     pub(crate) launched: Vec<String>,
     pub(crate) defect: Option<Defect>,
+    /// What it reports besides its tasks.
+    pub(crate) node_report: AgentReport,
     /// When it links again. `None`: it is linked.
     pub(crate) away_until: Option<Duration>,
     pub(crate) linked_at: Duration,
@@ -177,6 +179,7 @@ impl Agent {
             finished: Vec::new(),
             launched: Vec::new(),
             defect: None,
+            node_report: AgentReport::default(),
             away_until: Some(Duration::ZERO),
             linked_at: Duration::ZERO,
             hostname: format!("node{number}"),
@@ -198,7 +201,7 @@ impl Agent {
 
     pub(crate) fn report(&self) -> Option<Command> {
         let tasks = self.tasks.iter().map(|(handle, task)| (*handle, task.usage)).collect();
-        let report = Box::new(AgentReport { tasks, ..AgentReport::default() });
+        let report = Box::new(AgentReport { tasks, ..self.node_report.clone() });
         Some(Command::AgentReport(self.id?, report))
     }
 

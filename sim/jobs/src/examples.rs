@@ -1,7 +1,10 @@
 //! Single cases that need simulated time, or more data than a test of the programs should write.
 
 use crate::{agent::BRIEF, descriptions, world::World};
-use headroom_allocator_core::resources::Amounts;
+use headroom_allocator_core::{
+    command::{AgentReport, TaskUsage, Usage},
+    resources::Amounts,
+};
 use headroom_jobs::{
     engine::{Explanation, Retry, Selected},
     job::{Job, JobState},
@@ -137,4 +140,32 @@ fn the_large_sweeps_of_one_user_push_out_only_their_own_lines() {
     world.leader.jobs.engine.expire(now_ms);
     let without_lines = (1..=10).filter(|number| job(&world, *number).header().is_spec_expired);
     assert_eq!(without_lines.collect::<Vec<_>>(), [2]);
+}
+
+#[test]
+fn a_starved_task_stays_until_another_node_lends_and_then_starts_there() {
+    let mut world = world(2);
+    let idle = Usage { cpus_milli: Some(0), memory_milli_mib: Some(0) };
+    let lending = |risk_milli| AgentReport {
+        lending: true,
+        usage: idle,
+        system_forecast: idle,
+        risk_milli: Some(risk_milli),
+        ..AgentReport::default()
+    };
+    // The node on which it starves remains the first choice for new tasks.
+    world.agents[0].node_report = lending(10);
+    let mut framework = descriptions::framework(None, vec![descriptions::task("long", "compute")]);
+    framework.accepts_revocable = true;
+    framework.only_revocable = true;
+    world.leader.submit("root", framework).expect("a job");
+    pass(&mut world, 5);
+    let task = world.agents[0].tasks.values_mut().next().expect("a task");
+    task.usage = TaskUsage { usage: idle, wait_ms: Some(1e3), ..TaskUsage::default() };
+    let launches = |world: &World| [0, 1].map(|node| world.agents[node].launched.len());
+    pass(&mut world, 600);
+    assert_eq!(launches(&world), [1, 0]);
+    world.agents[1].node_report = lending(20);
+    pass(&mut world, 60);
+    assert_eq!(launches(&world), [1, 1]);
 }

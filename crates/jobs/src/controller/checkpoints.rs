@@ -3,9 +3,17 @@
 use crate::{context::Context, job::Job};
 use std::{sync::Arc, time::Duration};
 
+fn has_checkpoints(job: &Job) -> bool {
+    job.spec().tasks.iter().any(|task| task.checkpoint.is_some())
+}
+
+pub(super) fn is_any_awaited(job: &Job) -> bool {
+    has_checkpoints(job) && job.tasks.detailed(0).any(|(_, task)| task.awaited().is_some())
+}
+
 pub(super) fn poll(job: &mut Job, cx: &Context<'_>) {
     let (now, spec) = (cx.now.time, Arc::clone(job.spec()));
-    if spec.tasks.iter().all(|one| one.checkpoint.is_none()) {
+    if !has_checkpoints(job) {
         return;
     }
     for launch in job.launches.values_mut().filter(|launch| launch.runs && !launch.is_killed) {

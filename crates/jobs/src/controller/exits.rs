@@ -15,8 +15,6 @@ use std::{sync::Arc, time::Duration};
 
 /// A task that so many nodes cannot start is taken to be wrong itself.
 const MAX_UNSTARTABLE_ON: usize = 5;
-/// Of how many failures a task remembers the nodes.
-const MAX_FAILED_ON: usize = 3;
 /// A crash loop is reported again after this time.
 const FAILING_REPEAT: Duration = Duration::from_secs(30 * 60);
 
@@ -127,9 +125,7 @@ fn note_failure(
             last_exit_code: attempt.exit_code,
         });
         if !spec.always && grown_mib.is_none() {
-            task.failed_on.retain(|hostname| *hostname != attempt.hostname);
-            task.failed_on.drain(..task.failed_on.len().saturating_sub(MAX_FAILED_ON - 1));
-            task.failed_on.push(attempt.hostname.clone());
+            task.avoid(&attempt.hostname);
         }
     });
     let (now, kind) = (cx.now.time, job.summary().kind);

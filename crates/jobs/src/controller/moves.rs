@@ -57,6 +57,9 @@ pub(super) fn follow(job: &mut Job, cx: &mut Context<'_>) {
             launch.is_killed = moves;
         });
         if moves {
+            // The capacity that it frees would be offered to it first, if its node is the calmer one.
+            let hostname = &job.launches[&task.handle].node.hostname;
+            job.tasks.update(position, |task| task.avoid(hostname));
             cx.command(Command::Move(task.handle));
         }
     }

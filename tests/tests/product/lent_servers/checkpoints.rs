@@ -1,7 +1,7 @@
 //! A task goes on where it was stopped, on any node.
 
 use super::with_one_node;
-use headroom_tests::{ReferenceCluster, Shell};
+use headroom_tests::{LONG, ReferenceCluster, Shell};
 
 /// Counts its attempts in its checkpoint, until it finds `last` there.
 fn counter(last: u32) -> String {
@@ -128,6 +128,32 @@ fn default_nodes_say_that_a_task_is_starved() {
     let _owners: Vec<_> = (0..cpus).map(|_| cluster.nodes[0].shell("root").spawn(busy)).collect();
     ann.until("headroom why long | grep starved");
     ann.until("headroom nodes --json | grep 'reclaim_risk.:0'");
+}
+
+#[test]
+#[ignore = "cargo xtask test lent"]
+fn default_nodes_move_a_starved_task_only_if_another_node_has_capacity() {
+    let Some(cluster) = ReferenceCluster::start() else { return };
+    cluster.operator().out("headroom lending off --node node2");
+    let ann = cluster.laptop.shell("ann");
+    // The nodes share this machine. So the task and the owner keep to one CPU, and the others stay idle.
+    ann.out(
+        "headroom run --queue -n long -c 0.5 -m 16MiB --checkpoint state --signal USR1 taskset -c 0 sh -c '
+        [ ! -e state/note ] || exec cat state/note
+        trap \"echo saved in $HEADROOM_ATTEMPT > state/note; exit 85\" USR1; echo ready; while :; do :; done'",
+    );
+    ann.until("headroom logs long | grep ready");
+    let _owner = cluster.nodes[0]
+        .shell("root")
+        .spawn("exec taskset -c 0 bash -c 'while [ $SECONDS -lt 900 ]; do :; done'");
+    ann.until("headroom why long | grep starved");
+    // Longer than a move costs, and than the agent leaves other frameworks' tasks starving.
+    std::thread::sleep(std::time::Duration::from_secs(310));
+    ann.out("headroom why long | grep starved");
+    cluster.operator().out("headroom lending on --node node2");
+    let done = ann.spawn("headroom wait long >&2; headroom logs long | tail -1").done_within(LONG);
+    assert_eq!(done.out, "saved in 1\n", "{done:?}");
+    assert_eq!(node_of(ann, "long"), "node2");
 }
 
 #[test]
