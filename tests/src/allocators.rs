@@ -40,6 +40,8 @@ pub struct Allocators {
     addresses: Vec<String>,
     /// Session timeout of the allocators that start from now on.
     pub session: Duration,
+    /// Further lines of their `allocator.toml`.
+    pub settings: String,
     /// The ensemble.
     pub zookeeper: ZooKeeper,
     /// Environment variables of the daemons.
@@ -104,6 +106,7 @@ impl Allocators {
             allocators: (0..3).map(|_| None).collect(),
             addresses,
             session: if is_measured { MEASURED_SESSION } else { SESSION },
+            settings: String::new(),
             zookeeper,
             variables,
             network,
@@ -122,7 +125,7 @@ impl Allocators {
             self.zookeeper.url("headroom"),
             self.workspace.state().join(&name),
         );
-        let config = self.workspace.write(&format!("{name}.toml"), &config);
+        let config = self.workspace.write(&format!("{name}.toml"), &(config + &self.settings));
         let address = &mut self.addresses[number];
         let mut command = program("headroom-allocator");
         command.arg("--config").arg(config).args(["--listen", address]);

@@ -115,6 +115,14 @@ impl Network {
         ip(&["link", "set", &port(host, link), "nomaster"]);
     }
 
+    /// Limits what reaches a host over a link. `rate`: as tc(8) writes it.
+    pub fn limit_rate(&self, host: usize, link: Link, rate: &str) {
+        let mut tc = Command::new("tc");
+        tc.args(["qdisc", "replace", "dev", &port(host, link), "root", "tbf", "rate", rate]);
+        tc.args(["burst", "64kb", "latency", "100ms"]);
+        succeed(tc);
+    }
+
     /// Lets a host send TCP packets only to `port` of the others, so that nobody can connect to it.
     pub(crate) fn allow_only_port(&self, host: usize, port: u16) {
         let tcp = ["rule", "add", "ipproto", "tcp", "priority"];

@@ -37,7 +37,7 @@ pub struct ReferenceCluster {
     /// Lines of `allocator.toml` for its next start.
     pub allocator_settings: String,
     _shared: Workspace,
-    _network: Network,
+    network: Network,
 }
 
 impl ReferenceCluster {
@@ -73,7 +73,7 @@ impl ReferenceCluster {
             claimed_cpus: 64,
             allocator_settings: String::new(),
             _shared: shared,
-            _network: network,
+            network,
         };
         cluster
             .operator()
@@ -118,6 +118,12 @@ impl ReferenceCluster {
         headroom_harness::cgroups::remove(&self.nodes[node].workspace.cgroups.parents());
         self.nodes[node].shell("root").out("rm -rf state");
         self.operator().out(&format!("headroom gone node{}", node + 1));
+    }
+
+    /// Limits what reaches the machine of this name. `rate`: as tc(8) writes it.
+    pub fn limit_rate(&self, machine: &str, rate: &str) {
+        let host = MACHINES.iter().position(|name| *name == machine).expect("a machine");
+        self.network.limit_rate(host, Link::Agents, rate);
     }
 
     /// The processes of the allocator and the agents.

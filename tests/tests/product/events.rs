@@ -1,6 +1,8 @@
 //! `headroom events`, and webhooks.
 
-use headroom_tests::{Cluster, Json, LONG, Receiver, Settings, can_run, get, wait_for, wait_until};
+use headroom_tests::{
+    Allocators, Cluster, Json, LONG, Receiver, Settings, can_run, get, wait_for, wait_until,
+};
 use std::{fs, net::TcpListener};
 
 const ODD: &str = "<!channel> @all \"x\" & y";
@@ -133,4 +135,42 @@ fn an_event_has_no_secret_of_a_uri() {
     let failed =
         wait_for("the event", || list(&cluster, &["--kind", "job.failed"]).pop()).to_string();
     assert!(failed.contains("/absent") && !failed.contains("SECRET"), "{failed}");
+}
+
+#[test]
+fn a_new_leader_names_its_gap_and_the_former_one_delivers_its_queue() {
+    let Some(mut cluster) = can_run().then(Allocators::start).flatten() else { return };
+    let receiver = Receiver::start();
+    receiver.answer_with(503);
+    cluster.settings =
+        format!("webhooks.chat = {{ url = '{}', events = ['job.failed'] }}", receiver.url());
+    (0..3).for_each(|number| cluster.kill(number));
+    (0..3).for_each(|number| cluster.start_allocator(number));
+    let former = cluster.wait_for_leader(None);
+    let fail = |cluster: &Allocators, name| {
+        assert_eq!(cluster.run(&["--queue", "--wait", "--name", name, "false"]).done().code, 1)
+    };
+    fail(&cluster, "before");
+    wait_until("it is posted", || receiver.refusals() > 0);
+    cluster.kill(former);
+    let leader = cluster.wait_for_leader(Some(former));
+    wait_until("the result and the gap are listed", || {
+        let listed = cluster.headroom(&["events", "--json", "--kind", "job.failed,events.gap"]);
+        kinds(&lines(&listed.out)).ends_with(&["job.failed", "events.gap"])
+    });
+    let history = cluster.headroom(&["job", "history", "--failed"]);
+    assert!(history.out.contains("before"), "{history:?}");
+
+    let delivered = || {
+        let bodies = receiver.bodies();
+        let events = bodies.iter().filter_map(|body| body["events"].as_array()).flatten();
+        events.map(|event| event["name"].clone()).collect::<Vec<_>>()
+    };
+    receiver.answer_with(200);
+    fail(&cluster, "after");
+    wait_until("the leader delivers", || !delivered().is_empty());
+    assert_eq!(delivered(), ["after"]);
+    cluster.start_allocator(former);
+    wait_until("the standby delivers", || delivered() == ["after", "before"]);
+    assert!(cluster.leads(leader));
 }

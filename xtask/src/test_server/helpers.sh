@@ -30,6 +30,8 @@ eventually() {
 
 is_connected() { h status --json | grep -q '"hostname":"server","connected":true'; }
 is_measured() { h ps --json | grep -Eq "\"task_id\":\"$1\"[^}]*}[^}]*\"memory_mib\":(0\.0*)?[1-9]"; }
+is_stored() { h inspect "$1" | grep 'kept until .* in the store'; }
+has_no_uploaders() { [[ -z $(find "$CGROUPS" -name '*upload*') ]]; }
 # With `$(< FILE)`, bash 5.2 exits if the file is missing, even in a condition.
 has() { [[ $(cat "$1") == "$2" ]]; }
 ends_with() { [[ $(tail -n 4 "$1" | xargs) == "$2" ]]; }

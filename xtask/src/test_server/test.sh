@@ -78,6 +78,22 @@ run_tasks() {
     eventually has_task_slices 3
 }
 
+store_files() {
+    step 'checkpoints and results of a task, a lent task and a container reach the store'
+    local count='cd $MESOS_SANDBOX; echo $HEADROOM_ATTEMPT >> state/n; [ $HEADROOM_ATTEMPT = 2 ] || exit 85; cp state/n r'
+    local job=(--queue "${SMALL[@]}" --checkpoint state --output r -- sh -c "$count")
+    h run --name saved "${job[@]}"
+    h run --name saved-lent --revocable "${job[@]}"
+    h run --name saved-container --docker busybox "${job[@]}"
+    for name in saved saved-lent saved-container; do
+        h wait "$name"
+        eventually is_stored "$name"
+        (cd /home/alice && h job fetch "$name")
+        equal "$(xargs < "/home/alice/$name/r")" '1 2'
+    done
+    eventually has_no_uploaders
+}
+
 redeploy() {
     step 'a redeploy fails no request'
     local answers=$PROJECT/out/answers
@@ -241,6 +257,7 @@ if [[ ! -e rebooted ]]; then
     prepare
     upgrade_from_earlier_release
     run_tasks
+    store_files
     redeploy
     reload_and_upgrade
     lose_the_bus

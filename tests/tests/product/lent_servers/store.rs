@@ -93,6 +93,49 @@ fn results_wait_on_their_node_while_the_store_is_full() {
 }
 
 #[test]
+fn a_node_uploads_again_what_the_store_has_lost() {
+    let Some(mut cluster) = with_one_node("", "") else { return };
+    let ann = cluster.laptop.shell("ann");
+    ann.out("headroom run --queue --wait -n lost -o out sh -c 'mkdir out; echo a > out/a; echo b > out/b'");
+    ann.until("headroom inspect lost | grep 'in the store'");
+    let id = cluster.operator().out("ls state/inputs; rm state/inputs/*");
+    cluster.start_allocator();
+    cluster.operator().until(&format!("[ -e state/inputs/{id} ]"));
+    cluster.destroy(0);
+    assert_eq!(
+        cluster.laptop.shell("ann").out("headroom job fetch lost >&2; cat lost/out/*"),
+        "a\nb"
+    );
+}
+
+#[test]
+fn a_full_disk_costs_only_the_input_files_of_finished_jobs() {
+    let Some(mut cluster) = with_one_node("", "") else { return };
+    // Beside the 256 MiB that stay free, it has space for two of the files.
+    cluster
+        .operator()
+        .out("mkdir -p state/inputs; mount -t tmpfs -o size=266m,mode=700 small state/inputs");
+    let submit = |flags: &str| {
+        format!(
+            "head -c 4M /dev/urandom > data; headroom run --queue --upload data {flags} test -s data"
+        )
+    };
+    let ann = cluster.laptop.shell("ann");
+    ann.out("headroom run --queue -n gate sleep 600");
+    ann.out(&submit("-n waits --after-any gate"));
+    ann.out(&submit("-n done --wait"));
+    // A file that was just sent is not evicted.
+    cluster.operator().out("touch -d '10 minutes ago' state/inputs/*");
+    cluster.start_allocator();
+    cluster.operator().out("headroom status 2>&1 | grep 'too full for the store'");
+    let (ann, bob) = (cluster.laptop.shell("ann"), cluster.laptop.shell("bob"));
+    bob.out("headroom run --queue -n own-gate sleep 600");
+    bob.out(&submit("--after-any own-gate"));
+    bob.fails(&submit(""), "disk is too full");
+    ann.out("headroom kill gate; headroom wait waits");
+}
+
+#[test]
 fn a_backup_has_the_files_and_a_restore_repeats_no_work_unasked() {
     let Some(mut cluster) = with_one_node("", "") else { return };
     let ann = cluster.laptop.shell("ann");
@@ -181,6 +224,33 @@ fn s3_takes_over_the_directory_and_may_be_away() {
     for machine in [&cluster.laptop, &cluster.login] {
         assert_eq!(machine.shell("ann").out(fetched), format!("before\n{}", 70 << 20));
     }
+}
+
+#[test]
+#[ignore = "cargo xtask test s3"]
+fn s3_may_be_slow() {
+    let mut cluster = with_seaweedfs();
+    let _server = use_bucket(&mut cluster);
+    // At this rate the large result would take nine minutes.
+    cluster.limit_rate("login", "500kbit");
+    let ann = cluster.laptop.shell("ann");
+    let sum = ann.out("headroom run --queue --wait -n large -o r sh -c 'head -c 32M /dev/urandom | tee r | cksum' >&2; headroom logs large");
+    ann.out("headroom run --queue --wait -n small -o r sh -c 'echo small > r'");
+    ann.until("headroom inspect small | grep 'in the store'");
+    assert_eq!(ann.out("headroom job fetch large early >&2; cksum < early/r"), sum);
+    ann.out("! headroom inspect large | grep 'in the store'");
+
+    let mut drain =
+        cluster.operator().spawn("headroom drain node1 --wait; headroom drain node2 --wait");
+    std::thread::sleep(std::time::Duration::from_secs(3));
+    assert!(!drain.has_ended(), "a drain waits for the upload");
+    cluster.limit_rate("login", "1gbit");
+    assert_eq!(drain.done().code, 0);
+    (0..2).for_each(|node| cluster.destroy(node));
+    assert_eq!(
+        cluster.login.shell("ann").out("headroom job fetch large >&2; cksum < large/r"),
+        sum
+    );
 }
 
 #[test]
