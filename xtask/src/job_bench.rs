@@ -15,6 +15,8 @@ use std::path::Path;
 
 const PARTS: [&str; 8] =
     ["throughput", "growth", "queries", "foreground", "waiting", "inputs", "webhook", "web-ui"];
+/// `throughput` without HyperQueue, to compare two builds. It runs only on request.
+const ARRAYS: &str = "arrays";
 const QUERIES: [&[&str]; 3] = [&["job", "list", "--all"], &["inspect", "big"], &["wait", "big"]];
 
 /// The median of some rounds.
@@ -41,17 +43,18 @@ pub(crate) fn run(
     is_quick: bool,
     as_json: bool,
 ) -> Result<()> {
-    if let Some(only) = only.filter(|only| !PARTS.contains(only)) {
-        bail!("`--only {only}` is none of {}", PARTS.join(", "));
+    if let Some(only) = only.filter(|only| !PARTS.contains(only) && *only != ARRAYS) {
+        bail!("`--only {only}` is none of {}, {ARRAYS}", PARTS.join(", "));
     }
     stop::listen()?;
     binaries::take_from(&programs.canonicalize()?);
     let (tasks, rounds) = if is_quick { (1_000, 1) } else { (10_000, 3) };
     let mut rows = Vec::new();
-    for part in PARTS.into_iter().filter(|part| only.is_none_or(|only| only == *part)) {
+    for part in only.map_or(PARTS.to_vec(), |only| vec![only]) {
         eprintln!("measuring {part}");
         rows.extend(match part {
             "throughput" => throughput(tasks, rounds)?,
+            ARRAYS => arrays(tasks)?,
             "growth" => growth(tasks, rounds)?,
             "queries" => queries(tasks * 10)?,
             "foreground" => foreground()?,
@@ -75,19 +78,33 @@ fn print(rows: Vec<Row>, as_json: bool) {
     }
 }
 
+fn guaranteed_seconds(tasks: u32, cpus: &str) -> Result<f64> {
+    Node::start().seconds_for_array("big", (tasks, cpus), &["--", "true"])
+}
+
+fn lent_seconds(tasks: u32, cpus: &str) -> Result<f64> {
+    let flags = [&node::BORROWER[..], &["--", "true"]].concat();
+    Node::start_lending()?.seconds_for_array("big", (tasks, cpus), &flags)
+}
+
+fn arrays(tasks: u32) -> Result<Vec<Row>> {
+    let mut rows = Vec::new();
+    for cpus in ["1", "0.1"] {
+        let name = |class: &str| format!("{tasks} `true` of {cpus} CPUs, {class}, s");
+        rows.push(row(name("guaranteed"), vec![guaranteed_seconds(tasks, cpus)?]));
+        rows.push(row(name("lent, isolated"), vec![lent_seconds(tasks, cpus)?]));
+    }
+    Ok(rows)
+}
+
 fn throughput(tasks: u32, rounds: usize) -> Result<Vec<Row>> {
     let (version, mut rows) = (hyperqueue::version()?, Vec::new());
     for cpus in ["1", "0.1"] {
         let (mut theirs, mut guaranteed, mut lent) = (Vec::new(), Vec::new(), Vec::new());
         for _ in 0..rounds {
             theirs.push(hyperqueue::seconds_for_array(tasks, cpus)?);
-            guaranteed.push(Node::start().seconds_for_array(
-                "big",
-                (tasks, cpus),
-                &["--", "true"],
-            )?);
-            let flags = [&node::BORROWER[..], &["--", "true"]].concat();
-            lent.push(Node::start_lending()?.seconds_for_array("big", (tasks, cpus), &flags)?);
+            guaranteed.push(guaranteed_seconds(tasks, cpus)?);
+            lent.push(lent_seconds(tasks, cpus)?);
         }
         let name = |who: &str| format!("{tasks} `true` of {cpus} CPUs, {who}");
         for (class, ours) in [("guaranteed", guaranteed), ("lent, isolated", lent)] {
