@@ -158,6 +158,17 @@ pub(super) fn tails(layout: &Layout, uploads: &[wire::Upload]) -> wire::UploadRe
     wire::UploadReport { answers }
 }
 
+/// Most outputs of short tasks are empty, and this takes far fewer system calls than opening them safely.
+fn is_surely_empty(layout: &Layout, sandbox: &Path, id: &str, stream: &str) -> bool {
+    let length = |path: PathBuf| path.symlink_metadata().map(|it| it.len()).map_err(|it| it.kind());
+    let absent = Err(io::ErrorKind::NotFound);
+    length(layout.output(id, stream, 0)) == absent
+        && match length(sandbox.join(stream)) {
+            Ok(0) => length(sandbox.join(numbered(stream, 1))) == absent,
+            newest => newest == absent,
+        }
+}
+
 /// `None`: the task has written nothing there.
 fn tail(
     layout: &Layout,
@@ -165,14 +176,18 @@ fn tail(
     id: &str,
     stream: &str,
 ) -> io::Result<Option<wire::OutputTail>> {
+    if is_surely_empty(layout, sandbox, id, stream) {
+        return Ok(None);
+    }
     let files = open_all(layout, sandbox, id, stream)?;
     if files.iter().all(|(_, length)| *length == 0) {
         return Ok(None);
     }
     let cut = Cuts::load(layout, id).of(stream);
     let end = cut + files[0].1;
-    let (offset, data) = piece(&files, cut, end.saturating_sub(TAIL_BYTES), TAIL_BYTES as usize)
-        .ok_or(io::ErrorKind::UnexpectedEof)?;
+    let (offset, data) =
+        piece(&files, cut, end.saturating_sub(TAIL_BYTES), end.min(TAIL_BYTES) as usize)
+            .ok_or(io::ErrorKind::UnexpectedEof)?;
     let reader = TimeReader::open(layout, id, stream);
     let mark = |at| (at, reader.find(at));
     let marks = std::iter::successors(Some(mark(offset)), |(_, (_, until))| {

@@ -355,7 +355,7 @@ impl Engine {
             self.set_aside.forget_job(number);
             self.retention.has_grown = true;
         }
-        self.uploads.take_new(job);
+        self.uploads.take_new(now.time, job);
         self.storage.touch(number);
         if !job.events.is_empty() {
             self.events.extend(job.events.drain(..).map(|event| (number, event)));

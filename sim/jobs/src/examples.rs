@@ -6,7 +6,7 @@ use headroom_allocator_core::{
     resources::Amounts,
 };
 use headroom_jobs::{
-    engine::{Explanation, Retry, Selected},
+    engine::{Explanation, Retry, Selected, Uploaded},
     job::{Job, JobState},
     task::Outcome,
 };
@@ -168,4 +168,26 @@ fn a_starved_task_stays_until_another_node_lends_and_then_starts_there() {
     world.agents[1].node_report = lending(20);
     pass(&mut world, 60);
     assert_eq!(launches(&world), [1, 1]);
+}
+
+#[test]
+fn the_output_of_an_array_is_gathered_until_it_finishes() {
+    let mut world = world(1);
+    let array = JobTask { max_running: 1, ..descriptions::array(40, BRIEF) };
+    submit(&mut world, "many", array, None);
+    let mut sizes = Vec::new();
+    while !job(&world, 1).is_finished() {
+        world.advance().expect("a step");
+        let answered = world.leader.change(|jobs, core| {
+            for order in jobs.engine.take_uploads(core.now.time, 64, |_| true) {
+                sizes.push(order.uploads.len());
+                let answers = vec![Uploaded::Output(None); order.uploads.len()];
+                jobs.engine.uploaded(core.now, order, answers, 0);
+            }
+            Ok(())
+        });
+        answered.expect("a leader");
+    }
+    assert_eq!(sizes.iter().sum::<usize>(), 40);
+    assert!((2..=world.now.as_secs() / 5 + 1).contains(&(sizes.len() as u64)), "{sizes:?}");
 }

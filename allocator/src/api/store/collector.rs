@@ -66,9 +66,13 @@ impl Ticket<'_> {
         stored.map(archive).collect()
     }
 
-    /// Stores the output of all tasks of an answer as one file.
-    async fn store_tails(&self, answers: &[v1::UploadAnswer]) -> Result<Option<Box<str>>, Status> {
-        let tails: Vec<_> = answers.iter().flat_map(|answer| answer.tails.clone()).collect();
+    /// Stores the output of all tasks of an answer as one file. It leaves an empty tail in the place of each.
+    async fn store_tails(
+        &self,
+        answers: &mut [v1::UploadAnswer],
+    ) -> Result<Option<Box<str>>, Status> {
+        let tails: Vec<_> =
+            answers.iter_mut().flat_map(|answer| &mut answer.tails).map(std::mem::take).collect();
         if tails.is_empty() {
             return Ok(None);
         }
@@ -96,8 +100,8 @@ impl Ticket<'_> {
             uploads: order.uploads.iter().map(upload_out).collect(),
             is_lent: order.uploads.iter().any(|upload| upload.is_lent),
         };
-        let answers = directory.upload(order.agent, files).await?.answers;
-        let tails = self.store_tails(&answers).await?;
+        let mut answers = directory.upload(order.agent, files).await?.answers;
+        let tails = self.store_tails(&mut answers).await?;
         let uploaded = |(upload, mut answer): (&Upload, v1::UploadAnswer)| {
             answer.problem.truncate(answer.problem.floor_char_boundary(MAX_PROBLEM_BYTES));
             match answer.problem.is_empty() {

@@ -114,7 +114,7 @@ impl Engine {
             job.attempts
                 .numbers()
                 .filter(is_stored)
-                .for_each(|number| self.uploads.add_attempt(job, number, &is_missing));
+                .for_each(|number| self.uploads.add_attempt(job, number, Time::ZERO, &is_missing));
         }
     }
 

@@ -26,6 +26,9 @@ use std::{
 /// For each kind of file on one node. They are of different jobs, so that a large file holds up no other job.
 const MAX_ORDERS_A_NODE: usize = 2;
 const MAX_UPLOADS_AN_ORDER: usize = 512;
+const MAX_OUTPUTS_AN_ORDER: usize = 2_048;
+/// Each order for output costs a file in the store and a commit. So that of a running array is gathered for so long.
+const GATHER_TIME: Duration = Duration::from_secs(5);
 /// The pause after an order that has failed. It doubles each time.
 const FIRST_BACKOFF: Duration = Duration::from_secs(2);
 const MAX_BACKOFF: Duration = Duration::from_secs(120);
@@ -37,6 +40,12 @@ pub enum UploadKind {
     Checkpoint,
     Results,
     Output,
+}
+
+impl UploadKind {
+    const fn max_uploads(self) -> usize {
+        if matches!(self, Self::Output) { MAX_OUTPUTS_AN_ORDER } else { MAX_UPLOADS_AN_ORDER }
+    }
 }
 
 /// What becomes one archive.
@@ -95,6 +104,18 @@ struct Queue {
     is_ordered: bool,
     backoff: Duration,
     not_before: Time,
+    /// Until then it waits for more, unless its job has finished.
+    gather_until: Time,
+}
+
+impl Queue {
+    fn is_due(&self, now: Time, job: Option<&Job>) -> bool {
+        !self.is_ordered
+            && now >= self.not_before
+            && (now >= self.gather_until
+                || self.indices.len() >= MAX_OUTPUTS_AN_ORDER
+                || job.is_none_or(Job::is_finished))
+    }
 }
 
 #[derive(Debug, Default)]
@@ -110,8 +131,17 @@ pub(super) struct Uploads {
 }
 
 impl Uploads {
-    fn add(&mut self, (agent, kind): (AgentId, UploadKind), job: &Job, index: usize) {
+    fn add(
+        &mut self,
+        (agent, kind): (AgentId, UploadKind),
+        job: &Job,
+        index: usize,
+        gather_until: Time,
+    ) {
         let queue = self.queues.entry((agent, kind)).or_default().entry(job.number()).or_default();
+        if queue.indices.is_empty() || gather_until < queue.gather_until {
+            queue.gather_until = gather_until;
+        }
         queue.indices.insert(index);
         if kind != UploadKind::Checkpoint {
             // The job has forgotten these.
@@ -123,10 +153,15 @@ impl Uploads {
     }
 
     /// Queues what a job has got since the last call.
-    pub(super) fn take_new(&mut self, job: &mut Job) {
+    pub(super) fn take_new(&mut self, now: Time, job: &mut Job) {
         for number in std::mem::take(&mut job.attempts.added) {
             mark_results(job, number);
-            self.add_attempt(job, number, |_| false);
+            // Somebody may be about to read why a task has failed, or to remove the node that has stopped it.
+            let can_wait = job.spec().array().is_some()
+                && job.attempts.get(number).is_some_and(|it| it.state == TaskState::Finished);
+            self.add_attempt(job, number, if can_wait { now + GATHER_TIME } else { now }, |_| {
+                false
+            });
         }
         for position in std::mem::take(&mut job.due_checkpoints) {
             self.add_checkpoint(job, position);
@@ -139,7 +174,7 @@ impl Uploads {
             if job.attempts.get(number).is_some_and(|it| now_ms < it.finished_ms + MAX_AGE_MS) {
                 // An earlier release has left them on their node.
                 mark_results(job, number);
-                self.add_attempt(job, number, |_| false);
+                self.add_attempt(job, number, Time::ZERO, |_| false);
             }
         }
         let awaiting = job.tasks.detailed(0).filter(|(_, task)| task.awaited().is_some());
@@ -151,6 +186,7 @@ impl Uploads {
         &mut self,
         job: &Job,
         number: usize,
+        output_due: Time,
         is_missing: impl Fn(&str) -> bool,
     ) {
         let attempt = job.attempts.get(number).filter(|attempt| !attempt.container_id.is_empty());
@@ -158,18 +194,18 @@ impl Uploads {
             return;
         };
         if stored.output == StoredOutput::OnNode || stored.output_id().is_some_and(&is_missing) {
-            self.add((agent, UploadKind::Output), job, number);
+            self.add((agent, UploadKind::Output), job, number, output_due);
         }
         if matches!(stored.results, StoredResults::Due(_))
             || stored.archives().iter().any(|it| is_missing(&it.id))
         {
-            self.add((agent, UploadKind::Results), job, number);
+            self.add((agent, UploadKind::Results), job, number, Time::ZERO);
         }
     }
 
     fn add_checkpoint(&mut self, job: &Job, position: usize) {
         if let Some((agent, _)) = checkpoint_source(job, position) {
-            self.add((agent, UploadKind::Checkpoint), job, position);
+            self.add((agent, UploadKind::Checkpoint), job, position, Time::ZERO);
         }
     }
 
@@ -344,7 +380,9 @@ impl Engine {
     pub fn has_due_uploads(&self, now: Time, is_connected: impl Fn(AgentId) -> bool) -> bool {
         let mut nodes = self.uploads.queues.iter().filter(|((agent, _), _)| is_connected(*agent));
         !self.storage.is_read_only
-            && nodes.any(|(_, jobs)| jobs.values().any(|it| !it.is_ordered && now >= it.not_before))
+            && nodes.any(|(_, jobs)| {
+                jobs.iter().any(|(number, queue)| queue.is_due(now, self.job(*number)))
+            })
     }
 
     /// At most `most` orders. Each has to be answered by [`Self::uploaded`].
@@ -364,13 +402,13 @@ impl Engine {
             let Some(jobs) = queues.get_mut(&key).filter(|_| orders.len() < most) else { break };
             let ordered = jobs.values().filter(|queue| queue.is_ordered).count();
             let due =
-                jobs.iter_mut().filter(|(_, queue)| !queue.is_ordered && now >= queue.not_before);
+                jobs.iter_mut().filter(|(number, queue)| queue.is_due(now, self.jobs.get(number)));
             for (number, queue) in
                 due.take(MAX_ORDERS_A_NODE.saturating_sub(ordered).min(most - orders.len()))
             {
                 let Some(job) = self.jobs.get(number) else { continue };
                 let mut uploads = Vec::new();
-                while uploads.len() < MAX_UPLOADS_AN_ORDER
+                while uploads.len() < kind.max_uploads()
                     && let Some(index) = queue.indices.pop_first()
                 {
                     uploads.extend(match kind {
@@ -423,6 +461,9 @@ impl Engine {
         }
         let jobs = self.uploads.queues.entry((agent, kind)).or_default();
         let queue = jobs.entry(number).or_default();
+        if !again.is_empty() {
+            queue.gather_until = now.time;
+        }
         queue.indices.extend(again);
         queue.is_ordered = false;
         queue.backoff = if has_got_on {
