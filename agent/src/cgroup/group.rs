@@ -124,6 +124,17 @@ impl Group {
         self.distinct_dirs().into_iter().map(file).collect()
     }
 
+    /// As [`Self::join_files`], for a cgroup that has children or will get some. On cgroup v2 it can then have no process
+    /// of its own, so this makes the child `name` there.
+    pub(crate) fn leaf_join_files(&self, name: &str) -> Result<Vec<PathBuf>, CgroupError> {
+        let mut leaf = self.clone();
+        for dir in leaf.dirs.values_mut().filter(|dir| dir.v2) {
+            dir.path.push(name);
+            make_dir(&dir.path)?;
+        }
+        Ok(leaf.join_files())
+    }
+
     /// Moves a process into the cgroup. Among slices the cgroup becomes a scope.
     pub(crate) fn admit(&self, pid: u32) -> Result<(), CgroupError> {
         let join = || {

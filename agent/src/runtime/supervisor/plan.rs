@@ -64,9 +64,13 @@ impl<'a> Plan<'a> {
             home_fallback =
                 Some((brought.into(), CStrings::new(&environment(env, home, path)).map_err(nul)?));
         }
+        let join_files = match spec.docker {
+            Some(_) => members.helper_join_files().map_err(|error| error.to_string())?,
+            None => members.join_files(),
+        };
         Ok(Plan {
             home_fallback,
-            join_files: members.join_files(),
+            join_files,
             oom_score: spec.class.oom_score().to_string(),
             is_lent: members.is_lent(spec.class),
             namespaces: spec.isolation.as_ref().map(|_| namespaces()).transpose()?,

@@ -78,6 +78,11 @@ impl Members {
         self.groups.first().map(|cgroup| cgroup.join_files()).unwrap_or_default()
     }
 
+    /// For processes beside a Docker container, such as its fetcher. Docker and systemd make cgroups in the task's.
+    pub(super) fn helper_join_files(&self) -> Result<Vec<PathBuf>, CgroupError> {
+        self.groups.first().map_or(Ok(Vec::new()), |cgroup| cgroup.leaf_join_files("helpers"))
+    }
+
     /// The name of the cgroup relative to the mount points, if there is one.
     pub(crate) fn group_name(&self) -> Option<&str> {
         self.groups.first().map(|cgroup| cgroup.name())
