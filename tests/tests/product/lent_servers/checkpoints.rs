@@ -136,10 +136,11 @@ fn default_nodes_move_a_starved_task_only_if_another_node_has_capacity() {
     let Some(cluster) = ReferenceCluster::start() else { return };
     cluster.operator().out("headroom lending off --node node2");
     let ann = cluster.laptop.shell("ann");
-    // The nodes share this machine. So the task and the owner keep to one CPU, and the others stay idle.
+    // The nodes share this machine. So the first attempt and the owner keep to one CPU, and the others stay idle.
     ann.out(
-        "headroom run --queue -n long -c 0.5 -m 16MiB --checkpoint state --signal USR1 taskset -c 0 sh -c '
+        "headroom run --queue -n long -c 0.5 -m 16MiB --checkpoint state --signal USR1 sh -c '
         [ ! -e state/note ] || exec cat state/note
+        taskset -pc 0 $$
         trap \"echo saved in $HEADROOM_ATTEMPT > state/note; exit 85\" USR1; echo ready; while :; do :; done'",
     );
     ann.until("headroom logs long | grep ready");
