@@ -211,4 +211,17 @@ mod tests {
         );
         assert!(ResultPath::of("{name}/x", &["name".into()], &["..".into()]).is_err());
     }
+
+    #[test]
+    fn a_cell_in_a_glob_matches_only_itself() {
+        let cells = ["ab", r"a\b", "a*", "a?", "[a]b", "{a,c}b"];
+        let root = tempfile::tempdir().unwrap();
+        for cell in cells {
+            fs::write(root.path().join(format!("{cell}-1.csv")), "").unwrap();
+        }
+        for cell in cells {
+            let result = ResultPath::of("{name}-*.csv", &["name".into()], &[cell.into()]).unwrap();
+            assert_eq!(result.find(root.path()), [PathBuf::from(format!("{cell}-1.csv"))]);
+        }
+    }
 }
