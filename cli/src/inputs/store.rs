@@ -44,13 +44,8 @@ async fn store_one(upload: &Upload, inputs: &mut InputsClient<Channel>) -> Resul
     super::upload::check_storable(size_bytes).map_err(unreadable)?;
     let sha256 = sha256(&file).map_err(unreadable)?;
     let header = PutFileRequest { size_bytes, sha256, login: current_user(), ..Default::default() };
-    let open = || {
-        // The thread of a failed try may still be reading, so each try needs an offset of its own.
-        let mut file = upload.open()?;
-        Ok(Chunks::of((&header.sha256, Some(size_bytes)), move |to| {
-            io::copy(&mut file, to).map(drop)
-        }))
-    };
+    // The thread of a failed try may still be reading, so each try needs an offset of its own.
+    let open = || Ok(Chunks::of_file(&header.sha256, upload.open()?));
     let stored = match transfer::put(inputs, (Sender::User, &header), &open).await {
         Err(StoreError::Call(status)) if status.code() == Code::Unimplemented => {
             put_input(inputs, &header, open().map_err(unreadable)?).await

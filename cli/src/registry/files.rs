@@ -110,7 +110,7 @@ pub(super) async fn copy(
         return Ok(Copied { count: 0, missing: named.len(), advice });
     };
     let open = async |id: &ObjectId, _| {
-        Ok(Chunks::of_file(id, File::open(id.path_in(&from)).map_err(StoreError::Read)?))
+        Ok(Chunks::of_file(id.sha256(), File::open(id.path_in(&from)).map_err(StoreError::Read)?))
     };
     // Root may restore for the allocator's user.
     let unwritable = |source| Failure::Io { action: "cannot copy the files of the store", source };

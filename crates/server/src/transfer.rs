@@ -114,11 +114,11 @@ impl Chunks {
         Self::new(Source::Thread(chunks), sha256, size)
     }
 
-    /// The file with this ID, which is open.
+    /// The content of an open file, which must have this hash.
     #[must_use]
-    pub fn of_file(id: &ObjectId, mut file: std::fs::File) -> Self {
+    pub fn of_file(sha256: &str, mut file: std::fs::File) -> Self {
         let size = file.metadata().ok().map(|metadata| metadata.len());
-        Self::of((id.sha256(), size), move |to| io::copy(&mut file, to).map(drop))
+        Self::of((sha256, size), move |to| io::copy(&mut file, to).map(drop))
     }
 
     #[must_use]

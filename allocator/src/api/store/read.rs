@@ -50,7 +50,7 @@ impl FileStore {
         self.listed().await?;
         let is_listed = self.index().contains(id);
         match (File::open(id.path_in(&self.dir)), &self.bucket) {
-            (Ok(file), _) if is_listed => Ok(Chunks::of_file(id, file)),
+            (Ok(file), _) if is_listed => Ok(Chunks::of_file(id.sha256(), file)),
             (Err(_), Some(bucket)) if is_listed => Ok(Chunks::of_url(id, bucket.get_url(id))),
             (Err(error), _) if is_listed && error.kind() != io::ErrorKind::NotFound => {
                 Err(Status::unavailable(format!("the store cannot read the file: {error}")))

@@ -73,7 +73,7 @@ async fn give_back(
         ..PutFileRequest::default()
     };
     transfer::put(client, (Sender::Standby, &header), || {
-        Ok(Chunks::of_file(id, fs::File::open(&path)?))
+        Ok(Chunks::of_file(id.sha256(), fs::File::open(&path)?))
     })
     .await
 }

@@ -190,10 +190,11 @@ impl FileStore {
             // An upload of the same file has moved it.
             let file =
                 fs::File::open(&path).map_err(|error| Status::unavailable(error.to_string()))?;
-            Chunks::of_file(id, file).put(size, urls, PART_BYTES).await.map_err(|error| match error
-            {
-                StoreError::Direct(problem) => self.bucket_failed(&problem),
-                error => to_status(error),
+            Chunks::of_file(id.sha256(), file).put(size, urls, PART_BYTES).await.map_err(|error| {
+                match error {
+                    StoreError::Direct(problem) => self.bucket_failed(&problem),
+                    error => to_status(error),
+                }
             })
         };
         self.put_in_bucket((id, size), send).await?;
