@@ -149,6 +149,7 @@ pub struct Driver {
     event_bus: event_bus::EventBus,
     access: watch::Receiver<Arc<Access>>,
     job_changes: broadcast::Sender<u64>,
+    next_upload: watch::Receiver<Option<Instant>>,
 }
 
 /// A handle that tells when the core's thread has ended.
@@ -193,6 +194,7 @@ impl Driver {
         let (writer, outcomes) = writer::Writer::start(store, Arc::clone(&metrics))?;
         let (shown, access) = watch::channel(Arc::clone(&machine.state().access));
         let job_changes = broadcast::Sender::new(JOB_CHANGES);
+        let (upload_sender, next_upload) = watch::channel(None);
         let (job_requests, requested) = mpsc::channel(JOB_REQUESTS);
         let owner = event_loop::Loop {
             start: Instant::now(),
@@ -201,6 +203,7 @@ impl Driver {
             history,
             jobs,
             job_changes: job_changes.clone(),
+            next_upload: upload_sender,
             job_requests,
             streams: streams::Streams::new(Arc::clone(&metrics), event_bus.clone()),
             gate: Gate::default(),
@@ -218,7 +221,11 @@ impl Driver {
             leaving: Vec::new(),
         };
         let core_thread = CoreThread::spawn(owner.run(queue, outcomes))?;
-        Ok((Self { inputs, status, event_bus, access, job_changes }, core_thread, requested))
+        Ok((
+            Self { inputs, status, event_bus, access, job_changes, next_upload },
+            core_thread,
+            requested,
+        ))
     }
 
     /// Sends a command and waits for its result.

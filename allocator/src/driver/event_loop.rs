@@ -49,6 +49,7 @@ pub(super) struct Loop {
     pub(super) jobs: Jobs,
     pub(super) job_requests: mpsc::Sender<Request>,
     pub(super) job_changes: broadcast::Sender<u64>,
+    pub(super) next_upload: watch::Sender<Option<Instant>>,
     pub(super) streams: Streams,
     pub(super) gate: Gate<Answer>,
     pub(super) writer: Writer,
@@ -85,10 +86,9 @@ impl Loop {
         while !self.stopping || !self.gate.is_idle() {
             let deadlines =
                 self.machine.next_deadline().into_iter().chain(self.jobs.engine.next_deadline());
-            let wake = deadlines.min().map(|deadline| {
-                let due = self.start + Duration::from_nanos(deadline.as_nanos());
-                due.max(last_wake + LEAST_WAKE_GAP)
-            });
+            let wake = deadlines.min().map(|due| self.instant(due).max(last_wake + LEAST_WAKE_GAP));
+            let upload = self.jobs.engine.next_upload().map(|due| self.instant(due));
+            self.next_upload.send_if_modified(|known| std::mem::replace(known, upload) != upload);
             let decides = !self.stopping && self.heard.is_none() && !self.gate.is_full();
             tokio::select! {
                 biased;
@@ -114,6 +114,10 @@ impl Loop {
 
     pub(super) fn now(&self) -> Time {
         Time::from_nanos(u64::try_from(self.start.elapsed().as_nanos()).unwrap_or(u64::MAX))
+    }
+
+    fn instant(&self, time: Time) -> Instant {
+        self.start + Duration::from_nanos(time.as_nanos())
     }
 
     fn step(&mut self, decides: bool) {

@@ -18,7 +18,10 @@ use headroom_allocator_core::{
 };
 use headroom_jobs::{context::Now, engine::Returned};
 use std::collections::BTreeMap;
-use tokio::sync::{broadcast, mpsc::error::TrySendError, oneshot};
+use tokio::{
+    sync::{broadcast, mpsc::error::TrySendError, oneshot},
+    time::timeout_at,
+};
 
 /// How often in one turn of the loop the jobs answer the offers that their requests have led to.
 const MAX_ROUNDS: usize = 4;
@@ -71,6 +74,20 @@ impl Driver {
     /// The numbers of jobs that change from now on. 0: all may have changed.
     pub(crate) fn job_changes(&self) -> broadcast::Receiver<u64> {
         self.job_changes.subscribe()
+    }
+
+    /// Returns when the job engine may have an upload to order.
+    pub(crate) async fn upload_due(&self) -> Result<(), CallError> {
+        let mut next = self.next_upload.clone();
+        loop {
+            let due = *next.borrow_and_update();
+            let changed = match due {
+                Some(due) => timeout_at(due.into(), next.changed()).await,
+                None => Ok(next.changed().await),
+            };
+            let Ok(changed) = changed else { return Ok(()) };
+            changed.map_err(|_| CallError::Stopped)?;
+        }
     }
 }
 

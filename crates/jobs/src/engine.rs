@@ -354,6 +354,7 @@ impl Engine {
             self.finished.insert((now.unix_ms, number));
             self.set_aside.forget_job(number);
             self.retention.has_grown = true;
+            self.uploads.search_by(Some(now.time));
         }
         self.uploads.take_new(now.time, job);
         self.storage.touch(number);

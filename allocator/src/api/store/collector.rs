@@ -1,7 +1,7 @@
 //! Has nodes upload what the job engine says is due, and gives it their answers.
 
 use super::{FileStore, index::Class, write::Owner};
-use crate::{api::agents::Directory, driver::CallError};
+use crate::api::agents::Directory;
 use headroom_jobs::{
     engine::{Upload, UploadKind, UploadOrder, Uploaded},
     stored::Archive,
@@ -10,18 +10,13 @@ use headroom_proto::v1;
 use headroom_server::store::ObjectId;
 use prost::Message as _;
 use std::time::{Duration, SystemTime};
-use tokio::{
-    task::JoinSet,
-    time::{sleep, timeout},
-};
+use tokio::{task::JoinSet, time::sleep};
 use tonic::Status;
 
 /// Maximum number of orders to all nodes together.
 const MAX_ORDERS: usize = 64;
 /// Tasks that exit within this time share an order.
 const PAUSE: Duration = Duration::from_millis(200);
-/// Intervals of checkpoints and pauses after failures end unannounced.
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_PROBLEM_BYTES: usize = 512;
 
 /// Lets a node store files of one user. They stay at least until it is dropped.
@@ -66,17 +61,16 @@ impl Ticket<'_> {
         stored.map(archive).collect()
     }
 
-    /// Stores the output of all tasks of an answer as one file. It leaves an empty tail in the place of each.
-    async fn store_tails(
-        &self,
-        answers: &mut [v1::UploadAnswer],
-    ) -> Result<Option<Box<str>>, Status> {
-        let tails: Vec<_> =
-            answers.iter_mut().flat_map(|answer| &mut answer.tails).map(std::mem::take).collect();
-        if tails.is_empty() {
+    /// Stores the output of all tasks of a report as one file.
+    async fn store_tails(&self, answers: &[v1::UploadAnswer]) -> Result<Option<Box<str>>, Status> {
+        // Encoded messages that follow each other are one message with all their elements.
+        let mut bytes = Vec::new();
+        for answer in answers {
+            bytes.extend(v1::OutputTails { tails: answer.tails.clone() }.encode_to_vec());
+        }
+        if bytes.is_empty() {
             return Ok(None);
         }
-        let bytes = v1::OutputTails { tails }.encode_to_vec();
         let reservation = self.store.reserve(&self.owner, bytes.len() as u64, false).await?;
         let id = self.store.put(reservation, None, tokio_stream::once(Ok(bytes))).await?;
         Ok(Some(id.to_string().into()))
@@ -100,8 +94,8 @@ impl Ticket<'_> {
             uploads: order.uploads.iter().map(upload_out).collect(),
             is_lent: order.uploads.iter().any(|upload| upload.is_lent),
         };
-        let mut answers = directory.upload(order.agent, files).await?.answers;
-        let tails = self.store_tails(&mut answers).await?;
+        let answers = directory.upload(order.agent, files).await?.answers;
+        let tails = self.store_tails(&answers).await?;
         let uploaded = |(upload, mut answer): (&Upload, v1::UploadAnswer)| {
             answer.problem.truncate(answer.problem.floor_char_boundary(MAX_PROBLEM_BYTES));
             match answer.problem.is_empty() {
@@ -143,47 +137,20 @@ impl FileStore {
         let _ = noted.await;
     }
 
-    async fn due_orders(
-        &self,
-        directory: &Directory,
-        most: usize,
-    ) -> Result<Vec<UploadOrder>, CallError> {
-        let agents = directory.clone();
-        let is_connected = move |agent| agents.is_connected(agent);
-        let asked = is_connected.clone();
-        if most == 0
-            || !self
-                .driver
-                .query_jobs(move |_, jobs, now| jobs.engine.has_due_uploads(now.time, asked))
-                .await?
-        {
-            return Ok(Vec::new());
-        }
-        self.driver
-            .change_jobs(move |jobs, core| {
-                Ok(jobs.engine.take_uploads(core.now.time, most, is_connected))
-            })
-            .await
-    }
-
     /// Runs for as long as the allocator leads.
     pub(crate) async fn collect(self, directory: Directory) {
-        let (mut changes, mut running) = (self.driver.job_changes(), JoinSet::new());
-        loop {
-            match self.due_orders(&directory, MAX_ORDERS - running.len()).await {
-                Ok(orders) => orders.into_iter().for_each(|order| {
-                    _ = running.spawn(self.clone().collect_order(directory.clone(), order))
-                }),
-                Err(CallError::Stopped) => return,
-                Err(_) => {}
-            }
-            tokio::select! {
-                Some(_) = running.join_next() => {}
-                _ = timeout(POLL_INTERVAL, changes.recv()) => {}
-            }
+        let mut running = JoinSet::new();
+        while self.driver.upload_due().await.is_ok() {
             sleep(PAUSE).await;
             while running.try_join_next().is_some() {}
-            changes = changes.resubscribe();
+            let (agents, most) = (directory.clone(), MAX_ORDERS - running.len());
+            let taken = self.driver.change_jobs(move |jobs, core| {
+                Ok(jobs.engine.take_uploads(core.now.time, most, |id| agents.is_connected(id)))
+            });
+            // After a failed commit, the next term has the same orders.
+            for order in taken.await.unwrap_or_default() {
+                running.spawn(self.clone().collect_order(directory.clone(), order));
+            }
         }
     }
 }

@@ -32,6 +32,8 @@ const GATHER_TIME: Duration = Duration::from_secs(5);
 /// The pause after an order that has failed. It doubles each time.
 const FIRST_BACKOFF: Duration = Duration::from_secs(2);
 const MAX_BACKOFF: Duration = Duration::from_secs(120);
+/// How often an upload that is due looks whether its node is connected.
+const SEARCH_INTERVAL: Duration = Duration::from_secs(1);
 /// Older attempts are left on their nodes, which by default have deleted them.
 const MAX_AGE_MS: u64 = 7 * 24 * 3_600_000;
 
@@ -109,12 +111,12 @@ struct Queue {
 }
 
 impl Queue {
-    fn is_due(&self, now: Time, job: Option<&Job>) -> bool {
-        !self.is_ordered
-            && now >= self.not_before
-            && (now >= self.gather_until
-                || self.indices.len() >= MAX_OUTPUTS_AN_ORDER
-                || job.is_none_or(Job::is_finished))
+    /// `None`: it waits for the answer to an order.
+    fn due(&self, job: Option<&Job>) -> Option<Time> {
+        let gathers =
+            self.indices.len() < MAX_OUTPUTS_AN_ORDER && job.is_some_and(|job| !job.is_finished());
+        let gathered = if gathers { self.gather_until } else { Time::ZERO };
+        (!self.is_ordered).then(|| gathered.max(self.not_before))
     }
 }
 
@@ -124,6 +126,8 @@ pub(super) struct Uploads {
     queues: BTreeMap<(AgentId, UploadKind), BTreeMap<u64, Queue>>,
     /// Where the next search begins, so that all nodes get their turn.
     cursor: Option<(AgentId, UploadKind)>,
+    /// No order is due before it. `None`: none will be until something changes.
+    next_search: Option<Time>,
     /// The agents of which the core was told that they upload, and those for which that may have changed.
     announced: BTreeSet<AgentId>,
     touched: BTreeSet<AgentId>,
@@ -131,6 +135,11 @@ pub(super) struct Uploads {
 }
 
 impl Uploads {
+    pub(super) fn search_by(&mut self, time: Option<Time>) {
+        let earliest = self.next_search.into_iter().chain(time).min();
+        self.next_search = earliest.filter(|_| !self.queues.is_empty());
+    }
+
     fn add(
         &mut self,
         (agent, kind): (AgentId, UploadKind),
@@ -149,6 +158,8 @@ impl Uploads {
                 queue.indices.pop_first();
             }
         }
+        let due = queue.due(Some(job));
+        self.search_by(due);
         self.touched.insert(agent);
     }
 
@@ -376,13 +387,10 @@ fn note_checkpoint(job: &mut Job, upload: &Upload, uploaded: Uploaded, now_ms: u
 }
 
 impl Engine {
-    /// Whether [`Self::take_uploads`] may have an order.
-    pub fn has_due_uploads(&self, now: Time, is_connected: impl Fn(AgentId) -> bool) -> bool {
-        let mut nodes = self.uploads.queues.iter().filter(|((agent, _), _)| is_connected(*agent));
-        !self.storage.is_read_only
-            && nodes.any(|(_, jobs)| {
-                jobs.iter().any(|(number, queue)| queue.is_due(now, self.job(*number)))
-            })
+    /// When [`Self::take_uploads`] may next have an order.
+    #[must_use]
+    pub fn next_upload(&self) -> Option<Time> {
+        self.uploads.next_search.filter(|_| !self.storage.is_read_only)
     }
 
     /// At most `most` orders. Each has to be answered by [`Self::uploaded`].
@@ -392,7 +400,10 @@ impl Engine {
         most: usize,
         is_connected: impl Fn(AgentId) -> bool,
     ) -> Vec<UploadOrder> {
-        let Uploads { queues, cursor, touched, .. } = &mut self.uploads;
+        if self.next_upload().is_none_or(|next| now < next) {
+            return Vec::new();
+        }
+        let Uploads { queues, cursor, touched, next_search, .. } = &mut self.uploads;
         let mut keys: Vec<_> =
             queues.keys().copied().filter(|(agent, _)| is_connected(*agent)).collect();
         let served = keys.partition_point(|key| Some(*key) <= *cursor);
@@ -401,8 +412,9 @@ impl Engine {
         for key @ (agent, kind) in keys {
             let Some(jobs) = queues.get_mut(&key).filter(|_| orders.len() < most) else { break };
             let ordered = jobs.values().filter(|queue| queue.is_ordered).count();
-            let due =
-                jobs.iter_mut().filter(|(number, queue)| queue.is_due(now, self.jobs.get(number)));
+            let due = jobs.iter_mut().filter(|(number, queue)| {
+                queue.due(self.jobs.get(number)).is_some_and(|due| due <= now)
+            });
             for (number, queue) in
                 due.take(MAX_ORDERS_A_NODE.saturating_sub(ordered).min(most - orders.len()))
             {
@@ -433,6 +445,9 @@ impl Engine {
             }
             touched.insert(agent);
         }
+        let left =
+            queues.values().flatten().filter_map(|(number, it)| it.due(self.jobs.get(number)));
+        *next_search = left.map(|due| if due > now { due } else { now + SEARCH_INTERVAL }).min();
         orders
     }
 
@@ -476,6 +491,8 @@ impl Engine {
         if jobs.is_empty() {
             self.uploads.queues.remove(&(agent, kind));
         }
+        // Another order may have waited for its place.
+        self.uploads.search_by(Some(now.time));
         self.uploads.touched.insert(agent);
         match kind {
             UploadKind::Output => self.storage.touch(number),
