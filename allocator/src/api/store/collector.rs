@@ -62,15 +62,11 @@ impl Ticket<'_> {
     }
 
     /// Stores the output of all tasks of a report as one file.
-    async fn store_tails(&self, answers: &[v1::UploadAnswer]) -> Result<Option<Box<str>>, Status> {
-        // Encoded messages that follow each other are one message with all their elements.
-        let mut bytes = Vec::new();
-        for answer in answers {
-            bytes.extend(v1::OutputTails { tails: answer.tails.clone() }.encode_to_vec());
-        }
-        if bytes.is_empty() {
+    async fn store_tails(&self, tails: Vec<v1::OutputTail>) -> Result<Option<Box<str>>, Status> {
+        if tails.is_empty() {
             return Ok(None);
         }
+        let bytes = v1::OutputTails { tails }.encode_to_vec();
         let reservation = self.store.reserve(&self.owner, bytes.len() as u64, false).await?;
         let id = self.store.put(reservation, None, tokio_stream::once(Ok(bytes))).await?;
         Ok(Some(id.to_string().into()))
@@ -94,15 +90,17 @@ impl Ticket<'_> {
             uploads: order.uploads.iter().map(upload_out).collect(),
             is_lent: order.uploads.iter().any(|upload| upload.is_lent),
         };
-        let answers = directory.upload(order.agent, files).await?.answers;
-        let tails = self.store_tails(&answers).await?;
-        let uploaded = |(upload, mut answer): (&Upload, v1::UploadAnswer)| {
+        let mut answers = directory.upload(order.agent, files).await?.answers;
+        let have_output: Vec<_> = answers.iter().map(|answer| !answer.tails.is_empty()).collect();
+        let tails = answers.iter_mut().flat_map(|answer| answer.tails.drain(..)).collect();
+        let tails = self.store_tails(tails).await?;
+        let uploaded = |((upload, mut answer), has_output): ((&Upload, v1::UploadAnswer), bool)| {
             answer.problem.truncate(answer.problem.floor_char_boundary(MAX_PROBLEM_BYTES));
             match answer.problem.is_empty() {
                 false if answer.is_temporary => Uploaded::Failed(answer.problem),
                 false => Uploaded::Refused(answer.problem),
                 true if order.kind == UploadKind::Output => {
-                    Uploaded::Output(tails.clone().filter(|_| !answer.tails.is_empty()))
+                    Uploaded::Output(tails.clone().filter(|_| has_output))
                 }
                 true if answer.is_unchanged => Uploaded::Unchanged,
                 true => match self.archives(upload, answer.archives) {
@@ -113,7 +111,7 @@ impl Ticket<'_> {
                 },
             }
         };
-        Ok(order.uploads.iter().zip(answers).map(uploaded).collect())
+        Ok(order.uploads.iter().zip(answers).zip(have_output).map(uploaded).collect())
     }
 }
 
