@@ -11,7 +11,7 @@ use headroom_proto::v1::{
     GetInputRequest, InputChunk, InputPart, PutFileRequest, inputs_client::InputsClient,
 };
 use std::{
-    io::{self, BufWriter, Read, Write},
+    io::{self, BufReader, BufWriter, Read, Write},
     path::Path,
     sync::{Mutex, PoisonError},
     thread,
@@ -19,7 +19,7 @@ use std::{
 };
 use tokio::{runtime::Handle, sync::mpsc, time::timeout};
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Status, Streaming, transport::Channel};
+use tonic::{Code, Status, Streaming, transport::Channel};
 
 /// Chunks that wait for their reader.
 pub const MAX_QUEUED_CHUNKS: usize = 4;
@@ -73,7 +73,8 @@ enum Source {
 pub struct Chunks {
     source: Source,
     hasher: Hasher,
-    sha256: String,
+    /// `None`: only the receiver checks it.
+    sha256: Option<String>,
     /// If it is known, the error comes in place of the last chunk, so that no receiver gets a whole file.
     size: Option<u64>,
     is_direct: bool,
@@ -91,7 +92,7 @@ impl Chunks {
         Self {
             source,
             hasher: Hasher::default(),
-            sha256: sha256.to_owned(),
+            sha256: Some(sha256.to_owned()),
             size,
             is_direct: false,
         }
@@ -116,8 +117,9 @@ impl Chunks {
 
     /// The content of an open file, which must have this hash.
     #[must_use]
-    pub fn of_file(sha256: &str, mut file: std::fs::File) -> Self {
+    pub fn of_file(sha256: &str, file: std::fs::File) -> Self {
         let size = file.metadata().ok().map(|metadata| metadata.len());
+        let mut file = BufReader::with_capacity(CHUNK_BYTES, file);
         Self::of((sha256, size), move |to| io::copy(&mut file, to).map(drop))
     }
 
@@ -126,14 +128,21 @@ impl Chunks {
         Self::of((id.sha256(), None), move |to| s3::get(&url, to))
     }
 
+    /// For a receiver that checks the hash, which takes most of a transfer's CPU time.
+    #[must_use]
+    pub fn unchecked(self) -> Self {
+        Self { sha256: None, ..self }
+    }
+
     /// # Errors
     /// The source fails or stalls, or the content is another one.
     pub async fn next(&mut self) -> Result<Option<Vec<u8>>, StoreError> {
         let checked = self.receive().await.and_then(|chunk| {
+            let Some(expected) = &self.sha256 else { return Ok(chunk) };
             chunk.iter().for_each(|data| self.hasher.update(data));
             let is_last =
                 chunk.is_none() || self.size.is_some_and(|size| self.hasher.bytes >= size);
-            if is_last && self.hasher.sha256() != self.sha256 {
+            if is_last && self.hasher.sha256() != *expected {
                 Err(StoreError::Checksum)
             } else {
                 Ok(chunk)
@@ -205,7 +214,9 @@ impl Chunks {
         urls: Vec<String>,
         part_bytes: u64,
     ) -> Result<Vec<String>, StoreError> {
-        let sent = self.read_until_error(move |reader| s3::put(reader, size, &urls, part_bytes));
+        // A file may have grown since its size was announced.
+        let chunks = Self { size: Some(size), ..self };
+        let sent = chunks.read_until_error(move |reader| s3::put(reader, size, &urls, part_bytes));
         sent.await?.map_err(|error| StoreError::Direct(error.to_string()))
     }
 
@@ -342,9 +353,10 @@ async fn put_once(
     if is_question || !first.uri.is_empty() {
         return Ok(first.uri);
     }
-    let mut chunks = open().map_err(StoreError::Read)?;
+    let chunks = open().map_err(StoreError::Read)?;
     // The answer says why the allocator has stopped reading.
     if first.urls.is_empty() {
+        let mut chunks = chunks.unchecked();
         while let Some(data) = chunks.next().await?
             && requests.send(PutFileRequest { data, ..PutFileRequest::default() }).await.is_ok()
         {
@@ -354,8 +366,13 @@ async fn put_once(
         let _ = requests.send(PutFileRequest { etags, ..PutFileRequest::default() }).await;
     }
     drop(requests);
-    let last = answers.message().await.map_err(Box::new)?.filter(|last| !last.uri.is_empty());
-    last.map(|last| last.uri).ok_or_else(|| stalled(()))
+    match answers.message().await {
+        Ok(Some(last)) if !last.uri.is_empty() => Ok(last.uri),
+        Ok(_) => Err(stalled(())),
+        // The header was accepted, so it is the content that is wrong.
+        Err(status) if status.code() == Code::InvalidArgument => Err(StoreError::Checksum),
+        Err(status) => Err(Box::new(status).into()),
+    }
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ use headroom_proto::jobs::MAX_INPUT_BYTES;
 use headroom_server::store::{ObjectId, StoredObject};
 use std::{
     collections::{BTreeMap, BTreeSet},
-    time::{Duration, SystemTime},
+    time::{Duration, Instant, SystemTime},
 };
 use thiserror::Error;
 
@@ -13,6 +13,9 @@ const MAX_INPUT_BYTES_PER_USER: u64 = 64 << 30;
 const UNUSED_FOR: Duration = Duration::from_secs(3_600);
 /// The same if the disk is full, and for what a node has uploaded.
 const JUST_USED_FOR: Duration = Duration::from_secs(30);
+/// For so long after its hash was right, an input file is sent without another check. Many nodes ask for it at once,
+/// and each checks its copy.
+const CHECKED_FOR: Duration = Duration::from_secs(60);
 
 /// Each has a bound of its own, so that results never keep their owner from submitting a job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -66,6 +69,7 @@ impl Named {
 struct Entry {
     bytes: u64,
     used: SystemTime,
+    checked: Option<Instant>,
     class: Class,
     /// By which standbys copy input files.
     sequence: u64,
@@ -126,7 +130,7 @@ impl Index {
         self.take(&id);
         self.count((id.owner_key(), class), bytes, true);
         self.sequence += 1;
-        self.files.insert(id, Entry { bytes, used, class, sequence: self.sequence });
+        self.files.insert(id, Entry { bytes, used, checked: None, class, sequence: self.sequence });
         self.sequence
     }
 
@@ -142,6 +146,18 @@ impl Index {
 
     pub(super) fn touch(&mut self, id: &ObjectId, now: SystemTime) -> bool {
         self.files.get_mut(id).map(|entry| entry.used = now).is_some()
+    }
+
+    pub(super) fn set_checked(&mut self, id: &ObjectId, now: Instant) {
+        if let Some(entry) = self.files.get_mut(id) {
+            entry.checked = Some(now);
+        }
+    }
+
+    /// Results and checkpoints always do, because the store replaces one that it finds damaged.
+    pub(super) fn needs_check(&self, id: &ObjectId, now: Instant) -> bool {
+        let input = self.files.get(id).filter(|entry| entry.class == Class::Input);
+        input.and_then(|entry| entry.checked).is_none_or(|checked| now >= checked + CHECKED_FOR)
     }
 
     /// The input files that were stored after this sequence number.
@@ -288,6 +304,17 @@ mod tests {
             inputs: numbers.iter().map(|number| (id("ann", *number), true)).collect(),
             ..Named::default()
         }
+    }
+
+    #[test]
+    fn only_an_input_that_was_just_checked_is_sent_without_a_check() {
+        let (mut index, now) = (full(), Instant::now());
+        index.insert(StoredObject { id: id("ann", 5), bytes: 1, used: at(0) }, Class::Result);
+        index.set_checked(&id("ann", 1), now);
+        index.set_checked(&id("ann", 5), now);
+        let needed = |now| [1, 2, 5].map(|number| index.needs_check(&id("ann", number), now));
+        assert_eq!(needed(now), [false, true, true]);
+        assert_eq!(needed(now + CHECKED_FOR), [true; 3]);
     }
 
     #[test]

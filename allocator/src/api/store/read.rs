@@ -13,7 +13,7 @@ use std::{
     fs::File,
     io,
     sync::{Arc, Mutex, PoisonError},
-    time::Duration,
+    time::{Duration, Instant},
 };
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -114,6 +114,10 @@ impl FileStore {
             }]));
         }
         let (store, mut chunks, id) = (self.clone(), self.chunks(id).await?, id.clone());
+        let needs_check = self.index().needs_check(&id, Instant::now());
+        if !needs_check {
+            chunks = chunks.unchecked();
+        }
         let (sender, stream) = mpsc::channel(MAX_QUEUED_CHUNKS);
         tokio::spawn(async move {
             while let Some(next) = store.next(&id, &mut chunks).await.transpose() {
@@ -122,6 +126,9 @@ impl FileStore {
                 if sender.send_timeout(next, STALL_TIMEOUT).await.is_err() || has_failed {
                     return;
                 }
+            }
+            if needs_check {
+                store.index().set_checked(&id, Instant::now());
             }
         });
         Ok(ReceiverStream::new(stream))

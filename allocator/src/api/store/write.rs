@@ -18,7 +18,7 @@ use std::{
     collections::BTreeMap,
     fs,
     pin::pin,
-    time::{Duration, SystemTime},
+    time::{Duration, Instant, SystemTime},
 };
 use tokio::{sync::mpsc, time::timeout};
 use tokio_stream::{Stream, StreamExt as _};
@@ -150,6 +150,7 @@ impl FileStore {
             return Err(status);
         }
         self.enter(reservation, &id).await;
+        self.index().set_checked(&id, Instant::now());
         Ok(id)
     }
 
