@@ -9,6 +9,9 @@ use std::time::Duration;
 use tokio::{sync::mpsc, time::sleep};
 
 const MOVED: &str = "it was moved, because it will finish sooner on another node";
+/// Added to the lead before a move. The task is starved: beside busy owners it gets 0.3 % of a CPU, and at times none
+/// for minutes. A higher priority would be at their expense.
+const MOVE_EXTRA_MS: u64 = 15 * 60 * 1_000;
 
 /// Gives a kill its warning, if nobody waits for the task's resources. `own_ms`: the task's grace period.
 pub(super) fn added(
@@ -21,6 +24,7 @@ pub(super) fn added(
     let can_wait = is_move || (kill.reason == Reason::AgentDraining && order.grace_ms.is_none());
     let kill = Kill { why: if is_move { MOVED.to_owned() } else { kill.why }, ..kill };
     let Some(Warning { lead_ms, .. }) = warning.filter(|_| can_wait) else { return kill };
+    let lead_ms = if is_move { lead_ms.saturating_add(MOVE_EXTRA_MS) } else { lead_ms };
     // The warning and the grace period together stay within a drain's maximum.
     let most_ms = order.max_grace_ms.unwrap_or(u64::MAX);
     let warning_ms = lead_ms.min(most_ms / 2);
@@ -67,7 +71,8 @@ mod tests {
             let kill = added(Kill { grace_ms, ..Kill::new(reason, "") }, &order, warning, Some(20));
             (kill.warning_ms, kill.grace_ms)
         };
-        assert_eq!(times(Reason::Preempted, None, None), (60, Some(20)));
+        assert_eq!(times(Reason::Preempted, None, None), (900_060, Some(20)));
+        assert_eq!(times(Reason::AgentDraining, None, None), (60, Some(20)));
         assert_eq!(times(Reason::AgentDraining, None, Some(30)), (15, Some(15)));
         assert_eq!(times(Reason::Preempted, Some(0), None), (0, Some(0)));
         assert_eq!(times(Reason::KilledByFramework, None, None), (0, None));

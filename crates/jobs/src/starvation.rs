@@ -4,7 +4,12 @@
 //! its last checkpoint would, as in the ski rental problem. The constants are from `headroom simulate long-jobs`.
 
 use crate::spec::TaskSpec;
-use headroom_allocator_core::{command::TaskUsage, ids::AgentId, resources::Amounts, time::Time};
+use headroom_allocator_core::{
+    command::TaskUsage,
+    ids::{AgentId, TaskHandle},
+    resources::Amounts,
+    time::Time,
+};
 use std::time::Duration;
 
 /// A task is starved while it gets less than this share of the CPU time that it could use.
@@ -15,7 +20,7 @@ const MOVE_COST: Duration = Duration::from_secs(240);
 /// takes that capacity from other tasks, and runs the same risk again.
 const WEIGHT_WITH_CHECKPOINTS: f64 = 0.5;
 const WEIGHT_WITHOUT_CHECKPOINTS: f64 = 5.0;
-/// Capacity that a task is moving to counts as taken for so long.
+/// Capacity that a task is moving to counts as taken for so long after the task has exited.
 const MOVE_TIME: Duration = Duration::from_secs(120);
 /// Further tasks move later.
 const MAX_MOVES: usize = 256;
@@ -86,7 +91,15 @@ impl Progress {
 
 /// The capacity that tasks are moving to, so that not all starved tasks leave for one free slot.
 #[derive(Debug, Default)]
-pub(crate) struct Moves(Vec<(Time, AgentId, Amounts)>);
+pub(crate) struct Moves(Vec<Claim>);
+
+#[derive(Debug)]
+struct Claim {
+    task: TaskHandle,
+    agent: AgentId,
+    request: Amounts,
+    until: Time,
+}
 
 impl Moves {
     /// Returns whether a task can move to an agent that has this much `free`, and then counts it.
@@ -94,14 +107,21 @@ impl Moves {
         &mut self,
         now: Time,
         (agent, free): (AgentId, Amounts),
-        request: Amounts,
+        (task, request): (TaskHandle, Amounts),
     ) -> bool {
-        self.0.retain(|(until, ..)| now < *until);
-        let there = self.0.iter().filter(|(_, to, _)| *to == agent);
-        let fits = there.fold(request, |sum, (.., more)| sum.plus(*more)).fits_in(free)
+        self.0.retain(|claim| now < claim.until);
+        let there = self.0.iter().filter(|claim| claim.agent == agent);
+        let fits = there.fold(request, |sum, claim| sum.plus(claim.request)).fits_in(free)
             && self.0.len() < MAX_MOVES;
-        self.0.extend(fits.then_some((now + MOVE_TIME, agent, request)));
+        self.0.extend(fits.then_some(Claim { task, agent, request, until: now + MOVE_TIME }));
         fits
+    }
+
+    /// For a task that has not exited yet.
+    pub(crate) fn renew(&mut self, now: Time, task: TaskHandle) {
+        if let Some(claim) = self.0.iter_mut().find(|claim| claim.task == task) {
+            claim.until = now + MOVE_TIME;
+        }
     }
 }
 

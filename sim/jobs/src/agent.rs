@@ -20,6 +20,8 @@ pub(crate) const SICK: &str = "sick";
 pub(crate) const BRIEF: &str = "brief";
 /// So does one with this word, but it is too long for a batch.
 pub(crate) const STEADY: &str = "steady";
+/// One with this word is still saving its work when the test is over, if it is moved.
+pub(crate) const SAVING: &str = "saving";
 /// The time of each step in a task's life.
 const STEP: Duration = Duration::from_millis(300);
 const REPEAT: Duration = Duration::from_secs(2);
@@ -211,6 +213,10 @@ impl Agent {
             AgentOrder::Kill { task, reason, .. } => {
                 let runs = |task: &&mut Task| !matches!(task.phase, Phase::Ends(_) | Phase::Over);
                 if let Some(task) = self.tasks.get_mut(&task).filter(runs) {
+                    if task.command == SAVING && reason == Reason::Preempted {
+                        task.held.state = TaskState::Killing;
+                        return;
+                    }
                     (task.phase, task.next_step) = (Phase::Ends(reason), now + STEP);
                 }
             }

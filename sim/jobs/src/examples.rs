@@ -1,9 +1,14 @@
 //! Single cases that need simulated time, or more data than a test of the programs should write.
 
-use crate::{agent::BRIEF, descriptions, world::World};
+use crate::{
+    agent::{BRIEF, SAVING},
+    descriptions,
+    world::World,
+};
 use headroom_allocator_core::{
     command::{AgentReport, TaskUsage, Usage},
     resources::Amounts,
+    tasks::TaskState,
 };
 use headroom_jobs::{
     engine::{Explanation, Retry, Selected, Uploaded},
@@ -142,28 +147,64 @@ fn the_large_sweeps_of_one_user_push_out_only_their_own_lines() {
     assert_eq!(without_lines.collect::<Vec<_>>(), [2]);
 }
 
-#[test]
-fn a_starved_task_stays_until_another_node_lends_and_then_starts_there() {
-    let mut world = world(2);
-    let idle = Usage { cpus_milli: Some(0), memory_milli_mib: Some(0) };
-    let lending = |risk_milli| AgentReport {
+const IDLE: Usage = Usage { cpus_milli: Some(0), memory_milli_mib: Some(0) };
+
+fn lending(risk_milli: u16) -> AgentReport {
+    AgentReport {
         lending: true,
-        usage: idle,
-        system_forecast: idle,
+        usage: IDLE,
+        system_forecast: IDLE,
         risk_milli: Some(risk_milli),
         ..AgentReport::default()
-    };
-    // The node on which it starves remains the first choice for new tasks.
+    }
+}
+
+/// Two nodes. Only the first one lends, and these tasks have starved there for ten minutes.
+fn with_starved(tasks: JobTask) -> World {
+    let mut world = world(2);
+    // The node on which they starve remains the first choice for new tasks.
     world.agents[0].node_report = lending(10);
-    let mut framework = descriptions::framework(None, vec![descriptions::task("long", "compute")]);
+    let mut framework = descriptions::framework(None, vec![tasks]);
     framework.accepts_revocable = true;
     framework.only_revocable = true;
     world.leader.submit("root", framework).expect("a job");
     pass(&mut world, 5);
-    let task = world.agents[0].tasks.values_mut().next().expect("a task");
-    task.usage = TaskUsage { usage: idle, wait_ms: Some(1e3), ..TaskUsage::default() };
-    let launches = |world: &World| [0, 1].map(|node| world.agents[node].launched.len());
+    for task in world.agents[0].tasks.values_mut() {
+        task.usage = TaskUsage { usage: IDLE, wait_ms: Some(1e3), ..TaskUsage::default() };
+    }
     pass(&mut world, 600);
+    world
+}
+
+#[test]
+fn a_task_that_is_slow_to_move_keeps_its_new_slot_and_can_be_cancelled() {
+    for fails_over in [false, true] {
+        let mut tasks = descriptions::array(2, SAVING);
+        tasks.wanted.get_or_insert_default().resources.get_or_insert_default().cpus = 1.2;
+        let mut world = with_starved(tasks);
+        // This leaves capacity for one of them.
+        let busy = Usage { cpus_milli: Some(1_700), ..IDLE };
+        world.agents[1].node_report =
+            AgentReport { usage: busy, system_forecast: busy, ..lending(20) };
+        pass(&mut world, 300);
+        let held = world.agents[0].tasks.values().map(|task| task.held.clone());
+        let (moving, staying): (Vec<_>, Vec<_>) =
+            held.partition(|it| it.state == TaskState::Killing);
+        assert_eq!((moving.len(), staying.len()), (1, 1));
+        if fails_over {
+            world.doom_leader();
+            pass(&mut world, 30);
+        }
+        cancel(&mut world, 1, Some(&moving[0].name));
+        pass(&mut world, 10);
+        assert!(!world.agents[0].tasks.contains_key(&moving[0].handle), "failover: {fails_over}");
+    }
+}
+
+#[test]
+fn a_starved_task_stays_until_another_node_lends_and_then_starts_there() {
+    let mut world = with_starved(descriptions::task("long", "compute"));
+    let launches = |world: &World| [0, 1].map(|node| world.agents[node].launched.len());
     assert_eq!(launches(&world), [1, 0]);
     world.agents[1].node_report = lending(20);
     pass(&mut world, 60);

@@ -63,6 +63,22 @@ fn a_request_that_a_full_disk_kept_back_is_repeated_for_the_rest_of_its_time() {
     assert_eq!(agent.ends_after(2), None);
 }
 
+#[test]
+fn a_reclaim_or_a_drain_cuts_the_warning_of_a_move_short() {
+    let drain = Kill { warning_ms: 60_000, ..Kill::new(Reason::AgentDraining, "") };
+    for (second, seconds) in [(Kill::immediate_preemption("no memory"), 5), (drain, 60)] {
+        let mut agent = Agent::with(Place::Alone);
+        agent.apply(Input::Started(1));
+        agent.apply(Input::Kill(
+            1,
+            Kill { warning_ms: 960_000, ..Kill::new(Reason::Preempted, "") },
+        ));
+        assert_eq!(agent.ends_after(300), None);
+        agent.apply(Input::Kill(1, second));
+        assert!(agent.ends_after(seconds).is_some());
+    }
+}
+
 /// G13: the time ran while the image was being pulled.
 #[test]
 fn an_executor_must_register_in_time_from_its_start_on() {

@@ -16,7 +16,7 @@ pub(super) fn poll(job: &mut Job, cx: &Context<'_>) {
     if !has_checkpoints(job) {
         return;
     }
-    for launch in job.launches.values_mut().filter(|launch| launch.runs && !launch.is_killed) {
+    for launch in job.launches.values_mut().filter(|it| it.runs && !it.is_about_to_exit()) {
         let Some(&position) = launch.positions.first() else { continue };
         let Some(checkpoint) = &spec.task(position).checkpoint else { continue };
         let next = now + Duration::from_millis(checkpoint.interval_ms);

@@ -38,6 +38,9 @@ fn unsaved_before(job: &Job, (handle, launch): (TaskHandle, &Launch), now_ms: u6
 
 pub(super) fn follow(job: &mut Job, cx: &mut Context<'_>) {
     let (now, state) = (cx.now.time, cx.state());
+    for (handle, _) in job.launches.iter().filter(|(_, launch)| launch.is_moving) {
+        cx.moves.renew(now, *handle);
+    }
     let running = job.launches.iter().filter(|(_, launch)| launch.runs && !launch.is_killed);
     let tasks: Vec<_> =
         running.filter_map(|(handle, _)| state.tasks.by_handle.get(handle)).collect();
@@ -55,6 +58,7 @@ pub(super) fn follow(job: &mut Job, cx: &mut Context<'_>) {
         job.launches.entry(task.handle).and_modify(|launch| {
             launch.progress = Some(progress);
             launch.is_killed = moves;
+            launch.is_moving = moves;
         });
         if moves {
             // The capacity that it frees would be offered to it first, if its node is the calmer one.
@@ -74,5 +78,7 @@ fn claim_node(job: &Job, cx: &mut Context<'_>, task: &Task, position: usize) -> 
         .filter(|(agent, _)| {
             agent.id != task.agent && agent.risk_milli() <= own_risk + SIMILAR_RISK_MILLI
         })
-        .any(|(agent, free)| cx.moves.claim(cx.now.time, (agent.id, free), request.amounts))
+        .any(|(agent, free)| {
+            cx.moves.claim(cx.now.time, (agent.id, free), (task.handle, request.amounts))
+        })
 }

@@ -114,6 +114,8 @@ pub(crate) fn launched(job: &mut Job, cx: &Context<'_>, handle: TaskHandle, is_n
         since: is_new.then_some(cx.now.time),
         runs: task.state == TaskState::Running,
         is_killed: task.state == TaskState::Killing,
+        // The reason for an earlier leader's kill is not known. At worst, the task gets a second one.
+        is_moving: task.state == TaskState::Killing && task.revocable,
         // An agent with very many tasks returns without their last updates.
         check: (task.state == TaskState::Running).then_some(true),
         is_unhealthy: None,

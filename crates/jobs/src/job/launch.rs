@@ -31,6 +31,8 @@ pub struct Launch {
     pub(crate) since: Option<Time>,
     pub(crate) runs: bool,
     pub(crate) is_killed: bool,
+    /// Its kill is for a move, before which it may run on for many minutes to save its work.
+    pub(crate) is_moving: bool,
     /// Whether its last check has succeeded.
     pub(crate) check: Option<bool>,
     /// `None`: its agent gives no such verdicts.
@@ -65,6 +67,11 @@ pub(crate) struct Handover {
 }
 
 impl Launch {
+    /// Whether only its grace period is left.
+    pub(crate) const fn is_about_to_exit(&self) -> bool {
+        self.is_killed && !self.is_moving
+    }
+
     pub(crate) fn is_healthy(&self, has_check: bool) -> bool {
         self.check.unwrap_or(!has_check && self.is_unhealthy.is_none())
     }
@@ -106,10 +113,12 @@ impl Job {
     /// Kills a launch, unless that is under way.
     pub(crate) fn kill(&mut self, cx: &mut Context<'_>, handle: TaskHandle) {
         let caller = self.caller(cx);
-        let Some(launch) = self.launches.get_mut(&handle).filter(|launch| !launch.is_killed) else {
+        let Some(launch) = self.launches.get_mut(&handle).filter(|it| !it.is_about_to_exit())
+        else {
             return;
         };
         launch.is_killed = true;
+        launch.is_moving = false;
         let framework = cx.state().frameworks.get(&caller.framework);
         cx.command(match framework.is_some_and(|it| it.tasks.get(&launch.name) == Some(&handle)) {
             true => Command::Kill {

@@ -137,11 +137,12 @@ fn default_nodes_move_a_starved_task_only_if_another_node_has_capacity() {
     cluster.operator().out("headroom lending off --node node2");
     let ann = cluster.laptop.shell("ann");
     // The nodes share this machine. So the first attempt and the owner keep to one CPU, and the others stay idle.
+    // The handler takes longer than the lead, however little the scheduler delays it.
     ann.out(
-        "headroom run --queue -n long -c 0.5 -m 16MiB --checkpoint state --signal USR1 sh -c '
+        "headroom run --queue -n long -c 0.5 -m 16MiB --checkpoint state --signal USR1@1s sh -c '
         [ ! -e state/note ] || exec cat state/note
         taskset -pc 0 $$
-        trap \"echo saved in $HEADROOM_ATTEMPT > state/note; exit 85\" USR1; echo ready; while :; do :; done'",
+        trap \"sleep 10; echo saved in $HEADROOM_ATTEMPT > state/note; exit 85\" USR1; echo ready; while :; do :; done'",
     );
     ann.until("headroom logs long | grep ready");
     let _owner = cluster.nodes[0]
@@ -152,7 +153,8 @@ fn default_nodes_move_a_starved_task_only_if_another_node_has_capacity() {
     std::thread::sleep(std::time::Duration::from_secs(310));
     ann.out("headroom why long | grep starved");
     cluster.operator().out("headroom lending on --node node2");
-    let done = ann.spawn("headroom wait long >&2; headroom logs long | tail -1").done_within(LONG);
+    let done =
+        ann.spawn("headroom wait long >&2; headroom logs long | tail -1").done_within(LONG * 3);
     assert_eq!(done.out, "saved in 1\n", "{done:?}");
     assert_eq!(node_of(ann, "long"), "node2");
 }
