@@ -6,8 +6,8 @@ mod record;
 mod result;
 
 pub use answers::{Counts, JobState, TaskView};
-pub(crate) use launch::Handover;
 pub use launch::Launch;
+pub(crate) use launch::{Handover, Kill};
 pub use record::{Dependency, Header, Status, Summary};
 pub use result::JobResult;
 
@@ -243,7 +243,7 @@ impl Job {
             (Phase::Waiting, _) if self.is_blocked(now, position) => Stage::Blocked,
             (Phase::Waiting, _) => Stage::Due,
             (_, None) => Stage::Unknown,
-            (_, Some((_, launch))) if launch.is_killed => Stage::Stopping,
+            (_, Some((_, launch))) if launch.is_killed() => Stage::Stopping,
             (_, Some((_, launch))) if !launch.runs => Stage::Starting,
             // An earlier specification may have had no check.
             (_, Some((_, launch))) => match launch
@@ -297,7 +297,7 @@ impl Job {
         after.is_optional && is_in_vain
             || match (after.milestone, task.outcome(), launch) {
                 (_, Some(Outcome::Succeeded), _) | (Milestone::Started, Some(_), _) => true,
-                (Milestone::Started, _, Some(launch)) => launch.runs && !launch.is_killed,
+                (Milestone::Started, _, Some(launch)) => launch.runs && !launch.is_killed(),
                 (Milestone::Healthy, _, Some(_)) => self.stage(now, other) == Stage::Healthy,
                 _ => false,
             }

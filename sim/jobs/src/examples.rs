@@ -15,7 +15,7 @@ use headroom_jobs::{
     job::{Job, JobState},
     task::Outcome,
 };
-use headroom_proto::v1::{EarlierJob, JobTask};
+use headroom_proto::v1::{Checkpointing, EarlierJob, JobTask};
 use std::time::Duration;
 
 fn world(agents: usize) -> World {
@@ -199,6 +199,22 @@ fn a_task_that_is_slow_to_move_keeps_its_new_slot_and_can_be_cancelled() {
         pass(&mut world, 10);
         assert!(!world.agents[0].tasks.contains_key(&moving[0].handle), "failover: {fails_over}");
     }
+}
+
+#[test]
+fn a_new_leader_saves_the_checkpoints_of_a_moving_task_as_lent_work() {
+    let mut task = descriptions::task("long", SAVING);
+    task.checkpoint = Some(Checkpointing { directory: "state".into(), interval_ms: 60_000 });
+    let mut world = with_starved(task);
+    world.agents[1].node_report = lending(20);
+    pass(&mut world, 60);
+    assert!(world.agents[0].tasks.values().any(|task| task.held.state == TaskState::Killing));
+    world.doom_leader();
+    pass(&mut world, 120);
+    let orders =
+        world.leader.change(|jobs, core| Ok(jobs.engine.take_uploads(core.now.time, 64, |_| true)));
+    let uploads = orders.expect("a leader").into_iter().flat_map(|order| order.uploads);
+    assert_eq!(uploads.map(|upload| upload.is_lent).collect::<Vec<_>>(), [true]);
 }
 
 #[test]

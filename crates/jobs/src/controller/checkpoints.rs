@@ -16,7 +16,9 @@ pub(super) fn poll(job: &mut Job, cx: &Context<'_>) {
     if !has_checkpoints(job) {
         return;
     }
-    for launch in job.launches.values_mut().filter(|it| it.runs && !it.is_about_to_exit()) {
+    for launch in
+        job.launches.values_mut().filter(|it| it.is_moving() || (it.runs && !it.is_killed()))
+    {
         let Some(&position) = launch.positions.first() else { continue };
         let Some(checkpoint) = &spec.task(position).checkpoint else { continue };
         let next = now + Duration::from_millis(checkpoint.interval_ms);

@@ -3,7 +3,7 @@
 use super::nodes;
 use crate::{
     context::Context,
-    job::{Job, Launch},
+    job::{Job, Kill, Launch},
     starvation::{self, Progress},
 };
 use headroom_allocator_core::{command::Command, ids::TaskHandle, machine::State, tasks::Task};
@@ -38,10 +38,10 @@ fn unsaved_before(job: &Job, (handle, launch): (TaskHandle, &Launch), now_ms: u6
 
 pub(super) fn follow(job: &mut Job, cx: &mut Context<'_>) {
     let (now, state) = (cx.now.time, cx.state());
-    for (handle, _) in job.launches.iter().filter(|(_, launch)| launch.is_moving) {
+    for (handle, _) in job.launches.iter().filter(|(_, launch)| launch.is_moving()) {
         cx.moves.renew(now, *handle);
     }
-    let running = job.launches.iter().filter(|(_, launch)| launch.runs && !launch.is_killed);
+    let running = job.launches.iter().filter(|(_, launch)| launch.runs && !launch.is_killed());
     let tasks: Vec<_> =
         running.filter_map(|(handle, _)| state.tasks.by_handle.get(handle)).collect();
     for task in tasks.into_iter().filter(|task| task.revocable) {
@@ -57,8 +57,7 @@ pub(super) fn follow(job: &mut Job, cx: &mut Context<'_>) {
         let moves = is_due && claim_node(job, cx, task, position);
         job.launches.entry(task.handle).and_modify(|launch| {
             launch.progress = Some(progress);
-            launch.is_killed = moves;
-            launch.is_moving = moves;
+            launch.kill = moves.then_some(Kill::ForMove);
         });
         if moves {
             // The capacity that it frees would be offered to it first, if its node is the calmer one.

@@ -6,7 +6,7 @@ use crate::{
     attempt::{Attempt, Container},
     checkpoint,
     context::{Context, Event},
-    job::{Job, Launch},
+    job::{Job, Kill, Launch},
     kinds::{batch, service::volumes},
     task::{Phase, Task},
 };
@@ -113,9 +113,12 @@ pub(crate) fn launched(job: &mut Job, cx: &Context<'_>, handle: TaskHandle, is_n
         is_batch,
         since: is_new.then_some(cx.now.time),
         runs: task.state == TaskState::Running,
-        is_killed: task.state == TaskState::Killing,
-        // The reason for an earlier leader's kill is not known. At worst, the task gets a second one.
-        is_moving: task.state == TaskState::Killing && task.revocable,
+        kill: match task.state {
+            // The reason for an earlier leader's kill is not known. At worst, the task gets a second one.
+            TaskState::Killing if task.revocable => Some(Kill::ForMove),
+            TaskState::Killing => Some(Kill::Final),
+            _ => None,
+        },
         // An agent with very many tasks returns without their last updates.
         check: (task.state == TaskState::Running).then_some(true),
         is_unhealthy: None,

@@ -293,13 +293,14 @@ fn checkpoint_upload(job: &Job, agent: AgentId, position: usize) -> Option<Uploa
     let task_id = job.spec().task_id(position);
     let exited = job.attempts.of_task(&task_id).rfind(|attempt| attempt.handle == Some(handle));
     let launch = job.launches.get(&handle);
+    // A new leader does not follow the progress of a launch that is already moving.
+    let runs_lent = launch.is_some_and(|it| it.progress.is_some() || it.is_moving());
     Some(Upload {
         index: position,
         framework: exited.map(|attempt| attempt.framework).or(job.framework)?,
         handle,
         container_id: exited.map(|attempt| attempt.container_id.clone()).unwrap_or_default(),
-        is_lent: exited
-            .map_or_else(|| launch.is_some_and(|it| it.progress.is_some()), |it| it.is_lent),
+        is_lent: exited.map_or(runs_lent, |it| it.is_lent),
         paths: vec![UploadPath {
             name: directory.clone(),
             path: directory.clone(),

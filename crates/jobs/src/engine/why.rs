@@ -218,7 +218,7 @@ fn why_starved(job: &Job, launch: &Launch) -> Option<Explanation> {
         progress.speed() * 100.0,
         in_words(progress.lost)
     );
-    let next = if launch.is_moving {
+    let next = if launch.is_moving() {
         "it was asked to exit, and then starts on another node".to_owned()
     } else if spec.no_requeue {
         "it stays, because it may start only once; a job with --queue or --retries can move"

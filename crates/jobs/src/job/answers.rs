@@ -93,7 +93,7 @@ impl Job {
             && !self.awaits_schedule(position)
             && self
                 .launch_of(position)
-                .map_or(!task.is_active(), |(_, launch)| !launch.runs && !launch.is_killed)
+                .map_or(!task.is_active(), |(_, launch)| !launch.runs && !launch.is_killed())
             && self
                 .attempts
                 .last_of(&self.spec.task_id(position))

@@ -30,9 +30,7 @@ pub struct Launch {
     /// `None`: an earlier leader has launched it.
     pub(crate) since: Option<Time>,
     pub(crate) runs: bool,
-    pub(crate) is_killed: bool,
-    /// Its kill is for a move, before which it may run on for many minutes to save its work.
-    pub(crate) is_moving: bool,
+    pub(crate) kill: Option<Kill>,
     /// Whether its last check has succeeded.
     pub(crate) check: Option<bool>,
     /// `None`: its agent gives no such verdicts.
@@ -66,10 +64,22 @@ pub(crate) struct Handover {
     pub(crate) relieved_at: Option<Time>,
 }
 
+/// A kill that was ordered.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Kill {
+    /// The launch may run on for many minutes to save its work.
+    ForMove,
+    /// Only its grace period is left.
+    Final,
+}
+
 impl Launch {
-    /// Whether only its grace period is left.
-    pub(crate) const fn is_about_to_exit(&self) -> bool {
-        self.is_killed && !self.is_moving
+    pub(crate) const fn is_killed(&self) -> bool {
+        self.kill.is_some()
+    }
+
+    pub(crate) fn is_moving(&self) -> bool {
+        self.kill == Some(Kill::ForMove)
     }
 
     pub(crate) fn is_healthy(&self, has_check: bool) -> bool {
@@ -113,12 +123,11 @@ impl Job {
     /// Kills a launch, unless that is under way.
     pub(crate) fn kill(&mut self, cx: &mut Context<'_>, handle: TaskHandle) {
         let caller = self.caller(cx);
-        let Some(launch) = self.launches.get_mut(&handle).filter(|it| !it.is_about_to_exit())
+        let Some(launch) = self.launches.get_mut(&handle).filter(|it| it.kill != Some(Kill::Final))
         else {
             return;
         };
-        launch.is_killed = true;
-        launch.is_moving = false;
+        launch.kill = Some(Kill::Final);
         let framework = cx.state().frameworks.get(&caller.framework);
         cx.command(match framework.is_some_and(|it| it.tasks.get(&launch.name) == Some(&handle)) {
             true => Command::Kill {

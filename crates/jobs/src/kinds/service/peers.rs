@@ -14,7 +14,7 @@ const REPEAT: Duration = Duration::from_secs(5);
 fn peer(job: &Job, now: Time, launch: &Launch) -> Option<Peer> {
     let (key, port) = launch.endpoint.as_ref()?;
     let (position, is_healthy) = match (launch.handover, launch.positions.first()) {
-        (Some(handover), _) if launch.is_killed || handover.relieved_at.is_some() => return None,
+        (Some(handover), _) if launch.is_killed() || handover.relieved_at.is_some() => return None,
         (Some(handover), _) => (handover.position, true),
         (None, position) => (*position?, job.stage(now, *position?) == Stage::Healthy),
     };

@@ -102,7 +102,7 @@ pub(crate) fn drained(job: &mut Job, cx: &mut Context<'_>) {
 /// because they may need one another. Without capacity for both, the old launch goes first.
 pub(crate) fn kill_predecessors(job: &mut Job, cx: &mut Context<'_>) {
     let now = cx.now.time;
-    let alive = job.launches.iter().filter(|(_, launch)| !launch.is_killed);
+    let alive = job.launches.iter().filter(|(_, launch)| !launch.is_killed());
     let (leaving, replaced): (Vec<_>, Vec<_>) = alive
         .filter_map(|(handle, launch)| Some((*handle, launch.handover?)))
         .partition(|(_, it)| it.leaves_drained_node);
