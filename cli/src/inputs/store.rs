@@ -48,7 +48,7 @@ async fn store_one(upload: &Upload, inputs: &mut InputsClient<Channel>) -> Resul
     let open = || Ok(Chunks::of_file(&header.sha256, upload.open()?));
     let stored = match transfer::put(inputs, (Sender::User, &header), &open).await {
         Err(StoreError::Call(status)) if status.code() == Code::Unimplemented => {
-            put_input(inputs, &header, open().map_err(unreadable)?).await
+            put_input(inputs, &header, open().map_err(unreadable)?.unchecked()).await
         }
         stored => stored,
     };

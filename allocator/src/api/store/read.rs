@@ -103,6 +103,25 @@ impl FileStore {
 
     /// `direct`: the caller can take a URL.
     pub(crate) async fn send(&self, id: &ObjectId, direct: bool) -> Result<ChunkStream, Status> {
+        self.stream(id, direct, true).await
+    }
+
+    /// As [`Self::send`], to a node, which checks the hash of its copy.
+    pub(super) async fn send_input(
+        &self,
+        id: &ObjectId,
+        direct: bool,
+    ) -> Result<ChunkStream, Status> {
+        let needs_check = self.index().needs_check(id, Instant::now());
+        self.stream(id, direct, needs_check).await
+    }
+
+    async fn stream(
+        &self,
+        id: &ObjectId,
+        direct: bool,
+        needs_check: bool,
+    ) -> Result<ChunkStream, Status> {
         self.listed().await?;
         if let Some(bucket) =
             self.bucket.as_ref().filter(|_| direct && !id.path_in(&self.dir).exists())
@@ -114,7 +133,6 @@ impl FileStore {
             }]));
         }
         let (store, mut chunks, id) = (self.clone(), self.chunks(id).await?, id.clone());
-        let needs_check = self.index().needs_check(&id, Instant::now());
         if !needs_check {
             chunks = chunks.unchecked();
         }

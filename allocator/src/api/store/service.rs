@@ -151,7 +151,7 @@ impl Inputs for FileStore {
     ) -> Result<Response<ChunkStream>, Status> {
         let id: ObjectId = request.get_ref().id.parse().map_err(to_status)?;
         info!(to = &*Rights::of(&request)?.who, "sending an input file");
-        match self.send(&id, request.get_ref().direct).await {
+        match self.send_input(&id, request.get_ref().direct).await {
             Err(status) if status.code() == Code::NotFound => match self.parts(&id).await? {
                 Some(parts) => Ok(Response::new(stream_of_parts(&parts))),
                 None => Err(self.explain_absence(&id).await),
