@@ -22,6 +22,8 @@ const WEIGHT_WITH_CHECKPOINTS: f64 = 0.5;
 const WEIGHT_WITHOUT_CHECKPOINTS: f64 = 5.0;
 /// Capacity that a task is moving to counts as taken for so long after the task has exited.
 const MOVE_TIME: Duration = Duration::from_secs(120);
+/// A starved task that has not run for so long is taken to sleep.
+const MAX_UNSEEN_WAIT: Duration = Duration::from_secs(120);
 /// Further tasks move later.
 const MAX_MOVES: usize = 256;
 
@@ -32,8 +34,11 @@ pub(crate) fn speed(usage: &TaskUsage, request: Amounts, step: Duration) -> Opti
     let waited_ms = usage.wait_ms? + usage.throttled_ms.unwrap_or_default();
     let wanted = (used + waited_ms / 1e3 / step.as_secs_f64()).min(request.cpus());
     // A task that sleeps waits a little after each wakeup, and misses nothing.
-    let is_busy = wanted >= request.cpus().min(1.0) / 2.0 && wanted > 0.0;
-    Some(if is_busy { (used / wanted).min(1.0) } else { 1.0 })
+    Some(if is_busy(wanted, request) { (used / wanted).min(1.0) } else { 1.0 })
+}
+
+fn is_busy(cpus: f64, request: Amounts) -> bool {
+    cpus >= request.cpus().min(1.0) / 2.0 && cpus > 0.0
 }
 
 /// Times are those that the task would take with all its CPUs.
@@ -41,6 +46,7 @@ pub(crate) fn speed(usage: &TaskUsage, request: Amounts, step: Duration) -> Opti
 pub(crate) struct Progress {
     sampled: Time,
     speed: f64,
+    may_wait_until: Time,
     /// What it has done since its start, or since its last checkpoint.
     pub(crate) unsaved: Duration,
     /// What starvation has cost it of late.
@@ -50,10 +56,30 @@ pub(crate) struct Progress {
 
 impl Progress {
     pub(crate) const fn new(now: Time, unsaved: Duration) -> Self {
-        Self { sampled: now, speed: 1.0, unsaved, lost: Duration::ZERO, next_search: now }
+        Self {
+            sampled: now,
+            speed: 1.0,
+            may_wait_until: now,
+            unsaved,
+            lost: Duration::ZERO,
+            next_search: now,
+        }
     }
 
-    pub(crate) fn sample(&mut self, now: Time, speed: f64) {
+    /// Notes the speed of the last step. A wait for a CPU is reported when it ends, so between its time slices a
+    /// starved task seems to sleep. It keeps its speed for twice as long as it has last waited.
+    pub(crate) fn observe(&mut self, now: Time, speed: f64, usage: &TaskUsage, request: Amounts) {
+        if speed < STARVED_SPEED {
+            let waited = Duration::from_millis(usage.wait_ms.unwrap_or_default() as u64);
+            self.may_wait_until = self.may_wait_until.max(now + MAX_UNSEEN_WAIT.min(waited * 2));
+        }
+        let used = usage.usage.cpus_milli.unwrap_or_default() as f64 / 1e3;
+        let may_wait =
+            speed >= STARVED_SPEED && now < self.may_wait_until && !is_busy(used, request);
+        self.sample(now, if may_wait { self.speed } else { speed });
+    }
+
+    fn sample(&mut self, now: Time, speed: f64) {
         let elapsed = now.since(self.sampled);
         let done = elapsed.mul_f64(self.speed);
         self.unsaved += done;

@@ -159,8 +159,8 @@ fn lending(risk_milli: u16) -> AgentReport {
     }
 }
 
-/// Two nodes. Only the first one lends, and these tasks have starved there for ten minutes.
-fn with_starved(tasks: JobTask) -> World {
+/// Two nodes. Only the first one lends, and runs these tasks.
+fn with_lent(tasks: JobTask) -> World {
     let mut world = world(2);
     // The node on which they starve remains the first choice for new tasks.
     world.agents[0].node_report = lending(10);
@@ -169,11 +169,35 @@ fn with_starved(tasks: JobTask) -> World {
     framework.only_revocable = true;
     world.leader.submit("root", framework).expect("a job");
     pass(&mut world, 5);
-    for task in world.agents[0].tasks.values_mut() {
-        task.usage = TaskUsage { usage: IDLE, wait_ms: Some(1e3), ..TaskUsage::default() };
-    }
-    pass(&mut world, 600);
     world
+}
+
+/// For so many seconds, the first node's tasks report this wait and no CPU time.
+fn report_waits(world: &mut World, wait_ms: f64, seconds: u64) {
+    for task in world.agents[0].tasks.values_mut() {
+        task.usage = TaskUsage { usage: IDLE, wait_ms: Some(wait_ms), ..TaskUsage::default() };
+    }
+    pass(world, seconds);
+}
+
+/// As [`with_lent`], when the tasks have starved for ten minutes.
+fn with_starved(tasks: JobTask) -> World {
+    let mut world = with_lent(tasks);
+    report_waits(&mut world, 1e3, 600);
+    world
+}
+
+#[test]
+fn a_task_with_rare_time_slices_moves_if_it_waits_between_them_and_stays_if_it_sleeps() {
+    for (wait_ms, moves) in [(10e3, 1), (1e3, 0)] {
+        let mut world = with_lent(descriptions::task("long", "compute"));
+        world.agents[1].node_report = lending(20);
+        for _ in 0..36 {
+            report_waits(&mut world, wait_ms, 1);
+            report_waits(&mut world, 0.0, 9);
+        }
+        assert_eq!(world.agents[1].launched.len(), moves, "waits of {wait_ms} ms");
+    }
 }
 
 #[test]

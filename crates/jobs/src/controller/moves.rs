@@ -49,7 +49,7 @@ pub(super) fn follow(job: &mut Job, cx: &mut Context<'_>) {
         let Some(&position) = launch.positions.first() else { continue };
         let unsaved = || unsaved_before(job, (task.handle, launch), cx.now.unix_ms);
         let mut progress = launch.progress.unwrap_or_else(|| Progress::new(now, unsaved()));
-        progress.sample(now, speed(state, task));
+        progress.observe(now, speed(state, task), &task.usage, task.request.amounts);
         let is_due = progress.should_move(job.spec().task(position)) && now >= progress.next_search;
         if is_due {
             progress.next_search = now + SEARCH_INTERVAL;
