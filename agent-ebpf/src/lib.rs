@@ -9,7 +9,8 @@ pub mod row;
 
 pub use bucket::{BUCKETS, bucket_of, lower_bound_ns, upper_bound_ns};
 pub use row::{
-    CpuRow, MAX_WAITING, Member, Move, OF_OTHERS, Preemptor, SchedClass, SchedRow, TaskRow,
+    CpuRow, MAX_WAITING, Member, Move, OF_OTHERS, Preemptor, Saturation, SchedClass, SchedRow,
+    TaskRow,
 };
 
 /// Default number of tasks and owners that are counted at the same time.

@@ -115,6 +115,47 @@ pub const MAX_WAITING: usize = 4;
 /// Marks a waiting thread that belongs to no guaranteed task.
 pub const OF_OTHERS: u32 = 1 << 31;
 
+/// Owners saturate a CPU if it never idles, and lent work gets less than one of so many parts of its time.
+const SATURATION_PARTS: u64 = 50;
+/// Interrupts go on for so long, which covers a service's bursts.
+const SATURATED_AFTER_NS: u64 = 5_000_000_000;
+/// A longer saturation counts no more than this, so that interrupts return when owners pause for 20 ms.
+const MAX_SATURATION_NS: u64 = 6_000_000_000;
+
+/// For how long owners have saturated a CPU.
+///
+/// An interrupt takes about as long as the time slice that it ends. So on a saturated CPU, interrupts would use up the
+/// idle class's share, and a lent task could neither save its work nor exit. Owners lose that share either way.
+///
+/// This goes by run time, because [`CpuRow::waiting`] forgets threads.
+#[repr(C)]
+#[derive(Clone, Copy)]
+pub struct Saturation {
+    /// On `CLOCK_MONOTONIC`. Each time slice of lent work moves it forward. 0: the CPU has idled.
+    since_ns: u64,
+}
+
+impl Saturation {
+    pub const NONE: Self = Self { since_ns: 0 };
+
+    #[inline(always)]
+    pub const fn note_lent_slice(&mut self, run_ns: u64) {
+        if self.since_ns != 0 && run_ns < MAX_SATURATION_NS / SATURATION_PARTS {
+            self.since_ns += run_ns * SATURATION_PARTS;
+        } else {
+            *self = Self::NONE;
+        }
+    }
+
+    /// Notes that a lent thread has got the CPU before an owner. Returns whether to interrupt it.
+    #[inline(always)]
+    pub fn should_interrupt(&mut self, now_ns: u64) -> bool {
+        let lasted_ns = if self.since_ns == 0 { 0 } else { now_ns.saturating_sub(self.since_ns) };
+        self.since_ns = now_ns - lasted_ns.min(MAX_SATURATION_NS);
+        lasted_ns < SATURATED_AFTER_NS
+    }
+}
+
 /// State of one CPU: the counters of its current thread, and the programs' own health counters. One
 /// cache line.
 #[repr(C)]
@@ -124,17 +165,18 @@ pub struct CpuRow {
     pub pid: u32,
     /// Threads that wait for this CPU, maybe with [`OF_OTHERS`]. 0: free.
     pub waiting: [u32; MAX_WAITING],
+    /// Time slices that were not counted because their start is unknown. The counter wraps.
+    pub discontinuities: u32,
     /// The thread's `se.sum_exec_runtime` when it was switched in.
     pub sum_exec_ns: u64,
     /// The thread's `sched_info.run_delay` when it was switched in, without the wait that ended
     /// then.
     pub run_delay_ns: u64,
-    /// Time slices that were not counted because their start is unknown.
-    pub discontinuities: u64,
+    pub saturation: Saturation,
     /// The current thread's cgroup, and what that belongs to.
     pub cgroup_id: u64,
     pub member: Member,
-    /// How often in a row a lent thread was interrupted for those in `waiting`.
+    /// How often in a row a lent thread got the CPU before those in `waiting`.
     pub interrupts: u32,
 }
 

@@ -1,6 +1,6 @@
 //! `sched_switch`: CPU time, run-queue waits and preemptions for each task and owner.
 //!
-//! The program reads no clock, because the kernel keeps both sums for each thread.
+//! Counting needs no clock, because the kernel keeps both sums for each thread.
 //! `se.sum_exec_runtime` is current when a thread is switched out. `sched_info.run_delay` includes
 //! a wait from the moment the thread is switched in (kernel/sched/stats.h). Their growth since the
 //! thread was last switched out is its CPU time and its wait. `sched_info.pcount` counts how often
@@ -12,10 +12,13 @@
 #![cfg(target_arch = "bpf")]
 
 use aya_ebpf::{
-    helpers::bpf_get_smp_processor_id, macros::btf_tracepoint, programs::BtfTracePointContext,
+    helpers::{bpf_get_smp_processor_id, bpf_ktime_get_ns},
+    macros::btf_tracepoint,
+    programs::BtfTracePointContext,
 };
 use headroom_agent_ebpf::{
-    CpuRow, MAX_WAITING, Member, OF_OTHERS, Preemptor, SchedClass, SchedRow, TaskRow, bucket_of,
+    CpuRow, MAX_WAITING, Member, OF_OTHERS, Preemptor, Saturation, SchedClass, SchedRow, TaskRow,
+    bucket_of,
 };
 
 use crate::{
@@ -44,9 +47,9 @@ pub(crate) fn sched_switch(ctx: BtfTracePointContext) -> i32 {
         unsafe { (load::<u32>(prev, &TASK_PID), load::<u32>(next, &TASK_PID)) };
     let css = Task { task: next, pid: next_pid }.css();
     let entering = member_of(css);
-    if prev_pid != 0 {
-        switch_out(&ctx, Task { task: prev, pid: prev_pid }, (next_pid, entering), cpu, state);
-    }
+    // Without a search, only the thread that leaves the CPU is known to wait.
+    let mut owner_waits = prev_pid != 0
+        && switch_out(&ctx, Task { task: prev, pid: prev_pid }, (next_pid, entering), cpu, state);
     let mut still_waiting = 0;
     for waiting in &mut state.waiting {
         if *waiting & !OF_OTHERS == next_pid {
@@ -58,10 +61,18 @@ pub(crate) fn sched_switch(ctx: BtfTracePointContext) -> i32 {
         state.waiting = [0; MAX_WAITING];
         state.interrupts = 0;
     } else if entering.is(SchedClass::Lent) {
-        // The scheduler has picked a lent thread although others wait. It picks again when the agent's
-        // interrupter wakes up here. If the buffer is full, that is awake.
         state.interrupts += 1;
-        DISPLACED.output(&ctx, &0, 0);
+        owner_waits = true;
+    }
+    if entering.is(SchedClass::Lent) && owner_waits {
+        // SAFETY: the function has no preconditions.
+        if state.saturation.should_interrupt(unsafe { bpf_ktime_get_ns() }) {
+            // The scheduler picks again when the agent's interrupter wakes up here. If the buffer is full, that is
+            // awake.
+            DISPLACED.output(&ctx, &0, 0);
+        }
+    } else if next_pid == 0 {
+        state.saturation = Saturation::NONE;
     }
     state.cgroup_id = css.cgroup_id();
     state.member = entering;
@@ -74,7 +85,8 @@ pub(crate) fn sched_switch(ctx: BtfTracePointContext) -> i32 {
     0
 }
 
-/// Counts the CPU time and the wait of a thread since it was last switched out.
+/// Counts the CPU time and the wait of a thread since it was last switched out. Returns whether it is an owner's,
+/// and goes on waiting for the CPU.
 #[inline(always)]
 fn switch_out(
     ctx: &BtfTracePointContext,
@@ -82,19 +94,21 @@ fn switch_out(
     (next_pid, entering): (u32, Member),
     cpu: u32,
     state: &mut CpuRow,
-) {
+) -> bool {
     let css = prev.css();
     let is_known = state.pid == prev.pid && state.cgroup_id == css.cgroup_id();
     let leaving = if is_known { state.member } else { member_of(css) };
     let is_preempted = was_runnable(ctx, prev.task);
-    if is_preempted && !leaving.is(SchedClass::Lent) {
-        if is_searching() {
-            note(&mut state.waiting, prev.pid, leaving);
-        } else if entering.is(SchedClass::Lent) {
-            DISPLACED.output(ctx, &0, 0);
-        }
+    let owner_waits = is_preempted && !leaving.is(SchedClass::Lent);
+    if owner_waits && is_searching() {
+        note(&mut state.waiting, prev.pid, leaving);
     }
-    let Some(row) = sched_row(cpu, leaving) else { return };
+    if is_known && leaving.is(SchedClass::Lent) {
+        // SAFETY: `prev` is a `struct task_struct *`.
+        let sum_exec_ns: u64 = unsafe { load(prev.task, &TASK_SUM_EXEC) };
+        state.saturation.note_lent_slice(sum_exec_ns.wrapping_sub(state.sum_exec_ns));
+    }
+    let Some(row) = sched_row(cpu, leaving) else { return owner_waits };
     // SAFETY: only this CPU writes the row.
     let row = unsafe { &mut *row };
     // SAFETY: `prev` is a `struct task_struct *`.
@@ -111,7 +125,7 @@ fn switch_out(
     {
         add_slice(row, run_ns, wait_ns);
     } else {
-        state.discontinuities += 1;
+        state.discontinuities = state.discontinuities.wrapping_add(1);
     }
     if is_preempted {
         row.involuntary += 1;
@@ -121,6 +135,7 @@ fn switch_out(
             *count += 1;
         }
     }
+    owner_waits
 }
 
 /// Returns both sums at the thread's last switch-out, and stores the current ones.

@@ -9,8 +9,8 @@ use std::time::Duration;
 use tokio::{sync::mpsc, time::sleep};
 
 const MOVED: &str = "it was moved, because it will finish sooner on another node";
-/// Added to the lead before a move. The task is starved: beside busy owners it gets 0.3 % of a CPU, and at times none
-/// for minutes. A higher priority would be at their expense.
+/// Added to the lead before a move. The task is starved: beside busy owners it gets about 0.3 % of a CPU. A higher
+/// priority would be at their expense.
 const MOVE_EXTRA_MS: u64 = 15 * 60 * 1_000;
 
 /// Gives a kill its warning, if nobody waits for the task's resources. `own_ms`: the task's grace period.

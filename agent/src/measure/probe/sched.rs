@@ -194,7 +194,8 @@ impl Sched {
     pub(crate) fn health(&self) -> SchedHealth {
         let mut health = SchedHealth::default();
         for row in (0..self.cpus.len()).filter_map(|cpu| self.cpus.copy(cpu)) {
-            health.discontinuities = health.discontinuities.saturating_add(row.discontinuities);
+            health.discontinuities =
+                health.discontinuities.saturating_add(row.discontinuities.into());
         }
         health
     }
@@ -246,6 +247,25 @@ mod tests {
             headroom_agent_ebpf::TaskRow { pid: 7, pcount: 2, sum_exec_ns: 50, run_delay_ns: 9 };
         assert_eq!(now.since((20, 4)), Some((30, 5)));
         assert_eq!((now.since((20, 10)), now.since((51, 4))), (None, None));
+    }
+
+    #[test]
+    fn interrupts_stop_only_while_owners_leave_almost_nothing_for_seconds() {
+        let mut saturation = headroom_agent_ebpf::Saturation::NONE;
+        let mut now_ms = 1;
+        let mut interrupts_after = |seconds, lent_us_in_100_ms: u64| {
+            let steps = (0..seconds * 10).map(|_| {
+                now_ms += 100;
+                saturation.note_lent_slice(lent_us_in_100_ms * 1_000);
+                saturation.should_interrupt(now_ms * 1_000_000)
+            });
+            steps.fold(false, |_, last| last)
+        };
+        assert!(interrupts_after(3_600, 3_000), "owners use 97 %");
+        assert!(interrupts_after(4, 300), "a burst");
+        assert!(!interrupts_after(3, 300));
+        assert!(!interrupts_after(3_600, 300));
+        assert!(interrupts_after(1, 5_000), "an hour of saturation is soon forgotten");
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! A task goes on where it was stopped, on any node.
 
 use super::with_one_node;
-use headroom_tests::{LONG, ReferenceCluster, Shell};
+use headroom_tests::{ReferenceCluster, Shell};
 
 /// Counts its attempts in its checkpoint, until it finds `last` there.
 fn counter(last: u32) -> String {
@@ -147,14 +147,13 @@ fn default_nodes_move_a_starved_task_only_if_another_node_has_capacity() {
     ann.until("headroom logs long | grep ready");
     let _owner = cluster.nodes[0]
         .shell("root")
-        .spawn("exec taskset -c 0 bash -c 'while [ $SECONDS -lt 900 ]; do :; done'");
+        .spawn("exec taskset -c 0 bash -c 'while [ $SECONDS -lt 1800 ]; do :; done'");
     ann.until("headroom why long | grep starved");
     // Longer than a move costs, and than the agent leaves other frameworks' tasks starving.
     std::thread::sleep(std::time::Duration::from_secs(310));
     ann.out("headroom why long | grep starved");
     cluster.operator().out("headroom lending on --node node2");
-    let done =
-        ann.spawn("headroom wait long >&2; headroom logs long | tail -1").done_within(LONG * 3);
+    let done = ann.spawn("headroom wait long >&2; headroom logs long | tail -1").done();
     assert_eq!(done.out, "saved in 1\n", "{done:?}");
     assert_eq!(node_of(ann, "long"), "node2");
 }

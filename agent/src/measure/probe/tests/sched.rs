@@ -2,11 +2,13 @@
 
 use std::{thread::sleep, time::Duration};
 
+use nix::sys::wait::{Id, WaitPidFlag, waitid};
+
 use super::{
     account::{Container, cpu_root, inside, run_two_seconds},
     loaded,
     loads::{alternating_load, busy_loop},
-    skip, within,
+    skip,
 };
 use crate::measure::probe::{
     Preemptor, Probe, ProbeConfig, SIGNAL_MOVE, SchedClass,
@@ -61,6 +63,7 @@ fn short_processes_are_counted_completely() {
     let container = Container::create("brief");
     let mut probe = loaded(&ProbeConfig::default());
     let key = container.key(&mut probe);
+    let mut whole_ns = 0;
     for _ in 0..30 {
         let body = || {
             for _ in 0..2_000_000 {
@@ -69,12 +72,14 @@ fn short_processes_are_counted_completely() {
         };
         // SAFETY: the body computes only.
         let mut brief = unsafe { Process::start(&container.cgroups(), None, body).unwrap() };
+        waitid(Id::Pid(brief.pid()), WaitPidFlag::WEXITED | WaitPidFlag::WNOWAIT).unwrap();
+        whole_ns += ran_ns(&brief);
         brief.wait().unwrap();
     }
     let (ours, usage) = (probe.sched(&key).unwrap(), container.usage_ns());
     println!("30 short processes: run {} of {usage} ns, health {:?}", ours.run_ns, probe.health());
     // CPU time between the fork and entering the cgroup is counted with the first time slice.
-    assert!(within(ours.run_ns, usage, 1_500), "{} of {usage}", ours.run_ns);
+    assert!(ours.run_ns <= whole_ns / 100 * 115, "{} of {whole_ns}", ours.run_ns);
     assert!(ours.run_ns >= usage / 100 * 99, "no CPU time is missing");
 }
 
@@ -140,6 +145,45 @@ fn preemptions_are_attributed_by_parent_cgroup() {
     );
     assert!(by_own[Preemptor::Same as usize] > 0);
     drop(watched);
+}
+
+#[test]
+fn lent_threads_are_not_interrupted_while_owners_saturate_their_cpu() {
+    if skip() {
+        return;
+    }
+    let ([guaranteed, revocable], config) = parents("saturated");
+    let set_weight = |shares, weight| {
+        let write = |file, value| std::fs::write(revocable.path().join(file), value);
+        write("cpu.shares", shares).or_else(|_| write("cpu.weight", weight)).unwrap();
+    };
+    set_weight("5", "1");
+    let (owner, lent) = (inside(&guaranteed, "owner"), inside(&revocable, "lent"));
+    let mut probe = loaded(&config);
+    probe.set_lending(true);
+    let key = probe.watch(owner.inode().unwrap(), SchedClass::Guaranteed).unwrap();
+    // Other tests count on the order of their loads on the first CPU.
+    let last = std::thread::available_parallelism().unwrap().get() - 1;
+    let _loads = [&owner, &lent].map(|cgroup| busy_loop(&[cgroup], Some(last)).unwrap());
+    let displaced = || probe.sched(&key).unwrap().preempted_by[Preemptor::Revocable as usize];
+    let mut interrupts = 0;
+    let mut displaced_then = 0;
+    let is_left_alone = (0..MAX_POLLS).any(|_| {
+        sleep(PAUSE);
+        if probe.interrupts() > interrupts {
+            interrupts = probe.interrupts();
+            displaced_then = displaced();
+        }
+        interrupts > 0 && displaced() > displaced_then + 3
+    });
+    assert!(is_left_alone, "{} interrupts", probe.interrupts());
+    let before = probe.interrupts();
+    set_weight("1024", "100");
+    let is_interrupted = (0..MAX_POLLS).any(|_| {
+        sleep(PAUSE);
+        probe.interrupts() > before
+    });
+    assert!(is_interrupted, "lent work that gets its CPU time is interrupted again");
 }
 
 /// Owners that sleep and compute share a CPU now and then, while lent work has the other one.
