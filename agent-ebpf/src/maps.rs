@@ -71,6 +71,10 @@ pub(crate) static ALARMS: Array<Alarm, 1, 0> = Array::new();
 #[btf_map]
 pub(crate) static SEARCHES: Array<u32, 1, 0> = Array::new();
 
+/// 1 while lent work is being saved or stopped.
+#[btf_map]
+pub(crate) static SAVING: Array<u32, 1, 0> = Array::new();
+
 /// The threads that the agent shall move.
 #[btf_map]
 pub(crate) static MOVES: RingBuf<Move, 4096> = RingBuf::new();

@@ -125,7 +125,7 @@ const MAX_SATURATION_NS: u64 = 6_000_000_000;
 /// For how long owners have saturated a CPU.
 ///
 /// An interrupt takes about as long as the time slice that it ends. So on a saturated CPU, interrupts would use up the
-/// idle class's share, and a lent task could neither save its work nor exit. Owners lose that share either way.
+/// idle class's share, and a lent task could neither save its work nor exit.
 ///
 /// This goes by run time, because [`CpuRow::waiting`] forgets threads.
 #[repr(C)]
@@ -147,12 +147,12 @@ impl Saturation {
         }
     }
 
-    /// Notes that a lent thread has got the CPU before an owner. Returns whether to interrupt it.
+    /// Notes that a lent thread has got the CPU before an owner. Returns whether the CPU is saturated.
     #[inline(always)]
-    pub fn should_interrupt(&mut self, now_ns: u64) -> bool {
+    pub fn note_displacement(&mut self, now_ns: u64) -> bool {
         let lasted_ns = if self.since_ns == 0 { 0 } else { now_ns.saturating_sub(self.since_ns) };
         self.since_ns = now_ns - lasted_ns.min(MAX_SATURATION_NS);
-        lasted_ns < SATURATED_AFTER_NS
+        lasted_ns >= SATURATED_AFTER_NS
     }
 }
 

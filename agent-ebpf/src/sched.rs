@@ -23,7 +23,7 @@ use headroom_agent_ebpf::{
 
 use crate::{
     kernel::{Task, load},
-    maps::{CPUS, DISPLACED, TASKS, member_of, sched_row},
+    maps::{CPUS, DISPLACED, SAVING, TASKS, member_of, sched_row},
     offsets::{
         HAS_PREV_STATE, TASK_PCOUNT, TASK_PID, TASK_ROWS, TASK_RUN_DELAY, TASK_STATE, TASK_SUM_EXEC,
     },
@@ -66,7 +66,8 @@ pub(crate) fn sched_switch(ctx: BtfTracePointContext) -> i32 {
     }
     if entering.is(SchedClass::Lent) && owner_waits {
         // SAFETY: the function has no preconditions.
-        if state.saturation.should_interrupt(unsafe { bpf_ktime_get_ns() }) {
+        let is_saturated = state.saturation.note_displacement(unsafe { bpf_ktime_get_ns() });
+        if !(is_saturated && SAVING.get(0).is_some_and(|on| *on != 0)) {
             // The scheduler picks again when the agent's interrupter wakes up here. If the buffer is full, that is
             // awake.
             DISPLACED.output(&ctx, &0, 0);

@@ -249,6 +249,12 @@ impl Meter {
         }
     }
 
+    fn note_signal(&mut self, handle: u64) {
+        if let Some(task) = self.meters.iter_mut().find(|task| task.handle == handle) {
+            task.signalled = Some(now());
+        }
+    }
+
     fn note_gpus(&mut self, usage: &[(u64, GpuUsage)]) {
         for (handle, usage) in usage {
             if let Some(task) = self.meters.iter_mut().find(|task| task.handle == *handle) {
@@ -300,6 +306,8 @@ pub enum Message {
     Follow(u64, Amounts),
     /// The work of a task so far is in a checkpoint.
     Checkpointed(u64),
+    /// A task was warned, or asked to exit.
+    Signalled(u64),
     /// What tasks use of the GPUs, by handle.
     Gpus(Vec<(u64, GpuUsage)>),
     /// Sets the length of a step, as received from the allocator.

@@ -113,6 +113,7 @@ impl Meter {
             Message::Resize(handle, request) => self.resize(handle, request, true),
             Message::Follow(handle, request) => self.resize(handle, request, false),
             Message::Checkpointed(handle) => self.note_checkpoint(handle),
+            Message::Signalled(handle) => self.note_signal(handle),
             Message::Gpus(usage) => self.note_gpus(&usage),
             Message::Step(step) => (timers.step, timers.next_step) = (step, now() + step),
             Message::Lending(may_lend) => self.switch_lending(may_lend),

@@ -15,7 +15,11 @@ use headroom_agent_core::{
     usage::{Rates, Sample, rates},
 };
 use headroom_allocator_core::{command::GpuUsage, ids::TaskHandle, resources::Amounts, time::Time};
+use std::time::Duration;
 use tracing::info;
+
+/// A task counts as saving its work for so long after a signal. Its user chooses the lead, so that is no bound.
+const MAX_SAVING_TIME: Duration = Duration::from_secs(20 * 60);
 
 /// A task to measure.
 #[derive(Debug)]
@@ -53,6 +57,8 @@ pub(super) struct TaskMeter {
     pub(super) since: Time,
     /// Its CPU time at its last checkpoint.
     pub(super) saved_cpu_ns: u64,
+    /// When it was last warned, or asked to exit. The next agent does not know that.
+    pub(super) signalled: Option<Time>,
 
     pub(super) memory_low: Option<MemoryLow>,
     pub(super) sched: Option<SchedKey>,
@@ -85,6 +91,7 @@ impl TaskMeter {
             workload: task.workload,
             since,
             saved_cpu_ns: 0,
+            signalled: None,
 
             memory_low: None,
             sched: None,
@@ -104,6 +111,11 @@ impl TaskMeter {
     /// The handle in the core's type.
     pub(super) const fn handle(&self) -> TaskHandle {
         TaskHandle::from_number(self.handle)
+    }
+
+    pub(super) fn is_saving_lent_work(&self, now: Time) -> bool {
+        let is_stopping = self.signalled.is_some_and(|at| now.since(at) < MAX_SAVING_TIME);
+        self.class == Class::Revocable && (is_stopping || self.workload == Workload::Upload)
     }
 
     /// Forgets totals after a change of source: files and kernel programs count from different

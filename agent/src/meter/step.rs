@@ -31,6 +31,7 @@ impl Meter {
         };
         self.sampler.sample(&mut self.reader, &mut self.files, cadence);
         let now = now();
+        self.probe.set_saving(self.meters.iter().any(|task| task.is_saving_lent_work(now)));
         let mut tasks: Vec<_> =
             (0..self.meters.len()).map(|at| self.step_task(at, now, cadence)).collect();
         let node = self.step_node(now, cadence, &tasks);

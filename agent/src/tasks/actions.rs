@@ -63,6 +63,7 @@ impl TaskManager {
             Action::Send(handle) => return (!self.send(handle)).then_some(Input::Unsent(handle)),
             Action::SendState(handle) => self.send_state(handle),
             Action::Kill(handle, grace_ms) => {
+                self.report_signal(handle);
                 let error = self.containers.get(&handle)?.kill(grace_ms).err()?;
                 error!("{error}");
                 return Some(Input::Undelivered(handle));

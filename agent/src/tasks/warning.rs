@@ -1,7 +1,10 @@
 //! The signal that tells a task to write a checkpoint, because it will be stopped soon.
 
 use super::{Message, TaskManager};
-use crate::runtime::containers::{Monitoring, Warning};
+use crate::{
+    meter,
+    runtime::containers::{Monitoring, Warning},
+};
 use headroom_agent_core::status_update::Kill;
 use headroom_allocator_core::tasks::Reason;
 use headroom_proto::v1 as wire;
@@ -56,6 +59,12 @@ impl TaskManager {
     pub(super) fn warn(&self, handle: u64) {
         let Some(container) = self.containers.get(&handle) else { return };
         container.spec().monitoring.warning.inspect(|warning| container.signal(warning.signal));
+        self.report_signal(handle);
+    }
+
+    /// Has the meter leave a starved task the CPU time to handle its signal.
+    pub(super) fn report_signal(&self, handle: u64) {
+        let _ = self.outputs.meter.try_send(meter::Message::Signalled(handle));
     }
 }
 

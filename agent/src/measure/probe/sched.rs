@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 
 use aya::{
     Ebpf,
-    maps::{HashMap, MapData},
+    maps::{Array, HashMap, MapData},
 };
 use headroom_agent_ebpf::{CpuRow, Member, Preemptor, SchedClass, SchedRow};
 use nix::sys::mman::ProtFlags;
@@ -22,6 +22,7 @@ use super::{
 pub(crate) const TRACEPOINT: &str = "sched_switch";
 /// Name of the program in the object.
 pub(crate) const PROGRAM: &str = "sched_switch";
+const SAVING_MAP: &str = "SAVING";
 
 /// A task's scheduling counters since it is watched.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -98,6 +99,7 @@ pub(crate) struct Sched {
     /// The slot that was freed first is used first, so that a running time slice misses its next user.
     free: VecDeque<u32>,
     cpus: Mapped<CpuRow>,
+    saving: Array<MapData, u32>,
     slots: usize,
     pub(super) has_network_bytes: bool,
 }
@@ -105,6 +107,7 @@ pub(crate) struct Sched {
 impl Sched {
     pub(crate) fn open(ebpf: &mut Ebpf, size: Size) -> Result<Self, LoadError> {
         let writable = ProtFlags::PROT_READ | ProtFlags::PROT_WRITE;
+        let saving = ebpf.take_map(SAVING_MAP).and_then(|map| map.try_into().ok());
         // SAFETY: the object declares these maps with these types (agent-ebpf/src/maps.rs).
         unsafe {
             Ok(Self {
@@ -112,6 +115,7 @@ impl Sched {
                 members: object::hash_map(ebpf, "SCHED_MEMBERS")?,
                 free: (1..size.slots as u32).collect(),
                 cpus: object::map(ebpf, "CPUS", size.cpus)?,
+                saving: saving.ok_or_else(|| LoadError::Missing { name: SAVING_MAP.to_owned() })?,
                 slots: size.slots,
                 has_network_bytes: false,
             })
@@ -207,6 +211,17 @@ impl super::Probe {
         self.sched.as_mut()?.watch(cgroup, class)
     }
 
+    /// While this is on, lent threads are not interrupted on saturated CPUs.
+    pub fn set_saving(&mut self, on: bool) {
+        if let Some(sched) = &mut self.sched
+            && let Err(error) = sched.saving.set(0, u32::from(on), 0)
+        {
+            tracing::warn!(
+                "cannot tell the scheduler program whether lent work is being saved: {error}"
+            );
+        }
+    }
+
     /// Frees a slot.
     pub fn unwatch(&mut self, key: Option<SchedKey>) {
         if let Some((sched, key)) = self.sched.as_mut().zip(key) {
@@ -250,22 +265,22 @@ mod tests {
     }
 
     #[test]
-    fn interrupts_stop_only_while_owners_leave_almost_nothing_for_seconds() {
+    fn a_cpu_is_saturated_only_while_owners_leave_almost_nothing_for_seconds() {
         let mut saturation = headroom_agent_ebpf::Saturation::NONE;
         let mut now_ms = 1;
-        let mut interrupts_after = |seconds, lent_us_in_100_ms: u64| {
+        let mut saturated_after = |seconds, lent_us_in_100_ms: u64| {
             let steps = (0..seconds * 10).map(|_| {
                 now_ms += 100;
                 saturation.note_lent_slice(lent_us_in_100_ms * 1_000);
-                saturation.should_interrupt(now_ms * 1_000_000)
+                saturation.note_displacement(now_ms * 1_000_000)
             });
             steps.fold(false, |_, last| last)
         };
-        assert!(interrupts_after(3_600, 3_000), "owners use 97 %");
-        assert!(interrupts_after(4, 300), "a burst");
-        assert!(!interrupts_after(3, 300));
-        assert!(!interrupts_after(3_600, 300));
-        assert!(interrupts_after(1, 5_000), "an hour of saturation is soon forgotten");
+        assert!(!saturated_after(3_600, 3_000), "owners use 97 %");
+        assert!(!saturated_after(4, 300), "a burst");
+        assert!(saturated_after(3, 300));
+        assert!(saturated_after(3_600, 300));
+        assert!(!saturated_after(1, 5_000), "an hour of saturation is soon forgotten");
     }
 
     #[test]

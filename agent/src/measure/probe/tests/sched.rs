@@ -148,7 +148,7 @@ fn preemptions_are_attributed_by_parent_cgroup() {
 }
 
 #[test]
-fn lent_threads_are_not_interrupted_while_owners_saturate_their_cpu() {
+fn lent_threads_are_left_alone_only_to_save_work_on_a_saturated_cpu() {
     if skip() {
         return;
     }
@@ -165,25 +165,33 @@ fn lent_threads_are_not_interrupted_while_owners_saturate_their_cpu() {
     // Other tests count on the order of their loads on the first CPU.
     let last = std::thread::available_parallelism().unwrap().get() - 1;
     let _loads = [&owner, &lent].map(|cgroup| busy_loop(&[cgroup], Some(last)).unwrap());
-    let displaced = || probe.sched(&key).unwrap().preempted_by[Preemptor::Revocable as usize];
-    let mut interrupts = 0;
-    let mut displaced_then = 0;
-    let is_left_alone = (0..MAX_POLLS).any(|_| {
-        sleep(PAUSE);
-        if probe.interrupts() > interrupts {
-            interrupts = probe.interrupts();
-            displaced_then = displaced();
-        }
-        interrupts > 0 && displaced() > displaced_then + 3
-    });
-    assert!(is_left_alone, "{} interrupts", probe.interrupts());
-    let before = probe.interrupts();
+    let wait_until_left_alone = |probe: &Probe| {
+        let displaced = || probe.sched(&key).unwrap().preempted_by[Preemptor::Revocable as usize];
+        let mut last_interrupt = (probe.interrupts(), displaced());
+        let is_left_alone = (0..MAX_POLLS).any(|_| {
+            sleep(PAUSE);
+            if probe.interrupts() > last_interrupt.0 {
+                last_interrupt = (probe.interrupts(), displaced());
+            }
+            displaced() > last_interrupt.1 + 3
+        });
+        assert!(is_left_alone, "{} interrupts", probe.interrupts());
+    };
+    let is_interrupted = |probe: &Probe| {
+        let before = probe.interrupts();
+        (0..MAX_POLLS).any(|_| {
+            sleep(PAUSE);
+            probe.interrupts() > before
+        })
+    };
+    probe.set_saving(true);
+    wait_until_left_alone(&probe);
+    probe.set_saving(false);
+    assert!(is_interrupted(&probe), "nothing is being saved");
+    probe.set_saving(true);
+    wait_until_left_alone(&probe);
     set_weight("1024", "100");
-    let is_interrupted = (0..MAX_POLLS).any(|_| {
-        sleep(PAUSE);
-        probe.interrupts() > before
-    });
-    assert!(is_interrupted, "lent work that gets its CPU time is interrupted again");
+    assert!(is_interrupted(&probe), "lent work gets its CPU time");
 }
 
 /// Owners that sleep and compute share a CPU now and then, while lent work has the other one.
