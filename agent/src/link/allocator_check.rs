@@ -66,8 +66,11 @@ fn is_trusted(uid: u32) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use nix::unistd::{Uid, setfsuid};
-    use std::net::TcpListener;
+    use nix::{
+        sys::socket::{Shutdown, shutdown},
+        unistd::{Uid, setfsuid},
+    };
+    use std::{net::TcpListener, os::fd::AsRawFd as _};
 
     #[tokio::test]
     async fn a_person_at_the_allocators_address_is_refused() {
@@ -86,7 +89,8 @@ mod tests {
         let (person, stranger) = listen(54_321);
         let refusal = check(&stranger, false).await.expect_err("a refusal").to_string();
         assert!(refusal.starts_with("54321 listens at 127.0.0.1:"), "{refusal}");
-        drop(person);
+        // A child that another test has just forked would keep a closed socket listening.
+        shutdown(person.as_raw_fd(), Shutdown::Both).expect("a shutdown");
         assert!(check(&stranger, false).await.is_ok(), "nobody is there");
         assert!(check(&stranger, true).await.is_err(), "it has answered and gone");
     }

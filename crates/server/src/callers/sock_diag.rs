@@ -169,7 +169,10 @@ fn u32_at(bytes: &[u8], at: usize) -> Option<u32> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use nix::unistd::geteuid;
+    use nix::{
+        sys::socket::{Shutdown, shutdown},
+        unistd::geteuid,
+    };
     use proptest::prelude::*;
     use std::{
         io::{Read as _, Write as _},
@@ -236,7 +239,8 @@ mod tests {
             let address = SocketAddr::from(([127, 0, 0, 1], port));
             let found = identify_listener(address).map(|found| found.uid);
             assert_eq!(found, Some(geteuid().as_raw()), "{listens}");
-            drop(listener);
+            // A child that another test has just forked would keep a closed socket listening.
+            shutdown(listener.as_raw_fd(), Shutdown::Both).expect("a shutdown");
             assert_eq!(identify_listener(address), None, "{listens}");
         }
     }
