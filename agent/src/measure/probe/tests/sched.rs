@@ -161,6 +161,8 @@ fn lent_threads_are_left_alone_only_to_save_work_on_a_saturated_cpu() {
     let (owner, lent) = (inside(&guaranteed, "owner"), inside(&revocable, "lent"));
     let mut probe = loaded(&config);
     probe.set_lending(true);
+    // Otherwise the lent load may never finish its start.
+    probe.set_saving(true);
     let key = probe.watch(owner.inode().unwrap(), SchedClass::Guaranteed).unwrap();
     // Other tests count on the order of their loads on the first CPU.
     let last = std::thread::available_parallelism().unwrap().get() - 1;
@@ -184,7 +186,6 @@ fn lent_threads_are_left_alone_only_to_save_work_on_a_saturated_cpu() {
             probe.interrupts() > before
         })
     };
-    probe.set_saving(true);
     wait_until_left_alone(&probe);
     probe.set_saving(false);
     assert!(is_interrupted(&probe), "nothing is being saved");
