@@ -202,7 +202,7 @@ fn a_task_with_rare_time_slices_moves_if_it_waits_between_them_and_stays_if_it_s
 
 #[test]
 fn a_task_that_is_slow_to_move_keeps_its_new_slot_and_can_be_cancelled() {
-    for fails_over in [false, true] {
+    for (fails_over, loses_kill) in [(false, false), (false, true), (true, false), (true, true)] {
         let mut tasks = descriptions::array(2, SAVING);
         tasks.wanted.get_or_insert_default().resources.get_or_insert_default().cpus = 1.2;
         let mut world = with_starved(tasks);
@@ -219,9 +219,19 @@ fn a_task_that_is_slow_to_move_keeps_its_new_slot_and_can_be_cancelled() {
             world.doom_leader();
             pass(&mut world, 30);
         }
-        cancel(&mut world, 1, Some(&moving[0].name));
+        if loses_kill {
+            // As if the leader had died between the record and the order.
+            let selected = Selected { number: 1, task_id: Some(moving[0].name.to_string()) };
+            let how = ("root", None, None);
+            let lost =
+                world.leader.change(|jobs, core| Ok(jobs.engine.cancel(core.now, &selected, how)));
+            assert_eq!(lost.expect("a leader").expect("a live job").len(), 1);
+        } else {
+            cancel(&mut world, 1, Some(&moving[0].name));
+        }
         pass(&mut world, 10);
-        assert!(!world.agents[0].tasks.contains_key(&moving[0].handle), "failover: {fails_over}");
+        let still_runs = world.agents[0].tasks.contains_key(&moving[0].handle);
+        assert!(!still_runs, "failover: {fails_over}, lost kill: {loses_kill}");
     }
 }
 
