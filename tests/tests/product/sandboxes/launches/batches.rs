@@ -2,7 +2,7 @@
 
 use super::{LENDS, Launcher, of_job};
 use headroom_proto::v1::{BatchTask, Reason, TaskInfo, TaskState};
-use headroom_tests::wait_until;
+use headroom_tests::{Cluster, Settings, SmallDisk, Workspace, can_run, wait_until};
 
 fn batch(tasks: usize, script: &str) -> TaskInfo {
     let one = |index| BatchTask { task_id: format!("t-{index}"), ..<_>::default() };
@@ -74,13 +74,16 @@ async fn a_preemption_kills_the_current_task_and_no_further_one_starts() {
 
 #[tokio::test]
 async fn the_floor_of_free_space_preempts_the_task_that_writes() {
-    let Some(mut node) =
-        Launcher::start(&format!("{LENDS}lent_disk_floor_mib = 1000000000\n")).await
-    else {
-        return;
-    };
-    let (status, _) =
-        node.run(batch(2, "echo ready; head -c 9M /dev/zero > file; sleep 1000")).await;
+    let Some(workspace) = can_run().then(Workspace::new) else { return };
+    std::fs::create_dir_all(workspace.state()).expect("a folder");
+    let Some(_disk) = SmallDisk::mount(workspace.state().join("agent"), 200) else { return };
+    let settings = Settings::quick().agent(LENDS).agent("lent_disk_floor_mib = 100\n");
+    let cluster = Cluster::start_separately_in(&settings, workspace);
+    let mut node = Launcher::on(cluster, settings, true).await;
+    let mut tasks = batch(2, "echo ready; head -c 110M /dev/zero > file; sleep 1000");
+    // The files on a tmpfs count as its memory.
+    tasks.resources.get_or_insert_default().memory_mib = 200.0;
+    let (status, _) = node.run(tasks).await;
     assert_eq!(status.reason(), Reason::Preempted, "{status:?}");
     wait_until("its files are deleted", || node.cluster.sandbox_file("file").is_none());
 }
