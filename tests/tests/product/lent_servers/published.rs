@@ -123,12 +123,18 @@ fn last_number(ann: Shell<'_>, words: &str) -> Option<u32> {
     ann.out(&line).parse().ok()
 }
 
+fn wait_for_next_checkpoint(ann: Shell<'_>) {
+    let saved = || ann.out("headroom inspect train --json | grep -o 'saved_ms.: *[0-9]*'");
+    let before = saved();
+    wait_for("a checkpoint is stored", || (saved() != before).then_some(()));
+}
+
 #[test]
 #[ignore = "cargo xtask test lent"]
 fn training_ends_with_the_same_model_after_twelve_disturbances() {
     let mut cluster = without_nodes(&[("HEADROOM_ML", "/mnt/ml")]);
     cluster.join_both("");
-    let script = "/mnt/ml/venv/bin/python /mnt/examples/checkpoints/train.py 700";
+    let script = "/mnt/ml/venv/bin/python /mnt/examples/checkpoints/train.py 1000";
     let ann = cluster.laptop.shell("ann");
     let undisturbed =
         ann.spawn(&format!("mkdir state; {script} | tail -1")).done_within(10 * LONG).out;
@@ -150,7 +156,12 @@ fn training_ends_with_the_same_model_after_twelve_disturbances() {
                 cluster.start_allocator();
                 continue;
             }
-            12 => cluster.destroy(usize::from(node == "node2")),
+            12 => {
+                // The upload of the first one may have begun before that round.
+                wait_for_next_checkpoint(ann);
+                wait_for_next_checkpoint(ann);
+                cluster.destroy(usize::from(node == "node2"));
+            }
             _ => _ = cluster.operator().out(&format!("headroom lending off --node {node}")),
         }
         let start = || {
@@ -159,7 +170,7 @@ fn training_ends_with_the_same_model_after_twelve_disturbances() {
         };
         resumed = wait_for("the next attempt starts", start);
         println!("event {event} on {node} after round {reached}: goes on from round {resumed}");
-        assert!(resumed >= if event == 12 { 440 } else { reached });
+        assert!(resumed >= reached);
         cluster.operator().out(&format!("[ {event} = 12 ] || headroom lending on --node {node}"));
     }
     let finished =
