@@ -50,8 +50,11 @@ fn layout() -> CgroupLayout {
 fn loaded(config: &ProbeConfig) -> Probe {
     let probe = Probe::load(&ProbeConfig { layout: layout(), ..config.clone() });
     // The machine may have a file system whose fsync cannot be timed, or Debian 12's kernel.
-    let is_expected =
-        |reason: &str| reason.starts_with("not on ") || reason == "that needs Linux 6.3";
+    let is_debian_12 =
+        fs::read_to_string("/proc/sys/kernel/osrelease").unwrap().starts_with("6.1.");
+    let is_expected = |reason: &str| {
+        reason.starts_with("not on ") || (is_debian_12 && reason == "that needs Linux 6.3")
+    };
     let absent = probe.absences().iter().find(|absence| !is_expected(&absence.reason));
     assert_eq!(absent, None, "this kernel supports all programs");
     probe
