@@ -173,6 +173,8 @@ pub struct Config {
     pub lent_disk_floor_mib: Option<u64>,
     /// The most CPUs that all lent tasks together may use, such as `0.4` on a machine with CPU credits. Default: all.
     pub lent_max_cpus: Option<f64>,
+    /// With `lend_only`: the GPUs that lent tasks may use, by the UUIDs that `nvidia-smi -L` shows. Default: none.
+    pub lent_gpus: Vec<String>,
     /// The most swap that all lent tasks together may use, in MiB.
     pub lent_swap_mib: u32,
     /// The most swap that a task may use, in percent of its memory limit.
@@ -218,6 +220,11 @@ pub struct Config {
     pub fetch_task_mib: u64,
     /// A fetch fails if its source is silent for this many seconds.
     pub fetch_stall_s: u64,
+    /// Space for the unpacked images of all users, and the most for one image, in MiB; 0: the node runs none. Docker's
+    /// images do not count.
+    pub image_cache_mib: u64,
+    /// Space for the packages that uv, pip and conda download, for each user, in MiB; 0: no cache.
+    pub package_cache_mib: u64,
     /// The agent's own log.
     pub log: Log,
 }
@@ -255,6 +262,7 @@ impl Default for Config {
             lent_pids_limit: None,
             lent_disk_floor_mib: None,
             lent_max_cpus: None,
+            lent_gpus: Vec::new(),
             lent_swap_mib: 0,
             task_swap_percent: SwapPolicy::default().task_percent,
             isolation: IsolationMode::Auto,
@@ -277,6 +285,8 @@ impl Default for Config {
             fetch_cache_mib: 2_048,
             fetch_task_mib: 16_384,
             fetch_stall_s: 60,
+            image_cache_mib: 32_768,
+            package_cache_mib: 10_240,
             log: Log::default(),
         }
     }
@@ -572,6 +582,13 @@ impl Config {
             proxies: Proxies::of(|name| std::env::var(name).ok()),
             floor_bytes: self.lent_disk_floor_mib.map(|mib| mib.saturating_mul(1 << 20)),
             ..Fetch::default()
+        }
+    }
+
+    pub(crate) const fn cache_bounds(&self) -> headroom_agent_core::cache::Bounds {
+        headroom_agent_core::cache::Bounds {
+            images_bytes: self.image_cache_mib.saturating_mul(1 << 20),
+            packages_bytes: self.package_cache_mib.saturating_mul(1 << 20),
         }
     }
 

@@ -17,9 +17,11 @@ use crate::{
         DOCKER, Link,
         directory_probe::DirectoryProber,
         downloads::Downloads,
+        helper::{self, Helpers},
         membership::{self, MemberFile},
+        pulls::Pulls,
         registration::Registration,
-        uploads::{self, Uploads},
+        uploads::Uploads,
     },
     measure::{
         node,
@@ -52,6 +54,7 @@ use std::{
     os::unix::fs::PermissionsExt as _,
     path::PathBuf,
     pin::Pin,
+    sync::Arc,
     thread,
     time::Duration,
 };
@@ -165,15 +168,21 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> Result<(), D
 
     let mode = probe.mode();
     let manager = tasks.clone();
-    let kills =
-        std::sync::Arc::new(move |kill: meter::KillOrder| manager.try_send(kill.into()).is_ok());
+    let kills = Arc::new(move |kill: meter::KillOrder| manager.try_send(kill.into()).is_ok());
     let outputs = meter::Outputs { reports, lending, kills };
     let metering = Meter::new(&config, tree, probe, outputs);
     let hello = hello(&config, mode.letter(), metering.absences());
-    let mut hello = wire::Hello { address, key, ..hello };
+    let mut hello =
+        wire::Hello { address, key, runs_images: config.image_refusal().is_none(), ..hello };
     for absence in &hello.absences {
         warn!("{} is not measured: {}", absence.signal, absence.reason);
     }
+    let helpers = Helpers {
+        tree: own_tree.clone(),
+        meter: meter.clone(),
+        network: network_filter.clone().ok().flatten(),
+    };
+    let pulls = Arc::new(Pulls::new(&config, helpers.clone()));
     hello.absences.extend(network_filter.err());
     let has_slices = own_tree.as_ref().is_some_and(Tree::has_slices);
     let docker_absence = match config.access().check_docker() {
@@ -190,10 +199,12 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> Result<(), D
         );
     }
     let gpus = find_gpus(&config, own_tree.as_ref(), &mut hello);
+    let lends_gpus = check_lent_gpus(&config, &gpus, &mut hello);
     let inbox = tasks.downgrade();
     let outputs = tasks::Outputs { meter: meter.clone(), statuses, messages, inbox };
     let recovered = TaskManager::recover(&config, containerizer, &known_as, outputs)?;
-    let recovered = recovered.with_allocators(&allocators);
+    let recovered =
+        recovered.with_allocators(&allocators).with_docker_absence(docker_absence.clone());
     let journal = recovered.journal().clone();
     let directories = DirectoryProber::new(config.access(), recovered.isolation_policy());
     let (gpu_health, gpu_faults) = Health::new(&gpus);
@@ -219,7 +230,7 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> Result<(), D
     let switch = lending_switch::obey(config.state_dir.clone(), meter.clone(), tasks.clone());
     let janitor = SandboxCollector::new(&config);
     start_thread("headroom-sandboxes", move || janitor.run())?;
-    start_downloads(&config)?;
+    start_downloads(&config, Arc::clone(&pulls))?;
     if let Err(error) = status::serve(&config.state_dir, report.clone()) {
         warn!("`headroom doctor` cannot ask this agent: {error}");
     }
@@ -237,12 +248,9 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> Result<(), D
         start_thread("headroom-web", move || http::run(listener, router, shut))?;
     }
     let link = Link {
-        uploads: Uploads {
-            layout: config.layout(),
-            tree: own_tree.clone(),
-            meter: meter.clone(),
-            tasks: tasks.clone(),
-        },
+        uploads: Uploads { layout: config.layout(), helpers, tasks: tasks.clone() },
+        pulls,
+        lends_gpus,
         members,
         closed,
         session: LinkSession::new(identity),
@@ -278,8 +286,8 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> Result<(), D
     Ok(())
 }
 
-fn start_downloads(config: &Config) -> Result<(), DaemonError> {
-    let downloads = Downloads::new(config.layout(), config.allocator.clone());
+fn start_downloads(config: &Config, pulls: Arc<Pulls>) -> Result<(), DaemonError> {
+    let downloads = Downloads::new(config.layout(), config.allocator.clone(), pulls);
     // On a full disk the agent has to start all the same.
     match downloads.listen() {
         Ok(listener) => _ = start_thread("headroom-inputs", move || downloads.serve(listener))?,
@@ -298,7 +306,7 @@ async fn save(meter: &mpsc::Sender<meter::Message>) {
 
 /// Removes the agent's cgroups unless tasks still run in them.
 fn leave(tree: Option<&Tree>) {
-    tree.into_iter().for_each(uploads::clear_all);
+    tree.into_iter().for_each(helper::clear_all);
     let remain = |tree: &Tree| Class::ALL.map(|class| tree.ids(class).unwrap_or_default().len());
     let running: usize = tree.into_iter().flat_map(Tree::with_predecessors).flat_map(remain).sum();
     info!(running, "shutting down; tasks keep running");
@@ -393,6 +401,9 @@ fn find_gpus(config: &Config, tree: Option<&Tree>, hello: &mut wire::Hello) -> V
     }
     match gpus::find() {
         Ok(mut found) => {
+            if config.lend_only && found.iter().any(|gpu| gpu.is_among(&config.lent_gpus)) {
+                found.retain(|gpu| gpu.is_among(&config.lent_gpus));
+            }
             found.truncate(config.gpus.map_or(usize::MAX, |count| count as usize));
             if let Err(error) = cgroup::can_limit_gpus(tree) {
                 let reason = format!("a task could open the GPUs of others: {error}");
@@ -419,6 +430,23 @@ fn find_gpus(config: &Config, tree: Option<&Tree>, hello: &mut wire::Hello) -> V
             Vec::new()
         }
     }
+}
+
+/// Whether the node lends these GPUs. Reports the entries of `lent_gpus` that it cannot lend.
+fn check_lent_gpus(config: &Config, gpus: &[Gpu], hello: &mut wire::Hello) -> bool {
+    let is_lent = |uuid: &&String| config.lend_only && gpus.iter().any(|gpu| gpu.is_among(&[uuid]));
+    let (lent, others): (Vec<_>, Vec<_>) = config.lent_gpus.iter().partition(is_lent);
+    if let Some(uuid) = others.first() {
+        let reason = match config.lend_only {
+            true => format!(
+                "lent_gpus has {uuid:?}, which is not among the UUIDs that `nvidia-smi -L` shows"
+            ),
+            false => "lent_gpus is ignored without lend_only".to_owned(),
+        };
+        warn!("{reason}");
+        hello.absences.push(wire::Absence { signal: GPUS.into(), reason });
+    }
+    !lent.is_empty()
 }
 
 fn hello(config: &Config, mode_letter: char, absences: Vec<wire::Absence>) -> wire::Hello {

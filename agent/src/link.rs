@@ -6,9 +6,12 @@ mod directory_identity;
 pub(crate) mod directory_probe;
 pub(crate) mod downloads;
 pub(crate) mod exec_session;
+pub(crate) mod helper;
 pub mod logs;
 pub mod membership;
 mod node_ip;
+pub mod puller;
+pub(crate) mod pulls;
 pub mod registration;
 pub mod uploader;
 pub(crate) mod uploads;
@@ -159,6 +162,9 @@ pub struct Link {
     pub docker: docker::Requests,
     pub(crate) directories: DirectoryProber,
     pub(crate) uploads: uploads::Uploads,
+    pub(crate) pulls: std::sync::Arc<pulls::Pulls>,
+    /// As in `NodeReport`.
+    pub(crate) lends_gpus: bool,
     /// What the agent's pages say of the link.
     pub registration: watch::Sender<Registration>,
 }
@@ -288,7 +294,11 @@ impl Link {
                     Err(_) => Err(LinkError::Broken("the allocator has stopped reading".into())),
                 },
                 Ok(()) = self.reports.changed(), if is_welcome => {
-                    let report = self.reports.borrow_and_update().clone();
+                    let mut report = self.reports.borrow_and_update().clone();
+                    if let Some(node) = report.as_mut().and_then(|report| report.node.as_mut()) {
+                        node.images = self.pulls.images();
+                        node.lends_gpus = self.lends_gpus;
+                    }
                     report.map_or(Ok(()), |report| send(&up, Up::Report(report)))
                 }
                 Ok(()) = self.lending.changed(), if is_welcome => {
@@ -428,6 +438,10 @@ impl Link {
             Down::ProbeDirectory(probe) => {
                 let up = up.clone();
                 self.directories.probe(probe, move |chunk| _ = send(&up, Up::FileChunk(chunk)));
+                Ok(())
+            }
+            Down::ResolveImage(request) => {
+                tokio::spawn(self.pulls.clone().resolve(request, up.clone()));
                 Ok(())
             }
             Down::ReadFile(request) => {

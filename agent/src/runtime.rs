@@ -1,5 +1,6 @@
 //! Runs containers, as processes or in Docker, and finds them again after a restart.
 
+pub(crate) mod caches;
 pub mod containers;
 pub(crate) mod exec_streams;
 pub(crate) mod inputs;

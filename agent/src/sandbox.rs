@@ -1,7 +1,9 @@
 //! Puts files into a task's sandbox, takes them out, and deletes them.
 
 pub mod archive;
+pub(crate) mod cache_entry;
 pub mod fetcher;
 pub(crate) mod removal;
 pub mod snapshot;
 pub(crate) mod spare;
+pub(crate) mod usage;

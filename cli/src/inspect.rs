@@ -85,7 +85,13 @@ pub(crate) async fn inspect(
         job_client::failure(client, "cannot find the job", &status, &args.name)
     })?;
     let mut found = found.into_inner();
-    let specification = found.specification.take();
+    let mut specification = found.specification.take();
+    // People paste this output into bug reports.
+    let described =
+        specification.iter_mut().flat_map(|it| &mut it.job).flat_map(|job| &mut job.tasks);
+    described
+        .filter_map(|one| one.task.as_mut()?.image_mut())
+        .for_each(|image| image.login.clear());
     let target = Target::from(found);
     let tasks = shown_tasks(&target, client).await?;
     let job = &target.job;
@@ -110,7 +116,9 @@ pub(crate) async fn inspect(
         .and_then(|it| it.job)
         .filter(|job| job.tasks.len() == 1)
         .and_then(|mut job| job.tasks.pop());
+    let image = own.as_ref().and_then(|it| it.task.as_ref()?.image());
     let more = [
+        ("image", image.map(|image| image.reference.clone()).unwrap_or_default()),
         ("requested", requested(&target, own.as_ref()).unwrap_or_default()),
         ("ports", ports(&target, client).await.unwrap_or_default()),
         (

@@ -13,7 +13,6 @@ mod images;
 mod inventory;
 mod list;
 pub(crate) mod listing;
-mod login;
 pub(crate) mod logs;
 mod lookup;
 mod node_docker;

@@ -81,7 +81,11 @@ use std::pin::Pin;
 use std::process::ExitCode;
 
 use clap::Parser;
-use headroom_agent::{daemon::init, link::uploader, runtime::supervisor};
+use headroom_agent::{
+    daemon::init,
+    link::{puller, uploader},
+    runtime::supervisor,
+};
 use headroom_client::Allocators;
 use nix::sys::signal::Signal;
 
@@ -124,6 +128,9 @@ fn main() -> ExitCode {
     }
     if uploader::is_uploader() {
         return uploader::run();
+    }
+    if puller::is_puller() {
+        return puller::run();
     }
     let arguments: Vec<_> = env::args_os().collect();
     if let Some(code) = slurm::run_command(&arguments) {

@@ -4,6 +4,7 @@ pub(crate) mod args;
 mod default_size;
 mod docker;
 mod here;
+mod image;
 mod interactive;
 mod lines;
 mod missing_files;

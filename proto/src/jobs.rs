@@ -79,9 +79,7 @@ impl AgentState {
 impl Job {
     /// The URIs of its tasks' files that the allocator stores.
     pub fn inputs(&self) -> impl Iterator<Item = &str> {
-        let commands = self.tasks.iter().filter_map(|one| one.task.as_ref()?.command.as_ref());
-        let uris = commands.flat_map(|command| &command.uris).map(|uri| uri.value.as_str());
-        uris.filter(|uri| uri.starts_with(INPUT_SCHEME))
+        self.tasks.iter().flat_map(|one| &one.task).flat_map(crate::v1::TaskInfo::inputs)
     }
 }
 

@@ -7,6 +7,7 @@
 
 pub mod amounts;
 pub mod events;
+pub mod images;
 pub mod jobs;
 pub mod json;
 pub mod mesos;
@@ -54,6 +55,9 @@ impl v1::DockerContainer {
 
 /// The encoded `FileDescriptorSet` of `headroom.v1`, for server reflection.
 pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!("gen/headroom.v1.bin");
+
+/// The description of the HTTP API below `/v1`.
+pub const OPENAPI: &str = include_str!("gen/openapi.json");
 
 /// The measurement mode that a letter in `Hello.rung` stands for.
 #[must_use]

@@ -1,11 +1,16 @@
-//! Downloads input files from the allocator when supervisors ask for them, each only once.
+//! Downloads input files from the allocator when supervisors ask for them, each only once. It passes their requests
+//! for images on.
 
 mod parts;
 
-use crate::runtime::inputs::{DONE, RETRY, with_socket};
+use crate::runtime::inputs::{DONE, IMAGE_OF, RETRY, with_socket};
 use crate::{
-    link::{allocator_check, keep_alive, membership},
-    runtime::containers::Layout,
+    link::{allocator_check, keep_alive, membership, pulls::Pulls},
+    runtime::{
+        containers::{Layout, SupervisorSpec},
+        supervisor::SPEC_FILE,
+    },
+    state::checkpoint,
     sys::full_disk,
 };
 use headroom_agent_core::{
@@ -36,6 +41,7 @@ const MAX_REQUEST_BYTES: u64 = 256;
 
 pub(crate) struct Downloads {
     layout: Layout,
+    pulls: Arc<Pulls>,
     /// Those of the agent's settings.
     allocators: Option<Allocators>,
     /// Whoever downloads a file holds its lock.
@@ -43,8 +49,8 @@ pub(crate) struct Downloads {
 }
 
 impl Downloads {
-    pub(crate) fn new(layout: Layout, allocators: Option<Allocators>) -> Self {
-        Self { layout, allocators, locks: Mutex::default() }
+    pub(crate) fn new(layout: Layout, allocators: Option<Allocators>, pulls: Arc<Pulls>) -> Self {
+        Self { layout, pulls, allocators, locks: Mutex::default() }
     }
 
     pub(crate) fn listen(&self) -> io::Result<net::UnixListener> {
@@ -60,6 +66,7 @@ impl Downloads {
         let (downloads, Ok(listener)) = (Arc::new(self), UnixListener::from_std(listener)) else {
             return;
         };
+        tokio::spawn(Arc::clone(&downloads.pulls).follow_cache());
         loop {
             match listener.accept().await {
                 Ok((supervisor, _)) => _ = tokio::spawn(Arc::clone(&downloads).answer(supervisor)),
@@ -71,8 +78,32 @@ impl Downloads {
     async fn answer(self: Arc<Self>, mut supervisor: UnixStream) -> io::Result<()> {
         let mut uri = String::new();
         BufReader::new((&mut supervisor).take(MAX_REQUEST_BYTES)).read_line(&mut uri).await?;
-        let answer = self.get(uri.trim_end()).await.map_or_else(|it| it.encode(), |()| DONE.into());
+        let done = match uri.trim_end().strip_prefix(IMAGE_OF) {
+            None => self.get(uri.trim_end()).await.map(|()| String::new()),
+            Some(container) => tokio::select! {
+                pulled = self.pull(container) => pulled,
+                // Its task was killed.
+                closed = supervisor.read_u8() => return closed.map(drop),
+            },
+        };
+        let answer = done.map_or_else(|it| it.encode(), |notice| format!("{DONE}{notice}"));
         supervisor.write_all(answer.as_bytes()).await
+    }
+
+    async fn pull(self: &Arc<Self>, container: &str) -> Result<String, StartFailure> {
+        let launch =
+            checkpoint::load::<SupervisorSpec>(&self.layout.container(container).join(SPEC_FILE));
+        let spec = launch
+            .map_err(|error| error.to_string())?
+            .ok_or_else(|| "its container is gone".to_owned())?
+            .spec;
+        let id = spec.image.as_ref().and_then(|image| ObjectId::of_uri(&image.reference)?.ok());
+        let downloads = Arc::clone(self);
+        let archive = async move {
+            let Some(id) = id else { return Ok(None) };
+            downloads.get(&id.uri()).await.map(|()| Some(id.path_in(&downloads.layout.inputs())))
+        };
+        self.pulls.get(spec, archive).await
     }
 
     async fn get(&self, uri: &str) -> Result<(), StartFailure> {

@@ -106,7 +106,9 @@ async fn run_session(
         (None, Action::CommandAsUser(wire::ExecCommandAsUser { command: asked, user })) => {
             enter(command, &dir, (asked.unwrap_or_default(), &user), caller).await
         }
-        (None, _) => Err("the task has no container; name a path relative to its sandbox".into()),
+        (None, _) => {
+            Err("the task has no container of Docker; name a path relative to its sandbox".into())
+        }
     }
 }
 

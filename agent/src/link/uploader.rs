@@ -1,12 +1,8 @@
-//! The process that sends results and checkpoints from sandboxes to the store. It is a process so that it can be in a
-//! cgroup, where the guard limits it like a task.
-//!
-//! It reads one order from standard input, writes its report to standard output, and exits when the agent closes the
-//! pipe. If it or the agent crashes, the allocator gets no answer and repeats the order.
+//! The helper that sends results and checkpoints from sandboxes to the store, and writes its report to standard output.
+//! If it or the agent crashes, the allocator gets no answer and repeats the order.
 
 use crate::{
-    cgroup::{Class, enter_lowest_priority},
-    link::{downloads, logs},
+    link::{downloads, helper, logs},
     runtime::containers::Layout,
     sandbox::snapshot::{Purpose, Snapshot, SnapshotError},
 };
@@ -16,11 +12,10 @@ use headroom_server::{
     store::{Hasher, ObjectId, StoreError},
     transfer::{self, Chunks, Sender},
 };
-use nix::sys::signal::{SigHandler, Signal, raise, signal};
+use nix::sys::signal::{SigHandler, Signal, signal};
 use prost::Message as _;
 use serde::{Deserialize, Serialize};
 use std::{
-    fs,
     io::{self, Write as _},
     os::fd::OwnedFd,
     path::PathBuf,
@@ -33,8 +28,6 @@ use thiserror::Error;
 use tokio::task::block_in_place;
 use tonic::{Code, transport::Channel};
 
-/// The hidden subcommand.
-pub(crate) const SUBCOMMAND: &str = "uploader";
 /// No further upload of an order begins after this time, so that those which are done get recorded.
 const ORDER_TIME: Duration = Duration::from_secs(10);
 /// Before a larger file is read, the store is asked whether it has space.
@@ -83,7 +76,7 @@ impl UploadError {
 /// Whether this process is one.
 #[must_use]
 pub fn is_uploader() -> bool {
-    std::env::args_os().nth(1).is_some_and(|word| word == SUBCOMMAND)
+    std::env::args_os().nth(1).is_some_and(|word| word == helper::UPLOADER)
 }
 
 /// Its `main`.
@@ -96,21 +89,11 @@ pub fn run() -> ExitCode {
 }
 
 fn carry_out() -> io::Result<wire::UploadReport> {
-    let mut line = String::new();
-    io::stdin().read_line(&mut line)?;
-    let Order { state_dir, leader, is_alone, files } = serde_json::from_str(&line)?;
+    let Order { state_dir, leader, is_alone, files } = helper::read_order()?;
     let order = wire::UploadFiles::decode(&*files)?;
-    let class = if order.is_lent { Class::Revocable } else { Class::Guaranteed };
-    let _ = fs::write("/proc/self/oom_score_adj", class.oom_score().to_string());
-    if order.is_lent {
-        enter_lowest_priority();
-    }
     // SAFETY: no handler is installed. The signal says that a task has opened a file on which this process has a lease.
     unsafe { signal(Signal::SIGIO, SigHandler::SigIgn) }?;
-    thread::Builder::new().spawn(|| {
-        let _ = io::copy(&mut io::stdin(), &mut io::sink());
-        raise(Signal::SIGKILL)
-    })?;
+    helper::exit_with_agent()?;
     let runtime =
         tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
     let layout = Layout::new(state_dir);

@@ -45,6 +45,8 @@ pub enum Workload {
     JobTask,
     /// It is limited and reclaimed like a task, but the allocator does not know it.
     Upload,
+    /// The same for the pull of an image.
+    Pull,
 }
 
 /// A task and its latest samples.

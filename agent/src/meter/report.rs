@@ -102,5 +102,8 @@ pub(super) fn node(
             .risk_milli(meter.total)
             .map(|milli| thousandths(milli.into())),
         max_lent_cpus: meter.guard.max_lent_cpus(),
+        // The link adds these two.
+        images: Vec::new(),
+        lends_gpus: false,
     }
 }

@@ -42,7 +42,7 @@ impl Meter {
         let known = tasks
             .into_iter()
             .zip(&self.meters)
-            .filter(|(_, task)| task.workload != Workload::Upload);
+            .filter(|(_, task)| !matches!(task.workload, Workload::Upload | Workload::Pull));
         let report = wire::Report {
             sequence: self.step_number,
             tasks: known.map(|((task, _), _)| task).collect(),

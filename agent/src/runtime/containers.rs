@@ -10,6 +10,7 @@ mod discard;
 mod disk;
 pub mod docker;
 mod error;
+mod image;
 mod isolation;
 mod launch;
 mod layout;
@@ -42,6 +43,7 @@ pub use process::Container;
 pub use remover::Remover;
 pub(crate) use results::remove_scratch;
 pub use spec::{
-    Command, ContainerSpec, JobOfTask, PmiService, SpecError, SupervisorCgroup, SupervisorSpec,
+    Command, ContainerSpec, ImageSpec, JobOfTask, PmiService, SpecError, SupervisorCgroup,
+    SupervisorSpec,
 };
 pub use volume::{VolumeSpec, destroy as destroy_volume};

@@ -20,7 +20,9 @@ use std::{
 pub(crate) const RETRY: Duration = Duration::from_millis(200);
 /// How long a supervisor waits for an agent.
 const AGENT_TIMEOUT: Duration = Duration::from_secs(900);
-/// The answer if the file is there. Any other one is a [`StartFailure`].
+/// Begins the request for the image of the container whose ID follows.
+pub(crate) const IMAGE_OF: &str = "image-of:";
+/// Begins the answer if the file is there; a notice may follow. Any other answer is a [`StartFailure`].
 pub(crate) const DONE: &str = "done";
 /// A file that was used so recently stays, also above the cache's size: the next task of its job is likely to come.
 const IN_USE_FOR: Duration = Duration::from_secs(600);
@@ -53,26 +55,30 @@ pub(crate) fn with_socket<T>(
 
 /// Has the agent download the file of an `input:` URI.
 pub(crate) fn request(layout: &Layout, uri: &Uri) -> Result<(), StartFailure> {
-    let failed = |StartFailure { cause, message }| {
-        Err(StartFailure { cause, message: format!("cannot fetch {uri}: {message}") })
-    };
+    ask_agent(layout, &uri.value).map(drop).map_err(|StartFailure { cause, message }| {
+        StartFailure { cause, message: format!("cannot fetch {uri}: {message}") }
+    })
+}
+
+/// Returns the notice in the agent's answer.
+pub(crate) fn ask_agent(layout: &Layout, request: &str) -> Result<String, StartFailure> {
     let ask = || {
         let (mut agent, mut answer) =
             (with_socket(layout, |path| UnixStream::connect(path))?, String::new());
-        writeln!(agent, "{}", uri.value)?;
+        writeln!(agent, "{request}")?;
         agent.read_to_string(&mut answer).map(|_| answer)
     };
     let mut first_failure = None;
     while first_failure.is_none_or(|since: Instant| since.elapsed() < AGENT_TIMEOUT) {
         match ask().unwrap_or_default().as_str() {
-            DONE => return Ok(()),
+            done if done.starts_with(DONE) => return Ok(done[DONE.len()..].to_owned()),
             "" => _ = first_failure.get_or_insert_with(Instant::now),
-            error => return failed(StartFailure::decode(error)),
+            error => return Err(StartFailure::decode(error)),
         }
         sleep(RETRY);
     }
     let message = "the node's agent does not answer".to_owned();
-    failed(StartFailure { cause: Some(FailureCause::InputUnavailable), message })
+    Err(StartFailure { cause: Some(FailureCause::InputUnavailable), message })
 }
 
 /// Removes files that are old, or too much for a cache of `max_bytes`.

@@ -11,7 +11,11 @@ pub use gc::{Collected, MIN_AGE, collect, max_age};
 
 use crate::{
     config::Config,
-    runtime::{containers::Layout, inputs},
+    runtime::{
+        caches::eviction::{self, CacheTrimmer, InUse},
+        containers::{Layout, free_and_floor},
+        inputs,
+    },
     sandbox::{fetcher, spare},
     state::checkpoint,
 };
@@ -34,6 +38,8 @@ pub struct SandboxCollector {
     delay: Duration,
     headroom_percent: u64,
     cache_bytes: u64,
+    floor_bytes: Option<u64>,
+    caches: CacheTrimmer,
 }
 
 impl SandboxCollector {
@@ -44,11 +50,13 @@ impl SandboxCollector {
             delay: Duration::from_secs(config.gc_delay_s),
             headroom_percent: config.gc_disk_headroom_percent,
             cache_bytes: config.fetch().cache_bytes,
+            floor_bytes: config.disk_floor_bytes(),
+            caches: CacheTrimmer::new(config.layout(), config.cache_bounds()),
         }
     }
 
     /// Collects periodically, forever.
-    pub async fn run(self) {
+    pub async fn run(mut self) {
         gc::close_to_groups(&self.layout);
         let mut rounds = interval(PAUSE);
         rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -58,8 +66,12 @@ impl SandboxCollector {
         }
     }
 
-    fn collect(&self) {
+    fn collect(&mut self) {
         self.follow_clock();
+        if let Some((free, floor)) = free_and_floor(self.layout.state(), self.floor_bytes) {
+            eviction::free(&self.layout, floor.minus(free), InUse::Stays);
+        }
+        self.caches.trim();
         spare::trim(&self.layout.spare_inputs());
         let max_age = max_age(self.layout.state(), self.delay, self.headroom_percent);
         let collected = collect(

@@ -46,9 +46,10 @@ pub(crate) use check_log::{CheckLog, MAX_CHECK_OUTPUT_BYTES};
 pub(crate) use check_results::CheckResults;
 pub(crate) use check_run::{run_check, timeout};
 pub(crate) use exit::{keep_room, requested_grace, write_exit};
+pub(crate) use isolation::confine_helper;
 pub(crate) use pmi::Aborts;
 pub(crate) use processes::{LEFTOVER_TIMEOUT, Members, children};
-pub(crate) use user::TaskUser;
+pub(crate) use user::{NOBODY, TaskUser};
 
 /// The container's specification, which the agent writes before it starts the supervisor.
 pub const SPEC_FILE: &str = "spec.json";
@@ -63,6 +64,8 @@ pub const KILL_FILE: &str = "kill.json";
 pub const COPIED_FILE: &str = "copied";
 /// The last results of the task's checks, if there are any.
 pub const CHECKS_FILE: &str = "checks.json";
+/// The settings of the task's image, for `headroom exec`.
+const IMAGE_FILE: &str = "image.json";
 /// The end of the container.
 pub const EXIT_FILE: &str = "exit.json";
 /// The supervisor's own log.

@@ -11,6 +11,7 @@ mod cache;
 mod cleanup;
 mod download;
 mod error;
+pub(crate) mod image;
 mod proxies;
 pub(crate) mod safe_create;
 mod uri;

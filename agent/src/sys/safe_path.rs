@@ -15,7 +15,26 @@ const DIR: u32 = 0o755;
 
 /// Opens `path`, which is relative to `root`.
 pub(crate) fn open(root: impl AsFd, path: &Path, flags: OFlag) -> Result<OwnedFd, Errno> {
-    let resolve = ResolveFlag::RESOLVE_BENEATH | ResolveFlag::RESOLVE_NO_MAGICLINKS;
+    open_with(root, path, flags, ResolveFlag::RESOLVE_BENEATH)
+}
+
+/// Opens `path` as a process would whose root directory is `root`.
+pub(crate) fn open_in_root(root: impl AsFd, path: &Path, flags: OFlag) -> Result<OwnedFd, Errno> {
+    open_with(root, path, flags, ResolveFlag::RESOLVE_IN_ROOT)
+}
+
+/// A path to what is open, for calls that take no descriptor.
+pub(crate) fn of(opened: impl AsFd) -> PathBuf {
+    format!("/proc/self/fd/{}", opened.as_fd().as_raw_fd()).into()
+}
+
+fn open_with(
+    root: impl AsFd,
+    path: &Path,
+    flags: OFlag,
+    scope: ResolveFlag,
+) -> Result<OwnedFd, Errno> {
+    let resolve = scope | ResolveFlag::RESOLVE_NO_MAGICLINKS;
     let how = OpenHow::new().flags(flags | OFlag::O_CLOEXEC).resolve(resolve);
     loop {
         match openat2(root.as_fd(), path, how) {
@@ -36,10 +55,9 @@ pub(crate) fn is_shown(sandbox: &OwnedFd, file: &FileStat) -> bool {
 /// Opens for reading what was found with `O_PATH` and is a plain file. A task may put a device in its
 /// place, and merely opening some devices resets the node.
 pub(crate) fn read(found: &OwnedFd) -> Result<OwnedFd, Errno> {
-    let path = format!("/proc/self/fd/{}", found.as_raw_fd());
     // A task's lease would let it wait.
     let flags = OFlag::O_RDONLY | OFlag::O_NONBLOCK | OFlag::O_CLOEXEC;
-    nix::fcntl::open(path.as_str(), flags, Mode::empty())
+    nix::fcntl::open(&of(found), flags, Mode::empty())
 }
 
 /// Opens `path` with `O_PATH`. Where nothing is, it makes directories, as `owner` if that is

@@ -1,6 +1,5 @@
 //! Tells the watcher of disk space which lent tasks run.
 
-mod usage;
 mod watcher;
 
 use super::{Message, TaskManager};

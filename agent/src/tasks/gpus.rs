@@ -34,6 +34,10 @@ pub struct Gpu {
 }
 
 impl Gpu {
+    pub(crate) fn is_among(&self, uuids: &[impl AsRef<str>]) -> bool {
+        uuids.iter().any(|uuid| uuid.as_ref().trim().eq_ignore_ascii_case(&self.uuid))
+    }
+
     /// `card` is the GPU that MIG has divided, or else the device itself.
     fn of(device: &Device<'_>, card: &Device<'_>) -> Result<Self, NvmlError> {
         Ok(Self {

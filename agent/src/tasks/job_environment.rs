@@ -8,7 +8,7 @@ use nix::unistd::geteuid;
 
 /// `secret`: as in `JobContext`.
 pub(super) fn add(spec: &mut ContainerSpec, secret: &str, allocators: &Allocators) {
-    // An image has an environment of its own.
+    // A Docker container has an environment of its own.
     let Some(job) = spec.job.as_ref().filter(|_| spec.docker.is_none()) else { return };
     let env = &mut spec.env;
     // These replace what it has inherited from a job that has submitted it.

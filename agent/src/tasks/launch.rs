@@ -103,6 +103,9 @@ impl TaskManager {
     ) -> Result<PendingStart, StatusUpdate> {
         let (handle, role) = (launch.order.handle, launch.order.role.clone());
         let info = &mut launch.info;
+        if self.docker_absence.as_ref().is_some_and(|absence| absence.borrow().is_some()) {
+            info.avoid_docker();
+        }
         let mesos = info.mesos.take().unwrap_or_default();
         let shares_limits = info.shares_limits;
         let shared = std::mem::take(&mut info.shared_directories);

@@ -3,9 +3,11 @@
 use super::TaskManager;
 use crate::{
     cgroup::{CgroupError, Tree},
+    runtime::caches,
     runtime::containers::{ContainerSpec, IsolationPolicy, is_this_machine},
 };
 use headroom_client::discovery::Allocators;
+use tokio::sync::watch;
 use tracing::warn;
 
 impl TaskManager {
@@ -18,6 +20,11 @@ impl TaskManager {
         self
     }
 
+    pub(crate) fn with_docker_absence(mut self, absence: watch::Receiver<Option<String>>) -> Self {
+        self.docker_absence = Some(absence);
+        self
+    }
+
     pub(crate) fn isolation_policy(&self) -> IsolationPolicy {
         self.isolation.clone()
     }
@@ -25,7 +32,13 @@ impl TaskManager {
     /// Refuses a container that may not run here, and isolates it if it must be.
     pub(super) fn admit(&self, spec: &mut ContainerSpec) -> Result<(), String> {
         self.access.check_container(spec)?;
+        if let Some(refusal) = self.image_refusal.filter(|_| spec.image.is_some()) {
+            return Err(refusal.to_owned());
+        }
         self.isolation.apply(spec);
+        if self.has_package_cache {
+            caches::add_package_cache(self.containerizer.layout(), spec);
+        }
         Ok(())
     }
 

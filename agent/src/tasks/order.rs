@@ -30,9 +30,7 @@ pub enum OrderError {
     #[error("the launch order has no {0}; the allocator is of another version")]
     Missing(&'static str),
     /// The task's container is of a kind that this agent does not know.
-    #[error(
-        "the task's container is of a kind that this agent does not know; it runs Docker's only"
-    )]
+    #[error("the task's container is of a kind that this agent does not know; upgrade the agent")]
     Container,
     /// A port or network that is none.
     #[error("the task's Docker container: {0}")]
@@ -187,6 +185,7 @@ pub fn spec(
     pids_limit: u32,
 ) -> Result<ContainerSpec, OrderError> {
     task.resources.as_ref().ok_or(OrderError::Missing("resources"))?;
+    let image = task.image().cloned().map(container::image_in);
     let command = task.command.ok_or(OrderError::Missing("command"))?;
     let volumes = ordered.order.reserved.keys().filter_map(|tag| {
         let volume = tag.volume.as_ref()?;
@@ -199,6 +198,7 @@ pub fn spec(
     let volumes = volumes.collect();
     let docker = task
         .container
+        .filter(|_| image.is_none())
         .map(|container| container::docker_in(container, &command.user))
         .transpose()?;
     let user = [command.user, launch.framework_user].into_iter().find(|user| !user.is_empty());
@@ -227,6 +227,9 @@ pub fn spec(
         grace_ms: ordered.grace_ms.unwrap_or(DEFAULT_GRACE_MS),
         no_new_privs: task.confined,
         isolation: None,
+        image,
+        principal: task.principal.unwrap_or_default(),
+        package_cache: None,
         volumes,
         mounts: task.volumes.into_iter().map(container::volume).collect(),
         gpus: Vec::new(),

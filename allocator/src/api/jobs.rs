@@ -2,6 +2,7 @@
 
 pub(crate) mod admission;
 pub(crate) mod http;
+mod images;
 pub(crate) mod later_nodes;
 mod nodes;
 mod queries;

@@ -4,7 +4,6 @@
 //! a log. Only the guest's own request has the invitation's secret, over a connection on which the
 //! allocator has proved the cluster's key.
 
-pub(crate) mod browser;
 mod disconnect;
 mod invitations;
 mod join;
@@ -12,6 +11,7 @@ mod listing;
 mod name_conflicts;
 mod revocation;
 mod secure;
+pub(crate) mod sign_in;
 
 pub(crate) use disconnect::part_with;
 

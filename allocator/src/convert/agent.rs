@@ -7,7 +7,9 @@ use super::{
 use crate::convert::task_metadata;
 use headroom_allocator_core::{
     agents::MAX_TASKS_AN_AGENT,
-    command::{AgentHello, AgentReport, Command, GpuUsage, HeldTask, TaskUsage},
+    command::{
+        AgentHello, AgentReport, Command, GpuUsage, HeldTask, ImageKey, ImageState, TaskUsage,
+    },
     effect::{AgentOrder, LaunchOrder},
     executor::Kind as TaskKind,
     ids::{AgentId, FrameworkId, TaskHandle},
@@ -69,6 +71,7 @@ pub(crate) struct Introduction {
     pub(crate) answers_docker: bool,
     pub(crate) probes_directories: bool,
     pub(crate) uploads_files: bool,
+    pub(crate) runs_images: bool,
 }
 
 pub(crate) fn hello_in(
@@ -127,6 +130,7 @@ pub(crate) fn hello_in(
         answers_docker: hello.answers_docker,
         probes_directories: hello.probes_directories,
         uploads_files: hello.uploads_files,
+        runs_images: hello.runs_images,
     };
     let hostname = plain("hello.hostname", hello.hostname, MAX_NAME_BYTES)?;
     let instance = plain("hello.instance", hello.instance, MAX_NAME_BYTES)?;
@@ -270,6 +274,14 @@ pub(crate) fn message_in(agent: AgentId, message: In) -> Result<FromAgent, Wrong
     Ok(FromAgent::Command(Box::new(command)))
 }
 
+fn image_in(v1::NodeImage { principal, key, pull }: v1::NodeImage) -> (ImageKey, ImageState) {
+    let pulling = |v1::PullProgress { done_bytes, total_bytes }| ImageState::Pulling {
+        done_bytes,
+        total_bytes,
+    };
+    (ImageKey { hash: key, principal: cut(principal) }, pull.map_or(ImageState::Cached, pulling))
+}
+
 fn report_in(report: v1::Report) -> Result<AgentReport, Wrong> {
     at_most("report.tasks", report.tasks.len(), MAX_AGENT_TASKS)?;
     let task_io = task_io_in(&report.tasks)?;
@@ -301,6 +313,13 @@ fn report_in(report: v1::Report) -> Result<AgentReport, Wrong> {
             .map(|risk| (risk.min(1.0) * 1e3).round() as u16),
         max_lent_cpus_milli: measured("report.node.max_lent_cpus", node.max_lent_cpus)?
             .map(|cpus| (cpus * 1e3).round() as u64),
+        lends_gpus: node.lends_gpus,
+        images: node
+            .images
+            .into_iter()
+            .take(headroom_proto::images::MAX_REPORTED_IMAGES)
+            .map(image_in)
+            .collect(),
         cpu_warmup: node.cpu_warmup.map(quality::warmup_in).transpose()?,
         memory_warmup: node.memory_warmup.map(quality::warmup_in).transpose()?,
         owners: node.owners.map(owners_in).transpose()?,

@@ -67,7 +67,8 @@ pub(crate) async fn routes(
         .merge(job_api::http::routes(jobs, events));
     let router = router.merge(mesos(config, driver, directory, epoch));
     let router = http::add(router, pages);
-    let router = router.merge(members::browser::routes(driver.clone())).merge(page);
+    let router =
+        router.merge(members::sign_in::routes(driver.clone(), socket.tls.authority())).merge(page);
     let settings =
         rights::Settings::new(config.docker_socket.clone(), driver.clone(), Arc::clone(socket));
     Ok(middleware::guard(router, settings).into())

@@ -221,10 +221,11 @@ pub(super) fn add_context(order: &mut Arc<LaunchOrder>, job: &Job, secret: Strin
     let job =
         Some(v1::JobContext { number: job.number(), outputs, secret, ..v1::JobContext::default() });
     let about = identity.added_to(task_metadata::within(&order.payload).as_deref());
+    let principal = Some(summary.principal.clone());
     // Protobuf merges messages that follow each other.
     Arc::make_mut(order)
         .payload
-        .extend(v1::TaskInfo { job, about, ..v1::TaskInfo::default() }.encode_to_vec());
+        .extend(v1::TaskInfo { job, about, principal, ..v1::TaskInfo::default() }.encode_to_vec());
 }
 
 pub(super) fn peers_out(job: &Job, Peers { known, unknown }: Peers) -> v1::Peers {

@@ -22,8 +22,8 @@ use headroom_jobs::{
 };
 use headroom_proto::{
     jobs::{
-        COMPOSE_PREFIX, GANG_PREFIX, GRANTS_VARIABLE, HOME_GRANTS_VARIABLE, INPUT_SCHEME,
-        MAX_OTHER_DIRECTORIES, add_grant, job_name,
+        COMPOSE_PREFIX, GANG_PREFIX, GRANTS_VARIABLE, HOME_GRANTS_VARIABLE, MAX_OTHER_DIRECTORIES,
+        add_grant, job_name,
     },
     v1::{self, container},
 };
@@ -314,12 +314,12 @@ pub(super) fn task_in(
     task.job = None;
     let template = Payload(task.encode_to_vec().into());
     let service = service_in(one, &mut task);
-    let uris = task.command.iter().flat_map(|command| &command.uris).map(|uri| uri.value.clone());
     Ok(TaskSpec {
         name: task.task_id.clone(),
         template,
         fingerprint: Fingerprint::of(&task.encode_to_vec()).to_string(),
-        inputs: uris.filter(|uri| uri.starts_with(INPUT_SCHEME)).collect(),
+        inputs: task.inputs().map(str::to_owned).collect(),
+        image_hash: task.image().and_then(|image| headroom_proto::images::key_of(&image.reference)),
         indices: indices.transpose().map_err(|error| wrong(field("index_ranges"), error))?,
         request: resources_in(field("wanted.resources"), wanted.resources.as_ref())?.amounts,
         ports: wanted.ports,
@@ -428,7 +428,9 @@ fn service_in(one: &v1::JobTask, task: &mut v1::TaskInfo) -> ServiceSpec {
 }
 
 pub(super) fn docker_mut(task: &mut v1::TaskInfo) -> Option<&mut v1::DockerContainer> {
-    let container::Kind::Docker(docker) = task.container.as_mut()?.kind.as_mut()?;
+    let container::Kind::Docker(docker) = task.container.as_mut()?.kind.as_mut()? else {
+        return None;
+    };
     Some(docker)
 }
 

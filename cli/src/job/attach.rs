@@ -14,7 +14,7 @@ use headroom_proto::v1::{
 };
 use serde_json::json;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep, sleep_until, timeout};
 use tonic::{Code, Status};
 
 use self::attempts::Attempts;
@@ -30,6 +30,8 @@ use crate::{exit, watchdog};
 
 /// After this time, the command explains why its tasks are waiting.
 const EXPLAIN_AFTER: Duration = Duration::from_secs(3);
+/// How often the pull of an image is reported.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 /// Timeout of the last call, so that the command does not hang at its end.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -155,6 +157,11 @@ impl<'a> Attachment<'a> {
         if self.attempts.is_cancelled {
             self.cancel(None).await?;
         }
+        let tasks =
+            submission.specification.iter().flat_map(|it| &it.job).flat_map(|job| &job.tasks);
+        let has_image = tasks.flat_map(|one| &one.task).any(|task| task.image().is_some());
+        let mut progress = interval_at(Instant::now() + EXPLAIN_AFTER, PROGRESS_INTERVAL);
+        progress.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             let is_waiting = !self.attempts.is_launched();
             let ending = tokio::select! {
@@ -174,6 +181,11 @@ impl<'a> Attachment<'a> {
                 () = at(self.explain_at), if is_waiting => {
                     self.explain_at = None;
                     print::why_it_waits(self.client, self.job.number).await.inspect(|why| self.events.why(why));
+                    None
+                }
+                _ = progress.tick(), if has_image && !is_waiting && self.attempts.is_staging() => {
+                    let why = print::why_it_waits(self.client, self.job.number).await;
+                    why.inspect(|why| self.events.say("pulling", &why.summary, json!({ "summary": why.summary })));
                     None
                 }
                 () = at(self.place_by), if is_waiting => return Err(Break::Fatal(self.not_placed())),

@@ -8,7 +8,6 @@ use headroom_proto::v1::{
 };
 
 use super::listing::Known;
-use super::login;
 use super::node_docker::{self, Answer, Request};
 use crate::client::Client;
 use crate::failure::Failure;
@@ -128,7 +127,9 @@ fn request(node: &AgentState, service: &Service, image: &str, policy: PullPolicy
     let prepare = PrepareImage {
         image: image.to_owned(),
         policy: policy.into(),
-        login: login::for_image(image).filter(|_| policy != PullPolicy::Never).unwrap_or_default(),
+        login: headroom_server::registry_login::for_image(image)
+            .filter(|_| policy != PullPolicy::Never)
+            .unwrap_or_default(),
         platform: service.container.platform.clone().unwrap_or_default(),
     };
     let progress = Some(format!("pulling {image} on {}", node.hostname));

@@ -1,6 +1,6 @@
 //! The flags of `headroom run`.
 
-use super::docker::DockerArgs;
+use super::{docker::DockerArgs, image::ImageArgs};
 use crate::{
     amount::{Cpus, Memory},
     constraint, duration,
@@ -198,7 +198,7 @@ pub(crate) struct TaskArgs {
     /// Upload a local file, or a whole directory, into the task's sandbox; can be repeated
     ///
     /// It keeps its mode, and its name unless you write FILE:NAME. A command such as ./serve is uploaded
-    /// automatically, unless --uri or --docker provides it, or it is in a virtual environment or below node_modules.
+    /// automatically, unless --uri or an image provides it, or it is in a virtual environment or below node_modules.
     #[arg(long = "upload", value_name = "FILE[:NAME]", help_heading = FILES)]
     pub(super) uploads: Vec<PathBuf>,
     /// Upload this directory, except what .gitignore excludes, and run in it; further ones become its subdirectories
@@ -258,8 +258,11 @@ pub(crate) struct TaskArgs {
     #[arg(short, long)]
     pub(crate) verbose: bool,
     /// The command and its arguments
-    #[arg(value_name = "COMMAND", required_unless_present = "image", trailing_var_arg = true)]
+    #[arg(value_name = "COMMAND", required_unless_present_any = ["image", "reference"], trailing_var_arg = true)]
     pub(super) command: Vec<String>,
+    #[command(flatten)]
+    pub(super) sandbox_image: ImageArgs,
+
     #[command(flatten)]
     pub(super) docker: DockerArgs,
 }
@@ -271,7 +274,7 @@ impl TaskArgs {
 
     /// Whether the image brings the program.
     pub(super) fn is_in_image(&self) -> bool {
-        self.docker.image.is_some()
+        self.docker.image.is_some() || self.sandbox_image.reference.is_some()
     }
 
     /// Whether it may use all that is lent here.

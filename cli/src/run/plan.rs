@@ -59,6 +59,7 @@ pub(crate) struct Plan {
     /// Its files get into many sandboxes.
     pub(crate) is_repeated: bool,
     pub(super) uploads: Vec<Upload>,
+    image_archive: Option<Upload>,
     /// Without sizes, it gets those that its last runs needed.
     pub(super) learns_size: bool,
     /// Of `run -it`.
@@ -120,6 +121,10 @@ impl Plan {
         for omission in self.omissions.iter().filter(|_| !output.json) {
             output::note(format_args!("headroom: {}", table::clean(omission)));
         }
+        let archive = store::store(self.image_archive.as_slice(), client).await?.pop();
+        if let Some((image, archive)) = self.task.image_mut().zip(archive) {
+            image.reference = archive.value;
+        }
         let uris = store::store(&self.uploads, client).await?;
         let outputs = &self.framework.outputs;
         let uris = uris
@@ -137,7 +142,7 @@ impl Plan {
     ) -> Result<Self, Failure> {
         check_limits(args)?;
         let user = args.user.clone().unwrap_or_else(current_user);
-        let in_image = args.docker.image.is_some();
+        let in_docker = args.docker.image.is_some();
         let task_id = name.map_or_else(|| invent_name(named_after(args)), str::to_owned);
         let ports = args.ports.unwrap_or(args.docker.ports());
         args.docker.check(ports).map_err(Failure::Usage)?;
@@ -151,7 +156,7 @@ impl Plan {
             // The framework needs only the requested resources.
             gpu_resources: true,
             region_aware: false,
-            constraints: constraint::group(&args.constraints, in_image),
+            constraints: constraint::group(&args.constraints, in_docker),
             outputs: args.outputs.clone(),
             login: current_user(),
             request_id: uuid::Uuid::new_v4().as_u64_pair().1,
@@ -165,7 +170,7 @@ impl Plan {
             argv,
             environment: of(args),
             // The user of this command does not exist in an image.
-            user: if in_image { args.user.clone().unwrap_or_default() } else { user },
+            user: if in_docker { args.user.clone().unwrap_or_default() } else { user },
             uris: args.uris.iter().cloned().map(uri).collect(),
             one_output: false,
         };
@@ -179,7 +184,7 @@ impl Plan {
                 .map(Memory::mib)
                 .or(args.takes_all().then_some(NO_LIMIT_MIB)),
             kill_grace_ms: Some(duration::millis(args.grace)),
-            container: args.docker.container(),
+            container: args.docker.container().or_else(|| args.sandbox_image.container()),
             max_completion_ms: args.max_time.map(duration::millis),
             ..TaskInfo::default()
         };
@@ -201,6 +206,7 @@ impl Plan {
             },
             is_repeated: false,
             uploads,
+            image_archive: args.sandbox_image.archive()?,
             learns_size: false,
             streams: None,
             remark: None,
@@ -297,6 +303,9 @@ fn with_program(
         }
     }
     let uploads = upload::distinct(uploads, args.stdin.then_some(STDIN)).map_err(Failure::Usage)?;
+    if args.stdin && words.is_empty() && args.is_in_image() {
+        return Err(Failure::Usage("--stdin needs a COMMAND, also with --image".to_owned()));
+    }
     if args.stdin {
         let line = format!("exec \"$0\" \"$@\" <{STDIN}");
         words.splice(0..0, ["/bin/sh".into(), "-c".into(), line]);
@@ -324,10 +333,11 @@ fn check_limits(args: &TaskArgs) -> Result<(), Failure> {
 
 /// The name of the command's program, or the last part of the image's name without its tag.
 pub(super) fn named_after(args: &TaskArgs) -> &str {
-    let image = args.docker.image.as_deref().map(|image| {
-        let last = image.rsplit('/').next().unwrap_or(image);
-        last.split([':', '@']).next().unwrap_or(last)
-    });
+    let image =
+        args.docker.image.as_deref().or(args.sandbox_image.reference.as_deref()).map(|image| {
+            let last = image.rsplit('/').next().unwrap_or(image);
+            last.split([':', '@']).next().unwrap_or(last)
+        });
     image.or(args.command.first().map(String::as_str)).unwrap_or_default()
 }
 

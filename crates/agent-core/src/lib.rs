@@ -4,6 +4,7 @@
 //! supervisors do that, and ask here what follows.
 #![forbid(unsafe_code)]
 
+pub mod cache;
 pub mod disk_space;
 pub mod exit;
 pub mod failure;

@@ -9,6 +9,7 @@ pub(crate) mod fairness;
 pub(crate) mod gang_hosts;
 pub(crate) mod gang_search;
 pub(crate) mod gpu_shares;
+mod image_locality;
 pub(crate) mod large_tasks;
 pub(crate) mod overcommit;
 pub(crate) mod quota_limits;

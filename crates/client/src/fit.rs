@@ -39,7 +39,9 @@ pub fn with_resources(mut task: TaskInfo, resources: Resources) -> TaskInfo {
 }
 
 fn docker(task: &mut TaskInfo) -> Option<&mut DockerContainer> {
-    let container::Kind::Docker(docker) = task.container.as_mut()?.kind.as_mut()?;
+    let container::Kind::Docker(docker) = task.container.as_mut()?.kind.as_mut()? else {
+        return None;
+    };
     Some(docker)
 }
 

@@ -95,7 +95,9 @@ pub fn id_of(one: &JobTask) -> &str {
 }
 
 pub fn docker(one: &mut JobTask) -> Option<&mut DockerContainer> {
-    let Kind::Docker(docker) = one.task.as_mut()?.container.as_mut()?.kind.as_mut()?;
+    let Kind::Docker(docker) = one.task.as_mut()?.container.as_mut()?.kind.as_mut()? else {
+        return None;
+    };
     Some(docker)
 }
 

@@ -20,6 +20,7 @@ use crate::{
     task::{Outcome, Phase, Stage, Task, Tasks},
 };
 use headroom_allocator_core::{
+    command::ImageKey,
     command::Want,
     effect::OfferMade,
     ids::{AgentId, FrameworkId, TaskHandle},
@@ -307,6 +308,12 @@ impl Job {
     pub(crate) fn has_waited(&self, now: Time, position: usize) -> Duration {
         let since = self.controller.waits.get(&position).and_then(|wait| wait.due_since);
         since.map_or(Duration::ZERO, |since| now.since(since))
+    }
+
+    /// The image that a task runs in, unless Docker runs that.
+    pub(crate) fn image(&self, position: usize) -> Option<ImageKey> {
+        let hash = self.spec.task(position).image_hash?;
+        Some(ImageKey { hash, principal: self.summary().principal.clone() })
     }
 
     /// What a task requests by now.

@@ -77,6 +77,9 @@ pub struct TaskSpec {
     pub fingerprint: String,
     /// The URIs of the template's files in the allocator's store.
     pub inputs: Vec<String>,
+    /// As `ImageKey::hash`, if it runs in an image without Docker.
+    #[serde(skip_serializing_if = "is_default")]
+    pub image_hash: Option<u64>,
     pub indices: Option<Indices>,
     pub request: Amounts,
     pub ports: u32,

@@ -13,6 +13,7 @@ pub mod mesos;
 pub mod origin;
 pub mod ownership;
 pub mod redaction;
+pub mod registry_login;
 pub mod route;
 pub mod s3;
 pub mod store;

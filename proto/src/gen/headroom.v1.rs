@@ -450,7 +450,7 @@ pub struct DockerFile {
 /// The container image that a task runs in. A task without one is an ordinary process of its node.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Container {
-    #[prost(oneof = "container::Kind", tags = "1")]
+    #[prost(oneof = "container::Kind", tags = "1, 2")]
     pub kind: ::core::option::Option<container::Kind>,
 }
 /// Nested message and enum types in `Container`.
@@ -459,7 +459,34 @@ pub mod container {
     pub enum Kind {
         #[prost(message, tag = "1")]
         Docker(super::DockerContainer),
+        #[prost(message, tag = "2")]
+        Image(super::SandboxImage),
     }
+}
+/// The root directory of an isolated task (docs/guides/images.md). It needs neither Docker nor the right to use that.
+/// The task runs as a user of its node, whichever user the image names.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SandboxImage {
+    /// \[<http://\]\[REGISTRY/\]NAME\[:TAG\]\[@sha256:HEX\],> or the URI of an input file that is an archive of `docker save` or in
+    /// OCI layout. When a job is submitted, the allocator adds the digest that the tag has then.
+    #[prost(string, tag = "1")]
+    pub reference: ::prost::alloc::string::String,
+    /// A `config.json` of Docker with the login at that registry. Empty: none.
+    #[prost(string, tag = "2")]
+    pub login: ::prost::alloc::string::String,
+    /// Command.argv runs by itself, and not as the arguments of the image's entrypoint.
+    #[prost(bool, tag = "3")]
+    pub replaces_entrypoint: bool,
+    /// The node asks the registry what a tag means now, also if it has an image of that tag.
+    #[prost(bool, tag = "4")]
+    pub force_pull: bool,
+    /// As in DockerContainer.
+    #[prost(bool, tag = "5")]
+    pub is_unified: bool,
+    /// Directories of the node that the task sees at the same paths, at most 64. They are ignored where the task would be
+    /// isolated without an image too: it needs a DirectoryAccess.grant there.
+    #[prost(string, repeated, tag = "6")]
+    pub directories: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// A container that the node's Docker daemon runs inside a cgroup of the agent (docs/guides/docker.md).
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1241,6 +1268,9 @@ pub struct TaskInfo {
     /// Unset: it gets none.
     #[prost(message, optional, tag = "39")]
     pub warning: ::core::option::Option<Warning>,
+    /// Set by the allocator: the person or token that has launched it. Nodes keep the caches of each apart.
+    #[prost(string, optional, tag = "42")]
+    pub principal: ::core::option::Option<::prost::alloc::string::String>,
     /// Only for executors and their tasks, if a Mesos framework launched them.
     #[prost(message, optional, tag = "30")]
     pub mesos: ::core::option::Option<Mesos>,
@@ -1806,7 +1836,7 @@ pub enum FailureCause {
     UnknownUser = 1,
     /// the node has no space for the task's files
     NoSpace = 2,
-    /// the node could not reach the allocator for a file
+    /// the node could not reach the allocator or a registry
     InputUnavailable = 3,
     /// the task has written more than it requested
     DiskLimit = 4,
@@ -3357,6 +3387,9 @@ pub struct Hello {
     /// The agent answers UploadFiles.
     #[prost(bool, tag = "19")]
     pub uploads_files: bool,
+    /// The agent runs tasks in a SandboxImage, and answers ResolveImage.
+    #[prost(bool, tag = "20")]
+    pub runs_images: bool,
 }
 /// A signal that the agent cannot measure, with the reason.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3528,6 +3561,34 @@ pub struct NodeReport {
     /// From 0 to 1: the share of half hours in which owners are expected to need lent resources back.
     #[prost(double, optional, tag = "20")]
     pub reclaim_risk: ::core::option::Option<f64>,
+    /// Those that it pulls, and those that it has used last. At most 32.
+    #[prost(message, repeated, tag = "21")]
+    pub images: ::prost::alloc::vec::Vec<NodeImage>,
+    /// The GPUs of Hello.total are those of the setting `lent_gpus`.
+    #[prost(bool, tag = "22")]
+    pub lends_gpus: bool,
+}
+/// A SandboxImage in a node's cache.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NodeImage {
+    /// As in TaskInfo.
+    #[prost(string, tag = "1")]
+    pub principal: ::prost::alloc::string::String,
+    /// The first 8 bytes of the SHA-256 in its reference.
+    #[prost(fixed64, tag = "2")]
+    pub key: u64,
+    /// Unset: the node has all of it.
+    #[prost(message, optional, tag = "3")]
+    pub pull: ::core::option::Option<PullProgress>,
+}
+/// Counts the compressed bytes of the layers that the node lacked.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PullProgress {
+    #[prost(uint64, tag = "1")]
+    pub done_bytes: u64,
+    /// 0: not known yet.
+    #[prost(uint64, tag = "2")]
+    pub total_bytes: u64,
 }
 /// What the forecast of one resource counts in full, because it has not been measured for long enough.
 #[derive(Clone, Copy, PartialEq, ::prost::Message)]
@@ -3735,7 +3796,7 @@ pub struct FileEntry {
 pub struct AllocatorMessage {
     #[prost(
         oneof = "allocator_message::Message",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30"
     )]
     pub message: ::core::option::Option<allocator_message::Message>,
 }
@@ -3779,7 +3840,28 @@ pub mod allocator_message {
         ProbeDirectory(super::ProbeDirectory),
         #[prost(message, tag = "29")]
         UploadFiles(super::UploadFiles),
+        #[prost(message, tag = "30")]
+        ResolveImage(super::ResolveImage),
     }
+}
+/// Has the node ask a registry for the digest of a tag. The answer is a FileChunk with an encoded ResolvedImage.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ResolveImage {
+    #[prost(uint64, tag = "1")]
+    pub request_id: u64,
+    #[prost(message, optional, tag = "2")]
+    pub image: ::core::option::Option<SandboxImage>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ResolvedImage {
+    /// In hexadecimal.
+    #[prost(string, tag = "1")]
+    pub sha256: ::prost::alloc::string::String,
+    /// Why there is none, and whether another node or a later try may find it.
+    #[prost(string, tag = "2")]
+    pub problem: ::prost::alloc::string::String,
+    #[prost(bool, tag = "3")]
+    pub is_temporary: bool,
 }
 /// The answer is a FileChunk with an encoded DirectoryAccess.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -10179,6 +10261,22 @@ pub struct JoinResponse {
     /// An operator has removed this agent: it needs a new state directory.
     #[prost(bool, tag = "5")]
     pub is_gone: bool,
+}
+/// The body of `POST /v1/sign-in`, for clients that prove a secret instead of a key.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SignInRequest {
+    /// The secret of a person's invitation.
+    #[prost(string, tag = "1")]
+    pub invitation: ::prost::alloc::string::String,
+    /// That of the secret which the caller has made. From then on, that secret is the person's bearer token.
+    #[prost(string, tag = "2")]
+    pub fingerprint: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SignInResponse {
+    /// The person's.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct InviteRequest {

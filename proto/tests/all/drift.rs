@@ -3,6 +3,7 @@
 //! `HEADROOM_REGENERATE=1 cargo test --test all drift::` regenerates it.
 
 mod json;
+mod openapi;
 
 use prost::Message as _;
 use prost_types::{DescriptorProto, EnumDescriptorProto, FileDescriptorSet};
@@ -32,6 +33,7 @@ const MESOS: [&str; 8] =
 fn generated_code_matches_the_sources() {
     let fresh = tempfile::tempdir().unwrap();
     let set = compiled("headroom/v1", &HEADROOM, &fresh.path().join("headroom.v1.bin"));
+    fs::write(fresh.path().join("openapi.json"), openapi::generated(&set)).unwrap();
     tonic_prost_build::configure()
         .build_transport(false)
         .btree_map(".")
@@ -63,7 +65,7 @@ fn generated_code_matches_the_sources() {
         compare(&entry.unwrap().path());
         files += 1;
     }
-    assert_eq!(files, 2 + 2 + MESOS.len());
+    assert_eq!(files, 3 + 2 + MESOS.len());
 }
 
 fn compiled(folder: &str, names: &[&str], descriptors: &Path) -> FileDescriptorSet {

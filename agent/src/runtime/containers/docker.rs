@@ -9,7 +9,7 @@ mod body;
 mod checks;
 mod container_name;
 mod create;
-mod credentials;
+pub(crate) mod credentials;
 mod daemon;
 mod error;
 mod exec;
@@ -38,7 +38,6 @@ mod start;
 mod volume_check;
 
 pub use availability::{ATTRIBUTE, watch};
-pub use credentials::is_registry_of;
 pub use daemon::{DEFAULT_SOCKET, Daemon};
 pub use error::DockerError;
 pub use gc::{Sweeper, absence};

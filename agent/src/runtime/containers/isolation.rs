@@ -10,6 +10,7 @@ use crate::{
     cgroup::Class,
     config::{Config, IsolationMode},
     runtime::supervisor::TaskUser,
+    sys::mount_api::can_isolate,
 };
 use headroom_proto::jobs::{GRANTS_VARIABLE, HOME_GRANTS_VARIABLE};
 use headroom_server::isolation_hint::Visibility;
@@ -96,8 +97,31 @@ impl IsolationPolicy {
         (self.is_on() && (is_confined || self.is_allocator_remote)).then_some(&self.grants)
     }
 
-    /// Isolates the container if it is a lent process from another machine.
+    /// Isolates the container if it is a lent process from another machine, or has an image.
     pub(crate) fn apply(&self, spec: &mut ContainerSpec) {
+        self.apply_to_lent(spec);
+        if let Some(image) = spec.image.as_ref().filter(|_| spec.isolation.is_none()) {
+            // Without its image it could write there too.
+            let volumes = spec
+                .mounts
+                .iter()
+                .filter(|it| !it.read_only)
+                .map(|it| PathBuf::from(&it.host_path));
+            let paths = volumes.chain(image.directories.iter().cloned());
+            let writable_paths =
+                paths.filter(|path| path.is_absolute() && path.parent().is_some()).collect();
+            spec.isolation = Some(Isolation { writable_paths, ..Isolation::default() });
+        }
+        // With capabilities it could undo its mounts.
+        spec.no_new_privs |= spec.isolation.is_some();
+        if spec.isolation.is_some() && spec.env.contains_key("PMI_PORT") {
+            for (name, value) in MPI_WITHOUT_SHARED_MEMORY {
+                spec.env.entry(name.to_owned()).or_insert_with(|| value.to_owned());
+            }
+        }
+    }
+
+    fn apply_to_lent(&self, spec: &mut ContainerSpec) {
         let proof = spec.env.remove(local_proof::VARIABLE);
         let grants = spec.env.remove(GRANTS_VARIABLE).unwrap_or_default();
         let home_grants =
@@ -127,13 +151,6 @@ impl IsolationPolicy {
         }
         spec.env.extend(isolation.visibility().variables());
         spec.isolation = Some(isolation);
-        // With capabilities it could undo its mounts.
-        spec.no_new_privs = true;
-        if spec.env.contains_key("PMI_PORT") {
-            for (name, value) in MPI_WITHOUT_SHARED_MEMORY {
-                spec.env.entry(name.to_owned()).or_insert_with(|| value.to_owned());
-            }
-        }
     }
 }
 
@@ -151,6 +168,17 @@ impl Config {
             Some(format!("hidden_paths, writable_paths: {} {effect}", path.display()))
         };
         self.hidden_paths.iter().chain(&self.writable_paths).filter_map(problem).collect()
+    }
+
+    /// Why this node runs no images without Docker. `None`: it does.
+    pub(crate) fn image_refusal(&self) -> Option<&'static str> {
+        if self.image_cache_mib == 0 {
+            Some("this node runs no images (image_cache_mib in its agent's settings)")
+        } else if !Uid::effective().is_root() || !can_isolate() {
+            Some("this node runs no images: that needs Linux 5.12, and an agent that runs as root")
+        } else {
+            None
+        }
     }
 
     /// Whether lent tasks from other machines are isolated on this node.

@@ -88,6 +88,15 @@ pub struct ContainerSpec {
     /// Its Docker container. `None`: it runs as a process of the node.
     #[serde(default)]
     pub docker: Option<DockerSpec>,
+    /// Its root directory, if it runs as a process. It is then isolated too.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub image: Option<ImageSpec>,
+    /// The person or token that has launched it. Empty: a user of the allocator's machine.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub principal: String,
+    /// The entry of the node's cache that its variables name for uv, pip and conda.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub package_cache: Option<PathBuf>,
     /// Its checks and its time limit.
     #[serde(default, rename = "duties")]
     pub monitoring: Monitoring,
@@ -106,6 +115,20 @@ pub struct ContainerSpec {
     /// The caller's description of the task.
     #[serde(default)]
     pub payload: String,
+}
+
+/// As `SandboxImage` of container.proto.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ImageSpec {
+    pub reference: String,
+    pub login: String,
+    pub replaces_entrypoint: bool,
+    pub force_pull: bool,
+    pub is_unified: bool,
+    pub directories: Vec<PathBuf>,
+    /// Known once the node has the image. `None`: the task starts in its sandbox.
+    #[serde(skip)]
+    pub working_dir: Option<PathBuf>,
 }
 
 /// As `JobContext` of task.proto, without the secret.
@@ -226,7 +249,7 @@ impl ContainerSpec {
         }
         match &self.docker {
             Some(docker) => docker.validate_all().map_err(SpecError::Docker)?,
-            None if self.is_outer() => {}
+            None if self.is_outer() || self.image.is_some() => {}
             None => self.command.check_program()?,
         }
         self.mounts.iter().try_for_each(Volume::validate).map_err(SpecError::Docker)?;
@@ -349,6 +372,9 @@ pub(super) mod tests {
             grace_ms: 1_000,
             no_new_privs: false,
             isolation: None,
+            image: None,
+            principal: String::new(),
+            package_cache: None,
             volumes: Vec::new(),
             mounts: Vec::new(),
             gpus: Vec::new(),

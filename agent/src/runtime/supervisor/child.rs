@@ -7,21 +7,22 @@ use std::os::fd::{AsFd as _, BorrowedFd};
 use std::path::Path;
 
 use nix::errno::Errno;
-use nix::fcntl::{FcntlArg, OFlag, fcntl, open};
+use nix::fcntl::{AT_FDCWD, FcntlArg, OFlag, fcntl, open};
 use nix::sys::prctl::set_no_new_privs;
 use nix::sys::stat::{Mode, umask};
 use nix::unistd::{
-    AccessFlags, ForkResult, Pid, access, chdir, dup2_stderr, dup2_stdout, fork, setsid, write,
+    AccessFlags, ForkResult, Pid, access, chdir, chroot, dup2_stderr, dup2_stdout, fchdir, fork,
+    setsid, write,
 };
 use thiserror::Error;
 
 use super::confinement::Confinement;
-use super::mounts::mount_all;
+use super::mounts::{MountView, mount_all};
 use super::plan::Plan;
 use super::signals;
 use super::user::TaskUser;
 use crate::cgroup::enter_lowest_priority;
-use crate::sys::{inherited, vfork::vfork};
+use crate::sys::{inherited, safe_path, vfork::vfork};
 
 /// What a shell answers for a program that does not exist, and for one that cannot be executed. It stands
 /// before the message, as one byte.
@@ -82,7 +83,11 @@ impl fmt::Display for ExecError<'_> {
 /// This process must have a single thread.
 pub(super) unsafe fn start_task(plan: &Plan<'_>) -> Result<Pid, Errno> {
     let isolated = plan.namespaces.iter().flat_map(|namespaces| namespaces.paths());
-    let mut paths = isolated.chain(&plan.join_files).chain([&plan.sandbox]).chain(plan.home());
+    let mut paths = isolated
+        .chain(&plan.join_files)
+        .chain([&plan.sandbox])
+        .chain(&plan.working_dir)
+        .chain(plan.home());
     if plan.volumes.is_empty()
         && inherited::has_close_range()
         && paths.all(|path| path.as_os_str().len() <= MAX_STACK_PATH_BYTES)
@@ -100,7 +105,7 @@ pub(super) unsafe fn start_task(plan: &Plan<'_>) -> Result<Pid, Errno> {
 /// Becomes the task, or reports why not and exits.
 pub(super) fn become_task(plan: &Plan<'_>) -> ! {
     let mut failure = Pipe(plan.failure.as_fd());
-    let _ = match prepare(plan, None).map(|()| exec(plan)) {
+    let _ = match prepare(plan, Role::Command).map(|()| exec(plan)) {
         Ok(error) => write!(failure, "{}{error}", char::from(error.shell_code())),
         Err(error) => write!(failure, "{error}"),
     };
@@ -122,8 +127,24 @@ impl Write for Pipe<'_> {
     }
 }
 
-/// `cache`: a directory of the node that this process needs, though its task is isolated.
-pub(super) fn prepare<'a>(plan: &'a Plan<'_>, cache: Option<&Path>) -> Result<(), SetupError<'a>> {
+/// What a child of the supervisor goes on to run.
+#[derive(Clone, Copy)]
+pub(super) enum Role<'a> {
+    /// A program of the task.
+    Command,
+    /// Our own code. It stays out of the task's image, from which the C library would load modules into a process that
+    /// has the supervisor's descriptors. `cache`: a directory of the node that it needs, though its task is isolated.
+    Helper { cache: Option<&'a Path> },
+}
+
+pub(super) fn prepare<'a>(plan: &'a Plan<'_>, role: Role<'_>) -> Result<(), SetupError<'a>> {
+    let image = plan.namespaces.as_ref().and_then(|namespaces| namespaces.image());
+    let (cache, volumes, image) = match role {
+        Role::Command => (None, &plan.volumes[..], image),
+        Role::Helper { cache } => {
+            (cache, if image.is_some() { &[][..] } else { &plan.volumes }, None)
+        }
+    };
     // First of all, so that everything after is charged to the task.
     join(plan)?;
     setsid().map_err(step("start a session"))?;
@@ -134,8 +155,10 @@ pub(super) fn prepare<'a>(plan: &'a Plan<'_>, cache: Option<&Path>) -> Result<()
         namespaces.enter(cache).map_err(step("enter the task's namespaces"))?;
     }
     let owner = plan.user.as_ref().map(TaskUser::ids);
-    mount_all(&plan.volumes, &plan.sandbox, owner, plan.namespaces.is_some())
-        .map_err(SetupError::Volumes)?;
+    image.map_or(Ok(()), fchdir).map_err(step("enter the image"))?;
+    let view = MountView { is_isolated: plan.namespaces.is_some(), is_in_image: image.is_some() };
+    mount_all(volumes, &plan.sandbox, owner, view).map_err(SetupError::Volumes)?;
+    image.map_or(Ok(()), |_| chroot(".")).map_err(step("enter the image"))?;
     if plan.confinement.is_some() {
         Confinement::drop_capabilities().map_err(step("drop the capabilities"))?;
     }
@@ -147,8 +170,15 @@ pub(super) fn prepare<'a>(plan: &'a Plan<'_>, cache: Option<&Path>) -> Result<()
         let restricted = set_no_new_privs().and_then(|()| namespaces.restrict());
         restricted.map_err(step("restrict it with Landlock"))?;
     }
-    chdir(&plan.sandbox)
-        .map_err(|errno| SetupError::Path("enter the sandbox", &plan.sandbox, errno))?;
+    if image.is_some() {
+        // The image could lead this through /proc/self/fd to a directory that the supervisor has open.
+        let dir = plan.working_dir.as_ref().unwrap_or(&plan.sandbox);
+        let entered = safe_path::open_in_root(AT_FDCWD, dir, OFlag::O_PATH).and_then(fchdir);
+        entered.map_err(|errno| SetupError::Path("enter the working directory", dir, errno))?;
+    } else {
+        chdir(&plan.sandbox)
+            .map_err(|errno| SetupError::Path("enter the sandbox", &plan.sandbox, errno))?;
+    }
     umask(Mode::from_bits_truncate(UMASK));
     inherited::close_on_exec();
     signals::reset().map_err(step("reset the signals"))?;

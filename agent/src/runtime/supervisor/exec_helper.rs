@@ -15,12 +15,12 @@ use nix::sys::wait::{WaitStatus, waitpid};
 use nix::unistd::{ForkResult, fork};
 use nix::unistd::{Gid, Uid, chroot, fchdir, fchown, geteuid, setgroups, setresgid, setresuid};
 
-use super::child::{exec, prepare};
+use super::child::{Role, exec, prepare};
 use super::isolation::Namespaces;
 use super::plan::Plan;
 use super::processes::{Members, open_groups};
 use super::spawner::SUBCOMMAND;
-use super::{SPEC_FILE, SupervisorHandle, TaskUser};
+use super::{IMAGE_FILE, SPEC_FILE, SupervisorHandle, TaskUser};
 use crate::cgroup::Hierarchy;
 use crate::runtime::containers::{Command, Layout, SupervisorSpec};
 use crate::{sandbox::archive, state::checkpoint};
@@ -72,6 +72,9 @@ fn enter(dir: &Path, term: &str, user: &str, argv: &[OsString]) -> Result<u8, St
     let container = launch.ok_or("the task has ended")?;
     let (groups, outer) = open_groups(&container, Hierarchy::detect())?;
     let mut launch = container.current(dir).ok_or("the task has ended")?;
+    if let Some(config) = checkpoint::load(&dir.join(IMAGE_FILE)).map_err(|e| e.to_string())? {
+        launch.spec.apply_image(&config);
+    }
     let argv = argv.iter().map(|word| word.to_string_lossy().into_owned());
     (launch.spec.command, launch.spec.one_output) = (Command::Argv(argv.collect()), false);
     if !user.is_empty() {
@@ -94,7 +97,7 @@ fn enter(dir: &Path, term: &str, user: &str, argv: &[OsString]) -> Result<u8, St
     {
         return Ok(code);
     }
-    prepare(&plan, None)?;
+    prepare(&plan, Role::Command)?;
     if !term.is_empty() {
         // SAFETY: takes numbers only. The process leads a new session, so the terminal becomes its own.
         unsafe { libc::ioctl(libc::STDIN_FILENO, libc::TIOCSCTTY, 0) };
@@ -132,6 +135,9 @@ fn fork_into(namespaces: &Namespaces) -> nix::Result<Option<u8>> {
 fn change_user(launch: &mut SupervisorSpec, user: &str) -> Result<(), String> {
     let uid = |user: Option<TaskUser>| user.map(|user| user.ids().0);
     if uid(TaskUser::resolve(user)?) != uid(TaskUser::of(&launch.spec)?) {
+        if launch.spec.image.is_some() {
+            return Err("the task's owner has chosen all programs of its image, so they run as no other user".into());
+        }
         launch.spec.env.clear();
         (launch.spec.user, launch.home) = (Some(user.to_owned()), Some("/".into()));
     }

@@ -1,10 +1,10 @@
 //! Fetching a task's files before it runs: a child of the supervisor that is as the task will be, by
 //! cgroup, user and limits, and that ends with a kill as the task would.
 
-use super::child::prepare;
+use super::child::{Role, prepare};
 use super::plan::Plan;
 use super::signals;
-use crate::runtime::containers::{Layout, SupervisorSpec};
+use crate::runtime::containers::{Layout, SupervisorSpec, batch::container_of};
 use crate::runtime::inputs;
 use crate::sandbox::fetcher::{self, Uri};
 use crate::sys::full_disk;
@@ -34,20 +34,37 @@ pub(super) fn become_downloader(plan: &Plan<'_>, launch: &SupervisorSpec) -> ! {
     exit(plan, layout.and_then(|layout| uris.try_for_each(|uri| inputs::request(&layout, uri))))
 }
 
+/// Waits until the node's cache has the task's image, and exits.
+pub(super) fn await_image(plan: &Plan<'_>, launch: &SupervisorSpec) -> ! {
+    let _ = signals::reset();
+    let request = format!("{}{}", inputs::IMAGE_OF, container_of(&launch.spec.id));
+    let layout = layout().ok_or_else(|| NO_SETTINGS.to_owned().into());
+    let notice = layout.and_then(|layout| inputs::ask_agent(&layout, &request));
+    if let Some(notice) = notice.as_ref().ok().filter(|notice| !notice.is_empty()) {
+        let _ = nix::unistd::write(plan.stderr, format!("headroom: {notice}\n").as_bytes());
+    }
+    exit(plan, notice.map(drop))
+}
+
 /// Fetches all that `launch` names, and exits.
 pub(super) fn become_fetcher(plan: &Plan<'_>, launch: &SupervisorSpec) -> ! {
     let cache = launch.fetch.as_ref().and_then(|fetch| fetch.cache.as_deref());
     // The task's user cannot open them.
     let open = |(at, uri)| Some((at, inputs::open(&layout()?, uri)?));
     let inputs = launch.spec.uris.iter().enumerate().filter_map(open).collect();
-    let fetched = prepare(plan, cache).map_err(|error| error.to_string().into()).and_then(|()| {
-        let fetch = launch.fetch.as_ref().ok_or_else(|| NO_SETTINGS.to_owned())?;
-        // Standard error is the sandbox's file by now.
-        let reported = |line: &str| eprintln!("{line}");
-        fetcher::run(fetch, &launch.spec.uris, inputs, &launch.sandbox, reported).map_err(|error| {
-            StartFailure { cause: full_disk::cause(&error), message: error.to_string() }
-        })
-    });
+    let fetched = prepare(plan, Role::Helper { cache })
+        .map_err(|error| error.to_string().into())
+        .and_then(|()| {
+            let fetch = launch.fetch.as_ref().ok_or_else(|| NO_SETTINGS.to_owned())?;
+            // Standard error is the sandbox's file by now.
+            let reported = |line: &str| eprintln!("{line}");
+            fetcher::run(fetch, &launch.spec.uris, inputs, &launch.sandbox, reported).map_err(
+                |error| StartFailure {
+                    cause: full_disk::cause(&error),
+                    message: error.to_string(),
+                },
+            )
+        });
     exit(plan, fetched)
 }
 

@@ -10,6 +10,7 @@
 //! | the supervisor | init exits with the task's last orphan; the agent kills the cgroup and reports a loss |
 //! | init | the kernel kills all processes in the namespace, and the supervisor reports that signal |
 
+mod image_root;
 mod landlock;
 mod node_mounts;
 mod reuse;
@@ -30,10 +31,12 @@ use std::path::{Path, PathBuf};
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, poll};
 use nix::sched::{CloneFlags, setns, unshare};
+use nix::sys::prctl::set_dumpable;
 use nix::sys::signal::{SigHandler, Signal, signal};
 use nix::sys::wait::wait;
 use nix::unistd::{ForkResult, chroot, dup2_stdin, fchdir, fork};
 
+use super::confinement::Confinement;
 use super::user::TaskUser;
 use crate::sys::{inherited, pidfd, unix_socket};
 use crate::{
@@ -65,6 +68,8 @@ pub(super) struct Namespaces {
     ipc: File,
     /// Differs from the mount namespace's root if the agent runs in a chroot.
     root: File,
+    /// The root directory of its image: the working directory of init.
+    image: Option<File>,
     /// Directories in which the task may connect to Unix sockets of other processes.
     socket_dirs: Vec<PathBuf>,
     writable_dirs: Vec<PathBuf>,
@@ -78,6 +83,7 @@ impl Init {
         launch: &SupervisorSpec,
         isolation: &Isolation,
         user: Option<TaskUser>,
+        image_layers: &[PathBuf],
     ) -> Result<(Init, Namespaces), String> {
         let failed = |error: io::Error| format!("cannot create its namespaces: {error}");
         let (mut ours, its) = UnixStream::pair().map_err(failed)?;
@@ -85,7 +91,9 @@ impl Init {
         // SAFETY: this process has a single thread, so the child can run any code.
         let pid = match unsafe { fork() }.map_err(|errno| failed(errno.into()))? {
             ForkResult::Parent { child } => child,
-            ForkResult::Child => run_init(&its, || view::build(dir, launch, isolation, user)),
+            ForkResult::Child => {
+                run_init(&its, || view::build(dir, launch, isolation, user, image_layers))
+            }
         };
         drop(its);
         let mut answer = vec![0];
@@ -134,6 +142,19 @@ impl Init {
         let _ = pidfd::signal(&self.pidfd, libc::SIGKILL);
         let _ = poll(&mut [PollFd::new(self.pidfd.as_fd(), PollFlags::POLLIN)], EXIT_TIMEOUT_MS);
     }
+}
+
+/// Leaves this process, which must have a single thread, the rights of an isolated task of `user` that writes only to
+/// `dir`.
+pub(crate) fn confine_helper(user: Option<TaskUser>, dir: Option<&Path>) -> io::Result<()> {
+    Confinement::drop_capabilities()?;
+    user.map(TaskUser::without_power).map_or(Ok(()), |user| user.become_it())?;
+    // The user's other processes must neither read its memory nor use its descriptors.
+    set_dumpable(false)?;
+    Confinement::get().map_err(io::Error::other)?.enter()?;
+    let services = view::NODE_SERVICES.map(PathBuf::from);
+    let writable: Vec<_> = services.iter().cloned().chain(dir.map(Path::to_owned)).collect();
+    Ok(landlock::restrict(&services, &writable)?)
 }
 
 /// For the later children of this process.
@@ -210,9 +231,14 @@ impl Namespaces {
             mount: open("ns/mnt")?,
             ipc: open("ns/ipc")?,
             root: open("root")?,
+            image: launch.spec.image.as_ref().map(|_| open("cwd")).transpose()?,
             socket_dirs: view::socket_dirs(launch, isolation),
             writable_dirs: view::writable_dirs(launch, isolation),
         })
+    }
+
+    pub(super) const fn image(&self) -> Option<&File> {
+        self.image.as_ref()
     }
 
     /// All that [`Self::restrict`] opens.

@@ -1,14 +1,14 @@
 //! Volumes of a task that runs as a process: places of the node that only this task sees at other paths.
 
 use std::fs::File;
-use std::os::fd::{AsRawFd as _, OwnedFd};
+use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 
 use nix::errno::Errno;
 use nix::fcntl::{OFlag, open};
 use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, unshare};
-use nix::sys::stat::Mode;
+use nix::sys::stat::{Mode, SFlag, fstat, mknodat};
 use nix::sys::statvfs::{FsFlags, statvfs};
 use nix::unistd::{Gid, Uid};
 
@@ -37,12 +37,20 @@ pub(super) fn volumes(spec: &ContainerSpec, sandbox: &Path) -> Vec<(PathBuf, Vol
     own.chain(shared).collect()
 }
 
+/// What the process sees that mounts volumes.
+#[derive(Clone, Copy)]
+pub(super) struct MountView {
+    pub(super) is_isolated: bool,
+    /// Its working directory is the root of its image.
+    pub(super) is_in_image: bool,
+}
+
 /// Mounts the volumes for this process and its children; the error is a sentence.
 pub(super) fn mount_all(
     volumes: &[(PathBuf, Volume)],
     sandbox: &Path,
     owner: Option<(Uid, Gid)>,
-    is_isolated: bool,
+    MountView { is_isolated, is_in_image }: MountView,
 ) -> Result<(), String> {
     if volumes.is_empty() {
         return Ok(());
@@ -54,14 +62,16 @@ pub(super) fn mount_all(
     volumes.iter().try_for_each(|(source, volume)| {
         let Volume { host_path, container_path, .. } = volume;
         let usable = if is_isolated { check_writable(volume) } else { Ok(()) };
-        usable.and_then(|()| mount_one(volume, source, sandbox, owner)).map_err(|errno| {
-            let why = match errno {
-                Errno::ENOENT | Errno::EROFS if is_isolated => ISOLATED.to_owned(),
-                Errno::ENOENT => "one of them does not exist on the node".to_owned(),
-                other => other.to_string(),
-            };
-            format!("cannot mount the volume {host_path:?} at {container_path:?}: {why}")
-        })
+        usable.and_then(|()| mount_one(volume, source, sandbox, owner, is_in_image)).map_err(
+            |errno| {
+                let why = match errno {
+                    Errno::ENOENT | Errno::EROFS if is_isolated => ISOLATED.to_owned(),
+                    Errno::ENOENT => "one of them does not exist on the node".to_owned(),
+                    other => other.to_string(),
+                };
+                format!("cannot mount the volume {host_path:?} at {container_path:?}: {why}")
+            },
+        )
     })
 }
 
@@ -79,16 +89,21 @@ fn mount_one(
     source: &Path,
     sandbox: &Path,
     owner: Option<(Uid, Gid)>,
+    is_in_image: bool,
 ) -> Result<(), Errno> {
     let source = place(&volume.host_path, source, owner)?;
-    let target = place(&volume.container_path, sandbox, owner)?;
+    let open_target = || match is_in_image {
+        true => place_in_image(&sandbox.join(&volume.container_path), &source, owner),
+        false => place(&volume.container_path, sandbox, owner),
+    };
+    let target = open_target()?;
     let bind = MsFlags::MS_BIND | MsFlags::MS_REC;
-    mount(Some(&*path_of(&source)), &*path_of(&target), NONE, bind, NONE)?;
+    mount(Some(&*safe_path::of(&source)), &*safe_path::of(&target), NONE, bind, NONE)?;
     if volume.read_only {
         // The old descriptor is of what the mount covers.
-        let mounted = place(&volume.container_path, sandbox, owner)?;
+        let mounted = open_target()?;
         let flags = MsFlags::MS_BIND | MsFlags::MS_REMOUNT | MsFlags::MS_RDONLY;
-        mount(NONE, &*path_of(&mounted), NONE, flags, NONE)?;
+        mount(NONE, &*safe_path::of(&mounted), NONE, flags, NONE)?;
     }
     Ok(())
 }
@@ -102,6 +117,20 @@ fn place(path: &str, sandbox: &Path, owner: Option<(Uid, Gid)>) -> Result<OwnedF
     safe_path::open_or_make(&sandbox.into(), Path::new(path), owner)
 }
 
-fn path_of(opened: &OwnedFd) -> String {
-    format!("/proc/self/fd/{}", opened.as_raw_fd())
+/// Makes a mount point of the same kind as `source`, unless the image has one.
+fn place_in_image(
+    path: &Path,
+    source: &OwnedFd,
+    owner: Option<(Uid, Gid)>,
+) -> Result<OwnedFd, Errno> {
+    let root = open(".", OFlag::O_PATH | OFlag::O_CLOEXEC, Mode::empty())?;
+    let path = path.strip_prefix("/").unwrap_or(path);
+    if let Some((parent, name)) = path.parent().zip(path.file_name())
+        && fstat(source)?.st_mode & libc::S_IFMT != libc::S_IFDIR
+    {
+        let parent = safe_path::open_or_make(&root, parent, owner)?;
+        let _ =
+            safe_path::as_owner(owner, || mknodat(&parent, name, SFlag::S_IFREG, Mode::empty(), 0));
+    }
+    safe_path::open_or_make(&root, path, owner)
 }

@@ -24,6 +24,8 @@ pub(super) struct Plan<'a> {
     pub(super) namespaces: Option<Arc<Namespaces>>,
     pub(super) user: Option<TaskUser>,
     pub(super) sandbox: PathBuf,
+    /// In its image. `None`: the sandbox.
+    pub(super) working_dir: Option<PathBuf>,
     pub(super) volumes: Vec<(PathBuf, Volume)>,
     pub(super) stdout: BorrowedFd<'a>,
     pub(super) stderr: BorrowedFd<'a>,
@@ -77,6 +79,7 @@ impl<'a> Plan<'a> {
             stdout,
             stderr: if spec.one_output { stdout } else { stderr },
             sandbox: launch.sandbox.clone(),
+            working_dir: spec.image.as_ref().and_then(|image| image.working_dir.clone()),
             volumes: mounts::volumes(spec, &launch.sandbox),
             programs: CStrings::new(&programs).map_err(nul)?,
             argv: CStrings::new(&argv).map_err(nul)?,

@@ -105,9 +105,9 @@ impl Helper {
                 set_no_new_privs()?;
             }
             // It reaches only what the task could.
-            Role::Relay(_) => {
-                prepare(plan, None).map_err(String::from).map_err(io::Error::other)?
-            }
+            Role::Relay(_) => prepare(plan, super::child::Role::Helper { cache: None })
+                .map_err(String::from)
+                .map_err(io::Error::other)?,
         }
         set_dumpable(false)?;
         // Programs need it during their grace period.

@@ -9,7 +9,7 @@ use nix::unistd::{
 };
 
 /// The user without rights (the kernel's `overflowuid`).
-const NOBODY: &str = "65534";
+pub(crate) const NOBODY: &str = "65534";
 
 /// Groups whose members can make themselves root: by a daemon's socket, or by the disk.
 const POWERFUL: [&str; 5] = ["docker", "lxd", "incus-admin", "libvirt", "disk"];

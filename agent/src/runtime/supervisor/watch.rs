@@ -2,6 +2,7 @@
 //! empty.
 
 mod batch;
+mod caches;
 mod gang;
 mod inputs;
 
@@ -33,6 +34,7 @@ use super::plan::Plan;
 use super::pmi::{Aborts, Helper};
 use super::processes::{LEFTOVER_TIMEOUT, Members, reap};
 use super::{KILL_FILE, STARTING_FILE, TaskUser, requested_grace, signals, write_exit};
+use crate::runtime::caches::HeldImage;
 use crate::runtime::containers::{SupervisorSpec, batch::shares_container, docker};
 use crate::runtime::outputs::Outputs;
 use crate::sandbox::spare::Spare;
@@ -81,6 +83,9 @@ pub(super) struct Watch {
     fetching: bool,
     /// Its input files, if the next task can have them.
     spare: Option<Spare>,
+    image: Option<HeldImage>,
+    /// The lock on its cache of packages.
+    packages: Option<File>,
     started_unix_ms: u64,
     /// Of a batch: it counts as starting until then.
     starting_until: Option<Instant>,
@@ -118,6 +123,8 @@ impl Watch {
             overdue: None,
             fetching: false,
             spare: None,
+            image: None,
+            packages: None,
             started_unix_ms: unix_ms(),
             starting_until: None,
             has_executed: false,
@@ -153,7 +160,10 @@ impl Watch {
         }
         let outputs = self.open_outputs()?;
         self.open_pmi_port(&outputs);
-        self.isolate().and_then(|()| self.fetch_all())?;
+        self.hold_caches()?;
+        if self.outcome.is_none() {
+            self.isolate().and_then(|()| self.fetch_all())?;
+        }
         if self.outcome.is_none() {
             let written = self.write_hostfile();
             written.map_err(|e| self.failed("its hostfile cannot be written", &e))?;
@@ -197,14 +207,26 @@ impl Watch {
             return Ok(());
         }
         self.init.take().into_iter().for_each(Init::kill);
+        let layers = self.image.as_ref().map_or(&[][..], |image| &image.layers);
         let (init, namespaces) =
-            Init::start(&self.dir, &self.launch, isolation, self.user.clone())?;
+            Init::start(&self.dir, &self.launch, isolation, self.user.clone(), layers)?;
         (self.init, self.members.namespaces) = (Some(init), Some(Arc::new(namespaces)));
         Ok(())
     }
 
     /// Tells the owner of a failed task if its isolation is the likely cause.
     fn explain_failure(&mut self) {
+        // The paths in its errors are those of its image.
+        if self.launch.spec.image.is_some() {
+            if let Some(Outcome::NotStarted(reason)) = &mut self.outcome
+                && reason.contains("/proc/self/exe")
+            {
+                reason.push_str(
+                    "; the image of a Slurm job needs glibc, as Debian's and Ubuntu's have it",
+                );
+            }
+            return;
+        }
         let (Some(isolation), Some(pipes)) = (&self.launch.spec.isolation, &mut self.pipes) else {
             return;
         };

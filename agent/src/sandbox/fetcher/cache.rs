@@ -9,13 +9,13 @@ use super::{
     budget::Budget,
     download::{self, Answer, Client, Version},
 };
-use crate::sandbox::removal::remove_tree;
+use crate::sandbox::{cache_entry::is_at, removal::remove_tree};
 use serde::{Deserialize, Serialize};
 use std::{
     fs::{self, File, TryLockError},
     hash::{DefaultHasher, Hash as _, Hasher as _},
     io,
-    os::unix::fs::{MetadataExt as _, OpenOptionsExt as _},
+    os::unix::fs::OpenOptionsExt as _,
     path::{Path, PathBuf},
     thread::sleep,
     time::{Duration, Instant, SystemTime},
@@ -177,11 +177,6 @@ fn free_lock(lock: &Path) -> Option<File> {
     let lock = File::options().read(true).custom_flags(flags).open(lock).ok()?;
     let is_file = lock.metadata().is_ok_and(|data| data.is_file());
     (!is_file || lock.try_lock().is_ok()).then_some(lock)
-}
-
-fn is_at(file: &File, path: &Path) -> bool {
-    let inode = |data: io::Result<fs::Metadata>| data.map(|data| (data.dev(), data.ino())).ok();
-    inode(file.metadata()).is_some_and(|own| inode(fs::metadata(path)) == Some(own))
 }
 
 fn key(uri: &Uri) -> String {

@@ -103,7 +103,7 @@ impl Client {
     }
 }
 
-fn new_agent(stall: Duration, trusted: RootCerts) -> Agent {
+pub(super) fn new_agent(stall: Duration, trusted: RootCerts) -> Agent {
     let config = Agent::config_builder()
         .tls_config(TlsConfig::builder().root_certs(trusted).build())
         .http_status_as_error(false)

@@ -3,12 +3,15 @@
 //! It sleeps while no lent task runs. Otherwise it polls free space, which is cheap, and scans the tasks' files
 //! only if they have a request or space is short. It keeps nothing that the next agent would need.
 
-use super::usage::{UNMEASURABLE, Usage, writable_layer};
 use crate::{
     cgroup::{ContainerCgroup, enter_idle_io_class},
     config::Config,
-    runtime::containers::{batch::Sandboxes, free_and_floor, remove_scratch},
-    sandbox::removal::remove_tree,
+    runtime::caches::eviction::{self, InUse},
+    runtime::containers::{Layout, batch::Sandboxes, free_and_floor, remove_scratch},
+    sandbox::{
+        removal::remove_tree,
+        usage::{UNMEASURABLE, Usage, writable_layer},
+    },
     tasks::Message,
 };
 use headroom_agent_core::{
@@ -78,6 +81,7 @@ struct FileSystem<'a> {
 }
 
 struct Watcher {
+    layout: Layout,
     /// One for each file system, by device.
     paths: BTreeMap<u64, PathBuf>,
     /// Whether `paths` has the file system on which the latest Docker container writes its layer.
@@ -103,12 +107,14 @@ pub(super) fn start(config: &Config, inbox: WeakSender<Message>) -> io::Result<S
     let others = COMMON_DIRS.iter().map(PathBuf::from).chain(config.writable_paths.clone());
     let (others, state_dir): (Vec<_>, _) = (others.collect(), config.state_dir.clone());
     let floor_bytes = config.disk_floor_bytes();
+    let layout = config.layout();
     thread::Builder::new().name("headroom-space".into()).spawn(move || {
         enter_idle_io_class();
         let paths = others.into_iter().filter(|path| !is_remote(path)).chain([state_dir]);
         let paths = paths.filter_map(|path| Some((fs::metadata(&path).ok()?.dev(), path)));
         let (now, (tasks, preempted, scan_cost)) = (Instant::now(), Default::default());
         let watcher = Watcher {
+            layout,
             paths: paths.collect(),
             has_layer: true,
             floor_bytes,
@@ -259,7 +265,15 @@ impl Watcher {
         let held =
             held.filter_map(|(handle, usage)| Some((*handle, *usage.by_device.get(&device)?)));
         let held: Vec<_> = held.collect();
-        let chosen = victims(disk.shortfall(), &held);
+        let mut shortfall = disk.shortfall();
+        if disk.path == self.layout.state() {
+            let freed = eviction::free(&self.layout, shortfall, InUse::Goes);
+            shortfall = shortfall.minus(freed);
+            if freed != Space::default() {
+                self.releasing_until = self.releasing_until.max(Instant::now() + SETTLE_TIME);
+            }
+        }
+        let chosen = victims(shortfall, &held);
         for (handle, space) in held.iter().filter(|(handle, _)| chosen.contains(handle)) {
             let why = format!(
                 "the node's disk at {} had only {} and {} inodes free, and the task held {} in {} \

@@ -1,8 +1,29 @@
-//! Converts the Docker container of a launch order.
+//! Converts the container of a launch order.
 
 use super::OrderError;
-use crate::runtime::containers::docker;
+use crate::runtime::containers::{ImageSpec, docker};
 use headroom_proto::v1 as wire;
+
+pub(super) fn image_in(image: wire::SandboxImage) -> ImageSpec {
+    let wire::SandboxImage {
+        reference,
+        login,
+        replaces_entrypoint,
+        force_pull,
+        is_unified,
+        directories,
+    } = image;
+    let directories = directories.into_iter().map(Into::into).collect();
+    ImageSpec {
+        reference,
+        login,
+        replaces_entrypoint,
+        force_pull,
+        is_unified,
+        directories,
+        working_dir: None,
+    }
+}
 
 /// `user`: the command's own, which the image knows; the framework's is one of the node.
 pub(super) fn docker_in(

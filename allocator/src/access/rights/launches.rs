@@ -39,18 +39,19 @@ pub(super) fn check_files(actions: &mut AcceptActions, check: impl Fn(&str) -> R
     deny(actions, |launch| {
         let payloads =
             launch.executor.iter().map(|executor| &executor.payload).chain([&launch.payload]);
-        let commands =
-            payloads.filter_map(|payload| v1::TaskInfo::decode(&**payload).ok()?.command);
-        commands.flat_map(|command| command.uris).find_map(|uri| check(&uri.value).err())
+        let mut tasks = payloads.filter_map(|payload| v1::TaskInfo::decode(&**payload).ok());
+        tasks.find_map(|task| task.inputs().find_map(|uri| check(uri).err()))
     });
 }
 
 pub(super) fn check(launcher: &Launcher<'_>, actions: &mut AcceptActions) {
-    deny(actions, |launch| launch_is_allowed(launcher, launch).err());
-    if launcher.principal.named().is_some() {
-        let singles = actions.launches.iter_mut();
-        singles.chain(actions.groups.iter_mut().flatten()).for_each(|(launch, _)| confine(launch));
+    for (launch, _) in actions.launches.iter_mut().chain(actions.groups.iter_mut().flatten()) {
+        restrict(launcher, &mut launch.payload);
+        if let Some(executor) = &mut launch.executor {
+            restrict(launcher, &mut Arc::make_mut(executor).payload);
+        }
     }
+    deny(actions, |launch| launch_is_allowed(launcher, launch).err());
 }
 
 fn launch_is_allowed(launcher: &Launcher<'_>, launch: &RequestedTask) -> Result<(), Denied> {
@@ -60,26 +61,21 @@ fn launch_is_allowed(launcher: &Launcher<'_>, launch: &RequestedTask) -> Result<
     executor.map_or(Ok(()), |Executor { payload, .. }| is_allowed(launcher, payload))
 }
 
-fn confine(launch: &mut RequestedTask) {
-    let confined = |payload: &[u8]| {
-        let info = v1::TaskInfo::decode(payload).ok()?;
-        Some(v1::TaskInfo { confined: true, ..info }.encode_to_vec())
-    };
-    // What can't be decoded has a fault by now.
-    if let Some(payload) = confined(&launch.payload) {
-        launch.payload = payload;
+/// Adds what follows from who launches a task. What can't be decoded is denied afterwards.
+fn restrict(launcher: &Launcher<'_>, payload: &mut Vec<u8>) {
+    let Ok(mut info) = v1::TaskInfo::decode(&**payload) else { return };
+    info.principal = launcher.principal.named().map(|named| named.name.clone());
+    info.confined |= info.principal.is_some();
+    if info.container.is_some() && use_docker(launcher.principal, launcher.docker_socket).is_err() {
+        info.avoid_docker();
     }
-    if let Some(executor) = &mut launch.executor
-        && let Some(payload) = confined(&executor.payload)
-    {
-        Arc::make_mut(executor).payload = payload;
-    }
+    *payload = info.encode_to_vec();
 }
 
 /// Reads the bytes that the agent will get, so no API or conversion can pass on what was not checked.
 fn is_allowed(launcher: &Launcher<'_>, payload: &[u8]) -> Result<(), Denied> {
     let info = v1::TaskInfo::decode(payload).map_err(|_| Denied::Unknown)?;
-    if info.container.is_some() {
+    if info.container.is_some() && info.image().is_none() {
         // The users in there are the image's.
         return use_docker(launcher.principal, launcher.docker_socket);
     }

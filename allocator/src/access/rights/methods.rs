@@ -144,13 +144,14 @@ const METHODS: [(&str, Need); 78] = [
 ];
 
 /// Pages that show only sums, and the APIs of jobs and of Mesos, which check each call. Longer paths are below them.
-const PAGES: [&str; 8] = [
+const PAGES: [&str; 9] = [
     "/metrics",
     "/page",
     "/api/v1",
     "/v1/events",
     "/v1/jobs",
     "/v1/inputs",
+    "/v1/why",
     "/grpc.reflection",
     "/grpc.health",
 ];
@@ -167,7 +168,7 @@ pub(crate) const SIGN_IN_PATH: &str = "/sign-in/";
 
 /// What a path needs.
 pub(super) fn need(path: &str) -> Need {
-    if path.starts_with(SIGN_IN_PATH) {
+    if path.starts_with(SIGN_IN_PATH) || path == "/v1/sign-in" {
         return Need::Invitation;
     }
     let action = ACTIONS.iter().find(|(own, _)| *own == path).map(|(_, method)| *method);

@@ -28,8 +28,9 @@ use tokio::time::sleep;
 use tonic::{Status, transport::server::TcpConnectInfo};
 use tracing::{Instrument as _, Span, info_span};
 
-/// Paths that need no rights: for load balancers, and clients that look for the leader.
-const FREE: [&str; 4] = ["/health", "/healthz", "/redirect", "/version"];
+/// Paths that need no rights: for load balancers, and clients that look for the leader or are about to sign in.
+const FREE: [&str; 6] =
+    ["/health", "/healthz", "/redirect", "/version", "/v1/authority", "/v1/openapi.json"];
 /// How long the answer to a wrong secret takes. Secrets of Mesos' files may be easy to guess.
 const WRONG_SECRET: Duration = Duration::from_secs(1);
 

@@ -10,9 +10,14 @@ use headroom_proto::v1::{self, allocator_message::Message as Out};
 use prost::Message as _;
 use std::{
     collections::BTreeMap,
+    hash::{BuildHasher as _, RandomState},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
 };
 use tokio::sync::mpsc;
+
+/// The agent gives up on its registry a little earlier.
+const RESOLVE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A connected agent.
 #[derive(Clone, Debug)]
@@ -140,6 +145,32 @@ impl Directory {
         let answer =
             self.reads.ask(agent, &way, request, headroom_server::s3::URL_LIFETIME).await?;
         v1::UploadReport::decode(&*answer.data).map_err(|error| unreadable(error.to_string()))
+    }
+
+    /// Up to `count` agents that run images, and others each time. `None`: no agent is connected at all.
+    pub(crate) fn image_nodes(&self, count: usize) -> Option<Vec<AgentId>> {
+        let (agents, order) = (self.lock(), RandomState::new());
+        let mut able: Vec<_> = agents
+            .iter()
+            .filter(|(_, known)| known.introduction.runs_images)
+            .map(|(id, _)| *id)
+            .collect();
+        let first = order.hash_one(()) as usize % able.len().max(1);
+        able.rotate_left(first);
+        able.truncate(count);
+        (!agents.is_empty()).then_some(able)
+    }
+
+    pub(crate) async fn resolve_image(
+        &self,
+        agent: AgentId,
+        image: v1::SandboxImage,
+    ) -> Result<v1::ResolvedImage, FileError> {
+        let request =
+            |request_id| Out::ResolveImage(v1::ResolveImage { request_id, image: Some(image) });
+        let answer = self.reads.ask(agent, &self.known(agent)?.0, request, RESOLVE_TIMEOUT).await?;
+        v1::ResolvedImage::decode(&*answer.data)
+            .map_err(|error| FileError::Unreadable { agent, problem: error.to_string() })
     }
 
     /// Whether the agent is connected, and of a release that ignores requests for its Docker.

@@ -326,7 +326,12 @@ async fn confine_all(rights: &Rights, user: &str, job: &mut v1::Job) -> Result<(
         if let Some(fault) = launch.fault {
             return Err(Status::permission_denied(fault));
         }
-        task.confined |= v1::TaskInfo::decode(&*launch.payload).is_ok_and(|task| task.confined);
+        let checked = v1::TaskInfo::decode(&*launch.payload).unwrap_or_default();
+        // The job would start its Docker container, not the image that was checked in its place.
+        if checked.image() != task.image() {
+            rights.check_docker().await?;
+        }
+        task.confined |= checked.confined;
     }
     Ok(())
 }

@@ -16,7 +16,9 @@ use axum::{
 };
 use headroom_proto::{
     json,
-    v1::{self, events_server::Events as _, jobs_server::Jobs as _},
+    v1::{
+        self, events_server::Events as _, jobs_server::Jobs as _, operator_server::Operator as _,
+    },
 };
 use headroom_tls::Fingerprint;
 use prost::Message;
@@ -30,9 +32,9 @@ const MAX_WHOLE_FILE_BYTES: usize = 64 << 20;
 
 pub(crate) fn routes(service: JobService, events: EventService) -> Router {
     macro_rules! call {
-        ($method:ident) => {
+        ($($method:ident).+) => {
             async |State(service): State<JobService>, Call(request)| {
-                Ok::<_, Error>(Json(to_json(service.$method(request).await?.get_ref())?))
+                Ok::<_, Error>(Json(to_json(service.$($method).+(request).await?.get_ref())?))
             }
         };
     }
@@ -51,7 +53,12 @@ pub(crate) fn routes(service: JobService, events: EventService) -> Router {
         .route("/v1/jobs/{job}/cancel", post(call!(cancel_job)))
         .route("/v1/jobs/{job}/retry", post(call!(retry_job)))
         .route("/v1/jobs/{job}/pause", post(call!(pause_job)))
+        .route("/v1/why", get(call!(operator.why)))
         .route("/v1/inputs", post(put_input))
+        .route(
+            "/v1/openapi.json",
+            get(([(header::CONTENT_TYPE, "application/json")], headroom_proto::OPENAPI)),
+        )
         .layer(DefaultBodyLimit::max(MAX_SUBMISSION_BYTES))
         .with_state(service)
 }

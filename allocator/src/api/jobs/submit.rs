@@ -3,6 +3,7 @@
 use super::{
     JobService,
     admission::{admit, check_retry},
+    images,
 };
 use crate::{
     access::rights::Rights,
@@ -122,7 +123,13 @@ impl JobService {
         rights: &Rights,
         specification: Option<v1::FrameworkInfo>,
     ) -> Result<Submission, Status> {
-        let admitted = admit(&self.driver, rights, Some(complete(specification)?)).await?;
+        let mut specification = complete(specification)?;
+        if specification.job.as_mut().is_some_and(images::has_tags) {
+            // Only for somebody who may run the job does a node connect anywhere.
+            admit(&self.driver, rights, Some(specification.clone())).await?;
+            images::pin(&self.directory, specification.job.get_or_insert_default()).await?;
+        }
+        let admitted = admit(&self.driver, rights, Some(specification)).await?;
         let submission = admitted.submission.ok_or_else(|| wrong("specification", "is no job"))?;
         self.store.check(submission.spec.inputs().cloned().collect()).await?;
         Ok(submission)

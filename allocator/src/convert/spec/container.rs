@@ -2,7 +2,8 @@
 
 use crate::convert::{MAX_NAME_BYTES, Wrong, at_most, plain, wrong};
 use headroom_allocator_core::{ports::Ports, resources::Resources};
-use headroom_proto::v1;
+use headroom_proto::{images::Reference, v1};
+use headroom_server::store::ObjectId;
 use prost::Message as _;
 use std::net::IpAddr;
 
@@ -21,13 +22,15 @@ pub(super) fn check(
     request: &Resources,
     container: &v1::Container,
 ) -> Result<(), Wrong> {
-    let Some(v1::container::Kind::Docker(docker)) = &container.kind else {
-        return Err(wrong(field("container"), "is of no kind that is known"));
-    };
     if container.encoded_len() > MAX_CONTAINER_BYTES {
         let problem = format_args!("has more than {MAX_CONTAINER_BYTES} bytes");
         return Err(wrong(field("container"), problem));
     }
+    let docker = match &container.kind {
+        Some(v1::container::Kind::Docker(docker)) => docker,
+        Some(v1::container::Kind::Image(image)) => return check_image(field, image),
+        None => return Err(wrong(field("container"), "is of no kind that is known")),
+    };
     let field = |part: &str| field(&format!("container.docker.{part}"));
     if docker.image.is_empty() {
         return Err(wrong(field("image"), "is empty"));
@@ -53,6 +56,17 @@ pub(super) fn check(
     }
     options(&field, docker)?;
     port_mappings(&field, request, docker)
+}
+
+fn check_image(field: &dyn Fn(&str) -> String, image: &v1::SandboxImage) -> Result<(), Wrong> {
+    let what = field("container.image.reference");
+    match ObjectId::of_uri(&image.reference) {
+        Some(id) => id.map(drop).map_err(|error| wrong(what, error))?,
+        None => {
+            image.reference.parse::<Reference>().map(drop).map_err(|error| wrong(what, error))?
+        }
+    }
+    at_most(field("container.image.directories"), image.directories.len(), MAX_PARTS)
 }
 
 fn options(field: &dyn Fn(&str) -> String, docker: &v1::DockerContainer) -> Result<(), Wrong> {

@@ -74,6 +74,10 @@ impl Attempts {
         self.latest().any(|seen| seen.attempt.finished_ms.is_none())
     }
 
+    pub(super) fn is_staging(&self) -> bool {
+        self.latest().any(|seen| seen.attempt.state() == TaskState::Staging)
+    }
+
     /// `tasks`: those that have changed.
     pub(super) fn update(&mut self, job: &JobRecord, tasks: &[TaskRecord]) {
         // Attempts that are equally far from their tasks' latest ones belong to one start of a gang.

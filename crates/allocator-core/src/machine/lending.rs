@@ -61,7 +61,11 @@ impl Machine {
         };
         // New tasks count in full, so that the sum may exceed what there is. No peak can.
         let forecast = agent.reported.map(|_| forecast.min(agent.total.amounts));
-        let may = if may.is_zero() { may } else { may.with_disk(agent.unrequested_disk()) };
+        let may = if may.is_zero() {
+            may
+        } else {
+            may.with_disk(agent.unrequested_disk()).with_gpus(agent.gpus_to_lend_milli())
+        };
         let (lendable, would_lend) = match self.state.lending_mode_of(agent.id) {
             LendingMode::On => (may, Amounts::ZERO),
             LendingMode::Shadow => (Amounts::ZERO, may),

@@ -276,7 +276,7 @@ impl Machine {
         tried: &SlotSet,
     ) -> Result<usize, Search> {
         let (state, mut left_out) = (&self.state, false);
-        let best = state.agents.columns(revocable).best(request.amounts, |agent| {
+        let best = state.best_agent(revocable, (request, request.amounts), |agent| {
             let candidate = Candidate { seat, agent, revocable };
             if !revocable && state.agents.dirty.contains(agent) {
                 // Its turn comes when all that are demanding have been asked.

@@ -23,7 +23,7 @@ pub use crate::model::{
     expected_agent::ExpectedAgent,
     framework_info::{FrameworkInfo, MAX_FRAMEWORK_INFO_BYTES, Queue},
     hello::{AgentHello, HeldTask},
-    report::{AgentReport, GpuUsage, TaskUsage, Usage},
+    report::{AgentReport, GpuUsage, ImageKey, ImageState, TaskUsage, Usage},
     want::Want,
 };
 

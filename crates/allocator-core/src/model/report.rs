@@ -68,6 +68,23 @@ pub struct TaskUsage {
     pub cpu_seconds: Option<f64>,
 }
 
+/// An image in the caches of nodes, which keep those of each principal apart.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ImageKey {
+    pub hash: u64,
+    pub principal: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ImageState {
+    /// A total of 0 is not known yet.
+    Pulling {
+        done_bytes: u64,
+        total_bytes: u64,
+    },
+    Cached,
+}
+
 /// One node over the last step.
 #[derive(Clone, Debug, Default)]
 pub struct AgentReport {
@@ -102,6 +119,9 @@ pub struct AgentReport {
     pub owners_cpus_now_milli: Option<u64>,
     /// The most that the node's operator allows lent tasks to use.
     pub max_lent_cpus_milli: Option<u64>,
+    /// Its operator has listed its GPUs for lending.
+    pub lends_gpus: bool,
+    pub images: BTreeMap<ImageKey, ImageState>,
     /// What has no CPU forecast yet. None: the agent is of a release that does not report it.
     pub cpu_warmup: Option<Warmup>,
     /// The same for memory.

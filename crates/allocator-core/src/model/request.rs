@@ -4,6 +4,7 @@ use crate::amounts::{
     ports::Ports,
     resources::{Amounts, Resources},
 };
+use crate::model::report::ImageKey;
 use std::{fmt, sync::Arc};
 
 /// The resources that a framework requests for a task.
@@ -24,6 +25,8 @@ pub struct Nodes {
     /// Empty: all.
     pub only: Vec<String>,
     pub except: Vec<String>,
+    /// Among them, those that have this image are preferred.
+    pub image: Option<ImageKey>,
 }
 
 impl Nodes {
@@ -83,7 +86,7 @@ impl fmt::Display for Request {
             1 => write!(f, ", a port")?,
             count => write!(f, ", {count} ports")?,
         }
-        let Some(Nodes { only, except }) = self.nodes.as_deref() else { return Ok(()) };
+        let Some(Nodes { only, except, .. }) = self.nodes.as_deref() else { return Ok(()) };
         for (words, names) in [("on", only), ("not on", except)] {
             if !names.is_empty() {
                 write!(f, ", {words} {}", names.join(" or "))?;

@@ -178,10 +178,10 @@ impl State {
         // A filter hides every want that fits into the declined amounts.
         let (resources, names) = pack(free, wants, first, |want| {
             let amounts = want.request.amounts;
-            // Reserved GPUs are not shared.
+            // Reserved and lent GPUs are not shared.
             !filters.hides(candidate.seat, amounts)
                 && self.is_at_right_node(candidate, &want.request)
-                && (hides != Hides::Reserved || amounts.has_whole_gpus())
+                && (hides == Hides::of(false) || amounts.has_whole_gpus())
         });
         let of_use = !names.is_empty() && seat.is_enough(resources.amounts);
         of_use.then_some((resources, names))

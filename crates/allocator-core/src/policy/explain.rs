@@ -336,6 +336,7 @@ impl State {
         if barriers.is_none() {
             self.explain_lending(&mut why, now, (framework, name), request);
         }
+        self.explain_lent_gpus(&mut why, (framework, name), request);
         why
     }
 

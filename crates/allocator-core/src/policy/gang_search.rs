@@ -135,12 +135,12 @@ impl State {
                 }
             }
         }
-        let columns = self.agents.columns(members.revocable);
         let mut together = members.most();
         while placed < members.tasks.len() {
             together = together.min(members.tasks.len() - placed);
             let request = sum_of(&members.tasks[placed..placed + together]);
-            let best = columns.best(request, |agent| {
+            let next = &members.tasks[placed].1.request;
+            let best = self.best_agent(members.revocable, (next, request), |agent| {
                 may(agent) && !used.contains(agent) && self.may_host(members, agent, request)
             });
             match best {

@@ -79,7 +79,8 @@ fn required(job: &Job, cx: &Context<'_>, position: usize) -> Request {
         .values()
         .take_while(|_| is_apart)
         .filter(|launch| launch.positions.iter().any(is_same));
-    let nodes = Nodes { only, except: others.map(|launch| launch.node.hostname.clone()).collect() };
+    let except = others.map(|launch| launch.node.hostname.clone()).collect();
+    let nodes = Nodes { only, except, image: job.image(position) };
     Request {
         any_ports: job.spec().gang.as_ref().map_or(spec.ports, |spec| gang::ports(job, spec)),
         nodes: (nodes != Nodes::default()).then(|| Arc::new(nodes)),

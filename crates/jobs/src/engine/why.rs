@@ -11,7 +11,7 @@ use crate::{
     spec::Milestone,
     task::{Outcome, Stage},
 };
-use headroom_allocator_core::{explain::Why, machine::State};
+use headroom_allocator_core::{command::ImageState, explain::Why, machine::State};
 use std::time::Duration;
 
 /// How many of a job's waiting tasks are searched for a reason.
@@ -65,6 +65,9 @@ impl Engine {
         let position = task.as_ref().and_then(|task| task.position);
         let launches =
             job.launches.values().filter(|it| position.is_none_or(|at| it.positions.contains(&at)));
+        if let Some(why) = launches.clone().find_map(|launch| why_pulling(job, state, launch)) {
+            return Some(why);
+        }
         let starved = launches
             .filter(|it| it.progress.is_some_and(|it| it.is_starved()))
             .max_by_key(|it| it.progress.map(|it| it.lost));
@@ -206,6 +209,17 @@ impl Engine {
             waits_for.iter().filter_map(hint).collect(),
         )
     }
+}
+
+fn why_pulling(job: &Job, state: &State, launch: &Launch) -> Option<Explanation> {
+    let image = job.image(*launch.positions.first().filter(|_| job.has_spec())?)?;
+    let pull = state.agents.get(launch.agent)?.report.images.get(&image)?;
+    let ImageState::Pulling { done_bytes, total_bytes } = *pull else { return None };
+    let mut summary = format!("{} pulls the image of {}", launch.node.hostname, launch.task_id);
+    if total_bytes > 0 {
+        summary += &format!(": {} of {} MiB", done_bytes >> 20, total_bytes.div_ceil(1 << 20));
+    }
+    Some(waits(summary, Vec::new()))
 }
 
 fn why_starved(job: &Job, launch: &Launch) -> Option<Explanation> {

@@ -8,13 +8,11 @@ use std::path::{Path, PathBuf};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
 use bollard::auth::DockerCredentials;
+use headroom_proto::images::{host_of, registry_of};
 use serde::Deserialize;
 
 /// A longer file is none of these.
 const MAX_FILE_BYTES: u64 = 1 << 20;
-/// Where images come from that name no registry, and its other names.
-const HUB: &str = "docker.io";
-const HUB_TOO: [&str; 2] = ["index.docker.io", "registry-1.docker.io"];
 /// Where a task may have such files fetched to, below its sandbox.
 const IN_SANDBOX: [&str; 2] = [".docker/config.json", ".dockercfg"];
 
@@ -45,7 +43,7 @@ pub(super) fn of_image(
 }
 
 /// The same, from the text of the caller's `config.json` or else from the agent's file.
-pub(super) fn of_caller(
+pub(crate) fn of_caller(
     image: &str,
     login: &str,
     of_agent: Option<&Path>,
@@ -56,12 +54,6 @@ pub(super) fn of_caller(
         (None, Some(file)) => read(file, registry),
         (own, _) => Ok(own),
     }
-}
-
-/// Whether a key of `auths` or `credHelpers` names the registry of `image`.
-#[must_use]
-pub fn is_registry_of(key: &str, image: &str) -> bool {
-    host_of(key) == registry_of(image)
 }
 
 /// The file, if it is there and no link leads out of the sandbox: the supervisor reads more than its task may.
@@ -117,21 +109,6 @@ fn credentials(server: String, entry: Entry) -> Result<DockerCredentials, String
         serveraddress: Some(server),
         ..DockerCredentials::default()
     })
-}
-
-/// By Docker's rule the first part of a name is a registry if it could be a host.
-fn registry_of(image: &str) -> &str {
-    match image.split_once('/') {
-        Some((host, _)) if host.contains(['.', ':']) || host == "localhost" => host_of(host),
-        _ => HUB,
-    }
-}
-
-/// Keys may be addresses, such as `https://index.docker.io/v1/`.
-fn host_of(key: &str) -> &str {
-    let bare = key.trim_start_matches("https://").trim_start_matches("http://");
-    let host = bare.split('/').next().unwrap_or(bare);
-    if HUB_TOO.contains(&host) { HUB } else { host }
 }
 
 #[cfg(test)]

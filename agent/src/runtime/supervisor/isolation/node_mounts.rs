@@ -79,6 +79,8 @@ pub(super) struct NodeMounts {
     pub(super) task: MountTable,
     /// The paths of the task's own mounts, each with whether it is writable.
     pub(super) layers: Vec<(PathBuf, bool)>,
+    /// Below it, some of those are mounted again.
+    pub(super) image_root: Option<PathBuf>,
     /// Directories in the node's namespace.
     pub(super) _held: Vec<OwnedFd>,
 }
@@ -106,12 +108,15 @@ impl NodeMounts {
         let own = self.task.read()?;
         let of_node = self.node.read()?;
         for mount in own {
+            let in_image =
+                self.image_root.as_ref().and_then(|root| mount.path.strip_prefix(root).ok());
+            let seen_at = Path::new("/").join(in_image.unwrap_or(&mount.path));
             // Without the layer, the task would see what it hides.
-            if self.layers.iter().any(|(layer, _)| layer.starts_with(&mount.path)) {
+            if self.layers.iter().any(|(layer, _)| layer.starts_with(&seen_at)) {
                 continue;
             }
             let enclosing =
-                self.layers.iter().filter(|(layer, _)| mount.path.starts_with(layer)).max();
+                self.layers.iter().filter(|(layer, _)| seen_at.starts_with(layer)).max();
             if !of_node.iter().any(|other| other.device == mount.device) {
                 detach(&mount.path);
             } else if mount.is_writable

@@ -14,18 +14,20 @@ use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, unshare};
 use nix::sys::stat::{Mode, SFlag, mkdirat, mknodat, umask};
 
+use super::image_root::{self, Shown, below};
 use super::node_mounts::{MountTable, NodeMounts, detach};
 use super::reuse::Reuse;
 use crate::runtime::containers::batch::shares_container;
 use crate::runtime::containers::{Isolation, Layout, SupervisorSpec, outer_sandbox, private_dir};
 use crate::runtime::supervisor::user::TaskUser;
+use crate::sandbox::cache_entry::CONTENT;
 use crate::sys::mount_api::{
     attach, attach_at, can_isolate, clone_tree, clone_tree_at, set_read_only,
 };
 
 const NONE: Option<&str> = None;
 /// Stay visible in a hidden `/run`: the lookup of hosts and users, NVIDIA's daemons, and the programs of NixOS.
-const NODE_SERVICES: [&str; 8] = [
+pub(super) const NODE_SERVICES: [&str; 8] = [
     "/run/systemd/resolve",
     "/run/nscd",
     "/run/nslcd",
@@ -71,6 +73,15 @@ struct View {
     node_root: File,
     /// Keep the node from unmounting what the kernel could not take from the task.
     held: Vec<OwnedFd>,
+    image: Option<Image>,
+}
+
+/// The root directory of a task with an image.
+struct Image {
+    overlay: OwnedFd,
+    /// Where it is mounted in the view.
+    path: PathBuf,
+    shown: Shown,
 }
 
 /// Moves this process into new mount and IPC namespaces, and fills them. The error is a sentence.
@@ -79,6 +90,7 @@ pub(super) fn build(
     launch: &SupervisorSpec,
     isolation: &Isolation,
     user: Option<TaskUser>,
+    image_layers: &[PathBuf],
 ) -> Result<(NodeMounts, Option<Reuse>), String> {
     if !can_isolate() {
         return Err("its node isolates lent tasks, which needs Linux 5.12; the node's operator \
@@ -87,7 +99,7 @@ pub(super) fn build(
     }
     umask(Mode::from_bits_truncate(0o022));
     let built = MountTable::open()
-        .and_then(|node| View::of(dir, launch, isolation, user)?.mount(launch, node));
+        .and_then(|node| View::of(dir, launch, isolation, user, image_layers)?.mount(launch, node));
     built.map_err(|error| format!("cannot isolate it from its node: {error}"))
 }
 
@@ -105,7 +117,13 @@ pub(super) fn writable_dirs(launch: &SupervisorSpec, isolation: &Isolation) -> V
     dirs.extend(["/dev", "/proc"].map(PathBuf::from));
     dirs.extend(mounted.map(|path| launch.sandbox.join(path)));
     dirs.extend(launch.fetch.as_ref().and_then(|fetch| fetch.cache.clone()));
+    dirs.extend(package_cache(launch));
+    dirs.extend(launch.spec.image.as_ref().map(|_| PathBuf::from("/")));
     dirs
+}
+
+fn package_cache(launch: &SupervisorSpec) -> Option<PathBuf> {
+    launch.spec.package_cache.as_ref().map(|entry| entry.join(CONTENT))
 }
 
 /// The tasks of a group share their executor's sandbox.
@@ -121,9 +139,15 @@ impl View {
         launch: &SupervisorSpec,
         isolation: &Isolation,
         user: Option<TaskUser>,
+        image_layers: &[PathBuf],
     ) -> io::Result<View> {
-        let mut view =
-            View { layers: Vec::new(), user, node_root: File::open("/")?, held: Vec::new() };
+        let mut view = View {
+            layers: Vec::new(),
+            user,
+            node_root: File::open("/")?,
+            held: Vec::new(),
+            image: None,
+        };
         unshare(CloneFlags::CLONE_NEWNS | CloneFlags::CLONE_NEWIPC)?;
         mount(NONE, "/", NONE, MsFlags::MS_REC | MsFlags::MS_SLAVE, NONE)?;
         let private = private_dir(dir);
@@ -140,15 +164,61 @@ impl View {
             }
         }
         let volumes = launch.spec.volumes.iter().filter_map(|it| layout.volume(&it.role, &it.id));
-        for path in volumes.chain([own_dir(launch).to_owned()]) {
+        for path in volumes.chain(package_cache(launch)).chain([own_dir(launch).to_owned()]) {
             view.add(&path, |real| copy_of(real, true))?;
         }
         view.add_shared_paths(isolation)?;
         if let Some(cache) = launch.fetch.as_ref().and_then(|fetch| fetch.cache.as_ref()) {
             view.add(cache, |_| Ok(Content::MountPoint))?;
         }
+        if launch.spec.image.is_some() {
+            let state = fs::canonicalize(layout.state())?;
+            let shown = view.shown_in_image(&state);
+            let overlay =
+                image_root::create(image_layers, &private, &shown, (launch, view.user.as_ref()))?;
+            let path = state.join("root");
+            view.layers.push(Layer {
+                path: path.clone(),
+                real: path.clone(),
+                content: Content::MountPoint,
+            });
+            view.image = Some(Image { overlay, path, shown });
+        }
         set_read_only(File::open("/")?, true)?;
         Ok(view)
+    }
+
+    /// The kernel's file systems, what is shared, and the state directory with only the task's own files in it.
+    fn shown_in_image(&self, state: &Path) -> Shown {
+        let mut shown = Shown::default();
+        shown.mounts.extend(["/dev", "/proc", "/sys"].map(|path| (path.into(), true)));
+        for layer in self.layers.iter().filter(|layer| layer.is_shared() || layer.real == state) {
+            let is_file = matches!(layer.content, Content::Shared { is_dir: false, .. });
+            shown.mounts.push((layer.real.clone(), !is_file));
+            let is_link = layer.path != layer.real && !layer.path.iter().any(|step| step == "..");
+            shown.links.extend(is_link.then(|| (layer.path.clone(), layer.real.clone())));
+        }
+        // A mount brings along those below it.
+        shown.mounts.sort();
+        shown.mounts.dedup_by(|inner, outer| inner.0.starts_with(&outer.0));
+        shown
+    }
+
+    /// Mounts the image in the finished view, and makes it the working directory of this process.
+    fn mount_image(&self, Image { overlay, path: root, shown }: Image) -> io::Result<PathBuf> {
+        let copy = |(path, _): &(PathBuf, bool)| {
+            let opened = self
+                .as_root_or_user(|| Ok(open_without_links(AT_FDCWD, path)?))
+                .map_err(at(path))?;
+            Ok((below(Path::new("."), path), clone_tree_at(opened, Path::new(""))?))
+        };
+        let trees = shown.mounts.iter().map(copy).collect::<io::Result<Vec<_>>>()?;
+        attach(&overlay, &root)?;
+        for (path, tree) in trees {
+            attach_at(&tree, open_without_links(&overlay, &path)?, Path::new(""))?;
+        }
+        nix::unistd::fchdir(&overlay)?;
+        Ok(root)
     }
 
     fn as_user<T>(&self, act: impl FnOnce() -> T) -> T {
@@ -267,7 +337,9 @@ impl View {
             set_read_only(&tree, true).and_then(|()| attach(&tree, path))?;
         }
         hidden.iter().try_for_each(|(_, dir)| set_read_only(dir, false))?;
+        let image_root = self.image.take().map(|image| self.mount_image(image)).transpose()?;
         let is_reusable = shares_container(&launch.spec.id)
+            && image_root.is_none()
             && self.user.as_ref().is_some_and(|user| !user.ids().0.is_root())
             && layers.iter().any(|layer| layer.real == launch.sandbox);
         let reuse = is_reusable.then(|| {
@@ -282,7 +354,7 @@ impl View {
         });
         let layers = layers.iter().map(|layer| (layer.real.clone(), layer.is_shared()));
         let layers = layers.chain(KERNEL_SETTINGS.map(|path| (path.into(), false))).collect();
-        Ok((NodeMounts { node, task, layers, _held: self.held }, reuse.flatten()))
+        Ok((NodeMounts { node, task, layers, image_root, _held: self.held }, reuse.flatten()))
     }
 
     /// Returns a hidden directory, which stays writable until all mount points are in it.

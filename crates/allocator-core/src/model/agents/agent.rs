@@ -200,6 +200,12 @@ impl Agent {
         self.lendable.minus(self.lent).minus(self.lent_offered).minus(self.offered.amounts)
     }
 
+    /// The GPUs that it lends. Only a node that promises nothing has any, so no owner of ours ever waits for one.
+    pub(crate) fn gpus_to_lend_milli(&self) -> u64 {
+        let unheld = self.total.amounts.minus(self.held.amounts).with_whole_gpus();
+        if self.lends_only && self.report.lends_gpus { unheld.gpus_milli() } else { 0 }
+    }
+
     /// Its risk of a reclaim, as placement counts it.
     #[must_use]
     pub fn risk_milli(&self) -> u16 {

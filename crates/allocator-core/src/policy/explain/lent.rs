@@ -34,6 +34,7 @@ impl State {
     #[must_use]
     pub fn max_lent(&self, agent: &Agent) -> Amounts {
         crate::policy::overcommit::ceiling(agent.total.amounts, &self.settings)
+            .with_gpus(agent.gpus_to_lend_milli())
     }
 
     /// What limits the CPUs that a node lends for some time, a sentence each.
@@ -45,8 +46,11 @@ impl State {
 
     pub(super) fn lent_shortage(&self, now: Time, agent: &Agent, request: &Request) -> Shortage {
         let (wanted, free) = (request.amounts, agent.free_revocable());
-        if request.needs_ports() || wanted.gpus_milli() > 0 {
-            return Shortage::because("it lends no ports and no GPUs");
+        if request.needs_ports() {
+            return Shortage::because("it lends no ports");
+        }
+        if let Some(reason) = lacks_gpus(agent, wanted) {
+            return Shortage::because(reason);
         }
         if !is_fresh(agent, now, &self.settings) {
             return Shortage::because("it lends nothing until its agent reports the node's usage");
@@ -102,6 +106,26 @@ impl State {
         why.hints.extend(soonest.into_iter().flat_map(|(_, shortage)| shortage.hints));
     }
 
+    /// Says so if the GPUs of a request could only be lent ones, and no node lends them.
+    pub(super) fn explain_lent_gpus(
+        &self,
+        why: &mut Why,
+        (framework, name): (&Framework, &str),
+        request: &Request,
+    ) {
+        let is_useless = |agent: &Agent| {
+            let must_lend = framework.info.only_revocable || agent.lends_only;
+            let lacks = must_lend && lacks_gpus(agent, request.amounts).is_some();
+            agent.reported.is_some() && (lacks || !request.fits_in(&agent.total))
+        };
+        if !why.impossible && self.agents.iter().all(is_useless) {
+            why.impossible = true;
+            why.summary =
+                format!("{name} can never start: no node lends {} GPUs", request.amounts.gpus());
+            why.hints = vec![LIST_GPUS.to_owned()];
+        }
+    }
+
     /// Whether only the amounts that the node lends keep the task from it.
     fn could_lend(&self, agent: &Agent, framework: &Framework, request: &Request) -> bool {
         let mut seats = self.seats.of(framework).filter(|seat| !seat.suppressed);
@@ -117,5 +141,17 @@ impl State {
     }
 }
 
+/// Why the node never lends the GPUs of a request.
+fn lacks_gpus(agent: &Agent, wanted: Amounts) -> Option<&'static str> {
+    match agent.gpus_to_lend_milli() {
+        _ if !wanted.has_whole_gpus() => Some("it lends no parts of a GPU"),
+        lent_milli if wanted.gpus_milli() <= lent_milli => None,
+        0 => Some("it lends no GPUs"),
+        _ => Some("it lends fewer GPUs"),
+    }
+}
+
+const LIST_GPUS: &str =
+    "only whole GPUs are lent: those that the operator of a lend-only node lists in `lent_gpus`";
 const FEWER_CPUS: &str =
     "ask for fewer CPUs (--cpus): a lent task may use all idle CPUs, whatever it requests";

@@ -17,7 +17,7 @@ use std::{
 const DIRECTORY: OFlag = OFlag::O_DIRECTORY.union(OFlag::O_NOFOLLOW).union(OFlag::O_CLOEXEC);
 /// Each level holds a descriptor. A deeper tree counts as [`UNMEASURABLE`], or a task could hide files there.
 const MAX_DEPTH: usize = 256;
-pub(super) const UNMEASURABLE: Space = Space { bytes: u64::MAX, inodes: u64::MAX };
+pub(crate) const UNMEASURABLE: Space = Space { bytes: u64::MAX, inodes: u64::MAX };
 /// Files with several names that are remembered. Further ones count once for each name.
 const MAX_LINKED_FILES: usize = 1 << 18;
 /// Descriptors that are examined for one task.
@@ -27,17 +27,17 @@ const BLOCK_BYTES: u64 = 512;
 
 /// What a task holds.
 #[derive(Debug, Default)]
-pub(super) struct Usage {
+pub(crate) struct Usage {
     /// In its own directories, and deleted files that it keeps open on their file systems.
-    pub(super) own_bytes: u64,
+    pub(crate) own_bytes: u64,
     /// The same by device, with the other files that it has open for writing.
-    pub(super) by_device: BTreeMap<u64, Space>,
+    pub(crate) by_device: BTreeMap<u64, Space>,
     /// Device and inode of what may be met again.
     counted: HashSet<(u64, u64)>,
 }
 
 impl Usage {
-    pub(super) fn of(dirs: &[PathBuf], cgroup: Option<&ContainerCgroup>, is_docker: bool) -> Self {
+    pub(crate) fn of(dirs: &[PathBuf], cgroup: Option<&ContainerCgroup>, is_docker: bool) -> Self {
         let pids = cgroup.and_then(|cgroup| cgroup.procs().ok()).unwrap_or_default();
         let layer = pids.first().filter(|_| is_docker).and_then(|pid| writable_layer(*pid));
         let mut open: BTreeMap<_, _> = open_files(&pids).map(|it| (identity(&it), it)).collect();
@@ -122,7 +122,7 @@ fn open_files(pids: &[i32]) -> impl Iterator<Item = FileStat> {
 }
 
 /// Where a Docker container's changes to its image go, if the storage driver is an overlay.
-pub(super) fn writable_layer(pid: i32) -> Option<PathBuf> {
+pub(crate) fn writable_layer(pid: i32) -> Option<PathBuf> {
     upper_dir(&fs::read_to_string(format!("/proc/{pid}/mountinfo")).ok()?).map(Path::to_owned)
 }
 

@@ -5,14 +5,15 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::{env, fs};
 
-use headroom_agent::runtime::containers::docker::is_registry_of;
+use headroom_proto::images::{host_of, registry_of};
 use serde_json::{Value, json};
 
 /// What a credential helper gives as the user's name if its secret is an identity token.
 const TOKEN_USER: &str = "<token>";
 
 /// A `config.json` with only that registry.
-pub(super) fn for_image(image: &str) -> Option<String> {
+#[must_use]
+pub fn for_image(image: &str) -> Option<String> {
     let home = || env::home_dir().map(|home| home.join(".docker"));
     let folder = env::var_os("DOCKER_CONFIG").map(PathBuf::from).or_else(home)?;
     let config = serde_json::from_slice(&fs::read(folder.join("config.json")).ok()?).ok()?;
@@ -24,8 +25,9 @@ fn find(
     image: &str,
     helper: impl Fn(&str, &str) -> Option<Value>,
 ) -> Option<String> {
-    let entry =
-        |table: &str| config[table].as_object()?.iter().find(|(key, _)| is_registry_of(key, image));
+    let entry = |table: &str| {
+        config[table].as_object()?.iter().find(|(key, _)| host_of(key) == registry_of(image))
+    };
     let (server, login) =
         match (entry("credHelpers"), entry("auths"), config["credsStore"].as_str()) {
             (Some((server, name)), ..) => (server, helper(name.as_str()?, server)?),

@@ -1,0 +1,167 @@
+//! The root directory of a task with an image: an overlay of the image's layers, inside the view of an ordinary isolated
+//! task. What the task changes goes into its private directory.
+//!
+//! The image's author may have put a link at any path. So each mount point is first made in the upper directory, where
+//! it hides what the image has there.
+
+use crate::{
+    runtime::{containers::SupervisorSpec, supervisor::user::TaskUser},
+    sandbox::{
+        cache_entry::{self, CONTENT},
+        fetcher::image::OPAQUE,
+    },
+    sys::{mount_api::clone_tree, safe_path, xattr},
+};
+use nix::{
+    fcntl::OFlag,
+    mount::{MsFlags, mount},
+    sys::stat::fstat,
+    unistd::{Gid, Uid, chdir},
+};
+use std::{
+    fs::{self, File, Permissions},
+    io::{self, Read as _},
+    os::{
+        fd::{AsRawFd as _, OwnedFd},
+        unix::fs::{PermissionsExt as _, lchown, symlink},
+    },
+    path::{Path, PathBuf},
+};
+
+/// The task is on the node's network.
+const NETWORK_FILES: [&str; 3] = ["/etc/resolv.conf", "/etc/hosts", "/etc/hostname"];
+const MESOS_SANDBOX: &str = "/mnt/mesos/sandbox";
+const MAX_ACCOUNTS_BYTES: u64 = 1 << 20;
+
+/// What the task sees of its node's view, at the same paths.
+#[derive(Default)]
+pub(super) struct Shown {
+    /// Each with whether it is a directory.
+    pub(super) mounts: Vec<(PathBuf, bool)>,
+    /// Each with its target.
+    pub(super) links: Vec<(PathBuf, PathBuf)>,
+}
+
+/// `path` as a process with this root directory means it.
+pub(super) fn below(root: &Path, path: impl AsRef<Path>) -> PathBuf {
+    root.join(path.as_ref().strip_prefix("/").unwrap_or(path.as_ref()))
+}
+
+/// Returns the overlay, not attached. `layers`: the topmost first.
+pub(super) fn create(
+    layers: &[PathBuf],
+    private: &Path,
+    shown: &Shown,
+    (launch, user): (&SupervisorSpec, Option<&TaskUser>),
+) -> io::Result<OwnedFd> {
+    let [upper, work, root] = ["upper", "work", "root"].map(|name| private.join(name));
+    [&upper, &work, &root].into_iter().try_for_each(fs::create_dir)?;
+    let owner = user.map_or((Uid::effective(), Gid::effective()), TaskUser::ids);
+    lchown(&upper, Some(owner.0.as_raw()), Some(owner.1.as_raw()))?;
+    // The user cannot pass the directories above.
+    chdir(&upper)?;
+    safe_path::as_owner(Some(owner), || make_mount_points(shown, launch))?;
+    mount_overlay(layers, &upper, &work, &root).map_err(|error| {
+        io::Error::other(format!(
+            "cannot mount its image: {error}; state_dir needs a file system such as ext4 or XFS"
+        ))
+    })?;
+    chdir(&root)?;
+    safe_path::as_owner(Some(owner), || complete(launch, owner))?;
+    Ok(clone_tree(&root)?)
+}
+
+fn make_mount_points(shown: &Shown, launch: &SupervisorSpec) -> io::Result<()> {
+    let here = Path::new(".");
+    let make_parent = |path: &Path| fs::create_dir_all(below(here, path.parent().unwrap_or(path)));
+    fs::create_dir("etc")?;
+    for temporary in ["tmp", "var/tmp"] {
+        fs::create_dir_all(temporary)?;
+        fs::set_permissions(temporary, Permissions::from_mode(0o1777))?;
+    }
+    for (path, is_dir) in &shown.mounts {
+        make_parent(path)?;
+        if *is_dir {
+            fs::create_dir_all(below(here, path))
+        } else {
+            fs::write(below(here, path), "")
+        }?;
+    }
+    let is_of_mesos = launch.spec.image.as_ref().is_some_and(|image| image.is_unified);
+    let of_mesos = is_of_mesos.then(|| (MESOS_SANDBOX.into(), launch.sandbox.clone()));
+    let links: Vec<_> = shown.links.iter().chain(&of_mesos).collect();
+    // Directories come first, so that none is made behind a link. A link whose path is taken is left out.
+    links.iter().try_for_each(|(link, _)| make_parent(link))?;
+    links.iter().for_each(|(link, target)| _ = symlink(target, below(here, link)));
+    Ok(())
+}
+
+fn mount_overlay(layers: &[PathBuf], upper: &Path, work: &Path, root: &Path) -> io::Result<()> {
+    let mut lower = Vec::new();
+    for layer in layers {
+        let content =
+            safe_path::open(cache_entry::open(layer)?, CONTENT.as_ref(), OFlag::O_DIRECTORY)?;
+        // The kernel ignores that mark on the top of a layer.
+        let hides_all = xattr::read(&safe_path::of(&content), OPAQUE).is_ok();
+        lower.push(content);
+        if hides_all {
+            break;
+        }
+    }
+    let (upper, work) = (File::open(upper)?, File::open(work)?);
+    // The options have to fit into a page, and numbers need no escaping.
+    chdir("/proc/self/fd")?;
+    let numbers: Vec<_> = lower.iter().map(|layer| layer.as_raw_fd().to_string()).collect();
+    // Without `volatile`, the task's exit would sync the node's whole file system.
+    let options = format!(
+        "lowerdir={},upperdir={},workdir={},userxattr,index=off,volatile",
+        numbers.join(":"),
+        upper.as_raw_fd(),
+        work.as_raw_fd()
+    );
+    Ok(mount(
+        Some("overlay"),
+        root,
+        Some("overlay"),
+        MsFlags::MS_NOSUID | MsFlags::MS_NODEV,
+        Some(&*options),
+    )?)
+}
+
+/// Adds the node's resolver, the task's account and its working directory to the image in this directory.
+fn complete(launch: &SupervisorSpec, (uid, gid): (Uid, Gid)) -> io::Result<()> {
+    let root = OwnedFd::from(File::open(".")?);
+    let replace = |path: &str, content: &[u8]| {
+        let path = below(Path::new("."), path);
+        let _ = fs::remove_file(&path);
+        io::Write::write_all(&mut File::create_new(path)?, content)
+    };
+    for path in NETWORK_FILES {
+        fs::read(path).map_or(Ok(()), |content| replace(path, &content))?;
+    }
+    let name = launch.spec.user.as_deref().unwrap_or("root");
+    let home = launch.home.as_ref().unwrap_or(&launch.sandbox).display();
+    // Of two lines with one number, the first counts.
+    let passwd = format!(
+        "{name}:x:{uid}:{gid}::{home}:/bin/sh\n{}",
+        read_accounts(&root, "etc/passwd").unwrap_or_default()
+    );
+    replace("/etc/passwd", passwd.as_bytes())?;
+    let group = format!(
+        "{}\n{name}:x:{gid}:\n",
+        read_accounts(&root, "etc/group").unwrap_or_default().trim_end()
+    );
+    replace("/etc/group", group.trim_start().as_bytes())?;
+    if let Some(dir) = launch.spec.image.as_ref().and_then(|image| image.working_dir.as_ref()) {
+        // If that fails and the directory is missing, the task's start says so.
+        let _ = safe_path::open_or_make(&root, &below(Path::new("."), dir), None);
+    }
+    Ok(())
+}
+
+fn read_accounts(root: &OwnedFd, path: &str) -> Option<String> {
+    let found = safe_path::open_in_root(root, path.as_ref(), OFlag::O_PATH).ok()?;
+    fstat(&found).ok().filter(|found| found.st_mode & libc::S_IFMT == libc::S_IFREG)?;
+    let file = File::from(safe_path::open_in_root(root, path.as_ref(), OFlag::O_RDONLY).ok()?);
+    io::read_to_string(file.take(MAX_ACCOUNTS_BYTES)).ok()
+}

@@ -1,0 +1,138 @@
+//! Pulls an image from a registry or an archive, and unpacks each of its layers into a directory for an overlay mount.
+//!
+//! One user's images are in one directory: `SHA256/content` for each layer, and `KEY.json` for each image. Each gets its
+//! name only when it is whole and checked. Whoever needs a layer holds a shared lock on it, which keeps it there.
+
+mod archive;
+mod error;
+mod layer;
+mod manifest;
+mod registry;
+
+pub(crate) use archive::Archive;
+pub(crate) use error::ImageError;
+pub(crate) use layer::{OPAQUE, Progress};
+pub(crate) use manifest::{ImageConfig, Source};
+pub(crate) use registry::{Login, Registry};
+
+use crate::sandbox::{cache_entry, removal::remove_tree};
+use headroom_proto::images::sha256_in;
+use headroom_server::store::sha256;
+use manifest::Layer;
+use serde::{Deserialize, Serialize};
+use std::{
+    collections::BTreeSet,
+    fs::{self, File},
+    path::Path,
+    sync::{
+        OnceLock,
+        atomic::{AtomicUsize, Ordering},
+    },
+    thread,
+};
+use uuid::Uuid;
+
+/// As many as Docker downloads at once.
+const PARALLEL_LAYERS: usize = 3;
+/// In a layer's directory: the space that it takes.
+const BYTES_FILE: &str = "bytes";
+
+/// An image whose layers were all there when this was written.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct PulledImage {
+    pub(crate) reference: String,
+    pub(crate) principal: String,
+    /// The names of their directories, the topmost first.
+    pub(crate) layers: Vec<String>,
+    pub(crate) config: ImageConfig,
+}
+
+pub(crate) fn file_name(reference: &str) -> String {
+    let of_name = || sha256(reference.as_bytes()).unwrap_or_default();
+    sha256_in(reference).map_or_else(of_name, str::to_owned) + ".json"
+}
+
+/// `None`: it is not whole.
+pub(crate) fn layer_bytes(layer: &File) -> Option<u64> {
+    cache_entry::read_json(layer, BYTES_FILE)
+}
+
+/// Adds the image to `dir`, with the layers that are missing there.
+pub(crate) fn pull(
+    source: &dyn Source,
+    (reference, principal): (&str, &str),
+    dir: &Path,
+    progress: &Progress,
+) -> Result<(), ImageError> {
+    let manifest::Manifest { mut layers, config } = source.manifest()?;
+    // An overlay takes each directory only once, and the topmost use of a layer decides.
+    let mut seen = BTreeSet::new();
+    layers.reverse();
+    layers.retain(|layer| seen.insert(layer.sha256.clone()));
+    let (mut held, mut missing) = (Vec::new(), Vec::new());
+    for layer in &layers {
+        match cache_entry::hold(&dir.join(&layer.sha256)) {
+            Ok(lock) => held.push(lock),
+            Err(_) => missing.push(layer),
+        }
+    }
+    let cached_bytes = held.iter().filter_map(layer_bytes).sum();
+    progress.begin(
+        missing.iter().map(|layer| layer.bytes).fold(0, u64::saturating_add),
+        cached_bytes,
+    )?;
+    missing.sort_by_key(|layer| std::cmp::Reverse(layer.bytes));
+    held.extend(add_all(source, &missing, dir, progress)?);
+
+    let layers = layers.into_iter().map(|layer| layer.sha256).collect();
+    let image = PulledImage {
+        reference: reference.to_owned(),
+        principal: principal.to_owned(),
+        layers,
+        config,
+    };
+    let partial = dir.join("partial");
+    fs::write(&partial, serde_json::to_vec(&image)?)?;
+    Ok(fs::rename(partial, dir.join(file_name(reference)))?)
+}
+
+fn add_all(
+    source: &dyn Source,
+    layers: &[&Layer],
+    dir: &Path,
+    progress: &Progress,
+) -> Result<Vec<File>, ImageError> {
+    let (next, first_error) = (AtomicUsize::new(0), OnceLock::new());
+    let add_next = || {
+        let layer = layers.get(next.fetch_add(1, Ordering::Relaxed))?;
+        let added = add(source, layer, dir, progress).map_err(|error| first_error.set(error));
+        added.inspect_err(|_| progress.cancel()).ok()
+    };
+    let held = thread::scope(|scope| {
+        let workers = [(); PARALLEL_LAYERS]
+            .map(|()| scope.spawn(|| Vec::from_iter(std::iter::from_fn(add_next))));
+        let joined = workers
+            .map(|worker| worker.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)));
+        joined.into_iter().flatten().collect()
+    });
+    first_error.into_inner().map_or(Ok(held), Err)
+}
+
+fn add(
+    source: &dyn Source,
+    layer: &Layer,
+    dir: &Path,
+    progress: &Progress,
+) -> Result<File, ImageError> {
+    let partial = dir.join(Uuid::new_v4().to_string());
+    let content = partial.join(cache_entry::CONTENT);
+    let fill = || {
+        fs::create_dir_all(&content)?;
+        let lock = cache_entry::hold(&partial)?;
+        let bytes = layer::unpack(source.open(layer)?, layer, &content, progress)?;
+        fs::write(partial.join(BYTES_FILE), bytes.to_string())?;
+        fs::rename(&partial, dir.join(&layer.sha256))?;
+        Ok(lock)
+    };
+    fill().inspect_err(|_| _ = remove_tree(&partial))
+}

@@ -1,0 +1,146 @@
+//! Follows an image's index and manifest to the layers and settings for this node's platform.
+
+use super::error::ImageError;
+use headroom_server::store::sha256;
+use oci_spec::image::{
+    Arch, Descriptor, Digest, DigestAlgorithm, ImageConfiguration, ImageIndex, ImageManifest, Os,
+    Platform,
+};
+use serde::{Deserialize, Serialize};
+use std::io::{self, Read};
+
+/// What registries must accept for a manifest, by the distribution specification.
+const MAX_JSON_BYTES: u64 = 4 << 20;
+const MAX_NESTED_INDEXES: usize = 4;
+/// Docker builds at most 127.
+const MAX_LAYERS: usize = 256;
+pub(super) const SEVERAL_IMAGES: ImageError =
+    ImageError::Unsupported("it holds several images, or none; save just one");
+
+/// A registry or an archive.
+pub(crate) trait Source: Sync {
+    fn manifest(&self) -> Result<Manifest, ImageError>;
+    fn open(&self, layer: &Layer) -> Result<Box<dyn Read + '_>, ImageError>;
+}
+
+pub(crate) struct Manifest {
+    /// The lowest first.
+    pub(super) layers: Vec<Layer>,
+    pub(super) config: ImageConfig,
+}
+
+pub(crate) struct Layer {
+    pub(super) sha256: String,
+    pub(super) bytes: u64,
+    /// Its file in an archive of Docker before 25. The hash is then that of the uncompressed layer.
+    pub(super) legacy_path: Option<String>,
+}
+
+/// What a task takes from its image's settings.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct ImageConfig {
+    pub(crate) env: Vec<String>,
+    pub(crate) entrypoint: Vec<String>,
+    pub(crate) cmd: Vec<String>,
+    pub(crate) working_dir: String,
+}
+
+/// The part of a registry's API that has a document.
+#[derive(Clone, Copy)]
+pub(super) enum Document {
+    Manifest,
+    Config,
+}
+
+impl Manifest {
+    /// `top`: an index or a manifest. `get` reads a document by its hash.
+    pub(super) fn follow(
+        mut top: Vec<u8>,
+        get: impl Fn(Document, &str) -> Result<Vec<u8>, ImageError>,
+    ) -> Result<Self, ImageError> {
+        let get = |kind, descriptor: &Descriptor| {
+            let expected = hash(descriptor.digest())?;
+            let document = get(kind, &expected)?;
+            check_hash(&expected, sha256(&*document)?).map(|()| document)
+        };
+        for _ in 0..MAX_NESTED_INDEXES {
+            let Ok(index) = serde_json::from_slice::<ImageIndex>(&top) else { break };
+            top = get(Document::Manifest, choose(index.manifests())?)?;
+        }
+        let manifest: ImageManifest = serde_json::from_slice(&top)?;
+        let layer = |it: &Descriptor| {
+            hash(it.digest()).map(|sha256| Layer { sha256, bytes: it.size(), legacy_path: None })
+        };
+        let layers = manifest.layers().iter().map(layer).collect::<Result<_, _>>()?;
+        Self::new(layers, &serde_json::from_slice(&get(Document::Config, manifest.config())?)?)
+    }
+
+    pub(super) fn new(layers: Vec<Layer>, image: &ImageConfiguration) -> Result<Self, ImageError> {
+        if !is_native(image.os(), image.architecture()) {
+            return Err(foreign(format!("{}/{}", image.os(), image.architecture())));
+        }
+        if !(1..=MAX_LAYERS).contains(&layers.len()) {
+            return Err(ImageError::Unsupported(
+                "it has no layer, or more than 256; build it again",
+            ));
+        }
+        let config = image.config().as_ref().map(|config| ImageConfig {
+            env: config.env().clone().unwrap_or_default(),
+            entrypoint: config.entrypoint().clone().unwrap_or_default(),
+            cmd: config.cmd().clone().unwrap_or_default(),
+            working_dir: config.working_dir().clone().unwrap_or_default(),
+        });
+        Ok(Self { layers, config: config.unwrap_or_default() })
+    }
+}
+
+fn is_native(os: &Os, architecture: &Arch) -> bool {
+    *os == Os::Linux && *architecture == Arch::default()
+}
+
+fn foreign(found: String) -> ImageError {
+    ImageError::Platform { found, own: format!("linux/{}", Arch::default()) }
+}
+
+fn choose(manifests: &[Descriptor]) -> Result<&Descriptor, ImageError> {
+    let platforms = || manifests.iter().filter_map(|it| Some((it, it.platform().as_ref()?)));
+    let native = platforms().filter(|(_, it)| is_native(it.os(), it.architecture()));
+    // A higher variant needs more of the CPU.
+    match (native.min_by_key(|(_, it)| it.variant()), manifests) {
+        (Some((manifest, _)), _) => Ok(manifest),
+        (_, [first, others @ ..]) if others.iter().all(|it| it.digest() == first.digest()) => {
+            Ok(first)
+        }
+        _ => {
+            let name = |(_, it): (_, &Platform)| format!("{}/{}", it.os(), it.architecture());
+            let names = platforms().map(name).filter(|name| name != "unknown/unknown");
+            Err(names.reduce(|all, name| all + ", " + &name).map_or(SEVERAL_IMAGES, foreign))
+        }
+    }
+}
+
+pub(super) fn hash(digest: &Digest) -> Result<String, ImageError> {
+    match digest.algorithm() {
+        DigestAlgorithm::Sha256 => Ok(digest.digest().to_owned()),
+        _ => Err(ImageError::Unsupported(
+            "it has digests other than sha256; push it again with those",
+        )),
+    }
+}
+
+pub(super) fn check_hash(expected: &str, found: String) -> Result<(), ImageError> {
+    if found == expected {
+        Ok(())
+    } else {
+        Err(ImageError::Digest { expected: expected.to_owned(), found })
+    }
+}
+
+pub(super) fn read_document(from: impl Read) -> Result<Vec<u8>, ImageError> {
+    let mut document = Vec::new();
+    let interrupted = |error: io::Error| ImageError::Interrupted(error.to_string());
+    match from.take(MAX_JSON_BYTES + 1).read_to_end(&mut document).map_err(interrupted)? as u64 {
+        ..=MAX_JSON_BYTES => Ok(document),
+        _ => Err(ImageError::Unsupported("its description has more than 4 MiB; build it again")),
+    }
+}

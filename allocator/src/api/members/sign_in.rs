@@ -1,0 +1,111 @@
+//! Signs a person in over HTTP, by the invitation of `headroom invite --person`: a browser, or a client that proves a
+//! secret instead of a key. The browser's link only shows a button, because programs that preview links would use the
+//! invitation up.
+
+use crate::access::now_s;
+use crate::{access::rights::COOKIE, convert::refusal::refuse, driver::Driver};
+use axum::{
+    Json, Router,
+    extract::{Extension, Path, State},
+    http::{StatusCode, header},
+    response::{Html, IntoResponse as _, Response},
+    routing::{get, post},
+};
+use headroom_allocator_core::{
+    access::{AccessChange, Guest, Holder, Joining},
+    command::Command,
+};
+use headroom_server::{connections::Peer, log::AUDIT};
+use headroom_tls::{Authority, Fingerprint, Secret};
+use serde::Deserialize;
+use serde_json::json;
+use tracing::info;
+
+/// How long a browser is signed in.
+const SESSION_S: u64 = 30 * 86_400;
+
+const BUTTON: &str = "<!doctype html><meta charset=utf-8><title>Headroom</title>\
+    <meta name=viewport content=\"width=device-width\">\
+    <form method=post><button autofocus>Sign in to Headroom</button></form>";
+
+pub(crate) fn routes(driver: Driver, authority: &Authority) -> Router {
+    let page = get(|| async { Html(BUTTON) }).post(sign_in_browser);
+    // A guest compares its key with the fingerprint in the invitation, before it sends the secret.
+    let pem = authority.pem().unwrap_or_default();
+    Router::new()
+        .route("/sign-in/{secret}", page)
+        .route("/v1/authority", get(async move || Json(json!({ "pem": pem }))))
+        .route("/v1/sign-in", post(sign_in_client))
+        .with_state(driver)
+}
+
+/// As in access.proto.
+#[derive(Deserialize)]
+struct SignInRequest {
+    invitation: String,
+    fingerprint: Fingerprint,
+}
+
+/// Returns the person's name.
+async fn join(
+    driver: &Driver,
+    peer: &Peer,
+    request: SignInRequest,
+    valid_s: Option<u64>,
+) -> Result<String, Box<Response>> {
+    if !peer.caller().is_encrypted() && !peer.caller().is_on_this_machine() {
+        return Err(refuse(StatusCode::FORBIDDEN, "open this link with https"));
+    }
+    let invitation = Fingerprint::of(request.invitation.as_bytes()).to_string();
+    let (access, key) = (driver.access(), request.fingerprint.to_string());
+    let invited = access.find(&invitation, 0).map(|invited| invited.holder.clone());
+    let Some(Holder::Guest { guest: Guest::Person(name), .. }) = invited else {
+        let gone = "this invitation was used, or has expired; `headroom invite --person NAME` makes a new one";
+        return Err(refuse(StatusCode::GONE, gone));
+    };
+    // The caller has not proved it, and must not replace the credential of somebody else.
+    if access.credentials.contains_key(&key) || key == access.cluster {
+        return Err(refuse(StatusCode::CONFLICT, "this fingerprint is taken; make a new secret"));
+    }
+    let now_s = now_s();
+    let until_s = valid_s.map(|valid_s| now_s + valid_s);
+    let joining = Joining { invitation, key, hostname: String::new(), agent: None, until_s, now_s };
+    let joined = driver.call(Command::Access(AccessChange::Join(Box::new(joining)))).await;
+    joined.map(|_| name).map_err(|error| refuse(StatusCode::GONE, error.to_string()))
+}
+
+async fn sign_in_client(
+    State(driver): State<Driver>,
+    Extension(peer): Extension<Peer>,
+    Json(request): Json<SignInRequest>,
+) -> Response {
+    match join(&driver, &peer, request, None).await {
+        Ok(name) => {
+            info!(target: AUDIT, name, "somebody has signed a client in");
+            Json(json!({ "name": name })).into_response()
+        }
+        Err(refusal) => *refusal,
+    }
+}
+
+async fn sign_in_browser(
+    State(driver): State<Driver>,
+    Extension(peer): Extension<Peer>,
+    Path(invitation): Path<String>,
+) -> Response {
+    let Ok(session) = Secret::new() else {
+        return *refuse(StatusCode::INTERNAL_SERVER_ERROR, "the system gives no random numbers");
+    };
+    let request = SignInRequest { invitation, fingerprint: session.fingerprint() };
+    match join(&driver, &peer, request, Some(SESSION_S)).await {
+        Ok(name) => info!(target: AUDIT, name, "somebody has signed a browser in"),
+        Err(refusal) => return *refusal,
+    }
+    // Lax: a link in a message finds its reader signed in. What changes something is refused to other pages.
+    let cookie = format!(
+        "{COOKIE}={}; Path=/; Max-Age={SESSION_S}; HttpOnly; SameSite=Lax; Secure",
+        session.reveal()
+    );
+    let headers = [(header::SET_COOKIE, cookie), (header::LOCATION, "/".to_owned())];
+    (StatusCode::SEE_OTHER, headers).into_response()
+}
