@@ -94,10 +94,13 @@ impl PmiServer {
         }
     }
 
-    /// The variables by which a program finds the server.
-    pub fn environment(&self, rank: usize) -> [(String, String); 2] {
-        let id = self.ids.get(rank).map(ToString::to_string).unwrap_or_default();
-        [("PMI_PORT".into(), self.address.to_string()), ("PMI_ID".into(), id)]
+    pub const fn port(&self) -> u16 {
+        self.address.port()
+    }
+
+    /// By rank, the `PMI_ID` that proves it.
+    pub fn ids(&self) -> &[u32] {
+        &self.ids
     }
 }
 
@@ -180,7 +183,7 @@ mod tests {
 
     /// A task's first words.
     fn hello(server: &PmiServer, rank: usize) -> String {
-        format!("cmd=initack pmiid={}", server.environment(rank)[1].1)
+        format!("cmd=initack pmiid={}", server.ids()[rank])
     }
 
     /// Sends lines and returns the last line of each answer.

@@ -10,6 +10,7 @@ use headroom_proto::v1::{
     ExecCommand, ExecInput, ExecStart, GetJobRequest, GetJobResponse, JobKind, JobRecord,
     JobSelector, ListJobNodesRequest, ListJobNodesResponse, ListJobTasksRequest, ListJobsRequest,
     ListJobsResponse, TaskRecord, exec_input::Input, exec_output::Output, exec_start::Action,
+    inputs_client::InputsClient,
 };
 use nix::unistd::{Uid, User};
 use std::time::Duration;
@@ -19,7 +20,7 @@ use tokio::{
     time::{Instant, sleep},
 };
 use tokio_stream::{StreamExt as _, wrappers::ReceiverStream};
-use tonic::{Code, Response, Status};
+use tonic::{Code, Response, Status, transport::Channel};
 
 /// Longer than a failover takes.
 const DEFAULT_TIMEOUT_S: u32 = 30;
@@ -48,6 +49,11 @@ pub(crate) fn selector(job: &JobRecord, index: Option<u32>) -> JobSelector {
     JobSelector { number: job.number, task_id, login: login(), ..JobSelector::default() }
 }
 
+/// The index of the task that runs the script of a job on several nodes.
+pub(crate) fn first_rank(job: &JobRecord) -> Option<u32> {
+    (job.kind() == JobKind::Gang).then_some(0)
+}
+
 fn error_of(error: ClientError) -> Error {
     match error {
         ClientError::Refused { message } => Error::Failed(message),
@@ -68,6 +74,10 @@ impl Cluster {
             Client::connect(&(self.address)().map_err(Error::Failed)?).await.map_err(error_of)
         };
         self.client.get_or_try_init(connect).await
+    }
+
+    pub(crate) async fn inputs(&self) -> Result<InputsClient<Channel>, Error> {
+        self.client().await?.inputs().await.map_err(error_of)
     }
 
     pub(crate) async fn call_once<T>(

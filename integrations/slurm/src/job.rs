@@ -1,7 +1,7 @@
 //! Jobs as Slurm's commands show them: one row for each job, or for each task of an array.
 
 use crate::{
-    cluster::{Cluster, selector},
+    cluster::{Cluster, first_rank, selector},
     error::Error,
     spec::{self, JobSpec, Summary},
     syntax::{hostlist, job_id::JobId, time},
@@ -127,6 +127,8 @@ pub(crate) struct Row {
     pub(crate) restarts: usize,
     /// The one that runs, or has finished the job.
     pub(crate) attempt: Option<Box<TaskAttempt>>,
+    /// Of a job on several nodes that has started: all of them, with commas.
+    nodes: String,
 }
 
 /// The state and exit of a job that has finished with this attempt, unless somebody has cancelled it.
@@ -178,11 +180,39 @@ impl Row {
         };
         let attempt = last.filter(|_| state != State::Pending).cloned().map(Box::new);
         let restarts = attempts.len() - usize::from(attempt.is_some());
-        Self { job: Rc::clone(job), index, folded: Vec::new(), state, exit, restarts, attempt }
+        Self {
+            job: Rc::clone(job),
+            index,
+            folded: Vec::new(),
+            state,
+            exit,
+            restarts,
+            attempt,
+            nodes: String::new(),
+        }
     }
 
     fn of_task(job: &Rc<Job>, task: &TaskRecord) -> Self {
         Self::new(job, task.index, task.state(), &task.attempts)
+    }
+
+    /// Of a job on several nodes, from its task on each.
+    fn of_gang(job: &Rc<Job>, ranks: &[TaskRecord]) -> Self {
+        let record = &job.record;
+        let mut row =
+            Self::new(job, None, record.state(), ranks.first().map_or(&[], |rank| &rank.attempts));
+        let latest = || ranks.iter().filter_map(|rank| rank.attempts.last());
+        if let Some(attempt) = &mut row.attempt {
+            row.nodes = latest().map(|it| &*it.hostname).collect::<Vec<_>>().join(",");
+            attempt.cpu_seconds = latest().map(|it| it.cpu_seconds).sum();
+        }
+        let culprit = record.result.as_ref().and_then(|result| result.attempt.as_deref());
+        if let Some((state, exit)) =
+            culprit.filter(|_| record.state() == JobState::Failed).map(outcome)
+        {
+            return Self { state, exit, ..row };
+        }
+        row
     }
 
     /// Of a job that is no array, without another call.
@@ -247,6 +277,11 @@ impl Row {
         }
     }
 
+    pub(crate) fn nodes(&self) -> &str {
+        if self.nodes.is_empty() { self.node() } else { &self.nodes }
+    }
+
+    /// The one that runs its script.
     pub(crate) fn node(&self) -> &str {
         self.attempt.as_ref().map_or("", |attempt| &attempt.hostname)
     }
@@ -342,6 +377,10 @@ impl Filter<'_> {
                         .iter()
                         .map(|task| Row::of_task(&job, task)),
                 );
+            } else if job.summary.nodes() > 1
+                && (job.record.started_ms.is_some() || job.record.last_attempt.is_some())
+            {
+                rows.push(Row::of_gang(&job, &cluster.tasks(&job.record, Vec::new()).await?));
             } else if job.record.last_attempt.is_some() && !job.record.state().is_final() {
                 let task = cluster.get(selector(&job.record, None), false).await?.task;
                 rows.extend(task.map(|task| Row::of_task(&job, &task)));
@@ -354,7 +393,8 @@ impl Filter<'_> {
                 || ids.contains(&row.id())
                 || ids.contains(&JobId { index: None, ..row.id() }))
                 && (self.states.is_empty() || self.states.contains(&row.state.long()))
-                && (self.nodes.is_empty() || self.nodes.iter().any(|node| node == row.node()))
+                && (self.nodes.is_empty()
+                    || self.nodes.iter().any(|node| row.nodes().split(',').any(|it| it == node)))
         });
         Ok(rows)
     }
@@ -390,7 +430,7 @@ pub(crate) async fn with_earlier_starts(
         // The record of a finished job has only its last attempt.
         if row.restarts > 0 || row.index.is_none() && row.state.is_final() {
             let mut attempts = cluster
-                .get(selector(&row.job.record, row.index), false)
+                .get(selector(&row.job.record, row.index.or(first_rank(&row.job.record))), false)
                 .await?
                 .task
                 .unwrap_or_default()
@@ -398,6 +438,7 @@ pub(crate) async fn with_earlier_starts(
             attempts.pop_if(|_| row.attempt.is_some());
             all.extend(attempts.into_iter().map(|attempt| Row {
                 state: State::Requeued,
+                nodes: String::new(),
                 exit: (0, 0),
                 attempt: Some(attempt.into()),
                 ..row.clone()

@@ -2,6 +2,7 @@
 //!
 //! `sbatch` submits an ordinary job, whose task is the node's own `headroom` binary: `node/runner` starts the script,
 //! and enforces its time limit. The other commands read and change jobs through the job API. They store nothing.
+//! A job on several nodes is a gang of such tasks (`node/gang`).
 //!
 //! | what may fail | what follows |
 //! |---|---|
@@ -19,6 +20,7 @@ mod commands;
 mod directories;
 mod environment;
 mod error;
+mod image;
 mod install;
 mod job;
 mod limits;
@@ -45,7 +47,8 @@ pub const COMMANDS: [&str; 9] =
 /// Whether [`run`] knows this command. The others are what nodes run for a job.
 #[must_use]
 pub fn has_command(name: &str) -> bool {
-    COMMANDS.contains(&name) || [node::RUN, node::EXEC, node::SIGNAL, node::STDIN].contains(&name)
+    COMMANDS.contains(&name)
+        || [node::RUN, node::RUN_ON_SEVERAL, node::EXEC, node::SIGNAL, node::STDIN].contains(&name)
 }
 
 /// Runs a command, and returns its exit code. `address` is called only if the command needs the allocator.
@@ -80,7 +83,7 @@ async fn dispatch(command: &str, arguments: &[OsString], cluster: &Cluster) -> R
         "sinfo" => sinfo::run(arguments, cluster).await,
         "squeue" => squeue::run(arguments, cluster).await,
         "srun" => srun::run(arguments, cluster).await,
-        node::RUN => node::runner::run().await,
+        node::RUN | node::RUN_ON_SEVERAL => node::runner::run().await,
         node::SIGNAL => node::job_dir::signal(arguments),
         node::STDIN => node::job_dir::feed_stdin(),
         _ => Err(Error::Usage(format!("Headroom has no Slurm command {command:?}"))),

@@ -1,15 +1,21 @@
 //! What runs inside a job, on its node, as its user.
 
+mod connection;
 mod diagnosis;
+mod environment;
 pub(crate) mod exec;
 mod files;
+mod gang;
 pub(crate) mod job_dir;
 pub(crate) mod runner;
 pub(crate) mod step;
+mod step_server;
 mod time_limit;
 
 /// The commands that a job's task runs, and that `scancel` and `srun` run beside it.
 pub(crate) const RUN: &str = "run-job";
+/// An earlier release refuses this one. With the other, it would run the script on every node.
+pub(crate) const RUN_ON_SEVERAL: &str = "run-job-on-several-nodes";
 pub(crate) const SIGNAL: &str = "signal-job";
 pub(crate) const STDIN: &str = "feed-job";
 pub(crate) const EXEC: &str = "exec-task";

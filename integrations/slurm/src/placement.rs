@@ -126,10 +126,13 @@ fn choose_among_known(
     if cluster.nodes.is_empty() {
         return Err(Error::Unreachable("the cluster has no nodes".into()));
     }
-    let is_lent = request.is_lent.unwrap_or(cluster.is_lent_default && request.gpus == 0);
-    if is_lent && request.gpus > 0 {
-        return Err(unavailable("GPUs are not lent; use --partition=guaranteed".into()));
-    }
+    let is_enough =
+        |size: &Option<Resources>| size.as_ref().is_some_and(|it| it.gpus >= request.gpus.into());
+    let are_gpus_only_lent =
+        cluster.nodes.iter().all(|node| node.lends_only || !is_enough(&node.total));
+    let is_lent = request
+        .is_lent
+        .unwrap_or(cluster.is_lent_default && (request.gpus == 0 || are_gpus_only_lent));
     let mut nodes = select(request, &cluster.nodes)?;
     nodes.retain(|node| is_lent || !node.lends_only);
     if nodes.is_empty() {
@@ -152,8 +155,8 @@ fn choose_among_known(
         nodes.retain(|node| amount(&size(node)) >= needed);
         if nodes.is_empty() {
             let verb = if is_lent { "lends" } else { "has" };
-            let gang = if request.tasks > Some(1) {
-                "; `headroom gang` runs tasks on several nodes"
+            let gang = if request.tasks > Some(request.node_count) {
+                "; --nodes spreads its tasks over more nodes"
             } else {
                 ""
             };
@@ -162,13 +165,19 @@ fn choose_among_known(
             )));
         }
     }
-    with_directory(&nodes, is_lent, needs).map_err(|error| match error {
-        Error::Failed(why) => unavailable(why),
-        other => other,
+    with_directory(&nodes, (request.node_count.max(1) as usize, is_lent), needs).map_err(|error| {
+        match error {
+            Error::Failed(why) => unavailable(why),
+            other => other,
+        }
     })
 }
 
-fn with_directory(nodes: &[&JobNode], is_lent: bool, needs: &Needs) -> Result<Placement, Error> {
+fn with_directory(
+    nodes: &[&JobNode],
+    (count, is_lent): (usize, bool),
+    needs: &Needs,
+) -> Result<Placement, Error> {
     let mut usable = Vec::new();
     let mut problems = Vec::new();
     let mut silent = None;
@@ -188,8 +197,8 @@ fn with_directory(nodes: &[&JobNode], is_lent: bool, needs: &Needs) -> Result<Pl
             usable.push(*node);
         }
     }
-    if !usable.is_empty() {
-        return Ok(among_usable(usable, is_lent, needs));
+    if usable.len() >= count {
+        return Ok(among_usable(usable, (count, is_lent), needs));
     }
     if let Some(hostname) = silent {
         return Err(Error::Unreachable(format!(
@@ -197,6 +206,13 @@ fn with_directory(nodes: &[&JobNode], is_lent: bool, needs: &Needs) -> Result<Pl
         )));
     }
     problems.truncate(MAX_NAMED_NODES);
+    if !usable.is_empty() {
+        return Err(Error::Failed(format!(
+            "the job needs {count} nodes, and only {} can run it; see `sinfo -N`{}",
+            usable.len(),
+            problems.concat()
+        )));
+    }
     let directory = &needs.directory;
     Err(Error::Failed(format!(
         "no node can work in {directory}; submit from a directory that the nodes share, or name one with --chdir{}",
@@ -204,10 +220,14 @@ fn with_directory(nodes: &[&JobNode], is_lent: bool, needs: &Needs) -> Result<Pl
     )))
 }
 
-/// Leaves out the nodes whose isolation would make the job fail, unless no other one is left.
-fn among_usable(mut nodes: Vec<&JobNode>, is_lent: bool, needs: &Needs) -> Placement {
+/// Leaves out the nodes whose isolation would make the job fail, unless too few others are left.
+fn among_usable(
+    mut nodes: Vec<&JobNode>,
+    (count, is_lent): (usize, bool),
+    needs: &Needs,
+) -> Placement {
     let is_fit = |node: &&JobNode| !is_lent || obstacles(node, needs).iter().all(|it| !it.is_fatal);
-    if nodes.iter().any(is_fit) {
+    if nodes.iter().copied().filter(is_fit).count() >= count {
         nodes.retain(is_fit);
     }
     nodes.truncate(MAX_DIRECTORY_NODES);
@@ -340,7 +360,8 @@ mod tests {
             ("-C of-own", "own: hidden"),
             ("-x shop", "Unable to contact"),
             ("-p guaranteed -w shop", "has no node"),
-            ("-p lent -G1", "not lent"),
+            ("-p lent -G2", "2 GPUs, and no node lends more than 1"),
+            ("-N2 -x away", "needs 2 nodes, and only 1"),
         ] {
             assert!(chosen(line).contains(outcome), "{line}: {}", chosen(line));
         }

@@ -2,6 +2,7 @@
 
 use crate::{
     error::{Error, invalid},
+    image,
     spec::Warning,
     syntax::{
         hostlist,
@@ -18,21 +19,25 @@ pub(crate) const APPLIED: Table = "
     nodes,N= ntasks,n= ntasks-per-node,tasks-per-node= ntasks-per-gpu= cpus-per-task,c= cpus-per-gpu= mincpus=
     overcommit,O mem= mem-per-cpu= mem-per-gpu= gres= gpus,G= gpus-per-node= gpus-per-task=
     nodelist,w= exclude,x= constraint,C= time,t= signal= dependency,d= hold,H nice? propagate? begin,b= clusters,cluster,M=
-    quiet,Q verbose,v help,usage,h version,V";
+    container-image= container-mounts= quiet,Q verbose,v help,usage,h version,V";
 /// They concern accounting, mail, a site's plugins, or speed on a node that the job has to itself.
 pub(crate) const IGNORED: Table = "
     account,A= qos,q= reservation= licenses,L= wckey= mcs-label= priority= prefer= cluster-constraint=
     mail-type= mail-user= profile= acctg-freq= module= image= exclusive? oversubscribe,share,s time-min= tmp=
     hint= threads-per-core= cores-per-socket= sockets-per-node= ntasks-per-core= ntasks-per-socket=
     extra-node-info,B= core-spec,S= thread-spec= distribution,m= mem-bind,mem_bind= gpu-bind= gres-flags=
-    cpu-freq= gpu-freq= switches= network= contiguous spread-job use-min-nodes wait-all-nodes= delay-boot= no-kill,k?";
+    cpu-freq= gpu-freq= switches= network= contiguous spread-job use-min-nodes wait-all-nodes= delay-boot= no-kill,k?
+    container-name= container-writable container-mount-home no-container-entrypoint no-container-remap-root";
 /// They would change the result.
 pub(crate) const REFUSED: Table = "
-    deadline= uid= gid= container= bb= bbf= export-file= nodefile,F= gpus-per-socket= reboot";
+    deadline= uid= gid= container= bb= bbf= export-file= nodefile,F= gpus-per-socket= reboot
+    container-workdir= container-save= container-entrypoint container-remap-root container-env= no-container-mount-home";
 
 pub(crate) const CLUSTER_NAME: &str = "headroom";
 pub(crate) const DEFAULT_MIB_PER_CPU: u64 = 256;
 pub(crate) const MAX_TEXT_BYTES: usize = 1_024;
+/// `srun` has a connection to each.
+const MAX_NODES: u32 = 256;
 const MAX_COUNT: u32 = 1_000_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,11 +53,13 @@ pub(crate) struct Request {
     pub(crate) comment: String,
     /// `None`: the cluster's default.
     pub(crate) is_lent: Option<bool>,
-    /// `None`: one, and the job's environment does not say so. The same holds for the next one.
+    /// `None`: one for each node, and the job's environment does not say so. Likewise for the next one.
     pub(crate) tasks: Option<u32>,
     pub(crate) cpus_per_task: Option<u32>,
     pub(crate) tasks_per_node: Option<u32>,
     pub(crate) gpus_per_task: Option<u32>,
+    pub(crate) node_count: u32,
+    /// On each node, as are the next two.
     pub(crate) cpus: u32,
     pub(crate) gpus: u32,
     /// `None`: no limit.
@@ -63,6 +70,8 @@ pub(crate) struct Request {
     pub(crate) nodes: Vec<String>,
     pub(crate) excluded: Vec<String>,
     pub(crate) constraint: String,
+    /// Empty: none.
+    pub(crate) image: String,
     pub(crate) appends: Option<bool>,
     pub(crate) no_requeue: bool,
     pub(crate) priority: i32,
@@ -74,12 +83,6 @@ pub(crate) struct Request {
 pub(crate) fn refused(name: &str) -> Error {
     Error::Usage(format!(
         "Headroom does not support --{name}, and ignoring it would change the result"
-    ))
-}
-
-fn several_nodes(why: &str) -> Error {
-    Error::Failed(format!(
-        "{why}, but a job runs on one node; `headroom gang` runs a command on several nodes"
     ))
 }
 
@@ -139,13 +142,19 @@ impl Request {
             nodes: hostlist::expand(options.get("nodelist").unwrap_or_default())?,
             excluded: hostlist::expand(options.get("exclude").unwrap_or_default())?,
             constraint: options.get("constraint").unwrap_or_default().to_owned(),
+            image: image::of(options)?,
             appends: value(options, "open-mode", appends)?.map(|position| position == 1),
             priority: value(options, "nice", nice)?.unwrap_or(0).saturating_neg(),
             ..Self::default()
         };
         request.read_in_order(options)?;
         request.read_partition(options);
-        request.read_size(options)?;
+        request.read_size(options, 1)?;
+        if request.array.is_some() && request.node_count > 1 {
+            return Err(Error::Usage(
+                "the tasks of an array run on one node each; submit one job for each index".into(),
+            ));
+        }
         Ok(request)
     }
 
@@ -206,34 +215,55 @@ impl Request {
                 ("gres", _) => return Err(refused(&format!("gres={}", part.escape_debug()))),
                 _ => gpus(part).ok_or_else(|| invalid(name, text))?,
             };
-            if !kind.is_empty() {
-                self.ignored.push(format!("the GPU type {}", kind.escape_debug()));
+            let ignored = format!("the GPU type {}", kind.escape_debug());
+            if !kind.is_empty() && !self.ignored.contains(&ignored) {
+                self.ignored.push(ignored);
             }
             sum = sum.saturating_add(count);
         }
         Ok(Some(sum))
     }
 
-    fn read_size(&mut self, options: &Options) -> Result<(), Error> {
-        let least = |text: &str| count(text.split('-').next()?);
-        if let Some(nodes @ 2..) = value(options, "nodes", least)? {
-            return Err(several_nodes(&format!("--nodes asks for {nodes}")));
-        }
+    /// `usual_nodes`: their number, unless the options imply one.
+    pub(crate) fn read_size(&mut self, options: &Options, usual_nodes: u32) -> Result<(), Error> {
         let number = |name| value(options, name, count);
-        (self.tasks_per_node, self.cpus_per_task) =
-            (number("ntasks-per-node")?, number("cpus-per-task")?);
+        let named_tasks = number("ntasks")?;
+        self.tasks_per_node = number("ntasks-per-node")?;
+        self.cpus_per_task = number("cpus-per-task")?;
         self.gpus_per_task = self.read_gpus(options, "gpus-per-task")?.filter(|count| *count > 0);
-        for name in ["gres", "gpus", "gpus-per-node"] {
-            self.gpus = self.read_gpus(options, name)?.unwrap_or(0).max(self.gpus);
+
+        let range =
+            |text: &str| count(text.split('-').next()?).zip(count(text.rsplit('-').next()?));
+        let needed = named_tasks.zip(self.tasks_per_node).map(|(all, each)| all.div_ceil(each));
+        let nodes = match value(options, "nodes", range)? {
+            Some((_, most)) if needed > Some(most) => {
+                return Err(Error::Usage(
+                    "--ntasks is more than --nodes times --ntasks-per-node".into(),
+                ));
+            }
+            Some((least, _)) => least.max(needed.unwrap_or(1)),
+            None => needed.unwrap_or(usual_nodes),
+        };
+        // As in Slurm, no node is left without a task.
+        let nodes = nodes.min(named_tasks.unwrap_or(nodes));
+        if nodes > MAX_NODES {
+            return Err(Error::Usage(format!(
+                "the job needs {nodes} nodes, and can have {MAX_NODES}"
+            )));
         }
-        let by_gpus = number("ntasks-per-gpu")?.map(|tasks| tasks.saturating_mul(self.gpus.max(1)));
+        self.node_count = nodes;
+
+        let mut all_gpus = self.read_gpus(options, "gpus")?.unwrap_or(0);
+        for name in ["gres", "gpus-per-node"] {
+            all_gpus =
+                self.read_gpus(options, name)?.unwrap_or(0).saturating_mul(nodes).max(all_gpus);
+        }
+        self.gpus = all_gpus.div_ceil(nodes);
+        let by_gpus = number("ntasks-per-gpu")?.map(|tasks| tasks.saturating_mul(all_gpus.max(1)));
         let by_gpus =
-            by_gpus.or(self.gpus_per_task.map(|each| self.gpus / each).filter(|tasks| *tasks > 0));
-        self.tasks = number("ntasks")?.or(self.tasks_per_node).or(by_gpus);
-        let tasks = self.tasks.unwrap_or(1);
-        if self.tasks_per_node.is_some_and(|most| most < tasks) {
-            return Err(several_nodes("--ntasks is more than --ntasks-per-node"));
-        }
+            by_gpus.or(self.gpus_per_task.map(|each| all_gpus / each).filter(|tasks| *tasks > 0));
+        self.tasks = named_tasks.or(self.tasks_per_node.map(|each| each * nodes)).or(by_gpus);
+        let tasks = self.tasks.unwrap_or(1).div_ceil(nodes);
         self.gpus = self.gpus.max(self.gpus_per_task.unwrap_or(0).saturating_mul(tasks));
         let of_tasks = self
             .cpus_per_task
@@ -287,6 +317,10 @@ pub(crate) mod tests {
             ("--gres=gpu", (1, 256, 1)),
             ("-n2 --gpus-per-task=a100:2", (2, 512, 4)),
             ("-n8 -O --mem=0", (1, 256, 0)),
+            ("-N2 --mem=64G", (1, 65_536, 0)),
+            ("-n8 --ntasks-per-node=4", (4, 1_024, 0)),
+            ("-N2 -n5 -c2 --mem-per-cpu=100", (6, 600, 0)),
+            ("-N5 --gpus=20 --ntasks-per-node=4 -c12 --mem=1G", (48, 1_024, 4)),
         ] {
             let request = request(line).expect(line);
             assert_eq!((request.cpus, request.memory_mib(), request.gpus), size, "{line}");
@@ -296,8 +330,7 @@ pub(crate) mod tests {
     #[test]
     fn what_would_change_the_result_is_refused_and_the_rest_is_named() {
         for (line, cause) in [
-            ("-N2", "headroom gang"),
-            ("-n8 --ntasks-per-node=4", "headroom gang"),
+            ("-N257", "256"),
             ("--begin=18:00", "--begin"),
             ("--gres=fpga:1", "--gres=fpga"),
             ("--uid=5", "--uid"),

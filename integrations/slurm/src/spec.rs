@@ -45,6 +45,10 @@ pub(crate) struct Summary {
     #[serde(skip_serializing_if = "String::is_empty")]
     pub(crate) comment: String,
     pub(crate) is_lent: bool,
+    /// Besides the one that runs the script.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub(crate) other_nodes: u32,
+    /// On each node, as are the next two.
     pub(crate) cpus: u32,
     pub(crate) memory_mib: u64,
     #[serde(skip_serializing_if = "is_zero")]
@@ -68,6 +72,15 @@ impl Summary {
     /// `None`: it is no Slurm job.
     pub(crate) fn of(job: &headroom_proto::v1::JobRecord) -> Option<Self> {
         serde_json::from_str(job.labels.get(LABEL)?).ok()
+    }
+
+    pub(crate) const fn nodes(&self) -> u32 {
+        self.other_nodes.saturating_add(1)
+    }
+
+    /// The sum over its nodes.
+    pub(crate) fn total(&self, on_each: impl Into<u64>) -> u64 {
+        on_each.into().saturating_mul(self.nodes().into())
     }
 
     pub(crate) const fn partition(&self) -> &'static str {
@@ -108,6 +121,12 @@ pub(crate) struct JobSpec {
     pub(crate) overcommits: bool,
     pub(crate) umask: Option<u32>,
     pub(crate) limits: Limits,
+    /// As its user has named it. Empty: none.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub(crate) image: String,
+    /// Its nodes prove this to each other.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub(crate) secret: String,
 }
 
 impl JobSpec {

@@ -6,6 +6,7 @@ use crate::{
     directories::Needs,
     environment,
     error::{Error, invalid},
+    image,
     job::Job,
     limits::Limits,
     node,
@@ -13,6 +14,7 @@ use crate::{
     request::{CLUSTER_NAME, DEFAULT_MIB_PER_CPU, Memory, Request, refused},
     spec::{self, Bytes, JobSpec, Summary},
     syntax::{
+        hostlist,
         job_id::{JobId, TaskNumbers},
         options::Options,
     },
@@ -62,6 +64,7 @@ pub(crate) fn describe(
         login: login(),
         comment: request.comment.clone(),
         is_lent: false,
+        other_nodes: request.node_count - 1,
         cpus: request.cpus,
         memory_mib: request.memory_mib(),
         gpus: request.gpus,
@@ -88,7 +91,13 @@ pub(crate) fn describe(
             && (options.has("get-user-env") || !environment::exports_all(export)),
         appends: request.appends.unwrap_or(false),
         warning: request.warning,
-        tasks: request.tasks.unwrap_or(1),
+        tasks: request.tasks.unwrap_or(request.node_count),
+        image: request.image.clone(),
+        secret: if request.node_count > 1 {
+            Uuid::new_v4().simple().to_string()
+        } else {
+            String::new()
+        },
         cpus_per_task: request.cpus_per_task.unwrap_or(1),
         gpus_per_task: request.gpus_per_task,
         overcommits: options.has("overcommit"),
@@ -98,6 +107,7 @@ pub(crate) fn describe(
 
 /// Those that are known before the job starts.
 fn variables(request: &Request) -> impl Iterator<Item = (&'static str, String)> {
+    let nodes = request.node_count;
     let gpus = Some(request.gpus).filter(|gpus| *gpus > 0);
     let indices = request.array.as_ref().map(|(indices, _)| indices);
     let step = indices.map(|it| if let [range] = it.ranges() { range.step } else { 1 });
@@ -105,11 +115,9 @@ fn variables(request: &Request) -> impl Iterator<Item = (&'static str, String)> 
         ("SLURM_NTASKS", request.tasks),
         ("SLURM_NPROCS", request.tasks),
         ("SLURM_NTASKS_PER_NODE", request.tasks_per_node),
-        ("SLURM_TASKS_PER_NODE", request.tasks.or(Some(1))),
         ("SLURM_CPUS_PER_TASK", request.cpus_per_task),
         ("SLURM_CPUS_ON_NODE", Some(request.cpus)),
-        ("SLURM_JOB_CPUS_PER_NODE", Some(request.cpus)),
-        ("SLURM_GPUS", gpus),
+        ("SLURM_GPUS", gpus.map(|each| each.saturating_mul(nodes))),
         ("SLURM_GPUS_PER_NODE", gpus),
         ("SLURM_GPUS_ON_NODE", gpus),
         ("SLURM_GPUS_PER_TASK", request.gpus_per_task),
@@ -125,7 +133,14 @@ fn variables(request: &Request) -> impl Iterator<Item = (&'static str, String)> 
             Memory::PerGpu(mib) => ("SLURM_MEM_PER_GPU", mib.to_string()),
         });
     let counts = counts.into_iter().filter_map(|(name, count)| Some((name, count?.to_string())));
-    counts.chain(memory).chain([("SLURM_CLUSTER_NAME", CLUSTER_NAME.to_owned())])
+    counts.chain(memory).chain([
+        ("SLURM_CLUSTER_NAME", CLUSTER_NAME.to_owned()),
+        (
+            "SLURM_TASKS_PER_NODE",
+            hostlist::counts(&hostlist::distribute(request.tasks.unwrap_or(nodes), nodes)),
+        ),
+        ("SLURM_JOB_CPUS_PER_NODE", hostlist::counts(&vec![request.cpus; nodes as usize])),
+    ])
 }
 
 pub(crate) async fn submit(
@@ -135,7 +150,8 @@ pub(crate) async fn submit(
     mut spec: JobSpec,
 ) -> Result<JobRecord, Error> {
     let earlier = dependencies(cluster, options, &spec.summary).await?;
-    let (nodes, mut placement) = place(cluster, request, &Needs::of(&spec)).await?;
+    let needs = Needs::of(&spec);
+    let (nodes, mut placement) = place(cluster, request, &needs).await?;
     request.warnings.append(&mut placement.warnings);
     if options.has("mem") && request.memory.is_none() {
         let mib = request.memory_mib();
@@ -154,10 +170,20 @@ pub(crate) async fn submit(
     if options.has("test-only") {
         let Summary { cpus, memory_mib, gpus, .. } = spec.summary;
         let partition = spec.summary.partition();
+        let nodes = match spec.summary.nodes() {
+            1 => String::new(),
+            count => format!(" on each of {count} nodes"),
+        };
         crate::error::note(&format!(
-            "sbatch: the job would get {cpus} CPUs, {memory_mib} MiB and {gpus} GPUs in partition {partition}"
+            "sbatch: the job would get {cpus} CPUs, {memory_mib} MiB and {gpus} GPUs{nodes} in partition {partition}"
         ));
         return Err(Error::Exit(0));
+    }
+    if !spec.image.is_empty() {
+        let image = image::describe(cluster, &spec.image, &needs, options).await?;
+        let tasks =
+            framework.job.iter_mut().flat_map(|job| &mut job.tasks).flat_map(|one| &mut one.task);
+        tasks.for_each(|task| task.container = Some(image.clone().into()));
     }
     let job = Some(JobSelector {
         name: framework.name.clone(),
@@ -301,7 +327,11 @@ fn framework(
         .filter(|(_, lines)| !lines.is_empty())
         .map(|(name, lines)| (name.to_owned(), lines))
         .collect();
-    let argv = node::command(node::RUN, [spec.command.clone()]);
+    let last_rank = Some(spec.summary.other_nodes).filter(|count| *count > 0);
+    let argv = node::command(
+        last_rank.map_or(node::RUN, |_| node::RUN_ON_SEVERAL),
+        [spec.command.clone()],
+    );
     let mut task = TaskInfo {
         command: Some(Command { argv, environment, ..Command::default() }),
         limit_memory_mib: Some(
@@ -329,8 +359,8 @@ fn framework(
             ..Wanted::default()
         }),
         hostnames: placement.hostnames,
-        first_index: index_ranges.first().map(|range| range.first),
-        last_index: index_ranges.last().map(|range| range.last),
+        first_index: index_ranges.first().map(|range| range.first).or(last_rank.map(|_| 0)),
+        last_index: index_ranges.last().map(|range| range.last).or(last_rank),
         index_ranges,
         max_running: spec.summary.max_running,
         no_requeue: request.no_requeue,
@@ -338,12 +368,14 @@ fn framework(
         with_job_variables: true,
         ..JobTask::default()
     };
+    let terms = Some(v1::Gang { per_agent: 1, ports: 1, ..v1::Gang::default() });
     Ok(FrameworkInfo {
         name: unique_name(&spec.summary.name),
         accepts_revocable: placement.is_lent,
         only_revocable: placement.is_lent,
         job: Some(v1::Job {
             tasks: vec![one],
+            gang: last_rank.map(|_| v1::JobGang { terms, ..v1::JobGang::default() }),
             later_nodes: placement.later_nodes,
             ..v1::Job::default()
         }),

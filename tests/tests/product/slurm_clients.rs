@@ -113,6 +113,8 @@ fn mpi_ranks_find_each_other() {
     let line = "echo 'from mpi4py import MPI; world = MPI.COMM_WORLD; print(world.allreduce(world.rank + 1))' > sum.py
         sbatch -QW -n3 -o out --wrap 'srun python sum.py && mpiexec python sum.py' || true; tr -d '\\n' < out";
     assert_eq!(cluster.login.shell("ann").out(line), "666666");
+    let line = "sbatch -QW -N2 -n3 -o out --wrap 'srun python sum.py && mpiexec python sum.py' || true; tr -d '\\n' < out";
+    assert_eq!(cluster.login.shell("ann").out(line), "666666");
 }
 
 #[test]

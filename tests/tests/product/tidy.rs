@@ -32,7 +32,7 @@ const OURS: [(&str, &[&str]); 22] = [
     ("integrations/hadoop", &["client", "proto"]),
     ("integrations/libmesos", &[]),
     ("integrations/mpi", &["client", "proto", "server"]),
-    ("integrations/slurm", &["client", "jobs", "mpi", "proto", "server"]),
+    ("integrations/slurm", &["client", "jobs", "mpi", "proto", "server", "tls"]),
     ("proto", &[]),
     ("sim", &["agent-core", "allocator-core", "jobs"]),
     ("sim/faults", &["agent-core", "allocator-core", "sim", "zookeeper"]),
@@ -273,4 +273,17 @@ fn documented_bounds_are_those_of_the_code() {
     }
     assert!(page.contains("| `MAX_"), "the page has no bounds where this test looks");
     none(&errors);
+}
+
+#[test]
+fn the_openapi_description_has_exactly_the_served_paths() {
+    let routes = ["jobs/http.rs", "members/sign_in.rs"]
+        .map(|file| read(&Path::new("allocator/src/api").join(file)));
+    let description = read(Path::new("proto/src/gen/openapi.json"));
+    let paths = |text: &str| {
+        let paths = text.split('"').filter(|it| it.starts_with("/v1/") && !it.ends_with(".json"));
+        std::collections::BTreeSet::from_iter(paths.map(str::to_owned))
+    };
+    assert!(paths(&description).contains("/v1/jobs"));
+    assert_eq!(paths(&routes.concat()), paths(&description));
 }

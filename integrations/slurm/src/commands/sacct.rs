@@ -49,6 +49,14 @@ struct Line<'a> {
 }
 
 impl Line<'_> {
+    fn nodes(&self) -> u64 {
+        if self.is_batch { 1 } else { self.row.job.summary.nodes().into() }
+    }
+
+    fn cpus(&self) -> u64 {
+        u64::from(self.row.job.summary.cpus) * self.nodes()
+    }
+
     fn memory(&self, mib: f64, usual: String) -> String {
         let Some(unit) = self.unit else { return usual };
         let amount = mib / 1_024_f64.powi(unit as i32 - 1);
@@ -56,7 +64,7 @@ impl Line<'_> {
     }
 
     fn requested_memory(&self) -> String {
-        let mib = self.row.job.summary.memory_mib;
+        let mib = self.row.job.summary.memory_mib.saturating_mul(self.nodes());
         self.memory(mib as f64, values::memory(mib))
     }
 
@@ -83,9 +91,12 @@ impl Line<'_> {
 
     fn resources(&self) -> String {
         let summary = &self.row.job.summary;
-        let gpus =
-            if summary.gpus > 0 { format!("gres/gpu={},", summary.gpus) } else { String::new() };
-        format!("cpu={},{gpus}mem={},node=1", summary.cpus, self.requested_memory())
+        let gpus = if summary.gpus > 0 {
+            format!("gres/gpu={},", u64::from(summary.gpus) * self.nodes())
+        } else {
+            String::new()
+        };
+        format!("cpu={},{gpus}mem={},node={}", self.cpus(), self.requested_memory(), self.nodes())
     }
 }
 
@@ -110,13 +121,20 @@ static FIELDS: [Field; 34] = [
     ("Reason", 22, |it| it.of_job(it.row.reason())),
     ("ExitCode", 8, |it| format!("{}:{}", it.row.exit.0, it.row.exit.1)),
     ("NodeList", 15, |it| {
-        if it.row.node().is_empty() { "None assigned" } else { it.row.node() }.into()
+        if it.row.node().is_empty() {
+            "None assigned"
+        } else if it.is_batch {
+            it.row.node()
+        } else {
+            it.row.nodes()
+        }
+        .into()
     }),
-    ("NNodes", 8, |_| "1".into()),
-    ("AllocNodes", 10, |_| "1".into()),
-    ("AllocCPUS", 10, |it| it.row.job.summary.cpus.to_string()),
-    ("NCPUS", 10, |it| it.row.job.summary.cpus.to_string()),
-    ("ReqCPUS", 8, |it| it.row.job.summary.cpus.to_string()),
+    ("NNodes", 8, |it| it.nodes().to_string()),
+    ("AllocNodes", 10, |it| it.nodes().to_string()),
+    ("AllocCPUS", 10, |it| it.cpus().to_string()),
+    ("NCPUS", 10, |it| it.cpus().to_string()),
+    ("ReqCPUS", 8, |it| it.cpus().to_string()),
     ("ReqMem", 10, |it| it.of_job(&it.requested_memory())),
     ("AllocTRES", 10, |it| it.resources()),
     ("ReqTRES", 10, |it| it.of_job(&it.resources())),
@@ -126,8 +144,8 @@ static FIELDS: [Field; 34] = [
     ("End", 19, |it| time::point(it.row.finished_ms(), "Unknown")),
     ("Elapsed", 10, |it| time::long(it.row.elapsed_s())),
     ("ElapsedRaw", 10, |it| it.row.elapsed_s().to_string()),
-    ("CPUTime", 10, |it| time::long(it.row.elapsed_s() * u64::from(it.row.job.summary.cpus))),
-    ("CPUTimeRAW", 10, |it| (it.row.elapsed_s() * u64::from(it.row.job.summary.cpus)).to_string()),
+    ("CPUTime", 10, |it| time::long(it.row.elapsed_s() * it.cpus())),
+    ("CPUTimeRAW", 10, |it| (it.row.elapsed_s() * it.cpus()).to_string()),
     ("TotalCPU", 10, |it| {
         let seconds = it.row.attempt.as_ref().and_then(|attempt| attempt.cpu_seconds);
         seconds.map(|seconds| time::long(seconds.round() as u64)).unwrap_or_default()

@@ -142,5 +142,12 @@ async fn send(
         _ => Target::Steps,
     };
     let argv = node::command(node::SIGNAL, [signal.to_string(), target.word().to_owned()]);
-    cluster.exec(&row.job.record, row.index, argv, mpsc::channel(1).1).await
+    let tasks = match row.job.summary.nodes() {
+        1 => vec![row.index],
+        nodes => (0..nodes).rev().map(Some).collect(),
+    };
+    for index in tasks {
+        cluster.exec(&row.job.record, index, argv.clone(), mpsc::channel(1).1).await?;
+    }
+    Ok(())
 }

@@ -123,6 +123,7 @@ fn lines(row: &Row) -> Vec<String> {
         job_name: &summary.name,
         user: &record.user,
         node,
+        node_number: 0,
         step: None,
         rank: 0,
     };
@@ -134,7 +135,11 @@ fn lines(row: &Row) -> Vec<String> {
                 .to_string(),
         )
     };
-    let gpus = if summary.gpus > 0 { format!(",gres/gpu={}", summary.gpus) } else { String::new() };
+    let gpus = if summary.gpus > 0 {
+        format!(",gres/gpu={}", summary.total(summary.gpus))
+    } else {
+        String::new()
+    };
     let mut lines = vec![
         format!(
             "JobId={} {}JobName={}",
@@ -164,15 +169,22 @@ fn lines(row: &Row) -> Vec<String> {
         format!("SubmitTime={}", point(Some(record.submitted_ms))),
         format!("StartTime={} EndTime={}", point(row.started_ms()), point(row.end_ms())),
         format!("Partition={}", summary.partition()),
-        format!("NodeList={node} BatchHost={node}"),
         format!(
-            "NumNodes=1 NumCPUs={} NumTasks={} CPUs/Task={}",
-            summary.cpus, spec.tasks, spec.cpus_per_task
+            "NodeList={} BatchHost={node}",
+            if row.nodes().is_empty() { node } else { row.nodes() }
         ),
         format!(
-            "TRES=cpu={},mem={},node=1{gpus}",
-            summary.cpus,
-            values::memory(summary.memory_mib)
+            "NumNodes={} NumCPUs={} NumTasks={} CPUs/Task={}",
+            summary.nodes(),
+            summary.total(summary.cpus),
+            spec.tasks,
+            spec.cpus_per_task
+        ),
+        format!(
+            "TRES=cpu={},mem={},node={}{gpus}",
+            summary.total(summary.cpus),
+            values::memory(summary.total(summary.memory_mib)),
+            summary.nodes()
         ),
         format!("Command={}", text(&spec.command)),
         format!("WorkDir={}", text(&spec.directory)),

@@ -55,12 +55,12 @@ static FIELDS: [Field<Row>; 31] = [
     field('r', "reason", "REASON", |row| row.reason().into()),
     field('R', "reasonlist", "NODELIST(REASON)", |row| match row.state {
         State::Pending | State::Failed | State::Timeout => format!("({})", row.reason()),
-        _ => row.node().into(),
+        _ => row.nodes().into(),
     }),
-    field('N', "nodelist", "NODELIST", |row| row.node().into()),
+    field('N', "nodelist", "NODELIST", |row| row.nodes().into()),
     field('B', "batchhost", "EXEC_HOST", |row| or(row.node(), "n/a")),
-    field('D', "numnodes", "NODES", |_| "1".into()),
-    field('C', "numcpus", "CPUS", |row| row.job.summary.cpus.to_string()),
+    field('D', "numnodes", "NODES", |row| row.job.summary.nodes().to_string()),
+    field('C', "numcpus", "CPUS", |row| row.job.summary.total(row.job.summary.cpus).to_string()),
     field('m', "minmemory", "MIN_MEMORY", |row| values::memory(row.job.summary.memory_mib)),
     field('b', "tres-per-node", "TRES_PER_NODE", |row| match row.job.summary.gpus {
         0 => "N/A".into(),
@@ -187,7 +187,7 @@ impl Line {
     fn of(row: &Row, format: &Format<Row>, keys: &[SortKey]) -> Self {
         let value = |(field, _): &SortKey| match field.letter {
             'i' | 'A' | 'F' => (row.id().number, format!("{:010}", row.index.unwrap_or(u32::MAX))),
-            'C' => (row.job.summary.cpus.into(), String::new()),
+            'C' => (row.job.summary.total(row.job.summary.cpus), String::new()),
             'm' => (row.job.summary.memory_mib, String::new()),
             'Q' => (row.job.record.priority.abs_diff(i32::MIN).into(), String::new()),
             'M' => (row.elapsed_s(), String::new()),

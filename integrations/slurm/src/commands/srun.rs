@@ -2,7 +2,7 @@
 
 use super::{common, variables};
 use crate::{
-    cluster::{Cluster, selector},
+    cluster::{Cluster, first_rank, selector},
     error::{Error, note},
     job::{Filter, Job, State},
     node::{self, job_dir::JobDir, step},
@@ -53,7 +53,7 @@ pub(crate) async fn run(arguments: &[OsString], cluster: &Cluster) -> Result<u8,
         request.ignore("cpu-bind", binding);
     }
     match job_dir {
-        Some(dir) => step::run(&dir, &options, request).await,
+        Some(dir) => step::run(&dir, (arguments, &options), request).await,
         None if options.has("jobid") => Err(Error::Usage(
             "--jobid works only inside that job; `headroom exec` enters one".into(),
         )),
@@ -150,7 +150,8 @@ async fn follow(
     sends_stdin: bool,
     mut is_quiet: bool,
 ) -> Result<u8, Error> {
-    let wait = WaitJobRequest { job: Some(selector(job, None)), timeout_ms: Some(POLL_MS) };
+    let wait =
+        WaitJobRequest { job: Some(selector(job, first_rank(job))), timeout_ms: Some(POLL_MS) };
     let (began, mut copied, mut is_whole) = (Instant::now(), None, true);
     loop {
         let found = cluster
@@ -158,6 +159,7 @@ async fn follow(
             .await?;
         let attempt =
             found.task.and_then(|mut task| task.attempts.pop()).filter(TaskAttempt::has_sandbox);
+        let has_exited = attempt.as_ref().is_some_and(|it| it.finished_ms.is_some());
         if let Some(attempt) = attempt.filter(|it| copied.as_ref() != Some(&it.start_id)) {
             let outputs = async {
                 tokio::try_join!(
@@ -179,6 +181,10 @@ async fn follow(
         }
         let Some(finished) = found.job.filter(|job| job.state().is_final()).and_then(Job::of)
         else {
+            if has_exited {
+                // The call does not wait for the job's other nodes.
+                sleep(Duration::from_millis(POLL_MS)).await;
+            }
             continue;
         };
         let code = finished.record.result.as_ref().map_or(1, |result| result.exit_code as u8);
@@ -188,7 +194,10 @@ async fn follow(
             .pop()
             .ok_or(Error::UnknownJob)?;
         let attempt = row.attempt.unwrap_or_default();
-        if !matches!(row.state, State::Completed | State::Failed) || attempt.exit_code.is_none() {
+        if !matches!(row.state, State::Completed | State::Failed)
+            || attempt.exit_code.is_none()
+            || row.state == State::Failed && attempt.started_ms.is_none()
+        {
             note(
                 format!("srun: job {} is {}; {}", job.number, row.state.long(), attempt.message)
                     .trim_end_matches([';', ' ']),
@@ -212,7 +221,7 @@ async fn copy(
     mut to: impl Write,
 ) -> Result<bool, Error> {
     let (job, file, start_id) =
-        (Some(selector(job, None)), file.to_owned(), attempt.start_id.clone());
+        (Some(selector(job, first_rank(job))), file.to_owned(), attempt.start_id.clone());
     let mut request = ReadJobLogRequest { job, file, start_id, ..ReadJobLogRequest::default() };
     let mut is_whole = true;
     loop {
@@ -250,7 +259,9 @@ async fn send_stdin(cluster: &Cluster, job: &JobRecord) {
         {}
         let _ = sender.blocking_send(Input::Closed(true));
     });
-    if let Err(error) = cluster.exec(job, None, node::command(node::STDIN, []), input).await {
+    if let Err(error) =
+        cluster.exec(job, first_rank(job), node::command(node::STDIN, []), input).await
+    {
         // Usually the job has just finished, and this command leaves before the pause is over.
         sleep(QUIET_WAIT).await;
         note(&format!("srun: error: cannot send the standard input: {error}"));

@@ -7,6 +7,8 @@ use crate::{
     syntax::{file_pattern::Names, job_id::JobId, values::parse_signal},
 };
 use nix::{
+    fcntl::{FcntlArg, fcntl},
+    libc,
     sys::{
         signal::{Signal, kill, killpg},
         stat::Mode,
@@ -32,11 +34,20 @@ pub(super) const BIN: &str = "headroom-slurm-commands";
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// One start of a job.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Allocation {
     pub(super) number: u64,
     pub(super) index: Option<u32>,
     pub(super) node: String,
+    /// The names of all its nodes, and the position of this one among them. A runner of an earlier release writes
+    /// neither.
+    #[serde(default)]
+    pub(super) nodes: Vec<String>,
+    #[serde(default)]
+    pub(super) position: usize,
+    /// Where the runners of these nodes listen. Empty: it has one node.
+    #[serde(default)]
+    pub(super) addresses: Vec<String>,
     pub(super) user: String,
     /// Without script and environment.
     pub(crate) spec: JobSpec,
@@ -58,6 +69,7 @@ impl Allocation {
             job_name: &self.spec.summary.name,
             user: &self.user,
             node: &self.node,
+            node_number: self.position,
             step: None,
             rank: 0,
         }
@@ -112,7 +124,9 @@ impl JobDir {
     pub(crate) fn allocation(&self) -> Result<Allocation, Error> {
         let read = fs::read(self.0.join("allocation.json"))
             .and_then(|it| Ok(serde_json::from_slice(&it)?));
-        read.map_err(Error::io("cannot read the job's allocation"))
+        let mut job: Allocation = read.map_err(Error::io("cannot read the job's allocation"))?;
+        job.nodes.extend(job.nodes.is_empty().then(|| job.node.clone()));
+        Ok(job)
     }
 
     pub(crate) fn ask_for_requeue(&self) -> Result<(), Error> {
@@ -123,7 +137,8 @@ impl JobDir {
         self.0.join("requeue").exists()
     }
 
-    /// Notes the leaders of process groups: those of a step, or the script. They count while the file is locked.
+    /// Notes the leaders of process groups: those of a step, by the process ID of its `srun`, or the script. They count
+    /// while the file is locked.
     pub(super) fn register(&self, step: Option<u32>, leaders: &[Pid]) -> io::Result<File> {
         let mut file = File::create(
             step.map_or(self.0.join("batch"), |step| self.0.join(format!("steps/{step}"))),
@@ -178,23 +193,32 @@ impl JobDir {
         file.write_all(b".").map(|()| step)
     }
 
-    /// Waits until `wanted` of the job's CPUs or GPUs are free of other steps. Returns their positions; each is taken until
-    /// its file is closed.
-    pub(super) fn take(&self, kind: &str, wanted: u32, total: u32) -> io::Result<Vec<(u32, File)>> {
-        let mut taken = Vec::new();
-        if wanted == 0 {
-            return Ok(taken);
-        }
-        // Only one step polls; the others sleep here.
-        let _turn = self.open_locked(&format!("{kind}-queue"))?;
+    /// Waits until `count` of these nodes have `cpus` and `gpus` free of other steps. The first `required` of them must
+    /// be among those. Both amounts are the number wanted, and that of the job.
+    pub(super) fn take(
+        &self,
+        (nodes, required, count): (&[usize], usize, usize),
+        cpus: (u32, u32),
+        gpus: (u32, u32),
+    ) -> io::Result<Vec<Taken>> {
+        // Only one step of each kind polls; the others sleep here.
+        let _turn = self.open_locked(if gpus.0 > 0 { "gpu-queue" } else { "cpu-queue" })?;
         loop {
-            for position in 0..total {
-                let file = File::create(self.0.join(format!("{kind}-{position}")))?;
-                taken.extend(file.try_lock().is_ok().then_some((position, file)));
-                if taken.len() >= wanted as usize {
+            let mut taken = Vec::new();
+            for (at, &node) in nodes.iter().enumerate() {
+                let locks = File::create(self.0.join(format!("slots-{node}")))?;
+                match lock_slots(&locks, cpus.1, gpus)
+                    .filter(|_| lock_slots(&locks, 0, cpus).is_some())
+                {
+                    Some(gpus) => taken.push(Taken { node, gpus, _locks: Some(locks) }),
+                    None if at < required => break,
+                    None => {}
+                }
+                if taken.len() == count {
                     return Ok(taken);
                 }
             }
+            drop(taken);
             sleep(PAUSE);
         }
     }
@@ -205,6 +229,31 @@ impl JobDir {
         let _ = mkfifo(&path, Mode::S_IRUSR | Mode::S_IWUSR);
         path
     }
+}
+
+/// What a step holds of one node, until this is dropped.
+pub(super) struct Taken {
+    pub(super) node: usize,
+    /// Their positions among the job's on that node.
+    pub(super) gpus: Vec<u32>,
+    pub(super) _locks: Option<File>,
+}
+
+/// Each CPU and GPU is a byte of its node's file, from `first` on. So a step needs one descriptor for each node.
+fn lock_slots(file: &File, first: u32, (wanted, total): (u32, u32)) -> Option<Vec<u32>> {
+    let is_locked = |position: &u32| {
+        let (l_type, l_whence) = (libc::F_WRLCK as _, libc::SEEK_SET as _);
+        let byte = libc::flock {
+            l_type,
+            l_whence,
+            l_start: (first + position).into(),
+            l_len: 1,
+            l_pid: 0,
+        };
+        fcntl(file, FcntlArg::F_OFD_SETLK(&byte)).is_ok()
+    };
+    Some(Vec::from_iter((0..total).filter(is_locked).take(wanted as usize)))
+        .filter(|it| it.len() == wanted as usize)
 }
 
 fn leaders(path: PathBuf) -> Vec<Pid> {

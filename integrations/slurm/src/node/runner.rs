@@ -1,9 +1,13 @@
 //! The main process of a job. It starts the script, enforces the time limit, and ends as the script has.
 
 use super::{
-    diagnosis, exec,
+    diagnosis,
+    environment::{complete, login_environment, replace_unusable_paths},
+    exec,
     files::{self, Outputs},
-    job_dir::{self, Allocation, JobDir, Target},
+    gang::{self, OtherNodes, PeerEvent, Role, Stop},
+    job_dir::{Allocation, JobDir, Target},
+    step_server,
     time_limit::{Event, TimeLimit},
 };
 use crate::{
@@ -14,20 +18,17 @@ use crate::{
     syntax::time,
 };
 use headroom_client::exit_code;
-use headroom_proto::jobs::{
-    INDEX_VARIABLE, JOB_ADDRESS_VARIABLE, JOB_VARIABLE, NODE_VARIABLE, RESTARTS_VARIABLE,
-};
+use headroom_proto::jobs::{INDEX_VARIABLE, JOB_VARIABLE, NODE_VARIABLE};
 use headroom_server::isolation_hint::{Visibility, follow_links};
 use nix::{
     sys::{
         signal::Signal,
         stat::{Mode, umask},
     },
-    unistd::{AccessFlags, Gid, Pid, Uid, User, access},
+    unistd::Pid,
 };
 use std::{
     env,
-    ffi::{OsStr, OsString},
     fs::{File, OpenOptions},
     io::{self, Write as _},
     os::unix::{
@@ -35,8 +36,8 @@ use std::{
         fs::OpenOptionsExt as _,
         process::{CommandExt as _, ExitStatusExt as _},
     },
-    path::Path,
     process::{ExitStatus, Stdio},
+    sync::Arc,
     time::Duration,
 };
 use tokio::{
@@ -46,17 +47,8 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-/// For a login shell, and for `srun` to send its input.
+/// For `srun` to send its input.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
-/// The beginnings of the agent's variables that the script needs too.
-const OF_THE_NODE: [&str; 6] = [
-    "CUDA_",
-    "HEADROOM_JOB",
-    "HEADROOM_HIDDEN_PATHS",
-    "HEADROOM_WRITABLE_PATHS",
-    "NVIDIA_",
-    "HEADROOM_GPU_",
-];
 
 pub(crate) async fn run() -> Result<u8, Error> {
     let variable = |name| {
@@ -65,15 +57,39 @@ pub(crate) async fn run() -> Result<u8, Error> {
     };
     let mut spec = JobSpec::parse(&variable(spec::VARIABLE)?)?;
     let (script, inherited) = (spec.script.take(), std::mem::take(&mut spec.environment));
-    let allocation = Allocation {
+    let mut allocation = Allocation {
         number: variable(JOB_VARIABLE)?.parse().unwrap_or_default(),
         index: variable(INDEX_VARIABLE).ok().and_then(|index| index.parse().ok()),
         node: variable(NODE_VARIABLE)?,
+        nodes: vec![variable(NODE_VARIABLE)?],
+        position: 0,
+        addresses: Vec::new(),
         user: login(),
         spec,
     };
-    let (dir, spec) = (JobDir::in_sandbox()?, &allocation.spec);
+    let Some((role, steps)) = gang::assemble(&mut allocation).await? else {
+        // Nothing has run yet.
+        return die_by(spec::REQUEUE as i32);
+    };
+    let allocation = Arc::new(allocation);
+    let (dir, spec) = (Arc::new(JobDir::in_sandbox()?), &allocation.spec);
     let bin = dir.prepare(&allocation).map_err(Error::io("cannot write to the sandbox"))?;
+    tokio::spawn(step_server::serve(steps, Arc::clone(&allocation), Arc::clone(&dir)));
+    let mut others = match role {
+        Role::First(others) => others,
+        Role::Other(first) => {
+            spec.umask.inspect(|mask| _ = umask(Mode::from_bits_truncate(*mask)));
+            return match gang::follow(first, &dir)
+                .await
+                .map_err(Error::io("cannot handle signals"))?
+            {
+                Stop::Finished => Ok(0),
+                Stop::Terminated => die_by(Signal::SIGTERM as i32),
+                // If the job may not start again, the first node fails it.
+                Stop::Broken => die_by(spec::REQUEUE as i32),
+            };
+        }
+    };
     let program = script.as_ref().map_or(Ok(bin.join("srun")), |script| write_script(&dir, script));
     let mut command = exec::command(
         program.map_err(Error::io("cannot write the script"))?,
@@ -88,7 +104,7 @@ pub(crate) async fn run() -> Result<u8, Error> {
     if let Some(mask) = spec.umask {
         umask(Mode::from_bits_truncate(mask));
     }
-    command.env_clear().envs(complete(environment, &allocation, &dir, &bin));
+    command.env_clear().envs(complete(environment, &allocation, &dir));
     env::set_current_dir(&spec.directory)
         .map_err(Error::io(format!("cannot work in {}", spec.directory)))?;
     let errors = match connect(&mut command, &allocation, &dir).await {
@@ -114,13 +130,18 @@ pub(crate) async fn run() -> Result<u8, Error> {
         write_error(&format!("headroom: *** JOB {id} ON {node} {event} AT {now} ***"));
     };
     let mut limit = TimeLimit::new(spec.summary.time_limit_min, spec.warning);
-    let status = match supervise(command, &dir, &mut limit, &mut report).await {
+    let status = match supervise(command, (&dir, &mut others), &mut limit, &mut report).await {
         Ok(status) => status,
         Err(error) => {
             report(&format!("CANNOT START ITS SCRIPT ({error})"));
             return Ok(exec::NOT_STARTED);
         }
     };
+    // Whatever the script has made of it, a lost node is no result of the job.
+    if let Some(position) = others.finish().await.filter(|_| !limit.has_expired()) {
+        report(&format!("HAS LOST ITS NODE {}", allocation.nodes[position]));
+        return if spec.summary.no_requeue { Ok(1) } else { die_by(spec::REQUEUE as i32) };
+    }
     if status.code().is_some_and(|code| code != 0)
         && let Some(hint) =
             errors.as_ref().and_then(|file| diagnosis::isolation_hint(file, lacks_home))
@@ -160,98 +181,6 @@ fn die_by(signal: i32) -> Result<u8, Error> {
     ))
 }
 
-/// What the user's profile sets on this node, as far as that works.
-async fn login_environment() -> Environment {
-    let Ok(Some(user)) = User::from_uid(Uid::effective()) else { return Environment::new() };
-    let name = OsString::from(&user.name);
-    let basics = [
-        ("HOME", user.dir.into()),
-        ("SHELL", user.shell.clone().into()),
-        ("USER", name.clone()),
-        ("LOGNAME", name),
-    ];
-    let mut environment: Environment = basics.map(|(name, value)| (name.into(), value)).into();
-    environment.extend(env::var_os("PATH").map(|path| ("PATH".into(), path)));
-    let mut shell = Command::new(user.shell);
-    // The first NUL ends what the profile prints.
-    shell
-        .args(["-l", "-c", "printf '\\0'; env -0"])
-        .env_clear()
-        .envs(&environment)
-        .stdin(Stdio::null())
-        .kill_on_drop(true);
-    if let Ok(Ok(output)) = timeout(START_TIMEOUT, shell.output()).await {
-        let pairs = output.stdout.split(|byte| *byte == 0).skip(1).filter_map(|pair| {
-            let (name, value) = pair.split_at(pair.iter().position(|byte| *byte == b'=')?);
-            Some((OsStr::from_bytes(name).to_owned(), OsStr::from_bytes(&value[1..]).to_owned()))
-        });
-        environment.extend(pairs);
-    }
-    environment
-}
-
-/// Replaces what only the submitter's machine has. Returns whether that includes the home.
-fn replace_unusable_paths(environment: &mut Environment) -> bool {
-    let lacks = |name: &str, mode| {
-        environment.get(OsStr::new(name)).is_none_or(|path| access(&**path, mode).is_err())
-    };
-    let [lacks_home, lacks_tmp] = ["HOME", "TMPDIR"].map(|name| lacks(name, AccessFlags::W_OK));
-    let lacks_credential =
-        ["HEADROOM_CREDENTIAL", "HEADROOM_CA"].iter().any(|name| lacks(name, AccessFlags::R_OK));
-    if lacks_credential && env::var_os(JOB_ADDRESS_VARIABLE).is_some() {
-        environment.retain(|name, _| {
-            !["HEADROOM_ADDRESS", "HEADROOM_CREDENTIAL"].iter().any(|it| name == it)
-        });
-    }
-    environment.extend(lacks_tmp.then(|| ("TMPDIR".into(), "/tmp".into())));
-    environment
-        .extend(env::var_os("HOME").filter(|_| lacks_home).map(|sandbox| ("HOME".into(), sandbox)));
-    lacks_home
-}
-
-/// Adds the variables of this start.
-fn complete(
-    mut environment: Environment,
-    allocation: &Allocation,
-    dir: &JobDir,
-    bin: &Path,
-) -> Environment {
-    let Allocation { number, index, node, user, spec } = allocation;
-    let is_of_node =
-        |name: &OsString| OF_THE_NODE.iter().any(|it| name.as_bytes().starts_with(it.as_bytes()));
-    environment.extend(env::vars_os().filter(|(name, _)| is_of_node(name)));
-    let path =
-        environment.remove(OsStr::new("PATH")).or_else(|| env::var_os("PATH")).unwrap_or_default();
-    // The job that has submitted this one has added its own.
-    let path = env::split_paths(&path).filter(|it| !it.ends_with(job_dir::BIN));
-    environment.extend(
-        env::join_paths([bin.to_owned()].into_iter().chain(path)).map(|path| ("PATH".into(), path)),
-    );
-    environment.insert(job_dir::VARIABLE.into(), dir.0.clone().into());
-    let mut set = |names: &[&str], value: &dyn ToString| {
-        environment.extend(names.iter().map(|name| (name.into(), value.to_string().into())));
-    };
-    set(&["SLURM_JOB_ID", "SLURM_JOBID"], &allocation.raw_id());
-    set(&["SLURM_JOB_NAME"], &spec.summary.name);
-    set(&["SLURM_JOB_PARTITION"], &spec.summary.partition());
-    set(&["SLURM_JOB_USER"], user);
-    set(&["SLURM_JOB_UID"], &Uid::effective());
-    set(&["SLURM_JOB_NODELIST", "SLURM_NODELIST", "SLURMD_NODENAME", "HOSTNAME"], node);
-    set(&["SLURM_JOB_GID"], &Gid::effective());
-    set(&["ENVIRONMENT"], &"BATCH");
-    set(&["SLURM_JOB_NUM_NODES", "SLURM_NNODES"], &1);
-    set(&["SLURM_PROCID", "SLURM_LOCALID", "SLURM_NODEID", "SLURM_GTIDS"], &0);
-    set(&["PWD"], &spec.directory);
-    if let Some(index) = index {
-        set(&["SLURM_ARRAY_JOB_ID"], number);
-        set(&["SLURM_ARRAY_TASK_ID"], index);
-    }
-    if let Some(count) = env::var(RESTARTS_VARIABLE).ok().filter(|count| count != "0") {
-        set(&["SLURM_RESTART_COUNT"], &count);
-    }
-    environment
-}
-
 /// Opens the script's files. Returns that for its errors.
 async fn connect(
     command: &mut Command,
@@ -283,7 +212,7 @@ async fn connect(
 
 async fn supervise(
     mut command: Command,
-    dir: &JobDir,
+    (dir, others): (&JobDir, &mut OtherNodes),
     limit: &mut TimeLimit,
     report: &mut dyn FnMut(&str),
 ) -> io::Result<ExitStatus> {
@@ -301,9 +230,19 @@ async fn supervise(
             // The supervisor has sent it to all processes, and sends SIGKILL later.
             _ = terminate.recv(), if !is_terminated => {
                 is_terminated = true;
+                others.expect_loss();
                 report("CANCELLED OR PREEMPTED");
             }
             _ = stops_soon.recv() => limit.warn_now(),
+            event = others.next_event(), if !is_terminated => match event {
+                PeerEvent::StopsSoon => limit.warn_now(),
+                PeerEvent::Lost if is_requeued || limit.has_expired() => {}
+                PeerEvent::Lost => {
+                    is_requeued = true;
+                    limit.terminate_early();
+                    others.signal(dir, Signal::SIGTERM, Target::All);
+                }
+            },
             status = script.wait(), if exit.is_none() => exit = Some(status?),
             () = sleep(limit.tick()) => {}
         }
@@ -319,7 +258,7 @@ async fn supervise(
             sleep(limit.tick()).await;
             report("REQUEUED");
             limit.terminate_early();
-            dir.signal(Signal::SIGTERM, Target::All);
+            others.signal(dir, Signal::SIGTERM, Target::All);
         }
         let before = std::mem::replace(&mut last, Instant::now());
         match limit.advance(last - before) {
@@ -327,13 +266,13 @@ async fn supervise(
                 let target = if warning.is_for_batch { Target::Batch } else { Target::Steps };
                 Signal::try_from(warning.signal)
                     .into_iter()
-                    .for_each(|signal| dir.signal(signal, target));
+                    .for_each(|signal| others.signal(dir, signal, target));
             }
             Some(Event::Terminate) => {
                 report("CANCELLED DUE TO TIME LIMIT");
-                dir.signal(Signal::SIGTERM, Target::All);
+                others.signal(dir, Signal::SIGTERM, Target::All);
             }
-            Some(Event::Kill) => dir.signal(Signal::SIGKILL, Target::All),
+            Some(Event::Kill) => others.signal(dir, Signal::SIGKILL, Target::All),
             None => {}
         }
     }

@@ -1,8 +1,12 @@
-//! `srun` inside a job: starts the tasks of a step on this node, and waits for them.
+//! `srun` inside a job: starts the tasks of a step, and waits for them. For tasks on other nodes, it has each of the
+//! step's nodes run an `srun` with its part.
 
+mod layout;
+mod remote;
 mod streams;
 
 use super::{
+    connection::{self, Message},
     exec,
     files::Outputs,
     job_dir::{Allocation, JobDir},
@@ -13,177 +17,221 @@ use crate::{
     error::{Error, invalid, note},
     limits::Limits,
     request::Request,
-    syntax::{file_pattern::Names, options::Options},
+    syntax::{file_pattern::Names, hostlist, options::Options},
 };
 use headroom_client::exit_code;
 use headroom_mpi::pmi::{self, PmiServer};
+use layout::{INSIDE_STEP, Layout, PART_VARIABLE, Part, Share};
 use nix::{
     sys::signal::{Signal, killpg},
     unistd::Pid,
 };
 use std::{
-    collections::BTreeMap, env, io, net::Ipv4Addr, os::unix::process::ExitStatusExt as _,
-    process::ExitStatus, time::Duration,
+    collections::BTreeMap,
+    env,
+    ffi::OsString,
+    io,
+    net::{IpAddr, Ipv4Addr},
+    os::{fd::AsFd as _, unix::process::ExitStatusExt as _},
+    process::{self, ExitStatus},
+    sync::Arc,
+    time::Duration,
 };
 use streams::Streams;
 use tokio::{
     signal::unix::{SignalKind, signal},
-    sync::mpsc,
+    sync::{Mutex, mpsc},
     task::JoinSet,
     time::{Instant, sleep},
 };
 
-const FORWARDED: [Signal; 5] =
-    [Signal::SIGTERM, Signal::SIGINT, Signal::SIGHUP, Signal::SIGUSR1, Signal::SIGUSR2];
-const MAX_STEP_TASKS: u32 = 4_096;
+/// At this signal, `srun` kills its tasks.
+pub(super) const KILL_TASKS: Signal = Signal::SIGALRM;
+const FORWARDED: [Signal; 6] =
+    [Signal::SIGTERM, Signal::SIGINT, Signal::SIGHUP, Signal::SIGUSR1, Signal::SIGUSR2, KILL_TASKS];
 
 struct Step<'a> {
     job: &'a Allocation,
     options: &'a Options,
-    number: u32,
-    tasks: u32,
-    cpus_per_task: u32,
-    gpus_per_task: Option<u32>,
-    /// The positions of its GPUs among the job's. Empty: it sees all.
-    gpus: Vec<u32>,
+    /// The first one, if other nodes run the tasks.
+    part: Part,
+    appends: bool,
 }
 
-pub(crate) async fn run(dir: &JobDir, options: &Options, request: Request) -> Result<u8, Error> {
-    let job = dir.allocation()?;
-    let inherited =
-        |name| env::var(name).ok().and_then(|count| count.parse().ok()).filter(|count| *count > 0);
-    let tasks = request.tasks.or(inherited("SLURM_NTASKS")).unwrap_or(job.spec.tasks);
-    let fitting = job.spec.cpus_per_task.min(job.spec.summary.cpus / tasks).max(1);
-    let cpus_per_task = request.cpus_per_task.unwrap_or(fitting);
-    let overcommits = options.has("overcommit") || job.spec.overcommits;
-    let cpus = cpus_per_task.saturating_mul(if overcommits { 1 } else { tasks });
-    check(&job, options, &request, tasks, cpus)?;
+pub(crate) async fn run(
+    dir: &JobDir,
+    (arguments, options): (&[OsString], &Options),
+    mut request: Request,
+) -> Result<u8, Error> {
+    let job = &dir.allocation()?;
+    let appends = request.appends.unwrap_or(job.spec.appends);
+    if let Ok(part) = env::var(PART_VARIABLE) {
+        let part = serde_json::from_str(&part).map_err(|error| {
+            Error::Failed(format!("the step's description is damaged: {error}"))
+        })?;
+        return Step { job, options, part, appends }
+            .run_here(dir, None, TimeLimit::default())
+            .await;
+    }
+    let (layout, _taken) = Layout::take(dir, job, options, &mut request)?;
     // A job that is this step has had its warning.
     let is_own_job = job.spec.stdout.is_empty();
     request
         .warning_line("srun")
         .filter(|_| !options.has("quiet") && !is_own_job)
         .inspect(|line| note(line));
-    // A step inside another one would wait for ever for that one's CPUs.
-    let overlaps = options.has("overlap")
-        || options.has("external-launcher")
-        || env::var_os(INSIDE_STEP).is_some();
-    let gpus_per_task =
-        request.gpus_per_task.or(job.spec.gpus_per_task.filter(|_| request.gpus == 0));
-    let gpus = request
-        .gpus
-        .max(gpus_per_task.unwrap_or(0).saturating_mul(tasks))
-        .min(job.spec.summary.gpus);
-    let take = |kind, wanted, total| {
-        dir.take(kind, if overlaps { 0 } else { wanted }, total)
-            .map_err(Error::io("cannot create the step"))
-    };
-    // Always in this order, so that no two steps wait for each other.
-    let held_gpus = take("gpu", gpus, job.spec.summary.gpus)?;
-    let _held_cpus = take("cpu", cpus, job.spec.summary.cpus)?;
-    let gpus = if overlaps {
-        (0..gpus).collect()
-    } else {
-        held_gpus.iter().map(|(position, _)| *position).collect()
-    };
-    let number = dir.next_step().map_err(Error::io("cannot create the step"))?;
-    if let Some(directory) = options.get("chdir") {
-        env::set_current_dir(directory)
-            .map_err(Error::io(format!("cannot work in {directory}")))?;
-    }
-    let step = Step { job: &job, options, number, tasks, cpus_per_task, gpus_per_task, gpus };
     let limit =
         TimeLimit::new(if is_own_job { 0 } else { request.time_limit_min }, request.warning);
-    let done =
-        step.run(dir, Outputs::new(request.appends.unwrap_or(job.spec.appends)), limit).await;
-    dir.unregister(number);
-    done
-}
 
-/// Not one of `SLURM_*`, most of which Snakemake removes.
-const INSIDE_STEP: &str = "HEADROOM_SLURM_STEP";
-
-fn check(
-    job: &Allocation,
-    options: &Options,
-    request: &Request,
-    tasks: u32,
-    cpus: u32,
-) -> Result<(), Error> {
-    let (summary, id) = (&job.spec.summary, job.raw_id());
-    let problem = match () {
-        () if cpus > summary.cpus || tasks > MAX_STEP_TASKS => {
-            "More processors requested than permitted"
-        }
-        () if request.gpus > summary.gpus => "Invalid generic resource (gres) specification",
-        () if options.get("jobid").is_some_and(|named| named != id.to_string()) => {
-            "--jobid names another job"
-        }
-        () if !job.spec.stdout.is_empty() && request.nodes.iter().any(|node| *node != job.node) => {
-            "Requested node configuration is not available"
-        }
-        () => return Ok(()),
+    let loopback = IpAddr::from(Ipv4Addr::LOCALHOST);
+    let launcher = connection::address_of(job, job.position)
+        .map_or(loopback.to_string(), |(host, _)| host.to_owned());
+    let server = match options.get("mpi").map_or(layout.tasks > 1, |kind| kind != "none") {
+        true => Some(
+            PmiServer::serve(connection::own_ip(job).unwrap_or(loopback), layout.tasks as usize)
+                .await,
+        ),
+        false => None,
     };
-    Err(Error::Failed(format!("Unable to create step for job {id}: {problem}")))
+    let server = server.transpose().map_err(Error::io("cannot serve PMI"))?;
+    let part = |position: usize| {
+        let ranks = &layout.shares[position].ranks;
+        let pmi = server
+            .as_ref()
+            .map(|it| (it.port(), it.ids()[ranks.start as usize..ranks.end as usize].to_vec()));
+        Part { layout: layout.clone(), position, launcher: launcher.clone(), pmi }
+    };
+    let step = Step { job, options, part: part(0), appends };
+    if layout.shares.iter().all(|share| share.node == job.position) {
+        return step.run_here(dir, server, limit).await;
+    }
+    let signals = listen().map_err(Error::io("cannot handle signals"))?;
+    let mut tasks = step.start_parts((0..layout.shares.len()).map(part), arguments).await?;
+    step.wait(&mut tasks, server, signals, limit).await
 }
 
 impl Step<'_> {
-    fn environment(&self, rank: u32, server: Option<&PmiServer>) -> Environment {
+    fn share(&self) -> &Share {
+        &self.part.layout.shares[self.part.position]
+    }
+
+    fn environment(&self, rank: u32) -> Environment {
+        let (Part { layout, position, launcher, pmi }, share) = (&self.part, self.share());
+        let local_rank = (rank - share.ranks.start) as usize;
         let mut own: Environment = env::vars_os().collect();
-        own.retain(|name, _| !name.as_encoded_bytes().starts_with(b"PMI_"));
+        own.retain(|name, _| {
+            !name.as_encoded_bytes().starts_with(b"PMI_") && name != PART_VARIABLE
+        });
         let mut environment =
             environment::export(self.options.get("export").unwrap_or_default(), &own);
         let mut set = |names: &[&str], value: &dyn ToString| {
             environment.extend(names.iter().map(|name| (name.into(), value.to_string().into())));
         };
-        set(&["SLURM_PROCID", "SLURM_LOCALID"], &rank);
-        set(&["SLURM_STEP_ID", "SLURM_STEPID", INSIDE_STEP], &self.number);
-        set(&["SLURM_STEP_NODELIST"], &self.job.node);
-        set(&["SLURM_STEP_NUM_NODES"], &1);
-        set(&["SLURM_STEP_NUM_TASKS", "SLURM_STEP_TASKS_PER_NODE"], &self.tasks);
+        let nodes: Vec<_> = layout.shares.iter().map(|it| &*self.job.nodes[it.node]).collect();
+        let counts =
+            hostlist::counts(&Vec::from_iter(layout.shares.iter().map(|it| it.ranks.len() as u32)));
+        set(&["SLURM_PROCID"], &rank);
+        set(&["SLURM_LOCALID"], &local_rank);
+        set(&["SLURM_NODEID"], position);
+        set(&["SLURM_STEP_ID", "SLURM_STEPID", INSIDE_STEP], &layout.number);
+        set(&["SLURM_STEP_NODELIST"], &nodes.join(","));
+        set(&["SLURM_STEP_NUM_NODES"], &nodes.len());
+        set(&["SLURM_STEP_NUM_TASKS"], &layout.tasks);
+        set(&["SLURM_STEP_TASKS_PER_NODE"], &counts);
         set(
             &["SLURM_GTIDS"],
-            &(0..self.tasks).map(|it| it.to_string()).collect::<Vec<_>>().join(","),
+            &share.ranks.clone().map(|it| it.to_string()).collect::<Vec<_>>().join(","),
         );
-        set(&["SLURM_LAUNCH_NODE_IPADDR"], &Ipv4Addr::LOCALHOST);
+        set(&["SLURM_LAUNCH_NODE_IPADDR"], launcher);
         if !self.options.has("preserve-env") {
-            set(&["SLURM_NTASKS", "SLURM_NPROCS", "SLURM_TASKS_PER_NODE"], &self.tasks);
+            set(&["SLURM_NTASKS", "SLURM_NPROCS"], &layout.tasks);
+            set(&["SLURM_TASKS_PER_NODE"], &counts);
+            set(&["SLURM_NNODES"], &nodes.len());
         }
         if self.options.has("cpus-per-task") {
-            set(&["SLURM_CPUS_PER_TASK"], &self.cpus_per_task);
+            set(&["SLURM_CPUS_PER_TASK"], &layout.cpus_per_task);
         }
-        if let Some(all) = env::var("CUDA_VISIBLE_DEVICES").ok().filter(|_| !self.gpus.is_empty()) {
+        if let Some(all) = env::var("CUDA_VISIBLE_DEVICES").ok().filter(|_| !share.gpus.is_empty())
+        {
             let of_step = (0..)
                 .zip(all.split(','))
-                .filter(|(position, _)| self.gpus.contains(position))
+                .filter(|(position, _)| share.gpus.contains(position))
                 .map(|(_, gpu)| gpu);
-            let each = self.gpus_per_task.map_or(of_step.clone().count(), |each| each as usize);
-            let own = of_step.cycle().skip(rank as usize * each).take(each);
+            let each = layout.gpus_per_task.map_or(of_step.clone().count(), |each| each as usize);
+            let own = of_step.cycle().skip(local_rank * each).take(each);
             set(&["CUDA_VISIBLE_DEVICES"], &own.collect::<Vec<_>>().join(","));
         }
-        server
-            .iter()
-            .flat_map(|it| it.environment(rank as usize))
-            .for_each(|(name, value)| set(&[&name], &value));
+        if let Some((port, ids)) = pmi {
+            set(&["PMI_PORT"], &format!("{launcher}:{port}"));
+            set(&["PMI_ID"], &ids[local_rank]);
+        }
         environment
     }
 
-    async fn run(&self, dir: &JobDir, outputs: Outputs, limit: TimeLimit) -> Result<u8, Error> {
-        let wants_pmi = self.options.get("mpi").map_or(self.tasks > 1, |kind| kind != "none");
-        let server = match wants_pmi {
-            true => Some(PmiServer::serve(Ipv4Addr::LOCALHOST.into(), self.tasks as usize).await),
-            false => None,
-        };
-        let server = server.transpose().map_err(Error::io("cannot serve PMI"))?;
+    fn change_directory(&self) -> Result<(), Error> {
+        let Some(directory) = self.options.get("chdir") else { return Ok(()) };
+        env::set_current_dir(directory).map_err(Error::io(format!("cannot work in {directory}")))
+    }
+
+    /// The files of the output that all nodes have in common, or else the others.
+    fn patterns(&self, are_shared: bool) -> [Option<&str>; 2] {
+        let is_wanted =
+            |pattern: &&str| self.part.layout.shares_file(self.job, pattern) == are_shared;
+        streams::patterns(self.options).map(|pattern| pattern.filter(is_wanted))
+    }
+
+    async fn start_parts(
+        &self,
+        parts: impl Iterator<Item = Part>,
+        arguments: &[OsString],
+    ) -> Result<Tasks, Error> {
+        let directory = env::current_dir().map_err(Error::io("cannot find this directory"))?;
+        self.change_directory()?;
+        let ([stdout, stderr], names) = (self.patterns(true), self.part.layout.names(self.job, 0));
+        let mut files = Outputs::new(self.appends);
+        let outputs = Arc::new(Mutex::new([
+            streams::open(&mut files, stdout, io::stdout().as_fd(), names)?,
+            streams::open(&mut files, stderr, io::stderr().as_fd(), names)?,
+        ]));
+        let (mut tasks, mut readers) = (Tasks::default(), Vec::new());
+        for part in parts {
+            let share = &part.layout.shares[part.position];
+            let (node, rank) = (self.job.nodes[share.node].clone(), share.ranks.start);
+            let connection = remote::start(self.job, &part, arguments, &directory).await;
+            let connection =
+                connection.map_err(Error::io(format!("cannot reach the node {node}")))?;
+            let (reader, input) = mpsc::channel(1);
+            readers.extend(streams::reads_input(self.options, &share.ranks).then_some(reader));
+            tasks.parts.insert(rank, connection.outgoing.clone());
+            let relay = remote::relay(node, connection, input, Arc::clone(&outputs));
+            tasks.running.spawn(async move { (rank, Ok(Exit::Part(relay.await))) });
+        }
+        remote::send_input(readers);
+        Ok(tasks)
+    }
+
+    async fn run_here(
+        &self,
+        dir: &JobDir,
+        server: Option<PmiServer>,
+        limit: TimeLimit,
+    ) -> Result<u8, Error> {
+        self.change_directory()?;
         let signals = listen().map_err(Error::io("cannot handle signals"))?;
-        let (mut streams, mut tasks) =
-            (Streams::new(self.options, outputs, self.tasks), Tasks::default());
+        let layout = &self.part.layout;
+        let mut streams = Streams::new(
+            self.options,
+            self.patterns(false),
+            Outputs::new(self.appends),
+            layout.tasks,
+        );
+        let mut tasks = Tasks::default();
         let failure = format!("srun: error: cannot execute {}", self.options.operands[0].display());
-        for rank in 0..self.tasks {
+        for rank in self.share().ranks.clone() {
             let mut command =
                 exec::command(&self.options.operands[0], &Limits::default(), &failure);
             command.args(&self.options.operands[1..]).process_group(0).kill_on_drop(true);
-            let environment = self.environment(rank, server.as_ref());
+            let environment = self.environment(rank);
             // The program is found as the caller would find it, also with `--export=NONE`.
             command
                 .env_clear()
@@ -191,19 +239,20 @@ impl Step<'_> {
                 .envs(environment);
             streams.connect(
                 &mut command,
-                Names { step: Some(self.number), rank, ..self.job.names() },
+                Names { rank, ..layout.names(self.job, self.part.position) },
             )?;
             tasks.add(rank, command.spawn().map_err(Error::io("cannot start a task"))?);
         }
         let leaders: Vec<_> = tasks.leaders.values().copied().collect();
         let _registered = dir
-            .register(Some(self.number), &leaders)
+            .register(Some(process::id()), &leaders)
             .map_err(Error::io("cannot create the step"))?;
         streams.start_input();
         let code = self.wait(&mut tasks, server, signals, limit).await;
         // As in Slurm, nothing that a task has started outlives its step.
         leaders.iter().for_each(|leader| _ = killpg(*leader, Signal::SIGKILL));
         streams.finish();
+        dir.unregister(process::id());
         code
     }
 
@@ -231,20 +280,27 @@ impl Step<'_> {
             let mut must_abort = false;
             tokio::select! {
                 exited = tasks.running.join_next() => {
-                    let Some(Ok((rank, Ok(status)))) = exited else { return Ok(highest) };
+                    let Some(Ok((rank, Ok(exit)))) = exited else { return Ok(highest) };
                     tasks.leaders.remove(&rank);
+                    tasks.parts.remove(&rank);
                     first_exit.get_or_insert(last);
                     // Tasks that were killed for another one's failure must not hide its code.
                     if !is_aborted {
-                        highest = highest.max(self.report(rank, status));
+                        highest = highest.max(self.report(rank, exit));
                     }
-                    must_abort = kills_on_failure && !status.success();
+                    must_abort = kills_on_failure && highest > 0;
                 }
                 abort = pmi::aborted(&mut server) => {
                     note(&format!("srun: error: task {} has called MPI_Abort", abort.rank));
                     (highest, must_abort) = ((abort.exit_code as u8).max(1), true);
                 }
-                Some(signal) = signals.recv() => tasks.signal(signal),
+                Some(signal) = signals.recv() => match signal {
+                    KILL_TASKS => {
+                        highest = highest.max(exit_code::of_signal(Signal::SIGKILL as i32));
+                        must_abort = true;
+                    }
+                    signal => tasks.signal(signal),
+                },
                 () = sleep(limit.tick()) => {}
             }
             let before = std::mem::replace(&mut last, Instant::now());
@@ -262,7 +318,7 @@ impl Step<'_> {
                     note(&format!(
                         "srun: *** STEP {}.{} CANCELLED DUE TO TIME LIMIT ***",
                         self.job.id(),
-                        self.number
+                        self.part.layout.number
                     ));
                     highest = highest.max(1);
                     tasks.signal(Signal::SIGTERM);
@@ -273,7 +329,11 @@ impl Step<'_> {
         }
     }
 
-    fn report(&self, rank: u32, status: ExitStatus) -> u8 {
+    fn report(&self, rank: u32, exit: Exit) -> u8 {
+        let status = match exit {
+            Exit::Task(status) => status,
+            Exit::Part(code) => return code,
+        };
         let (code, how) = match (status.code(), status.signal().unwrap_or_default()) {
             (Some(0), _) => return 0,
             (Some(code), _) => (exit_code::of_exit(code), format!("Exited with exit code {code}")),
@@ -284,22 +344,32 @@ impl Step<'_> {
     }
 }
 
+#[derive(Clone, Copy)]
+enum Exit {
+    Task(ExitStatus),
+    /// Of all tasks on one node, which has reported their failures.
+    Part(u8),
+}
+
 #[derive(Default)]
 struct Tasks {
     /// Of those that run, by rank.
     leaders: BTreeMap<u32, Pid>,
-    running: JoinSet<(u32, io::Result<ExitStatus>)>,
+    /// To the nodes that run tasks for this `srun`, by their first rank.
+    parts: BTreeMap<u32, mpsc::Sender<Message>>,
+    running: JoinSet<(u32, io::Result<Exit>)>,
 }
 
 impl Tasks {
     fn add(&mut self, rank: u32, mut child: tokio::process::Child) {
         self.leaders.extend(child.id().map(|id| (rank, Pid::from_raw(id as i32))));
-        self.running.spawn(async move { (rank, child.wait().await) });
+        self.running.spawn(async move { (rank, child.wait().await.map(Exit::Task)) });
     }
 
     fn signal(&self, signal: Signal) {
         // One may have just exited.
         self.leaders.values().for_each(|leader| _ = killpg(*leader, signal));
+        self.parts.values().for_each(|part| _ = part.try_send(Message::Signal(signal as i32)));
     }
 }
 

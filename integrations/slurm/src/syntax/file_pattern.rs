@@ -13,6 +13,7 @@ pub(crate) struct Names<'a> {
     pub(crate) job_name: &'a str,
     pub(crate) user: &'a str,
     pub(crate) node: &'a str,
+    pub(crate) node_number: usize,
     /// `None`: the batch script.
     pub(crate) step: Option<u32>,
     pub(crate) rank: u32,
@@ -38,7 +39,7 @@ pub(crate) fn expand(pattern: &str, names: Names<'_>) -> String {
             (Some('j' | 'J'), _) => number(names.raw_id),
             (Some('s'), step) => step.map_or("batch".to_owned(), |step| number(step.into())),
             (Some('t'), _) => number(names.rank.into()),
-            (Some('n'), _) => number(0),
+            (Some('n'), _) => number(names.node_number as u64),
             (Some('N'), _) => names.node.to_owned(),
             (Some('u'), _) => names.user.to_owned(),
             (Some('x'), _) => names.job_name.to_owned(),
@@ -67,6 +68,7 @@ mod tests {
             job_name: "100%j",
             user: "ann",
             node: "n1",
+            node_number: 0,
             step: None,
             rank: 2,
         };

@@ -46,6 +46,20 @@ fn expand_one(mut pattern: &str, most: usize) -> Option<Vec<String>> {
     (names.len() <= most).then(|| names.into_iter().map(|name| name + pattern).collect())
 }
 
+/// How many tasks each node gets: the first ones get one more than the others.
+pub(crate) fn distribute(tasks: u32, nodes: u32) -> Vec<u32> {
+    (0..nodes).map(|node| tasks / nodes + u32::from(node < tasks % nodes)).collect()
+}
+
+/// A count for each node, as in `2(x3),1`.
+pub(crate) fn counts(counts: &[u32]) -> String {
+    let runs = counts.chunk_by(|one, next| one == next).map(|run| match run.len() {
+        1 => run[0].to_string(),
+        length => format!("{}(x{length})", run[0]),
+    });
+    runs.collect::<Vec<_>>().join(",")
+}
+
 /// Ascending numbers, as in `1-3,7`.
 pub(crate) fn ranges(numbers: &[u32]) -> String {
     let runs = numbers.chunk_by(|one, next| one + 1 == *next).map(|run| match run {

@@ -8,6 +8,7 @@ use crate::{
 use std::{
     fs::File,
     io::{self, BufRead as _, BufReader, PipeReader, PipeWriter, Read as _, Write as _},
+    ops::Range,
     os::fd::{AsFd as _, BorrowedFd},
     process::Stdio,
     sync::mpsc,
@@ -23,6 +24,7 @@ const LAST_OUTPUT_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(super) struct Streams<'a> {
     options: &'a Options,
+    patterns: [Option<&'a str>; 2],
     outputs: Outputs,
     tasks: u32,
     inputs: Vec<PipeWriter>,
@@ -30,15 +32,47 @@ pub(super) struct Streams<'a> {
     labellers: (mpsc::Sender<()>, mpsc::Receiver<()>),
 }
 
+fn named<'a>(options: &'a Options, name: &str) -> Option<&'a str> {
+    options.get(name).filter(|it| !it.eq_ignore_ascii_case("all"))
+}
+
+/// The files for standard output and error. `None`: that of `srun`.
+pub(super) fn patterns(options: &Options) -> [Option<&str>; 2] {
+    [named(options, "output"), named(options, "error").or(named(options, "output"))]
+}
+
+/// Whether one of these tasks reads the input of `srun`.
+pub(super) fn reads_input(options: &Options, ranks: &Range<u32>) -> bool {
+    named(options, "input").is_none_or(|text| text.parse().is_ok_and(|rank| ranks.contains(&rank)))
+}
+
+pub(super) fn open(
+    outputs: &mut Outputs,
+    pattern: Option<&str>,
+    own: BorrowedFd<'_>,
+    names: Names<'_>,
+) -> Result<File, Error> {
+    match pattern {
+        Some(pattern) => outputs.open(pattern, names),
+        None => {
+            Ok(own.try_clone_to_owned().map_err(Error::io("cannot pass the output on"))?.into())
+        }
+    }
+}
+
 impl<'a> Streams<'a> {
-    pub(super) fn new(options: &'a Options, outputs: Outputs, tasks: u32) -> Self {
-        Self { options, outputs, tasks, inputs: Vec::new(), labellers: mpsc::channel() }
+    pub(super) fn new(
+        options: &'a Options,
+        patterns: [Option<&'a str>; 2],
+        outputs: Outputs,
+        tasks: u32,
+    ) -> Self {
+        Self { options, patterns, outputs, tasks, inputs: Vec::new(), labellers: mpsc::channel() }
     }
 
     pub(super) fn connect(&mut self, command: &mut Command, names: Names<'_>) -> Result<(), Error> {
-        let named = |name| self.options.get(name).filter(|it| !it.eq_ignore_ascii_case("all"));
-        let (stdout, stderr) = (named("output"), named("error").or(named("output")));
-        match named("input").map(|pattern| (pattern, pattern.parse::<u32>())) {
+        let [stdout, stderr] = self.patterns;
+        match named(self.options, "input").map(|pattern| (pattern, pattern.parse::<u32>())) {
             Some((_, Ok(rank))) => {
                 command.stdin(if rank == names.rank { Stdio::inherit() } else { Stdio::null() })
             }
@@ -61,12 +95,7 @@ impl<'a> Streams<'a> {
         own: BorrowedFd<'_>,
         names: Names<'_>,
     ) -> Result<Stdio, Error> {
-        let file = match pattern {
-            Some(pattern) => self.outputs.open(pattern, names)?,
-            None => {
-                own.try_clone_to_owned().map_err(Error::io("cannot pass the output on"))?.into()
-            }
-        };
+        let file = open(&mut self.outputs, pattern, own, names)?;
         if !self.options.has("label") {
             return Ok(file.into());
         }
