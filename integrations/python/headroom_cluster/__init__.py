@@ -1,0 +1,21 @@
+"""Runs jobs and Python functions on a Headroom cluster."""
+
+from ._client import Client
+from ._errors import ApiError, HeadroomError, JobFailed, RemoteTraceback, Unreachable
+from ._executor import Executor
+from ._job import Job
+from ._options import Options
+from ._sign_in import sign_in
+
+__all__ = [
+    "ApiError",
+    "Client",
+    "Executor",
+    "HeadroomError",
+    "Job",
+    "JobFailed",
+    "Options",
+    "RemoteTraceback",
+    "Unreachable",
+    "sign_in",
+]

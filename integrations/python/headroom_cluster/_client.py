@@ -1,0 +1,102 @@
+"""Submits jobs."""
+
+import os
+import tempfile
+import uuid
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import IO
+from urllib.parse import quote
+
+from . import _files, _registry_login, _sign_in
+from ._http import Json
+from ._job import Job
+from ._options import Options
+
+ARCHIVE_ENDINGS = (".tar", ".tar.gz", ".tgz", ".tar.zst")
+
+
+class Client:
+    """A cluster, as one person or token. Several threads may use it.
+
+    `token` is the secret of `headroom token create`, and `ca` the file of `headroom ca`. What is left out comes from
+    HEADROOM_ADDRESS, HEADROOM_CREDENTIAL and HEADROOM_CA, or else from `sign_in`.
+    """
+
+    def __init__(
+        self, address: str | None = None, *, token: str | None = None, ca: str | os.PathLike[str] | None = None
+    ) -> None:
+        self._transport = _sign_in.connect(address, token, ca)
+        # This finds the leader, and a wrong token, before any file is sent.
+        self._transport.json("GET", "/v1/jobs", {"page_size": 1})
+
+    def job(self, name_or_number: str | int) -> Job:
+        """A job that was submitted earlier, by any client."""
+        found = self._transport.json("GET", f"/v1/jobs/{quote(str(name_or_number), safe='')}")
+        return Job(self._transport, found["job"])
+
+    def submit(
+        self,
+        command: str | Sequence[str],
+        options: Options | None = None,
+        *,
+        name: str | None = None,
+        outputs: Sequence[str] = (),
+        files: Mapping[str, IO[bytes]] | None = None,
+        array: int | None = None,
+        checkpoint: str | None = None,
+    ) -> Job:
+        """Queues a job, which goes on without this process.
+
+        `command` is a line for the shell, or a program with its arguments. `outputs` are the paths that `Job.fetch`
+        gets. The tasks find `files` under their names. With `array`, that many tasks run, with HEADROOM_INDEX from 0.
+        """
+        options = options or Options()
+        outputs = [outputs] if isinstance(outputs, str) else list(outputs)
+        if array is not None and array < 1:
+            raise ValueError(f"an array needs at least one task, not {array}")
+        uris = [
+            {**uri, "quiet": True, "temporary": True, "keep": outputs} for uri in self._inputs(options, files or {})
+        ]
+        program = {"shell": command} if isinstance(command, str) else {"argv": list(command)}
+        task: Json = {"command": {**program, "environment": dict(options.env), "uris": uris}}
+        if options.image:
+            task["container"] = {"image": self._image(options.image)}
+        if options.max_time_s:
+            task["max_completion_ms"] = round(options.max_time_s * 1000)
+        described: Json = {
+            "task": task,
+            "wanted": {"resources": {"cpus": options.cpus, "memory_mib": options.memory_mib, "gpus": options.gpus}},
+            "retries": options.retries,
+        }
+        if array:
+            described.update(first_index=0, last_index=array - 1, max_running=options.max_running or 0)
+        if checkpoint:
+            described["checkpoint"] = {"directory": checkpoint}
+        specification = {
+            "name": name or f"python-{uuid.uuid4().hex[:10]}",
+            "request_id": str(uuid.uuid4()),
+            "role": options.role,
+            "accepts_revocable": options.is_revocable(),
+            "only_revocable": options.is_revocable(),
+            "outputs": outputs,
+            "job": {"tasks": [described]},
+        }
+        return Job(self._transport, self._transport.json("POST", "/v1/jobs", body={"specification": specification}))
+
+    def _upload(self, file: IO[bytes]) -> str:
+        return str(self._transport.json("POST", "/v1/inputs", body=file)["uri"])
+
+    def _inputs(self, options: Options, files: Mapping[str, IO[bytes]]) -> list[Json]:
+        uris: list[Json] = []
+        if options.directory is not None:
+            with tempfile.TemporaryFile() as archive:
+                _files.pack(Path(options.directory), archive)
+                uris.append({"value": self._upload(archive), "output_file": ".headroom-folder.tar"})
+        return uris + [{"value": self._upload(it), "output_file": name, "extract": False} for name, it in files.items()]
+
+    def _image(self, image: str) -> Json:
+        if image.startswith(".") or os.path.isabs(image) or image.endswith(ARCHIVE_ENDINGS):
+            with open(image, "rb") as archive:
+                return {"reference": self._upload(archive)}
+        return {"reference": image, "login": _registry_login.for_image(image)}

@@ -1,0 +1,31 @@
+"""Where and with what the tasks of a job run."""
+
+import os
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+
+
+@dataclass(frozen=True, kw_only=True)
+class Options:
+    """Each field means what the flag of `headroom run` with that name does. Sizes are those of one task."""
+
+    cpus: float = 1
+    memory_mib: float = 512
+    gpus: float = 0
+    revocable: bool | None = None
+    """Whether it runs on lent resources. `None`: as the variable HEADROOM_REVOCABLE says."""
+    image: str | None = None
+    """Such as `python:3.12`, or the path of an archive of `docker save`."""
+    directory: str | os.PathLike[str] | None = None
+    """It is uploaded without what .gitignore excludes, and the tasks run in it."""
+    env: Mapping[str, str] = field(default_factory=dict)
+    role: str = "*"
+    retries: int = 0
+    """For failures. A preempted task starts again in any case."""
+    max_running: int | None = None
+    max_time_s: float | None = None
+
+    def is_revocable(self) -> bool:
+        if self.revocable is None:
+            return os.environ.get("HEADROOM_REVOCABLE", "").lower() not in ("", "0", "f", "false", "n", "no", "off")
+        return self.revocable
