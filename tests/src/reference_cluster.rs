@@ -126,6 +126,11 @@ impl ReferenceCluster {
         self.network.limit_rate(host, Link::Agents, rate);
     }
 
+    /// Calls a function in the network namespace of `login`.
+    pub fn on_login_network<T: Send>(&self, function: impl FnOnce() -> T + Send) -> T {
+        self.network.there(1, function)
+    }
+
     /// The processes of the allocator and the agents.
     #[must_use]
     pub fn daemon_pids(&self) -> Vec<i32> {

@@ -8,12 +8,12 @@ use std::{
 
 use crate::{Workspace, daemon::Daemon, docker::is_installed, ports::free_port, wait::wait_until};
 
-const USER: &str = "someone";
+pub(crate) const USER: &str = "someone";
 /// The user name and the password `p~s?w>rd~~??>>`, in base64. The credentials that Docker gets
 /// with this password contain characters in which the standard and the URL-safe alphabet differ.
-const AUTH: &str = "c29tZW9uZTpwfnM/dz5yZH5+Pz8+Pg==";
+pub(crate) const AUTH: &str = "c29tZW9uZTpwfnM/dz5yZH5+Pz8+Pg==";
 /// The bcrypt hash of the password.
-const HASH: &str = "$2b$05$abcdefghijklmnopqrstuuVqVmfhKHn9eqKqcQhkhjOprAMbSQ3Ui";
+pub(crate) const HASH: &str = "$2b$05$abcdefghijklmnopqrstuuVqVmfhKHn9eqKqcQhkhjOprAMbSQ3Ui";
 
 /// A running registry. Dropping it ends the process.
 #[derive(Debug)]

@@ -22,6 +22,7 @@ enum What {
     Allocate,
     Harm,
     Jobs,
+    Python,
     Slurm,
     #[value(hide = true)]
     Lending,
@@ -32,7 +33,8 @@ enum What {
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
     /// `allocate` measures only the core, at the sizes of Mesos' own benchmarks; `harm` measures
-    /// what lent work does to servers; `jobs` measures large arrays beside HyperQueue
+    /// what lent work does to servers; `jobs` measures large arrays beside HyperQueue; `python` measures
+    /// images beside Docker, and the Python client
     #[arg(value_name = "WHAT")]
     what: Option<What>,
     /// Print one JSON object instead of a table
@@ -42,7 +44,7 @@ pub(crate) struct Arguments {
     /// lending-off, mesos, restart, failover, agent-restart, criterion, switch or agent;
     /// with `allocate`: cycles, forever, placements, mixed, quota, sorter, memory or why;
     /// with `jobs`: throughput, arrays, growth, queries, foreground, waiting, inputs, webhook or web-ui;
-    /// with `slurm`: throughput or squeue
+    /// with `python`: start, pull or map; with `slurm`: throughput or squeue
     #[arg(long, value_name = "NAME")]
     only: Option<String>,
     /// Take fewer samples in less time; the metrics are not worth quoting
@@ -63,6 +65,10 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
         Some(What::Jobs) => {
             let Arguments { only, quick, json, .. } = arguments;
             return job_bench::run(&programs()?, only.as_deref(), *quick, *json);
+        }
+        Some(What::Python) => {
+            let Arguments { only, quick, json, .. } = arguments;
+            return job_bench::python::run(&programs()?, only.as_deref(), *quick, *json);
         }
         Some(What::Slurm) => {
             let Arguments { only, quick, json, .. } = arguments;

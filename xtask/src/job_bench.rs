@@ -4,6 +4,7 @@ mod hyperqueue;
 mod inputs;
 mod monitoring;
 mod node;
+pub(crate) mod python;
 pub(crate) mod slurm;
 
 use crate::{demo::stop, harm::Summary};

@@ -25,6 +25,7 @@ mod test_mesos;
 mod test_ml;
 mod test_packages;
 mod test_prometheus;
+mod test_python;
 mod test_server;
 mod test_skips;
 mod test_slurm;

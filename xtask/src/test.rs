@@ -8,8 +8,8 @@ use anyhow::{Context as _, Result, bail};
 use crate::{
     prebuilt, system, test_binaries, test_closed, test_compose, test_java, test_lent,
     test_mesos::{self, HA_KILLS},
-    test_ml, test_packages, test_prometheus, test_server, test_slurm, test_store, test_upgrade,
-    test_web_ui, test_yarn, workspace,
+    test_ml, test_packages, test_prometheus, test_python, test_server, test_slurm, test_store,
+    test_upgrade, test_web_ui, test_yarn, workspace,
 };
 
 #[derive(clap::Args)]
@@ -23,6 +23,8 @@ pub(crate) struct Arguments {
     /// `production` runs only its second guest, with swap, NUMA and several disks;
     /// `slurm` runs the clients of Slurm, and `slurm-short` only Dask and submitit;
     /// `lent` runs Spark, YARN, Mesos' clients, gangs, a training and a sweep on the reference cluster;
+    /// `python` lints and type-checks Python, and runs the Python client; `images` runs an image of Debian with Python;
+    /// `pytorch` trains on two nodes;
     /// `prometheus` runs Prometheus with the alert rules and the dashboard's queries;
     /// `upgrade` upgrades from the last release's binary while its jobs run;
     /// `s3` runs the store on SeaweedFS, and `store-sizes` with 1,000 results and one of 5 GiB;
@@ -33,7 +35,7 @@ pub(crate) struct Arguments {
 type Own = (&'static str, fn() -> Result<()>);
 
 /// Tests that need other people's programs, by the filter that selects them.
-const OWN: [Own; 16] = [
+const OWN: [Own; 19] = [
     (test_lent::WORD, test_lent::run),
     (test_closed::WORD, test_closed::run),
     (test_compose::WORD, test_compose::run),
@@ -41,6 +43,9 @@ const OWN: [Own; 16] = [
     (test_ml::WORD, test_ml::run),
     (test_packages::WORD, test_packages::run),
     (test_prometheus::WORD, test_prometheus::run),
+    (test_python::WORD, test_python::run),
+    (test_python::IMAGES_WORD, test_python::run_images),
+    (test_python::PYTORCH_WORD, test_python::run_pytorch),
     (test_web_ui::WORD, test_web_ui::run),
     (test_server::WORD, test_server::run),
     (test_server::PRODUCTION_WORD, test_server::run_production),

@@ -17,15 +17,13 @@ pub(crate) const SHORT_WORD: &str = "slurm-short";
 const MODULE: &str = "slurm_clients";
 const VARIABLE: &str = "HEADROOM_SLURM_CLIENTS";
 pub(crate) const SCIKIT_LEARN: &str = "scikit-learn==1.9.1";
-const SHORT: [&str; 8] = [
+const SHORT: [&str; 6] = [
     "dask==2026.11.0",
     "distributed==2026.11.0",
     "dask-jobqueue==0.9.0",
     "joblib==1.6.0",
     SCIKIT_LEARN,
     "submitit==1.5.4",
-    "mypy==2.5.0",
-    "ruff==0.17.8",
 ];
 const OTHERS: [&str; 8] = [
     "hydra-core==1.3.2",
@@ -49,13 +47,12 @@ const DEBIAN_PACKAGES: [&str; 7] = [
 ];
 
 pub(crate) fn run() -> Result<()> {
-    let packages = [SHORT, OTHERS].concat();
+    let packages = [&SHORT[..], &OTHERS].concat();
     let versions = format!("{}\nnextflow=={NEXTFLOW}", packages.join("\n"));
     let dir = install::once(&workspace::target().join(WORD), &versions, |dir| {
         install::step(install::venv(dir)?(&["install"]).args(&packages))?;
         fetch_nextflow(dir)
     })?;
-    check_python(&dir)?;
     ignored_tests::run(MODULE, "", 1, &[(VARIABLE, dir), ("HEADROOM_REAL_SLURM", real_slurm()?)])
 }
 
@@ -63,7 +60,6 @@ pub(crate) fn run_short() -> Result<()> {
     let dir = install::once(&workspace::target().join(SHORT_WORD), &SHORT.join("\n"), |dir| {
         install::step(install::venv(dir)?(&["install"]).args(SHORT))
     })?;
-    check_python(&dir)?;
     let run = |test| ignored_tests::run(MODULE, test, 1, &[(VARIABLE, dir.clone())]);
     ["dask_survives", "submitit_survives"].into_iter().try_for_each(run)
 }
@@ -91,22 +87,4 @@ fn fetch_nextflow(dir: &Path) -> Result<()> {
         "-Dmaven.repo.local=repository",
     ]);
     install::step(maven.current_dir(dir))
-}
-
-fn check_python(dir: &Path) -> Result<()> {
-    let programs = dir.join("venv/bin");
-    let sources =
-        ["tests/slurm/clients", "examples/checkpoints"].map(|it| workspace::root().join(it));
-    install::step(
-        Command::new(programs.join("ruff")).args(["check", "--no-cache"]).args(&sources),
-    )?;
-    let mut mypy = Command::new(programs.join("mypy"));
-    // The clients' own sources would take a minute.
-    mypy.args([
-        "--strict",
-        "--no-site-packages",
-        "--ignore-missing-imports",
-        "--cache-dir=/dev/null",
-    ]);
-    install::step(mypy.args(sources))
 }

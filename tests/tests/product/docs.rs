@@ -15,7 +15,8 @@ use std::{
 };
 
 use headroom_tests::{
-    Docker, IMAGE, Machine, ReferenceCluster, Workspace, ZooKeeper, can_run, program,
+    Docker, IMAGE, ImageRegistries, Machine, ReferenceCluster, Workspace, ZooKeeper, can_run,
+    program,
 };
 use nix::{
     mount::{MsFlags, mount},
@@ -267,6 +268,29 @@ fn slurm_on_lent_servers() {
     run_on_lent_servers("docs/guides/slurm.md", |cluster| &cluster.login);
 }
 
+const PYTHON: &str = "docs/guides/python-projects.md";
+
+#[test]
+#[ignore = "cargo xtask test images"]
+fn python_projects() {
+    let (cluster, _registries) = ImageRegistries::with_python();
+    // The image names an index of packages in the cluster, which has no route to PyPI.
+    let _index = cluster.operator().spawn("exec python3 -m http.server -d /mnt/client/wheels 8000");
+    let invitation = cluster.operator().out("headroom invite --person ann");
+    let lines: String =
+        blocks(PYTHON).into_iter().filter(Block::is_run).map(|block| block.text).collect();
+    let output = cluster.laptop.shell("ann").out(&format!(
+        "export PIP_NO_INDEX=1 PIP_FIND_LINKS=http://allocator:8000 PIP_TRUSTED_HOST=allocator
+         umoci config --image oci:python $(env | sed -n 's/^PIP_/--config.env=&/p'); push python library/python:3.11
+         PIP_FIND_LINKS=/mnt/client/wheels; unset HEADROOM_REVOCABLE
+         ln -s /mnt/headroom; cat > invitation.txt <<'END'\n{invitation}\nEND
+         set -xo pipefail\n{lines}"
+    ));
+    for block in blocks(PYTHON).iter().filter(|block| block.language == "text") {
+        assert!(output.contains(block.text.trim_end()), "{PYTHON}:{}\n{output}", block.line);
+    }
+}
+
 const DOCKER: &str = "docs/guides/docker.md";
 const FAILOVER: &str = "docs/guides/high-availability.md";
 const HADOOP: &str = "docs/guides/hadoop.md";
@@ -309,7 +333,7 @@ fn every_block_is_run_or_says_why_not() {
         });
     let mut not_run = 0;
     for document in docs.filter(|name| name.ends_with(".md")).chain([README.into()]) {
-        let elsewhere = [DOCKER, FAILOVER, HADOOP, INSTALL, SPARK].contains(&&*document);
+        let elsewhere = [DOCKER, FAILOVER, HADOOP, INSTALL, PYTHON, SPARK].contains(&&*document);
         let has_commands = blocks(&document).iter().any(|block| block.language == "bash");
         let is_tested = TESTED.contains(&&*document) || elsewhere || !has_commands;
         assert!(is_tested, "{document} has no test above");

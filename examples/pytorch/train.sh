@@ -1,0 +1,7 @@
+#!/bin/bash
+#SBATCH --nodes=2
+#SBATCH --ntasks-per-node=1
+#SBATCH --mem=2G
+first=$(scontrol show hostnames "$SLURM_JOB_NODELIST" | head -1)
+srun torchrun --nnodes "$SLURM_NNODES" --nproc-per-node 1 \
+    --rdzv-backend c10d --rdzv-id "$SLURM_JOB_ID" --rdzv-endpoint "$first:29500" ddp.py

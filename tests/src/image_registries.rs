@@ -1,0 +1,84 @@
+//! The registries of `tests/images/registries.sh`, on the allocator's machine of the reference cluster.
+
+use crate::{
+    ReferenceCluster, Started,
+    docker::is_installed,
+    registry::{AUTH, HASH, USER},
+};
+use headroom_test_support::skip;
+use std::path::Path;
+
+/// They exit when this is dropped.
+#[derive(Debug)]
+pub struct ImageRegistries {
+    _servers: Started,
+}
+
+impl ImageRegistries {
+    /// Also starts the cluster, as [`ReferenceCluster::without_nodes`] does. Its nodes will take one registry for Docker
+    /// Hub. On the laptop, `ann` has the functions of `tests/images/profile.sh`, and a login in `~/login`.
+    #[must_use]
+    pub fn start(installed: &[(&Path, &str)]) -> Option<(ReferenceCluster, Self)> {
+        if !["docker-registry", "umoci", "skopeo", "busybox", "openssl"]
+            .into_iter()
+            .all(is_installed)
+        {
+            skip!(
+                "Debian's packages docker-registry, umoci, skopeo, busybox-static and openssl are not installed"
+            );
+            return None;
+        }
+        let tests = [(Path::new(env!("CARGO_MANIFEST_DIR")), "/mnt/tests")];
+        let cluster = ReferenceCluster::without_nodes(&[&tests, installed].concat())?;
+        let servers = cluster.operator().spawn(&format!(
+            "echo '{USER}:{HASH}' > users; exec bash /mnt/tests/images/registries.sh {AUTH}"
+        ));
+        cluster
+            .operator()
+            .until("for port in 443 5000 5001 5002; do : > /dev/tcp/localhost/$port; done");
+        let authority = cluster.operator().out("cat authority.pem");
+        for node in &cluster.nodes {
+            node.shell("root").out(&format!(
+                "echo {} registry-1.docker.io >> /etc/hosts; mount -t tmpfs own /etc/ssl/certs
+                 echo '{authority}' > /etc/ssl/certs/ca-certificates.crt",
+                cluster.allocator.address
+            ));
+        }
+        // Only to push. The laptop reaches none of the other registries.
+        cluster
+            .laptop
+            .shell("root")
+            .out("ip rule add ipproto tcp priority 1 dport 5000 lookup main");
+        let login = serde_json::json!({"auths": {
+            "allocator:5001": {"auth": AUTH},
+            "https://index.docker.io/v1/": {"auth": AUTH},
+        }});
+        cluster.laptop.shell("ann").out(&format!(
+            "echo . /mnt/tests/images/profile.sh >> .profile; mkdir login; echo '{login}' > login/config.json"
+        ));
+        Some((cluster, Self { _servers: servers }))
+    }
+
+    /// With both nodes, the image `python:3.11`, and in `/mnt` what `cargo xtask test images` has installed.
+    ///
+    /// # Panics
+    /// No cluster can run here.
+    #[must_use]
+    pub fn with_python() -> (ReferenceCluster, Self) {
+        let dirs = [
+            ("PYTHON_IMAGE", "/mnt/python"),
+            ("PYTHON_CLIENT", "/mnt/client"),
+            ("OTHER_PYTHON", "/mnt/other"),
+        ]
+        .map(|(name, path)| Some((std::env::var_os(format!("HEADROOM_{name}"))?, path)));
+        let mut installed: Vec<_> =
+            dirs.iter().flatten().map(|(dir, path)| (Path::new(dir), *path)).collect();
+        let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+        installed.push((&sources, "/mnt/headroom"));
+        let (mut cluster, registries) = Self::start(&installed).expect("this needs root");
+        cluster.laptop.shell("ann").out("cp -r /mnt/python/oci .; push python library/python:3.11");
+        cluster.claimed_cpus = 5;
+        cluster.join_both("");
+        (cluster, registries)
+    }
+}

@@ -1,0 +1,49 @@
+//! The package in `integrations/python`, on a laptop that has no `headroom`.
+
+use headroom_tests::{LONG, ReferenceCluster};
+use std::{env, path::Path};
+
+fn start() -> ReferenceCluster {
+    let client = env::var("HEADROOM_PYTHON_CLIENT").expect("cargo xtask test python sets it");
+    let installed = [
+        (Path::new(&client), "/mnt/client"),
+        (Path::new(env!("CARGO_MANIFEST_DIR")), "/mnt/tests"),
+    ];
+    let mut cluster = ReferenceCluster::without_nodes(&installed).expect("these tests need root");
+    cluster.claimed_cpus = 5;
+    cluster.join_both("");
+    let invitation = cluster.operator().out("headroom invite --person ann");
+    let ann = cluster.laptop.shell("ann");
+    ann.out(&format!("rm -r .config; echo PATH=/mnt/client/venv/bin:/usr/bin >> .profile; cat > invitation <<'END'\n{invitation}\nEND"));
+    assert_eq!(ann.out("python -m headroom_cluster sign-in < invitation"), "signed in as ann");
+    cluster
+}
+
+#[test]
+#[ignore = "cargo xtask test python"]
+fn the_python_client_passes_its_tests() {
+    let cluster = start();
+    let token = cluster.operator().out("headroom token create script --role '*' --user bob");
+    let ca = cluster.operator().out("headroom ca");
+    let line = format!(
+        "echo '{token}' > token; echo '{ca}' > ca; ADDRESS={} python /mnt/tests/python/client.py -v",
+        cluster.address()
+    );
+    let done = cluster.laptop.shell("ann").spawn(&line).done_within(LONG);
+    assert_eq!(done.code, 0, "{}", done.err);
+}
+
+#[test]
+#[ignore = "cargo xtask test python"]
+fn a_map_is_right_after_three_preemptions_and_a_restart_of_the_allocator() {
+    let mut cluster = start();
+    let mut map =
+        cluster.laptop.shell("ann").spawn("exec python -u /mnt/tests/python/preempted_map.py");
+    for chunk in ["chunk 20", "chunk 40", "chunk 60"] {
+        map.wait_for_output(chunk, LONG);
+        cluster.operator().out("headroom lending off; headroom lending on");
+    }
+    cluster.start_allocator();
+    let done = map.done_within(LONG);
+    assert!(done.out.contains("10000 results are right"), "{done:?}");
+}

@@ -1,0 +1,139 @@
+//! `sbatch --nodes`, and lent GPUs.
+
+use headroom_tests::{LONG, ReferenceCluster, Shell};
+use std::{env, path::Path};
+
+/// Runs a script on both nodes, and prints its output with FIRST and SECOND for their names.
+fn job(options: &str, script: &str) -> String {
+    format!(
+        "cat > job.sh <<'END'\n#!/bin/bash\nscontrol show hostnames > names\n{script}\nEND
+         sbatch -QW -N2 -o out {options} job.sh || echo job $?
+         sed \"s/$(head -1 names)/FIRST/g; s/$(tail -1 names)/SECOND/g\" out"
+    )
+}
+
+#[test]
+fn steps_run_on_all_nodes_or_on_those_that_they_name() {
+    let Some(cluster) = ReferenceCluster::start() else { return };
+    let ann = cluster.login.shell("ann");
+    let ranks = "echo $(hostname) $SLURM_NNODES $SLURM_NTASKS $SLURM_TASKS_PER_NODE $SLURM_JOB_NODELIST
+        srun sh -c 'echo $SLURM_PROCID $SLURM_LOCALID $SLURM_NODEID $SLURMD_NODENAME $(hostname)' | sort
+        srun -N1 -n1 -w $(tail -1 names) hostname; squeue -h -o '%D %C %t %N'";
+    assert_eq!(
+        ann.out(&job("--ntasks-per-node 2", ranks)),
+        "FIRST 2 4 2(x2) FIRST,SECOND\n0 0 0 FIRST FIRST\n1 1 0 FIRST FIRST\n2 0 1 SECOND SECOND\n\
+         3 1 1 SECOND SECOND\nSECOND\n2 4 R FIRST,SECOND"
+    );
+    let streams = "seq 100000 | srun wc -l; srun seq 100000 | sort | uniq -c | grep -c '^ *2 '
+        srun -o both echo a; srun -o of-%t echo b; cat both of-0 of-1 | xargs
+        for step in 1 2; do srun -N1 -n1 sh -c 'touch on-$(hostname); until ls on-node1 on-node2; do sleep 0.1; done' & done &> /dev/null
+        wait; srun -K sh -c '[ $SLURM_PROCID = 0 ] || exit 7; sleep 600'";
+    assert_eq!(
+        ann.out(&job("", streams)),
+        "job 7\n100000\n100000\n100000\na a b b\nsrun: error: SECOND: task 1: Exited with exit code 7"
+    );
+    assert_eq!(ann.out("sacct -XnP -o nnodes,state,exitcode"), "2|COMPLETED|0:0\n2|FAILED|7:0");
+    assert_eq!(ann.out("srun -N2 hostname | sort"), "node1\nnode2");
+    ann.fails("sbatch -N3 --wrap true", "needs 3 nodes");
+}
+
+#[test]
+fn the_whole_job_starts_again_when_it_loses_any_node() {
+    let Some(mut cluster) = ReferenceCluster::start() else { return };
+    let id = cluster.login.shell("ann").out(
+        r#"echo 'trap "touch warned-$SLURM_PROCID" USR1; hostname > ready-${SLURM_RESTART_COUNT:-0}-$SLURM_PROCID
+            until [ -e go ]; do sleep 0.1; done' > rank.sh; sbatch --parsable -N2 --wrap 'srun bash rank.sh'"#,
+    );
+    let is_ready = |start: usize| {
+        format!(
+            "[ -s ready-{start}-0 -a -s ready-{start}-1 ] || {{ tail slurm-* ready-*; sacct -D; false; }}"
+        )
+    };
+    for start in 0..2 {
+        let ann = cluster.login.shell("ann");
+        ann.until(&is_ready(start));
+        let node = ann.out(&format!("cat ready-{start}-{start}"));
+        cluster.operator().out(&format!("headroom lending off --node {node}"));
+        ann.until("squeue -h -o %t | grep -x PD");
+        cluster.operator().out(&format!("headroom lending on --node {node}"));
+    }
+    cluster.login.shell("ann").until(&is_ready(2));
+    cluster.login.shell("ann").out(&format!("scontrol requeue {id}"));
+    cluster.login.shell("ann").until(&is_ready(3));
+    cluster.start_allocator();
+    cluster.join_both("");
+    let ann = cluster.login.shell("ann");
+    ann.until(&format!("scancel -s USR1 {id}"));
+    ann.until("ls warned-0 warned-1");
+    ann.out(&format!("touch go; headroom wait {id}"));
+    assert_eq!(ann.out("sacct -DXnP -o state | xargs"), "REQUEUED REQUEUED REQUEUED COMPLETED");
+
+    for state in ["CANCELLED", "FAILED"] {
+        let id = ann
+            .out("rm -f go ready-*; sbatch --parsable --no-requeue -N2 --wrap 'srun bash rank.sh'");
+        ann.until(&is_ready(0));
+        match state {
+            "CANCELLED" => ann.out(&format!("scancel {id}")),
+            _ => cluster
+                .operator()
+                .out(&format!("headroom lending off --node {}", ann.out("cat ready-0-1"))),
+        };
+        ann.until(&format!("sacct -XnP -o state -j {id} | tee /dev/stderr | grep {state}"));
+    }
+}
+
+fn never_starts(user: Shell<'_>, gpus: &str) {
+    user.out(&format!("headroom run --queue -n waits --gpus {gpus} true"));
+    user.until("headroom why waits | grep 'can never start'");
+    user.out("headroom kill waits; ! headroom wait waits");
+}
+
+#[test]
+fn only_the_gpus_that_the_operator_lists_are_lent() {
+    let tests = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let Some(mut cluster) = ReferenceCluster::without_nodes(&[(tests, "/mnt/tests")]) else {
+        return;
+    };
+    for node in &cluster.nodes {
+        node.shell("root").out("cc -shared -fPIC -o libnvidia-ml.so.1 /mnt/tests/gpus/nvml.c; echo export LD_LIBRARY_PATH=/srv > .profile");
+    }
+    cluster.join(0, "");
+    never_starts(cluster.laptop.shell("ann"), "1");
+    cluster.join_both("lent_gpus = ['GPU-2']");
+    let ann = cluster.login.shell("ann");
+    ann.out("for node in node1 node2; do headroom run --constraint @hostname=$node true; done");
+    let visible = "printenv CUDA_VISIBLE_DEVICES";
+    assert_eq!(
+        ann.out(&format!("headroom run {visible}; headroom run --gpus 1 {visible}")),
+        "\nGPU-2"
+    );
+    assert_eq!(ann.out(&job("--gpus 2", &format!("srun {visible}"))), "GPU-2\nGPU-2");
+    never_starts(ann, "2");
+    cluster.operator().out("headroom role set '*' --gpu-shares true");
+    never_starts(ann, "0.5");
+    // A second task would find the directory.
+    ann.out(
+        "sbatch -QW -a 1-4 --gpus 1 --wrap 'mkdir $(hostname) && sleep 1 && rmdir $(hostname)'",
+    );
+}
+
+#[test]
+#[ignore = "cargo xtask test pytorch"]
+fn pytorch_reaches_the_same_loss_on_two_nodes_as_on_one() {
+    let prefix = env::var("HEADROOM_PYTORCH").expect("cargo xtask test pytorch sets it");
+    let example = Path::new(env!("CARGO_MANIFEST_DIR")).join("../examples/pytorch");
+    let installed = [(Path::new(&prefix), "/mnt/pytorch"), (&example, "/mnt/example")];
+    let mut cluster = ReferenceCluster::without_nodes(&installed).expect("this test needs root");
+    cluster.join_both("");
+    let ann = cluster.login.shell("ann");
+    // Its first line has the path at which it was installed.
+    ann.out("cp /mnt/example/* .; sed '1c #!/mnt/pytorch/bin/python' /mnt/pytorch/bin/torchrun > .local/bin/torchrun; chmod +x .local/bin/torchrun");
+    let [one, two] = [1, 2].map(|nodes| {
+        let line = format!("sbatch -QW --nodes {nodes} -o out train.sh || cat out >&2; sed -n 's/^{nodes} ranks: //p' out");
+        let done = ann.spawn(&line).done_within(LONG);
+        assert!(done.out.starts_with("loss 0."), "{done:?}");
+        done.out
+    });
+    println!("one node: {one}two nodes: {two}");
+    assert_eq!(one, two);
+}
