@@ -11,8 +11,8 @@ pub(crate) const PYTORCH_WORD: &str = "pytorch";
 const MODULE: &str = "lent_servers";
 const TOOLS: [&str; 3] = ["mypy==2.5.0", "ruff==0.17.8", "openapi-spec-validator==0.7.2"];
 /// The cluster has no route to an index of packages.
-const WHEELS: [&str; 4] =
-    ["cloudpickle==3.1.2", "pathspec==1.0.4", "flit_core==3.12.0", "numpy==2.3.5"];
+const WHEELS: [&str; 5] =
+    ["cloudpickle==3.1.2", "pathspec==1.0.4", "flit_core==3.12.0", "numpy==2.3.5", "uv==0.14.0"];
 const CLIENT: &str = "integrations/python";
 /// All Python that is linted and type-checked.
 const SOURCES: [&str; 7] = [

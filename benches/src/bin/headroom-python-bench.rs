@@ -11,7 +11,8 @@ fn main() {
     let values = match &**part {
         "map" => map(&cluster, rounds),
         _ => cluster.on_login_network(|| {
-            let flags = ["--storage-driver=overlay2", "--insecure-registry=0.0.0.0/0"];
+            // An empty name gives Docker its default bridge, in this namespace.
+            let flags = ["--bridge=", "--storage-driver=overlay2", "--insecure-registry=0.0.0.0/0"];
             let docker = Docker::start(&flags).expect("Docker");
             if part == "start" {
                 start(&cluster, &docker, rounds)
@@ -33,7 +34,7 @@ fn seconds(shell: Shell<'_>, line: &str) -> f64 {
 
 fn docker_seconds(docker: &Docker, image: &str) -> f64 {
     let began = std::time::Instant::now();
-    let _ = docker.run(&["run", "--rm", "--network=host", image, "true"]);
+    let _ = docker.run(&["run", "--rm", image, "true"]);
     began.elapsed().as_secs_f64()
 }
 

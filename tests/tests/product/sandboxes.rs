@@ -1,5 +1,6 @@
 //! Sandboxes and endpoints as Mesos' clients know them, and the duties of Mesos' command executor.
 
+mod images;
 mod launches;
 mod lent_work;
 

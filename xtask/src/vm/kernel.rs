@@ -13,8 +13,9 @@ use crate::toolchain::output;
 const PREFIX: &str = "linux-image-";
 /// Suffix of Debian's kernels for virtual machines, which are small and have BTF.
 const SUFFIX: &str = "-cloud-amd64";
-/// Modules for the disk, the owners of sockets and shaped links, in loading order. Some kernels have some of them built in.
-const MODULES: [&str; 10] = [
+/// Modules for images, the disk, the owners of sockets and shaped links, in loading order. Some may be built in.
+const MODULES: [&str; 11] = [
+    "overlay",
     "virtio_ring",
     "virtio",
     "virtio_pci_modern_dev",

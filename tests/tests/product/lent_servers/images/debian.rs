@@ -77,3 +77,20 @@ fn another_python_than_the_laptops_is_named() {
         .shell("ann")
         .fails(&line, "the task has Python 3.11, and your functions need 3.13");
 }
+
+#[test]
+#[ignore = "cargo xtask test images"]
+fn uv_downloads_a_package_once_for_a_user_and_a_node() {
+    let (cluster, _registries) = ImageRegistries::with_python();
+    let _index = cluster
+        .operator()
+        .spawn("exec python3 -m http.server -d /mnt/client/wheels 8000 2> index.log");
+    let line = "python3 -m zipfile -e /mnt/client/wheels/uv-*.whl .; install uv-*/scripts/uv uv-program
+        headroom run --constraint @hostname=node1 -m 512MiB $IMAGE --upload uv-program ./uv-program run --no-index \
+            --find-links http://allocator:8000 --with numpy python -c 'import numpy'";
+    let downloads = ["", "", "--image=python:3.11"].map(|image| {
+        cluster.laptop.shell("ann").out(&format!("IMAGE={image}; {line}"));
+        cluster.operator().out("grep -c 'GET /numpy.* 200' index.log")
+    });
+    assert!(downloads.iter().all(|count| *count == downloads[0]), "{downloads:?}");
+}

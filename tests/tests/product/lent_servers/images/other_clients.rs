@@ -30,8 +30,17 @@ fn a_slurm_job_runs_in_an_image_on_all_its_nodes() {
 
 #[test]
 fn a_mesos_container_gets_its_image_without_the_right_to_docker() {
+    run_mesos_container("");
+}
+
+#[test]
+fn a_mesos_container_gets_its_image_on_a_node_without_docker() {
+    run_mesos_container("--docker");
+}
+
+fn run_mesos_container(rights: &str) {
     let Some((cluster, _registries)) = with_one_node("") else { return };
-    let token = cluster.operator().out("headroom role set '*' --opportunistic true >&2; headroom token create mesos --role '*' --user ann");
+    let token = cluster.operator().out(&format!("headroom role set '*' --opportunistic true >&2; headroom token create mesos --role '*' --user ann {rights}"));
     // The proxy serves only its own user, and this test is root.
     let ca = cluster.operator().out("headroom ca");
     let mut proxy = cluster.login.shell("root").spawn(&format!(
@@ -43,9 +52,9 @@ fn a_mesos_container_gets_its_image_without_the_right_to_docker() {
     let command = "grep image /marker && [ $(id -un) = ann ] && touch $MESOS_SANDBOX/a && ls /mnt/mesos/sandbox/a";
     let scalar = |name, value| json!({"name": name, "type": "SCALAR", "scalar": {"value": value}});
     let status = cluster.on_login_network(|| {
-        let framework = MesosFramework::subscribe("127.0.0.1:5050", &json!({"name": "images", "user": "ann"})).unwrap();
-        let mut events = std::iter::repeat_with(|| framework.event(LONG).unwrap());
-        let offers = events.find(|event| event["type"] == "OFFERS").unwrap();
+        let framework = MesosFramework::subscribe("127.0.0.1:5050", &json!({"name": "images", "user": "ann"})).expect("an answer");
+        let mut events = std::iter::repeat_with(|| framework.event(LONG).expect("an answer"));
+        let offers = events.find(|event| event["type"] == "OFFERS").expect("an answer");
         let offer = &offers["offers"]["offers"][0];
         let task = json!({
             "name": "task", "task_id": {"value": "task"}, "agent_id": offer["agent_id"],
@@ -54,14 +63,14 @@ fn a_mesos_container_gets_its_image_without_the_right_to_docker() {
             "container": {"type": "MESOS", "mesos": {"image": {"type": "DOCKER", "docker": {"name": "base"}}}},
         });
         let launch = json!({"type": "LAUNCH", "launch": {"task_infos": [task]}});
-        framework.call(json!({"type": "ACCEPT", "accept": {"offer_ids": [offer["id"]], "operations": [launch]}})).unwrap();
+        framework.call(json!({"type": "ACCEPT", "accept": {"offer_ids": [offer["id"]], "operations": [launch]}})).expect("an answer");
         loop {
-            let status = events.find(|event| event["type"] == "UPDATE").unwrap()["update"]["status"].take();
+            let status = events.find(|event| event["type"] == "UPDATE").expect("an answer")["update"]["status"].take();
             if status["state"] != "TASK_STARTING" && status["state"] != "TASK_RUNNING" {
                 return status;
             }
             let ids = json!({"agent_id": status["agent_id"], "task_id": status["task_id"], "uuid": status["uuid"]});
-            framework.call(json!({"type": "ACKNOWLEDGE", "acknowledge": ids})).unwrap();
+            framework.call(json!({"type": "ACKNOWLEDGE", "acknowledge": ids})).expect("an answer");
         }
     });
     assert_eq!(status["state"], "TASK_FINISHED", "{status}");
