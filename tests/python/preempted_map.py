@@ -24,7 +24,7 @@ def is_waiting(chunk: int) -> bool:
 
 
 with Executor() as executor:
-    results = executor.map(square, range(10_000))
+    results = executor.map(square, range(10_000), chunksize=100)
     for number in WAITING:
         while not is_waiting(number // 100):
             time.sleep(0.2)

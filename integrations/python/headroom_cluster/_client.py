@@ -35,6 +35,10 @@ class Client:
         found = self._transport.json("GET", f"/v1/jobs/{quote(str(name_or_number), safe='')}")
         return Job(self._transport, found["job"])
 
+    def cpus(self) -> float:
+        """The CPUs of all nodes, whether idle or not."""
+        return float(self._transport.json("GET", "/metrics/snapshot")["master/cpus_total"])
+
     def submit(
         self,
         command: str | Sequence[str],
@@ -64,9 +68,10 @@ class Client:
             task["container"] = {"image": self._image(options.image)}
         if options.max_time_s:
             task["max_completion_ms"] = round(options.max_time_s * 1000)
+        cpus = 1 if options.cpus is None else options.cpus
         described: Json = {
             "task": task,
-            "wanted": {"resources": {"cpus": options.cpus, "memory_mib": options.memory_mib, "gpus": options.gpus}},
+            "wanted": {"resources": {"cpus": cpus, "memory_mib": options.memory_mib, "gpus": options.gpus}},
             "retries": options.retries,
         }
         if array:

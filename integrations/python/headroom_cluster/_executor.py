@@ -2,6 +2,7 @@
 
 import atexit
 import concurrent.futures
+import dataclasses
 import functools
 import pickle
 import queue
@@ -34,7 +35,11 @@ Chunks = Sequence[Sequence[tuple[Any, ...]]]
 
 BUNDLE = ".headroom-calls.zip"
 # Each task starts an interpreter, so few are cheaper. Many spread better, and lose less to a preemption.
-DEFAULT_TASKS = 100
+TASKS_PER_SLOT = 4
+MIN_TASKS = 16
+MAX_TASKS = 1000
+# A node never lends all of its CPUs, so whole ones would leave a core idle. A lent task may use more than it requests.
+LENT_CPUS = 0.5
 # Further jobs run too, but their futures are completed only when a thread is free.
 MAX_THREADS = 32
 
@@ -50,7 +55,9 @@ class Executor(concurrent.futures.Executor):
         self, options: Options | None = None, *, client: Client | None = None, python: Sequence[str] = ("python3",)
     ) -> None:
         self._client = client or Client()
-        self._options = options
+        self._options = options or Options()
+        if self._options.cpus is None and self._options.is_revocable():
+            self._options = dataclasses.replace(self._options, cpus=LENT_CPUS)
         self._python = [python] if isinstance(python, str) else list(python)
         self._lock = threading.Lock()
         self._live: dict[Job, deque[Future[Outcome]]] = {}
@@ -87,14 +94,14 @@ class Executor(concurrent.futures.Executor):
         chunksize: int | None = None,
         buffersize: int | None = None,
     ) -> Iterator[T]:
-        """Each task makes `chunksize` calls; by default there are at most 100 tasks. `buffersize` has no effect."""
+        """Each task makes `chunksize` calls; by default the cluster's size decides. `buffersize` has no effect."""
         if chunksize is not None and chunksize < 1:
             raise ValueError(f"chunksize must be at least 1, not {chunksize}")
         deadline = None if timeout is None else time.monotonic() + timeout
         calls = list(zip(*iterables, strict=False))
         if not calls:
             return iter(())
-        size = chunksize or -(-len(calls) // DEFAULT_TASKS)
+        size = chunksize or -(-len(calls) // self._task_count())
         job, chunks = self._start(fn, [calls[at : at + size] for at in range(0, len(calls), size)])
 
         def in_order() -> Iterator[T]:
@@ -121,6 +128,10 @@ class Executor(concurrent.futures.Executor):
             for thread in self._threads:
                 thread.join()
             atexit.unregister(self._cancel_all)
+
+    def _task_count(self) -> int:
+        slots = self._client.cpus() / (self._options.cpus or 1)
+        return min(max(round(TASKS_PER_SLOT * slots), MIN_TASKS), MAX_TASKS)
 
     def _start(self, function: Callable[..., Any], chunks: Chunks) -> tuple[Job, deque[Future[Outcome]]]:
         command = [*self._python, BUNDLE, f"{sys.version_info.major}.{sys.version_info.minor}"]

@@ -86,7 +86,7 @@ class Job:
 
     def read_result(self, output: str, into: IO[bytes], *, index: int | None = None) -> None:
         """Waits until the store has one of the outputs, and writes it as a tar archive."""
-        pause_s = 0.02
+        pause_s = 0.1
         healthy_at = time.monotonic()
         while True:
             task = self._transport.json("GET", self._path, self._select(index))["task"]

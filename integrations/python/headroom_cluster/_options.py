@@ -9,7 +9,8 @@ from dataclasses import dataclass, field
 class Options:
     """Each field means what the flag of `headroom run` with that name does. Sizes are those of one task."""
 
-    cpus: float = 1
+    cpus: float | None = None
+    """`None`: 1, or 0.5 for the lent tasks of an `Executor`."""
     memory_mib: float = 512
     gpus: float = 0
     revocable: bool | None = None
