@@ -44,7 +44,7 @@ pub(crate) struct Arguments {
     /// lending-off, mesos, restart, failover, agent-restart, criterion, switch or agent;
     /// with `allocate`: cycles, forever, placements, mixed, quota, sorter, memory or why;
     /// with `jobs`: throughput, arrays, growth, queries, foreground, waiting, inputs, webhook or web-ui;
-    /// with `python`: start, pull or map; with `slurm`: throughput or squeue
+    /// with `python`: start, pull, guarded-pull or map; with `slurm`: throughput or squeue
     #[arg(long, value_name = "NAME")]
     only: Option<String>,
     /// Take fewer samples in less time; the metrics are not worth quoting

@@ -1,19 +1,32 @@
 //! Measures one part of `cargo xtask bench python` on the reference cluster, and prints each round's values as JSON.
 
 use headroom_tests::{Docker, ImageRegistries, ReferenceCluster, Shell};
-use std::{env, fs, thread::sleep, time::Duration};
+use std::{env, fs, path::Path, process::Command, thread::sleep, time::Duration};
 
 fn main() {
     let arguments: Vec<_> = env::args().skip(1).collect();
     let [part, rounds] = &arguments[..] else { panic!("run `cargo xtask bench python`") };
     let rounds = rounds.parse().expect("a number of rounds");
-    let (cluster, _registries) = ImageRegistries::with_python();
+    let (mut cluster, _registries) = ImageRegistries::with_python();
+    // All machines share one disk, on which a node takes allocator, registry and Docker for owners.
+    let has_own_disks = part == "pull";
+    if has_own_disks {
+        (0..2).for_each(|node| cluster.destroy(node));
+        cluster.nodes[0].shell("root").out(&own_disk(Path::new("state")));
+        cluster.join(0, "");
+    }
     let values = match &**part {
         "map" => map(&cluster, rounds),
         _ => cluster.on_login_network(|| {
             // An empty name gives Docker its default bridge, in this namespace.
             let flags = ["--bridge=", "--storage-driver=overlay2", "--insecure-registry=0.0.0.0/0"];
-            let docker = Docker::start(&flags).expect("Docker");
+            let mut docker = Docker::start(&flags).expect("Docker");
+            if has_own_disks {
+                docker.stop();
+                let line = own_disk(&docker.socket().with_file_name("data"));
+                assert!(Command::new("sh").args(["-ec", &line]).status().expect("sh").success());
+                docker.start_again();
+            }
             if part == "start" {
                 start(&cluster, &docker, rounds)
             } else {
@@ -22,6 +35,13 @@ fn main() {
         }),
     };
     println!("{}", serde_json::json!(values));
+}
+
+fn own_disk(dir: &Path) -> String {
+    format!(
+        "dir={dir:?}; truncate -s 40G $dir.disk; mkfs.ext4 -q $dir.disk; mkdir -p $dir
+         mount -o loop,noinit_itable $dir.disk $dir; losetup --direct-io=on $(findmnt -no SOURCE $dir)"
+    )
 }
 
 /// Each has Headroom's seconds, the peer's, and what else was measured.

@@ -11,8 +11,12 @@ use std::{
 /// It only starts other programs, so it needs no optimisation.
 const DRIVER: &str = "headroom-python-bench";
 /// Each with its peer and its rounds.
-const PARTS: [(&str, &str, usize); 3] =
-    [("start", "Docker", 41), ("pull", "Docker", 3), ("map", "ProcessPoolExecutor", 3)];
+const PARTS: [(&str, &str, usize); 4] = [
+    ("start", "Docker", 41),
+    ("pull", "Docker", 3),
+    ("guarded-pull", "Docker", 1),
+    ("map", "ProcessPoolExecutor", 3),
+];
 
 pub(crate) fn run(
     programs: &Path,
@@ -22,7 +26,7 @@ pub(crate) fn run(
 ) -> Result<()> {
     let parts =
         Vec::from_iter(PARTS.into_iter().filter(|part| only.is_none_or(|only| only == part.0)));
-    ensure!(!parts.is_empty(), "`--only` takes start, pull or map");
+    ensure!(!parts.is_empty(), "`--only` takes start, pull, guarded-pull or map");
     let installed = [test_python::install_client()?, test_python::make_image()?];
     // With a test, its dependencies have the features of the tests' build.
     install::step(workspace::cargo().args([

@@ -28,7 +28,7 @@ fn downloads(cluster: &ReferenceCluster) -> String {
 
 #[test]
 fn a_task_in_an_image_is_an_ordinary_isolated_task() {
-    let Some((cluster, _registries)) = with_one_node("") else { return };
+    let Some((mut cluster, _registries)) = with_one_node("") else { return };
     let ann = cluster.laptop.shell("ann");
     let looks = "cat /marker input; id -un; echo changed > /marker; ls /usr/lib /home/bob 2>&1 | grep -c such
         grep CapEff /proc/self/status | cut -f2; echo made > result";
@@ -40,6 +40,8 @@ fn a_task_in_an_image_is_an_ordinary_isolated_task() {
     assert_eq!(ann.out(&line), "in the image\nsent\nann\n2\n0000000000000000\nmade");
 
     ann.out("headroom run -d -n long --image base sh -c 'echo own > /new; sleep 600'");
+    cluster.join(0, "");
+    let ann = cluster.laptop.shell("ann");
     ann.until("headroom exec long cat /new");
     assert_eq!(ann.out("headroom exec long cat /marker"), "in the image");
 
@@ -147,4 +149,16 @@ fn a_pull_is_lent_work_without_privileges_and_outlasts_its_task_and_its_agent() 
     let output =
         cluster.laptop.shell("ann").out("headroom wait slow >&2; headroom logs slow | tail -1");
     assert_eq!(output, "in the image");
+}
+
+#[test]
+fn a_node_that_runs_no_images_fails_no_job() {
+    let Some((mut cluster, _registries)) = with_one_node("image_cache_mib = 0") else { return };
+    cluster.laptop.shell("ann").fails("headroom run --image base true", "no node runs images");
+    cluster.join(1, "");
+    // The tasks do not all fit on one node.
+    cluster
+        .laptop
+        .shell("ann")
+        .out("headroom run -n large --array 1-3 -c 40 --image base sleep 1; headroom wait large");
 }
