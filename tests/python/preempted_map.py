@@ -1,33 +1,32 @@
-"""A map in which three tasks wait until they are preempted. It prints the chunk of each when its turn has come."""
+"""A map in which one task waits in the middle of its chunk until it is preempted, three times."""
 
 import os
 import time
 
 from headroom_cluster import Client, Executor, HeadroomError
 
-WAITING = (2000, 4000, 6000)
-
 
 def square(number: int) -> int:
     attempt = int(os.environ["HEADROOM_ATTEMPT"])
-    if number in WAITING and attempt == 1:
-        print("waits", flush=True)
+    if number == 1050 and attempt <= 3:
+        print(f"attempt {attempt} waits", flush=True)
         time.sleep(600)
     return number * number
 
 
-def is_waiting(chunk: int) -> bool:
+def output(client: Client) -> str:
     try:
-        return "waits" in Client().job(1).logs(index=chunk)
+        return client.job(1).logs(index=10)
     except HeadroomError:
-        return False
+        return ""
 
 
 with Executor() as executor:
     results = executor.map(square, range(10_000), chunksize=100)
-    for number in WAITING:
-        while not is_waiting(number // 100):
+    client = Client()
+    for line in (f"attempt {attempt} waits" for attempt in (1, 2, 3)):
+        while line not in output(client):
             time.sleep(0.2)
-        print("chunk", number // 100)
+        print(line)
     assert list(results) == [number * number for number in range(10_000)]
 print("10000 results are right")

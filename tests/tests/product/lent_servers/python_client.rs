@@ -39,8 +39,8 @@ fn a_map_is_right_after_three_preemptions_and_a_restart_of_the_allocator() {
     let mut cluster = start();
     let mut map =
         cluster.laptop.shell("ann").spawn("exec python -u /mnt/tests/python/preempted_map.py");
-    for chunk in ["chunk 20", "chunk 40", "chunk 60"] {
-        map.wait_for_output(chunk, LONG);
+    for attempt in 1..=3 {
+        map.wait_for_output(&format!("attempt {attempt} waits"), LONG);
         cluster.operator().out("headroom lending off; headroom lending on");
     }
     cluster.start_allocator();

@@ -113,8 +113,6 @@ impl<R: Read> Read for Download<'_, R> {
         };
         match &read {
             Ok(length) => _ = self.progress.done_bytes.fetch_add(*length as u64, Relaxed),
-            // The guard has frozen this process for a moment.
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => return self.read(buffer),
             Err(error) => _ = self.error.get_or_insert_with(|| error.to_string()),
         }
         read
