@@ -30,11 +30,11 @@ fn downloads(cluster: &ReferenceCluster) -> String {
 fn a_task_in_an_image_is_an_ordinary_isolated_task() {
     let Some((mut cluster, _registries)) = with_one_node("") else { return };
     let ann = cluster.laptop.shell("ann");
-    let looks = "cat /marker input; id -un; echo changed > /marker; ls /usr/lib /home/bob 2>&1 | grep -c such
+    let script = "cat /marker input; id -un; echo changed > /marker; ls /usr/lib /home/bob 2>&1 | grep -c such
         grep CapEff /proc/self/status | cut -f2; echo made > result";
     let line = format!(
         "mkdir project; cd project; echo sent > input
-        headroom run -n first --image base --dir . -o result sh -c '{looks}'
+        headroom run -n first --image base --dir . -o result sh -c '{script}'
         headroom job fetch first >&2; cat first/result"
     );
     assert_eq!(ann.out(&line), "in the image\nsent\nann\n2\n0000000000000000\nmade");
