@@ -13,6 +13,7 @@ pub(crate) mod mutex;
 pub mod parse;
 pub(crate) mod pidfd;
 pub mod poller;
+pub(crate) mod reader_at;
 pub(crate) mod safe_path;
 pub(crate) mod unix_socket;
 pub(crate) mod vfork;

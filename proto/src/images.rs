@@ -2,7 +2,7 @@
 
 use crate::{
     jobs::INPUT_SCHEME,
-    v1::{Container, DockerNetwork, SandboxImage, TaskInfo, container::Kind},
+    v1::{Container, DockerContainer, DockerNetwork, SandboxImage, TaskInfo, container::Kind},
 };
 use std::str::FromStr;
 use thiserror::Error;
@@ -156,6 +156,13 @@ impl TaskInfo {
         match self.container.as_mut()?.kind.as_mut()? {
             Kind::Image(image) => Some(image),
             Kind::Docker(_) => None,
+        }
+    }
+
+    pub fn docker_mut(&mut self) -> Option<&mut DockerContainer> {
+        match self.container.as_mut()?.kind.as_mut()? {
+            Kind::Docker(docker) => Some(docker),
+            Kind::Image(_) => None,
         }
     }
 

@@ -1,7 +1,7 @@
 //! Has images pulled when supervisors ask for them, and tags resolved when the allocator does.
 //!
 //! A user has one pull at a time, so that no layer is pulled twice. It belongs to no task: it serves all that wait, and
-//! outlasts their preemption.
+//! survives their preemption.
 
 use crate::{
     cgroup::Class,

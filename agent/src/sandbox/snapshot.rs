@@ -2,7 +2,7 @@
 //!
 //! Root reads what a task can change at any time, so all is opened below the sandbox and checked when it is open.
 
-use crate::sys::safe_path;
+use crate::sys::{reader_at::ReaderAt, safe_path};
 use globset::{Glob, GlobBuilder, GlobSet};
 use nix::{
     dir::Dir,
@@ -14,10 +14,10 @@ use std::{
     ffi::OsStr,
     fs::File,
     hash::{DefaultHasher, Hash as _, Hasher as _},
-    io::{self, Read, Write},
+    io::{self, Read as _, Write},
     os::{
         fd::{AsRawFd as _, OwnedFd},
-        unix::{ffi::OsStrExt as _, fs::FileExt as _},
+        unix::ffi::OsStrExt as _,
     },
     path::{Component, Path, PathBuf},
     time::{Duration, SystemTime},
@@ -234,15 +234,6 @@ impl Walk<'_> {
     }
 }
 
-/// Reads a file from its start, whatever others do with the same descriptor.
-struct FromStart<'a>(&'a File, u64);
-
-impl Read for FromStart<'_> {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        self.0.read_at(buffer, self.1).inspect(|length| self.1 += *length as u64)
-    }
-}
-
 impl Snapshot {
     /// Lists what is at `path`, or what `glob` matches unless that is empty.
     pub(crate) fn take(
@@ -333,7 +324,7 @@ impl Snapshot {
                     let file = held.as_ref().map_or_else(|| self.open(entry), File::try_clone)?;
                     header.set_size(stat.st_size.unsigned_abs());
                     header.set_mtime(stat.st_mtime.max(1).unsigned_abs());
-                    let data = FromStart(&file, 0).take(stat.st_size.unsigned_abs());
+                    let data = ReaderAt(&file, 0).take(stat.st_size.unsigned_abs());
                     archive.append_data(
                         &mut header,
                         path,

@@ -1,10 +1,6 @@
 //! Makes the description of each launch from its job's template.
 
-use super::{
-    records::kind_out,
-    results_of,
-    spec::{docker_mut, template},
-};
+use super::{records::kind_out, results_of, spec::template};
 use crate::convert::{
     amounts::resources_out,
     scheduler::launch_in,
@@ -81,7 +77,7 @@ fn describe(job: &Job, start: &Start, hostname: &str, secret: &str) -> v1::TaskI
     let mut task = template(job.spec().task(position));
     task.task_id.clone_from(&start.name);
     task.confined |= job.confines();
-    if let Some(docker) = docker_mut(&mut task) {
+    if let Some(docker) = task.docker_mut() {
         let learned =
             job.tasks.get(position).learned.iter().filter(|learned| !learned.image_id.is_empty());
         learned.for_each(|learned| docker.image_id.clone_from(&learned.image_id));

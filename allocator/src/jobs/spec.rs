@@ -25,7 +25,7 @@ use headroom_proto::{
         COMPOSE_PREFIX, GANG_PREFIX, GRANTS_VARIABLE, HOME_GRANTS_VARIABLE, MAX_OTHER_DIRECTORIES,
         add_grant, job_name,
     },
-    v1::{self, container},
+    v1,
 };
 use headroom_tls::Fingerprint;
 use prost::Message as _;
@@ -409,7 +409,7 @@ fn service_in(one: &v1::JobTask, task: &mut v1::TaskInfo) -> ServiceSpec {
         has_anonymous_volumes: one.has_own_volumes,
         ..ServiceSpec::default()
     };
-    if let Some(docker) = docker_mut(task) {
+    if let Some(docker) = task.docker_mut() {
         docker.force_pull = false;
         docker.never_pull = false;
         service.image_id = std::mem::take(&mut docker.image_id);
@@ -425,13 +425,6 @@ fn service_in(one: &v1::JobTask, task: &mut v1::TaskInfo) -> ServiceSpec {
             local.map(|it| it.volume_name.clone()).filter(|name| !name.is_empty()).collect();
     }
     service
-}
-
-pub(super) fn docker_mut(task: &mut v1::TaskInfo) -> Option<&mut v1::DockerContainer> {
-    let container::Kind::Docker(docker) = task.container.as_mut()?.kind.as_mut()? else {
-        return None;
-    };
-    Some(docker)
 }
 
 pub(super) fn template(spec: &TaskSpec) -> v1::TaskInfo {

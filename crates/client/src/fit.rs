@@ -1,6 +1,6 @@
 //! Whether a task fits into an offer, and what it finds there.
 
-use headroom_proto::v1::{DockerContainer, Offer, PortRange, Resources, TaskInfo, container};
+use headroom_proto::v1::{Offer, PortRange, Resources, TaskInfo};
 
 /// Half a thousandth. Amounts have three decimals, and floating-point numbers are inexact.
 const TOLERANCE: f64 = 0.0005;
@@ -21,7 +21,7 @@ pub fn take(wanted: &Resources, ports: u32, offer: &Offer) -> Option<Resources> 
 pub fn with_resources(mut task: TaskInfo, resources: Resources) -> TaskInfo {
     let mut held: Vec<u32> =
         resources.ports.iter().flat_map(|range| range.first..=range.last).collect();
-    if let Some(names) = docker(&mut task).and_then(|docker| docker.names.as_mut()) {
+    if let Some(names) = task.docker_mut().and_then(|docker| docker.names.as_mut()) {
         names.port = held.pop().unwrap_or_default();
     }
     if let Some(command) = task.command.as_mut().filter(|_| !held.is_empty()) {
@@ -30,19 +30,12 @@ pub fn with_resources(mut task: TaskInfo, resources: Resources) -> TaskInfo {
         let names = (0..).map(|n| format!("PORT{n}"));
         command.environment.extend(names.zip(ports));
     }
-    if let Some(docker) = docker(&mut task) {
+    if let Some(docker) = task.docker_mut() {
         let open = docker.port_mappings.iter_mut().filter(|mapping| !mapping.is_extra);
         open.zip(held).for_each(|(mapping, port)| mapping.host_port = port);
     }
     task.resources = Some(resources);
     task
-}
-
-fn docker(task: &mut TaskInfo) -> Option<&mut DockerContainer> {
-    let container::Kind::Docker(docker) = task.container.as_mut()?.kind.as_mut()? else {
-        return None;
-    };
-    Some(docker)
 }
 
 /// The first `wanted` ports of the offer.

@@ -95,10 +95,7 @@ pub fn id_of(one: &JobTask) -> &str {
 }
 
 pub fn docker(one: &mut JobTask) -> Option<&mut DockerContainer> {
-    let Kind::Docker(docker) = one.task.as_mut()?.container.as_mut()?.kind.as_mut()? else {
-        return None;
-    };
-    Some(docker)
+    one.task.as_mut()?.docker_mut()
 }
 
 /// What all instances have in common.

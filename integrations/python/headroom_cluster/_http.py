@@ -19,7 +19,7 @@ DEFAULT_PORT = 5050
 CONNECT_TIMEOUT_S = 5
 READ_TIMEOUT_S = 120
 RETRY_PAUSE_S = 0.25
-# A wrong address should be reported soon, but a running `map` should outlast a reboot of the allocator.
+# A wrong address should be reported soon, but a running `map` should survive a reboot of the allocator.
 FIRST_CALL_TIMEOUT_S = 10
 LATER_CALL_TIMEOUT_S = 600
 

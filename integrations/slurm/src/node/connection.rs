@@ -1,4 +1,4 @@
-//! Connections between the nodes of a job. They do not pass the allocator, so a step outlasts its restart. Both ends
+//! Connections between the nodes of a job. They do not pass the allocator, so a step survives its restart. Both ends
 //! prove a key that is made of the job's secret, and all is encrypted.
 
 use super::job_dir::Allocation;

@@ -121,7 +121,7 @@ fn a_job_keeps_its_digest_and_prefers_the_node_that_has_it() {
 }
 
 #[test]
-fn a_pull_is_lent_work_without_privileges_and_outlasts_its_task_and_its_agent() {
+fn a_pull_is_lent_work_without_privileges_and_survives_its_task_and_its_agent() {
     let Some((mut cluster, _registries)) = with_one_node("") else { return };
     cluster.operator().out("echo stall > fault");
     let ann = cluster.laptop.shell("ann");

@@ -5,6 +5,7 @@ use super::{
     layer::{Progress, decompress, is_compressed},
     manifest::{Layer, Manifest, SEVERAL_IMAGES, Source, hash, read_document},
 };
+use crate::sys::reader_at::ReaderAt;
 use oci_spec::image::ImageConfiguration;
 use serde::Deserialize;
 use std::{
@@ -32,15 +33,6 @@ pub(crate) struct Archive {
 struct DockerManifest {
     config: String,
     layers: Vec<String>,
-}
-
-/// Several threads read the file, so each has an offset of its own.
-struct ReaderAt<'a>(&'a File, u64);
-
-impl Read for ReaderAt<'_> {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        self.0.read_at(buffer, self.1).inspect(|length| self.1 += *length as u64)
-    }
 }
 
 impl Archive {
