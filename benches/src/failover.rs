@@ -43,6 +43,8 @@ pub struct Measured {
     /// Session timeout of the allocators.
     pub session_timeout_s: f64,
     pub takeovers: Vec<Takeover>,
+    /// The last leader's memory a minute later, when the connections have used their buffers. A quick run does not wait.
+    pub later_rss_mib: f64,
 }
 
 /// One change of the leader. Times count from the end of the last leader.
@@ -127,6 +129,8 @@ async fn takeovers(
         cluster.start_allocator(leader);
         leader = next;
     }
+    sleep(Duration::from_secs(if kills == KILLS { 60 } else { 0 })).await;
+    let later_rss_mib = memory(cluster.pid(leader))?.rss_mib;
     let running = |task: &&v1::TaskInstance| task.state() == TaskState::Running;
     let tasks = client.cluster(false).await?.tasks.iter().filter(running).count();
     Ok(Measured {
@@ -135,6 +139,7 @@ async fn takeovers(
         tasks_lost: (agents * TASKS_AN_AGENT).saturating_sub(tasks),
         session_timeout_s: MEASURED_SESSION.as_secs_f64(),
         takeovers,
+        later_rss_mib,
     })
 }
 

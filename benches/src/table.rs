@@ -198,7 +198,7 @@ fn restart(f: &mut Formatter<'_>, of: &restart::Measured) -> Result {
 }
 
 fn failover(f: &mut Formatter<'_>, of: &failover::Measured) -> Result {
-    let failover::Measured { agents, tasks, tasks_lost, session_timeout_s, takeovers } = of;
+    let failover::Measured { agents, tasks, tasks_lost, session_timeout_s, takeovers, .. } = of;
     writeln!(
         f,
         "  {} kills, {agents} agents, {tasks} tasks, {tasks_lost} lost; session timeout {session_timeout_s} s",
@@ -220,7 +220,7 @@ fn failover(f: &mut Formatter<'_>, of: &failover::Measured) -> Result {
         let [median, p99] = [50, 99].map(|percent| rank(percent).copied().unwrap_or_default());
         writeln!(f, "  {what:<32} p50 {median:>7.2}, p99 {p99:>7.2}")?;
     }
-    Ok(())
+    writeln!(f, "  the last leader has {:.0} MiB in the end", of.later_rss_mib)
 }
 
 fn agent_restart(f: &mut Formatter<'_>, of: &agent_restart::Measured) -> Result {

@@ -64,7 +64,7 @@ impl Failure {
                 if address.starts_with("zk") || cause.contains("standby") =>
             {
                 Some(
-                    "see whether the ensemble runs, and what /healthz of the allocators says"
+                    "this machine has to reach every allocator; see whether the ensemble runs, and what /healthz of the allocators says"
                         .into(),
                 )
             }

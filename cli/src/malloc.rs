@@ -6,8 +6,13 @@
 use mimalloc::{MiMalloc, sys::mi_any_heap_contains};
 use std::{
     alloc::{GlobalAlloc, Layout, System},
+    ops::RangeInclusive,
     sync::atomic::{AtomicBool, Ordering},
 };
+
+/// HTTP/2 has three byte buffers of these sizes for each connection, and an agent's uses only parts of them. In a huge
+/// page all of them would be resident.
+const BUFFER_BYTES: RangeInclusive<usize> = 4 << 10..=16 << 10;
 
 #[global_allocator]
 static HEAP: Heap = Heap(AtomicBool::new(false));
@@ -21,8 +26,9 @@ pub(crate) fn use_mimalloc() {
 }
 
 impl Heap {
-    fn current(&self) -> &'static dyn GlobalAlloc {
-        if self.0.load(Ordering::Relaxed) { &MiMalloc } else { &System }
+    fn current(&self, layout: Layout) -> &'static dyn GlobalAlloc {
+        let is_buffer = layout.align() == 1 && BUFFER_BYTES.contains(&layout.size());
+        if self.0.load(Ordering::Relaxed) && !is_buffer { &MiMalloc } else { &System }
     }
 
     fn owner(&self, at: *mut u8) -> &'static dyn GlobalAlloc {
@@ -36,11 +42,11 @@ impl Heap {
 #[allow(clippy::undocumented_unsafe_blocks, reason = "the reason above holds for all")]
 unsafe impl GlobalAlloc for Heap {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        unsafe { self.current().alloc(layout) }
+        unsafe { self.current(layout).alloc(layout) }
     }
 
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
-        unsafe { self.current().alloc_zeroed(layout) }
+        unsafe { self.current(layout).alloc_zeroed(layout) }
     }
 
     unsafe fn dealloc(&self, at: *mut u8, layout: Layout) {

@@ -176,19 +176,22 @@ impl Listening {
         let Some(mut ended) = ended else { return };
         let agent = self.link.agent;
         loop {
+            // A message takes a kilobyte, and each agent's future would have space for all that live across an await.
             let message = tokio::select! {
-                message = messages.message() => message,
+                message = messages.message() => message.map(|it| it.map(|it| self.take(it))),
                 // The allocator ends the stream: it was replaced, the agent reads too slowly, or
                 // the allocator is stopping.
                 _ = ended.wait_for(Option::is_some) => break,
             };
             match message {
-                Ok(Some(message)) => {
-                    if let Err(wrong) = self.take(message).await {
-                        warn!(%agent, "{wrong}; closed its stream");
-                        self.trouble.send_replace(Some(wrong.into()));
-                        break;
-                    }
+                Ok(Some(Ok(None))) => {}
+                Ok(Some(Ok(Some(command)))) => {
+                    Box::pin(self.driver.from_agent(self.link, *command)).await
+                }
+                Ok(Some(Err(wrong))) => {
+                    warn!(%agent, "{wrong}; closed its stream");
+                    self.trouble.send_replace(Some(wrong.into()));
+                    break;
                 }
                 Ok(None) => break,
                 Err(status) => {
@@ -199,17 +202,18 @@ impl Listening {
         }
         info!(%agent, "the agent's stream ended");
         self.directory.leave(self.link);
-        self.driver.from_agent(self.link, Command::AgentGone(agent)).await;
+        Box::pin(self.driver.from_agent(self.link, Command::AgentGone(agent))).await;
     }
 
-    async fn take(&self, message: AgentMessage) -> Result<(), convert::Wrong> {
+    /// Returns the command for the core, if the message is one.
+    fn take(&self, message: AgentMessage) -> Result<Option<Box<Command>>, convert::Wrong> {
         // Agents of a later release also send what this allocator does not know.
-        let Some(message) = message.message else { return Ok(()) };
+        let Some(message) = message.message else { return Ok(None) };
         match message_in(self.link.agent, message)? {
-            FromAgent::Command(command) => self.driver.from_agent(self.link, *command).await,
+            FromAgent::Command(command) => return Ok(Some(command)),
             FromAgent::File(chunk) => self.directory.answer(self.link.agent, chunk),
         }
-        Ok(())
+        Ok(None)
     }
 }
 
@@ -217,7 +221,7 @@ impl Listening {
 #[derive(Debug)]
 pub struct Outgoing {
     feed: Option<Feed<AgentOrder>>,
-    said: Option<mpsc::Receiver<Out>>,
+    said: Option<mpsc::Receiver<Box<Out>>>,
     orders: Orders,
     refusal: Option<v1::Refused>,
     /// Set by the receiving side after an invalid message.
@@ -234,7 +238,7 @@ impl Outgoing {
 
     fn open(
         feed: Feed<AgentOrder>,
-        said: mpsc::Receiver<Out>,
+        said: mpsc::Receiver<Box<Out>>,
         orders: Orders,
         open: OpenStream,
     ) -> Self {
@@ -281,8 +285,8 @@ impl Stream for Outgoing {
         }
         if let Some(said) = &mut this.said {
             match said.poll_recv(context) {
-                Poll::Ready(message @ Some(_)) => {
-                    return Poll::Ready(Some(Ok(AllocatorMessage { message })));
+                Poll::Ready(Some(message)) => {
+                    return Poll::Ready(Some(Ok(AllocatorMessage { message: Some(*message) })));
                 }
                 Poll::Ready(None) => this.said = None,
                 Poll::Pending => {}

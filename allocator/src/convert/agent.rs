@@ -285,7 +285,11 @@ fn image_in(v1::NodeImage { principal, key, pull }: v1::NodeImage) -> (ImageKey,
 fn report_in(report: v1::Report) -> Result<AgentReport, Wrong> {
     at_most("report.tasks", report.tasks.len(), MAX_AGENT_TASKS)?;
     let task_io = task_io_in(&report.tasks)?;
-    let tasks = report.tasks.iter().map(task_report_in).collect::<Result<_, _>>()?;
+    // `collect` would not know the length, and this runs for each agent in each step.
+    let mut tasks = Vec::with_capacity(report.tasks.len());
+    for task in &report.tasks {
+        tasks.push(task_report_in(task)?);
+    }
     let node = report.node.unwrap_or_default();
     Ok(AgentReport {
         tasks,

@@ -37,8 +37,8 @@ pub enum Ended {
     Stopping,
 }
 
-/// A message, and its part of [`MAX_UNREAD_BYTES`].
-type Queued<T> = (T, Option<OwnedSemaphorePermit>);
+/// A message, and its part of [`MAX_UNREAD_BYTES`]. It is boxed, because an empty channel has space for 32.
+type Queued<T> = Box<(T, Option<OwnedSemaphorePermit>)>;
 
 /// The driver's end of the queue.
 #[derive(Debug)]
@@ -78,7 +78,7 @@ impl<T> Outlet<T> {
                 return !self.is_unread();
             }
         }
-        match self.messages.try_send((message, permit)) {
+        match self.messages.try_send(Box::new((message, permit))) {
             Ok(()) => true,
             Err(TrySendError::Closed(_)) => false,
             Err(TrySendError::Full(_)) => {
@@ -100,7 +100,7 @@ impl<T> Outlet<T> {
 impl<T> Feed<T> {
     /// Polls for the next message. None after the last one.
     pub fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<T>> {
-        self.messages.poll_recv(context).map(|next| next.map(|(message, _)| message))
+        self.messages.poll_recv(context).map(|next| next.map(|queued| queued.0))
     }
 
     /// The reason why the stream ended. None while it is open.

@@ -221,3 +221,16 @@ fn a_replaced_session_ends_the_leadership() {
     wait_until("it notices", || allocator.err().contains("has replaced the session"));
     wait_until("it leads again", || terms() > before);
 }
+
+#[test]
+fn a_client_that_reaches_only_standbys_names_the_leader() {
+    let Some(cluster) = can_run().then(Allocators::start_on_hosts).flatten() else { return };
+    let leader = cluster.wait_for_leader(None);
+    cluster.cut(leader, Link::Agents);
+    let words =
+        format!("names {} as the leader, which this machine cannot reach", cluster.address(leader));
+    wait_until("the error names the leader", || {
+        let asked = cluster.headroom(&["status"]);
+        asked.code == 3 && asked.err.contains(&words) && !asked.err.contains("headroom up")
+    });
+}

@@ -24,8 +24,8 @@ const RESOLVE_TIMEOUT: Duration = Duration::from_secs(10);
 struct Known {
     number: u64,
     introduction: Introduction,
-    /// Messages that are no orders of the core.
-    way: mpsc::Sender<Out>,
+    /// Messages that are no orders of the core. They are boxed, because an empty channel has space for 32.
+    way: mpsc::Sender<Box<Out>>,
 }
 
 /// All connected agents, one entry per stream.
@@ -41,7 +41,7 @@ impl Directory {
         &self,
         link: AgentLink,
         introduction: Introduction,
-        way: mpsc::Sender<Out>,
+        way: mpsc::Sender<Box<Out>>,
     ) {
         let mut agents = self.lock();
         // Two streams of one agent can register in either order. The newer one stays.
@@ -66,7 +66,7 @@ impl Directory {
         let known = self.lock();
         for agent in agents.iter().filter_map(|agent| known.get(agent)) {
             // A full queue ends with the stream, and the agent hears it when it is asked again.
-            let _ = agent.way.try_send(Out::Membership(told.clone()));
+            let _ = agent.way.try_send(Box::new(Out::Membership(told.clone())));
         }
     }
 
@@ -94,7 +94,7 @@ impl Directory {
     pub(crate) fn tell(&self, agent: AgentId, what: Out) -> Result<(), FileError> {
         let agents = self.lock();
         let known = agents.get(&agent).ok_or(FileError::NotConnected(agent))?;
-        known.way.try_send(what).map_err(|_| FileError::Busy)
+        known.way.try_send(Box::new(what)).map_err(|_| FileError::Busy)
     }
 
     /// Requests a part of a file from an agent. Sets `wanted.request_id`.
@@ -119,7 +119,7 @@ impl Directory {
     }
 
     /// The way to an agent, and whether it uploads files.
-    fn known(&self, agent: AgentId) -> Result<(mpsc::Sender<Out>, bool), FileError> {
+    fn known(&self, agent: AgentId) -> Result<(mpsc::Sender<Box<Out>>, bool), FileError> {
         let known = self
             .lock()
             .get(&agent)

@@ -64,7 +64,7 @@ impl Reads {
     pub(super) async fn ask(
         &self,
         agent: AgentId,
-        way: &mpsc::Sender<Out>,
+        way: &mpsc::Sender<Box<Out>>,
         request: impl FnOnce(u64) -> Out,
         longest: Duration,
     ) -> Result<FileChunk, FileError> {
@@ -78,7 +78,7 @@ impl Reads {
             waiting.insert(id, Waiter { agent, answer });
         }
         let _asked = Asked { reads: self, id };
-        way.try_send(request(id)).map_err(|error| match error {
+        way.try_send(Box::new(request(id))).map_err(|error| match error {
             mpsc::error::TrySendError::Full(_) => FileError::Busy,
             mpsc::error::TrySendError::Closed(_) => FileError::NotConnected(agent),
         })?;

@@ -75,7 +75,7 @@ impl Allocators {
     #[must_use]
     pub fn for_agent(mut self) -> Self {
         if let Places::Ensemble(follower) = &mut self.places {
-            follower.set_spread();
+            follower.set_for_agent();
         }
         self
     }

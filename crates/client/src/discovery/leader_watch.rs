@@ -14,12 +14,13 @@ use std::{
     fmt,
     hash::{BuildHasher as _, RandomState},
     io,
+    pin::pin,
     sync::Arc,
     time::Duration,
 };
 use tokio::{
     sync::Mutex,
-    time::{Instant, sleep, sleep_until, timeout},
+    time::{Instant, sleep, timeout, timeout_at},
 };
 use zookeeper_client::{Client, Error};
 
@@ -35,6 +36,31 @@ const RETRY: Duration = Duration::from_millis(100);
 /// All agents hear of a new leader at once. They ask it within this time, so that frameworks and
 /// commands get their turn.
 const SPREAD: Duration = Duration::from_millis(500);
+/// An allocator that was elected a moment ago does not hang. For this long, an agent connects to it without asking it
+/// or the ensemble first, which halves the connections that a new leader has to take.
+const FRESH: Duration = Duration::from_secs(2);
+
+/// The last leader that an agent has seen.
+#[derive(Default)]
+struct Seen {
+    node: String,
+    place: String,
+    /// When it was seen to replace another one.
+    since: Option<Instant>,
+}
+
+impl Seen {
+    fn note(&mut self, node: &str, place: &str, now: Instant) {
+        if self.node != node {
+            let since = (!self.node.is_empty()).then_some(now);
+            *self = Self { node: node.to_owned(), place: place.to_owned(), since };
+        }
+    }
+
+    fn fresh(&self, now: Instant) -> Option<String> {
+        (now < self.since? + FRESH).then(|| self.place.clone())
+    }
+}
 
 /// Follows the leaders of one cluster. Clones share the session.
 #[derive(Clone)]
@@ -43,19 +69,29 @@ pub(crate) struct Follower {
     session: Arc<Mutex<Option<Client>>>,
     /// A new leader is asked within this time.
     spread: Duration,
+    /// Only for agents, which try again if the leader does not serve yet.
+    seen: Option<Arc<Mutex<Seen>>>,
 }
 
 impl Follower {
     pub(crate) fn new(url: EnsembleUrl) -> Self {
-        Self { url, session: Arc::default(), spread: Duration::ZERO }
+        Self { url, session: Arc::default(), spread: Duration::ZERO, seen: None }
     }
 
-    pub(crate) const fn set_spread(&mut self) {
+    pub(crate) fn set_for_agent(&mut self) {
         self.spread = SPREAD;
+        self.seen = Some(Arc::default());
+    }
+
+    async fn fresh(&self) -> Option<String> {
+        self.seen.as_ref()?.lock().await.fresh(Instant::now())
     }
 
     /// The leader's address. Without one, waits for the next leader for a while.
     pub(crate) async fn leader(&self, trust: Option<&Trust>) -> Result<String, NoLeader> {
+        if let Some(place) = self.fresh().await {
+            return Ok(place);
+        }
         let until = Instant::now() + TIMEOUT;
         loop {
             let client = self.session().await?;
@@ -66,25 +102,38 @@ impl Follower {
                 }
                 listed => listed?,
             };
-            let problem = match election::leader(&nodes) {
-                None => NoLeader::Vacant(self.url.clone()),
+            let place = match election::leader(&nodes) {
+                None => None,
                 Some(node) => match self.named(&client, node).await? {
                     None => continue,
-                    Some(place) => match follow(place, trust).await {
+                    place => place,
+                },
+            };
+            if let Some(place) = self.fresh().await {
+                return Ok(place);
+            }
+            // The answer holds until the watch fires. The ensemble is busy with the new leader, and is not asked again.
+            let mut changed = pin!(changed.changed());
+            loop {
+                let problem = match &place {
+                    None => NoLeader::Vacant(self.url.clone()),
+                    Some(place) => match follow(place.clone(), trust).await {
                         Ok(leader) => return Ok(leader),
                         Err(problem) => problem,
                     },
-                },
-            };
-            // The node of a dead leader goes with its session. One that does not answer yet may
-            // have been elected just now.
-            let again = if problem.is_final() { until } else { Instant::now() + RETRY };
-            tokio::select! {
-                _ = changed.changed() => sleep(part_of(self.spread)).await,
-                () = sleep_until(again.min(until)) => {}
-            }
-            if Instant::now() >= until {
-                return Err(problem);
+                };
+                // The node of a dead leader goes with its session. One that does not answer yet may
+                // have been elected just now.
+                let again = if problem.is_final() { until } else { Instant::now() + RETRY };
+                let was_in_time = Instant::now() < until;
+                let has_changed = timeout_at(again.min(until), &mut changed).await.is_ok();
+                sleep(part_of(self.spread)).await;
+                if has_changed && was_in_time {
+                    break;
+                }
+                if Instant::now() >= until {
+                    return Err(problem);
+                }
             }
         }
     }
@@ -95,7 +144,11 @@ impl Follower {
             Ok((content, _)) => {
                 let address = election::address(&content);
                 let vacant = || NoLeader::Vacant(self.url.clone());
-                Ok(Some(address.ok_or_else(vacant)?.to_string()))
+                let place = address.ok_or_else(vacant)?.to_string();
+                if let Some(seen) = &self.seen {
+                    seen.lock().await.note(node, &place, Instant::now());
+                }
+                Ok(Some(place))
             }
             Err(NoLeader::Ensemble { source: NoSession::Client(Error::NoNode), .. }) => Ok(None),
             Err(problem) => Err(problem),
@@ -143,7 +196,7 @@ impl NoLeader {
     fn is_final(&self) -> bool {
         let refused = |source: &io::Error| source.kind() == io::ErrorKind::ConnectionRefused;
         matches!(self, Self::Vacant(_))
-            || matches!(self, Self::Silent { source, .. } if refused(source))
+            || matches!(self, Self::Silent { source, .. } | Self::LeaderUnreachable { cause: source, .. } if refused(source))
     }
 }
 
@@ -151,5 +204,20 @@ impl NoLeader {
 impl fmt::Debug for Follower {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.url.fmt(f)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_leader_that_has_just_replaced_another_is_fresh() {
+        let mut seen = Seen::default();
+        let now = Instant::now();
+        for (node, after, expected) in [("1", 0, None), ("2", 0, Some("2")), ("2", 1, None)] {
+            seen.note(node, node, now + FRESH * after);
+            assert_eq!(seen.fresh(now + FRESH * after).as_deref(), expected);
+        }
     }
 }

@@ -28,6 +28,18 @@ pub enum NoLeader {
         /// Why.
         source: io::Error,
     },
+    /// A standby answers, and the leader that it names does not.
+    #[error(
+        "the standby at {standby} names {leader} as the leader, which this machine cannot reach: {cause}"
+    )]
+    LeaderUnreachable {
+        /// `host:port`
+        standby: String,
+        /// `host:port`
+        leader: String,
+        /// It is not the source: people need the whole message.
+        cause: io::Error,
+    },
     /// It answers, and does not prove the cluster's key.
     #[error(
         "{address} does not prove the cluster's key, so it gets nothing ({fault}); if the cluster is a new one, \
@@ -74,6 +86,7 @@ pub(crate) async fn first_of(
             Ok(leader) => return Ok(leader),
             // An allocator with another key is the reason that somebody can mend.
             Err(_) if matches!(last, Some(NoLeader::Unproven { .. })) => {}
+            Err(NoLeader::Silent { .. }) if last.is_some() => {}
             Err(error) => last = Some(error),
         }
     }
@@ -83,12 +96,20 @@ pub(crate) async fn first_of(
 
 /// The leader that the allocator at `place` names. Standbys may be on the way to it.
 pub(crate) async fn follow(mut place: String, trust: Option<&Trust>) -> Result<String, NoLeader> {
+    let mut standby = None;
     for _ in 0..MAX_REDIRECTS {
         let silent = |source| NoLeader::Silent { address: place.clone(), source };
         let answer = timeout(ANSWER_TIMEOUT, ask(&place, trust)).await;
-        match answer.unwrap_or_else(|_| Err(silent(io::ErrorKind::TimedOut.into())))? {
+        let answer = answer.unwrap_or_else(|_| Err(silent(io::ErrorKind::TimedOut.into())));
+        let answer = answer.map_err(|error| match (error, standby.take()) {
+            (NoLeader::Silent { address, source }, Some(standby)) => {
+                NoLeader::LeaderUnreachable { standby, leader: address, cause: source }
+            }
+            (error, _) => error,
+        });
+        match answer? {
             Some(leader) if leader == place => return Ok(leader),
-            Some(leader) => place = leader,
+            Some(leader) => standby = Some(std::mem::replace(&mut place, leader)),
             None => break,
         }
     }
