@@ -44,6 +44,8 @@ pub const MARKER_PREFIX: &str = ".headroom-probe-";
 pub const NO_LIMIT_MIB: f64 = 1e9;
 /// The attribute of nodes that can run Docker containers.
 pub const DOCKER_ATTRIBUTE: &str = "docker";
+/// The attribute that names a node's processor as `uname -m` does.
+pub const ARCH_ATTRIBUTE: &str = "arch";
 
 /// Adds a node's grant, if it has given one, to the value of [`GRANTS_VARIABLE`] or [`HOME_GRANTS_VARIABLE`].
 pub fn add_grant(lines: &mut String, access: &crate::v1::DirectoryAccess) {

@@ -6,6 +6,7 @@
 #![forbid(unsafe_code)]
 
 pub mod amounts;
+mod codec;
 pub mod events;
 pub mod images;
 pub mod jobs;

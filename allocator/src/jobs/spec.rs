@@ -17,8 +17,8 @@ use headroom_jobs::{
     job::{Dependency, Job, Summary},
     kinds::service::redeploy::{MAX_TASK_SPECS, Options},
     schedule::Schedule,
-    spec::CheckpointSpec,
     spec::{After, Apart, GangSpec, JobSpec, Kind, Milestone, Payload, ServiceSpec, TaskSpec},
+    spec::{CheckpointSpec, DeployPolicy},
 };
 use headroom_proto::{
     jobs::{
@@ -375,6 +375,7 @@ fn check(
         () if task.warning.is_some_and(|it| !(1..=64).contains(&it.signal)) => {
             ("task.warning.signal", "is no signal")
         }
+        () if one.first_index.is_some() && one.deploy.is_some() => ("deploy", "is not for arrays"),
         () if !task.batch.is_empty() => ("batches", "are made by the allocator"),
         () if one.first_index.is_some() && one.apart() != v1::Apart::Unspecified => {
             ("apart", "is not for arrays")
@@ -397,9 +398,13 @@ fn is_in_sandbox(path: &str) -> bool {
 
 /// Takes what does not count for the fingerprint out of `task`.
 fn service_in(one: &v1::JobTask, task: &mut v1::TaskInfo) -> ServiceSpec {
+    let deploy = deploy_in(one.deploy.unwrap_or_default());
     let mut service = ServiceSpec {
+        deploy,
         name: one.service.clone(),
         apart: match one.apart() {
+            // Only then are its instances placed one after the other.
+            v1::Apart::Unspecified if deploy.max_per_node.is_some() => Apart::Preferred,
             v1::Apart::Unspecified => Apart::No,
             v1::Apart::Preferred => Apart::Preferred,
             v1::Apart::Required => Apart::Required,
@@ -425,6 +430,27 @@ fn service_in(one: &v1::JobTask, task: &mut v1::TaskInfo) -> ServiceSpec {
             local.map(|it| it.volume_name.clone()).filter(|name| !name.is_empty()).collect();
     }
     service
+}
+
+fn deploy_in(policy: v1::DeployPolicy) -> DeployPolicy {
+    let bounded = |ms: u64| ms.min(millis(FAILOVER_TIMEOUT));
+    DeployPolicy {
+        restart_delay_ms: policy.restart_delay_ms.map(bounded),
+        restart_window_ms: policy.restart_window_ms.filter(|ms| *ms > 0),
+        update_parallelism: policy.update_parallelism,
+        update_delay_ms: policy.update_delay_ms.map(bounded),
+        max_per_node: policy.max_per_node.filter(|count| *count > 0),
+    }
+}
+
+fn deploy_out(policy: DeployPolicy) -> Option<v1::DeployPolicy> {
+    (policy != DeployPolicy::default()).then_some(v1::DeployPolicy {
+        restart_delay_ms: policy.restart_delay_ms,
+        restart_window_ms: policy.restart_window_ms,
+        update_parallelism: policy.update_parallelism,
+        update_delay_ms: policy.update_delay_ms,
+        max_per_node: policy.max_per_node,
+    })
 }
 
 pub(super) fn template(spec: &TaskSpec) -> v1::TaskInfo {
@@ -534,6 +560,7 @@ fn task_out(spec: &TaskSpec) -> v1::JobTask {
         .into(),
         cpus_follow_use: spec.cpus_follow_use,
         memory_follows_use: spec.memory_follows_use,
+        deploy: deploy_out(spec.service.deploy),
         well_within_ms: spec.service.healthy_within_ms,
         former: spec.former.as_ref().map(|former| {
             Box::new(v1::JobTask { outdated: former.is_replaced, ..task_out(&former.spec) })

@@ -2,7 +2,7 @@
 
 use std::process::{Command, Stdio};
 
-use headroom_compose::file::{Build, Project, PullPolicy};
+use headroom_compose::file::{Build, Content, Project, PullPolicy};
 
 use crate::failure::Failure;
 use crate::output;
@@ -40,6 +40,21 @@ fn run(image: &str, build: &Build, platform: Option<&str>) -> Result<(), Failure
     docker.args(build.target.iter().flat_map(|target| ["--target", target]));
     let arguments = build.args.iter().map(|(name, value)| format!("{name}={value}"));
     arguments.for_each(|argument| _ = docker.args(["--build-arg", &argument]));
+    docker.args(build.cache_from.iter().flat_map(|source| ["--cache-from", source]));
+    for (number, secret) in build.secrets.iter().enumerate() {
+        let source = if let Content::File(path) = &secret.content {
+            format!("src={}", path.display())
+        } else {
+            // Every user can read a process's arguments.
+            let variable = format!("HEADROOM_BUILD_SECRET_{number}");
+            docker.env(&variable, secret.text.as_deref().unwrap_or_default());
+            format!("env={variable}")
+        };
+        let fields = [format!("id={}", secret.target), source];
+        let csv = fields.map(|field| format!("\"{}\"", field.replace('"', "\"\"")));
+        // Docker before 23 uses BuildKit only on request.
+        docker.env("DOCKER_BUILDKIT", "1").args(["--secret", &csv.join(",")]);
+    }
     // Standard output has only what this command says itself.
     docker.arg(&build.context).stdout(Stdio::from(std::io::stderr()));
     let status = docker.status().map_err(absent)?;

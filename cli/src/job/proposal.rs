@@ -107,6 +107,17 @@ fn warnings(project: &Project, job: &Job, nodes: &[AgentState]) -> Vec<String> {
             names.join(", ")
         ));
     }
+    for service in &project.services {
+        let instances = job.tasks.iter().filter(|one| one.service == service.name);
+        let unlimited =
+            instances.filter(|one| one.deploy.is_none_or(|it| it.max_per_node.is_none())).count();
+        if service.max_per_node.is_some_and(|most| unlimited > most as usize) {
+            all.push(format!(
+                "`max_replicas_per_node` of {} is ignored: it needs --spread, and no volume",
+                service.name
+            ));
+        }
+    }
     all
 }
 

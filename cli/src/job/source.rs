@@ -88,7 +88,7 @@ fn with_request<T>(
             name: error.file,
             next: "go to the directory of your Compose file, or name the file with -f".into(),
         },
-        _ => Failure::Call { action: "cannot read that", message: error.to_string() },
+        _ => Failure::Call { action: "cannot use the Compose file", message: error.to_string() },
     })
 }
 

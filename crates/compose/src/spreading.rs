@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::file::{MountSource, Project, Scale, Service};
+use headroom_proto::jobs::ARCH_ATTRIBUTE;
 use headroom_proto::v1::{AgentState, ReachedService, ServiceNames};
 
 /// Maximum number of nodes named for a task: a job's description has a bound.
@@ -64,6 +65,7 @@ fn meets(node: &AgentState, constraint: &str) -> Result<bool, String> {
     let value = match key.trim() {
         "node.hostname" => Some(node.hostname.as_str()),
         "node.platform.os" => Some("linux"),
+        "node.platform.arch" => node.attributes.get(ARCH_ATTRIBUTE).map(String::as_str),
         // Every node is as good as a manager, and as a worker.
         "node.role" => return Ok(true),
         key => {

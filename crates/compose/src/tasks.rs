@@ -3,8 +3,8 @@
 use crate::file::{Condition, Project, RestartWhen, Scale, Service};
 use headroom_allocator_core::resources::MIB;
 use headroom_proto::v1::{
-    After, Apart, Command, Container, DockerContainer, Job, JobTask, Milestone, Resources,
-    TaskInfo, Wanted, container::Kind,
+    After, Apart, Command, Container, DeployPolicy, DockerContainer, Job, JobTask, Milestone,
+    Resources, TaskInfo, Wanted, container::Kind,
 };
 
 use super::spreading::{self, Spread};
@@ -126,9 +126,24 @@ fn task(project: &Project, service: &Service, is_spread: bool) -> Result<JobTask
         service: service.name.clone(),
         cpus_follow_use: service.requests.cpus_milli.is_none(),
         memory_follows_use: service.requests.memory_bytes.is_none(),
+        deploy: deploy_policy(service, is_spread),
         well_within_ms: Some(health::change_timeout_ms(service.health.as_ref())),
         ..JobTask::default()
     })
+}
+
+fn deploy_policy(service: &Service, is_spread: bool) -> Option<DeployPolicy> {
+    let policy = DeployPolicy {
+        restart_delay_ms: service.restart.and_then(|restart| restart.delay_ms),
+        restart_window_ms: service.restart.and_then(|restart| restart.window_ms),
+        update_parallelism: service.update_parallelism,
+        update_delay_ms: service.update_delay_ms,
+        // A volume keeps all instances on its node.
+        max_per_node: service
+            .max_per_node
+            .filter(|_| is_spread && spreading::volumes(service).next().is_none()),
+    };
+    (policy != DeployPolicy::default()).then_some(policy)
 }
 
 /// What runs, and how many of its node's ports it needs.

@@ -8,7 +8,7 @@ use headroom_allocator_core::tasks::{Reason, TaskState};
 use std::time::Duration;
 
 /// The first pause between the starts of a task that exits soon. Each further one is twice as long.
-const FIRST_BACKOFF: Duration = Duration::from_secs(1);
+pub(crate) const FIRST_BACKOFF: Duration = Duration::from_secs(1);
 const MAX_BACKOFF: Duration = Duration::from_secs(60);
 /// A task that has run for this long starts again at once.
 const SETTLED: Duration = Duration::from_secs(60);

@@ -132,6 +132,19 @@ pub struct ServiceSpec {
     pub volumes: Vec<String>,
     /// Empty: any image of its name.
     pub image_id: String,
+    #[serde(skip_serializing_if = "is_default")]
+    pub deploy: DeployPolicy,
+}
+
+/// The message of this name describes the fields.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct DeployPolicy {
+    pub restart_delay_ms: Option<u64>,
+    pub restart_window_ms: Option<u64>,
+    pub update_parallelism: Option<u32>,
+    pub update_delay_ms: Option<u64>,
+    pub max_per_node: Option<u32>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

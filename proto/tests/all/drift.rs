@@ -36,6 +36,7 @@ fn generated_code_matches_the_sources() {
     fs::write(fresh.path().join("openapi.json"), openapi::generated(&set)).unwrap();
     tonic_prost_build::configure()
         .build_transport(false)
+        .codec_path("crate::codec::SmallCodec")
         .btree_map(".")
         // Most tasks have none, and every task's description would grow by a kilobyte.
         .boxed(".headroom.v1.DockerContainer.options")

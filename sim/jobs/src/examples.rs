@@ -1,5 +1,7 @@
 //! Single cases that need simulated time, or more data than a test of the programs should write.
 
+mod deploy_policy;
+
 use crate::{
     agent::{BRIEF, SAVING},
     descriptions,

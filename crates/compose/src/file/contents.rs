@@ -12,6 +12,8 @@ use std::collections::BTreeMap;
 
 const EXTERNAL: &str = "only Swarm has external ones; take it from a `file` or from `environment`";
 const OF_HOST: &str = "a file of the host keeps its owner and mode, in Docker Compose too";
+const NO_VALUE: &str =
+    "define it below `secrets:` with a `file`, or with an `environment` variable that is set";
 const READ_ONLY: &str = "Docker cannot copy a text into a `read_only` container; use `file`";
 
 /// An error counts only if a service uses the definition.
@@ -33,6 +35,27 @@ impl Contents {
             Ok::<_, Error>(contents.collect())
         };
         Ok(Self { configs: read("configs", "configs.")?, secrets: read("secrets", "secrets.")? })
+    }
+
+    /// The secrets of a build. One without a value is only reported, because the image may not need to be built.
+    pub(super) fn of_build(
+        &self,
+        build: &mut Fields,
+        variables: &Variables,
+        unread: &mut Unread,
+    ) -> Result<Vec<MountedFile>, Error> {
+        let mut secrets = Vec::new();
+        for node in build.list("secrets")? {
+            let place = node.place.clone();
+            match file("secrets", node, &self.secrets, variables, unread) {
+                Ok(file) => {
+                    let target = file.target.trim_start_matches("/run/secrets/").to_owned();
+                    secrets.push(MountedFile { target, ..file });
+                }
+                Err(_) => unread.add_because("build.secrets", &place, Some(NO_VALUE)),
+            }
+        }
+        Ok(secrets)
     }
 
     /// Those that a service sees as files.

@@ -4,9 +4,9 @@ use super::{
     error::Error,
     fields::{Fields, Unread},
     gpus,
-    health::{self, COUNT},
+    health::{self, COUNT, DURATION},
     project::{Amounts, Gpus, Restart, Scale, UpdateOrder},
-    quantity::{bytes, milli},
+    quantity::{bytes, milli, milliseconds},
 };
 
 const CPUS: &str = "a number of CPUs, such as 0.5";
@@ -21,6 +21,9 @@ pub(super) struct Deploy {
     pub(super) pids_limit: Option<u32>,
     pub(super) gpus: Option<Gpus>,
     pub(super) update_order: Option<UpdateOrder>,
+    pub(super) update_parallelism: Option<u32>,
+    pub(super) update_delay_ms: Option<u64>,
+    pub(super) max_per_node: Option<u32>,
     pub(super) restart: Option<Restart>,
     pub(super) constraints: Vec<String>,
 }
@@ -39,9 +42,13 @@ pub(super) fn read(service: &mut Fields, unread: &mut Unread) -> Result<Deploy, 
     deploy.restart = health::policy(&mut fields, unread)?.or(deploy.restart);
     if let Some(mut placement) = fields.below("placement", "deploy.placement.")? {
         deploy.constraints = placement.texts("constraints")?;
+        deploy.max_per_node = health::count(&mut placement, "max_replicas_per_node")?;
         placement.close(unread);
     }
-    if let Some(update) = fields.below("update_config", "deploy.update_config.")? {
+    if let Some(mut update) = fields.below("update_config", "deploy.update_config.")? {
+        deploy.update_parallelism =
+            update.parsed("parallelism", COUNT, |text| text.parse().ok())?;
+        deploy.update_delay_ms = update.parsed("delay", DURATION, milliseconds)?;
         deploy.update_order = update_order(update, unread)?;
     }
     fields.close(unread);
@@ -68,6 +75,9 @@ fn beside(service: &mut Fields, unread: &mut Unread) -> Result<Deploy, Error> {
         gpus: gpus::of_service(service, unread)?,
         restart: health::restart(service)?,
         update_order: None,
+        update_parallelism: None,
+        update_delay_ms: None,
+        max_per_node: None,
         constraints: Vec::new(),
     })
 }
@@ -88,8 +98,7 @@ fn resources(mut fields: Fields, deploy: &mut Deploy, unread: &mut Unread) -> Re
 }
 
 fn update_order(mut fields: Fields, unread: &mut Unread) -> Result<Option<UpdateOrder>, Error> {
-    // Headroom does both in any case.
-    fields.skip_if("parallelism", |count| count == "1");
+    // Headroom does that in any case.
     fields.skip_if("failure_action", |action| action == "rollback");
     let order = fields.parsed("order", "start-first or stop-first", |text| match text {
         "start-first" => Some(UpdateOrder::StartFirst),

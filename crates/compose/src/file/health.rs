@@ -31,7 +31,7 @@ pub(super) fn check(service: &mut Fields, unread: &mut Unread) -> Result<Option<
 }
 
 /// For Docker, 0 is as if the key were absent.
-fn count(fields: &mut Fields, key: &str) -> Result<Option<u32>, Error> {
+pub(super) fn count(fields: &mut Fields, key: &str) -> Result<Option<u32>, Error> {
     Ok(fields.parsed(key, COUNT, |text| text.parse().ok())?.filter(|count| *count > 0))
 }
 
@@ -88,11 +88,6 @@ pub(super) fn policy(deploy: &mut Fields, unread: &mut Unread) -> Result<Option<
         return Ok(None);
     };
     let when = fields.parsed("condition", "none, on-failure or any", when)?;
-    // `job plan --json` shows them, but they change nothing.
-    for key in ["delay", "window"] {
-        let place = fields.peek(key).map(|node| &node.place);
-        place.into_iter().for_each(|at| unread.add(&format!("deploy.restart_policy.{key}"), at));
-    }
     let restart = Restart {
         when: when.unwrap_or(RestartWhen::Always),
         max_attempts: count(&mut fields, "max_attempts")?,

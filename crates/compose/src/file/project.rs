@@ -86,6 +86,10 @@ pub struct Service {
     pub restart: Option<Restart>,
     pub scale: Scale,
     pub update_order: Option<UpdateOrder>,
+    /// 0: all instances at once.
+    pub update_parallelism: Option<u32>,
+    pub update_delay_ms: Option<u64>,
+    pub max_per_node: Option<u32>,
     pub gpus: Option<Gpus>,
     pub requests: Amounts,
     pub limits: Amounts,
@@ -145,6 +149,9 @@ pub struct Build {
     pub dockerfile: Option<String>,
     pub target: Option<String>,
     pub args: BTreeMap<String, String>,
+    pub cache_from: Vec<String>,
+    /// The `target` of each is its ID in the Dockerfile.
+    pub secrets: Vec<MountedFile>,
 }
 
 impl Build {

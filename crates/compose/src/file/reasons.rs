@@ -9,12 +9,7 @@ pub(super) fn of(key: &str) -> Option<&'static str> {
         | "deploy.endpoint_mode"
         | "deploy.rollback_config"
         | "deploy.placement.preferences"
-        | "deploy.placement.max_replicas_per_node"
         | "deploy.resources.reservations.generic_resources"
-        | "deploy.restart_policy.delay"
-        | "deploy.restart_policy.window"
-        | "deploy.update_config.parallelism"
-        | "deploy.update_config.delay"
         | "deploy.update_config.failure_action"
         | "deploy.update_config.monitor"
         | "deploy.update_config.max_failure_ratio" => SWARM,

@@ -89,6 +89,9 @@ pub(super) fn read(
         restart: deploy.restart,
         scale: deploy.scale,
         update_order: deploy.update_order,
+        update_parallelism: deploy.update_parallelism,
+        update_delay_ms: deploy.update_delay_ms,
+        max_per_node: deploy.max_per_node,
         gpus: deploy.gpus,
         requests: deploy.requests,
         limits: deploy.limits,
@@ -205,6 +208,8 @@ fn build(
         dockerfile: fields.word("dockerfile")?,
         target: fields.word("target")?,
         args: fields.pairs("args", |name| shared.variables.get(name).cloned())?,
+        cache_from: fields.texts("cache_from")?,
+        secrets: shared.contents.of_build(&mut fields, shared.variables, unread)?,
     };
     fields.close(unread);
     Ok(Some(build))

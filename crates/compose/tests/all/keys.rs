@@ -106,7 +106,8 @@ fn what_is_not_applied_is_named() {
         ("image: a, cpu_shares: 2048", "cpu_shares"),
         ("image: a, network_mode: host, ports: ['80:80']", "ports"),
         ("image: a, volumes: ['/a:/a:odd']", "volumes: odd"),
-        ("image: a, deploy: {restart_policy: {delay: 5s}}", "deploy.restart_policy.delay"),
+        ("image: a, deploy: {update_config: {monitor: 5s}}", "deploy.update_config.monitor"),
+        ("build: {secrets: [undefined]}", "build.secrets"),
         ("image: a, secrets: [{source: key, mode: 0400}]", "secrets.mode"),
         ("x-headroom: {command: a}, hostname: h", "hostname"),
     ] {
@@ -144,4 +145,29 @@ fn the_plan_has_no_value_of_a_secret() {
     let secret = &project.services[0].files[0];
     assert_eq!((secret.text.as_deref(), secret.mode), (Some("/home/ada"), Some(0o440)));
     assert!(!serde_json::to_string(&project).expect("JSON").contains("/home/ada"));
+}
+
+#[test]
+fn swarm_s_policies_reach_the_job_and_a_build_gets_its_secrets() {
+    let project = file(
+        "services:\n  web:
+    image: a
+    deploy:
+      restart_policy: {delay: 5s, window: 1m}
+      update_config: {parallelism: 2, delay: 10s}
+      placement: {max_replicas_per_node: 3}",
+    );
+    assert_eq!(project.ignored, []);
+    let job = headroom_compose::tasks::job(&project, Some(&Default::default())).unwrap();
+    let expected = headroom_proto::v1::DeployPolicy {
+        restart_delay_ms: Some(5_000),
+        restart_window_ms: Some(60_000),
+        update_parallelism: Some(2),
+        update_delay_ms: Some(10_000),
+        max_per_node: Some(3),
+    };
+    assert_eq!(job.tasks[0].deploy, Some(expected));
+    let web = merged("build: {cache_from: [b], secrets: [{source: key, target: npm}]}", "");
+    let build = web.build.unwrap();
+    assert_eq!((&*build.cache_from[0], &*build.secrets[0].target), ("b", "npm"));
 }

@@ -67,6 +67,10 @@ pub(super) fn settle(
     } else if matches!(exit, Exit::Failed | Exit::Refused) {
         note_failure(job, cx, (position, spec), attempt);
     }
+    let policy = spec.service.deploy;
+    if policy.restart_window_ms.is_some_and(|ms| ran >= Duration::from_millis(ms)) {
+        job.tasks.update(position, |task| task.counted_failures = 0);
+    }
     if exit == Exit::Failed && !spec.always {
         job.tasks.update(position, |task| task.counted_failures += 1);
     }
@@ -77,7 +81,10 @@ pub(super) fn settle(
         Exit::Killed => Outcome::Cancelled,
         _ => {
             let wait = job.controller.waits.entry(position).or_default();
-            wait.backoff = exit::backoff(wait.backoff, ran);
+            wait.backoff = match policy.restart_delay_ms.filter(|_| exit != Exit::Displaced) {
+                Some(ms) => Duration::from_millis(ms).max(exit::FIRST_BACKOFF),
+                None => exit::backoff(wait.backoff, ran),
+            };
             wait.not_before = now.time + wait.backoff;
             wait.not_before_ms = Some(now.unix_ms + millis(wait.backoff));
             return;

@@ -2,7 +2,7 @@
 
 use crate::{context::Context, job::Job, kinds::gang, spec::Apart};
 use headroom_allocator_core::request::{Nodes, Request};
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 /// How long a task waits for a node without another instance of its service.
 const APART_FOR: Duration = Duration::from_secs(1);
@@ -73,13 +73,17 @@ fn required(job: &Job, cx: &Context<'_>, position: usize) -> Request {
         Apart::Preferred => home.is_none() && job.has_waited(cx.now.time, position) < APART_FOR,
         Apart::Required => true,
     };
+    let max_per_node = if is_apart { Some(1) } else { spec.service.deploy.max_per_node };
     let is_same = |other: &usize| job.spec().task(*other).service.name == spec.service.name;
     let others = job
         .launches
         .values()
-        .take_while(|_| is_apart)
+        .take_while(|_| max_per_node.is_some())
         .filter(|launch| launch.positions.iter().any(is_same));
-    let except = others.map(|launch| launch.node.hostname.clone()).collect();
+    let mut counts = BTreeMap::new();
+    others.for_each(|launch| *counts.entry(&launch.node.hostname).or_insert(0) += 1);
+    counts.retain(|_, count| Some(*count) >= max_per_node);
+    let except = counts.into_keys().cloned().collect();
     let nodes = Nodes { only, except, image: job.image(position) };
     Request {
         any_ports: job.spec().gang.as_ref().map_or(spec.ports, |spec| gang::ports(job, spec)),

@@ -121,6 +121,7 @@ pub(crate) fn launched(job: &mut Job, cx: &Context<'_>, handle: TaskHandle, is_n
         },
         // An agent with very many tasks returns without their last updates.
         check: (task.state == TaskState::Running).then_some(true),
+        changed_at: cx.now.time,
         is_unhealthy: None,
         can_overlap: false,
         endpoint: None,
@@ -172,11 +173,15 @@ pub(crate) fn running(
     else {
         return;
     };
+    let check = status.check.map(|result| result.is_success());
+    if !launch.runs || launch.check != check {
+        launch.changed_at = cx.now.time;
+    }
     launch.runs = true;
     launch.started_ms.get_or_insert(update.finished_ms);
     launch.can_overlap = container.can_overlap;
     launch.endpoint = container.endpoint.clone().or(launch.endpoint);
-    launch.check = status.check.map(|result| result.is_success());
+    launch.check = check;
     let has_failed = matches!(
         status.check,
         Some(headroom_allocator_core::tasks::CheckResult::Command(Some(1..)))

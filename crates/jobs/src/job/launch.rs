@@ -33,6 +33,8 @@ pub struct Launch {
     pub(crate) kill: Option<Kill>,
     /// Whether its last check has succeeded.
     pub(crate) check: Option<bool>,
+    /// When this leader last saw `runs` or `check` change.
+    pub(crate) changed_at: Time,
     /// `None`: its agent gives no such verdicts.
     pub(crate) is_unhealthy: Option<bool>,
     pub(crate) can_overlap: bool,

@@ -33,14 +33,21 @@ pub(crate) fn outdated(job: &mut Job, cx: &mut Context<'_>) {
     }
 }
 
-/// Of a service, one instance is replaced at a time. It would leave a gap while its successor waits for other tasks.
+/// Only some instances of a service are replaced at a time. One would leave a gap while its successor waits for other
+/// tasks.
 fn is_its_turn(job: &Job, now: Time, position: usize) -> bool {
     let spec = job.spec().task(position);
+    let policy = spec.service.deploy;
+    let delay = Duration::from_millis(policy.update_delay_ms.unwrap_or(0));
+    let parallelism = match policy.update_parallelism.unwrap_or(1) {
+        0 => usize::MAX,
+        count => count as usize,
+    };
     let is_steady = |other: usize| match (job.stage(now, other), job.launch_of(other)) {
+        (Stage::Healthy, _) if job.tasks.get(other).is_outdated() => true,
         (Stage::Healthy, Some((_, launch))) => {
-            launch.check.is_some()
-                || job.tasks.get(other).is_outdated()
-                || now >= launch.since.unwrap_or_default() + STEADY
+            now >= launch.changed_at + delay
+                && (launch.check.is_some() || now >= launch.since.unwrap_or_default() + STEADY)
         }
         (stage, _) => matches!(stage, Stage::Finished(_)) || job.awaits_schedule(other),
     };
@@ -49,7 +56,8 @@ fn is_its_turn(job: &Job, now: Time, position: usize) -> bool {
         .groups()
         .filter(|(_, one)| !one.service.name.is_empty() && one.service.name == spec.service.name);
     let mut needed = spec.after.iter().filter_map(|after| job.spec().position(&after.task_id));
-    service.flat_map(|(first, one)| first..first + one.count()).all(is_steady)
+    let instances = service.flat_map(|(first, one)| first..first + one.count());
+    instances.filter(|other| !is_steady(*other)).count() < parallelism
         && job.unmet(now, position).next().is_none()
         && !needed.any(|other| {
             job.tasks.get(other).is_outdated() || job.stage(now, other) == Stage::Stopping
