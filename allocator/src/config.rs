@@ -13,7 +13,7 @@ pub use overrides::Overrides;
 pub use role::{RoleConfig, WEIGHT_RANGE, weight_milli};
 pub use store::StoreUrl;
 pub use text::{Advertise, find_address};
-pub use webhook::WebhookConfig;
+pub use webhook::{WebhookConfig, WebhookFormat};
 
 use crate::log::Log;
 use headroom_allocator_core::{

@@ -15,6 +15,17 @@ pub struct WebhookConfig {
     pub url: String,
     /// Kinds of events, or their first words. Default: `job.failed`, `job.failing`, `node.disconnected`.
     pub events: Option<Vec<String>>,
+    /// The body of a request: `slack`, which also has the events for your own receiver, `discord` or `teams`.
+    pub format: WebhookFormat,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum WebhookFormat {
+    #[default]
+    Slack,
+    Discord,
+    Teams,
 }
 
 impl WebhookConfig {

@@ -1,12 +1,13 @@
 //! Posts events to the operator's URLs: in order, and at least once.
 
+mod body;
+
 use super::EventLog;
 use crate::{
     config::WebhookConfig,
     state::{history::now_ms, state_file},
 };
-use headroom_proto::{json, v1::EventRecord};
-use serde_json::{Value, json};
+use headroom_proto::v1::EventRecord;
 use std::{
     collections::{BTreeMap, VecDeque},
     path::{Path, PathBuf},
@@ -28,7 +29,6 @@ use ureq::{
 const MAX_UNDELIVERED: usize = 10_000;
 /// Older events are dropped.
 const MAX_UNDELIVERED_MS: u64 = 24 * 3_600_000;
-const EVENTS_PER_REQUEST: usize = 50;
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// Slack takes one message a second. The pause doubles after each failure.
 const SHORTEST_PAUSE: Duration = Duration::from_secs(1);
@@ -123,9 +123,8 @@ impl Webhook {
 
     /// Returns whether the queue has moved on.
     async fn deliver(&mut self) -> bool {
-        let count = self.queue.len().min(EVENTS_PER_REQUEST);
-        let answer =
-            post(self.config.url.clone(), body(&self.queue.make_contiguous()[..count])).await;
+        let (count, body) = body::of(self.config.format, self.queue.make_contiguous());
+        let answer = post(self.config.url.clone(), body.to_string()).await;
         let is_delivered = matches!(answer, Ok(200..300));
         let was_failing = self.status.is_failing.swap(!is_delivered, Relaxed);
         let webhook = &self.name;
@@ -135,7 +134,10 @@ impl Webhook {
                 self.queue.drain(..count);
             }
             Ok(status) if BAD_BODY.contains(&status) => {
-                warn!(webhook, "dropped {count} events, because the receiver answers {status}");
+                warn!(
+                    webhook,
+                    "dropped {count} events, because the receiver answers {status}; check the webhook's `format`"
+                );
                 self.drop_events(count);
             }
             failed => {
@@ -153,20 +155,6 @@ impl Webhook {
 fn excess(queue: &VecDeque<EventRecord>, now_ms: u64) -> usize {
     let old = queue.iter().take_while(|it| now_ms.saturating_sub(it.time_ms) > MAX_UNDELIVERED_MS);
     old.count().max(queue.len().saturating_sub(MAX_UNDELIVERED))
-}
-
-/// Users choose names, and must not get links or mentions into the operators' chat. Slack wants entities; others
-/// follow Markdown, and a zero-width space keeps them from finding `@all` and `[text](url)`.
-fn for_chat(line: &str) -> String {
-    let escaped = line.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
-    escaped.replace('@', "@\u{200b}").replace(']', "]\u{200b}")
-}
-
-fn body(events: &[EventRecord]) -> String {
-    let lines: Vec<_> = events.iter().map(|event| for_chat(&event.line())).collect();
-    let events: Value =
-        events.iter().filter_map(|event| json::to_value(event, true).ok()).collect();
-    json!({ "text": lines.join("\n"), "mrkdwn": false, "events": events }).to_string()
 }
 
 /// Returns the status. It has a thread of its own, for which a shutdown does not wait.
@@ -193,15 +181,6 @@ async fn post(url: String, body: String) -> Result<u16, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_name_is_neither_a_mention_nor_a_link() {
-        let name = "<!channel> @all [a](b) & c";
-        let event = EventRecord { text: name.into(), name: name.into(), ..EventRecord::default() };
-        let body: Value = serde_json::from_str(&body(&[event])).unwrap();
-        assert_eq!(body["text"], "&lt;!channel&gt; @\u{200b}all [a]\u{200b}(b) &amp; c");
-        assert_eq!(body["events"][0]["name"], name);
-    }
 
     #[test]
     fn a_queue_is_bounded_in_age_and_length() {
