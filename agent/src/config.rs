@@ -138,7 +138,7 @@ pub struct Config {
     pub region: Option<String>,
     /// The node's zone within the region.
     pub zone: Option<String>,
-    /// Attributes by which frameworks select nodes.
+    /// Attributes by which jobs and frameworks select nodes. The agent adds `arch`: `x86_64` or `aarch64`.
     pub attributes: BTreeMap<String, String>,
     /// How cgroup files are read: `"auto"`, `"pread"` or `"uring"`.
     pub file_reader: FileReader,
@@ -375,6 +375,18 @@ pub struct Flags {
 }
 
 impl Config {
+    /// The operator's attributes, and those that the agent adds. An operator's own `arch` stays.
+    pub(crate) fn node_attributes(&self) -> BTreeMap<String, String> {
+        let mut all = self.attributes.clone();
+        all.extend(self.access().attributes());
+        // The last one is for Docker's.
+        if all.len() + 1 < names::MAX_ATTRIBUTES {
+            let name = headroom_proto::jobs::ARCH_ATTRIBUTE.to_owned();
+            all.entry(name).or_insert_with(|| std::env::consts::ARCH.to_owned());
+        }
+        all
+    }
+
     /// Reads the file that `flags` name, or the default one if it exists, and applies the flags of
     /// `headroom join`, then `flags`.
     ///

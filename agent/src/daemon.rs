@@ -245,6 +245,7 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> Result<(), D
         let sources = http::Sources::new(about, tasks.downgrade(), report.clone(), registered);
         let shut = closed.clone();
         let router = http::router(&sources).merge(executors::router(tasks.downgrade()));
+        tracing::trace!(target: "routes", "{router:?}");
         start_thread("headroom-web", move || http::run(listener, router, shut))?;
     }
     let link = Link {
@@ -456,12 +457,7 @@ fn hello(config: &Config, mode_letter: char, absences: Vec<wire::Absence>) -> wi
         version: env!("CARGO_PKG_VERSION").to_owned(),
         rung: mode_letter.to_string(),
         absences,
-        attributes: config
-            .attributes
-            .clone()
-            .into_iter()
-            .chain(config.access().attributes())
-            .collect(),
+        attributes: config.node_attributes(),
         domain: config.region.clone().zip(config.zone.clone()).map(domain),
         reserved: headroom_server::wire::parts_out(&config.reservations().unwrap_or_default()),
         lends_only: config.lend_only,

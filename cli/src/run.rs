@@ -1,5 +1,6 @@
 //! `headroom run`: one command somewhere in the cluster, as if it ran here. It submits a job, and attaches to it.
 
+mod architecture;
 pub(crate) mod args;
 mod default_size;
 mod docker;

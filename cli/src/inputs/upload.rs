@@ -114,6 +114,17 @@ impl Upload {
         path.starts_with(&self.name)
     }
 
+    /// This machine's copy of the regular file that the task finds at this path, relative to its sandbox.
+    pub(crate) fn open_at(&self, path: &Path) -> Option<File> {
+        let path = path.strip_prefix(".").unwrap_or(path);
+        let rest = path.strip_prefix(&self.name).ok().filter(|rest| rest.is_relative())?;
+        let source = match &self.folder {
+            Some(folder) => folder.root.join(rest),
+            None => self.source.clone(),
+        };
+        source.is_file().then(|| File::open(source).ok())?
+    }
+
     /// How a task gets it from `value`.
     pub(crate) fn uri(&self, value: String) -> Uri {
         Uri {

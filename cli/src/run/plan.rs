@@ -1,6 +1,7 @@
 //! Creates a job's specification from the flags of `headroom run` and `headroom gang`.
 
 use super::{
+    architecture,
     args::{Mode, RunArgs, TaskArgs},
     lines, repetition, rows, virtual_env,
 };
@@ -146,6 +147,16 @@ impl Plan {
         let task_id = name.map_or_else(|| invent_name(named_after(args)), str::to_owned);
         let ports = args.ports.unwrap_or(args.docker.ports());
         args.docker.check(ports).map_err(Failure::Usage)?;
+        let (uploads, omissions) = inputs::of_flags(&args.uploads, &args.folders)?;
+        let (uploads, mut argv) = with_program(args, uploads)?;
+        let mut constraints = args.constraints.clone();
+        constraints.extend(
+            argv.first().and_then(|it| architecture::constraint(it, &uploads, &args.constraints)),
+        );
+        if args.stdin {
+            let line = format!("exec \"$0\" \"$@\" <{STDIN}");
+            argv.splice(0..0, ["/bin/sh".into(), "-c".into(), line]);
+        }
         let framework = FrameworkInfo {
             name: format!("{RUN_PREFIX}{task_id}"),
             role: args.role.clone(),
@@ -156,15 +167,13 @@ impl Plan {
             // The framework needs only the requested resources.
             gpu_resources: true,
             region_aware: false,
-            constraints: constraint::group(&args.constraints, in_docker),
+            constraints: constraint::group(&constraints, in_docker),
             outputs: args.outputs.clone(),
             login: current_user(),
             request_id: uuid::Uuid::new_v4().as_u64_pair().1,
             priority: args.priority.into(),
             ..FrameworkInfo::default()
         };
-        let (uploads, omissions) = inputs::of_flags(&args.uploads, &args.folders)?;
-        let (uploads, argv) = with_program(args, uploads)?;
         let command = Command {
             shell: String::new(),
             argv,
@@ -305,10 +314,6 @@ fn with_program(
     let uploads = upload::distinct(uploads, args.stdin.then_some(STDIN)).map_err(Failure::Usage)?;
     if args.stdin && words.is_empty() && args.is_in_image() {
         return Err(Failure::Usage("--stdin needs a COMMAND, also with --image".to_owned()));
-    }
-    if args.stdin {
-        let line = format!("exec \"$0\" \"$@\" <{STDIN}");
-        words.splice(0..0, ["/bin/sh".into(), "-c".into(), line]);
     }
     Ok((uploads, words))
 }

@@ -73,3 +73,24 @@ fn an_upload_that_breaks_starts_nothing_and_can_be_repeated() {
     cluster.start_allocator();
     assert_eq!(cluster.laptop.shell("ann").out(line), sum);
 }
+
+#[test]
+fn an_uploaded_binary_runs_only_on_nodes_of_its_architecture() {
+    let Some(mut cluster) = ReferenceCluster::without_nodes(&[]) else { return };
+    let other = if cfg!(target_arch = "aarch64") { "x86_64" } else { "aarch64" };
+    cluster.join(0, &format!("[attributes]\narch = '{other}'"));
+    let ann = cluster.laptop.shell("ann");
+    ann.out("mkdir app; cp /bin/uname app; echo '#!/bin/true' > script; chmod +x script; headroom run ./script");
+    for form in
+        ["app/uname", "--stdin app/uname", "--dir app ./uname", "--upload app/uname:b/c b/c"]
+    {
+        let job = ann.out(&format!("headroom run --queue {form}"));
+        ann.until(&format!("headroom why {job} | tee /dev/stderr | grep -w arch"));
+    }
+    assert_eq!(ann.out("headroom run --constraint arch app/uname -n"), "node1");
+
+    cluster.join(1, "");
+    let ann = cluster.laptop.shell("ann");
+    assert_eq!(ann.out("headroom run app/uname -n"), "node2");
+    assert_eq!(ann.out("headroom run --constraint arch=$(uname -m) uname -n"), "node2");
+}
