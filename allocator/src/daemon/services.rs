@@ -69,6 +69,7 @@ pub(crate) async fn routes(
     let router = http::add(router, pages);
     let router =
         router.merge(members::sign_in::routes(driver.clone(), socket.tls.authority())).merge(page);
+    tracing::trace!(target: "routes", "{router:?}");
     let settings =
         rights::Settings::new(config.docker_socket.clone(), driver.clone(), Arc::clone(socket));
     Ok(middleware::guard(router, settings).into())

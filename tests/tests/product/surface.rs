@@ -80,10 +80,10 @@ fn all_programs_have_the_version_of_the_release() {
 fn what_earlier_releases_had_is_there() {
     let mut quick = commands::all();
     quick.extend(settings::all());
-    quick.extend(paths::all());
     quick.extend(wire::all());
-    check(&quick, |line| !answers::is_one(line));
+    check(&quick, |line| !answers::is_one(line) && !paths::is_one(line));
     if headroom_tests::can_run() {
+        check(&paths::all(), paths::is_one);
         let known: Surface =
             lists().into_values().flatten().filter(|it| answers::is_one(it)).collect();
         check(&answers::all(&known), answers::is_one);

@@ -84,7 +84,7 @@ fn ask(cluster: &Cluster) -> Surface {
     }
     let (_, text) = get(cluster.address(), "/metrics");
     let text = String::from_utf8(text).expect("a text");
-    // Programs of others are there or not; tests/lend_only.rs brings one and looks for these.
+    // Programs of others are there or not; tests/tests/idle/main.rs brings one and looks for these.
     let kinds = text.lines().filter_map(|line| line.strip_prefix("# TYPE "));
     // So are limits on lent work, and tasks with I/O.
     let optional = ["headroom_owner_", "headroom_guard_", "headroom_tasks_"];

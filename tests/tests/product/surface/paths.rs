@@ -1,34 +1,30 @@
-//! Paths of the HTTP servers, as the sources register them.
+//! Paths of the HTTP servers, from the route tables that the running daemons log.
 
 use super::Surface;
-use std::{fs, path::Path};
+use headroom_tests::{Cluster, Settings};
 
-/// What stands before a path.
-const REGISTERED: [&str; 2] = [".route(\"", "at(router, \""];
+const LOG: &str = "[log]\nlevel = 'info,routes=trace'\n";
+/// gRPC has its own list, the web UI's calls are private, and the last are Mesos' other spellings of each path.
+const UNLISTED: [&str; 5] = ["/grpc.", "/headroom.", "/page/", "/{", "/master/"];
 
 pub(crate) fn all() -> Surface {
+    let cluster = Cluster::start_separately(&Settings::quick().allocator(LOG).agent(LOG));
     let mut found = Surface::new();
-    for name in ["allocator", "agent"] {
-        let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(name).join("src");
-        add(&sources, name, &mut found);
+    for (name, log) in [("allocator", cluster.allocator().log()), ("agent", cluster.agent().log())]
+    {
+        let table = log.lines().find(|line| line.contains("Router {")).expect("a route table");
+        let paths = table.split('"').filter(|text| text.starts_with('/'));
+        let listed = paths.filter(|path| !UNLISTED.iter().any(|start| path.starts_with(start)));
+        // Every table has `/` for its fallback.
+        let plain = listed.filter(|path| {
+            !path.ends_with("{*rest}")
+                && (!path.ends_with('/') || (name, *path) == ("allocator", "/"))
+        });
+        found.extend(plain.map(|path| format!("{name} serves {path}")));
     }
     found
 }
 
-fn add(dir: &Path, name: &str, found: &mut Surface) {
-    for path in fs::read_dir(dir).expect("sources").flatten().map(|entry| entry.path()) {
-        if path.is_dir() {
-            add(&path, name, found);
-            continue;
-        }
-        if path.extension().is_none_or(|kind| kind != "rs") {
-            continue;
-        }
-        let text = fs::read_to_string(&path).expect("a source");
-        let code = text.split("#[cfg(test)]").next().unwrap_or_default();
-        for before in REGISTERED {
-            let paths = code.split(before).skip(1).filter_map(|rest| rest.split('"').next());
-            found.extend(paths.map(|path| format!("{name} serves {path}")));
-        }
-    }
+pub(crate) fn is_one(line: &str) -> bool {
+    line.contains(" serves /")
 }

@@ -31,6 +31,9 @@ fn services(file: &str, source: &str) -> String {
 
 #[test]
 fn the_api_is_documented() {
+    if !headroom_tests::can_run() {
+        return;
+    }
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("../proto/headroom/v1");
     let files = fs::read_dir(&dir).expect("the protos").flatten();
     let mut files: Vec<_> = files.map(|file| file.file_name().display().to_string()).collect();
