@@ -38,7 +38,7 @@ pub(crate) fn reason_text(reason: Reason) -> &'static str {
         Reason::GroupEnded => "a task of its group failed or was killed",
         Reason::InvalidGroup => "the description of a task of its group was invalid",
         Reason::InvalidOffers => "the offer was no longer valid",
-        Reason::KilledByFramework => "its framework killed it",
+        Reason::KilledByFramework => "its job or framework stopped it",
         Reason::KilledByOperator => "a user killed it",
         Reason::AgentDraining => "an operator drains its node",
         Reason::AgentGone => "an operator declared its node gone",

@@ -174,7 +174,8 @@ fn lent(cluster: &Cluster) -> String {
     match amount::both(&lendable).as_str() {
         "-" => format!("lent    {lent}; no more can be lent now"),
         _ if lendable.cpus == 0.0 => format!("lent    {lent}; no more CPUs are idle"),
-        more => format!("lent    {lent}; another {more} can be lent"),
+        _ if lendable.memory_mib == 0.0 => format!("lent    {lent}; no more memory is idle"),
+        more => format!("lent    {lent}; available to lend: {more}"),
     }
 }
 

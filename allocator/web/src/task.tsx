@@ -183,7 +183,7 @@ function Waits({ task, beside }: { task: TaskRow; beside: TaskRow[] }): JSX.Elem
       )}
       {!task.is_lent && (
         <>
-          <h3>Who runs on what owners leave idle there</h3>
+          <h3>Lent tasks on this node</h3>
           {beside.length > 0 ? <ul class="rows">{lines}</ul> : <p class="note">Nobody.</p>}
         </>
       )}

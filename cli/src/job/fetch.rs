@@ -208,7 +208,7 @@ impl Fetched {
             format!("fetched the results of {whole} of {all} tasks to {}", folder.display())
         })?;
         let message = format!(
-            "those of {} tasks are missing; `headroom job retry` runs tasks again",
+            "those of {} tasks are missing; fetch again when their nodes are back, or run them again with `headroom job retry`",
             all - whole
         );
         if whole == all {
