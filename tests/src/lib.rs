@@ -1,6 +1,6 @@
 //! What tests of the whole product start beside a cluster: frameworks, Docker, ZooKeeper, networks.
 //!
-//! It starts, observes and cleans up; the expectations are in `tests/*.rs`. Of the product's crates
+//! It starts, observes and cleans up; the expectations are in `tests/tests`. Of the product's crates
 //! it uses only the wire format, so that it sees what a user sees.
 
 mod abroad;

@@ -137,6 +137,23 @@ impl ReferenceCluster {
         self.agents.iter().chain([&self.allocator_daemon]).flatten().map(Daemon::pid).collect()
     }
 
+    /// The cgroups that the agents have made, in all hierarchies.
+    #[must_use]
+    pub fn cgroup_count(&self) -> usize {
+        fn count(dir: &Path) -> usize {
+            let entries = fs::read_dir(dir).into_iter().flatten().flatten();
+            entries
+                .filter(|entry| entry.path().is_dir())
+                .map(|entry| 1 + count(&entry.path()))
+                .sum()
+        }
+        self.nodes
+            .iter()
+            .flat_map(|node| node.workspace.cgroups.parent_dirs())
+            .map(|dir| count(&dir))
+            .sum()
+    }
+
     fn join_line(&self, invitation_flags: &str) -> String {
         self.operator().out(&format!(
             "headroom invite {invitation_flags} | grep '| .*headroom join' | sed 's/sudo //'"

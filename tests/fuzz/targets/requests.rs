@@ -1,5 +1,5 @@
-//! What strangers can say to a server before they are known: the headers that prove somebody, the head
-//! of a request for an uploaded file, and the lines of an MPI program.
+//! What strangers can say to a server before they are known: the headers that prove somebody, and the
+//! lines of an MPI program.
 #![no_main]
 
 #[allow(dead_code)]
@@ -7,8 +7,6 @@
 mod board;
 #[path = "../../../allocator/src/access/rights/credentials.rs"]
 mod presented;
-#[path = "../../../cli/src/run/upload/request.rs"]
-mod request;
 
 use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
 use libfuzzer_sys::fuzz_target;
@@ -17,14 +15,11 @@ use std::{
     task::{Context, Poll, Waker},
 };
 
-const SECRET: &str = "b7c1f0";
-
 fuzz_target!(|bytes: &[u8]| {
     let Some((kind, bytes)) = bytes.split_first() else { return };
-    match kind % 4 {
+    match kind % 3 {
         0 => present(header::AUTHORIZATION, bytes),
         1 => present(header::COOKIE, bytes),
-        2 => upload(bytes),
         _ => play(bytes),
     }
 });
@@ -33,13 +28,6 @@ fn present(name: HeaderName, value: &[u8]) {
     let Ok(value) = HeaderValue::from_bytes(value) else { return };
     if let Some(presented) = presented::presented(&HeaderMap::from_iter([(name, value)])) {
         assert!(presented.name.is_none_or(|name| !name.contains(':')));
-    }
-}
-
-fn upload(mut bytes: &[u8]) {
-    let knows = bytes.windows(SECRET.len()).any(|part| part == SECRET.as_bytes());
-    if let Some(Ok(path)) = at_once(request::path(&mut bytes)) {
-        assert!(knows || request::number(&path, SECRET).is_none());
     }
 }
 

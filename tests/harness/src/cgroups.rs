@@ -62,7 +62,9 @@ impl OwnCgroups {
         format!("{}-revocable", self.parent)
     }
 
-    fn parent_dirs(&self) -> Vec<PathBuf> {
+    /// Those of the parent and of its sibling for lent tasks.
+    #[must_use]
+    pub fn parent_dirs(&self) -> Vec<PathBuf> {
         dirs(&[self.parent.clone(), self.revocable()])
     }
 

@@ -56,6 +56,7 @@ mod security;
 mod services;
 mod slurm;
 mod slurm_clients;
+mod soak;
 mod spark;
 mod spark4;
 mod spark_faults;
