@@ -8,18 +8,21 @@ use std::{
 
 use anyhow::{Context, Result, bail};
 
-use crate::{demo, harm, job_bench, workspace};
+use crate::{
+    architecture::Architecture,
+    harm, job_bench, shipped,
+    workspace::{self, PROGRAMS},
+};
 
 /// Criterion's times for warming up and for measuring each benchmark, in seconds.
 const CRITERION: [&str; 4] = ["--warm-up-time", "1", "--measurement-time", "3"];
 const CRITERION_SUBJECT: &str = "criterion";
 const CRITERION_BENCHES: [&str; 3] = ["fit", "fairness", "forecast"];
-/// The directory of the binaries to measure.
-const PROGRAMS: &str = "HEADROOM_TEST_PROGRAMS";
 
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
 enum What {
     Allocate,
+    Chart,
     Harm,
     Jobs,
     Python,
@@ -34,7 +37,7 @@ enum What {
 pub(crate) struct Arguments {
     /// `allocate` measures only the core, at the sizes of Mesos' own benchmarks; `harm` measures
     /// what lent work does to servers; `jobs` measures large arrays beside HyperQueue; `python` measures
-    /// images beside Docker, and the Python client
+    /// images beside Docker, and the Python client; `chart` draws the output of `harm --json` as SVG
     #[arg(value_name = "WHAT")]
     what: Option<What>,
     /// Print one JSON object instead of a table
@@ -61,6 +64,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     }
     match arguments.what {
         Some(What::Allocate) => return allocate(arguments),
+        Some(What::Chart) => return harm::chart::run(),
         Some(What::Harm) => return harm(arguments, None),
         Some(What::Jobs) => {
             let Arguments { only, quick, json, .. } = arguments;
@@ -78,20 +82,17 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
         Some(What::Others) => return harm(arguments, Some(harm::Row::Cpu)),
         None => {}
     }
-    let programs = ["headroom-bench", "headroom"];
-    let programs = programs.iter().flat_map(|name| ["--bin", name]);
-    succeed(cargo("build").arg("--release").args(programs))?;
+    let programs = programs()?;
     let criterion = arguments.only.as_deref().is_none_or(|only| only == CRITERION_SUBJECT);
     if criterion {
-        let mut bench = cargo("bench");
+        let mut bench = shipped::cargo("test", Architecture::HOST)?;
         bench.args(CRITERION_BENCHES.iter().flat_map(|name| ["--bench", name]));
-        bench.args(["--", "--noplot"]);
+        bench.args(["--release", "--", "--bench", "--noplot"]);
         // `headroom-bench` prints the results, so criterion's output is dropped.
         succeed(bench.args(CRITERION).stdout(Stdio::null()))?;
     }
-    let release = workspace::target().join("release");
-    let mut command = Command::new(release.join("headroom-bench"));
-    command.env(PROGRAMS, release);
+    let mut command = Command::new(shipped::build("headroom-bench")?);
+    command.env(PROGRAMS, programs);
     command.args(arguments.json.then_some("--json"));
     command.args(arguments.quick.then_some("--quick"));
     command.args(arguments.only.iter().flat_map(|only| ["--only", only]));
@@ -100,8 +101,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
 }
 
 fn allocate(arguments: &Arguments) -> Result<()> {
-    succeed(cargo("build").args(["--release", "--bin", "headroom-engine-bench"]))?;
-    let mut command = Command::new(workspace::target().join("release/headroom-engine-bench"));
+    let mut command = Command::new(shipped::build("headroom-engine-bench")?);
     command.args(arguments.json.then_some("--json"));
     command.args(arguments.quick.then_some("--quick"));
     command.args(arguments.only.iter().flat_map(|only| ["--only", only]));
@@ -126,17 +126,12 @@ fn harm(arguments: &Arguments, row: Option<harm::Row>) -> Result<()> {
 
 /// The directory of the binaries to measure. Builds them, unless the user names one.
 fn programs() -> Result<PathBuf> {
-    if let Some(programs) = env::var_os(PROGRAMS) {
-        return Ok(PathBuf::from(programs));
+    if env::var_os(PROGRAMS).is_some() {
+        return Ok(workspace::programs());
     }
-    succeed(cargo("build").arg("--release").args(demo::PROGRAMS))?;
-    Ok(workspace::target().join("release"))
-}
-
-fn cargo(chore: &str) -> Command {
-    let mut command = workspace::cargo();
-    command.arg(chore);
-    command
+    let mut directory = shipped::build("headroom")?;
+    directory.pop();
+    Ok(directory)
 }
 
 fn succeed(command: &mut Command) -> Result<()> {

@@ -94,7 +94,7 @@ fn measure(phase: &Phase<'_>) -> anyhow::Result<Outcome> {
     Ok(if second.others_cpus < first.others_cpus { second } else { first })
 }
 
-pub(crate) const PROGRAMS: [&str; 1] = ["--bin=headroom"];
+const PROGRAMS: [&str; 1] = ["--bin=headroom"];
 
 /// Builds the product as `cargo build` does, so that neither builds anything for the other again. The agent
 /// is quick enough without optimisation: it acts within microseconds, and waits are milliseconds.
@@ -112,5 +112,5 @@ fn build(targets: &[&str]) -> anyhow::Result<PathBuf> {
     if !status.success() {
         bail!("the build failed ({status})");
     }
-    Ok(workspace::target().join("debug/headroom"))
+    Ok(workspace::programs().join("headroom"))
 }

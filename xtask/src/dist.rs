@@ -1,19 +1,33 @@
-//! `cargo xtask dist`: an archive and a Debian package of one program, with their checksums.
-//!
-//! They run wherever glibc is as old as [`program::GLIBC`], so they are linked against that release.
+//! `cargo xtask dist`: an archive, a .deb and an .rpm for each processor, the Python wheel, and their checksums.
 
-mod archives;
-mod program;
+pub(crate) mod archives;
 mod tree;
 
 use std::{fs, path::PathBuf};
 
 use anyhow::{Context as _, Result};
 
-use crate::workspace;
+use crate::{
+    architecture::Architecture,
+    shipped,
+    system::{self, Tool},
+    test_python, workspace,
+};
+use archives::Packer;
+
+pub(crate) const TOOLS: [Tool; 5] = [
+    ("cc", "gcc"),
+    ("dpkg-deb", "dpkg"),
+    ("git", "git"),
+    ("python3", "python3-venv"),
+    ("rpmbuild", "rpm"),
+];
 
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
+    /// Also build for arm64
+    #[arg(long)]
+    arm64: bool,
     /// Package a debug build, which is quicker to make: for tests of the packages
     #[arg(long)]
     debug: bool,
@@ -22,18 +36,36 @@ pub(crate) struct Arguments {
     binary: Option<PathBuf>,
 }
 
+/// It has only the files to publish.
+pub(crate) fn directory() -> PathBuf {
+    workspace::target().join("dist")
+}
+
 pub(crate) fn run(arguments: &Arguments) -> Result<()> {
-    let program = arguments.binary.clone().map_or_else(|| program::build(arguments.debug), Ok)?;
-    let is_quick = arguments.binary.is_some();
-    let dist = workspace::target().join("dist");
-    if dist.exists() {
-        fs::remove_dir_all(&dist).with_context(|| format!("{}", dist.display()))?;
+    system::require(&TOOLS)?;
+    let other = Some(Architecture::ARM64).filter(|it| arguments.arm64 && *it != Architecture::HOST);
+    // Downloads can fail, so they come before the long build.
+    let client = test_python::install_client()?.1;
+    other.map(|other| shipped::cargo("zigbuild", other)).transpose()?;
+
+    let build = |architecture| shipped::build_for(architecture, "headroom", arguments.debug);
+    let native = arguments.binary.clone().map_or_else(|| build(Architecture::HOST), Ok)?;
+    let mut binaries = vec![(Architecture::HOST, native.clone())];
+    binaries.extend(other.zip(other.map(build).transpose()?));
+
+    for dir in [directory(), archives::staging()] {
+        let _ = fs::remove_dir_all(&dir);
+        fs::create_dir(&dir).with_context(|| format!("cannot empty {}", dir.display()))?;
     }
-    let tree = tree::make(&program, &dist.join("tree"))?;
-    let made =
-        [archives::archive(&tree, &dist, is_quick)?, archives::package(&tree, &dist, is_quick)?];
-    archives::checksums(&made, &dist)?;
-    for file in made {
+    for (architecture, binary) in binaries {
+        let packer = Packer { architecture, is_quick: arguments.binary.is_some() };
+        tree::make(&binary, &native.canonicalize()?, &packer.tree())?;
+        packer.archive(&directory())?;
+        packer.deb(&directory())?;
+        packer.rpm(&directory(), 1)?;
+    }
+    archives::wheel(&client, &directory())?;
+    for file in archives::checksums(&directory())? {
         let megabytes = fs::metadata(&file)?.len() as f64 / 1e6;
         println!("{} ({megabytes:.1} MB)", file.display());
     }

@@ -6,6 +6,7 @@
 mod agent_cost;
 mod balloon;
 mod cache;
+pub(crate) mod chart;
 mod client;
 mod cpu;
 mod disk;

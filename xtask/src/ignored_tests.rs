@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context as _, Result, ensure};
 
-use crate::test_binaries;
+use crate::{tally, test_binaries, test_skips::Skips};
 
 /// Runs those tests of one module of `tests/tests/product` that `cargo test` ignores and whose names contain
 /// `filter`. The variables say where the tests find what they need.
@@ -24,11 +24,13 @@ pub(crate) fn run(
     let names: Vec<_> = names.collect();
     ensure!(!names.is_empty(), "no ignored test of `{module}` has `{filter}` in its name");
     let mut tests = product.command();
-    tests.args(["--ignored", "--show-output", "--exact"]).args(names);
+    tests.args(["--ignored", "--exact"]).args(names);
     tests.env("RUST_TEST_THREADS", threads.to_string()).envs(variables.iter().cloned());
-    ensure!(
-        tests.status().context("cannot run the tests")?.success(),
-        "tests of `{module}` failed"
-    );
-    Ok(())
+    let mut skips = Skips::default();
+    // These tests print their measurements, so no line is left out.
+    let ran = test_binaries::run_one(tests, |line| {
+        println!("{}", skips.pass(line).as_deref().unwrap_or(line))
+    });
+    tally::print(skips.passed(), skips.skipped());
+    ran.with_context(|| format!("tests of `{module}` failed"))
 }

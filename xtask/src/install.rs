@@ -61,6 +61,15 @@ pub(crate) fn venv(dir: &Path) -> Result<impl Fn(&[&str]) -> Command> {
     })
 }
 
+/// Installs programs from PyPI by a list of requirements with hashes. Returns their directory.
+pub(crate) fn python_tools(name: &str, requirements: &str) -> Result<PathBuf> {
+    let dir = once(&crate::workspace::tools().join(name), requirements, |dir| {
+        fs::write(dir.join("requirements.txt"), requirements)?;
+        step(&mut venv(dir)?(&["install", "--require-hashes", "-r", "requirements.txt"]))
+    })?;
+    Ok(dir.join("venv/bin"))
+}
+
 /// Installs a package of conda-forge. Returns its prefix.
 pub(crate) fn conda_package(name: &str, package: &str) -> Result<PathBuf> {
     step(Command::new("micromamba").arg("--version"))?;
@@ -103,4 +112,10 @@ pub(crate) fn debian_packages(name: &str, packages: &[&str]) -> Result<PathBuf> 
         }
         Ok(fs::remove_dir_all(archives)?)
     })
+}
+
+pub(crate) fn file_that_ends(dir: &Path, ending: &str) -> Result<PathBuf> {
+    let mut paths = fs::read_dir(dir)?.flatten().map(|entry| entry.path());
+    let found = paths.find(|path| path.to_string_lossy().ends_with(ending));
+    found.with_context(|| format!("no file {ending} in {}", dir.display()))
 }

@@ -1,5 +1,6 @@
 //! Headroom's chores: `cargo xtask <chore>`. Each lives in its file; this one only dispatches.
 
+mod architecture;
 mod bench;
 mod build_ebpf;
 mod demo;
@@ -10,15 +11,20 @@ mod install;
 mod job_bench;
 mod libmesos;
 mod prebuilt;
+mod release;
 mod setup;
+mod shipped;
 mod sim;
 mod spark_jar;
 mod strip;
 mod system;
+mod tally;
 mod test;
+mod test_arm64;
 mod test_binaries;
 mod test_closed;
 mod test_compose;
+mod test_fuzz;
 mod test_java;
 mod test_lent;
 mod test_mesos;
@@ -29,6 +35,7 @@ mod test_python;
 mod test_server;
 mod test_skips;
 mod test_slurm;
+mod test_sources;
 mod test_store;
 mod test_upgrade;
 mod test_web_ui;
@@ -72,8 +79,10 @@ enum Chore {
     Libmesos(libmesos::Arguments),
     /// Build headroom-spark.jar, with which Spark 4 runs on Headroom.
     SparkJar(spark_jar::Arguments),
-    /// Make an archive and a Debian package with one program, for glibc 2.28 and later.
+    /// Make an archive, a .deb and an .rpm for glibc 2.28 and later, and the Python wheel.
     Dist(dist::Arguments),
+    /// Build all packages, and run the suites that CI leaves out against them. It resumes where it was interrupted.
+    Release(release::Arguments),
     /// Fail if the committed kernel programs are older than their sources.
     CheckEbpf,
     /// Run all tests; prints the reason for each skipped one.
@@ -105,6 +114,7 @@ fn run() -> anyhow::Result<()> {
         Chore::Libmesos(arguments) => libmesos::run(&arguments),
         Chore::SparkJar(arguments) => spark_jar::run(&arguments),
         Chore::Dist(arguments) => dist::run(&arguments),
+        Chore::Release(arguments) => release::run(&arguments),
         Chore::CheckEbpf => prebuilt::check(),
         Chore::Test(arguments) => test::run(&arguments),
         Chore::Vm(arguments) => vm::run(&arguments),

@@ -1,10 +1,10 @@
 //! `cargo xtask sim`: builds and runs headroom-sim's fault simulation (CONTRIBUTING.md).
 
-use std::ffi::OsString;
+use std::{ffi::OsString, process::Command};
 
 use anyhow::{Context, Result, bail};
 
-use crate::workspace;
+use crate::shipped;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
@@ -14,13 +14,13 @@ pub(crate) struct Arguments {
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<()> {
-    let mut command = workspace::cargo();
     let (program, options) = match arguments.options.split_first() {
         Some((first, options)) if first == "jobs" => ("headroom-jobs-sim", options),
         Some((first, options)) if first == "guard" => ("headroom-guard-sim", options),
         _ => ("headroom-faults", arguments.options.as_slice()),
     };
-    command.args(["run", "--quiet", "--release", "--bin", program, "--"]).args(options);
+    let mut command = Command::new(shipped::build(program)?);
+    command.args(options);
     let status = command.status();
     let status = status.with_context(|| format!("cannot run {command:?}"))?;
     if !status.success() {

@@ -1,11 +1,30 @@
-//! What the README's first commands need of a fresh machine: a few standard tools, and root.
+//! What the commands need of a fresh machine: a few standard tools, and root.
 
-use std::{env, os::unix::process::CommandExt as _, process::Command};
+use std::{collections::BTreeSet, env, os::unix::process::CommandExt as _, process::Command};
 
 use anyhow::{Context as _, Result, ensure};
 use nix::unistd::geteuid;
 
 use crate::{install, workspace};
+
+/// A program, or an absolute path, with the Debian package that has it. Without a package, Debian lacks it.
+pub(crate) type Tool = (&'static str, &'static str);
+
+/// Fails with the names of all that are missing.
+pub(crate) fn require(tools: &[Tool]) -> Result<()> {
+    let missing = tools.iter().filter(|(program, _)| workspace::find_program(program).is_none());
+    let (programs, packages): (BTreeSet<&str>, BTreeSet<&str>) = missing.copied().unzip();
+    let next = match Vec::from_iter(packages).join(" ").trim() {
+        "" => "put it on the PATH".to_owned(),
+        packages => format!("on Debian, run `apt-get install {packages}`"),
+    };
+    ensure!(
+        programs.is_empty(),
+        "this machine lacks {}; {next}",
+        Vec::from_iter(programs).join(", ")
+    );
+    Ok(())
+}
 
 /// Installs the packages of the programs that are missing. Without root, the tests that need them are skipped.
 pub(crate) fn install_missing(tools: &[(&str, &str)]) -> Result<()> {

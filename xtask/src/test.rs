@@ -6,10 +6,11 @@ use std::{env, path::Path};
 use anyhow::{Context as _, Result, bail};
 
 use crate::{
-    prebuilt, system, test_binaries, test_closed, test_compose, test_java, test_lent,
+    prebuilt, system, test_arm64, test_binaries, test_closed, test_compose, test_fuzz, test_java,
+    test_lent,
     test_mesos::{self, HA_KILLS},
-    test_ml, test_packages, test_prometheus, test_python, test_server, test_slurm, test_store,
-    test_upgrade, test_web_ui, test_yarn, workspace,
+    test_ml, test_packages, test_prometheus, test_python, test_server, test_slurm, test_sources,
+    test_store, test_upgrade, test_web_ui, test_yarn, workspace,
 };
 
 #[derive(clap::Args)]
@@ -20,7 +21,10 @@ pub(crate) struct Arguments {
     /// `drill` kills each daemon 25 times instead of 3; `ha` kills 100 leading allocators instead of 3;
     /// `security` tries what callers have no right to, and prints each refusal; `packages` installs and removes
     /// what `cargo xtask dist` made; `server` runs its package on a Debian with systemd and Docker in qemu;
-    /// `production` runs only its second guest, with swap, NUMA and several disks;
+    /// `stock-server` runs only its first guest, and `production` its second, with swap, NUMA and several disks;
+    /// `arm64` runs the packages for arm64 in qemu; `product` runs only the tests that start `headroom`;
+    /// `soak` runs jobs for an hour while daemons are killed, and for an hour without; `fuzz` fuzzes the parsers;
+    /// `sources` checks the workflows and the advisories of dependencies;
     /// `slurm` runs the clients of Slurm, and `slurm-short` only Dask and submitit;
     /// `lent` runs Spark, YARN, Mesos' clients, gangs, a training and a sweep on the reference cluster;
     /// `python` lints and type-checks Python, and runs the Python client; `images` runs an image of Debian with Python;
@@ -35,7 +39,12 @@ pub(crate) struct Arguments {
 type Own = (&'static str, fn() -> Result<()>);
 
 /// Tests that need other people's programs, by the filter that selects them.
-const OWN: [Own; 19] = [
+pub(crate) const OWN: [Own; 24] = [
+    (test_arm64::WORD, test_arm64::run),
+    (test_fuzz::WORD, test_fuzz::run),
+    (test_sources::WORD, test_sources::run),
+    (test_lent::SOAK_WORD, test_lent::run_soak),
+    (test_server::STOCK_WORD, test_server::run_stock),
     (test_lent::WORD, test_lent::run),
     (test_closed::WORD, test_closed::run),
     (test_compose::WORD, test_compose::run),
@@ -58,7 +67,7 @@ const OWN: [Own; 19] = [
 ];
 
 /// What the tests that start clusters cannot do without, each with its Debian package.
-const TOOLS: [(&str, &str); 6] = [
+pub(crate) const TOOLS: [(&str, &str); 6] = [
     ("curl", "curl"),
     ("git", "git"),
     ("ip", "iproute2"),
@@ -103,6 +112,11 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
             let variable = "HEADROOM_DRILL_KILLS";
             test_binaries::run(product()?, &[DRILL], &[(variable, kills(variable, DRILL_KILLS))])
         }
+        Some(test_binaries::PRODUCT) => test_binaries::run(
+            test_binaries::build(&["--test", "idle", "--test", test_binaries::PRODUCT])?,
+            &[],
+            &[],
+        ),
         Some(SECURITY) => {
             test_binaries::run(product()?, &["security::"], &[("RUST_TEST_NOCAPTURE", "1".into())])
         }

@@ -12,7 +12,7 @@ use std::{
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
 
-use crate::{test_skips::Skips, workspace};
+use crate::{tally, test_skips::Skips, workspace};
 
 /// The tests that start the whole product.
 pub(crate) const PRODUCT: &str = "product";
@@ -43,7 +43,7 @@ impl TestBinary {
     pub(crate) fn command(&self) -> Command {
         let mut command = Command::new(&self.file);
         command.current_dir(&self.package).env("CARGO_MANIFEST_DIR", &self.package);
-        command.env("HEADROOM_TEST_PROGRAMS", workspace::target().join("debug"));
+        command.env(workspace::PROGRAMS, workspace::programs());
         command.stdin(Stdio::null());
         command
     }
@@ -84,7 +84,7 @@ pub(crate) fn run(
         // If a test hangs, this line names its binary.
         println!("     Running {name}");
         let mut skips = Skips::default();
-        let ran = run_one(command, &mut skips, print);
+        let ran = run_one(command, |line| skips.pass(line).into_iter().for_each(&mut *print));
         print(format!("    Finished {name} in {:.1} s", began.elapsed().as_secs_f64()));
         let mut totals = lock(&totals);
         totals.passed += skips.passed();
@@ -112,16 +112,16 @@ pub(crate) fn run(
         }
     });
     let Totals { passed, skipped, failed } = &*lock(&totals);
-    println!("\n{passed} tests passed, {skipped} were skipped");
+    tally::print(*passed, *skipped);
     ensure!(failed.is_empty(), "tests failed in\n  {}", failed.join("\n  "));
     ensure!(passed + skipped > 0, "no test has `{}` in its name", filters.join("` or `"));
     Ok(())
 }
 
-fn run_one(mut command: Command, skips: &mut Skips, print: &mut dyn FnMut(String)) -> Result<()> {
+pub(crate) fn run_one(mut command: Command, mut on_line: impl FnMut(&str)) -> Result<()> {
     let mut tests = command.arg("--show-output").stdout(Stdio::piped()).spawn()?;
     for line in BufReader::new(tests.stdout.take().context("it has no output")?).split(b'\n') {
-        skips.pass(&String::from_utf8_lossy(&line?)).into_iter().for_each(&mut *print);
+        on_line(&String::from_utf8_lossy(&line?));
     }
     let status = tests.wait()?;
     ensure!(status.success(), "{status}");

@@ -1,5 +1,5 @@
 //! `cargo xtask test closed`: runs published frameworks on a machine beside a closed cluster
-//! (`tests/tests/closed_clients.rs`). They are installed as for their own tests.
+//! (`tests/tests/product/closed_clients.rs`). They are installed as for their own tests.
 
 use std::path::PathBuf;
 

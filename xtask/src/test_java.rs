@@ -1,7 +1,7 @@
 //! `cargo xtask test spark`, `spark4` and `flink`: run frameworks in Java on Headroom, as published.
 //!
 //! Installs them from PyPI into the target directory, builds our libraries for them, and runs
-//! `tests/tests/spark*.rs` or `tests/tests/flink.rs`. More letters select one test: `cargo xtask test
+//! `tests/tests/product/spark*.rs` or `tests/tests/product/flink.rs`. More letters select one test: `cargo xtask test
 //! spark_computes_pi`.
 
 use std::{

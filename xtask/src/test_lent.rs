@@ -11,6 +11,14 @@ use crate::{
 };
 
 pub(crate) const WORD: &str = "lent";
+pub(crate) const SOAK_WORD: &str = "soak";
+
+/// `cargo xtask test soak`: `tests/tests/product/soak.rs`.
+pub(crate) fn run_soak() -> Result<()> {
+    let variables =
+        ["HEADROOM_TEST_DEFAULT_NODES", "RUST_TEST_NOCAPTURE"].map(|name| (name, "1".into()));
+    ignored_tests::run(SOAK_WORD, "", 1, &variables)
+}
 
 pub(crate) fn run() -> Result<()> {
     let run = |filter, variables: &[(&str, PathBuf)]| {

@@ -2,7 +2,7 @@
 //! Headroom.
 //!
 //! Installs exact versions of the libraries into the target directory, and runs
-//! `tests/tests/mesos_clients.rs`.
+//! `tests/tests/product/mesos_clients.rs`.
 
 use std::{
     env, fs,
@@ -10,7 +10,7 @@ use std::{
     process::Command,
 };
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Result, bail};
 
 use crate::{
     ignored_tests,
@@ -100,7 +100,7 @@ fn install_python_clients(clients: &Path) -> Result<()> {
     step(pip(&["install"]).args(BUILD_TOOLS))?;
     let sdist = ["--no-deps", "--no-build-isolation", "--no-binary", ":all:", HTTP_PARSER];
     step(pip(&["download"]).args(sdist))?;
-    let archive = file_that_ends(clients, ".tar.gz")?;
+    let archive = install::file_that_ends(clients, ".tar.gz")?;
     step(Command::new("tar").arg("-xzf").arg(&archive).arg("-C").arg(clients))?;
     let source = PathBuf::from(archive.to_string_lossy().trim_end_matches(".tar.gz"));
     // The included C file does not compile with Python 3.11 and later, so Cython generates it
@@ -120,10 +120,4 @@ fn build_go_examples(clients: &Path) -> Result<()> {
     let mut go = Command::new("go");
     go.args(["build", "-mod=mod", "-ldflags=-s -w", "-o", "."]).current_dir(&dir);
     step(go.args(GO_PROGRAMS.map(|name| format!("github.com/mesos/mesos-go/api/v1/cmd/{name}"))))
-}
-
-fn file_that_ends(dir: &Path, ending: &str) -> Result<PathBuf> {
-    let mut paths = fs::read_dir(dir)?.flatten().map(|entry| entry.path());
-    let found = paths.find(|path| path.to_string_lossy().ends_with(ending));
-    found.with_context(|| format!("no file {ending} in {}", dir.display()))
 }

@@ -1,4 +1,4 @@
-//! `cargo xtask test ml`: trains models and runs an MPI program on gangs (`tests/tests/ml.rs`), with
+//! `cargo xtask test ml`: trains models and runs an MPI program on gangs (`tests/tests/product/ml.rs`), with
 //! the libraries as PyPI has them.
 
 use std::{env, path::PathBuf};

@@ -1,15 +1,18 @@
-//! `cargo xtask test packages`: installs, upgrades, removes and purges the Debian package of `cargo xtask dist` in the
+//! `cargo xtask test packages`: installs, upgrades, removes and purges the packages of `cargo xtask dist` in the
 //! oldest Debian that its servers still have, while tasks run.
 
 use std::{
-    fs,
     path::{Path, PathBuf},
-    process::Command,
+    process::{Command, Stdio},
 };
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, ensure};
 
-use crate::{install, workspace};
+use crate::{
+    architecture::Architecture,
+    dist::{self, archives::Packer},
+    install, tally, workspace,
+};
 
 /// Selects this test.
 pub(crate) const WORD: &str = "packages";
@@ -19,30 +22,47 @@ const RELEASE: &str = "bullseye";
 const SCRIPT: &str = include_str!("test_packages.sh");
 
 pub(crate) fn run() -> Result<()> {
-    let (package, archive) = (made("deb")?, made("gz")?);
-    let root = workspace::target().join("debian");
-    let root = install::once(&root, RELEASE, |dir| {
-        let mut debootstrap = Command::new("debootstrap");
-        install::step(debootstrap.args(["--variant=minbase", RELEASE]).arg(dir.join("root")))
-    })?;
-    try_in(&root.join("root"), &package, &archive)
+    let host = Architecture::HOST;
+    let archive = made(&format!("{}.tar.gz", host.name))?;
+    install::step(
+        Command::new("sha256sum").args(["--check", "SHA256SUMS"]).current_dir(dist::directory()),
+    )?;
+    let dir =
+        install::once(&workspace::target().join("debian"), &format!("{RELEASE} rpm"), |dir| {
+            let mut debootstrap = Command::new("debootstrap");
+            install::step(
+                debootstrap
+                    .args(["--variant=minbase", "--include=rpm", RELEASE])
+                    .arg(dir.join("root")),
+            )
+        })?;
+    let mut script = Command::new("unshare");
+    script.args(["--mount", "--net", "--uts", "bash", "-c", SCRIPT, "packages"]);
+    script.args([dir.join("root"), deb(host)?, archive]).args(rpms(host, &dir)?);
+    let output = script.stderr(Stdio::inherit()).output().context("cannot run unshare")?;
+    let text = String::from_utf8_lossy(&output.stdout);
+    print!("{text}");
+    ensure!(
+        output.status.success(),
+        "a package does not do what docs/guides/install.md says ({})",
+        output.status
+    );
+    tally::print(text.lines().filter(|line| line.starts_with("packages: ")).count(), 0);
+    Ok(())
 }
 
 /// What `cargo xtask dist` has made, by the end of its name.
-pub(crate) fn made(kind: &str) -> Result<PathBuf> {
-    let files = fs::read_dir(workspace::target().join("dist")).into_iter().flatten().flatten();
-    let is_it = |path: &PathBuf| path.extension().is_some_and(|extension| extension == kind);
-    let found = files.map(|file| file.path()).find(is_it);
-    found.with_context(|| format!("there is no .{kind} file: run `cargo xtask dist` first"))
+pub(crate) fn made(ending: &str) -> Result<PathBuf> {
+    install::file_that_ends(&dist::directory(), ending)
+        .context("run `cargo xtask dist` first, for arm64 with --arm64")
 }
 
-fn try_in(root: &Path, package: &Path, archive: &Path) -> Result<()> {
-    let mut script = Command::new("unshare");
-    script.args(["--mount", "--net", "--uts", "bash", "-c", SCRIPT, "packages"]);
-    let status =
-        script.arg(root).arg(package).arg(archive).status().context("cannot run unshare")?;
-    if !status.success() {
-        bail!("the package does not do what docs/guides/install.md says ({status})");
-    }
-    Ok(())
+pub(crate) fn deb(architecture: Architecture) -> Result<PathBuf> {
+    made(&format!("{}.deb", architecture.debian))
+}
+
+/// One with the same files and a lower number, which is written into `dir`, and the real one.
+pub(crate) fn rpms(architecture: Architecture, dir: &Path) -> Result<[PathBuf; 2]> {
+    let real = made(&format!("{}.rpm", architecture.name))?;
+    Ok([Packer { architecture, is_quick: true }.rpm(dir, 0)?, real])
 }

@@ -1,4 +1,4 @@
-# Arguments: a Debian root, a package, an archive.
+# Arguments: a Debian root, a .deb, an archive, an earlier .rpm and the new one.
 set -euo pipefail
 root=$1
 work=$(mktemp -d)
@@ -12,6 +12,8 @@ mount --rbind /sys "$root/sys"
 mount -t proc proc "$root/proc"
 mount --rbind /dev "$root/dev"
 cp "$2" "$root/headroom.deb"
+cp "$4" "$root/earlier.rpm"
+cp "$5" "$root/headroom.rpm"
 cp "$3" "$root/headroom.tar.gz"
 
 # Daemons are started by this array: a function in the background would be a shell between them and `kill`.
@@ -19,7 +21,13 @@ into=(env -i PATH=/usr/sbin:/usr/bin:/sbin:/bin HOME=/root "HEADROOM_CGROUP_PARE
 inside() { "${into[@]}" "$@"; }
 say() { echo "packages: $*"; }
 daemons=()
-ready() { until inside "$1" status --json 2> /dev/null | grep -q '"connected": *true'; do sleep 0.2; done; }
+ready() {
+    local deadline=$((SECONDS + 60))
+    until inside "$1" status --json 2> /dev/null | grep -q '"connected": *true'; do
+        ((SECONDS < deadline)) || { tail "$work"/*.log; exit 1; }
+        sleep 0.2
+    done
+}
 start() {
     "${into[@]}" headroom allocator > "$work/allocator.log" 2>&1 & daemons+=($!)
     "${into[@]}" headroom agent > "$work/agent.log" 2>&1 & daemons+=($!)
@@ -36,6 +44,7 @@ clear() {
     rm -rf --one-file-system "$work"
 }
 trap clear EXIT
+trap 'echo "line $LINENO failed: $BASH_COMMAND"' ERR
 
 say "the archive runs where it is unpacked"
 begin=$SECONDS
@@ -43,7 +52,7 @@ inside sh -c 'mkdir /empty && cd /empty && tar xzf /headroom.tar.gz && mv headro
 "${into[@]}" /empty/headroom/bin/headroom up > "$work/up.log" 2>&1 & daemons+=($!)
 ready /empty/headroom/bin/headroom
 [[ $(inside /empty/headroom/bin/headroom run -- echo hello) == hello ]]
-say "that took $((SECONDS - begin)) s"
+echo "that took $((SECONDS - begin)) s"
 stop
 inside rm -r /empty/headroom /var/lib/headroom
 
@@ -52,7 +61,7 @@ begin=$SECONDS
 inside dpkg -i /headroom.deb
 start
 [[ $(inside headroom run -- echo hello) == hello ]]
-say "that took $((SECONDS - begin)) s"
+echo "that took $((SECONDS - begin)) s"
 inside headroom-agent --version
 inside headroom-allocator --version
 
@@ -80,4 +89,32 @@ while [[ -n $(supervisors) ]]; do sleep 0.2; done
 inside dpkg -i /headroom.deb
 inside dpkg --purge headroom
 [[ ! -e $state && ! -e $root/etc/headroom && ! -e $root/usr/bin/headroom ]]
-say "all is well"
+
+# rpm's database knows nothing of what Debian has installed.
+rpm() { inside rpm --nodeps "$@"; }
+say "the .rpm creates its user and runs a task"
+inside userdel headroom-allocator
+rpm --install /earlier.rpm
+inside getent passwd headroom-allocator
+start
+[[ $(inside setpriv --reuid 65534 --regid 65534 --clear-groups env HOME=/ headroom run -- id -un) == nobody ]]
+
+say "its upgrade leaves tasks and changed settings alone"
+inside headroom run --detach --name survivor -- sleep 1000
+before=$(supervisors)
+echo '# changed' >> "$root/etc/headroom/agent.toml"
+rpm --upgrade /headroom.rpm
+[[ $(inside rpm --query --queryformat '%{release}' headroom) == 1 ]]
+rpm --verify --noconfig headroom
+cmp "$root/usr/bin/headroom" <(tar xOf "$3" --wildcards '*/bin/headroom')
+stop
+start
+[[ -n $before && $(supervisors) == "$before" ]]
+inside headroom ps | grep survivor
+grep -x '# changed' "$root/etc/headroom/agent.toml"
+
+say "its removal leaves only tasks, state and changed settings"
+stop
+rpm --erase headroom
+[[ $(supervisors) == "$before" && -d $state && $(ls "$root/etc/headroom") == agent.toml.rpmsave ]]
+[[ -z $(find "$root/usr" -name '*headroom*') ]]

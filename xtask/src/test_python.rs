@@ -13,7 +13,9 @@ const TOOLS: [&str; 3] = ["mypy==2.5.0", "ruff==0.17.8", "openapi-spec-validator
 /// The cluster has no route to an index of packages.
 const WHEELS: [&str; 5] =
     ["cloudpickle==3.1.2", "pathspec==1.0.4", "flit_core==3.12.0", "numpy==2.3.5", "uv==0.14.0"];
-const CLIENT: &str = "integrations/python";
+/// Names a wheel to test in place of the sources.
+pub(crate) const WHEEL: &str = "HEADROOM_TEST_WHEEL";
+pub(crate) const CLIENT: &str = "integrations/python";
 /// All Python that is linted and type-checked.
 const SOURCES: [&str; 7] = [
     "integrations/python/headroom_cluster",
@@ -68,7 +70,11 @@ pub(crate) fn install_client() -> Result<Variable> {
     })?;
     let mut pip = Command::new(dir.join("venv/bin/pip"));
     pip.args(["install", "--no-index", "--find-links"]).arg(dir.join("wheels"));
-    install::step(pip.arg(workspace::root().join(CLIENT)))?;
+    match std::env::var_os(WHEEL) {
+        Some(wheel) => pip.arg("--force-reinstall").arg(wheel),
+        None => pip.arg(workspace::root().join(CLIENT)),
+    };
+    install::step(&mut pip)?;
     Ok(("HEADROOM_PYTHON_CLIENT", dir))
 }
 

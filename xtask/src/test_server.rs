@@ -3,7 +3,7 @@
 //! server, on which `test_server/production.sh` checks the guard.
 
 use std::{
-    env, fs,
+    fs,
     os::unix::fs::symlink,
     path::{Path, PathBuf},
     process::Command,
@@ -11,20 +11,21 @@ use std::{
 
 use anyhow::{Context as _, Result, bail};
 
-use crate::{install, test_packages, vm::machine, workspace};
+use crate::{
+    architecture::Architecture, install, tally, test_packages, test_upgrade, vm::machine, workspace,
+};
 
 /// Selects this test.
 pub(crate) const WORD: &str = "server";
 /// Selects only the second guest.
 pub(crate) const PRODUCTION_WORD: &str = "production";
-/// Names the package of an earlier release, which is installed first. Without it, the package replaces itself.
-const EARLIER_PACKAGE: &str = "HEADROOM_EARLIER_PACKAGE";
-
+/// Selects only the first guest.
+pub(crate) const STOCK_WORD: &str = "stock-server";
 /// Without `apparmor`, Docker starts no container on Debian's kernel.
 const PACKAGES: &str = "systemd,systemd-sysv,dbus,udev,kmod,procps,iproute2,sudo,libpam-systemd,\
                         busybox-static,apparmor,docker.io,nfs-kernel-server,linux-image-cloud-amd64";
 /// The only addition to the system.
-const UNIT: &str = include_str!("test_server/test.service");
+pub(crate) const UNIT: &str = include_str!("test_server/test.service");
 const DISK_SIZE: &str = "6G";
 const NVME_BYTES: u64 = 4 << 30;
 const COMMAND_LINE: &str = "root=/dev/vda rw console=ttyS0 quiet mitigations=off";
@@ -68,24 +69,32 @@ const PRODUCTION: Guest = Guest {
 };
 
 pub(crate) fn run() -> Result<()> {
-    test(&STOCK).and_then(|()| run_production())
+    run_stock().and_then(|()| run_production())
+}
+
+pub(crate) fn run_stock() -> Result<()> {
+    test(
+        &STOCK,
+        &[
+            ("new.deb", test_packages::deb(Architecture::X86_64)?),
+            ("earlier.deb", test_upgrade::package()?),
+        ],
+    )
 }
 
 pub(crate) fn run_production() -> Result<()> {
-    test(&PRODUCTION)
+    test(&PRODUCTION, &[("new.deb", test_packages::deb(Architecture::X86_64)?)])
 }
 
-fn test(guest: &Guest) -> Result<()> {
-    let package = test_packages::made("deb")?;
-    let earlier = env::var_os(EARLIER_PACKAGE).map_or_else(|| package.clone(), PathBuf::from);
+fn test(guest: &Guest, files: &[(&str, PathBuf)]) -> Result<()> {
     let dir = workspace::target().join(guest.name);
     let packages = format!("{PACKAGES}{}", guest.more_packages);
     let image =
         install::once(&dir.join("image"), &format!("{} {packages}", guest.release), |dir| {
             make_image(dir, guest, &packages)
         })?;
-    let archive = make_archive(&dir, &package, &earlier)?;
-    let mut qemu = machine::qemu();
+    let archive = make_archive(&dir, files)?;
+    let mut qemu = machine::qemu(Architecture::X86_64);
     qemu.arg("-kernel").arg(image.join("vmlinuz")).arg("-initrd").arg(image.join("initrd.img"));
     qemu.args(["-append", COMMAND_LINE]).args(guest.hardware.split_whitespace());
     for id in guest.drives {
@@ -98,15 +107,24 @@ fn test(guest: &Guest) -> Result<()> {
     for (disk, mode) in [(image.join("disk.img"), "snapshot"), (archive, "readonly")] {
         qemu.arg("-drive").arg(format!("file={},if=virtio,format=raw,{mode}=on", disk.display()));
     }
-    let (log, mut has_passed) = (dir.join("test.log"), false);
+    follow(qemu, &dir)
+}
+
+/// Runs a guest until its script's verdict. The logs go into `dir`.
+pub(crate) fn follow(qemu: Command, dir: &Path) -> Result<()> {
+    let log = dir.join("test.log");
+    let mut has_passed = false;
+    let mut steps = 0;
     machine::follow(qemu, &dir.join("console.log"), &log, |line| {
         println!("{line}");
+        steps += usize::from(line.starts_with('[') && line.contains(" s] "));
         has_passed = line.strip_prefix(VERDICT) == Some("passed");
         line.starts_with(VERDICT)
     })?;
     if !has_passed {
-        bail!("the package fails on Debian {}; see {}", guest.release, log.display());
+        bail!("the package fails in the guest; see {}", log.display());
     }
+    tally::print(steps, 0);
     Ok(())
 }
 
@@ -116,25 +134,31 @@ fn make_image(dir: &Path, guest: &Guest, packages: &str) -> Result<()> {
     let mut debootstrap = Command::new("debootstrap");
     debootstrap.args(["--variant=minbase", &format!("--include={packages}"), guest.release]);
     install::step(debootstrap.arg(&root))?;
-    let units = root.join("etc/systemd/system");
-    fs::write(units.join("test.service"), UNIT.replace("test.sh", guest.script))?;
-    symlink("../test.service", units.join("multi-user.target.wants/test.service"))?;
-    fs::write(root.join("etc/hostname"), "server\n")?;
-    fs::write(root.join("etc/hosts"), "127.0.0.1 localhost server\n")?;
     for file in ["vmlinuz", "initrd.img"] {
         fs::copy(root.join(file), dir.join(file)).context(file)?;
     }
+    make_disk(&root, &UNIT.replace("test.sh", guest.script))
+}
+
+/// Adds the test's unit to a file tree, and replaces that by `disk.img`.
+pub(crate) fn make_disk(root: &Path, unit: &str) -> Result<()> {
+    let units = root.join("etc/systemd/system");
+    fs::create_dir_all(units.join("multi-user.target.wants"))?;
+    fs::write(units.join("test.service"), unit)?;
+    symlink("../test.service", units.join("multi-user.target.wants/test.service"))?;
+    fs::write(root.join("etc/hostname"), "server\n")?;
+    fs::write(root.join("etc/hosts"), "127.0.0.1 localhost server\n")?;
     let mut mke2fs = Command::new("mke2fs");
-    mke2fs.args(["-q", "-t", "ext4", "-d"]).arg(&root).arg(dir.join("disk.img"));
+    mke2fs.args(["-q", "-t", "ext4", "-d"]).arg(root).arg(root.with_file_name("disk.img"));
     install::step(mke2fs.arg(DISK_SIZE))?;
     install::step(Command::new("rm").args(["-r", "--one-file-system"]).arg(root))
 }
 
-/// The guest's second disk: the scripts and both packages.
-fn make_archive(dir: &Path, package: &Path, earlier: &Path) -> Result<PathBuf> {
+/// The guest's second disk: the scripts and these packages, by their names there.
+pub(crate) fn make_archive(dir: &Path, files: &[(&str, PathBuf)]) -> Result<PathBuf> {
     let (links, archive) = (dir.join("packages"), dir.join("test.tar"));
     fs::create_dir_all(&links)?;
-    for (name, file) in [("new.deb", package), ("earlier.deb", earlier)] {
+    for (name, file) in files {
         let file =
             file.canonicalize().with_context(|| format!("cannot find {}", file.display()))?;
         let _ = fs::remove_file(links.join(name));

@@ -1,4 +1,4 @@
-//! `cargo xtask test yarn`: runs unmodified Hadoop on Headroom (`tests/tests/yarn.rs`), and the commands of
+//! `cargo xtask test yarn`: runs unmodified Hadoop on Headroom (`tests/tests/product/yarn.rs`), and the commands of
 //! docs/guides/hadoop.md.
 //!
 //! The first test fetches Hadoop into the target directory, as `headroom yarn up` does for a user.
@@ -7,7 +7,7 @@ use std::{env, path::PathBuf};
 
 use anyhow::{Result, bail};
 
-use crate::{ignored_tests, workspace};
+use crate::{ignored_tests, test_java, workspace};
 
 /// The argument of `cargo xtask test` that selects these tests.
 pub(crate) const WORD: &str = "yarn";
@@ -17,6 +17,8 @@ const PROGRAMS: [&str; 2] = ["java", "mvn"];
 
 pub(crate) fn run() -> Result<()> {
     with_hadoop(|variables| {
+        // One test runs Spark on YARN.
+        let variables = &[variables, &test_java::install("spark")?].concat();
         for (name, filter) in [("yarn", ""), ("docs", "hadoop")] {
             // A download and several JVMs at once only slow each other down.
             ignored_tests::run(name, filter, 1, variables)?;

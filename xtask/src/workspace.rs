@@ -2,6 +2,7 @@
 
 use std::{
     env,
+    ffi::OsStr,
     path::{Path, PathBuf},
     process::Command,
 };
@@ -30,13 +31,27 @@ pub(crate) fn target() -> PathBuf {
 /// It does not get the variables that describe xtask's own package. Build scripts of other packages
 /// would see a change, and run again after each `cargo build` of the user's.
 pub(crate) fn cargo() -> Command {
-    let mut cargo = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    cargo_like(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
+}
+
+/// The same for a program that runs cargo.
+pub(crate) fn cargo_like(program: impl AsRef<OsStr>) -> Command {
+    let mut cargo = Command::new(program);
     let names = env::vars_os().map(|(name, _)| name.to_string_lossy().into_owned());
     for name in names.filter(|name| OWN_PACKAGE.iter().any(|start| name.starts_with(start))) {
         cargo.env_remove(name);
     }
     cargo.current_dir(root());
     cargo
+}
+
+/// Names the directory of the `headroom` that tests, demos and benchmarks run.
+pub(crate) const PROGRAMS: &str = "HEADROOM_TEST_PROGRAMS";
+
+/// That directory. By default it is the quick build's.
+pub(crate) fn programs() -> PathBuf {
+    let named = env::var_os(PROGRAMS).and_then(|dir| std::path::absolute(dir).ok());
+    named.unwrap_or_else(|| target().join("debug"))
 }
 
 /// Directory for tools that only this workspace needs.

@@ -24,7 +24,7 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<()> {
     build(&[&PROGRAMS[..], &["--example=failover"]].concat())?;
     let programs = workspace::target().join("debug");
     let mut demo = Command::new(programs.join("examples/failover"));
-    demo.env("HEADROOM_TEST_PROGRAMS", programs).args(arguments.json.then_some("--json"));
+    demo.env(workspace::PROGRAMS, workspace::programs()).args(arguments.json.then_some("--json"));
     demo.args(["--agents", &arguments.agents.to_string()]);
     let status = demo.args(["--kills", &arguments.kills.to_string()]).status()?;
     if !status.success() {

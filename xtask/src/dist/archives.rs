@@ -1,4 +1,4 @@
-//! Packs the files: for any Linux, and for Debian and what descends from it.
+//! Packs the files: for any Linux, for Debian and Red Hat with what descends from them, and for pip.
 
 use std::{
     fs,
@@ -9,61 +9,121 @@ use std::{
 use anyhow::{Context as _, Result};
 
 use super::tree;
-use crate::{install::step, toolchain::output, workspace};
+use crate::{architecture::Architecture, install::step, test_python, toolchain::output, workspace};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 const SCRIPTS: [&str; 5] = ["conffiles", "preinst", "postinst", "prerm", "postrm"];
 
-/// An archive whose folder has `bin`, `lib` and `share`, as `/usr/local` has them.
-pub(super) fn archive(tree: &Path, dist: &Path, is_quick: bool) -> Result<PathBuf> {
-    let name = format!("headroom-{VERSION}");
-    let folder = dist.join(&name);
-    step(Command::new("cp").arg("-a").arg(tree.join("usr")).arg(&folder))?;
-    // Nothing reads settings here, so they are examples.
-    let examples = folder.join("share/doc/headroom");
-    step(Command::new("cp").args(["-a", "-t"]).arg(examples).arg(tree.join("etc/headroom")))?;
-    for unit in fs::read_dir(folder.join("lib/systemd/system"))? {
-        let unit = unit?.path();
-        let text = fs::read_to_string(&unit)?;
-        tree::write(&unit, &text.replace("/usr/bin/headroom", "/usr/local/bin/headroom"))?;
-    }
-    let file = dist.join(format!("{name}-linux-x86_64.tar.gz"));
-    let mut tar = Command::new("tar");
-    tar.args(["--sort=name", "--owner=0", "--group=0", "--numeric-owner"]);
-    tar.arg(format!("--mtime=@{}", time_of_sources()?));
-    tar.arg(format!("--use-compress-program=gzip -{}n", if is_quick { 1 } else { 9 }));
-    tar.arg("-cf").arg(&file).arg("-C").arg(dist).arg(name);
-    step(&mut tar)?;
-    Ok(file)
+pub(super) fn staging() -> PathBuf {
+    workspace::target().join("dist-staging")
 }
 
-pub(super) fn package(tree: &Path, dist: &Path, is_quick: bool) -> Result<PathBuf> {
-    let sources = workspace::root().join("deploy/debian");
-    let size = output(Command::new("du").args(["-sk"]).arg(tree))?;
-    let size = size.split_whitespace().next().context("a size")?;
-    let control = fs::read_to_string(sources.join("control"))?;
-    let control = control.replace("VERSION", VERSION).replace("SIZE", size);
-    let meta = tree.join("DEBIAN");
-    tree::write(&meta.join("control"), &control)?;
-    for script in SCRIPTS {
-        fs::copy(sources.join(script), meta.join(script)).context(script)?;
-    }
-    step(Command::new("gzip").arg("-9n").arg(tree.join("usr/share/man/man1/headroom.1")))?;
-    let file = dist.join(format!("headroom_{VERSION}_amd64.deb"));
-    let mut pack = Command::new("dpkg-deb");
-    pack.env("SOURCE_DATE_EPOCH", time_of_sources()?);
-    // Releases before Debian 12 know no newer compression.
-    let compression = if is_quick { "-Znone" } else { "-Zxz" };
-    pack.args(["--root-owner-group", compression, "--build"]).arg(tree).arg(&file);
-    step(&mut pack)?;
-    Ok(file)
+/// Each method writes one file into `dist`.
+pub(crate) struct Packer {
+    pub(crate) architecture: Architecture,
+    /// It compresses little.
+    pub(crate) is_quick: bool,
 }
 
-/// `sha256sum --check SHA256SUMS` compares them.
-pub(super) fn checksums(files: &[PathBuf], dist: &Path) -> Result<()> {
+impl Packer {
+    /// The files that all formats start from.
+    pub(super) fn tree(&self) -> PathBuf {
+        self.scratch("tree")
+    }
+
+    fn scratch(&self, name: &str) -> PathBuf {
+        staging().join(self.architecture.name).join(name)
+    }
+
+    /// An archive whose folder has `bin`, `lib` and `share`, as `/usr/local` has them.
+    pub(super) fn archive(&self, dist: &Path) -> Result<()> {
+        let name = format!("headroom-{VERSION}");
+        let folder = self.scratch(&name);
+        step(Command::new("cp").arg("-a").arg(self.tree().join("usr")).arg(&folder))?;
+        // Nothing reads settings here, so they are examples.
+        let examples = folder.join("share/doc/headroom");
+        step(
+            Command::new("cp")
+                .args(["-a", "-t"])
+                .arg(examples)
+                .arg(self.tree().join("etc/headroom")),
+        )?;
+        for unit in fs::read_dir(folder.join("lib/systemd/system"))? {
+            let unit = unit?.path();
+            let text = fs::read_to_string(&unit)?;
+            tree::write(&unit, &text.replace("/usr/bin/headroom", "/usr/local/bin/headroom"))?;
+        }
+        let file = dist.join(format!("{name}-linux-{}.tar.gz", self.architecture.name));
+        let mut tar = Command::new("tar");
+        tar.args(["--sort=name", "--owner=0", "--group=0", "--numeric-owner"]);
+        tar.arg(format!("--mtime=@{}", time_of_sources()?));
+        tar.arg(format!("--use-compress-program=gzip -{}n", if self.is_quick { 1 } else { 9 }));
+        step(tar.arg("-cf").arg(file).arg("-C").arg(self.scratch("")).arg(name))
+    }
+
+    pub(super) fn deb(&self, dist: &Path) -> Result<()> {
+        let root = self.scratch("deb");
+        step(Command::new("cp").arg("-a").arg(self.tree()).arg(&root))?;
+        let sources = workspace::root().join("deploy/debian");
+        let size = output(Command::new("du").args(["-sk"]).arg(&root))?;
+        let size = size.split_whitespace().next().context("a size")?;
+        let control = fs::read_to_string(sources.join("control"))?;
+        let control = control.replace("VERSION", VERSION).replace("SIZE", size);
+        let meta = root.join("DEBIAN");
+        tree::write(
+            &meta.join("control"),
+            &control.replace("ARCHITECTURE", self.architecture.debian),
+        )?;
+        for script in SCRIPTS {
+            fs::copy(sources.join(script), meta.join(script)).context(script)?;
+        }
+        step(Command::new("gzip").arg("-9n").arg(root.join("usr/share/man/man1/headroom.1")))?;
+        let mut pack = Command::new("dpkg-deb");
+        pack.env("SOURCE_DATE_EPOCH", time_of_sources()?);
+        // Releases before Debian 12 know no newer compression.
+        let compression = if self.is_quick { "-Znone" } else { "-Zxz" };
+        step(pack.args(["--root-owner-group", compression, "--build"]).arg(root).arg(dist))
+    }
+
+    /// `release`: rpm's number behind the version.
+    pub(crate) fn rpm(&self, dist: &Path, release: u32) -> Result<PathBuf> {
+        let name = format!("headroom-{VERSION}-{release}.{}.rpm", self.architecture.name);
+        let mut pack = Command::new("rpmbuild");
+        for definition in [
+            format!("headroom_version {VERSION}"),
+            format!("headroom_release {release}"),
+            format!("headroom_tree {}", self.tree().display()),
+            format!("_topdir {}", self.scratch("rpm").display()),
+            format!("_dbpath {}", self.scratch("rpm/database").display()),
+            format!("_rpmdir {}", dist.display()),
+            format!("_rpmfilename {name}"),
+            format!("_binary_payload {}", if self.is_quick { "w1.gzdio" } else { "w6.xzdio" }),
+        ] {
+            pack.args(["--define", &definition]);
+        }
+        pack.env("SOURCE_DATE_EPOCH", time_of_sources()?);
+        pack.args(["-bb", "--target", &format!("{}-linux", self.architecture.name)]);
+        step(pack.arg(workspace::root().join("deploy/rpm/headroom.spec")))?;
+        Ok(dist.join(name))
+    }
+}
+
+/// `tools`: the directory of [`test_python::install_client`].
+pub(super) fn wheel(tools: &Path, dist: &Path) -> Result<()> {
+    let mut pip = Command::new(tools.join("venv/bin/pip"));
+    pip.args(["wheel", "--no-deps", "--no-index", "--find-links"]).arg(tools.join("wheels"));
+    pip.env("SOURCE_DATE_EPOCH", time_of_sources()?);
+    step(pip.arg("--wheel-dir").arg(dist).arg(workspace::root().join(test_python::CLIENT)))
+}
+
+/// Returns the files. `sha256sum --check SHA256SUMS` compares them.
+pub(super) fn checksums(dist: &Path) -> Result<Vec<PathBuf>> {
+    let mut files: Vec<_> = fs::read_dir(dist)?.flatten().map(|entry| entry.path()).collect();
+    files.sort();
     let names = files.iter().filter_map(|file| file.file_name());
     let sums = output(Command::new("sha256sum").args(names).current_dir(dist))?;
-    tree::write(&dist.join("SHA256SUMS"), &(sums + "\n"))
+    tree::write(&dist.join("SHA256SUMS"), &(sums + "\n"))?;
+    Ok(files)
 }
 
 /// So that the same sources give the same files.

@@ -2,8 +2,11 @@
 
 use std::{
     fs,
-    os::unix::fs::{PermissionsExt as _, symlink},
-    path::{Path, PathBuf},
+    os::unix::{
+        fs::{PermissionsExt as _, symlink},
+        process::CommandExt as _,
+    },
+    path::Path,
     process::Command,
 };
 
@@ -31,8 +34,8 @@ const PRINTED: [(&[&str], &str); 4] = [
     (&["completions", "zsh"], "usr/share/zsh/vendor-completions/_headroom"),
 ];
 
-/// Fills `root`, and returns it.
-pub(super) fn make(program: &Path, root: &Path) -> Result<PathBuf> {
+/// Fills `root`. `native` is a build of the same sources that runs on this machine.
+pub(super) fn make(program: &Path, native: &Path, root: &Path) -> Result<()> {
     let installed = root.join("usr/bin/headroom");
     copy(program, &installed, 0o755)?;
     for link in LINKS {
@@ -43,15 +46,10 @@ pub(super) fn make(program: &Path, root: &Path) -> Result<PathBuf> {
         copy(&deploy.join(file), &root.join(place), 0o644)?;
     }
     for (arguments, place) in PRINTED {
-        let text = output(Command::new(&installed).args(arguments))?;
+        let text = output(Command::new(native).arg0("headroom").args(arguments))?;
         write(&root.join(place), &(text + "\n"))?;
     }
-    copy(
-        &workspace::root().join("LICENSE"),
-        &root.join("usr/share/doc/headroom/copyright"),
-        0o644,
-    )?;
-    Ok(root.to_owned())
+    copy(&workspace::root().join("LICENSE"), &root.join("usr/share/doc/headroom/copyright"), 0o644)
 }
 
 fn copy(from: &Path, to: &Path, mode: u32) -> Result<()> {

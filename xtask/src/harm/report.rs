@@ -107,7 +107,7 @@ impl Report {
 }
 
 /// Three significant digits, and counts as they are.
-fn number(value: f64) -> String {
+pub(super) fn number(value: f64) -> String {
     if value.fract() == 0.0 {
         return value.to_string();
     }

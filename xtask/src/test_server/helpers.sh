@@ -1,8 +1,10 @@
-# What the steps in test.sh and production.sh are written with.
+# What the steps of the guests' scripts are written with.
 CGROUPS=/sys/fs/cgroup
 # The emulated machine is about twenty times slower than its host.
 TIMEOUT_S=360
 
+says() { [[ $("${@:2}" 2>&1) == *$1* ]]; }
+not() { ! "$@"; }
 step() { echo "[$(cut -d . -f 1 /proc/uptime) s] $*"; }
 
 fail() {
@@ -59,4 +61,23 @@ import_busybox() {
     cp /bin/busybox /tmp/image/bin
     chroot /tmp/image /bin/busybox --install -s /bin
     tar c -C /tmp/image . | docker import - busybox:latest > /dev/null
+}
+
+# Writes /tmp/image.tar as `docker save` would, with busybox as its only layer.
+save_busybox() (
+    mkdir -p /tmp/save/root/bin
+    cd /tmp/save
+    cp /bin/busybox root/bin
+    echo 'in the image' > root/marker
+    tar -cf layer.tar -C root .
+    printf '{"architecture": "%s", "os": "linux", "rootfs": {"type": "layers", "diff_ids": ["sha256:%.64s"]}}' \
+        "$(dpkg --print-architecture)" "$(sha256sum layer.tar)" > config
+    echo '[{"Config": "config", "Layers": ["layer.tar"]}]' > manifest.json
+    tar -cf /tmp/image.tar manifest.json config layer.tar
+)
+
+run_image() {
+    step 'a lent task runs in an image without Docker'
+    save_busybox
+    equal "$(h run --revocable -c 0.1 -m 32MiB --image /tmp/image.tar -- /bin/busybox cat /marker)" 'in the image'
 }

@@ -7,8 +7,6 @@ LENT=$CGROUPS/headroom_revocable.slice
 
 service() { systemd-run --quiet --collect --unit "owner-$1" "${@:2}"; }
 lend() { h run -d --revocable -c 0.1 --name "$@" > /dev/null; }
-says() { [[ $("${@:2}" 2>&1) == *$1* ]]; }
-not() { ! "$@"; }
 always() { for _ in $(seq "$1"); do "${@:2}" || fail "line ${BASH_LINENO[0]}: no longer true: ${*:2}"; sleep 0.5; done; }
 value() { awk -v key="$1" '$1 == key { print $2 }' "$2"; }
 refaults() { value workingset_refault_file "$CGROUPS/system.slice/owner-$1.service/memory.stat"; }

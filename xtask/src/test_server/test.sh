@@ -257,6 +257,7 @@ if [[ ! -e rebooted ]]; then
     prepare
     upgrade_from_earlier_release
     run_tasks
+    run_image
     store_files
     redeploy
     reload_and_upgrade

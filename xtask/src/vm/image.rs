@@ -14,7 +14,7 @@ use anyhow::{Context, Result, bail};
 
 use super::{
     kernel::{Kernel, stem},
-    programs::{self, Run},
+    programs::Run,
 };
 use crate::{toolchain::output, workspace};
 
@@ -113,7 +113,7 @@ fn make_disk(runs: &[Run], root: &Path, disk: &Path) -> Result<()> {
         programs.push((part.0, Path::new("/usr/bin").join(part.1)));
     }
     // Tests look for the programs where these were built.
-    let built = std::iter::once(programs::folder().join("headroom"));
+    let built = std::iter::once(workspace::programs().join("headroom"));
     let built = built.chain(runs.iter().map(|run| run.program.clone()));
     programs.extend(built.map(|path| (path.clone(), path)));
     let mut libraries = BTreeSet::new();
@@ -127,7 +127,7 @@ fn make_disk(runs: &[Run], root: &Path, disk: &Path) -> Result<()> {
     let line =
         |run: &Run| format!("{} {} {}\n", run.name, run.program.display(), run.arguments.join(" "));
     fs::write(root.join("runs"), runs.iter().map(line).collect::<String>())?;
-    let folder = programs::folder();
+    let folder = workspace::programs();
     fs::write(root.join("programs"), folder.to_string_lossy().as_bytes())?;
     let used = output(Command::new("du").args(["-sm"]).arg(root))?;
     let used: u64 = used.split_whitespace().next().unwrap_or_default().parse()?;

@@ -13,6 +13,7 @@ use std::{
 use anyhow::{Context, Result, bail};
 
 use super::{image::Image, kernel::Kernel};
+use crate::architecture::Architecture;
 
 /// Time without output after which the machine is ended. Every test program prints something
 /// sooner.
@@ -39,7 +40,7 @@ impl Drop for Machine {
 
 /// Boots the machine. Passes each line of output to `heard`, which returns true after the last one.
 pub(super) fn run(kernel: &Kernel, image: &Image, heard: impl FnMut(&str) -> bool) -> Result<()> {
-    let mut qemu = qemu();
+    let mut qemu = qemu(Architecture::X86_64);
     qemu.arg("-no-reboot");
     qemu.arg("-kernel").arg(&kernel.image).arg("-initrd").arg(&image.initramfs);
     qemu.args(["-append", COMMAND_LINE]);
@@ -49,9 +50,21 @@ pub(super) fn run(kernel: &Kernel, image: &Image, heard: impl FnMut(&str) -> boo
 }
 
 /// A machine without a kernel, disks or a network.
-pub(crate) fn qemu() -> Command {
-    let mut qemu = Command::new("qemu-system-x86_64");
-    qemu.args(["-machine", "q35", "-accel", ACCELERATOR, "-smp", CPUS, "-m", MEMORY_MIB]);
+pub(crate) fn qemu(architecture: Architecture) -> Command {
+    let mut qemu = Command::new(format!("qemu-system-{}", architecture.name));
+    match architecture {
+        // This board has only one serial port of its own.
+        Architecture::ARM64 => qemu.args([
+            "-machine",
+            "virt",
+            "-cpu",
+            "cortex-a72",
+            "-device",
+            "pci-serial,chardev=serial1",
+        ]),
+        _ => qemu.args(["-machine", "q35"]),
+    };
+    qemu.args(["-accel", ACCELERATOR, "-smp", CPUS, "-m", MEMORY_MIB]);
     qemu.args(["-nodefaults", "-no-user-config", "-display", "none"]);
     qemu
 }
@@ -65,7 +78,7 @@ pub(crate) fn follow(
 ) -> Result<()> {
     qemu.args(["-serial", &format!("file:{}", console.display()), "-serial", "stdio"]);
     qemu.stdin(Stdio::null()).stdout(Stdio::piped());
-    let mut machine = Machine(qemu.spawn().context("cannot run qemu-system-x86_64")?);
+    let mut machine = Machine(qemu.spawn().context("cannot run qemu")?);
     let output = machine.0.stdout.take().context("qemu has no output")?;
     let mut log = File::create(log)?;
     let (say, said) = channel();

@@ -38,11 +38,6 @@ pub(super) struct Run {
     pub(super) arguments: Vec<String>,
 }
 
-/// Directory of the product's programs.
-pub(super) fn folder() -> PathBuf {
-    workspace::target().join("debug")
-}
-
 /// Builds everything and lists the programs to run.
 pub(super) fn build(only: Option<&str>, filter: Option<&str>) -> Result<Vec<Run>> {
     let built = cargo(&["build", "--profile=test", "--bins", "--tests"])?;

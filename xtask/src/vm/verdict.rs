@@ -5,7 +5,7 @@
 
 use anyhow::{Result, bail};
 
-use crate::test_skips::Skips;
+use crate::{tally, test_skips::Skips};
 
 #[derive(Debug, Default)]
 pub(super) struct Verdict {
@@ -94,7 +94,7 @@ impl Verdict {
 
     /// Prints the summary. Fails if a test failed or none ran.
     pub(super) fn conclude(&self) -> Result<()> {
-        println!("{} passed, {} skipped", self.passed, self.left_out);
+        tally::print(self.passed, self.left_out);
         if !self.failed.is_empty() {
             bail!("failed: {}", self.failed.join(", "));
         }

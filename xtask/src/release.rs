@@ -1,0 +1,194 @@
+//! `cargo xtask release`: builds the packages, and runs the suites that CI leaves out against their binary.
+//!
+//! A result is written when its suite has exited, and names the sources and the packages. So after an interruption at
+//! any point, a suite runs again unless it has passed with exactly these.
+
+mod outcome;
+mod suites;
+
+use std::{
+    env,
+    fs::{self, File},
+    path::PathBuf,
+    process::{Command, Stdio},
+    sync::atomic::{AtomicUsize, Ordering},
+    thread,
+    time::Instant,
+};
+
+use anyhow::{Context as _, Result, anyhow, ensure};
+use clap::builder::PossibleValuesParser;
+use nix::unistd::geteuid;
+
+use crate::{
+    architecture::Architecture, dist, install, system, tally::Tally, test, test_packages,
+    test_python, toolchain::output, workspace,
+};
+use outcome::Outcome;
+use suites::{COMMON_TOOLS, SUITES, Suite};
+
+/// With these, a test that cannot run fails.
+const STRICT: [&str; 5] = [
+    "HEADROOM_TEST_STRICT",
+    "HEADROOM_MESOS_REQUIRED",
+    "HEADROOM_ML_REQUIRED",
+    "HEADROOM_PAGE_REQUIRED",
+    "HEADROOM_YARN_REQUIRED",
+];
+/// Unless the user sets it, the soak test has this short form.
+const SOAK_MINUTES: (&str, &str) = ("HEADROOM_SOAK_MINUTES", "3");
+
+#[derive(clap::Args)]
+pub(crate) struct Arguments {
+    /// Run only these suites, separated by commas
+    #[arg(long, value_name = "SUITE", value_delimiter = ',', value_parser = PossibleValuesParser::new(SUITES.iter().map(|it| it.name)))]
+    only: Vec<String>,
+    /// Also run the suites that have passed with these sources
+    #[arg(long)]
+    again: bool,
+}
+
+struct Release {
+    /// Has a log and a result for each suite.
+    dir: PathBuf,
+    /// This program. Its path is taken before a build can replace it.
+    xtask: PathBuf,
+    subject: String,
+}
+
+pub(crate) fn run(arguments: &Arguments) -> Result<()> {
+    let is_selected = |suite: &&Suite| {
+        arguments.only.is_empty() || arguments.only.iter().any(|it| it == suite.name)
+    };
+    let selected = || SUITES.iter().filter(is_selected);
+    let mut tools = [&dist::TOOLS[..], &test::TOOLS, &COMMON_TOOLS].concat();
+    tools.extend(selected().flat_map(|suite| suite.tools));
+    system::require(&tools)?;
+    ensure!(geteuid().is_root(), "the suites create cgroups and namespaces; run this as root");
+    ensure!(
+        Architecture::HOST == Architecture::X86_64,
+        "the guests are made for an x86-64 host; run this on one"
+    );
+
+    let dir = workspace::target().join("release-tests");
+    fs::create_dir_all(&dir)?;
+    let lock = File::create(dir.join("lock"))?;
+    lock.try_lock().context("another `cargo xtask release` is running")?;
+    let mut release = Release { dir, xtask: env::current_exe()?, subject: String::new() };
+    release.build()?;
+
+    let is_due = |suite: &&Suite| {
+        arguments.again || release.outcome(suite).is_none_or(|it| it.failure().is_some())
+    };
+    let (parallel, alone): (Vec<_>, Vec<_>) =
+        selected().filter(is_due).partition(|suite| suite.is_parallel);
+    alone.into_iter().try_for_each(|suite| release.run(suite))?;
+    let next = AtomicUsize::new(0);
+    let lane = || {
+        std::iter::from_fn(|| parallel.get(next.fetch_add(1, Ordering::Relaxed)))
+            .try_for_each(|it| release.run(it))
+    };
+    thread::scope(|scope| {
+        let other = scope.spawn(lane);
+        lane().and(other.join().map_err(|_| anyhow!("a thread has panicked"))?)
+    })?;
+
+    let outcomes: Vec<_> =
+        SUITES.iter().map(|suite| (suite.name, release.outcome(suite))).collect();
+    println!("\n{}", outcome::table(&outcomes));
+    let failed = outcomes
+        .iter()
+        .filter(|(_, outcome)| outcome.as_ref().is_some_and(|it| it.failure().is_some()));
+    let failed: Vec<_> = failed.map(|(name, _)| *name).collect();
+    ensure!(
+        failed.is_empty(),
+        "{} failed; the logs are in {}",
+        failed.join(", "),
+        release.dir.display()
+    );
+    Ok(())
+}
+
+impl Release {
+    /// Git's hash of the working tree with its uncommitted changes, and the checksums of the packages.
+    fn current_subject(&self, name: &str) -> Result<String> {
+        let index = self.dir.join(name).with_extension("index");
+        // An interrupted git leaves it behind.
+        let _ = fs::remove_file(index.with_extension("index.lock"));
+        let git = |arguments: &[&str]| {
+            output(
+                Command::new("git")
+                    .args(arguments)
+                    .env("GIT_INDEX_FILE", &index)
+                    .current_dir(workspace::root()),
+            )
+        };
+        git(&["add", "--all"])?;
+        let checksums =
+            output(Command::new("sh").args(["-c", "sha256sum *"]).current_dir(dist::directory()));
+        Ok(format!("{}\n{}", git(&["write-tree"])?, checksums.unwrap_or_default()))
+    }
+
+    /// Makes the packages unless they are those of these sources, and unpacks the binary for the suites.
+    fn build(&mut self) -> Result<()> {
+        let record = self.dir.join("dist");
+        self.subject = self.current_subject("dist")?;
+        if fs::read_to_string(&record).ok().as_ref() != Some(&self.subject) {
+            let status = Command::new(&self.xtask).args(["dist", "--arm64"]).status()?;
+            ensure!(status.success(), "the packages do not build");
+            let built = self.current_subject("dist")?;
+            ensure!(
+                built.lines().next() == self.subject.lines().next(),
+                "the sources changed during the build; run this again"
+            );
+            fs::write(record, &built)?;
+            self.subject = built;
+        }
+        let package = test_packages::deb(Architecture::HOST)?;
+        install::step(
+            Command::new("dpkg-deb").arg("--extract").arg(package).arg(self.dir.join("package")),
+        )
+    }
+
+    fn outcome(&self, suite: &Suite) -> Option<Outcome> {
+        let stored = fs::read(self.dir.join(suite.name).with_extension("json")).ok()?;
+        serde_json::from_slice(&stored)
+            .ok()
+            .filter(|outcome: &Outcome| outcome.subject == self.subject)
+    }
+
+    /// A suite that fails is no error here.
+    fn run(&self, suite: &Suite) -> Result<()> {
+        let log = self.dir.join(suite.name).with_extension("log");
+        let _ = fs::remove_file(log.with_extension("json"));
+        eprintln!("running `cargo xtask {}` into {}", suite.arguments, log.display());
+        let file = File::create(&log)?;
+        let mut command = Command::new(&self.xtask);
+        command
+            .args(suite.arguments.split(' '))
+            .stdin(Stdio::null())
+            .stdout(file.try_clone()?)
+            .stderr(file);
+        command.env(workspace::PROGRAMS, self.dir.join("package/usr/bin"));
+        command.env(test_python::WHEEL, test_packages::made(".whl")?);
+        command.envs(STRICT.map(|name| (name, "1")));
+        command.envs(Some(SOAK_MINUTES).filter(|(name, _)| env::var_os(name).is_none()));
+        let start = Instant::now();
+        let has_succeeded = command.status()?.success();
+        let tally = Tally::of(&String::from_utf8_lossy(&fs::read(&log)?));
+        let duration_s = start.elapsed().as_secs();
+        let outcome = Outcome {
+            subject: self.current_subject(suite.name)?,
+            has_succeeded,
+            tally,
+            duration_s,
+        };
+        ensure!(
+            outcome.subject == self.subject,
+            "the sources or packages changed during {}; run this again",
+            suite.name
+        );
+        eprintln!("{}", outcome::row(suite.name, Some(&outcome)));
+        Ok(fs::write(log.with_extension("json"), serde_json::to_vec(&outcome)?)?)
+    }
+}
