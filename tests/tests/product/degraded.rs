@@ -81,7 +81,7 @@ fn without_ebpf_cpu_and_memory_are_still_measured() {
     cluster.wait_until_empty();
 }
 
-/// `agent/tests/files.rs` checks that both read the same bytes.
+/// `agent/tests/all/files.rs` checks that both read the same bytes.
 #[test]
 fn both_file_readers_work_and_agree() {
     if !can_run() {

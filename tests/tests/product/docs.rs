@@ -36,7 +36,7 @@ const CONNECTED: &str = "until headroom status --json 2> /dev/null | grep '\"con
 const README: &str = "README.md";
 const AS_USER: &str = "HOME=/ setpriv --reuid 65534 --regid 65534 --clear-groups bash -eo pipefail";
 /// How many blocks are not run. Whoever adds one gives its reason there and counts it here.
-const NOT_RUN: usize = 40;
+const NOT_RUN: usize = 39;
 
 #[derive(Debug)]
 struct Block {
@@ -220,6 +220,8 @@ documents! {
     forecast: "docs/guides/evaluating-forecasts.md",
     forecaster: "docs/concepts/forecasting.md",
     frameworks: "docs/guides/writing-a-framework.md",
+    failover_reference: "docs/reference/failover.md",
+    first_job: "docs/guides/first-job.md",
     gangs: "docs/guides/gangs-and-mpi.md",
     gpus: "docs/guides/gpus.md",
     idle_servers: "docs/guides/idle-servers.md",
@@ -266,6 +268,31 @@ fn gangs_on_lent_servers() {
 #[test]
 fn slurm_on_lent_servers() {
     run_on_lent_servers("docs/guides/slurm.md", |cluster| &cluster.login);
+}
+
+#[test]
+fn first_job_on_lent_servers() {
+    run_on_lent_servers("docs/guides/first-job.md", |cluster| &cluster.laptop);
+}
+
+const FRAMEWORK: &str = "docs/guides/frameworks-on-lent-servers.md";
+
+#[test]
+fn framework_on_lent_servers() {
+    let examples = root().join("examples");
+    let Some(mut cluster) = ReferenceCluster::without_nodes(&[(&examples, "/mnt/examples")]) else {
+        return;
+    };
+    cluster.join(0, "");
+    let [operator, author] = &blocks(FRAMEWORK)[..] else { panic!("{FRAMEWORK} has other blocks") };
+    cluster.operator().out(&operator.text);
+    let files = cluster.operator().out("tar c token.json cluster.pem | base64 -w 0");
+    let output = cluster.laptop.shell("ann").out(&format!(
+        "echo {files} | base64 -d | tar x; ln -s /mnt/examples; export HEADROOM_ADDRESS={}\n{}",
+        cluster.address(),
+        author.text
+    ));
+    assert!(output.contains("TASK_FINISHED"), "{output}");
 }
 
 const PYTHON: &str = "docs/guides/python-projects.md";
@@ -333,7 +360,8 @@ fn every_block_is_run_or_says_why_not() {
         });
     let mut not_run = 0;
     for document in docs.filter(|name| name.ends_with(".md")).chain([README.into()]) {
-        let elsewhere = [DOCKER, FAILOVER, HADOOP, INSTALL, PYTHON, SPARK].contains(&&*document);
+        let elsewhere =
+            [DOCKER, FAILOVER, FRAMEWORK, HADOOP, INSTALL, PYTHON, SPARK].contains(&&*document);
         let has_commands = blocks(&document).iter().any(|block| block.language == "bash");
         let is_tested = TESTED.contains(&&*document) || elsewhere || !has_commands;
         assert!(is_tested, "{document} has no test above");

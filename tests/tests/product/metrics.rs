@@ -4,7 +4,7 @@
 //! and stops them again. The sum of the reports in between must match the kernel's counters.
 //!
 //! CPU usage is reported as a rate, and the test knows the length of a step only by the reports'
-//! arrivals. Tests with a common clock check the precision of a thousandth: agent/tests/metrics.rs,
+//! arrivals. Tests with a common clock check the precision of a thousandth: agent/tests/all/metrics.rs,
 //! and agent/src/measure/probe/tests.rs for the kernel programs.
 
 use headroom_test_support::skip;

@@ -22,7 +22,7 @@ fn a_hundred_tasks_pull_each_layer_once_on_each_node() {
     assert_eq!(downloads(&cluster), "1 1 1 1 1 1");
 }
 
-/// What docs/guides/images.md lists as the node's or the task's own.
+/// What docs/reference/images.md lists as the node's or the task's own.
 const NOT_OF_THE_IMAGE: &str =
     "^((dev|proc|sys|srv|run)[/ ]|etc/(passwd|group|hosts|hostname|resolv.conf) )";
 
