@@ -32,22 +32,27 @@ step 'eBPF measures a lent task'
 h run -d --name busy "${LENT[@]}" -- sh -c 'while :; do :; done & while :; do :; done & while :; do :; done'
 eventually is_measured busy
 eventually has_waits
-h doctor
+says 'measurement mode ebpf' journalctl -u headroom-agent
 equal "$(h doctor | grep ^lacks | grep -Ei 'ebpf|metric|guard|io_uring' || true)" ''
 equal "$(< "$CGROUPS/headroom_revocable.slice/cpu.idle")" 1
 h kill busy
 
-step 'a lent task is isolated'
+step "a borrower's task is isolated"
+# The node's own users are not.
+headroom token create lab --role '*' --user alice > /srv/token
+headroom ca > /srv/ca
+export HEADROOM_CREDENTIAL=/srv/token HEADROOM_CA=/srv/ca
 equal "$(h run "${LENT[@]}" -- sh -c 'grep -E "^(Seccomp|NoNewPrivs):" /proc/self/status; ls /home; pgrep systemd || true' | xargs)" 'NoNewPrivs: 1 Seccomp: 2'
 says 'not permitted' h run "${LENT[@]}" -- unshare --user true
 run_image
+unset HEADROOM_CREDENTIAL HEADROOM_CA
 
 step 'an owner takes its memory back'
 h run -d --name hog --revocable -c 0.1 -m 500MiB -- perl -e "$(holding 450)"
 eventually says held h logs hog
 systemd-run --quiet --unit owner -p StandardOutput=file:/run/owner --expand-environment=no perl -e "$(holding 1400)"
 eventually has /run/owner held
-says preempted h inspect hog
+contains "$(h ps -a | grep ^hog)" 'taken back'
 grep -x 'oom_kill 0' /proc/vmstat
 systemctl stop owner
 dpkg --purge headroom > /dev/null
