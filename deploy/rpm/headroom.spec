@@ -48,8 +48,8 @@ fi
 %preun
 # The argument is the number of versions that stay installed.
 if [ "$1" = 0 ] && command -v systemctl > /dev/null; then
-    systemctl --quiet --no-reload disable %{units} || true
     [ ! -d /run/systemd/system ] || systemctl stop %{units} || true
+    systemctl --quiet --no-reload disable %{units} || true
 fi
 
 %postun

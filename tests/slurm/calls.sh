@@ -9,7 +9,7 @@ mask() {
     for name in "${ids[@]}"; do
         script+="; s/(^|[^0-9A-Za-z:.,[_-]|slurm-)${!name}(\$|[^0-9A-Za-z:-]|: )/\\1$name\\2/g"
     done
-    sed -E "$script; s#$PWD#DIR#g; s/StepId=[0-9]+/StepId=ID/; s/ +\$//"
+    sed -E "$script; s#$PWD#DIR#g; s/StepId=[0-9]+/StepId=ID/; s/arch,[a-z0-9]{3}/arch,.../; s/ +\$//"
 }
 call() {
     echo "\$ $1"
