@@ -23,7 +23,7 @@ say() { echo "packages: $*"; }
 daemons=()
 ready() {
     local deadline=$((SECONDS + 60))
-    until inside "$1" status --json 2> /dev/null | grep -q '"connected": *true'; do
+    until inside "$1" status --json 2> /dev/null | grep -q '"hostname":"[^"]*","connected":true'; do
         ((SECONDS < deadline)) || { tail "$work"/*.log; exit 1; }
         sleep 0.2
     done
