@@ -61,13 +61,17 @@ pub(crate) fn venv(dir: &Path) -> Result<impl Fn(&[&str]) -> Command> {
     })
 }
 
-/// Installs programs from PyPI by a list of requirements with hashes. Returns their directory.
-pub(crate) fn python_tools(name: &str, requirements: &str) -> Result<PathBuf> {
-    let dir = once(&crate::workspace::tools().join(name), requirements, |dir| {
+/// Installs a list of requirements with hashes from PyPI into `dir/venv`. Returns the absolute path of `dir`.
+pub(crate) fn python_packages(dir: &Path, requirements: &str) -> Result<PathBuf> {
+    once(dir, requirements, |dir| {
         fs::write(dir.join("requirements.txt"), requirements)?;
         step(&mut venv(dir)?(&["install", "--require-hashes", "-r", "requirements.txt"]))
-    })?;
-    Ok(dir.join("venv/bin"))
+    })
+}
+
+/// The same for the workspace's tools. Returns the directory of their programs.
+pub(crate) fn python_tools(name: &str, requirements: &str) -> Result<PathBuf> {
+    Ok(python_packages(&crate::workspace::tools().join(name), requirements)?.join("venv/bin"))
 }
 
 /// Installs a package of conda-forge. Returns its prefix.

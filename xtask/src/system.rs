@@ -10,10 +10,13 @@ use crate::{install, workspace};
 /// A program, or an absolute path, with the Debian package that has it. Without a package, Debian lacks it.
 pub(crate) type Tool = (&'static str, &'static str);
 
+pub(crate) fn missing(tools: &[Tool]) -> impl Iterator<Item = Tool> {
+    tools.iter().copied().filter(|(program, _)| workspace::find_program(program).is_none())
+}
+
 /// Fails with the names of all that are missing.
 pub(crate) fn require(tools: &[Tool]) -> Result<()> {
-    let missing = tools.iter().filter(|(program, _)| workspace::find_program(program).is_none());
-    let (programs, packages): (BTreeSet<&str>, BTreeSet<&str>) = missing.copied().unzip();
+    let (programs, packages): (BTreeSet<&str>, BTreeSet<&str>) = missing(tools).unzip();
     let next = match Vec::from_iter(packages).join(" ").trim() {
         "" => "put it on the PATH".to_owned(),
         packages => format!("on Debian, run `apt-get install {packages}`"),
@@ -27,9 +30,8 @@ pub(crate) fn require(tools: &[Tool]) -> Result<()> {
 }
 
 /// Installs the packages of the programs that are missing. Without root, the tests that need them are skipped.
-pub(crate) fn install_missing(tools: &[(&str, &str)]) -> Result<()> {
-    let missing = tools.iter().filter(|(program, _)| workspace::find_program(program).is_none());
-    let (programs, packages): (Vec<&str>, Vec<&str>) = missing.copied().unzip();
+pub(crate) fn install_missing(tools: &[Tool]) -> Result<()> {
+    let (programs, packages): (Vec<&str>, Vec<&str>) = missing(tools).unzip();
     if programs.is_empty() || !geteuid().is_root() {
         return Ok(());
     }

@@ -85,11 +85,7 @@ impl Spark {
 }
 
 fn install_spark(name: &str, packages: &str) -> Result<PathBuf> {
-    install::once(&workspace::target().join(name), packages, |dir| {
-        fs::write(dir.join("requirements.txt"), packages)?;
-        let pip = install::venv(dir)?;
-        install::step(&mut pip(&["install", "--require-hashes", "-r", "requirements.txt"]))
-    })
+    install::python_packages(&workspace::target().join(name), packages)
 }
 
 /// Spark's directory in the Python environment.

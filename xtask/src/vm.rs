@@ -9,7 +9,7 @@ mod verdict;
 
 use anyhow::{Result, bail};
 
-use crate::workspace;
+use crate::{system, workspace};
 use kernel::Kernel;
 use verdict::Verdict;
 
@@ -66,10 +66,7 @@ fn missing() -> Option<String> {
     if !cfg!(target_arch = "x86_64") {
         return Some("the machine is made for x86-64 hosts".into());
     }
-    let lacks = |(program, _): &&(&str, &str)| workspace::find_program(program).is_none();
-    let lacking: Vec<_> = NEEDED.iter().filter(lacks).collect();
-    let names: Vec<&str> = lacking.iter().map(|(program, _)| *program).collect();
-    let packages: Vec<&str> = lacking.iter().map(|(_, package)| *package).collect();
-    (!lacking.is_empty())
+    let (names, packages): (Vec<_>, Vec<_>) = system::missing(&NEEDED).unzip();
+    (!names.is_empty())
         .then(|| format!("{} missing: install {}", names.join(", "), packages.join(" ")))
 }

@@ -43,7 +43,7 @@ pub(crate) fn run(
         let mut driver = Command::new(workspace::target().join("debug").join(DRIVER));
         driver.arg(part).arg(if is_quick { 1 } else { rounds }.to_string()).envs(installed.clone());
         driver
-            .env("HEADROOM_TEST_PROGRAMS", programs.canonicalize()?)
+            .env(workspace::PROGRAMS, programs.canonicalize()?)
             .env("HEADROOM_TEST_DEFAULT_NODES", "1");
         let output = driver.stderr(Stdio::inherit()).output()?;
         ensure!(output.status.success(), "measuring {part} has failed");
