@@ -22,7 +22,7 @@ use tokio::{
     sync::Mutex,
     time::{Instant, sleep, timeout, timeout_at},
 };
-use zookeeper_client::{Client, Error};
+use zookeeper_client::{Client, Error, OneshotWatcher};
 
 /// Session timeout. Nothing depends on the session's end, and each confirmation costs the ensemble
 /// time.
@@ -67,19 +67,16 @@ impl Seen {
 pub(crate) struct Follower {
     pub(crate) url: EnsembleUrl,
     session: Arc<Mutex<Option<Client>>>,
-    /// A new leader is asked within this time.
-    spread: Duration,
     /// Only for agents, which try again if the leader does not serve yet.
     seen: Option<Arc<Mutex<Seen>>>,
 }
 
 impl Follower {
     pub(crate) fn new(url: EnsembleUrl) -> Self {
-        Self { url, session: Arc::default(), spread: Duration::ZERO, seen: None }
+        Self { url, session: Arc::default(), seen: None }
     }
 
     pub(crate) fn set_for_agent(&mut self) {
-        self.spread = SPREAD;
         self.seen = Some(Arc::default());
     }
 
@@ -112,28 +109,43 @@ impl Follower {
             if let Some(place) = self.fresh().await {
                 return Ok(place);
             }
-            // The answer holds until the watch fires. The ensemble is busy with the new leader, and is not asked again.
-            let mut changed = pin!(changed.changed());
-            loop {
-                let problem = match &place {
-                    None => NoLeader::Vacant(self.url.clone()),
-                    Some(place) => match follow(place.clone(), trust).await {
-                        Ok(leader) => return Ok(leader),
-                        Err(problem) => problem,
-                    },
-                };
-                // The node of a dead leader goes with its session. One that does not answer yet may
-                // have been elected just now.
-                let again = if problem.is_final() { until } else { Instant::now() + RETRY };
-                let was_in_time = Instant::now() < until;
-                let has_changed = timeout_at(again.min(until), &mut changed).await.is_ok();
-                sleep(part_of(self.spread)).await;
-                if has_changed && was_in_time {
-                    break;
-                }
-                if Instant::now() >= until {
-                    return Err(problem);
-                }
+            if let Some(leader) = self.ask_until(changed, until, place, trust).await? {
+                return Ok(leader);
+            }
+        }
+    }
+
+    /// Asks `place` until it serves, or returns None when the watch fires. The ensemble is busy with the new leader, and
+    /// is not asked again before.
+    async fn ask_until(
+        &self,
+        changed: OneshotWatcher,
+        until: Instant,
+        place: Option<String>,
+        trust: Option<&Trust>,
+    ) -> Result<Option<String>, NoLeader> {
+        let mut changed = pin!(changed.changed());
+        loop {
+            let problem = match &place {
+                None => NoLeader::Vacant(self.url.clone()),
+                Some(place) => match follow(place.clone(), trust).await {
+                    Ok(leader) => return Ok(Some(leader)),
+                    Err(problem) => problem,
+                },
+            };
+            // The node of a dead leader goes with its session. One that does not answer yet may
+            // have been elected just now.
+            let again = if problem.is_final() { until } else { Instant::now() + RETRY };
+            let was_in_time = Instant::now() < until;
+            let has_changed = timeout_at(again.min(until), &mut changed).await.is_ok();
+            if self.seen.is_some() {
+                sleep(part_of(SPREAD)).await;
+            }
+            if has_changed && was_in_time {
+                return Ok(None);
+            }
+            if Instant::now() >= until {
+                return Err(problem);
             }
         }
     }
