@@ -18,7 +18,6 @@ while not os.path.exists(go):
 framework.until("t", "TASK_FINISHED")
 equal([u["state"] for u in framework.updates if u["state"] == "TASK_LOST"], [])
 # The next leader offers resources to it, too.
-framework.offers.clear()
 framework.driver.reviveOffers()
 framework.launch(framework.offer(), command("u", "true"))
 framework.until("u", "TASK_FINISHED")

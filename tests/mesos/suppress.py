@@ -6,12 +6,14 @@ from framework import Framework, equal
 
 # Ten steps of the allocator, in seconds.
 QUIET_S = 2
+# Longer than hyper keeps an idle connection by default. pymesos fails if the one for its calls is gone.
+IDLE_S = 33
 
 framework = Framework("suppress")
 offer = framework.offer()
 framework.driver.suppressOffers()
 framework.decline(offer, 0)
-time.sleep(QUIET_S)
+time.sleep(IDLE_S)
 equal(framework.offers, {})
 
 framework.driver.reviveOffers()

@@ -124,7 +124,7 @@ impl Member<'_> {
         loop {
             self.peers.set(Election::Outside(format!("it connects to {}", self.url)));
             let routes = standby::routes(&self.peers, &self.auth, &self.socket.rules);
-            let mut server =
+            let server =
                 HttpServer::open(&self.socket, routes, Lease::endless(), Some(CONNECTION_AGE))?;
             let mut candidacy = None;
             let (socket, peers, auth) =

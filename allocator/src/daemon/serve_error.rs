@@ -6,7 +6,7 @@ use crate::{
 };
 use headroom_allocator_core::machine::Refusal;
 use headroom_client::discovery::{EnsembleUrl, NoSession};
-use std::{io, net::SocketAddr};
+use std::io;
 use thiserror::Error;
 
 /// The reason why the allocator cannot start or has failed.
@@ -38,14 +38,6 @@ pub enum ServeError {
     /// The gRPC reflection service refused the descriptors of the API.
     #[error("gRPC reflection: {0}")]
     Reflection(#[from] tonic_reflection::server::Error),
-    /// The server failed while it was running.
-    #[error("serving {address}: {source}")]
-    Transport {
-        /// The server's address.
-        address: SocketAddr,
-        /// The server's error.
-        source: tonic::transport::Error,
-    },
     /// The ensemble refuses this allocator.
     #[error("{url}: {source}; check the credentials, `auth`, and the rights on that path")]
     Ensemble {

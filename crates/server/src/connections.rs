@@ -11,6 +11,7 @@ pub use table::{Peer, Table};
 
 use crate::callers::Callers;
 use headroom_tls::{Fingerprint, Server, is_tls};
+use nix::sys::socket::{setsockopt, sockopt::KeepAlive};
 use socket::{Io, Socket};
 use std::{
     io,
@@ -98,6 +99,8 @@ impl Incoming {
         // With Nagle's algorithm, an order waits up to 40 ms for the TCP acknowledgement of the
         // previous one (RFC 896, RFC 1122).
         stream.set_nodelay(true)?;
+        // An idle connection has no timeout, so only the kernel can find out that its client has vanished.
+        setsockopt(&stream, KeepAlive, &true)?;
         let server = stream.local_addr()?;
         let caller = self.listeners[at].callers.accepted(client, server);
         let peer = self.table.enter(stream.as_raw_fd(), caller, client, server);
