@@ -14,6 +14,7 @@ use anyhow::{Context as _, Result, bail};
 
 use crate::{ignored_tests, install, libmesos, spark_jar, workspace};
 
+const LIBRARY: &str = "MESOS_NATIVE_JAVA_LIBRARY";
 /// The last versions that speak to Mesos, and a newer Spark. pip checks the hashes.
 const SPARK: &str = "\
 pyspark==3.5.9 --hash=sha256:ea27adc39ddac9413b8951e45aa748cbed6c785971b81386efc41938f6243d93
@@ -43,7 +44,11 @@ pub(crate) fn run(word: &str) -> Result<bool> {
             bail!("{program} is not installed (Debian: {package})");
         }
     }
-    let variables = install(tests[0].0)?;
+    let mut variables = install(tests[0].0)?;
+    if word == "spark" {
+        // The whole suite has the library that users get, which the guide's commands name.
+        variables.push((LIBRARY, libmesos::build()?));
+    }
     for (name, filter) in tests {
         // Several JVMs at once only slow each other down.
         ignored_tests::run(name, filter, 1, &variables)?;
@@ -60,7 +65,7 @@ pub(crate) fn install(tests: &str) -> Result<Vec<(&'static str, PathBuf)>> {
         return Ok(vec![("HEADROOM_SPARK", spark)]);
     }
     let spark = install_spark("spark", SPARK)?;
-    let mut variables = vec![("MESOS_NATIVE_JAVA_LIBRARY", libmesos::build_for_tests()?)];
+    let mut variables = vec![(LIBRARY, libmesos::build_for_tests()?)];
     if tests == "flink" {
         variables.push(("HEADROOM_FLINK", install_flink(&spark)?));
     }
