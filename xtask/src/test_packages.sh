@@ -65,11 +65,13 @@ echo "that took $((SECONDS - begin)) s"
 inside headroom-agent --version
 inside headroom-allocator --version
 
-say "an upgrade leaves tasks alone"
+say "an upgrade leaves tasks and changed settings alone"
 inside headroom run --detach --name survivor -- sleep 1000
 until [[ -n $(supervisors) ]]; do sleep 0.2; done
 before=$(supervisors)
+sed -i '1i # changed' "$root/etc/headroom/agent.toml"
 inside dpkg -i /headroom.deb
+grep -x '# changed' "$root/etc/headroom/agent.toml"
 stop
 start
 [[ $(supervisors) == "$before" ]]

@@ -12,7 +12,7 @@ use super::tree;
 use crate::{architecture::Architecture, install::step, test_python, toolchain::output, workspace};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
-const SCRIPTS: [&str; 5] = ["conffiles", "preinst", "postinst", "prerm", "postrm"];
+const SCRIPTS: [&str; 4] = ["preinst", "postinst", "prerm", "postrm"];
 
 pub(super) fn staging() -> PathBuf {
     workspace::target().join("dist-staging")
@@ -64,6 +64,13 @@ impl Packer {
     pub(super) fn deb(&self, dist: &Path) -> Result<()> {
         let root = self.scratch("deb");
         step(Command::new("cp").arg("-a").arg(self.tree()).arg(&root))?;
+        // `postinst` copies them.
+        for name in ["agent.toml", "allocator.toml"] {
+            fs::rename(
+                root.join("etc/headroom").join(name),
+                root.join("usr/share/headroom").join(name),
+            )?;
+        }
         let sources = workspace::root().join("deploy/debian");
         let size = output(Command::new("du").args(["-sk"]).arg(&root))?;
         let size = size.split_whitespace().next().context("a size")?;

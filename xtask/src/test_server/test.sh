@@ -30,6 +30,7 @@ upgrade_from_earlier_release() {
 
     step 'the upgrade adopts them, and the allocator gets its own user'
     install new.deb
+    contains "$(< /etc/headroom/agent.toml)" 'cpus = 16'
     eventually is_connected
     equal "$(user_of headroom-allocator)" headroom-allocator
     equal "$(find /var/lib/headroom/allocator ! -user headroom-allocator)" ''
