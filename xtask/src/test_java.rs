@@ -14,7 +14,6 @@ use anyhow::{Context as _, Result, bail};
 
 use crate::{ignored_tests, install, libmesos, spark_jar, workspace};
 
-const LIBRARY: &str = "MESOS_NATIVE_JAVA_LIBRARY";
 /// The last versions that speak to Mesos, and a newer Spark. pip checks the hashes.
 const SPARK: &str = "\
 pyspark==3.5.9 --hash=sha256:ea27adc39ddac9413b8951e45aa748cbed6c785971b81386efc41938f6243d93
@@ -44,11 +43,9 @@ pub(crate) fn run(word: &str) -> Result<bool> {
             bail!("{program} is not installed (Debian: {package})");
         }
     }
-    let mut variables = install(tests[0].0)?;
-    if word == "spark" {
-        // The whole suite has the library that users get, which the guide's commands name.
-        variables.push((LIBRARY, libmesos::build()?));
-    }
+    // The whole suite has the library that users get, which the guide's commands name.
+    let build_library = if word == "spark" { libmesos::build } else { libmesos::build_for_tests };
+    let variables = install_with(tests[0].0, build_library)?;
     for (name, filter) in tests {
         // Several JVMs at once only slow each other down.
         ignored_tests::run(name, filter, 1, &variables)?;
@@ -58,6 +55,13 @@ pub(crate) fn run(word: &str) -> Result<bool> {
 
 /// Installs what the tests need. Returns the variables that lead them there.
 pub(crate) fn install(tests: &str) -> Result<Vec<(&'static str, PathBuf)>> {
+    install_with(tests, libmesos::build_for_tests)
+}
+
+fn install_with(
+    tests: &str,
+    build_library: fn() -> Result<PathBuf>,
+) -> Result<Vec<(&'static str, PathBuf)>> {
     if tests == "spark4" {
         let spark = install_spark("spark4", SPARK_4)?;
         let home = spark_home(&spark)?;
@@ -65,7 +69,7 @@ pub(crate) fn install(tests: &str) -> Result<Vec<(&'static str, PathBuf)>> {
         return Ok(vec![("HEADROOM_SPARK", spark)]);
     }
     let spark = install_spark("spark", SPARK)?;
-    let mut variables = vec![(LIBRARY, libmesos::build_for_tests()?)];
+    let mut variables = vec![("MESOS_NATIVE_JAVA_LIBRARY", build_library()?)];
     if tests == "flink" {
         variables.push(("HEADROOM_FLINK", install_flink(&spark)?));
     }
