@@ -69,7 +69,7 @@ impl Machine {
         if reserved.is_empty() && holder == Holder::Offer {
             agents.change_offered::<ADDS>(agent, resources, revocable);
         } else {
-            agents.update_at(agent, |agent| {
+            agents.change_held(agent, |agent| {
                 (if ADDS { Kept::hold } else { Kept::release })(&mut agent.kept, reserved, holder);
                 match (revocable, holder) {
                     (false, Holder::Offer) => agent.offered = changed(&agent.offered),

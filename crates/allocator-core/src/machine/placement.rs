@@ -276,11 +276,16 @@ impl Machine {
         tried: &SlotSet,
     ) -> Result<usize, Search> {
         let (state, mut left_out) = (&self.state, false);
+        let mut is_first = true;
         let best = state.best_agent(revocable, (request, request.amounts), |agent| {
             let candidate = Candidate { seat, agent, revocable };
             if !revocable && state.agents.dirty.contains(agent) {
                 // Its turn comes when all that are demanding have been asked.
                 return false;
+            }
+            // The first one that fits mostly wins.
+            if std::mem::take(&mut is_first) {
+                self.read_agent(agent);
             }
             let may = !tried.contains(agent)
                 && !state.hides(candidate, request.amounts)

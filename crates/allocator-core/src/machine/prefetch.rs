@@ -7,7 +7,11 @@
 use crate::{
     amounts::ids::OfferId,
     machine::Machine,
-    model::{effect::OfferMade, filter::Hides, seat::Seat},
+    model::{
+        effect::OfferMade,
+        filter::Hides,
+        seat::{Seat, SeatSlot},
+    },
 };
 use smallvec::SmallVec;
 use std::{hint::black_box, ops::ControlFlow, sync::Arc};
@@ -46,6 +50,11 @@ impl Machine {
         read
     }
 
+    /// Reads a seat that is about to get an offer.
+    pub(super) fn read_seat(&self, slot: SeatSlot) {
+        black_box(self.state.seats.at(slot).map(Seat::read));
+    }
+
     /// Reads the first of these offers with their agents.
     pub(super) fn read_offers(&self, ids: &[OfferId]) {
         if ids.len() == 1 || self.state.agents.len() < MANY {
@@ -62,11 +71,11 @@ impl Machine {
         }));
     }
 
-    /// Reads all of an agent, for a task that is looked up meanwhile and may end.
+    /// Reads all of an agent, for a task that may start or end there.
     pub(super) fn read_agent(&self, slot: usize) {
         let agents = &self.state.agents;
         if let Some(agent) = agents.at(slot).filter(|_| agents.len() >= MANY) {
-            black_box(agent.read() ^ agent.read_rest() ^ agents.columns(false).free(slot).0[0]);
+            black_box(agent.read() ^ agent.read_rest() ^ agents.columns(false).read(slot));
         }
     }
 

@@ -179,7 +179,10 @@ impl Machine {
         effects: &mut Vec<Effect>,
     ) {
         if let Some(task) = self.state.tasks.by_handle.get(&handle) {
-            let (task, status) = (Arc::new(task.without_update()), Arc::clone(status));
+            // The history keeps the task, and an order or an executor's data would be too large for it.
+            let is_small = task.unconfirmed.is_none() && status.payload.is_empty();
+            let task = if is_small { Arc::clone(task) } else { Arc::new(task.without_update()) };
+            let status = Arc::clone(status);
             let role = Arc::clone(&self.state.roles.get(task.role).name);
             let agent = self.state.agents.get(task.agent);
             let ended = EndedTask {
@@ -252,14 +255,14 @@ impl Machine {
         let framework = self.caller(caller)?;
         // A second acknowledgement of the same update finds nothing, and that is well.
         let Some(handle) = framework.tasks.get(name).copied() else { return Ok(Reply::Done) };
-        let Some(task) = self.state.tasks.by_handle.get_mut(&handle) else {
-            return Ok(Reply::Done);
-        };
-        if task.unacknowledged.as_ref().is_some_and(|status| status.uuid == Some(uuid)) {
-            let reported = task.unacknowledged.take().map(|status| status.state);
+        let Some(task) = self.state.tasks.by_handle.get(&handle) else { return Ok(Reply::Done) };
+        if let Some(status) = task.unacknowledged.as_ref().filter(|it| it.uuid == Some(uuid)) {
             effects.push(Effect::Agent(task.agent, AgentOrder::Acknowledge { task: handle, uuid }));
-            if reported.is_some_and(TaskState::is_terminal) {
+            // An ended task is shared with the history, so a change would copy it.
+            if status.state.is_terminal() {
                 self.forget(handle, effects);
+            } else if let Some(task) = self.state.tasks.by_handle.get_mut(&handle) {
+                task.unacknowledged = None;
             }
         }
         Ok(Reply::Done)

@@ -266,6 +266,7 @@ impl Machine {
             return Err(Refusal::Invalid("all tasks of a gang are for one role".to_owned()));
         }
         for (slot, wants) in &by_seat {
+            self.read_seat(*slot);
             let role = self.state.seats.at(*slot).map(|seat| seat.role);
             role.map_or(Ok(()), |role| self.state.check_shares(role, wants, gang.is_some()))?;
         }

@@ -106,6 +106,16 @@ impl Agents {
         Some(result)
     }
 
+    /// As [`Self::update_at`], for a change of only what tasks and offers hold. It reads far less memory.
+    pub(crate) fn change_held(&mut self, slot: usize, change: impl FnOnce(&mut Agent)) {
+        let Some(agent) = self.table.at_mut(slot) else { return };
+        let before = agent.sums();
+        change(agent);
+        self.sums.change(before, agent.sums());
+        self.keeping.set(slot, !agent.kept.is_empty());
+        self.refresh_free(slot);
+    }
+
     /// Adds or removes a share of a GPU. What it belongs to follows, which updates the columns.
     pub(crate) fn change_share(&mut self, slot: usize, gpu: GpuNumber, milli: u64, adds: bool) {
         let Some(Agent { shared_gpus, shares_gpus, .. }) = self.at_mut(slot) else { return };
@@ -137,7 +147,7 @@ impl Agents {
         self.refresh_free(slot);
     }
 
-    /// Updates the columns of free resources after a change of offers only.
+    /// Updates the columns of free resources after a change of what is held or offered.
     fn refresh_free(&mut self, slot: usize) {
         let Some(agent) = self.table.at(slot) else { return };
         let [free, lendable] = &mut self.columns;

@@ -147,6 +147,13 @@ impl Columns {
         !free.fits_in(before)
     }
 
+    /// Reads what [`Self::set`] changes, so that it arrives at once.
+    pub(crate) fn read(&self, slot: usize) -> u64 {
+        let Some(free) = self.free.get(slot) else { return 0 };
+        let kinds = self.kinds.iter().fold(self.size[slot], |read, kind| read ^ kind[slot]);
+        free.0[0] ^ u64::from(kinds.cast_unsigned()) ^ u64::from(self.class[slot])
+    }
+
     /// Call it before [`Self::set`].
     pub(crate) fn set_rank(&mut self, slot: usize, rank: Rank) {
         if slot >= self.ranks.len() {

@@ -29,6 +29,6 @@ impl Agent {
         let times = [self.reported, self.gone_since, self.drain_again];
         let times = times.iter().flatten().fold(0, |read, at| read ^ at.as_nanos());
         let counts = report ^ tasks.len() ^ instance.len() ^ usize::from(forecast.is_some());
-        counts as u64 ^ lending ^ times
+        (counts ^ self.node.hostname.len()) as u64 ^ lending ^ times
     }
 }
