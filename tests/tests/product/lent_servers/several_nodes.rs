@@ -78,7 +78,7 @@ fn the_whole_job_starts_again_when_it_loses_any_node() {
                 .operator()
                 .out(&format!("headroom lending off --node {}", ann.out("cat ready-0-1"))),
         };
-        ann.until(&format!("sacct -XnP -o state -j {id} | tee /dev/stderr | grep {state}"));
+        ann.until(&format!("sacct -XnP -o state -j {id} | tee >(cat >&2) | grep {state}"));
     }
 }
 

@@ -85,7 +85,7 @@ fn an_uploaded_binary_runs_only_on_nodes_of_its_architecture() {
         ["app/uname", "--stdin app/uname", "--dir app ./uname", "--upload app/uname:b/c b/c"]
     {
         let job = ann.out(&format!("headroom run --queue {form}"));
-        ann.until(&format!("headroom why {job} | tee /dev/stderr | grep -w arch"));
+        ann.until(&format!("headroom why {job} | tee >(cat >&2) | grep -w arch"));
     }
     assert_eq!(ann.out("headroom run --constraint arch app/uname -n"), "node1");
 
