@@ -101,6 +101,16 @@ fn run_phase(cluster: &mut ReferenceCluster, minutes: usize, kills: bool) -> Vec
     samples
 }
 
+/// The allocator remembers 50,000 finished tasks. The jobs need over an hour for so many, and until then its memory
+/// grows as it would with a leak.
+fn fill_history(cluster: &ReferenceCluster) {
+    let script = "set -e; for name in history-{1..25}; do
+        headroom run --name $name --array 1-2000 -c 0.1 -m 32MiB -- true; headroom wait $name; headroom job delete $name
+    done";
+    let done = cluster.laptop.shell("ann").spawn(script).done_within(30 * MINUTE);
+    assert_eq!(done.code, 0, "{}", done.err);
+}
+
 #[test]
 #[ignore = "cargo xtask test soak"]
 fn nothing_is_lost_and_nothing_leaks() {
@@ -110,6 +120,10 @@ fn nothing_is_lost_and_nothing_leaks() {
     cluster.laptop.shell("ann").out("base_layer; image busybox base.tar; push busybox");
     cluster.join_both("");
     run_phase(&mut cluster, minutes, true);
+    let judges_growth = minutes >= MINUTES_TO_LEVEL_OFF;
+    if judges_growth {
+        fill_history(&cluster);
+    }
     let samples = run_phase(&mut cluster, minutes, false);
     assert!(
         samples.iter().any(|sample| sample[0] != samples[0][0]),
@@ -117,7 +131,7 @@ fn nothing_is_lost_and_nothing_leaks() {
     );
     sleep(MINUTE / 2);
     println!("idle: {:?}\n{}", gauges(&cluster), cluster.operator().out("headroom lending report"));
-    if minutes >= MINUTES_TO_LEVEL_OFF {
+    if judges_growth {
         assert_eq!(growing(&samples), [""; 0]);
     } else {
         println!("growth is judged only in phases of {MINUTES_TO_LEVEL_OFF} minutes or more");
