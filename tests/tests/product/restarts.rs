@@ -1,11 +1,11 @@
 //! `headroom run --restart` and `--retries`: the allocator starts tasks again, and nobody else has to be there.
 
-use headroom_tests::{Cluster, Settings, can_run, wait_until};
+use headroom_tests::{Cluster, Settings, can_run, wait_for, wait_until};
 use nix::{
     sys::signal::{Signal, kill},
     unistd::Pid,
 };
-use std::{collections::BTreeSet, fs, path::Path};
+use std::{collections::BTreeSet, fs, path::Path, time::UNIX_EPOCH};
 
 const SMALL: [&str; 7] = ["run", "--detach", "--cpus", "0.1", "--memory", "32MiB", "--name"];
 
@@ -140,18 +140,29 @@ fn a_schedule_starts_a_task_each_minute_until_it_is_stopped() {
     }
     let mut cluster = Cluster::start_separately(&Settings::quick());
     let record = cluster.workspace.path().join("starts");
-    let script = format!("echo >> {}", record.display());
+    let script = format!("date +%s000 >> {}", record.display());
+    let submitted_ms = UNIX_EPOCH.elapsed().expect("a clock").as_secs() * 1_000;
     start(&cluster, &["tick", "--cron", "* * * * *", "--time-zone", "UTC"], &script);
-    let status = || cluster.headroom(&["job", "status", "tick", "--json"]).json();
-    wait_until("its time is known", || status()["tasks"][0]["next_ms"].is_u64());
-    let next = status()["tasks"][0]["next_ms"].clone();
-    assert_eq!(next.as_u64().expect("a time") % 60_000, 0, "{next}");
-    assert_eq!(starts(&record), 0);
+    let next_ms = |cluster: &Cluster| {
+        cluster.headroom(&["job", "status", "tick", "--json"]).json()["tasks"][0]["next_ms"]
+            .as_u64()
+    };
+    let due_ms = wait_for("its time is known", || next_ms(&cluster));
+    assert_eq!(due_ms % 60_000, 0, "{due_ms}");
     cluster.kill_allocator();
     cluster.start_allocator(&Settings::quick());
-    wait_until("its first start", || starts(&record) == 1);
-    let told = || cluster.headroom(&["job", "status", "tick", "--json"]).json();
-    wait_until("the next time", || told()["tasks"][0]["next_ms"].as_u64() > next.as_u64());
+    // A minute may have begun right after the submission, so this need not be the first start.
+    let starts_ms = || -> Vec<u64> {
+        let text = fs::read_to_string(&record).unwrap_or_default();
+        text.lines().map(|line| line.parse().expect("a time")).collect()
+    };
+    wait_until("it starts at that time", || starts_ms().last() >= Some(&due_ms));
+    wait_until("the next time", || next_ms(&cluster) > Some(due_ms));
+    let times_ms = [vec![submitted_ms], starts_ms()].concat();
+    assert!(
+        times_ms.is_sorted_by(|earlier, later| earlier / 60_000 < later / 60_000),
+        "it has started early or twice: {times_ms:?}"
+    );
     assert_eq!(cluster.headroom(&["job", "stop", "tick"]).code, 0);
     has_no_framework(&cluster);
 

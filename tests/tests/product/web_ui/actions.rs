@@ -30,7 +30,7 @@ fn only_owners_and_operators_change_something_and_that_is_audited() {
     let other = token(&cluster, "other", &["--role", "lab", "--user", "nobody"]);
     let run = |line: &[&str]| cluster.expect_success(&[&["run", "--cpus", "0.1"], line].concat());
     run(&["--queue", "--name", "array", "--array", "1-2", "sh", "-c", "echo hidden; exit 1"]);
-    run(&["--cron", "0 0 1 1 *", "--name", "cron", "true"]);
+    run(&["--cron", "0 0 29 2 *", "--name", "cron", "true"]);
     run(&["--detach", "--restart", "--name", "web", "sleep", "1h"]);
     assert_eq!(cluster.headroom(&["wait", "array"]).code, 1);
     run(&["--queue", "--name", "typo", "/hidden/program"]);
