@@ -132,6 +132,12 @@ impl Running<'_> {
             .is_some_and(|reason| reason.to_lowercase().contains("preempted")))
     }
 
+    /// The message of its last status, if it is a lent task.
+    pub(super) fn status_message(&self) -> String {
+        let Some(Process::Lent(node, name)) = &self.process else { return String::new() };
+        node.cluster.task(name)["message"].as_str().unwrap_or_default().to_owned()
+    }
+
     pub(super) fn errors(&self) -> String {
         fs::read_to_string(self.dir.join("errors")).unwrap_or_default()
     }

@@ -20,11 +20,14 @@ const ROUNDS: u32 = 50;
 const LENT_PERCENT: u64 = 18;
 const FILL_S: u64 = 2;
 const MOST_S: f64 = 5.0;
+const MAX_STARTS: u32 = 5;
 
 #[derive(Default)]
 struct Outcome {
     owners_killed: u32,
     jobs_preempted: u32,
+    /// Before the owner has allocated anything.
+    jobs_preempted_early: u32,
     /// Lent jobs that the kernel had to kill, because the agent was too late.
     jobs_oom_killed: u32,
     seconds: Vec<f64>,
@@ -63,7 +66,8 @@ fn measure(
     let job = Job { kind: JobKind::Hog, script, has_progress: true, owner_pause: None };
     let (mut outcome, mut lent) = (Outcome::default(), None);
     for round in 1..=options.rounds.unwrap_or(ROUNDS) {
-        let mut running = lent.take().map_or_else(|| start_filled(launcher, &job), Ok)?;
+        let mut running =
+            lent.take().map_or_else(|| start_filled(launcher, &job, &mut outcome), Ok)?;
         let line = format!("exec {command} allocate {} {FILL_S} 1 >&2", mib / 2);
         let (has_survived, seconds) = take_back(&workspace, &line)?;
         eprintln!("  take-back {round}: {} MiB in {seconds:.1} s", mib / 2);
@@ -79,15 +83,30 @@ fn measure(
     Ok(outcome)
 }
 
-fn start_filled<'a>(launcher: Launcher<'a>, job: &Job) -> anyhow::Result<Running<'a>> {
-    let mut running = launcher.start(job)?;
-    stop::wait("the job to fill its memory", FILL_TIMEOUT, || {
-        if !running.is_running() {
+/// The agent may already preempt the job while it grows: the machine's hot files count against the 8 %.
+fn start_filled<'a>(
+    launcher: Launcher<'a>,
+    job: &Job,
+    outcome: &mut Outcome,
+) -> anyhow::Result<Running<'a>> {
+    let mut why = String::new();
+    for _ in 0..MAX_STARTS {
+        let mut running = launcher.start(job)?;
+        stop::wait("the job to fill its memory", FILL_TIMEOUT, || {
+            Ok((running.progress() > 0 || !running.is_running()).then_some(()))
+        })?;
+        if running.is_running() {
+            return Ok(running);
+        }
+        if !running.was_preempted()? {
             bail!("the job did no work: it exited before it had its memory {}", running.errors());
         }
-        Ok((running.progress() > 0).then_some(()))
-    })?;
-    Ok(running)
+        outcome.jobs_preempted_early += 1;
+        why = running.status_message();
+    }
+    bail!(
+        "the job did no work: it was preempted {MAX_STARTS} times before it had its memory: {why}"
+    )
 }
 
 /// Whether the owner got its memory and held it, and the seconds until it had it.
@@ -110,6 +129,7 @@ impl Outcome {
             count("owners_killed", self.owners_killed, Some(Bound::AtMost(0.0))),
             Metric::new("slowest_s", [slowest], Some(Bound::AtMost(MOST_S))),
             count("jobs_preempted", self.jobs_preempted, None),
+            count("jobs_preempted_early", self.jobs_preempted_early, None),
             count("jobs_oom_killed", self.jobs_oom_killed, None),
         ]
     }
