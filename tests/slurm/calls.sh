@@ -178,6 +178,8 @@ echo '# further columns and forms'
 submit M 'sbatch -t 5 --wrap "exec sleep 600"'
 submit N 'sbatch -d afterok:$M job.sh'
 finished "$L"
+# Slurm's accounting learns of the tasks of an array one by one.
+await "sacct -nX -j ${L}_1 | grep COMPLETED"
 await "squeue -h -t R | grep -w $M"
 call 'sacct -l -j $L | head -2'
 call 'sacct -DXP --units=G -j ${L}_1 -o ReqMem,MaxVMSize,AveRSS'
