@@ -1,6 +1,7 @@
 # Runs jobs of one kind, one after the other, until the file ~/stop exists. It checks the result of each task, and
 # prints a line for each job: its name, its tasks, their attempts, and the commands that had to be repeated.
-# Arguments: a prefix for the names, and the kind.
+# Arguments: a prefix for the names, the kind, and optionally a number of tasks. With that number the jobs follow each
+# other without a pause, until so many tasks have finished.
 set -euo pipefail
 
 # The exit code 3 says that no allocator answers. A fetch also fails while a result is only on a node that is away.
@@ -57,5 +58,9 @@ until [[ -e ~/stop ]]; do
     fi
     check "$name"
     echo "$name $tasks $attempts $repeats"
-    sleep 5
+    if (($# < 3)); then
+        sleep 5
+    elif ((number * tasks >= $3)); then
+        break
+    fi
 done

@@ -9,12 +9,15 @@ use std::{
 
 use headroom_tests::{ImageRegistries, ReferenceCluster};
 
+const JOBS: &str = "/mnt/tests/soak/jobs.sh";
 const KINDS: [&str; 3] = ["array", "image", "checkpoint"];
 /// In the order of `daemon_pids`.
 const DAEMONS: [&str; 3] = ["node1", "node2", "allocator"];
 const MINUTE: Duration = Duration::from_secs(60);
 /// In a shorter phase the daemons' caches are still filling.
 const MINUTES_TO_LEVEL_OFF: usize = 40;
+/// The allocator's `MAX_ENDED_TASKS`.
+const HISTORY_TASKS: usize = 50_000;
 
 /// What is counted, how much of it there is, and how much more is still no growth.
 type Gauge = (String, usize, usize);
@@ -40,23 +43,34 @@ fn gauges(cluster: &ReferenceCluster) -> Vec<Gauge> {
     all
 }
 
-/// Those whose lowest value in the last quarter is above that in the third. Running tasks only add to the lowest.
+/// The lowest value of a gauge in each quarter of a phase. Running tasks only add to the lowest.
+fn lowest_by_quarter(samples: &[Vec<Gauge>], gauge: usize) -> [usize; 4] {
+    std::array::from_fn(|quarter| {
+        let part = &samples[samples.len() * quarter / 4..samples.len() * (quarter + 1) / 4];
+        part.iter().map(|sample| sample[gauge].1).min().unwrap_or(0)
+    })
+}
+
+/// The gauges that are higher in the last quarter than in the third.
 fn growing(samples: &[Vec<Gauge>]) -> Vec<String> {
-    let (third, last) = samples[samples.len() / 2..].split_at(samples.len() / 4);
-    let grown = last[0].iter().enumerate().filter_map(|(at, (name, _, tolerance))| {
-        let [before, after] =
-            [third, last].map(|part| part.iter().map(|it| it[at].1).min().unwrap_or(0));
+    let gauges = &samples[samples.len() * 3 / 4];
+    let grown = gauges.iter().enumerate().filter_map(|(at, (name, _, tolerance))| {
+        let [.., before, after] = lowest_by_quarter(samples, at);
         (after > before + tolerance).then(|| format!("{name}: {before} to {after}"))
     });
     grown.collect()
+}
+
+/// Adds up a column of the lines that [`JOBS`] prints.
+fn column_sum(lines: &str, column: usize) -> usize {
+    lines.lines().filter_map(|line| line.split(' ').nth(column)?.parse::<usize>().ok()).sum()
 }
 
 fn run_phase(cluster: &mut ReferenceCluster, minutes: usize, kills: bool) -> Vec<Vec<Gauge>> {
     let phase = if kills { "kills" } else { "calm" };
     let ann = cluster.laptop.shell("ann");
     ann.out("rm -f stop");
-    let mut loops =
-        KINDS.map(|kind| ann.spawn(&format!("exec bash /mnt/tests/soak/jobs.sh {phase} {kind}")));
+    let mut loops = KINDS.map(|kind| ann.spawn(&format!("exec bash {JOBS} {phase} {kind}")));
     let mut samples = Vec::new();
     for minute in 0..minutes {
         let start = Instant::now();
@@ -82,12 +96,7 @@ fn run_phase(cluster: &mut ReferenceCluster, minutes: usize, kills: bool) -> Vec
     for (kind, jobs) in KINDS.into_iter().zip(loops) {
         let done = jobs.done_within(10 * MINUTE);
         assert_eq!(done.code, 0, "{}", done.err);
-        let sum = |column| {
-            done.out
-                .lines()
-                .filter_map(|line| line.split(' ').nth(column)?.parse::<usize>().ok())
-                .sum::<usize>()
-        };
+        let sum = |column| column_sum(&done.out, column);
         let count = done.out.lines().count();
         println!(
             "{phase}, {kind}: {count} jobs, {} right results, {} attempts, {} repeated commands",
@@ -101,14 +110,13 @@ fn run_phase(cluster: &mut ReferenceCluster, minutes: usize, kills: bool) -> Vec
     samples
 }
 
-/// The allocator remembers 50,000 finished tasks. The jobs need over an hour for so many, and until then its memory
-/// grows as it would with a leak.
+/// The jobs need over an hour to fill the allocator's history, and until then its memory grows as it would with a leak.
+/// It would also grow while they replace smaller tasks, so the same arrays fill it.
 fn fill_history(cluster: &ReferenceCluster) {
-    let script = "set -e; for name in history-{1..25}; do
-        headroom run --name $name --array 1-2000 -c 0.1 -m 32MiB -- true; headroom wait $name; headroom job delete $name
-    done";
-    let done = cluster.laptop.shell("ann").spawn(script).done_within(30 * MINUTE);
+    let script = format!("rm stop; exec bash {JOBS} history array {HISTORY_TASKS}");
+    let done = cluster.laptop.shell("ann").spawn(&script).done_within(45 * MINUTE);
     assert_eq!(done.code, 0, "{}", done.err);
+    assert!(column_sum(&done.out, 1) >= HISTORY_TASKS, "the history is not full: {}", done.out);
 }
 
 #[test]
@@ -131,6 +139,9 @@ fn nothing_is_lost_and_nothing_leaks() {
     );
     sleep(MINUTE / 2);
     println!("idle: {:?}\n{}", gauges(&cluster), cluster.operator().out("headroom lending report"));
+    for (at, (name, ..)) in samples[0].iter().enumerate() {
+        println!("{name}, lowest in each quarter: {:?}", lowest_by_quarter(&samples, at));
+    }
     if judges_growth {
         assert_eq!(growing(&samples), [""; 0]);
     } else {
