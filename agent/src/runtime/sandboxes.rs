@@ -20,10 +20,10 @@ use crate::{
     state::checkpoint,
 };
 use clock_jump::Moment;
-use headroom_agent_core::retention::Retention;
+use headroom_agent_core::retention::{Retention, Scan};
 use std::{
     fs,
-    time::{Duration, SystemTime},
+    time::{Duration, Instant, SystemTime},
 };
 use tokio::time::{MissedTickBehavior, interval};
 use tracing::{info, warn};
@@ -40,6 +40,7 @@ pub struct SandboxCollector {
     cache_bytes: u64,
     floor_bytes: Option<u64>,
     caches: CacheTrimmer,
+    last_scan: Option<(Instant, Scan)>,
 }
 
 impl SandboxCollector {
@@ -52,6 +53,7 @@ impl SandboxCollector {
             cache_bytes: config.fetch().cache_bytes,
             floor_bytes: config.disk_floor_bytes(),
             caches: CacheTrimmer::new(config.layout(), config.cache_bounds()),
+            last_scan: None,
         }
     }
 
@@ -74,21 +76,7 @@ impl SandboxCollector {
         self.caches.trim();
         spare::trim(&self.layout.spare_inputs());
         let max_age = max_age(self.layout.state(), self.delay, self.headroom_percent);
-        let collected = collect(
-            &self.layout,
-            Retention { scratch: max_age, results: self.delay },
-            SystemTime::now(),
-        );
-        for error in &collected.faults {
-            warn!("cannot remove a sandbox: {error}");
-        }
-        if collected.removed > 0 {
-            info!(
-                removed = collected.removed,
-                "removed sandboxes older than {} s",
-                max_age.as_secs()
-            );
-        }
+        self.scan_if_due(Retention { scratch: max_age, results: self.delay }, Instant::now());
         self.layout.drop_old_links();
         let is_disk_full = max_age == MIN_AGE && self.delay > MIN_AGE;
         inputs::trim(&self.layout, if is_disk_full { 0 } else { self.cache_bytes });
@@ -97,6 +85,26 @@ impl SandboxCollector {
         if let Err(error) = fetcher::make_room(&users, self.cache_bytes) {
             warn!("cannot clean up the cache of fetched files: {error}");
         }
+    }
+
+    fn scan_if_due(&mut self, retention: Retention, now: Instant) {
+        if self.last_scan.is_some_and(|(at, scan)| !scan.is_outdated(now - at, retention)) {
+            return;
+        }
+        let collected = collect(&self.layout, retention, SystemTime::now());
+        for error in &collected.faults {
+            warn!("cannot remove a sandbox: {error}");
+        }
+        if collected.removed > 0 {
+            info!(
+                removed = collected.removed,
+                "removed sandboxes older than {} s",
+                retention.scratch.as_secs()
+            );
+        }
+        let kept_sandboxes =
+            u32::try_from(collected.visited - collected.removed).unwrap_or(u32::MAX);
+        self.last_scan = Some((now, Scan { retention, kept_sandboxes }));
     }
 
     /// Sandboxes keep their ages when the wall clock leaps.
@@ -112,5 +120,28 @@ impl SandboxCollector {
         if let Err(error) = checkpoint::save_volatile(&path, &now) {
             warn!("a clock jump may go unnoticed: {error}");
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_kept_sandboxes_postpone_the_next_scan() {
+        let state = tempfile::tempdir().unwrap();
+        let config = Config { state_dir: state.path().into(), ..Config::default() };
+        let mut collector = SandboxCollector::new(&config);
+        let retention = Retention { scratch: collector.delay, results: collector.delay };
+        let sandbox = |task: u32| config.layout().runs("A1", "F1", &task.to_string()).join("c1");
+        (0..20).for_each(|task| fs::create_dir_all(sandbox(task)).unwrap());
+        let start = Instant::now();
+        collector.scan_if_due(retention, start);
+
+        fs::File::open(sandbox(0)).unwrap().set_modified(SystemTime::UNIX_EPOCH).unwrap();
+        collector.scan_if_due(retention, start + Duration::from_secs(1));
+        assert!(sandbox(0).exists());
+        collector.scan_if_due(retention, start + Duration::from_secs(2));
+        assert!(!sandbox(0).exists() && sandbox(1).exists());
     }
 }

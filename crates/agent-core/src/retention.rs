@@ -4,6 +4,10 @@ use std::time::Duration;
 
 /// So many of the newest attempts of a task keep their scratch files.
 const WHOLE_ATTEMPTS: usize = 3;
+/// A scan visits each sandbox, and a week of arrays leaves millions. So each of them postpones the next scan.
+const SCAN_PAUSE_PER_SANDBOX: Duration = Duration::from_millis(100);
+/// However many there are, a node scans them so often in the time for which scratch files stay.
+const MIN_SCANS_PER_RETENTION: u32 = 100;
 
 /// Both times count from a task's exit.
 #[derive(Clone, Copy, Debug)]
@@ -45,9 +49,46 @@ impl Retention {
     }
 }
 
+/// A finished search for expired files in all sandboxes of a node.
+#[derive(Clone, Copy, Debug)]
+pub struct Scan {
+    pub retention: Retention,
+    pub kept_sandboxes: u32,
+}
+
+impl Scan {
+    /// Whether the next one is due, `elapsed` after this one began. A disk that fills expires files as time does.
+    #[must_use]
+    pub fn is_outdated(self, elapsed: Duration, retention: Retention) -> bool {
+        let shortened_by = self.retention.scratch.saturating_sub(retention.scratch);
+        let pause = SCAN_PAUSE_PER_SANDBOX * self.kept_sandboxes;
+        elapsed.saturating_add(shortened_by)
+            >= pause.min(retention.scratch / MIN_SCANS_PER_RETENTION)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::{Deletion::*, *};
+
+    #[test]
+    fn many_sandboxes_are_scanned_less_often_unless_the_disk_fills() {
+        let retention =
+            |minutes| Retention { scratch: Duration::from_mins(minutes), results: Duration::MAX };
+        for (case, kept_sandboxes, before_min, now_min, pause_min) in [
+            ("few", 500, 9_000, 9_000, 1),
+            ("many", 6_000, 9_000, 9_000, 10),
+            ("the longest pause", u32::MAX, 9_000, 9_000, 90),
+            ("the disk fills", u32::MAX, 9_000, 8_900, 1),
+            ("the disk is full", u32::MAX, 1, 1, 1),
+            ("the disk was emptied", 6_000, 1, 9_000, 10),
+        ] {
+            let scan = Scan { retention: retention(before_min), kept_sandboxes };
+            let is_due =
+                |minute: &u64| scan.is_outdated(Duration::from_mins(*minute), retention(now_min));
+            assert_eq!((1..100).find(is_due), Some(pause_min), "{case}");
+        }
+    }
 
     #[test]
     fn results_stay_until_they_expire() {

@@ -19,6 +19,8 @@ pub const MIN_AGE: Duration = Duration::from_secs(60);
 /// The result of one collection.
 #[derive(Debug, Default)]
 pub struct Collected {
+    /// Number of sandboxes, including the removed ones.
+    pub visited: usize,
     /// Number of removed sandboxes.
     pub removed: usize,
     /// Errors, each with the path that could not be removed.
@@ -63,6 +65,7 @@ pub fn collect(layout: &Layout, retention: Retention, now: SystemTime) -> Collec
                 let mut attempts =
                     Vec::from_iter(dirs(&runs).into_iter().map(|run| (age(&run), run)));
                 attempts.sort();
+                collected.visited += attempts.len();
                 for (later_attempts, (age, run)) in attempts.into_iter().enumerate() {
                     let id = run.file_name().unwrap_or_default().to_string_lossy();
                     if layout.container(container_of(&id)).exists() {
@@ -110,10 +113,11 @@ fn remove_sandbox(layout: &Layout, sandbox: &Path, id: &str) -> io::Result<()> {
     removed
 }
 
-fn all_sandboxes(layout: &Layout) -> Vec<PathBuf> {
-    let below =
-        |above: Vec<PathBuf>, name| above.iter().flat_map(|dir| dirs(&dir.join(name))).collect();
-    ["frameworks", "executors", "runs"].into_iter().fold(dirs(&layout.slaves()), below)
+/// Lists one directory at a time, because there can be millions of paths.
+fn all_sandboxes(layout: &Layout) -> impl Iterator<Item = PathBuf> {
+    let below = |name| move |dir: PathBuf| dirs(&dir.join(name));
+    let agents = dirs(&layout.slaves()).into_iter();
+    agents.flat_map(below("frameworks")).flat_map(below("executors")).flat_map(below("runs"))
 }
 
 /// Earlier releases let the group of a task's user read its sandbox.
