@@ -4,6 +4,7 @@
 
 pub mod bucket;
 pub mod io_row;
+pub mod member_cache;
 pub mod network;
 pub mod row;
 

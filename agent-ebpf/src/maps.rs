@@ -8,7 +8,7 @@ use aya_ebpf::{
     macros::{btf_map, map},
     maps::PerfEventArray,
 };
-use headroom_agent_ebpf::{CpuRow, MAX_WAITING, Member, Move, SchedRow, TaskRow};
+use headroom_agent_ebpf::{CpuRow, MAX_WAITING, Member, Move, SchedRow, TaskRow, member_cache};
 
 use crate::{kernel::Css, offsets::SLOTS};
 
@@ -23,9 +23,26 @@ pub(crate) static SCHED_ROWS: Array<SchedRow, 1, MMAPABLE> = Array::new();
 #[btf_map]
 pub(crate) static SCHED_MEMBERS: HashMap<u64, u32, 1> = HashMap::new();
 
+/// How often the agent has changed `SCHED_MEMBERS`.
+#[btf_map]
+static GENERATION: Array<u32, 1, 0> = Array::new();
+
+/// Only the programs use it.
+#[btf_map]
+static MEMBER_CACHE: Array<u64, { member_cache::ENTRIES }, 0> = Array::new();
+
 #[inline(always)]
 pub(crate) fn member_of(css: Css) -> Member {
-    css.nearest(|id| SCHED_MEMBERS.get_ptr(id)).map_or(Member::NONE, Member)
+    let key = member_cache::Key::new(css.cgroup_id(), GENERATION.get(0).copied().unwrap_or(0));
+    let Some(entry) = MEMBER_CACHE.get_ptr_mut(key.index) else { return Member::NONE };
+    // SAFETY: the entry is an aligned word in the map, which each CPU reads and writes whole.
+    if let Some(member) = key.decode(unsafe { entry.read_volatile() }) {
+        return member;
+    }
+    let member = css.nearest(|id| SCHED_MEMBERS.get_ptr(id)).map_or(Member::NONE, Member);
+    // SAFETY: as above.
+    unsafe { entry.write_volatile(key.encode(member)) };
+    member
 }
 
 /// `None`: the member has no counters.

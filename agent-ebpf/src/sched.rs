@@ -58,7 +58,10 @@ pub(crate) fn sched_switch(ctx: BtfTracePointContext) -> i32 {
         still_waiting |= *waiting;
     }
     if still_waiting == 0 || next_pid == 0 || state.interrupts >= MAX_INTERRUPTS {
-        state.waiting = [0; MAX_WAITING];
+        // This compiles to a call of `memset`, which loops over bytes. Usually nobody waits.
+        if still_waiting != 0 {
+            state.waiting = [0; MAX_WAITING];
+        }
         state.interrupts = 0;
     } else if entering.is(SchedClass::Lent) {
         state.interrupts += 1;

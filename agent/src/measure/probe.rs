@@ -13,6 +13,7 @@ mod interrupt;
 mod io;
 mod listener;
 mod mapped;
+mod members;
 mod mode;
 mod mover;
 mod network;

@@ -98,7 +98,7 @@ impl IoProbe {
     /// Attaches the programs for block I/O. There are `slots - 1` accounts.
     pub(super) fn start(ebpf: &mut Ebpf, btf: &Btf, slots: usize) -> Result<Self, LoadError> {
         PROGRAMS.iter().try_for_each(|name| object::attach(ebpf, name, name, btf))?;
-        let payers = object::hash_map(ebpf, "IO_PAYERS")?;
+        let payers = object::take_map(ebpf, "IO_PAYERS")?;
         let writable = ProtFlags::PROT_READ | ProtFlags::PROT_WRITE;
         // SAFETY: the object declares these maps with this type (agent-ebpf/src/accounts.rs).
         let (rows, totals) = unsafe {
@@ -112,7 +112,7 @@ impl IoProbe {
             payers,
             rows,
             totals: IoTotals(Arc::new(totals)),
-            path_heads: object::hash_map(ebpf, "PATH_HEADS")?,
+            path_heads: object::take_map(ebpf, "PATH_HEADS")?,
             known_paths: BTreeMap::new(),
             accounts: BTreeMap::new(),
             free,

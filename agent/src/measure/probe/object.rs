@@ -4,7 +4,7 @@ use std::{io, os::fd::OwnedFd};
 
 use aya::{
     Btf, Ebpf, EbpfError, EbpfLoader,
-    maps::{HashMap, Map, MapData},
+    maps::Map,
     programs::{BtfTracePoint, Program, ProgramError},
     sys::{Stats, enable_stats},
 };
@@ -123,11 +123,8 @@ pub(crate) fn program<'a>(
     program.try_into().map_err(|_: ProgramError| missing())
 }
 
-/// Takes a hash map that the agent fills.
-pub(crate) fn hash_map(
-    ebpf: &mut Ebpf,
-    name: &str,
-) -> Result<HashMap<MapData, u64, u32>, LoadError> {
+/// Takes a map that the agent fills.
+pub(crate) fn take_map<M: TryFrom<Map>>(ebpf: &mut Ebpf, name: &str) -> Result<M, LoadError> {
     let map = ebpf.take_map(name).and_then(|map| map.try_into().ok());
     map.ok_or_else(|| LoadError::Missing { name: name.to_owned() })
 }

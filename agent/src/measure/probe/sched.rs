@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 
 use aya::{
     Ebpf,
-    maps::{Array, HashMap, MapData},
+    maps::{Array, MapData},
 };
 use headroom_agent_ebpf::{CpuRow, Member, Preemptor, SchedClass, SchedRow};
 use nix::sys::mman::ProtFlags;
@@ -16,13 +16,13 @@ use super::{
     error::LoadError,
     histogram::WaitHistogram,
     mapped::Mapped,
+    members::Members,
     object::{self, Size},
 };
 
 pub(crate) const TRACEPOINT: &str = "sched_switch";
 /// Name of the program in the object.
 pub(crate) const PROGRAM: &str = "sched_switch";
-const SAVING_MAP: &str = "SAVING";
 
 /// A task's scheduling counters since it is watched.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -95,7 +95,7 @@ pub struct SchedHealth {
 /// The counters of the attached program.
 pub(crate) struct Sched {
     rows: Mapped<SchedRow>,
-    members: HashMap<MapData, u64, u32>,
+    members: Members,
     /// The slot that was freed first is used first, so that a running time slice misses its next user.
     free: VecDeque<u32>,
     cpus: Mapped<CpuRow>,
@@ -107,15 +107,14 @@ pub(crate) struct Sched {
 impl Sched {
     pub(crate) fn open(ebpf: &mut Ebpf, size: Size) -> Result<Self, LoadError> {
         let writable = ProtFlags::PROT_READ | ProtFlags::PROT_WRITE;
-        let saving = ebpf.take_map(SAVING_MAP).and_then(|map| map.try_into().ok());
         // SAFETY: the object declares these maps with these types (agent-ebpf/src/maps.rs).
         unsafe {
             Ok(Self {
                 rows: object::map_with(ebpf, "SCHED_ROWS", size.cpus * size.slots, writable)?,
-                members: object::hash_map(ebpf, "SCHED_MEMBERS")?,
+                members: Members::open(ebpf)?,
                 free: (1..size.slots as u32).collect(),
                 cpus: object::map(ebpf, "CPUS", size.cpus)?,
-                saving: saving.ok_or_else(|| LoadError::Missing { name: SAVING_MAP.to_owned() })?,
+                saving: object::take_map(ebpf, "SAVING")?,
                 slots: size.slots,
                 has_network_bytes: false,
             })
@@ -124,7 +123,7 @@ impl Sched {
 
     /// Gives a class to the cgroups below this one that have no slot.
     pub(super) fn classify(&mut self, cgroup: u64, class: SchedClass) {
-        if let Err(error) = self.members.insert(cgroup, Member::new(class, 0).0, 0) {
+        if let Err(error) = self.members.insert(cgroup, Member::new(class, 0)) {
             tracing::warn!("the scheduler program cannot tell the classes of new tasks: {error}");
         }
     }
@@ -135,15 +134,15 @@ impl Sched {
             // SAFETY: `rows` was mapped writable.
             unsafe { self.rows.clear(cpu * self.slots + slot as usize) };
         }
-        self.members.insert(cgroup, Member::new(class, slot).0, 0).ok()?;
+        self.members.insert(cgroup, Member::new(class, slot)).ok()?;
         self.free.pop_front();
         Some(SchedKey { cgroup, slot })
     }
 
     fn unwatch(&mut self, SchedKey { cgroup, slot }: SchedKey) {
         // A newer key may have taken over the cgroup.
-        if self.members.get(&cgroup, 0).is_ok_and(|member| Member(member).slot() == slot) {
-            let _ = self.members.remove(&cgroup);
+        if self.members.get(cgroup).is_some_and(|member| member.slot() == slot) {
+            let _ = self.members.remove(cgroup);
         }
         self.free.push_back(slot);
     }

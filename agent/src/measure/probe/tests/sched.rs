@@ -281,6 +281,33 @@ fn a_slot_is_used_again_and_starts_at_zero() {
     assert_eq!(probe.sched(&key).unwrap().switches, 0);
 }
 
+#[test]
+fn a_running_cgroup_is_counted_for_its_nearest_watched_ancestor() {
+    if skip() {
+        return;
+    }
+    let outer = Container::create("nearest");
+    let inner = inside(&outer.cpu, "inner");
+    let mut probe = loaded(&ProbeConfig::default());
+    let outer_key = outer.key(&mut probe);
+    let load = busy_loop(&[&inner], None).unwrap();
+    load.stop().unwrap();
+    let is_counted = |probe: &Probe, key: &_| {
+        let before = probe.sched(key).unwrap().switches;
+        for _ in 0..5 {
+            load.resume().and_then(|()| load.stop()).unwrap();
+            sleep(PAUSE);
+        }
+        probe.sched(key).unwrap().switches > before
+    };
+    assert!(is_counted(&probe, &outer_key));
+    let inner_key = probe.watch(inner.inode().unwrap(), SchedClass::Other).unwrap();
+    assert!(is_counted(&probe, &inner_key));
+    assert!(!is_counted(&probe, &outer_key));
+    probe.unwatch(Some(inner_key));
+    assert!(is_counted(&probe, &outer_key));
+}
+
 /// CPU time by the scheduler's own count (proc_pid_schedstat).
 fn ran_ns(process: &Process) -> u64 {
     let text = std::fs::read_to_string(format!("/proc/{}/schedstat", process.pid())).unwrap();
