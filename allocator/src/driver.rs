@@ -6,6 +6,7 @@
 //! not delay the others. A second thread commits records to the registry. Meanwhile, effects and
 //! answers that depend on these records wait in the [gate](headroom_allocator_core::gate).
 
+mod cluster_size;
 mod event_bus;
 mod event_loop;
 mod feed;
@@ -18,6 +19,7 @@ mod streams;
 mod term;
 mod writer;
 
+pub use cluster_size::on_large_cluster;
 pub(crate) use event_bus::ClusterEvent;
 pub use event_bus::MAX_QUEUED_CLUSTER_EVENTS;
 pub use feed::{Ended, Feed};

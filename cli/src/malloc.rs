@@ -1,11 +1,17 @@
 //! Where this program's memory comes from.
 //!
-//! The allocator daemon uses mimalloc, which keeps its tables in huge pages (docs/performance.md). Everything else
-//! uses the C library: a node has a supervisor for each task, and each of them would pay for huge pages.
+//! The allocator daemon uses mimalloc, with huge pages for a large cluster (docs/performance.md). Everything else
+//! uses the C library, whose heap is smaller when idle: a node has a supervisor for each task.
 
-use mimalloc::{MiMalloc, sys::mi_any_heap_contains};
+use headroom_allocator::driver::on_large_cluster;
+use mimalloc::{
+    MiMalloc,
+    sys::{mi_any_heap_contains, mi_option_arena_purge_min_size, mi_option_set_default},
+};
+use nix::sys::prctl::{get_thp_disable, set_thp_disable};
 use std::{
     alloc::{GlobalAlloc, Layout, System},
+    env,
     ops::RangeInclusive,
     sync::atomic::{AtomicBool, Ordering},
 };
@@ -22,7 +28,23 @@ struct Heap(AtomicBool);
 
 /// From now on, and for good.
 pub(crate) fn use_mimalloc() {
+    let operator_has_chosen =
+        env::var_os("MIMALLOC_ALLOW_THP").is_some() || get_thp_disable() != Ok(false);
+    if !operator_has_chosen {
+        allow_huge_pages(false);
+        on_large_cluster(|| allow_huge_pages(true));
+    }
     HEAP.0.store(true, Ordering::Relaxed);
+}
+
+/// Huge pages make large tables faster. But one live block keeps all 2 MiB resident, so the heap grows as it fragments.
+fn allow_huge_pages(is_allowed: bool) {
+    // Only speed and size depend on it.
+    let _ = set_thp_disable(!is_allowed);
+    // With 0, mimalloc returns only whole huge pages to the kernel.
+    let min_purge_kib = if is_allowed { 0 } else { 4 };
+    // SAFETY: the option is an atomic integer, which mimalloc reads for each purge.
+    unsafe { mi_option_set_default(mi_option_arena_purge_min_size, min_purge_kib) };
 }
 
 impl Heap {

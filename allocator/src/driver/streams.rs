@@ -64,6 +64,7 @@ impl Streams {
         self.numbers += 1;
         let number = self.numbers;
         self.newest.insert(agent, number);
+        super::cluster_size::observe(self.newest.len());
         self.arriving_agents.entry(agent).or_default().push_back(AgentStream { number, outlet });
         number
     }

@@ -16,6 +16,8 @@ const DAEMONS: [&str; 3] = ["node1", "node2", "allocator"];
 const MINUTE: Duration = Duration::from_secs(60);
 /// In a shorter phase the daemons' caches are still filling.
 const MINUTES_TO_LEVEL_OFF: usize = 40;
+/// About 240 bytes for each task of a quarter of an hour.
+const MEMORY_TOLERANCE_KIB: usize = 3 * 1024;
 /// The allocator's `MAX_ENDED_TASKS`.
 const HISTORY_TASKS: usize = 50_000;
 
@@ -34,7 +36,7 @@ fn gauges(cluster: &ReferenceCluster) -> Vec<Gauge> {
         };
         let descriptors = fs::read_dir(format!("/proc/{pid}/fd")).expect("a process").count();
         all.extend([
-            (format!("{daemon} KiB"), field("RssAnon:"), field("RssAnon:") / 10),
+            (format!("{daemon} KiB"), field("RssAnon:"), MEMORY_TOLERANCE_KIB),
             (format!("{daemon} threads"), field("Threads:"), 10),
             (format!("{daemon} descriptors"), descriptors, 30),
             (format!("{daemon} mounts"), read("mountinfo").lines().count(), 0),
