@@ -16,6 +16,9 @@ fn bytes_of_ip_sockets_are_counted_once() {
         return;
     }
     let mut probe = loaded(&ProbeConfig { interrupt: false, ..ProbeConfig::default() });
+    if probe.absences().iter().any(|it| it.reason == "that needs Linux 6.3") {
+        return headroom_test_support::skip!("needs Linux 6.3");
+    }
     let container = Container::create("bytes");
     let key = container.key(&mut probe);
     let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
