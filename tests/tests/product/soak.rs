@@ -17,7 +17,7 @@ const MINUTE: Duration = Duration::from_secs(60);
 /// In a shorter phase the daemons' caches are still filling.
 const MINUTES_TO_LEVEL_OFF: usize = 40;
 /// About 240 bytes for each task of a quarter of an hour.
-const MEMORY_TOLERANCE_KIB: usize = 3 * 1024;
+const MAX_MEMORY_TOLERANCE_KIB: usize = 3 * 1024;
 /// The allocator's `MAX_ENDED_TASKS`.
 const HISTORY_TASKS: usize = 50_000;
 
@@ -35,8 +35,9 @@ fn gauges(cluster: &ReferenceCluster) -> Vec<Gauge> {
             value.and_then(|it| it.parse().ok()).unwrap_or_else(|| panic!("{daemon} has exited"))
         };
         let descriptors = fs::read_dir(format!("/proc/{pid}/fd")).expect("a process").count();
+        let memory_kib: usize = field("RssAnon:");
         all.extend([
-            (format!("{daemon} KiB"), field("RssAnon:"), MEMORY_TOLERANCE_KIB),
+            (format!("{daemon} KiB"), memory_kib, (memory_kib / 10).min(MAX_MEMORY_TOLERANCE_KIB)),
             (format!("{daemon} threads"), field("Threads:"), 10),
             (format!("{daemon} descriptors"), descriptors, 30),
             (format!("{daemon} mounts"), read("mountinfo").lines().count(), 0),
