@@ -23,6 +23,7 @@ use nix::{
 use super::{
     error::LoadError,
     listener::{Listener, Stop},
+    object,
 };
 
 const MAP: &str = "DISPLACED";
@@ -34,9 +35,7 @@ pub(crate) struct Interrupters(Stop);
 impl Interrupters {
     /// Starts a thread on each CPU that is online.
     pub(crate) fn start(ebpf: &mut Ebpf, cpus: usize) -> Result<Self, LoadError> {
-        let missing = || LoadError::Missing { name: format!("map {MAP}") };
-        let map = ebpf.take_map(MAP).ok_or_else(missing)?;
-        let mut buffers = PerfEventArray::try_from(map).map_err(|_| missing())?;
+        let mut buffers: PerfEventArray<MapData> = object::take_map(ebpf, MAP)?;
         // Dropped on an error, which ends the threads.
         let all = Self(Stop::new()?);
         for cpu in 0..cpus {

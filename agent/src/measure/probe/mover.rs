@@ -53,8 +53,7 @@ impl Mover {
         }
         prepare_timers(ebpf, btf, cpus)?;
         object::program(ebpf, FINDER)?.load(FINDER, btf).map_err(object::from_program)?;
-        let orders = RingBuf::try_from(ebpf.take_map(MAP).ok_or_else(|| missing(MAP))?);
-        let orders = orders.map_err(|_| missing(MAP))?;
+        let orders = object::take_map::<RingBuf<_>>(ebpf, MAP)?;
         let stop = Stop::new()?;
         let listener = stop.listener();
         let thread = thread::Builder::new().name("mover".to_owned());

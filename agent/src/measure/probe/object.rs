@@ -123,7 +123,7 @@ pub(crate) fn program<'a>(
     program.try_into().map_err(|_: ProgramError| missing())
 }
 
-/// Takes a map that the agent fills.
+/// Takes a map out of the object.
 pub(crate) fn take_map<M: TryFrom<Map>>(ebpf: &mut Ebpf, name: &str) -> Result<M, LoadError> {
     let map = ebpf.take_map(name).and_then(|map| map.try_into().ok());
     map.ok_or_else(|| LoadError::Missing { name: name.to_owned() })
