@@ -14,10 +14,12 @@ const RELEASE: &str = "trixie";
 const PACKAGES: &str =
     "systemd,systemd-sysv,dbus,udev,kmod,procps,busybox-static,rpm,linux-image-cloud-arm64";
 /// The guest finishes its own installation: running its binaries on the host would need a machine-wide setting.
+/// While debootstrap installs pre-dependencies, only its log shows progress, for longer than a guest may be silent.
 const SECOND_STAGE: &str = "export PATH=/usr/sbin:/usr/bin INITRD=No
 mount -t devtmpfs dev /dev
 exec > /dev/ttyS0 2>&1
-/debootstrap/debootstrap --second-stage && sync && echo installed
+tail -n 0 -f /debootstrap/debootstrap.log &
+/debootstrap/debootstrap --second-stage && kill $! && sync && echo && echo installed
 ";
 
 pub(crate) fn run() -> Result<()> {
