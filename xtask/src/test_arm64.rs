@@ -31,17 +31,18 @@ pub(crate) fn run() -> Result<()> {
         &dir,
         &[("new.deb", deb), ("earlier.rpm", earlier), ("new.rpm", rpm)],
     )?;
-    let mut qemu = qemu(&image, "snapshot=on", "");
+    // Left to udev, the archive's disk may appear after the unit that reads it has started.
+    let mut qemu = qemu(&image, "snapshot=on", "modules_load=virtio_pci,virtio_blk");
     qemu.arg("-drive").arg(format!("file={},if=virtio,format=raw,readonly=on", archive.display()));
     test_server::follow(qemu, &dir)
 }
 
 /// The kernel has the driver for NVMe built in, so it needs no initramfs.
-fn qemu(image: &Path, disk_mode: &str, init: &str) -> Command {
+fn qemu(image: &Path, disk_mode: &str, parameters: &str) -> Command {
     let mut qemu = machine::qemu(Architecture::ARM64);
     qemu.args(["-m", "2048", "-no-reboot", "-kernel"]).arg(image.join("vmlinuz"));
     qemu.arg("-append").arg(format!(
-        "root=/dev/nvme0n1 rootwait rw console=ttyAMA0 quiet panic=-1 mitigations=off {init}"
+        "root=/dev/nvme0n1 rootwait rw console=ttyAMA0 quiet panic=-1 mitigations=off {parameters}"
     ));
     qemu.arg("-drive")
         .arg(format!("file={}/disk.img,id=root,if=none,format=raw,{disk_mode}", image.display()));
