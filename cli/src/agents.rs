@@ -302,7 +302,7 @@ pub(crate) async fn reactivate(
 pub(crate) async fn gone(args: &GoneArgs, client: &Client, output: Output) -> Result<(), Failure> {
     let agent_id = find_id(&args.node, client).await?;
     name_unstored_results(&agent_id, client).await;
-    let request = MarkAgentGoneRequest { agent_id: agent_id.clone() };
+    let request = MarkAgentGoneRequest { agent_id: agent_id.clone(), force: false };
     let answer = client.operator().mark_agent_gone(request).await;
     let subject = Subject::Node(&args.node);
     answer.map_err(|e| client.failure("cannot mark the node as gone", &e, subject))?;

@@ -9,6 +9,12 @@ pub const JOB_CANCELLED: &str = "job.cancelled";
 pub const JOB_FAILING: &str = "job.failing";
 pub const JOB_MISSED: &str = "job.missed";
 pub const TASK_PREEMPTED: &str = "task.preempted";
+pub const CHECKPOINT_FAILED: &str = "checkpoint.failed";
+pub const CHECKPOINT_SKIPPED: &str = "checkpoint.skipped";
+pub const RESULT_REFUSED: &str = "result.refused";
+pub const RESULT_LOST: &str = "result.lost";
+pub const STORE_FAILING: &str = "store.failing";
+pub const STORE_RECOVERED: &str = "store.recovered";
 pub const NODE_JOINED: &str = "node.joined";
 pub const NODE_DISCONNECTED: &str = "node.disconnected";
 pub const NODE_RECONNECTED: &str = "node.reconnected";
@@ -18,7 +24,7 @@ pub const GUARD_LIMITED: &str = "guard.limited";
 pub const GUARD_LIFTED: &str = "guard.lifted";
 pub const EVENTS_GAP: &str = "events.gap";
 
-pub const KINDS: [&str; 15] = [
+pub const KINDS: [&str; 21] = [
     JOB_STARTED,
     JOB_SUCCEEDED,
     JOB_FAILED,
@@ -26,6 +32,12 @@ pub const KINDS: [&str; 15] = [
     JOB_FAILING,
     JOB_MISSED,
     TASK_PREEMPTED,
+    CHECKPOINT_FAILED,
+    CHECKPOINT_SKIPPED,
+    RESULT_REFUSED,
+    RESULT_LOST,
+    STORE_FAILING,
+    STORE_RECOVERED,
     NODE_JOINED,
     NODE_DISCONNECTED,
     NODE_RECONNECTED,

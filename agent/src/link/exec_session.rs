@@ -59,7 +59,8 @@ async fn call_back(
     let channel = allocators.connect(settings).await?;
     allocator_check::check(allocators, true).await?;
     let (output, pieces) = mpsc::channel(MAX_PIECES);
-    output.try_send(wire::ExecOutput { output: Some(Output::Ticket(ticket)) })?;
+    output
+        .try_send(wire::ExecOutput { output: Some(Output::Ticket(ticket)), is_not_found: false })?;
     let input = AgentLinkClient::new(channel).attach(ReceiverStream::new(pieces)).await?;
     Ok(Caller::new(input.into_inner(), output))
 }

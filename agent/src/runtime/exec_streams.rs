@@ -41,7 +41,7 @@ impl Caller {
 impl Outputs {
     /// What a caller that is gone would get is lost; [`Inputs::feed`] notices that.
     pub(crate) async fn send(&self, output: Output) {
-        let _ = self.0.send(ExecOutput { output: Some(output) }).await;
+        let _ = self.0.send(ExecOutput { output: Some(output), is_not_found: false }).await;
     }
 }
 

@@ -204,7 +204,7 @@ fn result_out(
         (_, None | Some(0)) => (exit_code::UNKNOWN, None),
         (_, Some(code)) => (code, attempt),
     };
-    v1::JobResult { exit_code: exit_code.into(), attempt }
+    v1::JobResult { exit_code: exit_code.into(), attempt, problem: String::new() }
 }
 
 pub(super) fn job_result(job: &Job, with_message: bool) -> Option<v1::JobResult> {
@@ -216,7 +216,7 @@ pub(super) fn job_result(job: &Job, with_message: bool) -> Option<v1::JobResult>
         with_message,
     );
     let reported = header.reported_exit_code.filter(|code| *code != own.exit_code);
-    Some(reported.map_or(own, |exit_code| v1::JobResult { exit_code, attempt: None }))
+    Some(reported.map_or(own, |exit_code| v1::JobResult { exit_code, ..v1::JobResult::default() }))
 }
 
 #[must_use]
@@ -258,6 +258,8 @@ pub fn job_out(job: &Job, viewer: &Viewer) -> v1::JobRecord {
         gang_restarts: header.gang_restarts,
         rolled_back: if sees_all { header.rolled_back.clone() } else { String::new() },
         is_orphan: header.is_orphan,
+        input_warnings: Vec::new(),
+        checkpoint_problem: String::new(),
         is_spread: job.has_spec() && !job.spec().on_one_node,
     }
 }
@@ -276,6 +278,7 @@ pub fn task_out(state: &State, job: &Job, task: TaskView<'_>, viewer: &Viewer) -
         saved_ms: checkpoints.saved.last().map(|it| it.saved_ms),
         size_bytes: checkpoints.saved.last().map_or(0, |it| it.archive.bytes),
         problem: checkpoints.problem.clone(),
+        ..Default::default()
     });
     let JobState::Finished(outcome) = task.state else {
         let attempts =
@@ -310,6 +313,7 @@ fn live_task(
         attempts,
         result: None,
         checkpoint: None,
+        results: Vec::new(),
         next_start_ms: task.next_start_ms,
         failures: task
             .position

@@ -71,7 +71,7 @@ async fn an_agent_marked_gone_must_end_its_tasks_and_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(dir.path()).await;
     let mut agent = server.agent(hello("n1")).await.unwrap();
-    let gone = v1::MarkAgentGoneRequest { agent_id: agent.id.clone() };
+    let gone = v1::MarkAgentGoneRequest { agent_id: agent.id.clone(), force: false };
     server.operator().mark_agent_gone(gone).await.unwrap();
     let Order::Refused(refused) = agent.order().await.unwrap() else { panic!("not refused") };
     assert!(refused.ends_tasks, "{refused:?}");

@@ -315,7 +315,7 @@ impl Transfer {
         let result = ResultPath::of(output, &self.columns, &task.cells).map_err(Failure::Usage)?;
         let job =
             Some(JobSelector { task_id: task.task_id.clone(), ..job_client::numbered(self.job) });
-        let request = ResultRequest { job, output: output.to_owned(), direct: false };
+        let request = ResultRequest { job, output: output.to_owned(), ..ResultRequest::default() };
         let ids = (&*task.task_id, &*attempt.framework_id);
         let copy =
             async |from| results::copy(&self.client, from, &result, to, |_| is_partial).await;

@@ -197,7 +197,7 @@ pub(crate) fn details(job: &JobRecord) -> String {
 pub(crate) fn outcome(target: &Target) -> RunOutcome {
     let (job, counts) = (&target.job, target.job.counts.unwrap_or_default());
     let result = target.named_task().map_or(&job.result, |task| &task.result);
-    let JobResult { exit_code, attempt } = result.clone().unwrap_or_default();
+    let JobResult { exit_code, attempt, .. } = result.clone().unwrap_or_default();
     let code = u8::try_from(exit_code).unwrap_or(exit::RUN_FAILED);
     let of_attempt =
         attempt.as_ref().and_then(|it| Some((&it.task_id, outcome::of_attempt(it, false)?)));

@@ -282,6 +282,7 @@ impl Machine {
             }
             Command::WorkSaved(task) => Ok(self.work_saved(task)),
             Command::Uploading(agent, is_uploading) => Ok(self.set_uploading(agent, is_uploading)),
+            Command::HasOnlyCopy(agent, has_one) => Ok(self.set_only_copy(agent, has_one)),
             Command::Wake => Ok(Reply::Done),
         }
     }

@@ -1407,6 +1407,9 @@ pub struct Uri {
     /// Except those at or below these paths.
     #[prost(string, repeated, tag = "10")]
     pub keep: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// For an archive: a directory of the sandbox that it replaces. What earlier files have put there is removed first.
+    #[prost(string, tag = "11")]
+    pub replaces: ::prost::alloc::string::String,
 }
 /// A periodic check of a running task.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1954,6 +1957,9 @@ pub struct TerminalSize {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ExecOutput {
+    /// With `error`: the sandbox has nothing at that path.
+    #[prost(bool, tag = "6")]
+    pub is_not_found: bool,
     #[prost(oneof = "exec_output::Output", tags = "1, 2, 3, 4, 5")]
     pub output: ::core::option::Option<exec_output::Output>,
 }
@@ -2387,6 +2393,9 @@ pub struct Upload {
     /// That of the checkpoint that is stored already. 0: none.
     #[prost(uint64, tag = "5")]
     pub version: u64,
+    /// With a checkpoint: the job's outputs. They go into the same archive, so that the next attempt has them too.
+    #[prost(message, repeated, tag = "6")]
+    pub carried: ::prost::alloc::vec::Vec<UploadPath>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct UploadPath {
@@ -2421,6 +2430,12 @@ pub struct UploadAnswer {
     pub problem: ::prost::alloc::string::String,
     #[prost(bool, tag = "6")]
     pub is_temporary: bool,
+    /// With the checkpoint of a running task: how many of its files were open for writing, and so may be half written.
+    #[prost(uint32, tag = "7")]
+    pub open_files: u32,
+    /// What the archives lack although they were stored, such as the target of a link.
+    #[prost(string, tag = "8")]
+    pub warning: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StoredFile {
@@ -4782,7 +4797,7 @@ pub struct Job {
     #[prost(message, optional, tag = "17")]
     pub later_nodes: ::core::option::Option<LaterNodes>,
     /// The numbers of jobs whose results its tasks get, where `headroom job fetch` would put them. No task starts before
-    /// these jobs have finished. At most 16.
+    /// these jobs have succeeded, or have finished if `earlier` names them with `any_result`. At most 16.
     #[prost(uint64, repeated, tag = "18")]
     pub inputs_from: ::prost::alloc::vec::Vec<u64>,
 }
@@ -6844,6 +6859,9 @@ pub struct EndedTask {
     pub peak_memory_mib: ::core::option::Option<f64>,
     #[prost(bool, tag = "18")]
     pub has_own_volumes: bool,
+    /// As in TaskAttempt.
+    #[prost(bool, tag = "19")]
+    pub continues: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetClusterRequest {
@@ -7097,7 +7115,7 @@ pub struct Drain {
     /// Upper limit for the tasks' own time between SIGTERM and SIGKILL. Unset: no limit.
     #[prost(uint64, optional, tag = "1")]
     pub max_grace_ms: ::core::option::Option<u64>,
-    /// Marks the agent gone once it is drained.
+    /// Marks the agent gone once it is drained, and the store has all its results and checkpoints.
     #[prost(bool, tag = "2")]
     pub mark_gone: bool,
 }
@@ -7122,6 +7140,9 @@ pub struct ReactivateAgentRequest {
 pub struct MarkAgentGoneRequest {
     #[prost(string, tag = "1")]
     pub agent_id: ::prost::alloc::string::String,
+    /// Without it, the call fails with FAILED_PRECONDITION if the node has the only copy of a result or checkpoint.
+    #[prost(bool, tag = "2")]
+    pub force: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MarkAgentGoneResponse {}
@@ -11455,6 +11476,12 @@ pub struct JobRecord {
     /// The registry has lost it, and its nodes have brought its tasks back. None of them starts again.
     #[prost(bool, tag = "31")]
     pub is_orphan: bool,
+    /// What the results that it has taken from other jobs lack. Only its owner and operators see this and the next field.
+    #[prost(string, repeated, tag = "32")]
+    pub input_warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Why the last checkpoint of one of its unfinished tasks was not stored, with that task's ID. Empty: all were.
+    #[prost(string, tag = "33")]
+    pub checkpoint_problem: ::prost::alloc::string::String,
 }
 /// Numbers of tasks.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -11480,6 +11507,9 @@ pub struct JobResult {
     /// The attempt that the exit code is of. Unset: it has none.
     #[prost(message, optional, boxed, tag = "2")]
     pub attempt: ::core::option::Option<::prost::alloc::boxed::Box<TaskAttempt>>,
+    /// Why it has failed, if no attempt is to blame: its input is missing, or a checkpoint could not be saved.
+    #[prost(string, tag = "3")]
+    pub problem: ::prost::alloc::string::String,
 }
 /// One launch of a task.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -11579,6 +11609,56 @@ pub struct TaskRecord {
     /// Only the job's owner and operators see it.
     #[prost(message, optional, tag = "12")]
     pub checkpoint: ::core::option::Option<CheckpointState>,
+    /// Only for a job with outputs, and for its owner and operators. The first is what `job fetch` copies: the results of
+    /// the last successful attempt, or else what the last attempt has left. Up to 19 others follow, the newest first: the
+    /// earlier runs of a scheduled task, and what a later attempt has left that has not succeeded.
+    #[prost(message, repeated, tag = "13")]
+    pub results: ::prost::alloc::vec::Vec<TaskResults>,
+}
+/// What one attempt has left.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TaskResults {
+    /// If the job has forgotten the attempt, this has only its IDs, node, state and time of exit.
+    #[prost(message, optional, tag = "1")]
+    pub attempt: ::core::option::Option<TaskAttempt>,
+    /// One for each of the job's outputs.
+    #[prost(message, repeated, tag = "2")]
+    pub outputs: ::prost::alloc::vec::Vec<OutputResult>,
+    /// As in UploadAnswer.
+    #[prost(string, tag = "3")]
+    pub warning: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct OutputResult {
+    #[prost(string, tag = "1")]
+    pub output: ::prost::alloc::string::String,
+    #[prost(enumeration = "ResultState", tag = "2")]
+    pub state: i32,
+    /// Set if it is stored.
+    #[prost(message, optional, tag = "3")]
+    pub file: ::core::option::Option<StoredFile>,
+}
+/// The results of a job's successful tasks.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Manifest {
+    /// For each state that occurs.
+    #[prost(message, repeated, tag = "1")]
+    pub counts: ::prost::alloc::vec::Vec<ResultCount>,
+    /// Of those that are stored: their size, and when the first one expires.
+    #[prost(uint64, tag = "2")]
+    pub stored_bytes: u64,
+    #[prost(uint64, optional, tag = "3")]
+    pub expire_ms: ::core::option::Option<u64>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ResultCount {
+    #[prost(enumeration = "ResultState", tag = "1")]
+    pub state: i32,
+    #[prost(uint32, tag = "2")]
+    pub count: u32,
+    /// A sentence about the first of them.
+    #[prost(string, tag = "3")]
+    pub example: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CheckpointState {
@@ -11590,6 +11670,12 @@ pub struct CheckpointState {
     /// Why the last try to save one has failed. Empty: it has not.
     #[prost(string, tag = "3")]
     pub problem: ::prost::alloc::string::String,
+    /// Why the task has started, or will start, from an earlier checkpoint than its newest. Empty: it has not.
+    #[prost(string, tag = "4")]
+    pub fallback: ::prost::alloc::string::String,
+    /// The newest one. Its `output` is the directory.
+    #[prost(message, optional, tag = "5")]
+    pub file: ::core::option::Option<StoredFile>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ResultRequest {
@@ -11601,6 +11687,12 @@ pub struct ResultRequest {
     /// As in GetInputRequest.
     #[prost(bool, tag = "3")]
     pub direct: bool,
+    /// That of an attempt in TaskRecord.results. Empty: the first one there.
+    #[prost(string, tag = "4")]
+    pub start_id: ::prost::alloc::string::String,
+    /// Only in ReadResult, instead of `output`: the task's newest checkpoint.
+    #[prost(bool, tag = "5")]
+    pub checkpoint: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteResultResponse {}
@@ -11616,6 +11708,11 @@ pub struct ListNodeResultsResponse {
     pub attempts: ::prost::alloc::vec::Vec<TaskAttempt>,
     #[prost(uint32, tag = "2")]
     pub count: u32,
+    /// The same for checkpoints.
+    #[prost(message, repeated, tag = "3")]
+    pub checkpoints: ::prost::alloc::vec::Vec<TaskAttempt>,
+    #[prost(uint32, tag = "4")]
+    pub checkpoint_count: u32,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SubmitJobRequest {
@@ -11663,6 +11760,9 @@ pub struct GetJobResponse {
     /// With `attach`: those of the job's first 1,000 tasks that have changed since the last message.
     #[prost(message, repeated, tag = "5")]
     pub tasks: ::prost::alloc::vec::Vec<TaskRecord>,
+    /// With `with_specification`, for a job with outputs.
+    #[prost(message, optional, tag = "6")]
+    pub manifest: ::core::option::Option<Manifest>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListJobsRequest {
@@ -11959,6 +12059,54 @@ impl JobState {
             "JOB_STATE_SUCCEEDED" => Some(Self::Succeeded),
             "JOB_STATE_FAILED" => Some(Self::Failed),
             "JOB_STATE_CANCELLED" => Some(Self::Cancelled),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum ResultState {
+    Unspecified = 0,
+    /// its node has not uploaded it yet
+    Due = 1,
+    Stored = 2,
+    /// the task has written nothing there
+    Absent = 3,
+    /// it stays on its node; TaskAttempt.store_problem says why
+    Refused = 4,
+    /// the store has lost it, or its node was removed before the upload
+    Lost = 5,
+    Deleted = 6,
+    Expired = 7,
+}
+impl ResultState {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "RESULT_STATE_UNSPECIFIED",
+            Self::Due => "RESULT_STATE_DUE",
+            Self::Stored => "RESULT_STATE_STORED",
+            Self::Absent => "RESULT_STATE_ABSENT",
+            Self::Refused => "RESULT_STATE_REFUSED",
+            Self::Lost => "RESULT_STATE_LOST",
+            Self::Deleted => "RESULT_STATE_DELETED",
+            Self::Expired => "RESULT_STATE_EXPIRED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "RESULT_STATE_UNSPECIFIED" => Some(Self::Unspecified),
+            "RESULT_STATE_DUE" => Some(Self::Due),
+            "RESULT_STATE_STORED" => Some(Self::Stored),
+            "RESULT_STATE_ABSENT" => Some(Self::Absent),
+            "RESULT_STATE_REFUSED" => Some(Self::Refused),
+            "RESULT_STATE_LOST" => Some(Self::Lost),
+            "RESULT_STATE_DELETED" => Some(Self::Deleted),
+            "RESULT_STATE_EXPIRED" => Some(Self::Expired),
             _ => None,
         }
     }

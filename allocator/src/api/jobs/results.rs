@@ -23,7 +23,7 @@ impl JobService {
         rights: &Rights,
         request: v1::ResultRequest,
     ) -> Result<ChunkStream, Status> {
-        let v1::ResultRequest { job, output, direct } = request;
+        let v1::ResultRequest { job, output, direct, .. } = request;
         let (selected, task) = self.find_own(rights, job, |name| Thing::Output(name)).await?;
         let task_id = only(task)?.task_id;
         let missing = format!("the store has no result {output:?} of {task_id}");
@@ -65,7 +65,11 @@ impl JobService {
             let attempts: Vec<_> = listed
                 .map(|(job, it)| attempt_out(it, viewer.sees_all_of(job.summary())))
                 .collect();
-            v1::ListNodeResultsResponse { count: (attempts.len() + found.count()) as u32, attempts }
+            v1::ListNodeResultsResponse {
+                count: (attempts.len() + found.count()) as u32,
+                attempts,
+                ..Default::default()
+            }
         });
         Ok(listed.await?)
     }

@@ -45,6 +45,7 @@ fn upload_out(upload: &Upload) -> v1::Upload {
         container_id: upload.container_id.clone(),
         paths: upload.paths.iter().map(path).collect(),
         version: upload.version,
+        carried: Vec::new(),
     }
 }
 

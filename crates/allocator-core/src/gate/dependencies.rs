@@ -183,6 +183,7 @@ impl Subjects {
             | Command::Move(_)
             | Command::WorkSaved(_)
             | Command::Uploading(..)
+            | Command::HasOnlyCopy(..)
             | Command::RegistryWritable(_)
             | Command::Step
             | Command::Wake => false,

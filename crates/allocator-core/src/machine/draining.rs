@@ -151,7 +151,8 @@ impl Machine {
             // With an agent that is gone for good, unacknowledged updates would be lost.
             let is_idle =
                 agent.tasks.is_empty() || !drain.mark_gone && !self.has_active_tasks(agent);
-            if is_idle && !self.may_upload(agent) {
+            let would_lose_files = drain.mark_gone && self.state.with_only_copy.contains(&id);
+            if is_idle && !self.may_upload(agent) && !would_lose_files {
                 match self.postponed.is_some() {
                     true => postponed.push(id),
                     false => self.drained(now, id, drain, effects),
@@ -176,6 +177,15 @@ impl Machine {
         if is_uploading {
             self.state.uploading.insert(id);
         } else if self.state.uploading.remove(&id) {
+            self.draining_check.insert(id);
+        }
+        Reply::Done
+    }
+
+    pub(crate) fn set_only_copy(&mut self, id: AgentId, has_one: bool) -> Reply {
+        if has_one {
+            self.state.with_only_copy.insert(id);
+        } else if self.state.with_only_copy.remove(&id) {
             self.draining_check.insert(id);
         }
         Reply::Done

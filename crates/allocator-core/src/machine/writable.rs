@@ -115,6 +115,7 @@ impl Machine {
             | Command::Move(_)
             | Command::WorkSaved(_)
             | Command::Uploading(..)
+            | Command::HasOnlyCopy(..)
             | Command::AnswerInverse { .. }
             | Command::RegistryWritable(_)
             | Command::Step

@@ -228,6 +228,8 @@ pub enum Command {
     WorkSaved(TaskHandle),
     /// Whether files of jobs are on their way from an agent to the store. Its drain waits for them.
     Uploading(AgentId, bool),
+    /// Whether an agent has the only copy of a result or checkpoint. A drain removes no such agent.
+    HasOnlyCopy(AgentId, bool),
     /// The operator changes a role; absent settings stay.
     SetRole {
         /// The role.

@@ -28,7 +28,7 @@ use thiserror::Error;
 
 /// The newest format of records that this allocator knows. Format 1 is read too: it stored quotas by
 /// the position of each kind. Up to format 3, the maintenance schedule was one record.
-pub const FORMAT: u64 = 8;
+pub const FORMAT: u64 = 9;
 
 /// Maximum size of a record's value. Every registry can store it.
 pub const MAX_RECORD_BYTES: usize = 256 << 10;
@@ -48,8 +48,8 @@ impl Version {
     pub const OWN: Self = Self { format: FORMAT, needs: 2 };
     /// Allocators up to format 4 would let everybody into a closed cluster.
     const CLOSED: Self = Self { format: FORMAT, needs: 5 };
-    /// Allocators up to format 6 cannot read the records of jobs. Those of format 7 would delete their stored results.
-    const WITH_JOBS: Self = Self { format: FORMAT, needs: 8 };
+    /// Allocators up to format 6 cannot read the records of jobs. Those up to 8 would delete their stored results.
+    const WITH_JOBS: Self = Self { format: FORMAT, needs: 9 };
 
     /// What a registry has to say from now on, if these records are in it.
     #[must_use]

@@ -56,6 +56,8 @@ pub struct State {
     pub removing: BTreeMap<AgentId, BTreeSet<VolumeName>>,
     /// Agents from which files of jobs are on their way to the store.
     pub uploading: BTreeSet<AgentId>,
+    /// The agents that have the only copy of a result or checkpoint.
+    pub with_only_copy: BTreeSet<AgentId>,
     /// Agents that are declared lost, now or when that may be.
     pub losses: Losses,
     /// Decisions of operators about removed agents.
