@@ -31,7 +31,7 @@ pub(crate) fn ended(
         jobs.iter().flat_map(|job| job.attempts.newest_first().map(move |attempt| (*job, attempt)));
     let is_wanted = |(job, attempt): &(&Job, &Attempt)| {
         attempt.finished_ms >= query.since_ms
-            && !(query.failed && attempt.state == TaskState::Finished)
+            && !(query.failed && (attempt.state == TaskState::Finished || attempt.continues))
             && is_called(&attempt.task_id, &job.summary().framework_name, &query.name)
     };
     let mut found: Vec<_> = attempts
@@ -76,6 +76,7 @@ fn row(job: &Job, attempt: &Attempt) -> v1::EndedTask {
         ended_ms: attempt.finished_ms,
         exit_code: attempt.exit_code,
         signal: attempt.signal,
+        continues: attempt.continues,
         cpus: attempt.request.cpus(),
         memory_mib: attempt.request.memory_mib(),
         cpu_seconds: attempt.usage.cpu_seconds,

@@ -98,6 +98,7 @@ impl From<TaskArchive> for v1::EndedTask {
             cpu_seconds: past.cpu_seconds,
             peak_memory_mib: past.peak_memory_mib,
             has_own_volumes: past.has_own_volumes,
+            continues: false,
         }
     }
 }

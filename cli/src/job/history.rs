@@ -75,7 +75,11 @@ struct Listing {
 impl From<EndedTask> for Ended {
     fn from(task: EndedTask) -> Self {
         Self {
-            state: state::state_word(task.state),
+            state: if task.continues {
+                "checkpointed".to_owned()
+            } else {
+                state::state_word(task.state)
+            },
             reason: state::reason_word(task.reason),
             task_id: task.task_id,
             exit_code: task.exit_code,

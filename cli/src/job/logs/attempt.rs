@@ -233,7 +233,12 @@ impl AttemptLog {
         if let Some(end) =
             self.attempt.terminal_status().filter(|it| it.state() != TaskState::Finished)
         {
-            let text = format!("headroom: {}{}", self.attempt.task_id, describe(&end));
+            let how = if self.attempt.continues {
+                " exited to save a checkpoint".to_owned()
+            } else {
+                describe(&end)
+            };
+            let text = format!("headroom: {}{how}", self.attempt.task_id);
             output::note(paint(text, Tone::Faint, self.format.output.color_errors));
         }
         Ok(())
