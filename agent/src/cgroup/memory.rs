@@ -100,6 +100,11 @@ impl Group {
         Ok(amounts.sum::<u64>() * unit_bytes)
     }
 
+    /// Its files on a tmpfs and its shared memory, which stay when its processes exit.
+    pub(crate) fn shared_memory_bytes(&self) -> Result<u64, CgroupError> {
+        control_file::read_keyed(&self.need(Controller::Memory)?.path.join("memory.stat"), "shmem")
+    }
+
     fn only_v2(&self, file: &str) -> CgroupError {
         CgroupError::NoController {
             controller: Controller::Memory.name(),

@@ -160,6 +160,10 @@ impl Members {
         }
     }
 
+    pub(super) fn shared_memory_bytes(&self) -> Option<u64> {
+        self.groups.first()?.shared_memory_bytes().ok()
+    }
+
     pub(super) fn memory_peak(&self) -> Option<MemoryPeak> {
         self.groups.first()?.open_memory_peak().ok()
     }

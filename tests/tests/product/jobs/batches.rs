@@ -70,6 +70,16 @@ fn each_task_has_its_own_result_output_files_and_usage() {
 }
 
 #[test]
+fn files_that_a_task_leaves_in_memory_do_not_count_against_the_next_one() {
+    let Some((cluster, _)) = start() else { return };
+    let tmpfs = tempfile::tempdir_in("/dev/shm").expect("a directory");
+    let write = format!("head -c 5M /dev/zero > {}/$i", tmpfs.path().display());
+    submit(&cluster, "", &format!("case $i in 2[01]?) {write};; esac"));
+    assert_eq!(exit_code(&cluster, "many"), 0);
+    assert_eq!(attempts(&cluster).len(), TASKS);
+}
+
+#[test]
 fn each_task_finds_its_input_files_and_nothing_else() {
     let Some((cluster, _)) = start() else { return };
     fs::create_dir(cluster.workspace.path().join("in")).expect("a folder");

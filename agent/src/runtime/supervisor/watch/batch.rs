@@ -30,6 +30,9 @@ use std::{
 };
 
 const LONG: Duration = Duration::from_millis(500);
+/// What tasks leave on a tmpfs would count against the memory limit of the next ones, so more than this ends a batch.
+/// The kernel charges a cgroup in steps of this size anyway.
+const MAX_LEFT_MEMORY_BYTES: u64 = 256 << 10;
 
 impl Watch {
     /// The container's exit is that of the last task that has started.
@@ -74,6 +77,10 @@ impl Watch {
                 && Instant::now() < until
                 && !self.dir.join(KILL_FILE).exists()
                 && !self.members.is_preempted(container.spec.class)
+                && self
+                    .members
+                    .shared_memory_bytes()
+                    .is_none_or(|left| left <= MAX_LEFT_MEMORY_BYTES)
                 && self.discard_private_dir(&layout);
             last = Some(exit);
             if !goes_on {
