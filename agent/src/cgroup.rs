@@ -47,6 +47,7 @@ pub use cache_limit::{CacheLimit, CacheUsage, LimitValue};
 pub use container::ContainerCgroup;
 pub use devices::can_limit_gpus;
 pub use error::CgroupError;
+pub(crate) use freezer::FreezeReason;
 pub use group::{Group, GroupDir};
 pub use hierarchy::{Controller, Hierarchy, Mode};
 pub use io::IoLimit;

@@ -61,7 +61,7 @@ impl Guard {
         let parents: Vec<_> =
             tree.into_iter().flat_map(Tree::with_predecessors).map(Tree::revocable).collect();
         let state_file = StateFile::load(&config.state_dir);
-        tree.into_iter().flat_map(Tree::with_predecessors).for_each(disk::thaw_all);
+        tree.into_iter().flat_map(Tree::with_predecessors).for_each(Tree::thaw_tasks);
         Self {
             protection,
             cache: CacheGuard::new(parents.clone(), protection, state_file.saved.cache),

@@ -1,8 +1,43 @@
 //! Stopping and resuming all processes of a group.
 
 use super::{CgroupError, Controller, Group, control_file};
+use crate::sys::mutex::lock;
+use std::{collections::BTreeSet, sync::Mutex};
+
+/// Why the agent keeps a task frozen. The kernel has one switch for both.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum FreezeReason {
+    DiskGuard,
+    Checkpoint,
+}
+
+/// With the names of the groups.
+static FREEZES: Mutex<BTreeSet<(String, FreezeReason)>> = Mutex::new(BTreeSet::new());
 
 impl Group {
+    /// [`Self::thaw_for`] has to follow, also after an error.
+    pub(crate) fn freeze_for(&self, reason: FreezeReason) -> Result<(), CgroupError> {
+        let mut freezes = lock(&FREEZES);
+        freezes.insert((self.name().to_owned(), reason));
+        self.freeze()
+    }
+
+    /// Thaws the group unless it is also frozen for another reason.
+    pub(crate) fn thaw_for(&self, reason: FreezeReason) -> Result<(), CgroupError> {
+        let mut freezes = lock(&FREEZES);
+        freezes.remove(&(self.name().to_owned(), reason));
+        if freezes.iter().any(|(name, _)| name == self.name()) { Ok(()) } else { self.thaw() }
+    }
+
+    /// Whether all its processes have stopped.
+    pub(crate) fn is_frozen(&self) -> Result<bool, CgroupError> {
+        let dir = self.need(Controller::Freezer)?;
+        if dir.v2 {
+            return Ok(control_file::read_keyed(&dir.path.join("cgroup.events"), "frozen")? == 1);
+        }
+        Ok(control_file::read(&dir.path.join("freezer.state"))?.trim() == "FROZEN")
+    }
+
     /// Stops every process of the group. Returns when asked, not when all have stopped.
     pub fn freeze(&self) -> Result<(), CgroupError> {
         self.write_freezer("FROZEN", "1")

@@ -191,6 +191,26 @@ fn a_group_below_a_frozen_slice_can_be_killed() {
 }
 
 #[test]
+fn the_guard_and_a_checkpoint_do_not_end_the_freezes_of_each_other() {
+    use FreezeReason::{Checkpoint, DiskGuard};
+    for own in [Own::any(), Own::v1()].into_iter().flatten() {
+        let container = own.0.container(Class::Guaranteed, "c1").expect("container");
+        let is_frozen = || container.is_frozen().expect("its state");
+        for [first, second] in [[Checkpoint, DiskGuard], [DiskGuard, Checkpoint]] {
+            container.freeze_for(first).expect("freeze");
+            container.freeze_for(second).expect("freeze");
+            container.thaw_for(first).expect("thaw");
+            assert!(is_frozen());
+            container.thaw_for(second).expect("thaw");
+            assert!(!is_frozen());
+        }
+        container.freeze().expect("freeze");
+        own.0.thaw_tasks();
+        assert!(!is_frozen());
+    }
+}
+
+#[test]
 fn a_frozen_group_uses_no_cpu_and_goes_on_when_thawed() {
     for own in [Own::any(), Own::v1()].into_iter().flatten() {
         let container = own.0.container(Class::Revocable, "c1").expect("container");

@@ -102,6 +102,17 @@ impl Tree {
         &self.hierarchy
     }
 
+    /// Thaws the tasks that an agent has frozen for the disk guard or for a checkpoint.
+    pub(crate) fn thaw_tasks(&self) {
+        for class in Class::ALL {
+            for task in self.slice(class).children(self.hierarchy(), Controller::Freezer) {
+                if let Err(error) = task.thaw() {
+                    tracing::warn!("a task may stay frozen: {error}");
+                }
+            }
+        }
+    }
+
     pub fn parent(&self) -> &str {
         &self.parent
     }

@@ -18,8 +18,6 @@ mod throttle;
 mod windows;
 mod writeback;
 
-pub(super) use tasks::thaw_all;
-
 use super::{ALLOCATOR, gap::Gap};
 use crate::{
     cgroup::{Group, IoLimit, Slice},

@@ -2,7 +2,7 @@
 
 use super::windows::amounts;
 use crate::{
-    cgroup::{Controller, Group, Tree},
+    cgroup::{FreezeReason, Group},
     guard::gap::Gap,
     measure::probe::{AccountId, Device, DeviceIo, IoKind, IoProbe},
     sys::{clock::now, mutex::lock, parse::value_of},
@@ -14,7 +14,6 @@ use std::{
     sync::{Arc, Mutex},
     time::Duration,
 };
-use tracing::warn;
 
 /// Time constant of a task's use of a disk.
 const AVERAGE: Duration = Duration::from_secs(2);
@@ -24,15 +23,6 @@ const DIRTY_TIMEOUT: Duration = Duration::from_secs(5);
 const NEW_TIME: Duration = Duration::from_secs(1);
 /// Tasks that use less than this share of what the heaviest one uses are not paced.
 const LIGHT_SHARE: f64 = 0.25;
-
-/// Thaws the tasks that an earlier agent left frozen.
-pub(in crate::guard) fn thaw_all(tree: &Tree) {
-    for task in tree.revocable().children(tree.hierarchy(), Controller::Freezer) {
-        if let Err(error) = task.thaw() {
-            warn!("a lent task that an earlier agent froze may stay frozen: {error}");
-        }
-    }
-}
 
 /// What the threads of the disk guard share about a task.
 pub(super) struct LentTask {
@@ -118,7 +108,12 @@ impl LentTask {
             freezes.since = now();
         }
         if (freezes.count > Some(0)) != was_frozen {
-            let written = if was_frozen { self.group.thaw() } else { self.group.freeze() };
+            let reason = FreezeReason::DiskGuard;
+            let written = if was_frozen {
+                self.group.thaw_for(reason)
+            } else {
+                self.group.freeze_for(reason)
+            };
             if written.is_ok() || self.group.exists() {
                 self.gap
                     .record("a lent task cannot be frozen, so its I/O comes in bursts", written);
