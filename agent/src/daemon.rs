@@ -249,7 +249,12 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> Result<(), D
         start_thread("headroom-web", move || http::run(listener, router, shut))?;
     }
     let link = Link {
-        uploads: Uploads { layout: config.layout(), helpers, tasks: tasks.clone() },
+        uploads: Uploads {
+            layout: config.layout(),
+            helpers,
+            tasks: tasks.clone(),
+            floor_bytes: config.disk_floor_bytes(),
+        },
         pulls,
         lends_gpus,
         members,
@@ -308,6 +313,7 @@ async fn save(meter: &mpsc::Sender<meter::Message>) {
 /// Removes the agent's cgroups unless tasks still run in them.
 fn leave(tree: Option<&Tree>) {
     tree.into_iter().for_each(helper::clear_all);
+    tree.into_iter().flat_map(Tree::with_predecessors).for_each(Tree::thaw_tasks);
     let remain = |tree: &Tree| Class::ALL.map(|class| tree.ids(class).unwrap_or_default().len());
     let running: usize = tree.into_iter().flat_map(Tree::with_predecessors).flat_map(remain).sum();
     info!(running, "shutting down; tasks keep running");

@@ -6,6 +6,7 @@ mod directory_identity;
 pub(crate) mod directory_probe;
 pub(crate) mod downloads;
 pub(crate) mod exec_session;
+mod freezes;
 pub(crate) mod helper;
 pub mod logs;
 pub mod membership;

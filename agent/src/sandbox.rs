@@ -3,7 +3,6 @@
 pub mod archive;
 pub(crate) mod cache_entry;
 pub mod fetcher;
-pub(crate) mod removal;
-pub mod snapshot;
+pub mod removal;
 pub(crate) mod spare;
 pub(crate) mod usage;

@@ -5,15 +5,16 @@ use std::io::{self, BufWriter, Read};
 use std::path::{Component, Path, PathBuf};
 
 use clap::Args;
-use headroom_agent::sandbox::archive;
-use headroom_proto::v1::exec_start::Action;
+use headroom_agent::sandbox::archive::{Listing, RESULT_PREFIX, Selection, Unpacker, move_tree};
+use headroom_agent::sandbox::removal::remove_tree;
+use headroom_proto::v1::{exec_input::Input, exec_start::Action};
 use tokio::task::spawn_blocking;
 
 use crate::client::Client;
-use crate::exec_stream::{ExecStream, PIECE_BYTES};
+use crate::exec_stream::{Absent, ExecStream, PIECE_BYTES};
 use crate::exit;
 use crate::failure::Failure;
-use crate::job_client;
+use crate::{job_client, output, table};
 
 const ACTION: &str = "cannot copy that";
 
@@ -45,7 +46,7 @@ pub(crate) async fn cp(args: &CpArgs, client: &Client) -> Result<(), Failure> {
     match (in_task(&args.from), in_task(&args.to)) {
         (Some((task, path)), None) => {
             let (task, framework) = ids(task).await?;
-            fetch(client, (&task, &framework), path, &args.to, |_| true).await
+            fetch(client, (&task, &framework), path, None, &args.to, |_| true).await
         }
         (None, Some((task, path))) => {
             let (task, framework) = ids(task).await?;
@@ -73,23 +74,46 @@ fn text(path: &Path) -> String {
     tidy(path).to_string_lossy().into_owned()
 }
 
-/// `is_wanted` gets the path of each entry of the archive.
+/// `result`: the output at or below `from` that is meant. `is_wanted` gets the path of each entry of the archive.
 pub(crate) async fn fetch(
     client: &Client,
     task: (&str, &str),
     from: &str,
+    result: Option<&Selection>,
     to: &str,
     is_wanted: impl Fn(&Path) -> bool + Send + 'static,
 ) -> Result<(), Failure> {
     let local = |source| Failure::Io { action: ACTION, source };
-    let exec = ExecStream::open(client, task, Action::Pack(text(from.as_ref()))).await?;
+    let prefix = if result.is_some() { RESULT_PREFIX } else { "" };
+    let path = format!("{prefix}{}", text(from.as_ref()));
+    let exec = ExecStream::open(client, task, Action::Pack(path.clone())).await?;
+    if let Some(result) = result {
+        let request = serde_json::to_vec(result).map_err(|error| local(error.into()))?;
+        exec.input().send(Input::Data(request)).await;
+        exec.input().send(Input::Closed(true)).await;
+    }
     let (reader, writer) = io::pipe().map_err(local)?;
     let (name, to) = (tidy(from.as_ref()).file_name().map(PathBuf::from), to.to_owned());
     let unpacked = spawn_blocking(move || receive(reader, name.as_deref(), &to, &is_wanted));
-    let sent = finish(exec, writer).await;
+    let sent = finish(exec, writer).await.map_err(|failure| with_typed_absence(failure, &path));
     let unpacked = unpacked.await.map_err(io::Error::other).flatten().map_err(local);
     // Whichever side has failed first has made the other one fail.
     if sent.as_ref().is_err_and(Failure::is_closed_pipe) { unpacked } else { sent.and(unpacked) }
+}
+
+/// Nodes before 0.7 say only in words that nothing is at `path`, and their allocators pass on only those.
+fn with_typed_absence(failure: Failure, path: &str) -> Failure {
+    let words = format!(
+        "{}: {}",
+        path.trim_start_matches(RESULT_PREFIX),
+        io::Error::from(nix::Error::ENOENT)
+    );
+    match failure {
+        Failure::Call { message, .. } if message.trim_start_matches(RESULT_PREFIX) == words => {
+            Absent(words).into_failure(ACTION)
+        }
+        other => other,
+    }
 }
 
 /// Unpacks an archive of `name`, or without one of a folder's content.
@@ -106,8 +130,8 @@ fn receive(
             // Nothing has the name before it is whole.
             let beside = place.with_file_name(format!(".headroom-cp-{}", std::process::id()));
             let moved = unpack(&mut from, Some(name), &beside, is_wanted)
-                .and_then(|()| fs::rename(beside.join(name), place));
-            let _ = fs::remove_dir_all(beside);
+                .and_then(|()| move_tree(&beside.join(name), place));
+            let _ = remove_tree(&beside);
             moved?;
         }
         _ => unpack(&mut from, name, place, is_wanted)?,
@@ -127,30 +151,19 @@ fn print(from: impl Read) -> io::Result<()> {
     Ok(())
 }
 
-pub(crate) fn unpack(
+fn unpack(
     from: impl Read,
     name: Option<&Path>,
     folder: &Path,
     is_wanted: Filter<'_>,
 ) -> io::Result<()> {
-    let (mut archive, mut folders) = (tar::Archive::new(from), Vec::new());
-    for entry in archive.entries()? {
-        let mut entry = entry?;
+    Unpacker::new(folder).unpack(from, |path| {
         // A node must not write what nobody has asked it for.
-        if name.is_some_and(|name| !entry.path().is_ok_and(|path| path.starts_with(name))) {
+        if name.is_some_and(|name| !path.starts_with(name)) {
             return Err(io::Error::other("the node has sent another file"));
         }
-        if !is_wanted(&tidy(&entry.path()?)) {
-            continue;
-        }
-        fs::create_dir_all(folder)?;
-        match entry.header().entry_type().is_dir() {
-            true => folders.push(entry),
-            false => _ = entry.unpack_in(folder)?,
-        }
-    }
-    // They come last, because their modes may forbid to write into them.
-    folders.into_iter().rev().try_for_each(|mut entry| entry.unpack_in(folder).map(drop))
+        Ok(is_wanted(&tidy(path)))
+    })
 }
 
 async fn send(client: &Client, task: (&str, &str), from: &str, to: &str) -> Result<(), Failure> {
@@ -166,7 +179,8 @@ async fn send(client: &Client, task: (&str, &str), from: &str, to: &str) -> Resu
     let exec = ExecStream::open(client, task, Action::Unpack(text(folder))).await?;
     let (input, name) = (exec.input(), PathBuf::from(name));
     let packed = spawn_blocking(move || {
-        archive::pack(&source, &name, BufWriter::with_capacity(PIECE_BYTES, input.clone()))?;
+        Listing::of_local_copy(&source, &name)?
+            .pack(BufWriter::with_capacity(PIECE_BYTES, input.clone()))?;
         input.close()
     });
     let mut received = std::pin::pin!(finish(exec, io::sink()));
@@ -181,10 +195,14 @@ async fn send(client: &Client, task: (&str, &str), from: &str, to: &str) -> Resu
 
 pub(crate) async fn finish(exec: ExecStream, out: impl io::Write) -> Result<(), Failure> {
     let mut text = Vec::new();
-    if exec.finish(out, &mut text).await? == exit::OK {
+    let exit_code = exec.finish(out, &mut text).await?;
+    let text = String::from_utf8_lossy(&text);
+    if exit_code == exit::OK {
+        for warning in text.lines() {
+            output::note(format_args!("{}", table::clean(warning)));
+        }
         return Ok(());
     }
-    let text = String::from_utf8_lossy(&text);
     Err(Failure::Call {
         action: ACTION,
         message: text.trim().trim_start_matches("headroom: ").to_owned(),
@@ -200,7 +218,8 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let (file, mut packed) = (dir.path().join("file"), Vec::new());
         fs::write(&file, "content").expect("a file");
-        archive::pack(&file, Path::new(".bashrc"), &mut packed).expect("packed");
+        let listing = Listing::of_local_copy(&file, Path::new(".bashrc")).expect("listed");
+        listing.pack(&mut packed).expect("packed");
         let to = dir.path().to_string_lossy();
         assert!(receive(&packed[..], Some(Path::new("result")), &to, &|_| true).is_err());
         assert!(!dir.path().join(".bashrc").exists());

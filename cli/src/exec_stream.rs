@@ -18,6 +18,21 @@ const MAX_PIECES: usize = 4;
 pub(crate) const PIECE_BYTES: usize = 64 << 10;
 const ACTION: &str = "cannot do that in the task";
 
+/// A sandbox has nothing at a path, or nothing that matches a glob.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(crate) struct Absent(pub(crate) String);
+
+impl Absent {
+    pub(crate) fn into_failure(self, action: &'static str) -> Failure {
+        Failure::Io { action, source: io::Error::new(io::ErrorKind::NotFound, self) }
+    }
+
+    pub(crate) fn is_cause_of(failure: &Failure) -> bool {
+        matches!(failure, Failure::Io { source, .. } if source.get_ref().is_some_and(|it| it.is::<Self>()))
+    }
+}
+
 pub(crate) struct ExecStream {
     input: Sender,
     output: Streaming<ExecOutput>,
@@ -89,6 +104,9 @@ impl ExecStream {
                 Some(Output::Stderr(data)) => errors.write_all(&data),
                 Some(Output::ExitCode(code)) => {
                     return Ok(code.try_into().unwrap_or(exit::RUN_FAILED));
+                }
+                Some(Output::Error(text)) if message.is_not_found => {
+                    return Err(Absent(text).into_failure("cannot copy that"));
                 }
                 Some(Output::Error(message)) => return Err(failed(message)),
                 Some(Output::Ticket(_)) | None => Ok(()),

@@ -1,11 +1,11 @@
 //! Downloads input files from the allocator when supervisors ask for them, each only once. It passes their requests
-//! for images on.
+//! for images on, and those of uploaders for freezes.
 
 mod parts;
 
 use crate::runtime::inputs::{DONE, IMAGE_OF, RETRY, with_socket};
 use crate::{
-    link::{allocator_check, keep_alive, membership, pulls::Pulls},
+    link::{allocator_check, freezes, keep_alive, membership, pulls::Pulls},
     runtime::{
         containers::{Layout, SupervisorSpec},
         supervisor::SPEC_FILE,
@@ -27,6 +27,7 @@ use std::{
     fs, io,
     os::unix::net,
     sync::{Arc, Weak},
+    thread,
     time::Instant,
 };
 use tokio::{
@@ -78,6 +79,12 @@ impl Downloads {
     async fn answer(self: Arc<Self>, mut supervisor: UnixStream) -> io::Result<()> {
         let mut uri = String::new();
         BufReader::new((&mut supervisor).take(MAX_REQUEST_BYTES)).read_line(&mut uri).await?;
+        if let Some(container) = uri.trim_end().strip_prefix(freezes::FREEZE).map(str::to_owned) {
+            let uploader = supervisor.into_std()?;
+            // No download may delay the thaw. The uploaders' slots bound these threads.
+            let serve = move || freezes::serve(&self.layout, &container, &uploader);
+            return thread::Builder::new().name("headroom-freeze".into()).spawn(serve).map(drop);
+        }
         let done = match uri.trim_end().strip_prefix(IMAGE_OF) {
             None => self.get(uri.trim_end()).await.map(|()| String::new()),
             Some(container) => tokio::select! {
@@ -138,7 +145,7 @@ impl Downloads {
         let (channel, dir) = (connect(&allocators, true).await?, self.layout.inputs());
         match Content::get(channel.clone(), id, direct).await? {
             Content::File(chunks) => chunks.save(id, &dir, MIN_FREE_BYTES).await,
-            Content::Parts(parts) => parts::join(channel, parts, id, &dir, direct).await,
+            Content::Parts(parts) => parts::join(channel, parts, id, &dir).await,
         }
     }
 }

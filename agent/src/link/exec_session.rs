@@ -12,13 +12,14 @@ use crate::{
         exec_streams::{self, Caller},
         supervisor::{COPIED_FILE, EXIT_FILE, SPEC_FILE, STARTING_FILE, exec_helper},
     },
+    sandbox::archive::RESULT_PREFIX,
     state::checkpoint,
 };
 use headroom_client::discovery::Allocators;
 use headroom_proto::v1::{
     self as wire, agent_link_client::AgentLinkClient, exec_output::Output, exec_start::Action,
 };
-use std::{error::Error, path::Path, process::Command};
+use std::{error::Error, io, path::Path, process::Command};
 use tokio::sync::{Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Endpoint;
@@ -42,13 +43,28 @@ pub(crate) async fn answer(
         Ok(caller) => caller,
         Err(error) => return warn!("cannot answer `headroom exec`: {error}"),
     };
+    let packed_path = match order.start.as_ref().and_then(|start| start.action.as_ref()) {
+        Some(Action::Pack(path)) => Some(path.trim_start_matches(RESULT_PREFIX).to_owned()),
+        _ => None,
+    };
     let done = match SESSIONS.try_acquire() {
         Ok(_place) => run_session(order, (&layout, &access), &mut caller).await,
         Err(_) => {
             Err(format!("the node serves {MAX_SESSIONS} such calls already; try again later"))
         }
     };
-    caller.end(done.map_or_else(Output::Error, Output::ExitCode)).await;
+    let last = match packed_path {
+        Some(path) if done == Ok(exec_helper::NOT_FOUND.into()) => {
+            // Clients before 0.7 look for these words.
+            let message = format!("{path}: {}", io::Error::from_raw_os_error(libc::ENOENT));
+            wire::ExecOutput { output: Some(Output::Error(message)), is_not_found: true }
+        }
+        _ => wire::ExecOutput {
+            output: Some(done.map_or_else(Output::Error, Output::ExitCode)),
+            is_not_found: false,
+        },
+    };
+    caller.end(last).await;
 }
 
 async fn call_back(

@@ -135,9 +135,10 @@ pub(super) fn read_order<T: DeserializeOwned>() -> io::Result<T> {
     Ok(order)
 }
 
-pub(super) fn exit_with_agent() -> io::Result<()> {
+pub(super) fn exit_with_agent(clean_up: impl FnOnce() + Send + 'static) -> io::Result<()> {
     let wait = || {
         let _ = io::copy(&mut io::stdin(), &mut io::sink());
+        clean_up();
         raise(Signal::SIGKILL)
     };
     thread::Builder::new().spawn(wait).map(drop)

@@ -89,7 +89,7 @@ fn carry_out() -> Result<String, ImageError> {
     let here = Path::new(".");
     let user = user.as_deref().map(TaskUser::resolve).transpose().map_err(io::Error::other)?;
     confine_helper(user.flatten(), target.as_ref().map(|_| here))?;
-    helper::exit_with_agent()?;
+    helper::exit_with_agent(|| {})?;
 
     let Some(Target { principal, max_bytes, floor: (bytes, inodes), .. }) = target else {
         return Registry::new(&reference, login, &fetch)?.resolve();

@@ -1,11 +1,14 @@
 //! The helper that sends results and checkpoints from sandboxes to the store, and writes its report to standard output.
 //! If it or the agent crashes, the allocator gets no answer and repeats the order.
 
+mod checkpoint;
+
 use crate::{
-    link::{downloads, helper, logs},
-    runtime::containers::Layout,
-    sandbox::snapshot::{Purpose, Snapshot, SnapshotError},
+    link::{downloads, freezes, helper, logs},
+    runtime::containers::{Layout, free_and_floor},
+    sandbox::archive::{CopyLimits, Listing, PackError, Selection},
 };
+use checkpoint::{Checkpoint, RunningTask, Snapshot};
 use headroom_client::Allocators;
 use headroom_proto::v1::{self as wire, inputs_client::InputsClient};
 use headroom_server::{
@@ -17,27 +20,31 @@ use prost::Message as _;
 use serde::{Deserialize, Serialize};
 use std::{
     io::{self, Write as _},
-    os::fd::OwnedFd,
     path::PathBuf,
     process::ExitCode,
     sync::Arc,
-    thread,
     time::{Duration, Instant},
 };
 use thiserror::Error;
-use tokio::task::block_in_place;
+use tokio::{
+    sync::Semaphore,
+    task::{JoinError, JoinHandle, block_in_place},
+};
 use tonic::{Code, transport::Channel};
 
 /// No further upload of an order begins after this time, so that those which are done get recorded.
 const ORDER_TIME: Duration = Duration::from_secs(10);
 /// Before a larger file is read, the store is asked whether it has space.
 const SMALL_BYTES: u64 = 1 << 20;
-/// A checkpoint of several files is taken for whole if none has changed for so long.
-const QUIET_TIME: Duration = Duration::from_secs(1);
-/// A task that never pauses so long has its files taken at a moment when it has none of them open for writing.
-const QUIET_TIMEOUT: Duration = Duration::from_secs(3);
-const BUSY_TIMEOUT: Duration = Duration::from_secs(5);
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// Of a problem or warning, so that the report for a whole order fits into one message.
+const MAX_NOTE_BYTES: usize = 1_024;
+/// So many small archives are sent at once. One with many files or bytes takes several of these slots, which keeps the
+/// process within its memory limit.
+const MAX_PARALLEL_UPLOADS: u32 = 32;
+const FILES_PER_SLOT: usize = 4_000;
+const BYTES_PER_SLOT: u64 = 2 << 20;
+/// However large they are, two archives can be sent at once.
+const MAX_SLOTS_FOR_BYTES: u64 = 14;
 
 /// One line of JSON.
 #[derive(Debug, Serialize, Deserialize)]
@@ -47,6 +54,7 @@ pub(crate) struct Order {
     pub(crate) leader: String,
     /// Whether the cluster has one allocator, at whose address a stranger could listen.
     pub(crate) is_alone: bool,
+    pub(crate) floor_bytes: Option<u64>,
     /// An encoded `UploadFiles`.
     pub(crate) files: Vec<u8>,
 }
@@ -55,17 +63,35 @@ pub(crate) struct Order {
 enum UploadError {
     #[error("its sandbox was deleted")]
     NoSandbox,
+    #[error("its checkpoint directory was deleted")]
+    NoCheckpoint,
+    #[error("the upload has failed: {0}")]
+    Panic(#[from] JoinError),
     #[error(transparent)]
-    Snapshot(#[from] SnapshotError),
+    Pack(#[from] PackError),
     #[error(transparent)]
     Store(#[from] StoreError),
 }
 
 impl UploadError {
+    /// Whether a checkpoint might be stored without its outputs. A broken connection is no reason to give those up.
+    fn may_be_caused_by_outputs(&self, is_running: bool) -> bool {
+        match self {
+            Self::Pack(_) | Self::Store(StoreError::Read(_) | StoreError::Checksum) => {
+                is_running || !self.is_temporary()
+            }
+            Self::Store(StoreError::Call(status)) => {
+                [Code::OutOfRange, Code::ResourceExhausted].contains(&status.code())
+            }
+            _ => false,
+        }
+    }
+
     fn is_temporary(&self) -> bool {
         match self {
-            Self::NoSandbox => false,
-            Self::Snapshot(error) => error.is_temporary(),
+            Self::NoSandbox | Self::NoCheckpoint => false,
+            Self::Panic(_) => true,
+            Self::Pack(error) => error.is_temporary(),
             Self::Store(error) => {
                 !matches!(error, StoreError::Call(status) if status.code() == Code::OutOfRange)
             }
@@ -89,58 +115,100 @@ pub fn run() -> ExitCode {
 }
 
 fn carry_out() -> io::Result<wire::UploadReport> {
-    let Order { state_dir, leader, is_alone, files } = helper::read_order()?;
+    let Order { state_dir, leader, is_alone, floor_bytes, files } = helper::read_order()?;
     let order = wire::UploadFiles::decode(&*files)?;
     // SAFETY: no handler is installed. The signal says that a task has opened a file on which this process has a lease.
     unsafe { signal(Signal::SIGIO, SigHandler::SigIgn) }?;
-    helper::exit_with_agent()?;
+    let layout = Layout::new(state_dir);
+    helper::exit_with_agent(thaw_tasks(layout.clone(), &order))?;
+    let floor_bytes =
+        free_and_floor(layout.state(), floor_bytes).map_or(0, |(_, floor)| floor.bytes);
+    let limits = CopyLimits { directory: layout.meta(), floor_bytes };
     let runtime =
         tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
-    let layout = Layout::new(state_dir);
     let leader: Allocators = leader.parse().map_err(io::Error::other)?;
     let report = runtime.block_on(async {
         let allocators = downloads::allocators(&layout, Some(&leader))?;
         let store = InputsClient::new(downloads::connect(&allocators, is_alone).await?);
-        Ok::<_, StoreError>(Uploader { layout, store, order: &order }.answer_all().await)
+        let slots = Arc::new(Semaphore::new(MAX_PARALLEL_UPLOADS as usize));
+        let uploader = Arc::new(Uploader { layout, limits, store, order, slots });
+        Ok::<_, StoreError>(uploader.answer_all().await)
     });
     runtime.shutdown_background();
     report.map_err(io::Error::other)
 }
 
-/// Waits for a moment at which a running task does not write its checkpoint.
-fn quiet_snapshot(sandbox: &OwnedFd, path: &str) -> Result<Snapshot, SnapshotError> {
-    let (began, take) = (Instant::now(), || {
-        Snapshot::take(sandbox, (path, ""), Purpose::Checkpoint { is_running: true })
-    });
-    loop {
-        let taken = take().and_then(|first| {
-            let is_quiet = first.age() >= QUIET_TIME || began.elapsed() >= QUIET_TIMEOUT;
-            let version = first.version();
-            drop(first);
-            let second = Some(take()?).filter(|second| is_quiet && second.version() == version);
-            second.ok_or_else(|| SnapshotError::Busy(path.into()))
-        });
-        match taken {
-            Err(SnapshotError::Busy(_)) if began.elapsed() < BUSY_TIMEOUT => {
-                thread::sleep(POLL_INTERVAL)
-            }
-            taken => return taken,
-        }
+/// What has to be done if the agent dies, which may have frozen tasks for this process.
+fn thaw_tasks(layout: Layout, order: &wire::UploadFiles) -> impl FnOnce() + use<> {
+    let running = order.uploads.iter().filter(|upload| upload.container_id.is_empty());
+    let sandboxes: Vec<_> = running.filter_map(|it| logs::sandbox_of(&layout, it)).collect();
+    move || sandboxes.iter().for_each(|(_, container)| freezes::thaw_directly(&layout, container))
+}
+
+fn selection_in(path: &wire::UploadPath) -> Selection {
+    Selection { path: path.path.clone(), glob: path.glob.clone() }
+}
+
+fn slots_for(listing: &Listing) -> u32 {
+    let for_files = (listing.len() / FILES_PER_SLOT) as u32;
+    let for_bytes = (listing.estimated_bytes() / BYTES_PER_SLOT).min(MAX_SLOTS_FOR_BYTES) as u32;
+    (1 + for_files + for_bytes).min(MAX_PARALLEL_UPLOADS)
+}
+
+/// What has become of one path of an upload.
+#[derive(Default)]
+struct Sent {
+    archive: wire::StoredFile,
+    version: u64,
+    is_unchanged: bool,
+    open_files: usize,
+    warnings: Vec<String>,
+}
+
+type Transfer = JoinHandle<Result<Sent, UploadError>>;
+
+async fn answer_of(
+    transfers: Result<Vec<Transfer>, UploadError>,
+) -> Result<wire::UploadAnswer, UploadError> {
+    let mut answer = wire::UploadAnswer::default();
+    let mut warnings = Vec::new();
+    for transfer in transfers? {
+        let sent = transfer.await??;
+        answer.archives.push(sent.archive);
+        answer.version = sent.version;
+        answer.is_unchanged = sent.is_unchanged;
+        answer.open_files += sent.open_files as u32;
+        warnings.extend(sent.warnings);
     }
+    answer.warning = shortened(warnings.join("; "));
+    Ok(answer)
 }
 
-struct Uploader<'a> {
+fn shortened(mut text: String) -> String {
+    text.truncate(text.floor_char_boundary(MAX_NOTE_BYTES));
+    text
+}
+
+struct Uploader {
     layout: Layout,
+    limits: CopyLimits,
     store: InputsClient<Channel>,
-    order: &'a wire::UploadFiles,
+    order: wire::UploadFiles,
+    slots: Arc<Semaphore>,
 }
 
-impl Uploader<'_> {
-    async fn answer_all(self) -> wire::UploadReport {
-        let (began, mut answers) = (Instant::now(), Vec::new());
+impl Uploader {
+    /// Starts the uploads in their order, because a report answers the first ones.
+    async fn answer_all(self: Arc<Self>) -> wire::UploadReport {
+        let began = Instant::now();
+        let mut started = Vec::new();
         for upload in self.order.uploads.iter().take_while(|_| began.elapsed() < ORDER_TIME) {
-            answers.push(self.answer(upload).await.unwrap_or_else(|error| wire::UploadAnswer {
-                problem: error.to_string(),
+            started.push(self.start(upload).await);
+        }
+        let mut answers = Vec::new();
+        for transfers in started {
+            answers.push(answer_of(transfers).await.unwrap_or_else(|error| wire::UploadAnswer {
+                problem: shortened(error.to_string()),
                 is_temporary: error.is_temporary(),
                 ..wire::UploadAnswer::default()
             }));
@@ -148,38 +216,109 @@ impl Uploader<'_> {
         wire::UploadReport { answers }
     }
 
-    async fn answer(&self, upload: &wire::Upload) -> Result<wire::UploadAnswer, UploadError> {
-        let sandbox = logs::sandbox_of(&self.layout, upload)
-            .and_then(|(path, _)| self.layout.open_sandbox(&path).ok());
-        let (sandbox, mut answer) =
-            (sandbox.ok_or(UploadError::NoSandbox)?, wire::UploadAnswer::default());
-        for wire::UploadPath { path, glob } in &upload.paths {
-            let snapshot = block_in_place(|| match self.order.kind() {
-                wire::UploadKind::Checkpoint if upload.container_id.is_empty() => {
-                    quiet_snapshot(&sandbox, path)
-                }
-                wire::UploadKind::Checkpoint => {
-                    Snapshot::take(&sandbox, (path, ""), Purpose::Checkpoint { is_running: false })
-                }
-                _ => Snapshot::take(&sandbox, (path, glob), Purpose::Result),
-            })?;
-            answer.version = snapshot.version();
-            answer.is_unchanged = answer.version == upload.version;
-            let is_sent = !(snapshot.is_empty() || answer.is_unchanged);
-            answer.archives.push(if is_sent {
-                self.send(Arc::new(snapshot)).await?
-            } else {
-                wire::StoredFile::default()
+    /// It runs on the main thread, so listing files holds up no transfer.
+    async fn start(self: &Arc<Self>, upload: &wire::Upload) -> Result<Vec<Transfer>, UploadError> {
+        let (sandbox, container) =
+            logs::sandbox_of(&self.layout, upload).ok_or(UploadError::NoSandbox)?;
+        let root = self.layout.archive_root(&sandbox).map_err(|error| match error.kind() {
+            io::ErrorKind::NotFound => UploadError::NoSandbox,
+            _ => StoreError::Read(error).into(),
+        })?;
+        let mut transfers = Vec::new();
+        for path in &upload.paths {
+            let uploader = Arc::clone(self);
+            if self.order.kind() != wire::UploadKind::Checkpoint {
+                let listing = Listing::of_result(&root, &selection_in(path))?;
+                transfers
+                    .push(self.spawn(slots_for(&listing), uploader.send_result(listing)).await);
+                continue;
+            }
+            let running = upload.container_id.is_empty().then(|| RunningTask {
+                layout: self.layout.clone(),
+                container: container.clone(),
+                limits: self.limits.clone(),
             });
+            let mut checkpoint = Checkpoint {
+                root: root.clone(),
+                directory: path.path.clone(),
+                carried: upload.carried.iter().map(selection_in).collect(),
+                running,
+                warnings: Vec::new(),
+            };
+            let listing = checkpoint.list_storable()?;
+            if listing.is_empty() && self.layout.unsaved_checkpoint(&container).is_none() {
+                return Err(UploadError::NoCheckpoint);
+            }
+            let transfer = uploader.send_checkpoint(checkpoint, upload.version);
+            transfers.push(self.spawn(slots_for(&listing), transfer).await);
         }
-        Ok(answer)
+        Ok(transfers)
+    }
+
+    /// Waits until so many slots are free.
+    async fn spawn(
+        &self,
+        slots: u32,
+        transfer: impl Future<Output = Result<Sent, UploadError>> + Send + 'static,
+    ) -> Transfer {
+        let permit = Arc::clone(&self.slots).acquire_many_owned(slots).await;
+        tokio::spawn(async move {
+            let _held = permit;
+            transfer.await
+        })
+    }
+
+    async fn send_result(self: Arc<Self>, listing: Listing) -> Result<Sent, UploadError> {
+        let mut sent = Sent { warnings: Vec::from_iter(listing.warning()), ..Sent::default() };
+        if !listing.is_empty() {
+            sent.archive = self.send(Arc::new(listing)).await?;
+        }
+        Ok(sent)
+    }
+
+    async fn send_checkpoint(
+        self: Arc<Self>,
+        mut checkpoint: Checkpoint,
+        stored_version: u64,
+    ) -> Result<Sent, UploadError> {
+        let mut is_first_failure = true;
+        loop {
+            match self.send_snapshot(&checkpoint, stored_version).await {
+                Err(error)
+                    if !checkpoint.carried.is_empty()
+                        && error.may_be_caused_by_outputs(checkpoint.running.is_some()) =>
+                {
+                    block_in_place(|| checkpoint.carry_less(is_first_failure, &error));
+                    is_first_failure = false;
+                }
+                done => return done,
+            }
+        }
+    }
+
+    async fn send_snapshot(
+        &self,
+        checkpoint: &Checkpoint,
+        stored_version: u64,
+    ) -> Result<Sent, UploadError> {
+        let Snapshot { listing, open_files } = block_in_place(|| checkpoint.snapshot())?;
+        let version = listing.version(open_files);
+        // An open file may have changed through `mmap`.
+        let is_unchanged = version == stored_version && open_files == 0;
+        let warnings = checkpoint.warnings.iter().cloned().chain(listing.warning()).collect();
+        let mut sent = Sent { version, is_unchanged, open_files, warnings, ..Sent::default() };
+        // The first entry is the directory itself.
+        if listing.len() > 1 && !is_unchanged {
+            sent.archive = self.send(Arc::new(listing)).await?;
+        }
+        Ok(sent)
     }
 
     /// Packs the files twice, for their hash and for the store. So no copy needs space on the node.
-    async fn send(&self, snapshot: Arc<Snapshot>) -> Result<wire::StoredFile, StoreError> {
+    async fn send(&self, listing: Arc<Listing>) -> Result<wire::StoredFile, StoreError> {
         let mut header = wire::PutFileRequest {
             ticket: self.order.ticket.clone(),
-            size_bytes: snapshot.least_bytes(),
+            size_bytes: listing.estimated_bytes(),
             ..Default::default()
         };
         if header.size_bytes > SMALL_BYTES {
@@ -189,12 +328,12 @@ impl Uploader<'_> {
             .await?;
         }
         let mut hasher = Hasher::default();
-        block_in_place(|| snapshot.pack(&mut hasher)).map_err(StoreError::Read)?;
+        block_in_place(|| listing.pack(&mut hasher)).map_err(StoreError::Read)?;
         header.sha256 = hasher.sha256();
         header.size_bytes = hasher.bytes;
         let open = || {
-            let snapshot = Arc::clone(&snapshot);
-            Ok(Chunks::of((&header.sha256, Some(header.size_bytes)), move |to| snapshot.pack(to)))
+            let listing = Arc::clone(&listing);
+            Ok(Chunks::of((&header.sha256, Some(header.size_bytes)), move |to| listing.pack(to)))
         };
         let uri = transfer::put(&self.store, (Sender::Node, &header), open).await?;
         let id = ObjectId::of_uri(&uri).unwrap_or(Err(StoreError::Id(uri)))?;

@@ -24,6 +24,7 @@ mod results;
 mod short_paths;
 pub(crate) mod signal;
 mod spec;
+mod unsaved_checkpoint;
 mod volume;
 
 pub use batch::BatchTask;
@@ -41,7 +42,7 @@ pub use nesting::{Nesting, Outer, Shared};
 pub(crate) use network_filter::load_network_filter;
 pub use process::Container;
 pub use remover::Remover;
-pub(crate) use results::remove_scratch;
+pub(crate) use results::{WORKING_DIR_ATTRIBUTE, is_output};
 pub use spec::{
     Command, ContainerSpec, ImageSpec, JobOfTask, PmiService, SpecError, SupervisorCgroup,
     SupervisorSpec,

@@ -32,9 +32,9 @@ impl Caller {
     }
 
     /// Sends the last message, and keeps the connection until the caller has read it.
-    pub(crate) async fn end(mut self, last: Output) {
+    pub(crate) async fn end(mut self, last: ExecOutput) {
         let unread = async { while self.input.next().await.is_some() {} };
-        tokio::join!(self.output.send(last), unread);
+        let _ = tokio::join!(self.output.0.send(last), unread);
     }
 }
 

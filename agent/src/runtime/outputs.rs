@@ -96,5 +96,6 @@ impl Layout {
         }
         let _ = fs::remove_file(self.cuts(id));
         let _ = fs::remove_file(self.result_list(id));
+        self.forget_checkpoint(id);
     }
 }

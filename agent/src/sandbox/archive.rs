@@ -1,54 +1,23 @@
-//! Files and folders as tar archives, for `headroom cp` at both its ends.
+//! Packs and unpacks the tar archives of inputs, results, checkpoints and `headroom cp`. docs/reference/files.md says
+//! what they keep.
+//!
+//! A [`Listing`] has the files below a [`Root`] that go into one archive. The same files give the same archive, so a
+//! node can send again what the store has lost.
 
-use std::{
-    fs::{self, File, Metadata},
-    io::{self, Read as _, Write},
-    path::Path,
-};
-use tar::{Builder, Header};
+mod error;
+mod listing;
+mod relocation;
+mod root;
+mod selection;
+mod sparse;
+#[cfg(test)]
+mod tests;
+mod unpacker;
 
-/// Packs `path` under `name`. Links in a folder stay links; sockets and devices are left out.
-///
-/// # Errors
-/// A file can't be read; the error names it.
-pub fn pack(path: &Path, name: &Path, into: impl Write) -> io::Result<()> {
-    let mut archive = Builder::new(into);
-    let mut waiting = vec![(path.to_owned(), name.to_owned(), fs::metadata(path))];
-    while let Some((path, name, data)) = waiting.pop() {
-        let added = data.and_then(|data| {
-            add(&mut archive, &path, &name, &data)?;
-            for entry in
-                data.is_dir().then(|| fs::read_dir(&path)).transpose()?.into_iter().flatten()
-            {
-                let entry = entry?;
-                waiting.push((entry.path(), name.join(entry.file_name()), entry.metadata()));
-            }
-            Ok(())
-        });
-        added.map_err(|error| {
-            io::Error::new(error.kind(), format!("{}: {error}", path.display()))
-        })?;
-    }
-    archive.into_inner()?.flush()
-}
-
-fn add(
-    archive: &mut Builder<impl Write>,
-    path: &Path,
-    name: &Path,
-    data: &Metadata,
-) -> io::Result<()> {
-    let mut header = Header::new_gnu();
-    header.set_metadata(data);
-    if data.is_symlink() {
-        archive.append_link(&mut header, name, fs::read_link(path)?)
-    } else if data.is_dir() {
-        archive.append_data(&mut header, name, io::empty())
-    } else if data.is_file() {
-        // The task may write to it meanwhile, and the header has its length.
-        let content = File::open(path)?.chain(io::repeat(0)).take(data.len());
-        archive.append_data(&mut header, name, content)
-    } else {
-        Ok(())
-    }
-}
+pub use error::PackError;
+pub(crate) use listing::CopyLimits;
+pub use listing::Listing;
+pub(crate) use relocation::append_below;
+pub(crate) use root::Root;
+pub use selection::{RESULT_PREFIX, Selection, matches};
+pub use unpacker::{Unpacker, make_writable, move_tree};

@@ -6,10 +6,11 @@
 
 use crate::cgroup::in_idle_io_class;
 use nix::{
+    NixPath,
     dir::Dir,
     errno::Errno,
-    fcntl::{OFlag, open, openat, renameat},
-    sys::stat::{Mode, fchmod},
+    fcntl::{AT_FDCWD, AtFlags, OFlag, open, openat, renameat},
+    sys::stat::{FchmodatFlags, Mode, fchmod, fchmodat, fstatat},
     unistd::{Gid, Uid, UnlinkatFlags, fchown, unlinkat},
 };
 use std::{
@@ -46,11 +47,12 @@ pub(crate) fn remove_tree_gently(path: &Path) -> io::Result<()> {
 ///
 /// # Errors
 /// Something in it can't be deleted, or it is not there.
-pub(crate) fn remove_tree(path: &Path) -> io::Result<()> {
+pub fn remove_tree(path: &Path) -> io::Result<()> {
     remove(path, false)
 }
 
 fn remove(path: &Path, is_paced: bool) -> io::Result<()> {
+    unlock(AT_FDCWD, path);
     let top = match open(path, DIRECTORY, Mode::empty()) {
         Err(Errno::ENOTDIR | Errno::ELOOP) => return fs::remove_file(path),
         opened => opened?,
@@ -85,7 +87,10 @@ impl Removal {
                 removed => removed,
             };
             match removed {
-                Err(Errno::ENOTEMPTY | Errno::EEXIST) => empty(self, name)?,
+                Err(Errno::ENOTEMPTY | Errno::EEXIST) => {
+                    unlock(dir, name);
+                    empty(self, name)?;
+                }
                 Err(Errno::ENOENT) => {}
                 removed => removed?,
             }
@@ -110,6 +115,17 @@ impl Removal {
                 renamed => return renamed,
             }
         }
+    }
+}
+
+/// Only root can empty a read-only directory.
+fn unlock(parent: impl AsFd, name: &(impl NixPath + ?Sized)) {
+    if !Uid::effective().is_root()
+        && let Ok(found) = fstatat(&parent, name, AtFlags::AT_SYMLINK_NOFOLLOW)
+        && found.st_mode & libc::S_IFMT == libc::S_IFDIR
+        && found.st_mode & libc::S_IRWXU != libc::S_IRWXU
+    {
+        let _ = fchmodat(&parent, name, Mode::S_IRWXU, FchmodatFlags::FollowSymlink);
     }
 }
 

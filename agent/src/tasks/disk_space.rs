@@ -8,7 +8,7 @@ use crate::{
     config::Config,
     runtime::containers::{ContainerError, batch::Sandboxes, private_dir},
 };
-use headroom_agent_core::tasks::End;
+use headroom_agent_core::{exit::Outcome, tasks::End};
 use std::sync::mpsc::Sender;
 use tokio::sync::mpsc::WeakSender;
 use watcher::{Change, Watched};
@@ -57,6 +57,10 @@ impl TaskManager {
             sandbox: container.sandbox().to_owned(),
             batch: Sandboxes::of(self.containerizer.layout(), spec),
             other_dirs: [vec![private_dir(container.dir())], shared].concat(),
+            checkpoint_paths: match spec.checkpoint_directory() {
+                Some(_) => spec.saved_paths(),
+                None => Vec::new(),
+            },
             cgroup: container.cgroup().cloned(),
             is_docker: spec.docker.is_some(),
             limit_bytes: Some(requested_bytes).filter(|bytes| *bytes > 0 && has_own_limit),
@@ -75,6 +79,12 @@ impl TaskManager {
             self.remover.wake();
         }
         let was_killed = matches!(&end.exit, Ok(Some(exit)) if exit.kill_requested);
+        let has_succeeded = !was_killed
+            && matches!(&end.exit, Ok(Some(exit)) if exit.outcome == Outcome::Exited(0))
+            && self.tasks.get(handle).is_some_and(|task| task.kill.is_none());
+        if has_succeeded && spec.checkpoint_directory().is_some() {
+            layout.forget_checkpoint(&spec.id);
+        }
         let _ = self.disk_space.0.send(Change::Exited(handle, was_killed));
     }
 }

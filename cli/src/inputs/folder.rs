@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
-use std::fs::{self, File, Metadata};
-use std::io::{self, BufWriter, Write as _};
+use std::fs::{self, Metadata};
+use std::io;
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Component, Path, PathBuf};
 use std::process::Command;
 
+use headroom_agent::sandbox::archive::Listing;
 use ignore::WalkBuilder;
 
 /// The archive's name in the sandbox.
@@ -110,6 +111,7 @@ impl Folder {
             } else if metadata.is_symlink()
                 && let Ok(target) = fs::read_link(self.root.join(path))
                 && leads_out(path, &target)
+                && !target.strip_prefix(&self.root).is_ok_and(|it| self.entries.contains_key(it))
             {
                 links.push(format!("{} -> {}", path.display(), target.display()));
             }
@@ -132,16 +134,8 @@ impl Folder {
             .collect()
     }
 
-    pub(super) fn pack(&self, into: &mut File) -> io::Result<()> {
-        let mut archive = tar::Builder::new(BufWriter::new(into));
-        archive.follow_symlinks(false);
-        for path in self.entries.keys().filter(|path| self.name.join(path) != Path::new("")) {
-            let added = archive.append_path_with_name(self.root.join(path), self.name.join(path));
-            added.map_err(|error| {
-                io::Error::new(error.kind(), format!("{}: {error}", path.display()))
-            })?;
-        }
-        archive.into_inner()?.flush()
+    pub(super) fn listing(&self) -> io::Result<Listing> {
+        Ok(Listing::of_input(&self.root, &self.name, self.entries.keys())?)
     }
 }
 
@@ -189,7 +183,7 @@ mod tests {
         symlink("src/a.c", dir.path().join("main")).expect("a link");
         let mut packed = tempfile::tempfile().expect("a file");
         Folder::checkout(dir.path(), Path::new(""))
-            .and_then(|folder| folder.pack(&mut packed))
+            .and_then(|folder| folder.listing()?.pack(&mut packed))
             .expect("packed");
         io::Seek::rewind(&mut packed).expect("a file");
         let mut archive = tar::Archive::new(packed);

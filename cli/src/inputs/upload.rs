@@ -44,7 +44,10 @@ impl Upload {
     pub(super) fn of_folder(folder: &Folder) -> io::Result<Upload> {
         // Before it is packed, which would take long.
         check_storable(folder.bytes())?;
-        let packed = Upload::written(&folder.name.to_string_lossy(), |file| folder.pack(file))?;
+        let listing = folder.listing()?;
+        let packed = Upload::written(&folder.name.to_string_lossy(), |file| {
+            listing.pack(io::BufWriter::new(file))
+        })?;
         let virtual_envs = folder.virtual_envs().map(Path::to_owned).collect();
         Ok(Upload {
             folder: Some(PackedFolder { root: folder.root.clone(), virtual_envs }),

@@ -4,7 +4,10 @@ use std::path::{Component, Path, PathBuf};
 use std::{fs, io};
 
 use globset::GlobSet;
-use headroom_agent::sandbox::snapshot::{self, matches as is_result};
+use headroom_agent::sandbox::archive::{
+    Selection, Unpacker, make_writable, matches as is_result, move_tree,
+};
+use headroom_agent::sandbox::removal::remove_tree;
 use headroom_jobs::rows::{self, is_glob};
 use headroom_proto::v1::{ResultRequest, StoredFile, Uri};
 use headroom_server::transfer::{Content, with_fallback};
@@ -12,6 +15,7 @@ use ignore::WalkBuilder;
 
 use crate::client::Client;
 use crate::cp;
+use crate::exec_stream::Absent;
 use crate::failure::Failure;
 
 const PARTIAL: &str = "partial";
@@ -47,6 +51,7 @@ pub(super) fn partial(path: &Path) -> PathBuf {
 pub(super) struct ResultPath {
     /// With the task's cells in place of its columns.
     pub(super) text: String,
+    selection: Selection,
     /// The directory before the first wildcard, and what matches in it.
     glob: Option<(PathBuf, GlobSet)>,
 }
@@ -59,10 +64,11 @@ impl ResultPath {
         let row = cells.join(rows::SEPARATOR);
         let text = rows::fill(output, columns, &row);
         let text = sandbox_path(&text).map_err(|why| format!("{text}: {why}"))?;
-        let glob = is_glob(output).then(|| {
-            snapshot::pattern(&text, &sandbox_path(&rows::glob(output, columns, &row)).ok()?)
-        });
-        Ok(Self { text, glob: glob.flatten() })
+        let mut selection = Selection { path: text.clone(), glob: String::new() };
+        if is_glob(output) {
+            selection.glob = sandbox_path(&rows::glob(output, columns, &row)).unwrap_or_default();
+        }
+        Ok(Self { text, glob: selection.pattern(), selection })
     }
 
     /// The paths below `root` that are this result, or would be without their ending `.partial`.
@@ -102,7 +108,7 @@ async fn unpack_stored(
         let (mut jobs, into) = (client.jobs(), into.to_owned());
         let call = jobs.read_result(ResultRequest { direct, ..request.clone() });
         let chunks = Content::of(&file.id.parse()?, call).await?.file()?;
-        chunks.read_with(move |from| cp::unpack(from, None, &into, &|_| true)).await
+        chunks.read_with(move |from| Unpacker::new(&into).unpack(from, |_| Ok(true))).await
     };
     let unpacked = with_fallback(unpack).await.map_err(|error| Failure::Call {
         action: "cannot read it from the store",
@@ -133,11 +139,7 @@ pub(super) async fn copy(
     } else {
         near.parent().unwrap_or(root)
     });
-    fs::create_dir_all(&beside).map_err(unwritable)?;
-    let staging = tempfile::Builder::new()
-        .prefix(".headroom-fetch-")
-        .tempdir_in(beside)
-        .map_err(unwritable)?;
+    let staging = Staging::near(&beside, root).map_err(unwritable)?;
     // The archive's paths begin with the last step of `source`.
     let above = source.parent().unwrap_or(source).to_owned();
     let (into, set) =
@@ -148,8 +150,15 @@ pub(super) async fn copy(
     };
     match from {
         Source::Node(task) => {
-            cp::fetch(client, task, &source.to_string_lossy(), &into.to_string_lossy(), is_wanted)
-                .await?
+            let source = source.to_string_lossy();
+            let into = into.to_string_lossy();
+            match cp::fetch(client, task, &source, Some(&result.selection), &into, is_wanted).await
+            {
+                Err(failure) if result.glob.is_some() && is_absent(&failure) => {
+                    return Err(absent());
+                }
+                fetched => fetched?,
+            }
         }
         Source::Store(request, file) => {
             unpack_stored(client, (request, file), staging.path()).await?
@@ -163,8 +172,7 @@ pub(super) async fn copy(
         if let Some(link) = to.ancestors().take_while(|it| *it != near).find(|it| it.is_symlink()) {
             return Err(unwritable(io::Error::other(format!("{} is a link", link.display()))));
         }
-        let parent = to.parent().map_or(Ok(()), fs::create_dir_all);
-        parent.and_then(|()| merge(&staging.path().join(&path), &to)).map_err(unwritable)?;
+        install(&staging.path().join(&path), &to, root).map_err(unwritable)?;
         copies.push((path, is_partial));
     }
     if copies.is_empty() {
@@ -174,27 +182,85 @@ pub(super) async fn copy(
 }
 
 pub(super) fn absent() -> Failure {
-    Failure::Io { action: "no file matches", source: nix::Error::ENOENT.into() }
+    Absent(io::Error::from(nix::Error::ENOENT).to_string()).into_failure("no file matches")
 }
 
-/// Whether [`copy`] has failed because the task has left nothing there. Nodes say so only in words.
+/// Whether [`copy`] has failed because the task has left nothing there.
 pub(super) fn is_absent(failure: &Failure) -> bool {
-    failure.to_string().ends_with(&io::Error::from(nix::Error::ENOENT).to_string())
+    Absent::is_cause_of(failure)
 }
 
-fn merge(from: &Path, to: &Path) -> io::Result<()> {
-    if !(to.is_dir() && fs::symlink_metadata(from)?.is_dir()) {
-        return fs::rename(from, to);
+/// A hidden folder in which a result arrives. It is removed when it is dropped, also with read-only folders in it.
+struct Staging(PathBuf);
+
+impl Staging {
+    /// In `folder`, or above it if an earlier result has made that read-only.
+    fn near(folder: &Path, root: &Path) -> io::Result<Self> {
+        let created = fs::create_dir_all(folder)
+            .and_then(|()| tempfile::Builder::new().prefix(".headroom-fetch-").tempdir_in(folder));
+        match (created, folder.parent()) {
+            (Err(error), Some(parent))
+                if error.kind() == io::ErrorKind::PermissionDenied
+                    && parent.starts_with(Path::new(".").join(root)) =>
+            {
+                Self::near(parent, root)
+            }
+            (created, _) => Ok(Self(created?.keep())),
+        }
     }
-    fs::read_dir(from)?.try_for_each(|entry| {
+
+    fn path(&self) -> &Path {
+        &self.0
+    }
+}
+
+impl Drop for Staging {
+    fn drop(&mut self) {
+        // It may be inside the result, whose folder has become read-only.
+        if let Some(parent) = self.0.parent() {
+            let _ = fs::remove_dir(&self.0)
+                .or_else(|_| while_writable(parent, || remove_tree(&self.0)));
+        }
+    }
+}
+
+/// Moves a result into place. Its parent may be a read-only folder of another result.
+fn install(from: &Path, to: &Path, root: &Path) -> io::Result<()> {
+    let Some(parent) = to.parent().filter(|parent| *parent != root) else { return merge(from, to) };
+    fs::create_dir_all(parent)?;
+    while_writable(parent, || merge(from, to))
+}
+
+fn while_writable(folder: &Path, change: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+    let mode = make_writable(folder)?;
+    let changed = change();
+    if let Some(mode) = mode {
+        fs::set_permissions(folder, mode)?;
+    }
+    changed
+}
+
+/// A folder that exists keeps its mode, unless one of the two is read-only.
+fn merge(from: &Path, to: &Path) -> io::Result<()> {
+    let metadata = fs::symlink_metadata(from)?;
+    if !(metadata.is_dir() && to.is_dir()) {
+        return move_tree(from, to);
+    }
+    let is_read_only = make_writable(from)?.is_some();
+    let was_read_only = make_writable(to)?.is_some();
+    for entry in fs::read_dir(from)? {
         let name = entry?.file_name();
         let to = to.join(&name);
         // An earlier result may have put it there, to lead anywhere.
         if to.is_symlink() {
             fs::remove_file(&to)?;
         }
-        merge(&from.join(name), &to)
-    })
+        merge(&from.join(name), &to)?;
+    }
+    if is_read_only || was_read_only {
+        fs::set_permissions(to, metadata.permissions())?;
+    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -3,11 +3,15 @@
 //! The list of results is written before the task starts, outside of its reach, and is removed after its sandbox. If a
 //! power cut has damaged the list, all files count as results.
 
-use super::{ContainerSpec, Layout};
-use crate::runtime::outputs::STREAMS;
+use super::{ContainerSpec, Layout, docker};
+use crate::{
+    runtime::outputs::STREAMS,
+    sandbox::archive::{Listing, Root, Selection},
+    sys::{safe_path, xattr},
+};
 use headroom_agent_core::glob;
 use std::{
-    ffi::OsStr,
+    ffi::{CStr, OsStr},
     fs::{self, File},
     io,
     os::{fd::AsRawFd as _, unix::fs::OpenOptionsExt as _},
@@ -16,17 +20,31 @@ use std::{
 
 /// A directory that is nested more deeply on the way to a result stays whole.
 const MAX_DEPTH: usize = 16;
+/// With more paths behind the links of its results, a sandbox stays whole.
+const MAX_LINKED_PATHS: usize = 1_000;
+/// Of a sandbox: the directory of its task's image that has the sandbox's files. A task that changes it gains nothing.
+pub(crate) const WORKING_DIR_ATTRIBUTE: &CStr = c"user.headroom.workdir";
 
 impl Layout {
     pub(super) fn declare_results(&self, spec: &ContainerSpec) -> io::Result<()> {
+        self.declare_checkpoint(spec)?;
         if spec.results().is_empty() && !spec.uris.iter().any(|uri| uri.temporary) {
             return Ok(());
         }
         fs::write(self.result_list(&spec.id), serde_json::to_vec(spec.results())?)
     }
 
+    /// Its results, and its checkpoint until the store has that. `None`: nobody knows which of its files matter.
+    pub(crate) fn kept_paths(&self, id: &str) -> Option<Vec<PathBuf>> {
+        let mut kept = self.declared_results(id);
+        if let Some(directory) = self.unsaved_checkpoint(id) {
+            kept.get_or_insert_default().push(directory);
+        }
+        kept
+    }
+
     /// `None`: the container's task has neither results nor temporary inputs.
-    pub(crate) fn declared_results(&self, id: &str) -> Option<Vec<PathBuf>> {
+    fn declared_results(&self, id: &str) -> Option<Vec<PathBuf>> {
         match fs::read(self.result_list(id)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
             read => Some(
@@ -35,33 +53,69 @@ impl Layout {
             ),
         }
     }
+
+    /// Opens a sandbox for packing, with each path at which its task may have seen it.
+    pub(crate) fn archive_root(&self, sandbox: &Path) -> io::Result<Root> {
+        let dir = self.open_sandbox(sandbox)?;
+        let home = self.short_way(&sandbox.file_name().unwrap_or_default().to_string_lossy());
+        let mut aliases = vec![sandbox.to_owned(), home, docker::SANDBOX.into()];
+        aliases.extend(fs::read_link(safe_path::of(&dir)));
+        aliases.extend(xattr::read(&safe_path::of(&dir), WORKING_DIR_ATTRIBUTE).map(PathBuf::from));
+        Ok(Root::of_sandbox(dir, aliases))
+    }
+
+    /// The other paths of a sandbox that the links in these results lead to.
+    pub(crate) fn linked_paths(&self, sandbox: &Path, results: &[PathBuf]) -> Vec<PathBuf> {
+        let mut linked = Vec::new();
+        for result in results {
+            let selection = Selection::of_pattern(&result.to_string_lossy());
+            if let Ok(root) = self.archive_root(sandbox)
+                && let Ok(listing) = Listing::of_result(&root, &selection)
+            {
+                linked.extend(listing.into_linked_sources());
+            }
+        }
+        if linked.len() > MAX_LINKED_PATHS { vec![PathBuf::new()] } else { linked }
+    }
+
+    /// Calls `remove` for everything in a sandbox but these results, which may be patterns, what their links lead to,
+    /// and the task's output. The sandbox keeps its age.
+    pub(crate) fn remove_scratch(
+        &self,
+        sandbox: &Path,
+        results: &[PathBuf],
+        remove: fn(&Path) -> io::Result<()>,
+    ) -> io::Result<()> {
+        let plain: Vec<_> = results.iter().map(|path| simplified(path)).collect();
+        let mut kept = Vec::from_iter(plain.iter().map(PathBuf::as_path));
+        let dir = open_dir(sandbox)?;
+        // Each scan comes here again, and need not search the results for links then.
+        let refuse = |_: &Path| Err(io::ErrorKind::DirectoryNotEmpty.into());
+        let has_scratch = remove_others(&dir, &kept, is_output, refuse).is_err();
+        // Such as `best.pt`, which leads to one of many checkpoints.
+        if !has_scratch || has_link(&dir, &kept)? {
+            return Ok(());
+        }
+        let linked: Vec<_> =
+            self.linked_paths(sandbox, results).iter().map(|path| simplified(path)).collect();
+        kept.extend(linked.iter().map(PathBuf::as_path));
+        let exited = dir.metadata()?.modified()?;
+        let removed = remove_others(&dir, &kept, is_output, remove);
+        if dir.metadata()?.modified()? != exited {
+            dir.set_modified(exited)?;
+        }
+        removed
+    }
 }
 
-/// Calls `remove` for everything in a sandbox but these results, which may be patterns, and the task's output. The sandbox keeps its age.
-pub(crate) fn remove_scratch(
-    sandbox: &Path,
-    results: &[PathBuf],
-    remove: fn(&Path) -> io::Result<()>,
-) -> io::Result<()> {
-    let plain = |path: &PathBuf| {
-        path.components()
-            .filter(|step| matches!(step, Component::Normal(_)))
-            .take(MAX_DEPTH)
-            .collect()
+/// The beginning of a pattern that can be compared name by name, which `**` and `{a,b}` cannot. All below it stays.
+fn simplified(pattern: &Path) -> PathBuf {
+    let steps = pattern.components().filter(|step| matches!(step, Component::Normal(_)));
+    let is_simple = |step: &Component<'_>| {
+        let name = step.as_os_str().to_string_lossy();
+        name != "**" && !name.contains('{')
     };
-    let results: Vec<PathBuf> = results.iter().map(plain).collect();
-    let results = Vec::from_iter(results.iter().map(PathBuf::as_path));
-    let dir = open_dir(sandbox)?;
-    // Such as `best.pt`, which leads to one of many checkpoints.
-    if has_link(&dir, &results)? {
-        return Ok(());
-    }
-    let exited = dir.metadata()?.modified()?;
-    let removed = remove_others(&dir, &results, is_output, remove);
-    if dir.metadata()?.modified()? != exited {
-        dir.set_modified(exited)?;
-    }
-    removed
+    steps.take_while(is_simple).take(MAX_DEPTH).collect()
 }
 
 fn remove_others(
@@ -124,7 +178,8 @@ fn open_dir(path: &Path) -> io::Result<File> {
     File::options().read(true).custom_flags(libc::O_DIRECTORY | libc::O_NOFOLLOW).open(path)
 }
 
-fn is_output(name: &OsStr) -> bool {
+/// Whether this entry of a sandbox has the task's stdout or stderr.
+pub(crate) fn is_output(name: &OsStr) -> bool {
     let name = name.to_str().unwrap_or_default();
     let (stream, number) = name.split_once('.').unwrap_or((name, "0"));
     STREAMS.contains(&stream) && number.parse::<u32>().is_ok()

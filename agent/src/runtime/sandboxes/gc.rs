@@ -1,7 +1,7 @@
 //! Removes old sandboxes of ended tasks. The fuller the disk, the sooner all but their results are removed.
 
 use crate::{
-    runtime::containers::{LATEST, Layout, batch::container_of, remove_scratch},
+    runtime::containers::{LATEST, Layout, batch::container_of},
     sandbox::removal::remove_tree_gently,
 };
 use headroom_agent_core::retention::{Deletion, Retention};
@@ -71,12 +71,12 @@ pub fn collect(layout: &Layout, retention: Retention, now: SystemTime) -> Collec
                     if layout.container(container_of(&id)).exists() {
                         continue;
                     }
-                    let results = std::cell::LazyCell::new(|| layout.declared_results(&id));
+                    let results = std::cell::LazyCell::new(|| layout.kept_paths(&id));
                     let done = match retention
                         .deletion(age, later_attempts, || results.as_ref().map(Vec::len))
                     {
                         Deletion::Nothing => Ok(()),
-                        Deletion::Scratch => remove_scratch(
+                        Deletion::Scratch => layout.remove_scratch(
                             &run,
                             results.as_deref().unwrap_or_default(),
                             remove_tree_gently,
@@ -185,6 +185,35 @@ mod tests {
             assert_eq!(collect(&layout, MIN_AGE, now + MIN_AGE).removed, 1);
             assert!(!layout.result_list("c1").exists());
         }
+    }
+
+    #[test]
+    fn a_full_disk_spares_deep_matches_link_targets_and_an_unsaved_checkpoint() {
+        let state = tempfile::tempdir().unwrap();
+        let layout = Layout::new(state.path());
+        let run = layout.runs("A1", "F1", "t").join("c1");
+        let names =
+            ["plots/a.png", "plots/b/c/d.png", "out/r", "work/model", "state/n", "work/junk"];
+        let files = names.map(|name| run.join(name));
+        for file in files.iter().chain([&layout.outputs().join("c1.checkpoint")]) {
+            fs::create_dir_all(file.parent().unwrap()).unwrap();
+            fs::write(file, "state").unwrap();
+        }
+        fs::write(layout.result_list("c1"), r#"["plots/**/*.png", "out"]"#).unwrap();
+        symlink(run.join("work/model"), run.join("out/best")).unwrap();
+        let left = || {
+            assert_eq!(collect(&layout, MIN_AGE, SystemTime::now() + 2 * MIN_AGE).faults, [""; 0]);
+            files.each_ref().map(|file| file.exists())
+        };
+        layout.release_checkpoint(&run, "c1", false).unwrap();
+        assert_eq!(left(), [true, true, true, true, true, false]);
+        layout.release_checkpoint(&run, "c1", true).unwrap();
+        assert_eq!(left(), [true, true, true, true, false, false]);
+
+        fs::write(layout.outputs().join("c1.checkpoint"), "state").unwrap();
+        layout.mark_evicted("c1");
+        layout.release_checkpoint(&run, "c1", true).unwrap();
+        assert_eq!(left(), [false; 6]);
     }
 
     #[test]

@@ -4,7 +4,7 @@
 //! root directory, so that no link leads out of it.
 
 use std::ffi::OsString;
-use std::io::{self, BufWriter};
+use std::io::{self, BufWriter, Read as _};
 use std::os::fd::AsFd as _;
 use std::path::{Component, Path};
 use std::process::{Command as Process, ExitCode};
@@ -23,7 +23,8 @@ use super::spawner::SUBCOMMAND;
 use super::{IMAGE_FILE, SPEC_FILE, SupervisorHandle, TaskUser};
 use crate::cgroup::Hierarchy;
 use crate::runtime::containers::{Command, Layout, SupervisorSpec};
-use crate::{sandbox::archive, state::checkpoint};
+use crate::sandbox::archive::{Listing, RESULT_PREFIX, Root, Selection, Unpacker};
+use crate::state::checkpoint;
 
 /// Followed by the directory of the container's documents, TERM or nothing, a user or nothing, and the command.
 pub(crate) const ENTER: &str = "--enter";
@@ -32,6 +33,9 @@ pub(crate) const PACK: &str = "--pack";
 pub(crate) const UNPACK: &str = "--unpack";
 pub(crate) const IS_FOLDER: &str = "--is-folder";
 pub(crate) const DELETE: &str = "--delete";
+/// The exit code of [`PACK`] if nothing is at its path.
+pub(crate) const NOT_FOUND: u8 = 2;
+const MAX_SELECTION_BYTES: u64 = 64 << 10;
 /// As `headroom run` has it for its own failures.
 const FAILED: u8 = 125;
 /// What a shell adds to a signal's number.
@@ -56,7 +60,15 @@ pub(super) fn run() -> Option<ExitCode> {
         (ENTER, [user, argv @ ..]) => {
             enter(Path::new(first), &second.to_string_lossy(), &user.to_string_lossy(), argv)
         }
-        (action @ (PACK | UNPACK | IS_FOLDER | DELETE), [path]) => {
+        (PACK, [path]) => {
+            let layout = Layout::new(first);
+            let packed = layout.archive_root(second.as_ref()).and_then(|root| {
+                enter_sandbox(&layout, second.as_ref())?;
+                pack(&root.unprivileged(), &path.to_string_lossy())
+            });
+            packed.map_err(|error| error.to_string())
+        }
+        (action @ (UNPACK | IS_FOLDER | DELETE), [path]) => {
             let entered = enter_sandbox(&Layout::new(first), Path::new(second));
             entered.and_then(|()| copy(action, Path::new(path))).map_err(|error| error.to_string())
         }
@@ -168,16 +180,32 @@ fn is_in_sandbox(path: &Path) -> io::Result<bool> {
     Ok(!climbs && found.is_some_and(|found| found.starts_with(sandbox)))
 }
 
+/// The archive's paths begin with the last component of `path`.
+fn pack(root: &Root, path: &str) -> io::Result<u8> {
+    let listing = if let Some(path) = path.strip_prefix(RESULT_PREFIX).map(Path::new) {
+        let output: Selection = serde_json::from_reader(io::stdin().take(MAX_SELECTION_BYTES))?;
+        let mut listing = Listing::of_result(root, &output)?;
+        if let Some(warning) = listing.warning() {
+            eprintln!("headroom: {warning}");
+        }
+        listing.strip_prefix(path.parent().unwrap_or(path));
+        listing
+    } else {
+        let path = Path::new(path);
+        Listing::of_copy(root, path, path.file_name().unwrap_or(".".as_ref()).as_ref())?
+    };
+    if listing.is_empty() {
+        return Ok(NOT_FOUND);
+    }
+    listing.pack(BufWriter::with_capacity(64 << 10, io::stdout().lock())).map(|()| 0)
+}
+
 fn copy(action: &str, path: &Path) -> io::Result<u8> {
     if !is_in_sandbox(path)? {
         return Err(io::Error::other(format!("{} leads out of the sandbox", path.display())));
     }
     match action {
-        PACK => {
-            let name = Path::new(path.file_name().unwrap_or(".".as_ref()));
-            archive::pack(path, name, BufWriter::with_capacity(64 << 10, io::stdout().lock()))?;
-        }
-        UNPACK => tar::Archive::new(io::stdin().lock()).unpack(path)?,
+        UNPACK => Unpacker::new(path).unpack(io::stdin().lock(), |_| Ok(true))?,
         DELETE => crate::sandbox::removal::remove_tree(path)?,
         _ => return Ok(u8::from(!path.is_dir())),
     }

@@ -82,18 +82,40 @@ fn exit(plan: &Plan<'_>, result: Result<(), StartFailure>) -> ! {
 pub(super) struct TemporaryInputs {
     uris: Vec<Uri>,
     sandbox: PathBuf,
+    /// It comes back as the task has left it.
+    checkpoint_directory: Option<String>,
+    saved_paths: Vec<PathBuf>,
 }
 
 impl TemporaryInputs {
     pub(super) fn of(launch: &SupervisorSpec) -> Self {
         let uris = launch.spec.uris.iter().filter(|uri| uri.temporary).cloned().collect();
-        Self { uris, sandbox: launch.sandbox.clone() }
+        Self {
+            uris,
+            sandbox: launch.sandbox.clone(),
+            checkpoint_directory: launch.spec.checkpoint_directory().map(str::to_owned),
+            saved_paths: launch.spec.saved_paths(),
+        }
+    }
+
+    /// What stays besides the paths that the inputs themselves name. `dir`: that of the container.
+    pub(super) fn kept_paths(&self, dir: &Path) -> Vec<String> {
+        let linked = match Layout::of_container(dir) {
+            Some(layout) if !self.uris.is_empty() => {
+                layout.linked_paths(&self.sandbox, &self.saved_paths)
+            }
+            _ => Vec::new(),
+        };
+        let linked = linked.iter().map(|path| path.to_string_lossy().into_owned());
+        linked.chain(self.checkpoint_directory.clone()).collect()
     }
 
     /// `dir`: that of the container. What cannot be removed goes with the sandbox.
-    pub(super) fn remove(self, dir: &Path) {
+    pub(super) fn remove(mut self, dir: &Path) {
         let Some(layout) = Layout::of_container(dir) else { return };
-        for uri in &self.uris {
+        let kept = self.kept_paths(dir);
+        for uri in &mut self.uris {
+            uri.keep.extend_from_slice(&kept);
             if let (Some(input), Ok(sandbox)) =
                 (inputs::open(&layout, uri), layout.open_sandbox(&self.sandbox))
                 && let Err(error) = fetcher::remove_copies(uri, &input, &sandbox)

@@ -1,13 +1,13 @@
 //! Unpacking, into the sandbox and never out of it.
 
 use super::{FetchError, Uri, budget::Budget, safe_create};
-use crate::sys::full_disk;
+use crate::{sandbox::archive::Unpacker, sys::full_disk};
 use bzip2::read::MultiBzDecoder;
 use flate2::read::MultiGzDecoder;
 use lzma_rust2::XzReader;
 use std::{
     collections::BTreeSet,
-    fs::{self, File, Permissions},
+    fs::{File, Permissions},
     io::{self, BufReader, Read},
     os::unix::fs::PermissionsExt as _,
     path::{Component, Path, PathBuf},
@@ -17,7 +17,6 @@ use zip::ZipArchive;
 
 const OUTSIDE: &str = "which is outside of the sandbox; pack it with plain paths";
 const SPECIAL: &str = "which is neither file, directory nor link";
-const OWNER_RWX: u32 = 0o700;
 
 /// What is packed how.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -106,6 +105,7 @@ impl Unpacking<'_> {
         budget: &mut Budget,
     ) -> Result<(), FetchError> {
         let entries = entries.map_err(|error| self.damaged(error))?;
+        let mut unpacker = self.unpacker()?;
         for entry in entries {
             let mut entry = entry.map_err(|error| self.damaged(error))?;
             let path = entry.path().map_err(|error| self.damaged(error))?.into_owned();
@@ -119,21 +119,31 @@ impl Unpacking<'_> {
             if matches!(kind, EntryType::Block | EntryType::Char | EntryType::Fifo) {
                 return Err(self.refused(&path, SPECIAL));
             }
-            budget.take(self.uri, entry.size())?;
-            // Refuses by itself what would go through a link that leads out.
-            let inside = entry.unpack_in(self.sandbox).map_err(|error| self.damaged(error))?;
-            if !inside {
-                return Err(self.refused(&path, OUTSIDE));
-            }
-            // Only root could unpack the files of a read-only directory otherwise.
-            let mode = entry.header().mode().unwrap_or(OWNER_RWX) & 0o777;
-            if kind.is_dir() && mode & OWNER_RWX != OWNER_RWX {
-                let to = self.sandbox.join(&path);
-                fs::set_permissions(&to, Permissions::from_mode(mode | OWNER_RWX))
-                    .map_err(|error| self.uri.write(&to, error))?;
-            }
+            // Holes take no space.
+            let bytes =
+                if kind.is_gnu_sparse() { entry.header().entry_size() } else { Ok(entry.size()) };
+            budget.take(self.uri, bytes.map_err(|error| self.damaged(error))?)?;
+            unpacker.add(&mut entry).map_err(|error| self.damaged(error))?;
+        }
+        // The folders of other inputs stay writable, because later ones are unpacked over them.
+        if self.uri.replaces.is_some() {
+            unpacker.restore_modes().map_err(|error| self.uri.write(self.sandbox, error))?;
         }
         Ok(())
+    }
+
+    /// Also removes the directory that the archive replaces.
+    fn unpacker(&self) -> Result<Unpacker, FetchError> {
+        let Some(directory) = self.uri.replaces.as_deref().map(Path::new) else {
+            return Ok(Unpacker::new(self.sandbox));
+        };
+        self.check(directory)?;
+        let unpacker = Unpacker::replacing(self.sandbox);
+        // What an earlier task has handed on was replaced then.
+        if !is_in(self.present, directory) {
+            unpacker.remove(directory).map_err(|error| self.uri.write(directory, error))?;
+        }
+        Ok(unpacker)
     }
 
     fn zip(&self, file: File, budget: &mut Budget) -> Result<(), FetchError> {

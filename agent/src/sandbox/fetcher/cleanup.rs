@@ -11,6 +11,7 @@ use nix::{
     unistd::{UnlinkatFlags, unlinkat},
 };
 use std::{
+    collections::HashMap,
     fs::File,
     io,
     os::fd::OwnedFd,
@@ -40,10 +41,19 @@ pub fn remove_copies(uri: &Uri, input: &File, sandbox: &OwnedFd) -> io::Result<(
     match uri.archive_kind(&name) {
         None => remove(Path::new(&name), input.metadata()?.len(), UNCHANGED_S),
         Some(Kind::Tar) => {
+            let mut sizes = HashMap::new();
             for entry in tar::Archive::new(input).entries_with_seek()? {
                 let entry = entry?;
+                if entry.header().entry_type().is_dir() {
+                    continue;
+                }
+                let path = entry.path()?.into_owned();
+                // A hard link has the size of the file's first name.
+                let linked = entry.link_name()?.and_then(|first| sizes.get(&*first).copied());
+                let bytes = linked.unwrap_or(entry.size());
                 // Unpacking makes 1 of 0.
-                remove(&entry.path()?, entry.size(), entry.header().mtime()?.max(1));
+                remove(&path, bytes, entry.header().mtime()?.max(1));
+                sizes.insert(path, bytes);
             }
         }
         Some(_) => {}

@@ -39,6 +39,9 @@ pub struct Uri {
     /// Except at or below these paths, which may be patterns.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub keep: Vec<String>,
+    /// For a tar archive: the directory of the sandbox that is removed before it is unpacked.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replaces: Option<String>,
 }
 
 impl From<wire::Uri> for Uri {
@@ -54,6 +57,7 @@ impl From<wire::Uri> for Uri {
             certificate: Some(uri.certificate).filter(|pem| !pem.is_empty()),
             temporary: uri.temporary,
             keep: uri.keep,
+            replaces: Some(uri.replaces).filter(|path| !path.is_empty()),
         }
     }
 }

@@ -7,7 +7,7 @@ use crate::{
     cgroup::{ContainerCgroup, enter_idle_io_class},
     config::Config,
     runtime::caches::eviction::{self, InUse},
-    runtime::containers::{Layout, batch::Sandboxes, free_and_floor, remove_scratch},
+    runtime::containers::{Layout, batch::Sandboxes, free_and_floor},
     sandbox::{
         removal::remove_tree,
         usage::{UNMEASURABLE, Usage, writable_layer},
@@ -46,6 +46,8 @@ pub(super) struct Watched {
     pub(super) sandbox: PathBuf,
     pub(super) batch: Option<Sandboxes>,
     pub(super) other_dirs: Vec<PathBuf>,
+    /// Its checkpoint directory, and the outputs that are saved with that.
+    pub(super) checkpoint_paths: Vec<PathBuf>,
     pub(super) cgroup: Option<ContainerCgroup>,
     pub(super) is_docker: bool,
     pub(super) limit_bytes: Option<u64>,
@@ -55,6 +57,15 @@ impl Watched {
     /// The sandboxes of a batch's finished tasks hold results, and do not count.
     fn current_sandbox(&self) -> Option<&PathBuf> {
         self.batch.as_ref().map_or(Some(&self.sandbox), Sandboxes::current)
+    }
+
+    /// Deletes what the task has left in its sandbox, except for its output. Its checkpoint goes after the upload.
+    fn empty(&self, layout: &Layout) {
+        let Some(sandbox) = self.current_sandbox() else { return };
+        layout.mark_evicted(&sandbox.file_name().unwrap_or_default().to_string_lossy());
+        if let Err(error) = layout.remove_scratch(sandbox, &self.checkpoint_paths, remove_tree) {
+            warn!("cannot empty {}: {error}", sandbox.display());
+        }
     }
 
     fn usage(&self) -> Usage {
@@ -183,7 +194,9 @@ impl Watcher {
             Change::Exited(handle, was_killed) => {
                 self.tasks.remove(&handle);
                 if let Some(task) = self.preempted.remove(&handle) {
-                    task.current_sandbox().filter(|_| was_killed).inspect(|sandbox| empty(sandbox));
+                    if was_killed {
+                        task.empty(&self.layout);
+                    }
                     self.releasing_until = Instant::now() + SETTLE_TIME;
                 }
             }
@@ -277,7 +290,7 @@ impl Watcher {
         for (handle, space) in held.iter().filter(|(handle, _)| chosen.contains(handle)) {
             let why = format!(
                 "the node's disk at {} had only {} and {} inodes free, and the task held {} in {} \
-                 files; they are deleted, except for its output",
+                 files; they are deleted, except for its output and its checkpoint",
                 disk.path.display(),
                 size(disk.free.bytes),
                 disk.free.inodes,
@@ -313,11 +326,4 @@ fn size(bytes: u64) -> String {
         return "an unknown amount (its directories are nested too deeply)".to_owned();
     }
     format!("{} MiB", bytes.div_ceil(1 << 20))
-}
-
-/// Deletes what a task has left in its sandbox, except for its output.
-fn empty(sandbox: &Path) {
-    if let Err(error) = remove_scratch(sandbox, &[], remove_tree) {
-        warn!("cannot empty {}: {error}", sandbox.display());
-    }
 }

@@ -3,7 +3,7 @@
 use super::Watch;
 use crate::{
     runtime::{
-        containers::{Layout, Nesting, free_and_floor, remove_scratch},
+        containers::{Layout, Nesting, free_and_floor},
         supervisor::{
             COPIED_FILE, TaskUser,
             fetch::{TemporaryInputs, become_downloader, become_fetcher, needs_download},
@@ -26,9 +26,12 @@ impl Watch {
         if self.outcome.is_none() && !self.launch.spec.uris.is_empty() {
             self.fetch_missing()?;
         }
-        if self.start_failure == Some(FailureCause::NoSpace) && self.launch.spec.outer().is_none() {
+        if self.start_failure == Some(FailureCause::NoSpace)
+            && self.launch.spec.outer().is_none()
+            && let Some(layout) = Layout::of_container(&self.dir)
+        {
             // Half of a folder helps nobody, and would keep the disk full.
-            let _ = remove_scratch(&self.launch.sandbox, &[], remove_tree);
+            let _ = layout.remove_scratch(&self.launch.sandbox, &[], remove_tree);
         }
         Ok(())
     }
@@ -57,7 +60,8 @@ impl Watch {
         let has_own_sandbox = spec.docker.is_none()
             && spec.nesting == Nesting::default()
             && spec.volumes.is_empty()
-            && spec.mounts.is_empty();
+            && spec.mounts.is_empty()
+            && spec.checkpoint_directory().is_none();
         let is_cached = self.launch.fetch.as_ref()?.cache_bytes > 0;
         if !(has_own_sandbox && is_cached && spec.uris.iter().all(Uri::can_be_handed_on)) {
             return None;
@@ -76,6 +80,7 @@ impl Watch {
 
     /// As [`Self::remove_inputs`], when the next task of its batch has an empty sandbox at `next`.
     pub(super) fn pass_inputs_on(&mut self, exit: &Exit, next: Option<&Path>) {
+        self.keep_linked_inputs();
         let spare = self.spare.as_ref().zip(next);
         if spare.and_then(|(spare, next)| spare.exchange(&self.launch.sandbox, next)).is_none() {
             self.remove_inputs(exit);
@@ -83,6 +88,7 @@ impl Watch {
     }
 
     pub(super) fn remove_inputs(&mut self, exit: &Exit) {
+        self.keep_linked_inputs();
         let spare = self.spare.take().filter(|_| exit.leftovers.is_empty() && self.has_room());
         match spare.map(|spare| spare.give_back(&self.launch.spec.id)) {
             Some(Ok(true)) => return,
@@ -90,6 +96,15 @@ impl Watch {
             _ => {}
         }
         TemporaryInputs::of(&self.launch).remove(&self.dir);
+    }
+
+    /// An input to which a result links is stored with that, so it cannot move on.
+    fn keep_linked_inputs(&mut self) {
+        if self.spare.is_some()
+            && !TemporaryInputs::of(&self.launch).kept_paths(&self.dir).is_empty()
+        {
+            self.spare = None;
+        }
     }
 
     /// No task answers for a spare copy, so it must not bring the disk near its floor.
