@@ -304,8 +304,10 @@ impl TaskManager {
         let most_ms = kill.max_grace_ms.filter(|most| own_ms.is_none_or(|own| own > *most));
         let plain =
             Kill { grace_ms: kill.grace_ms.or(most_ms), ..Kill::new(kill.reason.into(), "") };
-        let warning = self.containers.get(&kill.handle).and_then(|it| it.spec().monitoring.warning);
-        let kill = warning::added(plain, kill, warning, own_ms);
+        let spec = self.containers.get(&kill.handle).map(|it| it.spec());
+        let warning = spec.and_then(|spec| spec.monitoring.warning);
+        let has_checkpoint = spec.is_some_and(|spec| spec.checkpoint_directory().is_some());
+        let kill = warning::added(plain, kill, warning, own_ms, has_checkpoint);
         task.iter().fold(kill, |kill, task| task.with_notice(kill))
     }
 

@@ -22,9 +22,13 @@ pub(super) fn added(
     order: &wire::KillTask,
     warning: Option<Warning>,
     own_ms: Option<u64>,
+    has_checkpoint: bool,
 ) -> Kill {
     let is_move = kill.reason == Reason::Preempted && order.grace_ms.is_none();
-    let can_wait = is_move || (kill.reason == Reason::AgentDraining && order.grace_ms.is_none());
+    // A retry or restart of its job goes on from what it saves now.
+    let is_saved = has_checkpoint && kill.reason == Reason::KilledByFramework;
+    let can_wait =
+        (is_move || is_saved || kill.reason == Reason::AgentDraining) && order.grace_ms.is_none();
     let kill = Kill { why: if is_move { MOVED.to_owned() } else { kill.why }, ..kill };
     let Some(Warning { lead_ms, .. }) = warning.filter(|_| can_wait) else { return kill };
     let lead_ms = if is_move { lead_ms.saturating_add(MOVE_EXTRA_MS) } else { lead_ms };
@@ -73,11 +77,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_drain_or_a_move_waits_for_a_warning() {
+    fn without_a_checkpoint_only_a_drain_or_a_move_waits_for_a_warning() {
         let times = |reason, grace_ms, max_grace_ms| {
             let order = wire::KillTask { grace_ms, max_grace_ms, ..Default::default() };
             let warning = Some(Warning { signal: 10, lead_ms: 60 });
-            let kill = added(Kill { grace_ms, ..Kill::new(reason, "") }, &order, warning, Some(20));
+            let kill =
+                added(Kill { grace_ms, ..Kill::new(reason, "") }, &order, warning, Some(20), false);
             (kill.warning_ms, kill.grace_ms)
         };
         assert_eq!(times(Reason::Preempted, None, None), (900_060, Some(20)));
