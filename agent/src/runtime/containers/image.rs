@@ -3,11 +3,41 @@
 use super::spec::{Command, ContainerSpec};
 use crate::sandbox::fetcher::image::ImageConfig;
 use headroom_proto::images::IMAGE_VARIABLES;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 impl ContainerSpec {
+    /// The image's working directory, if the task starts there and has outputs or a checkpoint. What it writes there goes
+    /// into its sandbox.
+    pub(crate) fn overlaid_working_dir(&self) -> Option<&Path> {
+        let dir = self.image.as_ref()?.working_dir.as_deref()?;
+        if self.saved_paths().is_empty() { None } else { Some(dir) }
+    }
+
+    /// `None`: the task starts in its sandbox.
+    fn working_dir_in(&self, config: &ImageConfig) -> Option<PathBuf> {
+        let image = self.image.as_ref()?;
+        let dir = Path::new("/").join(&config.working_dir);
+        let has_command = !image.is_unified && self.command != Command::Argv(Vec::new());
+        // A restored checkpoint is no input: all attempts start in the same place.
+        let checkpoint = self.checkpoint_directory();
+        let has_inputs = self
+            .uris
+            .iter()
+            .any(|uri| checkpoint.is_none() || uri.replaces.as_deref() != checkpoint);
+        // Base images name `/` without having a program there, and an output such as `lib` would be the system's.
+        let is_base =
+            dir.parent().is_none() && (config.entrypoint.is_empty() || image.replaces_entrypoint);
+        let needs_sandbox = has_inputs || (is_base && !self.saved_paths().is_empty());
+        if config.working_dir.is_empty() || (has_command && needs_sandbox) {
+            None
+        } else {
+            Some(dir)
+        }
+    }
+
     /// Completes variables, command and working directory.
     pub(crate) fn apply_image(&mut self, config: &ImageConfig) {
+        let working_dir = self.working_dir_in(config);
         let Some(image) = &mut self.image else { return };
         // HOME stays the sandbox, where results are collected.
         let variables =
@@ -18,15 +48,7 @@ impl ContainerSpec {
             self.env.entry(name.to_owned()).or_insert_with(|| value.to_owned());
         }
 
-        let has_command = self.command != Command::Argv(Vec::new());
-        let has_files = !self.uris.is_empty()
-            || self
-                .job
-                .as_ref()
-                .is_some_and(|job| !job.outputs.is_empty() || !job.checkpoint_directory.is_empty());
-        if !config.working_dir.is_empty() && (image.is_unified || !has_command || !has_files) {
-            image.working_dir = Some(Path::new("/").join(&config.working_dir));
-        }
+        image.working_dir = working_dir;
 
         let Command::Argv(argv) = &mut self.command else { return };
         if argv.is_empty() {

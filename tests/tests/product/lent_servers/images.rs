@@ -4,6 +4,7 @@ mod bad_input;
 mod caches;
 mod debian;
 mod other_clients;
+mod working_dir;
 
 use headroom_tests::{ImageRegistries, ReferenceCluster};
 

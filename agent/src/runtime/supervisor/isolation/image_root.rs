@@ -5,7 +5,10 @@
 //! it hides what the image has there.
 
 use crate::{
-    runtime::{containers::SupervisorSpec, supervisor::user::TaskUser},
+    runtime::{
+        containers::{SupervisorSpec, WORKING_DIR_ATTRIBUTE},
+        supervisor::user::TaskUser,
+    },
     sandbox::{
         cache_entry::{self, CONTENT},
         fetcher::image::OPAQUE,
@@ -61,14 +64,35 @@ pub(super) fn create(
     // The user cannot pass the directories above.
     chdir(&upper)?;
     safe_path::as_owner(Some(owner), || make_mount_points(shown, launch))?;
-    mount_overlay(layers, &upper, &work, &root).map_err(|error| {
-        io::Error::other(format!(
-            "cannot mount its image: {error}; state_dir needs a file system such as ext4 or XFS"
-        ))
-    })?;
+    open_layers(layers).and_then(|lower| mount_overlay(&lower, &upper, &work, &root)).map_err(
+        |error| {
+            io::Error::other(format!(
+                "cannot mount its image: {error}; state_dir needs a file system such as ext4 or XFS"
+            ))
+        },
+    )?;
     chdir(&root)?;
     safe_path::as_owner(Some(owner), || complete(launch, owner))?;
+    if let Some(dir) = launch.spec.overlaid_working_dir() {
+        overlay_sandbox(&root, dir, &launch.sandbox, private).map_err(|error| {
+            io::Error::other(format!("cannot mount its sandbox at {}: {error}", dir.display()))
+        })?;
+    }
     Ok(clone_tree(&root)?)
+}
+
+/// Makes the sandbox the upper layer of the image's working directory. So results are where the node looks for them,
+/// nothing of the image is copied, and a file can be renamed into the checkpoint directory.
+fn overlay_sandbox(root: &Path, dir: &Path, sandbox: &Path, private: &Path) -> io::Result<()> {
+    let lower = [safe_path::open_in_root(File::open(root)?, dir, OFlag::O_DIRECTORY)?];
+    let work = private.join("sandbox-work");
+    fs::create_dir(&work)?;
+    let place = safe_path::of(&lower[0]);
+    // `$PWD` has the path without links.
+    let real = fs::read_link(&place)?;
+    let real = Path::new("/").join(real.strip_prefix(root.canonicalize()?).unwrap_or(dir));
+    xattr::set(sandbox, WORKING_DIR_ATTRIBUTE, &real.to_string_lossy())?;
+    mount_overlay(&lower, sandbox, &work, &place)
 }
 
 fn make_mount_points(shown: &Shown, launch: &SupervisorSpec) -> io::Result<()> {
@@ -96,7 +120,7 @@ fn make_mount_points(shown: &Shown, launch: &SupervisorSpec) -> io::Result<()> {
     Ok(())
 }
 
-fn mount_overlay(layers: &[PathBuf], upper: &Path, work: &Path, root: &Path) -> io::Result<()> {
+fn open_layers(layers: &[PathBuf]) -> io::Result<Vec<OwnedFd>> {
     let mut lower = Vec::new();
     for layer in layers {
         let content =
@@ -108,6 +132,10 @@ fn mount_overlay(layers: &[PathBuf], upper: &Path, work: &Path, root: &Path) -> 
             break;
         }
     }
+    Ok(lower)
+}
+
+fn mount_overlay(lower: &[OwnedFd], upper: &Path, work: &Path, root: &Path) -> io::Result<()> {
     let (upper, work) = (File::open(upper)?, File::open(work)?);
     // The options have to fit into a page, and numbers need no escaping.
     chdir("/proc/self/fd")?;

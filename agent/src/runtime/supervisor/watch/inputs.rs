@@ -61,7 +61,8 @@ impl Watch {
             && spec.nesting == Nesting::default()
             && spec.volumes.is_empty()
             && spec.mounts.is_empty()
-            && spec.checkpoint_directory().is_none();
+            && spec.checkpoint_directory().is_none()
+            && spec.overlaid_working_dir().is_none();
         let is_cached = self.launch.fetch.as_ref()?.cache_bytes > 0;
         if !(has_own_sandbox && is_cached && spec.uris.iter().all(Uri::can_be_handed_on)) {
             return None;
