@@ -1,27 +1,30 @@
 //! The store's bucket on an S3 server. Its calls block. The keys come only from the operator: nothing asks a metadata
 //! service.
 
+mod keys;
+
 use crate::config::{Config, ConfigError, StoreUrl};
 use headroom_server::{
-    s3::{AGENT, URL_LIFETIME, checked},
+    s3::{AGENT, URL_LIFETIME, request},
     store::{ObjectId, StoredObject},
 };
+use keys::Keys;
 use rusty_s3::{
-    Credentials, S3Action, UrlStyle,
+    S3Action, UrlStyle,
     actions::{CompleteMultipartUploadResponse, CreateMultipartUpload, ListObjectsV2},
 };
-use std::{env, fs, io, time::SystemTime};
+use std::{fmt::Display, io, time::SystemTime};
+use ureq::{Body, http::Response};
 
 /// Larger files are sent in parts. S3 takes at most 5 GB in one request.
 pub(crate) const PART_BYTES: u64 = 64 << 20;
-/// The object that says whose files these are.
-const OWNER_OBJECT: &str = "cluster";
+const XML_NAMESPACE: &str = "http://s3.amazonaws.com/doc/2006-03-01/";
 
 #[derive(Debug)]
 pub(crate) struct Bucket {
     pub(crate) url: StoreUrl,
     bucket: rusty_s3::Bucket,
-    credentials: Credentials,
+    keys: Keys,
 }
 
 /// A file that is being sent.
@@ -34,60 +37,38 @@ pub(crate) struct BucketUpload {
     pub(crate) urls: Vec<String>,
 }
 
-/// The value of a variable, in a file as systemd, a shell or the AWS tools have it.
-fn value_in(text: &str, name: &str) -> Option<String> {
-    let mut pairs =
-        text.trim_start_matches('\u{feff}').lines().filter_map(|line| line.split_once('='));
-    let (_, value) = pairs
-        .find(|(key, _)| key.trim().trim_start_matches("export ").eq_ignore_ascii_case(name))?;
-    Some(value.trim().trim_matches(['"', '\'']).to_owned())
+fn text(answer: Response<Body>) -> io::Result<String> {
+    answer.into_body().read_to_string().map_err(io::Error::other)
 }
 
-fn credentials(config: &Config) -> Result<Credentials, ConfigError> {
-    let read = |path: &std::path::PathBuf| {
-        fs::read_to_string(path)
-            .map_err(|source| ConfigError::Unreadable { path: path.clone(), source })
-    };
-    let file = config.store_credentials.as_ref().map(read).transpose()?;
-    let value =
-        |name| file.as_ref().map_or_else(|| env::var(name).ok(), |text| value_in(text, name));
-    let needed = |name| {
-        value(name).ok_or_else(|| ConfigError::Value {
-            key: "store_credentials".to_owned(),
-            problem: format!("{name} is missing; name a file that has it, or set that variable"),
-        })
-    };
-    let (key, secret) = (needed("AWS_ACCESS_KEY_ID")?, needed("AWS_SECRET_ACCESS_KEY")?);
-    Ok(match value("AWS_SESSION_TOKEN") {
-        Some(token) => Credentials::new_with_token(key, secret, token),
-        None => Credentials::new(key, secret),
-    })
-}
-
-fn text(answer: Result<ureq::http::Response<ureq::Body>, ureq::Error>) -> io::Result<String> {
-    checked(answer)?.into_body().read_to_string().map_err(io::Error::other)
+/// The parser insists on the namespace of AWS. Other servers have their own, or none.
+fn with_aws_namespace(xml: &str, root: &str) -> String {
+    let after_name = xml.split_once(&format!("<{root}"));
+    match after_name.and_then(|(_, rest)| rest.split_once('>')) {
+        Some((_, content)) => format!("<{root} xmlns=\"{XML_NAMESPACE}\">{content}"),
+        None => xml.to_owned(),
+    }
 }
 
 impl Bucket {
     /// `None`: the store is a directory.
     pub(crate) fn of(config: &Config) -> Result<Option<Self>, ConfigError> {
         let Some(url) = config.store.clone() else { return Ok(None) };
-        let (endpoint, style) = match &config.store_endpoint {
-            Some(endpoint) => (endpoint.clone(), UrlStyle::Path),
-            None => {
-                (format!("https://s3.{}.amazonaws.com", config.store_region), UrlStyle::VirtualHost)
-            }
-        };
+        let aws = || format!("https://s3.{}.amazonaws.com", config.store_region);
+        let endpoint = config.store_endpoint.clone().unwrap_or_else(aws);
+        // The wildcard certificate of AWS does not cover a host name with further dots.
+        let is_host_name = config.store_endpoint.is_none() && !url.bucket.contains('.');
+        let style = if is_host_name { UrlStyle::VirtualHost } else { UrlStyle::Path };
         let wrong =
             |problem: String| ConfigError::Value { key: "store_endpoint".to_owned(), problem };
         let endpoint = endpoint.parse().map_err(|error| wrong(format!("{endpoint:?}: {error}")))?;
         let bucket =
             rusty_s3::Bucket::new(endpoint, style, url.bucket.clone(), config.store_region.clone());
         let bucket = bucket.map_err(|error| wrong(error.to_string()))?;
-        Ok(Some(Self { url, bucket, credentials: credentials(config)? }))
+        Ok(Some(Self { url, bucket, keys: Keys::load(config.store_credentials.clone())? }))
     }
 
-    fn key(&self, name: impl std::fmt::Display) -> String {
+    fn key(&self, name: impl Display) -> String {
         format!("{}{name}", self.url.prefix)
     }
 
@@ -95,40 +76,41 @@ impl Bucket {
         action.sign(URL_LIFETIME).into()
     }
 
-    pub(crate) fn get_url(&self, id: &ObjectId) -> String {
-        Self::signed(&self.bucket.get_object(Some(&self.credentials), &self.key(id)))
+    pub(crate) fn get_url(&self, name: impl Display) -> String {
+        Self::signed(&self.bucket.get_object(Some(&self.keys.current()), &self.key(name)))
     }
 
-    pub(crate) fn owner(&self) -> io::Result<String> {
-        let key = self.key(OWNER_OBJECT);
-        text(AGENT.get(Self::signed(&self.bucket.get_object(Some(&self.credentials), &key))).call())
+    fn put_url(&self, name: impl Display) -> String {
+        Self::signed(&self.bucket.put_object(Some(&self.keys.current()), &self.key(name)))
     }
 
-    /// Each cluster deletes what its own jobs do not name, so no two may share a prefix.
-    pub(crate) fn claim(&self, cluster: &str) -> io::Result<()> {
-        let (key, keys) = (self.key(OWNER_OBJECT), Some(&self.credentials));
-        match self.owner() {
-            Ok(owner) if owner == cluster => Ok(()),
-            Ok(_) => Err(io::Error::other(format!(
-                "it has the files of another registry; choose another prefix, restore that registry, or give them \
-                 up by deleting the object {key}"
-            ))),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                checked(AGENT.put(Self::signed(&self.bucket.put_object(keys, &key))).send(cluster))
-                    .map(drop)
-            }
-            Err(error) => Err(error),
+    /// The text of a small object. `None`: there is none.
+    pub(crate) fn read(&self, name: &str) -> io::Result<Option<String>> {
+        match request(|| AGENT.get(self.get_url(name)).call()) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            answer => text(answer?).map(Some),
         }
+    }
+
+    /// Stores a small object, with one request.
+    pub(crate) fn write(&self, name: impl Display, content: &[u8]) -> io::Result<()> {
+        // A connection is used again only if its answer was read.
+        text(request(|| AGENT.put(self.put_url(&name)).send(content))?).map(drop)
     }
 
     /// All count as used now.
     pub(crate) fn list(&self) -> io::Result<Vec<StoredObject>> {
-        let (mut all, mut token) = (Vec::new(), None::<String>);
+        let mut all = Vec::new();
+        let mut token = None::<String>;
         loop {
-            let mut list = self.bucket.list_objects_v2(Some(&self.credentials));
+            let keys = self.keys.current();
+            let mut list = self.bucket.list_objects_v2(Some(&keys));
             list.with_prefix(self.url.prefix.clone());
-            token.into_iter().for_each(|token| list.with_continuation_token(token));
-            let page = text(AGENT.get(Self::signed(&list)).call())?;
+            if let Some(token) = token {
+                list.with_continuation_token(token);
+            }
+            let page = text(request(|| AGENT.get(Self::signed(&list)).call())?)?;
+            let page = with_aws_namespace(&page, "ListBucketResult");
             let page = ListObjectsV2::parse_response(&page).map_err(io::Error::other)?;
             all.extend(page.contents.into_iter().filter_map(|object| {
                 // A server may encode the slashes.
@@ -143,48 +125,49 @@ impl Bucket {
         }
     }
 
-    pub(crate) fn remove(&self, id: &ObjectId) -> io::Result<()> {
-        let key = self.key(id);
-        match checked(
-            AGENT
-                .delete(Self::signed(&self.bucket.delete_object(Some(&self.credentials), &key)))
-                .call(),
-        ) {
+    pub(crate) fn remove(&self, name: impl Display) -> io::Result<()> {
+        let url =
+            Self::signed(&self.bucket.delete_object(Some(&self.keys.current()), &self.key(name)));
+        match request(|| AGENT.delete(&url).call()) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
             _ => Ok(()),
         }
     }
 
     pub(crate) fn begin_upload(&self, id: &ObjectId, size: u64) -> io::Result<BucketUpload> {
-        let (key, keys) = (self.key(id), Some(&self.credentials));
+        let key = self.key(id);
         if size <= PART_BYTES {
-            let urls = vec![Self::signed(&self.bucket.put_object(keys, &key))];
-            return Ok(BucketUpload { key, size, upload_id: None, urls });
+            return Ok(BucketUpload { key, size, upload_id: None, urls: vec![self.put_url(id)] });
         }
-        let created = text(
-            AGENT.post(Self::signed(&self.bucket.create_multipart_upload(keys, &key))).send_empty(),
-        )?;
+        let keys = self.keys.current();
+        let create = Self::signed(&self.bucket.create_multipart_upload(Some(&keys), &key));
+        let created = text(request(|| AGENT.post(&create).send_empty())?)?;
+        let created = with_aws_namespace(&created, "InitiateMultipartUploadResult");
         let created = CreateMultipartUpload::parse_response(&created).map_err(io::Error::other)?;
-        let url =
-            |part| Self::signed(&self.bucket.upload_part(keys, &key, part, created.upload_id()));
+        let url = |part| {
+            Self::signed(&self.bucket.upload_part(Some(&keys), &key, part, created.upload_id()))
+        };
         let urls = (1..=size.div_ceil(PART_BYTES) as u16).map(url).collect();
         Ok(BucketUpload { key, size, upload_id: Some(created.upload_id().to_owned()), urls })
     }
 
     /// The sender may be anybody, so this checks that the file is there, and has the size that was reserved.
     pub(crate) fn finish_upload(&self, upload: &BucketUpload, etags: &[String]) -> io::Result<()> {
-        let keys = Some(&self.credentials);
+        let keys = self.keys.current();
         if let Some(upload_id) = &upload.upload_id {
             let etags = etags.iter().map(String::as_str);
             let complete =
-                self.bucket.complete_multipart_upload(keys, &upload.key, upload_id, etags);
+                self.bucket.complete_multipart_upload(Some(&keys), &upload.key, upload_id, etags);
+            let url = Self::signed(&complete);
+            let body = complete.body();
             // It may answer 200, and then name an error.
-            let answer = text(AGENT.post(Self::signed(&complete)).send(complete.body()))?;
+            let answer = text(request(|| AGENT.post(&url).send(&body))?)?;
+            let answer = with_aws_namespace(&answer, "CompleteMultipartUploadResult");
             CompleteMultipartUploadResponse::parse(&answer)
                 .map_err(|_| io::Error::other("it has not joined the parts"))?;
         }
-        let found =
-            checked(AGENT.head(Self::signed(&self.bucket.head_object(keys, &upload.key))).call())?;
+        let head = Self::signed(&self.bucket.head_object(Some(&keys), &upload.key));
+        let found = request(|| AGENT.head(&head).call())?;
         let size =
             found.headers().get("content-length").and_then(|size| size.to_str().ok()?.parse().ok());
         if size == Some(upload.size) {
@@ -197,9 +180,9 @@ impl Bucket {
     /// Parts that are left behind cost space.
     pub(crate) fn abort_upload(&self, upload: &BucketUpload) {
         if let Some(upload_id) = &upload.upload_id {
-            let abort =
-                self.bucket.abort_multipart_upload(Some(&self.credentials), &upload.key, upload_id);
-            let _ = AGENT.delete(Self::signed(&abort)).call();
+            let keys = self.keys.current();
+            let abort = self.bucket.abort_multipart_upload(Some(&keys), &upload.key, upload_id);
+            let _ = request(|| AGENT.delete(Self::signed(&abort)).call());
         }
     }
 }
@@ -209,13 +192,29 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_are_read_from_the_files_that_people_have() {
-        for text in [
-            "AWS_ACCESS_KEY_ID=k\n",
-            "\u{feff}export AWS_ACCESS_KEY_ID=\"k\"\r\n",
-            "[default]\n# aws_access_key_id = old\naws_access_key_id = k",
-        ] {
-            assert_eq!(value_in(text, "AWS_ACCESS_KEY_ID").as_deref(), Some("k"), "{text:?}");
+    fn a_listing_may_have_any_namespace() {
+        for namespace in ["", " xmlns='http://doc.s3.amazonaws.com/2006-03-01'"] {
+            let xml = format!(
+                "<?xml version='1.0'?><ListBucketResult{namespace}><Contents><Key>a</Key></Contents></ListBucketResult>"
+            );
+            let page = ListObjectsV2::parse_response(&with_aws_namespace(&xml, "ListBucketResult"));
+            assert_eq!(page.unwrap().contents[0].key, "a");
+        }
+        let other = with_aws_namespace("<html></html>", "ListBucketResult");
+        assert!(ListObjectsV2::parse_response(&other).is_err(), "it is no empty bucket");
+    }
+
+    #[test]
+    fn a_name_with_dots_is_not_part_of_the_host() {
+        let keys = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&keys, "AWS_ACCESS_KEY_ID=k\nAWS_SECRET_ACCESS_KEY=s").unwrap();
+        for (name, start) in [("ab", "https://ab.s3."), ("a.b", "https://s3.")] {
+            let config = Config {
+                store: Some(StoreUrl { bucket: name.to_owned(), prefix: String::new() }),
+                store_credentials: Some(keys.path().to_owned()),
+                ..Config::default()
+            };
+            assert!(Bucket::of(&config).unwrap().unwrap().get_url("file").starts_with(start));
         }
     }
 }

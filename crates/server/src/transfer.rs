@@ -204,22 +204,6 @@ impl Chunks {
         read.await.map_err(|error| StoreError::Read(error.into()))?
     }
 
-    /// Sends each `part_bytes` of it to one of `urls`. Returns their ETags.
-    ///
-    /// # Errors
-    /// As [`Self::next`], or [`StoreError::Direct`] if it is the server that fails.
-    pub async fn put(
-        self,
-        size: u64,
-        urls: Vec<String>,
-        part_bytes: u64,
-    ) -> Result<Vec<String>, StoreError> {
-        // A file may have grown since its size was announced.
-        let chunks = Self { size: Some(size), ..self };
-        let sent = chunks.read_until_error(move |reader| s3::put(reader, size, &urls, part_bytes));
-        sent.await?.map_err(|error| StoreError::Direct(error.to_string()))
-    }
-
     /// Stores it in `dir`, unless the disk would have less than `spare_bytes` free.
     ///
     /// # Errors
@@ -309,6 +293,49 @@ impl Content {
     }
 }
 
+/// Sends each `part_bytes` of a file to one of `urls`, and returns their ETags. A part is too large to keep in memory,
+/// so to repeat one, the file is opened again and read up to there.
+///
+/// # Errors
+/// As [`Chunks::next`], or [`StoreError::Direct`] if it is the server that fails.
+pub async fn put_parts(
+    open: impl Fn() -> io::Result<Chunks>,
+    size: u64,
+    urls: &[String],
+    part_bytes: u64,
+) -> Result<Vec<String>, StoreError> {
+    let mut etags = Vec::new();
+    let mut retries = 0;
+    loop {
+        // A file may have grown since its size was announced.
+        let chunks = Chunks { size: Some(size), ..open().map_err(StoreError::Read)? };
+        let unsent = urls[etags.len()..].to_vec();
+        let mut offset = part_bytes.saturating_mul(etags.len() as u64).min(size);
+        let sent = chunks.read_until_error(move |reader| {
+            io::copy(&mut (&mut *reader).take(offset), &mut io::sink())?;
+            let mut sent = Vec::new();
+            for url in unsent {
+                let bytes = part_bytes.min(size - offset);
+                match s3::put(reader, bytes, &url) {
+                    Ok(etag) => sent.push(etag),
+                    Err(error) => return Ok((sent, Some(error))),
+                }
+                offset += bytes;
+            }
+            Ok((sent, None))
+        });
+        let (sent, error) = sent.await?.map_err(StoreError::Read)?;
+        if !sent.is_empty() {
+            retries = 0;
+        }
+        etags.extend(sent);
+        let Some(error) = error else { return Ok(etags) };
+        let pause = s3::retry_pause(&error, retries);
+        tokio::time::sleep(pause.ok_or_else(|| StoreError::Direct(error.to_string()))?).await;
+        retries += 1;
+    }
+}
+
 /// Who sends a file. Each has a method of its own.
 #[derive(Clone, Copy, Debug)]
 pub enum Sender {
@@ -353,16 +380,15 @@ async fn put_once(
     if is_question || !first.uri.is_empty() {
         return Ok(first.uri);
     }
-    let chunks = open().map_err(StoreError::Read)?;
     // The answer says why the allocator has stopped reading.
     if first.urls.is_empty() {
-        let mut chunks = chunks.unchecked();
+        let mut chunks = open().map_err(StoreError::Read)?.unchecked();
         while let Some(data) = chunks.next().await?
             && requests.send(PutFileRequest { data, ..PutFileRequest::default() }).await.is_ok()
         {
         }
     } else {
-        let etags = chunks.put(size, first.urls, first.part_bytes).await?;
+        let etags = put_parts(open, size, &first.urls, first.part_bytes).await?;
         let _ = requests.send(PutFileRequest { etags, ..PutFileRequest::default() }).await;
     }
     drop(requests);
