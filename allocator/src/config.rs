@@ -89,7 +89,9 @@ pub struct Config {
     pub store_region: String,
     /// A file with the lines `AWS_ACCESS_KEY_ID=...` and `AWS_SECRET_ACCESS_KEY=...`. Default: these variables.
     pub store_credentials: Option<PathBuf>,
-    /// How much of each user's results and checkpoints the store keeps, in MiB.
+    /// Takes over a store that is refused, or that another copy of the registry owns: the code from `headroom status`.
+    pub store_adopt: Option<String>,
+    /// How much of each user's results and checkpoints the store keeps, in MiB. Checkpoints may exceed it by a quarter.
     pub store_user_mib: u64,
     /// For how long after a task's exit the store keeps its results and output: 1 s to 30 days.
     #[serde(deserialize_with = "duration")]
@@ -185,6 +187,7 @@ impl Default for Config {
             store_endpoint: None,
             store_region: "us-east-1".to_owned(),
             store_credentials: None,
+            store_adopt: None,
             store_user_mib: 64 << 10,
             store_retention: Duration::from_secs(7 * 86_400),
             advertise: None,

@@ -9,5 +9,6 @@ pub(crate) mod peers;
 pub mod registry;
 pub(crate) mod session_timeout;
 pub(crate) mod state_file;
+pub mod store_claim;
 pub(crate) mod task_archive;
 pub(crate) mod view;

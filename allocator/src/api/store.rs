@@ -11,18 +11,29 @@
 //! | the leader, with files that no standby has | tasks wait for them; it returns them when it is back, or nodes do |
 //! | the store is full or away | results wait on their nodes, and `headroom status` says so |
 //! | a file is damaged | its reader gets an error; a node sends a result again, and a task takes an older checkpoint |
+//! | the wall clock jumps | nothing: how long a file has been unused is measured on the monotonic clock |
+//! | the setting `store` is wrong, or the registry is a copy | see [`ownership`] |
 //! | a node, during a download | it downloads again; a file has its name only when it is whole |
 
+mod busy;
 pub(crate) mod collector;
+mod health;
 mod index;
+mod maintenance;
+mod missing;
+mod opener;
+mod ownership;
+mod purge;
+mod quota;
 mod read;
 pub(crate) mod service;
 pub(crate) mod standby;
 mod sweep;
 mod write;
 
+pub(crate) use health::{Health, StoreMetrics};
+pub(crate) use opener::Opener;
 pub(crate) use read::ChunkStream;
-pub(crate) use sweep::registry_name;
 
 use crate::{
     config::{Config, ConfigError},
@@ -30,16 +41,25 @@ use crate::{
     state::{bucket::Bucket, peers::Peers},
 };
 use headroom_allocator_core::time::millis;
-use headroom_server::store::{self as files, ObjectId, StoreError};
-use index::{Class, Index};
+use headroom_server::{
+    s3::MAX_REQUESTS,
+    store::{self as files, ObjectId, StoreError},
+};
+use index::{Index, Medium};
+use ownership::Access;
+use quota::{Class, Purpose};
 use std::{
     collections::BTreeMap,
     io,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, PoisonError, atomic::AtomicBool},
     time::{Duration, Instant, SystemTime},
 };
-use tokio::{sync::watch, task::spawn_blocking, time::timeout};
+use tokio::{
+    sync::{Mutex as AsyncMutex, Semaphore, watch},
+    task::spawn_blocking,
+    time::timeout,
+};
 use tonic::Status;
 
 /// How long a call waits for the first listing of a bucket.
@@ -52,22 +72,35 @@ const MISSING: &str = "the allocator does not have an input file of this job; su
 pub(crate) struct FileStore {
     driver: Driver,
     peers: Peers,
-    /// With a bucket, files are here only on their way to it.
+    /// If the cluster owns a bucket, files are here only on their way to it.
     dir: PathBuf,
     bucket: Option<Arc<Bucket>>,
+    /// Each request blocks a thread, and a server that hangs must not take all of them.
+    bucket_requests: Arc<Semaphore>,
     /// For how long results are kept.
     kept_ms: u64,
     /// Other allocators have directories too.
     is_one_of_several: bool,
     opened: Instant,
     index: Arc<Mutex<Index>>,
-    is_listed: watch::Sender<bool>,
-    /// Why the last call to the bucket has failed.
-    bucket_problem: watch::Sender<Option<String>>,
-    purging: Arc<tokio::sync::Mutex<()>>,
+    busy: busy::BusyFiles,
+    /// By ticket.
+    ticket_owners: Arc<Mutex<BTreeMap<Vec<u8>, write::Owner>>>,
+    access: watch::Sender<Access>,
+    /// Why the bucket or the directory has failed, until a probe succeeds.
+    problem: watch::Sender<Option<String>>,
+    /// By user: the last upload that exceeded that user's bound.
+    refusals: Arc<Mutex<BTreeMap<String, health::RefusedUpload>>>,
+    /// A file has vanished since the last listing, so others may have too.
+    suspects_losses: Arc<AtomicBool>,
+    /// Held while files are deleted or listed, so that no listing brings a deleted file back.
+    purging: Arc<AsyncMutex<()>>,
+    last_sweep: Arc<AsyncMutex<Option<sweep::Sweep>>>,
+    /// Held while the engine is told of missing files, so that it gets the newest set last.
+    reporting: Arc<AsyncMutex<()>>,
     tails: read::TailCache,
     /// What standbys were last asked to return.
-    missing: watch::Sender<BTreeMap<ObjectId, Class>>,
+    wanted_back: watch::Sender<BTreeMap<ObjectId, Class>>,
     /// The sequence number of the newest input file.
     newest: watch::Sender<u64>,
     /// By standby: the sequence number up to which it has all input files.
@@ -88,100 +121,109 @@ fn to_status(error: StoreError) -> Status {
     }
 }
 
+fn lock<T>(value: &Mutex<T>) -> MutexGuard<'_, T> {
+    value.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+async fn blocking<T: Send + 'static>(
+    call: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> io::Result<T> {
+    spawn_blocking(call).await?
+}
+
 impl FileStore {
-    pub(crate) fn open(
+    /// Calls wait until [`Self::maintain`] has opened the store.
+    pub(crate) fn new(
         driver: &Driver,
         peers: &Peers,
         config: &Config,
     ) -> Result<Self, ConfigError> {
-        let (dir, bucket) = (dir(&config.state_dir), Bucket::of(config)?.map(Arc::new));
-        let mut index = Index::new(config.store_user_mib.saturating_mul(1 << 20));
-        // The first sweep tells results from inputs.
-        files::scan(&dir).into_iter().for_each(|file| _ = index.insert(file, Class::Input));
+        let index = Index::new(config.store_user_mib.saturating_mul(1 << 20));
         Ok(Self {
             driver: driver.clone(),
             peers: peers.clone(),
-            dir,
+            dir: dir(&config.state_dir),
+            bucket: Bucket::of(config)?.map(Arc::new),
+            bucket_requests: Arc::new(Semaphore::new(MAX_REQUESTS)),
             kept_ms: millis(config.store_retention),
             is_one_of_several: config.registry.is_some(),
             opened: Instant::now(),
             newest: watch::Sender::new(index.sequence()),
             index: Arc::new(Mutex::new(index)),
-            is_listed: watch::Sender::new(false),
-            bucket,
-            bucket_problem: watch::Sender::default(),
+            busy: busy::BusyFiles::default(),
+            ticket_owners: Arc::default(),
+            access: watch::Sender::new(Access::Opening),
+            problem: watch::Sender::default(),
+            refusals: Arc::default(),
+            suspects_losses: Arc::default(),
             purging: Arc::default(),
+            last_sweep: Arc::default(),
+            reporting: Arc::default(),
             tails: read::TailCache::default(),
-            missing: watch::Sender::default(),
+            wanted_back: watch::Sender::default(),
             copied: watch::Sender::default(),
         })
     }
 
     fn index(&self) -> MutexGuard<'_, Index> {
-        self.index.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.index)
     }
 
-    /// Returns when the index knows all files.
-    async fn listed(&self) -> Result<(), Status> {
-        let mut is_listed = self.is_listed.subscribe();
-        match timeout(LISTING_TIMEOUT, is_listed.wait_for(|is_listed| *is_listed)).await {
-            Ok(_) => Ok(()),
-            Err(_) => Err(Status::unavailable(
-                self.warning().unwrap_or_else(|| "the store is not ready".to_owned()),
-            )),
+    /// Where new files go. `None`: the store is not open.
+    fn medium(&self) -> Option<Medium> {
+        match *self.access.borrow() {
+            Access::Opening | Access::Refused(_) => None,
+            Access::Directory | Access::Guest(_) => Some(Medium::Directory),
+            Access::Owner(_) => Some(Medium::Bucket),
         }
     }
 
-    /// Makes a call to the bucket, and notes whether it works. `None`: the store has none.
+    /// Waits until the index knows all files. Returns where new ones go.
+    async fn listed(&self) -> Result<Medium, Status> {
+        let mut access = self.access.subscribe();
+        let _ = timeout(LISTING_TIMEOUT, access.wait_for(|it| *it != Access::Opening)).await;
+        self.medium().ok_or_else(|| {
+            Status::unavailable(
+                self.warning().unwrap_or_else(|| "the store is not ready".to_owned()),
+            )
+        })
+    }
+
+    /// Makes a call to the bucket, and notes its failure.
     async fn with_bucket<T: Send + 'static>(
         &self,
         call: impl FnOnce(&Bucket) -> io::Result<T> + Send + 'static,
-    ) -> Result<Option<T>, Status> {
-        let Some(bucket) = self.bucket.clone() else { return Ok(None) };
-        let result =
-            spawn_blocking(move || call(&bucket)).await.map_err(io::Error::other).flatten();
-        result
-            .inspect(|_| _ = self.bucket_problem.send_replace(None))
-            .map(Some)
-            .map_err(|error| self.bucket_failed(&error))
+    ) -> Result<T, Status> {
+        let bucket =
+            self.bucket.clone().ok_or_else(|| Status::internal("the store has no bucket"))?;
+        let permit = Arc::clone(&self.bucket_requests).acquire_owned().await;
+        let result = blocking(move || {
+            let _permit = permit;
+            call(&bucket)
+        });
+        result.await.map_err(|error| self.failed(Medium::Bucket, &error))
     }
 
-    fn bucket_failed(&self, error: &dyn std::fmt::Display) -> Status {
-        let url = self.bucket.as_ref().map(|bucket| bucket.url.to_string()).unwrap_or_default();
-        let problem = format!("cannot use the store {url}: {error}");
-        if self.bucket_problem.send_replace(Some(problem.clone())).is_none() {
-            tracing::warn!("{problem}");
-        }
-        Status::unavailable(problem)
-    }
-
-    /// What operators should know.
-    pub(crate) fn warning(&self) -> Option<String> {
-        let is_full =
-            || self.bucket.is_none() && self.dir.exists() && self.free_bytes(Class::Result) == 0;
-        let full = || {
-            "the allocator's disk is too full for the store, so results stay on their nodes"
-                .to_owned()
-        };
-        self.bucket_problem.borrow().clone().or_else(|| is_full().then(full))
-    }
-
-    /// What the disk has for files of this class. Results leave more, so that jobs can still be submitted.
-    fn free_bytes(&self, class: Class) -> u64 {
+    /// What the disk has for such files. Results leave the most, so that jobs can still be submitted and save their work.
+    fn free_bytes(&self, purpose: Purpose) -> u64 {
         const KEPT_FOR_REGISTRY: u64 = 256 << 20;
-        const KEPT_FOR_INPUTS: u64 = 1 << 30;
+        let kept_for_others = match purpose {
+            Purpose::Input => 0,
+            Purpose::Checkpoint => 512 << 20,
+            Purpose::Result => 1 << 30,
+        };
         let disk = nix::sys::statvfs::statvfs(&self.dir);
         let free = disk.map_or(0, |it| it.blocks_available() * it.fragment_size());
-        free.saturating_sub(
-            KEPT_FOR_REGISTRY + if class == Class::Result { KEPT_FOR_INPUTS } else { 0 },
-        )
+        free.saturating_sub(KEPT_FOR_REGISTRY + kept_for_others)
     }
 
-    /// Whether it has the file, which then stays for a while.
-    fn touch(&self, id: &ObjectId) -> bool {
-        let mut index = self.index();
-        let is_there = files::touch(&self.dir, id).is_ok() || self.bucket.is_some();
-        is_there && index.touch(id, SystemTime::now())
+    /// Where it has the file, which then stays for a while.
+    fn touch(&self, id: &ObjectId) -> Option<Medium> {
+        if !self.index().touch(id, SystemTime::now()) {
+            return None;
+        }
+        let is_on_disk = files::touch(&self.dir, id).is_ok();
+        self.index().medium(id).filter(|medium| is_on_disk || *medium == Medium::Bucket)
     }
 
     fn standbys(&self) -> Vec<String> {

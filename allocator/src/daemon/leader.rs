@@ -12,7 +12,7 @@ use crate::{
         jobs::{JobService, later_nodes::LaterNodes},
         members,
         operator::{OperatorService, lending_report},
-        store::{self as file_store, FileStore},
+        store::{FileStore, Opener},
     },
     config::{Config, ConfigError, RoleConfig, weight_milli},
     daemon::{router::HttpServer, serve_error::ServeError, services},
@@ -110,6 +110,7 @@ pub(crate) async fn lead(
     let seeds = seeds(config)?;
     let Begun { store, epoch, records } = begun;
     let mut machine = Machine::new(config.settings(), epoch);
+    let opener = Opener::new(config, epoch, &records);
     let epoch = epoch.number;
     info!(epoch, records = records.len(), registry = config.registry_name(), "loaded the registry");
     let mut history = History::new(config.completed.bounds());
@@ -132,7 +133,6 @@ pub(crate) async fn lead(
     let cluster_key = socket.tls.authority().cluster().clone();
     let tables =
         (history, restored.map_err(RegistryError::from)?.with_cluster_key(cluster_key.clone()));
-    let registry_name = file_store::registry_name(&records);
     drop(records);
     let (key, access) = (socket.key(), &machine.state().access);
     // An operator has given the former key up.
@@ -149,7 +149,7 @@ pub(crate) async fn lead(
         close(config, &driver, &key).await?;
     }
     let (address, directory) = (socket.address, Directory::default());
-    let files = FileStore::open(&driver, peers, config)?;
+    let files = FileStore::new(&driver, peers, config)?;
     let operator = OperatorService::new(
         &driver,
         &directory,
@@ -170,9 +170,15 @@ pub(crate) async fn lead(
     let webhooks = Webhooks::start(&config.webhooks, &config.state_dir, &log, &mut jobs);
     let has_gap = config.registry.is_some() && events::note_epoch(&config.state_dir, epoch).await;
     let publisher = Publisher::new(driver.clone(), log.clone(), has_gap);
-    jobs.spawn(publisher.await.map_err(|_| ServeError::CoreEnded)?.run());
-    let pages =
-        Pages { driver: driver.clone(), metrics, peers: peers.clone(), events: log, webhooks };
+    jobs.spawn(publisher.await.map_err(|_| ServeError::CoreEnded)?.run(files.clone()));
+    let pages = Pages {
+        driver: driver.clone(),
+        metrics,
+        peers: peers.clone(),
+        events: log,
+        webhooks,
+        store: files.clone(),
+    };
     let routes = services::routes(config, socket, service, pages).await?;
     tokio::spawn(members::part_with(driver.clone(), socket.table.clone()));
     let rights = Settings::new(config.docker_socket.clone(), driver.clone(), Arc::clone(socket));
@@ -183,7 +189,7 @@ pub(crate) async fn lead(
         Arc::new(rights),
     ));
     jobs.spawn(lending_report::keep_reading(driver.clone(), recorder));
-    jobs.spawn(files.clone().maintain(registry_name));
+    jobs.spawn(files.clone().maintain(opener));
     jobs.spawn(files.collect(directory.clone()));
     jobs.spawn(
         LaterNodes { driver: driver.clone(), agents: directory.clone(), cluster_key }.serve(),

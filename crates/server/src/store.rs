@@ -20,6 +20,9 @@ use tonic::Status;
 pub const CHUNK_BYTES: usize = 256 << 10;
 /// A transfer fails after so long without data.
 pub const STALL_TIMEOUT: Duration = Duration::from_secs(60);
+/// This file tells an allocator's store that has lost its files from a directory that never was the store, such as an
+/// empty mount point. It has the path of the state directory, or is empty.
+pub const MARKER_FILE: &str = ".store";
 const OWNER_DIGITS: usize = 16;
 const SHA256_DIGITS: usize = 64;
 /// After so long, a temporary file is what a killed process has left.
@@ -202,6 +205,15 @@ impl PartialFile {
         Ok(self.file.try_clone().await.map_err(write_error(&self.dir))?.into_std().await)
     }
 
+    /// Where what was written can be read, until this value is dropped.
+    ///
+    /// # Errors
+    /// The disk is full.
+    pub async fn flushed_path(&mut self) -> Result<&Path, StoreError> {
+        self.file.flush().await.map_err(write_error(&self.dir))?;
+        Ok(&self.path)
+    }
+
     /// The caller has checked the content.
     ///
     /// # Errors
@@ -262,7 +274,8 @@ pub fn scan(dir: &Path) -> Vec<StoredObject> {
     let stored = |entry: fs::DirEntry| {
         let metadata = entry.metadata().ok()?;
         let (id, used) = (entry.file_name().to_str()?.parse().ok(), metadata.modified().ok()?);
-        if id.is_none() && used.elapsed().is_ok_and(|age| age > ABANDONED_AFTER) {
+        let is_temporary = id.is_none() && entry.file_name() != MARKER_FILE;
+        if is_temporary && used.elapsed().is_ok_and(|age| age > ABANDONED_AFTER) {
             let _ = fs::remove_file(entry.path());
         }
         Some(StoredObject { id: id?, bytes: metadata.len(), used })
@@ -271,6 +284,28 @@ pub fn scan(dir: &Path) -> Vec<StoredObject> {
         fs::read_dir(dir).into_iter().flatten().flatten().filter_map(stored).collect();
     all.sort_by_key(|input| input.used);
     all
+}
+
+/// The files in `dir`, in any order. Unlike [`scan`], it changes nothing, and never takes an error for an absent file.
+///
+/// # Errors
+/// The directory exists, and cannot be read.
+pub fn list(dir: &Path) -> io::Result<Vec<StoredObject>> {
+    let entries = match fs::read_dir(dir) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+        entries => entries?,
+    };
+    let mut all = Vec::new();
+    for entry in entries {
+        let entry = entry?;
+        let Ok(id) = entry.file_name().to_string_lossy().parse() else { continue };
+        match entry.metadata() {
+            Ok(found) => all.push(StoredObject { id, bytes: found.len(), used: found.modified()? }),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(all)
 }
 
 /// Opens a file, and notes that it was used now.

@@ -1,6 +1,6 @@
 //! Has nodes upload what the job engine says is due, and gives it their answers.
 
-use super::{FileStore, index::Class, write::Owner};
+use super::{FileStore, write::Owner};
 use crate::api::agents::Directory;
 use headroom_jobs::{
     engine::{Upload, UploadKind, UploadOrder, Uploaded},
@@ -121,7 +121,7 @@ impl FileStore {
         let (key, secret) =
             (ObjectId::key_of(&order.owner), uuid::Uuid::new_v4().as_bytes().to_vec());
         self.index().tickets.insert(secret.clone(), (key.clone(), Default::default()));
-        let owner = Owner { key, class: Class::Result, ticket: Some(secret.clone()) };
+        let owner = self.register_owner(key, &secret, &order);
         let ticket = Ticket { store: &self, owner, secret };
         let answers = ticket.carry_out(&directory, &order).await;
         let answers = answers.unwrap_or_else(|status| {

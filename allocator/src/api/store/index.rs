@@ -1,14 +1,12 @@
-//! Which files the store has, and which have to go. It does no I/O.
+//! Which files the store has, which it lacks, and which have to go. It does no I/O.
 
-use headroom_proto::jobs::MAX_INPUT_BYTES;
+use super::quota::{Class, Demand, NoSpace, Quota};
 use headroom_server::store::{ObjectId, StoredObject};
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::{Duration, Instant, SystemTime},
 };
-use thiserror::Error;
 
-const MAX_INPUT_BYTES_PER_USER: u64 = 64 << 30;
 /// How long an input file stays that no job names: its owner may be about to submit one.
 const UNUSED_FOR: Duration = Duration::from_secs(3_600);
 /// The same if the disk is full, and for what a node has uploaded.
@@ -17,73 +15,97 @@ const JUST_USED_FOR: Duration = Duration::from_secs(30);
 /// and each checks its copy.
 const CHECKED_FOR: Duration = Duration::from_secs(60);
 
-/// Each has a bound of its own, so that results never keep their owner from submitting a job.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Class {
-    Input,
-    /// From a node: results, output and checkpoints.
-    Result,
+/// Where a file is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Medium {
+    Directory,
+    Bucket,
 }
 
-impl Class {
-    /// A small file counts as more, which bounds their number.
-    fn counted(self, bytes: u64) -> u64 {
-        bytes.max(if self == Self::Input { 2 << 20 } else { 256 << 10 })
+impl Medium {
+    /// Whether a file here needs no other copy, if new files go to `own`. The owner of a foreign bucket may delete it.
+    pub(super) fn is_safe(self, own: Self) -> bool {
+        self == Self::Directory || own == Self::Bucket
     }
 }
 
-#[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
-pub(super) enum NoSpace {
-    #[error("it has {bytes} bytes, and a file in the store may have {most}")]
-    File { bytes: u64, most: u64 },
-    #[error(
-        "the input files of your live jobs would exceed {} GiB; wait for a job, or cancel one",
-        MAX_INPUT_BYTES_PER_USER >> 30
-    )]
-    Inputs,
-    #[error(
-        "its owner's results and checkpoints would exceed {} MiB (store_user_mib); `headroom job fetch --delete` and \
-         `headroom job delete` free some",
-        .0 >> 20
-    )]
-    Results(u64),
-    #[error("the allocator's disk is too full for {0} more bytes; free some space there")]
-    Disk(u64),
-}
-
 /// The files that the jobs' records name.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Named {
     /// Each with whether a job that has not finished needs it.
     pub(super) inputs: BTreeMap<ObjectId, bool>,
     pub(super) results: BTreeSet<ObjectId>,
+    /// A time before the records were read.
+    pub(super) read_at: Instant,
 }
 
 impl Named {
     pub(super) fn all(&self) -> impl Iterator<Item = &ObjectId> {
         self.inputs.keys().chain(&self.results)
     }
+
+    /// Without the input files of finished jobs, which may have been evicted.
+    pub(super) fn needed(&self) -> impl Iterator<Item = &ObjectId> {
+        self.live_inputs().chain(&self.results)
+    }
+
+    fn live_inputs(&self) -> impl Iterator<Item = &ObjectId> {
+        self.inputs.iter().filter(|(_, is_needed)| **is_needed).map(|(id, _)| id)
+    }
+
+    pub(super) fn class(&self, id: &ObjectId) -> Option<Class> {
+        if self.inputs.contains_key(id) {
+            Some(Class::Input)
+        } else {
+            self.results.contains(id).then_some(Class::Result)
+        }
+    }
+}
+
+/// What the directory and the bucket had.
+#[derive(Debug)]
+pub(super) struct Listing {
+    pub(super) files: BTreeMap<ObjectId, (StoredObject, Medium)>,
+    /// [`Index::sequence`] before it began.
+    pub(super) sequence: u64,
+    pub(super) at: SystemTime,
 }
 
 #[derive(Debug)]
 struct Entry {
     bytes: u64,
+    /// Only orders evictions, because the wall clock may jump.
     used: SystemTime,
+    /// The first sweep since its last use.
+    idle_since: Option<Instant>,
     checked: Option<Instant>,
     class: Class,
-    /// By which standbys copy input files.
+    medium: Medium,
+    /// When it was stored or moved. Standbys copy input files by it.
     sequence: u64,
+}
+
+impl Entry {
+    /// Whether its last user has had so much time to name it in a record.
+    fn is_idle_for(&self, duration: Duration, named: &Named) -> bool {
+        self.idle_since.is_some_and(|since| since + duration <= named.read_at)
+    }
 }
 
 #[derive(Debug)]
 pub(super) struct Index {
     files: BTreeMap<ObjectId, Entry>,
-    /// By owner's key: the counted bytes of files and of running uploads.
-    totals: BTreeMap<(String, Class), u64>,
-    /// The bytes of running uploads.
-    reserved_bytes: u64,
-    max_result_bytes_per_user: u64,
+    /// The input files among them, by sequence number.
+    inputs: BTreeMap<u64, ObjectId>,
+    bytes: u64,
     sequence: u64,
+    /// What nodes have uploaded and records name, and the store lacks.
+    missing: BTreeSet<ObjectId>,
+    /// The same for the input files of live jobs.
+    missing_inputs: BTreeSet<ObjectId>,
+    /// The engine may have another set than `missing`.
+    pub(super) is_report_due: bool,
+    pub(super) quota: Quota,
     /// Files that are no longer listed, until they are deleted.
     pub(super) doomed: BTreeSet<ObjectId>,
     /// By ticket: whose files a node uploads, and those that it has. No record names them yet.
@@ -94,11 +116,14 @@ impl Index {
     pub(super) const fn new(max_result_bytes_per_user: u64) -> Self {
         Self {
             files: BTreeMap::new(),
-            totals: BTreeMap::new(),
-            reserved_bytes: 0,
-            max_result_bytes_per_user,
+            inputs: BTreeMap::new(),
+            bytes: 0,
             // To standbys, 0 means "nothing yet".
             sequence: 1,
+            missing: BTreeSet::new(),
+            missing_inputs: BTreeSet::new(),
+            is_report_due: true,
+            quota: Quota::new(max_result_bytes_per_user),
             doomed: BTreeSet::new(),
             tickets: BTreeMap::new(),
         }
@@ -108,35 +133,74 @@ impl Index {
         self.sequence
     }
 
-    fn count(&mut self, (owner_key, class): (&str, Class), bytes: u64, adds: bool) {
-        let (key, counted) = ((owner_key.to_owned(), class), class.counted(bytes));
-        let before = self.totals.remove(&key).unwrap_or(0);
-        let total = if adds { before + counted } else { before - counted };
-        self.totals.extend((total > 0).then_some((key, total)));
+    pub(super) const fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    pub(super) fn file_count(&self) -> usize {
+        self.files.len()
+    }
+
+    pub(super) const fn missing(&self) -> &BTreeSet<ObjectId> {
+        &self.missing
+    }
+
+    pub(super) fn lost_count(&self) -> usize {
+        self.missing.len() + self.missing_inputs.len()
     }
 
     fn take(&mut self, id: &ObjectId) -> Option<Entry> {
         let entry = self.files.remove(id)?;
-        self.count((id.owner_key(), entry.class), entry.bytes, false);
+        self.inputs.remove(&entry.sequence);
+        self.quota.subtract(id.owner_key(), entry.class, entry.bytes);
+        self.bytes -= entry.bytes;
         Some(entry)
     }
 
-    /// Returns its sequence number.
-    pub(super) fn insert(
-        &mut self,
-        StoredObject { id, bytes, used }: StoredObject,
-        class: Class,
-    ) -> u64 {
-        self.take(&id);
-        self.count((id.owner_key(), class), bytes, true);
-        self.sequence += 1;
-        self.files.insert(id, Entry { bytes, used, checked: None, class, sequence: self.sequence });
-        self.sequence
+    fn put(&mut self, id: ObjectId, entry: Entry) {
+        if entry.class == Class::Input {
+            self.inputs.insert(entry.sequence, id.clone());
+        }
+        self.quota.add(id.owner_key(), entry.class, entry.bytes);
+        self.bytes += entry.bytes;
+        self.files.insert(id, entry);
     }
 
-    pub(super) fn doom(&mut self, id: &ObjectId) {
-        if self.take(id).is_some() {
-            self.doomed.insert(id.clone());
+    /// Changes a file's entry, which then counts as the newest.
+    fn update(&mut self, id: &ObjectId, change: impl FnOnce(&mut Entry)) {
+        if let Some(mut entry) = self.take(id) {
+            change(&mut entry);
+            self.sequence += 1;
+            self.put(id.clone(), Entry { sequence: self.sequence, ..entry });
+        }
+    }
+
+    /// Returns its sequence number.
+    pub(super) fn insert(&mut self, file: StoredObject, class: Class, medium: Medium) -> u64 {
+        let StoredObject { id, bytes, used } = file;
+        self.take(&id);
+        self.doomed.remove(&id);
+        self.missing_inputs.remove(&id);
+        self.is_report_due |= self.missing.remove(&id);
+        self.sequence += 1;
+        let sequence = self.sequence;
+        self.put(
+            id,
+            Entry { bytes, used, idle_since: None, checked: None, class, medium, sequence },
+        );
+        sequence
+    }
+
+    pub(super) fn set_in_bucket(&mut self, id: &ObjectId) {
+        self.update(id, |entry| entry.medium = Medium::Bucket);
+    }
+
+    /// Forgets a file that has vanished or is damaged.
+    pub(super) fn lose(&mut self, id: &ObjectId) {
+        match self.take(id).map(|entry| entry.class) {
+            Some(Class::Result) => self.is_report_due |= self.missing.insert(id.clone()),
+            Some(Class::Input) => _ = self.missing_inputs.insert(id.clone()),
+            None => {}
         }
     }
 
@@ -144,8 +208,19 @@ impl Index {
         self.files.contains_key(id)
     }
 
+    pub(super) fn medium(&self, id: &ObjectId) -> Option<Medium> {
+        self.files.get(id).map(|entry| entry.medium)
+    }
+
+    pub(super) fn class(&self, id: &ObjectId) -> Option<Class> {
+        self.files.get(id).map(|entry| entry.class)
+    }
+
     pub(super) fn touch(&mut self, id: &ObjectId, now: SystemTime) -> bool {
-        self.files.get_mut(id).map(|entry| entry.used = now).is_some()
+        let Some(entry) = self.files.get_mut(id) else { return false };
+        entry.used = now;
+        entry.idle_since = None;
+        true
     }
 
     pub(super) fn set_checked(&mut self, id: &ObjectId, now: Instant) {
@@ -160,223 +235,117 @@ impl Index {
         input.and_then(|entry| entry.checked).is_none_or(|checked| now >= checked + CHECKED_FOR)
     }
 
-    /// The input files that were stored after this sequence number.
+    /// The input files in the directory that were stored after this sequence number.
     pub(super) fn inputs_after(&self, sequence: u64) -> impl Iterator<Item = &ObjectId> {
-        let is_wanted =
-            move |entry: &Entry| entry.class == Class::Input && entry.sequence > sequence;
-        self.files.iter().filter(move |(_, entry)| is_wanted(entry)).map(|(id, _)| id)
+        let newer = self.inputs.range(sequence.saturating_add(1)..).map(|(_, id)| id);
+        newer.filter(|id| self.medium(id) == Some(Medium::Directory))
     }
 
-    /// `free_bytes`: what the disk has for this class.
-    fn check(
-        &self,
-        (owner_key, class): (&str, Class),
-        bytes: u64,
-        free_bytes: u64,
-    ) -> Result<(), NoSpace> {
-        let (bound, full) = match class {
-            Class::Input => (MAX_INPUT_BYTES_PER_USER, NoSpace::Inputs),
-            Class::Result => {
-                (self.max_result_bytes_per_user, NoSpace::Results(self.max_result_bytes_per_user))
-            }
-        };
-        let (total, most) =
-            (self.totals.get(&(owner_key.to_owned(), class)), MAX_INPUT_BYTES.min(bound));
-        match () {
-            () if bytes > most => Err(NoSpace::File { bytes, most }),
-            () if total.unwrap_or(&0) + class.counted(bytes) > bound => Err(full),
-            () if self.reserved_bytes + class.counted(bytes) > free_bytes => {
-                Err(NoSpace::Disk(bytes))
-            }
-            () => Ok(()),
+    /// Each with its size.
+    pub(super) fn in_directory(&self) -> Vec<(ObjectId, u64)> {
+        let local = self.files.iter().filter(|(_, entry)| entry.medium == Medium::Directory);
+        local.map(|(id, entry)| (id.clone(), entry.bytes)).collect()
+    }
+
+    fn has_ticket(&self, id: &ObjectId) -> bool {
+        self.tickets.values().any(|(_, ids)| ids.contains(id))
+    }
+
+    /// Takes the listing for the truth, except for the files that have changed since it began.
+    pub(super) fn reconcile(&mut self, listing: Listing, named: &Named) {
+        let outdated = self.files.iter().filter(|(id, entry)| {
+            let found = listing.files.get(id).map(|(_, medium)| *medium);
+            entry.sequence <= listing.sequence && found != Some(entry.medium)
+        });
+        for id in outdated.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
+            self.take(&id);
         }
-    }
-
-    pub(super) fn reserve(
-        &mut self,
-        owner: (&str, Class),
-        bytes: u64,
-        free_bytes: u64,
-    ) -> Result<(), NoSpace> {
-        self.check(owner, bytes, free_bytes)?;
-        self.count(owner, bytes, true);
-        self.reserved_bytes += bytes;
-        Ok(())
-    }
-
-    pub(super) fn release(&mut self, owner: (&str, Class), bytes: u64) {
-        self.count(owner, bytes, false);
-        self.reserved_bytes -= bytes;
+        for (id, (file, medium)) in listing.files {
+            if self.contains(&id) || self.doomed.contains(&id) {
+                continue;
+            }
+            let is_old_input =
+                named.inputs.contains_key(&id) && file.used + JUST_USED_FOR < listing.at;
+            // A file without a name may be an input file, and those are kept longer.
+            self.insert(file, named.class(&id).unwrap_or(Class::Input), medium);
+            if is_old_input {
+                self.update(&id, |entry| {
+                    entry.idle_since = named.read_at.checked_sub(JUST_USED_FOR)
+                });
+            }
+        }
     }
 
     /// Makes space for an upload, if that is possible, at the cost of the oldest input files that no live job needs: at
     /// the user's bound those of that user, and on a full disk those of all.
-    pub(super) fn evict(
-        &mut self,
-        owner: (&str, Class),
-        (bytes, mut free_bytes): (u64, u64),
-        named: &Named,
-        now: SystemTime,
-    ) {
-        let is_spare = |(id, entry): &(&ObjectId, &Entry)| {
-            entry.class == Class::Input
-                && named.inputs.get(id) != Some(&true)
+    pub(super) fn evict(&mut self, demand: Demand<'_>, mut free_bytes: u64, named: &Named) {
+        let spare = self.inputs.values().filter(|id| {
+            named.inputs.get(id) != Some(&true)
                 && !named.results.contains(id)
-        };
-        let mut spare: Vec<_> =
-            self.files.iter().filter(is_spare).map(|(id, it)| (it.used, id.clone())).collect();
+                && !self.has_ticket(id)
+        });
+        let mut spare: Vec<_> = spare.map(|id| (self.files[id].used, id.clone())).collect();
         spare.sort_unstable();
         let mut evicted = Vec::new();
-        for (used, id) in spare {
-            let helps = match self.check(owner, bytes, free_bytes) {
-                Err(NoSpace::Inputs) => id.owner_key() == owner.0,
-                Err(NoSpace::Disk(_)) => used + JUST_USED_FOR < now,
+        for (_, id) in spare {
+            let entry = &self.files[&id];
+            let is_on_disk = entry.medium == Medium::Directory;
+            let helps = match self.quota.check(demand, free_bytes) {
+                Err(NoSpace::Inputs) => id.owner_key() == demand.owner_key,
+                Err(NoSpace::Disk(_)) => is_on_disk && entry.is_idle_for(JUST_USED_FOR, named),
                 _ => break,
             };
-            if let Some(entry) = helps.then(|| self.take(&id)).flatten() {
-                free_bytes = free_bytes.saturating_add(entry.bytes);
+            if helps && let Some(entry) = self.take(&id) {
+                if is_on_disk {
+                    free_bytes = free_bytes.saturating_add(entry.bytes);
+                }
                 evicted.push((id, entry));
             }
         }
-        let has_helped = self.check(owner, bytes, free_bytes).is_ok();
+        let has_helped = self.quota.check(demand, free_bytes).is_ok();
         for (id, entry) in evicted {
             if has_helped {
                 self.doomed.insert(id);
             } else {
-                self.count((id.owner_key(), entry.class), entry.bytes, true);
-                self.files.insert(id, entry);
+                self.put(id, entry);
             }
         }
     }
 
-    /// Gives each file the class that it is named for, and dooms those that nobody names or is about to. `now`: before
-    /// `named` was read.
-    pub(super) fn sweep(&mut self, named: &Named, now: SystemTime) {
-        let uploading: BTreeSet<_> = self.tickets.values().flat_map(|(_, ids)| ids).collect();
-        let (mut moved, mut unused) = (Vec::new(), Vec::new());
-        for (id, entry) in &self.files {
+    pub(super) fn find_missing(&mut self, named: &Named) {
+        let missing: BTreeSet<_> =
+            named.results.iter().filter(|id| !self.contains(id)).cloned().collect();
+        // Also if it is the same set: the engine forgets it when a commit fails.
+        self.is_report_due |= !(missing.is_empty() && self.missing.is_empty());
+        self.missing = missing;
+        self.missing_inputs =
+            named.live_inputs().filter(|id| !self.contains(id)).cloned().collect();
+    }
+
+    /// Gives each file the class that it is named for, and dooms those that nobody names or is about to.
+    pub(super) fn sweep(&mut self, named: &Named, now: Instant) {
+        let mut reclassified = Vec::new();
+        let mut unused = Vec::new();
+        for (id, entry) in &mut self.files {
+            entry.idle_since.get_or_insert(now);
             let kept_for = if entry.class == Class::Input { UNUSED_FOR } else { JUST_USED_FOR };
-            let class = match () {
-                () if named.inputs.contains_key(id) => Class::Input,
-                () if named.results.contains(id) => Class::Result,
-                () => {
-                    unused.extend(
-                        (entry.used + kept_for < now && !uploading.contains(id))
-                            .then(|| id.clone()),
-                    );
-                    entry.class
-                }
-            };
-            let object = || StoredObject { id: id.clone(), bytes: entry.bytes, used: entry.used };
-            moved.extend((class != entry.class).then(|| (object(), class)));
+            match named.class(id) {
+                Some(class) if class != entry.class => reclassified.push((id.clone(), class)),
+                None if entry.is_idle_for(kept_for, named) => unused.push(id.clone()),
+                _ => {}
+            }
         }
-        moved.into_iter().for_each(|(object, class)| _ = self.insert(object, class));
-        unused.iter().for_each(|id| self.doom(id));
+        for (id, class) in reclassified {
+            self.update(&id, |entry| entry.class = class);
+        }
+        for id in unused {
+            if !self.has_ticket(&id) {
+                self.take(&id);
+                self.doomed.insert(id);
+            }
+        }
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    const GIB: u64 = 1 << 30;
-
-    fn id(owner: &str, number: u64) -> ObjectId {
-        ObjectId::new(owner, &format!("{number:064x}")).unwrap()
-    }
-
-    fn at(seconds: u64) -> SystemTime {
-        SystemTime::UNIX_EPOCH + Duration::from_secs(seconds)
-    }
-
-    /// Ann is at her limit with four input files, of which the fourth is the oldest.
-    fn full() -> Index {
-        let mut index = Index::new(2 * GIB);
-        for number in 1..=4 {
-            let (id, used) = (id("ann", number), at(10 - number));
-            index.insert(StoredObject { id, bytes: MAX_INPUT_BYTES, used }, Class::Input);
-        }
-        index
-    }
-
-    fn live(numbers: &[u64]) -> Named {
-        Named {
-            inputs: numbers.iter().map(|number| (id("ann", *number), true)).collect(),
-            ..Named::default()
-        }
-    }
-
-    #[test]
-    fn only_an_input_that_was_just_checked_is_sent_without_a_check() {
-        let (mut index, now) = (full(), Instant::now());
-        index.insert(StoredObject { id: id("ann", 5), bytes: 1, used: at(0) }, Class::Result);
-        index.set_checked(&id("ann", 1), now);
-        index.set_checked(&id("ann", 5), now);
-        let needed = |now| [1, 2, 5].map(|number| index.needs_check(&id("ann", number), now));
-        assert_eq!(needed(now), [false, true, true]);
-        assert_eq!(needed(now + CHECKED_FOR), [true; 3]);
-    }
-
-    #[test]
-    fn a_user_at_the_bound_loses_the_oldest_input_that_no_live_job_needs() {
-        let (mut index, key) = (full(), ObjectId::key_of("ann"));
-        let ann = (key.as_str(), Class::Input);
-        assert_eq!(index.reserve(ann, 1, u64::MAX), Err(NoSpace::Inputs));
-        index.evict(ann, (1, u64::MAX), &live(&[1, 2, 3, 4]), at(10));
-        assert!(index.doomed.is_empty());
-        index.evict(ann, (1, u64::MAX), &live(&[4]), at(10));
-        assert_eq!(index.doomed, [id("ann", 3)].into());
-        assert_eq!(index.reserve(ann, 1, u64::MAX), Ok(()));
-        assert_eq!(
-            index.reserve(ann, MAX_INPUT_BYTES, u64::MAX),
-            Err(NoSpace::Inputs),
-            "uploads count"
-        );
-        index.release(ann, 1);
-        assert_eq!(index.reserve(ann, MAX_INPUT_BYTES, u64::MAX), Ok(()));
-        assert!(matches!(
-            index.reserve(ann, MAX_INPUT_BYTES + 1, u64::MAX),
-            Err(NoSpace::File { .. })
-        ));
-    }
-
-    #[test]
-    fn a_full_disk_costs_the_inputs_of_finished_jobs_but_only_if_that_helps() {
-        let (mut index, key) = (full(), ObjectId::key_of("bob"));
-        let bob = (key.as_str(), Class::Input);
-        assert_eq!(index.reserve(bob, GIB, 0), Err(NoSpace::Disk(GIB)));
-        index.evict(bob, (GIB, 0), &live(&[]), at(10));
-        assert!(index.doomed.is_empty(), "Ann may be about to submit them");
-        index.reserve(bob, MAX_INPUT_BYTES, u64::MAX).unwrap();
-        index.evict(bob, (GIB, 0), &live(&[1, 2, 3]), at(100));
-        assert!(index.doomed.is_empty() && index.contains(&id("ann", 4)));
-        index.evict(bob, (GIB, 0), &live(&[1]), at(100));
-        assert_eq!(index.doomed, [id("ann", 3), id("ann", 4)].into());
-    }
-
-    #[test]
-    fn results_have_a_bound_of_their_own_and_are_never_evicted() {
-        let (mut index, key) = (full(), ObjectId::key_of("ann"));
-        let ann = (key.as_str(), Class::Result);
-        index.insert(StoredObject { id: id("ann", 5), bytes: GIB + 1, used: at(0) }, Class::Result);
-        assert_eq!(index.reserve(ann, GIB, u64::MAX), Err(NoSpace::Results(2 * GIB)));
-        index.evict(ann, (GIB, u64::MAX), &Named::default(), at(100));
-        assert!(index.doomed.is_empty());
-        assert_eq!(index.reserve(ann, GIB - 1, u64::MAX), Ok(()));
-    }
-
-    #[test]
-    fn a_file_goes_when_nobody_names_it_or_is_about_to() {
-        let mut index = full();
-        index.insert(StoredObject { id: id("ann", 5), bytes: 1, used: at(0) }, Class::Result);
-        index.insert(StoredObject { id: id("ann", 6), bytes: 1, used: at(0) }, Class::Result);
-        index.tickets.insert(vec![1], (String::new(), [id("ann", 6)].into()));
-        let named = Named { results: [id("ann", 2)].into(), ..live(&[1]) };
-        index.sweep(&named, at(100));
-        assert_eq!(index.doomed, [id("ann", 5)].into());
-        assert!(!index.inputs_after(0).any(|it| *it == id("ann", 2)), "standbys copy no results");
-        assert!(index.touch(&id("ann", 3), at(3_000)));
-        index.sweep(&named, at(4_000));
-        assert_eq!(index.doomed, [id("ann", 4), id("ann", 5)].into());
-    }
-}
+mod tests;

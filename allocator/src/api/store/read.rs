@@ -1,6 +1,6 @@
-//! Reads files of the store, and acts on those that are damaged or lost.
+//! Reads files of the store, and finds those that are damaged or lost.
 
-use super::{FileStore, to_status};
+use super::{FileStore, index::Medium, to_status};
 use headroom_proto::v1::{self, InputChunk};
 use headroom_server::{
     store::{ObjectId, STALL_TIMEOUT, StoreError},
@@ -13,15 +13,12 @@ use std::{
     fs::File,
     io,
     sync::{Arc, Mutex, PoisonError},
-    time::{Duration, Instant},
+    time::Instant,
 };
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
-use tracing::warn;
 
-/// For so long a new leader expects the last one to come back with the files that only that one has.
-const RETURN_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 /// `job logs` reads the output of many tasks from the same few files.
 const MAX_CACHED_TAILS: usize = 8;
 const PARTS_PER_MESSAGE: usize = 1_000;
@@ -46,58 +43,41 @@ pub(super) fn stream_of_parts(parts: &[v1::InputPart]) -> ChunkStream {
 }
 
 impl FileStore {
+    /// `None`: the file is not in the bucket.
+    fn url(&self, id: &ObjectId) -> Option<String> {
+        let bucket = self.bucket.as_ref()?;
+        let medium = self.index().medium(id)?;
+        (medium == Medium::Bucket).then(|| bucket.get_url(id))
+    }
+
     async fn chunks(&self, id: &ObjectId) -> Result<Chunks, Status> {
         self.listed().await?;
-        let is_listed = self.index().contains(id);
-        match (File::open(id.path_in(&self.dir)), &self.bucket) {
-            (Ok(file), _) if is_listed => Ok(Chunks::of_file(id.sha256(), file)),
-            (Err(_), Some(bucket)) if is_listed => Ok(Chunks::of_url(id, bucket.get_url(id))),
-            (Err(error), _) if is_listed && error.kind() != io::ErrorKind::NotFound => {
-                Err(Status::unavailable(format!("the store cannot read the file: {error}")))
-            }
-            _ if is_listed => Err(self.lose(id, "lost").await),
-            _ => Err(Status::not_found("the store does not have the file")),
+        if !self.index().contains(id) {
+            return Err(Status::not_found("the store does not have the file"));
+        }
+        // In this order, a file that is moving to the bucket is found.
+        let file = File::open(id.path_in(&self.dir));
+        if let Some(url) = self.url(id) {
+            return Ok(Chunks::of_url(id, url));
+        }
+        match file {
+            Ok(file) => Ok(Chunks::of_file(id.sha256(), file)),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Err(self.note_lost(id).await),
+            Err(error) => Err(self.failed(Medium::Directory, &error)),
         }
     }
 
     async fn next(&self, id: &ObjectId, chunks: &mut Chunks) -> Result<Option<Vec<u8>>, Status> {
         match chunks.next().await {
             Ok(chunk) => Ok(chunk),
-            Err(StoreError::Checksum) => Err(self.lose(id, "damaged").await),
+            Err(StoreError::Checksum) => Err(self.note_damaged(id).await),
             Err(StoreError::Read(error)) if error.kind() == io::ErrorKind::NotFound => {
-                Err(self.lose(id, "lost").await)
+                Err(self.note_lost(id).await)
             }
-            Err(error) if self.bucket.is_some() => Err(self.bucket_failed(&error)),
-            Err(error) => Err(to_status(error)),
-        }
-    }
-
-    async fn lose(&self, id: &ObjectId, how: &str) -> Status {
-        warn!(file = %id, "a file of the store is {how}");
-        self.index().doom(id);
-        let _ = self.purge().await;
-        self.drop_checkpoint(id).await;
-        self.upload_again([id].into_iter()).await;
-        Status::data_loss(format!("the store's copy of the file is {how}"))
-    }
-
-    /// Returns whether a task had it.
-    async fn drop_checkpoint(&self, id: &ObjectId) -> bool {
-        let id = id.to_string();
-        let dropped = self
-            .driver
-            .change_jobs(move |jobs, core| Ok(jobs.engine.drop_checkpoint(core.now, &id)));
-        dropped.await.unwrap_or(false)
-    }
-
-    /// What a node hears of a file that the store does not have.
-    pub(super) async fn explain_absence(&self, id: &ObjectId) -> Status {
-        if self.is_one_of_several && self.opened.elapsed() < RETURN_TIMEOUT {
-            Status::unavailable("only an allocator that has led before has a file of this job")
-        } else if self.drop_checkpoint(id).await {
-            Status::data_loss("the store has lost the task's checkpoint")
-        } else {
-            Status::not_found(super::MISSING)
+            Err(error) => {
+                let medium = self.index().medium(id).unwrap_or(Medium::Bucket);
+                Err(self.failed(medium, &error))
+            }
         }
     }
 
@@ -123,14 +103,8 @@ impl FileStore {
         needs_check: bool,
     ) -> Result<ChunkStream, Status> {
         self.listed().await?;
-        if let Some(bucket) =
-            self.bucket.as_ref().filter(|_| direct && !id.path_in(&self.dir).exists())
-            && self.index().contains(id)
-        {
-            return Ok(stream_of(vec![InputChunk {
-                url: bucket.get_url(id),
-                ..InputChunk::default()
-            }]));
+        if direct && let Some(url) = self.url(id) {
+            return Ok(stream_of(vec![InputChunk { url, ..InputChunk::default() }]));
         }
         let (store, mut chunks, id) = (self.clone(), self.chunks(id).await?, id.clone());
         if !needs_check {

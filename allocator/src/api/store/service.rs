@@ -2,7 +2,7 @@
 
 use super::{
     ChunkStream, FileStore, MISSING,
-    index::Class,
+    quota::{Class, Purpose},
     read::stream_of_parts,
     to_status,
     write::{Owner, superseded},
@@ -32,9 +32,11 @@ async fn user(rights: &Rights, login: &str) -> Result<Owner, Status> {
         rights.complete(&mut info.user);
         rights.check_framework(&info).await?;
     }
+    let name = rights.viewer(login).name;
     Ok(Owner {
-        key: ObjectId::key_of(&rights.viewer(login).name),
-        class: Class::Input,
+        key: ObjectId::key_of(&name),
+        name: Some(name),
+        purpose: Purpose::Input,
         ticket: None,
     })
 }
@@ -58,7 +60,7 @@ impl FileStore {
         let (owner, mut chunks) = (user(rights, &header.login).await?, chunks.peekable());
         let expected = (!header.sha256.is_empty()).then(|| owner.id(&header.sha256)).transpose()?;
         if let Some(id) = &expected
-            && self.has(&owner, id).await?
+            && self.has(id).await?
         {
             return Ok(expected);
         }
@@ -75,7 +77,7 @@ impl FileStore {
     pub(crate) async fn check(&self, uris: Vec<String>) -> Result<(), Status> {
         for id in uris.iter().filter_map(|uri| ObjectId::of_uri(uri)) {
             self.listed().await?;
-            if !self.touch(&id.map_err(to_status)?) {
+            if self.touch(&id.map_err(to_status)?).is_none() {
                 return Err(Status::invalid_argument(MISSING));
             }
         }
@@ -89,7 +91,7 @@ impl FileStore {
     ) -> Response<Answers> {
         let (store, (answers, stream)) = (self.clone(), mpsc::channel(1));
         tokio::spawn(async move {
-            let last = store.put_file((&owner, header), requests, &answers).await;
+            let last = store.put_file(&owner, header, requests, &answers).await;
             let _ = answers.send(last).await;
         });
         Response::new(ReceiverStream::new(stream))
@@ -128,21 +130,19 @@ impl Inputs for FileStore {
 
     async fn put_result(&self, request: Requests) -> Result<Response<Answers>, Status> {
         let call = header(request).await?;
-        let key = self.index().tickets.get(&call.0.ticket).ok_or_else(superseded)?.0.clone();
-        Ok(self
-            .answer(Owner { key, class: Class::Result, ticket: Some(call.0.ticket.clone()) }, call))
+        Ok(self.answer(self.owner_of(&call.0.ticket)?, call))
     }
 
     async fn return_file(&self, request: Requests) -> Result<Response<Answers>, Status> {
         let call = header(request).await?;
-        let owner = Owner { key: call.0.owner_key.clone(), class: Class::Input, ticket: None };
-        let class = self
-            .missing
-            .borrow()
-            .get(&owner.id(&call.0.sha256)?)
-            .copied()
-            .ok_or_else(superseded)?;
-        Ok(self.answer(Owner { class, ..owner }, call))
+        let key = call.0.owner_key.clone();
+        let mut owner = Owner { key, name: None, purpose: Purpose::Input, ticket: None };
+        let class = self.wanted_back.borrow().get(&owner.id(&call.0.sha256)?).copied();
+        if class.ok_or_else(superseded)? == Class::Result {
+            // It may be one, and the store has accepted it before.
+            owner.purpose = Purpose::Checkpoint;
+        }
+        Ok(self.answer(owner, call))
     }
 
     async fn get_input(
@@ -150,7 +150,11 @@ impl Inputs for FileStore {
         request: Request<v1::GetInputRequest>,
     ) -> Result<Response<ChunkStream>, Status> {
         let id: ObjectId = request.get_ref().id.parse().map_err(to_status)?;
-        info!(to = &*Rights::of(&request)?.who, "sending an input file");
+        let rights = Rights::of(&request)?;
+        // One job may take hundreds of thousands of results.
+        if self.index().class(&id) != Some(Class::Result) {
+            info!(to = &*rights.who, "sending an input file");
+        }
         match self.send_input(&id, request.get_ref().direct).await {
             Err(status) if status.code() == Code::NotFound => match self.parts(&id).await? {
                 Some(parts) => Ok(Response::new(stream_of_parts(&parts))),
@@ -173,7 +177,7 @@ impl Inputs for FileStore {
         request: Request<v1::ListInputsRequest>,
     ) -> Result<Response<v1::ListInputsResponse>, Status> {
         let v1::ListInputsRequest { standby, after } = request.into_inner();
-        self.listed().await?;
+        let own = self.listed().await?;
         let standbys = self.standbys();
         self.copied.send_modify(|copied| {
             copied.insert(standby, after);
@@ -182,22 +186,23 @@ impl Inputs for FileStore {
         let mut newest = self.newest.subscribe();
         let _ = timeout(LIST_WAIT, newest.wait_for(|newest| *newest > after)).await;
         let named = if after == 0 { Some(self.named().await?) } else { None };
+        // The standby deletes what a whole list leaves out, so the records have to be certain.
+        if named.is_some()
+            && let Some(trouble) = self.driver.trouble()
+        {
+            return Err(Status::unavailable(trouble));
+        }
         let index = self.index();
         let mut missing = Vec::new();
         if let Some(named) = named {
-            let class = |id: &ObjectId| {
-                if named.inputs.contains_key(id) { Class::Input } else { Class::Result }
-            };
-            let lacking = named.all().filter(|id| !index.contains(id));
-            self.missing.send_replace(lacking.map(|id| (id.clone(), class(id))).collect());
-            missing.extend(self.missing.borrow().keys().map(ObjectId::to_string));
+            let lacking =
+                named.all().filter(|id| !index.medium(id).is_some_and(|it| it.is_safe(own)));
+            let lacking = lacking.filter_map(|id| Some((id.clone(), named.class(id)?)));
+            self.wanted_back.send_replace(lacking.collect());
+            missing.extend(self.wanted_back.borrow().keys().map(ObjectId::to_string));
         }
         Ok(Response::new(v1::ListInputsResponse {
-            ids: index
-                .inputs_after(after)
-                .filter(|_| self.bucket.is_none())
-                .map(ObjectId::to_string)
-                .collect(),
+            ids: index.inputs_after(after).map(ObjectId::to_string).collect(),
             sequence: index.sequence(),
             missing,
         }))

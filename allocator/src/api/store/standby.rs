@@ -1,5 +1,5 @@
 //! A standby copies the leader's input files, so that it has them when it leads. It returns the files
-//! that the leader lacks.
+//! that the leader lacks. It deletes a file only if no record names it, or if it is a result that the leader has.
 
 use headroom_client::discovery::Allocators;
 use headroom_proto::v1::{ListInputsRequest, PutFileRequest, inputs_client::InputsClient};
@@ -36,6 +36,11 @@ pub(crate) async fn follow(
                 files::scan(dir).into_iter().filter(|it| !kept.contains(&it.id.to_string()));
             removed.for_each(|file| _ = fs::remove_file(file.id.path_in(dir)));
         }
+        // These come first: they may be the only copies, and a full disk here must not hold them back.
+        for id in &list.missing {
+            // The leader may be of a release that takes none back, or be full.
+            let _ = give_back(&client, &id.parse()?, dir).await;
+        }
         for id in &list.ids {
             let id: ObjectId = id.parse()?;
             if id.path_in(dir).exists() {
@@ -50,10 +55,6 @@ pub(crate) async fn follow(
                     if [Code::NotFound, Code::DataLoss].contains(&status.code()) => {}
                 downloaded => downloaded?,
             }
-        }
-        for id in &list.missing {
-            // The leader may be of a release that takes none back, or be full.
-            let _ = give_back(&client, &id.parse()?, dir).await;
         }
         after = list.sequence;
     }
