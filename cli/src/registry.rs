@@ -7,7 +7,8 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use headroom_allocator::jobs::backup::{Contents, LiveJob};
 use headroom_allocator::state::registry::access::{ANY_ADDRESS, AccessReport};
-use headroom_allocator::state::registry::transfer::{self, Place, Summary, TransferError};
+use headroom_allocator::state::registry::transfer::{self, CopyOptions, Place, Summary};
+use headroom_allocator::state::store_claim::StoreClaim;
 use headroom_client::Allocators;
 use headroom_proto::v1::{AccessState, CopyRegistryRequest, Granted};
 use serde::Serialize;
@@ -17,9 +18,15 @@ use crate::client::{Client, Subject, Translate as _};
 use crate::failure::Failure;
 use crate::members::{Row, rows};
 use crate::output::Output;
+use files::{FileReport, Wanted};
 
 /// Maximum number of nodes, and of jobs, that a restore names; `--json` has all.
 const MAX_NAMED: usize = 20;
+/// While files are copied, the cluster replaces checkpoints and deletes results. `save` then takes the newer registry,
+/// up to this many times in all.
+const MAX_SAVE_ROUNDS: usize = 3;
+const NOT_THE_OWNER: &str = "\nThis copy only reads the store's bucket, and keeps new files on the allocator's disk. \
+     `headroom status` will show how to hand the bucket over to it.";
 
 /// Back up, restore, check or move the allocators' registry
 #[derive(Debug, Args)]
@@ -27,6 +34,7 @@ const MAX_NAMED: usize = 20;
 A place is a state directory, the zk:// URL of an ensemble, or a file. The name of a new file ends in
 .jsonl, .json or .gz, which compresses it.
 The files of the store are in a directory beside it, whose name ends in .files.
+If one that a job needs is missing or damaged, the exit code is 1.
 All but `save` need the allocators to be stopped.
 
 Examples:
@@ -52,10 +60,13 @@ enum Action {
         #[arg(long)]
         without_files: bool,
     },
-    /// Check that an allocator can load a registry, and count its records
+    /// Check that an allocator can load a registry, count its records, and verify its files
     Check {
         /// State directory, backup file or zk:// URL
         place: Place,
+        /// Do not verify the files of the store
+        #[arg(long)]
+        without_files: bool,
     },
     /// Copy a registry to another location, or restore it from a backup
     #[command(visible_alias = "restore")]
@@ -81,31 +92,78 @@ pub(crate) async fn registry(
     address: &Allocators,
     output: Output,
 ) -> Result<(), Failure> {
-    let (place, done, summary) = match &args.action {
-        Action::Save { file, replace, .. } => {
-            (file, "has it now", save(file, *replace, address).await?)
+    let (place, summary, report) = match &args.action {
+        Action::Save { file, replace, without_files } => {
+            let options = CopyOptions { replace: *replace, with_files: !without_files };
+            let (summary, report) = save(file, options, address).await?;
+            (file, summary, report)
         }
-        Action::Check { place } => (place, "is sound", transfer::check(place).await),
-        Action::Copy { from, to, replace, .. } => {
-            (to, "has it now", transfer::copy(from, to, *replace).await)
+        Action::Check { place, without_files } => {
+            let summary = transfer::check(place).await.map_err(unusable)?;
+            let report = if *without_files {
+                FileReport::default()
+            } else {
+                files::check(&wanted_from(place, &summary)?, place).await?
+            };
+            (place, summary, report)
+        }
+        Action::Copy { from, to, replace, without_files, files } => {
+            let of_ensemble = files.clone().and_then(|dir| Place::Directory(dir).files());
+            let source = from.existing_files().or_else(|| of_ensemble.clone());
+            let options =
+                CopyOptions { replace: *replace, with_files: !without_files && source.is_some() };
+            let summary = transfer::copy(from, to, options).await.map_err(unusable)?;
+            let wanted = wanted_from(from, &summary)?;
+            let report = if *without_files {
+                FileReport::default()
+            } else {
+                files::copy(&wanted, source, to.files().or(of_ensemble)).await?
+            };
+            if report.failure().is_none() && !wanted.named.is_empty() {
+                files::mark_store(to)?;
+            }
+            (to, summary, report)
         }
     };
-    let unusable = |message| Failure::Call { action: "cannot use the registry", message };
-    let Summary { epoch, records, access, content, is_paused } =
-        summary.map_err(|error| unusable(error.to_string()))?;
-    let Contents { live_jobs, files: named } =
-        Contents::of(&content).map_err(|error| unusable(error.to_string()))?;
-    let mut record = json!({ "place": place.to_string(), "epoch": epoch, "records": records });
-    let copied = match &args.action {
-        Action::Save { file, without_files: false, .. } => {
-            files::save(&named, address, file).await?
-        }
-        Action::Copy { from, to, without_files: false, files, .. } => {
-            files::copy(&named, (from, to), files.as_deref()).await?
-        }
-        _ => files::Copied::default(),
+    print(&args.action, place, summary, &report, output)?;
+    report.failure().map_or(Ok(()), Err)
+}
+
+fn unusable(error: impl std::fmt::Display) -> Failure {
+    Failure::Call { action: "cannot use the registry", message: error.to_string() }
+}
+
+fn wanted(summary: &Summary) -> Result<Wanted, Failure> {
+    let contents = Contents::of(&summary.content).map_err(unusable)?;
+    Ok(Wanted { needed: Some(contents.needed_files), named: contents.files })
+}
+
+fn wanted_from(place: &Place, summary: &Summary) -> Result<Wanted, Failure> {
+    let mut wanted = wanted(summary)?;
+    if !place.has_all_files(&summary.content) {
+        wanted.needed = None;
+    }
+    Ok(wanted)
+}
+
+fn print(
+    action: &Action,
+    place: &Place,
+    summary: Summary,
+    report: &FileReport,
+    output: Output,
+) -> Result<(), Failure> {
+    let done = match action {
+        Action::Check { .. } if report.failure().is_some() => "lacks files",
+        Action::Check { .. } => "is sound",
+        _ => "has it now",
     };
-    record["files"] = json!(copied);
+    let Summary { epoch, records, access, content, is_paused } = summary;
+    let live_jobs = Contents::of(&content).map_err(unusable)?.live_jobs;
+    let bucket =
+        if access.is_some() && StoreClaim::of(&content).is_bucket() { NOT_THE_OWNER } else { "" };
+    let mut record =
+        json!({ "place": place.to_string(), "epoch": epoch, "records": records, "files": report });
     let paused = if is_paused { live_jobs } else { Vec::new() };
     record["paused_jobs"] = json!(paused);
     let counts: Vec<_> = records.iter().map(|(kind, count)| format!("{count} {kind}")).collect();
@@ -115,9 +173,10 @@ pub(crate) async fn registry(
         record["access"] = json!(restored);
     }
     let access = restored.map(|restored| restored.describe()).unwrap_or_default();
-    let (copied, paused) = (copied.describe(), describe_paused(&paused));
+    let files = report.describe();
+    let paused = describe_paused(&paused);
     output.either(&record, || {
-        format!("{place} {done}: epoch {epoch}; records: {counts}{copied}{access}{paused}")
+        format!("{place} {done}: epoch {epoch}; records: {counts}{files}{bucket}{access}{paused}")
     })
 }
 
@@ -222,17 +281,33 @@ fn section(heading: &str, rows: &[Row]) -> String {
 
 async fn save(
     file: &Place,
-    replace: bool,
+    mut options: CopyOptions,
     address: &Allocators,
-) -> Result<Result<Summary, TransferError>, Failure> {
+) -> Result<(Summary, FileReport), Failure> {
     let Place::File(path) = file else {
         return Err(Failure::Usage(format!(
             "{file} is no file whose name ends in .jsonl, .json or .gz"
         )));
     };
     let client = Client::connect(address).await?;
-    let copied = client.operator().copy_registry(CopyRegistryRequest {}).await;
-    let copied =
-        copied.map_err(|e| client.failure("cannot copy the registry", &e, Subject::Nothing))?;
-    Ok(transfer::save(&copied.into_inner().content, path, replace))
+    let mut report = FileReport::default();
+    let mut round = 1;
+    loop {
+        let copied = client.operator().copy_registry(CopyRegistryRequest {}).await;
+        let copied =
+            copied.map_err(|e| client.failure("cannot copy the registry", &e, Subject::Nothing))?;
+        let summary =
+            transfer::save(&copied.into_inner().content, path, options).map_err(unusable)?;
+        if !options.with_files {
+            return Ok((summary, report));
+        }
+        let wanted = wanted(&summary)?;
+        report = files::save(&wanted, &client, file, report).await?;
+        if report.failure().is_none() || round == MAX_SAVE_ROUNDS {
+            files::prune(wanted.named, path).await;
+            return Ok((summary, report));
+        }
+        options.replace = true;
+        round += 1;
+    }
 }

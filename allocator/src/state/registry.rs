@@ -1,6 +1,7 @@
 //! Where records survive. A store knows keys and values; only the core knows what a record is.
 
 pub mod access;
+pub mod backup_folder;
 mod embedded;
 mod ensemble;
 pub(crate) mod export;

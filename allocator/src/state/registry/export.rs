@@ -16,7 +16,7 @@ use std::{
 };
 
 /// The first bytes of a compressed file.
-const GZIP: [u8; 2] = [0x1f, 0x8b];
+pub(super) const GZIP: [u8; 2] = [0x1f, 0x8b];
 /// Far more than a registry of 10,000 agents has. What follows is cut off, and the checksum fails.
 const MAX_BYTES: u64 = 1 << 30;
 

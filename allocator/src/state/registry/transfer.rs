@@ -4,9 +4,13 @@
 use super::{
     Content, Embedded, Ensemble, MEMBERS_PORT, RegistryError, Store,
     access::{self, AccessReport},
+    backup_folder::{self, BackupFolder},
     export,
 };
-use crate::{config::Config, state::candidacy::Candidacy};
+use crate::{
+    config::Config,
+    state::{candidacy::Candidacy, store_claim::StoreClaim},
+};
 use headroom_allocator_core::{
     epoch::Epoch,
     machine::Machine,
@@ -87,6 +91,15 @@ pub enum TransferError {
     Interrupted,
 }
 
+/// How a copy is made.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct CopyOptions {
+    /// An existing registry is overwritten.
+    pub replace: bool,
+    /// The caller copies the files of the store too.
+    pub with_files: bool,
+}
+
 /// What a registry has.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Summary {
@@ -115,15 +128,20 @@ pub async fn check(place: &Place) -> Result<Summary, TransferError> {
 ///
 /// # Errors
 /// As [`check`], or the target has a registry and `replace` is false.
-pub async fn copy(from: &Place, to: &Place, replace: bool) -> Result<Summary, TransferError> {
+pub async fn copy(
+    from: &Place,
+    to: &Place,
+    options: CopyOptions,
+) -> Result<Summary, TransferError> {
     let content = read(from).await?;
     summarize(&content)?;
     if let Place::File(path) = to {
         let file = export::encode(&content).map_err(|source| file_error(path, source))?;
-        return save(&file, path, replace);
+        let with_files = options.with_files && from.has_all_files(&content.records);
+        return save(&file, path, CopyOptions { with_files, ..options });
     }
     let place = to.clone();
-    with_store(to, move |store| restore(store, place, content, replace)).await
+    with_store(to, move |store| restore(store, place, content, options.replace)).await
 }
 
 fn restore(
@@ -155,14 +173,19 @@ fn restore(
     let epoch = Epoch::after(last, &content.records, found.heard.max(unseen), is_complete);
     let epoch = epoch.ok_or(RegistryError::LastEpoch { last: number })?;
     let summary = summarize(&content)?;
+    // Also for a complete copy, because its source can still be started.
+    let mut added = StoreClaim::of(&content.records).records_for_copy();
     if !content.is_complete {
-        for record in
-            Engine::records_for_restore(&content.records, &found.records, millis(since_1970()))
-        {
-            content.values.extend(record.value().map(|value| (record.key(), value)));
-            content.records.retain(|other| other.key() != record.key());
-            content.records.push(record);
-        }
+        added.extend(Engine::records_for_restore(
+            &content.records,
+            &found.records,
+            millis(since_1970()),
+        ));
+    }
+    for record in added {
+        content.values.extend(record.value().map(|value| (record.key(), value)));
+        content.records.retain(|other| other.key() != record.key());
+        content.records.push(record);
     }
     // A cluster that has served members from here has its port, or does without one on purpose. A port without a
     // registry is safe, because a new cluster closes itself.
@@ -196,17 +219,18 @@ fn keep_members_port(
 ///
 /// # Errors
 /// The copy is damaged, or the file can't be written, or it exists and `replace` is false.
-pub fn save(copy: &[u8], path: &Path, replace: bool) -> Result<Summary, TransferError> {
+pub fn save(copy: &[u8], path: &Path, options: CopyOptions) -> Result<Summary, TransferError> {
     let content = export::decode(copy).map_err(|source| file_error(path, source))?;
     let summary = summarize(&content)?;
     let place = Place::File(path.to_owned());
-    if path.exists() && !replace {
+    if path.exists() && !options.replace {
         return Err(TransferError::Occupied(place));
     }
     if path.exists() && !has_file_name(path) && !export::is_copy(path) {
         return Err(TransferError::NoBackup(place));
     }
-    export::write_copy(path, copy).map_err(|source| file_error(path, source))?;
+    let copy = backup_folder::with_name(copy, path, options.with_files);
+    export::write_copy(path, &copy).map_err(|source| file_error(path, source))?;
     Ok(summary)
 }
 
@@ -275,12 +299,32 @@ fn file_error(path: &Path, source: io::Error) -> TransferError {
 }
 
 impl Place {
-    /// The directory with the files of its store. `None`: each allocator has its own.
+    /// Whether all files that its records name should be in [`Self::existing_files`].
+    #[must_use]
+    pub fn has_all_files(&self, records: &[Record]) -> bool {
+        match self {
+            Self::File(path) => !BackupFolder::of(path).is_ok_and(|folder| folder.is_left_out),
+            Self::Directory(_) | Self::Ensemble(_) => !StoreClaim::of(records).is_bucket(),
+        }
+    }
+
+    /// As [`Self::files`], for reading. A backup may have had another name.
+    #[must_use]
+    pub fn existing_files(&self) -> Option<PathBuf> {
+        if let Self::File(path) = self
+            && let Ok(folder) = BackupFolder::of(path)
+        {
+            return Some(folder.path);
+        }
+        self.files()
+    }
+
+    /// The directory for the files of its store. `None`: each allocator has its own.
     #[must_use]
     pub fn files(&self) -> Option<PathBuf> {
         match self {
             Self::Directory(path) => Some(path.join(super::STORE_DIR)),
-            Self::File(path) => Some(path.with_added_extension("files")),
+            Self::File(path) => Some(backup_folder::default_path(path)),
             Self::Ensemble(_) => None,
         }
     }

@@ -188,6 +188,8 @@ fn expire_an_invitation(cluster: &mut Cluster, settings: &Settings) -> String {
 /// A copy of a registry begins with the CRC-32 of its first line, with the checksum 0, and of all that
 /// follows that line.
 fn with_checksum(copy: &str) -> String {
+    // The name of the directory with its files is optional, and no part of that.
+    let copy = copy.replacen(r#","files":"registry.jsonl.files""#, "", 1);
     let (head, lines) = copy.split_once('\n').expect("lines");
     let (head, _) = head.rsplit_once(':').expect("a checksum at the end");
     let bytes = format!("{head}:0}}{lines}").into_bytes();

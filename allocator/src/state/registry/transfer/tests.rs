@@ -11,7 +11,7 @@ fn a_backup_keeps_its_meaning_under_any_name() {
     let copy = export::encode(&content).expect("encoded");
     for name in ["a.jsonl", "b.json", "c.jsonl.1", "d.jsonl.gz", "e"] {
         let path = dir.path().join(name);
-        save(&copy, &path, false).expect(name);
+        save(&copy, &path, CopyOptions::default()).expect(name);
         assert_eq!(place(name), Place::File(path.clone()));
         assert_eq!(export::read(&path).expect(name).epoch.map(|epoch| epoch.number), Some(7));
     }
@@ -20,9 +20,10 @@ fn a_backup_keeps_its_meaning_under_any_name() {
     assert_eq!(place("new.json"), Place::File(dir.path().join("new.json")));
     assert_eq!(place("new"), Place::Directory(dir.path().join("new")));
 
-    save(&copy, &dir.path().join("c.jsonl.1"), true).expect("it replaces a backup");
+    let replace = CopyOptions { replace: true, with_files: true };
+    save(&copy, &dir.path().join("c.jsonl.1"), replace).expect("it replaces a backup");
     let other = dir.path().join("registry.redb");
     std::fs::write(&other, "redb").expect("written");
-    let error = save(&copy, &other, true).expect_err("it is an allocator's registry");
+    let error = save(&copy, &other, replace).expect_err("it is an allocator's registry");
     assert!(matches!(error, TransferError::NoBackup(_)), "{error}");
 }
