@@ -18,6 +18,38 @@ groups:
           summary: The allocator cannot write its registry
           description: New jobs are refused. `headroom status` has the reason, which is often a full disk.
 
+      - alert: HeadroomStoreFailing
+        expr: headroom_store_ok == 0 or headroom_store_owned == 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: The allocator cannot write to its store
+          description: New results and checkpoints are not safe. `headroom status` has the reason and the next step.
+
+      - alert: HeadroomStoreLostFiles
+        expr: headroom_store_lost_files > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: The store lacks {{ $value }} files, and no node has sent them again
+          description: "`headroom inspect` shows what a job lacks. A backup may have the files."
+
+      - alert: HeadroomStoreFullForUsers
+        expr: headroom_store_full_users > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: The results of {{ $value }} users wait on their nodes
+          description: "`headroom status` names the users. Raise `store_user_mib`, or have them delete jobs."
+
+      - alert: HeadroomCheckpointsFailing
+        expr: headroom_store_failing_checkpoints > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: The checkpoints of {{ $value }} tasks are not saved
+          description: "`headroom events --kind checkpoint` has the reasons."
+
       - alert: HeadroomNodesDisconnected
         expr: headroom_agents_known - headroom_agents_connected > 0
         for: 30s

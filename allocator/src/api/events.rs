@@ -13,12 +13,14 @@
 pub(crate) mod api;
 mod log;
 mod nodes;
+mod store;
 mod webhooks;
 
 pub(crate) use log::EventLog;
 pub(crate) use webhooks::{WebhookStatus, Webhooks};
 
 use crate::{
+    api::store::FileStore,
     driver::{CallError, Driver},
     state::{history::now_ms, state_file},
 };
@@ -80,7 +82,8 @@ impl Publisher {
     }
 
     /// Ends with the allocator.
-    pub(crate) async fn run(mut self) {
+    pub(crate) async fn run(mut self, files: FileStore) {
+        let mut store = store::StoreWatcher::new(&self.log);
         let (mut changes, mut sampled) = (self.driver.job_changes(), Instant::now());
         while let Ok(mut events) = self.durable_job_events().await {
             if sampled.elapsed() >= NODE_INTERVAL {
@@ -88,6 +91,7 @@ impl Publisher {
                 let read = self.driver.peek(|machine, _| NodeSample::all(machine.state()));
                 let Ok(samples) = read.await else { return };
                 events.extend(self.nodes.observe(now_ms(), samples));
+                events.extend(store.observe(now_ms(), files.health()));
             }
             self.log.append(events).await;
             sleep(PAUSE).await;

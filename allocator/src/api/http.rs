@@ -7,7 +7,9 @@ use crate::{
         metrics::{
             Snapshot,
             jobs::{Activity, MAX_MEASURED_JOBS},
+            store::StoreActivity,
         },
+        store::FileStore,
         web_ui,
     },
     driver::{Driver, metrics::DriverMetrics},
@@ -44,6 +46,7 @@ pub(crate) struct Pages {
     pub(crate) peers: Peers,
     pub(crate) events: EventLog,
     pub(crate) webhooks: Webhooks,
+    pub(crate) store: FileStore,
 }
 
 /// Adds the pages to `router`. Unknown paths return 404, or UNIMPLEMENTED for gRPC.
@@ -73,10 +76,12 @@ async fn metrics_page(
     let usage = move |state: &_, known: &Jobs| {
         jobs::usage::usage(state, &known.engine, &viewer, now_ms(), MAX_MEASURED_JOBS)
     };
+    let uploads = web.driver.peek_jobs(|_, jobs| jobs.engine.upload_metrics(now_ms())).await.ok();
     let activity = Activity {
         jobs: web.driver.peek_jobs(usage).await.unwrap_or_default(),
         events: web.events.counts(),
         webhooks: web.webhooks,
+        store: StoreActivity { files: web.store.metrics(), uploads },
     };
     let view = web.driver.undurable_view().await;
     let snapshot = view.map(|view| Snapshot::of(&view, rights.see_others(), activity));

@@ -7,6 +7,7 @@ pub(crate) mod owners;
 mod quality;
 mod registry;
 mod series;
+pub(crate) mod store;
 mod task_io;
 
 use self::{registry::Registry, series::gauge};
@@ -70,6 +71,7 @@ impl Snapshot {
         ledger(&mut registry, state);
         counts(&mut registry, state);
         agents(&mut registry, state);
+        store::register(&mut registry, &activity.store);
         jobs::register(&mut registry, activity);
         quality::register(&mut registry, state);
         task_io::register(&mut registry, state);

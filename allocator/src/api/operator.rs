@@ -237,6 +237,7 @@ impl Operator for OperatorService {
         cluster
             .warnings
             .extend(left_out.map(|allocator| standby_keys::named(allocator, standby_keys::LACKS)));
+        cluster.warnings.extend(self.store.other_warnings(&rights));
         Ok(Response::new(cluster))
     }
 

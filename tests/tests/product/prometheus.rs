@@ -4,7 +4,7 @@ use headroom_tests::{
     Cluster, Daemon, Json, Program, Receiver, Settings, SmallDisk, Workspace, free_port, try_get,
     wait_or, wait_until,
 };
-use std::{collections::BTreeSet, env, fs, path::Path, process::Command};
+use std::{collections::BTreeSet, env, fs, os::unix::fs::symlink, path::Path, process::Command};
 
 /// It needs escapes in a label.
 const ODD: &str = r#"a "crash" loop"#;
@@ -86,9 +86,13 @@ fn each_query_has_values_and_each_alert_fires_for_its_cause() {
     let (receiver, workspace, own) = (Receiver::start(), Workspace::new(), Workspace::new());
     fs::create_dir_all(workspace.state()).expect("a directory");
     let disk = SmallDisk::mount(workspace.state().join("allocator"), 32).expect("root");
+    // On the small disk, the store would be full from the start.
+    let store = own.path().join("store");
+    fs::create_dir(&store).expect("a directory");
+    symlink(&store, workspace.state().join("allocator/inputs")).expect("a link");
     let settings = Settings::quick().agent("cpus = 64.0\nreclaim = \"off\"\n");
     let settings = settings.allocator(&format!(
-        "agent_timeout = \"15s\"\nwebhooks.chat.url = \"{}\"\n",
+        "agent_timeout = \"15s\"\nstore_user_mib = 1\nwebhooks.chat.url = \"{}\"\n",
         receiver.url()
     ));
     let mut cluster = Cluster::start_separately_in(&settings, workspace);
@@ -135,8 +139,31 @@ fn each_query_has_values_and_each_alert_fires_for_its_cause() {
         let has_value = || prometheus.query(&query).iter().any(|it| it["value"][1] != "NaN");
         assert!(wait_or(has_value), "{query}");
     }
+    fires("HeadroomStoreFullForUsers", &mut || {
+        run(&cluster, "--queue --array 1-2 --output r dd if=/dev/urandom of=r bs=1K count=700");
+    });
+    fires("HeadroomCheckpointsFailing", &mut || {
+        let script = own.write("large.sh", "head -c 2M /dev/urandom > state/model; sleep 1h");
+        let flags = "--queue --checkpoint state --checkpoint-interval 10s --upload";
+        run(&cluster, &format!("{flags} {} sh large.sh", script.display()));
+    });
     fires("HeadroomNodesDisconnected", &mut || cluster.kill_agent());
     fires("HeadroomNodesRemoved", &mut || ());
+    fires("HeadroomStoreLostFiles", &mut || {
+        for file in fs::read_dir(&store).expect("the store") {
+            fs::write(file.expect("a file").path(), "").expect("it is emptied");
+        }
+        let backup = own.path().join("backup.jsonl");
+        assert_eq!(cluster.headroom(&["registry", "save", &backup.to_string_lossy()]).code, 1);
+    });
+    fires("HeadroomStoreFailing", &mut || {
+        fs::remove_dir_all(&store).expect("it is removed");
+        let file = own.write("input", "new");
+        assert_ne!(
+            cluster.headroom(&["run", "--queue", "--upload", &file.to_string_lossy(), "true"]).code,
+            0
+        );
+    });
     fires("HeadroomRegistryReadOnly", &mut || {
         disk.fill();
         let big =

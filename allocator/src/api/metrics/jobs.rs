@@ -3,6 +3,7 @@
 use super::{
     registry::Registry,
     series::{Metric, counters, gauge, gauges},
+    store::StoreActivity,
 };
 use crate::{
     api::events::{WebhookStatus, Webhooks},
@@ -26,6 +27,7 @@ pub(crate) struct Activity {
     /// By kind.
     pub(crate) events: BTreeMap<&'static str, u64>,
     pub(crate) webhooks: Webhooks,
+    pub(crate) store: StoreActivity,
 }
 
 /// Prometheus has a label `job` of its own. Without the number, a job that is submitted again keeps its series.
@@ -69,7 +71,7 @@ const WEBHOOK: [Metric<Arc<WebhookStatus>>; 2] = [
     }),
 ];
 
-pub(super) fn register(registry: &mut Registry, Activity { jobs, events, webhooks }: Activity) {
+pub(super) fn register(registry: &mut Registry, Activity { jobs, events, webhooks, .. }: Activity) {
     use JobState::{Cancelling, Failing, Paused, Running, Scheduled, Waiting};
     let sum = |a, b| a + b;
     let own: fn(&f64) -> _ = |value| Some(*value);

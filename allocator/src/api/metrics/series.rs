@@ -35,6 +35,22 @@ pub(super) fn gauges<L: Labels, Row>(
     }
 }
 
+/// Registers gauges without labels. One without a value is an empty family, which a scrape omits.
+pub(super) fn optional_gauges<Row>(
+    registry: &mut Registry,
+    metrics: &[Metric<Row>],
+    row: Option<&Row>,
+) {
+    for (name, help, read) in metrics {
+        match row.and_then(read) {
+            Some(value) => gauge(name, help, value).register(registry),
+            None => {
+                registry.register(name, help, Family::<Vec<(String, String)>, Gauge>::default())
+            }
+        }
+    }
+}
+
 /// Registers counters. Rows with equal labels are added.
 pub(super) fn counters<L: Labels, Row>(
     registry: &mut Registry,
