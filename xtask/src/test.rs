@@ -39,7 +39,7 @@ pub(crate) struct Arguments {
 type Own = (&'static str, fn() -> Result<()>);
 
 /// Tests that need other people's programs, by the filter that selects them.
-pub(crate) const OWN: [Own; 24] = [
+pub(crate) const OWN: [Own; 25] = [
     (test_arm64::WORD, test_arm64::run),
     (test_fuzz::WORD, test_fuzz::run),
     (test_sources::WORD, test_sources::run),
@@ -62,6 +62,7 @@ pub(crate) const OWN: [Own; 24] = [
     (test_slurm::SHORT_WORD, test_slurm::run_short),
     (test_store::WORD, test_store::run),
     (test_store::SIZES_WORD, test_store::run_sizes),
+    (test_store::LATENCY_WORD, test_store::run_latency),
     (test_upgrade::WORD, test_upgrade::run),
     (test_yarn::WORD, test_yarn::run),
 ];

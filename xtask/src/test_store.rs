@@ -1,4 +1,5 @@
-//! `cargo xtask test s3` and `store-sizes`: the store with a real S3 server (`tests/tests/product/lent_servers/store.rs`).
+//! `cargo xtask test s3`, `store-sizes` and `store-latency`: the store with a real S3 server
+//! (`tests/tests/product/lent_servers/store.rs`).
 
 use std::{env, path::PathBuf};
 
@@ -8,17 +9,22 @@ use crate::{ignored_tests, install};
 
 pub(crate) const WORD: &str = "s3";
 pub(crate) const SIZES_WORD: &str = "store-sizes";
+pub(crate) const LATENCY_WORD: &str = "store-latency";
 
 /// Names a directory with `bin/weed`. Without it, conda-forge's is installed.
 const SEAWEEDFS: &str = "HEADROOM_SEAWEEDFS";
 const PACKAGE: &str = "seaweedfs=4.18";
 
 pub(crate) fn run() -> Result<()> {
-    run_named("store::s3_")
+    run_named("::s3_")
 }
 
 pub(crate) fn run_sizes() -> Result<()> {
     run_named("store::sizes_")
+}
+
+pub(crate) fn run_latency() -> Result<()> {
+    run_named("store::requests::latency_")
 }
 
 fn run_named(filter: &str) -> Result<()> {

@@ -28,6 +28,7 @@ mod ha_followers;
 mod ha_jobs;
 mod ha_refusals;
 mod ha_slow;
+mod ha_store;
 mod huge_pages;
 mod job_changes;
 mod jobs;

@@ -55,6 +55,7 @@ pub(super) const SUITES: &[Suite] = &[
     alone("prometheus", "test prometheus", &[APT]),
     alone("s3", "test s3", &[CONDA]),
     alone("store-sizes", "test store-sizes", &[CONDA]),
+    alone("store-latency", "test store-latency", &[CONDA]),
     alone("mesos", "test mesos", &[GO, NPM]),
     alone("spark", "test spark", &[]),
     alone("spark4", "test spark4", &[]),

@@ -1,11 +1,33 @@
 //! Results and output outlive their nodes, in the allocator's directory or in a bucket.
 
+mod backups;
+mod ownership;
+mod requests;
+mod space;
+
 use super::with_one_node;
 use headroom_tests::{LONG, ReferenceCluster, Started};
 use serde_json::json;
 use std::{env, fs, path::Path};
 
 const S3_PORT: u16 = 8333;
+
+/// Waits for a line of `/metrics`.
+#[track_caller]
+fn await_metric(cluster: &ReferenceCluster, line: &str) {
+    cluster.operator().until(&format!(
+        "curl -s http://{}/metrics | grep -x 'headroom_{line}'",
+        cluster.address()
+    ));
+}
+
+/// Runs a job of Ann whose result is its name, and waits until that is stored.
+#[track_caller]
+fn store_result(cluster: &ReferenceCluster, name: &str) {
+    let ann = cluster.laptop.shell("ann");
+    ann.out(&format!("headroom run --queue --wait -n {name} -o r sh -c 'echo {name} > r'"));
+    ann.until(&format!("headroom inspect {name} | grep 'in the store'"));
+}
 
 /// Runs an array, destroys all nodes, and reads what it has left.
 fn outlive_the_nodes(cluster: &mut ReferenceCluster, tasks: u32) {
@@ -166,6 +188,14 @@ fn a_backup_has_the_files_and_a_restore_repeats_no_work_unasked() {
     );
 }
 
+/// The arguments of `curl` for the bucket. They end in its URL.
+fn bucket_for_curl(cluster: &ReferenceCluster) -> String {
+    let address = cluster.login.address;
+    format!(
+        "--aws-sigv4 aws:amz:us-east-1:s3 -u key:secret -H 'x-amz-content-sha256: UNSIGNED-PAYLOAD' http://{address}:{S3_PORT}/jobs"
+    )
+}
+
 /// Starts SeaweedFS on the login machine, which has no route out, and has the allocator use it.
 fn use_bucket(cluster: &mut ReferenceCluster) -> Started {
     let (root, address) = (cluster.login.shell("root"), cluster.login.address);
@@ -177,9 +207,7 @@ fn use_bucket(cluster: &mut ReferenceCluster) -> Started {
         "exec /mnt/seaweedfs/bin/weed server -dir=weed -ip={address} -master.telemetry=false -master.volumeSizeLimitMB=1024 -volume.max=32 \
          -s3 -s3.port={S3_PORT} -s3.config=s3.json"
     ));
-    let bucket = format!(
-        "--aws-sigv4 aws:amz:us-east-1:s3 -u key:secret -H 'x-amz-content-sha256: UNSIGNED-PAYLOAD' http://{address}:{S3_PORT}/jobs"
-    );
+    let bucket = bucket_for_curl(cluster);
     root.until(&format!(
         "curl -sf -X PUT {bucket} || true; head -c 1M /dev/zero | curl -sf -X PUT --data-binary @- {bucket}/probe"
     ));
