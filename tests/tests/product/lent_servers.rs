@@ -3,6 +3,7 @@
 mod bad_nodes;
 mod checkpoints;
 mod credentials;
+mod files;
 mod guard;
 mod homes;
 mod images;

@@ -1,0 +1,203 @@
+//! A directory comes back as it was left, as an input, a result or a checkpoint (docs/reference/files.md).
+
+use super::with_one_node;
+use headroom_tests::{Cluster, Docker, IMAGE, Settings, Shell, can_run, wait_until};
+
+fn write(user: Shell<'_>, name: &str, text: &str) {
+    user.out(&format!("cat > {name} <<'END'\n{text}END"));
+}
+
+#[test]
+fn random_trees_arrive_as_cp_copies_them() {
+    let Some(cluster) = with_one_node("", "") else { return };
+    let ann = cluster.laptop.shell("ann");
+    write(ann, "trees.py", include_str!("files/trees.py"));
+    let run = "headroom run --upload trees.py";
+    let make = "python3 trees.py make";
+    let describe = "python3 trees.py describe";
+    let expected = ann.out(&format!("{make} source; cp -a source copy; {describe} copy"));
+    let check = |user: Shell<'_>, line: &str, expected: &str| {
+        let found = user.out(line);
+        for (found, expected) in found.lines().zip(expected.lines()) {
+            assert_eq!(found, expected, "{line}");
+        }
+        assert_eq!(found.len(), expected.len(), "{line}");
+    };
+    let writable = expected.replace("'dr-x", "'drwx");
+    check(ann, &format!("{run} --upload source {describe} source"), &writable);
+
+    ann.out(&format!("{run} --queue --wait -n stored -o out {make} out"));
+    ann.until("headroom inspect stored | grep 'in the store'");
+    let operator = cluster.operator();
+    write(operator, "trees.py", include_str!("files/trees.py"));
+    for tar in ["tar -xf", "python3 -m tarfile -e"] {
+        let line =
+            format!("rm -rf out; {tar} $(grep -la out/11/ state/inputs/*-*); {describe} out");
+        check(operator, &line, &expected);
+    }
+    for line in [
+        format!("for _ in 1 2; do {run} -o out {make} out; done; {describe} out"),
+        format!("for _ in 1 2; do headroom job fetch stored >&2; done; {describe} stored/out"),
+        format!(
+            "{run} -n next --input-from stored --wait {describe} stored/out >&2; headroom logs next"
+        ),
+        format!(
+            "{run} --checkpoint state sh -c '[ ! -e state/0 ] || exec {describe} state; {make} state; exit 85'"
+        ),
+    ] {
+        check(ann, &line, &expected);
+    }
+    assert_eq!(ann.out("find -name '.headroom-fetch-*'"), "");
+}
+
+#[test]
+fn links_in_results_work_without_their_sandbox() {
+    let Some(cluster) = with_one_node("", "") else { return };
+    let ann = cluster.laptop.shell("ann");
+    let task = "--upload data -o out -o f -o '*.pt' sh -c 'mkdir out scratch; echo m > scratch/m; echo real > out/real
+        ln -s ../scratch/m out/rel; ln -s $PWD/out/real out/abs; ln -s ~/out/real out/home; ln -s ../data out/input
+        ln -s /etc/passwd out/far; echo o > o; ln -s $PWD/o f; ln -s o best.pt; ln o z.pt; truncate -s 17G out/holes'";
+    let done = ann.run(&format!("echo data > data; headroom run {task}"));
+    assert!(done.code == 0 && done.err.contains("out/far -> /etc/passwd"), "{done:?}");
+    ann.out(&format!("headroom run --queue --wait -n links {task}"));
+    ann.until("headroom inspect links | grep 'in the store'");
+    let read =
+        "echo $(readlink out/abs out/home; cat out/rel out/input f best.pt z.pt; du out/holes)";
+    for line in [
+        read.to_owned(),
+        format!("headroom job fetch links >&2; cd links; {read}"),
+        format!(
+            "headroom run -n next --input-from links --wait sh -c 'cd links; {read}' >&2; headroom logs next"
+        ),
+    ] {
+        assert_eq!(ann.out(&line), "real real m data o o o 0 out/holes", "{line}");
+    }
+    let input =
+        "mkdir app; touch app/a; ln -s $PWD/app/a app/b; headroom run --dir app readlink b 2>&1";
+    assert_eq!(ann.out(input), "a");
+}
+
+#[test]
+fn the_next_attempt_finds_what_the_last_one_has_left() {
+    let Some(cluster) = with_one_node("", "") else { return };
+    let ann = cluster.laptop.shell("ann");
+    ann.out(
+        "mkdir -p w/state/todo; touch w/state/todo/{1,2,3}
+        headroom run -n sw --array 1-2 --wait --dir w --checkpoint state -o rows sh -ec '[ $HEADROOM_ATTEMPT -lt 5 ]
+        cd state/todo; for item in $(ls); do rm $item; echo $item >> ../../rows; exit 85; done'",
+    );
+    let stale = "mkdir -p old/sw/3; echo old > old/sw/3/rows
+        headroom run -n sum --dir old --input-from sw --wait sh -c 'cat sw/*/rows' >&2; headroom logs sum | xargs";
+    assert_eq!(ann.out(stale), "1 2 3 1 2 3");
+
+    // No node can store the output `deep`.
+    let linked = "headroom run --checkpoint state -o deep -o kept sh -c 'mkdir deep; cat state/latest kept && exit
+        echo n | tee kept > state/n; ln -s $PWD/state/n state/latest; mkdir -p deep/$(seq -s / 300); exit 85'";
+    assert_eq!(ann.out(linked), "n\nn");
+
+    ann.out(
+        "headroom run --queue -n warned --checkpoint state --signal USR1 sh -c '
+        trap \"echo saving; touch state/n; exit 85\" USR1; echo ready; sleep 600 & wait'",
+    );
+    ann.until("headroom logs warned | grep ready");
+    ann.out("headroom job retry warned -m 32MiB");
+    cluster.nodes[0].shell("root").until("grep -r saving state/slaves");
+}
+
+#[test]
+fn a_task_that_is_preempted_for_disk_space_keeps_its_checkpoint() {
+    let disk = "truncate -s 1G disk; mkfs.ext4 -q -m 0 disk; mkdir state; mount -o loop,noinit_itable disk state";
+    let Some(cluster) = with_one_node(disk, "lent_disk_floor_mib = 400") else { return };
+    let ann = cluster.laptop.shell("ann");
+    let root = cluster.nodes[0].shell("root");
+    ann.out(
+        "headroom run --queue -n long --checkpoint state sh -c '[ $HEADROOM_ATTEMPT = 1 ] || exec cat state/step
+        echo 42 > state/step; fallocate -l 30M scratch; echo ready; sleep 600'",
+    );
+    ann.until("headroom logs long | grep ready");
+    root.out("fallocate -l 700M state/backup");
+    root.until("! find state/slaves -name scratch | grep .");
+    root.out("rm state/backup");
+    assert_eq!(ann.out("headroom wait long >&2; headroom logs long | tail -1"), "42");
+}
+
+fn resume_open_databases(losses: usize) {
+    let Some(mut cluster) = with_one_node("", "") else { return };
+    let ann = cluster.laptop.shell("ann");
+    write(ann, "ledger.py", include_str!("files/ledger.py"));
+    ann.out(
+        "headroom run --queue -n ledger --upload ledger.py --checkpoint state --checkpoint-interval 1s -o steps \
+         python3 ledger.py",
+    );
+    let mut steps = 0;
+    for attempt in 2..losses + 2 {
+        // The allocator orders a checkpoint only when it has recorded the one before.
+        cluster.operator().out("touch resumed");
+        cluster.operator().until(
+            "[ $(find state/inputs -name '*-*[^l]' -newer resumed -size +50k | wc -l) -ge 2 ]",
+        );
+        cluster.destroy(0);
+        cluster.join(0, "");
+        let ann = cluster.laptop.shell("ann");
+        let resumed =
+            format!("headroom logs ledger | grep -oP 'attempt {attempt} resumes at \\K.*'");
+        ann.until(&resumed);
+        let found: u64 = ann.out(&resumed).parse().expect("a number");
+        assert!(found > steps, "attempt {attempt} has gone from step {steps} to {found}");
+        steps = found;
+    }
+}
+
+#[test]
+fn open_databases_and_a_log_outlive_their_node() {
+    resume_open_databases(1);
+}
+
+#[test]
+#[ignore = "cargo xtask test lent"]
+fn default_nodes_are_lost_20_times_under_open_databases() {
+    resume_open_databases(20);
+}
+
+#[test]
+fn a_docker_container_is_saved_while_it_writes() {
+    let Some(docker) = can_run().then(|| Docker::start(&[])).flatten() else { return };
+    let cluster = Cluster::up(&docker.settings(Settings::quick()));
+    // Its log is too long to be copied between two writes.
+    let script =
+        "(head -c 20000000 /dev/zero; while :; do echo; done) > /mnt/mesos/sandbox/state/log";
+    let flags = "run --queue -n boxed --checkpoint state --checkpoint-interval 1s --docker";
+    cluster
+        .expect_success(&Vec::from_iter(flags.split(' ').chain([IMAGE, "--", "sh", "-c", script])));
+    wait_until("it is saved", || {
+        cluster.expect_success(&["inspect", "boxed"]).contains("MiB, saved")
+    });
+    cluster.expect_success(&["kill", "boxed"]);
+    cluster.wait_until_empty();
+}
+
+/// The test takes the place of an uploader, which holds a freeze only for milliseconds.
+#[test]
+fn no_task_stays_frozen_for_an_uploader_or_agent_that_has_died() {
+    let Some(mut cluster) = with_one_node("", "") else { return };
+    let ann = cluster.laptop.shell("ann");
+    ann.out("headroom run --queue -n long sh -c 'while :; do touch alive; sleep 0.05; done'");
+    let alive = "state/slaves/*/frameworks/*/executors/long/runs/latest/alive";
+    let freeze = format!(
+        r#"exec python3 -c 'import os, socket, time
+agent = socket.socket(socket.AF_UNIX); agent.connect("state/meta/inputs.sock")
+agent.sendall(b"freeze:%s\n" % os.listdir(b"state/meta/containers")[0]); assert agent.recv(1)
+os.system("mv {alive} frozen"); time.sleep(600)'"#
+    );
+    for agent_dies in [false, true] {
+        let root = cluster.nodes[0].shell("root");
+        root.until(&format!("ls {alive}"));
+        let uploader = root.spawn(&freeze);
+        root.until("rm frozen");
+        if agent_dies {
+            cluster.join(0, "");
+        }
+        drop(uploader);
+    }
+    cluster.nodes[0].shell("root").until(&format!("ls {alive}"));
+}
