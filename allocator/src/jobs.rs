@@ -9,7 +9,7 @@ mod launch;
 mod migration;
 pub(crate) mod overview;
 pub mod records;
-pub(crate) mod results_of;
+pub mod results_of;
 pub mod spec;
 pub mod submission;
 pub(crate) mod usage;
@@ -17,6 +17,7 @@ pub(crate) mod usage;
 use crate::convert::{task::container_status, task_metadata};
 use credentials::Credentials;
 use headroom_allocator_core::{
+    agent_status::Standing,
     command::{Command, FrameworkInfo},
     effect::{AgentOrder, Effect, Fact},
     ids::{AgentId, FrameworkId},
@@ -27,7 +28,9 @@ use headroom_allocator_core::{
 use headroom_jobs::{
     context::{Action, Event, Now},
     engine::{Engine, Moment, Retry, Selected, Submission},
+    error::JobError,
     job::{Job, Summary},
+    limits::Limits,
     spec::JobSpec,
 };
 use headroom_proto::{jobs::MAX_DIRECTORY_NODES, v1};
@@ -135,8 +138,9 @@ impl Jobs {
         records: &[Record],
         session: u64,
         operator: &str,
+        limits: Limits,
     ) -> Result<Self, NotRestored> {
-        let mut engine = Engine::new(session, |bytes| {
+        let mut engine = Engine::new(session, limits, |bytes| {
             records::container_in(container_status(Some(bytes)).unwrap_or_default())
         });
         engine.restore(now, state, records, migration::earlier(state, records)?)?;
@@ -160,7 +164,7 @@ impl Jobs {
     pub(crate) fn empty() -> Self {
         let machine = Machine::new(Default::default(), 1);
         let now = Now { time: Default::default(), unix_ms: 0 };
-        Self::restore(now, machine.state(), &[], 1, "root").unwrap()
+        Self::restore(now, machine.state(), &[], 1, "root", Limits::default()).unwrap()
     }
 
     /// Those of the term that follows this one in the same process.
@@ -170,7 +174,14 @@ impl Jobs {
         state: &State,
         records: &[Record],
     ) -> Result<Self, NotRestored> {
-        let mut next = Self::restore(now, state, records, self.engine.session(), &self.operator)?;
+        let mut next = Self::restore(
+            now,
+            state,
+            records,
+            self.engine.session(),
+            &self.operator,
+            self.engine.limits(),
+        )?;
         next.attached.clone_from(&self.attached);
         self.attached.keys().for_each(|number| next.engine.set_attached(now, *number, true, true));
         Ok(self.credentials.cluster_key().cloned().into_iter().fold(next, Self::with_cluster_key))
@@ -437,7 +448,7 @@ impl Jobs {
         &mut self,
         core: &mut Core<'_>,
         which: (u64, &Retry),
-        changed: Option<Submission>,
+        changed: Option<&Submission>,
     ) -> Result<Vec<String>, Refusal> {
         let (moment, session) = (core.moment(), self.engine.session());
         Ok(self.engine.retry(moment, which, changed, core.subscriber(session, None))?)
@@ -461,6 +472,25 @@ impl Jobs {
             }
         }
         Ok(())
+    }
+
+    /// Removes a node for good.
+    ///
+    /// # Errors
+    /// It has the only copy of a result or checkpoint and `is_forced` is false, or the core refuses it.
+    pub fn mark_gone(
+        &self,
+        core: &mut Core<'_>,
+        agent: AgentId,
+        is_forced: bool,
+    ) -> Result<(), Refusal> {
+        let results = self.engine.results_only_on(agent).count();
+        let checkpoints = self.engine.checkpoints_only_on(agent).count();
+        let is_gone = core.machine.state().absent.get(&agent) == Some(&Standing::Gone);
+        if results + checkpoints > 0 && !is_forced && !is_gone {
+            return Err(JobError::OnlyCopy { results, checkpoints }.into());
+        }
+        core.decide(Command::MarkGone(agent)).map(drop)
     }
 
     /// Lets a job use a node that has given these `answers` about the directories of `wanted`. Returns false if the job

@@ -1,12 +1,12 @@
 //! `headroom agents`, `deactivate`, `drain`, `reactivate` and `gone`: operators' commands for
 //! nodes.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use clap::Args;
 use headroom_proto::v1::{
     AgentStanding, AgentState, Cluster, DeactivateAgentRequest, Drain, DrainAgentRequest,
-    ListNodeResultsRequest, MarkAgentGoneRequest, ReactivateAgentRequest,
+    ListNodeResultsRequest, ListNodeResultsResponse, MarkAgentGoneRequest, ReactivateAgentRequest,
 };
 use serde::Serialize;
 
@@ -23,6 +23,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Maximum number of tasks that `--wait` lists.
 const MAX_NAMED: usize = 5;
 const MAX_NAMED_RESULTS: usize = 20;
+/// For how long `drain --wait --mark-gone` waits for uploads that fail.
+const UPLOAD_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Stop scheduling tasks on a node; running tasks continue
 #[derive(Debug, Args)]
@@ -46,7 +48,7 @@ pub(crate) struct DrainArgs {
     /// Upper limit on the tasks' grace periods [default: each task's own]
     #[arg(long, value_name = "TIME", value_parser = duration::parse)]
     max_grace: Option<Duration>,
-    /// Mark the node as gone when its tasks have exited
+    /// Mark the node as gone when its tasks have exited, and the store has their results and checkpoints
     #[arg(long)]
     mark_gone: bool,
     /// Wait until all tasks have exited and their frameworks have acknowledged it
@@ -70,6 +72,9 @@ pub(crate) struct GoneArgs {
     /// Node name or agent ID
     #[arg(value_name = "NODE")]
     node: String,
+    /// Remove it even if it has the only copy of results or checkpoints, which are then lost
+    #[arg(long)]
+    force: bool,
 }
 
 #[derive(Serialize)]
@@ -230,6 +235,7 @@ pub(crate) async fn drain(
     let agent = answer.map_err(|e| client.failure("cannot drain the node", &e, subject))?;
     let mut agent = agent.into_inner();
     let (mut told, mut retry_window) = (String::new(), RetryWindow::default());
+    let mut failing_since = None;
     while args.wait && agent.standing() == AgentStanding::Draining {
         let cluster = match client.cluster(false).await {
             Err(error) if error.is_temporary() && retry_window.should_retry(output) => {
@@ -244,31 +250,65 @@ pub(crate) async fn drain(
             note(format_args!("headroom: {} waits for {left}", agent.hostname));
             told = left;
         }
+        if args.mark_gone && cluster.tasks.iter().all(|task| task.agent_id != agent_id) {
+            let files = unstored_files(&agent_id, client).await;
+            if files.attempts.iter().chain(&files.checkpoints).all(|it| it.store_problem.is_empty())
+            {
+                failing_since = None;
+            } else if failing_since.get_or_insert_with(Instant::now).elapsed() >= UPLOAD_TIMEOUT {
+                name_unstored(&files);
+                let message = format!(
+                    "it has the only copy of these files, and is removed once they are stored or deleted; \
+                     `headroom gone {} --force` gives them up",
+                    agent.hostname
+                );
+                return Err(Failure::Call { action: "cannot remove the node yet", message });
+            }
+        }
         let gone = AgentState { agent_id: agent_id.clone(), ..AgentState::default() };
         agent = cluster.agents.into_iter().find(|one| one.agent_id == agent_id).unwrap_or(gone);
         if agent.standing() == AgentStanding::Draining {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
-    name_unstored_results(&agent_id, client).await;
+    let files = unstored_files(&agent_id, client).await;
+    name_unstored(&files);
+    if args.mark_gone
+        && files.count + files.checkpoint_count == 0
+        && agent.standing() == AgentStanding::Unspecified
+    {
+        return output
+            .either(&AgentRecord::from(&agent), || format!("agent {agent_id} was removed"));
+    }
     tell(&agent, output)
 }
 
-/// Warns of results that the store lacks.
-async fn name_unstored_results(agent_id: &str, client: &Client) {
-    let listed = client
+/// Only for messages: the allocator itself refuses to lose them.
+async fn unstored_files(agent_id: &str, client: &Client) -> ListNodeResultsResponse {
+    let request = ListNodeResultsRequest { agent_id: agent_id.to_owned() };
+    client
         .jobs()
-        .list_node_results(ListNodeResultsRequest { agent_id: agent_id.to_owned() })
-        .await;
-    let Some(listed) = listed.ok().map(tonic::Response::into_inner).filter(|it| it.count > 0)
-    else {
-        return;
-    };
-    note(format_args!("headroom: the results of {} tasks are only on this node:", listed.count));
-    for attempt in listed.attempts.iter().take(MAX_NAMED_RESULTS) {
-        let why =
-            Some(&*attempt.store_problem).filter(|it| !it.is_empty()).unwrap_or("not yet uploaded");
-        note(format_args!("  {}", table::clean(&format!("{}: {why}", attempt.task_id))));
+        .list_node_results(request)
+        .await
+        .map(tonic::Response::into_inner)
+        .unwrap_or_default()
+}
+
+fn name_unstored(files: &ListNodeResultsResponse) {
+    let kinds = [
+        ("results", files.count, &files.attempts),
+        ("checkpoints", files.checkpoint_count, &files.checkpoints),
+    ];
+    for (kind, count, attempts) in kinds {
+        if count > 0 {
+            note(format_args!("headroom: the {kind} of {count} tasks are only on this node:"));
+        }
+        for attempt in attempts.iter().take(MAX_NAMED_RESULTS) {
+            let why = Some(&*attempt.store_problem)
+                .filter(|it| !it.is_empty())
+                .unwrap_or("not yet uploaded");
+            note(format_args!("  {}", table::clean(&format!("{}: {why}", attempt.task_id))));
+        }
     }
 }
 
@@ -301,8 +341,8 @@ pub(crate) async fn reactivate(
 
 pub(crate) async fn gone(args: &GoneArgs, client: &Client, output: Output) -> Result<(), Failure> {
     let agent_id = find_id(&args.node, client).await?;
-    name_unstored_results(&agent_id, client).await;
-    let request = MarkAgentGoneRequest { agent_id: agent_id.clone(), force: false };
+    name_unstored(&unstored_files(&agent_id, client).await);
+    let request = MarkAgentGoneRequest { agent_id: agent_id.clone(), force: args.force };
     let answer = client.operator().mark_agent_gone(request).await;
     let subject = Subject::Node(&args.node);
     answer.map_err(|e| client.failure("cannot mark the node as gone", &e, subject))?;

@@ -1,8 +1,12 @@
 //! `headroom inspect`: a job's record, or that of one of its tasks.
 
+mod files;
+
 use clap::Args;
 use headroom_proto::json;
-use headroom_proto::v1::{GetJobRequest, JobRecord, JobState, JobTask, TaskAttempt, TaskRecord};
+use headroom_proto::v1::{
+    GetJobRequest, JobRecord, JobState, JobTask, Manifest, TaskAttempt, TaskRecord,
+};
 use serde::Serialize;
 
 use crate::client::Client;
@@ -41,6 +45,8 @@ struct Record<'a> {
     user: &'a str,
     command: &'a str,
     outputs: &'a [String],
+    /// Of its successful tasks.
+    results: Option<files::Results>,
     #[serde(flatten)]
     summary: Summary,
     /// The task that was named, or the only one, or else the first that have failed or lost a process for lack of memory.
@@ -58,6 +64,8 @@ struct Task {
     state: String,
     exit_code: Option<u32>,
     attempts: Vec<Attempt>,
+    /// The first is what `job fetch` copies.
+    results: Vec<files::AttemptResults>,
     checkpoint: Option<Checkpoint>,
 }
 
@@ -68,6 +76,8 @@ struct Checkpoint {
     size_bytes: u64,
     /// Why the last try to save one has failed.
     problem: Option<String>,
+    /// Why the task has not started from its newest one.
+    fallback: Option<String>,
 }
 
 pub(crate) async fn inspect(
@@ -92,6 +102,7 @@ pub(crate) async fn inspect(
     described
         .filter_map(|one| one.task.as_mut()?.image_mut())
         .for_each(|image| image.login.clear());
+    let manifest = found.manifest.take();
     let target = Target::from(found);
     let tasks = shown_tasks(&target, client).await?;
     let job = &target.job;
@@ -107,6 +118,7 @@ pub(crate) async fn inspect(
             user,
             command,
             outputs,
+            results: manifest.as_ref().map(files::Results::from),
             summary,
             tasks,
             specification: specification.and_then(|it| json::to_value(&it, false).ok()),
@@ -127,17 +139,18 @@ pub(crate) async fn inspect(
                 .unwrap_or_default(),
         ),
     ];
-    print(&target, &more, &tasks, client, output).await
+    let fields: Vec<_> = fields(&target, manifest.as_ref()).into_iter().chain(more).collect();
+    print(&target, &fields, &tasks, client, output).await
 }
 
 async fn print(
     target: &Target,
-    more: &[(&'static str, String)],
+    fields: &[(&'static str, String)],
     tasks: &[TaskRecord],
     client: &Client,
     output: Output,
 ) -> Result<(), Failure> {
-    for (label, text) in fields(target).iter().chain(more).filter(|(_, text)| !text.is_empty()) {
+    for (label, text) in fields.iter().filter(|(_, text)| !text.is_empty()) {
         output.line(format!(
             "{} {}",
             output.paint(format!("{label:10}"), Tone::Faint),
@@ -151,6 +164,9 @@ async fn print(
     for task in tasks {
         let Some(text) = row::text(&target.job.columns, task) else { continue };
         output.line(format!("{}: {}", task.task_id, table::clean(&text)))?;
+    }
+    for line in target.task.iter().flat_map(files::runs) {
+        output.line(table::clean(&line))?;
     }
     let is_failure =
         |task: &&TaskRecord| matches!(task.state(), JobState::Failed | JobState::Failing);
@@ -196,12 +212,14 @@ fn task(columns: &[String], task: TaskRecord) -> Task {
             saved_ms: it.saved_ms,
             size_bytes: it.size_bytes,
             problem: Some(it.problem).filter(|it| !it.is_empty()),
+            fallback: Some(it.fallback).filter(|it| !it.is_empty()),
         }),
+        results: task.results.iter().map(files::AttemptResults::from).collect(),
         attempts: task.attempts.into_iter().map(Attempt::from).collect(),
     }
 }
 
-fn fields(target: &Target) -> [(&'static str, String); 14] {
+fn fields(target: &Target, manifest: Option<&Manifest>) -> [(&'static str, String); 14] {
     let job = &target.job;
     let counts = job.counts.filter(|counts| counts.total > 1);
     let time = |at_ms: Option<u64>| at_ms.map(duration::local_time).unwrap_or_default();
@@ -216,8 +234,8 @@ fn fields(target: &Target) -> [(&'static str, String); 14] {
         ),
         ("task", task.unwrap_or_default()),
         ("command", job.command.clone()),
-        ("outputs", job.outputs.join(", ") + &expiry(target).unwrap_or_default()),
-        ("checkpoint", checkpoint(target).unwrap_or_default()),
+        ("outputs", files::outputs(target, manifest)),
+        ("checkpoint", files::checkpoint(target).unwrap_or_default()),
         ("owner", job.owner.clone()),
         ("runs as", if job.user == job.owner { String::new() } else { job.user.clone() }),
         ("role", if job.role == "*" { String::new() } else { job.role.clone() }),
@@ -249,39 +267,6 @@ async fn ports(target: &Target, client: &Client) -> Option<String> {
     ports.map(|port| port.to_string()).reduce(|all, one| format!("{all}, {one}"))
 }
 
-/// Where the results are, and until when. Of several tasks, none has exited before the job's start.
-fn expiry(target: &Target) -> Option<String> {
-    let (last, until_ms) = match &target.task {
-        Some(task) => {
-            task.attempts.last().and_then(|last| Some((last, last.results_expire_ms?)))?
-        }
-        None => {
-            let last = target.job.last_attempt.as_deref()?;
-            let kept_ms = last.results_expire_ms?.saturating_sub(last.finished_ms?);
-            (last, target.job.started_ms?.saturating_add(kept_ms))
-        }
-    };
-    let place = match &*last.store_problem {
-        "" if last.has_stored_results => " in the store".to_owned(),
-        "" => String::new(),
-        problem => format!(", but only on {}: {problem}", last.hostname),
-    };
-    Some(format!(" (kept until {}{place})", duration::local_time(until_ms)))
-}
-
-fn checkpoint(target: &Target) -> Option<String> {
-    let state = target.task.as_ref()?.checkpoint.as_ref()?;
-    let size = amount::memory(state.size_bytes as f64 / f64::from(1 << 20));
-    let saved = state.saved_ms.map_or("none is stored".to_owned(), |at| {
-        format!("{size}, saved {}", duration::local_time(at))
-    });
-    Some(if state.problem.is_empty() {
-        saved
-    } else {
-        format!("{saved}; the last try has failed: {}", state.problem)
-    })
-}
-
 const COLUMNS: [Column; 8] = [
     Column::name("ATTEMPT OF", 12, 0),
     Column::word("STATE", 0),
@@ -299,7 +284,11 @@ fn cells(attempt: &TaskAttempt) -> Vec<Item> {
         attempt.finished_ms.zip(attempt.started_ms).map(|(to, from)| to.saturating_sub(from));
     let cells: [Item; COLUMNS.len()] = [
         (attempt.task_id.clone(), Tone::Strong),
-        (state::state_word(attempt.state), state::tone(attempt.state)),
+        if attempt.continues {
+            ("checkpointed".to_owned(), Tone::Faint)
+        } else {
+            (state::state_word(attempt.state), state::tone(attempt.state))
+        },
         (attempt.hostname.clone(), Tone::Plain),
         plain(attempt.started_ms.map(duration::local_time)),
         plain(ran_ms.map(duration::print_millis)),

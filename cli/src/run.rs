@@ -53,7 +53,7 @@ pub(crate) async fn start(
         here::stay(&mut plan, &client).await?;
     }
     plan.job.earlier = submit::earlier_jobs(&client, &args.after, &args.after_any).await?;
-    plan.job.inputs_from = submit::sources(&client, &args.input_from, &args.after_any).await?;
+    submit::add_sources(&client, &mut plan.job, &args.input_from, &args.after_any).await?;
     plan.read_input()?;
     plan.store_inputs(&client, output).await?;
     default_size::size(&mut plan, args, &client).await;

@@ -117,7 +117,7 @@ impl ReferenceCluster {
         self.agents[node] = None;
         headroom_harness::cgroups::remove(&self.nodes[node].workspace.cgroups.parents());
         self.nodes[node].shell("root").out("rm -rf state");
-        self.operator().out(&format!("headroom gone node{}", node + 1));
+        self.operator().out(&format!("headroom gone --force node{}", node + 1));
     }
 
     /// Limits what reaches the machine of this name. `rate`: as tc(8) writes it.

@@ -361,8 +361,9 @@ impl Operator for OperatorService {
         &self,
         request: Request<v1::MarkAgentGoneRequest>,
     ) -> Result<Response<v1::MarkAgentGoneResponse>, Status> {
-        let id = agent_in(&request.into_inner().agent_id)?;
-        self.driver.call(Command::MarkGone(id)).await?;
+        let v1::MarkAgentGoneRequest { agent_id, force } = request.into_inner();
+        let id = agent_in(&agent_id)?;
+        self.driver.change_jobs(move |jobs, core| jobs.mark_gone(core, id, force)).await?;
         info!(target: AUDIT, agent = %id, "an operator declared an agent gone");
         Ok(Response::new(v1::MarkAgentGoneResponse {}))
     }

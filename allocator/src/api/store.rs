@@ -40,7 +40,6 @@ use crate::{
     driver::Driver,
     state::{bucket::Bucket, peers::Peers},
 };
-use headroom_allocator_core::time::millis;
 use headroom_server::{
     s3::MAX_REQUESTS,
     store::{self as files, ObjectId, StoreError},
@@ -77,8 +76,6 @@ pub(crate) struct FileStore {
     bucket: Option<Arc<Bucket>>,
     /// Each request blocks a thread, and a server that hangs must not take all of them.
     bucket_requests: Arc<Semaphore>,
-    /// For how long results are kept.
-    kept_ms: u64,
     /// Other allocators have directories too.
     is_one_of_several: bool,
     opened: Instant,
@@ -145,7 +142,6 @@ impl FileStore {
             dir: dir(&config.state_dir),
             bucket: Bucket::of(config)?.map(Arc::new),
             bucket_requests: Arc::new(Semaphore::new(MAX_REQUESTS)),
-            kept_ms: millis(config.store_retention),
             is_one_of_several: config.registry.is_some(),
             opened: Instant::now(),
             newest: watch::Sender::new(index.sequence()),

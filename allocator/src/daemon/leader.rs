@@ -32,9 +32,9 @@ use headroom_allocator_core::{
     command::Command,
     machine::Machine,
     record::Record,
-    time::Time,
+    time::{Time, millis},
 };
-use headroom_jobs::context::Now;
+use headroom_jobs::{context::Now, limits::Limits};
 use headroom_server::log;
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 use tokio::{task::JoinSet, time::timeout};
@@ -129,6 +129,7 @@ pub(crate) async fn lead(
         &records,
         Uuid::new_v4().as_u64_pair().1,
         own_user(),
+        Limits { store_retention_ms: millis(config.store_retention), ..Limits::default() },
     );
     let cluster_key = socket.tls.authority().cluster().clone();
     let tables =

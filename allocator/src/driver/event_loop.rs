@@ -25,6 +25,7 @@ use headroom_allocator_core::{
     machine::{Machine, Refusal, Reply},
     time::Time,
 };
+use headroom_jobs::context::Now;
 use std::{
     collections::BTreeSet,
     sync::Arc,
@@ -131,7 +132,9 @@ impl Loop {
         self.streams.sweep();
         self.gate.end_step(&mut self.leaving);
         if decides {
-            self.jobs.engine.expire(now_ms());
+            self.jobs
+                .engine
+                .expire(Now { time: self.now(), unix_ms: now_ms() }, self.machine.state());
             self.turn([Input::Command(Command::Step, None)]);
         } else {
             self.carry_out(self.now());

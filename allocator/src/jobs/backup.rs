@@ -7,7 +7,7 @@ use headroom_allocator_core::{
     record::{NotRestored, Record},
     time::Time,
 };
-use headroom_jobs::context::Now;
+use headroom_jobs::{context::Now, engine::NamedFiles, limits::Limits};
 use headroom_server::store::ObjectId;
 use serde::Serialize;
 use std::collections::BTreeSet;
@@ -25,6 +25,8 @@ pub struct Contents {
     pub live_jobs: Vec<LiveJob>,
     /// The files of the store that the jobs name.
     pub files: BTreeSet<ObjectId>,
+    /// Those that the store must have: not the inputs of finished jobs, and nothing that may have expired.
+    pub needed_files: BTreeSet<ObjectId>,
 }
 
 impl Contents {
@@ -34,7 +36,7 @@ impl Contents {
         let (mut machine, now) =
             (Machine::new(Settings::default(), 1), Now { time: Time::ZERO, unix_ms: now_ms() });
         machine.restore(now.time, records.iter().cloned())?;
-        let engine = Jobs::restore(now, machine.state(), records, 0, "")?.engine;
+        let engine = Jobs::restore(now, machine.state(), records, 0, "", Limits::default())?.engine;
         let live = engine.unfinished_below(u64::MAX).filter(|job| job.is_live() && job.has_spec());
         let mut live_jobs: Vec<_> = live
             .map(|job| LiveJob {
@@ -44,12 +46,13 @@ impl Contents {
             })
             .collect();
         live_jobs.reverse();
-        // What the store has deleted since is left out later.
-        let named = engine.named_files(now.unix_ms, now.unix_ms);
-        let inputs = named.inputs.iter().filter_map(|(uri, _)| ObjectId::of_uri(uri)?.ok());
-        Ok(Self {
-            live_jobs,
-            files: inputs.chain(named.uploaded.iter().filter_map(|id| id.parse().ok())).collect(),
-        })
+        let mut needed = engine.files_unexpired_at(now.unix_ms);
+        needed.inputs.retain(|(_, is_needed)| *is_needed);
+        Ok(Self { live_jobs, files: ids(&engine.named_files()), needed_files: ids(&needed) })
     }
+}
+
+fn ids(named: &NamedFiles) -> BTreeSet<ObjectId> {
+    let inputs = named.inputs.iter().filter_map(|(uri, _)| ObjectId::of_uri(uri)?.ok());
+    inputs.chain(named.uploaded.iter().filter_map(|id| id.parse().ok())).collect()
 }

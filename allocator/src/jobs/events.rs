@@ -5,7 +5,8 @@ use headroom_allocator_core::tasks::{EndedTask, Reason};
 use headroom_jobs::{
     attempt::Attempt,
     bad_nodes::{Scope, SetAside},
-    context::{Event, Now},
+    context::{Event, FileProblem, Now},
+    engine::Engine,
     job::{Job, Summary},
     task::Outcome,
 };
@@ -59,7 +60,12 @@ pub(super) fn result(job: &Job) -> EventRecord {
                     result.counts.failed, result.counts.total
                 );
             }
-            attempt.into_iter().fold(event(kinds::JOB_FAILED, &words), with_attempt)
+            let mut failed =
+                attempt.into_iter().fold(event(kinds::JOB_FAILED, &words), with_attempt);
+            if !job.header().problem.is_empty() {
+                failed.detail = redact_urls(&job.header().problem);
+            }
+            failed
         }
     };
     EventRecord { exit_code: Some(wire.exit_code), ..event }
@@ -88,7 +94,37 @@ pub(super) fn of_job(job: &Job, what: &Event, now: Now) -> EventRecord {
             text: set_aside(node, now),
             ..with_attempt(event(kinds::NODE_SET_ASIDE, ""), &node.failure)
         },
+        Event::Files { problem, task_id, detail } => {
+            let (kind, words) = match problem {
+                FileProblem::CheckpointFailed => {
+                    (kinds::CHECKPOINT_FAILED, "cannot save the checkpoint")
+                }
+                FileProblem::CheckpointSkipped => {
+                    (kinds::CHECKPOINT_SKIPPED, "cannot use the last checkpoint")
+                }
+                FileProblem::ResultRefused => (kinds::RESULT_REFUSED, "cannot store the results"),
+                FileProblem::ResultLost => (kinds::RESULT_LOST, "has lost results"),
+            };
+            EventRecord {
+                task_id: task_id.clone(),
+                detail: redact_urls(detail),
+                ..event(kind, &format!("{words} of {task_id}"))
+            }
+        }
     }
+}
+
+/// A warning about a wall clock that has jumped by more than an ordinary downtime.
+pub(crate) fn clock_jump(engine: &Engine) -> Option<String> {
+    let (days, direction) = match engine.clock_offset_ms() / 86_400_000 {
+        days @ 7.. => (days, "ahead, or the allocator was down for that long"),
+        days @ ..=-2 => (-days, "back"),
+        _ => return None,
+    };
+    Some(format!(
+        "the allocator's clock has jumped {days} days {direction}; if it is wrong, correct it within a day, or results \
+         will expire by it"
+    ))
 }
 
 pub(crate) fn set_aside(node: &SetAside, now: Now) -> String {

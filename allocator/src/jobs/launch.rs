@@ -114,31 +114,32 @@ fn describe(job: &Job, start: &Start, hostname: &str, secret: &str) -> v1::TaskI
     }
 }
 
-/// Adds the results of other jobs, and the task's checkpoint, which replaces files of the same names.
+/// Adds the results of other jobs, and the task's checkpoint. Each replaces an input directory of its name.
 fn with_stored_files(
     mut task: v1::TaskInfo,
     (engine, job): (&Engine, &Job),
     start: &Start,
 ) -> v1::TaskInfo {
-    let archive = |value: String| v1::Uri {
+    let archive = |value: String, directory: &str| v1::Uri {
         value,
+        replaces: directory.to_owned(),
         output_file: ".headroom-stored.tar".to_owned(),
         quiet: true,
         ..v1::Uri::default()
     };
-    let sources = job.spec().inputs_from.iter().filter_map(|number| engine.job(*number));
     let keep = || {
         let named = job.summary().outputs.iter().filter(|it| !rows::is_glob(it));
         named.map(|it| rows::pattern(it, &job.spec().columns)).collect()
     };
-    let results = sources.map(|source| v1::Uri {
+    let results = results_of::inputs(engine, job).map(|(source, input)| v1::Uri {
         temporary: true,
         keep: keep(),
-        ..archive(results_of::id(source).uri())
+        ..archive(results_of::id(source, input).uri(), &source.summary().name)
     });
     let position = start.positions[0];
-    let checkpoint = job.tasks.get(position).checkpoints.as_ref().and_then(|it| it.saved.last());
-    let checkpoint = checkpoint.map(|it| archive(format!("{INPUT_SCHEME}{}", it.archive.id)));
+    let checkpoint = job.tasks.get(position).checkpoints.as_ref().and_then(|it| it.current());
+    let checkpoint =
+        checkpoint.map(|it| archive(format!("{INPUT_SCHEME}{}", it.archive.id), &it.archive.path));
     if let Some(command) = &mut task.command {
         command.uris.extend(results.chain(checkpoint));
     }
@@ -158,8 +159,7 @@ fn own_part(job: &Job, position: usize, argv: &[String], hostname: &str) -> v1::
         own.argv = argv.iter().map(|word| rows::argument(word, &spec.columns, row)).collect();
         own.environment.extend(rows::variables(&spec.columns, row));
     }
-    let restarts =
-        job.attempts.of_task(&own.task_id).filter(|attempt| attempt.has_sandbox()).count();
+    let restarts = job.attempts.starts_of(&own.task_id);
     // A service of a Compose project has the variables that Docker Compose would give it.
     if job.summary().kind != Kind::Compose {
         own.environment.insert(ATTEMPT_VARIABLE.to_owned(), (restarts + 1).to_string());

@@ -277,7 +277,7 @@ fn convert(
     header.summary.inputs.clear();
     header = Header {
         is_paused: old.is_paused,
-        waits_for: old.earlier.into_iter().map(dependency_in).collect(),
+        dependencies: old.earlier.into_iter().map(dependency_in).collect(),
         min_handle: old.tasks.iter().map(|one| one.min_handle).max().unwrap_or(0),
         hostname: old.hostname,
         homes: old.homes,

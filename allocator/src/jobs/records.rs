@@ -1,5 +1,9 @@
 //! Jobs, tasks and attempts as the wire has them, as far as the caller may see them.
 
+mod results;
+
+pub(crate) use results::{manifest_out, origin_out};
+
 use super::spec::{self, MAX_SINGLE_TASKS, after_out, dependency_out};
 use crate::convert::{
     amounts::amounts_out,
@@ -13,17 +17,17 @@ use headroom_jobs::{
     job::{Counts, Job, JobState, Launch, TaskView},
     rows,
     spec::Kind,
-    stored::{Archive, StoredResults},
     task::Outcome,
 };
 use headroom_proto::v1;
+use prost::Message as _;
 use std::collections::BTreeSet;
 
 /// Maximum number of attempts that are listed of one task: the latest.
 const MAX_LISTED_ATTEMPTS: usize = 20;
 /// Maximum number of tasks that one page looks at for a filter.
 const MAX_SCANNED: usize = 10_000;
-/// A page of tasks ends when their rows have this size, so that it fits into a message.
+/// A page of tasks ends when their rows and results have this size, so that it fits into a message.
 const MAX_PAGE_ROW_BYTES: usize = 1 << 20;
 const MAX_NODES: usize = 10;
 const SIGTERM: i32 = 15;
@@ -106,15 +110,9 @@ fn text(id: Option<impl ToString>) -> String {
 }
 
 /// Messages name programs and files.
-pub(crate) fn attempt_out(attempt: &Attempt, with_message: bool) -> v1::TaskAttempt {
+pub(crate) fn attempt_out(job: &Job, attempt: &Attempt, with_message: bool) -> v1::TaskAttempt {
     let Usage { cpu_seconds, cpu_wait_seconds, peak_memory_mib, memory_kills } = attempt.usage;
-    let has_stored_results = matches!(attempt.stored.results, StoredResults::In(_));
-    let stored_file = |it: &Archive| v1::StoredFile {
-        id: it.id.clone(),
-        size_bytes: it.bytes,
-        output: it.path.clone(),
-    };
-    v1::TaskAttempt {
+    let mut wire = v1::TaskAttempt {
         task_id: attempt.task_id.clone(),
         framework_id: attempt.framework.to_string(),
         start_id: text(attempt.handle),
@@ -132,25 +130,7 @@ pub(crate) fn attempt_out(attempt: &Attempt, with_message: bool) -> v1::TaskAtte
         cpu_wait_seconds,
         peak_memory_mib,
         memory_kills,
-        results_expire_ms: if has_stored_results {
-            Some(attempt.stored.until_ms)
-        } else {
-            attempt.results_expire_ms
-        },
-        has_stored_results,
-        stored_results: attempt
-            .stored
-            .archives()
-            .iter()
-            .filter(|_| with_message)
-            .map(stored_file)
-            .collect(),
-        store_problem: attempt
-            .stored
-            .problem()
-            .filter(|_| with_message)
-            .unwrap_or_default()
-            .to_owned(),
+        results_expire_ms: attempt.results_expire_ms,
         continues: attempt.continues,
         cause: CAUSES
             .iter()
@@ -158,7 +138,13 @@ pub(crate) fn attempt_out(attempt: &Attempt, with_message: bool) -> v1::TaskAtte
             .map_or(0, |(_, wire)| (*wire).into()),
         resources: (!attempt.request.is_zero()).then(|| amounts_out(attempt.request)),
         revocable: attempt.is_lent,
+        ..v1::TaskAttempt::default()
+    };
+    if let Some(result) = attempt.handle.and_then(|it| job.results.find(&attempt.task_id, Some(it)))
+    {
+        results::add_to_attempt(result, with_message, &mut wire);
     }
+    wire
 }
 
 fn active_attempt(
@@ -187,14 +173,15 @@ fn active_attempt(
 
 /// `has_started`: something has run, so that a cancellation counts as a kill.
 fn result_out(
+    job: &Job,
     outcome: Outcome,
     attempt: Option<&Attempt>,
     has_started: bool,
     with_message: bool,
 ) -> v1::JobResult {
     // Older agents name a program that cannot be executed only in the message.
-    let status = attempt.and_then(|attempt| attempt_out(attempt, true).terminal_status());
-    let attempt = attempt.map(|attempt| Box::new(attempt_out(attempt, with_message)));
+    let status = attempt.and_then(|attempt| attempt_out(job, attempt, true).terminal_status());
+    let attempt = attempt.map(|attempt| Box::new(attempt_out(job, attempt, with_message)));
     let (exit_code, attempt) = match (outcome, status.map(|status| exit_code::of(&status, false))) {
         (Outcome::Succeeded, _) => (0, attempt),
         // A success before a retry or a restart says nothing about a task that was cancelled later.
@@ -204,12 +191,17 @@ fn result_out(
         (_, None | Some(0)) => (exit_code::UNKNOWN, None),
         (_, Some(code)) => (code, attempt),
     };
-    v1::JobResult { exit_code: exit_code.into(), attempt, problem: String::new() }
+    let problem = match outcome {
+        Outcome::Failed if with_message => job.header().problem.clone(),
+        _ => String::new(),
+    };
+    v1::JobResult { exit_code: exit_code.into(), attempt, problem }
 }
 
 pub(super) fn job_result(job: &Job, with_message: bool) -> Option<v1::JobResult> {
     let (result, header) = (job.result()?, job.header());
     let own = result_out(
+        job,
         result.outcome,
         result.attempt.as_ref(),
         header.started_ms.is_some(),
@@ -244,8 +236,11 @@ pub fn job_out(job: &Job, viewer: &Viewer) -> v1::JobRecord {
         started_ms: header.started_ms,
         finished_ms: job.result().map(|result| result.finished_ms),
         next_start_ms: job.next_start_ms(),
-        waits_for: header.waits_for.iter().map(dependency_out).collect(),
-        last_attempt: job.attempts.last().map(|attempt| Box::new(attempt_out(attempt, sees_all))),
+        waits_for: job.waits_for().map(dependency_out).collect(),
+        last_attempt: job
+            .attempts
+            .last()
+            .map(|attempt| Box::new(attempt_out(job, attempt, sees_all))),
         nodes: nodes.into_iter().take(MAX_NODES).cloned().collect(),
         outputs: if sees_all { summary.outputs } else { Vec::new() },
         cancelled_by: header.cancelled_by.clone(),
@@ -258,8 +253,11 @@ pub fn job_out(job: &Job, viewer: &Viewer) -> v1::JobRecord {
         gang_restarts: header.gang_restarts,
         rolled_back: if sees_all { header.rolled_back.clone() } else { String::new() },
         is_orphan: header.is_orphan,
-        input_warnings: Vec::new(),
-        checkpoint_problem: String::new(),
+        input_warnings: if sees_all { job.input_warnings() } else { Vec::new() },
+        checkpoint_problem: match job.checkpoint_problems().next() {
+            Some((task_id, problem)) if sees_all => format!("{task_id}: {problem}"),
+            _ => String::new(),
+        },
         is_spread: job.has_spec() && !job.spec().on_one_node,
     }
 }
@@ -269,30 +267,27 @@ pub fn job_out(job: &Job, viewer: &Viewer) -> v1::JobRecord {
 pub fn task_out(state: &State, job: &Job, task: TaskView<'_>, viewer: &Viewer) -> v1::TaskRecord {
     let (spec, sees_all) = (job.spec(), viewer.sees_all_of(job.summary()));
     let latest: Vec<_> = job.attempts.of_task(&task.id).rev().take(MAX_LISTED_ATTEMPTS).collect();
-    let finished = latest.iter().rev().map(|attempt| attempt_out(attempt, sees_all));
+    let finished = latest.iter().rev().map(|attempt| attempt_out(job, attempt, sees_all));
     let index = task.position.and_then(|position| spec.index(position));
     let row = task.position.and_then(|position| job.rows().get(position)).filter(|_| sees_all);
     let checkpoints =
         task.position.and_then(|at| job.tasks.get(at).checkpoints.as_ref()).filter(|_| sees_all);
-    let checkpoint = checkpoints.map(|checkpoints| v1::CheckpointState {
-        saved_ms: checkpoints.saved.last().map(|it| it.saved_ms),
-        size_bytes: checkpoints.saved.last().map_or(0, |it| it.archive.bytes),
-        problem: checkpoints.problem.clone(),
-        ..Default::default()
-    });
+    let checkpoint = checkpoints.map(|checkpoints| results::checkpoint_out(checkpoints));
+    let results = if sees_all { results::of_task(job, &task.id) } else { Vec::new() };
     let JobState::Finished(outcome) = task.state else {
         let attempts =
             finished.chain(task.launch.and_then(|it| active_attempt(state, it))).collect();
-        return v1::TaskRecord { checkpoint, ..live_task(job, &task, row, attempts) };
+        return v1::TaskRecord { checkpoint, results, ..live_task(job, &task, row, attempts) };
     };
     let of_job = job_result(job, sees_all)
         .filter(|_| job.summary().kind == Kind::Task && job.counts().total == 1);
-    let result =
-        of_job.unwrap_or_else(|| result_out(outcome, latest.first().copied(), false, sees_all));
+    let result = of_job
+        .unwrap_or_else(|| result_out(job, outcome, latest.first().copied(), false, sees_all));
     v1::TaskRecord {
         result: Some(result),
         index,
         checkpoint,
+        results,
         ..live_task(job, &task, row, finished.collect())
     }
 }
@@ -332,7 +327,7 @@ fn live_task(
 
 fn details(job: &Job, position: usize) -> v1::JobTaskState {
     let (spec, task) = (job.spec().task(position), job.tasks.get(position));
-    let earlier = job.header().waits_for.iter().map(|dependency| v1::After {
+    let earlier = job.waits_for().map(|dependency| v1::After {
         task_id: dependency.name.clone(),
         milestone: v1::Milestone::Succeeded.into(),
         is_optional: false,
@@ -425,7 +420,8 @@ pub fn resolve(
 ) -> Result<Selected, ResolveError> {
     let v1::JobSelector { name, number, framework_id, task_id, .. } = selector;
     let (job, named) = match (number, framework_id.as_str()) {
-        (0, "") => return engine.resolve(viewer, name),
+        (0, "") if task_id.is_empty() => return engine.resolve(viewer, name),
+        (0, "") => (engine.job(engine.resolve(viewer, name)?.number), name.clone()),
         (0, id) => (id.parse().ok().and_then(|id| engine.of_framework(id)), id.to_owned()),
         _ => (engine.job(*number), number.to_string()),
     };
@@ -472,7 +468,9 @@ pub(crate) fn list_tasks(
         if states.is_empty() || states.contains(&state_of(task.state).into()) {
             row_bytes +=
                 task.position.and_then(|position| job.rows().get(position)).map_or(0, String::len);
-            listed.tasks.push(task_out(state, job, task, viewer));
+            let record = task_out(state, job, task, viewer);
+            row_bytes += record.results.iter().map(|it| it.encoded_len()).sum::<usize>();
+            listed.tasks.push(record);
         }
     }
     listed

@@ -1,32 +1,37 @@
 //! `--input-from`: the results of a job as one input file. The store has only its parts, and each node joins them.
 
-use headroom_jobs::{engine::Engine, job::Job};
+use headroom_jobs::{
+    engine::Engine,
+    job::{Input, Job},
+};
 use headroom_proto::v1;
 use headroom_server::store::ObjectId;
 
-/// It changes when the job is retried.
-pub(super) fn id(job: &Job) -> ObjectId {
-    let header = job.header();
+/// The jobs whose results this one has bound.
+pub(super) fn inputs<'a>(
+    engine: &'a Engine,
+    job: &'a Job,
+) -> impl Iterator<Item = (&'a Job, &'a Input)> {
+    job.sources().filter_map(|source| Some((engine.job(source.number)?, source.input.as_ref()?)))
+}
+
+pub(super) fn id(source: &Job, input: &Input) -> ObjectId {
+    let header = source.header();
     let description =
-        format!("results of job {} {} {}", header.number, header.submitted_ms, header.sequence);
-    ObjectId::derived(&job.summary().owner, &description)
+        format!("results of job {} {} {}", header.number, header.submitted_ms, input.sequence);
+    ObjectId::derived(&source.summary().owner, &description)
 }
 
 /// `None`: no live job takes results that have this ID.
-pub(crate) fn parts(engine: &Engine, wanted: &ObjectId) -> Option<Vec<v1::InputPart>> {
-    let job = engine
-        .sources()
-        .into_iter()
-        .filter_map(|number| engine.job(number))
-        .find(|job| id(job) == *wanted)?;
-    let files = job
-        .result_files()
-        .map(|file| v1::InputPart { directory: file.directory, id: file.archive.id.clone() });
+#[must_use]
+pub fn parts(engine: &Engine, wanted: &ObjectId) -> Option<Vec<v1::InputPart>> {
+    let mut bound = engine.unfinished_below(u64::MAX).flat_map(|job| inputs(engine, job));
+    let (source, input) = bound.find(|(source, input)| id(source, input) == *wanted)?;
+    let name = &source.summary().name;
     // The directory is there also if the job has left nothing.
-    Some(
-        [v1::InputPart { directory: job.summary().name.clone(), id: String::new() }]
-            .into_iter()
-            .chain(files)
-            .collect(),
-    )
+    let mut parts = vec![v1::InputPart { directory: name.clone(), id: String::new() }];
+    for (directory, archive) in source.manifest_of(input).files(name) {
+        parts.push(v1::InputPart { directory, id: archive.id.clone() });
+    }
+    Some(parts)
 }

@@ -115,6 +115,7 @@ pub fn submission(
         spec,
         rows: Default::default(),
         waits_for: job.earlier.iter().cloned().map(dependency_in).collect(),
+        inputs_from: job.inputs_from.clone(),
         is_paused: job.is_paused,
         reserved_numbers: job.reserved_numbers,
         options: options(job),
@@ -168,7 +169,7 @@ pub(super) fn dependency_in(earlier: v1::EarlierJob) -> Dependency {
         index: earlier.index,
         same_index: earlier.same_index,
         or_cancel: earlier.or_cancel,
-        is_unsatisfiable: false,
+        ..Dependency::default()
     }
 }
 
@@ -262,7 +263,7 @@ pub(crate) fn job_in(job: &v1::Job) -> Result<JobSpec, Wrong> {
         lease_ms,
         awaits_client: !starts_at_once,
         submitter: job.submitter.clone(),
-        inputs_from: job.inputs_from.clone(),
+        format_8_inputs_from: Vec::new(),
         ..JobSpec::default()
     };
     if spec.array().is_none() {
@@ -505,12 +506,12 @@ pub(crate) fn specification(job: &Job) -> v1::FrameworkInfo {
         on_one_node: spec.on_one_node,
         stays: job.stays(),
         hostname: header.hostname.clone(),
-        earlier: header.waits_for.iter().map(dependency_out).collect(),
+        earlier: job.waits_for().map(dependency_out).collect(),
         homes: header.homes.clone(),
         gang,
         undone: header.rolled_back.clone(),
         submitter: spec.submitter.clone(),
-        inputs_from: spec.inputs_from.clone(),
+        inputs_from: job.sources().map(|source| source.number).collect(),
         is_paused: header.is_paused,
         lease_ms: spec.lease_ms,
         ..framework.job.clone().unwrap_or_default()

@@ -226,7 +226,10 @@ impl<'a> Attachment<'a> {
         // Others may have cancelled it between two attempts.
         let is_true =
             |it: &RunOutcome| self.attempts.is_cancelled || (it.code == exit::OK) == has_succeeded;
-        let mut ending = self.attempts.outcome(decisive).filter(is_true).unwrap_or_else(|| {
+        let is_about_files = self.job.result.as_ref().is_some_and(|it| !it.problem.is_empty())
+            || has_succeeded && !self.job.input_warnings.is_empty();
+        let of_attempt = if is_about_files { None } else { self.attempts.outcome(decisive) };
+        let mut ending = of_attempt.filter(is_true).unwrap_or_else(|| {
             summary::outcome(&Target { job: self.job.clone(), task: None, is_task: false })
         });
         if self.job.cancelled_by.is_empty()

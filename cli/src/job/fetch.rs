@@ -2,16 +2,20 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use clap::Args;
 use headroom_proto::v1::{
-    JobKind, JobRecord, JobSelector, ResultRequest, TaskAttempt, TaskRecord, TaskState,
-    exec_start::Action,
+    JobKind, JobRecord, JobSelector, JobState, OutputResult, ResultRequest, ResultState,
+    TaskAttempt, TaskRecord, TaskResults, TaskState, exec_start::Action,
 };
 use serde_json::json;
 use tokio::task::JoinSet;
 use tonic::Code;
 
+use super::fetch_source::{self, Choice};
 use super::fetched::FetchedFolder;
 use super::results::{self, ResultPath, Source, sandbox_path};
 use super::{row, summary};
@@ -20,10 +24,12 @@ use crate::exec_stream::ExecStream;
 use crate::failure::Failure;
 use crate::job_client::{self, Target, TaskPages};
 use crate::output::{self, Output};
-use crate::{cp, exit};
+use crate::{cp, exit, table};
 
 /// How many tasks are copied at once.
-const CONCURRENCY: usize = 8;
+const CONCURRENCY: usize = 16;
+/// After so long, the user is told what the command waits for.
+const SLOW_COPY: Duration = Duration::from_secs(10);
 /// Maximum number of missing results that are explained one by one.
 const MAX_EXPLAINED: usize = 20;
 const MANIFEST: &str = "manifest.csv";
@@ -34,7 +40,9 @@ const MANIFEST: &str = "manifest.csv";
 Examples:
   headroom job fetch sweep                        what --output named, to sweep/1/, sweep/2/ ...
   headroom job fetch sweep-7 . --output core      another file of one task
+  headroom job fetch train --checkpoint           its newest checkpoint
 
+Each task's results are those of its last successful attempt.
 The exit code is 1 if a result is missing or its task has not succeeded; all others are copied. What
 such a task has left gets the ending .partial. Results of an earlier job move to a hidden directory.
 For --each-line and --each-row, manifest.csv lists the line or row and the state of each task.")]
@@ -52,6 +60,12 @@ pub(super) struct FetchArgs {
     /// Delete each result in the store and on its node once it is on this machine's disk
     #[arg(long)]
     delete: bool,
+    /// Copy the files of this attempt, such as an earlier run of a cron job; `inspect` lists the IDs
+    #[arg(long, value_name = "ID")]
+    attempt: Option<String>,
+    /// Copy each task's newest stored checkpoint instead of its results
+    #[arg(long, conflicts_with_all = ["outputs", "delete", "attempt"])]
+    checkpoint: bool,
 }
 
 /// What is done for each task.
@@ -59,6 +73,8 @@ pub(super) struct FetchArgs {
 struct Transfer {
     client: Client,
     job: u64,
+    kind: JobKind,
+    choice: Choice,
     /// Those of the job. The store has no others.
     declared: Vec<String>,
     outputs: Vec<String>,
@@ -66,6 +82,7 @@ struct Transfer {
     /// The user has named files of one task, such as its core dump, so they need not be results.
     takes_any_exit: bool,
     deletes: bool,
+    has_reported_wait: Arc<AtomicBool>,
 }
 
 /// A result that has not arrived.
@@ -128,7 +145,32 @@ pub(super) async fn fetch(
 
 async fn copy_all(args: &FetchArgs, client: &Client) -> Result<Fetched, Failure> {
     let target = job_client::get(client, job_client::named(&args.job)).await?;
-    let outputs = if args.outputs.is_empty() { &target.job.outputs } else { &args.outputs };
+    let mut tasks = TaskPages::new(target.selector(), &[]).all(client).await?;
+    if tasks.is_empty() {
+        let message = format!("those of {} have expired or were deleted", args.job);
+        return Err(Failure::Call { action: "cannot fetch the results", message });
+    }
+    let mut outputs =
+        if args.outputs.is_empty() { &target.job.outputs } else { &args.outputs }.clone();
+    let choice = match &args.attempt {
+        Some(start_id) => Choice::Attempt(start_id.clone()),
+        None if args.checkpoint => Choice::Checkpoint,
+        None if outputs.iter().all(|it| target.job.outputs.contains(it)) => Choice::Results,
+        None => Choice::LastAttempt,
+    };
+    if args.checkpoint {
+        // Those have none any more.
+        tasks.retain(|task| task.state() != JobState::Succeeded);
+        let Some(file) = tasks.iter().find_map(|task| task.checkpoint.as_ref()?.file.as_ref())
+        else {
+            let message = format!(
+                "the store has none of {}; that of a task is deleted when it succeeds",
+                args.job
+            );
+            return Err(Failure::Call { action: "cannot fetch a checkpoint", message });
+        };
+        outputs = vec![file.output.clone()];
+    }
     if outputs.is_empty() {
         return Err(Failure::Usage(format!(
             "{} has no outputs that you may read; name a file with --output",
@@ -139,10 +181,13 @@ async fn copy_all(args: &FetchArgs, client: &Client) -> Result<Fetched, Failure>
     let transfer = Transfer {
         client: client.clone(),
         job: target.job.number,
+        kind: target.job.kind(),
+        choice,
+        has_reported_wait: Arc::default(),
         declared: target.job.outputs.clone(),
         outputs: outputs.clone(),
         columns: target.job.columns.clone(),
-        takes_any_exit: target.task.is_some() && !args.outputs.is_empty(),
+        takes_any_exit: args.checkpoint || target.task.is_some() && !args.outputs.is_empty(),
         deletes: args.delete,
     };
     let dir = |task: &TaskRecord| match (&target.task, task.index) {
@@ -154,7 +199,9 @@ async fn copy_all(args: &FetchArgs, client: &Client) -> Result<Fetched, Failure>
         }
         (None, None) => task.task_id.clone().into(),
     };
-    let tasks = TaskPages::new(target.selector(), &[]).all(client).await?;
+    for warning in &target.job.input_warnings {
+        output::note(format_args!("headroom: {}: {}", target.job.name, table::clean(warning)));
+    }
     for task in tasks.iter().filter(|task| summary::has_memory_kill(task)).take(MAX_EXPLAINED) {
         let label = row::label(&target.job.columns, task);
         output::note(format_args!(
@@ -164,7 +211,8 @@ async fn copy_all(args: &FetchArgs, client: &Client) -> Result<Fetched, Failure>
     let tasks: Vec<_> = tasks.into_iter().map(|task| (dir(&task), task)).collect();
     // One task's files go into a named directory as `cp` would put them there.
     if target.task.is_none() || args.folder.is_none() {
-        let prepared = transfer.prepare(&folder, &target, &tasks, args.folder.is_none());
+        let prepared =
+            transfer.prepare(&folder, &target, &tasks, args.folder.is_none() && !args.checkpoint);
         prepared.map_err(|source| Failure::Io {
             action: "cannot prepare the folder for the results",
             source,
@@ -208,7 +256,7 @@ impl Fetched {
             format!("fetched the results of {whole} of {all} tasks to {}", folder.display())
         })?;
         let message = format!(
-            "those of {} tasks are missing; fetch again when their nodes are back, or run them again with `headroom job retry`",
+            "those of {} tasks are missing, for the reasons above; `headroom job retry` runs tasks again",
             all - whole
         );
         if whole == all {
@@ -234,9 +282,11 @@ impl Transfer {
                 .outputs
                 .iter()
                 .filter_map(|it| ResultPath::of(it, &self.columns, &task.cells).ok());
-            results.try_for_each(|result| folder.claim(dir, &result, task.attempts.last()))?;
+            let attempt = self.choice.of(task, &self.declared).and_then(|chosen| chosen.attempt);
+            results.try_for_each(|result| folder.claim(dir, &result, attempt.as_ref()))?;
         }
         let is_sweep = target.task.is_none()
+            && self.choice != Choice::Checkpoint
             && tasks.iter().any(|(_, it)| row::text(&self.columns, it).is_some());
         if is_sweep {
             folder.claim(
@@ -277,16 +327,34 @@ impl Transfer {
 
     async fn run(self, task: TaskRecord, to: PathBuf) -> Vec<Missing> {
         let label = row::label(&self.columns, &task);
-        let Some(attempt) =
-            task.attempts.last().filter(|it| it.has_sandbox() && it.finished_ms.is_some())
+        let Some(TaskResults { attempt: Some(attempt), outputs, warning }) =
+            self.choice.of(&task, &self.declared)
         else {
-            let sentence = format!("{label} has no results: it is {}", task.state().word());
+            let sentence = format!("{label} {}", self.choice.explain_absence(&task));
             return vec![Missing { sentence, absent: None }];
         };
         let is_result = attempt.state() == TaskState::Finished || self.takes_any_exit;
         let mut missing = Vec::new();
+        if !warning.is_empty() {
+            output::note(format_args!("{label}: {}", table::clean(&warning)));
+        }
+        if self.choice == Choice::Results
+            && let Some(outdated) = fetch_source::outdated(&task, &attempt, self.kind)
+        {
+            let sentence = format!("{label}: {outdated}");
+            if fetch_source::is_recurring(self.kind) {
+                output::note(sentence);
+            } else {
+                missing.push(Missing { sentence, absent: None });
+            }
+        }
         for output in &self.outputs {
-            let copied = self.copy((&task, attempt), output, &to, !is_result).await;
+            let undeclared = OutputResult { output: output.clone(), ..OutputResult::default() };
+            let recorded = outputs.iter().find(|it| it.output == *output).unwrap_or(&undeclared);
+            let source = if recorded.file.is_some() { "the store" } else { &attempt.hostname };
+            let copied = self
+                .report_wait(source, self.copy(&task, &attempt, recorded, &to, !is_result))
+                .await;
             let absent = (is_result && copied.as_ref().is_err_and(results::is_absent))
                 .then(|| output.clone());
             let why = match copied.map(|copies| partial_paths(&to, &copies)) {
@@ -305,29 +373,67 @@ impl Transfer {
         missing
     }
 
+    async fn report_wait<T>(&self, source: &str, copy: impl Future<Output = T>) -> T {
+        let mut copy = std::pin::pin!(copy);
+        if let Ok(copied) = tokio::time::timeout(SLOW_COPY, &mut copy).await {
+            return copied;
+        }
+        if !self.has_reported_wait.swap(true, Ordering::Relaxed) {
+            output::note(format_args!(
+                "headroom: still waiting for a file from {source}; `headroom status` shows whether that works"
+            ));
+        }
+        copy.await
+    }
+
     async fn copy(
         &self,
-        (task, attempt): (&TaskRecord, &TaskAttempt),
-        output: &str,
+        task: &TaskRecord,
+        attempt: &TaskAttempt,
+        recorded: &OutputResult,
         to: &Path,
         is_partial: bool,
     ) -> Result<Vec<(PathBuf, bool)>, Failure> {
-        let result = ResultPath::of(output, &self.columns, &task.cells).map_err(Failure::Usage)?;
-        let job =
-            Some(JobSelector { task_id: task.task_id.clone(), ..job_client::numbered(self.job) });
-        let request = ResultRequest { job, output: output.to_owned(), ..ResultRequest::default() };
-        let ids = (&*task.task_id, &*attempt.framework_id);
+        let result =
+            ResultPath::of(&recorded.output, &self.columns, &task.cells).map_err(Failure::Usage)?;
+        let request = ResultRequest {
+            job: Some(JobSelector {
+                task_id: task.task_id.clone(),
+                ..job_client::numbered(self.job)
+            }),
+            output: recorded.output.clone(),
+            start_id: attempt.start_id.clone(),
+            checkpoint: self.choice == Choice::Checkpoint,
+            direct: false,
+        };
         let copy =
             async |from| results::copy(&self.client, from, &result, to, |_| is_partial).await;
-        let is_stored = attempt.has_stored_results && self.declared.iter().any(|it| it == output);
-        let from_store = match attempt.stored_results.iter().find(|file| file.output == output) {
-            Some(file) => Some(copy(Source::Store(&request, file)).await),
-            None => is_stored.then(|| Err(results::absent())),
+        let gone = |message: &str| Failure::Call {
+            action: "the store does not have it",
+            message: message.to_owned(),
         };
-        let copies = match from_store {
-            Some(Ok(copies)) => copies,
-            Some(Err(failure)) => copy(Source::Node(ids)).await.map_err(|_| failure)?,
-            None => copy(Source::Node(ids)).await?,
+        let from_store = match (&recorded.file, recorded.state()) {
+            (Some(file), _) => Some(copy(Source::Store(&request, file)).await),
+            (_, ResultState::Absent) => return Err(results::absent()),
+            (_, ResultState::Deleted) => return Err(gone("it was deleted")),
+            (_, ResultState::Expired) => Some(Err(gone("it has expired"))),
+            (_, ResultState::Lost) => Some(Err(gone(&attempt.store_problem))),
+            _ => None,
+        };
+        // A node serves only the sandbox of a task's last attempt.
+        let is_last = task.attempts.last().is_some_and(|last| last.start_id == attempt.start_id);
+        let node = is_last.then_some((&*task.task_id, &*attempt.framework_id));
+        let copies = match (from_store, node) {
+            (Some(Err(failure)), Some(ids)) => {
+                copy(Source::Node(ids)).await.map_err(|_| failure)?
+            }
+            (Some(copied), _) => copied?,
+            (None, Some(ids)) => copy(Source::Node(ids)).await?,
+            (None, None) => {
+                return Err(gone(
+                    "its node has not uploaded it, and serves only the task's last attempt",
+                ));
+            }
         };
         for (path, _) in copies.iter().filter(|_| self.deletes) {
             let copy = if is_partial { results::partial(&to.join(path)) } else { to.join(path) };
@@ -335,7 +441,7 @@ impl Transfer {
             synced.map_err(|source| Failure::Io { action: "cannot write it", source })?;
         }
         if self.deletes {
-            self.delete(request, ids, &copies, is_stored).await?;
+            self.delete(request, node, &copies, recorded.file.is_some()).await?;
         }
         Ok(copies)
     }
@@ -344,7 +450,7 @@ impl Transfer {
     async fn delete(
         &self,
         request: ResultRequest,
-        ids: (&str, &str),
+        node: Option<(&str, &str)>,
         copies: &[(PathBuf, bool)],
         is_stored: bool,
     ) -> Result<(), Failure> {
@@ -354,6 +460,7 @@ impl Transfer {
         {
             return Err(self.client.error("it has arrived, but cannot be deleted", &status).into());
         }
+        let Some(ids) = node else { return Ok(()) };
         for (path, _) in copies {
             let delete = Action::Delete(path.to_string_lossy().into_owned());
             let deleted = async {

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+use headroom_agent::sandbox::archive::move_tree;
 use headroom_proto::v1::{JobRecord, TaskAttempt};
 use serde::{Deserialize, Serialize};
 
@@ -104,7 +105,7 @@ impl FetchedFolder {
                 to.add_extension("rest");
             }
             to.parent().map_or(Ok(()), fs::create_dir_all)?;
-            fs::rename(self.root.join(path), to)?;
+            move_tree(&self.root.join(path), &to)?;
         }
         Ok(())
     }

@@ -1,11 +1,12 @@
 //! `headroom job restart`, also `retry`: starts tasks again, perhaps with other sizes, files or dependencies.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::Args;
 use headroom_jobs::indices::Indices;
 use headroom_proto::v1::{
-    FrameworkInfo, GetJobRequest, JobKind, JobState, JobTask, RetryJobRequest, Uri,
+    FrameworkInfo, GetJobRequest, Job, JobKind, JobState, JobTask, RetryJobRequest, Uri,
 };
 use serde_json::json;
 
@@ -17,7 +18,7 @@ use crate::failure::Failure;
 use crate::inputs::{self, store};
 use crate::job_client::{self, Target};
 use crate::output::{self, Output};
-use crate::table;
+use crate::{duration, table};
 
 /// So many tasks are counted, and fewer are named.
 const MANY: usize = 10;
@@ -52,6 +53,9 @@ pub(super) struct RestartArgs {
     /// New memory request
     #[arg(short, long, value_name = "SIZE", help_heading = CHANGES)]
     memory: Option<Memory>,
+    /// New time limit
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse_positive, help_heading = CHANGES)]
+    max_time: Option<Duration>,
     /// Upload this directory as `run --dir` does, over the job's earlier files
     #[arg(long = "dir", value_name = "DIR", help_heading = CHANGES)]
     folders: Vec<PathBuf>,
@@ -64,6 +68,10 @@ pub(super) struct RestartArgs {
     /// As --after, with any result
     #[arg(long, value_name = "JOB", help_heading = CHANGES)]
     after_any: Vec<String>,
+    /// Take the results of JOB, instead of those that it takes now; can be repeated. --after does that for a job with
+    /// the name of an earlier source
+    #[arg(long, value_name = "JOB", help_heading = CHANGES)]
+    input_from: Vec<String>,
 }
 
 fn indices(text: &str) -> Result<Indices, String> {
@@ -82,6 +90,8 @@ pub(super) async fn restart(
     let (name, counts) = (&target.job.name, target.job.counts.unwrap_or_default());
     let is_changed = args.cpus.is_some()
         || args.memory.is_some()
+        || args.max_time.is_some()
+        || !args.input_from.is_empty()
         || args.folders.len() + args.uploads.len() + args.after.len() + args.after_any.len() > 0;
     if args.failed
         && counts.failed + counts.cancelled == 0
@@ -100,7 +110,11 @@ pub(super) async fn restart(
     let retried = client.jobs().retry_job(request).await;
     let retried = retried
         .map_err(|status| job_client::failure(client, "cannot restart the job", &status, name))?;
-    let again = retried.into_inner().task_ids;
+    let retried = retried.into_inner();
+    for warning in retried.job.iter().flat_map(|job| &job.input_warnings) {
+        output::note(format_args!("headroom: {name}: {}", table::clean(warning)));
+    }
+    let again = retried.task_ids;
     output.either(
         &json!({ "job": name, "number": target.job.number, "restarts": again }),
         || match (target.job.state(), again.len()) {
@@ -142,6 +156,7 @@ async fn changed(
     if args.after.len() + args.after_any.len() > 0 {
         job.earlier = submit::earlier_jobs(client, &args.after, &args.after_any).await?;
     }
+    change_sources(job, args, client).await?;
     let (uploads, omissions) = inputs::of_flags(&args.uploads, &args.folders)?;
     omissions.iter().for_each(|it| output::note(format_args!("headroom: {}", table::clean(it))));
     let temporary = |uri| results::temporary(uri, &target.job.outputs);
@@ -150,12 +165,41 @@ async fn changed(
     Ok(specification)
 }
 
+/// `--input-from` replaces all sources. A job of `--after` replaces the source that has its name.
+async fn change_sources(job: &mut Job, args: &RestartArgs, client: &Client) -> Result<(), Failure> {
+    if !args.input_from.is_empty() {
+        let former = std::mem::take(&mut job.inputs_from);
+        if args.after.is_empty() && args.after_any.is_empty() {
+            job.earlier.retain(|earlier| !former.contains(&earlier.number));
+        }
+        return submit::add_sources(client, job, &args.input_from, &args.after_any).await;
+    }
+    let mut successors = Vec::new();
+    for number in job.inputs_from.clone() {
+        let Some(source) = job_client::find(client, &format!("#{number}"), None).await? else {
+            let message = format!(
+                "it takes the results of job {number}, which was deleted; name others with --input-from"
+            );
+            return Err(Failure::Call { action: "cannot change the job", message });
+        };
+        for name in args.after.iter().chain(&args.after_any) {
+            let named = job_client::find(client, name, None).await?;
+            if named.is_some_and(|named| named.job.name == source.job.name) {
+                job.inputs_from.retain(|other| *other != number);
+                successors.push(name.clone());
+            }
+        }
+    }
+    submit::add_sources(client, job, &successors, &args.after_any).await
+}
+
 /// A limit grows with its request.
 fn change(one: &mut JobTask, args: &RestartArgs, uris: &[Uri]) {
     let resources = one.wanted.get_or_insert_default().resources.get_or_insert_default();
     resources.cpus = args.cpus.map_or(resources.cpus, Cpus::cpus);
     resources.memory_mib = args.memory.map_or(resources.memory_mib, Memory::mib);
     let task = one.task.get_or_insert_default();
+    task.max_completion_ms = args.max_time.map(duration::millis).or(task.max_completion_ms);
     task.limit_cpus = task.limit_cpus.map(|limit| limit.max(resources.cpus));
     task.limit_memory_mib = task.limit_memory_mib.map(|limit| limit.max(resources.memory_mib));
     let files = &mut task.command.get_or_insert_default().uris;

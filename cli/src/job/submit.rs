@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use headroom_proto::v1::{EarlierJob, JobRecord, JobState, SubmitJobRequest, TaskState};
+use headroom_proto::v1::{EarlierJob, Job, JobRecord, JobState, SubmitJobRequest, TaskState};
 use tokio::time::sleep;
 use tonic::Code;
 
@@ -52,13 +52,13 @@ pub(crate) async fn earlier_jobs(
     Ok(earlier)
 }
 
-/// The jobs of `--input-from`. One that has not succeeded must be in `after_any` too.
-pub(crate) async fn sources(
+/// Has a job take the results of those of `--input-from`. One that has not succeeded must be in `after_any` too.
+pub(crate) async fn add_sources(
     client: &Client,
+    consumer: &mut Job,
     names: &[String],
     after_any: &[String],
-) -> Result<Vec<u64>, Failure> {
-    let mut numbers = Vec::new();
+) -> Result<(), Failure> {
     for name in names {
         let target = job_client::get(client, job_client::named(name)).await?;
         let (job, state) = (&target.job.name, target.job.state());
@@ -70,9 +70,15 @@ pub(crate) async fn sources(
                 format!("add `--after-any {name}` to take the results of its successful tasks");
             return Err(Failure::Usage(format!("{job} has not succeeded; {next}")));
         }
-        numbers.push(target.job.number);
+        let number = target.job.number;
+        consumer.inputs_from.push(number);
+        // Also for one that has finished, because it may be retried before the consumer starts.
+        if consumer.earlier.iter().all(|earlier| earlier.number != number) {
+            let any_result = after_any.contains(name);
+            consumer.earlier.push(EarlierJob { number, any_result, ..EarlierJob::default() });
+        }
     }
-    Ok(numbers)
+    Ok(())
 }
 
 /// The job to wait for. `None`: there is nothing left to wait for.

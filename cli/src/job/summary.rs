@@ -25,6 +25,10 @@ pub(crate) struct Summary {
     finished_ms: Option<u64>,
     next_start_ms: Option<u64>,
     last_attempt: Option<Attempt>,
+    /// Why it has failed, if no attempt is to blame.
+    problem: Option<String>,
+    /// What the results lack that it has taken from other jobs.
+    input_warnings: Vec<String>,
 }
 
 #[derive(Debug, Serialize)]
@@ -77,6 +81,8 @@ impl From<&JobRecord> for Summary {
             finished_ms: job.finished_ms,
             next_start_ms: job.next_start_ms,
             last_attempt: job.last_attempt.as_deref().cloned().map(Attempt::from),
+            problem: job.result.as_ref().map(|it| it.problem.clone()).filter(|it| !it.is_empty()),
+            input_warnings: job.input_warnings.clone(),
         }
     }
 }
@@ -171,6 +177,7 @@ pub(crate) fn details(job: &JobRecord) -> String {
         (JobState::Cancelled, _) => {
             Some(&job.cancelled_by).filter(|by| !by.is_empty()).map(|by| format!("by {by}"))
         }
+        (_, Some(result)) if !result.problem.is_empty() => Some(result.problem.clone()),
         (_, Some(result)) => {
             Some(result.attempt.as_deref().map_or(format!("exit code {}", result.exit_code), exit))
         }
@@ -184,11 +191,15 @@ pub(crate) fn details(job: &JobRecord) -> String {
     let orphan = job
         .is_orphan
         .then(|| "the restored backup lacks it, so none of its tasks starts again".to_owned());
+    let checkpoint = (!job.checkpoint_problem.is_empty())
+        .then(|| format!("checkpoint of {}", job.checkpoint_problem));
     first
         .into_iter()
         .chain(next)
         .chain(orphan)
         .chain(memory_warning(job))
+        .chain(job.input_warnings.iter().cloned())
+        .chain(checkpoint)
         .collect::<Vec<_>>()
         .join("; ")
 }
@@ -197,7 +208,7 @@ pub(crate) fn details(job: &JobRecord) -> String {
 pub(crate) fn outcome(target: &Target) -> RunOutcome {
     let (job, counts) = (&target.job, target.job.counts.unwrap_or_default());
     let result = target.named_task().map_or(&job.result, |task| &task.result);
-    let JobResult { exit_code, attempt, .. } = result.clone().unwrap_or_default();
+    let JobResult { exit_code, attempt, problem } = result.clone().unwrap_or_default();
     let code = u8::try_from(exit_code).unwrap_or(exit::RUN_FAILED);
     let of_attempt =
         attempt.as_ref().and_then(|it| Some((&it.task_id, outcome::of_attempt(it, false)?)));
@@ -209,6 +220,10 @@ pub(crate) fn outcome(target: &Target) -> RunOutcome {
     let message = |message: String| RunOutcome { code, message: Some(message), hint: None };
     let has_many = counts.total > 1 && !target.is_task;
     match (target.state(), of_attempt) {
+        (JobState::Failed, _) if !problem.is_empty() => message(format!("has failed: {problem}")),
+        (JobState::Succeeded, _) if !job.input_warnings.is_empty() => {
+            message(format!("has succeeded, but {}", details(job)))
+        }
         (JobState::Cancelled, _) if has_many => {
             message(format!("was cancelled{by}: {}", self::counts(counts)))
         }

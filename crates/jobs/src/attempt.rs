@@ -1,4 +1,5 @@
-//! An attempt is one start of a task. A job keeps its finished attempts in the order of their exits.
+//! An attempt is one start of a task. A job keeps its finished attempts in the order of their exits. They are only
+//! history: forgetting one loses no result and no checkpoint.
 
 use crate::{sparse::is_default, stored::Stored};
 use headroom_allocator_core::{
@@ -101,6 +102,9 @@ pub struct Attempt {
     /// It has exited in order to start again from its checkpoint.
     #[serde(default, skip_serializing_if = "is_default")]
     pub continues: bool,
+    /// How often its task had started before, which outlasts the history.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub earlier_starts: u32,
 }
 
 impl Attempt {
@@ -134,6 +138,7 @@ impl Attempt {
             has_anonymous_volumes: false,
             stored: Stored::default(),
             continues: false,
+            earlier_starts: 0,
         }
     }
 
@@ -147,6 +152,10 @@ impl Attempt {
     #[must_use]
     pub const fn has_sandbox(&self) -> bool {
         !self.container_id.is_empty() || self.started_ms.is_some()
+    }
+
+    pub(crate) const fn has_run(&self) -> bool {
+        self.started_ms.is_some() || self.exit_code.is_some() || self.signal.is_some()
     }
 
     /// What became of it, to follow its task's name. It leaves out the message, which only the owner may see.
@@ -170,9 +179,11 @@ impl Attempt {
 
 #[derive(Debug, Default)]
 pub struct Attempts {
-    /// The number of the first one that is kept, which begins a segment.
+    /// The number of the first recent one, which begins a segment.
     first: usize,
-    all: VecDeque<Attempt>,
+    recent: VecDeque<Attempt>,
+    /// Older ones that were the last of their task, by number.
+    spared: BTreeMap<usize, Box<Attempt>>,
     by_task: BTreeMap<Box<str>, Vec<usize>>,
     /// The segments that have changed since they were saved.
     pub(crate) unsaved: BTreeSet<usize>,
@@ -183,19 +194,27 @@ pub struct Attempts {
 impl Attempts {
     #[must_use]
     pub fn count(&self) -> usize {
-        self.all.len()
+        self.recent.len() + self.spared.len()
+    }
+
+    /// Without those that [`Self::truncate`] has spared.
+    pub(crate) fn count_recent(&self) -> usize {
+        self.recent.len()
     }
 
     /// Returns false if it is known already. What a node reports late replaces the assumption that it was lost.
     pub(crate) fn add(&mut self, attempt: Attempt) -> bool {
         let number = match attempt.handle.and_then(|handle| self.find(&attempt.task_id, handle)) {
-            None => self.push(attempt),
+            None => {
+                self.push(Attempt { earlier_starts: self.starts_of(&attempt.task_id), ..attempt })
+            }
             Some(number) => {
-                let known = &mut self.all[number - self.first];
+                let Some(known) = self.get_mut(number) else { return false };
                 if known.state != TaskState::Lost || attempt.state == TaskState::Lost {
                     return false;
                 }
-                *known = Attempt { started_ms: known.started_ms.or(attempt.started_ms), ..attempt };
+                let started_ms = known.started_ms.or(attempt.started_ms);
+                *known = Attempt { started_ms, earlier_starts: known.earlier_starts, ..attempt };
                 number
             }
         };
@@ -204,40 +223,60 @@ impl Attempts {
         true
     }
 
-    pub(crate) fn last_number_of(&self, task_id: &str) -> Option<usize> {
-        self.by_task.get(task_id)?.last().copied()
+    /// How often a task has had a sandbox.
+    #[must_use]
+    pub fn starts_of(&self, task_id: &str) -> u32 {
+        // Up to registry format 8, attempts did not count the earlier ones.
+        self.of_task(task_id)
+            .fold(0, |starts, it| it.earlier_starts.max(starts) + u32::from(it.has_sandbox()))
     }
 
-    pub(crate) fn numbers(&self) -> std::ops::Range<usize> {
-        self.first..self.first + self.all.len()
+    /// The oldest first.
+    pub(crate) fn numbered(&self) -> impl DoubleEndedIterator<Item = (usize, &Attempt)> {
+        let spared = self.spared.iter().map(|(number, attempt)| (*number, &**attempt));
+        spared.chain(self.recent.iter().enumerate().map(|(at, attempt)| (self.first + at, attempt)))
     }
 
     pub(crate) fn get(&self, number: usize) -> Option<&Attempt> {
-        self.all.get(number.checked_sub(self.first)?)
+        match number.checked_sub(self.first) {
+            Some(at) => self.recent.get(at),
+            None => self.spared.get(&number).map(|attempt| &**attempt),
+        }
+    }
+
+    fn get_mut(&mut self, number: usize) -> Option<&mut Attempt> {
+        match number.checked_sub(self.first) {
+            Some(at) => self.recent.get_mut(at),
+            None => self.spared.get_mut(&number).map(|attempt| &mut **attempt),
+        }
     }
 
     pub(crate) fn update_stored(&mut self, number: usize, change: impl FnOnce(&mut Stored)) {
-        let Some(attempt) = number.checked_sub(self.first).and_then(|at| self.all.get_mut(at))
-        else {
-            return;
-        };
+        let Some(attempt) = self.get_mut(number) else { return };
         let before = attempt.stored.clone();
         change(&mut attempt.stored);
-        self.unsaved.extend((attempt.stored != before).then_some(number / SEGMENT));
+        if attempt.stored != before {
+            self.unsaved.insert(number / SEGMENT);
+        }
     }
 
     fn push(&mut self, attempt: Attempt) -> usize {
-        let number = self.first + self.all.len();
+        let number = self.first + self.recent.len();
         self.by_task.entry(attempt.task_id.as_str().into()).or_default().push(number);
         // Most jobs have one attempt, and there are 20,000 of them.
-        self.all.reserve_exact(usize::from(self.all.is_empty()));
-        self.all.push_back(attempt);
+        self.recent.reserve_exact(usize::from(self.recent.is_empty()));
+        self.recent.push_back(attempt);
         number
     }
 
     fn find(&self, task_id: &str, handle: TaskHandle) -> Option<usize> {
         let mut numbers = self.by_task.get(task_id)?.iter().copied();
-        numbers.rfind(|number| self.all[number - self.first].handle == Some(handle))
+        numbers.rfind(|number| self.get(*number).is_some_and(|it| it.handle == Some(handle)))
+    }
+
+    #[must_use]
+    pub fn by_handle(&self, task_id: &str, handle: TaskHandle) -> Option<&Attempt> {
+        self.get(self.find(task_id, handle)?)
     }
 
     pub(crate) fn has(&self, task_id: &str, handle: TaskHandle) -> bool {
@@ -247,7 +286,7 @@ impl Attempts {
     /// The oldest first.
     #[must_use]
     pub fn of_task(&self, task_id: &str) -> impl DoubleEndedIterator<Item = &Attempt> + use<'_> {
-        self.by_task.get(task_id).into_iter().flatten().map(|number| &self.all[number - self.first])
+        self.by_task.get(task_id).into_iter().flatten().filter_map(|number| self.get(*number))
     }
 
     #[must_use]
@@ -257,11 +296,12 @@ impl Attempts {
 
     #[must_use]
     pub fn last(&self) -> Option<&Attempt> {
-        self.all.back()
+        self.newest_first().next()
     }
 
-    pub fn newest_first(&self) -> impl Iterator<Item = &Attempt> {
-        self.all.iter().rev()
+    #[must_use]
+    pub fn newest_first(&self) -> impl DoubleEndedIterator<Item = &Attempt> {
+        self.numbered().rev().map(|(_, attempt)| attempt)
     }
 
     pub(crate) fn task_ids(&self) -> impl Iterator<Item = &str> {
@@ -270,34 +310,62 @@ impl Attempts {
 
     /// Empty: it is not kept.
     pub(crate) fn segment(&self, segment: usize) -> Vec<&Attempt> {
-        let skipped = (segment * SEGMENT).checked_sub(self.first).unwrap_or(self.all.len());
-        self.all.iter().skip(skipped).take(SEGMENT).collect()
+        (segment * SEGMENT..(segment + 1) * SEGMENT).filter_map(|number| self.get(number)).collect()
     }
 
     /// Segments must come in their order.
     pub fn restore(&mut self, segment: usize, attempts: Vec<Attempt>) {
-        if self.all.is_empty() {
+        // Only spared ones have gaps between them.
+        if self.first + self.recent.len() != segment * SEGMENT {
+            self.spared.extend((self.first..).zip(self.recent.drain(..).map(Box::new)));
             self.first = segment * SEGMENT;
         }
-        attempts.into_iter().for_each(|attempt| _ = self.push(attempt));
+        for attempt in attempts {
+            self.push(attempt);
+        }
     }
 
-    /// Forgets the oldest segments until at most `kept` attempts are left.
-    pub(crate) fn truncate(&mut self, kept: usize) {
-        while self.all.len() > kept {
-            self.unsaved.insert(self.first / SEGMENT);
+    /// Forgets the oldest segments until at most `kept` recent attempts are left. A task that `is_kept` still has its
+    /// last attempt, and its newest one that has run: they say how it has exited, and where its output is.
+    pub(crate) fn truncate(&mut self, kept: usize, is_kept: impl Fn(&str) -> bool) {
+        while self.recent.len() > kept {
+            let oldest = self.recent.drain(..SEGMENT.min(self.recent.len()));
+            let mut task_ids = BTreeSet::new();
+            for (number, attempt) in (self.first..).zip(oldest) {
+                task_ids.insert(attempt.task_id.clone());
+                self.spared.insert(number, Box::new(attempt));
+            }
             self.first += SEGMENT;
-            for attempt in self.all.drain(..SEGMENT.min(self.all.len())) {
-                let Some(numbers) = self.by_task.get_mut(&*attempt.task_id) else { continue };
-                numbers.retain(|number| *number >= self.first);
-                if numbers.is_empty() {
-                    self.by_task.remove(&*attempt.task_id);
-                }
+            for task_id in task_ids {
+                self.forget_old(&task_id, is_kept(&task_id));
             }
         }
-        if self.all.is_empty() {
-            self.all = VecDeque::new();
+        if self.recent.is_empty() {
+            self.recent = VecDeque::new();
         }
+    }
+
+    fn forget_old(&mut self, task_id: &str, is_kept: bool) {
+        let Some((task_id, mut numbers)) = self.by_task.remove_entry(task_id) else { return };
+        let rank = |number: &usize| self.get(*number).map(|it| (it.has_run(), it.handle));
+        let needed = [numbers.last().copied(), numbers.iter().copied().max_by_key(rank)];
+        let is_old = |number: &mut usize| {
+            *number < self.first && !(is_kept && needed.contains(&Some(*number)))
+        };
+        for number in numbers.extract_if(.., is_old) {
+            self.spared.remove(&number);
+            self.unsaved.insert(number / SEGMENT);
+        }
+        if !numbers.is_empty() {
+            self.by_task.insert(task_id, numbers);
+        }
+    }
+
+    pub(crate) fn clear(&mut self) {
+        let mut unsaved = std::mem::take(&mut self.unsaved);
+        unsaved.extend(self.numbered().map(|(number, _)| number / SEGMENT));
+        let first = (self.first + self.recent.len()).next_multiple_of(SEGMENT);
+        *self = Self { first, unsaved, ..Self::default() };
     }
 }
 
@@ -317,9 +385,30 @@ mod tests {
         assert!((0..70).all(|number| attempts.add(attempt(number, TaskState::Lost))));
         assert!(attempts.add(attempt(40, TaskState::Finished)), "a late report");
         assert!(!attempts.add(attempt(40, TaskState::Finished)), "a repeated report");
-        attempts.truncate(64);
+        attempts.truncate(64, |_| false);
         assert_eq!([0, 1, 2].map(|segment| attempts.segment(segment).len()), [0, 32, 6]);
         assert_eq!(attempts.of_task("t-1").map(|it| it.finished_ms).collect::<Vec<_>>(), [51]);
         assert_eq!(attempts.last_of("t-40").map(|it| it.state), Some(TaskState::Finished));
+    }
+
+    #[test]
+    fn each_task_keeps_its_last_attempt_and_the_number_of_its_starts() {
+        let mut attempts = Attempts::default();
+        let mut saved = BTreeMap::<usize, Vec<Attempt>>::new();
+        for number in (1..10).chain((1..=300).map(|start| start * 50)) {
+            attempts.add(Attempt { started_ms: Some(0), ..attempt(number, TaskState::Failed) });
+            attempts.truncate(40, |_| true);
+            for segment in std::mem::take(&mut attempts.unsaved) {
+                saved.insert(segment, attempts.segment(segment).into_iter().cloned().collect());
+            }
+        }
+        let mut restored = Attempts::default();
+        for (segment, own) in saved.into_iter().filter(|(_, own)| !own.is_empty()) {
+            restored.restore(segment, own);
+        }
+        assert!(restored.newest_first().eq(attempts.newest_first()));
+        assert!(restored.count() <= 49);
+        assert_eq!(restored.last_of("t-9").map(|it| it.finished_ms), Some(9));
+        assert_eq!(restored.starts_of("t-0"), 300);
     }
 }

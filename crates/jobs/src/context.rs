@@ -3,6 +3,7 @@
 use crate::{
     attempt::Attempt,
     bad_nodes::{SetAside, SetAsideNodes},
+    limits::Limits,
     starvation::Moves,
 };
 use headroom_allocator_core::{
@@ -88,6 +89,19 @@ pub enum Event {
         has_started: bool,
     },
     NodeSetAside(Box<SetAside>),
+    Files {
+        problem: FileProblem,
+        task_id: String,
+        detail: String,
+    },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum FileProblem {
+    CheckpointFailed,
+    CheckpointSkipped,
+    ResultRefused,
+    ResultLost,
 }
 
 #[derive(Debug)]
@@ -95,6 +109,9 @@ pub(crate) struct Context<'a> {
     pub(crate) now: Now,
     pub(crate) machine: &'a Machine,
     pub(crate) session: u64,
+    pub(crate) limits: &'a Limits,
+    /// When a result of this moment expires.
+    pub(crate) store_until_ms: u64,
     pub(crate) set_aside: &'a mut SetAsideNodes,
     pub(crate) moves: &'a mut Moves,
     pub(crate) last_token: &'a mut u64,

@@ -71,7 +71,7 @@ pub(crate) fn turn(job: &mut Job, cx: &mut Context<'_>) -> Option<Time> {
         replace::free_node(job, now);
         peers::announce(job, cx);
     }
-    let failed = job.tasks.count_of(Outcome::Failed);
+    let failed = job.tasks.count_of(Outcome::Failed).saturating_sub(job.header().earlier_failures);
     if job.is_done() && awaits_last_update(cx, framework) {
         return Some(now + POLL_INTERVAL);
     }

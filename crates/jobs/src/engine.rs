@@ -3,6 +3,7 @@
 
 mod changes;
 mod dependencies;
+mod inputs;
 mod resolve;
 mod retention;
 mod storage;
@@ -13,8 +14,8 @@ mod why;
 pub use changes::{Moment, Retry, Submission, Subscribe};
 pub use resolve::{ResolveError, Selected, Viewer};
 pub use storage::{Earlier, is_earlier_format};
-pub use stored_files::{NamedFiles, ResultFile};
-pub use uploads::{Upload, UploadKind, UploadOrder, UploadPath, Uploaded};
+pub use stored_files::{MissingFiles, NamedFiles};
+pub use uploads::{Packed, Upload, UploadKind, UploadMetrics, UploadOrder, UploadPath, Uploaded};
 pub use why::Explanation;
 
 use crate::{
@@ -23,6 +24,7 @@ use crate::{
     context::{Action, Context, Event, Now},
     controller::{self, updates},
     job::{Job, Status},
+    limits::Limits,
     spec::Kind,
     starvation::Moves,
 };
@@ -56,6 +58,7 @@ pub struct Returned<'a> {
 pub struct Engine {
     /// In which it is subscribed as the frameworks of its jobs.
     session: u64,
+    limits: Limits,
     read_container: fn(&[u8]) -> Container,
     jobs: BTreeMap<u64, Job>,
     by_framework: BTreeMap<FrameworkId, u64>,
@@ -70,6 +73,8 @@ pub struct Engine {
     set_aside: SetAsideNodes,
     moves: Moves,
     uploads: uploads::Uploads,
+    /// The IDs of the named files that the store lacks.
+    missing: BTreeSet<String>,
     last_number: u64,
     last_sequence: u64,
     last_token: u64,
@@ -82,9 +87,11 @@ pub struct Engine {
 impl Engine {
     /// `session` must be a secret. `read_container` decodes [`TaskStatus::container`].
     #[must_use]
-    pub fn new(session: u64, read_container: fn(&[u8]) -> Container) -> Self {
+    pub fn new(session: u64, limits: Limits, read_container: fn(&[u8]) -> Container) -> Self {
         Self {
             session,
+            limits,
+            missing: BTreeSet::new(),
             read_container,
             jobs: BTreeMap::new(),
             by_framework: BTreeMap::new(),
@@ -109,6 +116,11 @@ impl Engine {
     #[must_use]
     pub const fn session(&self) -> u64 {
         self.session
+    }
+
+    #[must_use]
+    pub const fn limits(&self) -> Limits {
+        self.limits
     }
 
     #[must_use]
@@ -312,6 +324,7 @@ impl Engine {
         id: FrameworkId,
         change: impl FnOnce(&mut Job, &Context<'_>),
     ) {
+        let store_until_ms = self.store_until_ms(now);
         let Some(job) = self.by_framework.get(&id).and_then(|number| self.jobs.get_mut(number))
         else {
             return;
@@ -321,6 +334,8 @@ impl Engine {
             now,
             machine,
             session,
+            limits: &self.limits,
+            store_until_ms,
             set_aside: &mut self.set_aside,
             moves: &mut self.moves,
             last_token: &mut self.last_token,
@@ -350,6 +365,7 @@ impl Engine {
         let is_done = self.storage.is_read_only && job.has_spec() && job.is_done();
         if !job.is_finished() && (is_torn_down || has_run || is_done) {
             job.finish(now.unix_ms);
+            job.header_mut().kept_since_ms = self.retention.clock.latest_ms(now.unix_ms);
             self.unfinished.remove(&number);
             self.finished.insert((now.unix_ms, number));
             self.set_aside.forget_job(number);
@@ -383,15 +399,18 @@ impl Engine {
     pub fn turn(&mut self, now: Now, machine: &Machine) -> Option<(u64, Vec<Action>)> {
         self.next_deadline().filter(|at| *at <= now.time)?;
         let (_, number) = self.timers.pop_first()?;
+        self.release_inputs(number, machine.next_handle());
         let next_check = self.check_dependencies(now, machine.state(), number);
-        let next_check =
-            next_check.into_iter().chain(self.check_inputs_from(now.time, number)).min();
+        let next_check = next_check.into_iter().chain(self.check_inputs(now.time, number)).min();
+        let store_until_ms = self.store_until_ms(now);
         let job = self.jobs.get_mut(&number)?;
         let session = self.session;
         let mut cx = Context {
             now,
             machine,
             session,
+            limits: &self.limits,
+            store_until_ms,
             set_aside: &mut self.set_aside,
             moves: &mut self.moves,
             last_token: &mut self.last_token,

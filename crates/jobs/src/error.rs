@@ -37,8 +37,41 @@ pub enum JobError {
     ProjectStopped(String),
     #[error("the registry has lost the specification of {0}; cancel it, and submit it again")]
     Orphan(String),
-    #[error("a job that has not finished needs the results of {0}; wait for it, or cancel it")]
-    ResultsNeeded(String),
+    #[error(
+        "job {by} needs the results of {name}; wait for it, or cancel it: `headroom job cancel {by}`"
+    )]
+    ResultsNeeded { name: String, by: u64 },
+    #[error("{0} has no results; run it with --output")]
+    NoOutputs(String),
+    #[error("{0} restarts indefinitely, so it never succeeds")]
+    NeverSucceeds(String),
+    #[error(
+        "two jobs of --input-from are named {0}, so their results would share a directory; name one of them"
+    )]
+    SourcesShareName(String),
+    #[error(
+        "it takes the results of job {0}, which was deleted; `headroom job retry --input-from JOB` \
+         takes those of another job"
+    )]
+    SourceDeleted(u64),
+    #[error(
+        "the results of {name} are incomplete: {gap}; `headroom job retry {number}` makes them again"
+    )]
+    InputIncomplete { number: u64, name: String, gap: String },
+    #[error(
+        "other tasks of job {0} have got its earlier input; retry all its tasks to change that"
+    )]
+    InputFixed(u64),
+    #[error(
+        "you would have {count} {what} with results or checkpoints, and the limit is {limit}; \
+         `headroom job delete` removes finished jobs"
+    )]
+    TooManyResults { what: &'static str, count: usize, limit: usize },
+    #[error(
+        "the node has the only copy of {results} results and {checkpoints} checkpoints; wait for their upload, fetch \
+         the results with --delete, or give them up with `headroom gone --force`"
+    )]
+    OnlyCopy { results: usize, checkpoints: usize },
     #[error("no task of the job has failed")]
     NothingFailed,
     #[error("a retry cannot add or remove tasks; submit a new job")]

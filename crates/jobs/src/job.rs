@@ -1,20 +1,24 @@
 //! One job: its specification, its stored progress, and what only the present leader knows of it.
 
 mod answers;
+mod dependency;
+mod files;
 mod launch;
 mod record;
 mod result;
 
 pub use answers::{Counts, JobState, TaskView};
+pub use dependency::{Dependency, Input};
 pub use launch::Launch;
 pub(crate) use launch::{Handover, Kill};
-pub use record::{Dependency, Header, Status, Summary};
+pub use record::{Header, Status, Summary};
 pub use result::JobResult;
 
 use crate::{
     attempt::Attempts,
     bad_nodes::NodeRecords,
-    context::{Event, Peers},
+    context::{Event, FileProblem, Peers},
+    results::Results,
     rollout::Rollout,
     spec::{After, JobSpec, Milestone, TaskSpec},
     task::{Outcome, Phase, Stage, Task, Tasks},
@@ -27,7 +31,12 @@ use headroom_allocator_core::{
     resources::Amounts,
     time::Time,
 };
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt::Display,
+    sync::Arc,
+    time::Duration,
+};
 
 #[derive(Debug, Default)]
 pub struct Job {
@@ -39,6 +48,7 @@ pub struct Job {
     pub(crate) rows_bytes: usize,
     pub tasks: Tasks,
     pub attempts: Attempts,
+    pub results: Results,
     /// Those that have not exited.
     pub launches: BTreeMap<TaskHandle, Launch>,
     /// While the core has it.
@@ -75,8 +85,9 @@ pub(crate) struct ControllerState {
     /// Whether each task that has not started waits for one that has failed.
     pub(crate) is_stuck: bool,
     pub(crate) next_dependency_check: Time,
-    /// The job whose results it needs, and which the store does not have yet.
-    pub(crate) awaited_results: Option<u64>,
+    /// The positions of the tasks whose last checkpoint was not stored.
+    pub(crate) failing_checkpoints: BTreeSet<usize>,
+    pub(crate) next_file_event: BTreeMap<FileProblem, Time>,
     pub(crate) next_results_check: Time,
     pub(crate) permit: Permit,
     /// When its lease expires. `None`: it has none, or a client is attached.
@@ -259,7 +270,7 @@ impl Job {
     fn is_blocked(&self, now: Time, position: usize) -> bool {
         self.is_in_backoff(now, position)
             || self.is_held(position)
-            || self.tasks.get(position).awaited().is_some()
+            || self.tasks.get(position).checkpoints.as_ref().is_some_and(|it| it.is_pending())
             || self.awaits_schedule(position)
             || self.unmet(now, position).next().is_some()
     }
@@ -374,6 +385,14 @@ impl Job {
         Some(home.as_str()).filter(|home| !home.is_empty())
     }
 
+    /// Fails a task that cannot start.
+    pub(crate) fn fail_task(&mut self, position: usize, problem: &dyn Display) {
+        if self.header.problem.is_empty() {
+            self.header_mut().problem = problem.to_string();
+        }
+        self.finish_task(position, Outcome::Failed);
+    }
+
     /// Gives a task its result. A task of an array keeps nothing else, but for the checkpoints that a retry goes on from.
     pub(crate) fn finish_task(&mut self, position: usize, outcome: Outcome) {
         let (phase, before) = (Phase::Finished(outcome), self.tasks.get(position));
@@ -383,6 +402,7 @@ impl Job {
             None => Task { phase, stop: None, cron: None, checkpoints, ..before.clone() },
         };
         self.tasks.set(position, task);
+        self.controller.failing_checkpoints.remove(&position);
         self.controller.waits.remove(&position);
     }
 }

@@ -53,9 +53,9 @@ pub struct JobSpec {
     pub awaits_client: bool,
     /// The user of the allocator's machine whose rights its tasks need, unless that is an operator.
     pub submitter: String,
-    /// The jobs whose results its tasks get as input files.
-    #[serde(skip_serializing_if = "is_default")]
-    pub inputs_from: Vec<u64>,
+    /// The jobs whose results its tasks get, as registry format 8 has them. They become dependencies.
+    #[serde(rename = "inputs_from", skip_serializing)]
+    pub format_8_inputs_from: Vec<u64>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -235,6 +235,10 @@ impl JobSpec {
     #[must_use]
     pub fn hands_over(&self) -> bool {
         self.gang.is_none() && self.array().is_none() && self.tasks.iter().any(|one| one.always)
+    }
+
+    pub(crate) fn has_checkpoints(&self) -> bool {
+        self.tasks.iter().any(|one| one.checkpoint.is_some())
     }
 
     fn locate(&self, position: usize) -> (&TaskSpec, usize) {

@@ -1,18 +1,61 @@
-//! What the store has of an attempt. A file stays there for as long as a record names it.
+//! Files in the store, as records name them. A file stays there for as long as a record names it.
 
 use crate::sparse::is_default;
 use serde::{Deserialize, Serialize};
 
 /// A tar archive in the store. Its paths are relative to a sandbox.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct Archive {
     /// What it was made of: one of the job's outputs, or its checkpoint directory.
     pub path: String,
     pub id: String,
     pub bytes: u64,
+    /// Set while the store lacks it. That is in no record, because the file may return, or the store be the wrong one.
+    #[serde(skip)]
+    pub missing: Option<Missing>,
 }
 
-/// The last part of an attempt's output.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Missing {
+    pub(crate) reupload: Reupload,
+    /// Another allocator may still bring it.
+    pub(crate) may_return: bool,
+}
+
+/// Whether the node that has made a missing file was asked for it again.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Reupload {
+    #[default]
+    Due,
+    Ordered,
+    Failed,
+}
+
+impl Archive {
+    /// Whether it is missing, and there is nothing left to wait for.
+    #[must_use]
+    pub fn is_lost(&self) -> bool {
+        self.missing.is_some_and(|it| it.reupload == Reupload::Failed && !it.may_return)
+    }
+
+    pub(crate) fn set_missing(&mut self, is_missing: bool, may_return: bool) {
+        let known = self.missing.unwrap_or_default();
+        self.missing = is_missing.then_some(Missing { may_return, ..known });
+    }
+
+    pub(crate) fn reupload(&self) -> Option<Reupload> {
+        self.missing.map(|missing| missing.reupload)
+    }
+
+    pub(crate) const fn set_reupload(&mut self, reupload: Reupload) {
+        if let Some(missing) = &mut self.missing {
+            missing.reupload = reupload;
+        }
+    }
+}
+
+/// The last part of an attempt's standard output and standard error.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum StoredOutput {
     #[default]
@@ -25,60 +68,30 @@ pub enum StoredOutput {
     In(Box<str>),
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum StoredResults {
-    /// It has none, or a later attempt replaces them.
-    #[default]
-    Unwanted,
-    /// With the reason why the last upload has failed, if there was one.
+/// Registry format 8 kept results in their attempts.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+pub(crate) enum Format8Results {
     Due(Box<str>),
-    /// They stay on the node, for this reason.
     Refused(Box<str>),
-    /// An output of which the task has left nothing has no archive.
     In(Box<[Archive]>),
 }
 
+/// What the store has of an attempt.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Stored {
     #[serde(skip_serializing_if = "is_default")]
     pub output: StoredOutput,
-    #[serde(skip_serializing_if = "is_default")]
-    pub results: StoredResults,
-    /// When the store deletes both. 0: it has neither.
+    #[serde(rename = "results", skip_serializing)]
+    pub(crate) format_8_results: Option<Box<Format8Results>>,
+    /// When the output expires. 0: it is not stored.
     #[serde(skip_serializing_if = "is_default")]
     pub until_ms: u64,
 }
 
 impl Stored {
     #[must_use]
-    pub fn archives(&self) -> &[Archive] {
-        if let StoredResults::In(archives) = &self.results { archives } else { &[] }
-    }
-
-    #[must_use]
-    pub const fn is_expired(&self, now_ms: u64) -> bool {
-        self.until_ms > 0 && now_ms >= self.until_ms
-    }
-
-    /// The ID of the archive of one of the job's outputs, unless it has expired.
-    #[must_use]
-    pub fn result_id(&self, output: &str, now_ms: u64) -> Option<&str> {
-        let archive = self.archives().iter().find(|archive| archive.path == output)?;
-        (!self.is_expired(now_ms)).then_some(&archive.id)
-    }
-
-    #[must_use]
     pub fn output_id(&self) -> Option<&str> {
         if let StoredOutput::In(id) = &self.output { Some(id) } else { None }
-    }
-
-    /// Why its results are only on its node. Empty: their upload has not failed.
-    #[must_use]
-    pub fn problem(&self) -> Option<&str> {
-        match &self.results {
-            StoredResults::Due(problem) | StoredResults::Refused(problem) => Some(problem),
-            StoredResults::Unwanted | StoredResults::In(_) => None,
-        }
     }
 }

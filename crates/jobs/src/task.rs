@@ -155,6 +155,9 @@ impl Task {
         self.counted_failures = 0;
         self.failures = None;
         self.unstartable_on.clear();
+        if let Some(checkpoints) = &mut self.checkpoints {
+            checkpoints.forget_failed_starts();
+        }
         if !self.is_active() {
             self.phase = Phase::Waiting;
             self.stop = None;

@@ -1910,7 +1910,8 @@ pub mod exec_start {
     pub enum Action {
         #[prost(message, tag = "3")]
         Command(super::ExecCommand),
-        /// Writes a tar archive of this file or folder to standard output.
+        /// Writes a tar archive of this file or folder to standard output. With the prefix `.//./` it is packed as a result,
+        /// whose path and glob follow as JSON on standard input.
         #[prost(string, tag = "4")]
         Pack(::prost::alloc::string::String),
         /// Unpacks the tar archive on standard input into this folder.
@@ -11610,8 +11611,8 @@ pub struct TaskRecord {
     #[prost(message, optional, tag = "12")]
     pub checkpoint: ::core::option::Option<CheckpointState>,
     /// Only for a job with outputs, and for its owner and operators. The first is what `job fetch` copies: the results of
-    /// the last successful attempt, or else what the last attempt has left. Up to 19 others follow, the newest first: the
-    /// earlier runs of a scheduled task, and what a later attempt has left that has not succeeded.
+    /// the last successful attempt, or else what the last attempt has left. The others follow, the newest first, such as the
+    /// earlier runs of a scheduled task. Together they have at most 1,000 outputs.
     #[prost(message, repeated, tag = "13")]
     pub results: ::prost::alloc::vec::Vec<TaskResults>,
 }

@@ -78,7 +78,10 @@ impl Task {
     }
 
     pub(crate) fn exit(&mut self, code: u32) {
-        self.end(if code == 0 { TaskState::Finished } else { TaskState::Failed }, Reason::None);
+        match code {
+            0 => self.end(TaskState::Finished, Reason::None),
+            _ => self.end(TaskState::Failed, Reason::CommandFailed),
+        }
         let updates = self.updates.back_mut().into_iter().chain(&mut self.newest);
         updates.for_each(|update| update.exit_code = Some(code.cast_signed()));
     }
@@ -97,6 +100,7 @@ impl Task {
         self.updates.push_back(TaskStatus {
             uuid: Some(number.to_le_bytes()),
             check: check.map(|code| CheckResult::Command(Some(code))),
+            signal: (reason == Reason::Preempted).then_some(9),
             container: Some(container.encode_to_vec().into()),
             ..TaskStatus::of(&self.held.name, None, state, reason)
         });
@@ -187,6 +191,10 @@ impl Agent {
             hostname: format!("node{number}"),
             stored: Vec::new(),
         }
+    }
+
+    pub(crate) fn is_linked_as(&self, id: AgentId) -> bool {
+        self.id == Some(id) && self.away_until.is_none()
     }
 
     pub(crate) fn hello(&mut self) -> Command {

@@ -13,7 +13,7 @@ use headroom_allocator_core::{
     tasks::{Reason, TaskState},
 };
 use headroom_jobs::{
-    engine::{Upload, UploadKind, UploadOrder, Uploaded},
+    engine::{Packed, Upload, UploadKind, UploadOrder, Uploaded},
     stored::Archive,
 };
 use headroom_proto::v1::{Checkpointing, FrameworkInfo, JobTask};
@@ -24,7 +24,6 @@ const TASKS: u32 = 6;
 const WORK: u64 = 600;
 const STORM: Duration = Duration::from_secs(60);
 const LONGEST: Duration = Duration::from_secs(1_200);
-const KEPT_MS: u64 = 86_400_000;
 
 /// One attempt's work.
 #[derive(Debug)]
@@ -75,7 +74,7 @@ pub(crate) fn run(seed: u64, planted: Option<Planted>) -> Result<usize, Violatio
 }
 
 fn stored_results(world: &World) -> usize {
-    world.leader.jobs.engine.job(1).map_or(0, |job| job.result_files().count())
+    world.leader.jobs.engine.job(1).map_or(0, |job| job.manifest().files("job").count())
 }
 
 impl Run {
@@ -124,38 +123,31 @@ impl Run {
 
     fn answer(&self, kind: UploadKind, upload: &Upload) -> Uploaded {
         let done = self.sandboxes.get(&upload.handle).map_or(0, |sandbox| sandbox.done);
-        let archive =
-            |path: &str| Archive { path: path.to_owned(), id: done.to_string(), bytes: 1 };
+        let archive = |path: &str| Archive {
+            path: path.to_owned(),
+            id: done.to_string(),
+            ..Archive::default()
+        };
         match (kind, self.planted) {
             (UploadKind::Output, _) => Uploaded::Output(None),
-            (UploadKind::Checkpoint, Some(Planted::LastCheckpointSkipped))
-                if !upload.container_id.is_empty() =>
-            {
+            (UploadKind::LastCheckpoint, Some(Planted::LastCheckpointSkipped)) => {
                 Uploaded::Unchanged
             }
             (UploadKind::Results, Some(Planted::ResultsRefused)) => {
                 Uploaded::Refused("no space".into())
             }
-            _ => Uploaded::Archives(
-                upload.paths.iter().map(|path| archive(&path.name)).collect(),
-                done + 1,
-            ),
+            _ => Uploaded::Archives(Packed {
+                archives: upload.paths.iter().map(|path| archive(&path.name)).collect(),
+                version: done + 1,
+                ..Packed::default()
+            }),
         }
     }
 
     fn upload(&mut self, world: &mut World) {
-        let (epoch, agents) = (world.leader.machine.epoch(), &world.agents);
-        let is_linked =
-            |id| agents.iter().any(|agent| agent.id == Some(id) && agent.away_until.is_none());
-        let due = world
-            .leader
-            .change(|jobs, core| Ok(jobs.engine.take_uploads(core.now.time, 64, is_linked)));
-        self.orders.extend(due.unwrap_or_default().into_iter().map(|order| (epoch, order)));
-        self.orders.retain(|(own, _)| *own == epoch);
-        let over: Vec<_> = self.orders.extract_if(.., |_| world.seed.per_mille(200)).collect();
-        for (_, order) in over {
+        for order in world.finished_uploads(&mut self.orders) {
             let has_failed =
-                !is_linked(order.agent) || (world.now < STORM && world.seed.per_mille(200));
+                !world.is_linked(order.agent) || (world.now < STORM && world.seed.per_mille(200));
             let answer = |upload| {
                 if has_failed {
                     Uploaded::Failed("away".into())
@@ -164,10 +156,7 @@ impl Run {
                 }
             };
             let answers = order.uploads.iter().map(answer).collect();
-            let _ = world.leader.change(|jobs, core| {
-                jobs.engine.uploaded(core.now, order, answers, KEPT_MS);
-                Ok(())
-            });
+            world.answer_upload(order, answers);
         }
     }
 }

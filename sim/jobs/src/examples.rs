@@ -94,7 +94,7 @@ fn a_task_waits_only_for_the_one_with_its_index_also_under_the_next_leader() {
             assert_eq!(job(&world, 4).state(), JobState::Finished(Outcome::Cancelled));
             continue;
         }
-        assert!(job(&world, 4).header().waits_for[0].is_unsatisfiable);
+        assert!(job(&world, 4).header().dependencies[0].is_unsatisfiable);
         let retry = Retry::Named(vec!["part-1".into()]);
         world.leader.change(|jobs, core| jobs.retry(core, (1, &retry), None)).expect("a retry");
         pass(&mut world, 30);
@@ -113,7 +113,7 @@ fn only_the_task_whose_predecessor_has_failed_cannot_start() {
     submit(&mut world, "each", descriptions::array(100, "hang"), Some(by_index));
     pass(&mut world, 60);
     assert!(job(&world, 1).is_finished());
-    assert!(!job(&world, 2).header().waits_for[0].is_unsatisfiable);
+    assert!(!job(&world, 2).header().dependencies[0].is_unsatisfiable);
     for (task_id, expected) in [(None, false), (Some("part-1"), true), (Some("part-100"), false)] {
         let selected = Selected { number: 2, task_id: task_id.map(str::to_owned) };
         let why = world
@@ -124,7 +124,7 @@ fn only_the_task_whose_predecessor_has_failed_cannot_start() {
     }
     (2..=100).for_each(|index| cancel(&mut world, 2, Some(&format!("part-{index}"))));
     pass(&mut world, 30);
-    assert!(job(&world, 2).header().waits_for[0].is_unsatisfiable);
+    assert!(job(&world, 2).header().dependencies[0].is_unsatisfiable);
 }
 
 #[test]
@@ -143,8 +143,11 @@ fn the_large_sweeps_of_one_user_push_out_only_their_own_lines() {
         cancel(&mut world, number, None);
         pass(&mut world, 2);
     }
-    let now_ms = world.now.as_millis() as u64;
-    world.leader.jobs.engine.expire(now_ms);
+    let expired = world.leader.change(|jobs, core| {
+        jobs.engine.expire(core.now, core.machine.state());
+        Ok(())
+    });
+    expired.expect("a leader");
     let without_lines = (1..=10).filter(|number| job(&world, *number).header().is_spec_expired);
     assert_eq!(without_lines.collect::<Vec<_>>(), [2]);
 }
@@ -275,7 +278,7 @@ fn the_output_of_an_array_is_gathered_until_it_finishes() {
             for order in jobs.engine.take_uploads(core.now.time, 64, |_| true) {
                 sizes.push(order.uploads.len());
                 let answers = vec![Uploaded::Output(None); order.uploads.len()];
-                jobs.engine.uploaded(core.now, order, answers, 0);
+                jobs.engine.uploaded(core.now, order, answers);
             }
             Ok(())
         });

@@ -16,6 +16,7 @@ use headroom_allocator_core::{
 use headroom_jobs::{
     context::Now,
     engine::{Returned, Viewer},
+    limits::Limits,
 };
 use headroom_proto::v1;
 use std::{
@@ -44,6 +45,7 @@ pub(crate) struct Leader {
     pub(crate) calls_left: Option<usize>,
     pub(crate) now: Duration,
     pub(crate) planted: Option<Planted>,
+    pub(crate) setup: Setup,
     registry: BTreeMap<String, Vec<u8>>,
     disk: Disk,
     has_lost_commit: bool,
@@ -58,8 +60,18 @@ enum Disk {
     KnownFull,
 }
 
-fn at(now: Duration) -> Now {
-    Now { time: Time::ZERO + now, unix_ms: millis(now) }
+/// What all leaders of a run share.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Setup {
+    pub(crate) limits: Limits,
+    /// What the wall clock adds to the simulated time.
+    pub(crate) clock_offset_ms: u64,
+}
+
+impl Setup {
+    fn at(&self, now: Duration) -> Now {
+        Now { time: Time::ZERO + now, unix_ms: millis(now) + self.clock_offset_ms }
+    }
 }
 
 fn trace(now: Duration, machine: &Machine, what: &dyn Debug) {
@@ -70,7 +82,7 @@ fn trace(now: Duration, machine: &Machine, what: &dyn Debug) {
 
 impl Leader {
     pub(crate) fn first(planted: Option<Planted>) -> Result<Self, Violation> {
-        Self::restore(1, Duration::ZERO, BTreeMap::new(), planted)
+        Self::restore(1, Duration::ZERO, BTreeMap::new(), planted, Setup::default())
     }
 
     fn restore(
@@ -78,13 +90,21 @@ impl Leader {
         now: Duration,
         registry: BTreeMap<String, Vec<u8>>,
         planted: Option<Planted>,
+        setup: Setup,
     ) -> Result<Self, Violation> {
         let records = registry.iter().map(|(key, value)| Record::read(key, value));
         let records: Vec<_> = records.collect::<Result<_, _>>().map_err(Violation::refused)?;
         let settings = Settings { agent_timeout: AGENT_TIMEOUT, ..Settings::default() };
         let mut machine = Machine::new(settings, epoch);
         machine.restore(Time::ZERO + now, records.clone()).map_err(Violation::refused)?;
-        let jobs = Jobs::restore(at(now), machine.state(), &records, epoch.into(), "root");
+        let jobs = Jobs::restore(
+            setup.at(now),
+            machine.state(),
+            &records,
+            epoch.into(),
+            "root",
+            setup.limits,
+        );
         Ok(Self {
             machine,
             jobs: jobs.map_err(Violation::refused)?,
@@ -92,6 +112,7 @@ impl Leader {
             calls_left: None,
             now,
             planted,
+            setup,
             registry,
             disk: Disk::Free,
             has_lost_commit: false,
@@ -101,13 +122,13 @@ impl Leader {
     /// The one that begins with what is durable.
     pub(crate) fn successor(&self, now: Duration) -> Result<Self, Violation> {
         let epoch = self.machine.epoch() + 1;
-        let mut next = Self::restore(epoch, now, self.registry.clone(), self.planted)?;
+        let mut next = Self::restore(epoch, now, self.registry.clone(), self.planted, self.setup)?;
         next.disk = self.disk;
         if next.disk == Disk::KnownFull {
             next.decide(Command::RegistryWritable(false)).map_err(Violation::refused)?;
         }
         if next.planted == Some(Planted::Hasty) {
-            planted::give_up_launches(&mut next.jobs.engine, at(now), &next.machine);
+            planted::give_up_launches(&mut next.jobs.engine, self.setup.at(now), &next.machine);
         }
         Ok(next)
     }
@@ -140,7 +161,7 @@ impl Leader {
         &mut self,
         change: impl FnOnce(&mut Jobs, &mut Core<'_>) -> Result<R, Refusal>,
     ) -> Result<R, Refusal> {
-        let (now, mut effects) = (at(self.now), Vec::new());
+        let (now, mut effects) = (self.setup.at(self.now), Vec::new());
         self.jobs.engine.set_read_only(self.disk == Disk::KnownFull);
         let mut core = Core { now, machine: &mut self.machine, effects: &mut effects };
         let result = change(&mut self.jobs, &mut core);
@@ -196,8 +217,11 @@ impl Leader {
     /// Returns whether there was a turn.
     fn settle(&mut self) -> bool {
         let mut effects = Vec::new();
-        let mut core =
-            Core { now: at(self.now), machine: &mut self.machine, effects: &mut effects };
+        let mut core = Core {
+            now: self.setup.at(self.now),
+            machine: &mut self.machine,
+            effects: &mut effects,
+        };
         let has_decided = self.jobs.settle(&mut core, |machine, command| {
             trace(self.now, machine, command);
             self.calls_left = self.calls_left.map(|left| left.saturating_sub(1));

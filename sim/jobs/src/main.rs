@@ -9,6 +9,7 @@ mod descriptions;
 #[cfg(test)]
 mod examples;
 mod leader;
+mod pipelines;
 mod records;
 mod services;
 mod sizes;
@@ -71,6 +72,13 @@ enum Run {
         #[arg(long, default_value_t = 1_000)]
         seeds: u64,
     },
+    /// Sweeps, cron jobs and their consumers under tiny bounds, with drains, a full store and clock jumps
+    Pipelines {
+        #[arg(long, default_value_t = 0)]
+        first_seed: u64,
+        #[arg(long, default_value_t = 1_000)]
+        seeds: u64,
+    },
     /// Random commands of two users, whose answers are compared with a model
     Records {
         #[arg(long, default_value_t = 0)]
@@ -123,6 +131,14 @@ enum Planted {
     LastCheckpointSkipped,
     /// No result gets into the store
     ResultsRefused,
+    /// The records of results are not durable
+    ResultsNotStored,
+    /// Results expire by a wall clock that has jumped
+    ClockTrusted,
+    /// A node is removed with the only copy of results
+    RemovalForced,
+    /// A task lacks one of the results that its job takes
+    InputIncomplete,
 }
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -147,6 +163,10 @@ enum Violation {
     NotTriedAgain { at: Duration },
     #[error("task {task} starts from step {found}, although it had got to {owed}")]
     WorkLost { task: String, found: u64, owed: u64 },
+    #[error("the result of {task} is lost at {at:?}: {problem}")]
+    ResultLost { task: String, problem: &'static str, at: Duration },
+    #[error("the input of job {job} is wrong: {problem}")]
+    WrongInput { job: u64, problem: &'static str },
     #[error("refused: {0}")]
     Refused(String),
 }
@@ -167,6 +187,7 @@ fn main() -> ExitCode {
         Run::Checkpoints { first_seed, seeds } => {
             resumptions(first_seed..first_seed + seeds, planted)
         }
+        Run::Pipelines { first_seed, seeds } => results(first_seed..first_seed + seeds, planted),
         Run::Update => update(planted),
         Run::Array => placements(planted),
         Run::Sizes { trace, runs } => days(&trace, runs, planted),
@@ -212,6 +233,20 @@ fn resumptions(seeds: std::ops::Range<u64>, planted: Option<Planted>) -> Ran {
     };
     let resumed = seeds.clone().map(run).sum::<Result<usize, _>>()?;
     println!("seeds {seeds:?}: no violation; {resumed} attempts began with a checkpoint");
+    Ok(())
+}
+
+fn results(seeds: std::ops::Range<u64>, planted: Option<Planted>) -> Ran {
+    let mut coverage = pipelines::Coverage::default();
+    for seed in seeds.clone() {
+        pipelines::run(seed, planted, &mut coverage)
+            .map_err(|violation| format!("seed {seed}: {violation}"))?;
+    }
+    let pipelines::Coverage { results, inputs, resumptions, refusals, removed_nodes } = coverage;
+    println!(
+        "seeds {seeds:?}: no violation; {results} successes, {inputs} attempts with input, {resumptions} with a \
+         checkpoint, {refusals} refused commands, {removed_nodes} removed nodes"
+    );
     Ok(())
 }
 

@@ -1,7 +1,8 @@
 //! A leader and its agents, in steps of simulated time. A message takes one step.
 
 use crate::{Planted, Violation, agent::Agent, leader::Leader};
-use headroom_allocator_core::{command::Command, resources::Amounts};
+use headroom_allocator_core::{command::Command, ids::AgentId, resources::Amounts};
+use headroom_jobs::engine::{UploadOrder, Uploaded};
 use headroom_sim::seed::Seed;
 use std::time::{Duration, Instant};
 
@@ -45,7 +46,7 @@ impl World {
         }
         self.leader.now = self.now;
         for (id, order) in std::mem::take(&mut self.leader.orders) {
-            let is_it = |agent: &&mut Agent| agent.id == Some(id) && agent.away_until.is_none();
+            let is_it = |agent: &&mut Agent| agent.is_linked_as(id);
             if let Some(agent) = self.agents.iter_mut().find(is_it) {
                 agent.obey(self.now, order);
             }
@@ -101,6 +102,33 @@ impl World {
         }
         self.leader = self.leader.successor(self.now)?;
         Ok(())
+    }
+
+    pub(crate) fn is_linked(&self, id: AgentId) -> bool {
+        self.agents.iter().any(|agent| agent.is_linked_as(id))
+    }
+
+    /// Adds the engine's new orders to those that are `running`, each with its leader's epoch, and returns some.
+    pub(crate) fn finished_uploads(
+        &mut self,
+        running: &mut Vec<(u32, UploadOrder)>,
+    ) -> Vec<UploadOrder> {
+        let epoch = self.leader.machine.epoch();
+        let is_linked = |id| self.agents.iter().any(|agent| agent.is_linked_as(id));
+        let due = self
+            .leader
+            .change(|jobs, core| Ok(jobs.engine.take_uploads(core.now.time, 64, is_linked)));
+        running.extend(due.unwrap_or_default().into_iter().map(|order| (epoch, order)));
+        running.retain(|(own, _)| *own == epoch);
+        running.extract_if(.., |_| self.seed.per_mille(200)).map(|(_, order)| order).collect()
+    }
+
+    pub(crate) fn answer_upload(&mut self, order: UploadOrder, answers: Vec<Uploaded>) {
+        // If the commit is lost, the next leader orders it again.
+        let _ = self.leader.change(|jobs, core| {
+            jobs.engine.uploaded(core.now, order, answers);
+            Ok(())
+        });
     }
 
     /// The leader dies within its next commands or steps.

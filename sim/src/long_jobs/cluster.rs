@@ -20,8 +20,9 @@ use headroom_allocator_core::{
 use headroom_jobs::{
     attempt::Container,
     context::{Action, Now, Start},
-    engine::{Engine, Moment, Submission, UploadKind, Uploaded},
+    engine::{Engine, Moment, Packed, Submission, UploadKind, Uploaded},
     job::Summary,
+    limits::Limits,
     spec::CheckpointSpec,
     spec::{JobSpec, TaskSpec},
     stored::Archive,
@@ -68,7 +69,7 @@ impl<'a> Cluster<'a> {
             step,
             now: Duration::ZERO,
             machine: Machine::new(settings, 1),
-            engine: Engine::new(SESSION, |_| Container::default()),
+            engine: Engine::new(SESSION, Limits::default(), |_| Container::default()),
             nodes: BTreeMap::new(),
             jobs: Vec::new(),
             by_framework: BTreeMap::new(),
@@ -254,17 +255,16 @@ impl<'a> Cluster<'a> {
         for order in self.engine.take_uploads(self.at().time, usize::MAX, |_| true) {
             let answers = order.uploads.iter().map(|upload| {
                 match self.jobs[self.by_framework[&upload.framework]].saved {
-                    saved if order.kind == UploadKind::Checkpoint && !saved.is_zero() => {
-                        Uploaded::Archives(
-                            vec![Archive { id: millis(saved).to_string(), ..Archive::default() }],
-                            0,
-                        )
+                    saved if order.kind != UploadKind::Output && !saved.is_zero() => {
+                        let archive =
+                            Archive { id: millis(saved).to_string(), ..Archive::default() };
+                        Uploaded::Archives(Packed { archives: vec![archive], ..Packed::default() })
                     }
                     _ => Uploaded::Unchanged,
                 }
             });
             let answers = answers.collect();
-            self.engine.uploaded(self.at(), order, answers, 0);
+            self.engine.uploaded(self.at(), order, answers);
         }
         self.engine
             .take_commands()

@@ -9,6 +9,7 @@ mod homes;
 mod images;
 mod mounts;
 mod options;
+mod pipelines;
 mod published;
 mod python_client;
 mod results;

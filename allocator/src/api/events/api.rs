@@ -27,11 +27,12 @@ fn visible(viewer: &Viewer, event: &v1::EventRecord) -> Option<v1::EventRecord> 
     let (owner, user, principal) =
         (event.owner.clone(), event.user.clone(), event.principal.clone());
     let job = Summary { owner, user, principal, ..Default::default() };
-    let (sees, sees_detail) =
-        match event.matches(&["job", "task", "node.set_aside"].map(String::from)) {
-            true => (viewer.sees(&job), viewer.sees_all_of(&job)),
-            false => (true, viewer.principal.may(Action::See).is_ok()),
-        };
+    let (sees, sees_detail) = match event
+        .matches(&["job", "task", "result", "checkpoint", "node.set_aside"].map(String::from))
+    {
+        true => (viewer.sees(&job), viewer.sees_all_of(&job)),
+        false => (true, viewer.principal.may(Action::See).is_ok()),
+    };
     let detail = if sees_detail { event.detail.clone() } else { String::new() };
     sees.then(|| v1::EventRecord { detail, ..event.clone() })
 }

@@ -1,6 +1,5 @@
 //! Whether a job may start its tasks: checked for the caller when it is submitted, and for its owner before starts.
 
-use crate::state::history::now_ms;
 use crate::{
     access::rights::{
         Rights, Settings,
@@ -23,7 +22,6 @@ use headroom_allocator_core::{
     machine::State,
 };
 use headroom_client::with_resources;
-use headroom_jobs::{attempt::Attempt, stored::StoredResults};
 use headroom_jobs::{
     engine::{Submission, Viewer},
     kinds::service::redeploy::{self, Comparison},
@@ -222,43 +220,25 @@ pub(crate) async fn compare(
     Ok(v1::CompareJobResponse { starting, replaced, ending })
 }
 
-/// Gives each earlier job its number. Refuses a job that waits for others' jobs, or for none.
-/// Checks the jobs whose results this one takes, and has it wait for those that have not finished.
-async fn check_sources(driver: &Driver, viewer: &Viewer, job: &mut v1::Job) -> Result<(), Status> {
+/// Refuses a job that takes the results of somebody else's. The engine checks the results themselves.
+async fn check_sources(driver: &Driver, viewer: &Viewer, job: &v1::Job) -> Result<(), Status> {
     for &number in &job.inputs_from {
         let viewer = viewer.clone();
-        let read = driver.peek_jobs(move |_, jobs| {
-            let source =
-                jobs.engine.job(number).filter(|source| viewer.sees_all_of(source.summary()));
-            let source = source.ok_or_else(|| format!("you have no job {number}"))?;
-            let (name, now_ms) = (&source.summary().name, now_ms());
-            let is_expired =
-                |it: &Attempt| !it.stored.archives().is_empty() && it.stored.until_ms <= now_ms;
-            match source.unstored_result() {
-                _ if source.summary().outputs.is_empty() => {
-                    Err(format!("{name} has no results; run it with --output"))
-                }
-                _ if !source.is_finished() => Ok(false),
-                _ if source.attempts.count() == 0 || source.last_attempts().any(is_expired) => {
-                    Err(format!("the results of {name} have expired"))
-                }
-                Some(it) if !matches!(it.stored.results, StoredResults::Due(_)) => Err(format!(
-                    "the store lacks the results of {}: {}",
-                    it.task_id,
-                    it.stored.problem().unwrap_or("they are too old")
-                )),
-                _ => Ok(true),
-            }
+        let is_own = driver.peek_jobs(move |_, jobs| {
+            jobs.engine.job(number).is_some_and(|source| viewer.sees_all_of(source.summary()))
         });
-        let has_finished =
-            read.await?.map_err(|problem| wrong("framework.job.inputs_from", problem))?;
-        if !has_finished && job.earlier.iter().all(|earlier| earlier.number != number) {
-            job.earlier.push(v1::EarlierJob { number, ..v1::EarlierJob::default() });
+        if !is_own.await? {
+            return Err(wrong(
+                "framework.job.inputs_from",
+                format_args!("you have no job {number}"),
+            )
+            .into());
         }
     }
     Ok(())
 }
 
+/// Gives each earlier job its number. Refuses a job that waits for others' jobs, or for none.
 async fn resolve_dependencies(
     driver: &Driver,
     (rights, viewer): (&Rights, &Viewer),

@@ -196,7 +196,10 @@ impl<M: Message + Default, S: Send + Sync> FromRequest<S> for Call<M> {
             .for_each(|(_, id)| number_request(id));
         if let Some(job) = job {
             let selector = match fields.remove("task") {
-                Some(task_id) => json!({ "number": job, "task_id": task_id }),
+                Some(task_id) if job.parse::<u64>().is_ok() => {
+                    json!({ "number": job, "task_id": task_id })
+                }
+                Some(task_id) => json!({ "name": job, "task_id": task_id }),
                 None => json!({ "name": job }),
             };
             fields.insert("job".to_owned(), selector);

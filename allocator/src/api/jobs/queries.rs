@@ -29,12 +29,13 @@ impl JobService {
         let found = self.driver.query_jobs(move |state, jobs, _| {
             let selected = resolve(&jobs.engine, &viewer, &selector).map_err(unresolved)?;
             let found = describe(state, &jobs.engine, &viewer, &selected).ok_or_else(gone)?;
-            let job =
-                jobs.engine.job(selected.number).filter(|job| with_specification && job.has_spec());
-            let specification = job
-                .filter(|job| viewer.sees_all_of(job.summary()))
-                .map(records::specification_with_progress);
-            Ok((selected, GetJobResponse { specification, ..found }))
+            let job = jobs.engine.job(selected.number);
+            let job = job.filter(|job| with_specification && viewer.sees_all_of(job.summary()));
+            let specification =
+                job.filter(|job| job.has_spec()).map(records::specification_with_progress);
+            let manifest =
+                job.filter(|job| !job.summary().outputs.is_empty()).map(records::manifest_out);
+            Ok((selected, GetJobResponse { specification, manifest, ..found }))
         });
         found.await?
     }

@@ -198,7 +198,7 @@ impl JobService {
         }
         let viewer = rights.viewer("");
         let retried = self.driver.change_jobs(move |jobs, core| {
-            let task_ids = jobs.retry(core, (number, &which), changed)?;
+            let task_ids = jobs.retry(core, (number, &which), changed.as_ref())?;
             Ok(v1::RetryJobResponse {
                 job: jobs.engine.job(number).map(|job| job_out(job, &viewer)),
                 task_ids,

@@ -116,6 +116,16 @@ pub(super) fn add_jobs(
             row.reason = why.summary;
         }
     }
+    cluster.warnings.extend(jobs::events::clock_jump(engine));
+    let seen = engine.unfinished_below(u64::MAX).filter(|job| viewer.sees_all_of(job.summary()));
+    let failing = seen.filter_map(|job| {
+        let (task_id, problem) = job.checkpoint_problems().next()?;
+        Some(format!(
+            "the last checkpoint of {task_id} (job {}) has failed: {problem}",
+            job.number()
+        ))
+    });
+    first_of(&mut cluster.warnings, failing, "jobs have failing checkpoints");
     let set_aside = engine
         .set_aside()
         .all(now.time)

@@ -16,10 +16,7 @@ use crate::{
         wrong,
     },
     driver::CallError,
-    state::{
-        history::{History, now_ms},
-        view::View,
-    },
+    state::{history::History, view::View},
 };
 use headroom_allocator_core::{
     authorize::Thing,
@@ -90,25 +87,32 @@ impl TaskFile {
     async fn stored(&self) -> Result<Option<(String, Stored)>, Status> {
         let ((framework, handle), task_id) = (self.start, self.wanted.task_id.clone());
         let found = self.operator.driver.peek_jobs(move |_, jobs| {
-            let attempt = jobs
-                .engine
-                .of_framework(framework)?
-                .attempts
-                .of_task(&task_id)
-                .rfind(|it| it.handle == Some(handle))?;
-            Some((attempt.container_id.clone(), attempt.stored.clone()))
+            let attempt =
+                jobs.engine.of_framework(framework)?.attempts.by_handle(&task_id, handle)?;
+            let is_kept = !jobs.engine.has_expired_output(attempt);
+            is_kept.then(|| (attempt.container_id.clone(), attempt.stored.clone()))
         });
-        Ok(found.await?.filter(|(_, stored)| !stored.is_expired(now_ms())))
+        Ok(found.await?)
     }
 
     pub(crate) async fn stored_results(&self) -> Result<Vec<Archive>, Status> {
-        Ok(self.stored().await?.map(|(_, stored)| stored.archives().to_vec()).unwrap_or_default())
+        let (framework, handle) = self.start;
+        let task_id = self.wanted.task_id.clone();
+        let found = self.operator.driver.peek_jobs(move |_, jobs| {
+            let result =
+                jobs.engine.of_framework(framework)?.results.find(&task_id, Some(handle))?;
+            Some(result.archives().filter(|archive| archive.missing.is_none()).cloned().collect())
+        });
+        Ok(found.await?.unwrap_or_default())
     }
 
     /// The archive of the output that this file is named after.
     pub(crate) async fn stored_result(&self) -> Result<ChunkStream, Status> {
-        let (_, stored) = self.stored().await?.unwrap_or_default();
-        let id = stored.result_id(&self.wanted.file, now_ms()).and_then(|id| id.parse().ok());
+        let archives = self.stored_results().await?;
+        let id = archives
+            .iter()
+            .find(|it| it.path == self.wanted.file)
+            .and_then(|it| it.id.parse().ok());
         self.operator
             .store
             .send(&id.ok_or_else(|| Status::not_found("the store has no such result"))?, false)

@@ -26,13 +26,14 @@ pub(super) async fn why(
     let (viewer, named) = (rights.viewer(""), subject.clone());
     let of_job = driver
         .query_jobs(move |state, jobs, now| of_job(state, &jobs.engine, now, (&viewer, &named)));
-    let why = match of_job.await? {
+    let (of_job, file_hints) = of_job.await?.unzip();
+    let why = match of_job {
         None => of_core(driver, rights, subject.clone(), None).await?,
-        Some((_, Explanation::Own(why))) => Some(why),
-        Some((framework, Explanation::Core(name))) => {
+        Some(OfJob { explanation: Explanation::Own(why), .. }) => Some(why),
+        Some(OfJob { framework, explanation: Explanation::Core(name) }) => {
             of_core(driver, rights, name, framework).await?
         }
-        Some((framework, Explanation::Behind { task_id, first })) => {
+        Some(OfJob { framework, explanation: Explanation::Behind { task_id, first } }) => {
             let why = of_core(driver, rights, first, framework).await?.unwrap_or_default();
             Some(Why {
                 summary: format!("{task_id} waits behind other tasks of its job; {}", why.summary),
@@ -44,6 +45,7 @@ pub(super) async fn why(
     let mut why = why.ok_or_else(|| {
         Status::not_found(format!("no task, framework or node is called {subject:?}"))
     })?;
+    why.hints.extend(file_hints.unwrap_or_default());
     if !rights.see_others() {
         why.hide_other_frameworks();
     }
@@ -56,14 +58,19 @@ pub(super) async fn why(
     Ok(v1::WhyAnswer { summary, agents: agents.collect(), hints, waiting, impossible })
 }
 
+struct OfJob {
+    framework: Option<FrameworkId>,
+    explanation: Explanation,
+}
+
 /// What the engine says, if the subject is a job, its framework or one of its tasks. Nodes and other frameworks' tasks
-/// come before a finished job of their name.
+/// come before a finished job of their name. The hints are on its files.
 fn of_job(
     state: &State,
     engine: &Engine,
     now: Now,
     (viewer, subject): (&Viewer, &str),
-) -> Option<(Option<FrameworkId>, Explanation)> {
+) -> Option<(OfJob, Vec<String>)> {
     let by_name = |name: &str| match engine.resolve(viewer, name) {
         Err(ResolveError::OfOther { name, owner }) => {
             engine.resolve(viewer, &format!("{owner}/{name}")).ok()
@@ -89,10 +96,12 @@ fn of_job(
     if job.is_finished() && is_other() {
         return None;
     }
+    let hints =
+        if viewer.sees_all_of(job.summary()) { engine.file_hints(&selected) } else { Vec::new() };
     let explanation = engine.why(now, state, &selected).or_else(|| {
         Some(Explanation::Core(selected.task_id.or_else(|| Some(job.framework?.to_string()))?))
     });
-    Some((job.framework, explanation?))
+    Some((OfJob { framework: job.framework, explanation: explanation? }, hints))
 }
 
 /// With `framework`, the subject is a task of that one.

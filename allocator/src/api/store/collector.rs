@@ -3,7 +3,7 @@
 use super::{FileStore, write::Owner};
 use crate::api::agents::Directory;
 use headroom_jobs::{
-    engine::{Upload, UploadKind, UploadOrder, Uploaded},
+    engine::{Packed, Upload, UploadKind, UploadOrder, Uploaded},
     stored::Archive,
 };
 use headroom_proto::v1;
@@ -45,19 +45,27 @@ fn upload_out(upload: &Upload) -> v1::Upload {
         container_id: upload.container_id.clone(),
         paths: upload.paths.iter().map(path).collect(),
         version: upload.version,
-        carried: Vec::new(),
+        carried: upload.carried.iter().map(path).collect(),
     }
 }
 
 impl Ticket<'_> {
     /// A node can name only what it has stored with this ticket.
     fn archives(&self, upload: &Upload, files: Vec<v1::StoredFile>) -> Option<Vec<Archive>> {
+        if files.len() != upload.paths.len() {
+            return None;
+        }
         let index = self.store.index();
         let stored = upload.paths.iter().zip(files).filter(|(_, file)| !file.id.is_empty());
         let archive = |(path, file): (&headroom_jobs::engine::UploadPath, v1::StoredFile)| {
             let id: ObjectId = file.id.parse().ok()?;
             let is_own = index.tickets.get(&self.secret)?.1.contains(&id) && index.contains(&id);
-            is_own.then(|| Archive { path: path.name.clone(), id: file.id, bytes: file.size_bytes })
+            is_own.then(|| Archive {
+                path: path.name.clone(),
+                id: file.id,
+                bytes: file.size_bytes,
+                missing: None,
+            })
         };
         stored.map(archive).collect()
     }
@@ -81,7 +89,7 @@ impl Ticket<'_> {
         let kind = match order.kind {
             UploadKind::Output => v1::UploadKind::Output,
             UploadKind::Results => v1::UploadKind::Results,
-            UploadKind::Checkpoint => v1::UploadKind::Checkpoint,
+            UploadKind::LastCheckpoint | UploadKind::Checkpoint => v1::UploadKind::Checkpoint,
         };
         let files = v1::UploadFiles {
             epoch: self.store.driver.epoch().into(),
@@ -97,6 +105,7 @@ impl Ticket<'_> {
         let tails = self.store_tails(tails).await?;
         let uploaded = |((upload, mut answer), has_output): ((&Upload, v1::UploadAnswer), bool)| {
             answer.problem.truncate(answer.problem.floor_char_boundary(MAX_PROBLEM_BYTES));
+            answer.warning.truncate(answer.warning.floor_char_boundary(MAX_PROBLEM_BYTES));
             match answer.problem.is_empty() {
                 false if answer.is_temporary => Uploaded::Failed(answer.problem),
                 false => Uploaded::Refused(answer.problem),
@@ -105,7 +114,12 @@ impl Ticket<'_> {
                 }
                 true if answer.is_unchanged => Uploaded::Unchanged,
                 true => match self.archives(upload, answer.archives) {
-                    Some(archives) => Uploaded::Archives(archives, answer.version),
+                    Some(archives) => Uploaded::Archives(Packed {
+                        archives,
+                        version: answer.version,
+                        open_files: answer.open_files,
+                        warning: answer.warning,
+                    }),
                     None => Uploaded::Failed(
                         "the store does not have what its node has named".to_owned(),
                     ),
@@ -127,9 +141,8 @@ impl FileStore {
         let answers = answers.unwrap_or_else(|status| {
             vec![Uploaded::Failed(status.message().to_owned()); order.uploads.len()]
         });
-        let kept_ms = self.kept_ms;
         let noted = self.driver.change_jobs(move |jobs, core| {
-            jobs.engine.uploaded(core.now, order, answers, kept_ms);
+            jobs.engine.uploaded(core.now, order, answers);
             Ok(())
         });
         // If its records are lost, the next term orders it again.

@@ -1,8 +1,9 @@
 //! Files that records name and the store lacks.
 
 use super::{FileStore, ownership::Access, quota::Class};
+use headroom_jobs::engine::MissingFiles;
 use headroom_server::store::{MARKER_FILE, ObjectId};
-use std::{collections::BTreeSet, sync::atomic::Ordering, time::Duration};
+use std::{sync::atomic::Ordering, time::Duration};
 use tonic::Status;
 use tracing::warn;
 
@@ -20,13 +21,10 @@ impl FileStore {
         if self.medium().is_none() || !std::mem::take(&mut self.index().is_report_due) {
             return;
         }
-        let ids: BTreeSet<String> =
-            self.index().missing().iter().map(ObjectId::to_string).collect();
+        let ids = self.index().missing().iter().map(ObjectId::to_string).collect();
+        let missing = MissingFiles { ids, may_return: self.expects_returns() };
         let reported = self.driver.change_jobs(move |jobs, core| {
-            jobs.engine.upload_again(|id| ids.contains(id));
-            for id in &ids {
-                jobs.engine.drop_checkpoint(core.now, id);
-            }
+            jobs.engine.set_missing(core.now, &missing);
             Ok(())
         });
         if reported.await.is_err() {

@@ -25,11 +25,7 @@ impl FileStore {
     /// Returns when the records that it has read are durable.
     pub(super) async fn named(&self) -> Result<Named, CallError> {
         let read_at = Instant::now();
-        let kept_ms = self.kept_ms;
-        let files = self
-            .driver
-            .query_jobs(move |_, jobs, now| jobs.engine.named_files(now.unix_ms, kept_ms))
-            .await?;
+        let files = self.driver.query_jobs(move |_, jobs, _| jobs.engine.named_files()).await?;
         let results = files.uploaded.iter().filter_map(|id| id.parse().ok()).collect();
         let mut inputs = BTreeMap::new();
         for (uri, is_needed) in files.inputs {

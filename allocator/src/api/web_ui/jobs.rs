@@ -92,7 +92,7 @@ struct Instance {
 }
 
 fn last_failure(job: &Job, viewer: &Viewer) -> Option<v1::TaskAttempt> {
-    Some(attempt_out(job.last_failure()?, viewer.sees_all_of(job.summary())))
+    Some(attempt_out(job, job.last_failure()?, viewer.sees_all_of(job.summary())))
 }
 
 fn instance(history: &History, job: &Job, position: usize) -> Instance {

@@ -1,8 +1,9 @@
 //! What becomes of a task when its attempt has finished.
 
-use super::nodes;
+use super::{checkpoints, nodes};
 use crate::{
     attempt::Attempt,
+    checkpoint::Fallback,
     context::{Context, Event},
     exit::{self, Exit},
     job::Job,
@@ -28,6 +29,7 @@ pub(super) fn settle(
     let (now, job_spec) = (cx.now, Arc::clone(job.spec()));
     let spec = job_spec.task(position);
     let mut exit = Exit::of(attempt, spec);
+    let is_excused = spec.checkpoint.is_some() && note_checkpoint(job, cx, position, attempt, exit);
     match job.tasks.get(position).stop {
         // The kill came too late.
         Some(Stop::Cancel) if exit == Exit::Succeeded => {
@@ -44,13 +46,8 @@ pub(super) fn settle(
         task.phase = Phase::Waiting;
         task.learn_sizes(spec, attempt.request);
     });
-    if spec.checkpoint.is_some() {
-        let mut was_torn = false;
-        job.tasks.update(position, |task| {
-            was_torn = task.checkpoints.get_or_insert_default().exited(attempt, exit, now.unix_ms);
-        });
-        job.due_checkpoints.push(position);
-        exit = if was_torn { Exit::Displaced } else { exit };
+    if is_excused {
+        exit = Exit::Displaced;
     }
     if let Exit::NotStarted { is_passing } = exit {
         job.tasks.update(position, |task| task.unstartable_on.push(attempt.hostname.clone()));
@@ -101,6 +98,24 @@ pub(super) fn settle(
         cron.is_in_run = false;
         cron.has_missed = false;
     });
+}
+
+/// Has the task's directory saved if it was stopped. Returns whether its failure is put down to a torn checkpoint.
+fn note_checkpoint(
+    job: &mut Job,
+    cx: &Context<'_>,
+    position: usize,
+    attempt: &Attempt,
+    exit: Exit,
+) -> bool {
+    let is_stopped = job.tasks.get(position).stop.is_some() || !job.is_live();
+    let is_excused = job.update_checkpoints(position, |it| it.exited(attempt, exit, is_stopped));
+    job.due_checkpoints.push(position);
+    let fallback = job.tasks.get(position).checkpoints.as_ref().and_then(|it| it.fallback);
+    if is_excused && fallback == Some(Fallback::Torn) {
+        checkpoints::note_fallback(job, cx, position, Fallback::Torn);
+    }
+    is_excused
 }
 
 fn note_failure(

@@ -15,9 +15,9 @@ const MIN_ASKED: usize = 32;
 const MAX_CONSIDERED: usize = 1_000;
 
 pub(crate) fn may_launch(job: &Job) -> bool {
-    job.header().waits_for.iter().all(|dependency| job.waits_by_task(dependency))
+    job.waits_for().all(|dependency| job.waits_by_task(dependency))
         && !job.header().is_paused
-        && job.controller.awaited_results.is_none()
+        && job.awaited_source().is_none()
         && job.controller.permit.denial.is_none()
 }
 

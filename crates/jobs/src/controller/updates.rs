@@ -1,14 +1,14 @@
 //! Follows a job's launches. An update counts for a task only while the task names its launch, so one that is repeated
 //! changes nothing.
 
-use super::exits;
+use super::{checkpoints, exits};
 use crate::{
     attempt::{Attempt, Container},
     checkpoint,
     context::{Context, Event},
     job::{Job, Kill, Launch},
     kinds::{batch, service::volumes},
-    task::{Phase, Task},
+    task::{Outcome, Phase, Task},
 };
 use headroom_allocator_core::{
     ids::{FrameworkId, TaskHandle},
@@ -18,9 +18,6 @@ use headroom_allocator_core::{
 use std::{sync::Arc, time::Duration};
 
 const MAX_MESSAGE_BYTES: usize = 512;
-/// A job keeps so many attempts for each of its tasks, and at least [`MIN_ATTEMPTS`].
-const ATTEMPTS_PER_TASK: usize = 4;
-const MIN_ATTEMPTS: usize = 1_024;
 
 /// The task that a launch begins with, and whether the launch is a batch.
 fn first_task<'a>(job: &Job, launch: &'a str) -> (&'a str, bool) {
@@ -291,7 +288,14 @@ fn record(
         if is_new && has_succeeded && attempt.usage.memory_kills > 0 {
             job.header_mut().memory_kills += 1;
         }
-        let Some(position) = position else { continue };
+        let Some(position) = position else {
+            if is_new {
+                // Its client decides on the job, and may have done so already.
+                let counts = job.result().is_none_or(|result| result.outcome == Outcome::Succeeded);
+                job.add_result(&attempt, counts && !job.has_spec(), cx.store_until_ms);
+            }
+            continue;
+        };
         let is_own = positions
             .iter()
             .position(|own| *own == position)
@@ -302,13 +306,25 @@ fn record(
             && has_succeeded
             && job.spec().gang.is_none()
             && attempt.handle.is_some_and(|handle| may_adopt(job, position, handle));
+        // A task that is killed for a restart may exit with 0.
+        let counts = (is_own || is_late_success) && !job.tasks.get(position).is_outdated();
         if is_own || is_late_success {
             detach(job, position);
             exits::settle(job, cx, position, &attempt, ran);
+        } else if is_new {
+            checkpoints::note_late_exit(job, position, &attempt);
+        }
+        let is_last = job.tasks.get(position).outcome().is_some() || job.awaits_schedule(position);
+        if counts && has_succeeded || (is_new || counts) && is_last {
+            job.add_result(&attempt, counts, cx.store_until_ms);
         }
     }
     positions.into_iter().for_each(|position| job.requeue(position));
-    job.attempts.truncate(MIN_ATTEMPTS.max(job.counts().total as usize * ATTEMPTS_PER_TASK));
+    let kept = (job.counts().total as usize).saturating_mul(cx.limits.attempts_per_task);
+    let spec = Arc::clone(job.spec());
+    job.attempts.truncate(kept.max(cx.limits.min_attempts), |task_id| {
+        spec.position(task_id).is_some() || job.results.find(task_id, None).is_some()
+    });
 }
 
 /// Gives up the launches of earlier leaders that no node has brought, once no node can any more.

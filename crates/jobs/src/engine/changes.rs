@@ -19,9 +19,7 @@ use headroom_allocator_core::{
 };
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-/// Maximum size of the rows and large specifications of one user's unfinished jobs.
-const MAX_LIVE_BYTES: usize = 64 << 20;
-/// A specification up to this size does not count for that: the number of frameworks bounds those.
+/// A specification up to this size does not count for `Limits::live_bytes`: the number of frameworks bounds those.
 const USUAL_SPEC_BYTES: usize = 64 << 10;
 /// The least time for a client to attach again to the next leader.
 const MIN_RESTORED_LEASE: Duration = Duration::from_secs(60);
@@ -42,6 +40,8 @@ pub struct Submission {
     pub spec: JobSpec,
     pub rows: Arc<[String]>,
     pub waits_for: Vec<Dependency>,
+    /// The numbers of the jobs whose results it takes.
+    pub inputs_from: Vec<u64>,
     pub is_paused: bool,
     /// No other job gets the next so many numbers.
     pub reserved_numbers: u32,
@@ -96,6 +96,7 @@ impl Engine {
             mut spec,
             rows,
             waits_for,
+            inputs_from,
             is_paused,
             reserved_numbers,
             options,
@@ -105,13 +106,16 @@ impl Engine {
         }
         let known =
             framework.and_then(|id| self.of_framework(id).filter(|job| job.framework == Some(id)));
+        let mut dependencies = self.with_sources(waits_for, &inputs_from, known);
         let Some(job) = known else {
             self.check_free(&summary)?;
             self.check_size(&summary.owner, &spec, &rows)?;
+            self.check_file_bounds(&summary, &spec)?;
+            self.check_sources(&dependencies)?;
             let id = subscribe(framework, &summary, &spec)?;
             let Options { hostname, homes, .. } = options;
             let mut job = Job::new(
-                Header { summary, waits_for, is_paused, hostname, homes, ..Header::default() },
+                Header { summary, dependencies, is_paused, hostname, homes, ..Header::default() },
                 spec,
             );
             job.set_rows(rows);
@@ -131,6 +135,8 @@ impl Engine {
         if !job.rows().is_empty() && spec.count() != job.tasks.count() {
             return Err(JobError::OtherTasks);
         }
+        self.keep_inputs(job, &[], &mut dependencies)?;
+        self.check_sources(&dependencies)?;
         spec.columns.clone_from(&job.spec().columns);
         let named = redeploy::prepare(job, &mut spec, &options)?;
         subscribe(framework, &summary, &spec)?;
@@ -138,7 +144,7 @@ impl Engine {
         redeploy::apply(job, spec, named, options);
         let header = job.header_mut();
         header.summary = Summary { name: std::mem::take(&mut header.summary.name), ..summary };
-        header.waits_for = waits_for;
+        header.dependencies = dependencies;
         header.min_handle = moment.next_handle.number();
         self.admitted(moment.now, number);
         Ok(number)
@@ -150,6 +156,7 @@ impl Engine {
         let (number, header) = (self.last_number, job.header_mut());
         header.number = number;
         header.submitted_ms = now.unix_ms;
+        header.has_result_records = true;
         self.by_name.entry(header.summary.name.clone()).or_default().insert(number);
         self.jobs.insert(number, job);
         self.storage.is_counter_unsaved = true;
@@ -187,6 +194,7 @@ impl Engine {
         header.frameworks.push(framework);
         header.status = Status::Live;
         header.cancelled_by.clear();
+        header.problem.clear();
         header.reported_exit_code = None;
         self.by_framework.insert(framework, number);
         self.unfinished.insert(number);
@@ -245,7 +253,7 @@ impl Engine {
         at_most(
             "the bytes of lines and specifications in your live jobs",
             before + bytes,
-            MAX_LIVE_BYTES,
+            self.limits.live_bytes,
         )
     }
 
@@ -286,7 +294,7 @@ impl Engine {
         &mut self,
         moment: Moment,
         (number, which): (u64, &Retry),
-        changed: Option<Submission>,
+        changed: Option<&Submission>,
         subscribe: impl Subscribe,
     ) -> Result<Vec<String>, JobError> {
         self.check_writable()?;
@@ -294,7 +302,7 @@ impl Engine {
         let is_finished = job.is_finished();
         let mut positions = select(job, which, changed.is_some())?;
         let (mut summary, mut spec) = (job.summary().clone(), JobSpec::clone(job.spec()));
-        if let Some(changed) = &changed {
+        if let Some(changed) = changed {
             let shape = |spec: &JobSpec| {
                 spec.tasks
                     .iter()
@@ -317,6 +325,14 @@ impl Engine {
             spec.lease_ms = None;
             positions = if spec.gang.is_some() { (0..spec.count()).collect() } else { positions };
         }
+        let mut dependencies = match changed {
+            Some(changed) => {
+                self.with_sources(changed.waits_for.clone(), &changed.inputs_from, Some(job))
+            }
+            None => job.header().dependencies.clone(),
+        };
+        self.keep_inputs(job, &positions, &mut dependencies)?;
+        self.check_sources(&dependencies)?;
         spec.awaits_client = false;
         let task_ids: Vec<_> = positions.iter().map(|position| spec.task_id(*position)).collect();
         for one in
@@ -332,6 +348,7 @@ impl Engine {
         let job = self.jobs.get_mut(&number).ok_or(JobError::Unknown(number))?;
         for position in positions {
             job.controller.waits.remove(&position);
+            job.replace_results(position);
             job.tasks.update(position, |task| {
                 task.stop = Some(Stop::Replace);
                 task.reset();
@@ -344,10 +361,13 @@ impl Engine {
         if spec != **job.spec() {
             job.set_spec(spec);
         }
+        let failed = job.tasks.count_of(Outcome::Failed);
         let header = job.header_mut();
+        header.earlier_failures =
+            if is_finished { failed } else { header.earlier_failures.min(failed) };
         header.summary = summary;
         header.min_handle = moment.next_handle.number();
-        changed.into_iter().for_each(|changed| header.waits_for = changed.waits_for);
+        header.dependencies = dependencies;
         if is_finished {
             header.is_paused = false;
             header.is_gang_launched = false;
@@ -463,9 +483,8 @@ impl Engine {
         if !job.is_finished() {
             return Err(JobError::Live(job.summary().name.clone()));
         }
-        if self.sources().contains(&number) {
-            return Err(JobError::ResultsNeeded(job.summary().name.clone()));
-        }
+        self.check_unneeded(job)?;
+        self.uploads.retry_soon(Time::ZERO);
         self.remove(number);
         Ok(())
     }

@@ -58,9 +58,10 @@ impl Engine {
         let job = self.jobs.get(&number)?;
         let mut pending = Vec::new();
         let mut needs_poll = false;
-        for dependency in &job.header().waits_for {
+        for dependency in &job.header().dependencies {
             let earlier = self.earlier(dependency);
             let verdict = match (earlier, dependency.number) {
+                _ if dependency.input.is_some() => Verdict::Met,
                 _ if job.waits_by_task(dependency) => match job.controller.held.contains(&true) {
                     true if job.controller.is_stuck => {
                         judge(dependency, earlier, None).max(Verdict::Pending)
@@ -75,8 +76,13 @@ impl Engine {
                 let is_under_way = |it: &Job| !it.is_finished() && it.header().started_ms.is_some();
                 needs_poll |= dependency.number == 0
                     || dependency.index.is_some() && earlier.is_some_and(is_under_way);
-                let is_unsatisfiable = verdict == Verdict::Unsatisfiable;
-                pending.push(Dependency { is_unsatisfiable, ..dependency.clone() });
+            }
+            if verdict != Verdict::Met || dependency.takes_results {
+                pending.push(Dependency {
+                    is_met: verdict == Verdict::Met,
+                    is_unsatisfiable: verdict == Verdict::Unsatisfiable,
+                    ..dependency.clone()
+                });
             }
         }
         let jobs = pending.iter().filter(|dependency| dependency.number > 0);
@@ -87,8 +93,8 @@ impl Engine {
         if pending.iter().any(gives_up) {
             job.header_mut().status = Status::Cancelling;
         }
-        if pending != job.header().waits_for {
-            job.header_mut().waits_for = pending;
+        if pending != job.header().dependencies {
+            job.header_mut().dependencies = pending;
         }
         next_check.or(needs_poll.then_some(now.time + POLL_INTERVAL))
     }
@@ -96,7 +102,7 @@ impl Engine {
     /// Finds the tasks of an array that wait for those with the same index. That reads all, so not in every turn.
     fn check_tasks(&mut self, now: Time, number: u64) -> Option<Time> {
         let job = self.jobs.get(&number)?;
-        let by_task = job.header().waits_for.iter().filter(|it| job.waits_by_task(it));
+        let by_task = job.header().dependencies.iter().filter(|it| job.waits_by_task(it));
         let by_task: Vec<_> = by_task.map(|it| (it, self.earlier(it))).collect();
         if !by_task.is_empty() && now < job.controller.next_dependency_check {
             return Some(job.controller.next_dependency_check);

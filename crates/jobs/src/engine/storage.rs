@@ -4,17 +4,21 @@
 //! |---|---|
 //! | `job_counter/last` | the last number |
 //! | `job_counter/restored` | `true`, from the restore of a backup until the next leader has paused the jobs |
+//! | `job_counter/clock` | the clock of expiry |
 //! | `job/NUMBER` | the [`Header`] |
 //! | `job_spec/NUMBER-PART` | a string with a part of the [`JobSpec`]'s JSON |
 //! | `job_tasks/NUMBER-SEGMENT` | the progress of up to 128 tasks; missing while they only wait |
 //! | `job_attempts/NUMBER-SEGMENT` | up to 32 attempts |
+//! | `job_results/NUMBER-SEGMENT` | up to 16 results, by their numbers |
 //! | `job_lines/NUMBER-FIRST` | the rows from this one on |
 
 use super::Engine;
 use crate::{
     attempt::Attempt,
     context::Now,
+    expiry::ExpiryClock,
     job::{Header, Job, Unsaved},
+    results::TaskResult,
     spec::JobSpec,
 };
 use headroom_allocator_core::{
@@ -23,7 +27,7 @@ use headroom_allocator_core::{
     machine::State,
     record::{NotRestored, Record},
 };
-use serde::Serialize;
+use serde::{Serialize, de::DeserializeOwned};
 use std::{
     collections::{BTreeMap, BTreeSet},
     error::Error,
@@ -34,6 +38,8 @@ const LINES_PART_BYTES: usize = 24 << 10;
 /// Bytes of a specification in one record. Quoting it can make two of one.
 const SPEC_PART_BYTES: usize = 96 << 10;
 const COUNTER: &str = "job_counter/last";
+const CLOCK: &str = "job_counter/clock";
+const CLOCK_SAVE_INTERVAL_MS: u64 = 600_000;
 const RESTORED: &str = "job_counter/restored";
 /// So many numbers may have been given out since a backup, and so many more for each second since its newest job.
 const UNSEEN_NUMBERS: u64 = 1_000_000;
@@ -43,6 +49,8 @@ const UNSEEN_NUMBERS_PER_S: u64 = 10;
 pub(super) struct Storage {
     pub(super) is_read_only: bool,
     pub(super) is_counter_unsaved: bool,
+    /// What the stored clock of expiry says.
+    saved_clock_ms: Option<u64>,
     /// The jobs that may have unsaved parts.
     touched: BTreeSet<u64>,
     removals: Vec<Record>,
@@ -137,6 +145,10 @@ fn save(job: &mut Job, records: &mut Vec<Record>) {
             Some(job.attempts.segment(segment)).filter(|it| !it.is_empty()).as_ref().map(json),
         );
     }
+    for segment in std::mem::take(&mut job.results.unsaved) {
+        let results = job.results.segment(segment);
+        put("results", segment, (!results.is_empty()).then(|| json(&results)));
+    }
     if std::mem::take(&mut job.unsaved.header) {
         records.push(Record::Job(format!("job/{number}"), Some(json(job.header()).into())));
     }
@@ -151,6 +163,13 @@ fn parts<'a>(records: &'a [Record], kind: &str) -> BTreeMap<(u64, usize), &'a st
         Some(((number.parse().ok()?, part.parse().ok()?), &**json))
     };
     records.iter().filter_map(part).collect()
+}
+
+fn value_of<T: DeserializeOwned>(records: &[Record], wanted: &str) -> Option<T> {
+    records.iter().find_map(|record| match record {
+        Record::Job(key, Some(json)) if key == wanted => serde_json::from_str(json).ok(),
+        _ => None,
+    })
 }
 
 /// Reads each record of one kind.
@@ -194,6 +213,15 @@ impl Engine {
         }
         for number in std::mem::take(&mut storage.touched) {
             self.jobs.entry(number).and_modify(|job| save(job, &mut records));
+        }
+        let clock = &self.retention.clock;
+        let is_clock_due = match storage.saved_clock_ms {
+            Some(saved_ms) => saved_ms.abs_diff(clock.trusted_ms()) >= CLOCK_SAVE_INTERVAL_MS,
+            None => !records.is_empty(),
+        };
+        if is_clock_due {
+            storage.saved_clock_ms = Some(clock.trusted_ms());
+            records.push(Record::Job(CLOCK.to_owned(), Some(json(clock).into())));
         }
         effects.extend(records.into_iter().map(Effect::Persist));
         effects.extend(std::mem::take(&mut storage.unsaved_exits).into_values().flatten());
@@ -245,6 +273,14 @@ impl Engine {
                 .restore(segment, segment_attempts);
             Ok(())
         })?;
+        read_each(records, "job_results", |(number, _), json| {
+            let job = jobs.get_mut(&number).ok_or("its job has no record")?;
+            for (number, result) in serde_json::from_str::<BTreeMap<usize, TaskResult>>(json)? {
+                job.results.insert(number, result);
+            }
+            Ok(())
+        })?;
+        self.restore_clock(now, records, &jobs);
         let mut lines = BTreeMap::<u64, Vec<String>>::new();
         read_each(records, "job_lines", |(number, _), json| {
             lines.entry(number).or_default().extend(serde_json::from_str::<Vec<String>>(json)?);
@@ -264,8 +300,20 @@ impl Engine {
             job.unsaved.former_rows = None;
             self.restore_job(now, state, job);
         }
+        self.migrate_inputs();
         self.retention.has_grown = true;
         Ok(())
+    }
+
+    /// Without a stored clock, the newest job says what time it has been.
+    fn restore_clock(&mut self, now: Now, records: &[Record], jobs: &BTreeMap<u64, Job>) {
+        let stored: Option<ExpiryClock> = value_of(records, CLOCK);
+        self.storage.saved_clock_ms = stored.map(|clock| clock.trusted_ms());
+        let last_ms =
+            |job: &Job| job.result().map_or(job.header().submitted_ms, |it| it.finished_ms);
+        let newest_ms = jobs.values().map(last_ms).max().unwrap_or(now.unix_ms);
+        self.retention.clock = stored.unwrap_or_else(|| ExpiryClock::starting_at(newest_ms));
+        self.retention.clock.tick(now.time, now.unix_ms);
     }
 
     /// What to add to the records of a backup when it replaces those that were `found`.
@@ -284,10 +332,7 @@ impl Engine {
     }
 
     fn last_number(records: &[Record]) -> Option<u64> {
-        records.iter().find_map(|record| match record {
-            Record::Job(key, Some(json)) if key == COUNTER => json.parse().ok(),
-            _ => None,
-        })
+        value_of(records, COUNTER)
     }
 
     fn restore_job(&mut self, now: Now, state: &State, mut job: Job) {
@@ -298,7 +343,8 @@ impl Engine {
         job.framework =
             header.frameworks.last().copied().filter(|id| state.frameworks.contains_key(id));
         let finished_ms = job.result().map(|result| result.finished_ms);
-        self.uploads.restore(now.unix_ms, &mut job);
+        job.migrate_results(self.limits.store_retention_ms);
+        self.uploads.restore(&self.retention.clock, &mut job);
         self.jobs.insert(number, job);
         if let Some(finished_ms) = finished_ms {
             self.finished.insert((finished_ms, number));

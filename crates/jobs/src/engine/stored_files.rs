@@ -1,15 +1,19 @@
-//! The files in the store that the jobs' records name, and the results that one job gets of another.
+//! The files in the store that the jobs' records name, and those that the store lacks.
 
 use super::Engine;
 use crate::{
     attempt::Attempt,
-    context::Now,
-    controller::POLL_INTERVAL,
+    checkpoint::Checkpoints,
+    context::{FileProblem, Now},
     error::JobError,
     job::Job,
-    stored::{Archive, StoredResults},
+    results::{OutputResult, ResultState, TaskResult},
+    stored::{Archive, StoredOutput},
 };
-use headroom_allocator_core::{ids::AgentId, tasks::TaskState, time::Time};
+use headroom_allocator_core::{
+    ids::{AgentId, TaskHandle},
+    time::Time,
+};
 use std::collections::BTreeSet;
 
 /// The store may delete all others.
@@ -17,195 +21,210 @@ use std::collections::BTreeSet;
 pub struct NamedFiles {
     /// The URIs of input files, each with whether a job that has not finished needs it.
     pub inputs: Vec<(String, bool)>,
-    /// The IDs of what nodes have uploaded.
-    pub uploaded: BTreeSet<String>,
+    /// The IDs of what nodes have uploaded. One may occur several times.
+    pub uploaded: Vec<String>,
 }
 
-/// An archive of results, with the directory that `job fetch` would unpack it in.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ResultFile<'a> {
-    pub directory: String,
-    pub archive: &'a Archive,
+/// The named files that the store lacks.
+#[derive(Clone, Debug, Default)]
+pub struct MissingFiles {
+    pub ids: BTreeSet<String>,
+    /// An allocator that has led before may still bring them.
+    pub may_return: bool,
 }
 
-impl Job {
-    /// That of each task.
-    pub fn last_attempts(&self) -> impl Iterator<Item = &Attempt> {
-        self.attempts.task_ids().filter_map(|id| self.attempts.last_of(id))
+impl MissingFiles {
+    fn concerns(&self, archive: &Archive) -> bool {
+        archive.missing.is_some() || self.ids.contains(&archive.id)
     }
 
-    fn successes(&self) -> impl Iterator<Item = &Attempt> {
-        self.last_attempts().filter(|attempt| attempt.state == TaskState::Finished)
+    fn mark(&self, archive: &mut Archive) {
+        archive.set_missing(self.ids.contains(&archive.id), self.may_return);
     }
 
-    /// The stored results of the tasks that have succeeded.
-    pub fn result_files(&self) -> impl Iterator<Item = ResultFile<'_>> {
-        self.successes().flat_map(move |attempt| {
-            let name = &self.summary().name;
-            let own =
-                attempt.task_id.strip_prefix(name.as_str()).and_then(|rest| rest.strip_prefix('-'));
-            let directory = match own.unwrap_or(&attempt.task_id) {
-                own if own == name => name.clone(),
-                own => format!("{name}/{own}"),
-            };
-            attempt
-                .stored
-                .archives()
-                .iter()
-                .map(move |archive| ResultFile { directory: directory.clone(), archive })
-        })
+    /// Under registry format 8 the store deleted files at their expiry, which the records did not say. Those are not
+    /// lost, and neither is output whose time is over. Returns whether there were any.
+    fn note_expired(&self, job: &mut Job, wall_ms: u64, retention_ms: u64) -> bool {
+        let results = job.results.numbers_where(|it| {
+            it.sequence == 0 && it.until_ms <= wall_ms && it.archives().any(|it| self.concerns(it))
+        });
+        let outputs = job.attempts.numbered().filter(|(_, it)| {
+            it.stored.until_ms <= wall_ms
+                && it.stored.output_id().is_some_and(|id| self.ids.contains(id))
+        });
+        let outputs: Vec<_> = outputs.map(|(number, _)| number).collect();
+        let is_old = job.header().kept_since_ms == 0
+            && job.result().is_some_and(|it| it.finished_ms + retention_ms <= wall_ms);
+        let tasks = if is_old { self.tasks_with_checkpoint(job) } else { Vec::new() };
+        for number in &results {
+            job.results.update(*number, TaskResult::expire);
+            job.results.losses += 1;
+        }
+        for number in &outputs {
+            job.attempts.update_stored(*number, |stored| stored.output = StoredOutput::Gone);
+        }
+        for position in &tasks {
+            job.update_checkpoints(*position, Checkpoints::expire);
+        }
+        results.len() + outputs.len() + tasks.len() > 0
     }
 
-    /// A success whose results the store does not have.
-    #[must_use]
-    pub fn unstored_result(&self) -> Option<&Attempt> {
-        self.successes().find(|attempt| !matches!(attempt.stored.results, StoredResults::In(_)))
+    fn tasks_with_checkpoint(&self, job: &Job) -> Vec<usize> {
+        let concerned = job
+            .checkpoints()
+            .filter(|(_, it)| it.saved.iter().any(|it| self.concerns(&it.archive)));
+        concerned.map(|(position, _)| position).collect()
     }
 
-    pub(super) fn has_stored_results(&self) -> bool {
-        self.attempts.newest_first().any(|attempt| !attempt.stored.archives().is_empty())
+    /// Returns whether anything has changed.
+    fn mark_results(&self, job: &mut Job, now: Now) -> bool {
+        let mut has_changed = false;
+        for number in job.results.numbers_where(|it| it.archives().any(|it| self.concerns(it))) {
+            let mut lost = None;
+            has_changed |= job.results.update_in_memory(number, |result| {
+                let was_whole = !result.has(ResultState::Lost);
+                for archive in result.outputs.iter_mut().filter_map(OutputResult::archive_mut) {
+                    self.mark(archive);
+                }
+                let output =
+                    result.outputs.iter().find(|it| was_whole && it.state() == ResultState::Lost);
+                lost = output.map(|output| (result.task_id.clone(), result.describe(output)));
+            });
+            if let Some((task_id, detail)) = lost {
+                job.report(now.time, FileProblem::ResultLost, task_id, detail);
+            }
+        }
+        job.results.losses += u64::from(has_changed);
+        has_changed
+    }
+
+    /// Returns whether it concerns any.
+    fn mark_checkpoints(&self, job: &mut Job) -> bool {
+        let positions = self.tasks_with_checkpoint(job);
+        for &position in &positions {
+            let is_pending = job.update_checkpoints(position, |checkpoints| {
+                for checkpoint in &mut checkpoints.saved {
+                    self.mark(&mut checkpoint.archive);
+                }
+                checkpoints.is_pending()
+            });
+            // A running task saves a new one at once.
+            let handle = job.launch_of(position).map(|(handle, _)| handle);
+            if is_pending && let Some(launch) = handle.and_then(|it| job.launches.get_mut(&it)) {
+                launch.saving.version = 0;
+                launch.saving.next = Some(Time::ZERO);
+            }
+        }
+        !positions.is_empty()
     }
 }
 
 impl Engine {
-    /// Checkpoints of a finished job are kept for `kept_ms`, as results are.
     #[must_use]
-    pub fn named_files(&self, now_ms: u64, kept_ms: u64) -> NamedFiles {
-        let (mut named, sources) = (NamedFiles::default(), self.sources());
+    pub fn named_files(&self) -> NamedFiles {
+        self.files_unexpired_at(0)
+    }
+
+    /// The named files without those whose time is over by an unguarded clock. Nothing may be deleted by this.
+    #[must_use]
+    pub fn files_unexpired_at(&self, wall_ms: u64) -> NamedFiles {
+        let mut named = NamedFiles::default();
         for job in self.jobs.values() {
             named.inputs.extend(job.inputs().map(|uri| (uri.clone(), !job.is_finished())));
-            let is_kept = |attempt: &&Attempt| {
-                now_ms < attempt.stored.until_ms || sources.contains(&job.number())
-            };
-            let of_attempts = job.attempts.newest_first().filter(is_kept).flat_map(|attempt| {
-                attempt
-                    .stored
-                    .archives()
-                    .iter()
-                    .map(|it| it.id.as_str())
-                    .chain(attempt.stored.output_id())
-            });
-            let is_recent = job.result().is_none_or(|result| now_ms < result.finished_ms + kept_ms);
-            let tasks = job.tasks.detailed(0).take_while(|_| is_recent);
-            let checkpoints =
-                tasks.filter_map(|(_, task)| task.checkpoints.as_ref()).flat_map(|it| &it.saved);
-            for id in of_attempts.chain(checkpoints.map(|it| it.archive.id.as_str())) {
-                if !named.uploaded.contains(id) {
-                    named.uploaded.insert(id.to_owned());
-                }
+            let outputs: BTreeSet<_> = job
+                .attempts
+                .newest_first()
+                .filter(|it| wall_ms < it.stored.until_ms && !self.has_expired_output(it))
+                .filter_map(|attempt| attempt.stored.output_id())
+                .collect();
+            named.uploaded.extend(outputs.into_iter().map(str::to_owned));
+            let results = job.results.all().filter(|result| wall_ms < result.until_ms);
+            named.uploaded.extend(results.flat_map(TaskResult::archives).map(|it| it.id.clone()));
+            if job
+                .result()
+                .is_none_or(|it| wall_ms < it.finished_ms + self.limits.store_retention_ms)
+            {
+                let checkpoints = job.checkpoints().flat_map(|(_, it)| &it.saved);
+                named.uploaded.extend(checkpoints.map(|it| it.archive.id.clone()));
             }
         }
         named
     }
 
-    /// The jobs whose results an unfinished one needs.
-    #[must_use]
-    pub fn sources(&self) -> BTreeSet<u64> {
-        self.unfinished_below(u64::MAX)
-            .flat_map(|job| job.spec().inputs_from.iter().copied())
-            .collect()
-    }
-
-    /// Has nodes upload the results and output again that the store has lost.
-    pub fn upload_again(&mut self, is_missing: impl Fn(&str) -> bool) {
-        for job in self.jobs.values() {
-            let is_stored =
-                |number: &usize| job.attempts.get(*number).is_some_and(|it| it.stored.until_ms > 0);
-            job.attempts
-                .numbers()
-                .filter(is_stored)
-                .for_each(|number| self.uploads.add_attempt(job, number, Time::ZERO, &is_missing));
+    /// Takes all files that the store lacks, and asks their nodes for them again. They stay in the records.
+    pub fn set_missing(&mut self, now: Now, missing: &MissingFiles) {
+        if missing.ids.is_empty() && self.missing.is_empty() {
+            return;
         }
-    }
-
-    /// Has tasks do without a checkpoint that is damaged or lost. Returns whether a task had it.
-    pub fn drop_checkpoint(&mut self, now: Now, id: &str) -> bool {
-        let mut found = Vec::new();
-        for job in self.unfinished_below(u64::MAX) {
-            let tasks = job
-                .tasks
-                .detailed(0)
-                .filter_map(|(at, task)| Some((at, task.checkpoints.as_ref()?)));
-            let tasks = tasks
-                .filter(|(_, checkpoints)| checkpoints.saved.iter().any(|it| it.archive.id == id));
-            found.extend(tasks.map(|(position, _)| (job.number(), position)));
+        let mut changed = Vec::new();
+        for job in self.jobs.values_mut() {
+            if missing.note_expired(job, now.unix_ms, self.limits.store_retention_ms)
+                | missing.mark_results(job, now)
+                | missing.mark_checkpoints(job)
+            {
+                changed.push(job.number());
+            }
+            for (number, attempt) in job.attempts.numbered() {
+                let is_new = |id| missing.ids.contains(id) && !self.missing.contains(id);
+                if attempt.stored.output_id().is_some_and(is_new) {
+                    self.uploads.add_output(job, number, Time::ZERO);
+                }
+            }
         }
-        for &(number, position) in &found {
-            self.jobs.entry(number).and_modify(|job| {
-                job.tasks.update(position, |task| {
-                    task.checkpoints.get_or_insert_default().saved.retain(|it| it.archive.id != id)
-                });
-            });
+        self.missing.clone_from(&missing.ids);
+        for number in changed {
             self.touch(now, number);
+            self.wake_dependents(number);
         }
-        !found.is_empty()
     }
 
-    /// Forgets the stored result of a task for one of its job's outputs.
+    /// Deletes the result for one output. `attempt`: as in [`crate::results::Results::find`].
     ///
     /// # Errors
     /// Another job needs it, or the registry cannot be written.
-    pub fn delete_results(
+    pub fn delete_result(
         &mut self,
         now: Now,
         number: u64,
         task_id: &str,
-        output: &str,
+        attempt: Option<TaskHandle>,
+        path: &str,
     ) -> Result<(), JobError> {
         self.check_writable()?;
-        let is_needed = self.sources().contains(&number);
+        self.check_unneeded(self.jobs.get(&number).ok_or(JobError::Unknown(number))?)?;
         let job = self.jobs.get_mut(&number).ok_or(JobError::Unknown(number))?;
-        let last = job
-            .attempts
-            .last_number_of(task_id)
-            .ok_or_else(|| JobError::UnknownTask(task_id.to_owned()))?;
-        if is_needed {
-            return Err(JobError::ResultsNeeded(job.summary().name.clone()));
-        }
-        job.attempts.update_stored(last, |stored| {
-            if let StoredResults::In(archives) = &mut stored.results {
-                *archives =
-                    archives.iter().filter(|archive| archive.path != output).cloned().collect();
+        let Some(found) = job.results.find_number(task_id, attempt) else { return Ok(()) };
+        job.results.update(found, |result| {
+            for output in result.outputs.iter_mut().filter(|output| output.path() == path) {
+                output.discard(ResultState::Deleted);
             }
         });
+        self.retention.has_grown |= !job.has_files();
+        self.uploads.retry_soon(now.time);
         self.touch(now, number);
         Ok(())
     }
 
-    /// The unexpired results that only this node has, each with its job.
-    pub fn results_only_on(
-        &self,
-        agent: AgentId,
-        now_ms: u64,
-    ) -> impl Iterator<Item = (&Job, &Attempt)> {
-        self.jobs.values().filter(|job| !job.summary().outputs.is_empty()).flat_map(move |job| {
-            let is_only_there = move |attempt: &&Attempt| {
-                attempt.agent == Some(agent)
-                    && attempt.results_expire_ms.is_some_and(|expiry_ms| now_ms < expiry_ms)
-                    && attempt.stored.problem().is_some()
-            };
-            job.last_attempts().filter(is_only_there).map(move |attempt| (job, attempt))
+    /// The results that only this node has, each with its job.
+    pub fn results_only_on(&self, agent: AgentId) -> impl Iterator<Item = (&Job, &TaskResult)> {
+        self.uploads.results_on(agent).filter_map(|(job, number)| {
+            let job = self.jobs.get(&job)?;
+            Some((job, job.results.get(number)?))
         })
     }
 
-    /// Has a job wait until the store has the results that it needs. Returns when to look again.
-    pub(super) fn check_inputs_from(&mut self, now: Time, number: u64) -> Option<Time> {
-        let job = self
-            .jobs
-            .get(&number)
-            .filter(|job| job.is_live() && !job.spec().inputs_from.is_empty())?;
-        let is_ready = |source: &Job| source.is_finished() && source.unstored_result().is_none();
-        // Until then the dependency on that job holds it, and wakes it.
-        let is_due = job.header().waits_for.is_empty();
-        if is_due && now < job.controller.next_results_check {
-            return job.controller.awaited_results.map(|_| job.controller.next_results_check);
-        }
-        let mut sources = job.spec().inputs_from.iter().copied();
-        let awaited =
-            sources.find(|source| !is_due || !self.jobs.get(source).is_some_and(is_ready));
-        let controller = &mut self.jobs.get_mut(&number)?.controller;
-        controller.awaited_results = awaited;
-        controller.next_results_check = if is_due { now + POLL_INTERVAL } else { now };
-        awaited.filter(|_| is_due).map(|_| now + POLL_INTERVAL)
+    /// The attempts whose last checkpoint only this node has, each with its job and why its upload has failed.
+    pub fn checkpoints_only_on(
+        &self,
+        agent: AgentId,
+    ) -> impl Iterator<Item = (&Job, &Attempt, &str)> {
+        self.jobs.values().flat_map(move |job| {
+            job.checkpoints().filter_map(move |(position, checkpoints)| {
+                let awaited = checkpoints.awaited.as_ref().filter(|it| it.agent == agent)?;
+                let attempt =
+                    job.attempts.by_handle(&job.spec().task_id(position), awaited.handle)?;
+                Some((job, attempt, checkpoints.problem.as_str()))
+            })
+        })
     }
 }

@@ -3,14 +3,18 @@
 //! Nodes keep no list of their own: the engine orders each upload, and orders it again until its answer is durable. All
 //! of the queue follows from the jobs' records, so the next leader has the same one.
 
+mod answers;
+mod metrics;
+mod orders;
+
+pub use metrics::UploadMetrics;
+
 use super::Engine;
 use crate::{
-    checkpoint::Checkpoint,
     context::Now,
+    expiry::ExpiryClock,
     job::Job,
-    rows,
-    stored::{Archive, Stored, StoredOutput, StoredResults},
-    task::{Outcome, Phase},
+    stored::{Archive, StoredOutput},
 };
 use headroom_allocator_core::{
     command::Command,
@@ -25,7 +29,6 @@ use std::{
 
 /// For each kind of file on one node. They are of different jobs, so that a large file holds up no other job.
 const MAX_ORDERS_A_NODE: usize = 2;
-const MAX_UPLOADS_AN_ORDER: usize = 512;
 const MAX_OUTPUTS_AN_ORDER: usize = 2_048;
 /// Each order for output costs a file in the store and a commit. So that of a running array is gathered for so long.
 const GATHER_TIME: Duration = Duration::from_secs(5);
@@ -34,20 +37,17 @@ const FIRST_BACKOFF: Duration = Duration::from_secs(2);
 const MAX_BACKOFF: Duration = Duration::from_secs(120);
 /// How often an upload that is due looks whether its node is connected.
 const SEARCH_INTERVAL: Duration = Duration::from_secs(1);
-/// Older attempts are left on their nodes, which by default have deleted them.
+/// The output of older attempts is left on their nodes, which by default have deleted it.
 const MAX_AGE_MS: u64 = 7 * 24 * 3_600_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum UploadKind {
+    /// Of a task that has exited. Its next start waits for it, so it has a queue of its own.
+    LastCheckpoint,
+    /// Of a task that runs.
     Checkpoint,
     Results,
     Output,
-}
-
-impl UploadKind {
-    const fn max_uploads(self) -> usize {
-        if matches!(self, Self::Output) { MAX_OUTPUTS_AN_ORDER } else { MAX_UPLOADS_AN_ORDER }
-    }
 }
 
 /// What becomes one archive.
@@ -64,7 +64,7 @@ pub struct UploadPath {
 /// Files of one attempt.
 #[derive(Clone, Debug)]
 pub struct Upload {
-    /// The attempt's number; for a checkpoint, the task's position.
+    /// The number of the attempt or result; for a checkpoint, the task's position.
     index: usize,
     pub framework: FrameworkId,
     pub task_id: String,
@@ -73,7 +73,9 @@ pub struct Upload {
     pub container_id: String,
     pub is_lent: bool,
     pub paths: Vec<UploadPath>,
-    /// As in [`Uploaded::Archives`]: this state of a checkpoint is stored already.
+    /// With a checkpoint: the job's outputs, which go into its archive too.
+    pub carried: Vec<UploadPath>,
+    /// As in [`Packed`]: this state of a checkpoint is stored already.
     pub version: u64,
 }
 
@@ -86,11 +88,23 @@ pub struct UploadOrder {
     pub uploads: Vec<Upload>,
 }
 
+/// What a node has stored for an [`Upload`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Packed {
+    /// A path at which nothing is has none.
+    pub archives: Vec<Archive>,
+    /// Changes when the files do.
+    pub version: u64,
+    /// How many of the files a running task had open for writing.
+    pub open_files: u32,
+    /// What the archives lack.
+    pub warning: String,
+}
+
 /// What has become of an [`Upload`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Uploaded {
-    /// With a number that changes when the files do.
-    Archives(Vec<Archive>, u64),
+    Archives(Packed),
     /// `None`: the task wrote nothing.
     Output(Option<Box<str>>),
     Unchanged,
@@ -103,6 +117,8 @@ pub enum Uploaded {
 #[derive(Debug, Default)]
 struct Queue {
     indices: BTreeSet<usize>,
+    /// Where the next order begins, so that slow uploads do not always come first.
+    next_index: usize,
     is_ordered: bool,
     backoff: Duration,
     not_before: Time,
@@ -111,6 +127,11 @@ struct Queue {
 }
 
 impl Queue {
+    fn pop(&mut self) -> Option<usize> {
+        let index = *self.indices.range(self.next_index..).next().or(self.indices.first())?;
+        self.indices.take(&index)
+    }
+
     /// `None`: it waits for the answer to an order.
     fn due(&self, job: Option<&Job>) -> Option<Time> {
         let gathers =
@@ -128,8 +149,12 @@ pub(super) struct Uploads {
     cursor: Option<(AgentId, UploadKind)>,
     /// No order is due before it. `None`: none will be until something changes.
     next_search: Option<Time>,
-    /// The agents of which the core was told that they upload, and those for which that may have changed.
-    announced: BTreeSet<AgentId>,
+    /// The results that only their node has, by job and number.
+    only_on_node: BTreeSet<(AgentId, u64, usize)>,
+    /// The agents of which the core was told that they upload, or have an only copy.
+    uploading: BTreeSet<AgentId>,
+    with_only_copy: BTreeSet<AgentId>,
+    /// Those for which that may have changed.
     touched: BTreeSet<AgentId>,
     saved: Vec<TaskHandle>,
 }
@@ -142,7 +167,8 @@ impl Uploads {
 
     fn add(
         &mut self,
-        (agent, kind): (AgentId, UploadKind),
+        agent: AgentId,
+        kind: UploadKind,
         job: &Job,
         index: usize,
         gather_until: Time,
@@ -152,11 +178,9 @@ impl Uploads {
             queue.gather_until = gather_until;
         }
         queue.indices.insert(index);
-        if kind != UploadKind::Checkpoint {
-            // The job has forgotten these.
-            while queue.indices.first().is_some_and(|first| *first < job.attempts.numbers().start) {
-                queue.indices.pop_first();
-            }
+        // The job has forgotten some.
+        if kind == UploadKind::Output && queue.indices.len() > 2 * job.attempts.count() {
+            queue.indices.retain(|number| job.attempts.get(*number).is_some());
         }
         let due = queue.due(Some(job));
         self.search_by(due);
@@ -166,58 +190,58 @@ impl Uploads {
     /// Queues what a job has got since the last call.
     pub(super) fn take_new(&mut self, now: Time, job: &mut Job) {
         for number in std::mem::take(&mut job.attempts.added) {
-            mark_results(job, number);
             // Somebody may be about to read why a task has failed, or to remove the node that has stopped it.
             let can_wait = job.spec().array().is_some()
                 && job.attempts.get(number).is_some_and(|it| it.state == TaskState::Finished);
-            self.add_attempt(job, number, if can_wait { now + GATHER_TIME } else { now }, |_| {
-                false
-            });
+            self.add_output(job, number, if can_wait { now + GATHER_TIME } else { now });
+        }
+        for (number, agent) in std::mem::take(&mut job.results.changed) {
+            let result = job.results.get(number);
+            if result.is_some_and(|result| result.is_only_on_node()) {
+                self.only_on_node.insert((agent, job.number(), number));
+            } else {
+                self.only_on_node.remove(&(agent, job.number(), number));
+            }
+            if result.is_some_and(|result| result.needs_upload()) {
+                self.add(agent, UploadKind::Results, job, number, Time::ZERO);
+            }
+            self.touched.insert(agent);
         }
         for position in std::mem::take(&mut job.due_checkpoints) {
-            self.add_checkpoint(job, position);
+            if let Some(source) = orders::checkpoint_source(job, position) {
+                self.add(source.agent, source.kind, job, position, Time::ZERO);
+            }
         }
     }
 
     /// Queues what an earlier leader has not stored.
-    pub(super) fn restore(&mut self, now_ms: u64, job: &mut Job) {
-        for number in job.attempts.numbers() {
-            if job.attempts.get(number).is_some_and(|it| now_ms < it.finished_ms + MAX_AGE_MS) {
-                // An earlier release has left them on their node.
-                mark_results(job, number);
-                self.add_attempt(job, number, Time::ZERO, |_| false);
+    pub(super) fn restore(&mut self, clock: &ExpiryClock, job: &mut Job) {
+        for (number, attempt) in job.attempts.numbered() {
+            if attempt.stored.output == StoredOutput::OnNode
+                && !clock.has_passed(attempt.finished_ms + MAX_AGE_MS)
+            {
+                self.add_output(job, number, Time::ZERO);
             }
         }
-        let awaiting = job.tasks.detailed(0).filter(|(_, task)| task.awaited().is_some());
-        awaiting.for_each(|(position, _)| self.add_checkpoint(job, position));
+        let awaiting = job.checkpoints().filter(|(_, checkpoints)| checkpoints.awaited.is_some());
+        job.due_checkpoints = awaiting.map(|(position, _)| position).collect();
+        self.take_new(Time::ZERO, job);
     }
 
-    /// `is_missing`: whether the store has lost a file.
-    pub(super) fn add_attempt(
-        &mut self,
-        job: &Job,
-        number: usize,
-        output_due: Time,
-        is_missing: impl Fn(&str) -> bool,
-    ) {
+    pub(super) fn add_output(&mut self, job: &Job, number: usize, due: Time) {
         let attempt = job.attempts.get(number).filter(|attempt| !attempt.container_id.is_empty());
-        let Some((agent, stored)) = attempt.and_then(|it| Some((it.agent?, &it.stored))) else {
-            return;
-        };
-        if stored.output == StoredOutput::OnNode || stored.output_id().is_some_and(&is_missing) {
-            self.add((agent, UploadKind::Output), job, number, output_due);
-        }
-        if matches!(stored.results, StoredResults::Due(_))
-            || stored.archives().iter().any(|it| is_missing(&it.id))
-        {
-            self.add((agent, UploadKind::Results), job, number, Time::ZERO);
+        if let Some(agent) = attempt.and_then(|attempt| attempt.agent) {
+            self.add(agent, UploadKind::Output, job, number, due);
         }
     }
 
-    fn add_checkpoint(&mut self, job: &Job, position: usize) {
-        if let Some((agent, _)) = checkpoint_source(job, position) {
-            self.add((agent, UploadKind::Checkpoint), job, position, Time::ZERO);
+    /// Cuts long pauses short, because a user has freed space in the store.
+    pub(super) fn retry_soon(&mut self, now: Time) {
+        for queue in self.queues.values_mut().flat_map(BTreeMap::values_mut) {
+            queue.backoff = queue.backoff.min(FIRST_BACKOFF);
+            queue.not_before = queue.not_before.min(now + FIRST_BACKOFF);
         }
+        self.search_by(Some(now + FIRST_BACKOFF));
     }
 
     pub(super) fn forget_job(&mut self, number: u64) {
@@ -227,164 +251,32 @@ impl Uploads {
         });
     }
 
-    /// A drain does not wait for uploads that fail.
+    /// The results that only this node has, by job and number.
+    pub(super) fn results_on(&self, agent: AgentId) -> impl Iterator<Item = (u64, usize)> {
+        let range = self.only_on_node.range((agent, 0, 0)..=(agent, u64::MAX, usize::MAX));
+        range.map(|(_, job, number)| (*job, *number))
+    }
+
+    pub(super) fn agents_with_only_copy(&self) -> impl Iterator<Item = AgentId> {
+        self.with_only_copy.iter().copied()
+    }
+
+    /// A drain that keeps the node does not wait for uploads that fail.
     fn is_uploading(&self, agent: AgentId) -> bool {
         let kinds =
-            self.queues.range((agent, UploadKind::Checkpoint)..=(agent, UploadKind::Output));
+            self.queues.range((agent, UploadKind::LastCheckpoint)..=(agent, UploadKind::Output));
         kinds.flat_map(|(_, jobs)| jobs.values()).any(|queue| queue.backoff.is_zero())
     }
-}
 
-/// Has an attempt's results be due. What one has left that another one follows is of no use.
-fn mark_results(job: &mut Job, number: usize) {
-    let Some(attempt) = job.attempts.get(number).filter(|_| !job.summary().outputs.is_empty())
-    else {
-        return;
-    };
-    let is_last = || {
-        job.attempts.last_number_of(&attempt.task_id) == Some(number)
-            && job
-                .spec()
-                .position(&attempt.task_id)
-                .is_none_or(|at| job.tasks.get(at).outcome().is_some())
-    };
-    let is_new =
-        attempt.stored.results == StoredResults::Unwanted && !attempt.container_id.is_empty();
-    if is_new && (attempt.state == TaskState::Finished || is_last()) {
-        job.attempts
-            .update_stored(number, |stored| stored.results = StoredResults::Due(Box::default()));
+    fn has_only_copy(&self, agent: AgentId) -> bool {
+        self.results_on(agent).next().is_some()
+            || self.queues.contains_key(&(agent, UploadKind::LastCheckpoint))
     }
 }
 
-/// The only attempt whose checkpoint counts for a task. Any other one is superseded.
-fn checkpoint_source(job: &Job, position: usize) -> Option<(AgentId, TaskHandle)> {
-    let task = (position < job.tasks.count()).then(|| job.tasks.get(position))?;
-    match task.phase {
-        Phase::Launched { handle, agent } => Some((agent, handle)),
-        _ => task.awaited().map(|awaited| (awaited.agent, awaited.handle)),
-    }
-}
-
-fn attempt_upload(job: &Job, kind: UploadKind, number: usize) -> Option<Upload> {
-    let attempt = job.attempts.get(number)?;
-    let outputs = job.summary().outputs.iter().filter(|_| kind == UploadKind::Results);
-    let row = job.spec().position(&attempt.task_id).and_then(|position| job.rows().get(position));
-    let (columns, row) = (&job.spec().columns, row.map_or("", |it| it));
-    let path = |output: &String| UploadPath {
-        name: output.clone(),
-        path: rows::fill(output, columns, row),
-        glob: if rows::is_glob(output) { rows::glob(output, columns, row) } else { String::new() },
-    };
-    Some(Upload {
-        index: number,
-        framework: attempt.framework,
-        task_id: attempt.task_id.clone(),
-        handle: attempt.handle?,
-        container_id: attempt.container_id.clone(),
-        is_lent: attempt.is_lent,
-        paths: outputs.map(path).collect(),
-        version: 0,
-    })
-}
-
-fn checkpoint_upload(job: &Job, agent: AgentId, position: usize) -> Option<Upload> {
-    let (_, handle) = checkpoint_source(job, position).filter(|(own, _)| *own == agent)?;
-    let directory = &job.spec().task(position).checkpoint.as_ref()?.directory;
-    let task_id = job.spec().task_id(position);
-    let exited = job.attempts.of_task(&task_id).rfind(|attempt| attempt.handle == Some(handle));
-    let launch = job.launches.get(&handle);
-    // A new leader does not follow the progress of a launch that is already moving.
-    let runs_lent = launch.is_some_and(|it| it.progress.is_some() || it.is_moving());
-    Some(Upload {
-        index: position,
-        framework: exited.map(|attempt| attempt.framework).or(job.framework)?,
-        handle,
-        container_id: exited.map(|attempt| attempt.container_id.clone()).unwrap_or_default(),
-        is_lent: exited.map_or(runs_lent, |it| it.is_lent),
-        paths: vec![UploadPath {
-            name: directory.clone(),
-            path: directory.clone(),
-            glob: String::new(),
-        }],
-        version: launch.map_or(0, |launch| launch.saving.version),
-        task_id,
-    })
-}
-
-fn note_attempt(stored: &mut Stored, kind: UploadKind, uploaded: Uploaded, until_ms: u64) {
-    let is_stored = matches!(uploaded, Uploaded::Archives(..) | Uploaded::Output(Some(_)));
-    match (uploaded, kind) {
-        // The store has lost a file, and the node was asked again. Unchanged results have their former IDs. If the node
-        // has less by now, the record stays, because another allocator may still return what it names.
-        (_, UploadKind::Results) if !matches!(stored.results, StoredResults::Due(_)) => {}
-        (Uploaded::Output(None), _) if stored.output_id().is_some() => {}
-        (Uploaded::Archives(archives, _), _) => stored.results = StoredResults::In(archives.into()),
-        (Uploaded::Output(id), _) => {
-            stored.output = id.map_or(StoredOutput::Empty, StoredOutput::In)
-        }
-        (Uploaded::Refused(why), UploadKind::Results) => {
-            stored.results = StoredResults::Refused(why.into())
-        }
-        (Uploaded::Failed(why), UploadKind::Results) => {
-            stored.results = StoredResults::Due(why.into())
-        }
-        (Uploaded::Refused(_), _) if stored.output == StoredOutput::OnNode => {
-            stored.output = StoredOutput::Gone
-        }
-        _ => {}
-    }
-    if is_stored {
-        stored.until_ms = until_ms;
-    }
-}
-
-/// Returns whether the task has a new checkpoint.
-fn note_checkpoint(job: &mut Job, upload: &Upload, uploaded: Uploaded, now_ms: u64) -> bool {
-    let Upload { index: position, handle, .. } = *upload;
-    if checkpoint_source(job, position).is_none_or(|(_, own)| own != handle) {
-        return false;
-    }
-    let mut checkpoints = job.tasks.get(position).checkpoints.clone().unwrap_or_default();
-    let is_last = !upload.container_id.is_empty();
-    let awaited =
-        checkpoints.awaited.take_if(|_| is_last && !matches!(uploaded, Uploaded::Failed(_)));
-    let is_requested = awaited.is_some_and(|awaited| awaited.is_requested);
-    let (mut is_new, mut is_stuck) = (false, false);
-    match uploaded {
-        Uploaded::Archives(mut archives, version) => {
-            job.launches.entry(handle).and_modify(|launch| launch.saving.version = version);
-            let may_be_torn = is_last && !is_requested;
-            let checkpoint = archives.pop().map(|archive| Checkpoint {
-                archive,
-                handle,
-                saved_ms: now_ms,
-                may_be_torn,
-            });
-            is_stuck = is_requested && checkpoint.is_none();
-            is_new = checkpoint.is_some_and(|checkpoint| checkpoints.add(checkpoint));
-            if is_stuck {
-                "the directory is empty".clone_into(&mut checkpoints.problem);
-            }
-        }
-        Uploaded::Refused(why) => {
-            is_stuck = is_requested;
-            checkpoints.problem = why;
-        }
-        Uploaded::Failed(why) => checkpoints.problem = why,
-        Uploaded::Unchanged | Uploaded::Output(_) => {}
-    }
-    job.tasks.update(position, |task| task.checkpoints = Some(checkpoints));
-    if is_new {
-        // A task that gets on is in no crash loop.
-        job.controller.waits.remove(&position);
-        let progress = job.launches.get_mut(&handle).and_then(|launch| launch.progress.as_mut());
-        progress.into_iter().for_each(|progress| progress.unsaved = Duration::ZERO);
-    }
-    // It would repeat the same work for ever.
-    if is_stuck && job.tasks.get(position).phase == Phase::Waiting {
-        job.finish_task(position, Outcome::Failed);
-    }
-    is_new
+/// Returns whether that is a change.
+fn set_member(agents: &mut BTreeSet<AgentId>, agent: AgentId, is_member: bool) -> bool {
+    if is_member { agents.insert(agent) } else { agents.remove(&agent) }
 }
 
 impl Engine {
@@ -416,18 +308,21 @@ impl Engine {
             let due = jobs.iter_mut().filter(|(number, queue)| {
                 queue.due(self.jobs.get(number)).is_some_and(|due| due <= now)
             });
-            for (number, queue) in
-                due.take(MAX_ORDERS_A_NODE.saturating_sub(ordered).min(most - orders.len()))
-            {
+            let mut due: Vec<_> = due.collect();
+            // The jobs that were served last come last.
+            due.sort_by_key(|(_, queue)| queue.not_before);
+            due.truncate(MAX_ORDERS_A_NODE.saturating_sub(ordered).min(most - orders.len()));
+            let max_uploads = match kind {
+                UploadKind::Output => MAX_OUTPUTS_AN_ORDER,
+                _ => self.limits.uploads_per_order,
+            };
+            for (number, queue) in due {
                 let Some(job) = self.jobs.get(number) else { continue };
                 let mut uploads = Vec::new();
-                while uploads.len() < kind.max_uploads()
-                    && let Some(index) = queue.indices.pop_first()
+                while uploads.len() < max_uploads
+                    && let Some(index) = queue.pop()
                 {
-                    uploads.extend(match kind {
-                        UploadKind::Checkpoint => checkpoint_upload(job, agent, index),
-                        _ => attempt_upload(job, kind, index),
-                    });
+                    uploads.extend(orders::upload(job, agent, kind, index));
                 }
                 queue.is_ordered = !uploads.is_empty();
                 let owner = job.summary().owner.clone();
@@ -452,27 +347,36 @@ impl Engine {
         orders
     }
 
-    /// Takes the answers for the first uploads of an order. The others are ordered again. The store keeps what it has
-    /// got for `kept_ms`.
-    pub fn uploaded(&mut self, now: Now, order: UploadOrder, answers: Vec<Uploaded>, kept_ms: u64) {
+    /// Takes the answers for the first uploads of an order. The others are ordered again.
+    pub fn uploaded(&mut self, now: Now, order: UploadOrder, answers: Vec<Uploaded>) {
         let UploadOrder { agent, kind, job: number, uploads, .. } = order;
+        let until_ms = self.store_until_ms(now);
         let Some(job) = self.jobs.get_mut(&number) else { return };
-        let (mut answers, mut again, mut has_got_on) = (answers.into_iter(), Vec::new(), false);
-        for upload in &uploads {
-            let answer = answers.next();
+        let mut again: Vec<_> =
+            uploads.iter().skip(answers.len()).map(|upload| upload.index).collect();
+        let mut has_got_on = false;
+        let mut next_index = 0;
+        for (upload, answer) in uploads.iter().zip(answers) {
+            next_index = upload.index + 1;
             match answer {
-                None | Some(Uploaded::Failed(_)) => again.push(upload.index),
-                Some(_) => has_got_on = true,
+                Uploaded::Failed(_) => again.push(upload.index),
+                _ => has_got_on = true,
             }
-            let Some(answer) = answer else { continue };
-            if kind != UploadKind::Checkpoint {
-                let until_ms =
-                    job.attempts.get(upload.index).map_or(0, |it| it.finished_ms + kept_ms);
-                job.attempts.update_stored(upload.index, |stored| {
-                    note_attempt(stored, kind, answer, until_ms)
-                });
-            } else if note_checkpoint(job, upload, answer, now.unix_ms) {
-                self.uploads.saved.push(upload.handle);
+            match kind {
+                UploadKind::Output => job.attempts.update_stored(upload.index, |stored| {
+                    answers::note_output(stored, answer, until_ms)
+                }),
+                UploadKind::Results => {
+                    answers::note_result(job, upload, answer, now.time, until_ms)
+                }
+                UploadKind::LastCheckpoint | UploadKind::Checkpoint => {
+                    let source = orders::checkpoint_source(job, upload.index);
+                    if source.is_some_and(|source| source.handle == upload.handle)
+                        && answers::note_checkpoint(job, upload, answer, now)
+                    {
+                        self.uploads.saved.push(upload.handle);
+                    }
+                }
             }
         }
         let jobs = self.uploads.queues.entry((agent, kind)).or_default();
@@ -481,6 +385,7 @@ impl Engine {
             queue.gather_until = now.time;
         }
         queue.indices.extend(again);
+        queue.next_index = next_index;
         queue.is_ordered = false;
         queue.backoff = if has_got_on {
             Duration::ZERO
@@ -506,40 +411,16 @@ impl Engine {
         let uploads = &mut self.uploads;
         let mut commands: Vec<_> = uploads.saved.drain(..).map(Command::WorkSaved).collect();
         for agent in std::mem::take(&mut uploads.touched) {
+            // First, because the end of its uploads may end its drain.
+            let has_only_copy = uploads.has_only_copy(agent);
+            if set_member(&mut uploads.with_only_copy, agent, has_only_copy) {
+                commands.push(Command::HasOnlyCopy(agent, has_only_copy));
+            }
             let is_uploading = uploads.is_uploading(agent);
-            let has_changed = if is_uploading {
-                uploads.announced.insert(agent)
-            } else {
-                uploads.announced.remove(&agent)
-            };
-            commands.extend(has_changed.then_some(Command::Uploading(agent, is_uploading)));
+            if set_member(&mut uploads.uploading, agent, is_uploading) {
+                commands.push(Command::Uploading(agent, is_uploading));
+            }
         }
         commands
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_repeated_upload_takes_nothing_from_the_record() {
-        let archive = |id: &str| Archive { path: "out".into(), id: id.into(), bytes: 1 };
-        let before = Stored {
-            output: StoredOutput::In("tails".into()),
-            results: StoredResults::In([archive("whole")].into()),
-            until_ms: 9,
-        };
-        for (kind, answer) in [
-            (UploadKind::Results, Uploaded::Archives(Vec::new(), 1)),
-            (UploadKind::Results, Uploaded::Archives(vec![archive("part")], 1)),
-            (UploadKind::Results, Uploaded::Refused("deleted".into())),
-            (UploadKind::Output, Uploaded::Output(None)),
-            (UploadKind::Output, Uploaded::Refused("deleted".into())),
-        ] {
-            let mut stored = before.clone();
-            note_attempt(&mut stored, kind, answer, 9);
-            assert_eq!(stored, before);
-        }
     }
 }

@@ -117,21 +117,29 @@ impl Engine {
         Some(why_task(job, now, state, position))
     }
 
-    fn why_no_results(&self, name: &str, number: u64) -> Explanation {
-        let Some(source) = self.jobs.get(&number) else {
-            return waits(
-                format!("{name} needs the results of job {number}, which was deleted"),
-                Vec::new(),
-            );
-        };
-        let summary =
-            format!("{name} waits until the store has the results of {}", source.summary().name);
-        let hint = source.unstored_result().map(|attempt| {
-            let problem = attempt.stored.problem().unwrap_or("they are too old");
-            let problem = if problem.is_empty() { "they are being uploaded" } else { problem };
-            format!("those of {} are on {}: {problem}", attempt.task_id, attempt.hostname)
-        });
-        waits(summary, Vec::from_iter(hint))
+    /// What is wrong with the job's input or checkpoints. It names files, so it is only for the job's owner.
+    #[must_use]
+    pub fn file_hints(&self, selected: &Selected) -> Vec<String> {
+        let Some(job) = self.jobs.get(&selected.number) else { return Vec::new() };
+        let mut hints = job.input_warnings();
+        if !job.header().problem.is_empty() {
+            hints.push(job.header().problem.clone());
+        }
+        if let Some(source) = job.awaited_source().filter(|source| source.is_met && job.is_live())
+            && let Some(gap) = self.input_gap(source)
+        {
+            hints.push(gap);
+            hints.push(format!(
+                "if the store is full, delete results of other jobs than {}, or cancel this one first; if a node stays \
+                 away, `headroom job retry {} TASK` runs its task again",
+                source.name, source.number
+            ));
+        }
+        let is_selected = |id: &String| selected.task_id.as_ref().is_none_or(|own| own == id);
+        if let Some((id, problem)) = job.checkpoint_problems().find(|(id, _)| is_selected(id)) {
+            hints.push(format!("the last checkpoint of {id} has failed: {problem}"));
+        }
+        hints
     }
 
     /// `index`: that of the task that was asked about.
@@ -146,9 +154,12 @@ impl Engine {
             let hint = "grant the right again, or stop the job: `headroom job stop`".to_owned();
             return waits(format!("{name} does not start: {denial}"), vec![hint]);
         }
-        let (own, waits_for) = (job.number(), &job.header().waits_for);
-        if let Some(source) = job.controller.awaited_results.filter(|_| waits_for.is_empty()) {
-            return self.why_no_results(name, source);
+        let own = job.number();
+        if let (None, Some(source)) = (job.waits_for().next(), job.awaited_source()) {
+            return waits(
+                format!("{name} waits until the store has the results of {}", source.name),
+                Vec::new(),
+            );
         }
         let own_index = |it: &Dependency| index.filter(|_| job.waits_by_task(it));
         let is_unsatisfiable = |it: &&Dependency| match own_index(it) {
@@ -169,7 +180,7 @@ impl Engine {
             None => String::new(),
         };
         if let Some(dependency @ Dependency { number, name: earlier, .. }) =
-            waits_for.iter().find(is_unsatisfiable)
+            job.waits_for().find(is_unsatisfiable)
         {
             let hints = vec![
                 format!("`headroom job retry {number} --failed` repeats what has failed there"),
@@ -203,10 +214,10 @@ impl Engine {
             (it.number > 0)
                 .then(|| format!("`headroom inspect {}` shows the state of {}", it.number, it.name))
         };
-        let conditions: Vec<_> = waits_for.iter().map(condition).collect();
+        let conditions: Vec<_> = job.waits_for().map(condition).collect();
         waits(
             format!("{name} starts once {}", conditions.join(" and ")),
-            waits_for.iter().filter_map(hint).collect(),
+            job.waits_for().filter_map(hint).collect(),
         )
     }
 }
@@ -279,11 +290,8 @@ fn why_task(job: &Job, now: Now, state: &State, position: usize) -> Explanation 
             "bring {home} back; or stop the job, and run it without that data: `headroom job run --node NODE`"
         );
         waits(format!("{id} waits for the node {home}, which has its data"), vec![hint])
-    } else if let Some(checkpoints) =
-        job.tasks.get(position).checkpoints.as_ref().filter(|it| it.awaited.is_some())
-    {
-        let hint = Some(checkpoints.problem.clone()).filter(|problem| !problem.is_empty());
-        waits(format!("{id} waits until the store has its last checkpoint"), Vec::from_iter(hint))
+    } else if job.tasks.get(position).checkpoints.as_ref().is_some_and(|it| it.is_pending()) {
+        waits(format!("{id} waits until the store has its last checkpoint"), Vec::new())
     } else if !unmet.is_empty() {
         let hint = "`headroom job status` and `headroom job logs` show how far that is".to_owned();
         waits(format!("{id} waits until {}", unmet.join(" and ")), vec![hint])

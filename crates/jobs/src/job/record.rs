@@ -1,6 +1,6 @@
 //! What is stored of a job besides its specification, its tasks and their attempts.
 
-use super::JobResult;
+use super::{Dependency, JobResult};
 use crate::{sparse::is_default, spec::Kind};
 use headroom_allocator_core::ids::FrameworkId;
 use serde::{Deserialize, Serialize};
@@ -39,34 +39,6 @@ pub enum Status {
     Finished(Box<JobResult>),
 }
 
-/// Another job, or one of its tasks, that tasks wait for.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Dependency {
-    /// 0: it is a framework and no job.
-    pub number: u64,
-    pub framework: Option<FrameworkId>,
-    pub name: String,
-    /// The wait is also over when that job has failed or was cancelled.
-    pub any_result: bool,
-    /// With `any_result`: but not when it has succeeded.
-    pub except_success: bool,
-    /// With `any_result`: and already when it has started.
-    pub or_started: bool,
-    /// Only the task of that array with this index counts.
-    #[serde(skip_serializing_if = "is_default")]
-    pub index: Option<u32>,
-    /// Each task of an array waits only for the one with its own index.
-    #[serde(skip_serializing_if = "is_default")]
-    pub same_index: bool,
-    /// What waits is cancelled when the result is another one.
-    #[serde(skip_serializing_if = "is_default")]
-    pub or_cancel: bool,
-    /// The result is another one. Each turn finds that out again.
-    #[serde(skip)]
-    pub is_unsatisfiable: bool,
-}
-
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Header {
@@ -83,8 +55,8 @@ pub struct Header {
     /// What a client has said its result is.
     pub reported_exit_code: Option<u32>,
     pub is_paused: bool,
-    /// The dependencies that are not met yet.
-    pub waits_for: Vec<Dependency>,
+    #[serde(alias = "waits_for")]
+    pub dependencies: Vec<Dependency>,
     /// Older launches ran by another specification or before a retry. They count only for tasks that name them.
     pub min_handle: u64,
     /// The node of a job on one node.
@@ -102,4 +74,15 @@ pub struct Header {
     /// The registry has lost it, and its nodes have brought its tasks back.
     #[serde(skip_serializing_if = "is_default")]
     pub is_orphan: bool,
+    /// Why the engine has failed a task, if no attempt is to blame.
+    #[serde(skip_serializing_if = "is_default")]
+    pub problem: String,
+    /// How many failed tasks its last retry has left out. They do not count for `max_failures` again.
+    #[serde(skip_serializing_if = "is_default")]
+    pub earlier_failures: usize,
+    /// When it has finished, by the clock of expiry.
+    #[serde(skip_serializing_if = "is_default")]
+    pub kept_since_ms: u64,
+    /// False up to registry format 8.
+    pub has_result_records: bool,
 }

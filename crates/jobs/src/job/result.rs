@@ -63,7 +63,9 @@ impl Job {
         *self.controller =
             super::ControllerState { wake_at: self.controller.wake_at, ..Default::default() };
         // A foreground command may have passed on its user's whole environment.
-        if self.spec.lease_ms.is_some() && self.spec.tasks.iter().all(|one| one.no_requeue) {
+        let runs_once =
+            self.spec.tasks.iter().all(|one| one.no_requeue && one.checkpoint.is_none());
+        if self.spec.lease_ms.is_some() && runs_once {
             self.drop_spec();
         }
         self.events.push(Event::Finished);

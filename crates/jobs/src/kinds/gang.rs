@@ -74,8 +74,10 @@ pub(crate) fn keep(job: &mut Job, cx: &mut Context<'_>, gang: &GangSpec) {
             let header = job.header_mut();
             header.is_gang_launched = false;
             header.gang_restarts += u32::from(has_failed);
-            (0..job.tasks.count())
-                .for_each(|rank| job.tasks.update(rank, |task| task.phase = Phase::Waiting));
+            for rank in 0..job.tasks.count() {
+                job.tasks.update(rank, |task| task.phase = Phase::Waiting);
+                job.replace_results(rank);
+            }
         }
         Step::GiveUp => {
             let waiting: Vec<_> = job.tasks.waiting().collect();

@@ -42,6 +42,7 @@ fn is_on(machine: &Machine, agent: AgentId, hostname: &str) -> bool {
 pub(super) fn loses(planted: Option<Planted>, record: &Record) -> bool {
     match planted {
         Some(Planted::NothingStored) => record.key().starts_with("job_tasks/"),
+        Some(Planted::ResultsNotStored) => record.key().starts_with("job_results/"),
         Some(Planted::AttemptsNotStored) => record.key().starts_with("job_attempts/"),
         _ => false,
     }

@@ -138,6 +138,7 @@ fn a_former_leader_returns_the_files_that_only_it_has() {
             "first/result",
         ],
     );
+    run(&cluster, &["--name", "plain", "--upload", &file.to_string_lossy(), "cat", "data"]);
     cluster.kill(former);
     standbys.into_iter().for_each(|number| cluster.start_allocator(number));
     let leader = cluster.wait_for_leader(Some(former));
@@ -145,10 +146,13 @@ fn a_former_leader_returns_the_files_that_only_it_has() {
     wait_until("the node has asked in vain", || {
         cluster.log(leader).matches("sending an input file").count() > 2
     });
+    let why = cluster.headroom(&["why", "later"]);
+    assert!(why.out.contains("the store has lost result of first"), "{why:?}");
     cluster.start_allocator(former);
     let done = cluster.headroom(&["wait", "later"]);
     assert_eq!(done.code, 0, "{done:?}");
     assert_eq!(cluster.headroom(&["logs", "later"]).out, "input\nresult\n");
+    assert_eq!(cluster.headroom(&["wait", "plain"]).code, 0);
 }
 
 #[test]

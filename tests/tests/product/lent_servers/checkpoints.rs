@@ -47,27 +47,24 @@ fn a_checkpoint_outlives_a_preemption_a_drain_a_node_and_an_allocator() {
 }
 
 #[test]
-fn a_running_task_is_saved_at_intervals_and_only_when_its_files_are_whole() {
+fn a_running_task_is_saved_at_intervals_and_a_half_written_file_costs_no_good_checkpoint() {
     let Some(mut cluster) = with_one_node("", "") else { return };
     let ann = cluster.laptop.shell("ann");
     ann.out(
         "headroom run --queue -n long --checkpoint state --checkpoint-interval 1s sh -c '
-        if [ $HEADROOM_ATTEMPT = 2 ]; then ls state; cat state/model; exit; fi
+        [ $HEADROOM_ATTEMPT = 1 ] || exec grep good state/model
         echo good > state/model
-        until [ -e half ]; do sleep 0.1; done; exec 3> state/model; echo bad >&3
-        until [ -e link ]; do sleep 0.1; done; ln -s /etc/shadow state/link; exec 3>&-; sleep 600'",
+        until [ -e half ]; do sleep 0.1; done; exec 3> state/model
+        while :; do echo halfwritten >&3; sleep 1; done'",
     );
     ann.until("headroom inspect long | grep 'checkpoint .*saved'");
-    ann.out("touch half link; headroom cp half long:");
-    ann.until("headroom inspect long | grep 'state/model is still being written'");
-    ann.out("headroom cp link long:");
-    ann.until("headroom inspect long | grep 'state/link is a link that leads out'");
+    ann.out("touch half; headroom cp half long:");
+    cluster.operator().until("[ $(grep -la halfwritten state/inputs/*-*[^l] | wc -l) -ge 3 ]");
     cluster.destroy(0);
     cluster.join(1, "");
-    assert_eq!(
-        cluster.laptop.shell("ann").out("headroom wait long >&2; headroom logs long | tail -2"),
-        "model\ngood"
-    );
+    let ann = cluster.laptop.shell("ann");
+    assert_eq!(ann.out("headroom wait long >&2; headroom logs long | tail -1"), "good");
+    ann.until("headroom events | grep 'cannot use the last checkpoint'");
 }
 
 #[test]
@@ -100,7 +97,12 @@ fn exit_code_85_asks_for_a_restart_and_a_signal_warns() {
 fn a_checkpoint_that_is_torn_or_damaged_gives_way_to_the_one_before() {
     let Some(cluster) = with_one_node("", "") else { return };
     let ann = cluster.laptop.shell("ann");
-    for (job, second) in [("torn", "torn"), ("damaged", "whole later")] {
+    let cases = [
+        ("torn", "torn", "whole"),
+        ("damaged", "whole later", "whole"),
+        ("sent-again", "whole and later", "whole and later"),
+    ];
+    for (job, second, found) in cases {
         ann.out(&format!(
             "headroom run --queue -n {job} --checkpoint state sh -c 'case $HEADROOM_ATTEMPT in
             1) echo whole > state/model; exit 85;; 2) echo {second} > state/model; echo ready; sleep 600;;
@@ -109,10 +111,13 @@ fn a_checkpoint_that_is_torn_or_damaged_gives_way_to_the_one_before() {
         ann.until(&format!("headroom logs {job} | grep ready"));
         cluster.operator().out("headroom lending off");
         cluster.operator().until(&format!("grep -lax '.*{second}' state/inputs/*-*[^l]"));
+        if job == "damaged" {
+            cluster.nodes[0].shell("root").out("find state/slaves -name model -delete");
+        }
         cluster.operator().out("sed -i s/later/LATER/ state/inputs/*-*[^l]; headroom lending on");
         assert_eq!(
             ann.out(&format!("headroom wait {job} >&2; headroom logs {job} | tail -1")),
-            "whole"
+            found
         );
     }
 }

@@ -77,7 +77,7 @@ fn results_and_output_outlive_all_nodes() {
     ));
     assert!(answer.contains("another user's file"), "{answer}");
     ann.out("headroom job fetch s-1 one --delete");
-    ann.fails("headroom job fetch s-1 again", "no file matches");
+    ann.fails("headroom job fetch s-1 again", "was deleted");
     cluster.operator().out("sed -i s/input/INPUT/ state/inputs/*");
     ann.fails("headroom job fetch s-2 two -o out", "damaged");
     ann.out("[ ! -e two/out ]");
@@ -340,7 +340,7 @@ fn sizes_a_result_of_5_gib_takes_little_memory() {
             let before = peaks();
             let uploader = watch_helpers(
                 &cluster,
-                "headroom run --queue --wait -n big -o r sh -c 'truncate -s 5G r; echo end >> r'
+                "headroom run --queue --wait -n big -o r sh -c 'head -c 5G /dev/zero > r; echo end >> r'
                 timeout 900 sh -c \"until headroom inspect big | grep 'in the store'; do sleep 2; done\"",
             );
             cluster

@@ -77,7 +77,13 @@ pub(super) async fn write(api: &MesosOperatorApi, call: Call) -> Result<StatusCo
             }
         }
         let (is_gone, change) = (matches!(command, Command::MarkGone(_)), format!("{command:?}"));
-        driver.call(command).await.map_err(|error| match error {
+        let decided = match command {
+            Command::MarkGone(id) => {
+                driver.change_jobs(move |jobs, core| jobs.mark_gone(core, id, false)).await
+            }
+            command => driver.call(command).await.map(drop),
+        };
+        decided.map_err(|error| match error {
             CallError::Refused(Refusal::UnknownAgent(_)) if is_gone => {
                 refuse(StatusCode::NOT_FOUND, NO_AGENT)
             }

@@ -1,0 +1,277 @@
+//! `--input-from`: a dependency that also takes the other job's results.
+//!
+//! They are bound when that job has finished and its manifest is complete. For as long as any task's work rests on
+//! them, all tasks get the same ones, even if that job is retried. They cannot be deleted and do not expire until the
+//! job that takes them has finished.
+
+use super::Engine;
+use crate::{
+    controller::POLL_INTERVAL,
+    error::JobError,
+    job::{Dependency, Input, Job},
+    results::{Manifest, Readiness, ResultState},
+    spec::{JobSpec, Kind},
+    task::Outcome,
+};
+use headroom_allocator_core::{ids::TaskHandle, time::Time};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Whether a task has succeeded, runs or has a checkpoint, and so has read the job's present input.
+fn uses_input(job: &Job) -> bool {
+    job.tasks.count_of(Outcome::Succeeded) > 0
+        || job.tasks.detailed(0).any(|(_, task)| task.is_active() && !task.is_outdated())
+        || job.checkpoints().any(|(_, checkpoints)| checkpoints.has_files())
+}
+
+fn manifest_for<'a>(source: &'a Job, input: Option<&Input>) -> Manifest<'a> {
+    input.map_or_else(|| source.manifest(), |input| source.manifest_of(input))
+}
+
+/// What complete results lack all the same. A task that writes no output may mean to.
+fn warning(source: &Job, manifest: &Manifest<'_>) -> String {
+    let mut warnings = Vec::new();
+    let total = source.counts().total as usize;
+    if manifest.results.len() < total {
+        warnings
+            .push(format!("only {} of its {total} tasks have succeeded", manifest.results.len()));
+    }
+    // In most gangs, one rank writes the results.
+    let mut written = BTreeSet::new();
+    if source.summary().kind == Kind::Gang {
+        written.extend(manifest.outputs().filter_map(|(_, it)| Some(it.archive()?.path.as_str())));
+    }
+    let mut absent = manifest.outputs().filter(|(_, output)| {
+        output.state() == ResultState::Absent && !written.contains(output.path())
+    });
+    if let Some((result, output)) = absent.next() {
+        warnings.push(match absent.count() {
+            0 => result.describe(output),
+            more => format!("{}, and {more} more outputs are missing", result.describe(output)),
+        });
+    }
+    if let Some(result) = manifest.results.iter().find(|result| !result.warning.is_empty()) {
+        warnings.push(format!("{}: {}", result.task_id, result.warning));
+    }
+    warnings.join("; ")
+}
+
+/// Has `dependencies` take the results of a job. `any_result` counts unless they already wait for it.
+fn add_source(dependencies: &mut Vec<Dependency>, source: Dependency) {
+    let mut same_job = dependencies.iter_mut().filter(|it| it.number == source.number).peekable();
+    let any_result = same_job.peek().map_or(source.any_result, |it| it.any_result);
+    match same_job.find(|dependency| dependency.waits_for_result()) {
+        Some(dependency) => dependency.takes_results = true,
+        None => dependencies.push(Dependency { any_result, ..source }),
+    }
+}
+
+impl Engine {
+    /// The jobs whose results an unfinished one takes, each with one such job.
+    pub(super) fn sources(&self) -> BTreeMap<u64, &Job> {
+        let jobs = self.unfinished_below(u64::MAX);
+        jobs.flat_map(|job| job.sources().map(move |source| (source.number, job))).collect()
+    }
+
+    pub(super) fn check_unneeded(&self, job: &Job) -> Result<(), JobError> {
+        let Some(consumer) = self.sources().remove(&job.number()) else { return Ok(()) };
+        Err(JobError::ResultsNeeded { name: job.summary().name.clone(), by: consumer.number() })
+    }
+
+    /// Whoever names a job that has already failed means its successful tasks.
+    fn new_source(&self, number: u64) -> Dependency {
+        let source = self.jobs.get(&number);
+        Dependency {
+            number,
+            name: source.map(|it| it.summary().name.clone()).unwrap_or_default(),
+            framework: source.and_then(|it| it.header().frameworks.last().copied()),
+            any_result: source
+                .and_then(Job::result)
+                .is_some_and(|it| it.outcome != Outcome::Succeeded),
+            takes_results: true,
+            ..Dependency::default()
+        }
+    }
+
+    /// Joins what a job waits for with the jobs whose results it takes. `before`: the job, unless it is new.
+    pub(super) fn with_sources(
+        &self,
+        mut dependencies: Vec<Dependency>,
+        inputs_from: &[u64],
+        before: Option<&Job>,
+    ) -> Vec<Dependency> {
+        for &number in inputs_from {
+            let mut source = self.new_source(number);
+            if let Some(known) = before.and_then(|job| job.source(number)) {
+                source.any_result = known.any_result;
+            }
+            add_source(&mut dependencies, source);
+        }
+        dependencies
+    }
+
+    /// Refuses dependencies whose results no task could get.
+    pub(super) fn check_sources(&self, dependencies: &[Dependency]) -> Result<(), JobError> {
+        let mut names = BTreeSet::new();
+        for dependency in dependencies.iter().filter(|it| it.takes_results) {
+            let source = self.source_job(dependency)?;
+            let name = source.summary().name.clone();
+            if source.summary().outputs.is_empty() {
+                return Err(JobError::NoOutputs(name));
+            }
+            if !names.insert(name.clone()) {
+                return Err(JobError::SourcesShareName(name));
+            }
+            if source.restarts_for_ever() && !dependency.any_result {
+                return Err(JobError::NeverSucceeds(name));
+            }
+            if source.is_finished() || dependency.input.is_some() {
+                self.complete_input(dependency)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// For a retry of the tasks at `positions`, which are sorted: keeps the input that the job's other tasks have got.
+    pub(super) fn keep_inputs(
+        &self,
+        job: &Job,
+        positions: &[usize],
+        dependencies: &mut [Dependency],
+    ) -> Result<(), JobError> {
+        let is_fixed = (0..job.tasks.count()).any(|position| {
+            let task = job.tasks.get(position);
+            (task.is_active() || task.outcome() == Some(Outcome::Succeeded))
+                && positions.binary_search(&position).is_err()
+        });
+        for dependency in dependencies.iter_mut().filter(|it| it.takes_results) {
+            dependency.input = None;
+            dependency.is_met = false;
+            dependency.checked_losses = None;
+            if is_fixed {
+                let known =
+                    job.source(dependency.number).ok_or(JobError::InputFixed(job.number()))?;
+                dependency.input.clone_from(&known.input);
+            }
+            if let Some(input) = &mut dependency.input {
+                input.is_outdated = self.is_retried_since(dependency.number, input);
+            }
+        }
+        Ok(())
+    }
+
+    fn is_retried_since(&self, source: u64, input: &Input) -> bool {
+        self.jobs.get(&source).is_some_and(|source| source.header().sequence != input.sequence)
+    }
+
+    fn source_job(&self, dependency: &Dependency) -> Result<&Job, JobError> {
+        self.jobs.get(&dependency.number).ok_or(JobError::SourceDeleted(dependency.number))
+    }
+
+    /// `None`: the store may still get what it lacks.
+    fn complete_input(&self, dependency: &Dependency) -> Result<Option<Input>, JobError> {
+        let source = self.source_job(dependency)?;
+        let manifest = manifest_for(source, dependency.input.as_ref());
+        match manifest.readiness() {
+            Readiness::Pending(_) => Ok(None),
+            Readiness::Incomplete(gap) => Err(JobError::InputIncomplete {
+                number: source.number(),
+                name: source.summary().name.clone(),
+                gap: gap.to_string(),
+            }),
+            Readiness::Complete => Ok(Some(dependency.input.clone().unwrap_or_else(|| Input {
+                sequence: source.header().sequence,
+                tasks: manifest.results.len(),
+                warning: warning(source, &manifest),
+                is_outdated: false,
+            }))),
+        }
+    }
+
+    /// What the store lacks of a dependency's results.
+    pub(super) fn input_gap(&self, dependency: &Dependency) -> Option<String> {
+        match manifest_for(self.jobs.get(&dependency.number)?, dependency.input.as_ref())
+            .readiness()
+        {
+            Readiness::Complete => None,
+            Readiness::Pending(gap) | Readiness::Incomplete(gap) => Some(gap.to_string()),
+        }
+    }
+
+    /// Has a job wait for the new results of a source that was retried, unless a task uses the earlier ones.
+    pub(super) fn release_inputs(&mut self, number: u64, next_handle: TaskHandle) {
+        let Some(job) = self.jobs.get(&number).filter(|job| job.is_live()) else { return };
+        let is_stale = |it: &&Dependency| {
+            it.input.as_ref().is_some_and(|input| self.is_retried_since(it.number, input))
+        };
+        let stale: Vec<_> = job.sources().filter(is_stale).map(|it| it.number).collect();
+        if stale.is_empty() || uses_input(job) {
+            return;
+        }
+        let Some(header) = self.jobs.get_mut(&number).map(Job::header_mut) else { return };
+        // A lost node may still bring a success that has read the earlier ones.
+        header.min_handle = next_handle.number();
+        for dependency in header.dependencies.iter_mut().filter(|it| stale.contains(&it.number)) {
+            dependency.input = None;
+            dependency.checked_losses = None;
+        }
+    }
+
+    /// Binds a job's inputs, and fails its waiting tasks if one cannot become complete. Returns when to check again.
+    pub(super) fn check_inputs(&mut self, now: Time, number: u64) -> Option<Time> {
+        let job = self.jobs.get(&number).filter(|job| job.is_live())?;
+        job.sources().next()?;
+        let may_read = now >= job.controller.next_results_check;
+        let mut dependencies = job.header().dependencies.clone();
+        let mut failure = None;
+        let mut is_pending = false;
+        for dependency in dependencies.iter_mut().filter(|it| it.takes_results && it.is_met) {
+            // Once results are bound, only a loss can take one away.
+            let losses = self.jobs.get(&dependency.number).map(|source| source.results.losses);
+            if losses.is_some() && dependency.checked_losses == losses {
+                continue;
+            }
+            dependency.checked_losses = None;
+            let input = if may_read { self.complete_input(dependency) } else { Ok(None) };
+            match input {
+                Ok(Some(input)) => {
+                    dependency.input = Some(input);
+                    dependency.checked_losses = losses;
+                }
+                Ok(None) => is_pending = true,
+                Err(error) => failure = Some(error),
+            }
+        }
+        let job = self.jobs.get_mut(&number)?;
+        if dependencies != job.header().dependencies {
+            job.header_mut().dependencies = dependencies;
+        }
+        if let Some(error) = failure {
+            for position in job.tasks.waiting().collect::<Vec<_>>() {
+                job.fail_task(position, &error);
+            }
+        } else if !is_pending {
+            return None;
+        }
+        if may_read {
+            job.controller.next_results_check = now + POLL_INTERVAL;
+        }
+        Some(job.controller.next_results_check)
+    }
+
+    /// Registry format 8 named a job's sources in its specification.
+    pub(super) fn migrate_inputs(&mut self) {
+        let old = self.jobs.values().filter(|job| !job.spec().format_8_inputs_from.is_empty());
+        let join = |job: &Job| {
+            let waits_for = job.header().dependencies.clone();
+            (job.number(), self.with_sources(waits_for, &job.spec().format_8_inputs_from, None))
+        };
+        for (number, dependencies) in old.map(join).collect::<Vec<_>>() {
+            let Some(job) = self.jobs.get_mut(&number) else { continue };
+            job.header_mut().dependencies = dependencies;
+            job.set_spec(JobSpec {
+                format_8_inputs_from: Vec::new(),
+                ..JobSpec::clone(job.spec())
+            });
+        }
+    }
+}

@@ -1,0 +1,146 @@
+//! A job's results and checkpoints as a whole.
+
+use super::{Input, Job};
+use crate::{
+    attempt::Attempt,
+    checkpoint::Checkpoints,
+    context::{Event, FileProblem},
+    results::{Manifest, ResultState, TaskResult},
+    spec::Kind,
+    stored::Format8Results,
+    task::Outcome,
+};
+use headroom_allocator_core::{tasks::TaskState, time::Time};
+use std::time::Duration;
+
+/// A job has at most one event of each [`FileProblem`] in this time.
+const EVENT_INTERVAL: Duration = Duration::from_secs(30 * 60);
+
+impl Job {
+    #[must_use]
+    pub fn manifest(&self) -> Manifest<'_> {
+        self.results.manifest(self.header.sequence, self.counts().succeeded as usize)
+    }
+
+    /// As it was when another job bound it.
+    #[must_use]
+    pub fn manifest_of(&self, input: &Input) -> Manifest<'_> {
+        self.results.manifest(input.sequence, input.tasks)
+    }
+
+    /// Whether its tasks run again and again, so that their last success counts whatever follows it.
+    pub(crate) const fn is_recurring(&self) -> bool {
+        matches!(self.summary().kind, Kind::Cron | Kind::Service)
+    }
+
+    /// By position.
+    pub(crate) fn checkpoints(&self) -> impl Iterator<Item = (usize, &Checkpoints)> {
+        let from = if self.spec.has_checkpoints() { 0 } else { usize::MAX };
+        self.tasks.detailed(from).filter_map(|(at, task)| Some((at, task.checkpoints.as_deref()?)))
+    }
+
+    pub(crate) fn update_checkpoints<R>(
+        &mut self,
+        position: usize,
+        change: impl FnOnce(&mut Checkpoints) -> R,
+    ) -> R {
+        let mut task = self.tasks.get(position).clone();
+        let answer = change(task.checkpoints.get_or_insert_default());
+        self.tasks.set(position, task);
+        answer
+    }
+
+    /// Whether it has results or checkpoints, in the store or on their way there.
+    pub(crate) fn has_files(&self) -> bool {
+        self.results.has_files() || self.checkpoints().any(|(_, it)| it.has_files())
+    }
+
+    /// The unfinished tasks whose last checkpoint was not stored, each with the reason.
+    pub fn checkpoint_problems(&self) -> impl Iterator<Item = (String, &str)> {
+        self.controller.failing_checkpoints.range(..self.tasks.count()).filter_map(|&position| {
+            let task = self.tasks.get(position);
+            let problem = task.checkpoints.as_ref()?.problem.as_str();
+            let is_open = task.outcome().is_none() && !problem.is_empty();
+            is_open.then(|| (self.spec.task_id(position), problem))
+        })
+    }
+
+    pub(crate) fn report(
+        &mut self,
+        now: Time,
+        problem: FileProblem,
+        task_id: String,
+        detail: String,
+    ) {
+        let next = self.controller.next_file_event.entry(problem).or_default();
+        if now >= *next {
+            *next = now + EVENT_INTERVAL;
+            self.events.push(Event::Files { problem, task_id, detail });
+        }
+    }
+
+    /// Has what an attempt has left be uploaded and kept. `counts`: its exit has decided on its task.
+    pub(crate) fn add_result(&mut self, attempt: &Attempt, counts: bool, until_ms: u64) {
+        let outputs = &self.summary().outputs;
+        // A stray attempt, as on a node that was taken for lost, hides no other one's results.
+        if outputs.is_empty() || !counts && self.results.find(&attempt.task_id, None).is_some() {
+            return;
+        }
+        if let Some(result) = TaskResult::due(attempt, outputs, until_ms) {
+            let sequence = self.header.sequence;
+            let replaced_in = (!counts).then_some(sequence);
+            self.results.add(TaskResult { sequence, replaced_in, ..result });
+        }
+    }
+
+    /// A task starts again, so other jobs no longer get its earlier results.
+    pub(crate) fn replace_results(&mut self, position: usize) {
+        if self.results.count() > 0 && !self.is_recurring() {
+            self.results.mark_replaced(&self.spec.task_id(position), self.header.sequence);
+        }
+    }
+
+    /// Up to registry format 8, only attempts named results. Up to format 7, results stayed on their nodes.
+    pub(crate) fn migrate_results(&mut self, retention_ms: u64) {
+        if self.header.has_result_records {
+            return;
+        }
+        self.header_mut().has_result_records = true;
+        if self.summary().outputs.is_empty() {
+            return;
+        }
+        let attempts = self.attempts.newest_first().rev();
+        let results: Vec<_> = attempts.filter_map(|it| self.migrated(it, retention_ms)).collect();
+        for result in results {
+            self.results.add(result);
+        }
+    }
+
+    fn migrated(&self, attempt: &Attempt, retention_ms: u64) -> Option<TaskResult> {
+        let outputs = &self.summary().outputs;
+        let until_ms = match attempt.stored.until_ms {
+            0 => attempt.finished_ms + retention_ms,
+            until_ms => until_ms,
+        };
+        let mut result = TaskResult::due(attempt, outputs, until_ms)?;
+        match attempt.stored.format_8_results.as_deref() {
+            None if attempt.state != TaskState::Finished => return None,
+            None => {}
+            Some(Format8Results::Due(problem)) => result.problem.clone_from(problem),
+            Some(Format8Results::Refused(problem)) => result.give_up(ResultState::Refused, problem),
+            Some(Format8Results::In(archives)) => {
+                for path in outputs {
+                    result.set_uploaded(path, archives.iter().find(|it| it.path == *path));
+                }
+            }
+        }
+        let has_succeeded = match self.spec.position(&attempt.task_id) {
+            Some(position) => self.tasks.get(position).outcome() == Some(Outcome::Succeeded),
+            None => self.attempts.last_of(&attempt.task_id)?.state == TaskState::Finished,
+        };
+        if !has_succeeded && !self.is_recurring() {
+            result.replaced_in = Some(0);
+        }
+        Some(result)
+    }
+}

@@ -1,0 +1,132 @@
+//! A job gets the whole results of another one, or does not succeed without saying so.
+
+use super::with_one_node;
+use headroom_tests::Shell;
+
+const SMALL: &str = "-c 0.1 -m 16MiB";
+
+/// Submits an array of three tasks, each of which runs `script` with its index in `$i`.
+fn source(name: &str, script: &str) -> String {
+    format!(
+        "headroom run {SMALL} -n {name} --array 1-3 -o r sh -c 'i=$HEADROOM_INDEX; {script}' >&2"
+    )
+}
+
+fn absent_and_deleted_results_are_named(ann: Shell<'_>) {
+    ann.out(&source("gaps", "[ $i = 2 ] || echo $i > r"));
+    let warned =
+        ann.out(&format!("headroom run {SMALL} -n warned --input-from gaps --wait true 2>&1"));
+    assert!(warned.contains("gaps-2 has not written r"), "{warned}");
+    ann.out("headroom job fetch gaps-1 one --delete; headroom inspect gaps | grep 'r of gaps-1 was deleted'");
+    ann.fails("headroom run --input-from gaps true", "r of gaps-1 was deleted");
+    ann.fails("headroom job fetch gaps-1 again", "was deleted");
+    ann.out("headroom job delete gaps");
+    ann.fails("headroom job retry warned", "which was deleted");
+}
+
+fn a_retry_takes_the_repaired_source(ann: Shell<'_>) {
+    ann.out(&format!("headroom run {SMALL} --queue -n gate sleep 600"));
+    let broken = ann.run(&format!("headroom run {SMALL} --json -n prep --after-any gate --array 1-2 -o r sh -c 'echo 0 > r; [ $HEADROOM_INDEX = 1 ]'")).json();
+    ann.out(&format!("headroom run {SMALL} -n sum --input-from prep sh -c 'cat prep/*/r | xargs'; headroom kill gate"));
+    ann.fails("headroom wait prep", "prep-2");
+    ann.out(&source("prep", "echo $i > r"));
+    assert_eq!(
+        ann.out(
+            "headroom job retry sum --after prep >&2; headroom wait sum >&2; headroom logs sum"
+        ),
+        "1 2 3"
+    );
+    let number = &broken["number"];
+    ann.fails(
+        &format!("headroom run --input-from prep --input-from {number} --after-any {number} true"),
+        "share a directory",
+    );
+}
+
+fn all_tasks_get_the_same_input(ann: Shell<'_>) {
+    ann.out(&source("data", "echo v$HEADROOM_ATTEMPT > r"));
+    let read = "cat data/1/r; [ $HEADROOM_INDEX$HEADROOM_ATTEMPT != 21 ]";
+    ann.fails(
+        &format!(
+            "headroom run {SMALL} -n read --array 1-2 --input-from data --wait sh -c '{read}'"
+        ),
+        "read-2",
+    );
+    ann.out("headroom job retry data; headroom wait data");
+    ann.out("headroom job retry read --failed 2>&1 | grep 'keeps the results'");
+    let seen = "headroom wait read >&2; headroom logs read-1; headroom logs read-2";
+    assert_eq!(ann.out(seen), "v1\nv1");
+    assert_eq!(ann.out(&format!("headroom job retry read >&2; {seen}")), "v2\nv2");
+}
+
+#[test]
+fn a_consumer_gets_whole_results_or_hears_why_not() {
+    let Some(cluster) = with_one_node("", "") else { return };
+    let ann = cluster.laptop.shell("ann");
+    absent_and_deleted_results_are_named(ann);
+    a_retry_takes_the_repaired_source(ann);
+    all_tasks_get_the_same_input(ann);
+}
+
+fn each_run_of_a_cron_job_can_be_fetched(ann: Shell<'_>) {
+    ann.out(&format!(
+        "headroom run {SMALL} -n daily --cron '0 0 29 2 *' -o r sh -c 'echo $HEADROOM_ATTEMPT > r; [ $HEADROOM_ATTEMPT != 3 ]'"
+    ));
+    for run in 1..=3 {
+        ann.out("headroom job restart daily");
+        ann.until(&format!(
+            "[ $(headroom inspect daily --json | grep -o 'state.:.stored' | wc -l) = {run} ]"
+        ));
+    }
+    assert_eq!(ann.out("headroom job fetch daily >&2; cat daily/r"), "2");
+    let record = ann.run("headroom inspect daily --json").json();
+    let first = &record["tasks"][0]["results"][2]["start_id"];
+    assert_eq!(
+        ann.out(&format!("headroom job fetch daily --attempt {first} >&2; cat daily/r")),
+        "1"
+    );
+}
+
+fn a_checkpoint_is_saved_at_every_stop(ann: Shell<'_>) {
+    ann.out(&format!(
+        "headroom run {SMALL} --queue -n long --checkpoint state -o rows sh -c 'echo $HEADROOM_ATTEMPT | tee -a rows state/n
+        [ $HEADROOM_ATTEMPT = 3 ] || sleep 600'"
+    ));
+    ann.until("headroom logs long | grep -x 1");
+    ann.out("headroom job retry long --max-time 1h");
+    ann.until("headroom logs long | grep -x 2");
+    ann.out("headroom kill long");
+    ann.until("headroom job fetch long --checkpoint; grep 2 long/state/n");
+    let rows = "headroom job retry long >&2; headroom wait long >&2; headroom job fetch long >&2; xargs < long/rows";
+    assert_eq!(ann.out(rows), "1 2 3");
+}
+
+#[test]
+fn results_and_checkpoints_outlast_later_attempts() {
+    let Some(cluster) = with_one_node("", "") else { return };
+    let ann = cluster.laptop.shell("ann");
+    each_run_of_a_cron_job_can_be_fetched(ann);
+    a_checkpoint_is_saved_at_every_stop(ann);
+    let limited = format!(
+        "headroom run {SMALL} -n f --array 1-4%1 --max-failures 1 --wait sh -c '[ $HEADROOM_INDEX -gt 2 ]'"
+    );
+    ann.fails(&limited, "f-1");
+    ann.out("headroom job retry f --array 3-4; headroom wait f-4");
+}
+
+#[test]
+fn a_node_with_the_only_copy_is_removed_only_by_force() {
+    let Some(mut cluster) = with_one_node("", "") else { return };
+    cluster.allocator_settings = "store_user_mib = 1".into();
+    cluster.start_allocator();
+    let ann = cluster.laptop.shell("ann");
+    ann.out("headroom run --queue -n gate sleep 600; headroom run --after-any gate -n huge -o r sh -c 'head -c 3M /dev/urandom > r'");
+    ann.out("headroom run -n next --input-from huge true; headroom kill gate");
+    ann.fails("headroom wait next", "r of huge is only on node1");
+    let operator = cluster.operator();
+    operator.fails("headroom drain node1 --wait --mark-gone", "only copy");
+    operator.fails("headroom gone node1", "--force");
+    operator.out("headroom gone node1 --force");
+    ann.until("headroom inspect huge | grep 'r is lost'");
+    ann.until("headroom events | grep 'cannot store the results'; headroom events | grep 'has lost results'");
+}
