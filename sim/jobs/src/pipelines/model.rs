@@ -46,7 +46,7 @@ pub(super) struct ModelJob {
     /// By task: the steps of work that its next attempt must find.
     pub(super) owed_work: BTreeMap<String, u64>,
     /// Its successful tasks have had different inputs.
-    has_mixed_inputs: bool,
+    pub(super) has_mixed_inputs: bool,
 }
 
 #[derive(Debug, Default)]
@@ -166,7 +166,9 @@ impl Model {
         let overdue = self.owed.values().find(|success| {
             world.now > success.at + 2 * self.retention
                 && !is_needed(success.job)
-                && success.file.as_ref().is_some_and(|file| store.files.contains(file))
+                && success.file.as_ref().is_some_and(|file| {
+                    store.files.contains(file) && !store.misdated.contains(file)
+                })
         });
         overdue.map(|success| format!("the result of {} has not expired", success.task))
     }

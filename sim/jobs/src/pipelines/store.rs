@@ -1,6 +1,6 @@
 //! The files on the nodes and in the store.
 
-use super::Run;
+use super::{Run, TRUE_OFFSET_MS};
 use crate::Planted;
 use headroom_allocator_core::ids::TaskHandle;
 use headroom_jobs::{
@@ -27,6 +27,8 @@ pub(super) struct Store {
     pub(super) deleted: BTreeSet<String>,
     /// Those that a fault has ever destroyed.
     pub(super) lost: BTreeSet<String>,
+    /// Those that were stored while the wall clock was wrong, and so may stay for longer.
+    pub(super) misdated: BTreeSet<String>,
     pub(super) is_full: bool,
     /// Each with the epoch of its leader.
     orders: Vec<(u32, UploadOrder)>,
@@ -69,6 +71,14 @@ impl Run<'_> {
             // A node may run out of time.
             let answered = 1 + world.seed.below(order.uploads.len());
             let answers = order.uploads.iter().take(answered).map(answer).collect();
+            if world.leader.setup.clock_offset_ms != TRUE_OFFSET_MS {
+                store.misdated.extend(
+                    order
+                        .uploads
+                        .iter()
+                        .filter_map(|it| store.sandboxes.get(&it.handle)?.result.clone()),
+                );
+            }
             world.answer_upload(order, answers);
         }
     }
