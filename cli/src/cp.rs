@@ -43,7 +43,11 @@ pub(crate) struct CpArgs {
 
 pub(crate) async fn cp(args: &CpArgs, client: &Client) -> Result<(), Failure> {
     let ids = async |name| job_client::task_ids(client, name, args.framework.as_deref()).await;
-    match (in_task(&args.from), in_task(&args.to)) {
+    let sides = match (in_task(&args.from), in_task(&args.to)) {
+        (None, None) => (in_task_of_user(&args.from), in_task_of_user(&args.to)),
+        sides => sides,
+    };
+    match sides {
         (Some((task, path)), None) => {
             let (task, framework) = ids(task).await?;
             fetch(client, (&task, &framework), path, None, &args.to, |_| true).await
@@ -62,6 +66,11 @@ pub(crate) async fn cp(args: &CpArgs, client: &Client) -> Result<(), Failure> {
 /// The task and the path of `TASK:PATH`.
 fn in_task(word: &str) -> Option<(&str, &str)> {
     word.split_once(':').filter(|(task, _)| !task.is_empty() && !task.contains('/'))
+}
+
+/// The same for `USER/TASK:PATH`, which looks like a local path, and so counts only if neither side names a task.
+fn in_task_of_user(word: &str) -> Option<(&str, &str)> {
+    word.split_once(':').filter(|(task, _)| !task.is_empty() && !task.starts_with(['.', '/']))
 }
 
 /// Without needless dots and slashes, and never empty.
@@ -231,6 +240,8 @@ mod tests {
     #[test]
     fn paths_of_this_machine_may_have_colons() {
         assert_eq!(in_task("web:a:b"), Some(("web", "a:b")));
+        assert_eq!(in_task_of_user("ann/web:a"), Some(("ann/web", "a")));
+        assert_eq!(in_task_of_user("./a:b"), None);
         assert_eq!((in_task("./a:b"), in_task(":a"), in_task("a")), (None, None, None));
     }
 }
