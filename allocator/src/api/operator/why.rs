@@ -99,7 +99,10 @@ fn of_job(
     let hints =
         if viewer.sees_all_of(job.summary()) { engine.file_hints(&selected) } else { Vec::new() };
     let explanation = engine.why(now, state, &selected).or_else(|| {
-        Some(Explanation::Core(selected.task_id.or_else(|| Some(job.framework?.to_string()))?))
+        // A job can have the name of its task, which runs on when the client that launched it has disconnected.
+        let launched = job.task(subject).filter(|task| task.launch.is_some()).map(|task| task.id);
+        let task_id = selected.task_id.or(launched);
+        Some(Explanation::Core(task_id.or_else(|| Some(job.framework?.to_string()))?))
     });
     Some((OfJob { framework: job.framework, explanation: explanation? }, hints))
 }
