@@ -516,7 +516,12 @@ pub(crate) fn specification(job: &Job) -> v1::FrameworkInfo {
         lease_ms: spec.lease_ms,
         ..framework.job.clone().unwrap_or_default()
     };
-    v1::FrameworkInfo { job: Some(described), user: job.summary().user.clone(), ..framework }
+    v1::FrameworkInfo {
+        job: Some(described),
+        user: job.summary().user.clone(),
+        failover_timeout_ms: millis(FAILOVER_TIMEOUT),
+        ..framework
+    }
 }
 
 pub(super) fn after_out(after: &After) -> v1::After {
