@@ -6,6 +6,7 @@ mod arrays;
 mod batches;
 mod control;
 mod differential;
+mod earlier_clients;
 mod inputs;
 mod lost_nodes;
 mod results;
