@@ -13,6 +13,10 @@ const MAX_BYTES: usize = 8 << 20;
 const MAX_LINE_BYTES: usize = 16 << 10;
 const PLACEHOLDER: &str = "{}";
 const VARIABLE: &str = "HEADROOM_LINE";
+/// What xargs or GNU parallel would replace, also inside of an argument.
+const FOREIGN_PLACEHOLDERS: [&str; 7] = ["{}", "{.}", "{/}", "{//}", "{/.}", "{#}", "{%}"];
+/// These programs have their own meaning for those.
+const USE_BRACES: [&str; 7] = ["find", "fd", "fdfind", "xargs", "parallel", "jq", "yq"];
 
 pub(super) fn read(path: &Path) -> Result<Vec<String>, Failure> {
     let failure = |why: String| Failure::Usage(format!("--each-line {}: {why}", path.display()));
@@ -82,17 +86,51 @@ pub(super) fn command(mut words: Vec<String>) -> Result<Vec<String>, Failure> {
     if words.is_empty() {
         return Ok(["/bin/sh", "-c", PLACEHOLDER].map(str::to_owned).into());
     }
-    if words.iter().any(|word| word == PLACEHOLDER || word.contains(VARIABLE)) {
-        return Ok(words);
+    let takes_line = words.iter().any(|word| word == PLACEHOLDER || word.contains(VARIABLE));
+    let embedded = words.iter().find(|word| !takes_line && word.contains(PLACEHOLDER));
+    if let Some(word) = embedded.or_else(|| meant_to_be_replaced(&words)) {
+        return Err(Failure::Usage(format!(
+            "{word:?} would be the same for all lines, because only a whole argument {{}} is replaced; \
+             use sh -c '... \"${VARIABLE}\"', or --each-row"
+        )));
     }
-    if let Some(word) = words.iter().find(|word| word.contains(PLACEHOLDER)) {
-        let text = format!(
-            "in {word:?}, {{}} is not a whole argument; use sh -c '... \"${VARIABLE}\"', or --each-row"
-        );
-        return Err(Failure::Usage(text));
+    if !takes_line {
+        words.push(PLACEHOLDER.to_owned());
     }
-    words.push(PLACEHOLDER.to_owned());
     Ok(words)
+}
+
+/// Finds an argument such as `{}.bak`. Code and JSON have braces of their own, so there only a file name counts.
+fn meant_to_be_replaced(words: &[String]) -> Option<&String> {
+    let uses_braces =
+        |word: &str| USE_BRACES.contains(&word.rsplit(['/', '(', '|', ';']).next().unwrap_or(word));
+    let mut previous = "";
+    for word in words.iter().take_while(|word| !uses_braces(word)) {
+        if word != PLACEHOLDER
+            && let Some(rest) = without_placeholders(word)
+        {
+            let is_code = ["-c", "-e"].contains(&previous) || rest.contains(['$', ';', '"', '{']);
+            let mut parts = word.split_whitespace().take_while(|part| !uses_braces(part));
+            if !is_code || parts.any(is_file_name_with_placeholder) {
+                return Some(word);
+            }
+        }
+        previous = word;
+    }
+    None
+}
+
+/// `None`: it has none.
+fn without_placeholders(text: &str) -> Option<String> {
+    let rest = FOREIGN_PLACEHOLDERS.iter().fold(text.to_owned(), |rest, it| rest.replace(it, ""));
+    (rest.len() < text.len()).then_some(rest)
+}
+
+fn is_file_name_with_placeholder(text: &str) -> bool {
+    without_placeholders(text.trim_matches(['"', '>', ';'])).is_some_and(|rest| {
+        rest.contains(['.', '/'])
+            && rest.chars().all(|it| it.is_alphanumeric() || "./_-".contains(it))
+    })
 }
 
 #[cfg(test)]
@@ -133,5 +171,33 @@ mod tests {
         assert_eq!(of("cp {} out").as_deref(), Some("cp {} out"));
         assert_eq!(of("sh -c $HEADROOM_LINE").as_deref(), Some("sh -c $HEADROOM_LINE"));
         assert_eq!(of("cp {}.txt out"), None);
+    }
+
+    #[test]
+    fn a_placeholder_that_would_stay_is_refused_and_other_braces_are_not() {
+        let words = |line: &str| line.split('|').map(str::to_owned).collect::<Vec<_>>();
+        for line in [
+            "mv|{}|{}.bak",
+            "mv|{}|{} (copy)",
+            "convert|{}|{.}.png",
+            "cp|{}|{#}",
+            "sort|-o|out/{/}",
+            "train|{}|--out={}",
+            "gcc|-c|{}.c|-o|{}",
+            r#"sh|-c|mv "$HEADROOM_LINE" "{}.bak""#,
+        ] {
+            assert!(command(words(line)).is_err(), "{line}");
+        }
+        for line in [
+            "find|{}|-exec|touch|{}.seen|;",
+            r#"sh|-c|find "$HEADROOM_LINE" -exec mv {} {}.bak ';'"#,
+            "sh|-c|echo ${#} $1|sh|{}",
+            "awk|/^#/{} {print}|{}",
+            "jq|.a // {}|{}",
+            "python3|-c|print('{}.txt'.format({}))|{}",
+            r#"train|{"layers": {}}|{}"#,
+        ] {
+            assert_eq!(command(words(line)).ok(), Some(words(line)));
+        }
     }
 }
