@@ -1,7 +1,7 @@
 """Runs jobs and Python functions on a Headroom cluster."""
 
 from ._client import Client
-from ._errors import ApiError, HeadroomError, JobFailed, RemoteTraceback, Unreachable
+from ._errors import ApiError, HeadroomError, IncompleteResults, JobFailed, RemoteTraceback, Unreachable
 from ._executor import Executor
 from ._job import Job
 from ._options import Options
@@ -12,6 +12,7 @@ __all__ = [
     "Client",
     "Executor",
     "HeadroomError",
+    "IncompleteResults",
     "Job",
     "JobFailed",
     "Options",

@@ -1,19 +1,18 @@
 """Submits jobs."""
 
 import os
-import tempfile
 import uuid
 from collections.abc import Mapping, Sequence
-from pathlib import Path
+from contextlib import closing
+from pathlib import PurePosixPath
 from typing import IO
 from urllib.parse import quote
 
-from . import _files, _registry_login, _sign_in
+from . import _glob, _sign_in
 from ._http import Json
+from ._inputs import Inputs, send
 from ._job import Job
 from ._options import Options
-
-ARCHIVE_ENDINGS = (".tar", ".tar.gz", ".tgz", ".tar.zst")
 
 
 class Client:
@@ -59,13 +58,38 @@ class Client:
         outputs = [outputs] if isinstance(outputs, str) else list(outputs)
         if array is not None and array < 1:
             raise ValueError(f"an array needs at least one task, not {array}")
-        uris = [
-            {**uri, "quiet": True, "temporary": True, "keep": outputs} for uri in self._inputs(options, files or {})
-        ]
+        with closing(self._snapshot(options)) as inputs:
+            return self._submit(
+                command, options, inputs, name=name, outputs=outputs, files=files, array=array, checkpoint=checkpoint
+            )
+
+    def _snapshot(self, options: Options) -> Inputs:
+        return Inputs(self._transport, options)
+
+    def _submit(
+        self,
+        command: str | Sequence[str],
+        options: Options,
+        inputs: Inputs,
+        *,
+        outputs: list[str],
+        files: Mapping[str, IO[bytes]] | None,
+        array: int | None,
+        name: str | None = None,
+        checkpoint: str | None = None,
+    ) -> Job:
+        uris = inputs.uris()
+        for path, file in (files or {}).items():
+            uris.append({"value": send(self._transport, file), "output_file": path, "extract": False})
+        # A node removes the inputs that a task has not changed, except these. A glob is not meant to match inputs.
+        keep = [str(PurePosixPath(path)) for path in outputs if not _glob.is_glob(path)]
+        if checkpoint:
+            keep.append(str(PurePosixPath(checkpoint)))
+        uris = [{**uri, "quiet": True, "temporary": True, "keep": keep} for uri in uris]
         program = {"shell": command} if isinstance(command, str) else {"argv": list(command)}
         task: Json = {"command": {**program, "environment": dict(options.env), "uris": uris}}
         if options.image:
-            task["container"] = {"image": self._image(options.image)}
+            task["container"] = {"image": inputs.image()}
         if options.max_time_s:
             task["max_completion_ms"] = round(options.max_time_s * 1000)
         cpus = 1 if options.cpus is None else options.cpus
@@ -88,20 +112,3 @@ class Client:
             "job": {"tasks": [described]},
         }
         return Job(self._transport, self._transport.json("POST", "/v1/jobs", body={"specification": specification}))
-
-    def _upload(self, file: IO[bytes]) -> str:
-        return str(self._transport.json("POST", "/v1/inputs", body=file)["uri"])
-
-    def _inputs(self, options: Options, files: Mapping[str, IO[bytes]]) -> list[Json]:
-        uris: list[Json] = []
-        if options.directory is not None:
-            with tempfile.TemporaryFile() as archive:
-                _files.pack(Path(options.directory), archive)
-                uris.append({"value": self._upload(archive), "output_file": ".headroom-folder.tar"})
-        return uris + [{"value": self._upload(it), "output_file": name, "extract": False} for name, it in files.items()]
-
-    def _image(self, image: str) -> Json:
-        if image.startswith(".") or os.path.isabs(image) or image.endswith(ARCHIVE_ENDINGS):
-            with open(image, "rb") as archive:
-                return {"reference": self._upload(archive)}
-        return {"reference": image, "login": _registry_login.for_image(image)}

@@ -1,4 +1,8 @@
-"""The exceptions of this package."""
+"""The exceptions and warnings of this package."""
+
+import inspect
+import warnings
+from pathlib import Path
 
 
 class HeadroomError(Exception):
@@ -25,5 +29,24 @@ class JobFailed(HeadroomError):
         self.exit_code = exit_code
 
 
+class IncompleteResults(HeadroomError):
+    """`Job.fetch` has copied the files in `fetched`. `missing` has a sentence for each result that it has not."""
+
+    def __init__(self, message: str, fetched: list[Path], missing: list[str]) -> None:
+        super().__init__(message)
+        self.fetched = fetched
+        self.missing = missing
+
+
 class RemoteTraceback(Exception):
     """The `__cause__` of an exception that a function has raised on a node."""
+
+
+def warn(message: str) -> None:
+    """The warning names the line that has called this package."""
+    level = 1
+    frame = inspect.currentframe()
+    while frame and frame.f_globals.get("__name__", "").startswith("headroom_cluster."):
+        frame = frame.f_back
+        level += 1
+    warnings.warn(message, stacklevel=level)

@@ -11,7 +11,7 @@ from contextlib import closing
 from typing import IO, Any
 from urllib.parse import urlencode, urlsplit
 
-from ._errors import ApiError, HeadroomError, Unreachable
+from ._errors import ApiError, HeadroomError, Unreachable, warn
 
 Json = dict[str, Any]
 
@@ -22,6 +22,9 @@ RETRY_PAUSE_S = 0.25
 # A wrong address should be reported soon, but a running `map` should survive a reboot of the allocator.
 FIRST_CALL_TIMEOUT_S = 10
 LATER_CALL_TIMEOUT_S = 600
+WARN_AFTER_S = 30
+# A standby's redirection, and what the allocator or a proxy answers while none leads.
+TEMPORARY_STATUSES = (307, 502, 503, 504)
 
 
 class Transport:
@@ -34,7 +37,7 @@ class Transport:
         self._leader = self._addresses[0]
         self._tls = tls
         self._headers = {"Authorization": f"Bearer {token}"} if token else {}
-        self._timeout_s = FIRST_CALL_TIMEOUT_S
+        self._has_connected = False
 
     def json(self, method: str, path: str, query: Json | None = None, body: Json | IO[bytes] | None = None) -> Json:
         answer = io.BytesIO()
@@ -47,7 +50,8 @@ class Transport:
     ) -> Mapping[str, str]:
         """Writes the answer's body to `into`, and returns its headers in lower case."""
         target = f"{path}?{urlencode(query)}" if query else path
-        deadline = None
+        failed_at = None
+        has_warned = False
         tries = 0
         while True:
             address = self._leader
@@ -55,20 +59,28 @@ class Transport:
             try:
                 status, headers = self._send(address, method, target, body, into)
             except ssl.SSLCertVerificationError as error:
-                raise HeadroomError(f"{address} is not the cluster that you trust: {error.verify_message}") from None
+                problem = f"{address} is not the cluster that you trust: {error.verify_message}"
+                # Later, it is most likely the login page of another network. Nothing was sent to it.
+                if not self._has_connected:
+                    raise HeadroomError(problem) from None
             except (OSError, http.client.HTTPException) as error:
                 problem = str(error)
             else:
                 if status == 200:
-                    self._timeout_s = LATER_CALL_TIMEOUT_S
+                    self._has_connected = True
                     return headers
                 problem = _message(into) or f"it answers {status}"
-                if status not in (307, 503):
+                if status not in TEMPORARY_STATUSES:
                     raise ApiError(status, problem)
                 location = urlsplit(headers.get("location", "")).netloc
-            deadline = deadline or time.monotonic() + self._timeout_s
-            if time.monotonic() > deadline:
-                raise Unreachable(f"the allocator at {address} is not available: {problem}")
+            failed_at = failed_at or time.monotonic()
+            failing_s = time.monotonic() - failed_at
+            message = f"the allocator at {address} is not available: {problem}"
+            if failing_s > (LATER_CALL_TIMEOUT_S if self._has_connected else FIRST_CALL_TIMEOUT_S):
+                raise Unreachable(message)
+            if failing_s > WARN_AFTER_S and not has_warned:
+                has_warned = True
+                warn(f"{message}; trying again")
             tries += 1
             self._leader = location or self._addresses[tries % len(self._addresses)]
             time.sleep(RETRY_PAUSE_S)

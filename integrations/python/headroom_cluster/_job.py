@@ -2,22 +2,19 @@
 
 import io
 import os
-import tempfile
 import time
-import warnings
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 from typing import IO, Literal
 
-from . import _files
-from ._errors import ApiError, HeadroomError, JobFailed
+from ._errors import ApiError, HeadroomError, IncompleteResults, JobFailed, warn
+from ._fetch import Fetch, Task
 from ._http import Json, Transport
+from ._results import RECURRING_KINDS, ResultReader, Results, why_missing
 
 FINAL_STATES = ("JOB_STATE_SUCCEEDED", "JOB_STATE_FAILED", "JOB_STATE_CANCELLED")
 MAX_WAIT_S = 5.0
-MAX_POLL_PAUSE_S = 1.0
-# The node repeats an upload that has failed.
-STORE_PROBLEM_TIMEOUT_S = 120
 MAX_QUOTED_CHARS = 2000
 MAX_QUOTED_NODES = 5
 
@@ -54,56 +51,56 @@ class Job:
             found = self._transport.json("GET", f"{self._path}/wait", {**self._select(index), "timeout_ms": wait_ms})
             record = found["job" if index is None else "task"]
             if record["state"] == "JOB_STATE_SUCCEEDED":
+                self._warn_about_inputs(found["job"])
                 return
             if record["state"] in FINAL_STATES:
-                raise self._failure(record)
+                raise self._failure(record, found["job"])
             if time.monotonic() >= deadline:
                 raise TimeoutError(f"{self.name} has not finished within {timeout} s")
             # It may wait for ever, for example if it is too large for every node.
             if found["job"]["state"] == "JOB_STATE_WAITING" and not self._has_warned:
                 self._has_warned = True
-                warnings.warn(self.why(), stacklevel=2)
+                warn(self.why())
 
     def logs(self, stream: Literal["stdout", "stderr"] = "stdout", *, index: int | None = None) -> str:
         """What the latest attempt has written so far."""
         return self._read_log({**self._select(index), "file": stream})
 
     def fetch(self, directory: str | os.PathLike[str] = ".", *, index: int | None = None) -> list[Path]:
-        """Copies the outputs of all tasks that have succeeded, and returns their paths.
+        """Copies the outputs as `headroom job fetch JOB DIRECTORY` does, and returns the paths of their files.
 
-        Those of a whole array go into a directory for each index. Files of the same names are replaced.
+        Those of a whole array go into a directory for each index, and earlier results there move to a hidden one.
+        What an unsuccessful task has left gets the ending `.partial`. If a result is missing or partial, all others
+        are copied, and then `IncompleteResults` is raised. With `index`, it first waits for that task.
         """
         if not self._outputs:
             raise HeadroomError(f"{self.name} has no results; submit it with `outputs`")
-        fetched = []
-        for one in self._succeeded() if index is None else [index]:
-            folder = Path(directory, "" if one == index else str(one))
-            for output in self._outputs:
-                with tempfile.TemporaryFile() as archive:
-                    self.read_result(output, archive, index=one)
-                    fetched += _files.unpack(archive, folder)
-        return fetched
+        if index is not None:
+            with suppress(JobFailed):
+                self.wait(index=index)
+        found = self._transport.json("GET", self._path, self._select(index))
+        job = found["job"]
+        self._warn_about_inputs(job)
+        fetch = Fetch(ResultReader(self._transport, self._path), job, Path(directory))
+        if index is not None or ("task" in found and "index" not in found["task"]):
+            return fetch.copy([Task(job, found["task"], has_folder=False)])
+        tasks = [Task(job, record, has_folder=True) for record in self._tasks()]
+        if not tasks:
+            sentence = f"the results of {self.name} have expired or were deleted"
+            raise IncompleteResults(sentence, [], [sentence])
+        fetch.prepare(tasks)
+        return fetch.copy(tasks)
 
     def read_result(self, output: str, into: IO[bytes], *, index: int | None = None) -> None:
-        """Waits until the store has one of the outputs, and writes it as a tar archive."""
-        pause_s = 0.1
-        healthy_at = time.monotonic()
-        while True:
-            task = self._transport.json("GET", self._path, self._select(index))["task"]
-            attempt = (task["attempts"] or [{}])[-1]
-            if attempt.get("has_stored_results"):
-                break
-            if task["state"] != "JOB_STATE_SUCCEEDED":
-                self.wait(index=index)
-            elif attempt.get("results_expire_ms", 0) < time.time() * 1000:
-                raise HeadroomError(f"the results of {task['task_id']} have expired, or are another user's")
-            if not attempt.get("store_problem"):
-                healthy_at = time.monotonic()
-            elif time.monotonic() - healthy_at > STORE_PROBLEM_TIMEOUT_S:
-                raise HeadroomError(f"the results of {task['task_id']} are not stored: {attempt['store_problem']}")
-            time.sleep(pause_s)
-            pause_s = min(pause_s * 1.5, MAX_POLL_PAUSE_S)
-        self._transport.call("GET", f"{self._path}/result", into, {**self._select(index), "output": output})
+        """Waits until the task has succeeded and the store has one of its outputs, and writes that as a tar archive."""
+        if output not in self._outputs:
+            raise HeadroomError(f"{self.name} has no output {output!r} that you may read")
+        results = self._successful_results(index)
+        reader = ResultReader(self._transport, self._path)
+        results = reader.wait_for_upload(results, output)
+        if why := why_missing(results, output):
+            raise HeadroomError(f"cannot read {output} of {results.attempt['task_id']}: {why}")
+        reader.read(results, output, into)
 
     def cancel(self) -> None:
         """Kills its tasks. It is no error if they have finished."""
@@ -120,13 +117,29 @@ class Job:
     def _select(self, index: int | None) -> Json:
         return {"task": "" if index is None else f"{self.name}-{index}"}
 
-    def _succeeded(self) -> Iterator[int | None]:
-        query = {"states": "succeeded", "page_size": 1000, "page": 0}
+    def _warn_about_inputs(self, job: Json) -> None:
+        for warning in job.get("input_warnings", []):
+            warn(f"{self.name}: {warning}")
+
+    def _successful_results(self, index: int | None) -> Results:
+        while True:
+            found = self._transport.json("GET", self._path, self._select(index))
+            task = found.get("task")
+            if task is None:
+                raise HeadroomError(f"{self.name} has several tasks; name one with `index`")
+            results = Results.of(task)
+            is_current = task["state"] == "JOB_STATE_SUCCEEDED" or found["job"]["kind"] in RECURRING_KINDS
+            if is_current and results and results[0].has_succeeded():
+                return results[0]
+            if task["state"] == "JOB_STATE_SUCCEEDED":
+                raise HeadroomError(f"the results of {task['task_id']} have expired or were deleted")
+            self.wait(index=index)
+
+    def _tasks(self) -> Iterator[Json]:
+        query = {**self._select(None), "page_size": 1000, "page": 0}
         while True:
             page = self._transport.json("GET", f"{self._path}/tasks", query)
-            if not page["tasks"] and not query["page"]:
-                raise HeadroomError(f"no task of {self.name} has succeeded; `wait` says why")
-            yield from (task.get("index") for task in page["tasks"])
+            yield from page["tasks"]
             if not page["next_page"]:
                 return
             query["page"] = page["next_page"]
@@ -136,11 +149,15 @@ class Job:
         self._transport.call("GET", f"{self._path}/logs", text, query)
         return text.getvalue().decode(errors="replace")
 
-    def _failure(self, record: Json) -> JobFailed:
+    def _failure(self, record: Json, job: Json) -> JobFailed:
         result = record.get("result", {})
         attempt = result.get("attempt")
-        message = f"{self.name} was cancelled"
-        if attempt and (record["state"] == "JOB_STATE_FAILED" or attempt["state"] == "TASK_STATE_ERROR"):
+        # A task that never started may have been stopped by its job's problem.
+        problem = result.get("problem") or (not attempt and job.get("result", {}).get("problem"))
+        message = f"{self.name} {'has failed' if record['state'] == 'JOB_STATE_FAILED' else 'was cancelled'}"
+        if problem:
+            message = f"{self.name} has failed: {problem}"
+        elif attempt and (record["state"] == "JOB_STATE_FAILED" or attempt["state"] == "TASK_STATE_ERROR"):
             how = attempt["message"] or f"exit code {result['exit_code']}"
             message = f"{attempt['task_id']} has failed on {attempt['hostname']}: {how}"
             try:

@@ -1,7 +1,7 @@
 """Where and with what the tasks of a job run."""
 
 import os
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
 
@@ -18,7 +18,9 @@ class Options:
     image: str | None = None
     """Such as `python:3.12`, or the path of an archive of `docker save`."""
     directory: str | os.PathLike[str] | None = None
-    """It is uploaded without what .gitignore excludes, and the tasks run in it."""
+    """It is uploaded without what Git ignores, and the tasks run in it."""
+    upload: Sequence[str | os.PathLike[str]] = ()
+    """Further files and whole folders, each as `PATH` or `PATH:NAME`."""
     env: Mapping[str, str] = field(default_factory=dict)
     role: str = "*"
     retries: int = 0

@@ -1,0 +1,105 @@
+"""Chooses the files of a folder that a job gets, as `headroom run` does, and packs them."""
+
+import functools
+import itertools
+import os
+import tarfile
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import IO
+
+from ._errors import HeadroomError
+from ._gitignore import IgnoreRules, tracked_despite_rules
+
+MAX_INPUT_BYTES = 16 << 30
+# Nobody misses these.
+NOT_REPORTED = (".git", "__pycache__")
+MAX_NAMED = 8
+
+
+class Folder:
+    """With `is_checkout`, it has what a checkout would have, and new files. Otherwise it has all."""
+
+    def __init__(self, root: Path, *, is_checkout: bool) -> None:
+        self._root = root.resolve()
+        rules = IgnoreRules() if is_checkout else None
+        self._paths = {path.relative_to(self._root) for path in _walk(self._root, rules)}
+        if is_checkout:
+            for path in tracked_despite_rules(self._root):
+                self._paths.update(it for it in (path, *path.parents[:-1]) if os.path.lexists(self._root / it))
+
+    def combine_with(self, is_uploaded: Callable[[Path], bool]) -> list[str]:
+        """Drops the links in whose place uploads go, and says what the task will lack in spite of those."""
+        self._paths -= {path for path in self._paths if is_uploaded(path) and (self._root / path).is_symlink()}
+        children: set[Path] = set()
+        links = []
+        for path in [Path(), *sorted(self._paths)]:
+            source = self._root / path
+            if source.is_symlink():
+                if _leads_out(path, Path(self._link_target(path))):
+                    links.append(f"{path.as_posix()} -> {source.readlink()}")
+            elif source.is_dir():
+                children.update(path / name for name in os.listdir(source) if name not in NOT_REPORTED)
+        left_out = [
+            path.as_posix() + ("/" if (self._root / path).is_dir() else "")
+            for path in sorted(children - self._paths)
+            if not is_uploaded(path)
+        ]
+        notes = {"leaves out": left_out, "has links that lead out of it:": links}
+        return [f"{what} {_list(paths)}" for what, paths in notes.items() if paths]
+
+    def pack(self, name: Path, into: IO[bytes]) -> None:
+        """`name` is its path in the sandbox."""
+        if sum((self._root / path).lstat().st_size for path in self._paths) > MAX_INPUT_BYTES:
+            raise HeadroomError(f"{self._root} has more than 16 GiB; leave files out with .gitignore")
+        with tarfile.open(fileobj=into, mode="w", format=tarfile.GNU_FORMAT) as archive:
+            for path in [Path(), *sorted(self._paths)]:
+                if (name / path).parts:
+                    for_node = functools.partial(self._for_node, path)
+                    archive.add(self._root / path, (name / path).as_posix(), recursive=False, filter=for_node)
+
+    def _for_node(self, path: Path, entry: tarfile.TarInfo) -> tarfile.TarInfo:
+        entry.mode = mode_for_node(entry.mode)
+        if entry.issym():
+            entry.linkname = self._link_target(path)
+        return entry
+
+    def _link_target(self, link: Path) -> str:
+        """An absolute link to something that is sent becomes relative, so that it works on the node."""
+        target = os.readlink(self._root / link)
+        if Path(target).is_relative_to(self._root):
+            inner = Path(target).relative_to(self._root)
+            if inner in self._paths or not inner.parts:
+                return Path(os.path.relpath(target, self._root / link.parent)).as_posix()
+        return target
+
+
+def mode_for_node(mode: int) -> int:
+    # Windows does not say which files are programs.
+    return 0o755 if os.name == "nt" else mode & 0o777
+
+
+def _walk(folder: Path, rules: IgnoreRules | None) -> Iterator[Path]:
+    if rules:
+        rules = rules.enter(folder)
+    for path in folder.iterdir():
+        is_folder = path.is_dir() and not path.is_symlink()
+        if rules and (path.name == ".git" or rules.ignores(path, is_folder)):
+            continue
+        # This client also runs on macOS and Windows, whose virtual environments work on no node.
+        if rules and is_folder and (path / "pyvenv.cfg").exists():
+            continue
+        if is_folder or path.is_symlink() or path.is_file():
+            yield path
+        if is_folder:
+            yield from _walk(path, rules)
+
+
+def _leads_out(link: Path, target: Path) -> bool:
+    climbs = list(itertools.takewhile(lambda step: step == "..", target.parts))
+    return bool(target.anchor) or len(climbs) >= len(link.parts)
+
+
+def _list(paths: list[str]) -> str:
+    named = ", ".join(paths[:MAX_NAMED])
+    return named if len(paths) <= MAX_NAMED else f"{named} and {len(paths) - MAX_NAMED} more"
