@@ -1,9 +1,14 @@
 """A map in which one task waits in the middle of its chunk until it is preempted, three times."""
 
 import os
+import sys
 import time
 
-from headroom_cluster import Client, Executor, HeadroomError
+from headroom_cluster import Client, Executor, HeadroomError, _http
+
+# The allocator stays away until a call has timed out, and a warning has said so.
+_http.LATER_CALL_TIMEOUT_S = 1
+sys.stderr = sys.stdout
 
 
 def square(number: int) -> int:

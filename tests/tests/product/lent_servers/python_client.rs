@@ -29,13 +29,21 @@ fn the_python_client_passes_its_tests() {
         "echo '{token}' > token; echo '{ca}' > ca; ADDRESS={} python /mnt/tests/python/client.py -v",
         cluster.address()
     );
-    let done = cluster.laptop.shell("ann").spawn(&line).done_within(LONG);
-    assert_eq!(done.code, 0, "{}", done.err);
+    let client = cluster.laptop.shell("ann").spawn(&line);
+    // Bob has both clients.
+    let invitation = cluster.operator().out("headroom invite --person bob");
+    let files = cluster.laptop.shell("bob").spawn(&format!(
+        "PATH=/mnt/client/venv/bin:$PATH; python -m headroom_cluster sign-in <<'END'\n{invitation}\nEND
+        python /mnt/tests/python/files.py"
+    ));
+    let client = client.done_within(2 * LONG);
+    let files = files.done_within(2 * LONG);
+    assert_eq!((client.code, files.code), (0, 0), "{}\n{}", client.err, files.err);
 }
 
 #[test]
 #[ignore = "cargo xtask test python"]
-fn a_map_is_right_after_three_preemptions_and_a_restart_of_the_allocator() {
+fn a_map_is_right_after_three_preemptions_and_an_outage_of_the_allocator() {
     let mut cluster = start();
     let mut map =
         cluster.laptop.shell("ann").spawn("exec python -u /mnt/tests/python/preempted_map.py");
@@ -43,6 +51,8 @@ fn a_map_is_right_after_three_preemptions_and_a_restart_of_the_allocator() {
         map.wait_for_output(&format!("attempt {attempt} waits"), LONG);
         cluster.operator().out("headroom lending off; headroom lending on");
     }
+    cluster.kill_allocator();
+    map.wait_for_output("still waiting for", LONG);
     cluster.start_allocator();
     let done = map.done_within(LONG);
     assert!(done.out.contains("10000 results are right"), "{done:?}");
