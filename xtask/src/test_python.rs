@@ -11,13 +11,12 @@ pub(crate) const PYTORCH_WORD: &str = "pytorch";
 const MODULE: &str = "lent_servers";
 const TOOLS: [&str; 3] = ["mypy==2.5.0", "ruff==0.17.8", "openapi-spec-validator==0.7.2"];
 /// The cluster has no route to an index of packages.
-const WHEELS: [&str; 5] =
-    ["cloudpickle==3.1.2", "pathspec==1.0.4", "flit_core==3.12.0", "numpy==2.3.5", "uv==0.14.0"];
+const WHEELS: [&str; 4] = ["cloudpickle==3.1.2", "flit_core==3.12.0", "numpy==2.3.5", "uv==0.14.0"];
 /// Names a wheel to test in place of the sources.
 pub(crate) const WHEEL: &str = "HEADROOM_TEST_WHEEL";
 pub(crate) const CLIENT: &str = "integrations/python";
 /// All Python that is linted and type-checked.
-const SOURCES: [&str; 7] = [
+const SOURCES: [&str; 8] = [
     "integrations/python/headroom_cluster",
     "benches/python",
     "examples/checkpoints",
@@ -25,6 +24,7 @@ const SOURCES: [&str; 7] = [
     "tests/images",
     "tests/python",
     "tests/slurm/clients",
+    "tests/upgrade",
 ];
 const IMAGE_SCRIPT: &str = include_str!("../../tests/images/python_image.sh");
 

@@ -8,19 +8,21 @@ use std::{
 
 use anyhow::{Context as _, Result, ensure};
 
-use crate::{ignored_tests, install, workspace};
+use crate::{ignored_tests, install, test_store, workspace};
 
 pub(crate) const WORD: &str = "upgrade";
 /// Names that binary, if you have it.
 const PROGRAM: &str = "HEADROOM_EARLIER_PROGRAM";
 /// Names its package.
 const PACKAGE: &str = "HEADROOM_EARLIER_PACKAGE";
-/// The commit that introduced registry format 6.
-const COMMIT: &str = "cbae714";
+/// Release 0.6.0, with registry format 8.
+const COMMIT: &str = "70db917d";
 
 pub(crate) fn run() -> Result<()> {
     let program = env::var_os(PROGRAM).map_or_else(unpack, |path| Ok(path.into()))?;
-    ignored_tests::run("releases", "earlier_binary", 1, &[(PROGRAM, program)])
+    let variables = [(PROGRAM, std::path::absolute(program)?), test_store::seaweedfs()?];
+    ignored_tests::run("releases", "earlier_binary", 1, &variables)?;
+    ignored_tests::run("lent_servers", "store::upgrade::", 1, &variables)
 }
 
 fn unpack() -> Result<PathBuf> {

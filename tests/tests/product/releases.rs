@@ -7,6 +7,7 @@
 mod earlier_binary;
 mod record;
 mod said;
+mod scripts;
 mod stored;
 
 use headroom_tests::{Cluster, Daemon, Json, Settings, Workspace, can_run, program, wait_or};

@@ -1,9 +1,11 @@
 //! Results and output outlive their nodes, in the allocator's directory or in a bucket.
 
 mod backups;
+mod large_arrays;
 mod ownership;
 mod requests;
 mod space;
+mod upgrade;
 
 use super::with_one_node;
 use headroom_tests::{LONG, ReferenceCluster, Started};
