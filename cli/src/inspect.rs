@@ -76,7 +76,7 @@ struct Checkpoint {
     size_bytes: u64,
     /// Why the last try to save one has failed.
     problem: Option<String>,
-    /// Why the task has not started from its newest one.
+    /// Why the task starts from less than it has written.
     fallback: Option<String>,
 }
 

@@ -74,15 +74,14 @@ enum UploadError {
 }
 
 impl UploadError {
-    /// Whether a checkpoint might be stored without its outputs. A broken connection is no reason to give those up.
+    /// Whether a checkpoint might be stored without its outputs. A broken connection or a full store passes, and so is no
+    /// reason to give those up.
     fn may_be_caused_by_outputs(&self, is_running: bool) -> bool {
         match self {
             Self::Pack(_) | Self::Store(StoreError::Read(_) | StoreError::Checksum) => {
                 is_running || !self.is_temporary()
             }
-            Self::Store(StoreError::Call(status)) => {
-                [Code::OutOfRange, Code::ResourceExhausted].contains(&status.code())
-            }
+            Self::Store(StoreError::Call(status)) => status.code() == Code::OutOfRange,
             _ => false,
         }
     }

@@ -89,7 +89,7 @@ pub(super) fn checkpoint_out(checkpoints: &Checkpoints) -> v1::CheckpointState {
         fallback: match checkpoints.fallback {
             Some(fallback) => fallback.to_string(),
             None if is_missing => "the store has lost its newest checkpoint".to_owned(),
-            None => String::new(),
+            None => checkpoints.warning.clone(),
         },
     }
 }

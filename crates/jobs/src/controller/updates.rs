@@ -292,7 +292,7 @@ fn record(
             if is_new {
                 // Its client decides on the job, and may have done so already.
                 let counts = job.result().is_none_or(|result| result.outcome == Outcome::Succeeded);
-                job.add_result(&attempt, counts && !job.has_spec(), cx.store_until_ms);
+                job.add_result(&attempt, counts && !job.has_spec(), "", cx.store_until_ms);
             }
             continue;
         };
@@ -308,6 +308,13 @@ fn record(
             && attempt.handle.is_some_and(|handle| may_adopt(job, position, handle));
         // A task that is killed for a restart may exit with 0.
         let counts = (is_own || is_late_success) && !job.tasks.get(position).is_outdated();
+        // Its results may rest on a checkpoint that has lacked something.
+        let warning = match &job.tasks.get(position).checkpoints {
+            Some(checkpoints) if job.attempts.starts_of(&attempt.task_id) > 1 => {
+                checkpoints.warning.clone()
+            }
+            _ => String::new(),
+        };
         if is_own || is_late_success {
             detach(job, position);
             exits::settle(job, cx, position, &attempt, ran);
@@ -316,7 +323,7 @@ fn record(
         }
         let is_last = job.tasks.get(position).outcome().is_some() || job.awaits_schedule(position);
         if counts && has_succeeded || (is_new || counts) && is_last {
-            job.add_result(&attempt, counts, cx.store_until_ms);
+            job.add_result(&attempt, counts, &warning, cx.store_until_ms);
         }
     }
     positions.into_iter().for_each(|position| job.requeue(position));

@@ -80,7 +80,13 @@ impl Job {
     }
 
     /// Has what an attempt has left be uploaded and kept. `counts`: its exit has decided on its task.
-    pub(crate) fn add_result(&mut self, attempt: &Attempt, counts: bool, until_ms: u64) {
+    pub(crate) fn add_result(
+        &mut self,
+        attempt: &Attempt,
+        counts: bool,
+        warning: &str,
+        until_ms: u64,
+    ) {
         let outputs = &self.summary().outputs;
         // A stray attempt, as on a node that was taken for lost, hides no other one's results.
         if outputs.is_empty() || !counts && self.results.find(&attempt.task_id, None).is_some() {
@@ -89,7 +95,12 @@ impl Job {
         if let Some(result) = TaskResult::due(attempt, outputs, until_ms) {
             let sequence = self.header.sequence;
             let replaced_in = (!counts).then_some(sequence);
-            self.results.add(TaskResult { sequence, replaced_in, ..result });
+            self.results.add(TaskResult {
+                sequence,
+                replaced_in,
+                warning: warning.into(),
+                ..result
+            });
         }
     }
 

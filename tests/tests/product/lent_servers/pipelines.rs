@@ -89,7 +89,7 @@ fn each_run_of_a_cron_job_can_be_fetched(ann: Shell<'_>) {
 
 fn a_checkpoint_is_saved_at_every_stop(ann: Shell<'_>) {
     ann.out(&format!(
-        "headroom run {SMALL} --queue -n long --checkpoint state -o rows sh -c 'echo $HEADROOM_ATTEMPT | tee -a rows state/n
+        "headroom run {SMALL} --queue -n long --checkpoint state -o rows sh -c 'ln -sf /etc/hosts state; echo $HEADROOM_ATTEMPT | tee -a rows state/n
         [ $HEADROOM_ATTEMPT = 3 ] || sleep 600'"
     ));
     ann.until("headroom logs long | grep -x 1");
@@ -99,6 +99,7 @@ fn a_checkpoint_is_saved_at_every_stop(ann: Shell<'_>) {
     ann.until("headroom job fetch long --checkpoint; grep 2 long/state/n");
     let rows = "headroom job retry long >&2; headroom wait long >&2; headroom job fetch long >&2; xargs < long/rows";
     assert_eq!(ann.out(rows), "1 2 3");
+    ann.out("headroom inspect long | grep 'a checkpoint was incomplete: .*state/hosts'");
 }
 
 #[test]

@@ -13,6 +13,8 @@ use headroom_allocator_core::time::Time;
 use std::time::Duration;
 
 const EMPTY: &str = "the directory is empty";
+/// One record has the checkpoints of up to 128 tasks.
+const MAX_WARNING_BYTES: usize = 160;
 
 pub(super) fn note_output(stored: &mut Stored, answer: Uploaded, until_ms: u64) {
     match answer {
@@ -45,7 +47,9 @@ pub(super) fn note_result(
                 );
             }
             if is_due {
-                result.warning = packed.warning.into();
+                let warnings =
+                    [&*result.warning, &packed.warning].into_iter().filter(|it| !it.is_empty());
+                result.warning = warnings.collect::<Vec<_>>().join("; ").into();
                 result.until_ms = until_ms;
             }
         }),
@@ -72,14 +76,12 @@ pub(super) fn note_checkpoint(job: &mut Job, upload: &Upload, answer: Uploaded, 
     let is_requested =
         is_final_answer && checkpoints.awaited.take().is_some_and(|it| it.is_requested);
     let mut is_new = false;
-    let mut is_stored = false;
     match answer {
         Uploaded::Archives(mut packed) => match packed.archives.pop() {
             Some(archive) => {
                 job.launches
                     .entry(handle)
                     .and_modify(|launch| launch.saving.version = packed.version);
-                is_stored = true;
                 is_new = checkpoints.add(Checkpoint {
                     archive,
                     handle,
@@ -88,15 +90,17 @@ pub(super) fn note_checkpoint(job: &mut Job, upload: &Upload, answer: Uploaded, 
                     open_files: packed.open_files,
                     failed_starts: 0,
                 });
-                checkpoints.problem = packed.warning;
+                checkpoints.problem.clear();
+                if !packed.warning.is_empty() {
+                    let end = packed.warning.floor_char_boundary(MAX_WARNING_BYTES);
+                    checkpoints.warning =
+                        format!("a checkpoint was incomplete: {}", &packed.warning[..end]);
+                }
             }
             None => EMPTY.clone_into(&mut checkpoints.problem),
         },
         Uploaded::Refused(problem) | Uploaded::Failed(problem) => checkpoints.problem = problem,
-        Uploaded::Unchanged | Uploaded::Output(_) => {
-            is_stored = true;
-            checkpoints.problem.clear();
-        }
+        Uploaded::Unchanged | Uploaded::Output(_) => checkpoints.problem.clear(),
     }
     let problem = checkpoints.problem.clone();
     job.tasks.update(position, |task| task.checkpoints = Some(checkpoints));
@@ -113,7 +117,7 @@ pub(super) fn note_checkpoint(job: &mut Job, upload: &Upload, answer: Uploaded, 
         return is_new;
     }
     // It would repeat the same work for ever.
-    if is_requested && !is_stored && job.tasks.get(position).phase == Phase::Waiting {
+    if is_requested && job.tasks.get(position).phase == Phase::Waiting {
         let task_id = &upload.task_id;
         job.fail_task(
             position,
