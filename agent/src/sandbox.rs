@@ -2,6 +2,7 @@
 
 pub mod archive;
 pub(crate) mod cache_entry;
+pub mod content;
 pub mod fetcher;
 pub mod removal;
 pub(crate) mod spare;

@@ -4,7 +4,7 @@
 //! This runs as the agent's user, so every path is resolved beneath the sandbox.
 
 use super::{Uri, archive::Kind};
-use crate::sys::safe_path;
+use crate::{sandbox::content, sys::safe_path};
 use nix::{
     fcntl::{AtFlags, OFlag},
     sys::stat::{SFlag, fstatat},
@@ -14,7 +14,7 @@ use std::{
     collections::HashMap,
     fs::File,
     io,
-    os::fd::OwnedFd,
+    os::{fd::OwnedFd, unix::fs::MetadataExt as _},
     path::{Component, Path, PathBuf},
     time::{Duration, SystemTime},
 };
@@ -32,28 +32,32 @@ pub(super) fn unchanged_time() -> SystemTime {
 /// `input` cannot be read.
 pub fn remove_copies(uri: &Uri, input: &File, sandbox: &OwnedFd) -> io::Result<()> {
     let name = uri.file_name().map_err(io::Error::other)?;
-    let remove = |path: &Path, bytes, modified_s| {
-        let path: PathBuf = path.components().filter(|it| *it != Component::CurDir).collect();
-        if !uri.keeps(&path) {
-            remove_if_unchanged(sandbox, &path, bytes, modified_s);
-        }
-    };
     match uri.archive_kind(&name) {
-        None => remove(Path::new(&name), input.metadata()?.len(), UNCHANGED_S),
+        None => {
+            if let Some(copy) = Candidate::open(uri, sandbox, Path::new(&name), UNCHANGED_S)
+                && content::is_equal(&copy.file, input)?
+            {
+                copy.remove();
+            }
+        }
         Some(Kind::Tar) => {
-            let mut sizes = HashMap::new();
+            // By path. A hard link is unchanged if it still leads to the file of its first name.
+            let mut inodes = HashMap::new();
             for entry in tar::Archive::new(input).entries_with_seek()? {
-                let entry = entry?;
-                if entry.header().entry_type().is_dir() {
-                    continue;
-                }
+                let mut entry = entry?;
                 let path = entry.path()?.into_owned();
-                // A hard link has the size of the file's first name.
-                let linked = entry.link_name()?.and_then(|first| sizes.get(&*first).copied());
-                let bytes = linked.unwrap_or(entry.size());
                 // Unpacking makes 1 of 0.
-                remove(&path, bytes, entry.header().mtime()?.max(1));
-                sizes.insert(path, bytes);
+                let modified_s = entry.header().mtime()?.max(1);
+                let Some(copy) = Candidate::open(uri, sandbox, &path, modified_s) else { continue };
+                let inode = copy.file.metadata()?.ino();
+                let is_unchanged = match entry.link_name()?.map(|first| first.into_owned()) {
+                    Some(first) => inodes.get(&first) == Some(&inode),
+                    None => content::is_equal(&copy.file, &mut entry)?,
+                };
+                if is_unchanged {
+                    copy.remove();
+                    inodes.insert(path, inode);
+                }
             }
         }
         Some(_) => {}
@@ -61,15 +65,39 @@ pub fn remove_copies(uri: &Uri, input: &File, sandbox: &OwnedFd) -> io::Result<(
     Ok(())
 }
 
-fn remove_if_unchanged(sandbox: &OwnedFd, path: &Path, bytes: u64, modified_s: u64) -> Option<()> {
-    let (parent, name) = (Path::new(".").join(path.parent()?), path.file_name()?);
-    let parent = safe_path::open(sandbox, &parent, OFlag::O_PATH | OFlag::O_DIRECTORY).ok()?;
-    let found = fstatat(&parent, name, AtFlags::AT_SYMLINK_NOFOLLOW).ok()?;
-    let is_unchanged = found.st_mode & SFlag::S_IFMT.bits() == SFlag::S_IFREG.bits()
-        && u64::try_from(found.st_size) == Ok(bytes)
-        && found.st_mtime_nsec == 0
-        && u64::try_from(found.st_mtime) == Ok(modified_s);
-    is_unchanged.then(|| unlinkat(&parent, name, UnlinkatFlags::NoRemoveDir).ok())?
+/// A file that still has the modification time of an input. After `mv` or `cp -p`, so has one with other content.
+struct Candidate {
+    parent: OwnedFd,
+    name: PathBuf,
+    file: File,
+}
+
+impl Candidate {
+    fn open(uri: &Uri, sandbox: &OwnedFd, path: &Path, modified_s: u64) -> Option<Self> {
+        let path: PathBuf = path.components().filter(|it| *it != Component::CurDir).collect();
+        if uri.keeps(&path) {
+            return None;
+        }
+        let name = PathBuf::from(path.file_name()?);
+        let parent = Path::new(".").join(path.parent()?);
+        let parent = safe_path::open(sandbox, &parent, OFlag::O_PATH | OFlag::O_DIRECTORY).ok()?;
+        let found = fstatat(&parent, &name, AtFlags::AT_SYMLINK_NOFOLLOW).ok()?;
+        if found.st_mode & SFlag::S_IFMT.bits() != SFlag::S_IFREG.bits()
+            || found.st_mtime_nsec != 0
+            || u64::try_from(found.st_mtime) != Ok(modified_s)
+        {
+            return None;
+        }
+        let file = File::from(
+            safe_path::open(&parent, &name, OFlag::O_NOFOLLOW | OFlag::O_NONBLOCK).ok()?,
+        );
+        (file.metadata().ok()?.ino() == found.st_ino).then_some(Self { parent, name, file })
+    }
+
+    /// What cannot be removed goes with the sandbox.
+    fn remove(self) {
+        let _ = unlinkat(&self.parent, &self.name, UnlinkatFlags::NoRemoveDir);
+    }
 }
 
 #[cfg(test)]
@@ -80,7 +108,7 @@ mod tests {
     #[test]
     fn only_unchanged_copies_inside_the_sandbox_go() {
         let (sandbox, outside) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-        let names = ["same", "data/same", "written", "out/result", "linked/file"];
+        let names = ["same", "data/same", "written", "out/result", "linked/file", "backdated"];
         let mut archive = tar::Builder::new(tempfile::tempfile().unwrap());
         for name in names {
             let mut header = tar::Header::new_gnu();
@@ -95,12 +123,15 @@ mod tests {
         input.rewind().unwrap();
         let at = |name| sandbox.path().join(name);
         fs::write(at("written"), "new").unwrap();
+        fs::write(at("backdated"), "new").unwrap();
+        let unpacked_at = SystemTime::UNIX_EPOCH + Duration::from_secs(1_000);
+        File::open(at("backdated")).unwrap().set_modified(unpacked_at).unwrap();
         fs::rename(at("linked/file"), outside.path().join("file")).unwrap();
         fs::remove_dir(at("linked")).unwrap();
         symlink(&outside, at("linked")).unwrap();
         let (output_file, keep) = (Some("folder.tar".into()), vec!["./out".into()]);
         let uri = Uri { output_file, keep, extract: true, ..Uri::default() };
         remove_copies(&uri, &input, &File::open(&sandbox).unwrap().into()).unwrap();
-        assert_eq!(names.map(|name| at(name).exists()), [false, false, true, true, true]);
+        assert_eq!(names.map(|name| at(name).exists()), [false, false, true, true, true, true]);
     }
 }
