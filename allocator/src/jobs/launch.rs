@@ -138,8 +138,10 @@ fn with_stored_files(
     });
     let position = start.positions[0];
     let checkpoint = job.tasks.get(position).checkpoints.as_ref().and_then(|it| it.current());
-    let checkpoint =
-        checkpoint.map(|it| archive(format!("{INPUT_SCHEME}{}", it.archive.id), &it.archive.path));
+    let checkpoint = checkpoint.map(|it| v1::Uri {
+        keep: keep(),
+        ..archive(format!("{INPUT_SCHEME}{}", it.archive.id), &it.archive.path)
+    });
     if let Some(command) = &mut task.command {
         command.uris.extend(results.chain(checkpoint));
     }

@@ -161,6 +161,12 @@ async fn changed(
     omissions.iter().for_each(|it| output::note(format_args!("headroom: {}", table::clean(it))));
     let temporary = |uri| results::temporary(uri, &target.job.outputs);
     let uris: Vec<_> = store::store(&uploads, client).await?.into_iter().map(temporary).collect();
+    if !uris.is_empty() && job.tasks.iter().any(|one| one.checkpoint.is_some()) {
+        output::note(
+            "headroom: a task that resumes gets its checkpoint directory and outputs from its checkpoint, and no new \
+             files there; submit the job again to replace those",
+        );
+    }
     job.tasks.iter_mut().for_each(|one| change(one, args, &uris));
     Ok(specification)
 }

@@ -106,6 +106,7 @@ impl Unpacking<'_> {
     ) -> Result<(), FetchError> {
         let entries = entries.map_err(|error| self.damaged(error))?;
         let mut unpacker = self.unpacker()?;
+        let mut last_tree: Option<PathBuf> = None;
         for entry in entries {
             let mut entry = entry.map_err(|error| self.damaged(error))?;
             let path = entry.path().map_err(|error| self.damaged(error))?.into_owned();
@@ -123,6 +124,16 @@ impl Unpacking<'_> {
             let bytes =
                 if kind.is_gnu_sparse() { entry.header().entry_size() } else { Ok(entry.size()) };
             budget.take(self.uri, bytes.map_err(|error| self.damaged(error))?)?;
+            if kind.is_dir()
+                && self.uri.replaces.is_some()
+                && !last_tree.as_ref().is_some_and(|it| path.starts_with(it))
+            {
+                // No input was removed from such an output before it was saved, so what it lacks was deleted.
+                if self.uri.keeps(&path) {
+                    unpacker.remove(&path).map_err(|error| self.uri.write(&path, error))?;
+                }
+                last_tree = Some(path);
+            }
             unpacker.add(&mut entry).map_err(|error| self.damaged(error))?;
         }
         // The folders of other inputs stay writable, because later ones are unpacked over them.

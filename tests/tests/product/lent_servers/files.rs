@@ -90,6 +90,12 @@ fn the_next_attempt_finds_what_the_last_one_has_left() {
         headroom run -n sum --dir old --input-from sw --wait sh -c 'cat sw/*/rows' >&2; headroom logs sum | xargs";
     assert_eq!(ann.out(stale), "1 2 3 1 2 3");
 
+    let renamed = "mkdir -p in/{out,run1}; touch in/out/before in/run1/input
+        headroom run -n renamed --queue --wait --dir in --checkpoint state -o out -o 'run*' sh -c '
+        [ -e state/n ] || { mv out/before out/after; touch state/n; exit 85; }; echo out/* run1/*' >&2";
+    ann.out(renamed);
+    assert_eq!(ann.out("headroom logs renamed"), "out/after run1/input");
+
     // No node can store the output `deep`.
     let linked = "headroom run --checkpoint state -o deep -o kept sh -c 'mkdir deep; cat state/latest kept && exit
         echo n | tee kept > state/n; ln -s $PWD/state/n state/latest; mkdir -p deep/$(seq -s / 300); exit 85'";
