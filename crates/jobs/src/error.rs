@@ -59,7 +59,8 @@ pub enum JobError {
     )]
     InputIncomplete { number: u64, name: String, gap: String },
     #[error(
-        "other tasks of job {0} have got its earlier input; retry all its tasks to change that"
+        "other tasks or checkpoints of job {0} rest on its earlier input; retry all its tasks, or submit it again if \
+         it has checkpoints"
     )]
     InputFixed(u64),
     #[error(

@@ -19,7 +19,9 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Whether a task has succeeded, runs or has a checkpoint, and so has read the job's present input.
 fn uses_input(job: &Job) -> bool {
     job.tasks.count_of(Outcome::Succeeded) > 0
-        || job.tasks.detailed(0).any(|(_, task)| task.is_active() && !task.is_outdated())
+        || job.tasks.detailed(0).any(|(_, task)| {
+            task.is_active() && (!task.is_outdated() || job.spec().has_checkpoints())
+        })
         || job.checkpoints().any(|(_, checkpoints)| checkpoints.has_files())
 }
 
@@ -131,7 +133,8 @@ impl Engine {
         Ok(())
     }
 
-    /// For a retry of the tasks at `positions`, which are sorted: keeps the input that the job's other tasks have got.
+    /// For a retry of the tasks at `positions`, which are sorted: keeps the input that the job's other tasks, or any
+    /// checkpoints, rest on.
     pub(super) fn keep_inputs(
         &self,
         job: &Job,
@@ -140,8 +143,11 @@ impl Engine {
     ) -> Result<(), JobError> {
         let is_fixed = (0..job.tasks.count()).any(|position| {
             let task = job.tasks.get(position);
-            (task.is_active() || task.outcome() == Some(Outcome::Succeeded))
-                && positions.binary_search(&position).is_err()
+            let is_retried = positions.binary_search(&position).is_ok();
+            let resumes = task.checkpoints.as_ref().is_some_and(|it| it.has_files())
+                || task.is_active() && job.spec().has_checkpoints();
+            resumes
+                || !is_retried && (task.is_active() || task.outcome() == Some(Outcome::Succeeded))
         });
         for dependency in dependencies.iter_mut().filter(|it| it.takes_results) {
             dependency.input = None;

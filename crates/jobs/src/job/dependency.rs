@@ -94,7 +94,8 @@ impl Job {
             }
             if input.is_outdated {
                 warnings.push(format!(
-                    "it keeps the results that {name} had before its retry; a retry of all tasks takes the new ones"
+                    "it keeps the results that {name} had before its retry, because other tasks or checkpoints rest \
+                     on them; submit it again for the new ones"
                 ));
             }
         }

@@ -52,7 +52,10 @@ fn all_tasks_get_the_same_input(ann: Shell<'_>) {
         ),
         "read-2",
     );
-    ann.out("headroom job retry data; headroom wait data");
+    let resumes = "cat data/1/r >> state/seen; case $HEADROOM_ATTEMPT in 1) exit 85;; 2) exit 1;; esac; xargs < state/seen";
+    ann.out(&format!("! headroom run {SMALL} -n resumes --input-from data --checkpoint state --wait sh -c '{resumes}'"));
+    ann.out("headroom job retry data; headroom wait data; headroom job retry resumes");
+    assert_eq!(ann.out("headroom wait resumes >&2; headroom logs resumes"), "v1 v1");
     ann.out("headroom job retry read --failed 2>&1 | grep 'keeps the results'");
     let seen = "headroom wait read >&2; headroom logs read-1; headroom logs read-2";
     assert_eq!(ann.out(seen), "v1\nv1");
