@@ -26,11 +26,11 @@ pub struct Checkpoint {
     /// The attempt that has written it.
     pub handle: TaskHandle,
     pub saved_ms: u64,
-    /// The task had files open for writing, or was killed, perhaps while it wrote one.
+    /// The task has not asked for it, so it may have been in the middle of a save.
     pub may_be_torn: bool,
-    /// How many those were. 0: none, or that is not known.
+    /// How many of its files the task had open for writing. `None`: the task had exited.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub open_files: u32,
+    pub open_files: Option<u32>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub failed_starts: u8,
 }
@@ -44,8 +44,9 @@ impl Checkpoint {
     fn risk(&self) -> u32 {
         match self.open_files {
             _ if !self.is_usable() => u32::MAX,
-            0 if self.may_be_torn => u32::MAX - 1,
-            open_files => open_files,
+            _ if !self.may_be_torn => 0,
+            Some(open_files) => open_files.saturating_add(1),
+            None => u32::MAX - 1,
         }
     }
 }
@@ -176,10 +177,11 @@ impl Checkpoints {
     }
 
     fn note_failed_start(&mut self, attempt: &Attempt) -> bool {
-        // A task that has come far fails rather than start from nothing.
-        let is_last_resort =
-            self.had_more && self.saved.iter().filter(|it| it.is_usable()).count() == 1;
+        let is_only = self.saved.iter().filter(|it| it.is_usable()).count() == 1;
+        let had_more = self.had_more;
         let Some(current) = self.current_mut() else { return false };
+        // A task fails rather than start from nothing, if it has come far or nothing suggests a torn file.
+        let is_last_resort = is_only && (had_more || current.open_files == Some(0));
         if is_last_resort || !current.may_be_torn || Some(current.handle) == attempt.handle {
             return false;
         }
@@ -216,8 +218,8 @@ mod tests {
                 archive: Archive { id: id.to_string(), ..Archive::default() },
                 handle: TaskHandle::from_number(1),
                 saved_ms: 0,
-                may_be_torn: open_files > 0,
-                open_files,
+                may_be_torn: true,
+                open_files: Some(open_files),
                 failed_starts: 0,
             });
         }
@@ -245,7 +247,11 @@ mod tests {
 
     #[test]
     fn a_failure_drops_no_checkpoint() {
-        assert_eq!(starts(&mut with_open_files(&[0, 0])), "1");
+        assert_eq!(
+            starts(&mut with_open_files(&[0, 0])),
+            "110",
+            "it may be closed between two writes"
+        );
         assert_eq!(starts(&mut with_open_files(&[1])), "00-");
         let mut far = with_open_files(&[1, 1, 1]);
         assert_eq!(starts(&mut far), "221");

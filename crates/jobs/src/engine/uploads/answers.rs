@@ -86,8 +86,8 @@ pub(super) fn note_checkpoint(job: &mut Job, upload: &Upload, answer: Uploaded, 
                     archive,
                     handle,
                     saved_ms: now.unix_ms,
-                    may_be_torn: if is_last { !is_requested } else { packed.open_files > 0 },
-                    open_files: packed.open_files,
+                    may_be_torn: !is_requested,
+                    open_files: (!is_last).then_some(packed.open_files),
                     failed_starts: 0,
                 });
                 checkpoints.problem.clear();
