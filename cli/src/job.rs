@@ -7,7 +7,6 @@ pub(crate) mod change;
 mod changes;
 mod data;
 pub(crate) mod fetch;
-mod fetch_source;
 mod fetched;
 mod history;
 mod images;

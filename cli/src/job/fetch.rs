@@ -1,5 +1,8 @@
 //! `headroom job fetch`: brings the result files of a job's tasks from the store, or else from their nodes.
 
+mod deletion;
+mod source;
+
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -9,22 +12,21 @@ use std::time::Duration;
 use clap::Args;
 use headroom_proto::v1::{
     JobKind, JobRecord, JobSelector, JobState, OutputResult, ResultRequest, ResultState,
-    TaskAttempt, TaskRecord, TaskResults, TaskState, exec_start::Action,
+    TaskAttempt, TaskRecord, TaskResults, TaskState,
 };
 use serde_json::json;
 use tokio::task::JoinSet;
-use tonic::Code;
 
-use super::fetch_source::{self, Choice};
+use self::deletion::Arrived;
+use self::source::Choice;
 use super::fetched::FetchedFolder;
-use super::results::{self, ResultPath, Source, sandbox_path};
+use super::results::{self, Overwriting, ResultPath, Source, sandbox_path};
 use super::{row, summary};
 use crate::client::Client;
-use crate::exec_stream::ExecStream;
 use crate::failure::Failure;
 use crate::job_client::{self, Target, TaskPages};
 use crate::output::{self, Output};
-use crate::{cp, exit, table};
+use crate::{exit, table};
 
 /// How many tasks are copied at once.
 const CONCURRENCY: usize = 16;
@@ -82,6 +84,7 @@ struct Transfer {
     /// The user has named files of one task, such as its core dump, so they need not be results.
     takes_any_exit: bool,
     deletes: bool,
+    overwriting: Overwriting,
     has_reported_wait: Arc<AtomicBool>,
 }
 
@@ -114,7 +117,15 @@ pub(crate) async fn after_run(job: &JobRecord, exit_code: u8, client: &Client) -
     for output in &job.outputs {
         let copied = async {
             let result = ResultPath::of(output, &[], &[]).map_err(Failure::Usage)?;
-            results::copy(client, Source::Node(task), &result, Path::new(""), is_partial).await
+            results::copy(
+                client,
+                Source::Node(task),
+                &result,
+                Path::new(""),
+                is_partial,
+                Overwriting::Replaces,
+            )
+            .await
         };
         let note = match copied.await.map(|copies| partial_paths(Path::new(""), &copies)) {
             Ok(None) => continue,
@@ -164,7 +175,7 @@ async fn copy_all(args: &FetchArgs, client: &Client) -> Result<Fetched, Failure>
         let Some(file) = tasks.iter().find_map(|task| task.checkpoint.as_ref()?.file.as_ref())
         else {
             let message = format!(
-                "the store has none of {}; that of a task is deleted when it succeeds",
+                "{} has none that you may read; that of a task is deleted when it succeeds",
                 args.job
             );
             return Err(Failure::Call { action: "cannot fetch a checkpoint", message });
@@ -178,6 +189,8 @@ async fn copy_all(args: &FetchArgs, client: &Client) -> Result<Fetched, Failure>
         )));
     }
     let folder = args.folder.clone().unwrap_or_else(|| target.name().into());
+    // One task's files go into a named directory as `cp` would put them there.
+    let is_merged = target.task.is_some() && args.folder.is_some();
     let transfer = Transfer {
         client: client.clone(),
         job: target.job.number,
@@ -189,6 +202,11 @@ async fn copy_all(args: &FetchArgs, client: &Client) -> Result<Fetched, Failure>
         columns: target.job.columns.clone(),
         takes_any_exit: args.checkpoint || target.task.is_some() && !args.outputs.is_empty(),
         deletes: args.delete,
+        overwriting: if args.delete && is_merged {
+            Overwriting::KeepsEarlier
+        } else {
+            Overwriting::Replaces
+        },
     };
     let dir = |task: &TaskRecord| match (&target.task, task.index) {
         (Some(_), _) => PathBuf::new(),
@@ -209,8 +227,7 @@ async fn copy_all(args: &FetchArgs, client: &Client) -> Result<Fetched, Failure>
         ));
     }
     let tasks: Vec<_> = tasks.into_iter().map(|task| (dir(&task), task)).collect();
-    // One task's files go into a named directory as `cp` would put them there.
-    if target.task.is_none() || args.folder.is_none() {
+    if !is_merged {
         let prepared =
             transfer.prepare(&folder, &target, &tasks, args.folder.is_none() && !args.checkpoint);
         prepared.map_err(|source| Failure::Io {
@@ -256,7 +273,7 @@ impl Fetched {
             format!("fetched the results of {whole} of {all} tasks to {}", folder.display())
         })?;
         let message = format!(
-            "those of {} tasks are missing, for the reasons above; `headroom job retry` runs tasks again",
+            "those of {} tasks are missing or not deleted, for the reasons above",
             all - whole
         );
         if whole == all {
@@ -339,15 +356,16 @@ impl Transfer {
             output::note(format_args!("{label}: {}", table::clean(&warning)));
         }
         if self.choice == Choice::Results
-            && let Some(outdated) = fetch_source::outdated(&task, &attempt, self.kind)
+            && let Some(outdated) = source::outdated(&task, &attempt, self.kind)
         {
             let sentence = format!("{label}: {outdated}");
-            if fetch_source::is_recurring(self.kind) {
+            if source::is_recurring(self.kind) {
                 output::note(sentence);
             } else {
                 missing.push(Missing { sentence, absent: None });
             }
         }
+        let mut arrived = Vec::new();
         for output in &self.outputs {
             let undeclared = OutputResult { output: output.clone(), ..OutputResult::default() };
             let recorded = outputs.iter().find(|it| it.output == *output).unwrap_or(&undeclared);
@@ -355,6 +373,11 @@ impl Transfer {
             let copied = self
                 .report_wait(source, self.copy(&task, &attempt, recorded, &to, !is_result))
                 .await;
+            if let Ok(copies) = &copied
+                && self.deletes
+            {
+                arrived.push(Arrived { result: recorded.clone(), copies: copies.clone() });
+            }
             let absent = (is_result && copied.as_ref().is_err_and(results::is_absent))
                 .then(|| output.clone());
             let why = match copied.map(|copies| partial_paths(&to, &copies)) {
@@ -370,7 +393,24 @@ impl Transfer {
                 absent,
             });
         }
+        // Only now, because one output may be a part of another.
+        if let Err(why) = self.delete(&task, &attempt, &outputs, &arrived, &to).await {
+            missing.push(Missing { sentence: format!("{label}: {why}"), absent: None });
+        }
         missing
+    }
+
+    fn request(&self, task: &TaskRecord, attempt: &TaskAttempt, output: &str) -> ResultRequest {
+        ResultRequest {
+            job: Some(JobSelector {
+                task_id: task.task_id.clone(),
+                ..job_client::numbered(self.job)
+            }),
+            output: output.to_owned(),
+            start_id: attempt.start_id.clone(),
+            checkpoint: self.choice == Choice::Checkpoint,
+            direct: false,
+        }
     }
 
     async fn report_wait<T>(&self, source: &str, copy: impl Future<Output = T>) -> T {
@@ -396,18 +436,10 @@ impl Transfer {
     ) -> Result<Vec<(PathBuf, bool)>, Failure> {
         let result =
             ResultPath::of(&recorded.output, &self.columns, &task.cells).map_err(Failure::Usage)?;
-        let request = ResultRequest {
-            job: Some(JobSelector {
-                task_id: task.task_id.clone(),
-                ..job_client::numbered(self.job)
-            }),
-            output: recorded.output.clone(),
-            start_id: attempt.start_id.clone(),
-            checkpoint: self.choice == Choice::Checkpoint,
-            direct: false,
+        let request = self.request(task, attempt, &recorded.output);
+        let copy = async |from| {
+            results::copy(&self.client, from, &result, to, |_| is_partial, self.overwriting).await
         };
-        let copy =
-            async |from| results::copy(&self.client, from, &result, to, |_| is_partial).await;
         let gone = |message: &str| Failure::Call {
             action: "the store does not have it",
             message: message.to_owned(),
@@ -420,54 +452,19 @@ impl Transfer {
             (_, ResultState::Lost) => Some(Err(gone(&attempt.store_problem))),
             _ => None,
         };
-        // A node serves only the sandbox of a task's last attempt.
-        let is_last = task.attempts.last().is_some_and(|last| last.start_id == attempt.start_id);
-        let node = is_last.then_some((&*task.task_id, &*attempt.framework_id));
-        let copies = match (from_store, node) {
-            (Some(Err(failure)), Some(ids)) => {
-                copy(Source::Node(ids)).await.map_err(|_| failure)?
-            }
-            (Some(copied), _) => copied?,
-            (None, Some(ids)) => copy(Source::Node(ids)).await?,
+        match (from_store, sandbox_ids(task, attempt)) {
+            (Some(Err(failure)), Some(ids)) => copy(Source::Node(ids)).await.map_err(|_| failure),
+            (Some(copied), _) => copied,
+            (None, Some(ids)) => copy(Source::Node(ids)).await,
             (None, None) => {
-                return Err(gone(
-                    "its node has not uploaded it, and serves only the task's last attempt",
-                ));
+                Err(gone("its node has not uploaded it, and serves only the task's last attempt"))
             }
-        };
-        for (path, _) in copies.iter().filter(|_| self.deletes) {
-            let copy = if is_partial { results::partial(&to.join(path)) } else { to.join(path) };
-            let synced = std::fs::File::open(copy).and_then(|copy| Ok(nix::unistd::syncfs(copy)?));
-            synced.map_err(|source| Failure::Io { action: "cannot write it", source })?;
         }
-        if self.deletes {
-            self.delete(request, node, &copies, recorded.file.is_some()).await?;
-        }
-        Ok(copies)
     }
+}
 
-    /// The node of a stored result may be gone.
-    async fn delete(
-        &self,
-        request: ResultRequest,
-        node: Option<(&str, &str)>,
-        copies: &[(PathBuf, bool)],
-        is_stored: bool,
-    ) -> Result<(), Failure> {
-        if self.declared.contains(&request.output)
-            && let Err(status) = self.client.jobs().delete_result(request).await
-            && status.code() != Code::Unimplemented
-        {
-            return Err(self.client.error("it has arrived, but cannot be deleted", &status).into());
-        }
-        let Some(ids) = node else { return Ok(()) };
-        for (path, _) in copies {
-            let delete = Action::Delete(path.to_string_lossy().into_owned());
-            let deleted = async {
-                cp::finish(ExecStream::open(&self.client, ids, delete).await?, io::sink()).await
-            };
-            deleted.await.or_else(|failure| if is_stored { Ok(()) } else { Err(failure) })?;
-        }
-        Ok(())
-    }
+/// The IDs by which a node finds an attempt's sandbox. It serves only that of a task's last attempt.
+fn sandbox_ids<'a>(task: &'a TaskRecord, attempt: &'a TaskAttempt) -> Option<(&'a str, &'a str)> {
+    let is_last = task.attempts.last()?.start_id == attempt.start_id;
+    is_last.then_some((&task.task_id, &attempt.framework_id))
 }

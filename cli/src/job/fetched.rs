@@ -60,7 +60,9 @@ impl FetchedFolder {
         self.task_dirs.extend(path.iter().next().map(PathBuf::from));
         if self.origins.get(&path) != Some(&origin) {
             let found = result.find(&self.root.join(task_dir));
-            found.iter().try_for_each(|found| self.set_aside(&task_dir.join(found)))?;
+            for found in found {
+                self.set_aside_foreign(&task_dir.join(found), &origin)?;
+            }
             self.origins.insert(path, origin);
         }
         Ok(())
@@ -87,6 +89,23 @@ impl FetchedFolder {
         others.iter().try_for_each(|path| self.set_aside(path))
     }
 
+    /// Spares what a fetch of a wider or narrower path has brought from the same attempt.
+    fn set_aside_foreign(&mut self, path: &Path, origin: &Origin) -> io::Result<()> {
+        if path.ancestors().any(|wider| self.origins.get(wider) == Some(origin)) {
+            return Ok(());
+        }
+        let mut narrower =
+            self.origins.range(path.to_owned()..).take_while(|(it, _)| it.starts_with(path));
+        let is_folder = fs::symlink_metadata(self.root.join(path)).is_ok_and(|it| it.is_dir());
+        if !(is_folder && narrower.any(|(_, other)| other == origin)) {
+            return self.set_aside(path);
+        }
+        for entry in fs::read_dir(self.root.join(path))? {
+            self.set_aside_foreign(&path.join(entry?.file_name()), origin)?;
+        }
+        Ok(())
+    }
+
     fn set_aside(&mut self, path: &Path) -> io::Result<()> {
         for path in [path, &results::partial(path)] {
             if fs::symlink_metadata(self.root.join(path)).is_err() {
@@ -94,10 +113,7 @@ impl FetchedFolder {
             }
             let earlier = match self.earlier.take() {
                 Some(earlier) => earlier,
-                None => tempfile::Builder::new()
-                    .prefix(".headroom-earlier-")
-                    .tempdir_in(&self.root)?
-                    .keep(),
+                None => results::earlier_folder(&self.root)?,
             };
             let mut to = self.earlier.insert(earlier).join(path);
             // A result inside of this one has moved there already.

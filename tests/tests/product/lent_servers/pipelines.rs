@@ -118,12 +118,24 @@ fn results_and_checkpoints_outlast_later_attempts() {
     ann.out("headroom job retry f --array 3-4; headroom wait f-4");
 }
 
+/// The results are too large for the store, so their node has the only copy.
+fn fetch_deletes_nothing_that_is_still_needed(ann: Shell<'_>) {
+    ann.out(&format!(
+        "headroom run {SMALL} -n parts --array 1-2 --wait -o out -o out/b sh -c '
+        mkdir out; head -c 3M /dev/urandom > out/large; echo $HEADROOM_INDEX | tee out/a out/b'
+        headroom job fetch parts -o out/a --delete; headroom job fetch parts; ! ls -d parts/.headroom-earlier-*"
+    ));
+    ann.out("headroom job fetch parts-1 both --delete; headroom job fetch parts-2 both --delete");
+    assert_eq!(ann.out("cat both/.headroom-earlier-*/out/a both/out/a"), "1\n2");
+}
+
 #[test]
 fn a_node_with_the_only_copy_is_removed_only_by_force() {
     let Some(mut cluster) = with_one_node("", "") else { return };
     cluster.allocator_settings = "store_user_mib = 1".into();
     cluster.start_allocator();
     let ann = cluster.laptop.shell("ann");
+    fetch_deletes_nothing_that_is_still_needed(ann);
     ann.out("headroom run --queue -n gate sleep 600; headroom run --after-any gate -n huge -o r sh -c 'head -c 3M /dev/urandom > r'");
     ann.out("headroom run -n next --input-from huge true; headroom kill gate");
     ann.fails("headroom wait next", "r of huge is only on node1");
