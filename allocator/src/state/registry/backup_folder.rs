@@ -83,12 +83,19 @@ impl BackupFolder {
 pub fn others_in_folder_of(backup: &Path) -> io::Result<Vec<PathBuf>> {
     let backup = std::path::absolute(backup)?;
     let folder = default_path(&backup);
+    // Compressed or encrypted with a tool that Headroom cannot read. Nobody knows which files it needs.
+    let stem = backup.file_prefix().unwrap_or_default().as_encoded_bytes();
+    let is_opaque = |path: &Path| {
+        let endings = ["xz", "bz2", "zst", "lz4", "zip", "7z", "gpg", "age"];
+        path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(stem))
+            && path.extension().is_some_and(|own| endings.iter().any(|ending| own == *ending))
+    };
     let mut others = Vec::new();
     for entry in fs::read_dir(backup.parent().unwrap_or(&backup))? {
         let path = entry?.path();
         if path != backup
             && path.is_file()
-            && BackupFolder::of(&path).is_ok_and(|it| it.path == folder)
+            && (is_opaque(&path) || BackupFolder::of(&path).is_ok_and(|it| it.path == folder))
         {
             others.push(path);
         }

@@ -37,6 +37,8 @@ fn a_backup_finds_verifies_and_repairs_its_files() {
     root.out("rm b.jsonl.gz; mv b.jsonl monday; gzip monday");
     cluster.laptop.shell("ann").out("headroom job delete first");
     root.out("headroom registry save b.jsonl");
+    root.out("zcat monday.gz | base64 > b.jsonl.1.gpg; rm monday.gz; headroom registry save b.jsonl --replace");
+    root.out("base64 -d b.jsonl.1.gpg | gzip > monday.gz; rm b.jsonl.1.gpg");
     has_both("restore monday.gz rotated");
     root.out(
         "mkdir away; mv monday.gz away; headroom registry check away/monday.gz --without-files",
