@@ -72,6 +72,7 @@ class Jobs(unittest.TestCase):
         job = Client().submit(line, options, outputs=["out/deep", "b"], array=2)
         job.wait()
         self.assertEqual(Client().job(job.name).logs(index=1), "hello 7 1\n")
+        self.assertRaisesRegex(HeadroomError, "is a task", Client().job, f"{job.name}-1")
         fetched = {path.as_posix(): path.read_text() for path in job.fetch("all")}
         names = ["out/deep/a", "b"]
         self.assertEqual(fetched, {f"all/{at}/{name}": f"hello 7 {at}\n" for at in range(2) for name in names})

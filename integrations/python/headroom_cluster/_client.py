@@ -9,6 +9,7 @@ from typing import IO
 from urllib.parse import quote
 
 from . import _glob, _sign_in
+from ._errors import HeadroomError
 from ._http import Json
 from ._inputs import Inputs, send
 from ._job import Job
@@ -32,6 +33,8 @@ class Client:
     def job(self, name_or_number: str | int) -> Job:
         """A job that was submitted earlier, by any client."""
         found = self._transport.json("GET", f"/v1/jobs/{quote(str(name_or_number), safe='')}")
+        if found["is_task"] and found["job"]["counts"]["total"] > 1:
+            raise HeadroomError(f"{name_or_number} is a task; name its job, {found['job']['name']}, and use `index`")
         return Job(self._transport, found["job"])
 
     def cpus(self) -> float:
