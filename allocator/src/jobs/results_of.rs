@@ -15,10 +15,14 @@ pub(super) fn inputs<'a>(
     job.sources().filter_map(|source| Some((engine.job(source.number)?, source.input.as_ref()?)))
 }
 
+/// Nodes cache the joined file by it.
 pub(super) fn id(source: &Job, input: &Input) -> ObjectId {
     let header = source.header();
-    let description =
+    let mut description =
         format!("results of job {} {} {}", header.number, header.submitted_ms, input.sequence);
+    if input.finished_ms > 0 {
+        description += &format!(" {}", input.finished_ms);
+    }
     ObjectId::derived(&source.summary().owner, &description)
 }
 

@@ -399,9 +399,12 @@ impl Engine {
     pub fn turn(&mut self, now: Now, machine: &Machine) -> Option<(u64, Vec<Action>)> {
         self.next_deadline().filter(|at| *at <= now.time)?;
         let (_, number) = self.timers.pop_first()?;
-        self.release_inputs(number, machine.next_handle());
+        self.release_inputs(number);
         let next_check = self.check_dependencies(now, machine.state(), number);
-        let next_check = next_check.into_iter().chain(self.check_inputs(now.time, number)).min();
+        let next_check = next_check
+            .into_iter()
+            .chain(self.check_inputs(now.time, number, machine.next_handle()))
+            .min();
         let store_until_ms = self.store_until_ms(now);
         let job = self.jobs.get_mut(&number)?;
         let session = self.session;

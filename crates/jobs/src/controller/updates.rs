@@ -54,7 +54,9 @@ fn may_adopt(job: &Job, position: usize, handle: TaskHandle) -> bool {
         Phase::Launched { handle: own, .. } => own < handle,
         Phase::Expected { .. } | Phase::Finished(_) => false,
     };
-    is_newest && handle.number() >= job.header().min_handle
+    is_newest
+        && handle.number() >= job.header().min_handle
+        && job.sources().all(|it| it.input.is_some())
 }
 
 fn detach(job: &mut Job, position: usize) {

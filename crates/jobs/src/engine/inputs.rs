@@ -186,6 +186,7 @@ impl Engine {
             }),
             Readiness::Complete => Ok(Some(dependency.input.clone().unwrap_or_else(|| Input {
                 sequence: source.header().sequence,
+                finished_ms: source.header().kept_since_ms,
                 tasks: manifest.results.len(),
                 warning: warning(source, &manifest),
                 is_outdated: false,
@@ -204,7 +205,7 @@ impl Engine {
     }
 
     /// Has a job wait for the new results of a source that was retried, unless a task uses the earlier ones.
-    pub(super) fn release_inputs(&mut self, number: u64, next_handle: TaskHandle) {
+    pub(super) fn release_inputs(&mut self, number: u64) {
         let Some(job) = self.jobs.get(&number).filter(|job| job.is_live()) else { return };
         let is_stale = |it: &&Dependency| {
             it.input.as_ref().is_some_and(|input| self.is_retried_since(it.number, input))
@@ -214,8 +215,6 @@ impl Engine {
             return;
         }
         let Some(header) = self.jobs.get_mut(&number).map(Job::header_mut) else { return };
-        // A lost node may still bring a success that has read the earlier ones.
-        header.min_handle = next_handle.number();
         for dependency in header.dependencies.iter_mut().filter(|it| stale.contains(&it.number)) {
             dependency.input = None;
             dependency.checked_losses = None;
@@ -223,7 +222,12 @@ impl Engine {
     }
 
     /// Binds a job's inputs, and fails its waiting tasks if one cannot become complete. Returns when to check again.
-    pub(super) fn check_inputs(&mut self, now: Time, number: u64) -> Option<Time> {
+    pub(super) fn check_inputs(
+        &mut self,
+        now: Time,
+        number: u64,
+        next_handle: TaskHandle,
+    ) -> Option<Time> {
         let job = self.jobs.get(&number).filter(|job| job.is_live())?;
         job.sources().next()?;
         let may_read = now >= job.controller.next_results_check;
@@ -248,6 +252,14 @@ impl Engine {
             }
         }
         let job = self.jobs.get_mut(&number)?;
+        // A launch that the job has lost track of, as after a restore, may have read other results.
+        if dependencies
+            .iter()
+            .zip(&job.header().dependencies)
+            .any(|(new, old)| new.input != old.input)
+        {
+            job.header_mut().min_handle = next_handle.number();
+        }
         if dependencies != job.header().dependencies {
             job.header_mut().dependencies = dependencies;
         }

@@ -49,6 +49,8 @@ pub struct Dependency {
 pub struct Input {
     /// That job's [`super::Header::sequence`] when it had finished.
     pub sequence: u64,
+    /// When that was. A restored job finishes again with the same sequence. 0: under registry format 8.
+    pub finished_ms: u64,
     /// How many of its tasks had succeeded.
     pub tasks: usize,
     /// What they lack. Empty: nothing.

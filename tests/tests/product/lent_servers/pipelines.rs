@@ -71,6 +71,28 @@ fn a_consumer_gets_whole_results_or_hears_why_not() {
     all_tasks_get_the_same_input(ann);
 }
 
+#[test]
+#[ignore = "cargo xtask test lent"]
+fn default_nodes_mix_no_inputs_after_a_restore() {
+    let Some(mut cluster) = with_one_node("", "") else { return };
+    let ann = cluster.laptop.shell("ann");
+    ann.out(&format!(
+        "headroom run {SMALL} --queue -n gate sleep 600
+        headroom run {SMALL} -n made --after-any gate -o v sh -c 'date +%s%N > v'
+        headroom run {SMALL} -n used --array 1-2%1 --input-from made sh -c 'cat made/v; sleep 20'"
+    ));
+    cluster.operator().out("headroom registry save backup");
+    ann.out("headroom kill gate");
+    ann.until("headroom logs used-1 | grep .");
+    cluster.kill_allocator();
+    cluster.operator().out("headroom registry restore backup state --replace");
+    cluster.start_allocator();
+    let ann = cluster.laptop.shell("ann");
+    ann.out("headroom kill gate; headroom job resume made; headroom job resume used; headroom wait used");
+    let made = ann.out("headroom job fetch made >&2; cat made/v");
+    assert_eq!(ann.out("headroom logs used-1; headroom logs used-2"), format!("{made}\n{made}"));
+}
+
 fn each_run_of_a_cron_job_can_be_fetched(ann: Shell<'_>) {
     ann.out(&format!(
         "headroom run {SMALL} -n daily --cron '0 0 29 2 *' -o r sh -c 'echo $HEADROOM_ATTEMPT > r; [ $HEADROOM_ATTEMPT != 3 ]'"
