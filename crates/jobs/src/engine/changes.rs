@@ -361,10 +361,14 @@ impl Engine {
         if spec != **job.spec() {
             job.set_spec(spec);
         }
+        let task_count = job.tasks.count();
         let failed = job.tasks.count_of(Outcome::Failed);
         let header = job.header_mut();
         header.earlier_failures =
             if is_finished { failed } else { header.earlier_failures.min(failed) };
+        if task_ids.len() == task_count {
+            header.checkpoint_warning = None;
+        }
         header.summary = summary;
         header.min_handle = moment.next_handle.number();
         header.dependencies = dependencies;

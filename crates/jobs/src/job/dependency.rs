@@ -86,9 +86,10 @@ impl Job {
         self.sources().find(|source| source.checked_losses.is_none())
     }
 
+    /// What its tasks have lacked at their start.
     #[must_use]
     pub fn input_warnings(&self) -> Vec<String> {
-        let mut warnings = Vec::new();
+        let mut warnings = Vec::from_iter(self.header.checkpoint_warning.clone());
         for Dependency { name, input, .. } in self.sources() {
             let Some(input) = input else { continue };
             if !input.warning.is_empty() {

@@ -87,6 +87,10 @@ impl Job {
         warning: &str,
         until_ms: u64,
     ) {
+        if counts && !warning.is_empty() {
+            self.header_mut().checkpoint_warning =
+                Some(format!("in {}, {warning}", attempt.task_id));
+        }
         let outputs = &self.summary().outputs;
         // A stray attempt, as on a node that was taken for lost, hides no other one's results.
         if outputs.is_empty() || !counts && self.results.find(&attempt.task_id, None).is_some() {

@@ -77,6 +77,9 @@ pub struct Header {
     /// Why the engine has failed a task, if no attempt is to blame.
     #[serde(skip_serializing_if = "is_default")]
     pub problem: String,
+    /// Of the last task that has finished after a start from an incomplete checkpoint.
+    #[serde(skip_serializing_if = "is_default")]
+    pub checkpoint_warning: Option<String>,
     /// How many failed tasks its last retry has left out. They do not count for `max_failures` again.
     #[serde(skip_serializing_if = "is_default")]
     pub earlier_failures: usize,

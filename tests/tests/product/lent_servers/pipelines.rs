@@ -124,7 +124,7 @@ fn a_checkpoint_is_saved_at_every_stop(ann: Shell<'_>) {
     ann.until("headroom job fetch long --checkpoint; grep 2 long/state/n");
     let rows = "headroom job retry long >&2; headroom wait long >&2; headroom job fetch long >&2; xargs < long/rows";
     assert_eq!(ann.out(rows), "1 2 3");
-    ann.out("headroom inspect long | grep 'a checkpoint was incomplete: .*state/hosts'");
+    ann.out("headroom wait long 2>&1 | grep 'a checkpoint was incomplete: .*state/hosts'");
 }
 
 #[test]
