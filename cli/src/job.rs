@@ -16,6 +16,7 @@ pub(crate) mod listing;
 pub(crate) mod logs;
 mod lookup;
 mod node_docker;
+mod overwriting;
 mod past_runs;
 mod plan;
 pub(crate) mod print;

@@ -83,6 +83,7 @@ async fn attach(
     client: &Client,
     output: Output,
 ) -> Result<u8, Failure> {
+    let began = std::time::SystemTime::now();
     let command = plan.streams.map(|streams| (streams, plan.hold_place()));
     let (signals, third_signal) = Signals::listen()?;
     let events = EventWriter::new(output, args.verbose, &plan.task_id);
@@ -113,7 +114,7 @@ async fn attach(
         let hints = hints.into_iter().flatten().reduce(|one, other| format!("{one}; {other}"));
         ending.hint = hints.map(Into::into);
     }
-    if !detach && attachment.has_run() && !fetch::after_run(job, ending.code, client).await {
+    if !detach && attachment.has_run() && !fetch::after_run(job, ending.code, began, client).await {
         ending = ending.without_all_output();
     }
     events.ending(&ending);

@@ -7,7 +7,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use clap::Args;
 use headroom_proto::v1::{
@@ -20,7 +20,8 @@ use tokio::task::JoinSet;
 use self::deletion::Arrived;
 use self::source::Choice;
 use super::fetched::FetchedFolder;
-use super::results::{self, Overwriting, ResultPath, Source, sandbox_path};
+use super::overwriting::Overwriting;
+use super::results::{self, ResultPath, Source, sandbox_path};
 use super::{row, summary};
 use crate::client::Client;
 use crate::failure::Failure;
@@ -104,7 +105,12 @@ struct Fetched {
 
 /// Brings the results of a foreground command to this directory, those of a gang into the folder of its name. Returns
 /// whether they are complete.
-pub(crate) async fn after_run(job: &JobRecord, exit_code: u8, client: &Client) -> bool {
+pub(crate) async fn after_run(
+    job: &JobRecord,
+    exit_code: u8,
+    began: SystemTime,
+    client: &Client,
+) -> bool {
     if job.kind() == JobKind::Gang && !job.outputs.is_empty() {
         let args = FetchArgs { job: format!("#{}", job.number), ..FetchArgs::default() };
         let fetched = copy_all(&args, client)
@@ -123,7 +129,7 @@ pub(crate) async fn after_run(job: &JobRecord, exit_code: u8, client: &Client) -
                 &result,
                 Path::new(""),
                 is_partial,
-                Overwriting::Replaces,
+                Overwriting::KeepsEditsSince(began),
             )
             .await
         };

@@ -9,6 +9,7 @@ use headroom_agent::sandbox::archive::move_tree;
 use headroom_proto::v1::{JobRecord, TaskAttempt};
 use serde::{Deserialize, Serialize};
 
+use super::overwriting;
 use super::results::{self, ResultPath};
 
 const RECORD_FILE: &str = ".headroom-fetched.json";
@@ -113,7 +114,7 @@ impl FetchedFolder {
             }
             let earlier = match self.earlier.take() {
                 Some(earlier) => earlier,
-                None => results::earlier_folder(&self.root)?,
+                None => overwriting::earlier_folder(&self.root)?,
             };
             let mut to = self.earlier.insert(earlier).join(path);
             // A result inside of this one has moved there already.

@@ -7,18 +7,17 @@ use globset::GlobSet;
 use headroom_agent::sandbox::archive::{
     Selection, Unpacker, make_writable, matches as is_result, move_tree,
 };
-use headroom_agent::sandbox::content;
 use headroom_agent::sandbox::removal::remove_tree;
 use headroom_jobs::rows::{self, is_glob};
 use headroom_proto::v1::{ResultRequest, StoredFile, Uri};
 use headroom_server::transfer::{Content, with_fallback};
 use ignore::WalkBuilder;
 
+use super::overwriting::Overwriting;
 use crate::client::Client;
 use crate::cp;
 use crate::exec_stream::Absent;
 use crate::failure::Failure;
-use crate::output;
 
 const PARTIAL: &str = "partial";
 
@@ -107,14 +106,6 @@ pub(super) enum Source<'a> {
     Store(&'a ResultRequest, &'a StoredFile),
 }
 
-/// What becomes of a file at the place of one with other content.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Overwriting {
-    Replaces,
-    /// It may be the only copy of another result.
-    KeepsEarlier,
-}
-
 async fn unpack_stored(
     client: &Client,
     (request, file): (&ResultRequest, &StoredFile),
@@ -189,10 +180,9 @@ pub(super) async fn copy(
         if let Some(link) = to.ancestors().take_while(|it| *it != near).find(|it| it.is_symlink()) {
             return Err(unwritable(io::Error::other(format!("{} is a link", link.display()))));
         }
-        if overwriting == Overwriting::KeepsEarlier {
-            keep_earlier(&staging.path().join(&path), &to, root).map_err(unwritable)?;
-        }
-        install(&staging.path().join(&path), &to, root).map_err(unwritable)?;
+        let arrived = staging.path().join(&path);
+        overwriting.prepare(&arrived, &to, root).map_err(unwritable)?;
+        install(&arrived, &to, root).map_err(unwritable)?;
         copies.push((path, is_partial));
     }
     if copies.is_empty() {
@@ -242,37 +232,6 @@ impl Drop for Staging {
                 .or_else(|_| while_writable(parent, || remove_tree(&self.0)));
         }
     }
-}
-
-/// Makes a hidden folder for results that are in the way.
-pub(super) fn earlier_folder(root: &Path) -> io::Result<PathBuf> {
-    Ok(tempfile::Builder::new().prefix(".headroom-earlier-").tempdir_in(root)?.keep())
-}
-
-/// Copies the files at `to` that those at `from` would change into such a folder.
-fn keep_earlier(from: &Path, to: &Path, root: &Path) -> io::Result<()> {
-    let mut changed = Vec::new();
-    for entry in WalkBuilder::new(from).standard_filters(false).build() {
-        let new = entry.map_err(io::Error::other)?.into_path();
-        let old: PathBuf = to.iter().chain(new.strip_prefix(from).unwrap_or(&new)).collect();
-        if fs::symlink_metadata(&old).is_ok_and(|it| it.is_file())
-            && !(fs::symlink_metadata(&new)?.is_file()
-                && content::is_equal(fs::File::open(&old)?, fs::File::open(&new)?)?)
-        {
-            changed.push(old);
-        }
-    }
-    if changed.is_empty() {
-        return Ok(());
-    }
-    let earlier = earlier_folder(root)?;
-    for old in changed {
-        let kept = earlier.join(old.strip_prefix(root).map_err(io::Error::other)?);
-        kept.parent().map_or(Ok(()), fs::create_dir_all)?;
-        fs::hard_link(&old, &kept).or_else(|_| fs::copy(&old, &kept).map(drop))?;
-    }
-    output::note(format_args!("headroom: moved earlier results to {}", earlier.display()));
-    Ok(())
 }
 
 /// Moves a result into place. Its parent may be a read-only folder of another result.

@@ -133,6 +133,11 @@ fn results_and_checkpoints_outlast_later_attempts() {
     let ann = cluster.laptop.shell("ann");
     each_run_of_a_cron_job_can_be_fetched(ann);
     a_checkpoint_is_saved_at_every_stop(ann);
+    let edited = "mkdir -p app/notes; cd app; echo old > notes/own; touch -d yesterday notes/own; touch ../go
+        headroom run -n edit --dir . -o notes sh -c 'echo ready; until [ -e go ]; do sleep 0.1; done; echo made > notes/new' >&2 &
+        until headroom logs edit | grep ready >&2; do sleep 0.1; done
+        echo edited > notes/own; headroom cp ../go edit:; wait $!; cat notes/own notes/new";
+    assert_eq!(ann.out(edited), "edited\nmade");
     let limited = format!(
         "headroom run {SMALL} -n f --array 1-4%1 --max-failures 1 --wait sh -c '[ $HEADROOM_INDEX -gt 2 ]'"
     );

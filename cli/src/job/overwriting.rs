@@ -1,0 +1,108 @@
+//! What becomes of a file of this machine when a result with other content arrives at its path.
+
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
+use std::{fs, io};
+
+use headroom_agent::sandbox::{archive::make_writable, content};
+use ignore::WalkBuilder;
+
+use crate::output;
+
+#[derive(Clone, Copy)]
+pub(super) enum Overwriting {
+    Replaces,
+    /// It moves to a hidden folder, because it may be the only copy of another result.
+    KeepsEarlier,
+    /// It stays if it has changed since this time, while the task has only returned the copy that it was sent.
+    KeepsEditsSince(SystemTime),
+}
+
+struct Collision {
+    arrived: PathBuf,
+    local: PathBuf,
+}
+
+impl Overwriting {
+    /// Call it before `arrived` is merged into `to`, which is below `root`.
+    pub(super) fn prepare(self, arrived: &Path, to: &Path, root: &Path) -> io::Result<()> {
+        match self {
+            Self::Replaces => Ok(()),
+            Self::KeepsEarlier => keep_earlier(&collisions(arrived, to)?, root),
+            Self::KeepsEditsSince(began) => {
+                collisions(arrived, to)?.iter().try_for_each(|it| it.keep_edit(began))
+            }
+        }
+    }
+}
+
+/// Makes a hidden folder for results that are in the way.
+pub(super) fn earlier_folder(root: &Path) -> io::Result<PathBuf> {
+    Ok(tempfile::Builder::new().prefix(".headroom-earlier-").tempdir_in(root)?.keep())
+}
+
+fn is_file(path: &Path) -> bool {
+    fs::symlink_metadata(path).is_ok_and(|found| found.is_file())
+}
+
+fn collisions(from: &Path, to: &Path) -> io::Result<Vec<Collision>> {
+    let mut found = Vec::new();
+    if !to.exists() {
+        return Ok(found);
+    }
+    for entry in WalkBuilder::new(from).standard_filters(false).build() {
+        let arrived = entry.map_err(io::Error::other)?.into_path();
+        let local: PathBuf =
+            to.iter().chain(arrived.strip_prefix(from).map_err(io::Error::other)?).collect();
+        if is_file(&local) {
+            found.push(Collision { arrived, local });
+        }
+    }
+    Ok(found)
+}
+
+fn keep_earlier(collisions: &[Collision], root: &Path) -> io::Result<()> {
+    let mut changed = collisions.iter().filter(|it| !it.is_equal().unwrap_or(false)).peekable();
+    if changed.peek().is_none() {
+        return Ok(());
+    }
+    let earlier = earlier_folder(root)?;
+    for collision in changed {
+        let kept = earlier.join(collision.local.strip_prefix(root).map_err(io::Error::other)?);
+        kept.parent().map_or(Ok(()), fs::create_dir_all)?;
+        collision.link_local(&kept)?;
+    }
+    output::note(format_args!("headroom: moved earlier results to {}", earlier.display()));
+    Ok(())
+}
+
+impl Collision {
+    fn is_equal(&self) -> io::Result<bool> {
+        Ok(is_file(&self.arrived)
+            && content::is_equal(fs::File::open(&self.arrived)?, fs::File::open(&self.local)?)?)
+    }
+
+    fn link_local(&self, to: &Path) -> io::Result<()> {
+        fs::hard_link(&self.local, to).or_else(|_| fs::copy(&self.local, to).map(drop))
+    }
+
+    fn keep_edit(&self, began: SystemTime) -> io::Result<()> {
+        let local = fs::symlink_metadata(&self.local)?;
+        let arrived = fs::symlink_metadata(&self.arrived)?;
+        let changed_at = SystemTime::UNIX_EPOCH
+            + Duration::new(local.ctime().unsigned_abs(), local.ctime_nsec() as u32);
+        let is_stale =
+            arrived.is_file() && arrived.modified()? <= began && arrived.mtime() < local.mtime();
+        if changed_at <= began || !is_stale {
+            return Ok(());
+        }
+        self.arrived.parent().map(make_writable).transpose()?;
+        fs::remove_file(&self.arrived)?;
+        output::note(format_args!(
+            "headroom: {} stays, because it has changed here during the run",
+            self.local.display()
+        ));
+        self.link_local(&self.arrived)
+    }
+}
