@@ -93,7 +93,7 @@ pub struct Config {
     pub store_adopt: Option<String>,
     /// How much of each user's results and checkpoints the store keeps, in MiB. Checkpoints may exceed it by a quarter.
     pub store_user_mib: u64,
-    /// For how long after a task's exit the store keeps its results and output: 1 s to 30 days.
+    /// For how long the store keeps output, and a finished job's results: 1 s to 30 days.
     #[serde(deserialize_with = "duration")]
     pub store_retention: Duration,
     /// Address at which other machines reach this allocator, also in invitations. Default: `listen`.

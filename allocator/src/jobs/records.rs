@@ -142,7 +142,7 @@ pub(crate) fn attempt_out(job: &Job, attempt: &Attempt, with_message: bool) -> v
     };
     if let Some(result) = attempt.handle.and_then(|it| job.results.find(&attempt.task_id, Some(it)))
     {
-        results::add_to_attempt(result, with_message, &mut wire);
+        results::add_to_attempt(job, result, with_message, &mut wire);
     }
     wire
 }

@@ -365,7 +365,12 @@ impl Engine {
         let is_done = self.storage.is_read_only && job.has_spec() && job.is_done();
         if !job.is_finished() && (is_torn_down || has_run || is_done) {
             job.finish(now.unix_ms);
-            job.header_mut().kept_since_ms = self.retention.clock.latest_ms(now.unix_ms);
+            let is_recurring = job.is_recurring();
+            let header = job.header_mut();
+            header.kept_since_ms = self.retention.clock.latest_ms(now.unix_ms);
+            if !is_recurring && !header.summary.outputs.is_empty() {
+                header.results_until_ms = header.kept_since_ms + self.limits.store_retention_ms;
+            }
             self.unfinished.remove(&number);
             self.finished.insert((now.unix_ms, number));
             self.set_aside.forget_job(number);

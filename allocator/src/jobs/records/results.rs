@@ -39,12 +39,17 @@ fn stored_file(output: &OutputResult) -> Option<v1::StoredFile> {
 }
 
 /// `sees_all`: whether the caller may see the names of files.
-pub(super) fn add_to_attempt(result: &TaskResult, sees_all: bool, attempt: &mut v1::TaskAttempt) {
+pub(super) fn add_to_attempt(
+    job: &Job,
+    result: &TaskResult,
+    sees_all: bool,
+    attempt: &mut v1::TaskAttempt,
+) {
     let has_nothing = result.outputs.iter().all(|output| output.state() == ResultState::Absent);
     let lost = result.outputs.iter().find(|output| output.state() == ResultState::Lost);
     attempt.has_stored_results = lost.is_none() && (has_nothing || result.has(ResultState::Stored));
     if attempt.has_stored_results || result.has(ResultState::Expired) {
-        attempt.results_expire_ms = Some(result.until_ms);
+        attempt.results_expire_ms = Some(job.expiry_ms(result));
     }
     if sees_all {
         attempt.stored_results = result.outputs.iter().filter_map(stored_file).collect();
@@ -107,7 +112,7 @@ pub(crate) fn manifest_out(job: &Job) -> v1::Manifest {
         }
         if let Some(archive) = output.archive().filter(|archive| archive.missing.is_none()) {
             wire.stored_bytes += archive.bytes;
-            wire.expire_ms = Some(wire.expire_ms.unwrap_or(u64::MAX).min(result.until_ms));
+            wire.expire_ms = Some(wire.expire_ms.unwrap_or(u64::MAX).min(job.expiry_ms(result)));
         }
     }
     if manifest.forgotten > 0 {

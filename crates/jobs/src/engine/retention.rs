@@ -47,7 +47,9 @@ fn expire_results(
     is_needed: bool,
     most: usize,
 ) -> usize {
-    if !clock.has_passed(job.results.next_expiry_ms) {
+    if !job.may_expire_results()
+        || !clock.has_passed(job.results.next_expiry_ms.max(job.header().results_until_ms))
+    {
         return 0;
     }
     let is_past = |result: &TaskResult| clock.has_passed(result.until_ms);

@@ -138,7 +138,9 @@ impl Engine {
                 .filter_map(|attempt| attempt.stored.output_id())
                 .collect();
             named.uploaded.extend(outputs.into_iter().map(str::to_owned));
-            let results = job.results.all().filter(|result| wall_ms < result.until_ms);
+            let results = job.results.all().filter(|result| {
+                wall_ms < job.expiry_ms(result) || result.sequence > 0 && !job.may_expire_results()
+            });
             named.uploaded.extend(results.flat_map(TaskResult::archives).map(|it| it.id.clone()));
             if job
                 .result()

@@ -33,6 +33,17 @@ impl Job {
         matches!(self.summary().kind, Kind::Cron | Kind::Service)
     }
 
+    /// The earliest time at which one of its results expires.
+    #[must_use]
+    pub fn expiry_ms(&self, result: &TaskResult) -> u64 {
+        result.until_ms.max(self.header.results_until_ms)
+    }
+
+    /// The first results of a long array stay until the last ones are there.
+    pub(crate) const fn may_expire_results(&self) -> bool {
+        self.is_finished() || self.is_recurring()
+    }
+
     /// By position.
     pub(crate) fn checkpoints(&self) -> impl Iterator<Item = (usize, &Checkpoints)> {
         let from = if self.spec.has_checkpoints() { 0 } else { usize::MAX };

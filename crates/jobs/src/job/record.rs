@@ -86,6 +86,9 @@ pub struct Header {
     /// When it has finished, by the clock of expiry.
     #[serde(skip_serializing_if = "is_default")]
     pub kept_since_ms: u64,
+    /// No result expires before this time, which follows from that.
+    #[serde(skip_serializing_if = "is_default")]
+    pub results_until_ms: u64,
     /// False up to registry format 8.
     pub has_result_records: bool,
 }

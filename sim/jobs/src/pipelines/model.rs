@@ -1,6 +1,6 @@
 //! What the user may expect, by what the tasks have done and without any bound.
 
-use super::store::Store;
+use super::{TRUE_OFFSET_MS, store::Store};
 use crate::{Violation, world::World};
 use headroom_allocator::jobs::records;
 use headroom_allocator_core::ids::{AgentId, TaskHandle};
@@ -19,7 +19,10 @@ pub(super) struct Success {
     pub(super) task: String,
     pub(super) handle: TaskHandle,
     pub(super) agent: AgentId,
-    pub(super) at: Duration,
+    /// Its exit, or the last time at which its array was not finished.
+    pub(super) kept_since: Duration,
+    /// The wall clock was wrong at one of these times, so it may stay for longer.
+    pub(super) is_misdated: bool,
     /// The ID of its result. `None`: it has written none.
     pub(super) file: Option<String>,
     pub(super) input: Option<BTreeSet<String>>,
@@ -98,6 +101,12 @@ impl Model {
                 self.owed.insert(success.handle, (*success).clone());
                 self.promised += 1;
             }
+            for success in self.owed.values_mut().filter(|it| it.job == *number && !own.is_cron) {
+                success.is_misdated |= world.leader.setup.clock_offset_ms != TRUE_OFFSET_MS;
+                if !job.is_finished() && world.now < success.kept_since + self.retention {
+                    success.kept_since = world.now;
+                }
+            }
             own.has_mixed_inputs |= successes.iter().any(|it| it.input != successes[0].input);
             if job.is_finished() {
                 let files: BTreeSet<_> =
@@ -115,7 +124,8 @@ impl Model {
 
     /// Those that have not expired, each with its file.
     fn kept(&self, now: Duration) -> impl Iterator<Item = (&Success, &String)> {
-        let kept = self.owed.values().filter(move |success| now < success.at + self.retention);
+        let kept =
+            self.owed.values().filter(move |success| now < success.kept_since + self.retention);
         kept.filter_map(|success| Some((success, success.file.as_ref()?)))
     }
 
@@ -164,7 +174,8 @@ impl Model {
         let is_needed =
             |number| self.jobs.values().any(|job| !job.is_finished && job.source == Some(number));
         let overdue = self.owed.values().find(|success| {
-            world.now > success.at + 2 * self.retention
+            world.now > success.kept_since + 2 * self.retention
+                && !success.is_misdated
                 && !is_needed(success.job)
                 && success.file.as_ref().is_some_and(|file| {
                     store.files.contains(file) && !store.misdated.contains(file)

@@ -98,7 +98,8 @@ impl Run<'_> {
                             task: name.clone(),
                             handle,
                             agent: id,
-                            at: world.now,
+                            kept_since: world.now,
+                            is_misdated: false,
                             file: sandbox.result.clone(),
                             input: sandbox.input.clone(),
                         };
