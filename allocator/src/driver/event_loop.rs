@@ -162,6 +162,10 @@ impl Loop {
     fn turn(&mut self, inputs: impl IntoIterator<Item = Input>) {
         let now = self.now();
         let start = Instant::now();
+        // A new term's core has to know of only copies before a draining node returns, or it would remove that.
+        if self.jobs.engine.has_commands() {
+            self.settle_jobs(now);
+        }
         // Passed deadlines are handled by a separate command, so that no answer waits for its records.
         if self.machine.next_deadline().is_some_and(|due| due <= now) {
             self.tell(now, Command::Wake);

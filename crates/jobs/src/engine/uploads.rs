@@ -406,6 +406,12 @@ impl Engine {
         }
     }
 
+    /// Whether [`Self::take_commands`] may have any.
+    #[must_use]
+    pub fn has_commands(&self) -> bool {
+        !self.uploads.touched.is_empty()
+    }
+
     /// What the core has to learn of uploads. It must get that before the actions of the next turn.
     pub fn take_commands(&mut self) -> Vec<Command> {
         let uploads = &mut self.uploads;

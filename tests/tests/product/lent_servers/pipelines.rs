@@ -168,6 +168,10 @@ fn a_node_with_the_only_copy_is_removed_only_by_force() {
     ann.fails("headroom wait next", "r of huge is only on node1");
     let operator = cluster.operator();
     operator.fails("headroom drain node1 --wait --mark-gone", "only copy");
+    cluster.start_allocator();
+    let operator = cluster.operator();
+    let ann = cluster.laptop.shell("ann");
+    ann.until("headroom job fetch huge");
     operator.fails("headroom gone node1", "--force");
     operator.out("headroom gone node1 --force");
     ann.until("headroom inspect huge | grep 'r is lost'");
