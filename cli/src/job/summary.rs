@@ -27,7 +27,7 @@ pub(crate) struct Summary {
     last_attempt: Option<Attempt>,
     /// Why it has failed, if no attempt is to blame.
     problem: Option<String>,
-    /// What the results lack that it has taken from other jobs.
+    /// What its tasks have lacked: results of other jobs, or a part of a checkpoint.
     input_warnings: Vec<String>,
 }
 

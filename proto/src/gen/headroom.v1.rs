@@ -1408,6 +1408,7 @@ pub struct Uri {
     #[prost(string, repeated, tag = "10")]
     pub keep: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// For an archive: a directory of the sandbox that it replaces. What earlier files have put there is removed first.
+    /// Its other directories do the same if `keep` has them.
     #[prost(string, tag = "11")]
     pub replaces: ::prost::alloc::string::String,
 }
@@ -11477,7 +11478,8 @@ pub struct JobRecord {
     /// The registry has lost it, and its nodes have brought its tasks back. None of them starts again.
     #[prost(bool, tag = "31")]
     pub is_orphan: bool,
-    /// What the results that it has taken from other jobs lack. Only its owner and operators see this and the next field.
+    /// What its tasks have lacked at their start: results of other jobs, or a part of a checkpoint. Only its owner and
+    /// operators see this and the next field.
     #[prost(string, repeated, tag = "32")]
     pub input_warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// Why the last checkpoint of one of its unfinished tasks was not stored, with that task's ID. Empty: all were.
@@ -11671,7 +11673,7 @@ pub struct CheckpointState {
     /// Why the last try to save one has failed. Empty: it has not.
     #[prost(string, tag = "3")]
     pub problem: ::prost::alloc::string::String,
-    /// Why the task has started, or will start, from an earlier checkpoint than its newest. Empty: it has not.
+    /// Why the task starts from less than it has written, such as an earlier checkpoint. Empty: it does not.
     #[prost(string, tag = "4")]
     pub fallback: ::prost::alloc::string::String,
     /// The newest one. Its `output` is the directory.
