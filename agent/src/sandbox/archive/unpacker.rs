@@ -3,8 +3,10 @@
 use crate::sandbox::removal::remove_tree;
 use std::{
     collections::BTreeMap,
+    error::Error as _,
     fs::{self, Permissions},
     io::{self, Read},
+    iter::successors,
     os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
 };
@@ -67,7 +69,7 @@ impl Unpacker {
             }
         }
         // It also refuses what would go through a link that leads out.
-        if !entry.unpack_in(&self.folder)? {
+        if !entry.unpack_in(&self.folder).map_err(with_cause)? {
             return Err(io::Error::other(format!("{} leads out of its folder", path.display())));
         }
         if kind.is_dir()
@@ -104,6 +106,14 @@ impl Unpacker {
         let name = path.file_name()?;
         let parent = self.folder.join(path.parent()?).canonicalize().ok()?;
         parent.starts_with(self.folder.canonicalize().ok()?).then(|| parent.join(name))
+    }
+}
+
+/// The message of `tar` names only the file, and not what is wrong, such as a full disk.
+fn with_cause(error: io::Error) -> io::Error {
+    match successors(error.source(), |&source| source.source()).last() {
+        Some(cause) => io::Error::new(error.kind(), format!("{error}: {cause}")),
+        None => error,
     }
 }
 
