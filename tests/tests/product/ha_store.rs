@@ -24,6 +24,10 @@ fn separate_stores_are_named_and_a_standby_hands_over_the_only_copy() {
     wait_until("the next leader lacks it", || warns(&cluster, "has lost 1 of"));
     cluster.start_allocator(leader);
     wait_until("it is back", || !warns(&cluster, "has lost"));
+    // The store reports to the job engine at intervals.
+    wait_until("its job has it again", || {
+        cluster.headroom(&["inspect", "done"]).out.contains("in the store")
+    });
     let to = cluster.workspace.path().join("fetched");
     let fetched = cluster.headroom(&["job", "fetch", "done", &to.to_string_lossy()]);
     assert_eq!(fs::read_to_string(to.join("r")).ok().as_deref(), Some("only\n"), "{fetched:?}");
