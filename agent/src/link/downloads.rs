@@ -3,8 +3,9 @@
 
 mod parts;
 
-use crate::runtime::inputs::{DONE, IMAGE_OF, RETRY, with_socket};
+use crate::runtime::inputs::{DONE, IMAGE_OF, RETRY, checksum, with_socket};
 use crate::{
+    cgroup::in_idle_io_class,
     link::{allocator_check, freezes, keep_alive, membership, pulls::Pulls},
     runtime::{
         containers::{Layout, SupervisorSpec},
@@ -28,12 +29,13 @@ use std::{
     os::unix::net,
     sync::{Arc, Weak},
     thread,
-    time::Instant,
+    time::{Instant, SystemTime},
 };
 use tokio::{
     io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader},
     net::{UnixListener, UnixStream},
     sync::Mutex,
+    task::spawn_blocking,
     time::sleep,
 };
 use tonic::{Code, Status, transport::Channel};
@@ -123,10 +125,30 @@ impl Downloads {
             locks.insert(id.clone(), Arc::downgrade(&lock));
             lock
         };
-        let (_held, mut first_failure) = (lock.lock().await, None);
-        // This outlasts a restart or failover of the allocator.
-        while !id.path_in(&self.layout.inputs()).exists() {
-            match with_fallback(|direct| self.download(&id, direct)).await {
+        let _held = lock.lock().await;
+        if !self.read_cached(&id, checksum::verify).await {
+            self.download_with_retries(&id).await?;
+            self.read_cached(&id, checksum::create).await;
+        }
+        Ok(())
+    }
+
+    async fn read_cached<T: Default + Send + 'static>(
+        &self,
+        id: &ObjectId,
+        read: fn(&Layout, &ObjectId, SystemTime) -> T,
+    ) -> T {
+        let layout = self.layout.clone();
+        let id = id.clone();
+        let read = move || in_idle_io_class(|| read(&layout, &id, SystemTime::now()));
+        spawn_blocking(read).await.unwrap_or_default()
+    }
+
+    /// It tries for long enough to survive a restart or failover of the allocator.
+    async fn download_with_retries(&self, id: &ObjectId) -> Result<(), StartFailure> {
+        let mut first_failure = None;
+        loop {
+            match with_fallback(|direct| self.download(id, direct)).await {
                 Err(StoreError::Call(status))
                     if ![Code::NotFound, Code::DataLoss].contains(&status.code())
                         && first_failure.get_or_insert_with(Instant::now).elapsed()
@@ -137,7 +159,6 @@ impl Downloads {
                 result => return result.map_err(|error| failure_of(&error)),
             }
         }
-        Ok(())
     }
 
     async fn download(&self, id: &ObjectId, direct: bool) -> Result<(), StoreError> {

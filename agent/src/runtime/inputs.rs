@@ -3,6 +3,8 @@
 //! A supervisor asks the agent for a missing file, because the allocator does not trust it more than its task. If
 //! the agent exits meanwhile, the supervisor asks the next one.
 
+pub(crate) mod checksum;
+
 use crate::{
     runtime::containers::Layout, sandbox::fetcher::Uri, sys::unix_socket::with_short_path,
 };
@@ -42,7 +44,14 @@ impl Layout {
 
 /// The cached file of an `input:` URI.
 pub(crate) fn open(layout: &Layout, uri: &Uri) -> Option<File> {
-    files::touch(&layout.inputs(), &ObjectId::of_uri(&uri.value)?.ok()?).ok()
+    File::open(ObjectId::of_uri(&uri.value)?.ok()?.path_in(&layout.inputs())).ok()
+}
+
+/// Whether a task can take the cached file of an `input:` URI without asking the agent. This counts as a use of it.
+pub(crate) fn is_ready(layout: &Layout, uri: &Uri) -> bool {
+    let Some(Ok(id)) = ObjectId::of_uri(&uri.value) else { return false };
+    checksum::touch(layout, &id);
+    checksum::is_recently_verified(layout, &id, SystemTime::now())
 }
 
 /// Binds or connects the agent's socket.
@@ -53,7 +62,7 @@ pub(crate) fn with_socket<T>(
     with_short_path(&layout.meta(), "inputs.sock", act)
 }
 
-/// Has the agent download the file of an `input:` URI.
+/// Has the agent download or verify the file of an `input:` URI.
 pub(crate) fn request(layout: &Layout, uri: &Uri) -> Result<(), StartFailure> {
     ask_agent(layout, &uri.value).map(drop).map_err(|StartFailure { cause, message }| {
         StartFailure { cause, message: format!("cannot fetch {uri}: {message}") }
@@ -84,9 +93,15 @@ pub(crate) fn ask_agent(layout: &Layout, request: &str) -> Result<String, StartF
 /// Removes files that are old, or too much for a cache of `max_bytes`.
 pub(crate) fn trim(layout: &Layout, max_bytes: u64) {
     let dir = layout.inputs();
-    for file in expired(&files::scan(&dir), max_bytes, SystemTime::now()) {
+    let mut cached = files::scan(&dir);
+    for file in &mut cached {
+        file.used = checksum::last_use(layout, &file.id).map_or(file.used, |it| it.max(file.used));
+    }
+    cached.sort_by_key(|file| file.used);
+    for file in expired(&cached, max_bytes, SystemTime::now()) {
         let _ = fs::remove_file(file.id.path_in(&dir));
     }
+    checksum::remove_orphans(layout);
 }
 
 /// `files`: the least recently used first.

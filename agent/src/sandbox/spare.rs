@@ -73,8 +73,8 @@ struct Entry {
     name: String,
     /// `None`: it is not in the copy.
     content: Option<Content>,
-    /// The entry's own [`signature`] in this sandbox. A rename changes that.
-    #[serde(skip)]
+    /// The entry's own [`signature`] where it is now. A rename changes that.
+    #[serde(default)]
     own: Option<u64>,
 }
 
@@ -114,8 +114,7 @@ impl Spare {
         let mut entries: Vec<Entry> = serde_json::from_slice(&fs::read(self.held.join(MANIFEST))?)?;
         let files = File::open(self.held.join(FILES))?;
         for entry in &mut entries {
-            entry.content = entry.content.filter(|_| rename(&files, &entry.name, &self.sandbox));
-            entry.own = entry.content.and_then(|_| self.own_signature(&entry.name));
+            entry.move_if_unchanged(&files, &self.sandbox);
         }
         Ok(entries)
     }
@@ -145,7 +144,7 @@ impl Spare {
         self.entries.retain(|entry| entry.content.is_some());
         for (name, _) in list(&self.sandbox)?.difference(before) {
             let text = name.to_str().ok()?;
-            let own = self.own_signature(text);
+            let own = own_signature(&self.sandbox, text);
             let content =
                 (!is_result(text)).then(|| content_of(&self.sandbox, name, u64::MAX)).flatten();
             self.entries.push(Entry { name: text.to_owned(), content, own });
@@ -163,8 +162,7 @@ impl Spare {
         let files = File::open(self.held.join(FILES))?;
         let mut entries = std::mem::take(&mut self.entries);
         for entry in &mut entries {
-            let is_moved = self.is_unchanged(entry) && rename(&self.sandbox, &entry.name, &files);
-            entry.content = entry.content.filter(|_| is_moved);
+            entry.move_if_unchanged(&self.sandbox, &files);
         }
         let moved = entries.iter().filter(|entry| entry.content.is_some()).count();
         if moved > 0 {
@@ -189,7 +187,7 @@ impl Spare {
         let empty = File::open(next).ok()?;
         let is_worth_it = others.len() < inputs.len()
             && attributes(own)? == attributes(next)?
-            && self.entries.iter().all(|entry| self.is_unchanged(entry));
+            && self.entries.iter().all(|entry| entry.is_unchanged(&self.sandbox));
         is_worth_it.then_some(())?;
         // This fails for a directory.
         let link =
@@ -204,19 +202,27 @@ impl Spare {
         }
         exchanged.ok()
     }
+}
 
-    fn is_unchanged(&self, Entry { name, content, own }: &Entry) -> bool {
-        let (Some(content), Ok(c_name)) = (content, CString::new(name.as_str())) else {
+impl Entry {
+    fn is_unchanged(&self, dir: impl AsFd) -> bool {
+        let (Some(content), Ok(c_name)) = (self.content, CString::new(self.name.as_str())) else {
             return false;
         };
-        own.is_some()
-            && *own == self.own_signature(name)
-            && content_of(&self.sandbox, &c_name, content.files) == Some(*content)
+        self.own.is_some()
+            && self.own == own_signature(&dir, &self.name)
+            && content_of(&dir, &c_name, content.files) == Some(content)
     }
 
-    fn own_signature(&self, name: &str) -> Option<u64> {
-        signature(c"", &fstatat(&self.sandbox, name, AtFlags::AT_SYMLINK_NOFOLLOW).ok()?)
+    fn move_if_unchanged(&mut self, from: impl AsFd, to: impl AsFd) {
+        let is_moved = self.is_unchanged(&from) && rename(&from, &self.name, &to);
+        self.content = self.content.filter(|_| is_moved);
+        self.own = self.content.and_then(|_| own_signature(&to, &self.name));
     }
+}
+
+fn own_signature(dir: impl AsFd, name: &str) -> Option<u64> {
+    signature(c"", &fstatat(dir, name, AtFlags::AT_SYMLINK_NOFOLLOW).ok()?)
 }
 
 fn rename(from: impl AsFd, name: &str, to: impl AsFd) -> bool {
@@ -235,7 +241,7 @@ fn list(dir: &OwnedFd) -> Option<Listing> {
 }
 
 /// `None`: it cannot be read, it cannot be handed on, or it has more than `max_files`.
-fn content_of(dir: &OwnedFd, name: &CStr, max_files: u64) -> Option<Content> {
+fn content_of(dir: impl AsFd, name: &CStr, max_files: u64) -> Option<Content> {
     let mut content = Content::default();
     match Dir::openat(dir, name, DIRECTORY, Mode::empty()) {
         Ok(inner) => content.add(inner, MAX_DEPTH, max_files)?,

@@ -20,10 +20,11 @@ fn layout() -> Option<Layout> {
     Layout::of_container(&std::env::current_dir().ok()?)
 }
 
-/// Whether the node's cache lacks one of the task's input files.
+/// Whether the agent has to download or verify one of the task's input files.
 pub(super) fn needs_download(launch: &SupervisorSpec) -> bool {
-    let is_cached = |uri| layout().is_some_and(|layout| inputs::open(&layout, uri).is_some());
-    launch.spec.uris.iter().any(|uri| uri.is_input() && !is_cached(uri))
+    let is_cached = |uri| layout().is_some_and(|layout| inputs::is_ready(&layout, uri));
+    // Each one has to count as used.
+    launch.spec.uris.iter().filter(|uri| uri.is_input() && !is_cached(uri)).count() > 0
 }
 
 /// Waits until the node's cache has the task's input files, and exits.

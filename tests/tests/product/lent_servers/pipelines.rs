@@ -62,6 +62,21 @@ fn all_tasks_get_the_same_input(ann: Shell<'_>) {
     assert_eq!(ann.out(&format!("headroom job retry read >&2; {seen}")), "v2\nv2");
 }
 
+fn damage_on_a_node_reaches_no_task(ann: Shell<'_>, node: Shell<'_>) {
+    ann.out(&source("cached", "echo intact > r"));
+    ann.out("mkdir folder; echo intact | tee single folder/inner");
+    let read = format!(
+        "headroom run {SMALL} -n reader --upload single --upload folder --input-from cached --wait \
+         cat single folder/inner cached/1/r >&2; headroom logs reader | xargs"
+    );
+    assert_eq!(ann.out(&read), "intact intact intact");
+    node.out(
+        "files=$(grep -rlas intact state/meta/inputs state/meta/spare || true); [ -n \"$files\" ]
+        for file in $files; do sed s/intact/broken/ $file > damaged; cat damaged > $file; done",
+    );
+    assert_eq!(ann.out(&read), "intact intact intact");
+}
+
 #[test]
 fn a_consumer_gets_whole_results_or_hears_why_not() {
     let Some(cluster) = with_one_node("", "") else { return };
@@ -69,6 +84,7 @@ fn a_consumer_gets_whole_results_or_hears_why_not() {
     absent_and_deleted_results_are_named(ann);
     a_retry_takes_the_repaired_source(ann);
     all_tasks_get_the_same_input(ann);
+    damage_on_a_node_reaches_no_task(ann, cluster.nodes[0].shell("root"));
 }
 
 #[test]

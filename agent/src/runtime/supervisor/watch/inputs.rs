@@ -20,9 +20,6 @@ const SPARE_DIR: &str = "spare";
 
 impl Watch {
     pub(super) fn fetch_all(&mut self) -> Result<(), String> {
-        if needs_download(&self.launch) {
-            self.fetch(become_downloader)?;
-        }
         if self.outcome.is_none() && !self.launch.spec.uris.is_empty() {
             self.fetch_missing()?;
         }
@@ -37,10 +34,17 @@ impl Watch {
     }
 
     fn fetch_missing(&mut self) -> Result<(), String> {
+        let needs_download = needs_download(&self.launch);
         let spare = self.spare.take().or_else(|| self.take_spare());
         if spare.as_ref().is_some_and(Spare::is_complete) {
             self.spare = spare;
             return Ok(());
+        }
+        if needs_download {
+            self.fetch(become_downloader)?;
+            if self.outcome.is_some() {
+                return Ok(());
+            }
         }
         if let Some((fetch, spare)) = self.launch.fetch.as_mut().zip(spare.as_ref()) {
             fetch.present = spare.present();
