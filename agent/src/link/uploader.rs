@@ -74,18 +74,6 @@ enum UploadError {
 }
 
 impl UploadError {
-    /// Whether a checkpoint might be stored without its outputs. A broken connection or a full store passes, and so is no
-    /// reason to give those up.
-    fn may_be_caused_by_outputs(&self, is_running: bool) -> bool {
-        match self {
-            Self::Pack(_) | Self::Store(StoreError::Read(_) | StoreError::Checksum) => {
-                is_running || !self.is_temporary()
-            }
-            Self::Store(StoreError::Call(status)) => status.code() == Code::OutOfRange,
-            _ => false,
-        }
-    }
-
     fn is_temporary(&self) -> bool {
         match self {
             Self::NoSandbox | Self::NoCheckpoint => false,
@@ -237,14 +225,13 @@ impl Uploader {
                 container: container.clone(),
                 limits: self.limits.clone(),
             });
-            let mut checkpoint = Checkpoint {
+            let checkpoint = Checkpoint {
                 root: root.clone(),
                 directory: path.path.clone(),
                 carried: upload.carried.iter().map(selection_in).collect(),
                 running,
-                warnings: Vec::new(),
             };
-            let listing = checkpoint.list_storable()?;
+            let listing = checkpoint.list()?;
             if listing.is_empty() && self.layout.unsaved_checkpoint(&container).is_none() {
                 return Err(UploadError::NoCheckpoint);
             }
@@ -277,34 +264,14 @@ impl Uploader {
 
     async fn send_checkpoint(
         self: Arc<Self>,
-        mut checkpoint: Checkpoint,
-        stored_version: u64,
-    ) -> Result<Sent, UploadError> {
-        let mut is_first_failure = true;
-        loop {
-            match self.send_snapshot(&checkpoint, stored_version).await {
-                Err(error)
-                    if !checkpoint.carried.is_empty()
-                        && error.may_be_caused_by_outputs(checkpoint.running.is_some()) =>
-                {
-                    block_in_place(|| checkpoint.carry_less(is_first_failure, &error));
-                    is_first_failure = false;
-                }
-                done => return done,
-            }
-        }
-    }
-
-    async fn send_snapshot(
-        &self,
-        checkpoint: &Checkpoint,
+        checkpoint: Checkpoint,
         stored_version: u64,
     ) -> Result<Sent, UploadError> {
         let Snapshot { listing, open_files } = block_in_place(|| checkpoint.snapshot())?;
         let version = listing.version(open_files);
         // An open file may have changed through `mmap`.
         let is_unchanged = version == stored_version && open_files == 0;
-        let warnings = checkpoint.warnings.iter().cloned().chain(listing.warning()).collect();
+        let warnings = Vec::from_iter(listing.warning());
         let mut sent = Sent { version, is_unchanged, open_files, warnings, ..Sent::default() };
         // The first entry is the directory itself.
         if listing.len() > 1 && !is_unchanged {

@@ -102,7 +102,7 @@ pub struct Checkpoints {
     pub awaited: Option<Awaited>,
     /// Why the last upload has failed. Empty: it has not.
     pub problem: String,
-    /// What the last one that lacked anything has lacked, such as an output or the target of a link.
+    /// What the last one that lacked anything has lacked, such as the target of a link.
     #[serde(skip_serializing_if = "is_default")]
     pub warning: String,
     #[serde(skip_serializing_if = "is_default")]

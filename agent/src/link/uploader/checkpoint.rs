@@ -1,4 +1,6 @@
 //! Takes a task's checkpoint directory and its outputs as they are at one moment.
+//!
+//! It takes all or nothing: a task that resumes without an output would append to an empty one, and succeed.
 
 use crate::{
     link::freezes::Frozen,
@@ -6,7 +8,6 @@ use crate::{
     sandbox::archive::{CopyLimits, Listing, PackError, Root, Selection},
 };
 use std::{
-    fmt::Display,
     thread,
     time::{Duration, Instant},
 };
@@ -25,7 +26,6 @@ pub(super) struct Checkpoint {
     pub(super) carried: Vec<Selection>,
     /// `None`: the task has exited.
     pub(super) running: Option<RunningTask>,
-    pub(super) warnings: Vec<String>,
 }
 
 pub(super) struct RunningTask {
@@ -40,53 +40,22 @@ pub(super) struct Snapshot {
 }
 
 impl Checkpoint {
-    fn list_with(&self, carried: &[Selection]) -> Result<Listing, PackError> {
-        let mut listing = Listing::of_checkpoint(&self.root, &self.directory, carried)?;
+    pub(super) fn list(&self) -> Result<Listing, PackError> {
+        let mut listing = Listing::of_checkpoint(&self.root, &self.directory, &self.carried)?;
         // The next attempt has its own stdout and stderr.
         listing.retain(|path| !is_output(path.as_os_str()));
         Ok(listing)
     }
 
-    /// Leaves out the outputs that cannot be listed.
-    pub(super) fn list_storable(&mut self) -> Result<Listing, PackError> {
-        match self.list_with(&self.carried) {
-            Err(error) if !error.is_temporary() => {}
-            listed => return listed,
-        }
-        self.list_with(&[])?;
-        for output in std::mem::take(&mut self.carried) {
-            self.carried.push(output);
-            if let Err(error) = self.list_with(&self.carried) {
-                self.leave_out(1, &error);
-            }
-        }
-        self.list_with(&self.carried)
-    }
-
-    /// After a failure: leaves out the largest output, and the next time all.
-    pub(super) fn carry_less(&mut self, is_first_failure: bool, why: &impl Display) {
-        let bytes = |output: &Selection| {
-            Listing::of_result(&self.root, output).map_or(u64::MAX, |it| it.estimated_bytes())
-        };
-        self.carried.sort_by_cached_key(bytes);
-        self.leave_out(if is_first_failure { 1 } else { self.carried.len() }, why);
-    }
-
-    fn leave_out(&mut self, count: usize, why: &impl Display) {
-        let last = self.carried.split_off(self.carried.len().saturating_sub(count));
-        let paths: Vec<_> = last.into_iter().map(|output| output.path).collect();
-        self.warnings.push(format!("the checkpoint lacks the output {}: {why}", paths.join(", ")));
-    }
-
     /// For a running task, this waits for a moment at which its files are most likely whole.
     pub(super) fn snapshot(&self) -> Result<Snapshot, PackError> {
         let Some(task) = &self.running else {
-            return Ok(Snapshot { listing: self.list_with(&self.carried)?, open_files: 0 });
+            return Ok(Snapshot { listing: self.list()?, open_files: 0 });
         };
         let began = Instant::now();
         let mut fewest_open = usize::MAX;
         while began.elapsed() < BUSY_TIMEOUT {
-            let sample = self.list_with(&self.carried)?;
+            let sample = self.list()?;
             let open = sample.open_files().len();
             let is_quiet =
                 open == 0 && sample.last_change().is_none_or(|(_, age)| age >= QUIET_TIME);
@@ -111,13 +80,13 @@ impl Checkpoint {
         frozen: Option<Frozen>,
         max_open: usize,
     ) -> Result<Snapshot, PackError> {
-        let mut listing = self.list_with(&self.carried)?;
+        let mut listing = self.list()?;
         let open = listing.open_files();
         if let Some(path) = open.iter().nth(max_open) {
             return Err(PackError::Busy(path.clone()));
         }
         listing.hold(&open, &task.limits)?;
-        let after = self.list_with(&self.carried)?;
+        let after = self.list()?;
         let was_frozen = frozen.is_some_and(Frozen::thaw);
         if after.version(open.len()) != listing.version(open.len()) {
             let path = after.last_change().map_or(self.directory.as_ref(), |(path, _)| path);

@@ -14,8 +14,8 @@ pub enum PackError {
     Foreign(PathBuf),
     #[error("{} is not a directory", .0.display())]
     NoDirectory(PathBuf),
-    #[error("it has more than {files} files, or more than {levels} levels of directories")]
-    TooMany { files: usize, levels: usize },
+    #[error("with {} it has more than {files} files, or more than {levels} levels of directories", path.display())]
+    TooMany { path: PathBuf, files: usize, levels: usize },
     #[error("{} is still being written", .0.display())]
     Busy(PathBuf),
     #[error("{} is open for writing and cannot be copied: {}; close it between saves", .0.display(), .1)]

@@ -188,7 +188,11 @@ impl Listing {
         if listing.len() > 1 {
             for output in carried {
                 // Such as `best -> state/model`, which has to follow the next attempt's model.
-                listing.add_selection(output, NamedLink::Kept)?;
+                match listing.add_selection(output, NamedLink::Kept) {
+                    // What is outside of the sandbox is not lost with it.
+                    Ok(()) | Err(PackError::Outside(_)) => {}
+                    Err(error) => return Err(error),
+                }
             }
         }
         listing.with_links_resolved()
@@ -242,7 +246,7 @@ impl Listing {
 
     /// Adds what matches at or below `path`.
     fn search(&mut self, source: &Path, path: &Path, search: &Search) -> Result<(), PackError> {
-        let Some((found, metadata)) = self.visit(source, path)? else { return Ok(()) };
+        let Some((found, metadata)) = self.open_counted(source, path)? else { return Ok(()) };
         if !matches(&search.set, path) {
             if metadata.is_dir() && path.iter().count() < search.depth && self.root.may_read(&found)
             {
@@ -283,7 +287,7 @@ impl Listing {
 
     /// Leaves out sockets, pipes and devices. Returns a directory that is new in the archive.
     fn add_entry(&mut self, source: &Path, path: &Path) -> Result<Option<File>, PackError> {
-        let Some((found, metadata)) = self.visit(source, path)? else { return Ok(None) };
+        let Some((found, metadata)) = self.open_counted(source, path)? else { return Ok(None) };
         let content = if self.entries.contains_key(path) {
             return Ok(None);
         } else if metadata.is_dir() {
@@ -313,12 +317,20 @@ impl Listing {
         later.take_while(move |path| path.starts_with(top))
     }
 
-    fn visit(&mut self, source: &Path, path: &Path) -> Result<Option<(File, Metadata)>, PackError> {
+    fn open_counted(
+        &mut self,
+        source: &Path,
+        path: &Path,
+    ) -> Result<Option<(File, Metadata)>, PackError> {
         let files = if self.root.is_privileged { MAX_SNAPSHOT_FILES } else { MAX_LISTED_PATHS };
         self.visited += 1;
         if self.visited > MAX_LISTED_PATHS || self.len() >= files || path.iter().count() > MAX_DEPTH
         {
-            return Err(PackError::TooMany { files, levels: MAX_DEPTH });
+            return Err(PackError::TooMany {
+                path: path.iter().take(1).collect(),
+                files,
+                levels: MAX_DEPTH,
+            });
         }
         let Some(found) = self.root.find(source).map_err(PackError::reading(path))? else {
             return Ok(None);

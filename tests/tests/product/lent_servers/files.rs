@@ -96,10 +96,14 @@ fn the_next_attempt_finds_what_the_last_one_has_left() {
     ann.out(renamed);
     assert_eq!(ann.out("headroom logs renamed"), "out/after run1/input");
 
-    // No node can store the output `deep`.
-    let linked = "headroom run --checkpoint state -o deep -o kept sh -c 'mkdir deep; cat state/latest kept && exit
-        echo n | tee kept > state/n; ln -s $PWD/state/n state/latest; mkdir -p deep/$(seq -s / 300); exit 85'";
+    let linked = "headroom run --checkpoint state -o kept sh -c 'cat state/latest kept && exit
+        echo n | tee kept > state/n; ln -s $PWD/state/n state/latest; exit 85'";
     assert_eq!(ann.out(linked), "n\nn");
+
+    let unstorable =
+        "headroom run --queue --wait --checkpoint state -o deep sh -c '[ ! -e state/n ] || exit 0
+        touch state/n; mkdir -p deep/$(seq -s / 300); exit 85'";
+    ann.fails(unstorable, "cannot be saved: with deep it has more than");
 
     ann.out(
         "headroom run --queue -n warned --checkpoint state --signal USR1 sh -c '
