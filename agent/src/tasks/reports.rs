@@ -62,6 +62,7 @@ impl TaskManager {
         let usage = update.usage.as_deref().cloned().unwrap_or_default();
         Some(wire::ContainerStatus {
             memory_kills: update.memory_kills,
+            was_warned: update.state == TaskState::Finished && super::warning::was_sent(container),
             results_kept_s: (!container.spec().results().is_empty()).then_some(self.results_kept_s),
             peak_memory_mib: usage.memory_peak_bytes.map(|bytes| bytes as f64 / MIB),
             cpu_seconds: usage.cpu_usage_ns.map(|ns| ns as f64 / 1e9),

@@ -3,14 +3,16 @@
 use super::{Message, TaskManager};
 use crate::{
     meter,
-    runtime::containers::{Monitoring, Warning},
+    runtime::containers::{Container, Monitoring, Warning},
 };
 use headroom_agent_core::status_update::Kill;
 use headroom_allocator_core::tasks::Reason;
 use headroom_proto::v1 as wire;
-use std::time::Duration;
+use std::{fs, time::Duration};
 use tokio::{sync::mpsc, time::sleep};
 
+/// Among a container's state files, so that the next agent knows of the signal too.
+const WARNED_FILE: &str = "warned";
 const MOVED: &str = "it was moved, because it will finish sooner on another node";
 /// Added to the lead before a move. The task is starved: beside busy owners it gets about 0.3 % of a CPU. A higher
 /// priority would be at their expense.
@@ -59,9 +61,14 @@ pub(super) async fn send_after(
     std::future::pending().await
 }
 
+pub(super) fn was_sent(container: &Container) -> bool {
+    container.spec().monitoring.warning.is_some() && container.dir().join(WARNED_FILE).exists()
+}
+
 impl TaskManager {
     pub(super) fn warn(&self, handle: u64) {
         let Some(container) = self.containers.get(&handle) else { return };
+        let _ = fs::write(container.dir().join(WARNED_FILE), "");
         container.spec().monitoring.warning.inspect(|warning| container.signal(warning.signal));
         self.report_signal(handle);
     }

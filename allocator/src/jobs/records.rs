@@ -68,6 +68,7 @@ pub(super) fn container_in(status: v1::ContainerStatus) -> Container {
         id: status.container_id,
         usage: Usage { cpu_seconds, cpu_wait_seconds, peak_memory_mib, memory_kills },
         results_kept_s: status.results_kept_s,
+        was_warned: status.was_warned,
         run_ms: status.run_ms,
         batch: status.batch.into_iter().map(batch_task).collect(),
         image_id: status.image_id,

@@ -176,8 +176,7 @@ async fn copy_all(args: &FetchArgs, client: &Client) -> Result<Fetched, Failure>
         None => Choice::LastAttempt,
     };
     if args.checkpoint {
-        // Those have none any more.
-        tasks.retain(|task| task.state() != JobState::Succeeded);
+        tasks.retain(|task| task.state() != JobState::Succeeded || task.checkpoint.is_some());
         let Some(file) = tasks.iter().find_map(|task| task.checkpoint.as_ref()?.file.as_ref())
         else {
             let message = format!(

@@ -45,6 +45,7 @@ pub struct Container {
     pub usage: Usage,
     pub cause: Option<Cause>,
     pub results_kept_s: Option<u64>,
+    pub was_warned: bool,
     /// Only if the node could run such tasks in a batch.
     pub run_ms: Option<u64>,
     /// The tasks of a batch that have started. No other one starts after this update.
@@ -102,7 +103,10 @@ pub struct Attempt {
     /// It has exited in order to start again from its checkpoint.
     #[serde(default, skip_serializing_if = "is_default")]
     pub continues: bool,
-    /// How often its task had started before, which outlasts the history.
+    /// It has succeeded after the signal to save its checkpoint, so it may have stopped early.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub was_warned: bool,
+    /// How often its task had started before, also in attempts that the history has dropped.
     #[serde(default, skip_serializing_if = "is_default")]
     pub earlier_starts: u32,
 }
@@ -138,6 +142,7 @@ impl Attempt {
             has_anonymous_volumes: false,
             stored: Stored::default(),
             continues: false,
+            was_warned: false,
             earlier_starts: 0,
         }
     }

@@ -107,6 +107,9 @@ pub struct Checkpoints {
     pub warning: String,
     #[serde(skip_serializing_if = "is_default")]
     pub fallback: Option<Fallback>,
+    /// As [`Attempt::was_warned`] of its last attempt.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) is_kept_after_success: bool,
     /// There were more than those in `saved`.
     #[serde(skip_serializing_if = "is_default")]
     had_more: bool,
@@ -161,7 +164,9 @@ impl Checkpoints {
     /// Takes an attempt's exit. `is_stopped`: a user has cancelled or restarted its task. Returns whether a failure is
     /// put down to a torn checkpoint, and so uses no retry.
     pub(crate) fn exited(&mut self, attempt: &Attempt, exit: Exit, is_stopped: bool) -> bool {
+        self.is_kept_after_success = attempt.was_warned;
         let is_saved = is_stopped
+            || attempt.was_warned
             || matches!(exit, Exit::Displaced | Exit::Killed | Exit::Continues)
             || attempt.exit_code == Some(EXIT_CODE)
             || matches!(

@@ -396,7 +396,10 @@ impl Job {
     /// Gives a task its result. A task of an array keeps nothing else, but for the checkpoints that a retry goes on from.
     pub(crate) fn finish_task(&mut self, position: usize, outcome: Outcome) {
         let (phase, before) = (Phase::Finished(outcome), self.tasks.get(position));
-        let checkpoints = before.checkpoints.clone().filter(|_| outcome != Outcome::Succeeded);
+        let checkpoints = before
+            .checkpoints
+            .clone()
+            .filter(|it| outcome != Outcome::Succeeded || it.is_kept_after_success);
         let task = match self.spec.array() {
             Some(_) => Task { checkpoints, ..Task::new(phase) },
             None => Task { phase, stop: None, cron: None, checkpoints, ..before.clone() },

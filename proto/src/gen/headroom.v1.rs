@@ -1625,6 +1625,9 @@ pub struct ContainerStatus {
     /// As `cpu_seconds`: how long its threads have waited for a CPU.
     #[prost(double, optional, tag = "20")]
     pub cpu_wait_seconds: ::core::option::Option<f64>,
+    /// Only with a success: the task had got the signal that asks it to save its checkpoint.
+    #[prost(bool, tag = "21")]
+    pub was_warned: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct BatchTask {

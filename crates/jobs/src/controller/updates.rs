@@ -18,6 +18,8 @@ use headroom_allocator_core::{
 use std::{sync::Arc, time::Duration};
 
 const MAX_MESSAGE_BYTES: usize = 512;
+const STOPPED_EARLY: &str = "the program exited with 0 and not 85 after the signal to save, so it may have stopped \
+    early; `headroom job retry` goes on from its checkpoint";
 
 /// The task that a launch begins with, and whether the launch is a batch.
 fn first_task<'a>(job: &Job, launch: &'a str) -> (&'a str, bool) {
@@ -151,6 +153,7 @@ pub(crate) fn attempt(
         exit_code: status.exit_code,
         signal: status.signal,
         usage: container.usage,
+        was_warned: container.was_warned,
         results_expire_ms: container
             .results_kept_s
             .map(|s| finished_ms.saturating_add(s.saturating_mul(1_000))),
@@ -312,6 +315,9 @@ fn record(
         let counts = (is_own || is_late_success) && !job.tasks.get(position).is_outdated();
         // Its results may rest on a checkpoint that has lacked something.
         let warning = match &job.tasks.get(position).checkpoints {
+            _ if attempt.was_warned && job.spec().task(position).checkpoint.is_some() => {
+                STOPPED_EARLY.to_owned()
+            }
             Some(checkpoints) if job.attempts.starts_of(&attempt.task_id) > 1 => {
                 checkpoints.warning.clone()
             }

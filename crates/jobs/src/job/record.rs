@@ -77,7 +77,7 @@ pub struct Header {
     /// Why the engine has failed a task, if no attempt is to blame.
     #[serde(skip_serializing_if = "is_default")]
     pub problem: String,
-    /// Of the last task that has finished after a start from an incomplete checkpoint.
+    /// Of the last task that has finished after a start from an incomplete checkpoint, or may have stopped early.
     #[serde(skip_serializing_if = "is_default")]
     pub checkpoint_warning: Option<String>,
     /// How many failed tasks its last retry has left out. They do not count for `max_failures` again.

@@ -143,12 +143,23 @@ fn a_checkpoint_is_saved_at_every_stop(ann: Shell<'_>) {
     ann.out("headroom wait long 2>&1 | grep 'a checkpoint was incomplete: .*state/hosts'");
 }
 
+fn a_success_after_the_signal_keeps_its_checkpoint(ann: Shell<'_>) {
+    ann.out(&format!(
+        "headroom run {SMALL} --queue -n early --checkpoint state --max-time 605s --signal USR1@600s sh -c '
+        trap \"echo half > state/n; exit 0\" USR1; cat state/n && exit; sleep 600 & wait'
+        headroom wait early 2>&1 | grep 'may have stopped early'"
+    ));
+    ann.out("headroom job retry early --max-time 1h; headroom wait early > said 2>&1; ! grep 'stopped early' said");
+    assert_eq!(ann.out("headroom logs early"), "half");
+}
+
 #[test]
-fn results_and_checkpoints_outlast_later_attempts() {
+fn results_and_checkpoints_survive_later_attempts() {
     let Some(cluster) = with_one_node("", "") else { return };
     let ann = cluster.laptop.shell("ann");
     each_run_of_a_cron_job_can_be_fetched(ann);
     a_checkpoint_is_saved_at_every_stop(ann);
+    a_success_after_the_signal_keeps_its_checkpoint(ann);
     let edited = "mkdir -p app/notes; cd app; echo old > notes/own; touch -d yesterday notes/own; touch ../go
         headroom run -n edit --dir . -o notes sh -c 'echo ready; until [ -e go ]; do sleep 0.1; done; echo made > notes/new' >&2 &
         until headroom logs edit | grep ready >&2; do sleep 0.1; done
