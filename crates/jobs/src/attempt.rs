@@ -173,6 +173,7 @@ impl Attempt {
             (_, Reason::HealthCheck, ..) => "failed its health check".to_owned(),
             (_, Reason::MaxCompletionTime, ..) => "exceeded its time limit".to_owned(),
             (_, Reason::Preempted, ..) => "was preempted".to_owned(),
+            (TaskState::Lost, Reason::Reconciliation, ..) => "has an unknown result".to_owned(),
             (TaskState::Lost, ..) => "was lost with its node".to_owned(),
             (TaskState::Killed, ..) => "was killed".to_owned(),
             (_, Reason::LaunchFailed, ..) | (.., None, None) => "could not start".to_owned(),

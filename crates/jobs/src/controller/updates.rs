@@ -18,6 +18,8 @@ use headroom_allocator_core::{
 use std::{sync::Arc, time::Duration};
 
 const MAX_MESSAGE_BYTES: usize = 512;
+const EXIT_UNKNOWN: &str =
+    "it has exited since the restored backup was saved, and may start only once";
 const STOPPED_EARLY: &str = "the program exited with 0 and not 85 after the signal to save, so it may have stopped \
     early; `headroom job retry` goes on from its checkpoint";
 
@@ -361,8 +363,12 @@ pub(super) fn find_lost(job: &mut Job, cx: &Context<'_>) {
         match phase {
             Phase::Launched { handle, agent }
                 if job.spec().task(position).no_requeue
-                    && cx.state().agents.get(agent).is_none() =>
+                    && (job.header().is_from_backup || cx.state().agents.get(agent).is_none()) =>
             {
+                let (reason, message) = match cx.state().agents.get(agent) {
+                    Some(_) => (Reason::Reconciliation, EXIT_UNKNOWN),
+                    None => (Reason::AgentLost, ""),
+                };
                 let lost = Attempt::new(
                     job.spec().task_id(position),
                     framework.id,
@@ -372,7 +378,8 @@ pub(super) fn find_lost(job: &mut Job, cx: &Context<'_>) {
                 let lost = Attempt {
                     handle: Some(handle),
                     agent: Some(agent),
-                    reason: Reason::AgentLost,
+                    reason,
+                    message: message.to_owned(),
                     ..lost
                 };
                 record(job, cx, vec![lost], vec![position], Duration::MAX);

@@ -295,6 +295,7 @@ impl Engine {
             // It may have finished, or have been cancelled, since the backup.
             if is_backup && job.is_live() && job.has_spec() {
                 job.header_mut().is_paused = true;
+                job.header_mut().is_from_backup = true;
             }
             job.set_rows(lines.remove(&number).unwrap_or_default().into());
             job.unsaved.former_rows = None;

@@ -280,9 +280,7 @@ fn why_task(job: &Job, now: Now, state: &State, position: usize) -> Explanation 
     let mut asked = job.controller.asked.iter().flat_map(|(wants, _)| wants).map(|want| &want.name);
     if job.tasks.get(position).is_active() {
         waits(
-            format!(
-                "{id} was started before the allocator was, and its node has not connected since"
-            ),
+            format!("{id} was started before the allocator was, and no node has reported it since"),
             Vec::new(),
         )
     } else if let Some(home) = job.home(position).filter(is_missing) {

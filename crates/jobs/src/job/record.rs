@@ -74,6 +74,9 @@ pub struct Header {
     /// The registry has lost it, and its nodes have brought its tasks back.
     #[serde(skip_serializing_if = "is_default")]
     pub is_orphan: bool,
+    /// It was unfinished in a backup that was restored. So a launch that its node does not know may have run.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_from_backup: bool,
     /// Why the engine has failed a task, if no attempt is to blame.
     #[serde(skip_serializing_if = "is_default")]
     pub problem: String,

@@ -94,19 +94,22 @@ fn default_nodes_mix_no_inputs_after_a_restore() {
     let ann = cluster.laptop.shell("ann");
     ann.out(&format!(
         "headroom run {SMALL} --queue -n gate sleep 600
+        headroom run {SMALL} --queue -n once --no-requeue sh -c 'echo started; sleep 600'
         headroom run {SMALL} -n made --after-any gate -o v sh -c 'date +%s%N > v'
         headroom run {SMALL} -n used --array 1-2%1 --input-from made sh -c 'cat made/v; sleep 20'"
     ));
-    cluster.operator().out("headroom registry save backup");
-    ann.out("headroom kill gate");
+    ann.until("headroom logs once | grep started");
+    cluster.operator().out("headroom registry save backup.jsonl");
+    ann.out("headroom kill once; headroom kill gate");
     ann.until("headroom logs used-1 | grep .");
     cluster.kill_allocator();
-    cluster.operator().out("headroom registry restore backup state --replace");
+    cluster.operator().out("headroom registry restore backup.jsonl state --replace");
     cluster.start_allocator();
     let ann = cluster.laptop.shell("ann");
     ann.out("headroom kill gate; headroom job resume made; headroom job resume used; headroom wait used");
     let made = ann.out("headroom job fetch made >&2; cat made/v");
     assert_eq!(ann.out("headroom logs used-1; headroom logs used-2"), format!("{made}\n{made}"));
+    ann.fails("headroom job resume once || true; headroom wait once", "may start only once");
 }
 
 fn each_run_of_a_cron_job_can_be_fetched(ann: Shell<'_>) {
