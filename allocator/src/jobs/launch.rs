@@ -31,7 +31,7 @@ use headroom_proto::{
 };
 use headroom_tls::Fingerprint;
 use prost::Message as _;
-use std::sync::Arc;
+use std::{path::Path, sync::Arc};
 
 // The engine knows no wire format, so it has its own copy of what agents accept.
 const _: () = {
@@ -138,12 +138,24 @@ fn with_stored_files(
     });
     let position = start.positions[0];
     let checkpoint = job.tasks.get(position).checkpoints.as_ref().and_then(|it| it.current());
-    let checkpoint = checkpoint.map(|it| v1::Uri {
-        keep: keep(),
-        ..archive(format!("{INPUT_SCHEME}{}", it.archive.id), &it.archive.path)
-    });
     if let Some(command) = &mut task.command {
-        command.uris.extend(results.chain(checkpoint));
+        command.uris.extend(results);
+        if let Some(checkpoint) = checkpoint {
+            let directory = &checkpoint.archive.path;
+            // A file that a retry has uploaded replaces its copy in a saved output. A folder may have stale outputs.
+            let is_repair = |uri: &mut v1::Uri| {
+                uri.extract == Some(false)
+                    && !Path::new(&uri.output_file).starts_with(directory)
+                    && job.is_input_newer(&uri.value, checkpoint)
+            };
+            // The folder of a later retry may have replaced it in turn.
+            let last_folder = command.uris.iter().rposition(|uri| uri.extract == Some(true));
+            let repairs: Vec<_> =
+                command.uris.extract_if(last_folder.unwrap_or(0).., is_repair).collect();
+            let saved = archive(format!("{INPUT_SCHEME}{}", checkpoint.archive.id), directory);
+            command.uris.push(v1::Uri { keep: keep(), ..saved });
+            command.uris.extend(repairs);
+        }
     }
     if let Some(checkpoint) = &job.spec().task(position).checkpoint {
         task.job.get_or_insert_default().checkpoint_directory.clone_from(&checkpoint.directory);

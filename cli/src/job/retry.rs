@@ -160,11 +160,14 @@ async fn changed(
     let (uploads, omissions) = inputs::of_flags(&args.uploads, &args.folders)?;
     omissions.iter().for_each(|it| output::note(format_args!("headroom: {}", table::clean(it))));
     let temporary = |uri| results::temporary(uri, &target.job.outputs);
-    let uris: Vec<_> = store::store(&uploads, client).await?.into_iter().map(temporary).collect();
+    let mut uris: Vec<_> =
+        store::store(&uploads, client).await?.into_iter().map(temporary).collect();
     if !uris.is_empty() && job.tasks.iter().any(|one| one.checkpoint.is_some()) {
+        // Only the files behind the last folder are unpacked over a checkpoint.
+        uris.sort_by_key(|uri| uri.extract != Some(true));
         output::note(
-            "headroom: a task that resumes gets its checkpoint directory and outputs from its checkpoint, and no new \
-             files there; submit the job again to replace those",
+            "headroom: a task that resumes gets its checkpoint directory and outputs as it has left them; only \
+             --upload of a single file changes an output",
         );
     }
     job.tasks.iter_mut().for_each(|one| change(one, args, &uris));

@@ -359,6 +359,7 @@ impl Engine {
             });
         }
         if spec != **job.spec() {
+            job.note_added_inputs(&spec, moment.next_handle);
             job.set_spec(spec);
         }
         let task_count = job.tasks.count();

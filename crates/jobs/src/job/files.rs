@@ -3,14 +3,14 @@
 use super::{Input, Job};
 use crate::{
     attempt::Attempt,
-    checkpoint::Checkpoints,
+    checkpoint::{Checkpoint, Checkpoints},
     context::{Event, FileProblem},
     results::{Manifest, ResultState, TaskResult},
-    spec::Kind,
+    spec::{JobSpec, Kind},
     stored::Format8Results,
     task::Outcome,
 };
-use headroom_allocator_core::{tasks::TaskState, time::Time};
+use headroom_allocator_core::{ids::TaskHandle, tasks::TaskState, time::Time};
 use std::time::Duration;
 
 /// A job has at most one event of each [`FileProblem`] in this time.
@@ -59,6 +59,27 @@ impl Job {
         let answer = change(task.checkpoints.get_or_insert_default());
         self.tasks.set(position, task);
         answer
+    }
+
+    /// Before a retry gives the job this specification.
+    pub(crate) fn note_added_inputs(&mut self, changed: &JobSpec, next_handle: TaskHandle) {
+        let first_handle = |uri: &String| {
+            if self.inputs().any(|old| old == uri) {
+                self.header.added_inputs.get(uri).copied()
+            } else {
+                Some(next_handle.number())
+            }
+        };
+        let inputs =
+            changed.tasks.iter().filter(|it| it.checkpoint.is_some()).flat_map(|it| &it.inputs);
+        let added = inputs.filter_map(|uri| Some((uri.clone(), first_handle(uri)?))).collect();
+        self.header_mut().added_inputs = added;
+    }
+
+    /// Whether the attempt that has saved this checkpoint did not have this input file yet.
+    #[must_use]
+    pub fn is_input_newer(&self, uri: &str, checkpoint: &Checkpoint) -> bool {
+        self.header.added_inputs.get(uri).is_some_and(|first| *first > checkpoint.handle.number())
     }
 
     /// Whether it has results or checkpoints, in the store or on their way there.

@@ -59,6 +59,9 @@ pub struct Header {
     pub dependencies: Vec<Dependency>,
     /// Older launches ran by another specification or before a retry. They count only for tasks that name them.
     pub min_handle: u64,
+    /// The input files that retries have added, each with the first handle that had it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub added_inputs: BTreeMap<String, u64>,
     /// The node of a job on one node.
     pub hostname: String,
     /// The node that has each [`crate::spec::TaskSpec::data`].

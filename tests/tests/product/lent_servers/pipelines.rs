@@ -156,6 +156,19 @@ fn a_success_after_the_signal_keeps_its_checkpoint(ann: Shell<'_>) {
     assert_eq!(ann.out("headroom logs early"), "half");
 }
 
+fn a_retry_repairs_a_file_in_a_saved_output_once(ann: Shell<'_>) {
+    ann.out(&format!(
+        "echo bad > config; ! headroom run {SMALL} --queue --wait -n repaired --upload config:run/config --checkpoint state \
+        -o run sh -c 'echo $HEADROOM_ATTEMPT | tee -a state/n run/config run/log
+        case $HEADROOM_ATTEMPT in 1|3) exit 85;; 2) exit 1;; esac'"
+    ));
+    ann.out("echo good > config; headroom job retry repaired --upload config:run/config; headroom wait repaired");
+    assert_eq!(
+        ann.out("headroom job fetch repaired >&2; cat repaired/run/* | xargs"),
+        "good 3 4 1 3 4"
+    );
+}
+
 #[test]
 fn results_and_checkpoints_survive_later_attempts() {
     let Some(cluster) = with_one_node("", "") else { return };
@@ -163,6 +176,7 @@ fn results_and_checkpoints_survive_later_attempts() {
     each_run_of_a_cron_job_can_be_fetched(ann);
     a_checkpoint_is_saved_at_every_stop(ann);
     a_success_after_the_signal_keeps_its_checkpoint(ann);
+    a_retry_repairs_a_file_in_a_saved_output_once(ann);
     let edited = "mkdir -p app/notes; cd app; echo old > notes/own; touch -d yesterday notes/own; touch ../go
         headroom run -n edit --dir . -o notes sh -c 'echo ready; until [ -e go ]; do sleep 0.1; done; echo made > notes/new' >&2 &
         until headroom logs edit | grep ready >&2; do sleep 0.1; done
