@@ -24,7 +24,9 @@ pub(crate) fn of_flags(
         let name = path.file_name().filter(|_| position > 0).unwrap_or_default();
         let mut folder =
             Folder::checkout(path, name.as_ref()).map_err(|error| unsent(path, &error))?;
-        let notes = folder.combine_with(|path| uploads.iter().any(|upload| upload.is_at(path)));
+        let mut notes = folder.combine_with(|path| uploads.iter().any(|upload| upload.is_at(path)));
+        notes
+            .extend(folder.note_on_replaced(|path| uploads.iter().find_map(|it| it.open_at(path))));
         omissions.extend(notes.iter().map(|note| format!("--dir {} {note}", path.display())));
         uploads.insert(0, Upload::of_folder(&folder).map_err(|error| unsent(path, &error))?);
     }

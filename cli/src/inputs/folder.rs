@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
-use std::fs::{self, Metadata};
+use std::fs::{self, File, Metadata};
 use std::io;
 use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Component, Path, PathBuf};
 use std::process::Command;
 
@@ -132,6 +133,22 @@ impl Folder {
         notes
             .map(|(what, paths)| format!("{what} {}; --upload PATH:PATH sends one", list(&paths)))
             .collect()
+    }
+
+    /// Names the files in whose place the task finds others. `open_upload`: what is unpacked later at a path.
+    pub(super) fn note_on_replaced(
+        &self,
+        open_upload: impl Fn(&Path) -> Option<File>,
+    ) -> Option<String> {
+        let mut replaced = Vec::new();
+        for (path, own) in self.entries.iter().filter(|(_, metadata)| metadata.is_file()) {
+            let other = open_upload(&self.name.join(path)).and_then(|file| file.metadata().ok());
+            if other.is_some_and(|other| other.dev() != own.dev() || other.ino() != own.ino()) {
+                replaced.push(path.display().to_string());
+            }
+        }
+        (!replaced.is_empty())
+            .then(|| format!("has files that another upload replaces: {}", list(&replaced)))
     }
 
     pub(super) fn listing(&self) -> io::Result<Listing> {

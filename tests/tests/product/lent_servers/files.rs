@@ -75,6 +75,7 @@ fn links_in_results_work_without_their_sandbox() {
     let input =
         "mkdir app; touch app/a; ln -s $PWD/app/a app/b; headroom run --dir app readlink b 2>&1";
     assert_eq!(ann.out(input), "a");
+    ann.out("touch other; headroom run --dir app --upload other:a true 2>&1 | grep 'another upload replaces: a$'");
 }
 
 #[test]
