@@ -1,5 +1,7 @@
 //! Finds the results of a task, and copies them to this machine.
 
+mod staging;
+
 use std::path::{Component, Path, PathBuf};
 use std::{fs, io};
 
@@ -7,12 +9,12 @@ use globset::GlobSet;
 use headroom_agent::sandbox::archive::{
     Selection, Unpacker, make_writable, matches as is_result, move_tree,
 };
-use headroom_agent::sandbox::removal::remove_tree;
 use headroom_jobs::rows::{self, is_glob};
 use headroom_proto::v1::{ResultRequest, StoredFile, Uri};
 use headroom_server::transfer::{Content, with_fallback};
 use ignore::WalkBuilder;
 
+use self::staging::{Staging, while_writable};
 use super::overwriting::Overwriting;
 use crate::client::Client;
 use crate::cp;
@@ -200,54 +202,11 @@ pub(super) fn is_absent(failure: &Failure) -> bool {
     Absent::is_cause_of(failure)
 }
 
-/// A hidden folder in which a result arrives. It is removed when it is dropped, also with read-only folders in it.
-struct Staging(PathBuf);
-
-impl Staging {
-    /// In `folder`, or above it if an earlier result has made that read-only.
-    fn near(folder: &Path, root: &Path) -> io::Result<Self> {
-        let created = fs::create_dir_all(folder)
-            .and_then(|()| tempfile::Builder::new().prefix(".headroom-fetch-").tempdir_in(folder));
-        match (created, folder.parent()) {
-            (Err(error), Some(parent))
-                if error.kind() == io::ErrorKind::PermissionDenied
-                    && parent.starts_with(Path::new(".").join(root)) =>
-            {
-                Self::near(parent, root)
-            }
-            (created, _) => Ok(Self(created?.keep())),
-        }
-    }
-
-    fn path(&self) -> &Path {
-        &self.0
-    }
-}
-
-impl Drop for Staging {
-    fn drop(&mut self) {
-        // It may be inside the result, whose folder has become read-only.
-        if let Some(parent) = self.0.parent() {
-            let _ = fs::remove_dir(&self.0)
-                .or_else(|_| while_writable(parent, || remove_tree(&self.0)));
-        }
-    }
-}
-
 /// Moves a result into place. Its parent may be a read-only folder of another result.
 fn install(from: &Path, to: &Path, root: &Path) -> io::Result<()> {
     let Some(parent) = to.parent().filter(|parent| *parent != root) else { return merge(from, to) };
     fs::create_dir_all(parent)?;
     while_writable(parent, || merge(from, to))
-}
-
-fn while_writable(folder: &Path, change: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
-    let mode = make_writable(folder)?;
-    let changed = change();
-    if let Some(mode) = mode {
-        fs::set_permissions(folder, mode)?;
-    }
-    changed
 }
 
 /// A folder that exists keeps its mode, unless one of the two is read-only.
