@@ -132,6 +132,20 @@ fn a_task_that_is_preempted_for_disk_space_keeps_its_checkpoint() {
     assert_eq!(ann.out("headroom wait long >&2; headroom logs long | tail -1"), "42");
 }
 
+#[test]
+fn a_task_resumes_beside_others_whose_checkpoints_are_always_due() {
+    let Some(cluster) = with_one_node("", "") else { return };
+    let ann = cluster.laptop.shell("ann");
+    ann.out(
+        "headroom run -n busy --array 1-3 -c 0.1 -m 16MiB --checkpoint state --checkpoint-interval 1s sh -c '
+        [ $HEADROOM_ATTEMPT = 1 ] || exec cat state/last
+        until [ -e stop ]; do echo; sleep 0.1; done > state/log; echo saved > state/last; exit 85'",
+    );
+    ann.until("headroom inspect busy-3 | grep ', saved'");
+    ann.out("touch stop; headroom cp stop busy-3:; headroom wait busy-3");
+    assert_eq!(ann.out("headroom logs busy-3"), "saved");
+}
+
 fn resume_open_databases(losses: usize) {
     let Some(mut cluster) = with_one_node("", "") else { return };
     let ann = cluster.laptop.shell("ann");
