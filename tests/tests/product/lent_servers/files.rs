@@ -146,44 +146,6 @@ fn a_task_resumes_beside_others_whose_checkpoints_are_always_due() {
     assert_eq!(ann.out("headroom logs busy-3"), "saved");
 }
 
-fn resume_open_databases(losses: usize) {
-    let Some(mut cluster) = with_one_node("", "") else { return };
-    let ann = cluster.laptop.shell("ann");
-    write(ann, "ledger.py", include_str!("files/ledger.py"));
-    ann.out(
-        "headroom run --queue -n ledger --upload ledger.py --checkpoint state --checkpoint-interval 1s -o steps \
-         python3 ledger.py",
-    );
-    let mut steps = 0;
-    for attempt in 2..losses + 2 {
-        // The allocator orders a checkpoint only when it has recorded the one before.
-        cluster.operator().out("touch resumed");
-        cluster.operator().until(
-            "[ $(find state/inputs -name '*-*[^l]' -newer resumed -size +50k | wc -l) -ge 2 ]",
-        );
-        cluster.destroy(0);
-        cluster.join(0, "");
-        let ann = cluster.laptop.shell("ann");
-        let resumed =
-            format!("headroom logs ledger | grep -oP 'attempt {attempt} resumes at \\K.*'");
-        ann.until(&resumed);
-        let found: u64 = ann.out(&resumed).parse().expect("a number");
-        assert!(found > steps, "attempt {attempt} has gone from step {steps} to {found}");
-        steps = found;
-    }
-}
-
-#[test]
-fn open_databases_and_a_log_outlive_their_node() {
-    resume_open_databases(1);
-}
-
-#[test]
-#[ignore = "cargo xtask test lent"]
-fn default_nodes_are_lost_20_times_under_open_databases() {
-    resume_open_databases(20);
-}
-
 #[test]
 fn a_docker_container_is_saved_while_it_writes() {
     let Some(docker) = can_run().then(|| Docker::start(&[])).flatten() else { return };

@@ -2,6 +2,7 @@
 
 mod backups;
 mod large_arrays;
+mod open_databases;
 mod ownership;
 mod requests;
 mod space;
