@@ -167,5 +167,7 @@ fn queries(tasks: u32) -> Result<Vec<Row>> {
         let times = (0..11).map(|_| Ok(node.time(line)?.0 * 1e3)).collect::<Result<_>>()?;
         rows.push(row(format!("`{}` with {tasks} finished tasks, ms", line.join(" ")), times));
     }
+    let mib = node.allocator_peak_mib()?;
+    rows.push(row(format!("allocator's peak memory with {tasks} finished tasks, MiB"), vec![mib]));
     Ok(rows)
 }
