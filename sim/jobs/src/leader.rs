@@ -161,7 +161,8 @@ impl Leader {
         &mut self,
         change: impl FnOnce(&mut Jobs, &mut Core<'_>) -> Result<R, Refusal>,
     ) -> Result<R, Refusal> {
-        let (now, mut effects) = (self.setup.at(self.now), Vec::new());
+        let now = self.setup.at(self.now);
+        let mut effects = Vec::new();
         self.jobs.engine.set_read_only(self.disk == Disk::KnownFull);
         let mut core = Core { now, machine: &mut self.machine, effects: &mut effects };
         let result = change(&mut self.jobs, &mut core);
