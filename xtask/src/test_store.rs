@@ -20,7 +20,11 @@ pub(crate) fn run() -> Result<()> {
 }
 
 pub(crate) fn run_sizes() -> Result<()> {
-    run_named("::sizes_")
+    let variables = [seaweedfs()?, ("HEADROOM_TEST_DEFAULT_NODES", "1".into())];
+    for filter in ["large_arrays::sizes_", "open_databases::sizes_"] {
+        ignored_tests::run("lent_servers", filter, 1, &variables)?;
+    }
+    run_named("store::sizes_")
 }
 
 pub(crate) fn run_latency() -> Result<()> {

@@ -57,7 +57,7 @@ fn checkpoints_failures_and_a_consumer(cluster: &ReferenceCluster, tasks: u32) {
     );
     timed("local run", ann, &local);
     let first = format!(
-        "headroom run -n sweep --array 1-{tasks} -c 1 -m 16MiB --retries 1 --upload task.sh --checkpoint state \
+        "headroom run -n sweep --array 1-{tasks} -c 0.1 -m 16MiB --retries 1 --upload task.sh --checkpoint state \
          -o result sh task.sh {seed}; ! headroom wait sweep"
     );
     timed("run", ann, &first);
@@ -73,7 +73,7 @@ fn checkpoints_failures_and_a_consumer(cluster: &ReferenceCluster, tasks: u32) {
 fn three_small_outputs(cluster: &ReferenceCluster, tasks: u32) {
     let ann = cluster.laptop.shell("ann");
     let run = format!(
-        "headroom run -n many --array 1-{tasks} -c 1 -m 16MiB -o a -o b -o c --wait sh -c '
+        "headroom run -n many --array 1-{tasks} -c 0.1 -m 16MiB -o a -o b -o c --wait sh -c '
         for name in a b c; do echo $name$HEADROOM_INDEX > $name; done'"
     );
     timed("run", ann, &run);
