@@ -104,11 +104,11 @@ fn whatever_a_token_starts_is_confined() {
     let found = cluster.workspace.path().join("found");
     fs::create_dir(&found).expect("a directory");
     fs::set_permissions(&found, fs::Permissions::from_mode(0o1777)).expect("permissions");
-    let note = |name: &str| {
-        let (file, found) = (found.join(name), found.display());
-        let own = file.display();
-        json!({"value": format!("cat /proc/self/status >{found}/$$ && mv {found}/$$ {own}; sleep 1000")})
+    let publish = |source: &str, name: &str| {
+        let file = found.join(name).display().to_string();
+        json!({"value": format!("cat {source} >{file}.$$ && mv {file}.$$ {file}; sleep 1000")})
     };
+    let note = |name: &str| publish("/proc/self/status", name);
     let address = format!("127.0.0.1:{}", free_port());
     let _proxy = proxy(&cluster, &address);
     let info = json!({"name": "f", "user": "nobody", "role": "*"});
@@ -122,8 +122,7 @@ fn whatever_a_token_starts_is_confined() {
         task
     };
     let check = |name: &str| json!({"type": "COMMAND", "command": note(name), "delay_seconds": 0.0, "timeout_seconds": 1000.0});
-    let mut fetching = note("command");
-    fetching["value"] = json!(format!("cp status {}; sleep 1000", found.join("fetcher").display()));
+    let mut fetching = publish("status", "fetcher");
     fetching["uris"] = json!([{"value": "file:///proc/self/status"}]);
     let executor = json!({"executor_id": {"value": "e"}, "command": note("executor"), "resources": resources()});
     let inner = json!({"type": "DEFAULT", "executor_id": {"value": "d"}, "resources": resources(),
