@@ -118,14 +118,26 @@ pub(crate) fn run(
     Ok(())
 }
 
+/// Its error repeats the panics of the failed tests, because CI may keep only the end of a log.
 pub(crate) fn run_one(mut command: Command, mut on_line: impl FnMut(&str)) -> Result<()> {
     let mut tests = command.arg("--show-output").stdout(Stdio::piped()).spawn()?;
+    let mut failures = Vec::new();
     for line in BufReader::new(tests.stdout.take().context("it has no output")?).split(b'\n') {
-        on_line(&String::from_utf8_lossy(&line?));
+        let line = String::from_utf8_lossy(&line?).into_owned();
+        on_line(&line);
+        if line == "failures:" || !failures.is_empty() {
+            failures.push(line);
+        }
     }
     let status = tests.wait()?;
-    ensure!(status.success(), "{status}");
+    ensure!(status.success(), "{status}{}", panics(&failures));
     Ok(())
+}
+
+/// The place of each panic, with the first line of its message.
+fn panics(lines: &[String]) -> String {
+    let found = lines.windows(2).filter(|pair| pair[0].contains(" panicked at "));
+    found.map(|pair| format!("\n    {} {:.1000}", pair[0], pair[1])).collect::<Vec<_>>().concat()
 }
 
 // A panic of another thread leaves both values whole.
@@ -136,6 +148,15 @@ fn lock<T>(value: &Mutex<T>) -> MutexGuard<'_, T> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_error_has_the_panics_of_failed_tests_only() {
+        let mut tests = Command::new("sh");
+        let output = "a panicked at a.rs:\nexpected\nfailures:\nb panicked at b.rs:\nwrong\nmore";
+        tests.args(["-c", &format!("echo '{output}'; exit 101")]);
+        let error = run_one(tests, |_| ()).unwrap_err();
+        assert_eq!(error.to_string(), "exit status: 101\n    b panicked at b.rs: wrong");
+    }
 
     #[test]
     fn only_test_binaries_count() {
