@@ -142,10 +142,14 @@ fn with_stored_files(
         command.uris.extend(results);
         if let Some(checkpoint) = checkpoint {
             let directory = &checkpoint.archive.path;
+            let is_replaced = |file: &Path| {
+                let sources = results_of::inputs(engine, job).map(|(it, _)| &it.summary().name);
+                sources.chain([directory]).any(|replaced| file.starts_with(replaced))
+            };
             // A file that a retry has uploaded replaces its copy in a saved output. A folder may have stale outputs.
             let is_repair = |uri: &mut v1::Uri| {
                 uri.extract == Some(false)
-                    && !Path::new(&uri.output_file).starts_with(directory)
+                    && !is_replaced(Path::new(&uri.output_file))
                     && job.is_input_newer(&uri.value, checkpoint)
             };
             // The folder of a later retry may have replaced it in turn.

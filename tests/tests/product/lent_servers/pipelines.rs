@@ -169,6 +169,16 @@ fn a_retry_repairs_a_file_in_a_saved_output_once(ann: Shell<'_>) {
     );
 }
 
+fn a_retry_does_not_upload_over_the_results_of_another_job(ann: Shell<'_>) {
+    ann.out(&format!(
+        "headroom run {SMALL} --queue -n source -o r sh -c 'echo result > r'
+        ! headroom run {SMALL} --wait -n reader --input-from source --checkpoint state sh -c '
+        cat source/r | tee state/n; case $HEADROOM_ATTEMPT in 1) exit 85;; 2) exit 1;; esac'"
+    ));
+    ann.out("echo upload > other; headroom job retry reader --upload other:source/r; headroom wait reader");
+    assert_eq!(ann.out("headroom logs reader"), "result");
+}
+
 #[test]
 fn results_and_checkpoints_survive_later_attempts() {
     let Some(cluster) = with_one_node("", "") else { return };
@@ -177,6 +187,7 @@ fn results_and_checkpoints_survive_later_attempts() {
     a_checkpoint_is_saved_at_every_stop(ann);
     a_success_after_the_signal_keeps_its_checkpoint(ann);
     a_retry_repairs_a_file_in_a_saved_output_once(ann);
+    a_retry_does_not_upload_over_the_results_of_another_job(ann);
     let edited = "mkdir -p app/notes; cd app; echo old > notes/own; touch -d yesterday notes/own; touch ../go
         headroom run -n edit --dir . -o notes sh -c 'echo ready; until [ -e go ]; do sleep 0.1; done; echo made > notes/new' >&2 &
         until headroom logs edit | grep ready >&2; do sleep 0.1; done
