@@ -190,8 +190,8 @@ impl Listing {
                 // Such as `best -> state/model`, which has to follow the next attempt's model.
                 match listing.add_selection(output, NamedLink::Kept) {
                     // What is outside of the sandbox is not lost with it.
-                    Ok(()) | Err(PackError::Outside(_)) => {}
-                    Err(error) => return Err(error),
+                    Err(PackError::Outside(path)) => listing.broken_links.push(path),
+                    added => added?,
                 }
             }
         }

@@ -78,6 +78,16 @@ fn links_stay_or_get_their_content_and_never_read_outside_of_the_sandbox() {
 }
 
 #[test]
+fn a_checkpoint_warns_of_an_output_behind_a_link_out_of_the_sandbox() {
+    let (dir, root) = sandbox(&["state/model"]);
+    symlink("/scratch", dir.path().join("out")).unwrap();
+    let carried = [Selection::of_pattern("out/rows")];
+    let listing = Listing::of_checkpoint(&root, "state", &carried).unwrap();
+    assert_eq!(lines(&listing), ["state ", "state/model old"]);
+    assert!(listing.warning().unwrap().ends_with(": out/rows"));
+}
+
+#[test]
 fn outputs_do_not_fill_an_empty_checkpoint_and_appear_once() {
     let (dir, root) = sandbox(&["out/state/model", "out/rows"]);
     symlink("out/state/model", dir.path().join("best")).unwrap();
