@@ -149,7 +149,7 @@ struct Sent {
     version: u64,
     is_unchanged: bool,
     open_files: usize,
-    warnings: Vec<String>,
+    warning: Option<String>,
 }
 
 type Transfer = JoinHandle<Result<Sent, UploadError>>;
@@ -165,7 +165,7 @@ async fn answer_of(
         answer.version = sent.version;
         answer.is_unchanged = sent.is_unchanged;
         answer.open_files += sent.open_files as u32;
-        warnings.extend(sent.warnings);
+        warnings.extend(sent.warning);
     }
     answer.warning = shortened(warnings.join("; "));
     Ok(answer)
@@ -255,7 +255,7 @@ impl Uploader {
     }
 
     async fn send_result(self: Arc<Self>, listing: Listing) -> Result<Sent, UploadError> {
-        let mut sent = Sent { warnings: Vec::from_iter(listing.warning()), ..Sent::default() };
+        let mut sent = Sent { warning: listing.warning(), ..Sent::default() };
         if !listing.is_empty() {
             sent.archive = self.send(Arc::new(listing)).await?;
         }
@@ -271,8 +271,8 @@ impl Uploader {
         let version = listing.version(open_files);
         // An open file may have changed through `mmap`.
         let is_unchanged = version == stored_version && open_files == 0;
-        let warnings = Vec::from_iter(listing.warning());
-        let mut sent = Sent { version, is_unchanged, open_files, warnings, ..Sent::default() };
+        let warning = listing.warning();
+        let mut sent = Sent { version, is_unchanged, open_files, warning, ..Sent::default() };
         // The first entry is the directory itself.
         if listing.len() > 1 && !is_unchanged {
             sent.archive = self.send(Arc::new(listing)).await?;

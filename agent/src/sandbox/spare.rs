@@ -215,9 +215,12 @@ impl Entry {
     }
 
     fn move_if_unchanged(&mut self, from: impl AsFd, to: impl AsFd) {
-        let is_moved = self.is_unchanged(&from) && rename(&from, &self.name, &to);
-        self.content = self.content.filter(|_| is_moved);
-        self.own = self.content.and_then(|_| own_signature(&to, &self.name));
+        if self.is_unchanged(&from) && rename(&from, &self.name, &to) {
+            self.own = own_signature(&to, &self.name);
+        } else {
+            self.content = None;
+            self.own = None;
+        }
     }
 }
 
