@@ -109,6 +109,12 @@ pub struct Shell<'a> {
 }
 
 impl Shell<'_> {
+    /// `text` has to end with a newline.
+    #[track_caller]
+    pub fn write_file(&self, name: &str, text: &str) {
+        self.out(&format!("cat > {name} <<'END'\n{text}END"));
+    }
+
     #[must_use]
     pub fn command(&self, line: &str) -> Command {
         let mut command = Command::new("nsenter");

@@ -3,15 +3,11 @@
 use super::with_one_node;
 use headroom_tests::{Cluster, Docker, IMAGE, Settings, Shell, can_run, wait_until};
 
-fn write(user: Shell<'_>, name: &str, text: &str) {
-    user.out(&format!("cat > {name} <<'END'\n{text}END"));
-}
-
 #[test]
 fn random_trees_arrive_as_cp_copies_them() {
     let Some(cluster) = with_one_node("", "") else { return };
     let ann = cluster.laptop.shell("ann");
-    write(ann, "trees.py", include_str!("files/trees.py"));
+    ann.write_file("trees.py", include_str!("files/trees.py"));
     let run = "headroom run --upload trees.py";
     let make = "python3 trees.py make";
     let describe = "python3 trees.py describe";
@@ -29,7 +25,7 @@ fn random_trees_arrive_as_cp_copies_them() {
     ann.out(&format!("{run} --queue --wait -n stored -o out {make} out"));
     ann.until("headroom inspect stored | grep 'in the store'");
     let operator = cluster.operator();
-    write(operator, "trees.py", include_str!("files/trees.py"));
+    operator.write_file("trees.py", include_str!("files/trees.py"));
     for tar in ["tar -xf", "python3 -m tarfile -e"] {
         let line =
             format!("rm -rf out; {tar} $(grep -la out/11/ state/inputs/*-*); {describe} out");

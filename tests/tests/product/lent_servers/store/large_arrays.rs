@@ -47,7 +47,7 @@ fn remove_nodes(cluster: &ReferenceCluster) {
 fn checkpoints_failures_and_a_consumer(cluster: &ReferenceCluster, tasks: u32) {
     let seed = variable("HEADROOM_TEST_SEED", "1");
     let ann = cluster.laptop.shell("ann");
-    ann.out(&format!("cat > task.sh <<'END'\n{CHECKPOINTED_TASK}END"));
+    ann.write_file("task.sh", CHECKPOINTED_TASK);
     let local = format!(
         "mkdir state; for index in $(seq {tasks}); do
             rm -f state/*; attempt=1

@@ -9,7 +9,7 @@ const SAVED_MS: &str =
 
 fn lose_the_node(cluster: &mut ReferenceCluster, losses: usize) {
     let ann = cluster.laptop.shell("ann");
-    ann.out(&format!("cat > ledger.py <<'END'\n{LEDGER}END"));
+    ann.write_file("ledger.py", LEDGER);
     ann.out(
         "headroom run --queue -n ledger --upload ledger.py --checkpoint state --checkpoint-interval 1s -o steps \
          python3 ledger.py",

@@ -10,7 +10,7 @@ const PROXY_PORT: u16 = 8334;
 fn use_proxy(cluster: &mut ReferenceCluster, arguments: &str) -> Started {
     let root = cluster.login.shell("root");
     let address = cluster.login.address;
-    root.out(&format!("cat > proxy.py <<'END'\n{}END", include_str!("s3_proxy.py")));
+    root.write_file("proxy.py", include_str!("s3_proxy.py"));
     let proxy =
         root.spawn(&format!("exec python3 proxy.py {address} {PROXY_PORT} {S3_PORT} {arguments}"));
     root.until(&format!("curl -s http://{address}:{PROXY_PORT}/"));
