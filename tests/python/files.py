@@ -92,6 +92,14 @@ CASES = [
         "",
     ),
     Case(
+        "what a killed fetch has left is removed, but not the folder of a running fetch or of another machine",
+        """run --output r touch r; own=got/.headroom-fetch-$HOSTNAME@
+        create ${own}1/locked/killed ${own}2/running got/.headroom-fetch-far@3/remote outside/kept
+        ln -s $PWD/outside ${own}1/link; chmod 555 ${own}1/locked; exec 9< ${own}2; flock 9
+        fetch got; find got/.headroom-fetch-* outside ! -type d -printf '%f\\n' | sort""",
+        "kept remote running",
+    ),
+    Case(
         "a glob matches no unchanged input, and a name does",
         """create p/same.csv p/edited.csv p/named got/own
         run --dir p --output '*.csv' --output named --output 'd/**/*.{a,b}' sh -c '

@@ -4,7 +4,6 @@ import os
 import shutil
 import stat
 import tarfile
-import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -12,6 +11,7 @@ from typing import IO, cast
 
 from ._errors import HeadroomError, warn
 from ._result_path import ResultPath, partial
+from ._staging import staging_folder
 
 COPY_BYTES = 1 << 20
 
@@ -28,8 +28,8 @@ def unpack(file: IO[bytes], result: ResultPath, root: Path, *, is_partial: bool)
     beside = near if result.pattern or near.is_dir() else near.parent
     beside.mkdir(parents=True, exist_ok=True)
     copies = {}
-    with writable(beside), tempfile.TemporaryDirectory(prefix=".headroom-fetch-", dir=beside) as name:
-        staging = Staging(Path(name))
+    with writable(beside), staging_folder(beside) as hidden:
+        staging = Staging(hidden)
         staging.extract(file)
         # The caller may have a link at this path, which is followed. So no node may put one there.
         _refuse_links(staging.root / result.base, below=staging.root)
