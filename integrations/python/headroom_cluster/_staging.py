@@ -46,10 +46,11 @@ def _try_lock(folder: Path, locks: ExitStack) -> bool:
 
 def _remove_if_abandoned(folder: Path) -> None:
     found = folder.lstat()
+    # Another user could replace its content with links during the removal.
+    is_own = sys.platform != "win32" and found.st_uid == os.geteuid()
     was_locked = any(folder.iterdir()) or time.time() - found.st_mtime > LOCK_TIMEOUT_S
     with ExitStack() as locks:
-        # Another user could replace its content with links meanwhile.
-        if was_locked and _try_lock(folder, locks) and found.st_uid == os.geteuid():
+        if is_own and was_locked and _try_lock(folder, locks):
             _remove(folder)
 
 
