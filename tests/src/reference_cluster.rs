@@ -101,8 +101,7 @@ impl ReferenceCluster {
 
     pub fn start_allocator(&mut self) {
         self.kill_allocator();
-        self.operator()
-            .out(&format!("cat > allocator.toml <<'END'\n{}\nEND", self.allocator_settings));
+        self.operator().write_file("allocator.toml", &format!("{}\n", self.allocator_settings));
         let line = format!("allocator --config allocator.toml --listen {}", self.address());
         self.allocator_daemon = Some(start_daemon(&self.allocator, &line));
         self.operator().until("headroom status");
@@ -179,7 +178,7 @@ impl ReferenceCluster {
             Some(_) => String::new(),
             None => format!("cpus = {}.0\nreclaim = 'off'\n", self.claimed_cpus),
         };
-        root.out(&format!("cat > agent.toml <<'END'\n{beside_others}{settings}\nEND"));
+        root.write_file("agent.toml", &format!("{beside_others}{settings}\n"));
         let line = format!(
             "agent --config agent.toml --cgroup-parent {}",
             machine.workspace.cgroups.parent()
