@@ -1,5 +1,6 @@
 //! A Docker daemon for one test, with one small image. Dropping it removes everything.
 
+use headroom_harness::namespaces::leave_host_network;
 use headroom_test_support::skip;
 use std::{
     fs,
@@ -13,7 +14,7 @@ use nix::{
     sys::signal::Signal,
 };
 
-use crate::{Bridge, Settings, Workspace, daemon::Daemon, wait::wait_until};
+use crate::{Settings, Workspace, daemon::Daemon, wait::wait_until};
 
 /// The daemon's only image: busybox and the file `/marker`.
 pub const IMAGE: &str = "headroom-test/busybox:1";
@@ -26,33 +27,38 @@ const APPLETS: [&str; 12] =
 pub struct Docker {
     daemon: Option<Daemon>,
     flags: Vec<&'static str>,
-    bridge: Option<Bridge>,
+    network_flag: String,
     workspace: Workspace,
 }
 
 impl Docker {
+    /// The node's address on the default bridge.
+    pub const GATEWAY: &str = "10.213.0.1";
+
     /// Starts a daemon and imports the image. Returns none, and prints the reason, if the programs
     /// are not installed.
     #[must_use]
     pub fn start(flags: &[&'static str]) -> Option<Self> {
-        Self::start_at(flags, None)
+        Self::start_at(flags, "--bridge=none".to_owned())
     }
 
     /// As [`Self::start`], with a bridge. Published ports are reachable on 127.0.0.1.
     #[must_use]
     pub fn start_bridged(flags: &[&'static str]) -> Option<Self> {
-        Self::start_at(flags, Some(Bridge::new()?))
+        Self::start_at(flags, format!("--bip={}/24", Self::GATEWAY))
     }
 
-    fn start_at(flags: &[&'static str], bridge: Option<Bridge>) -> Option<Self> {
+    fn start_at(flags: &[&'static str], network_flag: String) -> Option<Self> {
         let busybox = BUSYBOX.iter().find(|path| Path::new(path).is_file());
         let (Some(busybox), true) = (busybox, is_installed("dockerd") && is_installed("docker"))
         else {
             skip!("Debian's packages docker.io and busybox-static are not installed");
             return None;
         };
+        // dockerd deletes or changes the `docker0` that it finds, and turns on forwarding.
+        leave_host_network();
         let mut docker =
-            Self { daemon: None, flags: flags.to_vec(), bridge, workspace: Workspace::new() };
+            Self { daemon: None, flags: flags.to_vec(), network_flag, workspace: Workspace::new() };
         docker.start_again();
         docker.import(Path::new(busybox), IMAGE, &[]);
         Some(docker)
@@ -65,8 +71,8 @@ impl Docker {
     pub fn start_again(&mut self) {
         let dir = self.workspace.path();
         let mut command = Command::new("dockerd");
-        let bridge = self.bridge.as_ref().map_or("none", Bridge::name);
-        command.args(["--iptables=false", "--bridge", bridge, "--storage-driver=vfs"]);
+        command.args(["--iptables=false", &self.network_flag, "--storage-driver=vfs"]);
+        command.arg(format!("--cgroup-parent=/{}", self.workspace.cgroups.parent()));
         command.args(["--ip", "127.0.0.1"]);
         command.args(["--exec-opt", "native.cgroupdriver=cgroupfs"]);
         // Without namespaces for this test, the daemon would share the machine's containerd with
@@ -105,15 +111,6 @@ impl Docker {
     #[must_use]
     pub fn settings(&self, settings: Settings) -> Settings {
         settings.agent(&format!("docker_socket = {:?}\n", self.socket()))
-    }
-
-    /// The bridge that connects the containers.
-    ///
-    /// # Panics
-    /// The daemon was started without a bridge.
-    #[must_use]
-    pub fn bridge(&self) -> &Bridge {
-        self.bridge.as_ref().expect("a bridge")
     }
 
     /// Kills the daemon, as if it had crashed.
@@ -192,8 +189,7 @@ impl Drop for Docker {
         self.wake();
         if let Some(mut daemon) = self.daemon.take() {
             daemon.signal(Signal::SIGTERM);
-            // If the daemon hangs, its child processes are killed when the test's directory is
-            // removed.
+            // If the daemon hangs, the test runner kills its child processes.
             if !std::thread::panicking() {
                 let _ = daemon.wait();
             }

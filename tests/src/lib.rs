@@ -5,7 +5,6 @@
 
 mod abroad;
 mod allocators;
-mod bridge;
 mod docker;
 mod flink;
 mod framework;
@@ -32,7 +31,6 @@ use headroom_harness::{cgroups, cluster, command, daemon, guard, ports, wait, wo
 
 pub use abroad::{Abroad, MASTER};
 pub use allocators::{Allocators, Hosts, MEASURED_SESSION, SESSION};
-pub use bridge::Bridge;
 pub use cgroups::{OwnCgroups, uses_only_cgroup_v2};
 pub use cluster::{Cluster, Settings, logged_address, up_command};
 pub use command::{Done, Started};

@@ -9,7 +9,7 @@ use std::{
     process::{Command, Stdio},
 };
 
-use headroom_harness::binaries;
+use headroom_harness::{binaries, namespaces::show_own_interfaces};
 use nix::{
     mount::{MsFlags, mount},
     sched::{CloneFlags, unshare},
@@ -78,15 +78,11 @@ fn mount_all(workspace: &Workspace, binds: &[(PathBuf, PathBuf)]) {
         own_dir("/tmp", 0o1777),
     ];
     propagate(MsFlags::MS_PRIVATE);
-    // MPI libraries look for network interfaces in sysfs, which shows those of the namespace that mounted it.
-    let (sysfs, _) = own_dir("/sys", 0o755);
-    mount(Some("sysfs"), &sysfs, Some("sysfs"), MsFlags::MS_RDONLY, NONE).expect("sysfs");
-    let interfaces = ["class/net", "devices/virtual/net"]
-        .map(|dir| (sysfs.join(dir), Path::new("/sys").join(dir)));
+    // MPI libraries look for network interfaces in sysfs.
+    show_own_interfaces();
     // All are opened first, because a mount may hide the source of a later one.
     let opened: Vec<_> = own
         .iter()
-        .chain(&interfaces)
         .chain(binds)
         .map(|(from, to)| (File::open(from).expect("a source"), to))
         .collect();

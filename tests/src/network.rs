@@ -10,7 +10,8 @@ use std::{
     thread,
 };
 
-use nix::sched::{CloneFlags, setns, unshare};
+use headroom_harness::namespaces::own_network;
+use nix::sched::{CloneFlags, setns};
 
 use crate::daemon::wrapped;
 
@@ -56,8 +57,7 @@ impl Network {
     /// The system refuses it.
     #[must_use]
     pub fn new(hosts: u8) -> Self {
-        unshare(CloneFlags::CLONE_NEWNET).expect("a network namespace");
-        ip(&["link", "set", "lo", "up"]);
+        own_network();
         for link in [Link::Ensemble, Link::Agents] {
             ip(&["link", "add", link.switch(), "type", "bridge"]);
             let address = format!("{}/24", link.address(0));
@@ -66,7 +66,6 @@ impl Network {
         }
         let network = Self { hosts: (0..hosts).map(|_| new_host()).collect() };
         for host in 0..usize::from(hosts) {
-            network.ip_on(host, &["link", "set", "lo", "up"]);
             for link in [Link::Ensemble, Link::Agents] {
                 network.connect(host, link);
             }
@@ -163,7 +162,7 @@ fn port(host: usize, link: Link) -> String {
 /// A network namespace without processes.
 fn new_host() -> File {
     let made = thread::spawn(|| {
-        unshare(CloneFlags::CLONE_NEWNET).expect("a network namespace");
+        own_network();
         File::open("/proc/thread-self/ns/net").expect("the namespace")
     });
     made.join().expect("a namespace")

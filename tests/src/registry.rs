@@ -34,6 +34,7 @@ impl Registry {
             skip!("Debian's package docker-registry is not installed");
             return None;
         }
+        headroom_harness::namespaces::leave_host_network();
         let workspace = Workspace::new();
         let address = format!("127.0.0.1:{}", free_port());
         let users = workspace.write("users", &format!("{USER}:{HASH}\n"));

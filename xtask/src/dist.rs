@@ -9,9 +9,9 @@ use anyhow::{Context as _, Result};
 
 use crate::{
     architecture::Architecture,
-    shipped,
+    python_client, shipped,
     system::{self, Tool},
-    test_python, workspace,
+    workspace,
 };
 use archives::Packer;
 
@@ -45,7 +45,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     system::require(&TOOLS)?;
     let other = Some(Architecture::ARM64).filter(|it| arguments.arm64 && *it != Architecture::HOST);
     // Downloads can fail, so they come before the long build.
-    let client = test_python::install_client()?.1;
+    let client = python_client::install()?.1;
     other.map(|other| shipped::cargo("zigbuild", other)).transpose()?;
 
     let build = |architecture| shipped::build_for(architecture, "headroom", arguments.debug);

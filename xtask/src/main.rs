@@ -11,35 +11,18 @@ mod install;
 mod job_bench;
 mod libmesos;
 mod prebuilt;
+mod python_client;
 mod release;
+mod runner;
 mod setup;
 mod shipped;
 mod sim;
 mod spark_jar;
 mod strip;
+mod suites;
 mod system;
 mod tally;
 mod test;
-mod test_arm64;
-mod test_binaries;
-mod test_closed;
-mod test_compose;
-mod test_fuzz;
-mod test_java;
-mod test_lent;
-mod test_mesos;
-mod test_ml;
-mod test_packages;
-mod test_prometheus;
-mod test_python;
-mod test_server;
-mod test_skips;
-mod test_slurm;
-mod test_sources;
-mod test_store;
-mod test_upgrade;
-mod test_web_ui;
-mod test_yarn;
 mod toolchain;
 mod vm;
 mod workspace;
@@ -87,6 +70,9 @@ enum Chore {
     CheckEbpf,
     /// Run all tests; prints the reason for each skipped one.
     Test(test::Arguments),
+    /// Runs one test, and removes what it leaves behind (the test runner starts it itself).
+    #[command(hide = true)]
+    Supervise(runner::supervisor::Arguments),
     /// Run what depends on the kernel on another one, with cgroup v2 only, in an emulated machine.
     Vm(vm::Arguments),
 }
@@ -117,6 +103,7 @@ fn run() -> anyhow::Result<()> {
         Chore::Release(arguments) => release::run(&arguments),
         Chore::CheckEbpf => prebuilt::check(),
         Chore::Test(arguments) => test::run(&arguments),
+        Chore::Supervise(arguments) => runner::supervisor::run(&arguments),
         Chore::Vm(arguments) => vm::run(&arguments),
     }
 }

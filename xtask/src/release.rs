@@ -4,7 +4,6 @@
 //! any point, a suite runs again unless it has passed with exactly these.
 
 mod outcome;
-mod suites;
 
 use std::{
     env,
@@ -17,15 +16,21 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, anyhow, ensure};
-use clap::builder::PossibleValuesParser;
 use nix::unistd::geteuid;
 
 use crate::{
-    architecture::Architecture, dist, install, system, tally::Tally, test, test_packages,
-    test_python, toolchain::output, workspace,
+    architecture::Architecture,
+    dist, install, python_client, runner,
+    suites::{
+        packages,
+        table::{COMMON_TOOLS, InRelease, SUITES, Suite},
+    },
+    system,
+    tally::Tally,
+    toolchain::output,
+    workspace,
 };
 use outcome::Outcome;
-use suites::{COMMON_TOOLS, SUITES, Suite};
 
 /// With these, a test that cannot run fails.
 const STRICT: [&str; 5] = [
@@ -41,8 +46,8 @@ const SOAK_MINUTES: (&str, &str) = ("HEADROOM_SOAK_MINUTES", "3");
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
     /// Run only these suites, separated by commas
-    #[arg(long, value_name = "SUITE", value_delimiter = ',', value_parser = PossibleValuesParser::new(SUITES.iter().map(|it| it.name)))]
-    only: Vec<String>,
+    #[arg(long, value_name = "SUITE", value_delimiter = ',')]
+    only: Vec<Suite>,
     /// Also run the suites that have passed with these sources
     #[arg(long)]
     again: bool,
@@ -57,11 +62,13 @@ struct Release {
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<()> {
-    let is_selected = |suite: &&Suite| {
-        arguments.only.is_empty() || arguments.only.iter().any(|it| it == suite.name)
+    let is_needed = |suite: &&Suite| suite.in_release != InRelease::Covered;
+    let is_selected = |suite: &&Suite| match &arguments.only[..] {
+        [] => is_needed(suite),
+        only => only.iter().any(|it| it.name == suite.name),
     };
     let selected = || SUITES.iter().filter(is_selected);
-    let mut tools = [&dist::TOOLS[..], &test::TOOLS, &COMMON_TOOLS].concat();
+    let mut tools = [&dist::TOOLS[..], &runner::TOOLS, &COMMON_TOOLS].concat();
     tools.extend(selected().flat_map(|suite| suite.tools));
     system::require(&tools)?;
     ensure!(geteuid().is_root(), "the suites create cgroups and namespaces; run this as root");
@@ -81,7 +88,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
         arguments.again || release.outcome(suite).is_none_or(|it| it.failure().is_some())
     };
     let (parallel, alone): (Vec<_>, Vec<_>) =
-        selected().filter(is_due).partition(|suite| suite.is_parallel);
+        selected().filter(is_due).partition(|suite| suite.in_release == InRelease::Parallel);
     alone.into_iter().try_for_each(|suite| release.run(suite))?;
     let next = AtomicUsize::new(0);
     let lane = || {
@@ -93,8 +100,11 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
         lane().and(other.join().map_err(|_| anyhow!("a thread has panicked"))?)
     })?;
 
-    let outcomes: Vec<_> =
-        SUITES.iter().map(|suite| (suite.name, release.outcome(suite))).collect();
+    let outcomes: Vec<_> = SUITES
+        .iter()
+        .filter(|it| is_needed(it) || is_selected(it))
+        .map(|suite| (suite.name, release.outcome(suite)))
+        .collect();
     println!("\n{}", outcome::table(&outcomes));
     let failed = outcomes
         .iter()
@@ -144,7 +154,7 @@ impl Release {
             fs::write(record, &built)?;
             self.subject = built;
         }
-        let package = test_packages::deb(Architecture::HOST)?;
+        let package = packages::deb(Architecture::HOST)?;
         install::step(
             Command::new("dpkg-deb").arg("--extract").arg(package).arg(self.dir.join("package")),
         )
@@ -161,16 +171,16 @@ impl Release {
     fn run(&self, suite: &Suite) -> Result<()> {
         let log = self.dir.join(suite.name).with_extension("log");
         let _ = fs::remove_file(log.with_extension("json"));
-        eprintln!("running `cargo xtask {}` into {}", suite.arguments, log.display());
+        eprintln!("running `cargo xtask test --suite {}` into {}", suite.name, log.display());
         let file = File::create(&log)?;
         let mut command = Command::new(&self.xtask);
         command
-            .args(suite.arguments.split(' '))
+            .args(["test", "--suite", suite.name])
             .stdin(Stdio::null())
             .stdout(file.try_clone()?)
             .stderr(file);
         command.env(workspace::PROGRAMS, self.dir.join("package/usr/bin"));
-        command.env(test_python::WHEEL, test_packages::made(".whl")?);
+        command.env(python_client::WHEEL, packages::made(".whl")?);
         command.envs(STRICT.map(|name| (name, "1")));
         command.envs(Some(SOAK_MINUTES).filter(|(name, _)| env::var_os(name).is_none()));
         let start = Instant::now();

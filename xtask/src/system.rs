@@ -1,6 +1,12 @@
 //! What the commands need of a fresh machine: a few standard tools, and root.
 
-use std::{collections::BTreeSet, env, os::unix::process::CommandExt as _, process::Command};
+use std::{
+    collections::BTreeSet,
+    env,
+    io::{self, IsTerminal as _},
+    os::unix::process::CommandExt as _,
+    process::Command,
+};
 
 use anyhow::{Context as _, Result, ensure};
 use nix::unistd::geteuid;
@@ -29,18 +35,24 @@ pub(crate) fn require(tools: &[Tool]) -> Result<()> {
     Ok(())
 }
 
-/// Installs the packages of the programs that are missing. Without root, the tests that need them are skipped.
+/// Installs the packages of the programs that are missing. On a terminal it asks first.
 pub(crate) fn install_missing(tools: &[Tool]) -> Result<()> {
     let (programs, packages): (Vec<&str>, Vec<&str>) = missing(tools).unzip();
-    if programs.is_empty() || !geteuid().is_root() {
-        return Ok(());
+    if programs.is_empty() || workspace::find_program("apt-get").is_none() {
+        return require(tools);
     }
-    ensure!(
-        workspace::find_program("apt-get").is_some(),
-        "the tests need {}; install them",
-        programs.join(", ")
+    eprintln!(
+        "The tests need {}. This runs `apt-get install {}`.",
+        programs.join(", "),
+        packages.join(" ")
     );
-    eprintln!("installing {}", packages.join(", "));
+    if io::stdin().is_terminal() {
+        eprint!("Continue? [y/N] ");
+        let answer = io::stdin().lines().next().transpose()?.unwrap_or_default();
+        if !answer.trim().starts_with(['y', 'Y']) {
+            return require(tools);
+        }
+    }
     install::step(Command::new("apt-get").arg("update"))?;
     let mut apt = Command::new("apt-get");
     install::step(

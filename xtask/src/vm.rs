@@ -5,6 +5,7 @@ mod image;
 mod kernel;
 pub(crate) mod machine;
 mod programs;
+mod skips;
 mod verdict;
 
 use anyhow::{Result, bail};
@@ -36,6 +37,10 @@ pub(crate) struct Arguments {
     only: Option<String>,
     /// Only tests whose name holds this
     filter: Option<String>,
+}
+
+pub(crate) fn run_all() -> Result<()> {
+    run(&Arguments { kernel: KERNEL.to_owned(), only: None, filter: None })
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<()> {

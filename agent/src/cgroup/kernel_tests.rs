@@ -20,8 +20,7 @@ pub(super) struct Own(pub(super) Tree);
 
 impl Own {
     fn new(change: impl Fn(Hierarchy) -> Option<Hierarchy>) -> Option<Own> {
-        if !nix::unistd::geteuid().is_root() {
-            skip!("only root can make cgroups");
+        if !headroom_test_support::is_privileged() {
             return None;
         }
         let unique = COUNTER.fetch_add(1, Ordering::Relaxed);
@@ -130,8 +129,8 @@ fn a_group_with_nested_groups_and_forking_processes_is_emptied() {
 
 #[test]
 fn groups_that_can_only_be_read_are_not_used() {
-    if !nix::unistd::geteuid().is_root() {
-        return skip!("only root can mount");
+    if !headroom_test_support::is_privileged() {
+        return;
     }
     let dir = tempfile::tempdir().expect("temp dir");
     let bind = |flags| mount(Some(dir.path()), dir.path(), None::<&str>, flags, None::<&str>);

@@ -97,8 +97,8 @@ mod tests {
 
     #[test]
     fn reclaim_and_waits_of_lent_tasks_wake_the_poller() {
-        if !nix::unistd::geteuid().is_root() {
-            return headroom_test_support::skip!("only root can make cgroups");
+        if !headroom_test_support::is_privileged() {
+            return;
         }
         let parent = format!("headroom-test-{}-events", std::process::id());
         let tree = Tree::create(&Hierarchy::detect().expect("cgroups"), &parent).expect("a tree");

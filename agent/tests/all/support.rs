@@ -21,17 +21,14 @@ static COUNTER: AtomicU32 = AtomicU32::new(0);
 
 /// Whether the test can run here; says why not.
 pub(crate) fn can_run() -> bool {
-    let root = nix::unistd::geteuid().is_root();
-    if !root {
-        skip!("only root can make cgroups and switch users");
-    }
-    root && match Hierarchy::detect() {
-        Ok(_) => true,
-        Err(e) => {
-            skip!("{e}");
-            false
+    headroom_test_support::is_privileged()
+        && match Hierarchy::detect() {
+            Ok(_) => true,
+            Err(e) => {
+                skip!("{e}");
+                false
+            }
         }
-    }
 }
 
 /// The state directory and the tree of one test.

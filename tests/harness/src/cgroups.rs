@@ -126,6 +126,14 @@ pub fn dirs(names: &[String]) -> Vec<PathBuf> {
     all.filter(|dir| dir.is_dir()).collect()
 }
 
+/// The top-level cgroups whose names begin with `prefix`, in all hierarchies.
+#[must_use]
+pub fn with_prefix(prefix: &str) -> Vec<PathBuf> {
+    let entries = mount_points().into_iter().flat_map(fs::read_dir).flatten().flatten();
+    let own = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(prefix));
+    own.map(|entry| entry.path()).collect()
+}
+
 /// Kills all processes in these cgroups and below, and removes the cgroups.
 pub fn remove(tops: &[PathBuf]) {
     wait_until("the cgroups go", || {
@@ -134,6 +142,8 @@ pub fn remove(tops: &[PathBuf]) {
             let _ = kill(Pid::from_raw(pid), Signal::SIGKILL);
         }
         for group in groups.iter().rev() {
+            // On cgroup v1, a frozen process does not die.
+            let _ = fs::write(group.join("freezer.state"), "THAWED");
             let _ = fs::remove_dir(group);
         }
         !tops.iter().any(|top| top.exists())

@@ -18,18 +18,11 @@ for round in $(seq 100); do
     [ -n "$groups" ] || break
     for group in $groups; do
         while read -r pid; do kill -9 "$pid"; done < "$group/cgroup.procs"
+        echo THAWED > "$group/freezer.state"
         rmdir "$group"
     done 2>/dev/null
     sleep 0.1
 done
-# A Docker daemon's helpers name the directory, and so does this shell.
-for line in $(grep -ls "$1" /proc/[0-9]*/cmdline); do
-    pid=${line#/proc/}; pid=${pid%/cmdline}
-    [ "$pid" = $$ ] || kill -9 "$pid" 2>/dev/null
-done
-# Bridges of its tests (see `bridge`).
-pid=${0#headroom-test-}
-for link in /sys/class/net/hr${pid%-p}[bu]*; do ip link delete "${link##*/}" 2>/dev/null; done
 # A file system of a test's own, and what a Docker daemon mounts.
 grep -o " $1[^ ]*" /proc/mounts | sort -r | xargs -r umount --lazy 2>/dev/null
 rm -rf --one-file-system "$1"*
@@ -48,6 +41,12 @@ pub(crate) fn prefix() -> &'static str {
 pub fn add_cgroup(dir: &Path) {
     let mut input = guard().1.stdin.as_ref().expect("a pipe");
     input.write_all(format!("{}\n", dir.display()).as_bytes()).expect("the guard runs");
+}
+
+/// Whether this process is a guard, which exits by itself.
+#[must_use]
+pub fn is_guard(pid: nix::unistd::Pid) -> bool {
+    std::fs::read_to_string(format!("/proc/{pid}/cmdline")).is_ok_and(|line| line.contains(SCRIPT))
 }
 
 fn guard() -> &'static (String, Child) {

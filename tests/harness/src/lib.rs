@@ -7,6 +7,7 @@ pub mod cluster;
 pub mod command;
 pub mod daemon;
 pub mod guard;
+pub mod namespaces;
 pub mod ports;
 pub mod receiver;
 pub mod wait;
@@ -18,15 +19,7 @@ pub type Json = serde_json::Value;
 /// Whether a cluster can run here. If not, reports a skip.
 #[must_use]
 pub fn can_run() -> bool {
-    if !nix::unistd::geteuid().is_root() {
-        headroom_test_support::skip!("needs root");
-        return false;
-    }
-    if cgroups::mount_points().is_empty() {
-        headroom_test_support::skip!("no cgroups are mounted");
-        return false;
-    }
-    true
+    headroom_test_support::is_privileged()
 }
 
 /// Whether the allocator can tell a task of root from root here. If not, reports a skip.

@@ -7,10 +7,6 @@ use std::{
     sync::atomic::{AtomicU32, Ordering},
 };
 
-use nix::{
-    sys::signal::{Signal, kill},
-    unistd::Pid,
-};
 use tempfile::TempDir;
 
 use crate::{cgroups::OwnCgroups, guard};
@@ -72,27 +68,6 @@ impl Default for Workspace {
 
 impl Drop for Workspace {
     fn drop(&mut self) {
-        end_all_of(self.path());
         self.cgroups.remove_all();
     }
-}
-
-/// Kills the processes whose working directory or command line contains `dir`: tasks and
-/// supervisors without a cgroup.
-fn end_all_of(dir: &Path) {
-    let own = std::process::id();
-    let pids = fs::read_dir("/proc").into_iter().flatten().flatten();
-    let pids = pids.filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok());
-    for pid in pids.filter(|pid| *pid != own && belongs(*pid, dir)) {
-        if let Ok(pid) = i32::try_from(pid) {
-            let _ = kill(Pid::from_raw(pid), Signal::SIGKILL);
-        }
-    }
-}
-
-fn belongs(pid: u32, dir: &Path) -> bool {
-    let works_there =
-        fs::read_link(format!("/proc/{pid}/cwd")).is_ok_and(|cwd| cwd.starts_with(dir));
-    let line = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
-    works_there || String::from_utf8_lossy(&line).contains(&*dir.to_string_lossy())
 }

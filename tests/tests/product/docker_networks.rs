@@ -70,9 +70,7 @@ fn a_published_port_stays_open_while_the_agent_restarts() {
 #[test]
 fn a_container_joins_a_docker_network_by_name() {
     let Some((docker, cluster)) = start() else { return };
-    let other = docker.bridge().other();
-    let other: Vec<_> = other.iter().map(String::as_str).collect();
-    let _ = docker.run(&[&["network", "create"][..], &other, &["blue"]].concat());
+    let _ = docker.run(&["network", "create", "--subnet=10.214.0.0/24", "blue"]);
     let line =
         ["--network", "blue", "--grace", "200ms", "--docker", IMAGE, "--", "sh", "-c", SERVES];
     let web = cluster.run_named("web", &line);

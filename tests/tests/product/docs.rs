@@ -121,7 +121,8 @@ fn script(document: &str, blocks: &[Block]) -> String {
 /// Gives this thread, and what it starts, its own loopback device and host name: the documents
 /// name ports and nodes, and other tests run beside.
 fn move_to_own_node(workspace: &Workspace) {
-    let all = CloneFlags::CLONE_NEWNET | CloneFlags::CLONE_NEWUTS | CloneFlags::CLONE_NEWNS;
+    headroom_harness::namespaces::leave_host_network();
+    let all = CloneFlags::CLONE_NEWUTS | CloneFlags::CLONE_NEWNS;
     unshare(all).expect("namespaces");
     sethostname(NODE).expect("a host name");
     // Java programs look for the node's address by its name.
@@ -129,8 +130,6 @@ fn move_to_own_node(workspace: &Workspace) {
     let none = None::<&Path>;
     mount(none, "/", none, MsFlags::MS_REC | MsFlags::MS_PRIVATE, none).expect("own mounts");
     mount(Some(&hosts), "/etc/hosts", none, MsFlags::MS_BIND, none).expect("a name");
-    let up = Command::new("ip").args(["link", "set", "lo", "up"]).status();
-    assert!(up.expect("ip").success(), "no loopback device");
 }
 
 fn run(document: &str, agent_settings: &str) {

@@ -356,7 +356,7 @@ fn pymesos_runs_an_executor_in_docker_on_a_bridge() {
     }
     let Some(docker) = Docker::start_bridged(&[]) else { return };
     // An address that containers on the bridge can reach.
-    let listen = format!("listen = \"{}:0\"\n", docker.bridge().gateway());
+    let listen = format!("listen = \"{}:0\"\n", Docker::GATEWAY);
     let cluster = Cluster::up(&docker.settings(Settings::quick().agent(&listen)));
     let go = go(&cluster);
     let framework = start(&cluster, "docker_executor.py", &[IMAGE, &go, "BRIDGE"]);

@@ -1,7 +1,7 @@
 //! Trains models and runs an MPI program on gangs of two, by the commands of `docs/guides/gangs-and-mpi.md`.
 //! `cargo xtask test ml` installs the libraries and runs these tests.
 
-use std::{env, fs, os::unix::fs::symlink, path::Path, process::Command, sync::Mutex};
+use std::{env, fs, os::unix::fs::symlink, path::Path, process::Command};
 
 use headroom_tests::{Cluster, Settings, Started, can_run, program};
 
@@ -19,9 +19,6 @@ pub(crate) fn line(script: &str) -> String {
 
 /// Runs the command as a reader would. Returns what each rank printed in its last line.
 fn run(script: &str) -> [String; 2] {
-    // The clusters of these tests share a network, and each would give its gang the same ports.
-    static PORTS: Mutex<()> = Mutex::new(());
-    let _ports = PORTS.lock();
     let cluster = Cluster::up(&Settings::quick().agent("cpus = 64.0\n"));
     let (dir, root) = (cluster.workspace.path(), Path::new(env!("CARGO_MANIFEST_DIR")).join(".."));
     let libraries = env::var_os(LIBRARIES).expect("cargo xtask test ml sets it");

@@ -9,7 +9,9 @@ use std::{
 use anyhow::{Context as _, Result};
 
 use super::tree;
-use crate::{architecture::Architecture, install::step, test_python, toolchain::output, workspace};
+use crate::{
+    architecture::Architecture, install::step, python_client, toolchain::output, workspace,
+};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 const SCRIPTS: [&str; 4] = ["preinst", "postinst", "prerm", "postrm"];
@@ -115,12 +117,12 @@ impl Packer {
     }
 }
 
-/// `tools`: the directory of [`test_python::install_client`].
+/// `tools`: the directory of [`python_client::install`].
 pub(super) fn wheel(tools: &Path, dist: &Path) -> Result<()> {
     let mut pip = Command::new(tools.join("venv/bin/pip"));
     pip.args(["wheel", "--no-deps", "--no-index", "--find-links"]).arg(tools.join("wheels"));
     pip.env("SOURCE_DATE_EPOCH", time_of_sources()?);
-    step(pip.arg("--wheel-dir").arg(dist).arg(workspace::root().join(test_python::CLIENT)))
+    step(pip.arg("--wheel-dir").arg(dist).arg(workspace::root().join(python_client::SOURCES)))
 }
 
 /// Returns the files. `sha256sum --check SHA256SUMS` compares them.

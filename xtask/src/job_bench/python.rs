@@ -1,7 +1,7 @@
 //! `cargo xtask bench python`: images beside Docker, and `Executor.map` beside `ProcessPoolExecutor`.
 
 use super::{print, ratios, row};
-use crate::{install, test_binaries, test_python, workspace};
+use crate::{install, python_client, runner::binaries, suites::python, workspace};
 use anyhow::{Result, ensure};
 use std::{
     path::Path,
@@ -27,7 +27,7 @@ pub(crate) fn run(
     let parts =
         Vec::from_iter(PARTS.into_iter().filter(|part| only.is_none_or(|only| only == part.0)));
     ensure!(!parts.is_empty(), "`--only` takes start, pull, guarded-pull or map");
-    let installed = [test_python::install_client()?, test_python::make_image()?];
+    let installed = [python_client::install()?, python::make_image()?];
     // With a test, its dependencies have the features of the tests' build.
     install::step(workspace::cargo().args([
         "build",
@@ -35,7 +35,7 @@ pub(crate) fn run(
         "--bin",
         DRIVER,
         "--test",
-        test_binaries::PRODUCT,
+        binaries::PRODUCT,
     ]))?;
     let mut rows = Vec::new();
     for (part, peer, rounds) in parts {

@@ -1,7 +1,7 @@
 //! `cargo xtask bench slurm`: `sbatch` beside Debian's Slurm, and `squeue` with a long queue.
 
 use super::{Row, print, ratios, row};
-use crate::{demo::stop, test_slurm, workspace};
+use crate::{demo::stop, suites::slurm, workspace};
 use anyhow::{Context as _, Result, bail, ensure};
 use headroom_harness::{
     binaries,
@@ -64,7 +64,7 @@ fn on(cluster: &Cluster, program: &str) -> Command {
 }
 
 fn throughput(jobs: usize, rounds: usize) -> Result<Vec<Row>> {
-    let (scripts, packages) = (workspace::root().join("tests/slurm"), test_slurm::real_slurm()?);
+    let (scripts, packages) = (workspace::root().join("tests/slurm"), slurm::real_slurm()?);
     let seconds = |command: &mut Command| -> Result<f64> {
         Ok(output(command.arg(scripts.join("throughput.sh")).arg(jobs.to_string()))?
             .trim()

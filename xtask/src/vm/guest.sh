@@ -16,7 +16,7 @@ hostname headroom-vm
 chmod 1777 /tmp /var/tmp
 exec < /dev/null > /dev/ttyS1 2>&1
 stty -F /dev/ttyS1 -opost
-export HEADROOM_TEST_PROGRAMS="$(cat /programs)" RUST_TEST_THREADS=1 HOME=/root
+export HEADROOM_TEST_PROGRAMS="$(cat /programs)" HEADROOM_TEST_FILL_MEMORY=1 RUST_TEST_THREADS=1 HOME=/root
 echo "@@ controllers: $(cat /sys/fs/cgroup/cgroup.controllers)"
 while read -r name program filters; do
     echo "@@ run $name"

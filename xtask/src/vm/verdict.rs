@@ -5,7 +5,8 @@
 
 use anyhow::{Result, bail};
 
-use crate::{tally, test_skips::Skips};
+use super::skips::Skips;
+use crate::tally;
 
 #[derive(Debug, Default)]
 pub(super) struct Verdict {

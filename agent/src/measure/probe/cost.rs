@@ -173,8 +173,7 @@ mod tests {
 
     #[test]
     fn the_cost_is_measured() {
-        if !nix::unistd::geteuid().is_root() {
-            headroom_test_support::skip!("needs root");
+        if !headroom_test_support::is_privileged() {
             return;
         }
         let rounds = std::env::var("HEADROOM_COST_ROUNDS").ok().and_then(|n| n.parse().ok());

@@ -26,8 +26,8 @@ impl Probe {
 
 /// Whether to skip a test because this machine cannot run it.
 fn skip() -> bool {
-    let reason = if !nix::unistd::geteuid().is_root() {
-        "needs root"
+    let reason = if let Some(reason) = headroom_test_support::missing_privilege() {
+        reason
     } else if !Path::new(KERNEL_BTF).exists() {
         "this kernel has no BTF"
     } else if !account::unified() && ![CPU, CPUACCT].iter().all(|path| Path::new(path).exists()) {

@@ -8,7 +8,7 @@ use nix::{
         time::TimeVal,
         wait::{WaitStatus, waitpid},
     },
-    unistd::{Pid, geteuid},
+    unistd::Pid,
 };
 use std::{
     fs::File,
@@ -29,8 +29,9 @@ impl Testbed {
     /// The node is 192.0.2.1 and 2001:db8::1 on `uplink`, the other host has the addresses that end in
     /// 2. `None`: the test is skipped, and has said why.
     pub(crate) fn new(name: &str) -> Option<Self> {
-        if !geteuid().is_root() || Command::new("tc").arg("-V").output().is_err() {
-            headroom_test_support::skip!("needs root, and ip and tc of Debian's iproute2");
+        headroom_test_support::is_privileged().then_some(())?;
+        if Command::new("tc").arg("-V").output().is_err() {
+            headroom_test_support::skip!("needs ip and tc of Debian's iproute2");
             return None;
         }
         let hierarchy = crate::cgroup::Hierarchy::detect().expect("cgroups");

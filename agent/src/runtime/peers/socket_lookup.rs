@@ -64,8 +64,8 @@ mod tests {
 
     #[test]
     fn every_port_of_the_services_is_caught_and_no_other() {
-        if !nix::unistd::geteuid().is_root() {
-            return headroom_test_support::skip!("needs root");
+        if !headroom_test_support::is_privileged() {
+            return;
         }
         nix::sched::unshare(CloneFlags::CLONE_NEWNET).expect("a network of this thread's own");
         let Ok(true) =

@@ -218,8 +218,8 @@ mod tests {
 
     #[test]
     fn another_user_is_not_taken_for_root() {
-        if !geteuid().is_root() {
-            return headroom_test_support::skip!("needs root");
+        if !headroom_test_support::is_privileged() {
+            return;
         }
         let (listener, port) = listen("127.0.0.1:0");
         let script = format!("exec 3<>/dev/tcp/127.0.0.1/{port}; read -r line <&3");

@@ -5,8 +5,6 @@ use headroom_test_support::skip;
 use headroom_tests::{Cluster, Program, Settings, can_run, wait_until};
 use std::{env, fs, path::Path, time::Duration};
 
-/// The test fills all memory, so it runs on machines up to this size, such as that of `cargo xtask vm`.
-const MAX_TOTAL_MIB: u64 = 4_096;
 /// Makes it run on any machine.
 const FORCE: &str = "HEADROOM_TEST_FILL_MEMORY";
 const HOT_MIB: u64 = 200;
@@ -33,7 +31,7 @@ fn a_service_keeps_its_hot_cache_beside_a_lent_task_that_reads_more_than_is_free
     if !can_run() {
         return;
     }
-    if meminfo_mib("MemTotal") > MAX_TOTAL_MIB && env::var_os(FORCE).is_none() {
+    if env::var_os(FORCE).is_none() {
         return skip!("it fills all memory; set {FORCE}=1, or run `cargo xtask vm`");
     }
     let cluster = Cluster::up(&Settings::quick().agent("lend_only = true\nmemory_mib = 1000000\n"));

@@ -1,7 +1,7 @@
 //! The programs that the demo needs: built, installed from PyPI, or named if they are missing.
 
 use super::super::build;
-use crate::{install, test_java::Spark, workspace};
+use crate::{install, suites::java::Spark, workspace};
 use anyhow::bail;
 use nix::unistd::geteuid;
 use std::{path::PathBuf, process::Command};

@@ -10,10 +10,6 @@ use anyhow::Result;
 
 use crate::{ignored_tests, install, workspace};
 
-pub(crate) const WORD: &str = "slurm";
-/// What CI runs.
-pub(crate) const SHORT_WORD: &str = "slurm-short";
-
 const MODULE: &str = "slurm_clients";
 const VARIABLE: &str = "HEADROOM_SLURM_CLIENTS";
 pub(crate) const SCIKIT_LEARN: &str = "scikit-learn==1.9.1";
@@ -46,18 +42,18 @@ const DEBIAN_PACKAGES: [&str; 7] = [
     "mariadb-client-core",
 ];
 
-pub(crate) fn run() -> Result<()> {
+pub(super) fn run() -> Result<()> {
     let packages = [&SHORT[..], &OTHERS].concat();
     let versions = format!("{}\nnextflow=={NEXTFLOW}", packages.join("\n"));
-    let dir = install::once(&workspace::target().join(WORD), &versions, |dir| {
+    let dir = install::once(&workspace::target().join("slurm"), &versions, |dir| {
         install::step(install::venv(dir)?(&["install"]).args(&packages))?;
         fetch_nextflow(dir)
     })?;
     ignored_tests::run(MODULE, "", 1, &[(VARIABLE, dir), ("HEADROOM_REAL_SLURM", real_slurm()?)])
 }
 
-pub(crate) fn run_short() -> Result<()> {
-    let dir = install::once(&workspace::target().join(SHORT_WORD), &SHORT.join("\n"), |dir| {
+pub(super) fn run_short() -> Result<()> {
+    let dir = install::once(&workspace::target().join("slurm-short"), &SHORT.join("\n"), |dir| {
         install::step(install::venv(dir)?(&["install"]).args(SHORT))
     })?;
     let run = |test| ignored_tests::run(MODULE, test, 1, &[(VARIABLE, dir.clone())]);

@@ -1,15 +1,13 @@
 //! `cargo xtask test arm64`: uses the packages of `cargo xtask dist --arm64` on an emulated Debian 13.
-//! `test_server/arm64.sh` has the steps.
+//! `server/arm64.sh` has the steps.
 
 use std::{fs, path::Path, process::Command};
 
 use anyhow::{Context as _, Result, ensure};
 
-use crate::{
-    architecture::Architecture, install, test_packages, test_server, vm::machine, workspace,
-};
+use super::{packages, server};
+use crate::{architecture::Architecture, install, vm::machine, workspace};
 
-pub(crate) const WORD: &str = "arm64";
 const RELEASE: &str = "trixie";
 const PACKAGES: &str =
     "systemd,systemd-sysv,dbus,udev,kmod,procps,busybox-static,rpm,linux-image-cloud-arm64";
@@ -22,19 +20,19 @@ tail -n 0 -f /debootstrap/debootstrap.log &
 /debootstrap/debootstrap --second-stage && kill $! && sync && echo && echo installed
 ";
 
-pub(crate) fn run() -> Result<()> {
-    let deb = test_packages::deb(Architecture::ARM64)?;
-    let dir = workspace::target().join(WORD);
+pub(super) fn run() -> Result<()> {
+    let deb = packages::deb(Architecture::ARM64)?;
+    let dir = workspace::target().join("arm64");
     let image = install::once(&dir.join("image"), &format!("{RELEASE} {PACKAGES}"), make_image)?;
-    let [earlier, rpm] = test_packages::rpms(Architecture::ARM64, &dir)?;
-    let archive = test_server::make_archive(
+    let [earlier, rpm] = packages::rpms(Architecture::ARM64, &dir)?;
+    let archive = server::make_archive(
         &dir,
         &[("new.deb", deb), ("earlier.rpm", earlier), ("new.rpm", rpm)],
     )?;
     // Left to udev, the archive's disk may appear after the unit that reads it has started.
     let mut qemu = qemu(&image, "snapshot=on", "modules_load=virtio_pci,virtio_blk");
     qemu.arg("-drive").arg(format!("file={},if=virtio,format=raw,readonly=on", archive.display()));
-    test_server::follow(qemu, &dir)
+    server::follow(qemu, &dir)
 }
 
 /// The kernel has the driver for NVMe built in, so it needs no initramfs.
@@ -65,11 +63,9 @@ fn make_image(dir: &Path) -> Result<()> {
     install::step(Command::new("sh").args(["-c", extract]).current_dir(dir))?;
     ensure!(fs::metadata(dir.join("vmlinuz"))?.len() > 0, "Debian's package has no kernel");
     fs::write(root.join("second-stage"), SECOND_STAGE)?;
-    let unit = test_server::UNIT
-        .replace("test.sh", "arm64.sh")
-        .replace("vdb", "vda")
-        .replace("ttyS1", "ttyS0");
-    test_server::make_disk(&root, &unit)?;
+    let unit =
+        server::UNIT.replace("test.sh", "arm64.sh").replace("vdb", "vda").replace("ttyS1", "ttyS0");
+    server::make_disk(&root, &unit)?;
     let qemu = qemu(dir, "cache=unsafe", "init=/bin/sh -- /second-stage");
     machine::follow(qemu, &dir.join("console.log"), &dir.join("install.log"), |line| {
         line == "installed"

@@ -18,9 +18,6 @@ use crate::{
     workspace,
 };
 
-/// The argument of `cargo xtask test` that selects these tests.
-pub(crate) const WORD: &str = "mesos";
-
 /// Says where the libraries are.
 pub(crate) const CLIENTS: &str = "HEADROOM_MESOS_CLIENTS";
 /// Says how many leading allocators are killed.
@@ -48,7 +45,7 @@ const PROGRAMS: [&str; 5] = ["python3", "cc", "node", "npm", "go"];
 /// The Debian packages that bring them.
 const DEBIAN: &str = "python3-venv python3-dev gcc nodejs npm golang-go";
 
-pub(crate) fn run() -> Result<()> {
+pub(super) fn run() -> Result<()> {
     with_clients(|clients| {
         for name in ["mesos_clients", JOBS] {
             ignored_tests::run(name, "", 2, &[(CLIENTS, clients.clone())])?;
@@ -58,7 +55,7 @@ pub(crate) fn run() -> Result<()> {
 }
 
 /// Kills leading allocators while a framework with pymesos works.
-pub(crate) fn run_jobs(kills: &str) -> Result<()> {
+pub(super) fn run_jobs(kills: &str) -> Result<()> {
     with_clients(|clients| {
         ignored_tests::run(JOBS, "", 1, &[(CLIENTS, clients), (HA_KILLS, kills.into())])
     })

@@ -6,11 +6,10 @@ use anyhow::Result;
 
 use crate::{install, tally, workspace};
 
-pub(crate) const WORD: &str = "sources";
 const ACTIONLINT: &str = "actionlint=1.7.12";
-const DENY: &str = include_str!("../../.ci/deny.txt");
+const DENY: &str = include_str!("../../../.ci/deny.txt");
 
-pub(crate) fn run() -> Result<()> {
+pub(super) fn run() -> Result<()> {
     let actionlint = install::conda_package("actionlint", ACTIONLINT)?.join("bin/actionlint");
     install::step(Command::new(actionlint).current_dir(workspace::root()))?;
     tally::print(1, 0);

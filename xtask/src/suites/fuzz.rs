@@ -6,19 +6,18 @@ use anyhow::{Context as _, Result, ensure};
 
 use crate::{install, tally, toolchain::output, workspace};
 
-pub(crate) const WORD: &str = "fuzz";
 const CARGO_FUZZ: &str = "cargo-fuzz@0.13.2";
 /// For libFuzzer, in seconds: of each target, and of one input.
 const LIMITS: [&str; 2] = ["-max_total_time=60", "-timeout=10"];
 
-pub(crate) fn run() -> Result<()> {
+pub(super) fn run() -> Result<()> {
     let tool = install::once(&workspace::tools().join("cargo-fuzz"), CARGO_FUZZ, |dir| {
         let mut cargo = workspace::cargo();
         cargo.env_remove("RUSTC_WORKSPACE_WRAPPER");
         install::step(cargo.args(["install", "--locked", "--debug", CARGO_FUZZ, "--root"]).arg(dir))
     })?;
     let sources = workspace::root().join("tests/fuzz");
-    let dir = workspace::target().join(WORD);
+    let dir = workspace::target().join("fuzz");
     // The parsers get the versions of their dependencies that are shipped.
     fs::copy(workspace::root().join("Cargo.lock"), sources.join("Cargo.lock"))?;
     let fuzz = |verb: &str| -> Command {

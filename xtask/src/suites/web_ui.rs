@@ -7,15 +7,13 @@ use anyhow::{Result, bail};
 
 use crate::{ignored_tests, install, workspace};
 
-/// The argument of `cargo xtask test` that selects these tests.
-pub(crate) const WORD: &str = "page";
 /// If this variable is 1, a missing program is an error. Otherwise the tests are skipped.
 const REQUIRED: &str = "HEADROOM_PAGE_REQUIRED";
 /// Names the browser, if it is none of these.
 const BROWSER: &str = "CHROMIUM";
 const BROWSERS: [&str; 3] = ["chromium", "chromium-browser", "google-chrome"];
 
-pub(crate) fn run() -> Result<()> {
+pub(super) fn run() -> Result<()> {
     let has = |name| workspace::find_program(name).is_some();
     let has_browser = env::var_os(BROWSER).is_some() || BROWSERS.into_iter().any(has);
     if !has("npm") || !has_browser {

@@ -7,9 +7,6 @@ use anyhow::Result;
 
 use crate::{ignored_tests, install, workspace};
 
-/// The argument of `cargo xtask test` that selects these tests.
-pub(crate) const WORD: &str = "ml";
-
 /// If this variable is 1, a failed installation is an error. Otherwise the tests are skipped.
 const REQUIRED: &str = "HEADROOM_ML_REQUIRED";
 /// If this variable is 1, PyTorch is installed too: 3 GB to fetch.
@@ -27,8 +24,8 @@ const TORCH_PACKAGE: &str = "torch==2.15.0";
 /// Says where the libraries are.
 pub(crate) const LIBRARIES: &str = "HEADROOM_ML";
 
-pub(crate) fn run() -> Result<()> {
-    with_libraries(|installed| ignored_tests::run(WORD, "", 2, &[(LIBRARIES, installed)]))
+pub(super) fn run() -> Result<()> {
+    with_libraries(|installed| ignored_tests::run("ml", "", 2, &[(LIBRARIES, installed)]))
 }
 
 /// Installs the libraries for tests that need them.

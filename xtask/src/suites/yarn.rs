@@ -7,21 +7,22 @@ use std::{env, path::PathBuf};
 
 use anyhow::{Result, bail};
 
-use crate::{ignored_tests, test_java, workspace};
+use super::java;
+use crate::{ignored_tests, runner::Options, workspace};
 
-/// The argument of `cargo xtask test` that selects these tests.
-pub(crate) const WORD: &str = "yarn";
 /// If this variable is 1, a missing program is an error. Otherwise the tests are skipped.
 const REQUIRED: &str = "HEADROOM_YARN_REQUIRED";
 const PROGRAMS: [&str; 2] = ["java", "mvn"];
 
-pub(crate) fn run() -> Result<()> {
+pub(super) fn run() -> Result<()> {
     with_hadoop(|variables| {
         // One test runs Spark on YARN.
-        let variables = &[variables, &test_java::install("spark")?].concat();
+        let variables = &[variables, &java::install("spark")?].concat();
         for (name, filter) in [("yarn", ""), ("docs", "hadoop")] {
             // A download and several JVMs at once only slow each other down.
-            ignored_tests::run(name, filter, 1, variables)?;
+            let options =
+                Options { jobs: Some(1), has_host_network: true, ..Options::long(variables) };
+            ignored_tests::run_with(name, filter, &options)?;
         }
         Ok(())
     })

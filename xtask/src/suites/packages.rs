@@ -14,14 +14,12 @@ use crate::{
     install, tally, workspace,
 };
 
-/// Selects this test.
-pub(crate) const WORD: &str = "packages";
 /// Its glibc is 2.31. `dist` itself checks that nothing newer than 2.28 is needed.
 const RELEASE: &str = "bullseye";
 /// Runs in a file tree and a network of its own, and has the machine's cgroups.
-const SCRIPT: &str = include_str!("test_packages.sh");
+const SCRIPT: &str = include_str!("packages.sh");
 
-pub(crate) fn run() -> Result<()> {
+pub(super) fn run() -> Result<()> {
     let host = Architecture::HOST;
     let archive = made(&format!("{}.tar.gz", host.name))?;
     install::step(

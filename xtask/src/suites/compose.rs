@@ -7,19 +7,16 @@ use anyhow::{Context as _, Result};
 
 use crate::{ignored_tests, install};
 
-/// The argument of `cargo xtask test` that selects this test.
-pub(crate) const WORD: &str = "compose";
-
 /// Names the `docker-compose` binary. Without it, conda-forge's is installed.
 const COMPOSE: &str = "HEADROOM_COMPOSE";
 const PACKAGE: &str = "docker-compose=5.5.1";
 
-pub(crate) fn run() -> Result<()> {
+pub(super) fn run() -> Result<()> {
     let compose = env::var_os(COMPOSE).map(PathBuf::from).map_or_else(install, Ok)?;
-    ignored_tests::run(WORD, "differential", 1, &[(COMPOSE, compose)])
+    ignored_tests::run("compose", "differential", 1, &[(COMPOSE, compose)])
 }
 
 fn install() -> Result<PathBuf> {
     let next = || format!("install micromamba, or set {COMPOSE} to a docker-compose binary");
-    Ok(install::conda_package(WORD, PACKAGE).with_context(next)?.join("bin/docker-compose"))
+    Ok(install::conda_package("compose", PACKAGE).with_context(next)?.join("bin/docker-compose"))
 }

@@ -1,6 +1,6 @@
 //! `cargo xtask test server`: uses the Debian package of `cargo xtask dist` on a stock server in qemu, with systemd,
-//! cgroup v2 and Docker as Debian installs them. `test_server/test.sh` has the steps. A second guest is a production
-//! server, on which `test_server/production.sh` checks the guard.
+//! cgroup v2 and Docker as Debian installs them. `server/test.sh` has the steps. A second guest is a production
+//! server, on which `server/production.sh` checks the guard.
 
 use std::{
     fs,
@@ -11,21 +11,14 @@ use std::{
 
 use anyhow::{Context as _, Result, bail};
 
-use crate::{
-    architecture::Architecture, install, tally, test_packages, test_upgrade, vm::machine, workspace,
-};
+use super::{packages, upgrade};
+use crate::{architecture::Architecture, install, tally, vm::machine, workspace};
 
-/// Selects this test.
-pub(crate) const WORD: &str = "server";
-/// Selects only the second guest.
-pub(crate) const PRODUCTION_WORD: &str = "production";
-/// Selects only the first guest.
-pub(crate) const STOCK_WORD: &str = "stock-server";
 /// Without `apparmor`, Docker starts no container on Debian's kernel.
 const PACKAGES: &str = "systemd,systemd-sysv,dbus,udev,kmod,procps,iproute2,sudo,libpam-systemd,\
                         busybox-static,apparmor,docker.io,nfs-kernel-server,linux-image-cloud-amd64";
 /// The only addition to the system.
-pub(crate) const UNIT: &str = include_str!("test_server/test.service");
+pub(crate) const UNIT: &str = include_str!("server/test.service");
 const DISK_SIZE: &str = "6G";
 const NVME_BYTES: u64 = 4 << 30;
 const COMMAND_LINE: &str = "root=/dev/vda rw console=ttyS0 quiet mitigations=off";
@@ -46,7 +39,7 @@ struct Guest {
 
 /// The agent leaves 1 GiB of the memory to the system.
 const STOCK: Guest = Guest {
-    name: WORD,
+    name: "server",
     script: "test.sh",
     release: "bookworm",
     more_packages: "",
@@ -56,7 +49,7 @@ const STOCK: Guest = Guest {
 
 /// Two NUMA nodes, an NVMe disk with two paths, and a plain one.
 const PRODUCTION: Guest = Guest {
-    name: PRODUCTION_WORD,
+    name: "production",
     script: "production.sh",
     release: "trixie",
     more_packages: ",docker-cli,python3,lvm2,xfsprogs,e2fsprogs",
@@ -68,22 +61,19 @@ const PRODUCTION: Guest = Guest {
     drives: &["data", "scratch"],
 };
 
-pub(crate) fn run() -> Result<()> {
+pub(super) fn run() -> Result<()> {
     run_stock().and_then(|()| run_production())
 }
 
-pub(crate) fn run_stock() -> Result<()> {
+pub(super) fn run_stock() -> Result<()> {
     test(
         &STOCK,
-        &[
-            ("new.deb", test_packages::deb(Architecture::X86_64)?),
-            ("earlier.deb", test_upgrade::package()?),
-        ],
+        &[("new.deb", packages::deb(Architecture::X86_64)?), ("earlier.deb", upgrade::package()?)],
     )
 }
 
-pub(crate) fn run_production() -> Result<()> {
-    test(&PRODUCTION, &[("new.deb", test_packages::deb(Architecture::X86_64)?)])
+pub(super) fn run_production() -> Result<()> {
+    test(&PRODUCTION, &[("new.deb", packages::deb(Architecture::X86_64)?)])
 }
 
 fn test(guest: &Guest, files: &[(&str, PathBuf)]) -> Result<()> {
@@ -164,7 +154,7 @@ pub(crate) fn make_archive(dir: &Path, files: &[(&str, PathBuf)]) -> Result<Path
         let _ = fs::remove_file(links.join(name));
         symlink(file, links.join(name))?;
     }
-    let scripts = workspace::root().join("xtask/src/test_server");
+    let scripts = workspace::root().join("xtask/src/suites/server");
     let mut tar = Command::new("tar");
     tar.args(["--dereference", "-cf"]).arg(&archive);
     install::step(

@@ -5,21 +5,20 @@ use std::path::PathBuf;
 
 use anyhow::Result;
 
-use crate::{ignored_tests, test_java, test_mesos, test_ml, test_yarn};
+use super::{java, mesos, ml, yarn};
+use crate::ignored_tests;
 
-/// The argument of `cargo xtask test` that selects these tests.
-pub(crate) const WORD: &str = "closed";
 const TESTS: &str = "closed_clients";
 /// What is installed for Java, and a part of the names of its tests.
 const JAVA: [(&str, &str); 3] = [("spark", "spark_"), ("spark4", "spark_"), ("flink", "flink_")];
 
-pub(crate) fn run() -> Result<()> {
-    test_mesos::with_clients(|clients| run_part("mesos_", &[(test_mesos::CLIENTS, clients)]))?;
+pub(super) fn run() -> Result<()> {
+    mesos::with_clients(|clients| run_part("mesos_", &[(mesos::CLIENTS, clients)]))?;
     for (programs, filter) in JAVA {
-        run_part(filter, &test_java::install(programs)?)?;
+        run_part(filter, &java::install(programs)?)?;
     }
-    test_ml::with_libraries(|libraries| run_part("ml_", &[(test_ml::LIBRARIES, libraries)]))?;
-    test_yarn::with_hadoop(|variables| run_part("yarn_", variables))
+    ml::with_libraries(|libraries| run_part("ml_", &[(ml::LIBRARIES, libraries)]))?;
+    yarn::with_hadoop(|variables| run_part("yarn_", variables))
 }
 
 fn run_part(filter: &str, variables: &[(&str, PathBuf)]) -> Result<()> {

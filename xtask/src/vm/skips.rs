@@ -1,8 +1,6 @@
 //! Filters the output of `cargo test -- --show-output`. Of the output of passing tests, only the
 //! reasons for skipping remain.
 
-use std::collections::BTreeSet;
-
 /// The current part of a test program's output.
 #[derive(Debug, Default, PartialEq, Eq)]
 enum Part {
@@ -18,20 +16,9 @@ enum Part {
 pub(crate) struct Skips {
     part: Part,
     test: String,
-    /// Those that the harness counts as passed, and the skipped ones among them.
-    returned: usize,
-    skipped: BTreeSet<String>,
 }
 
 impl Skips {
-    pub(crate) fn passed(&self) -> usize {
-        self.returned.saturating_sub(self.skipped())
-    }
-
-    pub(crate) fn skipped(&self) -> usize {
-        self.skipped.len()
-    }
-
     /// Returns the text to print for a line.
     pub(crate) fn pass(&mut self, line: &str) -> Option<String> {
         let is_over = line == "failures:" || line.starts_with("test result:");
@@ -42,8 +29,6 @@ impl Skips {
             _ => {}
         }
         if self.part == Part::Elsewhere {
-            let result = line.strip_prefix("test result: ").and_then(|it| it.split(' ').nth(1));
-            self.returned += result.and_then(|count| count.parse().ok()).unwrap_or(0);
             return Some(line.to_owned());
         }
         let name = line.strip_prefix("---- ").and_then(|rest| rest.strip_suffix(" stdout ----"));
@@ -51,7 +36,6 @@ impl Skips {
             name.clone_into(&mut self.test);
         }
         let why = line.strip_prefix("skipped: ")?;
-        self.skipped.insert(self.test.clone());
         Some(format!("skipped {}: {why}", self.test))
     }
 }
@@ -96,6 +80,5 @@ skipped: is here no verdict
 
 test result: FAILED. 1 passed; 1 failed";
         assert_eq!(kept.join("\n"), want);
-        assert_eq!((skips.passed(), skips.skipped()), (0, 1));
     }
 }

@@ -8,9 +8,9 @@ use std::{
 
 use anyhow::{Context as _, Result, ensure};
 
-use crate::{ignored_tests, install, test_store, workspace};
+use super::store;
+use crate::{ignored_tests, install, workspace};
 
-pub(crate) const WORD: &str = "upgrade";
 /// Names that binary, if you have it.
 const PROGRAM: &str = "HEADROOM_EARLIER_PROGRAM";
 /// Names its package.
@@ -18,9 +18,9 @@ const PACKAGE: &str = "HEADROOM_EARLIER_PACKAGE";
 /// Release 0.6.0, with registry format 8.
 const COMMIT: &str = "70db917d";
 
-pub(crate) fn run() -> Result<()> {
+pub(super) fn run() -> Result<()> {
     let program = env::var_os(PROGRAM).map_or_else(unpack, |path| Ok(path.into()))?;
-    let variables = [(PROGRAM, std::path::absolute(program)?), test_store::seaweedfs()?];
+    let variables = [(PROGRAM, std::path::absolute(program)?), store::seaweedfs()?];
     ignored_tests::run("releases", "earlier_binary", 1, &variables)?;
     ignored_tests::run("lent_servers", "store::upgrade::", 1, &variables)
 }

@@ -7,19 +7,15 @@ use anyhow::{Context as _, Result};
 
 use crate::{ignored_tests, install};
 
-pub(crate) const WORD: &str = "s3";
-pub(crate) const SIZES_WORD: &str = "store-sizes";
-pub(crate) const LATENCY_WORD: &str = "store-latency";
-
 /// Names a directory with `bin/weed`. Without it, conda-forge's is installed.
 const SEAWEEDFS: &str = "HEADROOM_SEAWEEDFS";
 const PACKAGE: &str = "seaweedfs=4.18";
 
-pub(crate) fn run() -> Result<()> {
+pub(super) fn run() -> Result<()> {
     run_named("::s3_")
 }
 
-pub(crate) fn run_sizes() -> Result<()> {
+pub(super) fn run_sizes() -> Result<()> {
     let variables = [seaweedfs()?, ("HEADROOM_TEST_DEFAULT_NODES", "1".into())];
     for filter in ["large_arrays::sizes_", "open_databases::sizes_"] {
         ignored_tests::run("lent_servers", filter, 1, &variables)?;
@@ -27,7 +23,7 @@ pub(crate) fn run_sizes() -> Result<()> {
     run_named("store::sizes_")
 }
 
-pub(crate) fn run_latency() -> Result<()> {
+pub(super) fn run_latency() -> Result<()> {
     run_named("store::requests::latency_")
 }
 

@@ -1,0 +1,40 @@
+//! `cargo xtask test lent`: runs published programs on the reference cluster
+//! (`tests/tests/product/lent_servers/published.rs`).
+
+use std::{path::PathBuf, time::Duration};
+
+use anyhow::Result;
+
+use super::{java, mesos, ml, slurm::SCIKIT_LEARN, yarn};
+use crate::{ignored_tests, install, runner::Options, workspace};
+
+/// `cargo xtask test soak`: `tests/tests/product/soak.rs`.
+pub(super) fn run_soak() -> Result<()> {
+    let variables = [("HEADROOM_TEST_DEFAULT_NODES", "1".into())];
+    // The user chooses its length.
+    let timeout = Duration::from_hours(7 * 24);
+    ignored_tests::run_with(
+        "soak",
+        "",
+        &Options { jobs: Some(1), timeout, ..Options::long(&variables) },
+    )
+}
+
+pub(super) fn run() -> Result<()> {
+    let run = |filter, variables: &[(&str, PathBuf)]| {
+        ignored_tests::run("lent_servers", filter, 1, variables)
+    };
+    run("default_nodes_", &[("HEADROOM_TEST_DEFAULT_NODES", "1".into())])?;
+    let scikit_learn =
+        install::once(&workspace::target().join("scikit-learn"), SCIKIT_LEARN, |dir| {
+            install::step(&mut install::venv(dir)?(&["install", SCIKIT_LEARN]))
+        })?;
+    mesos::with_clients(|clients| run("mesos_", &[(mesos::CLIENTS, clients)]))?;
+    let mut spark = java::install("spark")?;
+    spark.push(("HEADROOM_LIBMESOS_DIR", workspace::target().join("debug")));
+    run("spark_", &spark)?;
+    ml::with_libraries(|libraries| run("gangs_", &[(ml::LIBRARIES, libraries)]))?;
+    ml::with_libraries(|libraries| run("training_", &[(ml::LIBRARIES, libraries)]))?;
+    yarn::with_hadoop(|variables| run("yarn_", variables))?;
+    run("sweep_", &[("HEADROOM_SCIKIT_LEARN", scikit_learn)])
+}
