@@ -1,6 +1,8 @@
 //! The node agent. It runs tasks in cgroups, measures each with the kernel's counters, and reclaims
 //! lent resources when their owner needs them.
 
+#![cfg_attr(not(test), deny(unsafe_code))]
+
 pub mod cgroup;
 pub mod config;
 pub mod daemon;
@@ -12,5 +14,6 @@ pub mod meter;
 pub mod runtime;
 pub mod sandbox;
 pub mod state;
+#[allow(unsafe_code, reason = "it wraps system calls")]
 pub mod sys;
 pub mod tasks;

@@ -3,4 +3,5 @@
 pub mod files;
 pub mod io_meter;
 pub mod node;
+#[allow(unsafe_code, reason = "it shares memory with eBPF programs")]
 pub mod probe;

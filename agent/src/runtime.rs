@@ -11,5 +11,6 @@ pub mod outputs;
 pub mod peers;
 pub mod recovery;
 pub mod sandboxes;
+#[allow(unsafe_code, reason = "it forks, and runs code between fork and exec")]
 pub mod supervisor;
 pub mod write_ahead;

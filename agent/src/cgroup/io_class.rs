@@ -7,8 +7,8 @@ use std::fs;
 
 use super::group::subtree;
 use super::{Controller, Group, control_file};
+use crate::sys::priority::{io_priority, set_io_priority, set_nice};
 
-const WHO_THREAD: libc::c_int = 1;
 const CLASS_SHIFT: u32 = 13;
 const IDLE: libc::c_long = 3 << CLASS_SHIFT;
 /// The priority follows from the nice value.
@@ -20,7 +20,7 @@ const MAX_PASSES: usize = 8;
 
 /// Puts the calling thread and its future children into the idle class. Every user may do that.
 pub(crate) fn enter_idle_io_class() {
-    set(THIS_THREAD, IDLE);
+    set_io_priority(THIS_THREAD, IDLE);
 }
 
 /// For the first thread of a lent task.
@@ -31,10 +31,10 @@ pub(crate) fn enter_lowest_priority() {
 
 /// Runs `work` in the idle class.
 pub(crate) fn in_idle_io_class<T>(work: impl FnOnce() -> T) -> T {
-    let before = get(THIS_THREAD).unwrap_or(DEFAULT);
-    set(THIS_THREAD, IDLE);
+    let before = io_priority(THIS_THREAD).unwrap_or(DEFAULT);
+    set_io_priority(THIS_THREAD, IDLE);
     let result = work();
-    set(THIS_THREAD, before);
+    set_io_priority(THIS_THREAD, before);
     result
 }
 
@@ -43,9 +43,9 @@ impl Group {
     pub(crate) fn set_threads_io_class(&self, idle: bool) {
         let change = |thread: &i32| {
             let is_idle =
-                get(*thread).map(|priority| priority >> CLASS_SHIFT == IDLE >> CLASS_SHIFT);
-            let has_changed =
-                is_idle == Some(!idle) && set(*thread, if idle { IDLE } else { DEFAULT });
+                io_priority(*thread).map(|priority| priority >> CLASS_SHIFT == IDLE >> CLASS_SHIFT);
+            let has_changed = is_idle == Some(!idle)
+                && set_io_priority(*thread, if idle { IDLE } else { DEFAULT });
             if has_changed {
                 set_nice(*thread, if idle { LENT_NICE } else { 0 });
             }
@@ -75,21 +75,4 @@ impl Group {
 fn threads(pid: i32) -> impl Iterator<Item = i32> {
     let entries = fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
     entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok())
-}
-
-/// `None`: the thread has exited.
-fn get(thread: i32) -> Option<libc::c_long> {
-    // SAFETY: takes numbers only.
-    let priority = unsafe { libc::syscall(libc::SYS_ioprio_get, WHO_THREAD, thread) };
-    (priority >= 0).then_some(priority)
-}
-
-fn set_nice(thread: i32, nice: i32) {
-    // SAFETY: takes numbers only.
-    unsafe { libc::setpriority(libc::PRIO_PROCESS, thread.cast_unsigned(), nice) };
-}
-
-fn set(thread: i32, priority: libc::c_long) -> bool {
-    // SAFETY: takes numbers only.
-    unsafe { libc::syscall(libc::SYS_ioprio_set, WHO_THREAD, thread, priority) == 0 }
 }

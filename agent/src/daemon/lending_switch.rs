@@ -2,21 +2,18 @@
 //!
 //! It works without an allocator and survives restarts. Who may write to the directory may use it.
 
-use crate::{meter, tasks};
+use crate::{meter, sys::file::watch_readable, tasks};
 use headroom_agent_core::tasks::Input;
 use nix::{
     errno::Errno,
     fcntl::{Flock, FlockArg},
+    sys::inotify::{AddWatchFlags, InitFlags, Inotify},
 };
 use std::{
-    ffi::CString,
     fs::{self, File},
     future::pending,
     io::{self, Read as _},
-    os::{
-        fd::{AsRawFd as _, FromRawFd as _},
-        unix::ffi::OsStrExt as _,
-    },
+    os::fd::OwnedFd,
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -96,21 +93,9 @@ struct DirWatch(AsyncFd<File>);
 
 impl DirWatch {
     fn open(dir: &Path) -> io::Result<Self> {
-        let dir = CString::new(dir.as_os_str().as_bytes())?;
-        // SAFETY: the call takes only flags.
-        let fd = unsafe { libc::inotify_init1(libc::IN_CLOEXEC | libc::IN_NONBLOCK) };
-        if fd < 0 {
-            return Err(io::Error::last_os_error());
-        }
-        // SAFETY: the kernel just gave us this descriptor; nobody else owns it.
-        let file = unsafe { File::from_raw_fd(fd) };
-        let events = libc::IN_CREATE | libc::IN_MOVED_TO;
-        // SAFETY: the path ends with a null and outlives the call.
-        if unsafe { libc::inotify_add_watch(file.as_raw_fd(), dir.as_ptr(), events) } < 0 {
-            return Err(io::Error::last_os_error());
-        }
-        // SAFETY: the `AsyncFd` owns the descriptor, which stays open as long as it is registered.
-        Ok(Self(unsafe { AsyncFd::register_with_interest(file, Interest::READABLE) }?))
+        let inotify = Inotify::init(InitFlags::IN_CLOEXEC | InitFlags::IN_NONBLOCK)?;
+        inotify.add_watch(dir, AddWatchFlags::IN_CREATE | AddWatchFlags::IN_MOVED_TO)?;
+        watch_readable(File::from(OwnedFd::from(inotify))).map(Self)
     }
 
     /// Returns when a file has appeared since the last call.

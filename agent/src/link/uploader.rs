@@ -15,7 +15,6 @@ use headroom_server::{
     store::{Hasher, ObjectId, StoreError},
     transfer::{self, Chunks, Sender},
 };
-use nix::sys::signal::{SigHandler, Signal, signal};
 use prost::Message as _;
 use serde::{Deserialize, Serialize};
 use std::{
@@ -104,8 +103,7 @@ pub fn run() -> ExitCode {
 fn carry_out() -> io::Result<wire::UploadReport> {
     let Order { state_dir, leader, is_alone, floor_bytes, files } = helper::read_order()?;
     let order = wire::UploadFiles::decode(&*files)?;
-    // SAFETY: no handler is installed. The signal says that a task has opened a file on which this process has a lease.
-    unsafe { signal(Signal::SIGIO, SigHandler::SigIgn) }?;
+    crate::sys::file::ignore_lease_breaks()?;
     let layout = Layout::new(state_dir);
     helper::exit_with_agent(thaw_tasks(layout.clone(), &order))?;
     let floor_bytes =

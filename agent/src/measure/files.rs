@@ -10,6 +10,7 @@ mod node;
 mod reader;
 mod sampler;
 mod task;
+#[allow(unsafe_code, reason = "it shares buffers with the kernel")]
 mod uring;
 
 pub use backend::{Backend, Choice, ChoiceReport};

@@ -10,9 +10,10 @@
 //! | after the reason is stored | reports a preemption, as for any stored kill |
 
 use super::{KillOrder, KillSink};
+use crate::sys::memory::keep_code_in_memory;
 use crate::{cgroup::Group, guard::kernel_tables, sys::pidfd};
 use headroom_agent_core::{reclaim::larger_half, status_update::Kill};
-use std::{collections::BTreeMap, fs, sync::Once};
+use std::{collections::BTreeMap, sync::Once};
 use tokio::task::{JoinHandle, spawn_blocking};
 use tracing::warn;
 
@@ -87,21 +88,5 @@ impl LentKiller {
                 let _ = pidfd::open(pid).and_then(pidfd::release_memory);
             }
         });
-    }
-}
-
-/// Keeps the kernel from evicting the code that the agent has run: in a shortage it would have to be read from
-/// the disk. Without `CAP_IPC_LOCK` this fails, and the agent works all the same.
-fn keep_code_in_memory() {
-    let maps = fs::read_to_string("/proc/self/maps").unwrap_or_default();
-    let ranges = maps.lines().filter(|line| line.contains(" /")).filter_map(|line| {
-        let mut words = line.split(' ');
-        let (start, end) = words.next()?.split_once('-')?;
-        let [start, end] = [start, end].map(|address| usize::from_str_radix(address, 16).ok());
-        matches!(words.next()?, "r-xp" | "r--p").then_some((start?, end?))
-    });
-    for (start, end) in ranges {
-        // SAFETY: locking changes no memory, and the kernel checks the range.
-        unsafe { libc::mlock2(start as *const libc::c_void, end - start, libc::MLOCK_ONFAULT) };
     }
 }

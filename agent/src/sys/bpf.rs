@@ -49,6 +49,17 @@ pub(crate) fn load(
     open(bpf_cmd::BPF_PROG_LOAD, &attr)
 }
 
+/// The program stays attached while the returned link is open.
+pub(crate) fn link(program: &OwnedFd, hook: bpf_attach_type, target: &File) -> io::Result<OwnedFd> {
+    let mut attr = zeroed();
+    // SAFETY: all fields of the union are plain numbers.
+    let link = unsafe { &mut attr.link_create };
+    link.__bindgen_anon_1.prog_fd = program.as_raw_fd() as u32;
+    link.__bindgen_anon_2.target_fd = target.as_raw_fd() as u32;
+    link.attach_type = hook as u32;
+    open(bpf_cmd::BPF_LINK_CREATE, &attr)
+}
+
 /// The program belongs to the cgroup, so it stays when this process exits. Those of the ancestors still run.
 pub(crate) fn attach_to_cgroup(
     program: &OwnedFd,

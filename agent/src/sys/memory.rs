@@ -1,7 +1,8 @@
 //! How the kernel manages this machine's memory.
 
+use nix::sys::mman::{MapFlags, ProtFlags, mmap_anonymous};
 use nix::unistd::{SysconfVar, sysconf};
-use std::fs;
+use std::{fs, num::NonZeroUsize, sync::atomic::AtomicU64};
 
 pub(crate) fn page_bytes() -> u64 {
     sysconf(SysconfVar::PAGE_SIZE).ok().flatten().map_or(4_096, i64::unsigned_abs)
@@ -15,6 +16,32 @@ pub(crate) fn has_multi_generation_lru() -> bool {
 
 pub(crate) fn has_swap() -> bool {
     nix::sys::sysinfo::sysinfo().is_ok_and(|info| info.swap_total() > 0)
+}
+
+/// Keeps the kernel from evicting the code that the agent has run: in a shortage it would have to be read from
+/// the disk. Without `CAP_IPC_LOCK` this fails, and the agent works all the same.
+pub(crate) fn keep_code_in_memory() {
+    let maps = fs::read_to_string("/proc/self/maps").unwrap_or_default();
+    let ranges = maps.lines().filter(|line| line.contains(" /")).filter_map(|line| {
+        let mut words = line.split(' ');
+        let (start, end) = words.next()?.split_once('-')?;
+        let [start, end] = [start, end].map(|address| usize::from_str_radix(address, 16).ok());
+        matches!(words.next()?, "r-xp" | "r--p").then_some((start?, end?))
+    });
+    for (start, end) in ranges {
+        // SAFETY: locking changes no memory, and the kernel checks the range.
+        unsafe { libc::mlock2(start as *const libc::c_void, end - start, libc::MLOCK_ONFAULT) };
+    }
+}
+
+/// A counter that this process shares with all that it forks later.
+pub(crate) fn shared_counter() -> Option<&'static AtomicU64> {
+    let length = NonZeroUsize::new(size_of::<AtomicU64>())?;
+    let access = ProtFlags::PROT_READ | ProtFlags::PROT_WRITE;
+    // SAFETY: the kernel chooses an unused address.
+    let page = unsafe { mmap_anonymous(None, length, access, MapFlags::MAP_SHARED) }.ok()?;
+    // SAFETY: the page is aligned, zeroed, never unmapped, and only used through this atomic.
+    Some(unsafe { page.cast::<AtomicU64>().as_ref() })
 }
 
 const NUMA_NODES: &str = "/sys/devices/system/node";

@@ -2,14 +2,11 @@
 
 use super::{Message, TaskManager, warning};
 use crate::sys::clock::unix_ms;
+use crate::sys::file::watch_readable;
 use headroom_agent_core::tasks::Input;
 use headroom_allocator_core::tasks::TaskState;
 use std::{fs, os::fd::OwnedFd, path::Path, sync::Arc, time::Duration};
-use tokio::{
-    io::{Interest, unix::AsyncFd},
-    sync::mpsc,
-    time::sleep,
-};
+use tokio::{io::unix::AsyncFd, sync::mpsc, time::sleep};
 
 /// The pauses between two looks for a start. It takes milliseconds, or minutes where files are fetched.
 const FIRST_PAUSE: Duration = Duration::from_millis(2);
@@ -29,10 +26,8 @@ impl TaskManager {
             return;
         }
         let inbox = self.events.downgrade();
-        let pidfd = container.supervisor().and_then(|supervisor| {
-            // SAFETY: the value made here owns the descriptor too, and it stays open as long as any owner is there.
-            unsafe { AsyncFd::register_with_interest(supervisor.pidfd(), Interest::READABLE) }.ok()
-        });
+        let pidfd =
+            container.supervisor().and_then(|supervisor| watch_readable(supervisor.pidfd()).ok());
         let staging = task.state == TaskState::Staging;
         let starting = staging.then(|| container.starting_file());
         let checks = container.checks_file();

@@ -1,23 +1,16 @@
 //! Names the owner of a cgroup that a kernel program has seen.
 
 use crate::cgroup::{Controller, Tree};
+use crate::sys::file::open_cgroup;
 use headroom_agent_core::owners::{OwnerKind, is_container_id, owner};
 use std::{
     fs::{self, File},
-    os::fd::{AsRawFd as _, FromRawFd as _, OwnedFd},
+    os::fd::AsRawFd as _,
     path::PathBuf,
 };
 
 /// How much of a container's ID is shown, as in `docker ps`.
 const SHORT_ID: usize = 12;
-
-/// The kernel's `struct file_handle` for a cgroup: its ID, of the type `FILEID_KERNFS`.
-#[repr(C)]
-struct Handle {
-    bytes: u32,
-    kind: i32,
-    cgroup_id: u64,
-}
 
 pub(super) fn owner_name(tree: &Tree, cgroup_id: u64) -> String {
     let path = path_of(tree, cgroup_id).unwrap_or_default();
@@ -39,14 +32,7 @@ pub(super) fn owner_name(tree: &Tree, cgroup_id: u64) -> String {
 fn path_of(tree: &Tree, cgroup_id: u64) -> Option<PathBuf> {
     let root = tree.hierarchy().mount_point(Controller::Unified)?;
     let mount = File::open(root).ok()?;
-    let handle = Handle { bytes: size_of::<u64>() as u32, kind: 0xfe, cgroup_id };
-    let flags = libc::O_PATH | libc::O_CLOEXEC;
-    // SAFETY: the handle has the stated length, and a new descriptor belongs to nobody else.
-    let cgroup = unsafe {
-        let fd =
-            libc::syscall(libc::SYS_open_by_handle_at, mount.as_raw_fd(), &raw const handle, flags);
-        (fd >= 0).then(|| OwnedFd::from_raw_fd(fd as i32))
-    }?;
+    let cgroup = open_cgroup(&mount, cgroup_id)?;
     let path = fs::read_link(format!("/proc/self/fd/{}", cgroup.as_raw_fd())).ok()?;
     Some(path.strip_prefix(root).ok()?.to_owned())
 }

@@ -2,6 +2,7 @@
 
 use crate::runtime::exec_streams::{Caller, Outputs, PIECE_BYTES, columns_and_rows};
 use crate::runtime::supervisor::children;
+use crate::sys::file::resize_terminal;
 use headroom_proto::v1::{TerminalSize, exec_output::Output};
 use nix::{
     fcntl::OFlag,
@@ -13,7 +14,7 @@ use std::{
     fs::OpenOptions,
     io,
     os::{
-        fd::{AsRawFd as _, OwnedFd},
+        fd::OwnedFd,
         unix::{fs::OpenOptionsExt as _, process::ExitStatusExt as _},
     },
     process::Stdio,
@@ -139,8 +140,6 @@ fn with_terminal(command: &mut Command, size: TerminalSize) -> io::Result<Stream
 }
 
 fn resize(terminal: &OwnedFd, size: TerminalSize) {
-    let (ws_col, ws_row) = columns_and_rows(size);
-    let size = libc::winsize { ws_col, ws_row, ws_xpixel: 0, ws_ypixel: 0 };
-    // SAFETY: the kernel reads one `winsize`.
-    unsafe { libc::ioctl(terminal.as_raw_fd(), libc::TIOCSWINSZ, &raw const size) };
+    let (columns, rows) = columns_and_rows(size);
+    resize_terminal(terminal, columns, rows);
 }

@@ -3,12 +3,13 @@
 //! A supervisor stays outside the lent cgroup, where a freeze or a limit would delay kills. So the kernel's
 //! limits on lent work miss what it writes, and all supervisors of a spawner share one rate instead.
 
-use crate::{cgroup::GroupDir, sys::clock::now};
+use crate::{
+    cgroup::GroupDir,
+    sys::{clock::now, memory::shared_counter},
+};
 use headroom_allocator_core::time::Time;
-use nix::sys::mman::{MapFlags, ProtFlags, mmap_anonymous};
 use std::{
     fs,
-    num::NonZeroUsize,
     path::PathBuf,
     sync::{
         OnceLock,
@@ -33,12 +34,8 @@ static USED_UNTIL_NS: OnceLock<&'static AtomicU64> = OnceLock::new();
 
 /// Makes the rate common to all processes that this one forks.
 pub(crate) fn share_with_children() {
-    let length = NonZeroUsize::MIN.saturating_add(size_of::<AtomicU64>());
-    let access = ProtFlags::PROT_READ | ProtFlags::PROT_WRITE;
-    // SAFETY: the kernel chooses an unused address.
-    if let Ok(page) = unsafe { mmap_anonymous(None, length, access, MapFlags::MAP_SHARED) } {
-        // SAFETY: the page is aligned, zeroed, never unmapped, and only used through this atomic.
-        let _ = USED_UNTIL_NS.set(unsafe { page.cast::<AtomicU64>().as_ref() });
+    if let Some(counter) = shared_counter() {
+        let _ = USED_UNTIL_NS.set(counter);
     }
 }
 

@@ -11,7 +11,7 @@ use std::{
     fs::File,
     io::{self, Write as _},
     mem,
-    os::fd::{AsRawFd as _, OwnedFd},
+    os::fd::OwnedFd,
     sync::Arc,
 };
 
@@ -55,10 +55,7 @@ impl Series {
 
     /// Starts to write the newest file's dirty pages to the disk, and does not wait for that.
     pub(super) fn start_writeback(&self) {
-        // SAFETY: takes numbers only.
-        unsafe {
-            libc::sync_file_range(self.newest.file.as_raw_fd(), 0, 0, libc::SYNC_FILE_RANGE_WRITE)
-        };
+        crate::sys::file::start_writeback(&self.newest.file);
     }
 
     /// Whether nobody else has written to the newest file, truncated it or removed it.

@@ -5,11 +5,11 @@
 
 use super::{Peer, ServiceNames, SocketLookup, load};
 use headroom_tls::{Authority, Key, Server, Trust};
+use nix::sys::socket::{setsockopt, sockopt};
 use std::{
     collections::BTreeMap,
     io,
     net::{IpAddr, Ipv4Addr, Ipv6Addr},
-    os::fd::AsRawFd as _,
     path::{Path, PathBuf},
     sync::{
         Arc, Mutex, PoisonError,
@@ -34,7 +34,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// An instance that did not answer is asked last for so long.
 const SHUNNED: Duration = Duration::from_secs(10);
 /// A silent node is probed after so many seconds, and as often; three probes without an answer end a connection.
-const PROBE_S: i32 = 7;
+const PROBE_S: u32 = 7;
 const TAKEN: u8 = 1;
 
 /// The supervisor's part, before its container runs.
@@ -187,19 +187,11 @@ impl Shared {
 
 /// The container's end of a connection is local, so it would never notice a dead node.
 fn between_nodes(stream: TcpStream) -> io::Result<TcpStream> {
-    for (level, option, value) in [
-        (libc::SOL_SOCKET, libc::SO_KEEPALIVE, 1),
-        (libc::IPPROTO_TCP, libc::TCP_NODELAY, 1),
-        (libc::IPPROTO_TCP, libc::TCP_KEEPIDLE, PROBE_S),
-        (libc::IPPROTO_TCP, libc::TCP_KEEPINTVL, PROBE_S),
-        (libc::IPPROTO_TCP, libc::TCP_KEEPCNT, 3),
-    ] {
-        let (value, size) = ((&raw const value).cast(), size_of_val(&value) as libc::socklen_t);
-        // SAFETY: `value` points to a number of this size.
-        if unsafe { libc::setsockopt(stream.as_raw_fd(), level, option, value, size) } != 0 {
-            return Err(io::Error::last_os_error());
-        }
-    }
+    stream.set_nodelay(true)?;
+    setsockopt(&stream, sockopt::KeepAlive, &true)?;
+    setsockopt(&stream, sockopt::TcpKeepIdle, &PROBE_S)?;
+    setsockopt(&stream, sockopt::TcpKeepInterval, &PROBE_S)?;
+    setsockopt(&stream, sockopt::TcpKeepCount, &3)?;
     Ok(stream)
 }
 

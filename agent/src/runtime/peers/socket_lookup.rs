@@ -4,7 +4,7 @@
 //! connections to any of them to our socket, also where the container itself listens on the same port.
 
 use crate::sys::bpf;
-use aya_obj::generated::{bpf_attach_type::BPF_SK_LOOKUP, bpf_cmd, bpf_map_type, bpf_prog_type};
+use aya_obj::generated::{bpf_attach_type::BPF_SK_LOOKUP, bpf_map_type, bpf_prog_type};
 use nix::sched::{CloneFlags, setns};
 use std::{
     fs::File,
@@ -40,13 +40,7 @@ impl SocketLookup {
         let kind = bpf_prog_type::BPF_PROG_TYPE_SK_LOOKUP;
         let program =
             bpf::load("service_lookup", kind, Some(BPF_SK_LOOKUP), &[("FORWARDER", &map)])?;
-        let mut attr = bpf::zeroed();
-        // SAFETY: all fields of the union are plain numbers.
-        let link = unsafe { &mut attr.link_create };
-        link.__bindgen_anon_1.prog_fd = program.as_raw_fd() as u32;
-        link.__bindgen_anon_2.target_fd = network.as_raw_fd() as u32;
-        link.attach_type = BPF_SK_LOOKUP as u32;
-        Ok(Self { listener, held: [bpf::open(bpf_cmd::BPF_LINK_CREATE, &attr)?, map] })
+        Ok(Self { listener, held: [bpf::link(&program, BPF_SK_LOOKUP, &network)?, map] })
     }
 }
 

@@ -16,7 +16,7 @@ use headroom_agent_core::{
 };
 use nix::sys::signal::Signal;
 use nix::sys::signalfd::SignalFd;
-use tokio::io::{Interest, unix::AsyncFd};
+use tokio::io::unix::AsyncFd;
 use tokio::time::{sleep, timeout};
 
 use super::Daemon;
@@ -31,6 +31,7 @@ use crate::runtime::supervisor::{
     Aborts, KILL_FILE, LEFTOVER_TIMEOUT, Members, requested_grace, write_exit,
 };
 use crate::sys::clock::{now, unix_ms, until};
+use crate::sys::file::watch_readable;
 
 /// Time that Docker has to report how a container ended. After that, the kernel's report counts.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -82,8 +83,7 @@ pub(crate) fn supervise(
     let runtime = runtime.map_err(|e| format!("cannot start a runtime: {e}"))?;
     // Behind a pointer, or it is compiled again for each kind of tokio's schedulers.
     let supervising: Pin<Box<dyn Future<Output = _>>> = Box::pin(async {
-        // SAFETY: the `AsyncFd` owns the descriptor, which stays open as long as it is registered.
-        let signals = unsafe { AsyncFd::register_with_interest(signals, Interest::READABLE) };
+        let signals = watch_readable(signals);
         let signals = signals.map_err(|e| format!("cannot wait for signals: {e}"))?;
         let mut life = Life {
             container: Arc::new(Container::new(dir.to_owned(), launch, members, outputs)),

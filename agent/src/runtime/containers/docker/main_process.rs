@@ -6,8 +6,9 @@ use std::os::fd::OwnedFd;
 use std::str::FromStr as _;
 
 use nix::sys::signal::Signal;
-use tokio::io::{Interest, unix::AsyncFd};
+use tokio::io::unix::AsyncFd;
 
+use crate::sys::file::watch_readable;
 use crate::sys::pidfd;
 
 /// What a shell adds to a signal's number, and Docker too.
@@ -25,8 +26,7 @@ impl MainProcess {
     /// `None`: it has ended already.
     pub(super) fn open(pid: i32, stop_signal: Option<&str>) -> Option<MainProcess> {
         let pidfd = pidfd::open(pid).ok()?;
-        // SAFETY: the `AsyncFd` owns the descriptor, which stays open as long as it is registered.
-        let pidfd = unsafe { AsyncFd::register_with_interest(pidfd, Interest::READABLE) }.ok()?;
+        let pidfd = watch_readable(pidfd).ok()?;
         let stop_signal = stop_signal.and_then(number).unwrap_or(libc::SIGTERM);
         Some(MainProcess { pid, pidfd, stop_signal })
     }

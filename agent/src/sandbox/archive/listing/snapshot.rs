@@ -5,16 +5,16 @@
 
 use super::{Content, FileState, Listing, PackError};
 use crate::sandbox::archive::sparse::{self, ExtentReader};
+use crate::sys::file::{is_open_for_writing, reflink};
 use headroom_agent_core::disk_space::MIN_FREE_BYTES;
 use headroom_server::store::{check_space, sha256};
-use nix::errno::Errno;
 use std::{
     cmp::Reverse,
     collections::{BTreeSet, HashSet},
     fs::{File, Metadata},
     hash::{DefaultHasher, Hash as _, Hasher as _},
     io::{self, Read as _, Seek as _, SeekFrom},
-    os::{fd::AsRawFd as _, unix::fs::MetadataExt as _},
+    os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
     time::{Duration, SystemTime},
 };
@@ -123,8 +123,7 @@ impl Copier<'_> {
     /// `max_bytes`: for all copies together.
     fn copy(&mut self, mut file: &File, metadata: &Metadata, max_bytes: u64) -> io::Result<File> {
         let mut copy = tempfile::tempfile_in(&self.limits.directory)?;
-        // SAFETY: takes numbers only.
-        if unsafe { libc::ioctl(copy.as_raw_fd(), libc::FICLONE, file.as_raw_fd()) } == 0 {
+        if reflink(file, &copy) {
             return Ok(copy);
         }
         let bytes = sparse::data_bytes(metadata);
@@ -151,13 +150,4 @@ impl Copier<'_> {
 /// Since 1970. No task can set it.
 fn changed(metadata: &Metadata) -> Duration {
     Duration::new(metadata.ctime().unsigned_abs(), metadata.ctime_nsec() as u32)
-}
-
-/// The kernel grants no read lease on a file that is open for writing (fcntl(2)).
-fn is_open_for_writing(file: &File) -> bool {
-    let lease = |kind: libc::c_int| {
-        // SAFETY: takes numbers only.
-        Errno::result(unsafe { libc::fcntl(file.as_raw_fd(), libc::F_SETLEASE, kind) })
-    };
-    lease(libc::F_RDLCK).and_then(|_| lease(libc::F_UNLCK)) == Err(Errno::EAGAIN)
 }
