@@ -218,8 +218,8 @@ fn dispatch(command: Command, address: &Allocators, output: Output) -> Result<u8
 }
 
 /// Runs the commands that need an allocator.
-async fn ask(command: Command, address: &Allocators, output: Output) -> Result<u8, Failure> {
-    match &command {
+async fn ask(mut command: Command, address: &Allocators, output: Output) -> Result<u8, Failure> {
+    match &mut command {
         Command::Run(args) => return run::run(args, address, output).await,
         Command::Gang(args) => return gang::gang(args, address, output).await,
         Command::Up(args) => return up::up(args, output).await.map(|()| exit::OK),

@@ -7,6 +7,7 @@ mod docker;
 mod here;
 mod image;
 mod interactive;
+pub(crate) mod lent_default;
 mod lines;
 mod missing_files;
 pub(crate) mod plan;
@@ -32,11 +33,20 @@ use crate::signals::Signals;
 use crate::{exit, retry};
 
 pub(crate) async fn run(
-    args: &RunArgs,
+    args: &mut RunArgs,
     address: &Allocators,
     output: Output,
 ) -> Result<u8, Failure> {
     interactive::check(args)?;
+    // The default sizes of `--here` depend on it.
+    if args.task.here
+        && !args.task.revocable
+        && args.task.ports.is_none()
+        && !lent_default::is_overridden()
+    {
+        let client = retry::connect(address, args.task.timeout, output).await?;
+        args.task.revocable = lent_default::applies(&client).await;
+    }
     start(Plan::of(args)?, &args.task, address, output).await
 }
 
@@ -49,6 +59,7 @@ pub(crate) async fn start(
 ) -> Result<u8, Failure> {
     let client = retry::connect(address, args.timeout, output).await?;
     plan.choose_user(args, &client).await?;
+    plan.sweep.only_guaranteed = !args.revocable && lent_default::is_overridden();
     if args.here {
         here::stay(&mut plan, &client).await?;
     }

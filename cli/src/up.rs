@@ -157,7 +157,7 @@ fn to_paste(address: &str, is_root: bool, lends_only: bool) -> String {
         other => format!(" --address {other}"),
     };
     let sudo = if is_root { "sudo " } else { "" };
-    let lent = if lends_only { " --revocable --here" } else { "" };
+    let lent = if lends_only { " --here" } else { "" };
     let run = format!("headroom{at} run{lent} -- echo hello");
     let invite = format!("{sudo}headroom{at} invite");
     let width = run.len();
@@ -232,7 +232,7 @@ mod tests {
             to_paste("http://127.0.0.1:6060", false, false)
                 .contains("--address http://127.0.0.1:6060 run")
         );
-        assert!(to_paste(USUAL, true, true).contains("run --revocable --here -- echo"));
+        assert!(to_paste(USUAL, true, true).contains("run --here -- echo"));
     }
 
     #[test]

@@ -64,7 +64,7 @@ struct UpArgs {
     /// Role that the resources are allocated to
     #[arg(long, default_value = "*", hide_default_value = true)]
     role: String,
-    /// Run NodeManagers on lent resources; they can be preempted
+    /// Run NodeManagers on lent resources; they can be preempted [default where all nodes only lend]
     #[arg(long)]
     lent: bool,
     /// Minimum memory of a NodeManager; the largest one, less 512 MiB, bounds the size of containers
@@ -129,7 +129,7 @@ async fn start(
         directory,
         hadoop_home: args.hadoop_home.clone(),
         role: args.role.clone(),
-        lent: args.lent,
+        lent: args.lent || crate::run::lent_default::applies(client).await,
         node_memory_mib: args.node_memory.mib() as u64,
         port: args.port,
         user: default_user(client).await?,

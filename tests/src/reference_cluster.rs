@@ -82,7 +82,6 @@ impl ReferenceCluster {
         for (user, _) in USERS {
             for machine in [&cluster.laptop, &cluster.login] {
                 machine.shell(user).out(&cluster.join_line(&format!("--person {user}")));
-                machine.shell(user).out("echo export HEADROOM_REVOCABLE=1 > .profile");
             }
             cluster.login.shell(user).out("headroom slurm install");
         }

@@ -53,6 +53,9 @@ pub(super) struct RestartArgs {
     /// New memory request
     #[arg(short, long, value_name = "SIZE", help_heading = CHANGES)]
     memory: Option<Memory>,
+    /// Run on lent resources only
+    #[arg(long, help_heading = CHANGES)]
+    revocable: bool,
     /// New time limit
     #[arg(long, value_name = "DURATION", value_parser = duration::parse_positive, help_heading = CHANGES)]
     max_time: Option<Duration>,
@@ -90,6 +93,7 @@ pub(super) async fn restart(
     let (name, counts) = (&target.job.name, target.job.counts.unwrap_or_default());
     let is_changed = args.cpus.is_some()
         || args.memory.is_some()
+        || args.revocable
         || args.max_time.is_some()
         || !args.input_from.is_empty()
         || args.folders.len() + args.uploads.len() + args.after.len() + args.after_any.len() > 0;
@@ -152,6 +156,8 @@ async fn changed(
         );
         return Err(Failure::Call { action: "cannot change the job", message });
     };
+    specification.accepts_revocable |= args.revocable;
+    specification.only_revocable |= args.revocable;
     let job = specification.job.get_or_insert_default();
     if args.after.len() + args.after_any.len() > 0 {
         job.earlier = submit::earlier_jobs(client, &args.after, &args.after_any).await?;

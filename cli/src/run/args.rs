@@ -181,6 +181,8 @@ pub(crate) struct TaskArgs {
     #[arg(long, value_name = "N", default_value_t = 0, allow_negative_numbers = true, help_heading = SCHEDULING)]
     pub(super) priority: i16,
     /// Run on lent resources only; the task can be preempted
+    ///
+    /// This is the default where all nodes only lend, unless HEADROOM_REVOCABLE is 0.
     #[arg(long, env = "HEADROOM_REVOCABLE", hide_env_values = true, help_heading = SCHEDULING)]
     #[arg(value_parser = clap::builder::FalseyValueParser::new())]
     pub(crate) revocable: bool,

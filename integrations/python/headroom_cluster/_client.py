@@ -66,6 +66,13 @@ class Client:
                 command, options, inputs, name=name, outputs=outputs, files=files, array=array, checkpoint=checkpoint
             )
 
+    def _only_lends(self) -> bool:
+        try:
+            return bool(self._transport.json("GET", "/v1/nodes")["only_lends"])
+        except HeadroomError:
+            # An older allocator lacks this call. Any other error shows in the next one.
+            return False
+
     def _snapshot(self, options: Options) -> Inputs:
         return Inputs(self._transport, options)
 
@@ -114,4 +121,7 @@ class Client:
             "outputs": outputs,
             "job": {"tasks": [described]},
         }
-        return Job(self._transport, self._transport.json("POST", "/v1/jobs", body={"specification": specification}))
+        request: Json = {"specification": specification}
+        if options._is_guaranteed() and self._only_lends():
+            request["only_guaranteed"] = True
+        return Job(self._transport, self._transport.json("POST", "/v1/jobs", body=request))

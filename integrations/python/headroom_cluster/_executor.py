@@ -62,7 +62,8 @@ class Executor(concurrent.futures.Executor):
     ) -> None:
         self._client = client or Client()
         self._options = options or Options()
-        if self._options.cpus is None and self._options.is_revocable():
+        is_lent = self._options.is_revocable() or (not self._options._is_guaranteed() and self._client._only_lends())
+        if self._options.cpus is None and is_lent:
             self._options = dataclasses.replace(self._options, cpus=LENT_CPUS)
         self._python = [python] if isinstance(python, str) else list(python)
         self._lock = threading.Lock()

@@ -14,7 +14,7 @@ class Options:
     memory_mib: float = 512
     gpus: float = 0
     revocable: bool | None = None
-    """Whether it runs on lent resources. `None`: as the variable HEADROOM_REVOCABLE says."""
+    """Whether it runs on lent resources. `None`: as HEADROOM_REVOCABLE says, or else if all nodes only lend."""
     image: str | None = None
     """Such as `python:3.12`, or the path of an archive of `docker save`."""
     directory: str | os.PathLike[str] | None = None
@@ -32,3 +32,7 @@ class Options:
         if self.revocable is None:
             return os.environ.get("HEADROOM_REVOCABLE", "").lower() not in ("", "0", "f", "false", "n", "no", "off")
         return self.revocable
+
+    def _is_guaranteed(self) -> bool:
+        """Whether its user has ruled out lent resources."""
+        return not self.is_revocable() and (self.revocable is not None or bool(os.environ.get("HEADROOM_REVOCABLE")))

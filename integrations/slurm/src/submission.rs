@@ -192,7 +192,11 @@ pub(crate) async fn submit(
     });
     let lookup = GetJobRequest { job, ..Default::default() };
     let mut is_repeated = false;
-    let submission = SubmitJobRequest { specification: Some(framework), ..Default::default() };
+    let submission = SubmitJobRequest {
+        only_guaranteed: !framework.accepts_revocable,
+        specification: Some(framework),
+        ..Default::default()
+    };
     let submitted = cluster.repeat(async || {
         // The job may have been stored, and may even have finished.
         if std::mem::replace(&mut is_repeated, true) {

@@ -11733,6 +11733,9 @@ pub struct SubmitJobRequest {
     pub columns: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(message, repeated, tag = "4")]
     pub rows: ::prost::alloc::vec::Vec<Row>,
+    /// Where all nodes only lend, a new job gets lent resources without asking for them. With this it waits for others.
+    #[prost(bool, tag = "5")]
+    pub only_guaranteed: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Row {
@@ -11941,6 +11944,9 @@ pub struct ListJobNodesResponse {
     /// Whether this allocator knows Job.reserved_numbers.
     #[prost(bool, tag = "5")]
     pub reserves_numbers: bool,
+    /// All nodes only lend, including those that are away, so jobs get lent resources by default.
+    #[prost(bool, tag = "6")]
+    pub only_lends: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct JobNode {

@@ -36,7 +36,7 @@ fn idle_cpus_are_lent_and_nothing_is_promised() {
     let here = std::env::current_dir().expect("a directory");
     assert_eq!((done.code, done.out), (0, format!("{}\n1\n", here.display())));
 
-    let refused = cluster.run(&["--timeout", "1s", "--", "true"]);
+    let refused = cluster.run(&["--ports", "1", "--timeout", "1s", "--", "true"]);
     assert_eq!(refused.code, 125, "{}", refused.err);
     let of = |name: &str| {
         let owners = cluster.node()["owners"].as_array().cloned().unwrap_or_default();

@@ -68,7 +68,10 @@ impl JobService {
         v1::ListJobNodesRequest { login, directory, other_directories, skips_slow_nodes }: v1::ListJobNodesRequest,
     ) -> Result<v1::ListJobNodesResponse, Status> {
         let user = rights.default_user(login).await;
-        let mut nodes = self.driver.peek(|machine, _| nodes(machine.state())).await?;
+        let (mut nodes, only_lends) = self
+            .driver
+            .peek(|machine, _| (nodes(machine.state()), machine.state().only_lends()))
+            .await?;
         if let Some(directory) = directory {
             at_most("other_directories", other_directories.len(), MAX_OTHER_DIRECTORIES)?;
             let directories = [vec![directory], other_directories].concat();
@@ -90,7 +93,14 @@ impl JobService {
             None => nodes.iter().any(|node| node.lends_only),
         };
         let role = rights.some_role().pop().unwrap_or_default();
-        Ok(v1::ListJobNodesResponse { nodes, user, role, is_lent_default, reserves_numbers: true })
+        Ok(v1::ListJobNodesResponse {
+            nodes,
+            user,
+            role,
+            is_lent_default,
+            reserves_numbers: true,
+            only_lends,
+        })
     }
 
     async fn probe(

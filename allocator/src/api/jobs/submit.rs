@@ -72,6 +72,16 @@ fn complete(specification: Option<v1::FrameworkInfo>) -> Result<v1::FrameworkInf
     })
 }
 
+/// An update keeps what its job has. Compose services must not be preempted, and only a gang gets ports where it borrows.
+fn may_default_to_lent(info: &v1::FrameworkInfo) -> bool {
+    let Some(job) = &info.job else { return false };
+    let has_ports = job.tasks.iter().filter_map(|task| task.wanted.as_ref()).any(|it| it.ports > 0);
+    info.framework_id.is_empty()
+        && !info.accepts_revocable
+        && !info.name.starts_with(COMPOSE_PREFIX)
+        && (job.gang.is_some() || !has_ports)
+}
+
 /// The rows as the engine has them.
 fn rows_in(
     lines: Vec<String>,
@@ -140,7 +150,15 @@ impl JobService {
         rights: &Rights,
         request: v1::SubmitJobRequest,
     ) -> Result<v1::JobRecord, Status> {
-        let v1::SubmitJobRequest { specification, lines, columns, rows } = request;
+        let v1::SubmitJobRequest { mut specification, lines, columns, rows, only_guaranteed } =
+            request;
+        if !only_guaranteed
+            && let Some(info) = specification.as_mut().filter(|info| may_default_to_lent(info))
+            && self.driver.peek(|machine, _| machine.state().only_lends()).await?
+        {
+            info.accepts_revocable = true;
+            info.only_revocable = true;
+        }
         let rows = rows_in(lines, &columns, rows)?;
         let submission = self.admit(rights, specification).await?;
         let tasks = submission

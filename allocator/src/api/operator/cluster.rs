@@ -63,10 +63,10 @@ pub(super) fn cluster(
     // Only this answer passes the filter that hides the names of owners.
     let with_guard =
         |known| v1::AgentState { guard: guard_out(known), ..agent(state, known, directory, now) };
-    let lost = |(id, hostname): (&AgentId, &String)| v1::LostAgent {
+    let lost = state.lost.iter().map(|(id, known)| v1::LostAgent {
         agent_id: id.to_string(),
-        hostname: hostname.clone(),
-    };
+        hostname: known.hostname.clone(),
+    });
     v1::Cluster {
         epoch: (*epoch).into(),
         step: state.ledger.steps,
@@ -81,7 +81,7 @@ pub(super) fn cluster(
         lending: lending_out(state.lending_mode()).into(),
         roles_lent_nothing: state.lending.roles_off().map(str::to_owned).collect(),
         standbys: Vec::new(),
-        lost_agents: state.lost.iter().map(lost).collect(),
+        lost_agents: lost.collect(),
     }
 }
 
@@ -409,7 +409,7 @@ fn warnings(state: &State, trouble: Option<String>) -> Vec<String> {
         format!("agent {id} on {host} is not connected; check its log there")
     });
     first_of(&mut warnings, gone, "agents are not connected");
-    let lost = state.lost.values().map(|host| {
+    let lost = state.lost.values().map(|known| &known.hostname).map(|host| {
         format!("node {host} is lost; bring it back, or remove it: `headroom gone {host}`")
     });
     first_of(&mut warnings, lost, "nodes are lost");

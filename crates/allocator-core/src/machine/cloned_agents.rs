@@ -151,11 +151,22 @@ impl Machine {
             return;
         }
         copies.recorded.clone_from(&agent.start);
+        self.record_agent(id, effects);
+    }
+
+    pub(super) fn record_agent(&self, id: AgentId, effects: &mut Vec<Effect>) {
+        let Some(agent) = self.state.agents.get(id) else { return };
+        let copies = self.copied.get(&id);
         let known = KnownAgent {
             hostname: agent.node.hostname.clone(),
             instance: agent.instance.to_string(),
-            start: agent.start.to_string(),
-            copies: copies.known.iter().map(ToString::to_string).collect(),
+            start: copies.map(|copies| copies.recorded.to_string()).unwrap_or_default(),
+            copies: copies
+                .iter()
+                .flat_map(|copies| &copies.known)
+                .map(ToString::to_string)
+                .collect(),
+            lends_only: agent.lends_only,
         };
         effects.push(Effect::Persist(Record::Agent(id, known)));
     }

@@ -13,7 +13,7 @@
 use crate::{
     amounts::{ids::AgentId, time::Time},
     machine::{Machine, deadline::Deadline},
-    model::record::Record,
+    model::record::{KnownAgent, Record},
     model::{
         effect::{Effect, FrameworkEvent},
         tasks::{Reason, TaskState, TaskStatus},
@@ -31,13 +31,14 @@ impl Machine {
         if self.state.agents.iter().any(|it| it.id != id && it.node.hostname == hostname) {
             return;
         }
+        let known = KnownAgent { hostname, lends_only: agent.lends_only, ..KnownAgent::default() };
         if self.state.lost.len() >= MAX_LOST_AGENTS
             && let Some((oldest, _)) = self.state.lost.pop_first()
         {
             effects.push(Effect::Persist(Record::LostAgent(oldest, None)));
         }
-        self.state.lost.insert(id, hostname.clone());
-        effects.push(Effect::Persist(Record::LostAgent(id, Some(hostname))));
+        self.state.lost.insert(id, known.clone());
+        effects.push(Effect::Persist(Record::LostAgent(id, Some(known))));
     }
 
     /// Stops listing an agent as lost, and any other of that `hostname`.
@@ -47,8 +48,10 @@ impl Machine {
         hostname: Option<&str>,
         effects: &mut Vec<Effect>,
     ) {
-        let found =
-            self.state.lost.extract_if(.., |lost, name| *lost == id || hostname == Some(name));
+        let found = self
+            .state
+            .lost
+            .extract_if(.., |lost, known| *lost == id || hostname == Some(&known.hostname));
         effects.extend(found.map(|(lost, _)| Effect::Persist(Record::LostAgent(lost, None))));
     }
 

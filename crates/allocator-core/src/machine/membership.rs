@@ -121,7 +121,6 @@ impl Machine {
         let mut agent = Agent::unseen(id, known.clone());
         agent.node = Arc::new(self.node(hello));
         agent.total = hello.total.clone();
-        agent.lends_only = hello.lends_only;
         agent.kept = kept;
         agent.connected = true;
         agent.start = start_of(hello);
@@ -160,6 +159,8 @@ impl Machine {
             self.state.agents.get(id).into_iter().flat_map(|agent| agent.offers.clone()).collect();
         self.rescind(&offers, "the agent has restarted", effects);
         self.state.agents.get(id).into_iter().for_each(|agent| self.state.losses.forget(agent));
+        let has_changed_kind =
+            self.state.agents.get(id).is_some_and(|agent| agent.lends_only != hello.lends_only);
         let node = Arc::new(self.node(hello));
         self.state.agents.update(id, |agent| {
             agent.connected = true;
@@ -173,6 +174,9 @@ impl Machine {
             agent.derive();
         });
         self.change_kept(id, |kept| kept.configure(&hello.reserved));
+        if has_changed_kind && self.postponed.is_none() {
+            self.record_agent(id, effects);
+        }
     }
 
     pub(crate) fn hold_for_task(&mut self, task: &Task) {

@@ -63,8 +63,8 @@ impl Machine {
                 self.state.removing.insert(id, volumes);
                 Ok(())
             }
-            Record::LostAgent(id, hostname) => {
-                self.state.lost.extend(hostname.map(|hostname| (id, hostname)));
+            Record::LostAgent(id, known) => {
+                self.state.lost.extend(known.map(|known| (id, known)));
                 Ok(())
             }
             Record::Standing(id, standing) => self.restore_standing(id, standing),

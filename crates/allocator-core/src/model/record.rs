@@ -88,8 +88,8 @@ pub enum Record {
     Agent(AgentId, KnownAgent),
     /// The agent was removed.
     AgentRemoved(AgentId),
-    /// The name of a node that was declared lost; none: it is back, or gone for good.
-    LostAgent(AgentId, Option<String>),
+    /// The `hostname` and `lends_only` of a node that was declared lost; none: it is back, or gone for good.
+    LostAgent(AgentId, Option<KnownAgent>),
     /// What operators set of a role.
     Role {
         /// The role.
@@ -142,12 +142,14 @@ pub struct KnownAgent {
     pub start: String,
     /// Starts of its copies that cannot be told from its own by the newest one.
     pub copies: Vec<String>,
+    /// Whether it offered no guaranteed resources when it was last connected.
+    pub lends_only: bool,
 }
 
 impl From<&AgentHello> for KnownAgent {
     fn from(hello: &AgentHello) -> Self {
         let (hostname, instance) = (hello.hostname.clone(), hello.instance.clone());
-        Self { hostname, instance, ..Self::default() }
+        Self { hostname, instance, lends_only: hello.lends_only, ..Self::default() }
     }
 }
 

@@ -1,5 +1,6 @@
 //! All tables together.
 
+use crate::model::record::KnownAgent;
 use crate::{
     amounts::ids::AgentId,
     model::{
@@ -50,8 +51,8 @@ pub struct State {
     pub ledger: Ledger,
     /// Reservations of removed agents, should they come back.
     pub abandoned: BTreeMap<AgentId, Parts>,
-    /// The names of the nodes that were declared lost, until they return or an operator declares them gone.
-    pub lost: BTreeMap<AgentId, String>,
+    /// The nodes that were declared lost, until they return or an operator declares them gone.
+    pub lost: BTreeMap<AgentId, KnownAgent>,
     /// Destroyed volumes that agents have not deleted yet.
     pub removing: BTreeMap<AgentId, BTreeSet<VolumeName>>,
     /// Agents from which files of jobs are on their way to the store.

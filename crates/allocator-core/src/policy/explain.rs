@@ -199,8 +199,8 @@ impl State {
     }
 
     fn why_lost(&self, subject: &str) -> Option<Why> {
-        let (id, host) =
-            self.lost.iter().find(|(id, host)| *host == subject || id.to_string() == subject)?;
+        let mut lost = self.lost.iter().map(|(id, known)| (id, &known.hostname));
+        let (id, host) = lost.find(|(id, host)| *host == subject || id.to_string() == subject)?;
         let hint =
             format!("check its agent and its network; `headroom gone {host}` removes it for good");
         Some(Why {

@@ -100,7 +100,7 @@ pub struct Agent {
 impl Agent {
     /// An agent that has not said hello yet.
     pub(crate) fn unseen(id: AgentId, known: KnownAgent) -> Self {
-        let KnownAgent { hostname, instance, start, .. } = known;
+        let KnownAgent { hostname, instance, start, lends_only, .. } = known;
         Self {
             id,
             instance: instance.into(),
@@ -113,7 +113,7 @@ impl Agent {
             refuses_work: false,
             is_full: false,
             shares_gpus: false,
-            lends_only: false,
+            lends_only,
             held: Resources::default(),
             offered: Resources::default(),
             free_ports: Ports::default(),

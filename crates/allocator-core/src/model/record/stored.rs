@@ -108,6 +108,8 @@ struct StoredAgent {
     start: String,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     copies: Vec<String>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    lends_only: bool,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -283,8 +285,8 @@ pub(super) fn write(record: &Record) -> Option<Vec<u8>> {
     match record {
         Record::Framework(_, info) => json(&StoredFramework::from(&**info)),
         Record::Agent(_, known) => {
-            let KnownAgent { hostname, instance, start, copies } = known.clone();
-            json(&StoredAgent { hostname, instance, start, copies })
+            let KnownAgent { hostname, instance, start, copies, lends_only } = known.clone();
+            json(&StoredAgent { hostname, instance, start, copies, lends_only })
         }
         Record::Role { weight_milli, opportunistic, gpu_shares, .. } => json(&StoredRole {
             weight_milli: *weight_milli,
@@ -300,7 +302,7 @@ pub(super) fn write(record: &Record) -> Option<Vec<u8>> {
         Record::Maintenance(_, maintenance) if !maintenance.windows().is_empty() => {
             json(&StoredMaintenance::from(maintenance))
         }
-        Record::LostAgent(_, hostname) => hostname.as_ref().and_then(json),
+        Record::LostAgent(_, known) => known.as_ref().and_then(write_lost),
         Record::Removed(ids) if !ids.is_empty() => json(ids),
         Record::Closing(..) | Record::Credential(..) | Record::Grant(..) => write_access(record),
         Record::Lending(scope, mode) => write_switch(scope, *mode),
@@ -315,6 +317,18 @@ pub(super) fn write(record: &Record) -> Option<Vec<u8>> {
         | Record::Maintenance(..)
         | Record::Removed(_) => None,
     }
+}
+
+/// A lost node is stored as a string, which earlier releases only show as its name.
+const LEND_ONLY_SUFFIX: &str = " (lend-only)";
+
+fn write_lost(KnownAgent { hostname, lends_only, .. }: &KnownAgent) -> Option<Vec<u8>> {
+    json(&format!("{hostname}{}", if *lends_only { LEND_ONLY_SUFFIX } else { "" }))
+}
+
+fn read_lost(text: &str) -> KnownAgent {
+    let lender = text.strip_suffix(LEND_ONLY_SUFFIX);
+    KnownAgent { lends_only: lender.is_some(), ..lender.unwrap_or(text).into() }
 }
 
 /// The cluster's switch overrides the configuration, also if it is on.
@@ -345,11 +359,11 @@ pub(super) fn read(key: &str, value: &[u8]) -> Result<Option<Record>, String> {
     Ok(Some(match kind {
         "framework" => Record::Framework(id(name)?, Box::new(of::<StoredFramework>(value)?.into())),
         "agent" => {
-            let StoredAgent { hostname, instance, start, copies } = of(value)?;
-            Record::Agent(id(name)?, KnownAgent { hostname, instance, start, copies })
+            let StoredAgent { hostname, instance, start, copies, lends_only } = of(value)?;
+            Record::Agent(id(name)?, KnownAgent { hostname, instance, start, copies, lends_only })
         }
         "reservations" => Record::Reservations(id(name)?, of(value)?),
-        "lost_agent" => Record::LostAgent(id(name)?, Some(of(value)?)),
+        "lost_agent" => Record::LostAgent(id(name)?, Some(read_lost(&of::<String>(value)?))),
         "removing" => Record::Removing(id(name)?, of(value)?),
         "standing" => Record::Standing(id(name)?, of::<StoredStanding>(value)?.into()),
         "lending" => Record::Lending(lending_scope(name)?, of::<StoredLending>(value)?.mode),

@@ -30,6 +30,14 @@ impl Shortage {
 }
 
 impl State {
+    /// Whether the cluster has nodes, and all of them only lend. Those that are away or lost count too.
+    #[must_use]
+    pub fn only_lends(&self) -> bool {
+        self.agents.len() + self.lost.len() > 0
+            && self.agents.iter().all(|agent| agent.lends_only)
+            && self.lost.values().all(|known| known.lends_only)
+    }
+
     /// The most that a node ever lends.
     #[must_use]
     pub fn max_lent(&self, agent: &Agent) -> Amounts {
