@@ -113,7 +113,15 @@ async fn for_job(
     let request = GetJobRequest { job: Some(target.selector()), ..GetJobRequest::default() };
     // Standard output has only results.
     let events = EventWriter::new(Output { json: false, ..output }, false, target.name());
-    let (mut explanations, mut explained) = (interval_at(Instant::now() + EXPLAIN, EXPLAIN), None);
+    let mut explanations = interval_at(Instant::now() + EXPLAIN, EXPLAIN);
+    let mut explained = None;
+    if is_waiting(&target)
+        && let Some(why) =
+            print::why_it_waits(client, target.job.number).await.filter(|why| why.impossible)
+    {
+        bar.suspend(|| events.why(&why));
+        explained = Some(true);
+    }
     explanations.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         let watched = async {

@@ -121,9 +121,9 @@ class Jobs(unittest.TestCase):
         self.assertRaisesRegex(JobFailed, "has failed: the checkpoint of .* cannot be saved", job.wait)
 
     def test_a_job_that_can_never_start_says_so(self) -> None:
-        job = Client().submit("true", Options(cpus=1000))
         with self.assertWarnsRegex(UserWarning, "never"):
-            self.assertRaises(TimeoutError, job.wait, 10)
+            job = Client().submit("true", Options(cpus=1000))
+        self.assertRaises(TimeoutError, job.wait, 1)
         self.assertIn("revocable", Client().submit("true", Options(revocable=False)).why())
 
     def test_waiting_times_out_and_a_job_is_cancelled(self) -> None:

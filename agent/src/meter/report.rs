@@ -34,7 +34,7 @@ pub(super) fn task(
 /// Why the node lends nothing. `None`: it lends.
 pub(super) fn why_not_lending(meter: &Meter) -> Option<&'static str> {
     if meter.tree.is_none() {
-        Some("the agent has no cgroups, so it cannot reclaim lent resources")
+        Some(headroom_allocator_core::explain::NO_CGROUPS)
     } else if !meter.lent_give_way {
         Some("the kernel refuses lent tasks a lower CPU priority; the agent's log has the reason")
     } else if meter.guard.is_lending_unsafe() {

@@ -30,6 +30,8 @@ use crate::{exit, watchdog};
 
 /// After this time, the command explains why its tasks are waiting.
 const EXPLAIN_AFTER: Duration = Duration::from_secs(3);
+/// After this time, it says so if they can never start. Most jobs run by then, and save the call.
+const CHECK_AFTER: Duration = Duration::from_millis(200);
 /// How often the pull of an image is reported.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 /// Timeout of the last call, so that the command does not hang at its end.
@@ -162,6 +164,7 @@ impl<'a> Attachment<'a> {
         let has_image = tasks.flat_map(|one| &one.task).any(|task| task.image().is_some());
         let mut progress = interval_at(Instant::now() + EXPLAIN_AFTER, PROGRESS_INTERVAL);
         progress.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut check_at = Some(Instant::now() + CHECK_AFTER);
         loop {
             let is_waiting = !self.attempts.is_launched();
             let ending = tokio::select! {
@@ -178,6 +181,14 @@ impl<'a> Attachment<'a> {
                     // A stream that breaks may have any code.
                     _ => return Err(Break::Away("its stream broke".to_owned())),
                 },
+                () = at(check_at), if is_waiting && self.explain_at.is_some() => {
+                    check_at = None;
+                    if let Some(why) = print::why_it_waits(self.client, self.job.number).await.filter(|why| why.impossible) {
+                        self.explain_at = None;
+                        self.events.why(&why);
+                    }
+                    None
+                }
                 () = at(self.explain_at), if is_waiting => {
                     self.explain_at = None;
                     print::why_it_waits(self.client, self.job.number).await.inspect(|why| self.events.why(why));

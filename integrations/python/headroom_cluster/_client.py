@@ -124,4 +124,6 @@ class Client:
         request: Json = {"specification": specification}
         if options._is_guaranteed() and self._only_lends():
             request["only_guaranteed"] = True
-        return Job(self._transport, self._transport.json("POST", "/v1/jobs", body=request))
+        job = Job(self._transport, self._transport.json("POST", "/v1/jobs", body=request))
+        job._warn_if_impossible()
+        return job

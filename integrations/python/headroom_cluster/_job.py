@@ -39,9 +39,20 @@ class Job:
 
     def why(self) -> str:
         """What `headroom why` says."""
+        return self._explain()[0]
+
+    def _warn_if_impossible(self) -> None:
+        # The job is submitted, so its caller has to get it whatever happens here.
+        with suppress(HeadroomError):
+            why, is_impossible = self._explain()
+            if is_impossible:
+                self._has_warned = True
+                warn(why)
+
+    def _explain(self) -> tuple[str, bool]:
         answer = self._transport.json("GET", "/v1/why", {"subject": f"#{self.number}"})
         nodes = [f"{node['hostname']}: {node['reason']}" for node in answer["agents"][:MAX_QUOTED_NODES]]
-        return "\n  ".join([answer["summary"], *nodes, *answer["hints"]])
+        return "\n  ".join([answer["summary"], *nodes, *answer["hints"]]), answer["impossible"]
 
     def wait(self, timeout: float | None = None, *, index: int | None = None) -> None:
         """Returns when it has succeeded. Raises `JobFailed`, or `TimeoutError` after `timeout` seconds."""

@@ -308,7 +308,7 @@ fn python_projects() {
     let output = cluster.laptop.shell("ann").out(&format!(
         "export PIP_NO_INDEX=1 PIP_FIND_LINKS=http://allocator:8000 PIP_TRUSTED_HOST=allocator
          umoci config --image oci:python $(env | sed -n 's/^PIP_/--config.env=&/p'); push python library/python:3.11
-         PIP_FIND_LINKS=/mnt/client/wheels; unset HEADROOM_REVOCABLE
+         PIP_FIND_LINKS=/mnt/client/wheels
          ln -s /mnt/headroom; cat > invitation.txt <<'END'\n{invitation}\nEND
          set -xo pipefail\n{lines}"
     ));

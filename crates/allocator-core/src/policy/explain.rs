@@ -56,6 +56,8 @@ pub enum Visibility {
 const BEING_OFFERED: &str = "it is being offered";
 /// Its operator started it with `--lend-only`.
 const LENDS_ONLY: &str = "it only lends (`headroom run --revocable`)";
+/// The `lending_reason` of an agent without cgroups. Agents of all releases send these words.
+pub const NO_CGROUPS: &str = "the agent has no cgroups, so it cannot reclaim lent resources";
 /// So many agents are named one by one.
 const MAX_AGENTS_NAMED: usize = 50;
 /// Roles whose guarantees keep resources back, named in one reason: at most.
@@ -191,6 +193,9 @@ impl State {
             Some(why) => format!("agent {id} on {host} gets no new tasks: {why}"),
             None => match agent.shortfall() {
                 Some(lacks) => format!("agent {id} on {host} accepts new tasks, but {lacks}"),
+                None if agent.lends_only => format!(
+                    "agent {id} on {host} accepts new tasks, but only lends: a framework has to accept revocable offers"
+                ),
                 None => format!("agent {id} on {host} accepts new tasks"),
             },
         };
@@ -336,7 +341,7 @@ impl State {
         if barriers.is_none() {
             self.explain_lending(&mut why, now, (framework, name), request);
         }
-        self.explain_lent_gpus(&mut why, (framework, name), request);
+        self.explain_impossible(&mut why, framework, name, request);
         why
     }
 
@@ -403,6 +408,9 @@ impl State {
     ) -> String {
         if let Some(barrier) = seat.barrier(agent, self.settings.domain.as_ref()) {
             return barrier.to_string();
+        }
+        if request.nodes.as_ref().is_some_and(|nodes| nodes.except.contains(&agent.node.hostname)) {
+            return "the task avoids this node: starts have failed here, or its service has enough instances here".to_owned();
         }
         if request.nodes.as_ref().is_some_and(|nodes| !nodes.include(&agent.node.hostname)) {
             return "the task is meant for other nodes".to_owned();

@@ -117,7 +117,7 @@ impl Engine {
         Some(why_task(job, now, state, position))
     }
 
-    /// What is wrong with the job's input or checkpoints. It names files, so it is only for the job's owner.
+    /// What is wrong with the job's input, starts or checkpoints. It names files, so it is only for the job's owner.
     #[must_use]
     pub fn file_hints(&self, selected: &Selected) -> Vec<String> {
         let Some(job) = self.jobs.get(&selected.number) else { return Vec::new() };
@@ -138,6 +138,14 @@ impl Engine {
         let is_selected = |id: &String| selected.task_id.as_ref().is_none_or(|own| own == id);
         if let Some((id, problem)) = job.checkpoint_problems().find(|(id, _)| is_selected(id)) {
             hints.push(format!("the last checkpoint of {id} has failed: {problem}"));
+        }
+        let waiting = job.tasks.waiting().take(MAX_SEARCHED_TASKS);
+        let unstartable =
+            waiting.filter(|at| job.has_spec() && !job.tasks.get(*at).unstartable_on.is_empty());
+        if let Some(id) = unstartable.map(|at| job.spec().task_id(at)).find(is_selected)
+            && let Some(last) = job.attempts.last_of(&id)
+        {
+            hints.push(format!("{id} has failed to start on {}: {}", last.hostname, last.message));
         }
         hints
     }

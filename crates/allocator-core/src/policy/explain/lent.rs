@@ -1,18 +1,29 @@
 //! Why a task gets no lent resources, and when that changes.
 
 use super::{
-    MAX_AGENTS_NAMED, Why,
+    MAX_AGENTS_NAMED, NO_CGROUPS, Why,
     held_back::{Cause, Lender, span},
     lack, sought,
 };
 use crate::{
     amounts::{resources::Amounts, time::Time},
     model::{
-        agents::Agent, forecast::Resource, frameworks::Framework, request::Request, state::State,
+        agents::Agent, forecast::Resource, frameworks::Framework, record::KnownAgent,
+        request::Request, state::State,
     },
     policy::overcommit::is_fresh,
 };
 use std::time::Duration;
+
+/// What keeps a node from ever lending to a request. Of several nodes, the greatest is the nearest miss.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Obstacle {
+    NoCgroups,
+    Gpus,
+    Ports,
+    /// The most that it lends.
+    Size(Amounts),
+}
 
 /// Why one node that lends has too little for a request.
 #[derive(Default)]
@@ -114,23 +125,77 @@ impl State {
         why.hints.extend(soonest.into_iter().flat_map(|(_, shortage)| shortage.hints));
     }
 
-    /// Says so if the GPUs of a request could only be lent ones, and no node lends them.
-    pub(super) fn explain_lent_gpus(
+    /// Says so if no node could run the request even when it is idle. A node that has not reported yet might.
+    pub(super) fn explain_impossible(
         &self,
         why: &mut Why,
-        (framework, name): (&Framework, &str),
+        framework: &Framework,
+        name: &str,
         request: &Request,
     ) {
-        let is_useless = |agent: &Agent| {
-            let must_lend = framework.info.only_revocable || agent.lends_only;
-            let lacks = must_lend && lacks_gpus(agent, request.amounts).is_some();
-            agent.reported.is_some() && (lacks || !request.fits_in(&agent.total))
+        if why.impossible || self.agents.iter().any(|agent| agent.reported.is_none()) {
+            return;
+        }
+        let takes = |revocable| self.seats.of(framework).any(|seat| self.accepts(seat, revocable));
+        let large = || self.agents.iter().filter(|agent| request.fits_in(&agent.total));
+        if takes(false) && large().any(|agent| !agent.lends_only) {
+            return;
+        }
+        if let Some(KnownAgent { hostname, .. }) =
+            self.lost.values().find(|it| takes(false) && !it.lends_only)
+        {
+            return why.hints.push(format!("{hostname} has guaranteed resources, but is lost; bring it back, or run `headroom gone {hostname}`"));
+        }
+        let obstacles: Option<Vec<_>> =
+            large().map(|agent| self.never_lends(agent, request)).collect();
+        let (cause, hint) = match obstacles.and_then(|all| all.into_iter().max()) {
+            Some(Obstacle::NoCgroups) => (
+                "no node has the cgroups that lending needs".to_owned(),
+                "`headroom doctor` on a node says how to get them",
+            ),
+            Some(Obstacle::Ports) => (
+                "it needs ports, which are never lent".to_owned(),
+                "leave them out, or add a node with guaranteed resources",
+            ),
+            Some(Obstacle::Gpus) => {
+                (format!("no node lends {} GPUs", request.amounts.gpus()), LIST_GPUS)
+            }
+            Some(Obstacle::Size(most)) => (
+                format!("it asks for {request}, and the largest node lends at most {most}"),
+                "ask for less: a node keeps a margin, and a lent task may use more CPUs than it requests",
+            ),
+            None if takes(true) => return,
+            None => (
+                "it takes only guaranteed resources, and the nodes that are large enough only lend"
+                    .to_owned(),
+                "use --revocable with `headroom run` or `headroom job retry`; a framework has to accept revocable offers",
+            ),
         };
-        if !why.impossible && self.agents.iter().all(is_useless) {
-            why.impossible = true;
-            why.summary =
-                format!("{name} can never start: no node lends {} GPUs", request.amounts.gpus());
-            why.hints = vec![LIST_GPUS.to_owned()];
+        why.impossible = true;
+        why.summary = format!("{name} can never start: {cause}");
+        why.hints = vec![hint.to_owned()];
+    }
+
+    fn never_lends(&self, agent: &Agent, request: &Request) -> Option<Obstacle> {
+        let wanted = request.amounts;
+        let ceiling = self.max_lent(agent);
+        let cpus_milli =
+            ceiling.cpus_milli().min(agent.report.max_lent_cpus_milli.unwrap_or(u64::MAX));
+        if agent.report.lending_reason == NO_CGROUPS {
+            Some(Obstacle::NoCgroups)
+        } else if lacks_gpus(agent, wanted).is_some() {
+            Some(Obstacle::Gpus)
+        } else if request.needs_ports() {
+            Some(Obstacle::Ports)
+        } else if wanted.cpus_milli() > cpus_milli
+            || wanted.memory_milli_mib() > ceiling.memory_milli_mib()
+        {
+            Some(Obstacle::Size(Amounts::of(
+                cpus_milli,
+                ceiling.memory_milli_mib() / 1_000 * 1_000,
+            )))
+        } else {
+            None
         }
     }
 
