@@ -33,6 +33,7 @@ use crate::{
         inspection,
         legacy_outputs::LegacyOutputs,
         sandboxes::SandboxCollector,
+        supervisor::can_isolate,
         write_ahead,
     },
     state::{checkpoint::CheckpointError, identity::IdentityFile},
@@ -43,7 +44,7 @@ use crate::{
     },
 };
 use headroom_agent_core::link::LinkSession;
-use headroom_proto::v1 as wire;
+use headroom_proto::{jobs::SANDBOX_ACCESS, v1 as wire};
 use headroom_tls::Membership;
 use lending_switch::LOCK_FILE;
 use nix::fcntl::{Flock, FlockArg};
@@ -170,7 +171,7 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> Result<(), D
     let manager = tasks.clone();
     let kills = Arc::new(move |kill: meter::KillOrder| manager.try_send(kill.into()).is_ok());
     let outputs = meter::Outputs { reports, lending, kills };
-    let metering = Meter::new(&config, tree, probe, outputs);
+    let mut metering = Meter::new(&config, tree, probe, outputs);
     let hello = hello(&config, mode.letter(), metering.absences());
     let mut hello =
         wire::Hello { address, key, runs_images: config.image_refusal().is_none(), ..hello };
@@ -184,6 +185,12 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> Result<(), D
     };
     let pulls = Arc::new(Pulls::new(&config, helpers.clone()));
     hello.absences.extend(network_filter.err());
+    if let Err(error) = crate::sandbox::access::check(&config.state_dir) {
+        warn!("{error}");
+        hello
+            .absences
+            .push(wire::Absence { signal: SANDBOX_ACCESS.into(), reason: error.to_string() });
+    }
     let has_slices = own_tree.as_ref().is_some_and(Tree::has_slices);
     let docker_absence = match config.access().check_docker() {
         Ok(()) => docker::watch(config.docker_socket.clone(), has_slices).await,
@@ -207,6 +214,7 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> Result<(), D
         recovered.with_allocators(&allocators).with_docker_absence(docker_absence.clone());
     let journal = recovered.journal().clone();
     let directories = DirectoryProber::new(config.access(), recovered.isolation_policy());
+    metering.cannot_isolate = recovered.isolation_policy().is_allocator_remote && !can_isolate();
     let (gpu_health, gpu_faults) = Health::new(&gpus);
     let has_gpus = !gpus.is_empty();
     let recovered = recovered.with_gpus(GpuTable::new(gpus, gpu_faults.clone()));

@@ -121,6 +121,8 @@ pub struct Meter {
     reclaims: u64,
     /// The node's own switch for lending.
     may_lend: bool,
+    /// Lent tasks have to be isolated here, and would all fail to start.
+    pub(crate) cannot_isolate: bool,
     /// Why the node takes no new tasks until the agent stops.
     refusing_work: Option<&'static str>,
     reclaim: Switch,
@@ -172,6 +174,7 @@ impl Meter {
             withheld_bytes: page_cache::withheld_bytes(config),
             reclaims: 0,
             may_lend: true,
+            cannot_isolate: false,
             refusing_work: None,
             reclaim: config.reclaim,
             lent_give_way,

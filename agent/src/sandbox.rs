@@ -1,5 +1,6 @@
 //! Puts files into a task's sandbox, takes them out, and deletes them.
 
+pub mod access;
 pub mod archive;
 pub(crate) mod cache_entry;
 pub mod content;

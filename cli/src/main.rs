@@ -87,7 +87,7 @@ use headroom_agent::{
     runtime::supervisor,
 };
 use headroom_client::Allocators;
-use nix::sys::signal::Signal;
+use nix::sys::{signal::Signal, stat};
 
 use crate::client::Client;
 use crate::commands::Command;
@@ -143,6 +143,10 @@ fn main() -> ExitCode {
         output::report(&failure, failure.code(), output);
         failure.code().into()
     };
+    if matches!(cli.command, Command::Up(_) | Command::Join(_) | Command::Agent(_)) {
+        // As systemd has it. The users of tasks have to pass through the agent's directories; secrets have own modes.
+        stat::umask(stat::Mode::S_IWGRP | stat::Mode::S_IWOTH);
+    }
     if let Some(ended) = run_daemon(&cli.command) {
         return ended.unwrap_or_else(failed);
     }

@@ -46,6 +46,8 @@ pub const NO_LIMIT_MIB: f64 = 1e9;
 pub const DOCKER_ATTRIBUTE: &str = "docker";
 /// The attribute that names a node's processor as `uname -m` does.
 pub const ARCH_ATTRIBUTE: &str = "arch";
+/// The `signal` of the absence by which an agent reports that tasks cannot use their sandboxes.
+pub const SANDBOX_ACCESS: &str = "access to sandboxes";
 
 /// Adds a node's grant, if it has given one, to the value of [`GRANTS_VARIABLE`] or [`HOME_GRANTS_VARIABLE`].
 pub fn add_grant(lines: &mut String, access: &crate::v1::DirectoryAccess) {

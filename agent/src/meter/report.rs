@@ -35,6 +35,10 @@ pub(super) fn task(
 pub(super) fn why_not_lending(meter: &Meter) -> Option<&'static str> {
     if meter.tree.is_none() {
         Some(headroom_allocator_core::explain::NO_CGROUPS)
+    } else if meter.cannot_isolate {
+        Some(
+            "the kernel cannot isolate lent tasks; use Linux 5.12 or later, or set isolation = \"off\"",
+        )
     } else if !meter.lent_give_way {
         Some("the kernel refuses lent tasks a lower CPU priority; the agent's log has the reason")
     } else if meter.guard.is_lending_unsafe() {

@@ -22,6 +22,7 @@ use super::plan::Plan;
 use super::signals;
 use super::user::TaskUser;
 use crate::cgroup::enter_lowest_priority;
+use crate::sandbox::access;
 use crate::sys::{inherited, safe_path, vfork::vfork};
 
 /// What a shell answers for a program that does not exist, and for one that cannot be executed. It stands
@@ -54,6 +55,7 @@ impl From<SetupError<'_>> for String {
 pub(super) struct ExecError<'a> {
     program: &'a str,
     errno: Errno,
+    is_noexec: bool,
 }
 
 impl ExecError<'_> {
@@ -64,12 +66,13 @@ impl ExecError<'_> {
 
 impl fmt::Display for ExecError<'_> {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { program, errno } = *self;
+        let Self { program, errno, is_noexec } = *self;
         write!(
             formatter,
-            "cannot execute {program:?}: {} (os error {})",
+            "cannot execute {program:?}: {} (os error {}){}",
             errno.desc(),
-            errno as i32
+            errno as i32,
+            if is_noexec { "; the node has mounted its file system noexec" } else { "" }
         )
     }
 }
@@ -222,7 +225,9 @@ pub(super) fn exec<'a>(plan: &'a Plan<'_>) -> ExecError<'a> {
         }
     }
     let program = plan.argv.iter().next().and_then(|name| name.to_str().ok()).unwrap_or_default();
-    ExecError { program, errno: refused }
+    let is_noexec =
+        refused == Errno::EACCES && plan.programs.iter().any(|it| access::is_noexec(it.as_c_str()));
+    ExecError { program, errno: refused, is_noexec }
 }
 
 fn step<'a>(what: &'static str) -> impl Fn(Errno) -> SetupError<'a> {

@@ -40,7 +40,7 @@ use headroom_jobs::{
     context::Now,
     engine::{Engine, Explanation, Selected, Viewer},
 };
-use headroom_proto::v1;
+use headroom_proto::{jobs::SANDBOX_ACCESS, v1};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 /// Maximum number of warnings of one kind. The others are only counted.
@@ -76,7 +76,7 @@ pub(super) fn cluster(
         tasks,
         roles: state.roles.iter().map(|(_, known)| role(state, known)).collect(),
         ledger: Some(ledger(&state.ledger, state.settings.step)),
-        warnings: warnings(state, trouble),
+        warnings: warnings(state, directory, trouble),
         waiting: super::waiting::waiting(state, now),
         lending: lending_out(state.lending_mode()).into(),
         roles_lent_nothing: state.lending.roles_off().map(str::to_owned).collect(),
@@ -393,7 +393,11 @@ fn share(held: Amounts, total: Amounts) -> f64 {
     parts.map(|(held, total)| *held as f64 / total as f64).fold(0.0, f64::max)
 }
 
-fn warnings(state: &State, trouble: Option<String>) -> Vec<String> {
+fn warnings(
+    state: &State,
+    directory: &BTreeMap<AgentId, Introduction>,
+    trouble: Option<String>,
+) -> Vec<String> {
     let mut warnings: Vec<String> = trouble.into_iter().collect();
     if state.losses.overdue() > 0 {
         let (overdue, LossLimit { part_milli, window }) =
@@ -429,6 +433,12 @@ fn warnings(state: &State, trouble: Option<String>) -> Vec<String> {
         format!("node {} takes no tasks with results: its disk is nearly full", agent.node.hostname)
     });
     first_of(&mut warnings, full, "nodes take no tasks with results");
+    let closed = state.agents.iter().filter_map(|agent| {
+        let absence =
+            directory.get(&agent.id)?.absences.iter().find(|it| it.signal == SANDBOX_ACCESS)?;
+        Some(format!("on node {}, {}", agent.node.hostname, absence.reason))
+    });
+    first_of(&mut warnings, closed, "nodes have unusable sandboxes");
     let set_aside = state.agents.iter().filter_map(|agent| {
         let (id, host, why) = (agent.id, &agent.node.hostname, agent.set_aside()?);
         Some(format!("agent {id} on {host} accepts no new tasks: {why}"))
