@@ -18,6 +18,7 @@ mod cpu;
 mod cpuset;
 mod creation;
 mod devices;
+mod enclosing;
 mod error;
 mod freezer;
 mod group;

@@ -87,6 +87,11 @@ pub enum DaemonError {
     /// The kernel lacks what every task needs.
     #[error("the kernel has no descriptors of processes (pidfd_open); start Linux 5.3 or later")]
     Kernel,
+    /// It would never run a task.
+    #[error(
+        "this node only lends, and cannot do that without cgroups; `headroom doctor` says how to get them, and without --lend-only tasks run unlimited"
+    )]
+    CannotLend,
     /// Another agent uses the state directory.
     #[error("another agent uses {}; stop it, or choose another with --state-dir", .0.display())]
     Locked(PathBuf),
@@ -145,6 +150,9 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> Result<(), D
     let owner = Owner::new(&identity.instance, &config.state_dir);
     let (tree, _ownership) =
         cgroup::set_up(&config.cgroup_parent, &owner, &config.layout().meta())?.unzip();
+    if config.lend_only && tree.is_none() {
+        return Err(DaemonError::CannotLend);
+    }
     let own_tree = tree.clone();
     let probe = load_probe(&config, tree.as_ref());
     let network_filter = crate::runtime::containers::load_network_filter(&config, tree.as_ref());
@@ -175,7 +183,8 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> Result<(), D
     let hello = hello(&config, mode.letter(), metering.absences());
     let mut hello =
         wire::Hello { address, key, runs_images: config.image_refusal().is_none(), ..hello };
-    for absence in &hello.absences {
+    // Without cgroups, one warning has said that nothing is measured.
+    for absence in hello.absences.iter().filter(|_| own_tree.is_some()) {
         warn!("{} is not measured: {}", absence.signal, absence.reason);
     }
     let helpers = Helpers {

@@ -7,6 +7,7 @@ use std::time::Duration;
 use clap::Args;
 use headroom_agent::config::{Config as AgentConfig, Flags as AgentFlags, Switch};
 use headroom_agent::daemon::boxed;
+use headroom_agent::measure::probe::MeasurementMode;
 use headroom_allocator::Config;
 use headroom_allocator::config::{Overrides, find_address};
 use headroom_allocator::log::{self, LogFormat};
@@ -21,6 +22,7 @@ use crate::signals::Signals;
 
 /// Where commands look for a cluster by default.
 const USUAL: &str = "http://127.0.0.1:5050";
+const WITHOUT_CGROUPS: &str = "Tasks run here, but without limits, and nothing is lent. `headroom doctor` says what is missing.";
 /// How often, and after which pause, it looks whether the node is there.
 const MAX_POLLS: u32 = 50;
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -141,7 +143,12 @@ async fn welcome(address: Allocators, lends_only: bool, output: Output) {
             Ok(client) => client.cluster(false).await.ok(),
             Err(_) => None,
         };
-        if cluster.is_some_and(|it| it.agents.iter().any(|agent| agent.connected)) {
+        if let Some(agent) =
+            cluster.and_then(|it| it.agents.into_iter().find(|agent| agent.connected))
+        {
+            if agent.rung == MeasurementMode::None.letter().to_string() {
+                let _ = output.line(format_args!("\n{WITHOUT_CGROUPS}"));
+            }
             break;
         }
         tokio::time::sleep(POLL_INTERVAL).await;

@@ -132,7 +132,13 @@ impl Hierarchy {
     /// The CPUs that all cgroups here may use together. Only a container's top cgroup has such a quota.
     #[must_use]
     pub fn cpu_quota(&self) -> Option<f64> {
-        let root = self.mount_point(Controller::Cpu)?;
+        self.enclosing_dirs(Controller::Cpu)
+            .iter()
+            .filter_map(|dir| Self::quota_of(dir))
+            .reduce(f64::min)
+    }
+
+    fn quota_of(root: &std::path::Path) -> Option<f64> {
         let of_v1 = || {
             let read = |name| control_file::read(&root.join(name)).ok();
             Some(format!("{} {}", read(QUOTA_V1)?, read(PERIOD_V1)?))

@@ -31,10 +31,15 @@ impl Tree {
             }
         }
         if tree.hierarchy.places().is_empty() {
-            let reasons: Vec<String> = tree.absences.iter().map(Absence::to_string).collect();
+            // They mostly have one cause.
+            let of_cpu = tree
+                .absences
+                .iter()
+                .map(Absence::to_string)
+                .find(|it| it.contains("controller cpu "));
             return Err(CgroupError::NothingUsable {
                 parent: parent.to_owned(),
-                reasons: reasons.join("; "),
+                reason: of_cpu.unwrap_or_default(),
             });
         }
         tree.adopt_former_slice();
@@ -109,7 +114,7 @@ pub(super) fn enable(dir: &Path, controller: &str) -> Result<(), CgroupError> {
 /// io. It would accept cpu and pids, but then no process could join the children
 /// (cgroup_vet_subtree_control_enable, kernel/cgroup/cgroup.c). The agent needs all controllers or
 /// none.
-fn has_own_processes(dir: &Path) -> Result<bool, CgroupError> {
+pub(super) fn has_own_processes(dir: &Path) -> Result<bool, CgroupError> {
     // Only the root has no type.
     if !dir.join("cgroup.type").exists() {
         return Ok(false);

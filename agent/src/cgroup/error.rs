@@ -54,14 +54,12 @@ pub enum CgroupError {
     )]
     InternalProcesses { path: PathBuf },
     /// The agent's cgroups could not be created in any hierarchy.
-    #[error(
-        "no hierarchy lets the agent make {parent}: {reasons}; run it as root or in a delegated cgroup"
-    )]
+    #[error("the agent cannot create {parent} in any hierarchy ({reason})")]
     NothingUsable {
         /// The configured parent cgroup.
         parent: String,
-        /// The reasons, one for each hierarchy.
-        reasons: String,
+        /// That of the hierarchy for CPUs.
+        reason: String,
     },
     /// Processes could not be moved to another cgroup.
     #[error("processes {pids:?} are still in {group}, not in {to}; it is tried again")]

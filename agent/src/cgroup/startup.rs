@@ -23,7 +23,7 @@ pub fn set_up(
     let mut tree = match created {
         Ok(tree) => tree,
         Err(error) => {
-            warn!("no cgroups: {error}; tasks run without limits, and nothing is lent");
+            warn!("no cgroups: {error}; tasks run without limits, and nothing is measured or lent");
             return Ok(None);
         }
     };

@@ -64,7 +64,8 @@ fn ram_mib() -> f64 {
 }
 
 fn memory_mib() -> f64 {
-    let all = ram_mib();
+    let limit = Hierarchy::detect().ok().and_then(|found| found.memory_limit_bytes());
+    let all = ram_mib().min(limit.map_or(f64::MAX, |bytes| bytes as f64 / MIB));
     all - MEMORY_KEPT_MIB.min(all / 2.0)
 }
 

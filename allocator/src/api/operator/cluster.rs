@@ -24,6 +24,7 @@ use headroom_allocator_core::{
     agents::Agent,
     command::Usage,
     executor::Kind,
+    explain::NO_CGROUPS,
     frameworks::Framework,
     ids::AgentId,
     ledger::Ledger,
@@ -433,6 +434,9 @@ fn warnings(
         format!("node {} takes no tasks with results: its disk is nearly full", agent.node.hostname)
     });
     first_of(&mut warnings, full, "nodes take no tasks with results");
+    let unlimited = state.agents.iter().filter(|agent| agent.report.lending_reason == NO_CGROUPS);
+    let unlimited = unlimited.map(|agent| format!("node {} has no cgroups, so it limits, measures and lends nothing; run `headroom doctor` there", agent.node.hostname));
+    first_of(&mut warnings, unlimited, "nodes have no cgroups");
     let closed = state.agents.iter().filter_map(|agent| {
         let absence =
             directory.get(&agent.id)?.absences.iter().find(|it| it.signal == SANDBOX_ACCESS)?;
