@@ -1,5 +1,5 @@
 //! `headroom doctor`: what this machine has and lacks for running tasks, what each absence costs, and the
-//! command that mends it. It needs no running cluster.
+//! command that fixes it. It needs no running cluster.
 
 mod discard;
 mod disk_limits;
@@ -9,7 +9,9 @@ mod isolation;
 mod network;
 mod page_cache;
 mod running_agent;
+mod trials;
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
@@ -19,6 +21,7 @@ use clap::Args;
 use headroom_agent::cgroup::{Hierarchy, ping_systemd, uses_slices};
 use headroom_agent::config::{Config, Flags};
 use headroom_agent::runtime::containers::docker::{self, DockerError};
+use headroom_allocator_core::explain::NO_CGROUPS;
 use headroom_server::callers::identify_listener;
 use nix::unistd::geteuid;
 use serde::Serialize;
@@ -26,6 +29,7 @@ use serde::Serialize;
 use crate::exit;
 use crate::failure::Failure;
 use crate::output::{Output, Tone};
+use crate::up::default_agent_dir;
 
 /// The first Linux that can run tasks: it has `pidfd_open`.
 const LEAST_LINUX: (u32, u32) = (5, 3);
@@ -44,7 +48,7 @@ const LIBRARIES: [&str; 4] =
 /// Check this machine for what Headroom needs, and show how to fix what is missing
 #[derive(Debug, Args)]
 #[command(after_help = "\
-It checks only this machine, and changes nothing. If an agent runs here, it shows which owners that protects on each resource, and what has failed. `headroom why NODE` shows the same from any machine.
+It checks only this machine. It creates a cgroup, loads eBPF programs and runs a script, and removes them again. If an agent runs here, it shows which owners that protects on each resource, and what has failed. `headroom why NODE` shows the same from any machine.
 
 Exit code 1 if tasks can't run here, 0 otherwise.")]
 pub(crate) struct DoctorArgs {
@@ -100,10 +104,15 @@ pub(crate) async fn doctor(args: &DoctorArgs, output: Output) -> Result<u8, Fail
     let (config, unreadable) = settings(args);
     let has_slices =
         Hierarchy::detect().is_ok_and(|found| uses_slices(&found, &config.cgroup_parent));
+    let answer = running_agent::ask(&config.state_dir);
+    let has_cgroups = matches!(&answer, Some((_, Ok(node))) if node.lending_reason != NO_CGROUPS);
+    let is_tried = geteuid().is_root() || !has_cgroups;
+    let is_for_user = !geteuid().is_root() && config.state_dir == Config::default().state_dir;
+    let sandboxes = if is_for_user { default_agent_dir() } else { config.state_dir.clone() };
     let findings = [
         root(geteuid().is_root()),
         kernel(&release()),
-        groups(),
+        trials::cgroups(is_tried),
         idle_class(&release()),
         there(
             "kernel types",
@@ -111,6 +120,8 @@ pub(crate) async fn doctor(args: &DoctorArgs, output: Output) -> Result<u8, Fail
             "no metrics of how long tasks wait for a CPU",
             "install your distribution's own kernel: it has CONFIG_DEBUG_INFO_BTF",
         ),
+    ];
+    let others = [
         event_loop(),
         page_cache::check(),
         disk_metrics::check(&release()),
@@ -121,6 +132,9 @@ pub(crate) async fn doctor(args: &DoctorArgs, output: Output) -> Result<u8, Fail
     ];
     let mut findings: Vec<_> = findings
         .into_iter()
+        .chain(is_tried.then(trials::ebpf))
+        .chain(others)
+        .chain(is_tried.then(|| trials::script(&sandboxes)))
         .chain(discard::check(&config.state_dir))
         .chain(network::check(&release(), &config))
         .chain(has_slices.then(systemd))
@@ -128,10 +142,11 @@ pub(crate) async fn doctor(args: &DoctorArgs, output: Output) -> Result<u8, Fail
         .chain(isolation::isolation(&config))
         .chain(unreadable)
         .collect();
+    trials::mark_dependents(&mut findings);
     let can_run_tasks = findings.iter().all(|it| it.is_there() || !it.is_needed);
     // The first three.
     let can_lend = findings.iter().take(3).all(Finding::is_there);
-    let agent = running_agent::check(&config.state_dir, &mut findings);
+    let agent = answer.and_then(|(dir, answer)| running_agent::apply(&dir, answer, &mut findings));
     let report = Report {
         can_run_tasks,
         can_lend: can_lend || agent.as_ref().is_some_and(|agent| agent.lending),
@@ -150,6 +165,7 @@ fn nearest_existing(dir: &Path) -> &Path {
 
 fn page(report: &Report<'_>, output: Output) -> String {
     let mut lines = Vec::new();
+    let mut explained = BTreeSet::new();
     for Finding { what, found, cost, fix, .. } in report.findings {
         let is_unconfirmed =
             !report.agent_runs && running_agent::GUARDS.iter().any(|it| it.0 == *what);
@@ -159,7 +175,8 @@ fn page(report: &Report<'_>, output: Output) -> String {
             ("lacks", Tone::Attention)
         };
         lines.push(format!("{} {what}: {found}", output.paint(format!("{word:6}"), tone)));
-        if !cost.is_empty() {
+        // Several findings can have one cause.
+        if !cost.is_empty() && explained.insert((cost, fix)) {
             lines.push(format!("         costs: {cost}"));
             lines.push(format!("         fix:   {fix}"));
         }
@@ -169,9 +186,14 @@ fn page(report: &Report<'_>, output: Output) -> String {
         None => "An agent runs here, and can lend what is idle.".to_owned(),
     };
     let verdict = match (report.can_run_tasks, report.can_lend) {
+        (true, _) if report.findings.iter().any(|it| it.what == "sandboxes" && !it.is_there()) => {
+            "Tasks of ordinary users can fail here until the sandboxes are fixed."
+        }
         (true, _) if report.agent_runs => &of_agent,
         (false, _) => "No task can run here yet.",
-        (true, false) => "Tasks can run here. A cluster that you start now lends nothing.",
+        (true, false) => {
+            "Tasks can run here, but without limits. A cluster that you start now lends nothing."
+        }
         (true, true) => "Tasks can run here, and what they leave idle can be lent.",
     };
     lines.push(format!("\n{}", output.paint(verdict, Tone::Strong)));
@@ -189,17 +211,6 @@ fn kernel(release: &str) -> Finding {
     let fix = "upgrade to a kernel of Linux 5.3 or later";
     let finding = Finding::new("Linux", release).or(is_from(release, LEAST_LINUX), cost, fix);
     Finding { is_needed: true, ..finding }
-}
-
-fn groups() -> Finding {
-    let hierarchy = Hierarchy::detect();
-    let found = match &hierarchy {
-        Ok(hierarchy) => format!("cgroup {:?}", hierarchy.mode()).to_lowercase(),
-        Err(error) => error.to_string(),
-    };
-    let cost = "tasks run without limits, and nothing is lent";
-    let fix = "sudo mount -t cgroup2 none /sys/fs/cgroup";
-    Finding::new("control groups", found).or(hierarchy.is_ok(), cost, fix)
 }
 
 fn event_loop() -> Finding {

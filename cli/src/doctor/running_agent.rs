@@ -1,12 +1,16 @@
 //! What the agent of this machine does now. That counts for more than what the machine could do.
 
-use std::path::Path;
+use std::{
+    io,
+    path::{Path, PathBuf},
+};
 
 use headroom_agent::daemon::status;
+use headroom_allocator_core::explain::NO_CGROUPS;
 use headroom_proto::v1::{GuardResource, NodeReport};
 
 use super::Finding;
-use crate::{protection, up::default_state_dir};
+use crate::{protection, up::default_agent_dir};
 
 /// The findings that only a running agent can confirm.
 pub(super) const GUARDS: [(&str, GuardResource); 4] = [
@@ -16,11 +20,19 @@ pub(super) const GUARDS: [(&str, GuardResource); 4] = [
     ("network pacing", GuardResource::Network),
 ];
 
-/// Asks the agent of `state_dir`, or else that of the user's `headroom up`, and corrects the findings by its answer.
-pub(super) fn check(state_dir: &Path, findings: &mut Vec<Finding>) -> Option<NodeReport> {
-    let dirs = [state_dir.to_owned(), default_state_dir().join("agent")];
-    let (dir, answer) =
-        dirs.iter().find_map(|dir| Some((dir.display(), status::ask(dir).transpose()?)))?;
+/// Asks the agent of `state_dir`, or else that of the user's `headroom up`. `None`: neither runs.
+pub(super) fn ask(state_dir: &Path) -> Option<(PathBuf, io::Result<NodeReport>)> {
+    let dirs = [state_dir.to_owned(), default_agent_dir()];
+    dirs.into_iter().find_map(|dir| status::ask(&dir).transpose().map(|answer| (dir, answer)))
+}
+
+/// Corrects the findings by the answer of the agent in `dir`.
+pub(super) fn apply(
+    dir: &Path,
+    answer: io::Result<NodeReport>,
+    findings: &mut Vec<Finding>,
+) -> Option<NodeReport> {
+    let dir = dir.display();
     let node = match answer {
         Ok(node) => node,
         Err(error) => {
@@ -35,7 +47,7 @@ pub(super) fn check(state_dir: &Path, findings: &mut Vec<Finding>) -> Option<Nod
     };
     let guard = node.guard.as_ref()?;
     for finding in findings.iter_mut() {
-        if finding.what == "rights" {
+        if finding.what == "rights" && node.lending_reason != NO_CGROUPS {
             *finding = Finding::new(finding.what, finding.found.clone());
         }
         let coverage =
