@@ -8,6 +8,7 @@ pub mod init;
 pub mod lending_switch;
 pub(crate) mod shutdown;
 pub mod status;
+pub mod teardown;
 
 use crate::{
     cgroup::{self, Class, Controller, Mode, Owner, OwnerError, Tree},

@@ -3,14 +3,15 @@
 use clap::Subcommand;
 
 use crate::{
-    agent, agents, allocator, completions, cp, doctor, events, exec, frameworks, gang, inspect,
-    invite, job, join, kill, lending, logs, maintenance, members, owners, proxy, ps, quota,
-    registry, reserve, roles, run, secure, simulate, slurm, top, up, wait, why, yarn,
+    agent, agents, allocator, completions, cp, doctor, down, events, exec, frameworks, gang,
+    inspect, invite, job, join, kill, lending, logs, maintenance, members, owners, proxy, ps,
+    quota, registry, reserve, roles, run, secure, simulate, slurm, top, up, wait, why, yarn,
 };
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     Up(Box<up::UpArgs>),
+    Down(down::DownArgs),
     Allocator(Box<allocator::AllocatorArgs>),
     Agent(Box<agent::AgentArgs>),
     Invite(invite::InviteArgs),

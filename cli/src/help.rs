@@ -40,6 +40,7 @@ const GROUPS: &[(&str, &[(&str, &str)])] = &[
         "Setup",
         &[
             ("up", "Start a cluster on this machine"),
+            ("down", "Stop that cluster, and remove its tasks, cgroups and data"),
             ("invite", "Print an invitation for machines or a person"),
             ("join", "Join a cluster with an invitation"),
             ("doctor", "Check this machine, and show how to fix what is missing"),

@@ -9,9 +9,11 @@ mod bar;
 mod client;
 mod commands;
 mod completions;
+mod confirm;
 mod constraint;
 mod cp;
 mod doctor;
+mod down;
 mod duration;
 mod events;
 mod exec;
@@ -201,6 +203,7 @@ fn run_daemon(command: &Command) -> Option<Result<ExitCode, Failure>> {
 fn dispatch(command: Command, address: &Allocators, output: Output) -> Result<u8, Failure> {
     match command {
         Command::Completions(args) => completions::completions(&args, output)?,
+        Command::Down(args) => down::down(&args, output)?,
         Command::Manual => manual::manual(output)?,
         Command::Simulate(args) => simulate::simulate(&args, output)?,
         Command::Slurm(args) => slurm::slurm(&args, output)?,
@@ -299,6 +302,7 @@ async fn ask(mut command: Command, address: &Allocators, output: Output) -> Resu
         | Command::Registry(_)
         | Command::Yarn(_)
         | Command::Completions(_)
+        | Command::Down(_)
         | Command::Manual
         | Command::Simulate(_)
         | Command::Slurm(_)

@@ -1,6 +1,5 @@
 //! `headroom secure`: closes a cluster that was open, or opens it again.
 
-use std::io::{self, IsTerminal as _};
 use std::path::PathBuf;
 
 use clap::Args;
@@ -9,6 +8,7 @@ use headroom_proto::v1::{Closing, SecureRequest, SecureResponse, Stranger};
 use serde::Serialize;
 
 use crate::client::{Client, Subject, Translate as _};
+use crate::confirm::confirm;
 use crate::failure::Failure;
 use crate::members::{self, Row};
 use crate::output::Output;
@@ -174,19 +174,4 @@ fn details(secured: &Secured<'_>) -> String {
 
 fn list(names: &[String]) -> String {
     if names.is_empty() { "none".to_owned() } else { names.join(", ") }
-}
-
-fn confirm(text: &str, question: &str) -> Result<(), Failure> {
-    eprintln!("{text}");
-    if !io::stdin().is_terminal() {
-        return Err(Failure::Usage("standard input is not a terminal; confirm with --yes".into()));
-    }
-    eprint!("{question} [y/N] ");
-    let mut answer = String::new();
-    let read = io::stdin().read_line(&mut answer);
-    read.map_err(|source| Failure::Io { action: "cannot read the answer", source })?;
-    match answer.trim().to_lowercase().as_str() {
-        "y" | "yes" => Ok(()),
-        _ => Err(Failure::Usage("nothing was changed".into())),
-    }
 }

@@ -20,6 +20,7 @@ use crate::failure::Failure;
 use crate::output::Output;
 use crate::signals::Signals;
 
+pub(crate) const ROOT_STATE_DIR: &str = "/var/lib/headroom";
 /// Where commands look for a cluster by default.
 const USUAL: &str = "http://127.0.0.1:5050";
 const WITHOUT_CGROUPS: &str = "Tasks run here, but without limits, and nothing is lent. `headroom doctor` says what is missing.";
@@ -30,7 +31,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Run a single-node cluster: allocator and agent in one process
 ///
 /// Tasks keep running when you stop it with Ctrl-C, and are adopted when it starts again with the same state
-/// directory. Further settings go into files (docs/reference/settings.md).
+/// directory. `headroom down` removes everything. Further settings go into files (docs/reference/settings.md).
 #[derive(Debug, Args)]
 #[command(
     after_help = "Examples:\n  headroom up\n  headroom up --state-dir /tmp/hr --listen 127.0.0.1:6060"
@@ -108,7 +109,7 @@ pub(crate) async fn up(args: &UpArgs, output: Output) -> Result<(), Failure> {
     let serving = Serving { address: address.to_string(), state_dir: state };
     output.either(&serving, || {
         format!(
-            "headroom serves on {}; state in {}; Ctrl-C stops it, and tasks keep running",
+            "headroom serves on {}; state in {}; Ctrl-C stops it, and tasks keep running until `headroom down`",
             serving.address,
             serving.state_dir.display()
         )
@@ -212,7 +213,7 @@ pub(crate) fn default_agent_dir() -> PathBuf {
 /// The default state directory of root or of a user (file-hierarchy(7)).
 pub(crate) fn default_state_dir() -> PathBuf {
     if geteuid().is_root() {
-        return "/var/lib/headroom".into();
+        return ROOT_STATE_DIR.into();
     }
     let home = || std::env::var_os("HOME").map(|home| PathBuf::from(home).join(".local/state"));
     let base = std::env::var_os("XDG_STATE_HOME").map(PathBuf::from).or_else(home);

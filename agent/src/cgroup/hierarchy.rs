@@ -218,6 +218,15 @@ fn parse_line(line: &str) -> Option<Mount> {
     Some(Mount { point, v2, options })
 }
 
+/// Those of all file systems, not only of cgroups.
+pub fn all_mount_points() -> std::io::Result<Vec<PathBuf>> {
+    let text = fs::read(MOUNTINFO)?;
+    Ok(String::from_utf8_lossy(&text)
+        .lines()
+        .filter_map(|line| Some(unescape(line.split(' ').nth(4)?).into()))
+        .collect())
+}
+
 /// Decodes the octal escapes of mountinfo (`\040` is a space).
 fn unescape(field: &str) -> String {
     let mut out = String::with_capacity(field.len());

@@ -12,6 +12,11 @@ const FILE: &str = "cgroup-parents";
 /// The parents that are remembered at most; the oldest are forgotten first.
 const MAX_PARENTS: usize = 16;
 
+/// That of the last agent with these files. `None`: none has had cgroups.
+pub(crate) fn last_parent(meta: &Path) -> Result<Option<String>, checkpoint::CheckpointError> {
+    Ok(checkpoint::load::<Vec<String>>(&meta.join(FILE))?.and_then(|mut known| known.pop()))
+}
+
 /// Notes `tree`'s parent in `meta`, and removes the other parents that were noted and hold no task.
 /// One that belongs to another agent by now is forgotten. Returns the trees that stay.
 pub(super) fn remove_former_parents(tree: &Tree, owner: &Owner, meta: &Path) -> Vec<Tree> {

@@ -2,6 +2,7 @@
 
 use crate::sys::unix_socket::with_short_path;
 use headroom_proto::v1 as wire;
+use nix::sys::socket::{getsockopt, sockopt::PeerCredentials};
 use prost::Message as _;
 use std::{
     fs::{self, Permissions},
@@ -75,4 +76,12 @@ pub fn ask(state_dir: &Path) -> io::Result<Option<wire::NodeReport>> {
     let mut answer = Vec::new();
     agent.take(MAX_ANSWER_BYTES).read_to_end(&mut answer)?;
     wire::NodeReport::decode(&*answer).map(Some).map_err(io::Error::other)
+}
+
+/// The process of the agent that runs in this state directory.
+#[must_use]
+pub fn pid(state_dir: &Path) -> Option<i32> {
+    let agent = with_short_path(state_dir, SOCKET, |path| UnixStream::connect(path)).ok()?;
+    // It is 0 for a process that this PID namespace does not have.
+    Some(getsockopt(&agent, PeerCredentials).ok()?.pid()).filter(|pid| *pid > 0)
 }

@@ -1,0 +1,94 @@
+//! Removes what a stopped agent has left running: its tasks, their supervisors and its cgroups.
+
+use crate::{
+    cgroup::{self, CgroupError, Owner, OwnerError, Tree},
+    runtime::{
+        containers::Layout,
+        supervisor::{SupervisorError, SupervisorHandle},
+    },
+    state::{checkpoint::CheckpointError, identity::IdentityFile},
+};
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+    thread::sleep,
+    time::{Duration, Instant},
+};
+
+/// Between SIGTERM and SIGKILL, as `docker stop` has it.
+const GRACE_MS: u64 = 10_000;
+/// For a supervisor to kill its task and to remove a Docker container.
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+#[derive(Debug, thiserror::Error)]
+pub enum TeardownError {
+    #[error("cannot read {}: {source}", path.display())]
+    Read { path: PathBuf, source: io::Error },
+    #[error(
+        "the supervisor with the pid {0} does not exit; if its task is a container, check that Docker answers"
+    )]
+    Survivor(i32),
+    #[error(transparent)]
+    Supervisor(#[from] SupervisorError),
+    #[error(transparent)]
+    State(#[from] CheckpointError),
+    #[error(transparent)]
+    Cgroup(#[from] CgroupError),
+}
+
+/// One for each task that runs.
+///
+/// # Errors
+/// The state directory cannot be read.
+pub fn supervisors(state_dir: &Path) -> Result<Vec<SupervisorHandle>, TeardownError> {
+    let path = Layout::new(state_dir).containers();
+    let entries = match fs::read_dir(&path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+        entries => entries.map_err(|source| TeardownError::Read { path, source })?,
+    };
+    let dirs = entries.flatten().map(|entry| entry.path()).filter(|path| path.is_dir());
+    let opened = dirs.map(|dir| SupervisorHandle::open(&dir));
+    Ok(opened
+        .filter(|it| !it.as_ref().is_err_and(SupervisorError::proves_absence))
+        .collect::<Result<_, _>>()?)
+}
+
+/// Returns the number of killed tasks. The caller holds the agent's lock. After a crash it can be called again.
+///
+/// # Errors
+/// Something is left.
+pub fn remove_tasks_and_cgroups(state_dir: &Path) -> Result<usize, TeardownError> {
+    let meta = Layout::new(state_dir).meta();
+    let owned = match cgroup::last_parent(&meta)? {
+        None => None,
+        Some(parent) => {
+            let owner = Owner::new(&IdentityFile::load(&meta)?.1.instance, state_dir);
+            match cgroup::set_up(&parent, &owner, &meta) {
+                // Another agent has taken the name, which it can only if no task of this one is there.
+                Err(OwnerError::Owned { .. }) => None,
+                Err(OwnerError::Cgroup(error)) => return Err(error.into()),
+                Ok(owned) => owned,
+            }
+        }
+    };
+    let trees = || owned.iter().flat_map(|(tree, _)| tree.with_predecessors());
+    trees().for_each(Tree::thaw_tasks);
+    let supervisors = supervisors(state_dir)?;
+    for supervisor in &supervisors {
+        // On a full disk the task has its own grace period. The wait below notices any other failure.
+        let _ = supervisor.kill(Some(GRACE_MS));
+    }
+    let start = Instant::now();
+    while let Some(running) = supervisors.iter().find(|it| it.is_running()) {
+        if start.elapsed() > TIMEOUT {
+            return Err(TeardownError::Survivor(running.pid()));
+        }
+        sleep(Duration::from_millis(20));
+    }
+    for tree in trees() {
+        tree.revocable().kill_all(TIMEOUT)?;
+        tree.root().kill_all(TIMEOUT)?;
+        tree.remove()?;
+    }
+    Ok(supervisors.len())
+}

@@ -1,0 +1,209 @@
+//! `headroom down`: removes what `headroom up` has made.
+//!
+//! Each step can be repeated, and the files that name tasks and cgroups go last. So after an interruption, the same
+//! command finishes the work.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use headroom_agent::daemon::{
+    status,
+    teardown::{self, TeardownError},
+};
+use headroom_agent::sandbox::removal::remove_tree;
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::{Pid, geteuid};
+use serde_json::json;
+
+use crate::confirm::confirm;
+use crate::failure::Failure;
+use crate::output::Output;
+use crate::up::{ROOT_STATE_DIR, default_state_dir};
+
+/// Their directories, each of which has a file `lock`. The allocator's shows that `up` has run here, so it goes last.
+const DAEMONS: [&str; 2] = ["agent", "allocator"];
+/// They move here first, so that `up` never finds half of one.
+const TRASH: &str = ".headroom-down";
+const STOP_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Stop the cluster of `headroom up`, kill its tasks, and remove its cgroups and data
+///
+/// It asks before it deletes anything. Tasks get SIGTERM, and SIGKILL 10 seconds later. Docker's volumes and images, a
+/// store outside of the state directory, and the tasks on other nodes stay.
+#[derive(Debug, Args)]
+pub(crate) struct DownArgs {
+    /// The directory that `headroom up` had [default: /var/lib/headroom as root, else ~/.local/state/headroom]
+    #[arg(long, env = "HEADROOM_STATE_DIR", value_name = "DIR")]
+    state_dir: Option<PathBuf>,
+    /// Keep jobs, results and keys for the next `headroom up`
+    #[arg(long)]
+    keep_data: bool,
+    /// Do not ask for confirmation
+    #[arg(long, short)]
+    yes: bool,
+}
+
+#[derive(Debug, thiserror::Error)]
+enum DownError {
+    #[error("{0} has no cluster of `headroom up`; name its directory with --state-dir")]
+    NoCluster(PathBuf),
+    #[error(
+        "{0} belongs to another user; run this as whoever ran `headroom up`, such as with sudo"
+    )]
+    OtherUser(PathBuf),
+    #[error(
+        "{0} is in use, but not by a `headroom up` that is ready; for the packaged services, use systemctl"
+    )]
+    InUse(PathBuf),
+    #[error("a file system is mounted at {0}; unmount it, or use --keep-data")]
+    Mounted(PathBuf),
+    #[error("`headroom up` (pid {0}) does not exit; kill it, and run this again")]
+    StillRunning(Pid),
+    #[error("{path}: {source}")]
+    Io { path: PathBuf, source: io::Error },
+    #[error(transparent)]
+    Teardown(#[from] TeardownError),
+}
+
+impl From<DownError> for Failure {
+    fn from(error: DownError) -> Self {
+        Failure::Call { action: "cannot take the cluster down", message: error.to_string() }
+    }
+}
+
+fn at(path: &Path) -> impl FnOnce(io::Error) -> DownError {
+    |source| DownError::Io { path: path.to_owned(), source }
+}
+
+pub(crate) fn down(args: &DownArgs, output: Output) -> Result<(), Failure> {
+    let named = args.state_dir.clone().unwrap_or_else(default_state_dir);
+    let report = |killed: usize, is_deleted: bool, text: String| {
+        output.either(&json!({ "state_dir": named.to_string_lossy(), "killed_tasks": killed, "deleted": is_deleted }), || text)
+    };
+    let Some(state) = find(&named)? else {
+        if args.state_dir.is_none() && Path::new(ROOT_STATE_DIR).join("allocator").exists() {
+            return Err(DownError::OtherUser(ROOT_STATE_DIR.into()).into());
+        }
+        return report(0, false, format!("there is no cluster in {}", named.display()));
+    };
+    // It holds a descriptor for each task.
+    let _ = headroom_server::descriptors::raise();
+    let agent = state.join("agent");
+    running_up(&state)?;
+    if !args.keep_data {
+        check_mounts(&state)?;
+    }
+    if !args.keep_data && !args.yes {
+        let running = teardown::supervisors(&agent).map_err(DownError::from)?.len();
+        let text = format!(
+            "This kills {}, and deletes all jobs, results, volumes and keys in {}. --keep-data deletes nothing.",
+            tasks(running),
+            state.display()
+        );
+        confirm(&text, "Delete them?")?;
+    }
+    let _locks = stop(&state)?;
+    let killed = teardown::remove_tasks_and_cgroups(&agent).map_err(DownError::from)?;
+    if !args.keep_data {
+        delete(&state).map_err(at(&state))?;
+    }
+    let verb = if args.keep_data { "kept" } else { "deleted" };
+    let text = format!(
+        "stopped the cluster, killed {}, and {verb} its data in {}",
+        tasks(killed),
+        state.display()
+    );
+    report(killed, !args.keep_data, text)
+}
+
+fn tasks(count: usize) -> String {
+    format!("{count} task{}", if count == 1 { "" } else { "s" })
+}
+
+/// The real path of a state directory of this user's. `None`: nothing of Headroom's is there.
+fn find(named: &Path) -> Result<Option<PathBuf>, DownError> {
+    for name in ["allocator/lock", TRASH] {
+        match fs::symlink_metadata(named.join(name)) {
+            Ok(found) if found.uid() == geteuid().as_raw() => {
+                return named.canonicalize().map(Some).map_err(at(named));
+            }
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Err(error) if error.kind() != io::ErrorKind::PermissionDenied => {
+                return Err(at(named)(error));
+            }
+            _ => return Err(DownError::OtherUser(named.to_owned())),
+        }
+    }
+    // A node that has joined another cluster, or the directory of one daemon.
+    if ["agent/lock", "lock"].iter().any(|name| named.join(name).exists()) {
+        return Err(DownError::NoCluster(named.to_owned()));
+    }
+    Ok(None)
+}
+
+fn daemon_dirs(state: &Path) -> impl Iterator<Item = PathBuf> {
+    DAEMONS.iter().map(|name| state.join(name)).filter(|dir| dir.join("lock").is_file())
+}
+
+/// `None`: a daemon holds one of the locks.
+fn lock(state: &Path) -> Result<Option<Vec<File>>, DownError> {
+    let files = daemon_dirs(state).map(|dir| File::open(dir.join("lock")).map_err(at(&dir)));
+    let files = files.collect::<Result<Vec<_>, _>>()?;
+    Ok(files.iter().all(|file| file.try_lock().is_ok()).then_some(files))
+}
+
+/// The process that is both agent and allocator. `None`: neither runs.
+fn running_up(state: &Path) -> Result<Option<Pid>, DownError> {
+    if lock(state)?.is_some() {
+        return Ok(None);
+    }
+    let note = fs::read_to_string(state.join("allocator/lock")).map_err(at(state))?;
+    let allocator = note.split_whitespace().next().and_then(|pid| pid.parse().ok());
+    match status::pid(&state.join("agent")) {
+        Some(agent) if allocator == Some(agent) => Ok(Some(Pid::from_raw(agent))),
+        _ => Err(DownError::InUse(state.to_owned())),
+    }
+}
+
+/// No daemon can start while the returned locks are held.
+fn stop(state: &Path) -> Result<Vec<File>, DownError> {
+    let Some(up) = running_up(state)? else {
+        return lock(state)?.ok_or_else(|| DownError::InUse(state.to_owned()));
+    };
+    // Its user may have suspended it with Ctrl-Z. It may also have exited by now.
+    let _ = kill(up, Signal::SIGTERM).and(kill(up, Signal::SIGCONT));
+    let start = Instant::now();
+    while start.elapsed() < STOP_TIMEOUT {
+        if let Some(locks) = lock(state)? {
+            return Ok(locks);
+        }
+        sleep(Duration::from_millis(20));
+    }
+    Err(DownError::StillRunning(up))
+}
+
+/// What is mounted there is not Headroom's to delete.
+fn check_mounts(state: &Path) -> Result<(), DownError> {
+    let mounts = headroom_agent::cgroup::all_mount_points().map_err(at(Path::new("/proc")))?;
+    let is_inside = |mount: &PathBuf| {
+        DAEMONS.iter().chain([&TRASH]).any(|it| mount.starts_with(state.join(it)))
+    };
+    mounts.into_iter().find(is_inside).map_or(Ok(()), |mount| Err(DownError::Mounted(mount)))
+}
+
+fn delete(state: &Path) -> io::Result<()> {
+    let trash = state.join(TRASH);
+    fs::create_dir_all(&trash)?;
+    for dir in daemon_dirs(state) {
+        fs::rename(dir, trash.join(uuid::Uuid::new_v4().to_string()))?;
+    }
+    remove_tree(&trash)?;
+    // It stays if it has other files, or is a mount point.
+    let _ = fs::remove_dir(state);
+    Ok(())
+}
