@@ -34,6 +34,7 @@ pub(crate) enum Command {
     Ps(ps::PsArgs),
     #[command(alias = "log")]
     Logs(logs::LogsArgs),
+    #[command(alias = "describe")]
     Inspect(inspect::InspectArgs),
     Exec(exec::ExecArgs),
     Cp(cp::CpArgs),

@@ -1,5 +1,7 @@
 //! `headroom --help`: the commands in groups, by what people want to do.
 
+mod tips;
+
 use std::ffi::OsString;
 use std::fmt::Write as _;
 
@@ -94,6 +96,8 @@ const GROUPS: &[(&str, &[(&str, &str)])] = &[
         ],
     ),
 ];
+/// What `headroom run -h` prints.
+const RUN_SUMMARY: &str = include_str!("help/run.txt");
 /// The group of all other commands.
 const OTHERS: &str = "Other";
 /// As wide as the longest name of a command.
@@ -102,9 +106,16 @@ const NAMES: usize = 13;
 /// Parses a command line. Its first argument is the program's name.
 pub(crate) fn parse(arguments: Vec<OsString>) -> Cli {
     let mut command = with_groups(Cli::command());
+    if arguments.iter().find(|it| *it == "-h" || *it == "--help").is_some_and(|it| it == "-h") {
+        command = command.mut_subcommand("run", |run| run.override_help(RUN_SUMMARY));
+    }
+    let first = arguments.get(1).map(|it| it.to_string_lossy().into_owned()).unwrap_or_default();
     let parsed = command.try_get_matches_from_mut(with_flag(arguments));
     let parsed = parsed.and_then(|matches| Cli::from_arg_matches(&matches));
-    parsed.unwrap_or_else(|error| error.format(&mut command).exit())
+    parsed.unwrap_or_else(|mut error| {
+        tips::add(&mut error, &first);
+        error.format(&mut command).exit()
+    })
 }
 
 /// `headroom help run` means `headroom run --help`.
@@ -172,6 +183,20 @@ mod tests {
         }
         assert!(help.contains("--version") && help.contains("--address"), "{help}");
         assert!(help.lines().all(|line| line.chars().count() <= 100), "{help}");
+    }
+
+    #[test]
+    fn the_summary_of_run_fits_on_a_screen_and_has_real_flags() {
+        assert!(
+            RUN_SUMMARY.lines().count() < 24 && RUN_SUMMARY.lines().all(|line| line.len() < 80)
+        );
+        let full =
+            Cli::command().find_subcommand_mut("run").expect("run").render_long_help().to_string();
+        for line in RUN_SUMMARY.lines().filter(|line| line.starts_with("  ")) {
+            let flags =
+                Vec::from_iter(line.split_whitespace().take_while(|it| it.starts_with('-')));
+            assert!(full.contains(&format!("  {}", flags.join(" "))), "{line}");
+        }
     }
 
     #[test]

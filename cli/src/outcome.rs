@@ -138,9 +138,12 @@ fn of_main_process(status: &TaskStatus, we_asked: bool) -> RunOutcome {
     }
 }
 
-/// A program whose name has a space was probably meant as a line for a shell.
+/// A program whose name has a space was probably meant as a line for a shell, and one with a colon as an image.
 fn shell_hint(message: &str) -> Option<Cow<'static, str>> {
     let program = message.split('"').nth(1).filter(|_| message.contains("cannot execute"))?;
+    if program.contains(':') && !program.contains(' ') {
+        return Some(format!("if that is an image, use --image {program} -- COMMAND").into());
+    }
     program.contains(' ').then_some("for a line of shell, use sh -c '...'".into())
 }
 

@@ -38,6 +38,15 @@ pub(crate) async fn run(
     output: Output,
 ) -> Result<u8, Failure> {
     interactive::check(args)?;
+    let command = &args.task.command;
+    if !output.json
+        && command.iter().any(|it| it == ":::")
+        && !command.iter().any(|it| it.contains("parallel"))
+    {
+        output::note(
+            "headroom: `:::` is passed to the command; for one task per value, use --each-line FILE",
+        );
+    }
     // The default sizes of `--here` depend on it.
     if args.task.here
         && !args.task.revocable

@@ -29,12 +29,16 @@ fn help(path: &[&str], flag: &str) -> String {
 fn add(path: &[&str], found: &mut Surface) {
     let command = path.join(" ");
     found.insert(command.clone());
-    let text = help(path, "-h");
+    let mut text = help(path, "-h");
+    if path == ["headroom", "run"] {
+        // Its `-h` is only a summary.
+        text = help(path, "--help");
+    }
     let mut section = "";
     // The flag whose description may go on.
     let mut flags: Vec<(String, String)> = Vec::new();
     let mut below = Vec::new();
-    for line in text.lines() {
+    for line in text.lines().filter(|line| !line.is_empty()) {
         let words = line.trim_start();
         let indent = line.len() - words.len();
         if indent == 0 {

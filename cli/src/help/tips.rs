@@ -1,0 +1,29 @@
+//! Tips for the habits of other tools. Clap's own go by spelling.
+
+use clap::error::{ContextKind, ContextValue, Error};
+
+const TIPS: [(&[&str], &str); 8] = [
+    (
+        &["rm", "delete", "remove"],
+        "`headroom kill JOB` cancels a job, and `headroom job delete JOB` deletes it",
+    ),
+    (&["jobs", "queue"], "`headroom job list` lists jobs"),
+    (&["submit"], "`headroom run --queue -- COMMAND` queues a job"),
+    (&["history"], "`headroom job history` lists what has run"),
+    (&["start"], "`headroom up` starts a cluster, and `headroom run` a job"),
+    (&["uninstall", "reset"], "`headroom down` removes the cluster of `headroom up`"),
+    (&["compose"], "`headroom job run` runs the Compose project in this directory"),
+    (&["--rm"], "leave it out: containers are always removed when they have exited"),
+];
+
+/// `first`: the argument behind the program's name. Commands of a lower level keep clap's tips.
+pub(super) fn add(error: &mut Error, first: &str) {
+    let unknown = |kind| error.get(kind).map(ToString::to_string);
+    let command = unknown(ContextKind::InvalidSubcommand).filter(|word| word == first);
+    let Some(word) = command.or(unknown(ContextKind::InvalidArg)) else { return };
+    if let Some((_, tip)) = TIPS.iter().find(|(words, _)| words.contains(&word.as_str())) {
+        error.remove(ContextKind::SuggestedSubcommand);
+        error.remove(ContextKind::SuggestedArg);
+        error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![(*tip).into()]));
+    }
+}
