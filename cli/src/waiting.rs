@@ -33,11 +33,11 @@ mod tests {
 
     #[test]
     fn it_waits_for_a_reason() {
-        let reason = "web waits: no agent has 4 cpus free for role *";
+        let reason = "web waits: no node has 4 CPUs free for role *";
         let task = WaitingTask { name: "web".into(), reason: reason.into(), ..Default::default() };
         let cluster = Cluster { waiting: vec![task], ..Cluster::default() };
         let task = with_waiting(&cluster).next().expect("one");
         assert_eq!(state_word(task.state), "waiting");
-        assert_eq!(task.message, "no agent has 4 cpus free for role *");
+        assert_eq!(task.message, "no node has 4 CPUs free for role *");
     }
 }

@@ -45,7 +45,7 @@ async fn reservations_of_an_operator_survive_a_restart() {
     assert_eq!(answer.into_inner().reserved, [part("db", resources(3.0, 3_000.0))]);
     let refused = first.operator().reserve(request(&agent.id, reserve)).await.unwrap_err();
     assert_eq!(refused.code(), tonic::Code::FailedPrecondition);
-    assert!(refused.message().contains("only 1 cpus"), "{}", refused.message());
+    assert!(refused.message().contains("only 1 CPU"), "{}", refused.message());
     let odd = operation(Kind::Unreserve, part("a b", resources(1.0, 1.0)));
     let refused = first.operator().reserve(request(&agent.id, odd)).await.unwrap_err();
     assert!(refused.message().contains("\"a b\" is no role"), "{}", refused.message());
@@ -160,7 +160,7 @@ async fn constraints_and_minimums_limit_offers_and_why_explains_it() {
     let _large = server.framework(large).await.unwrap();
     let subject = "large".to_owned();
     let why = server.operator().why(v1::WhyRequest { subject }).await.unwrap().into_inner();
-    assert!(why.agents.iter().any(|a| a.reason.contains("wants at least 8 cpus")), "{why:?}");
+    assert!(why.agents.iter().any(|a| a.reason.contains("wants at least 8 CPUs")), "{why:?}");
     let matching = |pattern: &str| {
         let constraint = v1::Constraint {
             selector: Some(v1::constraint::Selector::Fact(v1::NodeFact::Hostname.into())),
@@ -214,7 +214,7 @@ async fn an_agent_with_less_than_it_reserves_is_let_in_and_shown() {
     fixed.reservations[0].fixed = true;
     let _agent = server.agent(v1::Hello { reserved: vec![fixed], ..hello("n1") }).await.unwrap();
     let warnings = server.cluster().await.warnings;
-    let shown = |text: &str| text.contains("n1") && text.contains("1 cpus more than it has");
+    let shown = |text: &str| text.contains("n1") && text.contains("1 CPU more than it has");
     assert!(warnings.iter().any(|text| shown(text)), "{warnings:?}");
     let subject = "n1".to_owned();
     let why = server.operator().why(v1::WhyRequest { subject }).await.unwrap().into_inner();

@@ -103,7 +103,7 @@ pub(crate) fn held(number: usize, framework: usize, request: Resources) -> HeldT
 }
 
 impl Cluster {
-    /// A core that has restored its records. All frameworks are subscribed; no agent has registered
+    /// A core that has restored its records. All frameworks are subscribed; no node has registered
     /// yet.
     pub(crate) fn new(
         agents: usize,

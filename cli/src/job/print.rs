@@ -74,8 +74,7 @@ impl EventWriter {
         let fields = json!({
             "summary": answer.summary, "impossible": answer.impossible, "hints": answer.hints,
         });
-        let word = if answer.impossible { "" } else { "waiting: " };
-        let mut text = format!("{word}{}", answer.summary);
+        let mut text = answer.summary.clone();
         for agent in answer.agents.iter().take(MOST_NODES) {
             text += &format!("\nheadroom:   {}: {}", agent.hostname, agent.reason);
         }
@@ -96,7 +95,16 @@ impl EventWriter {
         if let Some(message) = &ending.message {
             let color = self.output.color_errors;
             let headroom = paint("headroom:", Tone::Bad, color);
-            note(format_args!("{headroom} {} {message}", self.task_id));
+            // The node's messages can be whole sentences.
+            let colon = if message.starts_with("it ")
+                || message.starts_with("its ")
+                || message.starts_with("the ")
+            {
+                ":"
+            } else {
+                ""
+            };
+            note(format_args!("{headroom} {}{colon} {message}", self.task_id));
         }
         if let Some(hint) = &ending.hint {
             let next = paint("    next:", Tone::Faint, self.output.color_errors);

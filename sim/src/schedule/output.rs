@@ -20,7 +20,7 @@ pub(super) fn table(summary: &Summary, [unit, memory_unit]: [&str; 2]) -> String
     let _ = writeln!(
         text,
         "{} jobs on {} nodes of {} {unit}{and}; policy {:?}, reclaim {reclaim}, {} frameworks, seed {}, \
-         steps of {} s\nmended: {}\n",
+         steps of {} s\ncorrected in the trace: {}\n",
         summary.jobs,
         summary.nodes,
         summary.node_cpus,

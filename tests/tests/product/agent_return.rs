@@ -37,7 +37,7 @@ fn a_node_that_is_smaller_than_its_reservations_keeps_its_tasks() {
     cluster.wait_for_state("one", "running");
     let node = cluster.node()["hostname"].as_str().expect("a name").to_owned();
     let why = cluster.headroom(&["why", &node]).out;
-    assert!(why.contains("its tasks hold 1 cpus more than it has"), "{why}");
+    assert!(why.contains("its tasks hold 1 CPU more than it has"), "{why}");
     let warnings = cluster.status()["warnings"].to_string();
     assert!(warnings.contains("has too little"), "{warnings}");
     let_go(&cluster);

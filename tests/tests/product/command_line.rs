@@ -75,9 +75,9 @@ fn a_task_that_waits_is_listed_with_the_reason() {
     let early = cluster.headroom(&["logs", "later-1"]);
     assert!(early.code == 1 && early.err.contains("has not started"), "{early:?}");
     let task = cluster.task("later-1");
-    assert!(task["message"].as_str().is_some_and(|why| why.contains("no agent has")), "{task}");
+    assert!(task["message"].as_str().is_some_and(|why| why.contains("no node has")), "{task}");
     let listed = cluster.headroom(&["ps"]);
-    assert!(listed.out.contains("later-1") && listed.out.contains("no agent has"), "{listed:?}");
+    assert!(listed.out.contains("later-1") && listed.out.contains("no node has"), "{listed:?}");
     let top = cluster.headroom(&["top", "--json", "--once"]);
     assert!(top.out.contains("later-1"), "{top:?}");
     let why = cluster.headroom(&["why", "later-1"]);

@@ -152,7 +152,7 @@ fn only_eligible_frameworks_get_revocable_offers_and_why_explains_it() {
     });
     assert_eq!((&why["waiting"], &why["impossible"]), (&true.into(), &false.into()), "{why}");
     let reason = why["agents"][0]["reason"].as_str().unwrap_or_default();
-    assert!(reason.contains("cpus"), "{why}");
+    assert!(reason.contains("CPU"), "{why}");
     assert_eq!(idle.cluster.headroom(&["why", "service"]).code, 0, "the task runs");
     // The task starts once its role gets revocable resources.
     let set = idle.cluster.headroom(&["role", "set", "*", "--opportunistic", "true"]);

@@ -20,7 +20,12 @@ impl ResourceKind {
     /// Their fields in our messages.
     pub const FIELDS: [&'static str; KINDS] = ["cpus", "memory_mib", "disk_mib", "gpus"];
     /// Their names with the unit, for people.
-    pub const LABELS: [&'static str; KINDS] = ["cpus", "MiB of memory", "MiB of disk", "gpus"];
+    pub const LABELS: [&'static str; KINDS] = ["CPUs", "MiB of memory", "MiB of disk", "GPUs"];
+
+    /// An amount with one of [`Self::LABELS`]: `1 CPU`, `2 CPUs`.
+    pub(crate) fn quantity(amount: f64, label: &str) -> String {
+        format!("{amount} {}", if amount == 1.0 { label.trim_end_matches('s') } else { label })
+    }
 
     /// The kind with this name in Mesos' API.
     #[must_use]

@@ -68,7 +68,7 @@ impl Amounts {
     /// Negative, not finite, or above [`MAX_AMOUNT`].
     pub fn from_units(units: [f64; KINDS]) -> Result<Self, AmountError> {
         let mut amounts = [0; KINDS];
-        for ((amount, value), kind) in amounts.iter_mut().zip(units).zip(ResourceKind::LABELS) {
+        for ((amount, value), kind) in amounts.iter_mut().zip(units).zip(ResourceKind::FIELDS) {
             if !value.is_finite() {
                 return Err(AmountError::NotFinite { kind, value });
             }
@@ -210,7 +210,12 @@ impl fmt::Display for Amounts {
         let mut first = true;
         for (amount, kind) in self.units().into_iter().zip(ResourceKind::LABELS) {
             if amount > 0.0 {
-                write!(f, "{}{amount} {kind}", if first { "" } else { ", " })?;
+                write!(
+                    f,
+                    "{}{}",
+                    if first { "" } else { ", " },
+                    ResourceKind::quantity(amount, kind)
+                )?;
                 first = false;
             }
         }
@@ -300,6 +305,6 @@ mod tests {
         assert_eq!(a.minus(b), Amounts::of(600, 0));
         assert_eq!(a.plus(b).minus(b), a);
         assert_eq!(Amounts::ZERO.to_string(), "nothing");
-        assert_eq!(Amounts::of(1_500, 64_000).to_string(), "1.5 cpus, 64 MiB of memory");
+        assert_eq!(Amounts::of(1_500, 64_000).to_string(), "1.5 CPUs, 64 MiB of memory");
     }
 }

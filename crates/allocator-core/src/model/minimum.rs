@@ -62,7 +62,7 @@ mod tests {
         assert!(!minimum.admits(Amounts::of(999, 63_000)));
         assert_eq!(minimum.least(), Amounts::of(100, 0));
         assert!(Minimum::default().admits(Amounts::ZERO));
-        assert_eq!(minimum.to_string(), "1 cpus, or 0.1 cpus, 64 MiB of memory");
+        assert_eq!(minimum.to_string(), "1 CPU, or 0.1 CPUs, 64 MiB of memory");
         assert!(Minimum::any_of(vec![Amounts::ZERO; MAX_SETS + 1]).is_err());
     }
 }

@@ -98,7 +98,9 @@ fn shortage(agent: &Agent, role: &str, request: &Request, free: &Resources) -> S
 fn lack(request: &Request, free: &Resources) -> String {
     let needs = request.amounts.units().into_iter().zip(free.amounts.units());
     let lacking = needs.zip(ResourceKind::LABELS).filter(|((needs, has), _)| needs > has);
-    let lacking = lacking.map(|((needs, has), kind)| format!("{has} {kind} left, {needs} needed"));
+    let lacking = lacking.map(|((needs, has), kind)| {
+        format!("{} left, {needs} needed", ResourceKind::quantity(has, kind))
+    });
     let lacking: Vec<_> = lacking.collect();
     if lacking.is_empty() { format!("free: {free}") } else { lacking.join("; ") }
 }
@@ -139,8 +141,12 @@ impl Why {
     }
 
     fn without_agents(name: &str) -> Self {
-        let hints = vec!["start an agent: headroom agent --allocator ADDRESS".to_owned()];
-        Self { waiting: true, hints, ..Self::settled(format!("{name} waits: there is no agent")) }
+        let hints = vec!["`headroom invite` prints a command that adds one".to_owned()];
+        Self {
+            waiting: true,
+            hints,
+            ..Self::settled(format!("{name} waits: the cluster has no node"))
+        }
     }
 }
 
@@ -188,15 +194,15 @@ impl State {
         let (id, host) = (agent.id, &agent.node.hostname);
         let why = match agent.refusal() {
             Some(why) if self.losses.has(agent) => format!(
-                "agent {id} on {host} gets no new tasks: {why}; it is declared lost later, because many are silent"
+                "node {host} ({id}) gets no new tasks: {why}; it is declared lost later, because many are silent"
             ),
-            Some(why) => format!("agent {id} on {host} gets no new tasks: {why}"),
+            Some(why) => format!("node {host} ({id}) gets no new tasks: {why}"),
             None => match agent.shortfall() {
-                Some(lacks) => format!("agent {id} on {host} accepts new tasks, but {lacks}"),
+                Some(lacks) => format!("node {host} ({id}) accepts new tasks, but {lacks}"),
                 None if agent.lends_only => format!(
-                    "agent {id} on {host} accepts new tasks, but only lends: a framework has to accept revocable offers"
+                    "node {host} ({id}) accepts new tasks, but only lends: a framework has to accept revocable offers"
                 ),
-                None => format!("agent {id} on {host} accepts new tasks"),
+                None => format!("node {host} ({id}) accepts new tasks"),
             },
         };
         let hints = self.hints_to_reactivate([agent].into_iter());
@@ -210,7 +216,7 @@ impl State {
             format!("check its agent and its network; `headroom gone {host}` removes it for good");
         Some(Why {
             hints: vec![hint],
-            ..Why::settled(format!("agent {id} on {host} is lost: it has stopped answering"))
+            ..Why::settled(format!("node {host} ({id}) is lost: it has stopped answering"))
         })
     }
 
@@ -305,7 +311,7 @@ impl State {
         why
     }
 
-    /// Why no agent has `request` (nothing: anything) for the framework.
+    /// Why no node has `request` (nothing: anything) for the framework.
     fn why_nothing(&self, now: Time, framework: &Framework, request: &Request, name: &str) -> Why {
         let agents = &self.agents;
         if agents.is_empty() {
@@ -321,10 +327,10 @@ impl State {
         let here = |agent| self.why_not_here(now, framework, request, agent);
         let reasons = named.map(|agent| (agent.id, agent.node.hostname.clone(), here(agent)));
         let summary = if let Some(barrier) = barriers.as_ref().and_then(|all| all.first()) {
-            format!("{name} waits: no agent with {request} can take it: {barrier}")
+            format!("{name} waits: no node with {request} can take it: {barrier}")
         } else if possible {
             let roles = framework.info.roles.join(" or ");
-            format!("{name} waits: no agent has {} free for role {roles}", sought(request))
+            format!("{name} waits: no node has {} free for role {roles}", sought(request))
         } else {
             let largest = agents.iter().map(|agent| agent.total.amounts);
             let largest = largest.fold(Default::default(), Amounts::max);

@@ -111,8 +111,8 @@ fn a_task_whose_executor_does_not_fit_is_an_error() {
     large.request = Amounts::of(7_950, 100_000).into();
     let effects = cluster.launch(vec![large]);
     // The message has the total of the offers, before the executor's share is subtracted.
-    let reported = "it asks for 7.95 cpus, 100 MiB of memory, its executor for 0.1 cpus, 32 MiB of memory \
-                besides, the offers have 8 cpus, 8000 MiB of memory";
+    let reported = "it asks for 7.95 CPUs, 100 MiB of memory, its executor for 0.1 CPUs, 32 MiB of memory \
+                besides, the offers have 8 CPUs, 8000 MiB of memory";
     assert_eq!(errors(&effects), [reported]);
     assert_eq!(cluster.held(), Amounts::ZERO);
 }
@@ -181,8 +181,8 @@ fn an_invalid_task_prevents_the_launch_of_its_whole_group() {
     let alone = || RequestedTask { executor: None, ..task("b", executor(b"1")) };
     for (second, why) in [
         (wrong(), "no"),
-        (large(), "task \"b\": it asks for 7.5 cpus, 1 MiB of memory, its group for 8 cpus"),
-        (large(), "the offers have 8 cpus, 8000 MiB"),
+        (large(), "task \"b\": it asks for 7.5 CPUs, 1 MiB of memory, its group for 8 CPUs"),
+        (large(), "the offers have 8 CPUs, 8000 MiB"),
         (elsewhere(), "it is for agent"),
         (other(), "another executor"),
         (alone(), "another executor"),

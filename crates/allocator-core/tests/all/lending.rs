@@ -214,7 +214,7 @@ fn offers_for_declared_requests_have_their_size_and_waits_are_counted() {
     assert_eq!(made.iter().map(cpus).collect::<Vec<_>>(), [1_200]);
     let why = cluster.machine.state().why(cluster.now, "huge").unwrap();
     assert!(why.impossible, "{why:?}");
-    assert!(why.summary.contains("the most any node has is 2 cpus"), "{why:?}");
+    assert!(why.summary.contains("the most any node has is 2 CPUs"), "{why:?}");
     cluster.launch(one, &made[0], "a", 500);
     let ledger = cluster.machine.state().ledger;
     assert_eq!((ledger.waits, ledger.wait_steps), (1, 3));
@@ -521,7 +521,7 @@ fn a_task_larger_than_its_offer_is_refused_and_the_others_launch() {
     });
     let errors: Vec<_> = errors.collect();
     assert_eq!(errors.len(), 3, "{effects:?}");
-    assert!(errors[0].contains("the offers have 2 cpus"), "{errors:?}");
+    assert!(errors[0].contains("the offers have 2 CPUs"), "{errors:?}");
     assert_eq!(
         effects
             .iter()
@@ -670,7 +670,7 @@ impl Waiting {
 #[test]
 fn a_lend_only_node_lends_what_is_idle_now_whatever_was_before() {
     let mut waiting = Waiting::new(true, 3_000);
-    waiting.assert_says("crunch", &["no node can lend 3 cpus", "until its agent reports"]);
+    waiting.assert_says("crunch", &["no node can lend 3 CPUs", "until its agent reports"]);
     assert_eq!(waiting.report((3_000, 100), AgentReport::default()), []);
     let busy = "it can lend 0.8 CPUs (3 CPUs needed): other processes use 3 of its 4 CPUs now";
     waiting.assert_says("crunch", &[busy, "ask for fewer CPUs"]);

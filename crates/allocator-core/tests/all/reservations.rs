@@ -106,7 +106,7 @@ fn resources_reserved_by_the_configuration_are_offered_only_to_their_role() {
     let (web, effects) = cluster.plain("web");
     assert_eq!(offers(&effects, web), [], "all else is in an offer, and the rest is for eng");
     let why = cluster.why("web");
-    assert!(why.contains("reserved: 3 cpus, 3000 MiB of memory for eng"), "{why}");
+    assert!(why.contains("reserved: 3 CPUs, 3000 MiB of memory for eng"), "{why}");
     let (eng, effects) = cluster.plain("eng");
     let offer = &offers(&effects, eng)[0];
     assert_eq!(offer.resources, amounts(3));
@@ -173,7 +173,7 @@ fn an_invalid_operation_changes_nothing_and_its_offers_remain() {
         ),
         (
             Operation::Reserve(reserved("db", amounts(9))),
-            "9 cpus, 9000 MiB of memory is not available",
+            "9 CPUs, 9000 MiB of memory is not available",
         ),
         (Operation::Create(volume("db", "v", 1)), "1 MiB of disk is not available"),
     ] {
@@ -214,7 +214,7 @@ fn an_operators_reservation_replaces_the_agents_offers() {
     let want = Want { name: "big".into(), role: None, request: amounts(2).into() };
     cluster.apply(Command::Want(big, vec![want]));
     let why = cluster.why("big");
-    assert!(why.contains("reserved: 3 cpus, 3000 MiB of memory for db"), "{why}");
+    assert!(why.contains("reserved: 3 CPUs, 3000 MiB of memory for db"), "{why}");
     let unreserve = Operation::Unreserve(reserved("db", amounts(3)));
     let effects = cluster.apply(Command::Reserve(agent, unreserve));
     assert_eq!(stored(&effects), [(agent, Parts::default())]);
@@ -378,7 +378,7 @@ fn constraints_gpus_regions_and_minimums_select_agents_and_why_explains_them() {
     let (large, effects) = cluster.framework("large", info);
     assert_eq!(offers(&effects, large), []);
     let why = cluster.why("large");
-    assert!(why.contains("its framework wants at least 3 cpus"), "{why}");
+    assert!(why.contains("its framework wants at least 3 CPUs"), "{why}");
 
     let wants = FrameworkInfo { says_wants: true, ..FrameworkInfo::default() };
     let (one, _) = cluster.framework("one", wants);

@@ -144,7 +144,7 @@ mod tests {
             ("cpu:1", "\"cpu\" is not a kind"),
             ("cpus:two", "cpus: \"two\" is not a number"),
             ("cpus:-1", "cpus: -1 is negative"),
-            ("mem:inf", "MiB of memory: inf is not a number"),
+            ("mem:inf", "memory_mib: inf is not a number"),
             ("ports:31000", "not a list of ranges"),
             ("ports:[5-4]", "ends before it starts"),
             ("ports:[5-6];ports:[6-7]", "appears twice"),

@@ -48,7 +48,7 @@ fn disk_is_reserved_narrowed_made_a_volume_and_given_back() {
     assert_eq!(all.for_role("eng/web").sum(), amounts(8, 100));
     assert_eq!(all.for_role("other").sum(), amounts(4, 50));
     let again = done(&mut all, &Operation::Create(volume.clone())).unwrap_err();
-    assert!(again.to_string().contains("only 0.001 cpus, 0.005 MiB of disk"), "{again}");
+    assert!(again.to_string().contains("only 0.001 CPUs, 0.005 MiB of disk"), "{again}");
     let more = parts(tag(&["eng", "eng/web"], Some("v1")), amounts(0, 5));
     let exists = Fault::VolumeExists { role: "eng/web".into(), id: "v1".into() };
     assert_eq!(done(&mut all, &Operation::Create(more.clone())), Err(exists));
@@ -69,7 +69,7 @@ fn what_makes_no_sense_is_refused_by_name() {
             .unwrap_err()
             .to_string()
     };
-    assert_eq!(reserve(&[]), "0.001 cpus is not reserved for any role");
+    assert_eq!(reserve(&[]), "0.001 CPUs is not reserved for any role");
     assert!(reserve(&["*"]).contains("\"*\" is no role"));
     assert!(reserve(&["a//b"]).contains("no role"));
     assert_eq!(reserve(&["a", "b"]), "role b is not below a, for which it is reserved already");
