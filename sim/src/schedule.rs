@@ -8,6 +8,7 @@ mod arguments;
 pub mod bound;
 mod cluster;
 mod error;
+mod example;
 mod framework;
 mod jobs;
 mod node;

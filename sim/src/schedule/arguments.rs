@@ -1,7 +1,7 @@
 //! The command `headroom simulate schedule`.
 
 use super::{
-    ClusterError, JobsError, Policy, Setup, jobs, output, replay,
+    ClusterError, JobsError, Policy, Setup, example, jobs, output, replay,
     summary::{Summary, summarise},
 };
 use crate::trace::{Format, Reading, Resource};
@@ -26,20 +26,22 @@ pub enum Switch {
 /// Replay a trace's jobs through the allocator's real decisions, and show waits, waste, evictions
 /// and bounds
 ///
+/// Without --trace, it runs a built-in example with lending off and on.
+///
 /// Frameworks submit the jobs at the times in the trace to simulated nodes. These report and
 /// reclaim with the code of the real agent. Run times are unknown in advance. docs/guides/simulating-schedules.md
 /// explains the metrics, and how to write your own trace.
 #[derive(Clone, Debug, clap::Args)]
 pub struct Arguments {
     /// The trace: a file (plain, .xz, .gz); for surf NAME-tasks.csv, with its usage file beside it
-    #[arg(long, value_name = "FILE")]
-    pub trace: PathBuf,
+    #[arg(long, value_name = "FILE", requires_all = ["format", "nodes"])]
+    pub trace: Option<PathBuf>,
     /// Format of the trace
-    #[arg(long, value_enum)]
-    pub format: Format,
-    /// Number of nodes
+    #[arg(long, value_enum, requires = "trace")]
+    pub format: Option<Format>,
+    /// Number of nodes [default for the example: 4]
     #[arg(long, value_name = "N")]
-    pub nodes: usize,
+    pub nodes: Option<usize>,
     /// CPUs of a node, in the trace's unit [default: the largest request of a job]
     #[arg(long, value_name = "AMOUNT")]
     pub node_cpus: Option<f64>,
@@ -54,7 +56,7 @@ pub struct Arguments {
     #[arg(long, value_enum, default_value = "headroom")]
     pub policy: Policy,
     /// Whether to lend idle resources and reclaim them
-    #[arg(long, value_enum, default_value = "on")]
+    #[arg(long, value_enum, default_value = "on", requires = "trace")]
     pub reclaim: Switch,
     /// Number of frameworks that the jobs are distributed to (fcfs: always one)
     #[arg(long, value_name = "N", default_value_t = 4)]
@@ -111,11 +113,21 @@ pub enum ScheduleError {
 /// # Errors
 /// An option or the trace is invalid, or the result cannot be written.
 pub fn run(arguments: &Arguments, surroundings: &mut RunContext<'_>) -> Result<(), ScheduleError> {
+    if arguments.trace.is_none() {
+        let run = |reclaim| {
+            simulate(
+                &Arguments { reclaim, bound_slot: Duration::ZERO.into(), ..arguments.clone() },
+                false,
+            )
+        };
+        let text = example::compare(&run(Switch::Off)?, &run(Switch::On)?, surroundings.json);
+        return Ok(surroundings.out.write_all(text.as_bytes())?);
+    }
     let summary = simulate(arguments, surroundings.progress)?;
     let text = if surroundings.json {
         output::json(&summary)
     } else {
-        let units = [jobs::unit(arguments.format), jobs::memory_unit(arguments.format)];
+        let units = [jobs::unit(arguments.format()), jobs::memory_unit(arguments.format())];
         output::table(&summary, units)
     };
     Ok(surroundings.out.write_all(text.as_bytes())?)
@@ -128,12 +140,15 @@ pub fn run(arguments: &Arguments, surroundings: &mut RunContext<'_>) -> Result<(
 pub fn simulate(arguments: &Arguments, progress: bool) -> Result<Summary, ScheduleError> {
     arguments.check()?;
     let reading = Reading {
-        format: arguments.format,
+        format: arguments.format(),
         resource: Resource::Cpu,
         step: arguments.sample.map(Into::into),
         only: arguments.only.clone(),
     };
-    let workload = jobs::read(&arguments.trace, &reading, arguments.memory == Switch::On)?;
+    let workload = match &arguments.trace {
+        Some(trace) => jobs::read(trace, &reading, arguments.memory == Switch::On)?,
+        None => example::workload(),
+    };
     let milli = |amount: f64| (amount * 1_000.0).round() as u64;
     let node_cpus_milli = arguments.node_cpus.map_or(workload.largest_request_cpus_milli(), milli);
     if node_cpus_milli < MIN_CPUS_MILLI {
@@ -157,11 +172,12 @@ pub fn simulate(arguments: &Arguments, progress: bool) -> Result<Summary, Schedu
     }
     let node_memory_milli = largest.map(|largest| arguments.node_memory.map_or(largest, milli));
     let fitting = workload.fitting(node_cpus_milli, node_memory_milli.unwrap_or(0));
-    let workload = fitting.map_err(JobsError::of(&arguments.trace))?;
+    let workload = fitting
+        .map_err(JobsError::of(arguments.trace.as_deref().unwrap_or("the example".as_ref())))?;
     let setup = Setup {
         policy: arguments.policy,
         reclaim: arguments.reclaim == Switch::On,
-        nodes: arguments.nodes,
+        nodes: arguments.nodes.unwrap_or(example::NODES),
         node_cpus_milli,
         node_memory_milli,
         frameworks: arguments.frameworks,
@@ -198,9 +214,13 @@ fn bar(shown: bool, jobs: usize) -> ProgressBar {
 }
 
 impl Arguments {
+    fn format(&self) -> Format {
+        self.format.unwrap_or(Format::Csv)
+    }
+
     fn check(&self) -> Result<(), ScheduleError> {
         let refuse = |what: String| Err(ScheduleError::Option(what));
-        if !(1..=MAX_NODES).contains(&self.nodes) {
+        if self.nodes.is_some_and(|nodes| !(1..=MAX_NODES).contains(&nodes)) {
             return refuse(format!("--nodes must be between 1 and {MAX_NODES}"));
         }
         if !(1..=MAX_FRAMEWORKS).contains(&self.frameworks) {

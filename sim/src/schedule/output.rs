@@ -42,7 +42,7 @@ pub(super) fn table(summary: &Summary, [unit, memory_unit]: [&str; 2]) -> String
     text
 }
 
-fn new_table(header: &[&str]) -> Table {
+pub(super) fn new_table(header: &[&str]) -> Table {
     let mut table = Table::new();
     table.load_preset(presets::NOTHING).set_content_arrangement(ContentArrangement::Disabled);
     table.set_header(header);
