@@ -65,7 +65,10 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
     let headroom = arguments.binary.clone().map_or_else(|| build(&PROGRAMS), Ok)?;
     // After the build, whose files are to be the user's own.
     system::become_root(&["--binary".as_ref(), headroom.as_ref()])?;
-    let run = |kind| measure(&Phase { headroom: &headroom, bursts: arguments.bursts, kind });
+    let request_steps = service::calibrate();
+    let run = |kind| {
+        measure(&Phase { headroom: &headroom, request_steps, bursts: arguments.bursts, kind })
+    };
     let metrics = Metrics {
         alone: run(Kind::Alone)?,
         lending: run(Kind::Lending)?,

@@ -61,6 +61,7 @@ const LENT_PAUSE: Duration = Duration::from_millis(950);
 pub(super) struct Phase<'a> {
     pub(super) headroom: &'a Path,
     pub(super) bursts: u32,
+    pub(super) request_steps: u64,
     pub(super) kind: Kind,
 }
 
@@ -167,7 +168,8 @@ impl Phase<'_> {
         let (every, burst) = (EVERY_MS.to_string(), BURST_MS.to_string());
         let task = ["--name", SERVICE, "--cpus", &cpus, "--memory", "256MiB", "--"];
         let program = [xtask, "demo-service", "--start", start, "--bursts", &bursts];
-        let times = ["--every-ms", &every, "--burst-ms", &burst];
+        let steps = self.request_steps.to_string();
+        let times = ["--request-steps", &steps, "--every-ms", &every, "--burst-ms", &burst];
         let service = cluster.run(&[&task[..], &program, &times].concat())?;
         stop::wait("the service to run", START_TIMEOUT, || {
             Ok(cluster.runs(SERVICE)?.then_some(()))

@@ -26,10 +26,13 @@ pub(crate) struct ServiceArguments {
     /// Length of a burst
     #[arg(long)]
     burst_ms: u64,
+    /// Number of multiplications in a request
+    #[arg(long)]
+    request_steps: u64,
 }
 
-/// A request is a chain of dependent multiplications that takes about 2 ms on a 2.5 GHz core.
-const REQUEST_STEPS: u64 = 1_500_000;
+/// On an idle CPU. A request that outlasts a time slice of the kernel would hide the waits that the demo is about.
+const REQUEST: Duration = Duration::from_millis(2);
 /// Pause between two requests during a burst.
 const FLOOD_PAUSE: Duration = Duration::from_micros(500);
 /// Pause between two requests outside bursts.
@@ -39,7 +42,7 @@ pub(crate) fn run(arguments: &ServiceArguments) -> anyhow::Result<()> {
     let threads = available_parallelism()?.get();
     let barrier = Barrier::new(threads);
     while !arguments.start.exists() {
-        trickle(Instant::now() + TRICKLE_PAUSE * 4);
+        trickle(Instant::now() + TRICKLE_PAUSE * 4, arguments.request_steps);
     }
     let start = Instant::now() + Duration::from_secs(1);
     scope(|scope| {
@@ -54,13 +57,15 @@ pub(crate) fn run(arguments: &ServiceArguments) -> anyhow::Result<()> {
 fn serve(arguments: &ServiceArguments, start: Instant, tells: bool, barrier: &Barrier) {
     for burst in 0..arguments.bursts {
         let begins = start + Duration::from_millis(arguments.every_ms) * burst;
-        trickle(begins);
+        trickle(begins, arguments.request_steps);
         let ends = begins + Duration::from_millis(arguments.burst_ms);
         let mut requests = Vec::new();
-        while Instant::now() < ends {
-            let asked = Instant::now();
-            request();
-            requests.push(asked.elapsed().as_nanos() as u64);
+        // A request counts from when it is due, so that the wait for a CPU is part of it.
+        let mut due = begins;
+        while due < ends {
+            request(arguments.request_steps);
+            requests.push(due.elapsed().as_nanos() as u64);
+            due = Instant::now() + FLOOD_PAUSE;
             sleep(FLOOD_PAUSE);
         }
         barrier.wait();
@@ -71,21 +76,33 @@ fn serve(arguments: &ServiceArguments, start: Instant, tells: bool, barrier: &Ba
             let _ = std::io::stdout().flush();
         }
     }
-    trickle(Instant::now() + Duration::from_secs(1));
+    trickle(Instant::now() + Duration::from_secs(1), arguments.request_steps);
 }
 
-fn trickle(until: Instant) {
+fn trickle(until: Instant, steps: u64) {
     while let Some(left) = until.checked_duration_since(Instant::now()).filter(|d| !d.is_zero()) {
         sleep(left.min(TRICKLE_PAUSE));
         if left > TRICKLE_PAUSE {
-            request();
+            request(steps);
         }
     }
 }
 
-fn request() {
+/// The steps that take [`REQUEST`] with this processor and this build.
+pub(super) fn calibrate() -> u64 {
+    const STEPS: u64 = 100_000;
+    let mut times: [Duration; 51] = std::array::from_fn(|_| {
+        let start = Instant::now();
+        request(STEPS);
+        start.elapsed()
+    });
+    times.sort_unstable();
+    (STEPS as f64 * REQUEST.div_duration_f64(times[times.len() / 2])) as u64
+}
+
+fn request(steps: u64) {
     let mut sum = 1_u64;
-    for step in 0..REQUEST_STEPS {
+    for step in 0..steps {
         sum = black_box(sum.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(step));
     }
     black_box(sum);
