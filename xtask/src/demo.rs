@@ -6,6 +6,7 @@
 //! Three phases of the real product on this machine, each with the same bursty service: alone, with
 //! lending, and with lending but no reclaim. Nothing is simulated: the metrics are the kernel's
 //! (eBPF, /proc/stat), the service's own clock, and the count of files that the batch job compressed.
+//! Where lending is not possible, `simulated.rs` takes over.
 
 mod batch;
 mod cluster;
@@ -14,7 +15,9 @@ mod failover;
 mod log;
 mod metrics;
 mod phase;
+mod rights;
 mod service;
+mod simulated;
 pub(crate) mod stop;
 mod up;
 
@@ -25,6 +28,7 @@ pub(crate) use up::terminate;
 
 use crate::{system, workspace};
 use anyhow::{Context as _, bail};
+use headroom_harness::namespaces;
 use metrics::Metrics;
 use phase::{Kind, Outcome, Phase};
 use std::{path::PathBuf, process::Stdio};
@@ -44,6 +48,9 @@ pub(crate) struct Arguments {
     /// Use this `headroom` binary instead of building one
     #[arg(long, value_name = "FILE", overrides_with = "binary")]
     binary: Option<PathBuf>,
+    /// Only print what this process lacks for lending
+    #[arg(long, hide = true)]
+    check: bool,
 }
 
 /// Longer demos.
@@ -62,9 +69,28 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
         Some(Other::Failover(arguments)) => return failover::run(arguments),
         None => {}
     }
+    if arguments.check {
+        println!("{}", rights::missing().unwrap_or_default());
+        return Ok(());
+    }
+    let missing = rights::missing();
+    if let Some(missing) = &missing {
+        eprintln!(
+            "Lending is not possible here: it {missing}.\nThe demo will run real tasks without limits, and show lending in the simulator."
+        );
+    }
     let headroom = arguments.binary.clone().map_or_else(|| build(&PROGRAMS), Ok)?;
+    if let Some(missing) = missing {
+        return simulated::run(&headroom, &missing, arguments.json);
+    }
     // After the build, whose files are to be the user's own.
     system::become_root(&["--binary".as_ref(), headroom.as_ref()])?;
+    namespaces::own_mounts();
+    namespaces::own_network();
+    namespaces::show_own_interfaces();
+    if let Some(missing) = rights::found_by_doctor(&headroom, "can_lend")? {
+        return simulated::run(&headroom, &missing, arguments.json);
+    }
     let request_steps = service::calibrate();
     let run = |kind| {
         measure(&Phase { headroom: &headroom, request_steps, bursts: arguments.bursts, kind })
@@ -97,9 +123,10 @@ fn measure(phase: &Phase<'_>) -> anyhow::Result<Outcome> {
     Ok(if second.others_cpus < first.others_cpus { second } else { first })
 }
 
-const PROGRAMS: [&str; 1] = ["--bin=headroom"];
+/// With an example among the targets, all crates have the features that the tests need.
+const PROGRAMS: [&str; 2] = ["--bin=headroom", "--example=failover"];
 
-/// Builds the product as `cargo build` does, so that neither builds anything for the other again. The agent
+/// Builds the product as the tests do, so that neither builds anything for the other again. The agent
 /// is quick enough without optimisation: it acts within microseconds, and waits are milliseconds.
 fn build(targets: &[&str]) -> anyhow::Result<PathBuf> {
     if workspace::find_program("cc").is_none() {
@@ -107,7 +134,7 @@ fn build(targets: &[&str]) -> anyhow::Result<PathBuf> {
     }
     eprintln!("building headroom: about 5 minutes on two cores, the first time");
     let status = workspace::cargo()
-        .arg("build")
+        .args(["build", "--profile=test"])
         .args(targets)
         .stdout(Stdio::null())
         .status()

@@ -43,6 +43,14 @@ pub fn wrapped(mut outer: Command, command: &Command) -> Command {
     outer
 }
 
+/// Has the kernel kill the child when the thread that starts it exits.
+pub fn die_with_parent(command: &mut Command) {
+    // SAFETY: prctl is safe between fork and exec, and allocates nothing.
+    unsafe {
+        command.pre_exec(|| set_pdeathsig(Signal::SIGKILL).map_err(io::Error::from));
+    }
+}
+
 /// A running child process. It is killed when this is dropped or the test's thread ends.
 #[derive(Debug)]
 pub struct Daemon {
@@ -63,10 +71,7 @@ impl Daemon {
     pub fn start_with(mut command: Command, out: &Path, err: &Path) -> Self {
         let file = |path| File::options().create(true).append(true).open(path).expect("a log");
         command.stdout(file(out)).stderr(file(err));
-        // SAFETY: prctl is safe between fork and exec, and allocates nothing.
-        unsafe {
-            command.pre_exec(|| set_pdeathsig(Signal::SIGKILL).map_err(io::Error::from));
-        }
+        die_with_parent(&mut command);
         let child = command.spawn().expect("started");
         Self { child, log: err.to_owned() }
     }

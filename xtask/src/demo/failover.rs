@@ -21,7 +21,7 @@ pub(super) struct Arguments {
 }
 
 pub(super) fn run(arguments: &Arguments) -> anyhow::Result<()> {
-    build(&[&PROGRAMS[..], &["--example=failover"]].concat())?;
+    build(&PROGRAMS)?;
     let programs = workspace::target().join("debug");
     let mut demo = Command::new(programs.join("examples/failover"));
     demo.env(workspace::PROGRAMS, workspace::programs()).args(arguments.json.then_some("--json"));

@@ -34,6 +34,21 @@ fn ms(ms: Option<f64>) -> Option<String> {
 }
 
 impl Metrics {
+    fn conclusion(&self) -> String {
+        let Outcome { lent_cpus, others_cpus, node_cpus, batch_part_of_idle, .. } = self.lending;
+        let [alone, lending, no_reclaim] = self.phases().map(|(_, of)| of.service_request_ms_p99);
+        match &self.lending.lending_reason {
+            _ if lent_cpus > 0.0 => format!(
+                "The batch job got {:.0} % of the idle CPU time, and the service's p99 was {lending:.1} ms, against {alone:.1} ms alone and {no_reclaim:.1} ms without reclaim.",
+                batch_part_of_idle * 100.0
+            ),
+            Some(reason) => format!("Nothing was lent: {reason}."),
+            None => format!(
+                "Nothing was lent, while other processes used {others_cpus:.2} of {node_cpus:.0} CPUs."
+            ),
+        }
+    }
+
     fn phases(&self) -> [(&'static str, &Outcome); 3] {
         [("alone", &self.alone), ("lending", &self.lending), ("no reclaim", &self.no_reclaim)]
     }
@@ -60,13 +75,6 @@ impl fmt::Display for Metrics {
             writeln!(f)?;
         }
         writeln!(f)?;
-        if self.lending.lent_cpus == 0.0 {
-            writeln!(
-                f,
-                "Nothing could be lent: other processes used {:.2} of {:.0} CPUs. Try again when they have ended.",
-                self.lending.others_cpus, self.lending.node_cpus
-            )?;
-        }
         if self.phases().iter().any(|(_, outcome)| outcome.is_disturbed()) {
             writeln!(f, "* Other programs disturbed this phase, twice: do not quote its results.")?;
         }
@@ -75,6 +83,7 @@ impl fmt::Display for Metrics {
             "Measurement mode: {} (docs/concepts/measuring.md).",
             self.lending.measurement_mode
         )?;
-        self.lending.absences.iter().try_for_each(|absence| write!(f, "\n{absence}"))
+        self.lending.absences.iter().try_for_each(|absence| write!(f, "\n{absence}"))?;
+        write!(f, "\n\n{}", self.conclusion())
     }
 }

@@ -92,6 +92,8 @@ pub(super) struct Outcome {
     /// How the agent could measure (docs/concepts/measuring.md).
     pub(super) measurement_mode: String,
     pub(super) absences: Vec<String>,
+    /// Why the node did not lend at the end.
+    pub(super) lending_reason: Option<String>,
 }
 
 impl Outcome {
@@ -156,6 +158,10 @@ impl Phase<'_> {
             service_request_ms_p99: p99_ms(requests.copied().collect()),
             measurement_mode: agent["measurement_mode"].as_str().unwrap_or("?").to_owned(),
             absences: log::absences(&log),
+            lending_reason: agent["lending_reason"]
+                .as_str()
+                .filter(|it| !it.is_empty())
+                .map(str::to_owned),
         })
     }
 

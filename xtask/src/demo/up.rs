@@ -5,7 +5,7 @@ use anyhow::{Context as _, bail};
 use headroom_harness::{
     binaries, cgroups,
     cluster::{self, Settings},
-    daemon::Daemon,
+    daemon::{Daemon, die_with_parent},
     workspace::Workspace,
 };
 use nix::{
@@ -127,6 +127,7 @@ impl Cluster {
     pub(super) fn command(&self, arguments: &[&str]) -> Command {
         let mut command = self.running.command(arguments);
         command.process_group(0);
+        die_with_parent(&mut command);
         command
     }
 
