@@ -90,7 +90,9 @@ async fn answer(action: KeyAction, client: &Client) -> Popup {
             Ok(node) => {
                 let plain = Output { json: false, color: false, color_errors: false };
                 let title = format!("services on {}", node.hostname);
-                Popup::new(title, &owners::page(&[node], None, plain))
+                // The popup has a margin and a border on each side.
+                let columns = crate::table::room().map(|columns| columns.saturating_sub(6));
+                Popup::new(title, &owners::page(&[node], columns, plain))
             }
             Err(failure) => Popup::failed(format!("services on {node}"), &failure),
         },
