@@ -8,6 +8,7 @@ import { Chart, type Curve } from "./chart";
 import { Failures } from "./failures";
 import { cpus, memory, number, plural, span, wait } from "./format";
 import { LendingSwitch } from "./lending_switch";
+import { OwnJobs } from "./own_jobs";
 import { Command, Name, Panel } from "./parts";
 import { link, toNode, toTask } from "./route";
 import type { Cluster, Reader, Series } from "./types";
@@ -156,13 +157,30 @@ function LastDay({ step }: { step: number }): JSX.Element {
   );
 }
 
+function Lendable({ cluster }: { cluster: Cluster }): JSX.Element {
+  const of = (kind: string) => cluster.bars.find((bar) => bar.kind === kind)?.lendable ?? 0;
+  return <Panel title="What can you borrow now?" verdict={`${cpus(of("cpus"))} CPUs and ${memory(of("memory_mib"))} of memory.`} />;
+}
+
 export function ClusterView({ cluster, reader }: { cluster: Cluster; reader: Reader | null }): JSX.Element {
+  // Operators look for problems first, and others for their own work.
+  const borrower = reader && !reader.may_switch && reader.user;
+  const problems = (
+    <div class={borrower ? "panels" : "panels first"}>
+      <Failures step={cluster.step} />
+      <Unhealthy cluster={cluster} />
+    </div>
+  );
   return (
     <>
-      <div class="panels first">
-        <Failures step={cluster.step} />
-        <Unhealthy cluster={cluster} />
-      </div>
+      {borrower ? (
+        <div class="panels two first">
+          <OwnJobs user={borrower} step={cluster.step} />
+          <Lendable cluster={cluster} />
+        </div>
+      ) : (
+        problems
+      )}
       <div class="top">
         <Summary cluster={cluster} />
         <LendingSwitch cluster={cluster} reader={reader} />
@@ -173,6 +191,7 @@ export function ClusterView({ cluster, reader }: { cluster: Cluster; reader: Rea
         <Owners cluster={cluster} />
         <Waiting cluster={cluster} />
       </div>
+      {borrower && problems}
       <Command>headroom status</Command>
     </>
   );

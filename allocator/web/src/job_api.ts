@@ -71,7 +71,9 @@ export const word = (value: string): string =>
   value
     .replace(/^(JOB_STATE|JOB_KIND|TASK_STATE|GUARD_RESOURCE|REASON)_/, "")
     .replaceAll("_", " ")
-    .toLowerCase();
+    .toLowerCase()
+    // The API has this reason whoever has asked for the kill.
+    .replace("killed by operator", "cancelled");
 
 export const isFinished = (job: Job): boolean => job.finished_ms !== undefined;
 

@@ -82,7 +82,7 @@ export function NodeView({ id, reader, step }: { id: string; reader: Reader | nu
       {tasks.data && tasks.data.total > 0 ? (
         <TaskTable tasks={tasks.data.rows} params={{ node: id, sort: "used_cpus" }} hasNode={false} />
       ) : (
-        <p class="none">{tasks.fault ?? "No task runs here."}</p>
+        <p class="none">{tasks.fault ?? (tasks.data ? "No task runs here." : "Loading")}</p>
       )}
       {tasks.data && tasks.data.total > tasks.data.rows.length && (
         <p>

@@ -86,7 +86,7 @@ async function search(url: string, tell: (change: (before: Text) => Text) => voi
 }
 
 function Stream({ source, file, wanted, follows }: { source: Source; file: string; wanted: string; follows: boolean }): JSX.Element {
-  const [shown, setShown] = useState<Text>({ text: "", isCut: false, note: "" });
+  const [shown, setShown] = useState<Text>({ text: "", isCut: false, note: "loading" });
   const box = useRef<HTMLPreElement>(null);
   const isAtEnd = useRef(true);
   const url = wanted ? `${fileUrl("search", source, file)}&search=${encodeURIComponent(wanted)}` : follows && fileUrl("output", source, file);

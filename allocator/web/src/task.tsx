@@ -91,11 +91,12 @@ function Uses({ task }: { task: TaskRow }): JSX.Element {
 function Facts({ data }: { data: Answer }): JSX.Element {
   const { row, job, record } = data;
   const user = (row && data.user) || job?.user;
+  const role = row?.role ?? job?.role ?? "*";
   const ports = row ? data.ports.map(([first, last]) => (first === last ? first : `${first}–${last}`)) : [];
   return (
     <p class="facts">
       <Tag>{record ? word(record.state) : (row?.state ?? "")}</Tag>
-      {row?.is_lent && <span class="tag green">lent</span>}
+      {job?.cancelled_by && record && word(record.state) === "cancelled" && ` by ${job.cancelled_by}`}
       {row?.state === "running" && ` for ${span(row.age_ms)}`}
       {row?.node && (
         <>
@@ -105,17 +106,18 @@ function Facts({ data }: { data: Answer }): JSX.Element {
           </a>
         </>
       )}
-      {", of "}
+      {row?.is_lent && ", with lent resources"}
+      {". It belongs to "}
       {job ? (
         <a href={toJob(job.number)}>
-          job {job.number}, <Name>{job.name}</Name>
+          job {job.number} (<Name>{job.name}</Name>)
         </a>
       ) : (
         <Name>{row?.framework_name ?? ""}</Name>
       )}
-      , in role <Name>{row?.role ?? job?.role ?? ""}</Name>
-      {user && `, as user ${user}`}
-      {ports.length > 0 && `, with the ${ports.length > 1 ? "ports" : "port"} ${ports.join(", ")}`}
+      {user && ` of ${user}`}
+      {role !== "*" && `, in the role ${role}`}
+      {ports.length > 0 && `, and has the ${ports.length > 1 ? "ports" : "port"} ${ports.join(", ")}`}.
     </p>
   );
 }
@@ -193,7 +195,7 @@ function Waits({ task, beside }: { task: TaskRow; beside: TaskRow[] }): JSX.Elem
 
 function Outcome({ outcome }: { outcome: NonNullable<TaskDetails["outcome"]> }): JSX.Element {
   const { exit_code: code, signal, message: text, reason } = outcome;
-  const how = signal ? `killed by signal ${signal}` : code === null ? reason : `exit code ${code}`;
+  const how = signal ? `killed by signal ${signal}` : code === null ? word(reason) : `exit code ${code}`;
   return (
     <p class="outcome">
       {how}

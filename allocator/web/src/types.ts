@@ -18,6 +18,8 @@ export interface Bar {
 export interface Reader {
   build: string;
   who: string;
+  /** Whose jobs are the reader's own. Empty: nobody's. */
+  user: string;
   may_switch: boolean;
   may_drain: boolean;
   warning: string | null;

@@ -24,12 +24,12 @@ use tracing::info;
 /// How long a browser is signed in.
 const SESSION_S: u64 = 30 * 86_400;
 
-const BUTTON: &str = "<!doctype html><meta charset=utf-8><title>Headroom</title>\
-    <meta name=viewport content=\"width=device-width\">\
-    <form method=post><button autofocus>Sign in to Headroom</button></form>";
+const PAGE: &str = include_str!("sign_in.html");
+const GONE: &str =
+    "this invitation was used, or has expired; `headroom invite --person NAME` makes a new one";
 
 pub(crate) fn routes(driver: Driver, authority: &Authority) -> Router {
-    let page = get(|| async { Html(BUTTON) }).post(sign_in_browser);
+    let page = get(show_button).post(sign_in_browser);
     // A guest compares its key with the fingerprint in the invitation, before it sends the secret.
     let pem = authority.pem().unwrap_or_default();
     Router::new()
@@ -46,6 +46,22 @@ struct SignInRequest {
     fingerprint: Fingerprint,
 }
 
+fn invited_person(driver: &Driver, fingerprint: &str) -> Option<String> {
+    match &driver.access().find(fingerprint, 0)?.holder {
+        Holder::Guest { guest: Guest::Person(name), .. } => Some(name.clone()),
+        _ => None,
+    }
+}
+
+async fn show_button(State(driver): State<Driver>, Path(invitation): Path<String>) -> Html<String> {
+    let person = invited_person(&driver, &Fingerprint::of(invitation.as_bytes()).to_string());
+    let text = person.map_or_else(
+        || format!("You cannot sign in: {GONE}."),
+        |name| format!("This browser will be signed in as {name} for {} days.", SESSION_S / 86_400),
+    );
+    Html(PAGE.replace("TEXT", &text.replace('&', "&amp;").replace('<', "&lt;")))
+}
+
 /// Returns the person's name.
 async fn join(
     driver: &Driver,
@@ -58,11 +74,7 @@ async fn join(
     }
     let invitation = Fingerprint::of(request.invitation.as_bytes()).to_string();
     let (access, key) = (driver.access(), request.fingerprint.to_string());
-    let invited = access.find(&invitation, 0).map(|invited| invited.holder.clone());
-    let Some(Holder::Guest { guest: Guest::Person(name), .. }) = invited else {
-        let gone = "this invitation was used, or has expired; `headroom invite --person NAME` makes a new one";
-        return Err(refuse(StatusCode::GONE, gone));
-    };
+    let name = invited_person(driver, &invitation).ok_or_else(|| refuse(StatusCode::GONE, GONE))?;
     // The caller has not proved it, and must not replace the credential of somebody else.
     if access.credentials.contains_key(&key) || key == access.cluster {
         return Err(refuse(StatusCode::CONFLICT, "this fingerprint is taken; make a new secret"));

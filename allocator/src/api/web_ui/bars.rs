@@ -12,7 +12,6 @@ use serde::Serialize;
 const NOT_MEASURED: &str = "not measured";
 const NOT_YET: &str = "not yet known";
 const NO_FORECAST: &str = "no forecast";
-const NEVER_LENT: &str = "never lent";
 
 /// One resource of one node or of all.
 #[derive(Clone, Debug, Serialize)]
@@ -100,7 +99,7 @@ impl Sums {
 
     fn bar(&self, kind: usize) -> Bar {
         let units = |amounts: Amounts| amounts.units()[kind];
-        let is_lent = kind == CPUS || kind == MEMORY;
+        let has_forecast = kind == CPUS || kind == MEMORY;
         let by_lent = match self.lent.0[kind] {
             0 => Metric::Known(0.0),
             _ => self.used_by_lent[kind].metric(NOT_MEASURED),
@@ -118,8 +117,8 @@ impl Sums {
             reserved: units(self.reserved),
             used,
             used_by_lent: by_lent,
-            forecast: self.forecast[kind].metric(if is_lent { NOT_YET } else { NO_FORECAST }),
-            lent: Metric::of(is_lent.then(|| units(self.lent)), NEVER_LENT),
+            forecast: self.forecast[kind].metric(if has_forecast { NOT_YET } else { NO_FORECAST }),
+            lent: Metric::Known(units(self.lent)),
             lendable: units(self.lendable),
             measured_nodes: self.used[kind].count,
         }

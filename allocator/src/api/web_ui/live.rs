@@ -78,6 +78,8 @@ impl Live {
 struct Reader<'a> {
     build: &'static str,
     who: &'a str,
+    /// The owner of the reader's jobs.
+    user: String,
     /// May use the switch.
     may_switch: bool,
     may_drain: bool,
@@ -154,6 +156,7 @@ pub(super) async fn stream(
     let reader = Reader {
         build: bundle::hash(),
         who: &rights.who,
+        user: rights.viewer("").name,
         may_switch: rights.principal.may(SWITCH).is_ok(),
         may_drain: rights.principal.may(Action::Operate(Act::DrainAgents, Object::All)).is_ok(),
         warning: rights.warning(),
