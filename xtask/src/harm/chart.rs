@@ -4,11 +4,22 @@ use anyhow::{Context as _, Result, ensure};
 use serde_json::{Deserializer, Value};
 use std::io;
 
-use super::report::number;
+use super::{report::number, summary::Summary};
 
 /// The rows that are drawn, each with the resource that it is about.
 const ROWS: [(&str, &str); 4] =
     [("cpu-local", "CPU"), ("disk", "disk"), ("disk-wake", "disk, waking"), ("link", "network")];
+/// What the jobs do, for readers who do not know their names.
+const JOBS: [(&str, &str); 8] = [
+    ("build", "a compiler"),
+    ("compute", "sha256sum"),
+    ("direct", "direct writes"),
+    ("reader", "random reads"),
+    ("unpacker", "unpacking files"),
+    ("writer", "large writes"),
+    ("download", "a download"),
+    ("upload", "an upload"),
+];
 const WIDTH_PX: usize = 880;
 const TOP_PX: usize = 104;
 const ROW_PX: usize = 26;
@@ -37,27 +48,49 @@ pub(crate) fn run() -> Result<()> {
     Ok(())
 }
 
+fn is_same_case(one: &Value, other: &Value) -> bool {
+    ["row", "owner", "job"].iter().all(|key| one[key] == other[key])
+}
+
 fn cases(reports: &[Value]) -> Result<Vec<Case>> {
     let lines = || reports.iter().filter_map(|report| report["lines"].as_array()).flatten();
-    let median = |line: &Value, prefix: &str| {
-        let mut metrics = line["metrics"].as_array().into_iter().flatten();
-        let metric =
-            metrics.find(|it| it["name"].as_str().is_some_and(|name| name.starts_with(prefix)));
-        metric
-            .and_then(|it| it["median"].as_f64())
-            .with_context(|| format!("a measurement has failed: {}", line["failure"]))
+    // Of all rounds of this case in all reports.
+    let median = |case: &Value, prefix: &str| {
+        let mut rounds = Vec::new();
+        for line in lines()
+            .filter(|line| is_same_case(line, case) && line["contender"] == case["contender"])
+        {
+            let mut metrics = line["metrics"].as_array().into_iter().flatten();
+            let metric =
+                metrics.find(|it| it["name"].as_str().is_some_and(|name| name.starts_with(prefix)));
+            let metric = metric.filter(|it| it["median"].is_number());
+            let metric =
+                metric.with_context(|| format!("a measurement has failed: {}", line["failure"]))?;
+            // Reports of earlier releases have only the median.
+            let values = metric["values"]
+                .as_array()
+                .cloned()
+                .unwrap_or_else(|| vec![metric["median"].clone()]);
+            rounds.extend(values.iter().filter_map(Value::as_f64));
+        }
+        anyhow::Ok(Summary::of(rounds).median)
     };
-    let mut cases = Vec::new();
+    let mut cases: Vec<Case> = Vec::new();
     for (row, resource) in ROWS {
         for line in lines().filter(|line| line["row"] == row && line["contender"] == "balanced") {
-            let is_same =
-                |other: &&Value| ["row", "owner", "job"].iter().all(|key| other[key] == line[key]);
             // No priority applies to a link.
             let rival = if row == "link" { "cpu-only" } else { "chrt" };
-            let rival = lines().filter(is_same).find(|other| other["contender"] == rival);
+            let rival = lines()
+                .filter(|other| is_same_case(other, line))
+                .find(|other| other["contender"] == rival);
             let [owner, job] = ["owner", "job"].map(|key| line[key].as_str().unwrap_or_default());
+            let job = JOBS.iter().find(|it| it.0 == job).map_or(job, |it| it.1);
+            let label = format!("{resource}: {owner} beside {job}");
+            if cases.iter().any(|case| case.label == label) {
+                continue;
+            }
             cases.push(Case {
-                label: format!("{resource}: {owner} beside {job}"),
+                label,
                 ratio: median(line, "p99_ratio")?,
                 rival_ratio: rival.map(|rival| median(rival, "p99_ratio")).transpose()?,
                 job_percent: median(line, "job")?,
@@ -139,6 +172,10 @@ mod tests {
             line("b", "chrt", Some(100.0)),
         ];
         assert!(draw(&cases(&reports).unwrap()).contains("d='M390 104H620'"));
+        let mut repetition = reports[1].clone();
+        repetition["lines"][0]["metrics"][0]["values"] = json!([2.0, 3.0]);
+        let pooled = cases(&[reports[1].clone(), repetition]).unwrap();
+        assert_eq!((pooled.len(), pooled[0].ratio), (1, 2.0));
         assert!(cases(&[line("b", "balanced", None)]).is_err() && cases(&[]).is_err());
     }
 }

@@ -22,6 +22,8 @@ pub(super) struct Metric {
     pub(super) name: &'static str,
     #[serde(flatten)]
     pub(super) summary: Summary,
+    /// One for each round, so that the rounds of several runs can be pooled.
+    values: Vec<f64>,
     target: Option<Bound>,
     /// Whether the median is within the target.
     met: Option<bool>,
@@ -34,12 +36,13 @@ impl Metric {
         values: impl IntoIterator<Item = f64>,
         target: Option<Bound>,
     ) -> Self {
-        let summary = Summary::of(values);
+        let values = Vec::from_iter(values);
+        let summary = Summary::of(values.iter().copied());
         let met = target.map(|target| match target {
             Bound::AtMost(most) => summary.median <= most,
             Bound::AtLeast(least) => summary.median >= least,
         });
-        Self { name, summary, target, met }
+        Self { name, summary, values, target, met }
     }
 }
 
