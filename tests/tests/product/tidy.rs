@@ -23,7 +23,7 @@ const OURS: [(&str, &[&str]); 22] = [
     ("crates/agent-core", &["allocator-core"]),
     ("crates/allocator-core", &[]),
     ("crates/client", &["proto", "tls", "zookeeper"]),
-    ("crates/compose", &["allocator-core", "jobs", "proto"]),
+    ("crates/compose", &["allocator-core", "proto"]),
     ("crates/jobs", &["allocator-core"]),
     ("crates/server", &["allocator-core", "proto", "tls"]),
     ("crates/tls", &[]),
@@ -286,4 +286,43 @@ fn the_openapi_description_has_exactly_the_served_paths() {
     };
     assert!(paths(&description).contains("/v1/jobs"));
     assert_eq!(paths(&routes.concat()), paths(&description));
+}
+
+#[test]
+fn each_dependency_is_used() {
+    let sources = files(".rs");
+    let mut errors = Vec::new();
+    // The fuzz targets include sources of other crates.
+    for manifest in files("Cargo.toml").into_iter().filter(|it| !it.starts_with("tests/fuzz")) {
+        let package = manifest.parent().expect("a directory");
+        let code: String =
+            sources.iter().filter(|it| it.starts_with(package)).map(|it| read(it)).collect();
+        let names = ["[dependencies]", "[dev-dependencies]"]
+            .map(|it| dependencies(&read(&manifest), it))
+            .concat();
+        let is_used = |name: &&String| {
+            *name == "#" || code.contains(&format!("{}::", name.replace('-', "_")))
+        };
+        let unused = names.iter().filter(|name| !is_used(name));
+        errors.extend(unused.map(|name| format!("{}: nothing uses {name}", manifest.display())));
+    }
+    none(&errors);
+}
+
+/// `cargo xtask test` would not run them.
+#[test]
+fn there_are_no_doctests() {
+    let has_one = |path: &PathBuf| {
+        let text = read(path);
+        let fences = text
+            .lines()
+            .filter_map(|it| it.trim().strip_prefix("//")?.get(1..)?.strip_prefix(" ```"));
+        fences.step_by(2).any(|language| ["", "rust"].contains(&language))
+    };
+    none(&Vec::from_iter(
+        files(".rs")
+            .into_iter()
+            .filter(has_one)
+            .map(|it| format!("{}: make its example a test", it.display())),
+    ));
 }
