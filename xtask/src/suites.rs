@@ -3,6 +3,7 @@
 mod arm64;
 mod closed;
 mod compose;
+mod first_run;
 mod fuzz;
 pub(crate) mod java;
 mod lent;

@@ -4,8 +4,8 @@ use anyhow::Result;
 use clap::{ValueEnum, builder::PossibleValue};
 
 use super::{
-    arm64, closed, compose, fuzz, java, lent, mesos, ml, packages, product, prometheus, python,
-    server, slurm, sources, store, upgrade, web_ui, yarn,
+    arm64, closed, compose, first_run, fuzz, java, lent, mesos, ml, packages, product, prometheus,
+    python, server, slurm, sources, store, upgrade, web_ui, yarn,
 };
 use crate::{system::Tool, vm};
 use InRelease::{Alone, Covered, Parallel};
@@ -58,6 +58,8 @@ const QEMU_ARM: Tool = ("qemu-system-aarch64", "qemu-system-arm");
 pub(crate) const SUITES: &[Suite] = &[
     suite("sources", "checks the GitHub workflows, and the advisories of dependencies",
         sources::run, &[CONDA]),
+    suite("first-run", "runs the README's two commands on a clone, as root, as a user and in a container",
+        first_run::run, &[DEBOOTSTRAP, ("iptables-save", "iptables")]),
     suite("packages", "installs, upgrades and purges the packages while tasks run",
         packages::run, &[DEBOOTSTRAP]),
     suite("upgrade", "upgrades from the last release while its jobs run",
