@@ -33,6 +33,10 @@ impl Program {
         }
         program
     }
+
+    pub fn is_running(&mut self) -> bool {
+        matches!(self.child.try_wait(), Ok(None))
+    }
 }
 
 /// Replaces the empty cgroup of an earlier run that was killed together with its guard.

@@ -34,6 +34,8 @@ pub struct ReferenceCluster {
     pub allocator: Machine,
     pub nodes: [Machine; 2],
     pub claimed_cpus: u32,
+    /// For the nodes that join later; see [`DEFAULT_NODES`].
+    pub has_default_nodes: bool,
     /// Lines of `allocator.toml` for its next start.
     pub allocator_settings: String,
     _shared: Workspace,
@@ -71,6 +73,7 @@ impl ReferenceCluster {
             allocator,
             nodes: [node1, node2],
             claimed_cpus: 64,
+            has_default_nodes: std::env::var_os(DEFAULT_NODES).is_some(),
             allocator_settings: String::new(),
             _shared: shared,
             network,
@@ -173,9 +176,9 @@ impl ReferenceCluster {
                 self.join_line("--lend-only")
             ));
         }
-        let beside_others = match std::env::var_os(DEFAULT_NODES) {
-            Some(_) => String::new(),
-            None => format!("cpus = {}.0\nreclaim = 'off'\n", self.claimed_cpus),
+        let beside_others = match self.has_default_nodes {
+            true => String::new(),
+            false => format!("cpus = {}.0\nreclaim = 'off'\n", self.claimed_cpus),
         };
         root.write_file("agent.toml", &format!("{beside_others}{settings}\n"));
         let line = format!(

@@ -242,3 +242,13 @@ fn errors_in_memory_data_are_reported_or_counted() {
     let memory = some.memory.expect("one task has memory");
     assert_eq!((some.jobs, memory.node, some.repairs.samples_left_out), (2, 9.0, 2));
 }
+
+#[test]
+fn the_built_in_example_shows_the_gain_of_lending() {
+    let [off, on] =
+        [headroom_sim::schedule::Switch::Off, headroom_sim::schedule::Switch::On].map(|reclaim| {
+            simulate(&Arguments { reclaim, ..parse(&["--bound-slot=0s"]) }, false).expect("a run")
+        });
+    assert!(off.lent_cpu_hours == 0.0 && on.lent_cpu_hours > 0.0);
+    assert!(on.delay.expect("jobs").mean_s * 4.0 < off.delay.expect("jobs").mean_s);
+}

@@ -3,6 +3,7 @@
 mod bad_nodes;
 mod checkpoints;
 mod credentials;
+mod defaults;
 mod files;
 mod guard;
 mod homes;
@@ -13,6 +14,7 @@ mod pipelines;
 mod published;
 mod python_client;
 mod results;
+mod serial;
 mod several_nodes;
 mod store;
 mod sweeps;

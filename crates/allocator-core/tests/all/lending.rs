@@ -759,3 +759,46 @@ fn the_calm_node_is_offered_first_and_work_since_a_checkpoint_counts_as_lost() {
         assert!((cluster.machine.state().ledger.lost_cpus - 6.0).abs() < 1e-9);
     }
 }
+
+#[test]
+fn only_a_guaranteed_node_that_is_away_or_lost_keeps_lending_from_being_the_default() {
+    use headroom_allocator_core::record::Record;
+    assert!(!Cluster::new().machine.state().only_lends());
+    for lends_only in [false, true] {
+        let mut cluster = Cluster::new();
+        let hello = |lends_only| {
+            let total = Amounts::of(4_000, 4_096_000).into();
+            Command::AgentHello(AgentHello {
+                hostname: "n".into(),
+                instance: "i".into(),
+                total,
+                lends_only,
+                ..Default::default()
+            })
+        };
+        let mut effects = cluster.apply(hello(!lends_only));
+        let agent = cluster.machine.state().agents.iter().next().unwrap().id;
+        effects.extend(cluster.apply(Command::AgentGone(agent)));
+        effects.extend(cluster.apply(hello(lends_only)));
+        // The first allocator after this one declares the node lost.
+        for lost in [0, 1] {
+            assert_eq!(cluster.machine.state().only_lends(), lends_only);
+            let mut stored = std::collections::BTreeMap::new();
+            for effect in &effects {
+                if let Effect::Persist(record) = effect {
+                    stored.insert(record.key(), record.value());
+                }
+            }
+            let records = stored
+                .into_iter()
+                .filter_map(|(key, value)| Some(Record::read(&key, &value?).unwrap()));
+            cluster = Cluster::new();
+            cluster.machine.restore(cluster.now, records).unwrap();
+            let state = cluster.machine.state();
+            assert_eq!((state.lost.len(), state.only_lends()), (lost, lends_only));
+            assert!(state.lost.values().all(|known| known.hostname == "n"));
+            cluster.now = cluster.now + Duration::from_secs(3_600);
+            effects.extend(cluster.apply(Command::Step));
+        }
+    }
+}

@@ -1,0 +1,79 @@
+//! `headroom down` removes what `headroom up` has made, and nothing else.
+
+use std::{fs, path::Path};
+
+use headroom_tests::{Cluster, Docker, Done, IMAGE, Settings, SmallDisk, can_run, wait_until};
+
+fn down(cluster: &Cluster, flags: &[&str]) -> Done {
+    let state = cluster.workspace.state();
+    cluster.headroom(&[&["down", "--state-dir", &state.to_string_lossy()], flags].concat())
+}
+
+fn assert_refused(done: &Done, words: &str) {
+    assert!(done.code != 0 && done.err.contains(words), "{done:?}");
+}
+
+#[test]
+fn it_asks_and_then_removes_tasks_cgroups_and_only_its_own_files() {
+    let Some(mut cluster) = Cluster::quick() else { return };
+    cluster.expect_success(&["run", "-d", "-n", "web", "--restart", "sleep", "1000"]);
+    let state = cluster.workspace.state();
+    assert_refused(&down(&cluster, &[]), "This kills 1 task,");
+    let disk = SmallDisk::mount(state.join("agent/my disk"), 1);
+    assert_refused(&down(&cluster, &["--yes"]), "my disk");
+    drop(disk);
+    assert_eq!(cluster.task("web")["state"], "running");
+
+    assert_eq!(down(&cluster, &["--keep-data", "--json"]).json()["killed_tasks"], 1);
+    assert!(cluster.workspace.cgroups.parent_dirs().is_empty());
+    cluster.restart_up(&Settings::quick());
+    let pids = &cluster.task_pids() | &cluster.workspace.cgroups.supervisors();
+
+    // As after Ctrl-C or a crash, only the tasks are left.
+    cluster.kill_allocator();
+    fs::write(state.join("notes"), "mine").expect("a file");
+    for _ in 0..2 {
+        let done = down(&cluster, &["--yes"]);
+        assert_eq!(done.code, 0, "{done:?}");
+    }
+    assert!(cluster.workspace.cgroups.parent_dirs().is_empty());
+    wait_until("all are reaped", || {
+        pids.iter().all(|pid| !Path::new(&format!("/proc/{pid}")).exists())
+    });
+    let left = fs::read_dir(&state).expect("a directory").flatten().map(|it| it.file_name());
+    assert_eq!(Vec::from_iter(left), ["notes"]);
+}
+
+#[test]
+fn it_removes_containers() {
+    let Some(docker) = can_run().then(|| Docker::start(&[])).flatten() else { return };
+    let cluster = Cluster::up(&docker.settings(Settings::quick()));
+    let script = "trap exit TERM; while sleep 0.1; do :; done";
+    cluster.expect_success(&["run", "-d", "--docker", IMAGE, "--", "sh", "-c", script]);
+    let done = down(&cluster, &["--yes"]);
+    assert_eq!((done.code, docker.containers()), (0, Vec::new()), "{done:?}");
+    assert!(cluster.workspace.cgroups.parent_dirs().is_empty());
+}
+
+#[test]
+fn it_leaves_separate_daemons_alone() {
+    if !can_run() {
+        return;
+    }
+    let cluster = Cluster::start_separately(&Settings::quick());
+    assert_refused(&down(&cluster, &["--yes"]), "systemctl");
+    cluster.expect_success(&["run", "true"]);
+}
+
+/// This one needs no root.
+#[test]
+fn it_finishes_what_an_interrupted_one_has_left() {
+    let cluster = Cluster::up(&Settings::quick());
+    cluster.expect_success(&["run", "-d", "-c", "0.1", "sleep", "1000"]);
+    assert_eq!(down(&cluster, &["--keep-data", "--json"]).json()["killed_tasks"], 1);
+    let state = cluster.workspace.state();
+    fs::create_dir(state.join(".headroom-down")).expect("a directory");
+    fs::rename(state.join("agent"), state.join(".headroom-down/half")).expect("moved");
+    let done = down(&cluster, &["--yes"]);
+    assert!(done.code == 0 && !state.exists(), "{done:?}");
+}
