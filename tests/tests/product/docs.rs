@@ -7,7 +7,10 @@
 use headroom_test_support::{copy_program, write_script};
 use std::{
     fs::{self, File},
-    os::unix::{fs::symlink, process::CommandExt as _},
+    os::unix::{
+        fs::{chown, symlink},
+        process::CommandExt as _,
+    },
     path::{Path, PathBuf},
     process::{Child, Command},
     thread::sleep,
@@ -32,9 +35,16 @@ const TIMEOUT: Duration = Duration::from_secs(900);
 /// The cluster of a document that does not start one itself, and how it is known to be there.
 const UP: &str = "headroom up --allocator-config ../allocator.toml --agent-config ../agent.toml";
 const CONNECTED: &str = "until headroom status --json 2> /dev/null | grep '\"connected\": *true' > /dev/null; do sleep 0.1; done";
-/// The first page: what follows the daemon's start there needs no rights. Other pages are for root.
 const README: &str = "README.md";
-const AS_USER: &str = "HOME=/ setpriv --reuid 65534 --regid 65534 --clear-groups bash -eo pipefail";
+/// An ordinary user types these pages, except for the lines with `sudo`. Other pages are for root.
+const OF_USERS: [&str; 5] = [
+    README,
+    "docs/guides/adding-nodes.md",
+    "docs/guides/first-job.md",
+    "docs/guides/idle-servers.md",
+    "docs/guides/writing-a-framework.md",
+];
+const NOBODY: u32 = 65_534;
 /// How many blocks are not run. Whoever adds one gives its reason there and counts it here.
 const NOT_RUN: usize = 39;
 
@@ -109,13 +119,27 @@ fn script(document: &str, blocks: &[Block]) -> String {
         script += &format!("echo '### {document}:{}'\n", block.line);
         if block.keeps_running() {
             script += &format!("{{\n{}}} &\n{CONNECTED}\n", block.text);
-        } else if document == README {
-            script += &format!("{AS_USER} <<'END'\n{}END\n", block.text);
+        } else if OF_USERS.contains(&document) {
+            script += &as_user(&block.text);
         } else {
             script += &block.text;
         }
     }
     script
+}
+
+fn as_user(lines: &str) -> String {
+    let shell = format!(
+        "HOME=/ setpriv --reuid {NOBODY} --regid {NOBODY} --clear-groups bash -eo pipefail <<'END'"
+    );
+    let line = |line: &str| {
+        if line.starts_with("sudo ") {
+            format!("END\n{line}\n{shell}\n")
+        } else {
+            format!("{line}\n")
+        }
+    };
+    format!("{shell}\n{}END\n", String::from_iter(lines.lines().map(line)))
 }
 
 /// Gives this thread, and what it starts, its own loopback device and host name: the documents
@@ -148,6 +172,9 @@ fn run(document: &str, agent_settings: &str) {
     // A reader has a clone, and has built it. The documents use only the clone's examples.
     let clone = workspace.path().join("clone");
     fs::create_dir(&clone).expect("a directory");
+    if OF_USERS.contains(&document) {
+        chown(&clone, Some(NOBODY), None).expect("an owner");
+    }
     symlink(root().join("target"), clone.join("target")).expect("a link");
     // The real clone may be closed to other users.
     let copied = Command::new("cp").arg("-r").args([&root().join("examples"), &clone]).status();
@@ -223,6 +250,7 @@ documents! {
     first_job: "docs/guides/first-job.md",
     gangs: "docs/guides/gangs-and-mpi.md",
     gpus: "docs/guides/gpus.md",
+    how_it_works: "docs/concepts/how-it-works.md",
     idle_servers: "docs/guides/idle-servers.md",
     install: "docs/guides/install.md",
     job_api: "docs/reference/job-api.md",
@@ -284,7 +312,7 @@ fn framework_on_lent_servers() {
     };
     cluster.join(0, "");
     let [operator, author] = &blocks(FRAMEWORK)[..] else { panic!("{FRAMEWORK} has other blocks") };
-    cluster.operator().out(&operator.text);
+    cluster.operator().out(&operator.text.replace("sudo ", ""));
     let files = cluster.operator().out("tar c token.json cluster.pem | base64 -w 0");
     let output = cluster.laptop.shell("ann").out(&format!(
         "echo {files} | base64 -d | tar x; ln -s /mnt/examples; export HEADROOM_ADDRESS={}\n{}",
