@@ -5,7 +5,7 @@ mod tips;
 use std::ffi::OsString;
 use std::fmt::Write as _;
 
-use clap::{Command, CommandFactory as _, FromArgMatches as _};
+use clap::{Command, CommandFactory as _, FromArgMatches as _, Parser as _};
 
 use crate::Cli;
 
@@ -105,6 +105,11 @@ const NAMES: usize = 13;
 
 /// Parses a command line. Its first argument is the program's name.
 pub(crate) fn parse(arguments: Vec<OsString>) -> Cli {
+    // Most command lines need no help page, and preparing it would double the time of a start.
+    Cli::try_parse_from(&arguments).unwrap_or_else(|_| parse_with_help(arguments))
+}
+
+fn parse_with_help(arguments: Vec<OsString>) -> Cli {
     let mut command = with_groups(Cli::command());
     if arguments.iter().find(|it| *it == "-h" || *it == "--help").is_some_and(|it| it == "-h") {
         command = command.mut_subcommand("run", |run| run.override_help(RUN_SUMMARY));
