@@ -25,6 +25,7 @@ pub(crate) const MAGIC: u16 = 0xeb9f;
 pub(crate) const HEADER_BYTES: usize = 24;
 const TYPE_BYTES: usize = 12;
 const MEMBER_BYTES: usize = 12;
+const BUCKETS: usize = 1_024;
 
 const KIND_PTR: u32 = 2;
 pub(crate) const KIND_STRUCT: u32 = 4;
@@ -62,8 +63,8 @@ pub struct KernelBtf {
     strings: usize,
     /// Byte offset of each type. The first entry is type 1.
     types: Vec<u32>,
-    /// Those of them that are structs, a tenth of all.
-    structs: Vec<u32>,
+    /// The IDs of structs and typedefs, a tenth of all, in buckets by [`bucket`] of their names.
+    named: Vec<Vec<u32>>,
 }
 
 /// The fixed part of a type's description.
@@ -106,7 +107,7 @@ impl KernelBtf {
         if end > bytes.len() || strings + word(20)? as usize > bytes.len() {
             return Err(BtfError::Damaged { at: bytes.len() });
         }
-        let mut btf = Self { bytes, strings, types: Vec::new(), structs: Vec::new() };
+        let mut btf = Self { bytes, strings, types: Vec::new(), named: vec![Vec::new(); BUCKETS] };
         let mut at = first;
         while at < end {
             let info = btf.read_type(at)?;
@@ -115,8 +116,9 @@ impl KernelBtf {
                 return Err(BtfError::Damaged { at });
             }
             btf.types.push(at as u32);
-            if info.kind == KIND_STRUCT {
-                btf.structs.push(at as u32);
+            if matches!(info.kind, KIND_STRUCT | KIND_TYPEDEF) {
+                let name = btf.bytes.get(strings + info.name as usize..).unwrap_or_default();
+                btf.named[bucket(name)].push(btf.types.len() as u32);
             }
             at += TYPE_BYTES + tail;
         }
@@ -129,11 +131,7 @@ impl KernelBtf {
         let (name, path) =
             field.split_once('.').ok_or_else(|| BtfError::Missing { field: field.to_owned() })?;
         let mut found: Option<u32> = None;
-        for &at in &self.structs {
-            let info = self.read_type(at as usize)?;
-            if !self.name_is(info.name, name) {
-                continue;
-            }
+        for (_, info) in self.find(KIND_STRUCT, name) {
             // Drivers reuse struct names, so a struct without the field is ignored.
             let Some(bits) = self.find_in(&info, path, 0)? else { continue };
             match found {
@@ -177,13 +175,15 @@ impl KernelBtf {
     /// Type ID of a tracepoint.
     pub fn tracepoint_type(&self, tracepoint: &str) -> Result<u32, BtfError> {
         let name = format!("btf_trace_{tracepoint}");
-        for (index, &at) in self.types.iter().enumerate() {
-            let info = self.read_type(at as usize)?;
-            if info.kind == KIND_TYPEDEF && self.name_is(info.name, &name) {
-                return Ok(index as u32 + 1);
-            }
-        }
-        Err(BtfError::Missing { field: name })
+        let found = self.find(KIND_TYPEDEF, &name).next();
+        found.map(|(id, _)| id).ok_or(BtfError::Missing { field: name })
+    }
+
+    /// The structs or typedefs of this name, with their IDs.
+    fn find(&self, kind: u32, name: &str) -> impl Iterator<Item = (u32, Type)> {
+        let ids = self.named[bucket(name.as_bytes())].iter();
+        let types = ids.filter_map(|&id| Some((id, self.type_by_id(id).ok()?)));
+        types.filter(move |(_, info)| info.kind == kind && self.name_is(info.name, name))
     }
 
     /// The bit offset of a field inside a struct or union. `None` if there is no such field.
@@ -237,14 +237,19 @@ impl KernelBtf {
     }
 
     fn read_type(&self, at: usize) -> Result<Type, BtfError> {
-        let info = self.word(at + 4)?;
+        // One bounds check, because a start reads every type.
+        let Some(&[a, b, c, d, e, f, g, h, i, j, k, l]) = self.bytes.get(at..at + TYPE_BYTES)
+        else {
+            return Err(BtfError::Damaged { at });
+        };
+        let info = u32::from_ne_bytes([e, f, g, h]);
         Ok(Type {
             at,
-            name: self.word(at)?,
+            name: u32::from_ne_bytes([a, b, c, d]),
             kind: (info >> 24) & 0x1f,
             count: (info & 0xffff) as usize,
             flag: info >> 31 == 1,
-            target: self.word(at + 8)?,
+            target: u32::from_ne_bytes([i, j, k, l]),
         })
     }
 
@@ -256,6 +261,17 @@ impl KernelBtf {
         let start = self.strings + offset as usize;
         let end = start + name.len();
         self.bytes.get(start..end) == Some(name.as_bytes()) && self.bytes.get(end) == Some(&0)
+    }
+}
+
+/// By the first two letters of a name, which may end with a NUL.
+fn bucket(name: &[u8]) -> usize {
+    match *name {
+        [first, second, ..] if first != 0 => {
+            (usize::from(first) * 31 + usize::from(second)) % BUCKETS
+        }
+        [first, ..] => usize::from(first) * 31 % BUCKETS,
+        [] => 0,
     }
 }
 
