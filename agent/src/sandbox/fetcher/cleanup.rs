@@ -65,6 +65,9 @@ pub fn remove_copies(uri: &Uri, input: &File, sandbox: &OwnedFd) -> io::Result<(
     Ok(())
 }
 
+/// A file with more holes goes with its sandbox: comparing would read them all, and removing them frees nothing.
+const MAX_HOLE_BYTES: i64 = 4 << 30;
+
 /// A file that still has the modification time of an input. After `mv` or `cp -p`, so has one with other content.
 struct Candidate {
     parent: OwnedFd,
@@ -85,6 +88,7 @@ impl Candidate {
         if found.st_mode & SFlag::S_IFMT.bits() != SFlag::S_IFREG.bits()
             || found.st_mtime_nsec != 0
             || u64::try_from(found.st_mtime) != Ok(modified_s)
+            || found.st_size - found.st_blocks * 512 > MAX_HOLE_BYTES
         {
             return None;
         }
