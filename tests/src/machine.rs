@@ -160,8 +160,7 @@ impl Shell<'_> {
     /// Repeats a line until it succeeds.
     #[track_caller]
     pub fn until(&self, line: &str) {
-        // The pause leaves the CPUs to lent work.
-        if !wait_or(|| self.run(&format!("sleep 0.2; {line}")).code == 0) {
+        if !wait_or(|| self.run(line).code == 0) {
             self.out(line);
         }
     }

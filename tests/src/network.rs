@@ -58,31 +58,30 @@ impl Network {
     #[must_use]
     pub fn new(hosts: u8) -> Self {
         own_network();
-        for link in [Link::Ensemble, Link::Agents] {
-            ip(&["link", "add", link.switch(), "type", "bridge"]);
-            let address = format!("{}/24", link.address(0));
-            ip(&["address", "add", &address, "dev", link.switch()]);
-            ip(&["link", "set", link.switch(), "up"]);
-        }
         let network = Self { hosts: (0..hosts).map(|_| new_host()).collect() };
-        for host in 0..usize::from(hosts) {
-            for link in [Link::Ensemble, Link::Agents] {
-                network.connect(host, link);
+        let configure = |device, address| {
+            format!("address add {address}/24 dev {device}\nlink set {device} up\n")
+        };
+        let links = [Link::Ensemble, Link::Agents];
+        let mut lines = String::new();
+        for link in links {
+            let switch = link.switch();
+            lines +=
+                &format!("link add {switch} type bridge\n{}", configure(switch, link.address(0)));
+            for host in 0..usize::from(hosts) {
+                lines += &format!(
+                    "link add {} master {switch} up type veth peer name {switch} netns {}\n",
+                    port(host, link),
+                    network.space(host).display()
+                );
             }
         }
+        ip_batch(&lines);
+        for host in 0..usize::from(hosts) {
+            let lines = links.map(|link| configure(link.switch(), network.address(host, link)));
+            network.there(host, || ip_batch(&lines.concat()));
+        }
         network
-    }
-
-    fn connect(&self, host: usize, link: Link) {
-        let (port, device) = (port(host, link), link.switch());
-        let space = self.space(host).display().to_string();
-        let peer = ["type", "veth", "peer", "name", device, "netns", &space];
-        ip(&[&["link", "add", &port][..], &peer].concat());
-        ip(&["link", "set", &port, "up"]);
-        let address = format!("{}/24", self.address(host, link));
-        self.ip_on(host, &["address", "add", &address, "dev", device]);
-        self.ip_on(host, &["link", "set", device, "up"]);
-        self.heal(host, link);
     }
 
     /// The address of a host.
@@ -172,6 +171,12 @@ fn ip(arguments: &[&str]) {
     let mut command = Command::new("ip");
     command.args(arguments);
     succeed(command);
+}
+
+fn ip_batch(lines: &str) {
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    std::fs::write(&file, lines).expect("written");
+    ip(&["-batch", &file.path().to_string_lossy()]);
 }
 
 fn succeed(mut command: Command) {

@@ -141,6 +141,12 @@ impl ZooKeeper {
     pub fn start_member(&mut self, member: usize) {
         let Member { dir, server, .. } = &mut self.members[member];
         let mut java = Command::new("java");
+        // Most of its time is the start, which this shortens.
+        java.args([
+            "-XX:+UnlockDiagnosticVMOptions",
+            "-XX:-BytecodeVerificationRemote",
+            "-XX:-UsePerfData",
+        ]);
         java.args(["-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp"]);
         java.arg(classes());
         java.arg(format!("-Dzookeeper.forceSync={}", if self.is_durable { "yes" } else { "no" }));

@@ -8,19 +8,22 @@ use std::{
 /// Much longer than any step of a test takes, also on a busy machine.
 pub const LONG: Duration = Duration::from_secs(180);
 pub const PAUSE: Duration = Duration::from_millis(20);
-/// Most polls start a binary, which takes a CPU for 20 ms. A long wait must leave the CPUs to the other tests.
-const MAX_PAUSE: Duration = Duration::from_millis(100);
+const MAX_PAUSE: Duration = Duration::from_millis(400);
 
 /// Polls until `is_so` holds. Returns false if it does not within [`LONG`].
 pub fn wait_or(mut is_so: impl FnMut() -> bool) -> bool {
     let began = Instant::now();
-    while !is_so() {
-        if began.elapsed() > LONG {
+    loop {
+        let poll = Instant::now();
+        if is_so() {
+            return true;
+        } else if began.elapsed() > LONG {
             return false;
         }
-        sleep((began.elapsed() / 10).clamp(PAUSE, MAX_PAUSE));
+        // Most polls start a binary. They must leave the CPUs to what they wait for.
+        let pause = (began.elapsed() / 10).clamp(PAUSE / 4, PAUSE * 5);
+        sleep(pause.max(poll.elapsed() * 4).min(MAX_PAUSE));
     }
-    true
 }
 
 /// Polls until `poll` returns a value.

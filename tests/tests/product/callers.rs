@@ -1,7 +1,7 @@
 //! Who may do what on one machine, without any setting: root operates the cluster, and everybody
 //! else runs and ends tasks as themselves.
 
-use headroom_test_support::copy_program;
+use headroom_test_support::link_program;
 use headroom_tests::{Cluster, Done, LONG, MesosFramework, Settings, Started, can_run, program};
 use nix::unistd::{Uid, setfsuid};
 use serde_json::json;
@@ -27,7 +27,7 @@ impl<'a> Person<'a> {
     fn at(cluster: &'a Cluster) -> Self {
         // The build's own folder may be closed to others.
         let program = cluster.workspace.path().join("headroom");
-        copy_program(headroom_tests::program("headroom").get_program(), &program);
+        link_program(headroom_tests::program("headroom").get_program(), &program);
         Self { cluster, program }
     }
 

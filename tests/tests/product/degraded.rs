@@ -1,6 +1,6 @@
 //! Headroom keeps working without root, eBPF, io_uring or disk space, and reports what it lacks.
 
-use headroom_test_support::{copy_program, skip};
+use headroom_test_support::{link_program, skip};
 use std::{
     fs,
     os::unix::fs::{chown, symlink},
@@ -29,7 +29,7 @@ fn without_root_tasks_run_unmeasured_and_the_agent_says_so() {
     let workspace = Workspace::new();
     // The user nobody can't read the build directory.
     let copy = workspace.path().join("headroom");
-    copy_program(program("headroom").get_program(), &copy);
+    link_program(program("headroom").get_program(), &copy);
     let state = workspace.path().join("nobody");
     fs::create_dir(&state).expect("a directory");
     chown(&state, Some(nobody.uid.as_raw()), Some(nobody.gid.as_raw())).expect("given away");

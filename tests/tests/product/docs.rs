@@ -4,7 +4,7 @@
 //! An HTML comment in the line above a block, which readers do not see, changes that:
 //! `<!-- not run: REASON -->`, or `<!-- keeps running -->` for a daemon in a second terminal.
 
-use headroom_test_support::{copy_program, write_script};
+use headroom_test_support::{link_program, write_script};
 use std::{
     fs::{self, File},
     os::unix::{
@@ -34,7 +34,7 @@ const NODE: &str = "node7";
 const TIMEOUT: Duration = Duration::from_secs(900);
 /// The cluster of a document that does not start one itself, and how it is known to be there.
 const UP: &str = "headroom up --allocator-config ../allocator.toml --agent-config ../agent.toml";
-const CONNECTED: &str = "until headroom status --json 2> /dev/null | grep '\"connected\": *true' > /dev/null; do sleep 0.1; done";
+const CONNECTED: &str = "until headroom status --json 2> /dev/null | grep '\"connected\": *true' > /dev/null; do sleep 0.3; done";
 const README: &str = "README.md";
 /// An ordinary user types these pages, except for the lines with `sudo`. Other pages are for root.
 const OF_USERS: [&str; 5] = [
@@ -207,7 +207,7 @@ fn path(workspace: &Workspace) -> String {
     let headroom = program("headroom");
     let headroom = Path::new(headroom.get_program());
     // The build's folder may be closed to other users, too.
-    copy_program(headroom, workspace.path().join("headroom"));
+    link_program(headroom, workspace.path().join("headroom"));
     let programs = headroom.parent().expect("a folder");
     let old = std::env::var("PATH").unwrap_or_default();
     format!("{}:{}:{old}", workspace.path().display(), programs.display())

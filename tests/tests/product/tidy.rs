@@ -254,10 +254,13 @@ fn value(expression: &str) -> Option<u64> {
 fn documented_bounds_are_those_of_the_code() {
     let sources = files(".rs").into_iter().filter(|path| !path.starts_with("tests"));
     let sources: Vec<_> = sources.map(|path| read(&path)).collect();
+    let constants = Vec::from_iter(
+        sources.iter().flat_map(|it| it.lines()).filter(|it| it.contains("const MAX_")),
+    );
     let values = |name: &str| {
         let start = format!("const {name}: ");
-        let lines = sources.iter().flat_map(|source| source.lines());
-        let found = lines.filter_map(|line| line.trim().split_once(&start)?.1.split_once(" = "));
+        let found =
+            constants.iter().filter_map(|line| line.trim().split_once(&start)?.1.split_once(" = "));
         found.filter_map(|(_, text)| value(text.trim_end_matches(';'))).collect::<Vec<_>>()
     };
     let mut errors = Vec::new();

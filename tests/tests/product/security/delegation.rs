@@ -2,7 +2,7 @@
 //! jobs.
 
 use super::launches::proxy;
-use headroom_test_support::copy_program;
+use headroom_test_support::link_program;
 use headroom_tests::{Cluster, Done, Started, free_port, program, wait_until};
 use std::{fs, os::unix::process::CommandExt as _, process::Command};
 
@@ -21,7 +21,7 @@ impl Machine {
     fn start() -> Option<Self> {
         let cluster = Cluster::quick()?;
         let copy = cluster.workspace.path().join("headroom");
-        copy_program(program("headroom").get_program(), &copy);
+        link_program(program("headroom").get_program(), &copy);
         let spark = [&["token", "create"], &GRANT[1..]].concat();
         let watch = ["token", "create", "watch", "--viewer"];
         for (file, line) in [("spark", &spark[..]), ("watch", &watch), ("ca.pem", &["ca"])] {

@@ -1,7 +1,7 @@
 //! A closed cluster on one machine, and another machine in its network: whoever calls has a key, a
 //! secret or an invitation from before.
 
-use headroom_test_support::copy_program;
+use headroom_test_support::link_program;
 use headroom_tests::{Cluster, Json, Link, Network, Settings, Started, program, wait_for};
 use serde_json::json;
 use std::{
@@ -72,7 +72,7 @@ impl World {
     fn let_people_in(&mut self) {
         // Users of this machine start a copy: the build's own folder may be closed to them.
         let own = program("headroom").get_program().to_owned();
-        copy_program(own, self.path("headroom"));
+        link_program(own, self.path("headroom"));
         fs::write(self.path("ca.pem"), self.operate(&["ca"])).expect("written");
         let tokens = [
             ("spark", vec!["--role", "eng", "--user", "nobody"]),

@@ -2,7 +2,7 @@
 
 use super::{OWN, Site};
 use headroom_harness::daemon::wrapped;
-use headroom_test_support::copy_program;
+use headroom_test_support::link_program;
 use headroom_tests::{Settings, Workspace, can_run, program};
 use nix::sys::signal::Signal;
 use std::{fs, process::Command};
@@ -18,7 +18,7 @@ fn sbatch_of_ann(site: &Site) -> String {
         workspace.write("ca", &site.cluster.expect_success(&["ca"])),
     );
     // The build's own folder may be closed to others.
-    copy_program(program("headroom").get_program(), workspace.path().join("headroom"));
+    link_program(program("headroom").get_program(), workspace.path().join("headroom"));
     format!(
         "HOME=/nonexistent HEADROOM_CREDENTIAL={} HEADROOM_CA={} setpriv --reuid=nobody --regid=nogroup --clear-groups {}/headroom slurm sbatch",
         token.display(),
