@@ -173,9 +173,10 @@ impl LoopbackCluster {
         samples: usize,
         latencies: &mut Latencies,
     ) -> Result<(), BenchError> {
-        for at in 0..WARM_UP + samples {
+        let warm_up = WARM_UP.min(samples);
+        for at in 0..warm_up + samples {
             let took = self.once().await?;
-            if at >= WARM_UP {
+            if at >= warm_up {
                 latencies.record(took);
             }
         }
