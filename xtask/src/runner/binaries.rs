@@ -56,7 +56,12 @@ impl TestBinary {
 /// Builds the product and these test targets, such as `--tests`.
 pub(crate) fn build(targets: &[&str]) -> Result<Vec<TestBinary>> {
     let mut cargo = workspace::cargo();
-    cargo.args(["build", "--profile=test", "--bins", "--message-format=json-render-diagnostics"]);
+    cargo.args([
+        "build",
+        "--profile=test",
+        "--bin=headroom",
+        "--message-format=json-render-diagnostics",
+    ]);
     let output =
         cargo.args(targets).stderr(Stdio::inherit()).output().context("cannot run cargo")?;
     ensure!(output.status.success(), "the tests do not build");
