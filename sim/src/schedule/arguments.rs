@@ -43,7 +43,7 @@ pub struct Arguments {
     #[arg(long, value_name = "N")]
     pub nodes: Option<usize>,
     /// CPUs of a node, in the trace's unit [default: the largest request of a job]
-    #[arg(long, value_name = "AMOUNT")]
+    #[arg(long, value_name = "AMOUNT", requires = "trace")]
     pub node_cpus: Option<f64>,
     /// Memory of a node, in the trace's unit; with --node-cpus it has no default [default: the largest
     /// request of a job]

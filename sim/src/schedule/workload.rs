@@ -250,6 +250,9 @@ impl Workload {
         let asks = |job: &Job| job.memory.as_ref().map_or(0, |memory| memory.request_milli);
         self.jobs.retain(|job| job.request_cpus_milli <= cpus_milli && asks(job) <= memory_milli);
         self.repairs.too_large += (before - self.jobs.len()) as u64;
+        // A replay begins with its first job.
+        let first_ms = self.jobs.first().map_or(0, |job| job.submitted_ms);
+        self.jobs.iter_mut().for_each(|job| job.submitted_ms -= first_ms);
         if self.jobs.is_empty() { Err(WorkloadError::TooLarge(before)) } else { Ok(self) }
     }
 

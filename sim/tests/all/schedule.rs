@@ -252,3 +252,10 @@ fn the_built_in_example_shows_the_gain_of_lending() {
     assert!(off.lent_cpu_hours == 0.0 && on.lent_cpu_hours > 0.0);
     assert!(on.delay.expect("jobs").mean_s * 4.0 < off.delay.expect("jobs").mean_s);
 }
+
+#[test]
+fn a_replay_works_if_its_first_job_fits_no_node() {
+    let arguments = Arguments { node_cpus: Some(8.0), ..parse(&["--bound-slot=0s"]) };
+    let summary = simulate(&arguments, false).expect("a run");
+    assert_eq!((summary.jobs, summary.wait.expect("jobs").max_s), (200, 0.0));
+}
