@@ -22,13 +22,12 @@ use serde_json::json;
 
 use crate::confirm::confirm;
 use crate::failure::Failure;
+use crate::foreign_files;
 use crate::output::Output;
 use crate::up::{ROOT_STATE_DIR, default_state_dir};
 
 /// Their directories, each of which has a file `lock`. The allocator's shows that `up` has run here, so it goes last.
 const DAEMONS: [&str; 2] = ["agent", "allocator"];
-/// They move here first, so that `up` never finds half of one.
-const TRASH: &str = ".headroom-down";
 const STOP_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Stop the cluster of `headroom up`, kill its tasks, and remove its cgroups and data
@@ -50,7 +49,9 @@ pub(crate) struct DownArgs {
 
 #[derive(Debug, thiserror::Error)]
 enum DownError {
-    #[error("{0} has no cluster of `headroom up`; name its directory with --state-dir")]
+    #[error(
+        "{0} has no cluster of `headroom up`; name its directory with --state-dir. A node that has joined is removed with `headroom drain NODE --mark-gone`"
+    )]
     NoCluster(PathBuf),
     #[error(
         "{0} belongs to another user; run this as whoever ran `headroom up`, such as with sudo"
@@ -64,6 +65,10 @@ enum DownError {
     Mounted(PathBuf),
     #[error("`headroom up` (pid {0}) does not exit; kill it, and run this again")]
     StillRunning(Pid),
+    #[error(
+        "`headroom up` is this container's command, so this one would die with it; stop the container, and remove its volume"
+    )]
+    IsInit,
     #[error("{path}: {source}")]
     Io { path: PathBuf, source: io::Error },
     #[error(transparent)]
@@ -89,12 +94,27 @@ pub(crate) fn down(args: &DownArgs, output: Output) -> Result<(), Failure> {
         if args.state_dir.is_none() && Path::new(ROOT_STATE_DIR).join("allocator").exists() {
             return Err(DownError::OtherUser(ROOT_STATE_DIR.into()).into());
         }
-        return report(0, false, format!("there is no cluster in {}", named.display()));
+        return report(
+            0,
+            false,
+            format!(
+                "there is no cluster in {}; --state-dir names another directory",
+                named.display()
+            ),
+        );
     };
     // It holds a descriptor for each task.
     let _ = headroom_server::descriptors::raise();
     let agent = state.join("agent");
-    running_up(&state)?;
+    let command_line = |pid: i32| fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
+    if let Some(up) = running_up(&state)?
+        && command_line(1)
+            .split(|it| *it == 0)
+            .skip(1)
+            .eq(command_line(up.as_raw()).split(|it| *it == 0).skip(1))
+    {
+        return Err(DownError::IsInit.into());
+    }
     if !args.keep_data {
         check_mounts(&state)?;
     }
@@ -127,17 +147,15 @@ fn tasks(count: usize) -> String {
 
 /// The real path of a state directory of this user's. `None`: nothing of Headroom's is there.
 fn find(named: &Path) -> Result<Option<PathBuf>, DownError> {
-    for name in ["allocator/lock", TRASH] {
-        match fs::symlink_metadata(named.join(name)) {
-            Ok(found) if found.uid() == geteuid().as_raw() => {
-                return named.canonicalize().map(Some).map_err(at(named));
-            }
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            Err(error) if error.kind() != io::ErrorKind::PermissionDenied => {
-                return Err(at(named)(error));
-            }
-            _ => return Err(DownError::OtherUser(named.to_owned())),
+    match fs::symlink_metadata(named.join("allocator/lock")) {
+        Ok(found) if found.uid() == geteuid().as_raw() => {
+            return named.canonicalize().map(Some).map_err(at(named));
         }
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+        Err(error) if error.kind() != io::ErrorKind::PermissionDenied => {
+            return Err(at(named)(error));
+        }
+        _ => return Err(DownError::OtherUser(named.to_owned())),
     }
     // A node that has joined another cluster, or the directory of one daemon.
     if ["agent/lock", "lock"].iter().any(|name| named.join(name).exists()) {
@@ -190,20 +208,26 @@ fn stop(state: &Path) -> Result<Vec<File>, DownError> {
 /// What is mounted there is not Headroom's to delete.
 fn check_mounts(state: &Path) -> Result<(), DownError> {
     let mounts = headroom_agent::cgroup::all_mount_points().map_err(at(Path::new("/proc")))?;
-    let is_inside = |mount: &PathBuf| {
-        DAEMONS.iter().chain([&TRASH]).any(|it| mount.starts_with(state.join(it)))
-    };
+    let dirs = Vec::from_iter(daemon_dirs(state).flat_map(|dir| dir.canonicalize()));
+    let is_inside = |mount: &PathBuf| dirs.iter().any(|dir| mount.starts_with(dir) && mount != dir);
     mounts.into_iter().find(is_inside).map_or(Ok(()), |mount| Err(DownError::Mounted(mount)))
 }
 
 fn delete(state: &Path) -> io::Result<()> {
-    let trash = state.join(TRASH);
-    fs::create_dir_all(&trash)?;
     for dir in daemon_dirs(state) {
-        fs::rename(dir, trash.join(uuid::Uuid::new_v4().to_string()))?;
+        let mut kept = foreign_files::read(&dir)?;
+        kept.extend(["lock", foreign_files::LIST].map(Into::into));
+        for entry in fs::read_dir(&dir)? {
+            let entry = entry?;
+            if !kept.contains(&entry.file_name()) {
+                remove_tree(&entry.path())?;
+            }
+        }
+        fs::remove_file(dir.join("lock"))?;
+        let _ = fs::remove_file(dir.join(foreign_files::LIST));
+        let _ = fs::remove_dir(dir);
     }
-    remove_tree(&trash)?;
-    // It stays if it has other files, or is a mount point.
+    // A directory stays if it has other files, or is a mount point.
     let _ = fs::remove_dir(state);
     Ok(())
 }

@@ -20,6 +20,7 @@ mod exec;
 mod exec_stream;
 mod exit;
 mod failure;
+mod foreign_files;
 mod frameworks;
 mod gang;
 mod help;

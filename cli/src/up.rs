@@ -103,6 +103,10 @@ pub(crate) async fn up(args: &UpArgs, output: Output) -> Result<(), Failure> {
     config.docker_socket.clone_from(&agent.docker_socket);
     log::init(&config.log).map_err(usage)?;
     let (mut signals, _third_signal) = Signals::listen()?;
+    for dir in [&config.state_dir, &agent.state_dir] {
+        crate::foreign_files::record(dir)
+            .map_err(|error| start(format_args!("{}: {error}", dir.display())))?;
+    }
     let running = headroom_allocator::start(&config).await.map_err(start)?;
     let address: Allocators = running.address.to_string().parse().map_err(start)?;
     agent.allocator = Some(address.clone());

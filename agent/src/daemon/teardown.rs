@@ -4,12 +4,16 @@ use crate::{
     cgroup::{self, CgroupError, Owner, OwnerError, Tree},
     runtime::{
         containers::Layout,
-        supervisor::{SupervisorError, SupervisorHandle},
+        supervisor::{SPEC_FILE, SupervisorError, SupervisorHandle},
     },
-    state::{checkpoint::CheckpointError, identity::IdentityFile},
+    state::{
+        checkpoint::{self, CheckpointError},
+        identity::IdentityFile,
+    },
 };
 use std::{
     fs, io,
+    os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
     thread::sleep,
     time::{Duration, Instant},
@@ -28,6 +32,10 @@ pub enum TeardownError {
         "the supervisor with the pid {0} does not exit; if its task is a container, check that Docker answers"
     )]
     Survivor(i32),
+    #[error(
+        "this is a copy of a state directory whose task still runs in {0}; delete the copy with rm"
+    )]
+    Copy(PathBuf),
     #[error(transparent)]
     Supervisor(#[from] SupervisorError),
     #[error(transparent)]
@@ -39,7 +47,7 @@ pub enum TeardownError {
 /// One for each task that runs.
 ///
 /// # Errors
-/// The state directory cannot be read.
+/// The state directory cannot be read, or is a copy of one whose tasks run.
 pub fn supervisors(state_dir: &Path) -> Result<Vec<SupervisorHandle>, TeardownError> {
     let path = Layout::new(state_dir).containers();
     let entries = match fs::read_dir(&path) {
@@ -47,10 +55,30 @@ pub fn supervisors(state_dir: &Path) -> Result<Vec<SupervisorHandle>, TeardownEr
         entries => entries.map_err(|source| TeardownError::Read { path, source })?,
     };
     let dirs = entries.flatten().map(|entry| entry.path()).filter(|path| path.is_dir());
-    let opened = dirs.map(|dir| SupervisorHandle::open(&dir));
-    Ok(opened
-        .filter(|it| !it.as_ref().is_err_and(SupervisorError::proves_absence))
-        .collect::<Result<_, _>>()?)
+    let mut running = Vec::new();
+    for dir in dirs {
+        match SupervisorHandle::open(&dir) {
+            Err(error) if error.proves_absence() => continue,
+            opened => running.push(opened?),
+        }
+        // If the directory was moved instead, the sandbox is no longer at its old path.
+        if let Some(Spec { sandbox }) = checkpoint::load(&dir.join(SPEC_FILE))?
+            && sandbox.exists()
+            && !sandbox.ancestors().any(|above| inode(above) == inode(state_dir))
+        {
+            return Err(TeardownError::Copy(sandbox));
+        }
+    }
+    Ok(running)
+}
+
+#[derive(serde::Deserialize)]
+struct Spec {
+    sandbox: PathBuf,
+}
+
+fn inode(path: &Path) -> Option<(u64, u64)> {
+    path.metadata().ok().map(|found| (found.dev(), found.ino()))
 }
 
 /// Returns the number of killed tasks. The caller holds the agent's lock. After a crash it can be called again.
@@ -58,6 +86,7 @@ pub fn supervisors(state_dir: &Path) -> Result<Vec<SupervisorHandle>, TeardownEr
 /// # Errors
 /// Something is left.
 pub fn remove_tasks_and_cgroups(state_dir: &Path) -> Result<usize, TeardownError> {
+    let supervisors = supervisors(state_dir)?;
     let meta = Layout::new(state_dir).meta();
     let owned = match cgroup::last_parent(&meta)? {
         None => None,
@@ -73,7 +102,6 @@ pub fn remove_tasks_and_cgroups(state_dir: &Path) -> Result<usize, TeardownError
     };
     let trees = || owned.iter().flat_map(|(tree, _)| tree.with_predecessors());
     trees().for_each(Tree::thaw_tasks);
-    let supervisors = supervisors(state_dir)?;
     for supervisor in &supervisors {
         // On a full disk the task has its own grace period. The wait below notices any other failure.
         let _ = supervisor.kill(Some(GRACE_MS));

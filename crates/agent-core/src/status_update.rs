@@ -220,7 +220,7 @@ impl StatusUpdate {
             return Self::node_restarted();
         }
         let by = exit.requested_by.as_deref().unwrap_or("a process on its node");
-        let message = format!("{by} sent it a signal, not Headroom");
+        let message = format!("{by} sent it a signal, not Headroom's agent");
         Self::new(TaskState::Lost, Reason::KilledByOperator, message)
     }
 

@@ -72,8 +72,27 @@ fn it_finishes_what_an_interrupted_one_has_left() {
     cluster.expect_success(&["run", "-d", "-c", "0.1", "sleep", "1000"]);
     assert_eq!(down(&cluster, &["--keep-data", "--json"]).json()["killed_tasks"], 1);
     let state = cluster.workspace.state();
-    fs::create_dir(state.join(".headroom-down")).expect("a directory");
-    fs::rename(state.join("agent"), state.join(".headroom-down/half")).expect("moved");
+    fs::remove_dir_all(state.join("agent/meta")).expect("removed");
     let done = down(&cluster, &["--yes"]);
     assert!(done.code == 0 && !state.exists(), "{done:?}");
+}
+
+#[test]
+fn it_spares_earlier_files_and_the_original_of_a_copy() {
+    let workspace = headroom_tests::Workspace::new();
+    let state = workspace.state();
+    fs::create_dir_all(state.join("agent/mine")).expect("a directory");
+    let cluster = Cluster::up_in(&Settings::quick(), workspace, state.clone());
+    cluster.expect_success(&["run", "-d", "-n", "web", "-c", "0.1", "sleep", "1000"]);
+    let copy = cluster.workspace.path().join("copy");
+    // It fails for temporary files that vanish meanwhile.
+    std::process::Command::new("cp").arg("-a").args([&state, &copy]).status().expect("cp");
+    assert_refused(
+        &cluster.headroom(&["down", "--yes", "--state-dir", &copy.to_string_lossy()]),
+        "is a copy",
+    );
+    assert_eq!(down(&cluster, &["--yes", "--json"]).json()["killed_tasks"], 1);
+    let left =
+        fs::read_dir(state.join("agent")).expect("a directory").flatten().map(|it| it.file_name());
+    assert_eq!(Vec::from_iter(left), ["mine"]);
 }
