@@ -47,14 +47,14 @@ pub(crate) async fn run(
             "headroom: `:::` is passed to the command; for one task per value, use --each-line FILE",
         );
     }
-    // The default sizes of `--here` depend on it.
+    // Only this node counts, and the default sizes depend on it.
     if args.task.here
         && !args.task.revocable
         && args.task.ports.is_none()
         && !lent_default::is_overridden()
     {
         let client = retry::connect(address, args.task.timeout, output).await?;
-        args.task.revocable = lent_default::applies(&client).await;
+        args.task.revocable = crate::this_machine::find(&client).await?.lends_only;
     }
     start(Plan::of(args)?, &args.task, address, output).await
 }

@@ -81,6 +81,9 @@ impl EventWriter {
         for hint in &answer.hints {
             text += &format!("\nheadroom:   {hint}");
         }
+        if answer.impossible {
+            text += "\nheadroom:   it stays queued until you cancel it, or until the cause is gone";
+        }
         self.say("waiting", &text, fields);
     }
 

@@ -159,6 +159,12 @@ async fn changed(
     specification.accepts_revocable |= args.revocable;
     specification.only_revocable |= args.revocable;
     let job = specification.job.get_or_insert_default();
+    if args.revocable
+        && job.gang.is_none()
+        && job.tasks.iter().flat_map(|it| &it.wanted).any(|it| it.ports > 0)
+    {
+        return Err(Failure::Usage(format!("{name} needs ports, and lent resources have none")));
+    }
     if args.after.len() + args.after_any.len() > 0 {
         job.earlier = submit::earlier_jobs(client, &args.after, &args.after_any).await?;
     }

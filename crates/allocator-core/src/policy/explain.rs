@@ -238,9 +238,12 @@ impl State {
             .values()
             .find_map(|framework| framework.tasks.get(name).filter(|_| is_listed(framework.id)));
         if let Some(task) = handle.and_then(|handle| tasks.by_handle.get(handle)) {
-            let node =
-                self.agents.get(task.agent).map_or("?", |agent| agent.node.hostname.as_str());
+            let agent = self.agents.get(task.agent);
+            let node = agent.map_or("?", |agent| agent.node.hostname.as_str());
             let how = match (task.state, task.revocable) {
+                _ if agent.is_some_and(|agent| !agent.connected) => {
+                    format!("is scheduled on {node}, which does not answer")
+                }
                 (TaskState::Staging, _) => format!("is being started on {node}"),
                 (_, true) => format!("is scheduled on {node}, on lent resources"),
                 (_, false) => format!("is scheduled on {node}"),
@@ -317,6 +320,13 @@ impl State {
         if agents.is_empty() {
             return Why::without_agents(name);
         }
+        // On lent resources, a gang gets its ports without an offer of them.
+        let is_lent_gang = framework.info.only_revocable
+            && self.seats.wanted_by(framework).any(|wants| wants.gang.is_some());
+        let request = &Request {
+            any_ports: if is_lent_gang { 0 } else { request.any_ports },
+            ..request.clone()
+        };
         let own = self.settings.domain.as_ref();
         let mut large = agents.iter().filter(|agent| request.fits_in(&agent.total)).peekable();
         let possible = large.peek().is_some();
@@ -338,7 +348,7 @@ impl State {
                 "{name} can never start: it asks for {request}, and the most any node has is {largest}"
             )
         };
-        let mut hints = self.hints(framework, possible);
+        let mut hints = self.hints(framework, request, possible);
         let fitting = agents.iter().filter(|agent| request.fits_in(&agent.total));
         hints.extend(self.hints_to_reactivate(fitting));
         hints.extend(barriers.iter().flatten().take(1).map(|barrier| remedy(barrier).to_owned()));
@@ -351,14 +361,14 @@ impl State {
         why
     }
 
-    fn hints(&self, framework: &Framework, possible: bool) -> Vec<String> {
+    fn hints(&self, framework: &Framework, request: &Request, possible: bool) -> Vec<String> {
         let takes = self.seats.of(framework).any(|seat| self.accepts(seat, true));
         let role = framework.info.roles.first().map_or("*", String::as_str);
         let lent = !self.agents.columns(true).some().is_empty();
         let mut hints = Vec::new();
         if !possible {
             hints.push("ask for less, or add a larger node".to_owned());
-        } else if lent && !takes {
+        } else if lent && !takes && !request.needs_ports() {
             hints.push(format!(
                 "idle resources are there to be lent: `headroom role set '{role}' --opportunistic true`, \
                  or run it with --revocable"

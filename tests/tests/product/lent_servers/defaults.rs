@@ -19,6 +19,14 @@ fn a_job_borrows_unless_it_refuses_or_no_node_lends_enough() {
     }
     ann.out("HEADROOM_REVOCABLE=0 headroom run --queue -n picky true 2>&1 | grep 'can never start.*only guaranteed'");
     ann.out("headroom job retry picky --revocable; headroom wait picky");
+    cluster.operator().out("headroom lending off");
+    ann.out(
+        "headroom gang --size 2 --name pair -c 0.1 --queue true; headroom why pair | grep waits",
+    );
+    ann.fails(
+        "headroom run --queue -n web --ports 1 true; headroom job retry web --revocable",
+        "lent resources have none",
+    );
     ann.out("headroom why node1 | grep 'only lends'");
 }
 

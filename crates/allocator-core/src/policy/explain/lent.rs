@@ -133,12 +133,41 @@ impl State {
         name: &str,
         request: &Request,
     ) {
-        if why.impossible || self.agents.iter().any(|agent| agent.reported.is_none()) {
-            return;
+        // After a restart, the allocator knows nothing of a node but its name until it connects.
+        if let Some(unseen) = self
+            .agents
+            .iter()
+            .find(|agent| why.impossible && !agent.connected && agent.total.is_empty())
+        {
+            why.impossible = false;
+            why.summary = format!(
+                "{name} waits: {} has not connected yet, and no other node has {request}",
+                unseen.node.hostname
+            );
+            return why.hints.clear();
         }
         let takes = |revocable| self.seats.of(framework).any(|seat| self.accepts(seat, revocable));
-        let large = || self.agents.iter().filter(|agent| request.fits_in(&agent.total));
-        if takes(false) && large().any(|agent| !agent.lends_only) {
+        let is_allowed = |agent: &Agent| {
+            self.seats
+                .of(framework)
+                .any(|seat| seat.barrier(agent, self.settings.domain.as_ref()).is_none())
+        };
+        let large = || {
+            self.agents.iter().filter(|agent| request.fits_in(&agent.total) && is_allowed(agent))
+        };
+        if takes(false)
+            && let Some(best) =
+                large().filter(|agent| !agent.lends_only).max_by_key(|agent| agent.connected)
+        {
+            if !best.connected {
+                why.summary = format!(
+                    "{name} waits for {}, which has guaranteed resources but does not answer",
+                    best.node.hostname
+                );
+            }
+            return;
+        }
+        if large().next().is_none() || self.agents.iter().any(|agent| agent.reported.is_none()) {
             return;
         }
         if let Some(KnownAgent { hostname, .. }) =
@@ -155,18 +184,18 @@ impl State {
             ),
             Some(Obstacle::Ports) => (
                 "it needs ports, which are never lent".to_owned(),
-                "leave them out, or add a node with guaranteed resources",
+                "leave them out, or run it on guaranteed resources",
             ),
             Some(Obstacle::Gpus) => {
                 (format!("no node lends {} GPUs", request.amounts.gpus()), LIST_GPUS)
             }
             Some(Obstacle::Size(most)) => (
                 format!("it asks for {request}, and the largest node lends at most {most}"),
-                "ask for less: a node keeps a margin, and a lent task may use more CPUs than it requests",
+                "ask for less, as with `headroom job retry JOB --cpus N --memory SIZE`: a node keeps a margin, and a lent task may use more CPUs than it requests",
             ),
             None if takes(true) => return,
             None => (
-                "it takes only guaranteed resources, and the nodes that are large enough only lend"
+                "it takes only guaranteed resources, and the nodes that could run it only lend"
                     .to_owned(),
                 "use --revocable with `headroom run` or `headroom job retry`; a framework has to accept revocable offers",
             ),
