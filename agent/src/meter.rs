@@ -121,6 +121,8 @@ pub struct Meter {
     reclaims: u64,
     /// The node's own switch for lending.
     may_lend: bool,
+    /// The machine's usage is not this node's, and nothing is lent that would depend on it.
+    hides_usage: bool,
     /// Lent tasks have to be isolated here, and would all fail to start.
     pub(crate) cannot_isolate: bool,
     /// Why the node takes no new tasks until the agent stops.
@@ -148,6 +150,7 @@ impl Meter {
         let usage_by_class = [Class::Guaranteed, Class::Revocable].map(usage);
         let lent_give_way = tree.as_ref().is_some_and(|tree| demote_lent(tree, config.reclaim));
         Self {
+            hides_usage: tree.is_none() && crate::measure::node::is_enclosed(),
             guard: Guard::new(config, tree.as_ref(), &mut probe),
             memory_low: memory_low::above(tree.as_ref()),
             observation: Observation::new(tree.as_ref(), config),

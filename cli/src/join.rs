@@ -4,6 +4,7 @@ use std::io::{self, IsTerminal as _, Read as _};
 use std::path::Path;
 
 use clap::Args;
+use headroom_agent::cgroup::{CgroupError, DEFAULT_PARENT, Hierarchy};
 use headroom_agent::config::{Config, Flags, JoinSettings};
 use headroom_agent::daemon::DaemonError;
 use headroom_agent::daemon::boxed;
@@ -81,6 +82,17 @@ async fn join_node(
     let lend_only = args.agent.lend_only || invitation.guest == Guest::LendOnlyNode;
     let flags = Flags { lend_only, ..args.agent.clone() };
     let config = Config::load(&flags).map_err(usage)?;
+    // Before the invitation is used up.
+    if config.lend_only
+        && !args.no_start
+        && config.cgroup_parent == DEFAULT_PARENT
+        && let Err(error) = Hierarchy::detect().and_then(|found| found.try_create())
+        && !matches!(error, CgroupError::NoController { .. })
+    {
+        return Err(failed(format_args!(
+            "a node that only lends needs cgroups: {error}; see `headroom doctor`"
+        )));
+    }
     let directory = make_directory(&config)
         .map_err(|source| Failure::Io { action: "cannot create the agent's directory", source })?;
     let (agent_id, instance) = headroom_agent::state::identity::known(&directory);

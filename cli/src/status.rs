@@ -200,8 +200,10 @@ fn tasks(cluster: &Cluster) -> String {
 /// How much of the reserved CPU time was needed: the reason to lend.
 fn waste(cluster: &Cluster) -> Option<String> {
     let held_to_used = LedgerRecord::from(cluster.ledger.as_ref()?).held_to_used_cpu?;
-    // Lent tasks may use more than they asked for.
-    if held_to_used < 1.0 {
+    // Lent tasks may use more than they asked for, and reserve nothing.
+    if held_to_used < 1.0
+        || cluster.agents.iter().all(|agent| agent.lends_only) && !cluster.agents.is_empty()
+    {
         return None;
     }
     Some(format!("waste   tasks used {:.0} % of their reserved CPU time", 100.0 / held_to_used))

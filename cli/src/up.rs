@@ -143,6 +143,7 @@ async fn welcome(address: Allocators, lends_only: bool, output: Output) {
     if output.json {
         return;
     }
+    let mut flags = if lends_only { " --here" } else { "" };
     for _ in 0..MAX_POLLS {
         let cluster = match Client::connect(&address).await {
             Ok(client) => client.cluster(false).await.ok(),
@@ -151,6 +152,9 @@ async fn welcome(address: Allocators, lends_only: bool, output: Output) {
         if let Some(agent) =
             cluster.and_then(|it| it.agents.into_iter().find(|agent| agent.connected))
         {
+            if agent.total.is_some_and(|total| total.cpus < 1.0) && !lends_only {
+                flags = " --cpus 0.1";
+            }
             if agent.rung == MeasurementMode::None.letter().to_string() {
                 let _ = output.line(format_args!("\n{WITHOUT_CGROUPS}"));
             }
@@ -159,18 +163,17 @@ async fn welcome(address: Allocators, lends_only: bool, output: Output) {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     // Whoever has closed the output misses nothing else.
-    let _ = output.line(to_paste(&address.to_string(), geteuid().is_root(), lends_only));
+    let _ = output.line(to_paste(&address.to_string(), geteuid().is_root(), flags));
 }
 
 /// Two lines for another terminal.
-fn to_paste(address: &str, is_root: bool, lends_only: bool) -> String {
+fn to_paste(address: &str, is_root: bool, flags: &str) -> String {
     let at = match address {
         USUAL => String::new(),
         other => format!(" --address {other}"),
     };
     let sudo = if is_root { "sudo " } else { "" };
-    let lent = if lends_only { " --here" } else { "" };
-    let run = format!("headroom{at} run{lent} -- echo hello");
+    let run = format!("headroom{at} run{flags} -- echo hello");
     let invite = format!("{sudo}headroom{at} invite");
     let width = run.len();
     format!(
@@ -238,13 +241,13 @@ mod tests {
 
     #[test]
     fn the_lines_to_paste_reach_this_cluster() {
-        let usual = to_paste(USUAL, true, false);
+        let usual = to_paste(USUAL, true, "");
         assert!(usual.contains("  headroom run") && usual.contains("  sudo headroom invite"));
         assert!(
-            to_paste("http://127.0.0.1:6060", false, false)
+            to_paste("http://127.0.0.1:6060", false, "")
                 .contains("--address http://127.0.0.1:6060 run")
         );
-        assert!(to_paste(USUAL, true, true).contains("run --here -- echo"));
+        assert!(to_paste(USUAL, true, " --here").contains("run --here -- echo"));
     }
 
     #[test]

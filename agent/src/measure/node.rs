@@ -52,6 +52,14 @@ pub fn cpus() -> f64 {
     quota.map_or(count, |quota| count.min(quota))
 }
 
+/// Whether a container or another cgroup limits this node to a part of the machine.
+pub(crate) fn is_enclosed() -> bool {
+    Hierarchy::detect().is_ok_and(|found| {
+        found.cpu_quota().is_some()
+            || found.memory_limit_bytes().is_some_and(|bytes| bytes as f64 / MIB < ram_mib())
+    })
+}
+
 /// CPUs and memory of the machine, regardless of the configuration.
 #[must_use]
 pub fn capacity() -> Amounts {

@@ -81,7 +81,7 @@ pub(super) fn node(
     let reason = why_not_lending(meter);
     let [cpu_warmup, memory_warmup] = meter.forecast.warmups().map(|of| Some(warmup_out(of)));
     wire::NodeReport {
-        usage: Some(usage_out(usage)),
+        usage: Some(usage_out(if meter.hides_usage { Usage::default() } else { usage })),
         system_forecast: Some(usage_out(meter.forecast.node.system_peak())),
         lending: reason.is_none(),
         lending_reason: reason.unwrap_or_default().to_owned(),

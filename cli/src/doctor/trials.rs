@@ -18,7 +18,8 @@ use nix::unistd::geteuid;
 use super::{Finding, nearest_existing};
 
 const NOBODY: u32 = 65_534;
-const IN_CONTAINER: &str = "a container needs `--privileged --cgroupns=host --pid=host`";
+const IN_CONTAINER: &str =
+    "run it on the host; a container needs at least `--privileged --cgroupns=host --pid=host`";
 const NEED_CGROUPS: [&str; 9] = [
     "idle class",
     "page cache",
@@ -119,8 +120,9 @@ pub(super) fn mark_dependents(findings: &mut [Finding]) {
     for (trial, dependents) in [("control groups", &NEED_CGROUPS[..]), ("eBPF", &NEED_EBPF)] {
         let failed = findings.iter().find(|it| it.what == trial && !it.is_there());
         let Some(&Finding { cost, fix, .. }) = failed else { continue };
-        for finding in
-            findings.iter_mut().filter(|it| it.is_there() && dependents.contains(&it.what))
+        for finding in findings
+            .iter_mut()
+            .filter(|it| (it.is_there() || fix == IN_CONTAINER) && dependents.contains(&it.what))
         {
             *finding = Finding::new(finding.what, format!("needs {trial}")).or(false, cost, fix);
         }
