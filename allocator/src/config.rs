@@ -127,6 +127,9 @@ pub struct Config {
     pub lending: Lending,
     /// The partition of Slurm jobs that name none: `"lent"` or `"guaranteed"`. Default: `"lent"` if a node only lends.
     pub slurm_partition: Option<Partition>,
+    /// Set by `headroom up --lend-only`, for jobs that are submitted before its node has connected.
+    #[serde(skip)]
+    pub first_node_only_lends: bool,
     /// Mesos' file with the secrets of principals. It is read again when it changes.
     pub credentials: Option<PathBuf>,
     /// Mesos' ACL file. It is read again when it changes.
@@ -202,6 +205,7 @@ impl Default for Config {
             tls: Tls::default(),
             lending: Lending::default(),
             slurm_partition: None,
+            first_node_only_lends: false,
             credentials: None,
             acls: None,
             roles: BTreeMap::new(),

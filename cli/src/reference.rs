@@ -43,12 +43,17 @@ fn keys(prefix: &str, source: &str, defaults: &dyn Debug) -> Vec<[String; 3]> {
     let start = format!("pub struct {}", defaults.lines().next().unwrap());
     let lines = source.lines().skip_while(|line| *line != start).take_while(|line| *line != "}");
     let (mut rows, mut comment) = (Vec::new(), Vec::new());
+    let mut is_skipped = false;
     for line in lines {
         comment.extend(line.strip_prefix("    /// "));
+        is_skipped |= line.trim() == "#[serde(skip)]";
         let Some((key, _)) = line.strip_prefix("    pub ").and_then(|it| it.split_once(':')) else {
             continue;
         };
         let text = std::mem::take(&mut comment).join(" ");
+        if std::mem::take(&mut is_skipped) {
+            continue;
+        }
         let field = format!("    {key}: ");
         let value = defaults.lines().find_map(|line| line.strip_prefix(&field)).unwrap();
         // A table has rows of its own.

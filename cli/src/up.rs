@@ -101,6 +101,7 @@ pub(crate) async fn up(args: &UpArgs, output: Output) -> Result<(), Failure> {
     let mut config = allocator_config(args, state.join("allocator"))?;
     let mut agent = agent_config(args, state.join("agent"))?;
     config.docker_socket.clone_from(&agent.docker_socket);
+    config.first_node_only_lends = agent.lend_only;
     log::init(&config.log).map_err(usage)?;
     let (mut signals, _third_signal) = Signals::listen()?;
     for dir in [&config.state_dir, &agent.state_dir] {

@@ -42,6 +42,7 @@ pub(crate) struct JobService {
     pub(crate) directory: Directory,
     pub(crate) cluster_key: headroom_tls::Key,
     pub(crate) slurm_partition: Option<Partition>,
+    pub(crate) first_node_only_lends: bool,
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "it is passed to `map_err`")]

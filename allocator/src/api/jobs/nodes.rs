@@ -62,16 +62,27 @@ fn nodes(state: &State) -> Vec<(AgentId, v1::JobNode)> {
 }
 
 impl JobService {
+    /// Whether jobs get lent resources by default.
+    pub(super) async fn only_lends(&self) -> Result<bool, Status> {
+        let without_nodes = self.first_node_only_lends;
+        let of = move |state: &State| {
+            if state.agents.is_empty() && state.lost.is_empty() {
+                without_nodes
+            } else {
+                state.only_lends()
+            }
+        };
+        Ok(self.driver.peek(move |machine, _| of(machine.state())).await?)
+    }
+
     pub(super) async fn list_nodes(
         &self,
         rights: &Rights,
         v1::ListJobNodesRequest { login, directory, other_directories, skips_slow_nodes }: v1::ListJobNodesRequest,
     ) -> Result<v1::ListJobNodesResponse, Status> {
         let user = rights.default_user(login).await;
-        let (mut nodes, only_lends) = self
-            .driver
-            .peek(|machine, _| (nodes(machine.state()), machine.state().only_lends()))
-            .await?;
+        let mut nodes = self.driver.peek(|machine, _| nodes(machine.state())).await?;
+        let only_lends = self.only_lends().await?;
         if let Some(directory) = directory {
             at_most("other_directories", other_directories.len(), MAX_OTHER_DIRECTORIES)?;
             let directories = [vec![directory], other_directories].concat();

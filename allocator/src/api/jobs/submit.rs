@@ -154,7 +154,7 @@ impl JobService {
             request;
         if !only_guaranteed
             && let Some(info) = specification.as_mut().filter(|info| may_default_to_lent(info))
-            && self.driver.peek(|machine, _| machine.state().only_lends()).await?
+            && self.only_lends().await?
         {
             info.accepts_revocable = true;
             info.only_revocable = true;

@@ -440,7 +440,10 @@ fn warnings(
     let closed = state.agents.iter().filter_map(|agent| {
         let absence =
             directory.get(&agent.id)?.absences.iter().find(|it| it.signal == SANDBOX_ACCESS)?;
-        Some(format!("on node {}, {}", agent.node.hostname, absence.reason))
+        Some(format!(
+            "when the agent of {} started, it found that {}",
+            agent.node.hostname, absence.reason
+        ))
     });
     first_of(&mut warnings, closed, "nodes have unusable sandboxes");
     let set_aside = state.agents.iter().filter_map(|agent| {

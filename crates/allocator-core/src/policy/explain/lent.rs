@@ -146,6 +146,12 @@ impl State {
             );
             return why.hints.clear();
         }
+        if why.impossible
+            && let Some(lost) = self.lost.values().next()
+        {
+            why.hints
+                .push(format!("{} is lost, and does not count until it returns", lost.hostname));
+        }
         let takes = |revocable| self.seats.of(framework).any(|seat| self.accepts(seat, revocable));
         let is_allowed = |agent: &Agent| {
             self.seats
