@@ -147,8 +147,13 @@ fn tasks(count: usize) -> String {
 
 /// The real path of a state directory of this user's. `None`: nothing of Headroom's is there.
 fn find(named: &Path) -> Result<Option<PathBuf>, DownError> {
+    let own = geteuid().as_raw();
+    let owner = |name: &str| fs::symlink_metadata(named.join(name)).ok().map(|found| found.uid());
+    // Root has run `up` in a user's directory. The packaged daemons have two different users instead.
+    let has_taken_over =
+        |user| owner("agent/lock") == Some(user) && owner("agent/status.sock") == Some(own);
     match fs::symlink_metadata(named.join("allocator/lock")) {
-        Ok(found) if found.uid() == geteuid().as_raw() => {
+        Ok(found) if found.uid() == own || has_taken_over(found.uid()) => {
             return named.canonicalize().map(Some).map_err(at(named));
         }
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
