@@ -23,6 +23,11 @@ pub(crate) fn numbered(number: u64) -> JobSelector {
 }
 
 /// The job of a framework.
+/// For a command that may outlive the cluster, and must not reach a job of the next one.
+pub(crate) fn exactly(number: u64, submitted_ms: u64) -> JobSelector {
+    JobSelector { submitted_ms, ..numbered(number) }
+}
+
 pub(crate) fn of_framework(framework_id: &str) -> JobSelector {
     JobSelector { framework_id: framework_id.to_owned(), ..named("") }
 }
@@ -46,7 +51,7 @@ impl Target {
     /// Names the same thing, whoever gets the name later.
     pub(crate) fn selector(&self) -> JobSelector {
         let task_id = self.named_task().map(|task| task.task_id.clone()).unwrap_or_default();
-        JobSelector { number: self.job.number, task_id, ..named("") }
+        JobSelector { task_id, ..exactly(self.job.number, self.job.submitted_ms) }
     }
 
     pub(crate) fn named_task(&self) -> Option<&TaskRecord> {

@@ -45,8 +45,11 @@ pub(crate) fn start(address: &Allocators) -> bool {
             detach(pipe.as_raw_fd());
             let mut reported = String::new();
             let _ = pipe.read_to_string(&mut reported);
-            if let Some(Ok(number)) = reported.lines().last().map(str::parse) {
-                cancel(address, number);
+            if let Some((number, submitted_ms)) =
+                reported.lines().last().and_then(|it| it.split_once(' '))
+                && let (Ok(number), Ok(submitted_ms)) = (number.parse(), submitted_ms.parse())
+            {
+                cancel(address, number, submitted_ms);
             }
             return true;
         }
@@ -56,8 +59,8 @@ pub(crate) fn start(address: &Allocators) -> bool {
 }
 
 /// From now on, the end of this process cancels this job.
-pub(crate) fn watch(number: u64) {
-    tell(&number.to_string());
+pub(crate) fn watch(number: u64, submitted_ms: u64) {
+    tell(&format!("{number} {submitted_ms}"));
 }
 
 /// This process has done all that is to do.
@@ -90,14 +93,14 @@ fn detach(pipe: RawFd) {
     }
 }
 
-fn cancel(address: &Allocators, number: u64) {
+fn cancel(address: &Allocators, number: u64, submitted_ms: u64) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let Ok(runtime) = runtime else { return };
     runtime.block_on(async {
         for _ in 0..ATTEMPTS {
             if let Ok(client) = Client::connect(address).await {
                 let request = CancelJobRequest {
-                    job: Some(job_client::numbered(number)),
+                    job: Some(job_client::exactly(number, submitted_ms)),
                     ..Default::default()
                 };
                 match client.jobs().cancel_job(request).await {

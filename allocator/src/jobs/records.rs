@@ -426,6 +426,7 @@ pub fn resolve(
         (0, id) => (id.parse().ok().and_then(|id| engine.of_framework(id)), id.to_owned()),
         _ => (engine.job(*number), number.to_string()),
     };
+    let job = job.filter(|job| [0, job.header().submitted_ms].contains(&selector.submitted_ms));
     match job.filter(|job| viewer.sees(job.summary())) {
         None => Err(ResolveError::Unknown(named)),
         Some(job) if task_id.is_empty() => Ok(Selected { number: job.number(), task_id: None }),

@@ -146,9 +146,9 @@ impl<'a> Attachment<'a> {
         if self.job.number == 0 {
             let job = self.client.jobs().submit_job(submission.clone()).await;
             self.job = job.map_err(|status| self.broken(submit::ACTION, &status))?.into_inner();
-            watchdog::watch(self.job.number);
+            watchdog::watch(self.job.number, self.job.submitted_ms);
         }
-        let job = Some(job_client::numbered(self.job.number));
+        let job = Some(job_client::exactly(self.job.number, self.job.submitted_ms));
         let request = GetJobRequest { job, attach: true, with_specification: false };
         let updates = self.client.jobs().watch_job(request).await;
         let mut updates =
@@ -310,7 +310,7 @@ impl<'a> Attachment<'a> {
 
     async fn cancel(&self, exit_code: Option<u8>) -> Result<(), Break> {
         let request = CancelJobRequest {
-            job: Some(job_client::numbered(self.job.number)),
+            job: Some(job_client::exactly(self.job.number, self.job.submitted_ms)),
             grace_ms: (self.stops > 1).then_some(0),
             exit_code: exit_code.map(u32::from),
         };

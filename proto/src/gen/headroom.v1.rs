@@ -11390,6 +11390,9 @@ pub struct JobSelector {
     /// As in FrameworkInfo.
     #[prost(string, tag = "5")]
     pub login: ::prost::alloc::string::String,
+    /// With `number`, unless 0: no job that was submitted at another time. A new cluster uses the same numbers again.
+    #[prost(uint64, tag = "6")]
+    pub submitted_ms: u64,
 }
 /// All times are in milliseconds since 1970 (UTC).
 #[derive(Clone, PartialEq, ::prost::Message)]

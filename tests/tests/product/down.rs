@@ -2,7 +2,10 @@
 
 use std::{fs, path::Path};
 
-use headroom_tests::{Cluster, Docker, Done, IMAGE, Settings, SmallDisk, can_run, wait_until};
+use headroom_tests::{
+    Cluster, Docker, Done, IMAGE, Settings, SmallDisk, can_run, free_port, wait_until,
+};
+use nix::sys::signal::Signal;
 
 fn down(cluster: &Cluster, flags: &[&str]) -> Done {
     let state = cluster.workspace.state();
@@ -95,4 +98,18 @@ fn it_spares_earlier_files_and_the_original_of_a_copy() {
     let left =
         fs::read_dir(state.join("agent")).expect("a directory").flatten().map(|it| it.file_name());
     assert_eq!(Vec::from_iter(left), ["mine"]);
+}
+
+#[test]
+fn a_client_of_the_old_cluster_reaches_no_job_of_the_next_one() {
+    let settings = Settings { listen: format!("127.0.0.1:{}", free_port()), ..Settings::quick() };
+    let mut cluster = Cluster::up(&settings);
+    let old = cluster.run_named("old", &["-c", "0.1", "sleep", "1000"]);
+    old.signal(Signal::SIGSTOP);
+    assert_eq!(down(&cluster, &["--yes"]).code, 0);
+    cluster.restart_up(&settings);
+    cluster.expect_success(&["run", "-d", "-n", "new", "-c", "0.1", "sleep", "1000"]);
+    old.signal(Signal::SIGCONT);
+    assert_eq!(old.done().code, 125);
+    assert_eq!(cluster.task("new")["state"], "running");
 }
