@@ -121,7 +121,8 @@ pub(crate) fn down(args: &DownArgs, output: Output) -> Result<(), Failure> {
     if !args.keep_data && !args.yes {
         let running = teardown::supervisors(&agent).map_err(DownError::from)?.len();
         let text = format!(
-            "This kills {}, and deletes all jobs, results, volumes and keys in {}. --keep-data deletes nothing.",
+            "This kills {} on this machine, and deletes all jobs, results, volumes and keys in {}. --keep-data deletes \
+             nothing. Tasks on other nodes would keep running, so run `headroom drain NODE` for those first.",
             tasks(running),
             state.display()
         );

@@ -11,6 +11,7 @@ use std::{
 use headroom_agent::{
     cgroup::{CgroupError, Hierarchy, Mode},
     measure::probe::{CgroupLayout, Probe, ProbeConfig, SIGNAL_SCHED},
+    runtime::containers::free_for_launch,
     sandbox::access,
 };
 use nix::unistd::geteuid;
@@ -88,6 +89,13 @@ fn fix_for_rights() -> &'static str {
 
 pub(super) fn script(state_dir: &Path) -> Finding {
     let dir = nearest_existing(state_dir);
+    if let Err(full) = free_for_launch(dir) {
+        return Finding::new("sandboxes", full).or(
+            false,
+            "the agent refuses all tasks",
+            "use a disk with more space",
+        );
+    }
     let problem = match (access::check(dir), run_script(dir)) {
         (Err(cause), _) => cause.to_string(),
         (Ok(()), Err(error)) => format!("cannot run a script in {}: {error}", dir.display()),
