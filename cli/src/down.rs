@@ -203,12 +203,21 @@ fn stop(state: &Path) -> Result<Vec<File>, DownError> {
     let _ = kill(up, Signal::SIGTERM).and(kill(up, Signal::SIGCONT));
     let start = Instant::now();
     while start.elapsed() < STOP_TIMEOUT {
-        if let Some(locks) = lock(state)? {
+        // It gives up its locks before its port, which the next `up` needs.
+        if has_exited(up)
+            && let Some(locks) = lock(state)?
+        {
             return Ok(locks);
         }
         sleep(Duration::from_millis(20));
     }
     Err(DownError::StillRunning(up))
+}
+
+/// Also if its parent has not reaped it yet.
+fn has_exited(process: Pid) -> bool {
+    let status = fs::read_to_string(format!("/proc/{process}/status"));
+    !status.is_ok_and(|it| !it.contains("State:\tZ") || !it.contains("Threads:\t1\n"))
 }
 
 /// What is mounted there is not Headroom's to delete.
