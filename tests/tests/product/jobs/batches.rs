@@ -43,8 +43,16 @@ fn attempts(cluster: &Cluster) -> Vec<Json> {
 #[test]
 fn each_task_has_its_own_result_output_files_and_usage() {
     let Some((cluster, _)) = start() else { return };
-    let more = "case $i in 200) exit 7;; 300) exec tail /dev/zero;; 400) sleep 1000 & ;; esac";
-    submit(&cluster, "", more);
+    // Batches overtake each other, and the job has the exit code of its first failure.
+    let go = cluster.workspace.path().join("go");
+    let second = format!("until [ -e {} ]; do sleep 0.1; done; exec tail /dev/zero", go.display());
+    submit(
+        &cluster,
+        "",
+        &format!("case $i in 200) exit 7;; 300) {second};; 400) sleep 1000 & ;; esac"),
+    );
+    assert_eq!(exit_code(&cluster, "many-200"), 7);
+    fs::write(go, "").expect("a file");
     assert_eq!(exit_code(&cluster, "many"), 7);
     assert_eq!(ran(&cluster), Vec::from_iter(1..=TASKS));
     let codes = ["199", "200", "201", "300", "301", "400"];
