@@ -23,7 +23,7 @@ fn record(client: &Path, daemons: &Path) -> TempDir {
         cluster.join(0, "");
         cluster.laptop.shell("root").out("chown ann /mnt/record");
         let line = format!(
-            "install -D /mnt/client/{name} .local/bin/headroom; bash /mnt/upgrade/script.sh /mnt/record"
+            "install -D /mnt/client/{name} .local/bin/headroom; HEADROOM_REVOCABLE=1 bash /mnt/upgrade/script.sh /mnt/record"
         );
         let done = cluster.laptop.shell("ann").spawn(&line).done_within(2 * LONG);
         assert_eq!(done.code, 0, "{}", done.err);

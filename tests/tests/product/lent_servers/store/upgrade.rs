@@ -7,7 +7,8 @@ use std::{env, path::Path};
 const BINARY: &str = "/usr/local/sbin/headroom";
 
 fn run_script(cluster: &ReferenceCluster, name: &str) {
-    let line = format!("timeout {} bash -ex /mnt/upgrade/{name}", 2 * LONG.as_secs());
+    let line =
+        format!("HEADROOM_REVOCABLE=1 timeout {} bash -ex /mnt/upgrade/{name}", 2 * LONG.as_secs());
     let done = cluster.laptop.shell("ann").spawn(&line).done_within(3 * LONG);
     assert_eq!(done.code, 0, "{name}\n{}{}", done.out, done.err);
 }
