@@ -116,8 +116,7 @@ async fn for_job(
     let mut explanations = interval_at(Instant::now() + EXPLAIN, EXPLAIN);
     let mut explained = None;
     if is_waiting(&target)
-        && let Some(why) =
-            print::why_it_waits(client, target.job.number).await.filter(|why| why.impossible)
+        && let Some(why) = print::why_it_never_starts(client, target.job.number).await
     {
         bar.suspend(|| events.why(&why));
         explained = Some(true);

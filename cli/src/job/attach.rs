@@ -183,7 +183,7 @@ impl<'a> Attachment<'a> {
                 },
                 () = at(check_at), if is_waiting && self.explain_at.is_some() => {
                     check_at = None;
-                    if let Some(why) = print::why_it_waits(self.client, self.job.number).await.filter(|why| why.impossible) {
+                    if let Some(why) = print::why_it_never_starts(self.client, self.job.number).await {
                         self.explain_at = None;
                         self.events.why(&why);
                     }

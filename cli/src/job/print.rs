@@ -122,6 +122,11 @@ pub(crate) async fn why_it_waits(client: &Client, number: u64) -> Option<WhyAnsw
     Some(answer.ok()?.into_inner()).filter(|answer| answer.waiting || answer.impossible)
 }
 
+/// The same, but only if the job can never start.
+pub(crate) async fn why_it_never_starts(client: &Client, number: u64) -> Option<WhyAnswer> {
+    why_it_waits(client, number).await.filter(|why| why.impossible)
+}
+
 fn said(text: &str) -> Option<&str> {
     (!text.is_empty()).then_some(text)
 }

@@ -28,8 +28,7 @@ pub(super) async fn run(
     }
     if !args.wait
         && !output.json
-        && let Some(why) =
-            print::why_it_waits(client, job.number).await.filter(|why| why.impossible)
+        && let Some(why) = print::why_it_never_starts(client, job.number).await
     {
         EventWriter::new(output, false, &plan.task_id).why(&why);
     }
