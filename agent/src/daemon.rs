@@ -185,8 +185,10 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> Result<(), D
     let mut hello =
         wire::Hello { address, key, runs_images: config.image_refusal().is_none(), ..hello };
     // Without cgroups, one warning has said that nothing is measured.
-    for absence in hello.absences.iter().filter(|_| own_tree.is_some()) {
-        warn!("{} is not measured: {}", absence.signal, absence.reason);
+    if own_tree.is_some() {
+        for absence in &hello.absences {
+            warn!("{} is not measured: {}", absence.signal, absence.reason);
+        }
     }
     let helpers = Helpers {
         tree: own_tree.clone(),

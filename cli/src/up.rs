@@ -7,7 +7,6 @@ use std::time::Duration;
 use clap::Args;
 use headroom_agent::config::{Config as AgentConfig, Flags as AgentFlags, Switch};
 use headroom_agent::daemon::boxed;
-use headroom_agent::measure::probe::MeasurementMode;
 use headroom_allocator::Config;
 use headroom_allocator::config::{Overrides, find_address};
 use headroom_allocator::log::{self, LogFormat};
@@ -156,7 +155,7 @@ async fn welcome(address: Allocators, lends_only: bool, output: Output) {
             if agent.total.is_some_and(|total| total.cpus < 1.0) && !lends_only {
                 flags = " --cpus 0.1";
             }
-            if agent.rung == MeasurementMode::None.letter().to_string() {
+            if headroom_proto::measurement_mode(&agent.rung) == "none" {
                 let _ = output.line(format_args!("\n{WITHOUT_CGROUPS}"));
             }
             break;

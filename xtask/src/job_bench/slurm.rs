@@ -64,7 +64,8 @@ fn on(cluster: &Cluster, program: &str) -> Command {
 }
 
 fn throughput(jobs: usize, rounds: usize) -> Result<Vec<Row>> {
-    let (scripts, packages) = (workspace::root().join("tests/slurm"), slurm::real_slurm()?);
+    let scripts = workspace::root().join("tests/slurm");
+    let packages = slurm::real_slurm()?;
     let seconds = |command: &mut Command| -> Result<f64> {
         Ok(output(command.arg(scripts.join("throughput.sh")).arg(jobs.to_string()))?
             .trim()
