@@ -314,6 +314,13 @@ impl State {
         why
     }
 
+    /// Why no node could ever run a task that the framework has not asked for yet. `None`: one could.
+    #[must_use]
+    pub fn why_never(&self, now: Time, framework: FrameworkId, request: &Request) -> Option<Why> {
+        let why = self.why_nothing(now, self.frameworks.get(&framework)?, request, "it");
+        why.impossible.then_some(why)
+    }
+
     /// Why no node has `request` (nothing: anything) for the framework.
     fn why_nothing(&self, now: Time, framework: &Framework, request: &Request, name: &str) -> Why {
         let agents = &self.agents;

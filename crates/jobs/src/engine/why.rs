@@ -11,7 +11,9 @@ use crate::{
     spec::Milestone,
     task::{Outcome, Stage},
 };
-use headroom_allocator_core::{command::ImageState, explain::Why, machine::State};
+use headroom_allocator_core::{
+    command::ImageState, explain::Why, machine::State, request::Request,
+};
 use std::time::Duration;
 
 /// How many of a job's waiting tasks are searched for a reason.
@@ -100,7 +102,8 @@ impl Engine {
         }
         let index = position.and_then(|position| job.spec().index(position));
         if !may_launch(job) {
-            return Some(self.why_held(job, name, index));
+            let position = position.or_else(|| job.tasks.waiting().next())?;
+            return Some(check_size(self.why_held(job, name, index), job, now, state, position));
         }
         let candidates =
             position.into_iter().chain(job.tasks.waiting().take(if position.is_none() {
@@ -111,10 +114,12 @@ impl Engine {
         // A task that asks for resources says more about its job than those that wait for it.
         let position =
             candidates.min_by_key(|position| job.stage(now.time, *position) != Stage::Due)?;
-        if job.is_held(position) {
-            return Some(self.why_held(job, name, index));
-        }
-        Some(why_task(job, now, state, position))
+        let explanation = if job.is_held(position) {
+            self.why_held(job, name, index)
+        } else {
+            why_task(job, now, state, position)
+        };
+        Some(check_size(explanation, job, now, state, position))
     }
 
     /// What is wrong with the job's input, starts or checkpoints. It names files, so it is only for the job's owner.
@@ -228,6 +233,30 @@ impl Engine {
             job.waits_for().filter_map(hint).collect(),
         )
     }
+}
+
+/// A task that waits for its schedule or for another job requests nothing yet. Its user has to learn now that no node
+/// could run it, not hours later.
+fn check_size(
+    explanation: Explanation,
+    job: &Job,
+    now: Now,
+    state: &State,
+    position: usize,
+) -> Explanation {
+    let Explanation::Own(mut why) = explanation else { return explanation };
+    // A gang gets ports on lent resources too.
+    let any_ports = if job.spec().gang.is_some() { 0 } else { job.spec().task(position).ports };
+    let request = Request { any_ports, ..job.request(position).into() };
+    if !why.impossible
+        && !job.tasks.get(position).is_active()
+        && let Some(never) = job.framework.and_then(|id| state.why_never(now.time, id, &request))
+    {
+        why.summary = format!("{}, but {}", why.summary, never.summary);
+        why.hints.extend(never.hints);
+        why.impossible = true;
+    }
+    Explanation::Own(why)
 }
 
 fn why_pulling(job: &Job, state: &State, launch: &Launch) -> Option<Explanation> {
