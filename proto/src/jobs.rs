@@ -81,6 +81,12 @@ impl AgentState {
 }
 
 impl Job {
+    /// On lent resources, only a gang gets ports.
+    #[must_use]
+    pub fn needs_guaranteed_ports(&self) -> bool {
+        self.gang.is_none() && self.tasks.iter().flat_map(|it| &it.wanted).any(|it| it.ports > 0)
+    }
+
     /// The URIs of its tasks' files that the allocator stores.
     pub fn inputs(&self) -> impl Iterator<Item = &str> {
         self.tasks.iter().flat_map(|one| &one.task).flat_map(crate::v1::TaskInfo::inputs)

@@ -1,6 +1,6 @@
 //! Writes the events of a job: sentences on standard error, or JSON lines on standard output.
 
-use headroom_proto::v1::{TaskAttempt, WhyAnswer, WhyRequest};
+use headroom_proto::v1::{JobRecord, TaskAttempt, WhyAnswer, WhyRequest};
 use serde_json::{Value, json};
 
 use crate::client::Client;
@@ -125,6 +125,15 @@ pub(crate) async fn why_it_waits(client: &Client, number: u64) -> Option<WhyAnsw
 /// The same, but only if the job can never start.
 pub(crate) async fn why_it_never_starts(client: &Client, number: u64) -> Option<WhyAnswer> {
     why_it_waits(client, number).await.filter(|why| why.impossible)
+}
+
+/// For commands that return before the job starts.
+pub(crate) async fn warn_if_it_never_starts(client: &Client, job: &JobRecord, output: Output) {
+    if !output.json
+        && let Some(why) = why_it_never_starts(client, job.number).await
+    {
+        EventWriter::new(output, false, &job.name).why(&why);
+    }
 }
 
 fn said(text: &str) -> Option<&str> {

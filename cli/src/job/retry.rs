@@ -11,7 +11,7 @@ use headroom_proto::v1::{
 use serde_json::json;
 
 use super::change::with_services;
-use super::{results, submit};
+use super::{print, results, submit};
 use crate::amount::{Cpus, Memory};
 use crate::client::Client;
 use crate::failure::Failure;
@@ -130,7 +130,9 @@ pub(super) async fn restart(
             (_, many @ MANY..) => format!("starting {many} tasks again"),
             _ => format!("starting {} again", again.join(", ")),
         },
-    )
+    )?;
+    print::warn_if_it_never_starts(client, &target.job, output).await;
+    Ok(())
 }
 
 /// The job's specification with the changes.
@@ -159,10 +161,7 @@ async fn changed(
     specification.accepts_revocable |= args.revocable;
     specification.only_revocable |= args.revocable;
     let job = specification.job.get_or_insert_default();
-    if args.revocable
-        && job.gang.is_none()
-        && job.tasks.iter().flat_map(|it| &it.wanted).any(|it| it.ports > 0)
-    {
+    if args.revocable && job.needs_guaranteed_ports() {
         return Err(Failure::Usage(format!("{name} needs ports, and lent resources have none")));
     }
     if args.after.len() + args.after_any.len() > 0 {

@@ -6,7 +6,7 @@ use super::args::TaskArgs;
 use super::plan::Plan;
 use crate::client::Client;
 use crate::failure::Failure;
-use crate::job::print::{self, EventWriter};
+use crate::job::print;
 use crate::job::submit::submit;
 use crate::job_client::Target;
 use crate::output::{self, Output};
@@ -26,14 +26,9 @@ pub(super) async fn run(
     if let Some(remark) = plan.remark.as_ref().filter(|_| !output.json) {
         output::note(format_args!("{} {remark}", plan.task_id));
     }
-    if !args.wait
-        && !output.json
-        && let Some(why) = print::why_it_never_starts(client, job.number).await
-    {
-        EventWriter::new(output, false, &plan.task_id).why(&why);
-    }
     if args.wait {
         return wait::to_finish(Target { job, task: None, is_task: false }, client, output).await;
     }
+    print::warn_if_it_never_starts(client, &job, output).await;
     Ok(exit::OK)
 }

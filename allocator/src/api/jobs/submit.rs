@@ -72,14 +72,13 @@ fn complete(specification: Option<v1::FrameworkInfo>) -> Result<v1::FrameworkInf
     })
 }
 
-/// An update keeps what its job has. Compose services must not be preempted, and only a gang gets ports where it borrows.
+/// An update keeps what its job has. Compose services must not be preempted.
 fn may_default_to_lent(info: &v1::FrameworkInfo) -> bool {
     let Some(job) = &info.job else { return false };
-    let has_ports = job.tasks.iter().filter_map(|task| task.wanted.as_ref()).any(|it| it.ports > 0);
     info.framework_id.is_empty()
         && !info.accepts_revocable
         && !info.name.starts_with(COMPOSE_PREFIX)
-        && (job.gang.is_some() || !has_ports)
+        && !job.needs_guaranteed_ports()
 }
 
 /// The rows as the engine has them.

@@ -12,13 +12,15 @@ fn a_job_borrows_unless_it_refuses_or_no_node_lends_enough() {
     for (flags, cause) in
         [(&*all_cpus, "lends at most"), ("-m 950MiB", "lends at most"), ("--ports 1", "never lent")]
     {
-        for mode in ["--queue", "--array 1-3"] {
+        for mode in ["--queue", "--array 1-3", "--cron @yearly"] {
             let said = ann.out(&format!("headroom run {mode} {flags} true 2>&1"));
             assert!(said.contains("can never start") && said.contains(cause), "{flags}: {said}");
         }
     }
     ann.out("HEADROOM_REVOCABLE=0 headroom run --queue -n picky true 2>&1 | grep 'can never start.*only guaranteed'");
     ann.out("headroom job retry picky --revocable; headroom wait picky");
+    ann.out("headroom job retry picky -m 950MiB 2>&1 | grep 'can never start'");
+    ann.out("headroom run --queue --after picky -m 950MiB true 2>&1 | grep 'starts once picky.*can never start'");
     cluster.operator().out("headroom lending off");
     ann.out(
         "headroom gang --size 2 --name pair -c 0.1 --queue true; headroom why pair | grep waits",
