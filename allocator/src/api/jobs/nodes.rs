@@ -61,18 +61,19 @@ fn nodes(state: &State) -> Vec<(AgentId, v1::JobNode)> {
     nodes.collect()
 }
 
+fn only_lends(state: &State, without_nodes: bool) -> bool {
+    if state.agents.is_empty() && state.lost.is_empty() {
+        without_nodes
+    } else {
+        state.only_lends()
+    }
+}
+
 impl JobService {
     /// Whether jobs get lent resources by default.
     pub(super) async fn only_lends(&self) -> Result<bool, Status> {
         let without_nodes = self.first_node_only_lends;
-        let of = move |state: &State| {
-            if state.agents.is_empty() && state.lost.is_empty() {
-                without_nodes
-            } else {
-                state.only_lends()
-            }
-        };
-        Ok(self.driver.peek(move |machine, _| of(machine.state())).await?)
+        Ok(self.driver.peek(move |machine, _| only_lends(machine.state(), without_nodes)).await?)
     }
 
     pub(super) async fn list_nodes(
@@ -81,8 +82,11 @@ impl JobService {
         v1::ListJobNodesRequest { login, directory, other_directories, skips_slow_nodes }: v1::ListJobNodesRequest,
     ) -> Result<v1::ListJobNodesResponse, Status> {
         let user = rights.default_user(login).await;
-        let mut nodes = self.driver.peek(|machine, _| nodes(machine.state())).await?;
-        let only_lends = self.only_lends().await?;
+        let without_nodes = self.first_node_only_lends;
+        let found = self.driver.peek(move |machine, _| {
+            (nodes(machine.state()), only_lends(machine.state(), without_nodes))
+        });
+        let (mut nodes, only_lends) = found.await?;
         if let Some(directory) = directory {
             at_most("other_directories", other_directories.len(), MAX_OTHER_DIRECTORIES)?;
             let directories = [vec![directory], other_directories].concat();
