@@ -1,12 +1,29 @@
 //! Creates the directories of the agent's cgroups, and enables their controllers.
 
-use std::path::{Path, PathBuf};
+use std::{
+    ffi::CStr,
+    fs,
+    path::{Path, PathBuf},
+};
 
 use headroom_agent_core::unavailable::Absence;
 use nix::unistd::{AccessFlags, access};
 
 use super::group::make_dir;
 use super::{CgroupError, Class, Controller, Hierarchy, Tree, control_file};
+use crate::sys::xattr;
+
+/// Tells the cgroups that an agent has created on the way to its parent from those of the operator.
+const CREATED: &CStr = c"trusted.headroom.created";
+
+fn make_ancestor(dir: &Path) -> Result<(), CgroupError> {
+    if fs::create_dir(dir).is_err() {
+        return make_dir(dir);
+    }
+    // Without the attribute, the cgroup merely stays.
+    let _ = xattr::set(dir, CREATED, "yes");
+    Ok(())
+}
 
 impl Tree {
     /// Creates the tree, or uses the one of an earlier agent. Unusable controllers are left out and
@@ -46,6 +63,18 @@ impl Tree {
         Ok(tree)
     }
 
+    /// Removes the empty cgroups above a nested parent, as far as agents have created them.
+    pub(crate) fn remove_created_ancestors(&self) {
+        for place in self.hierarchy.places().values() {
+            for dir in self.ancestors(&place.mount).iter().rev() {
+                if xattr::read(dir, CREATED).is_ok() {
+                    // The kernel refuses while it has another agent's cgroups.
+                    let _ = fs::remove_dir(dir);
+                }
+            }
+        }
+    }
+
     fn note(&mut self, controller: Controller, reason: &str) {
         self.absences.push(Absence::new(format!("controller {}", controller.name()), reason));
     }
@@ -61,7 +90,7 @@ impl Tree {
     }
 
     fn create_dirs(&self, mount: &Path) -> Result<(), CgroupError> {
-        self.ancestors(mount).iter().try_for_each(|dir| make_dir(dir))?;
+        self.ancestors(mount).iter().try_for_each(|dir| make_ancestor(dir))?;
         self.members(mount).iter().try_for_each(|dir| make_dir(dir))
     }
 
@@ -71,7 +100,7 @@ impl Tree {
         let Some(controller) = controller else { return self.create_dirs(mount) };
         enable(mount, controller)?;
         for dir in self.ancestors(mount) {
-            make_dir(&dir)?;
+            make_ancestor(&dir)?;
             enable(&dir, controller)?;
         }
         self.create_dirs(mount)?;

@@ -117,6 +117,7 @@ pub fn remove_tasks_and_cgroups(state_dir: &Path) -> Result<usize, TeardownError
         tree.revocable().kill_all(TIMEOUT)?;
         tree.root().kill_all(TIMEOUT)?;
         tree.remove()?;
+        tree.remove_created_ancestors();
     }
     Ok(supervisors.len())
 }

@@ -59,6 +59,25 @@ fn it_removes_containers() {
 }
 
 #[test]
+fn it_removes_the_cgroups_above_a_nested_parent_unless_they_were_there() {
+    if !can_run() {
+        return;
+    }
+    let mut cluster = Cluster::without_agent(&Settings::quick(), headroom_tests::Workspace::new());
+    let outer = cluster.workspace.cgroups.parent().to_owned();
+    let of_operator = headroom_harness::cgroups::mount_points()[0].join(&outer);
+    fs::create_dir(&of_operator).expect("a cgroup");
+    let agent = cluster.agent_command(&Settings::quick(), "agent", &format!("{outer}/a/b"));
+    let agent = headroom_tests::Daemon::start(agent, &cluster.workspace.path().join("agent.log"));
+    cluster.expect_success(&["run", "-d", "sleep", "1000"]);
+    drop(agent);
+    cluster.kill_allocator();
+    assert_eq!(down(&cluster, &["--yes", "--json"]).json()["killed_tasks"], 1);
+    assert!(!of_operator.join("a").exists());
+    assert_eq!(cluster.workspace.cgroups.parents(), [of_operator]);
+}
+
+#[test]
 fn it_leaves_separate_daemons_alone() {
     if !can_run() {
         return;
