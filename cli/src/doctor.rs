@@ -196,6 +196,11 @@ fn page(report: &Report<'_>, output: Output) -> String {
         }
         (true, true) => "Tasks can run here, and what they leave idle can be lent.",
     };
+    if !report.findings.iter().any(|it| it.what == "agent") {
+        lines.push(
+            "\nNo running agent was found. --state-dir names the directory of one.".to_owned(),
+        );
+    }
     lines.push(format!("\n{}", output.paint(verdict, Tone::Strong)));
     lines.join("\n")
 }

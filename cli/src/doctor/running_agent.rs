@@ -20,9 +20,9 @@ pub(super) const GUARDS: [(&str, GuardResource); 4] = [
     ("network pacing", GuardResource::Network),
 ];
 
-/// Asks the agent of `state_dir`, or else that of the user's `headroom up`. `None`: neither runs.
+/// Asks the agent of `state_dir`, or else that of a `headroom up` there or in its default place. `None`: none runs.
 pub(super) fn ask(state_dir: &Path) -> Option<(PathBuf, io::Result<NodeReport>)> {
-    let dirs = [state_dir.to_owned(), default_agent_dir()];
+    let dirs = [state_dir.to_owned(), state_dir.join("agent"), default_agent_dir()];
     dirs.into_iter().find_map(|dir| status::ask(&dir).transpose().map(|answer| (dir, answer)))
 }
 
