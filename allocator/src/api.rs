@@ -9,5 +9,6 @@ pub(crate) mod members;
 pub(crate) mod mesos;
 pub mod metrics;
 pub mod operator;
+pub(crate) mod reflection;
 pub(crate) mod store;
 pub(crate) mod web_ui;

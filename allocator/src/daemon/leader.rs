@@ -181,7 +181,7 @@ pub(crate) async fn lead(
         webhooks,
         store: files.clone(),
     };
-    let routes = services::routes(config, socket, service, pages).await?;
+    let routes = services::routes(config, socket, service, pages).await;
     tokio::spawn(members::part_with(driver.clone(), socket.table.clone()));
     let rights = Settings::new(config.docker_socket.clone(), driver.clone(), Arc::clone(socket));
     jobs.spawn(crate::api::jobs::admission::serve(

@@ -35,9 +35,6 @@ pub enum ServeError {
     /// The core's thread could not be started.
     #[error("cannot start the core's thread: {0}")]
     Thread(io::Error),
-    /// The gRPC reflection service refused the descriptors of the API.
-    #[error("gRPC reflection: {0}")]
-    Reflection(#[from] tonic_reflection::server::Error),
     /// The ensemble refuses this allocator.
     #[error("{url}: {source}; check the credentials, `auth`, and the rights on that path")]
     Ensemble {

@@ -13,11 +13,10 @@ use crate::{
         jobs::{self as job_api, JobService, MAX_SUBMISSION_BYTES},
         members,
         operator::{self, MAX_MESSAGE_BYTES},
-        web_ui,
+        reflection, web_ui,
     },
     config::Config,
     convert::mesos::master::hostname,
-    daemon::serve_error::ServeError,
     driver::Driver,
 };
 use axum::Router;
@@ -44,7 +43,7 @@ pub(crate) async fn routes(
     socket: &Arc<Socket>,
     jobs: JobService,
     pages: http::Pages,
-) -> Result<Routes, ServeError> {
+) -> Routes {
     let JobService { driver, operator, store, directory, .. } = jobs.clone();
     let (driver, directory, epoch) = (&driver, &directory, driver.epoch());
     let page = web_ui::routes(driver.clone(), directory.clone(), operator.clone(), config);
@@ -59,11 +58,12 @@ pub(crate) async fn routes(
     let server = JobsServer::new(jobs.clone()).max_decoding_message_size(MAX_SUBMISSION_BYTES);
     let inputs = InputsServer::new(store);
     let router = grpc
-        .await?
+        .await
         .add_service(server)
         .add_service(inputs)
         .add_service(EventsServer::new(events.clone()))
         .into_axum_router()
+        .merge(reflection::routes())
         .merge(job_api::http::routes(jobs, events));
     let router = router.merge(mesos(config, driver, directory, epoch));
     let router = http::add(router, pages);
@@ -72,7 +72,7 @@ pub(crate) async fn routes(
     tracing::trace!(target: "routes", "{router:?}");
     let settings =
         rights::Settings::new(config.docker_socket.clone(), driver.clone(), Arc::clone(socket));
-    Ok(middleware::guard(router, settings).into())
+    middleware::guard(router, settings).into()
 }
 
 /// Mesos' APIs, for frameworks and for operators.
@@ -92,11 +92,7 @@ async fn grpc(
     operator: operator::OperatorService,
     access: members::AccessService,
     docker: agents::DockerService,
-) -> Result<Routes, ServeError> {
-    let reflection = || {
-        tonic_reflection::server::Builder::configure()
-            .register_encoded_file_descriptor_set(headroom_proto::FILE_DESCRIPTOR_SET)
-    };
+) -> Routes {
     let (reporter, health) = tonic_health::server::health_reporter();
     let agents = AgentLinkServer::new(agents).max_decoding_message_size(MAX_LINK_MESSAGE_BYTES);
     let frameworks = SchedulerServer::new(frameworks).max_decoding_message_size(MAX_CALL_BYTES);
@@ -104,13 +100,10 @@ async fn grpc(
     reporter.set_serving::<AgentLinkServer<agents::AgentService>>().await;
     reporter.set_serving::<SchedulerServer<frameworks::grpc::SchedulerService>>().await;
     reporter.set_serving::<OperatorServer<operator::OperatorService>>().await;
-    Ok(Routes::new(agents)
+    Routes::new(agents)
         .add_service(frameworks)
         .add_service(operator)
         .add_service(AccessServer::new(access))
         .add_service(NodeDockerServer::new(docker))
-        .add_service(reflection().build_v1()?)
-        // Older clients, such as grpcurl before 1.8.8, ask for this one.
-        .add_service(reflection().build_v1alpha()?)
-        .add_service(health))
+        .add_service(health)
 }
