@@ -9,6 +9,8 @@ use crate::{
 };
 
 #[derive(Debug, Subcommand)]
+// A start defines only the flags of the command that it runs. `help::command` has all.
+#[command(defer = true)]
 pub(crate) enum Command {
     Up(Box<up::UpArgs>),
     Down(down::DownArgs),

@@ -103,6 +103,13 @@ const OTHERS: &str = "Other";
 /// As wide as the longest name of a command.
 const NAMES: usize = 13;
 
+/// The whole command line, with the flags and texts of all commands.
+pub(crate) fn command() -> Command {
+    let mut command = Cli::command();
+    command.build();
+    command
+}
+
 /// Parses a command line. Its first argument is the program's name.
 pub(crate) fn parse(arguments: Vec<OsString>) -> Cli {
     // Most command lines need no help page, and preparing it would double the time of a start.
@@ -110,7 +117,7 @@ pub(crate) fn parse(arguments: Vec<OsString>) -> Cli {
 }
 
 fn parse_with_help(arguments: Vec<OsString>) -> Cli {
-    let mut command = with_groups(Cli::command());
+    let mut command = with_groups(command());
     if arguments.iter().find(|it| *it == "-h" || *it == "--help").is_some_and(|it| it == "-h") {
         command = command.mut_subcommand("run", |run| run.override_help(RUN_SUMMARY));
     }
@@ -167,7 +174,7 @@ mod tests {
 
     #[test]
     fn each_command_of_a_group_exists_once() {
-        let command = Cli::command();
+        let command = command();
         let mut names: Vec<_> =
             GROUPS.iter().flat_map(|(_, of)| *of).map(|(name, _)| *name).collect();
         for name in &names {
@@ -181,8 +188,8 @@ mod tests {
 
     #[test]
     fn all_commands_are_on_the_page_in_one_line_each() {
-        let help = with_groups(Cli::command()).render_help().to_string();
-        for command in Cli::command().get_subcommands() {
+        let help = with_groups(command()).render_help().to_string();
+        for command in command().get_subcommands() {
             let start = format!("\n  {:NAMES$} ", command.get_name());
             assert!(help.contains(&start), "no {start:?} in {help}");
         }
@@ -196,7 +203,7 @@ mod tests {
             RUN_SUMMARY.lines().count() < 24 && RUN_SUMMARY.lines().all(|line| line.len() < 80)
         );
         let full =
-            Cli::command().find_subcommand_mut("run").expect("run").render_long_help().to_string();
+            command().find_subcommand_mut("run").expect("run").render_long_help().to_string();
         for line in RUN_SUMMARY.lines().filter(|line| line.starts_with("  ")) {
             let flags =
                 Vec::from_iter(line.split_whitespace().take_while(|it| it.starts_with('-')));

@@ -324,7 +324,7 @@ mod tests {
 
     #[test]
     fn every_command_has_a_sentence_of_help() {
-        for command in Cli::command().get_subcommands() {
+        for command in help::command().get_subcommands() {
             assert!(command.get_about().is_some(), "{}", command.get_name());
         }
     }

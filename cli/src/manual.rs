@@ -2,21 +2,20 @@
 
 use std::io;
 
-use clap::{Command, CommandFactory as _};
+use clap::Command;
 use clap_mangen::Man;
 
 use crate::failure::Failure;
 use crate::output::Output;
 
 pub(crate) fn manual(output: Output) -> Result<(), Failure> {
-    let page = page(crate::Cli::command())
+    let page = page(&crate::help::command())
         .map_err(|source| Failure::Io { action: "cannot write the manual page", source })?;
     output.either(&serde_json::json!({ "page": page }), || page.clone())
 }
 
 /// One page for all commands, so that a search finds each option.
-fn page(mut command: Command) -> io::Result<String> {
-    command.build();
+fn page(command: &Command) -> io::Result<String> {
     let mut page = Vec::new();
     let man = Man::new(command.clone());
     man.render_title(&mut page)?;
@@ -26,7 +25,7 @@ fn page(mut command: Command) -> io::Result<String> {
     man.render_options_section(&mut page)?;
     man.render_extra_section(&mut page)?;
     let mut page = String::from_utf8_lossy(&page).replace(".SH EXTRA", ".SH NOTES");
-    add_below(&command, "headroom", &mut page)?;
+    add_below(command, "headroom", &mut page)?;
     Ok(page)
 }
 
@@ -59,7 +58,7 @@ mod tests {
 
     #[test]
     fn each_command_has_a_section() {
-        let page = page(crate::Cli::command()).expect("a page");
+        let page = page(&crate::help::command()).expect("a page");
         for section in ["headroom run", "headroom agent", "headroom quota set"] {
             assert!(page.contains(&format!(".SH \"{section}\"")), "{section}");
         }

@@ -2,11 +2,11 @@
 
 use std::fmt::Debug;
 
-use clap::{Command, CommandFactory as _};
+use clap::Command;
 use headroom_allocator::config::{self as allocator, GrantConfig, RoleConfig, WebhookConfig};
 use headroom_test_support::{check_reference, table};
 
-use crate::{Cli, help};
+use crate::help;
 
 /// Help that does not depend on the terminal or the environment.
 fn reproducible(command: Command) -> Command {
@@ -32,8 +32,7 @@ fn help_of(command: &mut Command, parent: &str) -> String {
 
 #[test]
 fn the_command_line_is_documented() {
-    let mut command = reproducible(help::with_groups(Cli::command()));
-    command.build();
+    let mut command = reproducible(help::with_groups(help::command()));
     check_reference("cli.md", &help_of(&mut command, ""));
 }
 

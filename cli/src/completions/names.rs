@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use clap::{Arg, Command, CommandFactory as _};
+use clap::{Arg, Command};
 use clap_complete::engine::{ArgValueCandidates, CompletionCandidate};
 use headroom_client::{Client, ClientError};
 use headroom_proto::v1::Cluster;
@@ -61,7 +61,7 @@ impl Kind {
 
 /// The command line, which also knows these names.
 pub(super) fn command() -> Command {
-    with_names(crate::Cli::command())
+    with_names(crate::help::command())
 }
 
 fn with_names(command: Command) -> Command {
