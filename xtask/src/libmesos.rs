@@ -38,6 +38,10 @@ pub(crate) fn build_for_tests() -> Result<PathBuf> {
 fn build_with(profile: &str, directory: &str) -> Result<PathBuf> {
     let mut cargo = workspace::cargo();
     cargo.args(["build", "--profile", profile, "--package", "headroom-libmesos"]);
+    if profile == "test" {
+        // This builds nothing more. The dependencies get the features with which they have been built already.
+        cargo.args(["--package", "headroom", "--lib"]);
+    }
     cargo.env("CARGO_PROFILE_RELEASE_STRIP", "symbols");
     if !cargo.status().context("cannot run cargo")?.success() {
         bail!("libmesos does not build");
