@@ -117,10 +117,10 @@ fn measure(phase: &Phase<'_>) -> anyhow::Result<Outcome> {
     if !first.is_disturbed() {
         return Ok(first);
     }
-    eprintln!("     other processes disturbed this phase; once more");
+    eprintln!("     other processes or virtual machines disturbed this phase; once more");
     let second = phase.run()?;
     eprintln!("     {}", second.summary());
-    Ok(if second.others_cpus < first.others_cpus { second } else { first })
+    Ok(if second.disturbance() < first.disturbance() { second } else { first })
 }
 
 /// With an example among the targets, all crates have the features that the tests need.
@@ -132,7 +132,7 @@ fn build(targets: &[&str]) -> anyhow::Result<PathBuf> {
     if workspace::find_program("cc").is_none() {
         bail!("no C linker (cc) is there; on Debian: apt-get install -y gcc libc6-dev");
     }
-    eprintln!("building headroom: about 5 minutes on two cores, the first time");
+    eprintln!("building headroom: 5 to 10 minutes on two cores, the first time");
     let status = workspace::cargo()
         .args(["build", "--profile=test"])
         .args(targets)

@@ -14,7 +14,7 @@ pub(super) struct Metrics {
 /// A line of the table, with its value in one phase; `None` if it was not measured.
 type Row = (&'static str, fn(&Outcome) -> Option<String>);
 
-const ROWS: [Row; 8] = [
+const ROWS: [Row; 9] = [
     ("of the idle CPU time, the batch job got", |of| {
         (of.lent_cpus > 0.0).then(|| format!("{:.0} %", of.batch_part_of_idle * 100.0))
     }),
@@ -27,6 +27,7 @@ const ROWS: [Row; 8] = [
     }),
     ("the service waits for a CPU, sum", |of| ms(Some(of.service_waits.as_ref()?.wait_ms))),
     ("CPUs that other processes used", |of| Some(format!("{:.2}", of.others_cpus))),
+    ("steal time of this virtual machine", |of| Some(format!("{:.1} %", of.steal * 100.0))),
 ];
 
 fn ms(ms: Option<f64>) -> Option<String> {
@@ -76,7 +77,10 @@ impl fmt::Display for Metrics {
         }
         writeln!(f)?;
         if self.phases().iter().any(|(_, outcome)| outcome.is_disturbed()) {
-            writeln!(f, "* Other programs disturbed this phase, twice: do not quote its results.")?;
+            writeln!(
+                f,
+                "* Other programs or virtual machines disturbed this phase, twice: do not quote its results."
+            )?;
         }
         write!(
             f,

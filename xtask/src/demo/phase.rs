@@ -51,10 +51,12 @@ const BURST_MS: u64 = 600;
 /// Above this part of the node used by other programs, waits are theirs as much as ours.
 /// Throttling alone shows as 0.07: the node's CPU time is counted in ticks, that of cgroups exactly.
 const DISTURBED: f64 = 0.1;
+/// A CPU that stands still delays a request as a whole, so much less of this moves a 99th percentile.
+const MAX_STEAL: f64 = 0.03;
 const SERVICE: &str = "service";
 /// Seconds on an idle machine take a minute on one that others keep busy.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
-/// Between two looks at how much is lent.
+/// After a burst, until the demo asks how much is lent. During a burst, that command would delay the requests itself.
 const LENT_PAUSE: Duration = Duration::from_millis(950);
 
 /// What to run.
@@ -82,6 +84,8 @@ pub(super) struct Outcome {
     pub(super) utilization: f64,
     /// CPUs that programs outside of the demo used, on average.
     pub(super) others_cpus: f64,
+    /// Part of the node's CPU time that its hypervisor withheld, 0 to 1.
+    pub(super) steal: f64,
     /// CPUs lent, on average.
     pub(super) lent_cpus: f64,
     /// Part of the CPU time that nobody else used which the batch job got, 0 to 1.
@@ -97,9 +101,13 @@ pub(super) struct Outcome {
 }
 
 impl Outcome {
-    /// Whether other programs used enough to spoil the metrics.
+    /// Above 1, other programs or other virtual machines have spoiled the metrics.
+    pub(super) fn disturbance(&self) -> f64 {
+        (self.others_cpus / (self.node_cpus * DISTURBED)).max(self.steal / MAX_STEAL)
+    }
+
     pub(super) fn is_disturbed(&self) -> bool {
-        self.others_cpus > self.node_cpus * DISTURBED
+        self.disturbance() > 1.0
     }
 
     /// One line for a person who waits.
@@ -151,6 +159,7 @@ impl Phase<'_> {
             bursts: measured.bursts.len(),
             utilization: measured.cpu.utilization,
             others_cpus: measured.cpu.others_cpus,
+            steal: measured.cpu.stolen,
             lent_cpus: measured.lent_cpus,
             batch_part_of_idle: measured.cpu.lent_part_of_idle,
             files_compressed: measured.files,
@@ -204,8 +213,10 @@ impl Phase<'_> {
             if let Some(status) = ended {
                 bail!("the service ended early ({status}, {} bursts)", bursts.len());
             }
-            thread::sleep(LENT_PAUSE);
-            lent.push(cluster.agent()?["lent"]["cpus"].as_f64().unwrap_or(0.0));
+            if lent.len() < bursts.len() {
+                thread::sleep(LENT_PAUSE);
+                lent.push(cluster.agent()?["lent"]["cpus"].as_f64().unwrap_or(0.0));
+            }
             Ok(None)
         })?;
         Ok(Measured {
