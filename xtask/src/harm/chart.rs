@@ -34,7 +34,8 @@ struct Case {
     label: String,
     ratio: f64,
     rival_ratio: Option<f64>,
-    job_percent: f64,
+    /// The lowest and the highest median of the reports. It differs much more between runs than within one.
+    job_percent: [f64; 2],
 }
 
 pub(crate) fn run() -> Result<()> {
@@ -54,8 +55,8 @@ fn is_same_case(one: &Value, other: &Value) -> bool {
 
 fn cases(reports: &[Value]) -> Result<Vec<Case>> {
     let lines = || reports.iter().filter_map(|report| report["lines"].as_array()).flatten();
-    // Of all rounds of this case in all reports.
-    let median = |case: &Value, prefix: &str| {
+    // The rounds of this case, for each report.
+    let rounds = |case: &Value, prefix: &str| {
         let mut rounds = Vec::new();
         for line in lines()
             .filter(|line| is_same_case(line, case) && line["contender"] == case["contender"])
@@ -71,10 +72,11 @@ fn cases(reports: &[Value]) -> Result<Vec<Case>> {
                 .as_array()
                 .cloned()
                 .unwrap_or_else(|| vec![metric["median"].clone()]);
-            rounds.extend(values.iter().filter_map(Value::as_f64));
+            rounds.push(Vec::from_iter(values.iter().filter_map(Value::as_f64)));
         }
-        anyhow::Ok(Summary::of(rounds).median)
+        anyhow::Ok(rounds)
     };
+    let ratio = |case| rounds(case, "p99_ratio").map(|all| Summary::of(all.concat()).median);
     let mut cases: Vec<Case> = Vec::new();
     for (row, resource) in ROWS {
         for line in lines().filter(|line| line["row"] == row && line["contender"] == "balanced") {
@@ -91,9 +93,9 @@ fn cases(reports: &[Value]) -> Result<Vec<Case>> {
             }
             cases.push(Case {
                 label,
-                ratio: median(line, "p99_ratio")?,
-                rival_ratio: rival.map(|rival| median(rival, "p99_ratio")).transpose()?,
-                job_percent: median(line, "job")?,
+                ratio: ratio(line)?,
+                rival_ratio: rival.map(ratio).transpose()?,
+                job_percent: range_of_medians(rounds(line, "job")?),
             });
         }
     }
@@ -103,6 +105,11 @@ fn cases(reports: &[Value]) -> Result<Vec<Case>> {
         ROWS.map(|row| row.0).join(", ")
     );
     Ok(cases)
+}
+
+fn range_of_medians(runs: Vec<Vec<f64>>) -> [f64; 2] {
+    let medians = runs.into_iter().map(|rounds| Summary::of(rounds).median);
+    medians.fold([f64::INFINITY, 0.0], |[low, high], median| [low.min(median), high.max(median)])
 }
 
 fn text((x, y): (f64, usize), anchor: &str, color: &str, words: &str) -> String {
@@ -150,7 +157,9 @@ fn draw(cases: &[Case]) -> String {
             parts.push(format!("<circle cx='{:.0}' cy='{y}' r='5' fill='{color}'/>", x_of(ratio)));
             parts.push(text((x_of(ratio) + gap, y), anchor, color, &number(ratio)));
         }
-        parts.push(text((right, y), "end", OURS, &format!("{:.0} %", case.job_percent)));
+        let mut range = Vec::from(case.job_percent.map(|percent| format!("{percent:.0}")));
+        range.dedup();
+        parts.push(text((right, y), "end", OURS, &format!("{} %", range.join(" to "))));
     }
     parts.join("\n") + "\n</svg>"
 }
@@ -174,8 +183,10 @@ mod tests {
         assert!(draw(&cases(&reports).unwrap()).contains("d='M390 104H620'"));
         let mut repetition = reports[1].clone();
         repetition["lines"][0]["metrics"][0]["values"] = json!([2.0, 3.0]);
+        repetition["lines"][0]["metrics"][1]["values"] = json!([3.0, 3.0]);
         let pooled = cases(&[reports[1].clone(), repetition]).unwrap();
         assert_eq!((pooled.len(), pooled[0].ratio), (1, 2.0));
+        assert!(draw(&pooled).contains(">3 to 7 %<"));
         assert!(cases(&[line("b", "balanced", None)]).is_err() && cases(&[]).is_err());
     }
 }
