@@ -40,7 +40,8 @@ eventually() {
 # The command has to succeed, and its last line has to match.
 ends_with() {
     if "${@:2}" < /dev/null &> "$work/log" && tail -1 "$work/log" | grep -q "$1"; then
-        pass "$(tail -1 "$work/log")."
+        grep '^ *Finished' "$work/log" || true
+        pass "$(tail -1 "$work/log")"
     else
         grep -v -e '\.\.\. ok$' -e '^skipped' "$work/log" | tail -500
         return 1
