@@ -19,7 +19,8 @@ clean_up() {
     wait
     rmdir /sys/fs/cgroup/{,*/}"$cgroup-docker" 2> /dev/null
     cd /
-    grep -o " $work/[^ ]*" /proc/mounts | sort -r | xargs -r umount --lazy && rm -rf "$work"
+    grep -o " $work/[^ ]*" /proc/mounts | sort -r | xargs -r umount --lazy
+    grep -q " $work/" /proc/mounts || rm -rf "$work"
 }
 trap clean_up EXIT
 
