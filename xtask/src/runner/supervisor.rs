@@ -24,7 +24,7 @@ use nix::{
     sys::{
         prctl::{set_child_subreaper, set_pdeathsig},
         resource::{UsageWho, getrusage},
-        signal::{SigSet, Signal, kill},
+        signal::{SigHandler, SigSet, Signal, kill, signal},
         time::TimeValLike as _,
         wait::{WaitPidFlag, WaitStatus, waitpid},
     },
@@ -73,9 +73,13 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
 }
 
 fn spawn(mut command: Command) -> Result<Pid> {
-    // SAFETY: this process has one thread, and both are plain system calls.
+    // SAFETY: this process has one thread, and all are plain system calls.
     unsafe {
         command.pre_exec(|| {
+            // `nohup` and a script's `&` ignore these, and so would the programs that tests send them to.
+            for ignored in [Signal::SIGHUP, Signal::SIGINT, Signal::SIGQUIT] {
+                signal(ignored, SigHandler::SigDfl)?;
+            }
             Ok(set_pdeathsig(Signal::SIGKILL).and(SigSet::empty().thread_set_mask())?)
         });
     }
