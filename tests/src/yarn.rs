@@ -122,7 +122,7 @@ impl Yarn {
     pub fn run_spark(&self, python: &str) -> Done {
         let headroom = self.cluster.command(&["yarn", "env"]);
         let words = std::iter::once(headroom.get_program()).chain(headroom.get_args());
-        let words = words.map(|word| word.to_string_lossy()).collect::<Vec<_>>().join(" ");
+        let words = words.map(|word| format!("{word:?}")).collect::<Vec<_>>().join(" ");
         let program = self.cluster.workspace.write("program.py", python);
         let spark = PathBuf::from(env::var_os(SPARK).expect("PySpark"));
         let mut bash = Command::new("bash");

@@ -8,7 +8,12 @@ use headroom_tests::{Cluster, Docker, Done, IMAGE, Settings, Started, can_run, w
 
 /// Runs a line of the shell, in which `$H` is the command.
 fn shell(cluster: &Cluster, line: &str) -> Done {
-    let program = cluster.command(&[]).get_program().display().to_string();
+    // The shell splits `$H` at spaces, which the path of the checkout can have.
+    let link = cluster.workspace.path().join("headroom");
+    if !link.exists() {
+        symlink(cluster.command(&[]).get_program(), &link).expect("a link");
+    }
+    let program = link.display();
     let mut command = Command::new("sh");
     command.args(["-c", line]).env("H", format!("{program} --address {}", cluster.address()));
     command.current_dir(cluster.workspace.path());
