@@ -21,6 +21,9 @@ fn a_job_borrows_unless_it_refuses_or_no_node_lends_enough() {
     ann.out("headroom job retry picky --revocable; headroom wait picky");
     ann.out("headroom job retry picky -m 950MiB 2>&1 | grep 'can never start'");
     ann.out("headroom run --queue --after picky -m 950MiB true 2>&1 | grep 'starts once picky.*can never start'");
+    for flags in ["--per-node 1", "-m 600MiB"] {
+        ann.out(&format!("headroom gang --size 2 -c 0.1 {flags} --queue true 2>&1 | grep 'can never start.*all nodes together'"));
+    }
     cluster.operator().out("headroom lending off");
     ann.out(
         "headroom gang --size 2 --name pair -c 0.1 --queue true; headroom why pair | grep waits",

@@ -2,9 +2,13 @@
 
 use super::{BEING_OFFERED, Why};
 use crate::{
-    amounts::time::Time,
+    amounts::{resources::Amounts, time::Time},
     model::state::State,
-    model::{frameworks::Framework, seat::SeatSlot, wants::Wanted},
+    model::{
+        frameworks::Framework,
+        seat::SeatSlot,
+        wants::{Wanted, Wants},
+    },
     policy::gang_hosts::times_in,
 };
 
@@ -41,12 +45,17 @@ impl State {
             true => format!("a gang of {size}, at least {least}"),
             false => format!("a gang of {size}"),
         };
-        if takes(&false) && self.hosts_for_gang(slot, 1).is_none() {
+        let could_start = takes(&false) && self.hosts_for_gang(slot, 1).is_some()
+            || takes(&true) && self.could_lend_to_gang(wants);
+        if !could_start {
             why.impossible = true;
             why.summary = format!(
                 "{name} can never start: it is in {gang}, and all nodes together can't hold that"
             );
-            why.hints.push("ask for fewer tasks or less for each, or add nodes".to_owned());
+            why.hints = vec![
+                "ask for fewer tasks or less for each, allow more on one node, or add nodes"
+                    .to_owned(),
+            ];
             return Some(why);
         }
         for (id, _, reason) in why.agents.iter_mut().filter(|(.., why)| why == BEING_OFFERED) {
@@ -70,5 +79,23 @@ impl State {
             ));
         }
         Some(why)
+    }
+
+    /// Whether the nodes would have a place for each task if they lent all that they ever do. In doubt, they would.
+    fn could_lend_to_gang(&self, wants: &Wants) -> bool {
+        let Some(gang) = &wants.gang else { return true };
+        if !self.lost.is_empty() || self.agents.iter().any(|agent| agent.reported.is_none()) {
+            return true;
+        }
+        let needed = gang.terms.at_least.min(wants.len());
+        let requests = || wants.waiting().map(|(_, want)| want.request.amounts);
+        let least = |of: fn(Amounts) -> u64| requests().map(of).min().unwrap_or(0);
+        let smallest =
+            Amounts::of(least(Amounts::cpus_milli).max(1), least(Amounts::memory_milli_mib))
+                .with_gpus(least(Amounts::gpus_milli));
+        let places = |agent| {
+            times_in(smallest, self.max_lent(agent)).min(gang.terms.per_agent.unwrap_or(needed))
+        };
+        self.agents.iter().map(places).sum::<usize>() >= needed
     }
 }
