@@ -7,7 +7,7 @@ use std::{fs, process::Command};
 #[test]
 fn answers_are_those_of_slurm_apart_from_the_listed_differences() {
     let Some(site) = Site::start(&[OWN]) else { return };
-    let done = site.spawn(&format!("bash {}", source("calls.sh").display())).done_within(LONG * 2);
+    let done = site.spawn(&format!("bash {:?}", source("calls.sh"))).done_within(LONG * 2);
     let ours = site.cluster.workspace.write("calls.txt", &done.out);
     let mut diff = Command::new("diff");
     diff.arg(source("calls.txt")).arg(ours);
