@@ -19,7 +19,7 @@ pub(crate) fn install() -> Result<(&'static str, PathBuf)> {
     let dir = install::once(&workspace::target().join("python-client"), &packages, |dir| {
         let pip = install::venv(dir)?;
         install::step(pip(&["download", "--dest=wheels"]).args(WHEELS))?;
-        install::step(pip(&["install", "--no-compile"]).args(TOOLS))
+        install::step(pip(&["install"]).args(TOOLS))
     })?;
     let mut pip = Command::new(dir.join("venv/bin/pip"));
     pip.args(["install", "--no-index", "--find-links"]).arg(dir.join("wheels"));

@@ -94,7 +94,7 @@ fn install(clients: &Path) -> Result<()> {
 
 fn install_python_clients(clients: &Path) -> Result<()> {
     let pip = install::venv(clients)?;
-    step(pip(&["install", "--no-compile"]).args(BUILD_TOOLS))?;
+    step(pip(&["install"]).args(BUILD_TOOLS))?;
     let sdist = ["--no-deps", "--no-build-isolation", "--no-binary", ":all:", HTTP_PARSER];
     step(pip(&["download"]).args(sdist))?;
     let archive = install::file_that_ends(clients, ".tar.gz")?;
@@ -105,8 +105,8 @@ fn install_python_clients(clients: &Path) -> Result<()> {
     fs::remove_file(source.join("http_parser/parser.c"))?;
     let cython = clients.join("venv/bin/cython");
     step(Command::new(cython).args(["-3", "http_parser/parser.pyx"]).current_dir(&source))?;
-    step(pip(&["install", "--no-build-isolation"]).arg(&source).env("CFLAGS", "-O0 -g0"))?;
-    step(pip(&["install", "--no-compile"]).args(PYTHON_CLIENTS))
+    step(pip(&["install", "--no-build-isolation"]).arg(&source))?;
+    step(pip(&["install"]).args(PYTHON_CLIENTS))
 }
 
 /// Builds mesos-go's example scheduler and executor, unmodified, from the Go module proxy.
@@ -115,8 +115,6 @@ fn build_go_examples(clients: &Path) -> Result<()> {
     fs::create_dir_all(&dir)?;
     fs::write(dir.join("go.mod"), GO_MODULES)?;
     let mut go = Command::new("go");
-    // Without optimisation and debug symbols, because the build takes longer than the tests.
-    go.args(["build", "-mod=mod", "-gcflags=all=-N -l -dwarf=false", "-ldflags=-s -w", "-o", "."])
-        .current_dir(&dir);
+    go.args(["build", "-mod=mod", "-ldflags=-s -w", "-o", "."]).current_dir(&dir);
     step(go.args(GO_PROGRAMS.map(|name| format!("github.com/mesos/mesos-go/api/v1/cmd/{name}"))))
 }

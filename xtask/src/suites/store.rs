@@ -12,7 +12,7 @@ const SEAWEEDFS: &str = "HEADROOM_SEAWEEDFS";
 const PACKAGE: &str = "seaweedfs=4.18";
 
 pub(super) fn run() -> Result<()> {
-    ignored_tests::run("lent_servers", "::s3_", 2, &[seaweedfs()?])
+    run_named("::s3_")
 }
 
 pub(super) fn run_sizes() -> Result<()> {
