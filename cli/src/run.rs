@@ -51,7 +51,7 @@ pub(crate) async fn run(
     if args.task.here
         && !args.task.revocable
         && args.task.ports.is_none()
-        && !lent_default::is_overridden()
+        && lent_default::choice().is_none()
     {
         let client = retry::connect(address, args.task.timeout, output).await?;
         args.task.revocable = crate::this_machine::find(&client).await?.lends_only;
@@ -68,7 +68,7 @@ pub(crate) async fn start(
 ) -> Result<u8, Failure> {
     let client = retry::connect(address, args.timeout, output).await?;
     plan.choose_user(args, &client).await?;
-    plan.sweep.only_guaranteed = !args.revocable && lent_default::is_overridden();
+    plan.sweep.only_guaranteed = !args.revocable && lent_default::choice().is_some();
     if args.here {
         here::stay(&mut plan, &client).await?;
     }

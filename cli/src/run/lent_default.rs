@@ -8,17 +8,15 @@ use headroom_proto::v1::ListJobNodesRequest;
 
 use crate::client::Client;
 
-/// Whether `HEADROOM_REVOCABLE` has made the choice, either way.
-pub(crate) fn is_overridden() -> bool {
-    std::env::var_os("HEADROOM_REVOCABLE").is_some_and(|value| !value.is_empty())
+/// Whether `HEADROOM_REVOCABLE` asks for lent resources. `None`: it is unset or empty.
+pub(crate) fn choice() -> Option<bool> {
+    let value = std::env::var_os("HEADROOM_REVOCABLE").filter(|value| !value.is_empty())?;
+    Some(FalseyValueParser::new().parse(&Command::default(), None, value).unwrap_or(true))
 }
 
 /// An older allocator has no such default. Any other error shows in the next call.
 pub(crate) async fn applies(client: &Client) -> bool {
-    if let Some(value) = std::env::var_os("HEADROOM_REVOCABLE")
-        && is_overridden()
-        && matches!(FalseyValueParser::new().parse(&Command::default(), None, value), Ok(false))
-    {
+    if choice() == Some(false) {
         return false;
     }
     let nodes = client.jobs().list_job_nodes(ListJobNodesRequest::default()).await;
