@@ -26,22 +26,19 @@ pub(crate) fn run(_: &Arguments) -> Result<()> {
 
 /// Builds the library as users get it, and returns its path.
 pub(crate) fn build() -> Result<PathBuf> {
-    build_with("release", "release")
+    build_with(&["--release"], "release")
 }
 
 /// With the profile of the binaries that the tests start, which shares most of its dependencies with them.
 pub(crate) fn build_for_tests() -> Result<PathBuf> {
-    build_with("test", "debug")
+    // `headroom` has no library. Naming it gives the dependencies the features with which they have been built.
+    build_with(&["--profile=test", "--package=headroom", "--lib"], "debug")
 }
 
 /// `directory`: that of the profile.
-fn build_with(profile: &str, directory: &str) -> Result<PathBuf> {
+fn build_with(flags: &[&str], directory: &str) -> Result<PathBuf> {
     let mut cargo = workspace::cargo();
-    cargo.args(["build", "--profile", profile, "--package", "headroom-libmesos"]);
-    if profile == "test" {
-        // This builds nothing more. The dependencies get the features with which they have been built already.
-        cargo.args(["--package", "headroom", "--lib"]);
-    }
+    cargo.args(["build", "--package=headroom-libmesos"]).args(flags);
     cargo.env("CARGO_PROFILE_RELEASE_STRIP", "symbols");
     if !cargo.status().context("cannot run cargo")?.success() {
         bail!("libmesos does not build");
