@@ -34,7 +34,7 @@ struct Case {
     label: String,
     ratio: f64,
     rival_ratio: Option<f64>,
-    /// The lowest and the highest median of the reports. It differs much more between runs than within one.
+    /// The lowest and the highest median of the reports.
     job_percent: [f64; 2],
 }
 
