@@ -25,6 +25,7 @@ fn lent_work_stays_below_the_operators_ceiling() {
     let seconds = ann.out("headroom run -c 0.1 --limit-cpus 1 -- bash -c 'TIMEFORMAT=%0U; time timeout 4 sha256sum /dev/zero; true' 2>&1 | tail -n 1");
     assert!(["0", "1", "2"].contains(&seconds.trim()), "{seconds}");
     ann.until("timeout 6 headroom run -c 1 -- true 2>&1 | grep 'lent_max_cpus allows 0.5'");
+    ann.out("headroom gang --size 2 -c 0.3 --queue true 2>&1 | grep 'can never start.*all nodes together'");
 }
 
 /// Without the guard's default settings the node has no limit, and with them it needs an idle machine.

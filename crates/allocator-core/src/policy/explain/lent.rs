@@ -52,7 +52,9 @@ impl State {
     /// The most that a node ever lends.
     #[must_use]
     pub fn max_lent(&self, agent: &Agent) -> Amounts {
-        crate::policy::overcommit::ceiling(agent.total.amounts, &self.settings)
+        let ceiling = crate::policy::overcommit::ceiling(agent.total.amounts, &self.settings);
+        let allowed_milli = agent.report.max_lent_cpus_milli.unwrap_or(u64::MAX);
+        Amounts::of(ceiling.cpus_milli().min(allowed_milli), ceiling.memory_milli_mib())
             .with_gpus(agent.gpus_to_lend_milli())
     }
 
@@ -214,8 +216,7 @@ impl State {
     fn never_lends(&self, agent: &Agent, request: &Request) -> Option<Obstacle> {
         let wanted = request.amounts;
         let ceiling = self.max_lent(agent);
-        let cpus_milli =
-            ceiling.cpus_milli().min(agent.report.max_lent_cpus_milli.unwrap_or(u64::MAX));
+        let cpus_milli = ceiling.cpus_milli();
         if agent.report.lending_reason == NO_CGROUPS {
             Some(Obstacle::NoCgroups)
         } else if lacks_gpus(agent, wanted).is_some() {
