@@ -21,6 +21,8 @@ fn it_asks_and_then_removes_tasks_cgroups_and_only_its_own_files() {
     let Some(mut cluster) = Cluster::quick() else { return };
     cluster.expect_success(&["run", "-d", "-n", "web", "--restart", "sleep", "1000"]);
     let state = cluster.workspace.state();
+    let doctor = || cluster.headroom(&["doctor", "--state-dir", &state.to_string_lossy()]).out;
+    wait_until("doctor finds the agent", || doctor().contains("An agent runs here"));
     assert_refused(&down(&cluster, &[]), "This kills 1 task on");
     let disk = SmallDisk::mount(state.join("agent/my disk"), 1);
     assert_refused(&down(&cluster, &["--yes"]), "my disk");
