@@ -26,6 +26,7 @@ fn lent_work_stays_below_the_operators_ceiling() {
     assert!(["0", "1", "2"].contains(&seconds.trim()), "{seconds}");
     ann.until("timeout 6 headroom run -c 1 -- true 2>&1 | grep 'lent_max_cpus allows 0.5'");
     ann.out("headroom gang --size 2 -c 0.3 --queue true 2>&1 | grep 'can never start.*all nodes together'");
+    cluster.login.shell("ann").fails("headroom slurm sbatch --wrap true", "no node lends more");
 }
 
 /// Without the guard's default settings the node has no limit, and with them it needs an idle machine.
