@@ -19,7 +19,8 @@ use nix::{
 use crate::{Done, Link, Network, Started, Workspace, wait_or};
 
 /// The ordinary users of every machine. They have the same primary group.
-pub(crate) const USERS: [(&str, u32); 2] = [("ann", 41_001), ("bob", 41_002)];
+pub(crate) const USERS: [(&str, u32); 5] =
+    [("ann", 41_001), ("bob", 41_002), ("cat", 41_003), ("dan", 41_004), ("eve", 41_005)];
 pub(crate) const GROUP: u32 = 100;
 const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 const NONE: Option<&str> = None;
@@ -52,7 +53,7 @@ impl Machine {
         Self { namespaces, address: network.address(host, Link::Agents), workspace }
     }
 
-    /// A login shell of `root`, `ann` or `bob`.
+    /// A login shell of `root`, or of an ordinary user such as `ann`.
     #[must_use]
     pub const fn shell(&self, user: &'static str) -> Shell<'_> {
         Shell { machine: self, user }

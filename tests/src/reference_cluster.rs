@@ -2,15 +2,18 @@
 //!
 //! | machine | has |
 //! |---|---|
-//! | `laptop` | signed-in users with homes of their own; it accepts no connections |
+//! | `laptop` | `ann`, `bob` and `cat`, signed in, with homes of their own; it accepts no connections |
 //! | `login` | the same users, with homes that the nodes share, and Slurm's commands |
 //! | `allocator` | the allocator of a closed cluster |
 //! | `node1`, `node2` | agents that have joined with `--lend-only` |
+//!
+//! [`ReferenceCluster::with_nodes`] gives other nodes, and [`ReferenceCluster::sign_in`] adds `dan` and `eve`.
 
 use std::{
     fs::{self, DirBuilder},
     os::unix::fs::{DirBuilderExt as _, chown},
     path::{Path, PathBuf},
+    thread,
 };
 
 use crate::{
@@ -18,21 +21,30 @@ use crate::{
     machine::{GROUP, USERS},
 };
 
-const MACHINES: [&str; 5] = ["laptop", "login", "allocator", "node1", "node2"];
+const SIGNED_IN_USERS: [&str; 3] = ["ann", "bob", "cat"];
 const PORT: u16 = 5050;
 /// Each node takes the other one, and all other tests, for its owners. So that it lends all the same, it claims more
 /// CPUs than it has, and does not reclaim. With this variable it has its defaults, which needs an idle machine.
 const DEFAULT_NODES: &str = "HEADROOM_TEST_DEFAULT_NODES";
 
+/// What a node claims to have.
+#[derive(Clone, Copy, Debug)]
+pub struct NodeSize {
+    pub cpus: u32,
+    pub memory_gib: u32,
+}
+
 #[derive(Debug)]
 pub struct ReferenceCluster {
     // The daemons exit before their machines go.
-    agents: [Option<Daemon>; 2],
+    agents: Vec<Option<Daemon>>,
     allocator_daemon: Option<Daemon>,
     pub laptop: Machine,
     pub login: Machine,
     pub allocator: Machine,
-    pub nodes: [Machine; 2],
+    pub nodes: Vec<Machine>,
+    /// One for each node, or empty: each node has `claimed_cpus`, and this machine's memory.
+    sizes: Vec<NodeSize>,
     pub claimed_cpus: u32,
     /// For the nodes that join later; see [`DEFAULT_NODES`].
     pub has_default_nodes: bool,
@@ -51,27 +63,46 @@ impl ReferenceCluster {
         Some(cluster)
     }
 
+    /// With a node of each size, from `node1` on, and these lines in each `agent.toml`.
+    #[must_use]
+    pub fn with_nodes(sizes: &[NodeSize], settings: &str) -> Option<Self> {
+        let mut cluster = Self::new(sizes.len(), &[])?;
+        cluster.sizes = sizes.to_vec();
+        for node in 0..sizes.len() {
+            cluster.join(node, settings);
+        }
+        Some(cluster)
+    }
+
     /// `installed`: directories of the real machine, each with the path below `/home` or `/mnt` at which the
     /// cluster's machines have it.
     #[must_use]
     pub fn without_nodes(installed: &[(&Path, &str)]) -> Option<Self> {
-        let network = can_run().then(|| Network::new(MACHINES.len() as u8))?;
+        Self::new(2, installed)
+    }
+
+    fn new(node_count: usize, installed: &[(&Path, &str)]) -> Option<Self> {
+        let names = machine_names(node_count);
+        let network = can_run().then(|| Network::new(names.len() as u8))?;
         network.allow_only_port(0, PORT);
         let shared = Workspace::new();
-        let [laptop, login, allocator, node1, node2] = std::array::from_fn(|host| {
-            let name = MACHINES[host];
+        let machine = |host: usize| {
+            let name = names[host].as_str();
             let disk = if ["laptop", "allocator"].contains(&name) { name } else { "file-server" };
-            let mut binds = accounts_and_hosts(&shared, &network);
+            let mut binds = accounts_and_hosts(&shared, &network, &names);
             binds.extend(user_files(&shared.path().join(disk), installed));
             Machine::new(&network, host, name, &binds)
-        });
+        };
+        let [laptop, login, allocator] = std::array::from_fn(machine);
+        let nodes: Vec<_> = (names.len() - node_count..names.len()).map(machine).collect();
         let mut cluster = Self {
-            agents: [None, None],
+            agents: nodes.iter().map(|_| None).collect(),
             allocator_daemon: None,
             laptop,
             login,
             allocator,
-            nodes: [node1, node2],
+            nodes,
+            sizes: Vec::new(),
             claimed_cpus: 64,
             has_default_nodes: std::env::var_os(DEFAULT_NODES).is_some(),
             allocator_settings: String::new(),
@@ -82,13 +113,23 @@ impl ReferenceCluster {
             .operator()
             .out(&format!("echo export HEADROOM_ADDRESS={} > .profile", cluster.address()));
         cluster.start_allocator();
-        for (user, _) in USERS {
-            for machine in [&cluster.laptop, &cluster.login] {
-                machine.shell(user).out(&cluster.join_line(&format!("--person {user}")));
-            }
-            cluster.login.shell(user).out("headroom slurm install");
-        }
+        cluster.sign_in(&SIGNED_IN_USERS);
         Some(cluster)
+    }
+
+    /// Signs users in on `laptop` and `login`. Every machine has accounts for `dan` and `eve`.
+    pub fn sign_in(&self, users: &[&'static str]) {
+        let machines = [(&self.laptop, ""), (&self.login, "headroom slurm install")];
+        thread::scope(|scope| {
+            for user in users {
+                scope.spawn(move || {
+                    for (machine, setup) in machines {
+                        let join = self.join_line(&format!("--person {user}"));
+                        machine.shell(user).out(&format!("{join}\n{setup}"));
+                    }
+                });
+            }
+        });
     }
 
     #[must_use]
@@ -123,7 +164,8 @@ impl ReferenceCluster {
 
     /// Limits what reaches the machine of this name. `rate`: as tc(8) writes it.
     pub fn limit_rate(&self, machine: &str, rate: &str) {
-        let host = MACHINES.iter().position(|name| *name == machine).expect("a machine");
+        let names = machine_names(self.nodes.len());
+        let host = names.iter().position(|name| name == machine).expect("a machine");
         self.network.limit_rate(host, Link::Agents, rate);
     }
 
@@ -176,9 +218,12 @@ impl ReferenceCluster {
                 self.join_line("--lend-only")
             ));
         }
-        let beside_others = match self.has_default_nodes {
-            true => String::new(),
-            false => format!("cpus = {}.0\nreclaim = 'off'\n", self.claimed_cpus),
+        let beside_others = match self.sizes.get(node) {
+            Some(NodeSize { cpus, memory_gib }) => {
+                format!("cpus = {cpus}.0\nmemory_mib = {}.0\nreclaim = 'off'\n", memory_gib * 1024)
+            }
+            None if self.has_default_nodes => String::new(),
+            None => format!("cpus = {}.0\nreclaim = 'off'\n", self.claimed_cpus),
         };
         root.write_file("agent.toml", &format!("{beside_others}{settings}\n"));
         let line = format!(
@@ -191,19 +236,29 @@ impl ReferenceCluster {
     }
 }
 
+/// In the order of their hosts in the network.
+fn machine_names(node_count: usize) -> Vec<String> {
+    let nodes = (1..=node_count).map(|number| format!("node{number}"));
+    ["laptop", "login", "allocator"].map(str::to_owned).into_iter().chain(nodes).collect()
+}
+
 fn start_daemon(machine: &Machine, arguments: &str) -> Daemon {
     let command =
         machine.shell("root").command(&format!("exec headroom {arguments} --state-dir /srv/state"));
     Daemon::start(command, &machine.workspace.path().join("daemon.log"))
 }
 
-fn accounts_and_hosts(shared: &Workspace, network: &Network) -> Vec<(PathBuf, PathBuf)> {
+fn accounts_and_hosts(
+    shared: &Workspace,
+    network: &Network,
+    names: &[String],
+) -> Vec<(PathBuf, PathBuf)> {
     let mut passwd = USERS
         .map(|(name, uid)| format!("{name}:x:{uid}:{GROUP}::/home/{name}:/bin/bash\n"))
         .concat();
     passwd += &fs::read_to_string("/etc/passwd").expect("the accounts");
     let mut hosts = "127.0.0.1 localhost\n".to_owned();
-    for (host, name) in MACHINES.iter().enumerate() {
+    for (host, name) in names.iter().enumerate() {
         hosts += &format!("{} {name}\n", network.address(host, Link::Agents));
     }
     let files = [("passwd", passwd), ("hosts", hosts)];
