@@ -18,6 +18,7 @@ use crate::{
         cron, gang,
         service::{peers, replace, rollback, sizes},
     },
+    limits::POLL_INTERVAL,
     spec::Apart,
     task::{Outcome, Stop},
 };
@@ -26,9 +27,7 @@ use headroom_allocator_core::{
 };
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-/// How often it reads what the core does not announce.
-pub(crate) const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// The same while a client is subscribed as its framework.
+/// How often it polls while a client is subscribed as its framework.
 const CLIENT_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Such clients are back sooner when they lose their connection.
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -133,7 +132,7 @@ fn take_over(job: &Job, cx: &mut Context<'_>, framework: &Framework) -> Option<T
 }
 
 fn poll(job: &mut Job, cx: &mut Context<'_>) {
-    job.controller.next_poll = cx.now.time + POLL_INTERVAL;
+    job.controller.next_poll = cx.now.time + cx.limits.poll_interval;
     updates::find_lost(job, cx);
     let replaces_at_once = job.spec().array().is_some() || job.spec().gang.is_some();
     let must_go = |position: &usize| match job.tasks.get(*position).stop {

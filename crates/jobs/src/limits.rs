@@ -1,7 +1,12 @@
 //! The bounds on what the engine keeps. At a bound it refuses new work or forgets history, but it never drops a result
 //! or a checkpoint. The simulator sets them low to check that.
 
+use std::time::Duration;
+
 const DAY_MS: u64 = 24 * 3_600_000;
+
+/// How often a job reads what the core does not announce.
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 const ATTEMPTS_PER_TASK: usize = 4;
 const MIN_ATTEMPTS: usize = 1_024;
@@ -35,6 +40,8 @@ pub struct Limits {
     pub job_retention_ms: u64,
     /// For results, output, and the checkpoints of finished jobs.
     pub store_retention_ms: u64,
+    /// How often a job with running tasks reads what the core does not announce. Replays of months make it longer.
+    pub poll_interval: Duration,
 }
 
 impl Default for Limits {
@@ -52,6 +59,7 @@ impl Default for Limits {
             uploads_per_order: 512,
             job_retention_ms: 30 * DAY_MS,
             store_retention_ms: 7 * DAY_MS,
+            poll_interval: POLL_INTERVAL,
         }
     }
 }

@@ -3,8 +3,8 @@
 use super::Engine;
 use crate::{
     context::Now,
-    controller::POLL_INTERVAL,
     job::{Dependency, Job, Status},
+    limits::POLL_INTERVAL,
     task::Outcome,
 };
 use headroom_allocator_core::{machine::State, tasks::TaskState, time::Time};

@@ -6,9 +6,9 @@
 
 use super::Engine;
 use crate::{
-    controller::POLL_INTERVAL,
     error::JobError,
     job::{Dependency, Input, Job},
+    limits::POLL_INTERVAL,
     results::{Manifest, Readiness, ResultState},
     spec::{JobSpec, Kind},
     task::Outcome,
