@@ -5,6 +5,7 @@
 //! from `headroom_allocator_core::machine`.
 #![forbid(unsafe_code)]
 
+mod control_plane;
 pub mod forecast;
 pub mod long_jobs;
 pub mod packing;

@@ -5,6 +5,7 @@
 //! is simulated: time, nodes that share CPUs, and frameworks with queues.
 
 mod arguments;
+pub mod batch;
 pub mod bound;
 mod cluster;
 mod error;
@@ -20,7 +21,7 @@ mod summary;
 mod surf;
 pub mod workload;
 
-pub use arguments::{Arguments, RunContext, ScheduleError, Switch, run, simulate};
+pub use arguments::{Arguments, RunContext, ScheduleError, Switch, compare, run, simulate};
 pub use cluster::ClusterError;
 pub use error::JobsError;
 pub use jobs::read;

@@ -15,10 +15,12 @@ mod planetlab;
 mod repairs;
 pub(crate) mod source;
 pub(crate) mod surf;
+pub(crate) mod swf;
 
 pub use error::TraceError;
 pub use openb::{Node, Pod, read_nodes, read_pods};
 pub use repairs::Repairs;
+pub use swf::{Adjusted, LeftOut};
 
 pub(crate) use lines::{Lines, Place};
 use std::{path::Path, time::Duration};
@@ -52,6 +54,8 @@ pub enum Format {
     Openb,
     /// Your own trace: a header, then time_s,task,cpu_limit,cpu_used,memory_limit,memory_used
     Csv,
+    /// Standard Workload Format: the users and jobs of a batch system, without usage (only for schedule)
+    Swf,
 }
 
 /// The usage of one task, from step `first` on.
@@ -122,6 +126,11 @@ pub fn read(path: &Path, reading: &Reading) -> Result<Trace, TraceError> {
                    (it serves `headroom simulate schedule`)"
                 .to_owned(),
         }),
+        Format::Swf => Err(TraceError::File {
+            file: path.display().to_string(),
+            what: "swf contains jobs but no usage; replay it with `headroom simulate schedule`"
+                .to_owned(),
+        }),
     };
     trace.map(|trace| trace.cut_to_limits())
 }
@@ -131,7 +140,7 @@ pub fn has_memory(path: &Path, format: Format) -> Result<bool, TraceError> {
     match format {
         Format::Bitbrains | Format::Gcd => Ok(true),
         Format::Csv => csv::has_memory(path),
-        Format::Surf | Format::Planetlab | Format::Openb => Ok(false),
+        Format::Surf | Format::Planetlab | Format::Openb | Format::Swf => Ok(false),
     }
 }
 

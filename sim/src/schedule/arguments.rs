@@ -1,20 +1,38 @@
 //! The command `headroom simulate schedule`.
 
 use super::{
-    ClusterError, JobsError, Policy, Setup, example, jobs, output, replay,
+    ClusterError, JobsError, Policy, Setup,
+    batch::{self, BatchError, Comparison, NodeGroup},
+    example, jobs, output, replay,
     summary::{Summary, summarise},
 };
-use crate::trace::{Format, Reading, Resource};
+use crate::trace::{Format, Reading, Resource, swf};
+use headroom_allocator_core::machine::Settings;
 use indicatif::{ProgressBar, ProgressStyle};
-use std::{io, io::Write, path::PathBuf, time::Duration};
+use std::{
+    io,
+    io::Write,
+    path::{Path, PathBuf},
+    time::Duration,
+};
 use thiserror::Error;
 
 /// Maximum number of nodes.
 const MAX_NODES: usize = 100_000;
 /// The smallest offer that the core makes.
 const MIN_CPUS_MILLI: u64 = headroom_allocator_core::minimum::SMALLEST.cpus_milli();
+const DEFAULT_FRAMEWORKS: usize = 4;
 /// Maximum number of frameworks.
 const MAX_FRAMEWORKS: usize = 10_000;
+/// These formats do not say how large their cluster is.
+const FORMATS_WITHOUT_NODES: [(&str, &str); 6] = [
+    ("format", "bitbrains"),
+    ("format", "surf"),
+    ("format", "planetlab"),
+    ("format", "gcd"),
+    ("format", "openb"),
+    ("format", "csv"),
+];
 
 /// A switch on the command line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -34,14 +52,21 @@ pub enum Switch {
 #[derive(Clone, Debug, clap::Args)]
 pub struct Arguments {
     /// The trace: a file (plain, .xz, .gz); for surf NAME-tasks.csv, with its usage file beside it
-    #[arg(long, value_name = "FILE", requires_all = ["format", "nodes"])]
+    #[arg(long, value_name = "FILE", requires = "format")]
     pub trace: Option<PathBuf>,
     /// Format of the trace
     #[arg(long, value_enum, requires = "trace")]
     pub format: Option<Format>,
-    /// Number of nodes [default for the example: 4]
-    #[arg(long, value_name = "N")]
+    /// Number of nodes; required for all formats but swf [default for the example: 4]
+    #[arg(long, value_name = "N", required_if_eq_any = FORMATS_WITHOUT_NODES)]
     pub nodes: Option<usize>,
+    /// For swf: the number of nodes of each size and their CPUs, such as 20x80,48x12 [default: one node with the
+    /// header's MaxProcs]
+    #[arg(long, value_name = "NxCPUS", value_delimiter = ',', conflicts_with_all = ["nodes", "node_cpus"])]
+    pub node_sizes: Vec<NodeGroup>,
+    /// For swf: whether Headroom knows the jobs' time limits. The EASY baseline always does
+    #[arg(long, value_enum, default_value = "on")]
+    pub time_limits: Switch,
     /// CPUs of a node, in the trace's unit [default: the largest request of a job]
     #[arg(long, value_name = "AMOUNT", requires = "trace")]
     pub node_cpus: Option<f64>,
@@ -59,7 +84,7 @@ pub struct Arguments {
     #[arg(long, value_enum, default_value = "on", requires = "trace")]
     pub reclaim: Switch,
     /// Number of frameworks that the jobs are distributed to (fcfs: always one)
-    #[arg(long, value_name = "N", default_value_t = 4)]
+    #[arg(long, value_name = "N", default_value_t = DEFAULT_FRAMEWORKS)]
     pub frameworks: usize,
     /// Seed for distributing the jobs
     #[arg(long, default_value_t = 1)]
@@ -103,6 +128,8 @@ pub enum ScheduleError {
     Jobs(#[from] JobsError),
     #[error(transparent)]
     Cluster(#[from] ClusterError),
+    #[error(transparent)]
+    Batch(#[from] BatchError),
     /// The result could not be written.
     #[error("cannot write the result: {0}")]
     Write(#[from] io::Error),
@@ -113,6 +140,13 @@ pub enum ScheduleError {
 /// # Errors
 /// An option or the trace is invalid, or the result cannot be written.
 pub fn run(arguments: &Arguments, surroundings: &mut RunContext<'_>) -> Result<(), ScheduleError> {
+    arguments.check_flags_of_format()?;
+    if let (Some(trace), Some(Format::Swf)) = (&arguments.trace, arguments.format) {
+        let comparison = compare(trace, arguments, surroundings.progress)?;
+        let text =
+            if surroundings.json { output::json(&comparison) } else { format!("{comparison}\n") };
+        return Ok(surroundings.out.write_all(text.as_bytes())?);
+    }
     if arguments.trace.is_none() {
         let run = |reclaim| {
             simulate(
@@ -194,6 +228,28 @@ pub fn simulate(arguments: &Arguments, progress: bool) -> Result<Summary, Schedu
     Ok(summary)
 }
 
+/// Replays a log in the Standard Workload Format through Headroom and through EASY backfill.
+///
+/// # Errors
+/// An option or the log is invalid.
+pub fn compare(
+    trace: &Path,
+    arguments: &Arguments,
+    progress: bool,
+) -> Result<Comparison, ScheduleError> {
+    arguments.check()?;
+    let log = swf::read(trace).map_err(JobsError::from)?;
+    let options = batch::Options {
+        nodes: arguments.node_groups(&log)?,
+        time_limits: arguments.time_limits == Switch::On,
+        settings: Settings::default(),
+    };
+    let bar = bar(progress, log.jobs.len());
+    let comparison = batch::compare(&log, &options, |done| bar.set_position(done as u64));
+    bar.finish_and_clear();
+    Ok(comparison?)
+}
+
 fn spinner(shown: bool, what: &'static str) -> ProgressBar {
     if !shown {
         return ProgressBar::hidden();
@@ -216,6 +272,47 @@ fn bar(shown: bool, jobs: usize) -> ProgressBar {
 impl Arguments {
     fn format(&self) -> Format {
         self.format.unwrap_or(Format::Csv)
+    }
+
+    fn node_groups(&self, log: &swf::Log) -> Result<Vec<NodeGroup>, ScheduleError> {
+        let refuse = |what: &str| Err(ScheduleError::Option(what.to_owned()));
+        if !self.node_sizes.is_empty() {
+            return Ok(self.node_sizes.clone());
+        }
+        let largest_job = log.jobs.iter().map(|job| job.cpus).max().unwrap_or(1);
+        match (self.nodes, self.node_cpus, log.max_cpus) {
+            (_, Some(cpus), _) if cpus.fract() != 0.0 => {
+                refuse("--node-cpus must be a whole number for swf")
+            }
+            (Some(count), Some(cpus), _) => Ok(vec![NodeGroup { count, cpus: cpus as u64 }]),
+            (Some(count), None, _) => Ok(vec![NodeGroup { count, cpus: largest_job }]),
+            (None, Some(_), _) => refuse("--node-cpus needs --nodes"),
+            (None, None, Some(cpus)) => Ok(vec![NodeGroup { count: 1, cpus }]),
+            (None, None, None) => refuse(
+                "the log has no header with MaxProcs; describe its cluster, such as with --node-sizes 20x80,48x12",
+            ),
+        }
+    }
+
+    /// Refuses a flag that would have no effect on the format.
+    fn check_flags_of_format(&self) -> Result<(), ScheduleError> {
+        let is_swf = self.format == Some(Format::Swf);
+        let of_swf = [
+            ("--node-sizes", !self.node_sizes.is_empty()),
+            ("--time-limits", self.time_limits == Switch::Off),
+        ];
+        let of_others = [
+            ("--node-memory", self.node_memory.is_some()),
+            ("--policy", self.policy != Policy::Headroom),
+            ("--reclaim", self.reclaim == Switch::Off),
+            ("--frameworks", self.frameworks != DEFAULT_FRAMEWORKS),
+            ("--sample", self.sample.is_some()),
+            ("--only", self.only.is_some()),
+        ];
+        let foreign: &[_] = if is_swf { &of_others } else { &of_swf };
+        let Some((flag, _)) = foreign.iter().find(|(_, is_given)| *is_given) else { return Ok(()) };
+        let problem = if is_swf { "has no effect with" } else { "needs" };
+        Err(ScheduleError::Option(format!("{flag} {problem} --format swf")))
     }
 
     fn check(&self) -> Result<(), ScheduleError> {

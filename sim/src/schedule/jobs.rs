@@ -18,7 +18,7 @@ pub(super) fn unit(format: Format) -> &'static str {
     match format {
         Format::Bitbrains => "MHz",
         Format::Planetlab | Format::Gcd => "% of a task's CPU",
-        Format::Surf | Format::Openb | Format::Csv => "CPUs",
+        Format::Surf | Format::Openb | Format::Csv | Format::Swf => "CPUs",
     }
 }
 
@@ -29,7 +29,7 @@ pub(super) fn memory_unit(format: Format) -> &'static str {
         Format::Bitbrains => "KB",
         Format::Planetlab | Format::Gcd => "% of a task's memory",
         Format::Surf | Format::Openb => "MiB",
-        Format::Csv => "units of memory",
+        Format::Csv | Format::Swf => "units of memory",
     }
 }
 
@@ -41,7 +41,7 @@ pub fn read(path: &Path, reading: &Reading, memory: bool) -> Result<Workload, Jo
     match reading.format {
         Format::Surf => surf::read(path),
         Format::Openb => pods(path, memory),
-        Format::Bitbrains | Format::Planetlab | Format::Gcd | Format::Csv => {
+        Format::Bitbrains | Format::Planetlab | Format::Gcd | Format::Csv | Format::Swf => {
             let reading = Reading { resource: Resource::Cpu, ..reading.clone() };
             let cpu = trace::read(path, &reading)?;
             let memory = memory && trace::has_memory(path, reading.format)?;

@@ -5,7 +5,7 @@ use comfy_table::{CellAlignment, ContentArrangement, Table, presets};
 use std::fmt::Write as _;
 
 /// One JSON object on one line.
-pub(super) fn json(summary: &Summary) -> String {
+pub(super) fn json(summary: &impl serde::Serialize) -> String {
     let mut text = serde_json::to_string(summary).unwrap_or_default();
     text.push('\n');
     text

@@ -8,3 +8,4 @@ mod long_jobs;
 mod packing;
 mod published;
 mod schedule;
+mod swf;
