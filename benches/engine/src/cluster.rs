@@ -50,6 +50,8 @@ pub(crate) struct Cluster {
     pub(crate) callers: Vec<Caller>,
     /// Outstanding offers, by framework.
     pub(crate) out: Vec<Vec<Arc<OfferMade>>>,
+    /// Whether the CPU time of each command is measured.
+    pub(crate) reads_cpu_clock: bool,
     random: u64,
     names: u64,
 }
@@ -125,6 +127,7 @@ impl Cluster {
             effects: Vec::new(),
             callers: Vec::new(),
             out: Vec::new(),
+            reads_cpu_clock: true,
             random: 0x9E37_79B9_7F4A_7C15,
             names: 0,
         };
@@ -192,7 +195,8 @@ impl Cluster {
         self.effects.clear();
         self.now = self.now + BETWEEN;
         let act = || black_box(act(&mut self.machine, self.now, &mut self.effects));
-        let (done, took) = timing::timed(act);
+        let (done, took) =
+            if self.reads_cpu_clock { timing::timed(act) } else { timing::timed_without_cpu(act) };
         done?;
         for effect in self.effects.extract_if(.., |effect| {
             matches!(effect, Effect::Framework(_, FrameworkEvent::Offers(_)))

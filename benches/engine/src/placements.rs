@@ -4,7 +4,7 @@
 use crate::{
     cluster::{BenchError, Cluster, Shape, amounts, held, hello, info, total},
     metric::{Metrics, histogram, quantiles},
-    timing::Took,
+    timing::{self, Took},
 };
 use headroom_allocator_core::{
     command::{AgentHello, Caller, Command, FrameworkInfo, RequestedTask, Want},
@@ -12,7 +12,7 @@ use headroom_allocator_core::{
     ids::{AgentId, TaskHandle},
     tasks::{Reason, TaskState, TaskStatus},
 };
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// Average number of tasks on an agent, before and during the measurement. An agent has room for
 /// eight.
@@ -39,6 +39,7 @@ pub(crate) fn measure(
     metrics: &mut Metrics,
 ) -> Result<(), BenchError> {
     let mut world = World::new(shape)?;
+    world.cluster.reads_cpu_clock = false;
     let mut latencies = histogram();
     for at in 0..samples + samples / 10 {
         let took = world.want_and_let_go()?;
@@ -55,28 +56,27 @@ pub(crate) fn measure(
         };
     }
     (0..samples / 10).try_for_each(|_| world.place_and_end().map(|_| ()))?;
-    let (start, mut inside) = (Instant::now(), [Took::default(); 4]);
-    for _ in 0..samples {
-        let took = world.place_and_end()?;
-        inside.iter_mut().zip(took).for_each(|(sum, took)| *sum += took);
-    }
-    let a_second = |of: fn(&Took) -> Duration| {
-        samples as f64 / inside.iter().map(of).sum::<Duration>().as_secs_f64()
-    };
-    let metric = metrics.add(
-        "sustained placements, in the core",
-        shape,
-        a_second(|took| took.wall),
-        "a second",
-    );
-    metric.on_cpu = Some(a_second(|took| took.cpu));
+    let mut inside = [Duration::ZERO; 4];
+    let (done, whole) = timing::timed(|| {
+        for _ in 0..samples {
+            let took = world.place_and_end()?;
+            inside.iter_mut().zip(took).for_each(|(sum, took)| *sum += took.wall);
+        }
+        Ok(())
+    });
+    done?;
+    // Each command is taken to have been on a CPU for the same share of its time as the whole loop.
+    let cpu_share = whole.cpu.div_duration_f64(whole.wall).min(1.0);
+    let a_second = samples as f64 / inside.iter().sum::<Duration>().as_secs_f64();
+    let metric = metrics.add("sustained placements, in the core", shape, a_second, "a second");
+    metric.on_cpu = Some(a_second / cpu_share);
     metric.target(100_000.0);
     for (name, sum) in ["want", "accept", "end", "acknowledge"].into_iter().zip(inside) {
-        let each = |of: Duration| of.as_secs_f64() * 1e6 / samples as f64;
-        let metric = metrics.add(format!("- {name}"), shape, each(sum.wall), "us each");
-        metric.on_cpu = Some(each(sum.cpu));
+        let each_us = sum.as_secs_f64() * 1e6 / samples as f64;
+        let metric = metrics.add(format!("- {name}"), shape, each_us, "us each");
+        metric.on_cpu = Some(each_us * cpu_share);
     }
-    let a_second = samples as f64 / start.elapsed().as_secs_f64();
+    let a_second = samples as f64 / whole.wall.as_secs_f64();
     metrics.add("- with the workload's own time", shape, a_second, "a second");
     Ok(())
 }

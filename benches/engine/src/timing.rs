@@ -33,6 +33,14 @@ pub(crate) fn timed<R>(act: impl FnOnce() -> R) -> (R, Took) {
     (result, Took { wall, cpu: thread_cpu_time().saturating_sub(cpu) })
 }
 
+/// Runs `act` and measures only its elapsed time. Reading the CPU clock is a system call, which takes about as long as
+/// a short command.
+pub(crate) fn timed_without_cpu<R>(act: impl FnOnce() -> R) -> (R, Took) {
+    let start = Instant::now();
+    let result = act();
+    (result, Took { wall: start.elapsed(), cpu: Duration::ZERO })
+}
+
 /// The medians of elapsed time and of CPU time, each taken by itself. Zero if `all` is empty.
 pub(crate) fn median(all: &[Took]) -> Took {
     let middle = |of: fn(&Took) -> Duration| {
