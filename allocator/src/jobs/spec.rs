@@ -9,6 +9,7 @@ use crate::convert::{
 };
 use headroom_allocator_core::{
     command::{FrameworkInfo, Queue},
+    names::shell_word,
     time::millis,
 };
 use headroom_jobs::{
@@ -144,14 +145,10 @@ fn kind(framework: &str, job: &v1::Job) -> Kind {
 
 /// As it would be typed into a shell.
 fn command_line(command: &v1::Command) -> String {
-    let quoted = |word: &String| match !word.is_empty()
-        && word.chars().all(|c| c.is_alphanumeric() || "-_./:=,+@%{}".contains(c))
-    {
-        true => word.clone(),
-        false => format!("'{}'", word.replace('\'', r"'\''")),
+    let words = || {
+        let words = command.argv.iter().take(MAX_COMMAND_CHARS);
+        words.map(|word| shell_word(word)).collect::<Vec<_>>().join(" ")
     };
-    let words =
-        || command.argv.iter().take(MAX_COMMAND_CHARS).map(quoted).collect::<Vec<_>>().join(" ");
     if command.shell.is_empty() { words() } else { command.shell.clone() }
         .chars()
         .take(MAX_COMMAND_CHARS)

@@ -15,3 +15,14 @@ pub fn name_error(name: &str) -> Option<&'static str> {
         _ => None,
     }
 }
+
+/// `text` as it has to be typed into a shell.
+#[must_use]
+pub fn shell_word(text: &str) -> String {
+    let is_plain = |c: char| c.is_alphanumeric() || "-_./:=,+@%{}".contains(c);
+    if !text.is_empty() && text.chars().all(is_plain) {
+        text.to_owned()
+    } else {
+        format!("'{}'", text.replace('\'', r"'\''"))
+    }
+}

@@ -7,6 +7,7 @@
 //! only what both its user and its launcher may.
 
 mod denied;
+mod missing_right;
 mod named;
 #[cfg(test)]
 mod tests;
@@ -18,6 +19,7 @@ use crate::{
 use std::{fmt, sync::Arc};
 
 pub use denied::Denied;
+pub use missing_right::{MissingRight, Right};
 
 /// Who calls.
 #[derive(Clone, Debug, PartialEq, Eq)]

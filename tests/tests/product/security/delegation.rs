@@ -73,7 +73,7 @@ fn a_task_has_no_more_rights_than_its_launcher() {
         return;
     };
     let nested = |line: &[&str]| machine.sparks_task_calls(&[&RUN[..], line].concat());
-    assert_refused(&nested(&["--role", "prod", "--", "id"]), "headroom grant spark --role prod");
+    assert_refused(&nested(&["--role", "prod", "--", "id"]), "spark may not use the role prod");
     let done = nested(&["--role", "eng", "--", "cat", "/proc/self/status"]);
     assert!(done.out.contains("NoNewPrivs:\t1") && done.out.contains("Seccomp:\t2"), "{done:?}");
     let listed = machine.sparks_task_calls(&["ps"]);
@@ -128,7 +128,7 @@ fn a_job_starts_only_while_its_owner_has_the_rights() {
     assert!(!reported.contains("victim"), "{reported}");
     assert_refused(&cluster.headroom(&["job", "restart", "spark/web"]), "has lost a right");
     cluster.expect_success(&["exec", "first", "touch", "go"]);
-    assert!(machine.crash_until_held("web").contains("headroom grant spark --user nobody"));
+    assert!(machine.crash_until_held("web").contains("spark may not run tasks as nobody"));
     wait_until("both were offered a place", || {
         let log = cluster.allocator().log();
         let is_held = |job| log.lines().any(|it| it.contains("lost a right") && it.contains(job));
@@ -183,7 +183,7 @@ fn a_token_gets_its_own_user_and_sees_only_its_own_messages() {
     assert_refused(&machine.with_token("spark", &["why", "victim"]), "named \"victim\"");
 
     let as_root = machine.with_token("spark", &["exec", "-u", "root", "app/web", "id"]);
-    assert_refused(&as_root, "headroom grant spark --user root");
+    assert_refused(&as_root, "spark may not run tasks as root");
 
     let address = format!("127.0.0.1:{}", free_port());
     let _proxy = proxy(&machine.cluster, &address);

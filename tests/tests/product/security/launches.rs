@@ -13,13 +13,12 @@ fn launches() -> Vec<(&'static str, Json, &'static str)> {
     let executor = json!({"executor_id": {"value": "e"}, "command": command("root")});
     let check = json!({"type": "COMMAND", "command": {"command": command("root")}});
     let health = json!({"type": "COMMAND", "command": command("root")});
-    let (root, docker_right) =
-        ("headroom grant spark --user root", "headroom grant spark --docker");
+    let (root, docker_right) = ("spark may not run tasks as root", "spark may not use Docker");
     let privileged = json!({"image": "busybox", "privileged": true});
     let socket = json!({"type": "DOCKER", "docker": {"image": "busybox"}, "volumes": mount("/run/docker.sock")});
     vec![
         ("a command of root", json!({"command": command("root")}), root),
-        ("a command of user 0", json!({"command": command("0")}), "headroom grant spark --user 0"),
+        ("a command of user 0", json!({"command": command("0")}), "spark may not run tasks as 0"),
         ("an executor of root", json!({"executor": executor}), root),
         ("a check of root", json!({"command": command("nobody"), "check": check}), root),
         (
@@ -63,8 +62,16 @@ pub(crate) fn try_all(world: &World) -> Vec<(String, &'static str, Answer)> {
             tried.push((what.to_owned(), words, Answer { is_refused, said }));
         };
         let framework = |role: &str, user: &str| json!({"name": "f", "user": user, "role": role});
-        subscribes("a framework in another role", framework("ops", ""), "grant spark --role ops");
-        subscribes("a framework of root", framework("eng", "root"), "grant spark --user root");
+        subscribes(
+            "a framework in another role",
+            framework("ops", ""),
+            "spark may not use the role ops",
+        );
+        subscribes(
+            "a framework of root",
+            framework("eng", "root"),
+            "spark may not run tasks as root",
+        );
         let id = json!({"value": world.named("{framework}")});
         let mut taken = framework("eng", "");
         taken["id"] = id;

@@ -1,6 +1,6 @@
 //! The words of a refusal: what may not be done, and what to do instead.
 
-use super::Object;
+use super::{MissingRight, Object};
 use crate::policy::acls::Act;
 use thiserror::Error;
 
@@ -37,8 +37,8 @@ pub enum Denied {
              a token (`headroom token create NAME`)"
     )]
     NoLauncher,
-    #[error("{name} may not do this: an operator can allow it with `headroom grant {name} {flag}`")]
-    NotGranted { name: String, flag: String },
+    #[error("{0}")]
+    NotGranted(Box<MissingRight>),
     #[error(
         "Mesos' rules (`acls`) don't let {} do this: {act} for {object}; add a rule there, or use \
              `headroom grant`",

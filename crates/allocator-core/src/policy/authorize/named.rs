@@ -1,6 +1,6 @@
 //! What people and frameworks of other machines may do: what was granted, and what Mesos' rules allow.
 
-use super::{Account, Action, Denied, Named, Object, Thing};
+use super::{Account, Action, Denied, MissingRight, Named, Object, Right, Thing};
 use crate::policy::acls::{Acls, Act};
 
 impl Named {
@@ -16,20 +16,23 @@ impl Named {
 
     fn is_granted(&self, action: Action<'_>) -> Result<(), Denied> {
         let (name, grant) = (&self.name, &self.grant);
-        let needs = |is_granted: bool, flag: &str| {
-            let denied = || Denied::NotGranted { name: name.clone(), flag: flag.to_owned() };
-            if is_granted || grant.operator { Ok(()) } else { Err(denied()) }
+        let needs = |is_granted: bool, right: Right| {
+            if is_granted || grant.operator {
+                return Ok(());
+            }
+            let missing = MissingRight { name: name.clone(), grant: grant.clone(), right };
+            Err(Denied::NotGranted(Box::new(missing)))
         };
         match action {
             Action::ViewCluster | Action::Read(..) => Ok(()),
-            Action::See | Action::SeeOf(_) => needs(grant.viewer, "--viewer"),
-            Action::Operate(..) | Action::Admit | Action::Link => needs(false, "--operator"),
-            Action::UseRole(role) => needs(grant.covers_role(role), &format!("--role {role}")),
+            Action::See | Action::SeeOf(_) => needs(grant.viewer, Right::Viewer),
+            Action::Operate(..) | Action::Admit | Action::Link => needs(false, Right::Operator),
+            Action::UseRole(role) => needs(grant.covers_role(role), Right::Role(role.to_owned())),
             Action::RunAs(user) => {
-                needs(grant.covers_user(user.name), &format!("--user {}", user.name))
+                needs(grant.covers_user(user.name), Right::User(user.name.to_owned()))
             }
             // Docker can do all that root can, and so can who mounts over files of root.
-            Action::UseDocker { .. } | Action::Mount => needs(grant.docker, "--docker"),
+            Action::UseDocker { .. } | Action::Mount => needs(grant.docker, Right::Docker),
             Action::Own(..) if grant.operator => Ok(()),
             Action::Own(_, owner) if !name.is_empty() && owner.principal == name => Ok(()),
             Action::Own(thing, owner) => Err(Denied::OtherPrincipal {
