@@ -128,7 +128,10 @@ pub(crate) async fn members(client: &Client, output: Output) -> Result<(), Failu
 }
 
 async fn list(client: &Client, output: Output, kind: Option<&str>) -> Result<(), Failure> {
-    let mut rows = rows(state(client, "cannot list members").await?);
+    let state = state(client, "cannot list members").await?;
+    let mut grants = state.grants.iter().filter_map(|granted| granted.grant.as_ref());
+    let has_all_roles = kind.is_none() && grants.any(rights::opens_all_roles);
+    let mut rows = rows(state);
     rows.retain(|row| kind.is_none_or(|kind| row.kind == kind));
     if output.json {
         return output.json(&Listing { members: rows });
@@ -148,7 +151,11 @@ async fn list(client: &Client, output: Output, kind: Option<&str>) -> Result<(),
             cell(&row.id, Tone::Faint),
         ]);
     }
-    output.line(table)
+    output.line(table)?;
+    if has_all_roles {
+        note(rights::ALL_ROLES);
+    }
+    Ok(())
 }
 
 pub(crate) async fn grant(
@@ -158,11 +165,16 @@ pub(crate) async fn grant(
 ) -> Result<(), Failure> {
     let grant = args.rights.grant().unwrap_or_default();
     let may = describe(&grant);
+    let opens_all_roles = rights::opens_all_roles(&grant);
     let request = SetGrantRequest { name: args.name.clone(), grant: Some(grant) };
     let set = client.access().set_grant(request).await;
     set.map_err(|status| client.failure("cannot grant the rights", &status, Subject::Nothing))?;
     let reported = serde_json::json!({ "name": args.name, "rights": may });
-    output.either(&reported, || format!("{} may: {may}", args.name))
+    output.either(&reported, || format!("{} may: {may}", args.name))?;
+    if opens_all_roles && !output.json {
+        note(rights::ALL_ROLES);
+    }
+    Ok(())
 }
 
 pub(crate) async fn revoke(name: &str, client: &Client, output: Output) -> Result<(), Failure> {

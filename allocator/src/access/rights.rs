@@ -173,6 +173,13 @@ impl Rights {
         }
     }
 
+    /// The role that the caller's framework gets instead of the default one, which the caller may not use.
+    pub(crate) fn only_role(&self) -> Option<&str> {
+        let [role] = &self.principal.named()?.grant.roles[..] else { return None };
+        let may_use_default = self.principal.may(Action::UseRole("*")).is_ok();
+        if may_use_default { None } else { Some(role) }
+    }
+
     /// A role that the caller's grant names, or else the default one.
     pub(crate) fn some_role(&self) -> Vec<String> {
         let granted = self.principal.named().and_then(|named| named.grant.roles.first());

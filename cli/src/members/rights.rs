@@ -10,6 +10,8 @@ use crate::failure::Failure;
 /// Accounts below this id are the system's (`UID_MIN` of login.defs(5)).
 const FIRST_PERSON_UID: u32 = 1_000;
 
+pub(super) const ALL_ROLES: &str = "\"roles *\" means all roles, not only the default role.";
+
 /// What somebody may do.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Rights {
@@ -22,7 +24,7 @@ pub(crate) struct Rights {
     /// Allow Docker containers, which is equivalent to root on the nodes
     #[arg(long)]
     docker: bool,
-    /// Allow this role and its subroles; can be repeated
+    /// Allow this role and its subroles; can be repeated. '*' allows all roles, not only the default one
     #[arg(long = "role", value_name = "ROLE")]
     roles: Vec<String>,
     /// Allow running tasks as this user; can be repeated
@@ -76,5 +78,10 @@ pub(crate) fn report(name: &str, before: Option<&v1::Grant>, now: &v1::Grant) ->
         }
         _ => String::new(),
     };
-    format!("{name} may: {}{change}{accounts}", describe(now))
+    let roles = if opens_all_roles(now) { format!("\n{ALL_ROLES}") } else { String::new() };
+    format!("{name} may: {}{change}{roles}{accounts}", describe(now))
+}
+
+pub(super) fn opens_all_roles(grant: &v1::Grant) -> bool {
+    !grant.operator && grant.roles.iter().any(|role| role == "*")
 }

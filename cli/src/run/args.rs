@@ -174,7 +174,7 @@ pub(crate) struct TaskArgs {
     /// Memory limit [default: the request]
     #[arg(long, value_name = "SIZE", allow_hyphen_values = true, help_heading = RESOURCES)]
     pub(super) limit_memory: Option<Memory>,
-    /// Role that the resources are allocated to
+    /// Role that the resources are allocated to; if you were granted only one, the default stands for it
     #[arg(short, long, value_name = "ROLE", default_value = "*", help_heading = SCHEDULING)]
     pub(super) role: String,
     /// Priority among your own pending jobs; higher starts first

@@ -62,6 +62,10 @@ pub(crate) async fn admit(
     check_inputs(&described.inputs)?;
     // It names the queue, so callers must not choose it.
     described.login.clone_from(&viewer.name);
+    let names_no_role = described.roles.is_empty() && ["", "*"].contains(&described.role.as_str());
+    if names_no_role && let Some(role) = rights.only_role() {
+        role.clone_into(&mut described.role);
+    }
     let (framework, mut info) = framework_in(Some(described.clone()))?;
     let session = rights.subscribe(driver, framework, &mut info).await?;
     if let Some(job) = &mut described.job {

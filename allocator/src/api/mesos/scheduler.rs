@@ -216,6 +216,17 @@ impl MesosSchedulerApi {
 /// Fills in what the caller has proved. As in Mesos, a framework can't name another principal.
 fn complete(rights: &Rights, info: &mut v1::FrameworkInfo) -> Result<(), String> {
     rights.complete(&mut info.user);
+    // A framework with several roles has to know them, because it names them in its calls.
+    let is_multi_role = info
+        .capabilities
+        .iter()
+        .any(|it| it.r#type() == v1::framework_info::capability::Type::MultiRole);
+    if !is_multi_role
+        && info.role() == "*"
+        && let Some(role) = rights.only_role()
+    {
+        info.role = Some(role.to_owned());
+    }
     let proved = rights.proved_name();
     match info.principal.as_deref() {
         Some(claimed) if !proved.is_empty() && claimed != proved => Err(format!(
