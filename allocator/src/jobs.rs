@@ -27,7 +27,7 @@ use headroom_allocator_core::{
 };
 use headroom_jobs::{
     context::{Action, Event, Now},
-    engine::{Engine, Moment, Retry, Selected, Submission},
+    engine::{Engine, Moment, Retry, Selected, Submission, Update},
     error::JobError,
     job::{Job, Summary},
     limits::Limits,
@@ -452,6 +452,18 @@ impl Jobs {
     ) -> Result<Vec<String>, Refusal> {
         let (moment, session) = (core.moment(), self.engine.session());
         Ok(self.engine.retry(moment, which, changed, core.subscriber(session, None))?)
+    }
+
+    /// As [`Engine::update`].
+    pub(crate) fn update(
+        &mut self,
+        core: &mut Core<'_>,
+        number: u64,
+        update: Update,
+    ) -> Result<(), Refusal> {
+        let now = core.now;
+        let subscriber = core.subscriber(self.engine.session(), None);
+        Ok(self.engine.update(now, number, update, subscriber)?)
     }
 
     /// As [`Engine::cancel`].

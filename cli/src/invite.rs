@@ -159,7 +159,11 @@ pub(crate) async fn invite(
     };
     let rights = args.person.as_ref().zip(now.as_ref());
     let rights = rights.map(|(name, now)| rights::report(name, before.as_ref(), now));
-    output.either(&invited, || describe(args, &invited, rights))
+    output.either(&invited, || describe(args, &invited, rights))?;
+    if let Some(name) = &args.person {
+        members::inheritance::warn(name, client).await;
+    }
+    Ok(())
 }
 
 async fn create(

@@ -33,11 +33,13 @@ mod status;
 pub(crate) mod stop;
 pub(crate) mod submit;
 pub(crate) mod summary;
+mod update;
 
 use clap::{Args, Subcommand};
 use headroom_client::Allocators;
 use headroom_compose::file::Project;
 
+use self::change::PauseKind;
 use self::source::{SourceArgs, read};
 use crate::client::Client;
 use crate::exit;
@@ -67,8 +69,12 @@ enum JobCommand {
     Restart(retry::RestartArgs),
     /// Pause a job: it starts no further tasks, and running tasks continue
     Pause(change::PauseArgs),
-    /// Resume a paused job
+    /// Pause a job so that only an operator can resume it
+    Hold(change::PauseArgs),
+    /// Resume a paused or held job
+    #[command(visible_alias = "release")]
     Resume(change::PauseArgs),
+    Update(update::UpdateArgs),
     #[command(visible_alias = "down")]
     Stop(stop::StopArgs),
     Cancel(change::CancelArgs),
@@ -108,8 +114,16 @@ pub(crate) async fn job(
         }
         (JobCommand::List(args), _) => list::list(args, &client, output).await?,
         (JobCommand::Fetch(args), _) => fetch::fetch(args, &client, output).await?,
-        (JobCommand::Pause(args), _) => change::pause(args, true, &client, output).await?,
-        (JobCommand::Resume(args), _) => change::pause(args, false, &client, output).await?,
+        (JobCommand::Pause(args), _) => {
+            change::pause(args, PauseKind::Pause, &client, output).await?
+        }
+        (JobCommand::Hold(args), _) => {
+            change::pause(args, PauseKind::Hold, &client, output).await?
+        }
+        (JobCommand::Update(args), _) => update::update(args, &client, output).await?,
+        (JobCommand::Resume(args), _) => {
+            change::pause(args, PauseKind::Resume, &client, output).await?
+        }
         (JobCommand::Status(args), _) => status::status(args, &client, output).await?,
         (JobCommand::Logs(args), _) => logs::logs(args, &client, output).await?,
         (JobCommand::History(args), _) => history::history(args, &client, output).await?,

@@ -257,7 +257,7 @@ async fn ask(mut command: Command, address: &Allocators, output: Output) -> Resu
         Command::Invite(args) => invite::invite(args, &client, output).await?,
         Command::Members => members::members(&client, output).await?,
         Command::Grant(args) => members::grant(args, &client, output).await?,
-        Command::Revoke(args) => members::revoke(args.name(), &client, output).await?,
+        Command::Revoke(args) => members::revoke(args, &client, output).await?,
         Command::Token(args) => members::token(args, &client, output).await?,
         Command::Secure(args) => secure::secure(args, &client, output).await?,
         Command::Ca => members::authority(&client, output).await?,

@@ -1,5 +1,6 @@
 //! `headroom members`, `token`, `grant`, `revoke`, `ca` and `key`: who is let in, and what they may do.
 
+pub(crate) mod inheritance;
 mod key;
 pub(crate) mod rights;
 mod rows;
@@ -15,12 +16,15 @@ use headroom_proto::v1::{
 use headroom_tls::{Key, Secret};
 use rights::Rights;
 use serde::Serialize;
+use tonic::Code;
 
 use crate::client::{Client, Subject, Translate as _};
 use crate::duration;
 use crate::failure::Failure;
 use crate::job::revoked::{self, Remaining};
 use crate::output::{Output, Tone, cell, note};
+
+const REVOKE_ACTION: &str = "cannot revoke that";
 
 /// Create, list and revoke tokens for frameworks
 #[derive(Debug, Args)]
@@ -67,6 +71,9 @@ pub(crate) struct GrantArgs {
 pub(crate) struct RevokeArgs {
     /// A person, a framework's token, a node, or an id
     name: String,
+    /// Also cancel the jobs and remove the frameworks of the name, even if it was revoked earlier
+    #[arg(long)]
+    cancel_jobs: bool,
 }
 
 /// As Mesos' `--credential` file has it.
@@ -89,7 +96,7 @@ pub(crate) async fn token(
     match &args.command {
         TokenCommand::Create { name, rights } => create_token(name, rights, client, output).await,
         TokenCommand::List => list(client, output, Some("token")).await,
-        TokenCommand::Revoke { name } => revoke(name, client, output).await,
+        TokenCommand::Revoke { name } => revoke_access(name, client, output).await,
     }
 }
 
@@ -114,6 +121,7 @@ async fn create_token(
     made.map_err(|status| client.failure(ACTION, &status, Subject::Nothing))?;
     let now = rights.grant().or_else(|| before.clone()).unwrap_or_default();
     note(rights::report(name, before.as_ref(), &now));
+    inheritance::warn(name, client).await;
     output.json(&Credential { principal: name, secret: secret.reveal() })
 }
 
@@ -177,11 +185,47 @@ pub(crate) async fn grant(
     Ok(())
 }
 
-pub(crate) async fn revoke(name: &str, client: &Client, output: Output) -> Result<(), Failure> {
-    let revoked = client.access().revoke(RevokeRequest { name: name.to_owned() }).await;
-    let revoked = revoked.map_err(|status| client.error("cannot revoke that", &status))?;
-    let revoked = revoked.into_inner();
+pub(crate) async fn revoke(
+    args: &RevokeArgs,
+    client: &Client,
+    output: Output,
+) -> Result<(), Failure> {
+    let name = args.name.as_str();
+    if !args.cancel_jobs {
+        return revoke_access(name, client, output).await;
+    }
+    // The rights go first, so that no further job is submitted.
+    let answer = match client.access().revoke(RevokeRequest { name: name.to_owned() }).await {
+        Err(status) if status.code() != Code::NotFound => {
+            return Err(client.error(REVOKE_ACTION, &status).into());
+        }
+        answer => answer,
+    };
+    let cancelled = revoked::cancel(name, client).await?;
+    let (revoked, text) = match answer {
+        Ok(answer) => {
+            let text = describe_revoked(name, answer.get_ref());
+            (answer.into_inner(), text)
+        }
+        Err(unknown) if cancelled == 0 => return Err(client.error(REVOKE_ACTION, &unknown).into()),
+        Err(_) => (RevokeResponse::default(), format!("{name} has no keys, tokens or rights")),
+    };
+    let mut reported = revoked_json(name, &revoked, &Remaining::default());
+    reported["cancelled"] = cancelled.into();
+    output.either(&reported, || {
+        format!("{text}\ncancelled jobs and frameworks of {name}: {cancelled}")
+    })
+}
+
+fn revoked_json(name: &str, revoked: &RevokeResponse, left: &Remaining) -> serde_json::Value {
     let ids: Vec<_> = revoked.revoked.iter().map(|member| &member.id).collect();
+    serde_json::json!({ "name": name, "revoked": revoked.credentials, "ids": ids, "remaining": left })
+}
+
+async fn revoke_access(name: &str, client: &Client, output: Output) -> Result<(), Failure> {
+    let revoked = client.access().revoke(RevokeRequest { name: name.to_owned() }).await;
+    let revoked = revoked.map_err(|status| client.error(REVOKE_ACTION, &status))?;
+    let revoked = revoked.into_inner();
     let mut left = Remaining::default();
     if !revoked.principal.is_empty() {
         match revoked::of(name, client).await {
@@ -190,7 +234,7 @@ pub(crate) async fn revoke(name: &str, client: &Client, output: Output) -> Resul
             Err(failure) => note(format_args!("cannot list the jobs that remain: {failure}")),
         }
     }
-    let reported = serde_json::json!({ "name": name, "revoked": revoked.credentials, "ids": ids, "remaining": left });
+    let reported = revoked_json(name, &revoked, &left);
     output.either(&reported, || format!("{}{left}", describe_revoked(name, &revoked)))
 }
 
@@ -221,12 +265,6 @@ fn describe_revoked(name: &str, answer: &RevokeResponse) -> String {
         format!("the node {name} stays a member; `headroom revoke {id}` removes it")
     }));
     lines.join("\n")
-}
-
-impl RevokeArgs {
-    pub(crate) fn name(&self) -> &str {
-        &self.name
-    }
 }
 
 /// Prints the certificate for tools that speak https.

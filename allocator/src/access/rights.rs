@@ -27,7 +27,8 @@ use audit::Refusals;
 pub(crate) use credentials::COOKIE;
 use headroom_allocator_core::{
     access::ALL,
-    authorize::{Account, Action, Denied, Owner, Principal, Thing, User},
+    acls::Act,
+    authorize::{Account, Action, Denied, Object, Owner, Principal, Thing, User},
     command::{Caller, Command, FrameworkInfo},
     ids::FrameworkId,
     names::name_error,
@@ -123,6 +124,11 @@ impl Rights {
 
     pub(crate) fn are_all(&self) -> bool {
         self.principal == Principal::Operator
+    }
+
+    /// Whether the caller may do what Mesos' rules have no action for.
+    pub(crate) fn check_operator(&self) -> Result<(), RightsError> {
+        Ok(self.principal.may(Action::Operate(Act::UpdateQuotas, Object::All))?)
     }
 
     /// What an operator should know about everybody's rights.

@@ -1,6 +1,7 @@
 //! The job API: `headroom.v1.Jobs`, and the same as JSON over HTTP.
 
 pub(crate) mod admission;
+mod control;
 pub(crate) mod http;
 mod images;
 pub(crate) mod later_nodes;
@@ -186,16 +187,18 @@ impl Jobs for JobService {
     }
 
     async fn pause_job(&self, request: Request<v1::PauseJobRequest>) -> Answer<v1::JobRecord> {
-        let (rights, v1::PauseJobRequest { job, paused }) =
-            (Rights::of(&request)?, request.into_inner());
-        let (number, viewer) = (self.own_job(&rights, job).await?, rights.viewer(""));
-        let changed = self.driver.change_jobs(move |jobs, core| {
-            jobs.engine.pause(core.now, number, paused)?;
-            Ok(jobs.engine.job(number).map(|job| job_out(job, &viewer)).unwrap_or_default())
-        });
-        let changed = changed.await?;
-        info!(target: AUDIT, job = number, paused, "somebody paused or resumed a job");
-        Ok(Response::new(changed))
+        self.pause(&Rights::of(&request)?, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn update_job(&self, request: Request<v1::UpdateJobRequest>) -> Answer<v1::JobRecord> {
+        self.update(&Rights::of(&request)?, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn cancel_jobs(
+        &self,
+        request: Request<v1::CancelJobsRequest>,
+    ) -> Answer<v1::CancelJobsResponse> {
+        self.cancel_all(&Rights::of(&request)?, request.into_inner()).await.map(Response::new)
     }
 
     async fn read_job_log(

@@ -249,6 +249,8 @@ pub fn job_out(job: &Job, viewer: &Viewer) -> v1::JobRecord {
         priority: summary.priority,
         labels: summary.labels,
         is_failing: false,
+        held_by: header.held_by.clone().unwrap_or_default(),
+        max_running: job.spec().array().map(|array| array.max_running.unwrap_or(0) as u32),
         columns: if sees_all { job.spec().columns.clone() } else { Vec::new() },
         memory_kills: header.memory_kills,
         gang_restarts: header.gang_restarts,

@@ -516,6 +516,7 @@ pub(crate) fn specification(job: &Job) -> v1::FrameworkInfo {
     v1::FrameworkInfo {
         job: Some(described),
         user: job.summary().user.clone(),
+        priority: job.summary().priority,
         failover_timeout_ms: millis(FAILOVER_TIMEOUT),
         ..framework
     }

@@ -1,9 +1,11 @@
-//! `headroom job pause`, `resume`, `cancel` and `delete`.
+//! `headroom job pause`, `hold`, `resume`, `cancel` and `delete`.
 
 use std::time::Duration;
 
-use clap::Args;
-use headroom_proto::v1::{CancelJobRequest, DeleteJobRequest, JobKind, PauseJobRequest};
+use clap::{Args, builder::NonEmptyStringValueParser};
+use headroom_proto::v1::{
+    CancelJobRequest, CancelJobsRequest, DeleteJobRequest, JobKind, JobRecord, PauseJobRequest,
+};
 use serde_json::json;
 
 use super::source::project_name;
@@ -12,7 +14,9 @@ use crate::client::Client;
 use crate::duration;
 use crate::failure::Failure;
 use crate::job_client::{self, Target, TaskPages};
-use crate::output::Output;
+use crate::output::{Output, note};
+use crate::table::clean;
+use crate::user::current_user;
 
 #[derive(Debug, Args)]
 pub(super) struct PauseArgs {
@@ -25,8 +29,14 @@ pub(super) struct PauseArgs {
 #[derive(Debug, Args)]
 pub(super) struct CancelArgs {
     /// Jobs, by name or number, or tasks
-    #[arg(value_name = "JOB", required = true)]
+    #[arg(value_name = "JOB", required_unless_present_any = ["all", "owner"], conflicts_with_all = ["all", "owner"])]
     jobs: Vec<String>,
+    /// Cancel all of your own live jobs, services included
+    #[arg(long)]
+    all: bool,
+    /// Cancel all live jobs of this owner; only operators may name somebody else
+    #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
+    owner: Option<String>,
     /// Grace period between SIGTERM and SIGKILL [default: the task's own]
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     grace: Option<Duration>,
@@ -77,23 +87,59 @@ async fn check_services(
     Err(Failure::NotFound { kind: "service", name: name.clone(), next: next.into() })
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum PauseKind {
+    Pause,
+    Hold,
+    Resume,
+}
+
 pub(super) async fn pause(
     args: &PauseArgs,
-    paused: bool,
+    pause: PauseKind,
     client: &Client,
     output: Output,
 ) -> Result<(), Failure> {
-    let request = PauseJobRequest { job: Some(job_client::named(&args.job)), paused };
+    const ACTION: &str = "cannot change the job";
+    let paused = pause != PauseKind::Resume;
+    let hold = pause == PauseKind::Hold;
+    let request = PauseJobRequest { job: Some(job_client::named(&args.job)), paused, hold };
     let job = client.jobs().pause_job(request).await;
-    let job = job
-        .map_err(|status| job_client::failure(client, "cannot change the job", &status, &args.job))?
-        .into_inner();
-    output.either(&json!({ "job": job.name, "number": job.number, "paused": paused }), || {
-        match paused {
-            true => format!("paused {}: no task starts, and running ones continue", job.name),
-            false => format!("resumed {}", job.name),
-        }
-    })
+    let job =
+        job.map_err(|status| job_client::failure(client, ACTION, &status, &args.job))?.into_inner();
+    let JobRecord { name, number, owner, held_by, .. } = job;
+    let is_held = !held_by.is_empty();
+    if hold && !is_held {
+        let message =
+            format!("the allocator's release knows no holds, so {name} is only paused; upgrade it");
+        return Err(Failure::Call { action: ACTION, message });
+    }
+    let record = json!({ "job": name, "number": number, "paused": paused, "held": is_held });
+    output.either(&record, || match pause {
+        PauseKind::Pause => format!("paused {name}: no task starts, and running ones continue"),
+        PauseKind::Hold => format!(
+            "held {name}: no task starts until an operator resumes it, and running ones continue"
+        ),
+        PauseKind::Resume => format!("resumed {name}"),
+    })?;
+    if paused && !is_held && owner != current_user() && !output.json {
+        note(format_args!(
+            "{} can resume it; `headroom job hold {number}` leaves that to operators",
+            clean(&owner)
+        ));
+    }
+    Ok(())
+}
+
+/// Cancels all live jobs of an owner, and returns their numbers.
+pub(crate) async fn cancel_all(
+    request: CancelJobsRequest,
+    client: &Client,
+) -> Result<Vec<u64>, Failure> {
+    let request = CancelJobsRequest { login: current_user(), ..request };
+    let answer = client.jobs().cancel_jobs(request).await;
+    let answer = answer.map_err(|status| client.error("cannot cancel the jobs", &status))?;
+    Ok(answer.into_inner().numbers)
 }
 
 pub(super) async fn cancel(
@@ -101,6 +147,20 @@ pub(super) async fn cancel(
     client: &Client,
     output: Output,
 ) -> Result<(), Failure> {
+    if args.all || args.owner.is_some() {
+        let request = CancelJobsRequest {
+            owner: args.owner.clone().unwrap_or_default(),
+            grace_ms: args.grace.map(duration::millis),
+            ..CancelJobsRequest::default()
+        };
+        let numbers = cancel_all(request, client).await?;
+        let whose = args.owner.as_deref().unwrap_or("yours");
+        return output.either(&json!({ "numbers": numbers }), || match numbers.len() {
+            0 => format!("no job of {whose} is live"),
+            1 => format!("cancelling 1 job of {whose}"),
+            count => format!("cancelling {count} jobs of {whose}"),
+        });
+    }
     for_each(&args.jobs, output, async |name| {
         let target = job_client::get(client, job_client::named(name)).await?;
         let text = cancel_one(&target, args.grace, client).await?;

@@ -122,6 +122,9 @@ pub(super) async fn restart(
     output.either(
         &json!({ "job": name, "number": target.job.number, "restarts": again }),
         || match (target.job.state(), again.len()) {
+            _ if !target.job.held_by.is_empty() => {
+                format!("{name} is held; it starts when an operator resumes it")
+            }
             (JobState::Paused, _) => {
                 format!("{name} is paused; `headroom job resume {name}` lets it start")
             }

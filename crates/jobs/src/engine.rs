@@ -2,6 +2,7 @@
 //! its own records to the effects.
 
 mod changes;
+mod controls;
 mod dependencies;
 mod inputs;
 mod resolve;
@@ -12,6 +13,7 @@ mod uploads;
 mod why;
 
 pub use changes::{Moment, Retry, Submission, Subscribe};
+pub use controls::{Pause, Update};
 pub use resolve::{ResolveError, Selected, Viewer};
 pub use storage::{Earlier, is_earlier_format};
 pub use stored_files::{MissingFiles, NamedFiles};

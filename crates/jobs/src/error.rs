@@ -73,6 +73,12 @@ pub enum JobError {
          the results with --delete, or give them up with `headroom gone --force`"
     )]
     OnlyCopy { results: usize, checkpoints: usize },
+    #[error(
+        "{name} is held by the operator {by}; ask an operator to run `headroom job resume {number}`"
+    )]
+    Held { name: String, number: u64, by: String },
+    #[error("{0} is not an array, so the number of its running tasks cannot be limited")]
+    NoArray(String),
     #[error("no task of the job has failed")]
     NothingFailed,
     #[error("a retry cannot add or remove tasks; submit a new job")]

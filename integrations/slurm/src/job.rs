@@ -102,7 +102,9 @@ pub(crate) struct Job {
 impl Job {
     /// `None`: it is no Slurm job.
     pub(crate) fn of(record: JobRecord) -> Option<Self> {
-        let summary = Summary::of(&record)?;
+        let mut summary = Summary::of(&record)?;
+        // The label has the value of the submission.
+        summary.max_running = record.max_running.unwrap_or(summary.max_running);
         Some(Self { record, summary, spec: None })
     }
 
@@ -304,6 +306,7 @@ impl Row {
         let (Job { record, summary, .. }, running) =
             (&*self.job, self.job.record.counts.map_or(0, |it| it.running));
         match self.state {
+            State::Pending if !record.held_by.is_empty() => "JobHeldAdmin",
             State::Pending if record.state() == JobState::Paused => "JobHeldUser",
             State::Pending if record.waits_for.iter().any(|it| it.is_unsatisfiable) => {
                 "DependencyNeverSatisfied"

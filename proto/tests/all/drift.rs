@@ -9,7 +9,7 @@ use prost::Message as _;
 use prost_types::{DescriptorProto, EnumDescriptorProto, FileDescriptorSet};
 use std::{fs, path::Path};
 
-const HEADROOM: [&str; 15] = [
+const HEADROOM: [&str; 16] = [
     "resources",
     "container_options",
     "container",
@@ -25,6 +25,7 @@ const HEADROOM: [&str; 15] = [
     "jobs",
     "inputs",
     "events",
+    "limits",
 ];
 const MESOS: [&str; 8] =
     ["mesos", "scheduler", "executor", "master", "agent", "allocator", "maintenance", "quota"];

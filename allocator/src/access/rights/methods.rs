@@ -62,7 +62,7 @@ const fn some(act: Act) -> Need {
 }
 
 /// All methods of `headroom.v1`.
-const METHODS: [(&str, Need); 78] = [
+const METHODS: [(&str, Need); 83] = [
     ("AgentLink/Connect", Need::Link),
     ("AgentLink/Attach", Need::Link),
     ("Access/Join", Need::Invitation),
@@ -89,6 +89,8 @@ const METHODS: [(&str, Need); 78] = [
     ("Jobs/WaitJob", Need::Nothing),
     ("Jobs/WatchJob", Need::Nothing),
     ("Jobs/CancelJob", Need::Ownership),
+    ("Jobs/CancelJobs", Need::Ownership),
+    ("Jobs/UpdateJob", Need::Ownership),
     ("Jobs/RetryJob", Need::Ownership),
     ("Jobs/DeleteJob", Need::Ownership),
     ("Jobs/PauseJob", Need::Ownership),
@@ -96,6 +98,9 @@ const METHODS: [(&str, Need); 78] = [
     ("Jobs/ReadResult", Need::Ownership),
     ("Jobs/DeleteResult", Need::Ownership),
     ("Jobs/ListNodeResults", Need::Nothing),
+    ("Limits/SetLimit", OTHER),
+    ("Limits/RemoveLimit", OTHER),
+    ("Limits/ListLimits", Need::Nothing),
     ("NodeDocker/Ask", Need::Ownership),
     ("Operator/GetCluster", Need::Nothing),
     ("Operator/GetMaintenance", Need::Reading(Act::GetMaintenanceSchedules)),

@@ -115,6 +115,7 @@ impl JobService {
             is_lent_default,
             reserves_numbers: true,
             only_lends,
+            max_time_ms: None,
         })
     }
 

@@ -1,4 +1,4 @@
-//! What users do to jobs: submit, update, retry, pause, cancel and delete them.
+//! What users do to jobs: submit, update, retry, cancel and delete them.
 //!
 //! A change is checked first. Then the core gets the job's framework, and only if it takes that, the job changes.
 
@@ -374,7 +374,7 @@ impl Engine {
         header.min_handle = moment.next_handle.number();
         header.dependencies = dependencies;
         if is_finished {
-            header.is_paused = false;
+            header.is_paused = header.held_by.is_some();
             header.is_gang_launched = false;
             header.gang_restarts = 0;
         }
@@ -393,18 +393,6 @@ impl Engine {
         self.check_writable()?;
         let job = self.jobs.get_mut(&number).ok_or(JobError::Unknown(number))?;
         job.set_spec(JobSpec { tasks: vec![wider], ..JobSpec::clone(job.spec()) });
-        self.touch(now, number);
-        Ok(())
-    }
-
-    /// No task of a paused job starts. Scheduled times that pass meanwhile are left out.
-    ///
-    /// # Errors
-    /// The engine does not run this job.
-    pub fn pause(&mut self, now: Now, number: u64, is_paused: bool) -> Result<(), JobError> {
-        self.check_writable()?;
-        check_live(self.restartable(number)?)?;
-        self.jobs.entry(number).and_modify(|job| job.header_mut().is_paused = is_paused);
         self.touch(now, number);
         Ok(())
     }
@@ -495,7 +483,7 @@ impl Engine {
     }
 }
 
-fn check_live(job: &Job) -> Result<(), JobError> {
+pub(super) fn check_live(job: &Job) -> Result<(), JobError> {
     match job.header().status {
         Status::Live => Ok(()),
         Status::Cancelling => Err(JobError::Cancelling(job.summary().name.clone())),

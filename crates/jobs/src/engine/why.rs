@@ -157,6 +157,13 @@ impl Engine {
 
     /// `index`: that of the task that was asked about.
     fn why_held(&self, job: &Job, name: &str, index: Option<u32>) -> Explanation {
+        if let Some(by) = &job.header().held_by {
+            let hint = format!(
+                "only an operator can let it start: `headroom job resume {}`",
+                job.number()
+            );
+            return waits(format!("{name} is held by the operator {by}"), vec![hint]);
+        }
         if job.header().is_paused {
             return waits(
                 format!("{name} is paused"),

@@ -55,6 +55,9 @@ pub struct Header {
     /// What a client has said its result is.
     pub reported_exit_code: Option<u32>,
     pub is_paused: bool,
+    /// The operator who has paused it so that its owner cannot resume it. It outlasts a retry.
+    #[serde(skip_serializing_if = "is_default")]
+    pub held_by: Option<String>,
     #[serde(alias = "waits_for")]
     pub dependencies: Vec<Dependency>,
     /// Older launches ran by another specification or before a retry. They count only for tasks that name them.

@@ -5,12 +5,12 @@ mod update;
 
 use super::{common, squeue};
 use crate::{
-    cluster::{Cluster, selector},
+    cluster::{Cluster, login, selector},
     error::{Error, print},
     job::{self, Filter, LISTED_S, Row, State},
     node::job_dir::JobDir,
     request::CLUSTER_NAME,
-    spec::KILL_WAIT_S,
+    spec::{KILL_WAIT_S, Summary},
     syntax::{
         columns::one_cell,
         file_pattern::{self, Names},
@@ -20,9 +20,11 @@ use crate::{
         time, values,
     },
 };
+use headroom_client::Client;
 use headroom_jobs::indices::MAX_TASKS;
 use headroom_proto::v1::{PauseJobRequest, RetryJobRequest};
 use std::{env, ffi::OsString, path::Path};
+use tonic::Code;
 
 const USAGE: &str = "scontrol show job [ID] | show hostnames [LIST] | show config | show node [LIST] | \
     show partition [NAME] | update JobId=ID KEY=VALUE | requeue ID | hold ID | release ID | ping";
@@ -52,7 +54,12 @@ pub(crate) async fn run(arguments: &[OsString], cluster: &Cluster) -> Result<u8,
         ["show", "config"] => show_config()?,
         ["requeue", _] => requeue(cluster, ids(&words[1..])?).await?,
         [verb @ ("hold" | "uhold" | "release"), _] => {
-            pause(cluster, &cluster.resolve(ids(&words[1..])?).await?, verb != "release").await?
+            let pause_kind = match verb {
+                "hold" => Pause::Hold,
+                "uhold" => Pause::UserHold,
+                _ => Pause::Release,
+            };
+            pause(cluster, &cluster.resolve(ids(&words[1..])?).await?, pause_kind).await?
         }
         ["ping"] => cluster
             .nodes()
@@ -234,12 +241,32 @@ async fn requeue(cluster: &Cluster, mut ids: Vec<JobId>) -> Result<(), Error> {
     Ok(())
 }
 
-async fn pause(cluster: &Cluster, ids: &[JobId], paused: bool) -> Result<(), Error> {
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Pause {
+    /// As in Slurm, the owner cannot release a job that an operator holds.
+    Hold,
+    UserHold,
+    Release,
+}
+
+async fn pause(cluster: &Cluster, ids: &[JobId], pause: Pause) -> Result<(), Error> {
     let jobs = cluster.jobs_by_id(ids).await?;
     for id in ids {
         let job = jobs.iter().find(|job| job.number == id.number).ok_or(Error::UnknownJob)?;
-        let request = PauseJobRequest { job: Some(selector(job, id.index)), paused };
-        cluster.call(async |client| client.jobs().pause_job(request.clone()).await).await?;
+        let is_own = Summary::of(job).is_some_and(|summary| summary.login == login());
+        let request = PauseJobRequest {
+            job: Some(selector(job, id.index)),
+            paused: pause != Pause::Release,
+            hold: pause == Pause::Hold && !is_own,
+        };
+        let call = async |client: &Client| match client.jobs().pause_job(request.clone()).await {
+            // An owner may have another login on this machine.
+            Err(status) if request.hold && status.code() == Code::PermissionDenied => {
+                client.jobs().pause_job(PauseJobRequest { hold: false, ..request.clone() }).await
+            }
+            answer => answer,
+        };
+        cluster.call(call).await?;
     }
     Ok(())
 }

@@ -9,7 +9,7 @@ const LINES: &str = "application/x-ndjson";
 const BYTES: &str = "application/octet-stream";
 
 /// Method, path, the gRPC call that it stands for, and the type of its answer.
-const ROUTES: [(&str, &str, &str, &str); 18] = [
+const ROUTES: [(&str, &str, &str, &str); 19] = [
     ("get", "/v1/authority", "GetAuthority", JSON),
     ("get", "/v1/events", "ListEvents", JSON),
     ("post", "/v1/inputs", "PutInput", JSON),
@@ -24,6 +24,7 @@ const ROUTES: [(&str, &str, &str, &str); 18] = [
     ("delete", "/v1/jobs/{job}/result", "DeleteResult", JSON),
     ("post", "/v1/jobs/{job}/retry", "RetryJob", JSON),
     ("get", "/v1/jobs/{job}/tasks", "ListJobTasks", JSON),
+    ("post", "/v1/jobs/{job}/update", "UpdateJob", JSON),
     ("get", "/v1/jobs/{job}/wait", "WaitJob", JSON),
     ("get", "/v1/jobs/{job}/watch", "WatchJob", LINES),
     ("get", "/v1/nodes", "ListJobNodes", JSON),

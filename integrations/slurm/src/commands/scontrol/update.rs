@@ -1,6 +1,8 @@
-//! `scontrol update`: submits a job again with other values. That would restart a running job, so the job is held
-//! meanwhile, and must not have started. If this command is killed, the job stays held.
+//! `scontrol update`. The allocator changes `Nice` and `ArrayTaskThrottle` of any live job. For other values, the job is
+//! submitted again. That would restart a running job, so the job is held meanwhile, and must not have started. If this
+//! command is killed, the job stays held.
 
+use super::Pause;
 use crate::{
     cluster::{Cluster, login, selector},
     error::Error,
@@ -8,7 +10,7 @@ use crate::{
     submission::store_spec,
     syntax::{job_id::JobId, time},
 };
-use headroom_proto::v1::{JobRecord, JobState, SubmitJobRequest};
+use headroom_proto::v1::{JobKind, JobRecord, JobState, SubmitJobRequest, UpdateJobRequest};
 
 const USAGE: &str =
     "scontrol update takes JobId=ID with JobName, Comment, TimeLimit, Nice or ArrayTaskThrottle";
@@ -25,10 +27,35 @@ pub(super) async fn run(cluster: &Cluster, words: &[&str]) -> Result<(), Error> 
         .ok_or_else(usage)?;
     let ids = [Some(JobId::parse(id)?).filter(|id| id.index.is_none()).ok_or_else(usage)?];
     let job = cluster.jobs_by_id(&ids).await?.pop().ok_or(Error::UnknownJob)?;
-    check_pending(&job)?;
-    super::pause(cluster, &ids, true).await?;
-    let updated = resubmit(cluster, &job, &changes).await;
-    super::pause(cluster, &ids, job.state() == JobState::Paused).await.and(updated)
+    let mut update = UpdateJobRequest { job: Some(selector(&job, None)), ..Default::default() };
+    for (key, value) in
+        changes.extract_if(.., |(key, _)| key == "nice" || key == "arraytaskthrottle")
+    {
+        let invalid = |_| invalid_value(&key, value);
+        if key == "nice" {
+            update.priority = Some(value.parse::<i32>().map_err(invalid)?.saturating_neg());
+        } else {
+            let max_running = value.parse().map_err(invalid)?;
+            update.max_running = (job.kind() == JobKind::Array).then_some(max_running);
+        }
+    }
+    if !changes.is_empty() {
+        check_pending(&job)?;
+        super::pause(cluster, &ids, Pause::UserHold).await?;
+        let updated = resubmit(cluster, &job, &changes).await;
+        if job.state() != JobState::Paused {
+            super::pause(cluster, &ids, Pause::Release).await?;
+        }
+        updated?;
+    }
+    if update.priority.is_some() || update.max_running.is_some() {
+        cluster.call(async |client| client.jobs().update_job(update.clone()).await).await?;
+    }
+    Ok(())
+}
+
+fn invalid_value(key: &str, value: &str) -> Error {
+    Error::Usage(format!("Invalid value of {key}: {value:?}"))
 }
 
 fn check_pending(job: &JobRecord) -> Result<(), Error> {
@@ -55,7 +82,7 @@ async fn resubmit(
         Error::Failed(format!("only {} can update job {}", job.owner, job.number))
     })?;
     for (key, value) in changes {
-        let invalid = || Error::Usage(format!("Invalid value of {key}: {value:?}"));
+        let invalid = || invalid_value(key, value);
         let summary = &mut spec.summary;
         match key.as_str() {
             _ if value.len() > MAX_TEXT_BYTES => return Err(invalid()),
@@ -65,15 +92,10 @@ async fn resubmit(
             "timelimit" => {
                 summary.time_limit_min = time::parse_limit_min(value).ok_or_else(invalid)?
             }
-            "arraytaskthrottle" => summary.max_running = value.parse().map_err(|_| invalid())?,
-            "nice" => {
-                framework.priority = value.parse::<i32>().map_err(|_| invalid())?.saturating_neg()
-            }
             _ => return Err(Error::Usage(USAGE.into())),
         }
     }
     for one in framework.job.iter_mut().flat_map(|job| &mut job.tasks) {
-        one.max_running = spec.summary.max_running;
         store_spec(&spec, one.task.get_or_insert_default())?;
     }
     framework.framework_id.clone_from(&job.framework_id);
