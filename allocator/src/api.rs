@@ -11,4 +11,5 @@ pub mod metrics;
 pub mod operator;
 pub(crate) mod reflection;
 pub(crate) mod store;
+mod user_share;
 pub(crate) mod web_ui;

@@ -18,6 +18,9 @@ mod owners;
 /// smaller, so that the link carries all of it.
 pub const MAX_LINK_MESSAGE_BYTES: usize = 64 << 20;
 
+/// Maximum number of `Exec` calls that an agent serves at once.
+pub const MAX_EXEC_SESSIONS: usize = 64;
+
 /// Messages and services of `headroom.v1`.
 #[allow(clippy::all, unreachable_pub, unused_qualifications, rust_2018_idioms)]
 pub mod v1 {

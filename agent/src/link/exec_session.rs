@@ -16,6 +16,7 @@ use crate::{
     state::checkpoint,
 };
 use headroom_client::discovery::Allocators;
+use headroom_proto::MAX_EXEC_SESSIONS;
 use headroom_proto::v1::{
     self as wire, agent_link_client::AgentLinkClient, exec_output::Output, exec_start::Action,
 };
@@ -25,9 +26,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Endpoint;
 use tracing::warn;
 
-/// Maximum number of calls at once.
-const MAX_SESSIONS: usize = 64;
-static SESSIONS: Semaphore = Semaphore::const_new(MAX_SESSIONS);
+static SESSIONS: Semaphore = Semaphore::const_new(MAX_EXEC_SESSIONS);
 /// Pieces of output that wait for the connection.
 const MAX_PIECES: usize = 4;
 const NO_DOCKER_RIGHT: &str =
@@ -50,7 +49,7 @@ pub(crate) async fn answer(
     let done = match SESSIONS.try_acquire() {
         Ok(_place) => run_session(order, (&layout, &access), &mut caller).await,
         Err(_) => {
-            Err(format!("the node serves {MAX_SESSIONS} such calls already; try again later"))
+            Err(format!("the node serves {MAX_EXEC_SESSIONS} such calls already; try again later"))
         }
     };
     let last = match packed_path {

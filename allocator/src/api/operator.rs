@@ -23,6 +23,7 @@ use crate::{
     },
     api::agents::{Directory, FileError},
     api::store::FileStore,
+    api::user_share::Slots,
     config::weight_milli,
     convert::{
         amounts::quota_in,
@@ -44,6 +45,7 @@ use headroom_allocator_core::{
     lending::{LendingMode, LendingScope},
     roles::is_role_name,
 };
+use headroom_proto::MAX_EXEC_SESSIONS;
 use headroom_proto::v1::{
     self, allocator_message::Message, operator_server::Operator, set_lending_request::Scope,
 };
@@ -71,6 +73,7 @@ pub struct OperatorService {
     state_dir: PathBuf,
     lending: Recorder,
     store: FileStore,
+    exec_slots: Slots<AgentId>,
 }
 
 impl OperatorService {
@@ -89,7 +92,15 @@ impl OperatorService {
         store: FileStore,
     ) -> Self {
         let (driver, directory, peers) = (driver.clone(), directory.clone(), peers.clone());
-        Self { driver, directory, peers, state_dir: state_dir.to_owned(), lending, store }
+        Self {
+            driver,
+            directory,
+            peers,
+            state_dir: state_dir.to_owned(),
+            lending,
+            store,
+            exec_slots: Slots::new(MAX_EXEC_SESSIONS),
+        }
     }
 
     async fn find(&self, task: String, framework: String) -> Result<Found, Status> {
@@ -176,7 +187,7 @@ impl From<FileError> for Status {
 
 #[tonic::async_trait]
 impl Operator for OperatorService {
-    type ExecStream = Streaming<v1::ExecOutput>;
+    type ExecStream = exec::Output;
 
     async fn exec(
         &self,
@@ -238,6 +249,7 @@ impl Operator for OperatorService {
             .warnings
             .extend(left_out.map(|allocator| standby_keys::named(allocator, standby_keys::LACKS)));
         cluster.warnings.extend(self.store.other_warnings(&rights));
+        cluster.warnings.extend(self.store.largest_holder_warning(&rights).await);
         Ok(Response::new(cluster))
     }
 

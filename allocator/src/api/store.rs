@@ -19,6 +19,7 @@ mod busy;
 pub(crate) mod collector;
 mod health;
 mod index;
+mod largest_holder;
 mod maintenance;
 mod missing;
 mod opener;

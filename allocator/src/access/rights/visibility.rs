@@ -114,6 +114,11 @@ impl Rights {
         self.principal.may(Action::See).is_ok()
     }
 
+    /// Whether the caller may learn what this owner of jobs holds.
+    pub(crate) fn may_see_user(&self, name: &str) -> bool {
+        self.see_others() || self.viewer("").name == name
+    }
+
     /// Leaves out what the caller may not see. Messages of others' tasks name programs and files.
     pub(crate) fn hide_others(&self, state: &State, cluster: &mut v1::Cluster) {
         let visibility = ViewScope::of(&self.principal, state);

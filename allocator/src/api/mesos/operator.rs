@@ -20,6 +20,7 @@ mod writes;
 
 use crate::{
     access::rights::{Rights, visibility::ViewScope},
+    api::user_share::Slots,
     api::{
         agents::Directory,
         mesos::{master::Master, paths::at},
@@ -50,7 +51,7 @@ use std::{
     sync::Arc,
     time::{Instant, SystemTime, UNIX_EPOCH},
 };
-use tokio::sync::{Mutex, OwnedMutexGuard, Semaphore};
+use tokio::sync::{Mutex, OwnedMutexGuard};
 use tonic::transport::server::TcpConnectInfo;
 
 /// Maximum size of a request body.
@@ -79,7 +80,7 @@ struct Inner {
     directory: Directory,
     /// The lock for encoding responses, with the latest response.
     encoding_lock: Arc<Mutex<Option<CachedResponse>>>,
-    subscribers: Arc<Semaphore>,
+    subscribers: Slots<()>,
     epoch: u32,
     /// The configured address for others.
     advertise: Option<SocketAddr>,
@@ -103,7 +104,7 @@ impl MesosOperatorApi {
             encoding_lock: Arc::default(),
             driver,
             directory,
-            subscribers: Arc::new(Semaphore::new(MAX_SUBSCRIBERS)),
+            subscribers: Slots::new(MAX_SUBSCRIBERS),
             epoch,
             advertise: config.advertise.as_ref().map(|advertise| advertise.address),
             hostname,
@@ -145,7 +146,7 @@ impl MesosOperatorApi {
     fn process_metrics(&self) -> ProcessMetrics {
         ProcessMetrics {
             uptime_s: since_1970().as_secs_f64() - self.started_s(),
-            subscribers: MAX_SUBSCRIBERS - self.0.subscribers.available_permits(),
+            subscribers: self.0.subscribers.count() as usize,
         }
     }
 

@@ -6,8 +6,9 @@ use headroom_allocator_core::authorize::Thing;
 use headroom_proto::v1::{self, allocator_message::Message, exec_input::Input, exec_start::Action};
 use headroom_server::log::AUDIT;
 use prost::Message as _;
-use std::time::Duration;
+use std::{pin::Pin, time::Duration};
 use tokio::time::timeout;
+use tokio_stream::{Stream, StreamExt as _};
 use tonic::{Status, Streaming};
 use tracing::info;
 
@@ -15,12 +16,14 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// As for the command of a task.
 const MAX_START_BYTES: usize = 128 << 10;
 
+pub(super) type Output = Pin<Box<dyn Stream<Item = Result<v1::ExecOutput, Status>> + Send>>;
+
 impl OperatorService {
     pub(super) async fn open_session(
         &self,
         rights: &Rights,
         mut input: Streaming<v1::ExecInput>,
-    ) -> Result<Streaming<v1::ExecOutput>, Status> {
+    ) -> Result<Output, Status> {
         let mut start = start(&mut input).await?;
         let task = start.task_id.clone();
         let found = self.find(task.clone(), start.framework_id.clone()).await?;
@@ -44,6 +47,16 @@ impl OperatorService {
         if found.ended && is_command {
             return Err(Status::failed_precondition(format!("task {task:?} has ended")));
         }
+        let slot = self.exec_slots.take(
+            found.agent,
+            rights.viewer("").name,
+            rights.check_operator().is_ok(),
+        );
+        let slot = slot.map_err(|error| {
+            Status::resource_exhausted(format!(
+                "the node serves no further `exec` or `cp`: {error}"
+            ))
+        })?;
         start.framework_id = found.framework.to_string();
         let (epoch, may_use_docker) =
             (self.driver.epoch().into(), rights.check_docker().await.is_ok());
@@ -54,7 +67,12 @@ impl OperatorService {
             Ok(self.directory.tell(found.agent, Message::OpenExec(order))?)
         };
         info!(target: AUDIT, task, framework = %found.framework, "somebody {what}");
-        self.directory.exec_sessions.open(input, send).await
+        let output = self.directory.exec_sessions.open(input, send).await?;
+        Ok(Box::pin(output.map(move |message| {
+            // The stream owns the slot.
+            let _slot = &slot;
+            message
+        })))
     }
 }
 

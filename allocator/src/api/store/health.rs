@@ -142,6 +142,7 @@ impl FileStore {
                 purpose: Purpose::Result,
                 bytes: refusal.bytes,
                 needs_disk: false,
+                shares_disk: false,
             };
             if refusal.at.elapsed() < REFUSAL_LIFETIME
                 && let Err(reason) = self.index().quota.check(demand, 0)
@@ -164,11 +165,7 @@ impl FileStore {
                  `headroom inspect JOB` shows what a job lacks"
             ));
         }
-        let caller = rights.viewer("").name;
-        let visible = self
-            .full_users()
-            .into_iter()
-            .filter(|(user, _)| rights.see_others() || *user == caller);
+        let visible = self.full_users().into_iter().filter(|(user, _)| rights.may_see_user(user));
         for (user, reason) in visible.take(MAX_NAMED_USERS) {
             let advice = match reason {
                 NoSpace::ResultBytes { mib } => {

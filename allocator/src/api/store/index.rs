@@ -292,7 +292,9 @@ impl Index {
             let is_on_disk = entry.medium == Medium::Directory;
             let helps = match self.quota.check(demand, free_bytes) {
                 Err(NoSpace::Inputs) => id.owner_key() == demand.owner_key,
-                Err(NoSpace::Disk(_)) => is_on_disk && entry.is_idle_for(JUST_USED_FOR, named),
+                Err(NoSpace::Disk(_) | NoSpace::Share { .. }) => {
+                    is_on_disk && entry.is_idle_for(JUST_USED_FOR, named)
+                }
                 _ => break,
             };
             if helps && let Some(entry) = self.take(&id) {

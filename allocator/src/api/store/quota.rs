@@ -1,5 +1,6 @@
 //! How much of the store each user has, and may have. It does no I/O.
 
+use crate::api::user_share::max_share;
 use headroom_proto::jobs::MAX_INPUT_BYTES;
 use std::collections::BTreeMap;
 use thiserror::Error;
@@ -64,6 +65,12 @@ pub(super) enum NoSpace {
     ResultFiles,
     #[error("the allocator's disk is too full for {0} more bytes; free some space there")]
     Disk(u64),
+    #[error(
+        "its owner's files would take more than {mib} MiB, three quarters of the space that other users leave on the \
+         allocator's disk; wait for a job or cancel one, or {}",
+        HOW_TO_FREE
+    )]
+    Share { mib: u64 },
 }
 
 /// The space that one upload needs.
@@ -74,6 +81,8 @@ pub(super) struct Demand<'a> {
     pub(super) bytes: u64,
     /// Whether it is written to the allocator's disk.
     pub(super) needs_disk: bool,
+    /// Whether it stays there, and has to leave space for other users.
+    pub(super) shares_disk: bool,
 }
 
 impl Demand<'_> {
@@ -156,7 +165,21 @@ impl Quota {
         if demand.needs_disk && self.reserved_bytes + demand.disk_bytes() > free_bytes {
             return Err(NoSpace::Disk(demand.bytes));
         }
+        let share = max_share(used.bytes, free_bytes.saturating_sub(self.reserved_bytes));
+        if demand.shares_disk && used.bytes + demand.disk_bytes() > share {
+            return Err(NoSpace::Share { mib: share >> 20 });
+        }
         Ok(())
+    }
+
+    /// The key of the owner with the most bytes, and their number.
+    pub(super) fn largest_holder(&self) -> Option<(String, u64)> {
+        let mut totals = BTreeMap::<&str, u64>::new();
+        for ((owner_key, _), usage) in &self.usage {
+            *totals.entry(owner_key).or_default() += usage.bytes;
+        }
+        let (owner_key, bytes) = totals.into_iter().max_by_key(|(_, bytes)| *bytes)?;
+        Some((owner_key.to_owned(), bytes))
     }
 
     pub(super) fn reserve(&mut self, demand: Demand<'_>, free_bytes: u64) -> Result<(), NoSpace> {
@@ -180,8 +203,13 @@ mod tests {
     #[test]
     fn small_results_are_bounded_by_their_number_and_leave_space_for_checkpoints() {
         let mut quota = Quota::new(Config::default().store_user_mib << 20);
-        let result =
-            Demand { owner_key: "ann", purpose: Purpose::Result, bytes: 2_048, needs_disk: false };
+        let result = Demand {
+            owner_key: "ann",
+            purpose: Purpose::Result,
+            bytes: 2_048,
+            needs_disk: false,
+            shares_disk: false,
+        };
         for _ in 0..MAX_RESULT_FILES_PER_USER {
             quota.add("ann", Class::Result, result.bytes);
         }

@@ -124,7 +124,15 @@ impl FileStore {
         if needs_disk {
             files::create_dir(&self.dir).map_err(|error| self.write_failed(error))?;
         }
-        let demand = Demand { owner_key: &owner.key, purpose: owner.purpose, bytes, needs_disk };
+        // Files without a name come back from a standby or a backup. They were accepted before.
+        let shares_disk = medium == Medium::Directory && owner.name.is_some();
+        let demand = Demand {
+            owner_key: &owner.key,
+            purpose: owner.purpose,
+            bytes,
+            needs_disk,
+            shares_disk,
+        };
         let mut reserved = self.try_reserve(demand);
         if let Err(lack) = reserved {
             self.make_space(demand, lack).await?;
@@ -160,7 +168,7 @@ impl FileStore {
             Class::Input => self.sweep(Instant::now()).await?,
             Class::Result => self.sweep_unless_recent().await?,
         };
-        if matches!(lack, NoSpace::Inputs | NoSpace::Disk(_)) {
+        if matches!(lack, NoSpace::Inputs | NoSpace::Disk(_) | NoSpace::Share { .. }) {
             self.purge().await?;
             let free_bytes = self.free_bytes(demand.purpose);
             self.index().evict(demand, free_bytes, &named);

@@ -11,6 +11,7 @@ use super::{
 use crate::convert::event::{HEARTBEAT, heartbeats};
 use crate::{
     api::mesos::{http::Format, master::Master, stream_abort::AbortableStream},
+    api::user_share::Slot,
     convert::refusal::refuse,
     driver::{ClusterEvent, Driver},
     state::history::History,
@@ -39,7 +40,6 @@ use std::{
 use thiserror::Error;
 use tokio::{
     sync::{
-        OwnedSemaphorePermit,
         broadcast::{Receiver, error::RecvError},
         mpsc::{self, error::TrySendError},
     },
@@ -72,10 +72,12 @@ pub(super) async fn subscribe(
     format: Format,
     master: Master,
 ) -> Result<Response, Box<Response>> {
-    let Ok(permit) = api.0.subscribers.clone().try_acquire_owned() else {
-        let why = "the maximum number of subscribers is reached; try again later";
-        return Err(refuse(StatusCode::SERVICE_UNAVAILABLE, why));
-    };
+    let user = api.1.as_ref().map(|rights| rights.viewer("").name).unwrap_or_default();
+    let is_operator = api.1.as_ref().is_some_and(|rights| rights.check_operator().is_ok());
+    let slot = api.0.subscribers.take((), user, is_operator).map_err(|error| {
+        let why = format!("the maximum number of subscribers is reached: {error}");
+        refuse(StatusCode::SERVICE_UNAVAILABLE, why)
+    })?;
     // Subscribes to events before copying the state. An event in between may be sent twice, but
     // none is lost.
     let events = api.0.driver.cluster_events();
@@ -95,7 +97,7 @@ pub(super) async fn subscribe(
     let first = first.await.map_err(|error| unavailable(error.to_string()))?;
     let mut stream = first.map_err(|ended| unavailable(ended.to_string()))?;
     tokio::spawn(async move {
-        let ended = stream.watch(events, permit).await;
+        let ended = stream.watch(events, slot).await;
         match ended {
             StreamEnd::TooSlow => warn!("closed the event stream of an operator: {ended}"),
             StreamEnd::Disconnected | StreamEnd::Stopping => {
@@ -197,11 +199,7 @@ impl EventStream {
         self.send(&of(Type::Heartbeat))
     }
 
-    async fn watch(
-        &mut self,
-        mut events: Receiver<ClusterEvent>,
-        _permit: OwnedSemaphorePermit,
-    ) -> StreamEnd {
+    async fn watch(&mut self, mut events: Receiver<ClusterEvent>, _slot: Slot<()>) -> StreamEnd {
         let mut heartbeat = heartbeats();
         loop {
             let sent = tokio::select! {

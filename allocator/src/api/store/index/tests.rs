@@ -29,7 +29,7 @@ fn live(numbers: &[u64], seconds: u64) -> Named {
 }
 
 fn input(owner_key: &str, bytes: u64) -> Demand<'_> {
-    Demand { owner_key, purpose: Purpose::Input, bytes, needs_disk: true }
+    Demand { owner_key, purpose: Purpose::Input, bytes, needs_disk: true, shares_disk: false }
 }
 
 fn listing(index: &Index, numbers: &[u64]) -> Listing {
