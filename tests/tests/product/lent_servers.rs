@@ -9,6 +9,7 @@ mod guard;
 mod homes;
 mod images;
 mod mounts;
+mod operators;
 mod options;
 mod pipelines;
 mod published;

@@ -39,7 +39,7 @@ pub(super) async fn run(cluster: &Cluster, words: &[&str]) -> Result<(), Error> 
             update.max_running = (job.kind() == JobKind::Array).then_some(max_running);
         }
     }
-    if !changes.is_empty() {
+    if !changes.is_empty() || job.state().is_final() {
         check_pending(&job)?;
         super::pause(cluster, &ids, Pause::UserHold).await?;
         let updated = resubmit(cluster, &job, &changes).await;
