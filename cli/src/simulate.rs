@@ -36,6 +36,7 @@ Examples:
 const SCHEDULE_HELP: &str = "\
 Examples:
   headroom simulate schedule
+  headroom simulate schedule --trace jobs.swf --format swf --node-sizes 20x80,48x12
   headroom simulate schedule --trace surf_week-tasks.csv.xz --format surf --nodes 125
   headroom simulate schedule --trace surf_week-tasks.csv.xz --format surf --nodes 125 --policy fcfs --reclaim off
   headroom simulate schedule --trace mine.csv --format csv --nodes 40 --node-cpus 16 --bound-slot 1m --json";

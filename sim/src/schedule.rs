@@ -2,7 +2,9 @@
 //!
 //! [`headroom_allocator_core::machine::Machine`] makes offers, accounts for resources and promotes tasks. The
 //! simulated nodes use the agent's code: `core/reclaim` and `core/forecast`. Only the environment
-//! is simulated: time, nodes that share CPUs, and frameworks with queues.
+//! is simulated: time, nodes that share CPUs, and generic Mesos frameworks with queues.
+//!
+//! Those frameworks are not a model of the job engine. Batch logs go through the engine itself, in [`batch`].
 
 mod arguments;
 pub mod batch;

@@ -46,9 +46,14 @@ pub enum Switch {
 ///
 /// Without --trace, it runs a built-in example with lending off and on.
 ///
-/// Frameworks submit the jobs at the times in the trace to simulated nodes. These report and
-/// reclaim with the code of the real agent. Run times are unknown in advance. docs/guides/simulating-schedules.md
-/// explains the metrics, and how to write your own trace.
+/// With --format swf, the users and jobs of a batch log go through the queue of `headroom run`, and through EASY
+/// backfill as a baseline.
+///
+/// The other formats show what lending gains. Their jobs belong to generic Mesos frameworks with simple queues of
+/// their own, so these results do not describe `headroom run`. The simulated nodes report and reclaim with the code of
+/// the real agent.
+///
+/// docs/guides/simulating-schedules.md explains the metrics, and how to write your own trace.
 #[derive(Clone, Debug, clap::Args)]
 pub struct Arguments {
     /// The trace: a file (plain, .xz, .gz); for surf NAME-tasks.csv, with its usage file beside it
@@ -77,13 +82,13 @@ pub struct Arguments {
     /// Whether to simulate memory, if the trace contains it
     #[arg(long, value_enum, default_value = "on")]
     pub memory: Switch,
-    /// Scheduling policy
+    /// How the generic frameworks order their jobs; not for swf
     #[arg(long, value_enum, default_value = "headroom")]
     pub policy: Policy,
     /// Whether to lend idle resources and reclaim them
     #[arg(long, value_enum, default_value = "on", requires = "trace")]
     pub reclaim: Switch,
-    /// Number of frameworks that the jobs are distributed to (fcfs: always one)
+    /// Number of generic frameworks that the jobs are distributed to (fcfs: always one)
     #[arg(long, value_name = "N", default_value_t = DEFAULT_FRAMEWORKS)]
     pub frameworks: usize,
     /// Seed for distributing the jobs
@@ -239,6 +244,9 @@ pub fn compare(
 ) -> Result<Comparison, ScheduleError> {
     arguments.check()?;
     let log = swf::read(trace).map_err(JobsError::from)?;
+    if log.jobs.is_empty() {
+        return Err(BatchError::NoJobs(log.left_out).into());
+    }
     let options = batch::Options {
         nodes: arguments.node_groups(&log)?,
         time_limits: arguments.time_limits == Switch::On,

@@ -38,7 +38,7 @@ pub(super) fn compare(
     let mut left_out = log.left_out;
     left_out.larger_than_cluster = log.jobs.len() - jobs.len();
     if jobs.is_empty() {
-        return Err(BatchError::NoJobs(summary::describe_left_out(left_out)));
+        return Err(BatchError::NoJobs(left_out));
     }
     let outcomes =
         replay::run(&jobs, &nodes, options.settings.clone(), options.time_limits, progress)?;

@@ -1,5 +1,8 @@
-//! A simulated framework: a queue of jobs, and its answers to offers. It knows what its jobs
+//! A generic Mesos framework: a queue of jobs, and its answers to offers. It knows what its jobs
 //! request and how they proceed, but not how long they will run.
+//!
+//! It is not `headroom run`. Unlike the job engine, it starts a job on fewer lent CPUs than that requests, and promotes
+//! lent tasks to guaranteed resources.
 
 use super::policy::{Policy, REFUSAL, least_lent_milli};
 use headroom_allocator_core::{

@@ -1,7 +1,7 @@
 //! The Standard Workload Format of the Parallel Workloads Archive: a line of 18 columns for each job of a batch system.
 
 use super::{Place, TraceError, source};
-use std::{collections::BTreeMap, io::Read, path::Path, time::Duration};
+use std::{collections::BTreeMap, fmt, io::Read, path::Path, time::Duration};
 
 const COLUMNS: usize = 18;
 const MAX_LOG_BYTES: u64 = 1 << 30;
@@ -48,6 +48,42 @@ pub struct Adjusted {
     /// They all count as one user's.
     pub no_user: usize,
     pub out_of_order: usize,
+}
+
+fn write_counts(f: &mut fmt::Formatter<'_>, counts: &[(usize, &str)]) -> fmt::Result {
+    let present = counts.iter().filter(|(count, _)| *count > 0);
+    let parts: Vec<_> = present.map(|(count, what)| format!("{count} {what}")).collect();
+    if parts.is_empty() { f.write_str("none") } else { f.write_str(&parts.join(", ")) }
+}
+
+impl fmt::Display for LeftOut {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write_counts(
+            f,
+            &[
+                (self.no_submit_time, "without a submit time"),
+                (self.no_run_time, "without a run time"),
+                (self.no_cpus, "without processors"),
+                (self.partial_runs, "with the status of a partial run"),
+                (self.truncated, "in a truncated last line"),
+                (self.larger_than_cluster, "larger than the cluster"),
+            ],
+        )
+    }
+}
+
+impl fmt::Display for Adjusted {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write_counts(
+            f,
+            &[
+                (self.cut_at_time_limit, "cut at the time limit"),
+                (self.no_time_limit, "without a time limit (EASY knows the run time)"),
+                (self.no_user, "without a user (counted as one)"),
+                (self.out_of_order, "out of order"),
+            ],
+        )
+    }
 }
 
 #[derive(Debug, Default)]

@@ -198,7 +198,7 @@ fn errors_name_the_cause() {
         (good.replace("300", "NaN"), &TEN_CPUS, "line 4: column 4 (run time in seconds): `NaN`"),
         (log(&[[1_356_996_147_000, 1, 1, 1, 1]]), &TEN_CPUS, "(submit time in seconds)"),
         ("\x1f\x08\0\0".to_owned(), &TEN_CPUS, "compressed"),
-        (String::new(), &TEN_CPUS, "no job to replay"),
+        (String::new(), &[], "no job to replay"),
         (good.clone(), &["--node-sizes", "1x1"], "5 larger than the cluster"),
         (good.clone(), &[], "no header with MaxProcs"),
         (good.clone(), &["--node-sizes", "0x4"], "such as 20x80"),

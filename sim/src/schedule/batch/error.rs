@@ -1,5 +1,6 @@
 //! Why a batch log cannot be replayed.
 
+use crate::trace::LeftOut;
 use headroom_allocator_core::machine::Refusal;
 use thiserror::Error;
 
@@ -8,7 +9,7 @@ pub enum BatchError {
     #[error("the cluster has {count} nodes; the maximum is {max}")]
     TooManyNodes { count: usize, max: usize },
     #[error("the log has no job to replay; left out: {0}")]
-    NoJobs(String),
+    NoJobs(LeftOut),
     #[error(
         "the job in line {line} would be a gang of {tasks} tasks, and the maximum is {max}; choose \
          larger nodes with --node-sizes"

@@ -103,32 +103,6 @@ impl Ratios {
     }
 }
 
-fn describe(counts: &[(usize, &str)]) -> String {
-    let present = counts.iter().filter(|(count, _)| *count > 0);
-    let parts: Vec<_> = present.map(|(count, what)| format!("{count} {what}")).collect();
-    if parts.is_empty() { "none".to_owned() } else { parts.join(", ") }
-}
-
-pub(super) fn describe_left_out(left_out: LeftOut) -> String {
-    describe(&[
-        (left_out.no_submit_time, "without a submit time"),
-        (left_out.no_run_time, "without a run time"),
-        (left_out.no_cpus, "without processors"),
-        (left_out.partial_runs, "with the status of a partial run"),
-        (left_out.truncated, "in a truncated last line"),
-        (left_out.larger_than_cluster, "larger than the cluster"),
-    ])
-}
-
-fn describe_adjusted(adjusted: Adjusted) -> String {
-    describe(&[
-        (adjusted.cut_at_time_limit, "cut at the time limit"),
-        (adjusted.no_time_limit, "without a time limit (EASY knows the run time)"),
-        (adjusted.no_user, "without a user (counted as one)"),
-        (adjusted.out_of_order, "out of order"),
-    ])
-}
-
 impl fmt::Display for Comparison {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { jobs, users, wide_jobs, gangs, ratio, .. } = self;
@@ -137,8 +111,8 @@ impl fmt::Display for Comparison {
         let limits = if self.time_limits { "known to both" } else { "known only to EASY" };
         writeln!(f, "jobs: {jobs} (wide: {wide_jobs}, gangs: {gangs}); users: {users}")?;
         writeln!(f, "nodes: {sizes} CPUs; memory is not simulated; time limits are {limits}")?;
-        writeln!(f, "jobs left out: {}", describe_left_out(self.left_out))?;
-        writeln!(f, "jobs adjusted: {}\n", describe_adjusted(self.adjusted))?;
+        writeln!(f, "jobs left out: {}", self.left_out)?;
+        writeln!(f, "jobs adjusted: {}\n", self.adjusted)?;
 
         let number = |value: Option<f64>| value.map_or("-".to_owned(), |it| format!("{it:.2}"));
         let hours = |seconds: Option<f64>| number(seconds.map(|it| it / 3_600.0));
