@@ -176,6 +176,8 @@ pub struct Lending {
     pub cpu_margin: f64,
     /// Share of each node's memory that is never lent: 0 to 1.
     pub memory_margin: f64,
+    /// Whether lent tasks are preempted for users below their fair share, and for jobs that have waited for days.
+    pub fair_preemption: bool,
 }
 
 impl Default for Config {
@@ -219,7 +221,7 @@ impl Default for Config {
 
 impl Default for Lending {
     fn default() -> Self {
-        Self { mode: LendingMode::On, cpu_margin: 0.05, memory_margin: 0.10 }
+        Self { mode: LendingMode::On, cpu_margin: 0.05, memory_margin: 0.10, fair_preemption: true }
     }
 }
 
@@ -319,6 +321,7 @@ impl Config {
             cpu_margin_milli: (self.lending.cpu_margin * 1_000.0).round() as u64,
             memory_margin_milli: (self.lending.memory_margin * 1_000.0).round() as u64,
             lending: self.lending.mode,
+            fair_preemption: self.lending.fair_preemption,
             domain: self.domain.clone(),
         }
     }

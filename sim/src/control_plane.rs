@@ -5,7 +5,7 @@
 
 use headroom_allocator_core::{
     accept::RequestedTask,
-    command::{AgentHello, Caller, Command, FrameworkInfo, Queue},
+    command::{AgentHello, Caller, Command, FrameworkInfo, TaskTerms},
     effect::{AgentOrder, Effect},
     ids::{AgentId, FrameworkId, TaskHandle},
     machine::{DEFAULT_REFUSAL, Machine, Refusal, Reply, Settings},
@@ -108,7 +108,6 @@ impl ControlPlane {
 
     pub(crate) fn submit(&mut self, job: NewJob) -> Result<FrameworkId, Refusal> {
         let NewJob { user, task, time_limit } = job;
-        let _ = time_limit;
         let name = task.name.clone();
         let is_gang = task.indices.is_some();
         let info = FrameworkInfo {
@@ -118,7 +117,9 @@ impl ControlPlane {
             only_revocable: true,
             says_wants: true,
             is_job: true,
-            queue: Some(Queue { name: user.as_str().into(), priority: 0 }),
+            person: user.clone(),
+            queue_priority: Some(0),
+            terms: TaskTerms { time_limit, runs_once: false, is_gang },
             ..FrameworkInfo::default()
         };
         let subscribe =

@@ -14,6 +14,7 @@ use tokio::{sync::mpsc, time::sleep};
 /// Among a container's state files, so that the next agent knows of the signal too.
 const WARNED_FILE: &str = "warned";
 const MOVED: &str = "it was moved, because it will finish sooner on another node";
+const MADE_ROOM: &str = "it was preempted for a job of a user below their fair share, or for one that has waited for days";
 /// Added to the lead before a move. The task is starved: beside busy owners it gets about 0.3 % of a CPU. A higher
 /// priority would be at their expense.
 const MOVE_EXTRA_MS: u64 = 15 * 60 * 1_000;
@@ -26,15 +27,22 @@ pub(super) fn added(
     own_ms: Option<u64>,
     has_checkpoint: bool,
 ) -> Kill {
-    let is_move = kill.reason == Reason::Preempted && order.grace_ms.is_none();
+    let is_requeued = kill.reason == Reason::Preempted && order.grace_ms.is_none();
+    // Another job waits for it only if its time is bounded.
+    let is_move = is_requeued && order.max_grace_ms.is_none();
     // A retry or restart of its job goes on from what it saves now.
     let is_saved = has_checkpoint && kill.reason == Reason::KilledByFramework;
-    let can_wait =
-        (is_move || is_saved || kill.reason == Reason::AgentDraining) && order.grace_ms.is_none();
-    let kill = Kill { why: if is_move { MOVED.to_owned() } else { kill.why }, ..kill };
+    let can_wait = (is_requeued || is_saved || kill.reason == Reason::AgentDraining)
+        && order.grace_ms.is_none();
+    let why = match (is_move, is_requeued) {
+        (true, _) => MOVED.to_owned(),
+        (false, true) => MADE_ROOM.to_owned(),
+        (false, false) => kill.why,
+    };
+    let kill = Kill { why, ..kill };
     let Some(Warning { lead_ms, .. }) = warning.filter(|_| can_wait) else { return kill };
     let lead_ms = if is_move { lead_ms.saturating_add(MOVE_EXTRA_MS) } else { lead_ms };
-    // The warning and the grace period together stay within a drain's maximum.
+    // The warning and the grace period together stay within the order's maximum.
     let most_ms = order.max_grace_ms.unwrap_or(u64::MAX);
     let warning_ms = lead_ms.min(most_ms / 2);
     Kill { warning_ms, grace_ms: own_ms.map(|own_ms| own_ms.min(most_ms - warning_ms)), ..kill }
@@ -84,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn without_a_checkpoint_only_a_drain_or_a_move_waits_for_a_warning() {
+    fn without_a_checkpoint_only_a_drain_or_a_requeue_waits_for_a_warning() {
         let times = |reason, grace_ms, max_grace_ms| {
             let order = wire::KillTask { grace_ms, max_grace_ms, ..Default::default() };
             let warning = Some(Warning { signal: 10, lead_ms: 60 });
@@ -93,6 +101,8 @@ mod tests {
             (kill.warning_ms, kill.grace_ms)
         };
         assert_eq!(times(Reason::Preempted, None, None), (900_060, Some(20)));
+        assert_eq!(times(Reason::Preempted, None, Some(120)), (60, Some(20)));
+        assert_eq!(times(Reason::Preempted, None, Some(30)), (15, Some(15)));
         assert_eq!(times(Reason::AgentDraining, None, None), (60, Some(20)));
         assert_eq!(times(Reason::AgentDraining, None, Some(30)), (15, Some(15)));
         assert_eq!(times(Reason::Preempted, Some(0), None), (0, Some(0)));

@@ -377,7 +377,8 @@ pub(crate) fn order_out(orders: Orders, agent: AgentId, order: AgentOrder) -> v1
         }
         AgentOrder::Kill { task: handle, grace, reason } => {
             let grace = grace.map(millis);
-            let is_longest = reason == Reason::AgentDraining;
+            let is_longest =
+                reason == Reason::AgentDraining || reason == Reason::Preempted && grace != Some(0);
             Out::Kill(v1::KillTask {
                 epoch,
                 handle: handle.number(),

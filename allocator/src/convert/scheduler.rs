@@ -5,7 +5,7 @@ use crate::convert::task_metadata;
 use headroom_allocator_core::{
     accept::{AcceptActions, MAX_OPERATIONS, Placed},
     capability::Capabilities,
-    command::{Caller, Command, ExpectedAgent, FrameworkInfo, Promotion, Queue, Want},
+    command::{Caller, Command, ExpectedAgent, FrameworkInfo, Promotion, Want},
     constraint::Constraints,
     frameworks::MAX_TASKS,
     gang::Gang,
@@ -44,7 +44,7 @@ pub(crate) fn framework_in(
     if info.name.is_empty() {
         return Err(wrong("framework.name", "is empty"));
     }
-    let (is_job, queue) = (info.job.is_some(), queue_of(&info));
+    let (is_job, queue_priority) = (info.job.is_some(), queue_priority(&info));
     let capabilities = capabilities_of(&info);
     let roles = roles_in(info.role, info.roles)?;
     let terms = terms_in(&roles, info.terms, (info.constraints, info.minimum))?;
@@ -64,7 +64,9 @@ pub(crate) fn framework_in(
         constraints: terms.0,
         minimums: terms.1,
         roles,
-        queue,
+        person: plain("framework.login", info.login, MAX_NAME_BYTES)?,
+        queue_priority,
+        terms: Default::default(),
         payload: Vec::new(),
         is_job,
         hands_over: false,
@@ -86,12 +88,10 @@ const fn capabilities_of(info: &v1::FrameworkInfo) -> Capabilities {
 }
 
 /// A user's jobs are in one queue. At equal priority, a command whose user is waiting comes before queued jobs.
-fn queue_of(info: &v1::FrameworkInfo) -> Option<Queue> {
+fn queue_priority(info: &v1::FrameworkInfo) -> Option<i32> {
     let is_batch = [RUN_PREFIX, GANG_PREFIX].iter().any(|prefix| info.name.starts_with(prefix))
         && info.says_wants;
-    let priority = info.priority.saturating_mul(2).saturating_add(1);
-    let name = if info.login.is_empty() { &info.user } else { &info.login };
-    is_batch.then(|| Queue { name: name.as_str().into(), priority })
+    is_batch.then(|| info.priority.saturating_mul(2).saturating_add(1))
 }
 
 /// One role, or several; none named: "*".

@@ -23,6 +23,7 @@ impl From<CallError> for Status {
                 | Refusal::InvitationOver { .. }
                 | Refusal::MachineDown(_) => Self::failed_precondition(text),
                 Refusal::Bound { .. } | Refusal::RegistryReadOnly => Self::resource_exhausted(text),
+                Refusal::TooManyJobs { .. } => Self::failed_precondition(text),
                 Refusal::LaterEpoch(_) => Self::unavailable(text),
             },
         }

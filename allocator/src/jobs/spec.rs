@@ -8,7 +8,7 @@ use crate::convert::{
     wrong,
 };
 use headroom_allocator_core::{
-    command::{FrameworkInfo, Queue},
+    command::{FrameworkInfo, TaskTerms},
     names::shell_word,
     time::millis,
 };
@@ -455,6 +455,18 @@ pub(super) fn template(spec: &TaskSpec) -> v1::TaskInfo {
     v1::TaskInfo::decode(&*spec.template.0).unwrap_or_default()
 }
 
+/// The longest that a task runs by its own description. The runner of a Slurm job enforces `--time` itself, because time
+/// for which the job is frozen does not count.
+pub(super) fn time_limit(task: &TaskSpec) -> Option<Duration> {
+    let template = template(task);
+    let slurm_limit = template.labels.get("slurm").and_then(|label| {
+        let summary: serde_json::Value = serde_json::from_str(label).ok()?;
+        let minutes = summary["time_limit_min"].as_u64().filter(|minutes| *minutes > 0)?;
+        Some(Duration::from_secs(minutes.saturating_mul(60)))
+    });
+    template.max_completion_ms.map(Duration::from_millis).into_iter().chain(slurm_limit).min()
+}
+
 /// A job's framework, as the core gets it.
 pub(super) fn framework(summary: &Summary, spec: &JobSpec) -> Result<FrameworkInfo, Wrong> {
     let described =
@@ -462,18 +474,22 @@ pub(super) fn framework(summary: &Summary, spec: &JobSpec) -> Result<FrameworkIn
     let (_, info) = framework_in(Some(described))?;
     // A service that has crashed must not wait for its owner's batch work. At equal priority, a job that somebody waits
     // for comes before queued ones.
-    let queue = info.queue.filter(|_| spec.tasks.iter().all(|one| !one.always)).map(|queue| {
-        let is_attended = spec.awaits_client || spec.lease_ms.is_some();
-        Queue {
-            priority: summary.priority.saturating_mul(2).saturating_add(is_attended.into()),
-            ..queue
-        }
-    });
+    let is_attended = spec.awaits_client || spec.lease_ms.is_some();
+    let is_batch = info.queue_priority.is_some() && spec.tasks.iter().all(|one| !one.always);
+    let priority = summary.priority.saturating_mul(2).saturating_add(is_attended.into());
+    let time_limits: Option<Vec<_>> = spec.tasks.iter().map(time_limit).collect();
+    let terms = TaskTerms {
+        time_limit: time_limits.and_then(|all| all.into_iter().max()),
+        runs_once: spec.tasks.iter().any(|one| one.no_requeue),
+        is_gang: spec.gang.is_some(),
+    };
     let (user, principal) = (summary.user.clone(), summary.principal.clone());
     Ok(FrameworkInfo {
         user,
         principal,
-        queue,
+        person: summary.owner.clone(),
+        queue_priority: is_batch.then_some(priority),
+        terms,
         hands_over: spec.hands_over(),
         failover_timeout: FAILOVER_TIMEOUT,
         ..info

@@ -243,6 +243,7 @@ impl History {
             | Record::LostAgent(..)
             | Record::Removing(..)
             | Record::Standing(..)
+            | Record::Limit(..)
             | Record::Lending(..)
             | Record::Maintenance(..)
             | Record::Removed(_)

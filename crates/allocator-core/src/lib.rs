@@ -18,7 +18,10 @@ pub use amounts::{ids, kind, names, ports, resources, time};
 pub use model::{
     accept, access, agent_status, agents, allocations, allowed_users, capability, command,
     constraint, domain, effect, epoch, executor, feedback, filter, fit, forecast, frameworks, gang,
-    inverse, ledger, lending, losses, maintenance, minimum, node, offer, pattern, quota, record,
-    report, request, reservation, roles, seat, shared_gpus, tasks, volume, wants,
+    inverse, ledger, lending, limits, losses, maintenance, minimum, node, offer, pattern, quota,
+    record, report, request, reservation, roles, seat, shared_gpus, tasks, volume, wants,
 };
-pub use policy::{acls, authorize, explain};
+pub use policy::{
+    acls, authorize, explain, queue,
+    schedule::{MIN_WAIT, nodes::MAX_STOP_TIME},
+};

@@ -1,18 +1,19 @@
 //! The only place where state changes: `apply(now, command, effects)`.
 
 mod access_changes;
+mod accounts;
 mod cloned_agents;
 mod deadline;
 mod demand;
 pub mod draining;
 pub mod entry;
 mod executors;
-pub mod held_nodes;
 mod holdings;
 pub mod invariants;
 mod inventory;
 pub mod launch;
 mod lending;
+mod limits;
 mod lost_agents;
 mod maintenance;
 mod membership;
@@ -23,6 +24,7 @@ mod reconciliation;
 pub mod reservations;
 pub mod restore;
 mod roles;
+mod schedule;
 mod seats;
 mod status;
 mod subscription;
@@ -52,7 +54,7 @@ use crate::{
         command::Command, effect::Effect, epoch::Epoch,
         pending_reconciliation::PendingReconciliation, unreachable::Unreachable,
     },
-    policy::{fairness::Orders, overcommit::STALE_STEPS},
+    policy::{fairness::Orders, overcommit::STALE_STEPS, schedule::Cursor},
 };
 use std::{collections::BTreeSet, time::Duration};
 
@@ -83,8 +85,16 @@ pub struct Machine {
     pub(crate) outbox: Outbox,
     pub(crate) picks: Picks,
     pub(crate) pending_reconciliation: PendingReconciliation,
-    /// No agents are gathered for gangs before this time.
-    pub(crate) gather_again: Time,
+    /// A step has ended, and its plan follows the next offers.
+    pub(crate) is_plan_due: bool,
+    /// For guaranteed and for lent resources.
+    pub(crate) cursors: [Cursor; 2],
+    /// Until when lent tasks are packed tightly.
+    pub(crate) packs_until: Time,
+    /// What use counts for now, compared with that at time zero.
+    pub(crate) use_weight: f64,
+    /// The agent whose tasks are next to be checked for their run time.
+    pub(crate) next_timed: usize,
     pub(crate) unreachable: Unreachable,
     /// Draining agents on which something has ended.
     pub(crate) draining_check: BTreeSet<AgentId>,
@@ -117,7 +127,11 @@ impl Machine {
             outbox: Outbox::default(),
             picks: Picks::default(),
             pending_reconciliation: PendingReconciliation::default(),
-            gather_again: Time::ZERO,
+            is_plan_due: false,
+            cursors: Default::default(),
+            packs_until: Time::ZERO,
+            use_weight: 1.0,
+            next_timed: 0,
             unreachable: Unreachable::default(),
             draining_check: BTreeSet::new(),
             inverse_offer_check: BTreeSet::new(),
@@ -156,6 +170,7 @@ impl Machine {
         effects: &mut Vec<Effect>,
     ) -> Result<Reply, Refusal> {
         let before = effects.len();
+        self.state.now = now;
         self.run_deadlines(now, effects);
         let reply = match self.postponed.is_some() && self.needs_record(&command) {
             true => Err(Refusal::RegistryReadOnly),
@@ -261,6 +276,7 @@ impl Machine {
             Command::ResetRole(name) => self.reset_role(&name, effects),
             Command::SetQuota(name, quota) => self.set_quotas(&[(name, quota)], None, effects),
             Command::SetQuotas { quotas, only_if } => self.set_quotas(&quotas, only_if, effects),
+            Command::SetLimit(scope, limit) => self.set_limit(now, scope, limit, effects),
             Command::SetLending(scope, mode) => self.set_lending(now, scope, mode, effects),
             Command::SetWeights(weights) => self.set_weights(&weights, effects),
             Command::Reserve(agent, operation) => self.reserve(agent, &operation, effects),
@@ -281,6 +297,9 @@ impl Machine {
                 Ok(Reply::Done)
             }
             Command::WorkSaved(task) => Ok(self.work_saved(task)),
+            Command::RestoreProgress { task, ran, unsaved } => {
+                Ok(self.restore_progress(task, ran, unsaved))
+            }
             Command::Uploading(agent, is_uploading) => Ok(self.set_uploading(agent, is_uploading)),
             Command::HasOnlyCopy(agent, has_one) => Ok(self.set_only_copy(agent, has_one)),
             Command::Wake => Ok(Reply::Done),
@@ -318,7 +337,10 @@ impl Machine {
         for agent in self.state.agents.lending_on_old_reports(Time::from_nanos(oldest)) {
             self.lending_changed(now, agent, effects);
         }
-        self.gather(now);
+        self.age_accounts();
+        self.end_packing(now);
+        self.kill_overtime_tasks(now, effects);
+        self.is_plan_due = true;
         self.next_sweep = self.state.agents.mark_some_dirty(self.next_sweep, RECHECKED_PER_STEP);
         Ok(Reply::Done)
     }

@@ -3,10 +3,12 @@
 
 pub mod accept;
 pub mod access;
+pub(crate) mod accounts;
 pub mod agent_status;
 pub mod agents;
 pub mod allocations;
 pub mod allowed_users;
+pub(crate) mod backfill;
 pub mod capability;
 pub mod command;
 pub mod constraint;
@@ -26,6 +28,7 @@ pub(crate) mod hello;
 pub mod inverse;
 pub mod ledger;
 pub mod lending;
+pub mod limits;
 pub mod losses;
 pub mod maintenance;
 pub mod minimum;

@@ -192,6 +192,19 @@ impl Amounts {
         Self(std::array::from_fn(|at| self.0[at].saturating_sub(other.0[at])))
     }
 
+    /// So many of it.
+    #[must_use]
+    pub fn times(self, count: usize) -> Self {
+        Self(self.0.map(|amount| amount.saturating_mul(count as u64)))
+    }
+
+    /// How often it fits in `whole`. 0 if it is nothing.
+    #[must_use]
+    pub fn times_in(self, whole: Self) -> usize {
+        let kinds = self.0.into_iter().zip(whole.0);
+        kinds.filter_map(|(part, whole)| whole.checked_div(part)).min().unwrap_or(0) as usize
+    }
+
     /// The smaller, kind by kind.
     #[must_use]
     pub fn min(self, other: Self) -> Self {

@@ -28,9 +28,13 @@ impl Scale {
 
     #[inline]
     pub(crate) fn share(&self, held: Amounts, weight_milli: u64) -> Share {
-        let parts = weighed(held, self.parts);
-        (parts.fold(0.0, |most, part| if part > most { part } else { most }) * WHOLE
-            / weight_milli.max(1) as f64) as Share
+        (self.part(held) * WHOLE / weight_milli.max(1) as f64) as Share
+    }
+
+    /// The dominant share as a fraction.
+    #[inline]
+    pub(crate) fn part(&self, held: Amounts) -> f64 {
+        weighed(held, self.parts).fold(0.0, |most, part| if part > most { part } else { most })
     }
 
     /// Whether shares of `total` could stand in another order.

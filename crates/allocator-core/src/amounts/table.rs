@@ -74,6 +74,12 @@ impl<K: Copy + Ord + Hash, V> Table<K, V> {
         self.in_order.values().map(|slot| *slot as usize)
     }
 
+    /// All values with their slots: those from the slot `from` on, and then those before it.
+    pub(crate) fn round(&self, from: usize) -> impl Iterator<Item = (usize, &V)> {
+        let from = from.min(self.slots.len());
+        (from..self.slots.len()).chain(0..from).filter_map(|slot| Some((slot, self.at(slot)?)))
+    }
+
     /// All values with their slots, in the order of the slots.
     pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = (usize, &mut V)> {
         let slots = self.slots.iter_mut().enumerate();

@@ -29,6 +29,12 @@ impl Time {
         self.0
     }
 
+    /// No earlier than [`Self::ZERO`].
+    #[must_use]
+    pub fn earlier_by(self, span: Duration) -> Self {
+        Self::ZERO + self.since(Self::ZERO).saturating_sub(span)
+    }
+
     /// The time since `earlier`; zero if `earlier` is in the future.
     #[must_use]
     pub const fn since(self, earlier: Self) -> Duration {

@@ -20,6 +20,7 @@ pub(super) struct Subjects {
     maintenance: bool,
     /// The cluster's switch for lending.
     lending: bool,
+    limits: bool,
     /// Members and rights.
     access: bool,
 }
@@ -46,6 +47,7 @@ impl Subjects {
             | Record::Lending(LendingScope::Role(name), _) => {
                 self.roles.insert(name.clone());
             }
+            Record::Limit(..) => self.limits = true,
             Record::Maintenance(..) => self.maintenance = true,
             Record::Lending(LendingScope::Cluster, _) => self.lending = true,
             Record::Closing(..) | Record::Credential(..) | Record::Grant(..) => self.access = true,
@@ -102,7 +104,7 @@ impl Subjects {
             FrameworkEvent::Offers(offers) => {
                 let is_in =
                     |made: &Arc<OfferMade>| self.has_agent(made.agent) || self.has_role(&made.role);
-                self.lending || offers.iter().any(is_in)
+                self.lending || self.limits || offers.iter().any(is_in)
             }
             FrameworkEvent::InverseOffers(made) => {
                 self.maintenance || made.iter().any(|made| self.has_agent(made.agent))
@@ -178,10 +180,12 @@ impl Subjects {
             Command::SetSchedule(_)
             | Command::StartMaintenance(_)
             | Command::StopMaintenance(_) => self.maintenance,
+            Command::SetLimit(..) => self.limits,
             Command::Access(_) => self.access,
             Command::OperatorKill(..)
             | Command::Move(_)
             | Command::WorkSaved(_)
+            | Command::RestoreProgress { .. }
             | Command::Uploading(..)
             | Command::HasOnlyCopy(..)
             | Command::RegistryWritable(_)

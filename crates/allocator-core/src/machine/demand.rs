@@ -27,6 +27,7 @@ impl Machine {
     /// may want or get more than before.
     pub(crate) fn refresh_demand_at(&mut self, slot: SeatSlot) {
         self.state.seats.refresh(slot);
+        self.note_waiting(slot);
         let seat = self.state.seats.at(slot);
         let demanding = seat.filter(|seat| seat.has_demand());
         let gang = demanding.and_then(|seat| seat.wanted.as_ref()?.gang.as_ref());
@@ -44,9 +45,18 @@ impl Machine {
             if wanting && !order.wanting().contains(slot.at()) {
                 self.unplaced.insert(slot.at());
             }
-            order.set_demand(slot, seat.map(|seat| seat.role), open, wanting);
+            order.set_demand(slot, open, wanting);
         }
-        self.end_idle_gathering();
+    }
+
+    fn note_waiting(&mut self, slot: SeatSlot) {
+        let now = self.state.now;
+        let Some(seat) = self.state.seats.at_mut(slot) else { return };
+        if seat.has_demand() {
+            seat.waiting_since.get_or_insert(now);
+        } else if seat.waiting_since.take().is_some() {
+            self.end_reservations(slot);
+        }
     }
 
     /// Removes a seat from the order.
@@ -54,8 +64,8 @@ impl Machine {
         self.unplaced.remove(slot.at());
         self.gangs.remove(slot.at());
         for revocable in [false, true] {
-            self.orders.of_mut(revocable).set_demand(slot, None, false, false);
+            self.orders.of_mut(revocable).set_demand(slot, false, false);
         }
-        self.end_idle_gathering();
+        self.end_reservations(slot);
     }
 }

@@ -13,7 +13,7 @@ use crate::{
         offer::Offer,
         offered_resources::OfferedResources,
         reservation::Parts,
-        seat::SeatSlot,
+        seat::{Seat, SeatSlot},
         tasks::{Reason, Task, TaskState, TaskStatus},
     },
 };
@@ -207,7 +207,7 @@ impl Machine {
         let AdmittedTask { name, request, reserved, kind, payload } = entry;
         let Offer { framework, seat, revocable, .. } = *offer;
         let agent = offer.made.agent;
-        let role = self.state.seats.at(seat)?.role;
+        let &Seat { role, account, .. } = self.state.seats.at(seat)?;
         let handle = TaskHandle::from_number(self.ids.give());
         let owner = self.state.frameworks.get_mut(&framework)?;
         let (user, given_id) = (owner.info.user.clone(), owner.info.given_id.clone());
@@ -226,6 +226,7 @@ impl Machine {
             name,
             agent,
             role,
+            account,
             request,
             reserved: reserved.clone(),
             revocable,
@@ -234,6 +235,8 @@ impl Machine {
             state: TaskState::Staging,
             since: now,
             unsaved_since_step: self.state.ledger.steps,
+            earlier_s: 0,
+            saved_s: 0,
             usage: TaskUsage::default(),
             unacknowledged: None,
             is_orphan: false,

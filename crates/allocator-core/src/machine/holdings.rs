@@ -1,4 +1,4 @@
-//! Updates the allocations of agent, framework and role together. No other code changes them.
+//! Updates the allocations of agent, framework, account and role together. No other code changes them.
 
 use crate::{
     amounts::{
@@ -17,6 +17,7 @@ use crate::{
         roles::RoleSlot,
         seat::SeatSlot,
         shared_gpus::GpuNumber,
+        slot::AccountSlot,
         tasks::{Task, TaskState},
     },
 };
@@ -27,6 +28,7 @@ use std::sync::Arc;
 pub(crate) struct Holding<'a> {
     pub(crate) seat: Option<SeatSlot>,
     pub(crate) role: RoleSlot,
+    pub(crate) account: AccountSlot,
     pub(crate) agent: usize,
     pub(crate) resources: &'a Resources,
     /// The reserved part of `resources`. Empty for revocable resources.
@@ -55,7 +57,7 @@ impl Machine {
     }
 
     fn change_holdings<const ADDS: bool>(&mut self, holding: Holding<'_>, holder: Holder) {
-        let Holding { seat, role, agent, resources, reserved, revocable, peaks, .. } = holding;
+        let Holding { seat, account, agent, resources, reserved, revocable, peaks, .. } = holding;
         let (agents, amounts) = (&mut self.state.agents, resources.amounts);
         let change =
             |of: &mut Amounts| *of = if ADDS { of.plus(amounts) } else { of.minus(amounts) };
@@ -86,10 +88,13 @@ impl Machine {
                 }
             });
         }
-        if let Some(seat) = seat.and_then(|at| self.state.seats.at_mut(at)) {
+        if let Some(slot) = seat
+            && let Some(seat) = self.state.seats.at_mut(slot)
+        {
             change(&mut seat.held);
+            self.orders.seat_changed(slot);
         }
-        self.orders.holdings_changed(seat, role, &self.state.roles);
+        self.book::<ADDS>(account, amounts, revocable);
     }
 }
 
@@ -137,6 +142,7 @@ impl Machine {
         let others = held.minus(Usage::default().or(held));
         let free = self.state.agents.at(slot).map_or(Amounts::ZERO, |agent| agent.free_amounts());
         let (room, _) = self.state.roles.room(task.role, free, self.state.spare());
+        let (room, _) = self.state.within_limits(self.state.accounts.get(task.account), room);
         size.or(held).plus(others).min(held.plus(room))
     }
 }

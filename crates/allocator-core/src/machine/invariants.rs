@@ -86,6 +86,7 @@ impl Machine {
         self.check_agents(&mut sums)?;
         self.check_frameworks()?;
         self.check_seats(&sums)?;
+        self.check_accounts(&sums)?;
         self.check_roles(&sums)?;
         self.check_filters(now)?;
         self.check_orders()?;
@@ -130,6 +131,35 @@ impl Machine {
             if !seat.wanted.as_ref().is_none_or(Wants::is_sound) {
                 return Err(Violation::Derived("what waits"));
             }
+        }
+        Ok(())
+    }
+
+    fn check_accounts(&self, sums: &Sums) -> Result<(), Violation> {
+        let state = &self.state;
+        let mut seats = BTreeMap::new();
+        for seat in state.seats.slots().filter_map(|slot| state.seats.at(slot)) {
+            let account = state.accounts.get(seat.account);
+            let person = state.frameworks.get(&seat.framework).map(|it| it.info.person());
+            if account.role != state.roles.share_of(seat.role) || person != Some(&account.person) {
+                return Err(Violation::Seats(seat.framework));
+            }
+            *seats.entry(seat.account).or_insert(0) += 1;
+        }
+        let is_sound = state.accounts.active().all(|(slot, account)| {
+            [account.held, account.lent] == sums.accounts.get(&slot).copied().unwrap_or_default()
+                && account.seats == seats.get(&slot).copied().unwrap_or(0)
+        });
+        if !is_sound || state.roles.get(RoleSlot::DEFAULT).adopted != state.roles.adopted_anew() {
+            return Err(Violation::Derived("what each person holds"));
+        }
+        let waits = |slot| state.seats.at(slot).is_some_and(|seat| seat.has_demand());
+        if !state
+            .backfill
+            .iter()
+            .all(|(agent, it)| waits(it.seat) && state.agents.at(agent).is_some())
+        {
+            return Err(Violation::Derived("the reservations for waiting requests"));
         }
         Ok(())
     }

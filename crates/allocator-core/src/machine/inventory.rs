@@ -136,7 +136,7 @@ impl Machine {
         reason: Reason,
         effects: &mut Vec<Effect>,
     ) {
-        let kill = Kill { grace: None, reason };
+        let kill = Kill { grace: None, reason, at: now };
         if let Some(task) = self.held_task(now, id, held) {
             let state = TaskState::Killing;
             self.enter_task(Task { is_orphan: true, state, kill: Some(kill), ..task });
@@ -147,12 +147,15 @@ impl Machine {
     /// None: the bound of roles is reached, and nothing is left that it could count for.
     fn held_task(&mut self, now: Time, agent: AgentId, held: &HeldTask) -> Option<Task> {
         let role = self.role_of_held(held.framework, &held.role)?;
+        let owner = self.state.frameworks.get(&held.framework);
+        let person = owner.map(|owner| owner.info.person().to_owned()).unwrap_or_default();
         Some(Task {
             handle: held.handle,
             framework: held.framework,
             name: held.name.as_str().into(),
             agent,
             role,
+            account: self.account_for(role, &person),
             request: held.request.clone(),
             reserved: self.reserved_of(agent, held),
             revocable: held.revocable,
@@ -161,6 +164,8 @@ impl Machine {
             state: held.state,
             since: now,
             unsaved_since_step: self.state.ledger.steps,
+            earlier_s: 0,
+            saved_s: 0,
             usage: TaskUsage::default(),
             unacknowledged: None,
             is_orphan: false,

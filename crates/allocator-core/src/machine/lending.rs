@@ -313,6 +313,7 @@ impl Machine {
     ) {
         let Some(task) = self.state.tasks.by_handle.get_mut(&handle) else { return };
         let role = task.role;
+        let account = task.account;
         let (seat, agent) = (Some(offer.seat), offer.agent_slot as usize);
         let lent = std::mem::replace(&mut task.request, request.clone());
         task.revocable = false;
@@ -322,6 +323,7 @@ impl Machine {
         let lent = Holding {
             seat,
             role,
+            account,
             agent,
             resources: &lent,
             reserved: &none,

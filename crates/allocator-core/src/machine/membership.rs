@@ -196,10 +196,20 @@ impl Machine {
 
     fn holding_of<'a>(&self, task: &'a Task) -> Option<Holding<'a>> {
         let (seat, agent) = (self.seat_of(task), self.state.agents.slot(task.agent)?);
-        let Task { role, revocable, shared_gpu, ref request, ref reserved, .. } = *task;
+        let Task { role, account, revocable, shared_gpu, ref request, ref reserved, .. } = *task;
         let peaks = task.peaks();
         let resources = request;
-        Some(Holding { seat, role, agent, resources, reserved, revocable, shared_gpu, peaks })
+        Some(Holding {
+            seat,
+            role,
+            account,
+            agent,
+            resources,
+            reserved,
+            revocable,
+            shared_gpu,
+            peaks,
+        })
     }
 
     pub(crate) fn agent_report(
@@ -359,6 +369,9 @@ impl Machine {
     }
 
     fn remove_agent(&mut self, id: AgentId, effects: &mut Vec<Effect>) {
+        if let Some(slot) = self.state.agents.slot(id) {
+            self.state.backfill.forget_agent(slot);
+        }
         let Some(agent) = self.state.agents.remove(id) else { return };
         self.copied.remove(&id);
         self.state.losses.forget(&agent);

@@ -26,7 +26,7 @@ use crate::{
         reservation::{Parts, Tag},
         seat::SeatSlot,
     },
-    policy::eligibility::{Candidate, Useful},
+    policy::eligibility::{Candidate, Choice, Useful},
 };
 use smallvec::SmallVec;
 use std::{ops::ControlFlow, sync::Arc, time::Duration};
@@ -37,9 +37,21 @@ impl Machine {
     /// [`Machine::apply`] does so by itself; after [`Machine::decide`] it is left to the caller, so
     /// that a batch of commands is weighed together.
     pub fn make_offers(&mut self, now: Time, effects: &mut Vec<Effect>) {
-        if !self.has_dirty_agents() {
+        if !self.has_dirty_agents() && !self.is_plan_due {
             return;
         }
+        self.state.now = now;
+        self.offer_all(now);
+        // After the offers, so that nothing is preempted for a request that fits.
+        if std::mem::take(&mut self.is_plan_due) {
+            self.schedule(effects);
+            self.offer_all(now);
+        }
+        self.outbox.send(effects);
+        self.assert_invariants(now);
+    }
+
+    fn offer_all(&mut self, now: Time) {
         // Once more when reservations have met a guarantee: others may get more then.
         while self.has_dirty_agents() {
             self.place_entitled_gangs(now);
@@ -47,8 +59,6 @@ impl Machine {
             self.offer_dirty_agents(now);
             self.place_other_gangs(now);
         }
-        self.outbox.send(effects);
-        self.assert_invariants(now);
     }
 
     /// Whether anything is marked. What guarantees kept back is, when they leave more.
@@ -99,7 +109,9 @@ impl Machine {
             let (state, mut found) = (&self.state, None);
             self.orders.of(false).walk(|seat| {
                 let candidate = Candidate { seat, agent, revocable: false };
-                found = state.useful_kept(candidate, None).map(|useful| (candidate, useful));
+                found = state
+                    .useful_kept(candidate, Choice::default())
+                    .map(|useful| (candidate, useful));
                 if found.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
             });
             let Some((candidate, useful)) = found else { return };
@@ -112,7 +124,9 @@ impl Machine {
     fn is_kept_for_demand(&self, agent: usize) -> bool {
         let has_demand = |(tag, _): (&Tag, &Resources)| {
             let role = tag.role().and_then(|role| self.state.roles.find(role));
-            role.is_some_and(|role| self.orders.of(false).has_demanding(role))
+            role.is_some_and(|role| {
+                self.orders.of(false).has_demanding(self.state.roles.share_of(role))
+            })
         };
         self.state.agents.at(agent).is_some_and(|agent| {
             agent.kept.all().iter().any(has_demand) && agent.kept.idle().iter().any(has_demand)
@@ -125,12 +139,14 @@ impl Machine {
         {
             self.orders.of_mut(revocable).refresh(&self.state);
             let mut picks = self.pick(agent, revocable);
+            self.state.limits.has_held_back |= !picks.held_back.is_empty();
             picks.held_back.drain(..).for_each(|role| self.state.roles.note_held_back(role));
             if std::mem::take(&mut picks.kept_back) {
                 self.note_kept_back(agent);
             }
             let has_share = std::mem::take(&mut picks.has_share);
-            let done = picks.picked.is_empty() || !(has_share || self.one_at_a_time(revocable));
+            let done =
+                picks.picked.is_empty() || !(has_share || self.one_at_a_time(agent, revocable));
             for (seat, useful) in picks.picked.drain(..) {
                 self.offer(now, Candidate { seat, agent, revocable }, useful);
             }
@@ -153,6 +169,7 @@ impl Machine {
     /// Remembers that a limit or guarantee keeps free resources from a seat. They are the same for
     /// all agents, so each is examined again when they leave more.
     pub(super) fn note_held_back(&mut self, seat: SeatSlot) {
+        self.state.limits.has_held_back = true;
         let role = self.state.seats.at(seat).map(|of| of.role);
         role.into_iter().for_each(|role| self.state.roles.note_held_back(role));
         if let Some(agent) = self.state.agents.columns(false).some().next(0) {
@@ -165,6 +182,9 @@ impl Machine {
     pub(crate) fn offer(&mut self, now: Time, candidate: Candidate, (offered, wants): Useful) {
         let OfferedResources { resources, reserved } = offered;
         let Candidate { seat: slot, agent, revocable } = candidate;
+        if !self.state.backfill.agents().is_empty() {
+            self.use_reservations(candidate, resources.amounts);
+        }
         let id = self.ids.give_offer();
         let (Some(to), Some(of)) = (self.state.seats.at_mut(slot), self.state.agents.at_mut(agent))
         else {
@@ -178,6 +198,7 @@ impl Machine {
             wants.iter().for_each(|name| wanted.offer(name, id));
         }
         let (framework, framework_slot, role) = (to.framework, to.framework_slot, to.role);
+        let account = to.account;
         let shared_gpu = of.place_share(resources.amounts);
         let says_wants = to.wanted.is_some();
         let new = NewOffer {
@@ -197,6 +218,7 @@ impl Machine {
         let holding = Holding {
             seat: Some(slot),
             role,
+            account,
             agent,
             resources: &made.resources,
             reserved: &made.reserved,
@@ -228,8 +250,9 @@ impl Machine {
             self.state.agents.taken().find_map(|agent| {
                 let could = |slot: &&SeatSlot| {
                     let candidate = Candidate { seat: **slot, agent, revocable };
-                    self.state.useful(candidate, None).0.is_some()
-                        || !revocable && self.state.useful_kept(candidate, None).is_some()
+                    self.state.useful(candidate, Choice::default()).0.is_some()
+                        || !revocable
+                            && self.state.useful_kept(candidate, Choice::default()).is_some()
                 };
                 demanding.iter().find(could).map(|slot| (agent, *slot))
             })
@@ -309,12 +332,22 @@ impl Machine {
         if let Some(seat) = self.state.seats.at_mut(slot) {
             seat.offer_is_gone(id);
             let role = seat.role;
+            let account = seat.account;
             let (resources, reserved) = (&offer.made.resources, &offer.made.reserved);
             let seat = Some(slot);
             let peaks = Peaks::default();
             let shared_gpu = offer.shared_gpu;
-            let holding =
-                Holding { seat, role, agent, resources, reserved, revocable, shared_gpu, peaks };
+            let holding = Holding {
+                seat,
+                role,
+                account,
+                agent,
+                resources,
+                reserved,
+                revocable,
+                shared_gpu,
+                peaks,
+            };
             self.release(holding, Holder::Offer);
         }
         Some(offer)

@@ -9,13 +9,18 @@ use crate::{
     machine::Machine,
     model::{filter::Hides, minimum::SMALLEST, request::Request, roles::RoleSlot, seat::SeatSlot},
     policy::{
-        eligibility::{Candidate, Useful},
-        fairness::Order,
+        eligibility::{Candidate, Choice, Useful},
+        fairness::{Order, Place, Skip},
         quota_limits::HeldBackBy,
     },
 };
 use smallvec::SmallVec;
-use std::{collections::BTreeSet, ops::ControlFlow, sync::Arc};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet, BinaryHeap},
+    ops::ControlFlow,
+    sync::Arc,
+};
 
 /// Up to this many frameworks are sorted; for more, the walk goes over all of them in order.
 const FEW: usize = 32;
@@ -34,8 +39,11 @@ pub(crate) struct Picks {
 
 impl Machine {
     /// Whether an offer may change what the next may be offered beyond what it takes itself.
-    pub(super) fn one_at_a_time(&self, revocable: bool) -> bool {
+    pub(super) fn one_at_a_time(&self, agent: usize, revocable: bool) -> bool {
         !revocable && self.state.roles.with_quota > 0
+            || self.orders.of(revocable).is_contended()
+            || !self.state.limits.is_empty()
+            || self.state.backfill.agents().contains(agent)
     }
 
     /// Decides who gets an agent's free resources of one kind.
@@ -51,20 +59,28 @@ impl Machine {
         if open.is_empty() && order.wanting().is_empty() {
             return pick.picks;
         }
+        let reservations = state.backfill.on(agent).iter().filter(|it| it.revocable == revocable);
+        let mut holders =
+            reservations.map(|it| it.seat).filter(|it| order.place(*it, &state.roles).is_some());
+        if holders.any(|slot| pick.try_seat(order, slot).is_break() && !pick.is_over) {
+            return pick.picks;
+        }
+        pick.is_over = false;
         let filters = of.filters(Hides::of(revocable));
         let all_hide = !filters.is_empty() && filters.all_hide(amounts);
         let hidden = if all_hide { filters.seats() } else { &nobody };
+        let skip = Skip { hidden, larger_than: amounts };
         let few = all_hide.then(|| few(open, order.wanting(), hidden)).flatten();
         if let Some(mut few) = few {
             few.sort_by_cached_key(|slot| order.place(*slot, &state.roles));
             few.retain(|slot| order.place(*slot, &state.roles).is_some());
             let _ = few.into_iter().try_for_each(|slot| pick.try_seat(order, slot));
         } else {
-            order.walk_without(hidden, |slot| pick.try_seat(order, slot));
+            order.walk_some(|_| true, skip, |slot| pick.try_seat(order, slot));
         }
         if pick.is_over && state.roles.lacking_in_turn > 0 {
             let in_turn = |role| state.roles.get(role).lacks_in_turn();
-            order.walk_some(in_turn, hidden, |slot| pick.try_seat(order, slot));
+            order.walk_some(in_turn, skip, |slot| pick.try_seat(order, slot));
         }
         pick.picks
     }
@@ -129,7 +145,9 @@ impl Picking<'_> {
             })
         } else {
             let cut = Resources { amounts: room, ports: whole.ports.clone() };
-            let useful = state.fill(candidate, Hides::of(candidate.revocable), &cut, None);
+            let is_single = order.is_contended() || state.backfill.agents().contains(self.agent);
+            let choice = Choice { first: None, is_single };
+            let useful = state.fill(candidate, Hides::of(candidate.revocable), &cut, choice);
             if let Some((resources, _)) = &useful {
                 *whole = whole.minus(resources);
             }
@@ -140,7 +158,7 @@ impl Picking<'_> {
         self.picks.has_share = !resources.amounts.has_whole_gpus();
         self.picks.picked.push((seat, (resources.into(), names)));
         let none = self.amounts.cpus_milli() == 0 && self.amounts.memory_milli_mib() == 0;
-        if none || self.picks.has_share || self.machine.one_at_a_time(self.revocable) {
+        if none || self.picks.has_share || self.machine.one_at_a_time(self.agent, self.revocable) {
             ControlFlow::Break(())
         } else {
             ControlFlow::Continue(())
@@ -152,7 +170,7 @@ impl Picking<'_> {
     fn nothing_is_left(&self, order: &Order, seat: SeatSlot) -> bool {
         let state = &self.machine.state;
         let Some(seat) = state.seats.at(seat) else { return false };
-        let top = state.roles.upwards(seat.role).last();
+        let top = state.roles.upwards(state.roles.share_of(seat.role)).last();
         let spare = state.spare();
         let nothing = if order.wanting().is_empty() {
             !SMALLEST.fits_in(spare)
@@ -175,6 +193,31 @@ enum Search {
     NoRoom,
 }
 
+/// How far the search for one seat's requests has come.
+struct SeatSearch {
+    seat: SeatSlot,
+    revocable: bool,
+    /// Each offer is for one request.
+    is_single: bool,
+    after: Option<Arc<str>>,
+    too_large: Option<Amounts>,
+    /// Each search may look at all agents, so there is one for equal requests.
+    in_vain: BTreeSet<Request>,
+}
+
+impl SeatSearch {
+    const fn new(seat: SeatSlot, is_single: bool) -> Self {
+        Self {
+            seat,
+            revocable: false,
+            is_single,
+            after: None,
+            too_large: None,
+            in_vain: BTreeSet::new(),
+        }
+    }
+}
+
 impl Machine {
     /// Finds places for what frameworks said they want, the most entitled first.
     pub(super) fn place_wants(&mut self, now: Time) {
@@ -186,55 +229,96 @@ impl Machine {
             self.unplaced.iter().map(|at| SeatSlot(at as u32)).collect();
         self.unplaced.clear();
         if seats.len() > 1 {
-            let orders = &mut self.orders;
-            orders.of_mut(false).refresh(&self.state);
-            orders.of_mut(true).refresh(&self.state);
-            let place = |revocable, slot| orders.of(revocable).place(slot, &self.state.roles);
-            seats.sort_by_cached_key(|slot| place(false, *slot).or_else(|| place(true, *slot)));
+            self.orders.refresh(&self.state);
+            seats.sort_by_cached_key(|slot| self.place_of(*slot));
+        }
+        let account = |slot: &SeatSlot| self.state.seats.at(*slot).map(|seat| seat.account);
+        if seats.iter().skip(1).any(|slot| account(slot) != account(&seats[0])) {
+            return self.place_in_turns(now, &seats);
         }
         for seat in seats {
-            self.place_wants_of(now, seat, false);
-            self.place_wants_of(now, seat, true);
+            let mut search = SeatSearch::new(seat, false);
+            while self.place_next(now, &mut search) {}
         }
     }
 
-    fn place_wants_of(&mut self, now: Time, slot: SeatSlot, revocable: bool) {
-        if !self.orders.of(revocable).wanting().contains(slot.at()) {
-            return;
-        }
-        let (mut after, mut too_large): (Option<Arc<str>>, Option<Amounts>) = (None, None);
-        // Each search may look at all agents, so there is one for equal requests.
-        let mut in_vain = BTreeSet::<Request>::new();
-        while self.orders.of(revocable).wanting().contains(slot.at()) {
-            let seat = self.state.seats.at(slot);
-            let wants = seat.and_then(|seat| seat.wanted.as_ref());
-            let Some(wants) = wants.filter(|wants| wants.gang.is_none()) else { return };
-            let next = wants.waiting_after(after.as_ref()).find(|(_, want)| {
-                too_large.is_none_or(|large| !large.fits_in(want.request.amounts))
-                    && !in_vain.contains(&want.request)
-            });
-            let Some((name, want)) = next else { return };
-            let (name, request) = (Arc::clone(name), want.request.clone());
-            match self.place_want(now, slot, revocable, &name, &request) {
-                Search::Placed => {}
-                Search::Again => continue,
-                Search::NotForIt => _ = in_vain.insert(request),
-                Search::NoRoom => too_large = Some(request.amounts),
+    fn place_of(&self, slot: SeatSlot) -> Option<Place> {
+        let place = |revocable| self.orders.of(revocable).place(slot, &self.state.roles);
+        place(false).or_else(|| place(true))
+    }
+
+    /// Places one request at a time, each for the account that is most entitled by then. `seats` are in their order.
+    fn place_in_turns(&mut self, now: Time, seats: &[SeatSlot]) {
+        let mut by_account = BTreeMap::<_, Vec<_>>::new();
+        for slot in seats.iter().rev() {
+            if let Some(seat) = self.state.seats.at(*slot) {
+                by_account.entry(seat.account).or_default().push(SeatSearch::new(*slot, true));
             }
-            after = Some(name);
         }
+        let mut searches: Vec<_> = by_account.into_values().collect();
+        let mut turns: BinaryHeap<_> = (0..searches.len()).map(|at| Reverse((None, at))).collect();
+        while let Some(Reverse((known, at))) = turns.pop() {
+            let Some(search) = searches[at].last_mut() else { continue };
+            // Shares only grow meanwhile, so an account whose place is still as known is the first.
+            self.orders.refresh(&self.state);
+            let place = self.place_of(search.seat);
+            if place <= known && !self.place_next(now, search) {
+                searches[at].pop();
+            }
+            turns.push(Reverse((place, at)));
+        }
+    }
+
+    /// Makes one more offer to a seat, of guaranteed resources while there are any. Returns false if there is none.
+    fn place_next(&mut self, now: Time, search: &mut SeatSearch) -> bool {
+        loop {
+            let Some((name, request)) = self.next_want(search) else {
+                if search.revocable {
+                    return false;
+                }
+                *search = SeatSearch {
+                    revocable: true,
+                    ..SeatSearch::new(search.seat, search.is_single)
+                };
+                continue;
+            };
+            let choice = Choice { first: Some(&name), is_single: search.is_single };
+            let found = self.place_want(now, (search.seat, search.revocable), choice, &request);
+            match found {
+                Search::Placed => {}
+                Search::Again => return true,
+                Search::NotForIt => _ = search.in_vain.insert(request),
+                Search::NoRoom => search.too_large = Some(request.amounts),
+            }
+            search.after = Some(name);
+            if found == Search::Placed {
+                return true;
+            }
+        }
+    }
+
+    fn next_want(&self, search: &SeatSearch) -> Option<(Arc<str>, Request)> {
+        if !self.orders.of(search.revocable).wanting().contains(search.seat.at()) {
+            return None;
+        }
+        let wants =
+            self.state.seats.at(search.seat)?.wanted.as_ref().filter(|it| it.gang.is_none())?;
+        let (name, want) = wants.waiting_after(search.after.as_ref()).find(|(_, want)| {
+            search.too_large.is_none_or(|large| !large.fits_in(want.request.amounts))
+                && !search.in_vain.contains(&want.request)
+        })?;
+        Some((Arc::clone(name), want.request.clone()))
     }
 
     /// Offers the best agent for one wanted thing, with room for more of them if there is.
     fn place_want(
         &mut self,
         now: Time,
-        seat: SeatSlot,
-        revocable: bool,
-        name: &str,
+        (seat, revocable): (SeatSlot, bool),
+        choice: Choice<'_>,
         request: &Request,
     ) -> Search {
-        if !revocable && let Some((candidate, useful)) = self.kept_for_want(seat, name) {
+        if !revocable && let Some((candidate, useful)) = self.kept_for_want(seat, choice) {
             self.offer(now, candidate, useful);
             return Search::Placed;
         }
@@ -251,7 +335,7 @@ impl Machine {
                 return Search::Again;
             }
             let candidate = Candidate { seat, agent, revocable };
-            let (useful, by) = self.state.useful(candidate, Some(name));
+            let (useful, by) = self.state.useful(candidate, choice);
             if by.is_some() {
                 self.note_held_back(seat);
             }
@@ -292,7 +376,7 @@ impl Machine {
                 && state.has_ports(candidate, request)
                 && state.is_at_right_node(candidate, request)
                 && state.may_have(candidate)
-                && !state.is_gathered(candidate);
+                && state.beside_reservations(candidate, request.amounts) == request.amounts;
             left_out |= !may;
             may
         });
@@ -300,14 +384,18 @@ impl Machine {
     }
 
     /// What an agent keeps for the seat's role and would do for what it wants.
-    fn kept_for_want(&self, seat: SeatSlot, name: &str) -> Option<(Candidate, Useful)> {
+    fn kept_for_want(&self, seat: SeatSlot, choice: Choice<'_>) -> Option<(Candidate, Useful)> {
         let agents = &self.state.agents;
         // The turn of those marked comes when all that are demanding have been asked.
         let mut keeping = agents.keeping().iter().filter(|at| !agents.dirty.contains(*at));
         keeping.find_map(|agent| {
             let candidate = Candidate { seat, agent, revocable: false };
-            let useful = self.state.useful_kept(candidate, Some(name))?;
-            useful.1.iter().any(|placed| &**placed == name).then_some((candidate, useful))
+            let useful = self.state.useful_kept(candidate, choice)?;
+            useful
+                .1
+                .iter()
+                .any(|placed| Some(&**placed) == choice.first)
+                .then_some((candidate, useful))
         })
     }
 }
@@ -315,10 +403,10 @@ impl Machine {
 // Places gangs, each on as few agents as it fits on.
 //
 // The offers of a gang are made once: what its framework does not accept it has to request again.
-// [`super::held_nodes`] says how a gang gets its turn while small tasks take all that becomes free.
+// [`crate::policy::schedule`] says how a gang gets its turn while small tasks take all that becomes free.
 
 /// Up to this many gangs are tried each time that something is free. The others are tried when
-/// agents are gathered for them.
+/// capacity is reserved for them.
 const MAX_GANGS_TRIED: usize = 16;
 
 impl Machine {
@@ -330,6 +418,13 @@ impl Machine {
         }
         self.state.agents.rescale();
         for revocable in [false, true] {
+            // What is reserved for a gang nobody else can have for long, so it is always tried.
+            let reserved = self.state.backfill.iter().filter(|(_, it)| it.revocable == revocable);
+            let reserved =
+                reserved.map(|(_, it)| it.seat).filter(|it| self.gangs.contains(it.at()));
+            for seat in reserved.collect::<BTreeSet<_>>() {
+                self.place_gang(now, seat, revocable);
+            }
             self.orders.of_mut(revocable).refresh(&self.state);
             let mut first = Vec::new();
             self.orders.of(revocable).walk(|seat| {
@@ -356,9 +451,6 @@ impl Machine {
             gangs.retain(|slot| place(slot).is_some());
             gangs.sort_by_cached_key(place);
             gangs.truncate(MAX_GANGS_TRIED);
-            // What is kept for a gang nobody else can have, so it is always tried.
-            let gathering = self.state.gathering.as_ref().map(|gathering| gathering.seat);
-            gangs.extend(gathering.filter(|seat| !gangs.contains(seat)));
             gangs.into_iter().for_each(|seat| self.place_gang(now, seat, revocable));
         }
     }

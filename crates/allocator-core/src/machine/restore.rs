@@ -37,6 +37,7 @@ impl Machine {
         now: Time,
         records: impl IntoIterator<Item = Record>,
     ) -> Result<(), NotRestored> {
+        self.state.now = now;
         let mut records: Vec<_> = records.into_iter().collect();
         records.sort_by_key(Record::order);
         for record in records {
@@ -56,6 +57,7 @@ impl Machine {
                 self.restore_role(&name, weight_milli, opportunistic, gpu_shares)
             }
             Record::Quota(name, quota) => self.restore_quota(&name, quota),
+            Record::Limit(scope, limit) => self.restore_limit(now, &scope, limit),
             Record::Framework(id, info) => self.restore_framework(now, id, *info),
             Record::Agent(id, known) => self.restore_agent(now, id, known),
             Record::Reservations(id, parts) => self.restore_reservations(id, parts),

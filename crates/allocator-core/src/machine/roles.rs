@@ -31,6 +31,8 @@ impl Machine {
         role.weight_milli = weight_milli.max(1);
         role.opportunistic = opportunistic;
         role.gpu_shares = gpu_shares;
+        role.has_settings = true;
+        self.role_configured(slot);
         Ok(())
     }
 
@@ -50,6 +52,7 @@ impl Machine {
         role.weight_milli = weight_milli.unwrap_or(role.weight_milli);
         role.opportunistic = opportunistic.unwrap_or(role.opportunistic);
         role.gpu_shares = gpu_shares.unwrap_or(role.gpu_shares);
+        role.has_settings = true;
         let record = Record::Role {
             name: name.to_owned(),
             weight_milli: role.weight_milli,
@@ -57,6 +60,7 @@ impl Machine {
             gpu_shares: role.gpu_shares,
         };
         effects.push(Effect::Persist(record));
+        self.role_configured(slot);
         self.orders.role_changed(slot);
         for slot in self.state.roles.subtree(slot) {
             let frameworks: Vec<_> =
@@ -106,10 +110,12 @@ impl Machine {
         name: &str,
         effects: &mut Vec<Effect>,
     ) -> Result<Reply, Refusal> {
-        if self.state.roles.find(name).is_none() {
+        let Some(slot) = self.state.roles.find(name) else {
             return Err(Refusal::Invalid(format!("there is no role {name:?}")));
-        }
+        };
         self.set_role(name, Some(WEIGHT_ONE), Some(false), Some(false), effects)?;
+        self.state.roles.get_mut(slot).has_settings = false;
+        self.role_configured(slot);
         effects.retain(
             |effect| !matches!(effect, Effect::Persist(Record::Role { name: set, .. }) if set == name),
         );
@@ -129,9 +135,7 @@ impl Machine {
             return;
         }
         // After this, an idle role has no place in the orders.
-        for revocable in [false, true] {
-            self.orders.of_mut(revocable).refresh(&self.state);
-        }
+        self.orders.refresh(&self.state);
         let tasks = self.state.tasks.by_handle.values();
         let of_tasks: SlotSet = tasks.map(|task| task.role.at()).collect();
         for childless in self.state.roles.remove_idle(&of_tasks) {
@@ -154,7 +158,7 @@ impl Machine {
         let let_go = self.state.roles.unreserve(&gone);
         self.let_go(let_go);
         for (slot, _) in self.state.roles.kept_for(&come.plus(&gone)) {
-            self.orders.holdings_changed(None, slot, &self.state.roles);
+            self.orders.holdings_changed(slot, &self.state.roles);
         }
     }
 
@@ -167,9 +171,8 @@ impl Machine {
         if let_go.guarantee {
             self.state.agents.dirty.add_all(&self.kept_back);
             self.kept_back.clear();
-            // It may come first now, and may then have what is gathered for a gang.
-            let gathered = self.state.gathering.as_ref().map(|gathering| &gathering.agents);
-            gathered.into_iter().for_each(|agents| self.state.agents.dirty.add_all(agents));
+            // It may come first now, and may then have what is reserved for a waiting request.
+            self.state.agents.dirty.add_all(self.state.backfill.agents());
         }
     }
 
@@ -177,7 +180,7 @@ impl Machine {
     /// again.
     pub(crate) fn limits_count_all_tasks(&mut self) {
         if std::mem::take(&mut self.state.roles.await_tasks) {
-            self.let_go(LetGo { limit: true, guarantee: false });
+            self.state.agents.mark_all_dirty();
         }
     }
 
@@ -216,6 +219,7 @@ impl Machine {
             self.state.agents.mark_all_dirty();
             return Err(Refusal::Invalid(fault));
         }
+        slots.iter().for_each(|slot| self.role_configured(*slot));
         for (slot, (name, quota)) in slots.into_iter().zip(quotas) {
             effects.push(Effect::Persist(match quota {
                 Some(quota) => Record::Quota(name.clone(), *quota),
@@ -223,7 +227,7 @@ impl Machine {
             }));
             self.rescind_for_quota(slot, effects);
             // Roles above it may lack something now, or no more.
-            self.orders.holdings_changed(None, slot, &self.state.roles);
+            self.orders.holdings_changed(slot, &self.state.roles);
         }
         // A raised limit or a lower guarantee may help any framework.
         self.state.agents.mark_all_dirty();
@@ -262,7 +266,7 @@ impl Machine {
         let passes_limit = !role.consumed().fits_in(role.quota.limit);
         let lacks = !state.roles.unmet.fits_in(state.agents.columns(false).total());
         let is_wrong = |offer: &&Offer| {
-            let role = state.seats.at(offer.seat).map(|seat| seat.role);
+            let role = state.seats.at(offer.seat).map(|seat| state.roles.share_of(seat.role));
             let is_under =
                 role.is_some_and(|role| state.roles.upwards(role).any(|up| up.0 == slot));
             !offer.revocable && (is_under && passes_limit || !is_under && lacks)
@@ -274,6 +278,7 @@ impl Machine {
     pub(crate) fn restore_quota(&mut self, name: &str, quota: Quota) -> Result<(), Refusal> {
         let slot = self.named_role(name)?;
         self.state.roles.set_quota(slot, quota);
+        self.role_configured(slot);
         Ok(())
     }
 }

@@ -16,6 +16,7 @@ use crate::{
         seat::{MAX_ROLES_A_FRAMEWORK, MAX_SEATS, Seat, SeatSlot},
         state::State,
     },
+    policy::limits::OPERATORS_ROLES,
 };
 use smallvec::SmallVec;
 use std::collections::BTreeSet;
@@ -59,6 +60,19 @@ impl Machine {
         slots.ok_or(Refusal::Bound { what: "roles", bound: MAX_ROLES, hint })
     }
 
+    /// Refuses the roles that a framework does not have yet if its person may have no more seats.
+    pub(crate) fn check_new_roles(
+        &mut self,
+        known: Option<FrameworkId>,
+        info: &FrameworkInfo,
+    ) -> Result<(), Refusal> {
+        self.make_room_for_roles(info.roles.len() + OPERATORS_ROLES / MAX_DEPTH);
+        let before = known.and_then(|id| self.state.frameworks.get(&id)).map(|it| &it.info.roles);
+        let is_new = |role: &&String| before.is_none_or(|roles| !roles.contains(role));
+        let new: Vec<_> = info.roles.iter().take(MAX_ROLES_A_FRAMEWORK).filter(is_new).collect();
+        self.state.check_new_seats(info.person(), &new)
+    }
+
     /// The slots of a framework's seats.
     pub(crate) fn seats_of(&self, id: FrameworkId) -> SmallVec<[SeatSlot; 4]> {
         let framework = self.state.frameworks.get(&id);
@@ -80,7 +94,11 @@ impl Machine {
         let held = active.map(|task| task.request.amounts).fold(Amounts::ZERO, Amounts::plus);
         let name = &self.state.roles.get(role).name;
         let says_wants = self.state.seats.of(framework).any(|seat| seat.wanted.is_some());
-        let mut seat = Seat { held, ..Seat::new((id, slot), role, name, &framework.info) };
+        let account =
+            self.state.accounts.entry(self.state.roles.share_of(role), framework.info.person());
+        self.state.accounts.get_mut(account).seats += 1;
+        let mut seat =
+            Seat { held, ..Seat::new((id, slot), (role, account), name, &framework.info) };
         if says_wants {
             seat.wanted.get_or_insert_default();
         }
@@ -104,7 +122,9 @@ impl Machine {
             // Without it the others may be no crowd any more.
             self.state.agents.mark_all_dirty();
         }
-        self.state.seats.remove(id, role);
+        if let Some(seat) = self.state.seats.remove(id, role) {
+            self.state.accounts.get_mut(seat.account).seats -= 1;
+        }
         self.state.roles.get_mut(role).frameworks.remove(&id);
     }
 
@@ -142,9 +162,11 @@ impl Machine {
                 framework's tasks: subscribe a new one";
             return Err(Refusal::Invalid(fault.to_owned()));
         }
-        let info = FrameworkInfo { given_id: before.given_id.clone(), ..info };
+        let person = before.person().to_owned();
+        let info = FrameworkInfo { given_id: before.given_id.clone(), person, ..info };
         let is_recorded = is_same_framework(before, &info);
         let id = caller.framework;
+        self.check_new_roles(Some(id), &info)?;
         let roles = self.roles_of(Some(id), &info, suppressed)?;
         self.caller(caller)?.info = info.clone();
         let before = self.seats_of(id);

@@ -20,6 +20,10 @@ use crate::{
 };
 use std::{sync::Arc, time::Duration};
 
+fn whole_seconds(time: Duration) -> u32 {
+    u32::try_from(time.as_secs()).unwrap_or(u32::MAX)
+}
+
 impl Machine {
     pub(crate) fn status(
         &mut self,
@@ -120,6 +124,7 @@ impl Machine {
         if !used.is_zero() {
             self.state.agents.update_at(slot, |agent| agent.used = agent.used.minus(used));
         }
+        self.charge(&held);
         self.release_of_task(&held);
         self.check_inverse_offers(agent);
         if self.state.agents.at(slot).is_some_and(|of| of.standing.drain().is_some()) {
@@ -219,6 +224,20 @@ impl Machine {
     pub(crate) fn work_saved(&mut self, handle: TaskHandle) -> Reply {
         if let Some(task) = self.state.tasks.by_handle.get_mut(&handle) {
             task.unsaved_since_step = self.state.ledger.steps;
+            task.saved_s = whole_seconds(task.run_time(self.state.now));
+        }
+        Reply::Done
+    }
+
+    pub(crate) fn restore_progress(
+        &mut self,
+        handle: TaskHandle,
+        ran: Duration,
+        unsaved: Duration,
+    ) -> Reply {
+        if let Some(task) = self.state.tasks.by_handle.get_mut(&handle) {
+            task.earlier_s = whole_seconds(ran.saturating_sub(self.state.now.since(task.since)));
+            task.saved_s = whole_seconds(ran.saturating_sub(unsaved));
         }
         Reply::Done
     }
@@ -298,7 +317,7 @@ impl Machine {
     ) {
         let task = self.state.tasks.by_handle.get_mut(&handle);
         if let Some(task) = task.filter(|task| !task.state.is_terminal()) {
-            let kill = Kill { grace, reason };
+            let kill = Kill { grace, reason, at: self.state.now };
             (task.state, task.kill) = (TaskState::Killing, Some(kill));
             effects.push(Effect::Agent(task.agent, kill.order(handle)));
         }

@@ -3,6 +3,7 @@
 use crate::{
     amounts::{
         ids::{FrameworkId, OfferId, TaskHandle},
+        resources::Amounts,
         time::Time,
     },
     machine::{Machine, deadline::Deadline},
@@ -40,6 +41,7 @@ impl Machine {
         info.check_size()?;
         // One that gave itself an id is known by that.
         let id = id.or_else(|| self.state.frameworks.find(&info.given_id));
+        self.check_new_roles(id, &info)?;
         let roles = self.roles_of(id, &info, suppressed)?;
         let known = id.and_then(|id| self.state.frameworks.get(&id));
         let is_recorded = known.is_some_and(|known| is_same_framework(&known.info, &info));
@@ -65,6 +67,8 @@ impl Machine {
         // All agents are examined for it, as for a new framework. Its tasks keep the roles that
         // they were launched in.
         self.seat_anew(id, &roles, suppressed);
+        let launches = self.state.frameworks.get(&id).into_iter().flat_map(Framework::launches);
+        self.move_tasks(launches.copied().collect());
         if !is_recorded {
             effects.push(Effect::Persist(Record::Framework(id, info.into())));
         }
@@ -232,7 +236,7 @@ impl Machine {
         if task.unacknowledged.as_ref().is_some_and(|last| last.state.is_terminal()) {
             self.forget(handle, effects);
         } else if !task.state.is_terminal() {
-            let kill = Kill { grace: None, reason };
+            let kill = Kill { grace: None, reason, at: self.state.now };
             (task.state, task.kill) = (TaskState::Killing, Some(kill));
             effects.push(Effect::Agent(task.agent, kill.order(handle)));
         }
@@ -260,7 +264,11 @@ impl Machine {
             )));
         }
         let since_step = self.state.ledger.steps;
-        self.caller(caller)?;
+        let framework = self.caller(caller)?;
+        if framework.takes(true, false) {
+            let largest = wants.iter().fold(Amounts::ZERO, |most, it| most.max(it.request.amounts));
+            self.note_lent_request(now, largest);
+        }
         let by_seat = self.by_seat(caller.framework, wants)?;
         if gang.is_some() && by_seat.iter().filter(|(_, wants)| !wants.is_empty()).count() > 1 {
             return Err(Refusal::Invalid("all tasks of a gang are for one role".to_owned()));
@@ -273,12 +281,11 @@ impl Machine {
         for (slot, wants) in by_seat {
             let Some(seat) = self.state.seats.at_mut(slot) else { continue };
             let wanted = seat.wanted.get_or_insert_default();
-            let before = wanted.gang.take();
             let gang = gang.filter(|_| !wants.is_empty()).cloned();
             wanted.replace(wants.into_iter().map(|Want { name, request, .. }| {
                 (name, Wanted { request, since_step, since: now, offered: None })
             }));
-            wanted.place_together(now, gang, before);
+            wanted.gang = gang;
             self.refresh_demand_at(slot);
             // The search for agents begins again for all of its wants.
             self.unplaced.insert(slot.at());

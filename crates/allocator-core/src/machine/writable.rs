@@ -77,6 +77,7 @@ impl Machine {
             | Command::ResetRole(_)
             | Command::SetQuota(..)
             | Command::SetQuotas { .. }
+            | Command::SetLimit(..)
             | Command::SetLending(..)
             | Command::SetWeights(_)
             | Command::Reserve(..)
@@ -114,6 +115,7 @@ impl Machine {
             | Command::OperatorKill(..)
             | Command::Move(_)
             | Command::WorkSaved(_)
+            | Command::RestoreProgress { .. }
             | Command::Uploading(..)
             | Command::HasOnlyCopy(..)
             | Command::AnswerInverse { .. }

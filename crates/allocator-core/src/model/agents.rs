@@ -75,6 +75,7 @@ impl Agents {
         for column in &mut self.columns {
             column.set(slot, Amounts::ZERO);
         }
+        self.columns[1].set_rank(slot, Rank::default());
         self.lending_since[slot] = None;
         self.dirty.remove(slot);
         self.keeping.remove(slot);
@@ -315,6 +316,16 @@ impl Agents {
     /// All agents, in the order of their ids.
     pub fn iter(&self) -> impl Iterator<Item = &Agent> {
         self.table.values()
+    }
+
+    /// All agents with their slots, beginning at the slot `from`.
+    pub(crate) fn round(&self, from: usize) -> impl Iterator<Item = (usize, &Agent)> {
+        self.table.round(from)
+    }
+
+    /// Chooses between spreading lent tasks and packing them.
+    pub(crate) fn pack_lent(&mut self, packs: bool) {
+        self.columns[1].set_packing(packs);
     }
 
     /// All slots that are taken.

@@ -9,6 +9,7 @@ use crate::{
         gang::Gang,
         inverse::Answer,
         lending::{LendingMode, LendingScope},
+        limits::{Limit, LimitScope},
         maintenance::{MachineId, Window},
         quota::Quota,
         reservation::Operation,
@@ -21,7 +22,7 @@ use std::time::Duration;
 pub use crate::model::{
     accept::{Promotion, RequestedTask},
     expected_agent::ExpectedAgent,
-    framework_info::{FrameworkInfo, MAX_FRAMEWORK_INFO_BYTES, Queue},
+    framework_info::{FrameworkInfo, MAX_FRAMEWORK_INFO_BYTES, TaskTerms},
     hello::{AgentHello, HeldTask},
     report::{AgentReport, GpuUsage, ImageKey, ImageState, TaskUsage, Usage},
     want::Want,
@@ -226,6 +227,15 @@ pub enum Command {
     Move(TaskHandle),
     /// What a task has done up to now is in a checkpoint.
     WorkSaved(TaskHandle),
+    /// A task that an earlier leader has launched has run for so long, and so much of that is in no checkpoint.
+    RestoreProgress {
+        /// The task.
+        task: TaskHandle,
+        /// Since its start.
+        ran: Duration,
+        /// Since its last checkpoint.
+        unsaved: Duration,
+    },
     /// Whether files of jobs are on their way from an agent to the store. Its drain waits for them.
     Uploading(AgentId, bool),
     /// Whether an agent has the only copy of a result or checkpoint. A drain removes no such agent.
@@ -279,6 +289,8 @@ pub enum Command {
         /// Refuse unless each role has a quota already (true), or has none (false).
         only_if: Option<bool>,
     },
+    /// The operator sets a limit, or removes it.
+    SetLimit(LimitScope, Option<Limit>),
     /// The operator sets a switch for lending.
     SetLending(LendingScope, LendingMode),
     /// The operator sets the weights of several roles, in thousandths, all or none.
@@ -286,7 +298,7 @@ pub enum Command {
     /// The registry became writable or unwritable. While it is not, commands that need a record are
     /// refused or wait.
     RegistryWritable(bool),
-    /// A time step ends: account for it.
+    /// A time step ends: account for it. With the next offers, tasks are preempted and capacity is reserved.
     Step,
     /// A deadline of [`crate::machine::Machine::next_deadline`] has come.
     Wake,

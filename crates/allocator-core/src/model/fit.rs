@@ -14,7 +14,8 @@
 //! run already.
 //!
 //! A tight fit would put lent work on the busiest agent. So in the columns of lent resources an agent's [`Rank`]
-//! stands in place of its size.
+//! stands in place of its size. It spreads tasks, and fills the largest agents last. While there are wide requests, it
+//! packs them instead among the agents that are about as calm.
 
 use crate::amounts::{
     kind::KINDS,
@@ -22,7 +23,7 @@ use crate::amounts::{
     scale::{Scale, weighed},
     slots::SlotSet,
 };
-use std::ops::ControlFlow;
+use std::{collections::BTreeMap, ops::ControlFlow};
 
 /// Number of agents that the scan compares at once.
 const BLOCK: usize = 64;
@@ -49,10 +50,20 @@ pub(crate) struct Rank {
     pub(crate) cpus_milli: u64,
 }
 
+/// Agents whose risks differ by less are about as calm.
+const SIMILAR_RISK_MILLI: u64 = 50;
+
 impl Rank {
-    fn of(self, free: Amounts) -> i32 {
+    fn spreading(self, free: Amounts, is_largest: bool) -> i32 {
         let idle_milli = (free.cpus_milli() * 1_000 / self.cpus_milli.max(1)).min(1_000);
-        small(u64::from(self.risk_milli) * RISK_WEIGHT + 1_000 - idle_milli)
+        let as_if_busy = if is_largest { 1_000 } else { 0 };
+        small(u64::from(self.risk_milli) * RISK_WEIGHT + 1_000 - idle_milli + as_if_busy)
+    }
+
+    fn packing(self, free: Amounts) -> i32 {
+        const CPU_BITS: u32 = 24;
+        let calmness = u64::from(self.risk_milli) / SIMILAR_RISK_MILLI;
+        small(calmness << CPU_BITS | free.cpus_milli().min((1 << CPU_BITS) - 1))
     }
 }
 
@@ -65,6 +76,11 @@ pub struct Columns {
     size: Vec<i32>,
     /// Empty: agents are chosen by their size.
     ranks: Vec<Rank>,
+    /// How many ranks have each number of CPUs.
+    cpu_counts: BTreeMap<u64, usize>,
+    /// The CPUs of the largest agents, if there are smaller ones.
+    largest_cpus_milli: Option<u64>,
+    packs: bool,
     /// By slot.
     class: Vec<u16>,
     classes: Vec<Class>,
@@ -159,8 +175,34 @@ impl Columns {
         if slot >= self.ranks.len() {
             self.ranks.resize(slot + 1, Rank::default());
         }
-        if std::mem::replace(&mut self.ranks[slot], rank) != rank && slot < self.free.len() {
+        let before = std::mem::replace(&mut self.ranks[slot], rank);
+        if before.cpus_milli != rank.cpus_milli {
+            self.count_cpus(before.cpus_milli, rank.cpus_milli);
+        }
+        if before != rank && slot < self.free.len() {
             self.classify(slot);
+        }
+    }
+
+    fn count_cpus(&mut self, before_milli: u64, after_milli: u64) {
+        *self.cpu_counts.entry(after_milli).or_default() += 1;
+        self.cpu_counts.entry(before_milli).and_modify(|count| *count -= 1);
+        self.cpu_counts.retain(|cpus_milli, count| *cpus_milli > 0 && *count > 0);
+        let largest = self.cpu_counts.keys().skip(1).next_back().copied();
+        if std::mem::replace(&mut self.largest_cpus_milli, largest) != largest {
+            (0..self.free.len()).for_each(|slot| self.classify(slot));
+        }
+    }
+
+    /// Whether a request needs more than half of the largest agent's CPUs, and no more than it has.
+    pub(crate) fn is_wide(&self, request: Amounts) -> bool {
+        let largest = self.cpu_counts.last_key_value().map_or(0, |(cpus_milli, _)| *cpus_milli);
+        (largest / 2 + 1..=largest).contains(&request.cpus_milli())
+    }
+
+    pub(crate) fn set_packing(&mut self, packs: bool) {
+        if std::mem::replace(&mut self.packs, packs) != packs {
+            (0..self.free.len()).for_each(|slot| self.classify(slot));
         }
     }
 
@@ -171,7 +213,11 @@ impl Columns {
 
     fn classify(&mut self, slot: usize) {
         if let Some(rank) = self.ranks.get(slot) {
-            self.size[slot] = rank.of(self.free[slot]);
+            let is_largest = self.largest_cpus_milli == Some(rank.cpus_milli);
+            self.size[slot] = match self.packs {
+                true => rank.packing(self.free[slot]),
+                false => rank.spreading(self.free[slot], is_largest),
+            };
             return;
         }
         self.size[slot] = self.size_of(self.free[slot]);

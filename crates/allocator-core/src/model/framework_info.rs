@@ -3,17 +3,20 @@
 use crate::model::{
     capability::Capabilities, constraint::Constraints, minimum::Minimum, reply::Refusal,
 };
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 
 /// Maximum size of a framework's description. It is one record, which every registry can store.
 pub const MAX_FRAMEWORK_INFO_BYTES: usize = 64 << 10;
 
-/// The frameworks of a role whose queues have one name get one fair share together.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Queue {
-    pub name: Arc<str>,
-    /// Within the queue, the highest is served first, and among equals the oldest.
-    pub priority: i32,
+/// What the scheduler may know of all tasks of a framework.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct TaskTerms {
+    /// No task runs for longer.
+    pub time_limit: Option<Duration>,
+    /// A preempted task fails, and does not start again.
+    pub runs_once: bool,
+    /// When one task is preempted, all are stopped.
+    pub is_gang: bool,
 }
 
 /// A framework's description of itself.
@@ -47,8 +50,12 @@ pub struct FrameworkInfo {
     /// The least it wants to be offered at a time, by role; roles without:
     /// [`crate::model::minimum::SMALLEST`].
     pub minimums: BTreeMap<String, Minimum>,
-    /// `None`: it has a share of its own.
-    pub queue: Option<Queue>,
+    /// Whose share it counts for. Empty: that of its principal, or else of its user.
+    pub person: String,
+    /// A person's batch jobs are served by this, the highest first, and among equals the oldest. `None`: it has a part of
+    /// the person's share to itself.
+    pub queue_priority: Option<i32>,
+    pub terms: TaskTerms,
     /// The rest of its description, which the core stores unread.
     pub payload: Vec<u8>,
     /// The allocator's job engine launches its tasks.
@@ -60,6 +67,12 @@ pub struct FrameworkInfo {
 }
 
 impl FrameworkInfo {
+    /// Whose share it counts for.
+    #[must_use]
+    pub fn person(&self) -> &str {
+        [&self.person, &self.principal].into_iter().find(|it| !it.is_empty()).unwrap_or(&self.user)
+    }
+
     /// What ended tasks remember of their framework: its name, user and principal.
     pub(crate) fn ownership(&self) -> [String; 3] {
         [&self.name, &self.user, &self.principal].map(String::clone)

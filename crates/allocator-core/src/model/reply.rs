@@ -2,7 +2,7 @@
 
 use crate::{
     amounts::ids::{AgentId, FrameworkId},
-    model::reservation::Fault,
+    model::{limits::LimitScope, reservation::Fault},
 };
 use thiserror::Error;
 
@@ -68,6 +68,16 @@ pub enum Refusal {
     /// Resources can't be reserved as requested.
     #[error("agent {0}: {1}")]
     Reservation(AgentId, Fault),
+    /// A user or role has as many live jobs and frameworks as it may.
+    #[error("{scope} has {live} live jobs and frameworks, {}", too_many(*limit))]
+    TooManyJobs {
+        /// Who has them.
+        scope: LimitScope,
+        /// How many there are.
+        live: usize,
+        /// An operator's limit. `None`: the rest of the cluster's bound is for other users.
+        limit: Option<usize>,
+    },
     /// A named bound is reached.
     #[error("at most {bound} {what} are allowed; {hint}")]
     Bound {
@@ -78,4 +88,14 @@ pub enum Refusal {
         /// What to do.
         hint: &'static str,
     },
+}
+
+fn too_many(limit: Option<usize>) -> String {
+    let cause = match limit {
+        Some(limit) => format!("and the limit is {limit} (`headroom limit list`)"),
+        None => "and what the cluster can hold besides is kept for other users".to_owned(),
+    };
+    format!(
+        "{cause}; wait until some have finished, cancel some, or submit many commands as one array"
+    )
 }

@@ -1,6 +1,9 @@
 //! Roles: what frameworks' holdings count for; a tree by name (`a/b/c` lies under `a/b`).
 //!
 //! A holding counts for its role and for every role above it, so a limit on `a` bounds all of `a`.
+//!
+//! Anybody may name a new role. So only one that an operator has configured has a share of its own. Any other counts
+//! for the nearest such role above it, or else for the default role `*`.
 
 pub(crate) mod consumption;
 
@@ -20,6 +23,9 @@ pub const MAX_ROLES: usize = 10_000;
 
 /// The bound on names between slashes.
 pub const MAX_DEPTH: usize = 8;
+
+/// The role of frameworks that name none.
+const DEFAULT_ROLE: &str = "*";
 
 /// Weight 1, in thousandths.
 pub const WEIGHT_ONE: u64 = 1_000;
@@ -51,17 +57,26 @@ pub struct Role {
     pub reserved: Amounts,
     /// The part of that which is held or offered.
     pub drawn: Amounts,
-    /// What frameworks of the role itself hold or are offered.
+    /// Of `*`, while it has a quota: the unreserved guaranteed resources that other roles hold on its share.
+    pub(crate) adopted: Amounts,
+    /// What counts for its share, but not for that of a role under it.
     pub own: Amounts,
     /// Frameworks in the role itself, not in roles under it.
     pub frameworks: BTreeSet<FrameworkId>,
     /// A limit has withheld resources since this role last released some.
     pub(crate) held_back: bool,
+    /// An operator has set its weight or its switches, and has not reset them.
+    pub(crate) has_settings: bool,
+    /// It has settings, a quota or a limit.
+    is_configured: bool,
+    /// How many such roles there are, of it and those under it.
+    configured_roles: u32,
 }
 
 /// All roles, one slot each.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub struct Roles {
+    /// The first is `*`. It has no name, like vacant ones, until somebody names it.
     roles: Vec<Role>,
     vacant: Vec<RoleSlot>,
     by_name: BTreeMap<Arc<str>, RoleSlot>,
@@ -74,6 +89,20 @@ pub struct Roles {
     /// Agents that have not returned since a restart may have tasks of any role. Until then a limit
     /// leaves nothing.
     pub(crate) await_tasks: bool,
+}
+
+impl Default for Roles {
+    fn default() -> Self {
+        Self {
+            roles: vec![Role::new("".into(), None)],
+            vacant: Vec::new(),
+            by_name: BTreeMap::new(),
+            with_quota: 0,
+            unmet: Amounts::ZERO,
+            lacking_in_turn: 0,
+            await_tasks: false,
+        }
+    }
 }
 
 impl Roles {
@@ -93,23 +122,12 @@ impl Roles {
             self.roles[parent.at()].has_children = true;
         }
         let name: Arc<str> = name.into();
-        let role = Role {
-            name: Arc::clone(&name),
-            parent,
-            has_children: false,
-            weight_milli: WEIGHT_ONE,
-            opportunistic: false,
-            gpu_shares: false,
-            quota: Quota::default(),
-            lacked_below: Amounts::ZERO,
-            held: Amounts::ZERO,
-            promised: Amounts::ZERO,
-            reserved: Amounts::ZERO,
-            drawn: Amounts::ZERO,
-            own: Amounts::ZERO,
-            frameworks: BTreeSet::new(),
-            held_back: false,
-        };
+        if &*name == DEFAULT_ROLE {
+            self.get_mut(RoleSlot::DEFAULT).name = Arc::clone(&name);
+            self.by_name.insert(name, RoleSlot::DEFAULT);
+            return Some(RoleSlot::DEFAULT);
+        }
+        let role = Role::new(Arc::clone(&name), parent);
         let slot = self.vacant.pop().unwrap_or(RoleSlot(self.roles.len() as u32));
         match self.roles.get_mut(slot.at()) {
             Some(vacant) => *vacant = role,
@@ -174,6 +192,47 @@ impl Roles {
         })
     }
 
+    /// The role whose share, quota and limit this one counts for.
+    #[inline]
+    pub(crate) fn share_of(&self, slot: RoleSlot) -> RoleSlot {
+        let configured = self.upwards(slot).find(|(_, role)| role.configured_roles > 0);
+        configured.map_or(RoleSlot::DEFAULT, |(at, _)| at)
+    }
+
+    /// The same by name, also for a role that nobody has used yet.
+    pub(crate) fn share_of_name(&self, name: &str) -> RoleSlot {
+        self.nearest(name).map_or(RoleSlot::DEFAULT, |slot| self.share_of(slot))
+    }
+
+    pub(crate) fn name_of_share(&self, slot: RoleSlot) -> Arc<str> {
+        if slot == RoleSlot::DEFAULT {
+            DEFAULT_ROLE.into()
+        } else {
+            Arc::clone(&self.get(slot).name)
+        }
+    }
+
+    /// What counts for the share of a role that has one.
+    pub(crate) fn held_in_share(&self, slot: RoleSlot) -> Amounts {
+        let role = self.get(slot);
+        if slot == RoleSlot::DEFAULT { role.own } else { role.held }
+    }
+
+    /// Returns whether that is a change.
+    pub(crate) fn set_configured(&mut self, slot: RoleSlot, is_configured: bool) -> bool {
+        let is_change = std::mem::replace(&mut self.get_mut(slot).is_configured, is_configured)
+            != is_configured;
+        let mut next = Some(slot).filter(|_| is_change);
+        while let Some(at) = next {
+            let role = self.get_mut(at);
+            role.configured_roles =
+                role.configured_roles.saturating_add_signed(if is_configured { 1 } else { -1 });
+            next = role.parent;
+        }
+        self.recount_adopted();
+        is_change
+    }
+
     /// Whether a role's frameworks are lent to without having asked for it.
     #[must_use]
     pub fn is_opportunistic(&self, slot: RoleSlot) -> bool {
@@ -212,16 +271,37 @@ pub fn is_role_name(name: &str) -> bool {
 }
 
 impl Role {
+    fn new(name: Arc<str>, parent: Option<RoleSlot>) -> Self {
+        Self {
+            name,
+            parent,
+            has_children: false,
+            weight_milli: WEIGHT_ONE,
+            opportunistic: false,
+            gpu_shares: false,
+            quota: Quota::default(),
+            lacked_below: Amounts::ZERO,
+            held: Amounts::ZERO,
+            promised: Amounts::ZERO,
+            reserved: Amounts::ZERO,
+            drawn: Amounts::ZERO,
+            adopted: Amounts::ZERO,
+            own: Amounts::ZERO,
+            frameworks: BTreeSet::new(),
+            held_back: false,
+            has_settings: false,
+            is_configured: false,
+            configured_roles: 0,
+        }
+    }
+
     /// Whether it has no framework, holds and reserves nothing, and operators set nothing of it.
     fn is_idle(&self) -> bool {
         let amounts = [self.held, self.reserved, self.own];
         self.frameworks.is_empty()
             && !self.has_children
             && amounts.iter().all(|amounts| amounts.is_zero())
-            && self.quota == Quota::default()
-            && self.weight_milli == WEIGHT_ONE
-            && !self.opportunistic
-            && !self.gpu_shares
+            && !self.is_configured
     }
 }
 
@@ -241,7 +321,9 @@ impl Roles {
             let role = self.get_mut(slot);
             let (name, parent) = (std::mem::take(&mut role.name), role.parent.take());
             self.by_name.remove(&name);
-            self.vacant.push(slot);
+            if slot != RoleSlot::DEFAULT {
+                self.vacant.push(slot);
+            }
             let Some(parent) = parent else { continue };
             children[parent.at()] -= 1;
             if children[parent.at()] > 0 {

@@ -12,11 +12,11 @@ use crate::{
     model::{
         capability::Capabilities,
         constraint::Constraints,
-        framework_info::{FrameworkInfo, Queue},
+        framework_info::{FrameworkInfo, TaskTerms},
         frameworks::Framework,
         minimum::{Minimum, SMALLEST},
         offer_responses::{Answers, Silence},
-        slot::{FrameworkSlot, RoleSlot},
+        slot::{AccountSlot, FrameworkSlot, RoleSlot},
         wants::Wants,
     },
 };
@@ -50,7 +50,11 @@ pub struct Seat {
     pub(crate) user: String,
     /// The least it wants to be offered at a time.
     pub minimum: Option<Minimum>,
-    pub(crate) queue: Option<Queue>,
+    pub(crate) account: AccountSlot,
+    pub(crate) queue_priority: Option<i32>,
+    pub(crate) terms: TaskTerms,
+    /// Since when it has had demand without a break.
+    pub(crate) waiting_since: Option<Time>,
     /// When it got its last offer.
     pub(crate) offered_at: Time,
     /// On how many agents it has filters, counted by kind.
@@ -66,7 +70,7 @@ impl Seat {
     /// The seat of a framework in the role that is called `name`, which holds nothing yet.
     pub(crate) fn new(
         framework: (FrameworkId, FrameworkSlot),
-        role: RoleSlot,
+        (role, account): (RoleSlot, AccountSlot),
         name: &str,
         info: &FrameworkInfo,
     ) -> Self {
@@ -80,7 +84,10 @@ impl Seat {
             constraints: Constraints::default(),
             user: String::new(),
             minimum: None,
-            queue: None,
+            account,
+            queue_priority: None,
+            terms: TaskTerms::default(),
+            waiting_since: None,
             offered_at: Time::ZERO,
             filters: 0,
             offers: VecDeque::new(),
@@ -100,7 +107,8 @@ impl Seat {
         self.user = if info.user.is_empty() { "root".to_owned() } else { info.user.clone() };
         self.constraints = info.constraints.get(name).cloned().unwrap_or_default();
         self.minimum = info.minimums.get(name).cloned();
-        self.queue.clone_from(&info.queue);
+        self.queue_priority = info.queue_priority;
+        self.terms = info.terms;
     }
 
     /// Whether some offer could be of use to it, if its framework is there to take it.

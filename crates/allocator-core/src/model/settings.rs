@@ -20,6 +20,8 @@ pub struct Settings {
     pub memory_margin_milli: u64,
     /// Whether anything is lent, until an operator decides.
     pub lending: LendingMode,
+    /// Whether lent tasks are preempted for users below their fair share, and for requests that have waited for days.
+    pub fair_preemption: bool,
     /// Where the allocator is; agents in other regions are for frameworks that know of regions.
     pub domain: Option<Domain>,
 }
@@ -34,6 +36,7 @@ impl Default for Settings {
             cpu_margin_milli: 50,
             memory_margin_milli: 100,
             lending: LendingMode::On,
+            fair_preemption: true,
             domain: None,
         }
     }

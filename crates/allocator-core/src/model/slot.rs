@@ -1,4 +1,4 @@
-//! Where frameworks, seats and roles stand in their tables.
+//! Where frameworks, seats, roles and accounts stand in their tables.
 
 /// Index of a framework; valid until that is removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -25,6 +25,19 @@ impl SeatSlot {
 pub struct RoleSlot(pub(crate) u32);
 
 impl RoleSlot {
+    /// That of `*`, whose share all roles have that no operator has configured.
+    pub(crate) const DEFAULT: Self = Self(0);
+
+    pub(crate) const fn at(self) -> usize {
+        self.0 as usize
+    }
+}
+
+/// Where a person's account in one role stands.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) struct AccountSlot(pub(crate) u32);
+
+impl AccountSlot {
     pub(crate) const fn at(self) -> usize {
         self.0 as usize
     }

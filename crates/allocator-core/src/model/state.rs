@@ -2,16 +2,18 @@
 
 use crate::model::record::KnownAgent;
 use crate::{
-    amounts::ids::AgentId,
+    amounts::{ids::AgentId, time::Time},
     model::{
         access::Access,
+        accounts::Accounts,
         agent_status::Standing,
         agents::{Agent, Agents},
+        backfill::Reservations,
         frameworks::Frameworks,
-        gang::Gathering,
         inverse::InverseOffers,
         ledger::Ledger,
         lending::{LendingMode, LendingSwitches},
+        limits::Limits,
         losses::Losses,
         maintenance::Maintenance,
         offer::Offers,
@@ -69,8 +71,12 @@ pub struct State {
     pub maintenance: Maintenance,
     /// What frameworks are asked for that.
     pub inverse: InverseOffers,
-    /// The agents that are kept free for a gang.
-    pub gathering: Option<Gathering>,
+    /// What operators allow roles and users.
+    pub limits: Limits,
+    pub(crate) accounts: Accounts,
+    pub(crate) backfill: Reservations,
+    /// The time of the last command.
+    pub(crate) now: Time,
     /// Whom the allocator lets in.
     pub access: Arc<Access>,
 }

@@ -8,8 +8,14 @@ use crate::{
         time::Time,
     },
     model::{
-        effect::order::AgentOrder, executor::Kind, peaks::Peaks, report::TaskUsage,
-        reservation::Parts, shared_gpus::GpuNumber, slot::RoleSlot, unconfirmed::Unconfirmed,
+        effect::order::AgentOrder,
+        executor::Kind,
+        peaks::Peaks,
+        report::TaskUsage,
+        reservation::Parts,
+        shared_gpus::GpuNumber,
+        slot::{AccountSlot, RoleSlot},
+        unconfirmed::Unconfirmed,
     },
 };
 use std::{collections::VecDeque, ops::Deref, sync::Arc, time::Duration};
@@ -31,6 +37,7 @@ pub struct Task {
     pub agent: AgentId,
     /// The role it counts for.
     pub role: RoleSlot,
+    pub(crate) account: AccountSlot,
     /// What it holds, until it has ended.
     pub request: Resources,
     /// The reserved part of that.
@@ -47,6 +54,10 @@ pub struct Task {
     pub since: Time,
     /// The step since which its work is in no checkpoint.
     pub(crate) unsaved_since_step: u64,
+    /// For how long it had run before `since`.
+    pub(crate) earlier_s: u32,
+    /// Its run time at its last checkpoint.
+    pub(crate) saved_s: u32,
     /// The last report on it.
     pub usage: TaskUsage,
     /// The update its framework has not acknowledged yet (agents send one at a time).
@@ -66,6 +77,7 @@ pub(crate) struct Kill {
     /// From SIGTERM to SIGKILL; none: as the task says.
     pub(crate) grace: Option<Duration>,
     pub(crate) reason: Reason,
+    pub(crate) at: Time,
 }
 
 impl Kill {
@@ -85,6 +97,15 @@ impl Task {
             unconfirmed: None,
             ..*self
         }
+    }
+
+    pub(crate) fn run_time(&self, now: Time) -> Duration {
+        now.since(self.since) + Duration::from_secs(self.earlier_s.into())
+    }
+
+    /// The part of its run time that is in no checkpoint.
+    pub(crate) fn unsaved(&self, now: Time) -> Duration {
+        self.run_time(now).saturating_sub(Duration::from_secs(self.saved_s.into()))
     }
 
     /// What it is predicted to use at most.

@@ -2,10 +2,7 @@
 
 use crate::{
     amounts::{ids::OfferId, resources::Amounts, time::Time},
-    model::{
-        gang::{Gang, WaitingGang},
-        request::Request,
-    },
+    model::{gang::Gang, request::Request},
 };
 use std::{collections::BTreeMap, ops::Bound, sync::Arc};
 
@@ -38,7 +35,7 @@ pub struct Wants {
     /// Whether a request has needed ports since they were replaced.
     need_ports: bool,
     /// If the waiting requests are placed together or not at all.
-    pub(crate) gang: Option<WaitingGang>,
+    pub(crate) gang: Option<Gang>,
 }
 
 impl Wants {
@@ -52,20 +49,6 @@ impl Wants {
             let old = old.filter(|old| old.request == new.request);
             self.insert(name.into(), old.unwrap_or_else(|| new.into()));
         }
-    }
-
-    /// Has the requests placed together from now on, or each by itself. A gang on the same terms as
-    /// the one before keeps its place in the queue.
-    pub(crate) fn place_together(
-        &mut self,
-        now: Time,
-        terms: Option<Gang>,
-        before: Option<WaitingGang>,
-    ) {
-        self.gang = terms.map(|terms| match before {
-            Some(before) if before.terms == terms => before,
-            _ => WaitingGang { terms, queued: now, vain: 0 },
-        });
     }
 
     /// Removes a gang that has been placed.

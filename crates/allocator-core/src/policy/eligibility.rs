@@ -21,7 +21,7 @@ use crate::{
         state::State,
         wants::{Wanted, Wants},
     },
-    policy::quota_limits::HeldBackBy,
+    policy::{limits::Limited, quota_limits::HeldBackBy},
 };
 use std::sync::Arc;
 
@@ -31,6 +31,15 @@ pub(crate) struct Candidate {
     pub(crate) seat: SeatSlot,
     pub(crate) agent: usize,
     pub(crate) revocable: bool,
+}
+
+/// Which of a framework's requests an offer is for.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Choice<'a> {
+    /// This one is tried before the others.
+    pub(crate) first: Option<&'a str>,
+    /// Only one, because somebody else may be next after it.
+    pub(crate) is_single: bool,
 }
 
 /// What to offer, and for which wants.
@@ -68,14 +77,7 @@ impl State {
                     (self.takes(seat, false) && !agent.lends_only).then_some(agent.total.amounts);
                 guaranteed.into_iter().chain(self.takes(seat, true).then(|| self.max_lent(agent)))
             });
-            let times = |has: Amounts| {
-                has.0
-                    .into_iter()
-                    .zip(request.amounts.0)
-                    .filter_map(|(has, needs)| has.checked_div(needs))
-                    .min()
-            };
-            let slots = capacities.filter_map(times).max().unwrap_or(0) as usize;
+            let slots = capacities.map(|has| request.amounts.times_in(has)).max().unwrap_or(0);
             slots.min(gang.and_then(|gang| gang.per_agent).unwrap_or(slots))
         };
         let mut missing = gang.map_or(1, |gang| gang.at_least);
@@ -122,15 +124,22 @@ impl State {
         free: Amounts,
     ) -> (Option<Amounts>, Option<HeldBackBy>) {
         let least = self.seats.least(candidate.seat);
-        if !least.fits_in(free) || !self.may_have(candidate) || self.is_gathered(candidate) {
+        if !least.fits_in(free) || !self.may_have(candidate) {
             return (None, None);
         }
+        let free = self.beside_reservations(candidate, free);
         let (mut room, mut by) = (free, None);
         if self.roles.with_quota > 0
             && !candidate.revocable
             && let Some(seat) = self.seats.at(candidate.seat)
         {
             (room, by) = self.roles.room(seat.role, free, self.spare());
+        }
+        if !self.limits.is_empty()
+            && let (left, Some(limited)) = self.limit_leaves(candidate.seat, room)
+        {
+            room = left;
+            by = Some(HeldBackBy::Total(limited));
         }
         if !room.has_whole_gpus() && self.takes_all(candidate.seat) {
             room = room.with_whole_gpus();
@@ -152,19 +161,43 @@ impl State {
         ((least.fits_in(room) && !hidden()).then_some(room), by)
     }
 
+    pub(crate) fn limit_leaves(&self, seat: SeatSlot, free: Amounts) -> (Amounts, Option<Limited>) {
+        let account = self.seats.at(seat).map(|seat| self.accounts.get(seat.account));
+        account.map_or((free, None), |account| self.within_limits(account, free))
+    }
+
+    /// How much of `free` the seat may take without delaying a request for which capacity is reserved. Roles that come
+    /// first for their guarantee may have all.
+    #[inline]
+    pub(crate) fn beside_reservations(&self, candidate: Candidate, free: Amounts) -> Amounts {
+        let Candidate { seat: slot, agent, revocable } = candidate;
+        let has_any = self.backfill.agents().contains(agent);
+        let Some(seat) = has_any.then(|| self.seats.at(slot)).flatten() else { return free };
+        let mut roles = self.roles.upwards(self.roles.share_of(seat.role));
+        if !revocable && roles.any(|(_, role)| role.comes_first()) {
+            return free;
+        }
+        let end = self.time_limit(seat).map(|limit| self.now + limit);
+        free.min(self.backfill.available(agent, slot, revocable, end))
+    }
+
+    pub(crate) fn gang_of(&self, seat: SeatSlot) -> Option<&Gang> {
+        self.seats.at(seat)?.wanted.as_ref()?.gang.as_ref()
+    }
+
     /// Whether the framework never said what it wants, and so is offered all there is.
     fn takes_all(&self, seat: SeatSlot) -> bool {
         self.seats.at(seat).is_some_and(|seat| seat.wanted.is_none())
     }
 
     /// What to offer the framework of `free`, cut to its room: all of it, or what it said it wants
-    /// (`first` before the rest).
+    /// by `choice`.
     pub(crate) fn fill(
         &self,
         candidate: Candidate,
         hides: Hides,
         free: &Resources,
-        first: Option<&str>,
+        choice: Choice<'_>,
     ) -> Option<Filling> {
         let seat = self.seats.at(candidate.seat)?;
         let Some(wants) = &seat.wanted else {
@@ -175,8 +208,10 @@ impl State {
             return None;
         }
         let filters = self.agents.at(candidate.agent)?.filters(hides);
+        // Its least offer may take several requests.
+        let choice = Choice { is_single: choice.is_single && seat.minimum.is_none(), ..choice };
         // A filter hides every want that fits into the declined amounts.
-        let (resources, names) = pack(free, wants, first, |want| {
+        let (resources, names) = pack(free, wants, choice, |want| {
             let amounts = want.request.amounts;
             // Reserved and lent GPUs are not shared.
             !filters.hides(candidate.seat, amounts)
@@ -191,7 +226,7 @@ impl State {
     pub(crate) fn useful(
         &self,
         candidate: Candidate,
-        first: Option<&str>,
+        choice: Choice<'_>,
     ) -> (Option<Useful>, Option<HeldBackBy>) {
         let columns = self.agents.columns(candidate.revocable);
         if !columns.some().contains(candidate.agent) {
@@ -204,14 +239,14 @@ impl State {
                 true => Resources { amounts: room, ..agent.free_of(candidate.revocable) },
                 false => room.into(),
             };
-            self.fill(candidate, Hides::of(candidate.revocable), &free, first)
+            self.fill(candidate, Hides::of(candidate.revocable), &free, choice)
         });
         (useful.map(|(resources, names)| (resources.into(), names)), by)
     }
 
     /// Reserved resources of the agent for the framework's role, together with unreserved ones;
     /// `None` if no reserved ones would be useful.
-    pub(crate) fn useful_kept(&self, candidate: Candidate, first: Option<&str>) -> Option<Useful> {
+    pub(crate) fn useful_kept(&self, candidate: Candidate, choice: Choice<'_>) -> Option<Useful> {
         if !self.agents.keeping().contains(candidate.agent) || !self.may_have(candidate) {
             return None;
         }
@@ -225,8 +260,11 @@ impl State {
         if reserved.is_empty() {
             return None;
         }
-        let free = if self.is_gathered(candidate) { Resources::default() } else { agent.free() };
-        let (room, _) = self.roles.room(seat.role, free.amounts, self.spare());
+        let free = agent.free();
+        let room = self.beside_reservations(candidate, free.amounts);
+        let (room, _) = self.roles.room(seat.role, room, self.spare());
+        // An operator has reserved them for this role, so only the rest has to be within limits.
+        let (room, _) = self.limit_leaves(candidate.seat, room);
         let resources = Resources { amounts: room.with_whole_gpus(), ..free }.plus(&reserved.sum());
         let mut offered = OfferedResources { resources, reserved };
         if seat.wanted.is_none() {
@@ -237,7 +275,7 @@ impl State {
         }
         offered = offered.without_volumes();
         let (resources, names) =
-            self.fill(candidate, Hides::Reserved, &offered.resources, first)?;
+            self.fill(candidate, Hides::Reserved, &offered.resources, choice)?;
         let reserved = offered.take(&resources, None)?;
         (!reserved.is_empty()).then_some((OfferedResources { resources, reserved }, names))
     }
@@ -273,7 +311,7 @@ impl State {
 fn pack(
     free: &Resources,
     wants: &Wants,
-    first: Option<&str>,
+    Choice { first, is_single }: Choice<'_>,
     may: impl Fn(&Wanted) -> bool,
 ) -> Filling {
     let (mut sum, mut names) = (Resources::default(), Vec::new());
@@ -297,7 +335,7 @@ fn pack(
         if more.fits_in(free) {
             sum = more;
             names.push(Arc::clone(name));
-            if names.len() == MAX_WANTS_AN_OFFER {
+            if is_single || names.len() == MAX_WANTS_AN_OFFER {
                 break;
             }
         }

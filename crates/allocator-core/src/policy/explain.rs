@@ -58,6 +58,7 @@ const BEING_OFFERED: &str = "it is being offered";
 const LENDS_ONLY: &str = "it only lends (`headroom run --revocable`)";
 /// The `lending_reason` of an agent without cgroups. Agents of all releases send these words.
 pub const NO_CGROUPS: &str = "the agent has no cgroups, so it cannot reclaim lent resources";
+const LIST_LIMITS: &str = "`headroom limit list` shows the limits, and what counts for them";
 /// So many agents are named one by one.
 const MAX_AGENTS_NAMED: usize = 50;
 /// Roles whose guarantees keep resources back, named in one reason: at most.
@@ -102,7 +103,15 @@ fn lack(request: &Request, free: &Resources) -> String {
         format!("{} left, {needs} needed", ResourceKind::quantity(has, kind))
     });
     let lacking: Vec<_> = lacking.collect();
-    if lacking.is_empty() { format!("free: {free}") } else { lacking.join("; ") }
+    if !lacking.is_empty() {
+        return lacking.join("; ");
+    }
+    match free.ports.count() {
+        left if left < request.any_ports => {
+            format!("{left} ports left, {} needed", request.any_ports)
+        }
+        _ => format!("free: {free}"),
+    }
 }
 
 /// The hint for a task that a constraint keeps from a node.
@@ -328,7 +337,7 @@ impl State {
             return Why::without_agents(name);
         }
         // On lent resources, a gang gets its ports without an offer of them.
-        let is_lent_gang = framework.info.only_revocable
+        let is_lent_gang = (framework.info.only_revocable || self.only_lends())
             && self.seats.wanted_by(framework).any(|wants| wants.gang.is_some());
         let request = &Request {
             any_ports: if is_lent_gang { 0 } else { request.any_ports },
@@ -365,7 +374,29 @@ impl State {
             self.explain_lending(&mut why, now, (framework, name), request);
         }
         self.explain_impossible(&mut why, framework, name, request);
+        if let [slot] = framework.seats[..]
+            && let Some(seat) = self.seats.at(slot)
+            && !why.impossible
+            && !self.exceeds_limit(&mut why, seat, name, request.amounts)
+            && let (room, Some(limited)) = self.limit_leaves(slot, request.amounts)
+        {
+            let cause = self.why_held_back(seat, HeldBackBy::Total(limited), room);
+            why.summary = format!("{name} waits: {cause}");
+            why.hints = vec![LIST_LIMITS.to_owned()];
+        }
         why
+    }
+
+    /// Says so if a limit is below the amounts that a task or gang needs.
+    fn exceeds_limit(&self, why: &mut Why, seat: &Seat, name: &str, amounts: Amounts) -> bool {
+        let Some((scope, limit)) = self.limit_below(seat, amounts) else { return false };
+        let over = amounts.minus(limit);
+        why.impossible = true;
+        why.summary = format!(
+            "{name} can never start: it asks for {amounts}, which is {over} more than the limit of {scope}"
+        );
+        why.hints = vec![format!("ask for less; {LIST_LIMITS}")];
+        true
     }
 
     fn hints(&self, framework: &Framework, request: &Request, possible: bool) -> Vec<String> {
@@ -458,8 +489,16 @@ impl State {
             }
             let candidate =
                 self.agents.slot(agent.id).map(|agent| Candidate { seat: slot, agent, revocable });
-            if candidate.is_some_and(|candidate| self.is_gathered(candidate)) {
-                reasons.push("what is free here is held for a gang or a large task".to_owned());
+            // On lent resources, a gang gets its ports without an offer of them.
+            let is_lent_gang = revocable && self.gang_of(slot).is_some();
+            let request = &Request {
+                any_ports: if is_lent_gang { 0 } else { request.any_ports },
+                ..request.clone()
+            };
+            let beside =
+                candidate.map_or(free.amounts, |it| self.beside_reservations(it, free.amounts));
+            if request.fits_in(&free) && !asked(&free).fits_in(beside) {
+                reasons.push(self.why_reserved(now, agent, revocable));
             } else if !request.fits_in(&free) || free.is_empty() {
                 reasons.push(match self.why_not_lending(agent) {
                     Some(why) if revocable => format!("it does not lend: {why}"),
@@ -476,16 +515,42 @@ impl State {
             {
                 let seconds = until.since(now).as_secs();
                 reasons.push(format!("its framework declined it, for {seconds} s more"));
+            } else if let (room, Some(limited)) = self.limit_leaves(slot, asked(&free)) {
+                reasons.push(self.why_held_back(seat, HeldBackBy::Total(limited), room));
             } else if !revocable {
                 let room = self.roles.room(seat.role, free.amounts, self.spare());
-                reasons.extend(room.1.map(|by| self.why_held_back(by, room.0)));
+                reasons.extend(room.1.map(|by| self.why_held_back(seat, by, room.0)));
             }
         }
         if reasons.is_empty() { BEING_OFFERED.to_owned() } else { reasons.join("; ") }
     }
 
-    fn why_held_back(&self, by: HeldBackBy, room: Amounts) -> String {
+    fn why_reserved(&self, now: Time, agent: &Agent, revocable: bool) -> String {
+        let all = self.agents.slot(agent.id).map_or(&[][..], |slot| self.backfill.on(slot));
+        let start = all.iter().filter(|it| it.revocable == revocable).map(|it| it.start).min();
+        let reserved = "what is free here is reserved for a job that waits";
+        match start.map(|start| start.since(now)).filter(|left| left.as_secs() > 0) {
+            Some(left) => format!(
+                "{reserved}; a task with a --max-time below {} may use it",
+                held_back::span(left)
+            ),
+            None => reserved.to_owned(),
+        }
+    }
+
+    fn why_held_back(&self, seat: &Seat, by: HeldBackBy, room: Amounts) -> String {
         match by {
+            HeldBackBy::Total(limited) => {
+                let scope = self.scope_of(limited, &self.accounts.get(seat.account).person);
+                match self.roles.await_tasks {
+                    true => format!(
+                        "{scope} has a limit, and agents that may run its tasks have not returned since the allocator's restart"
+                    ),
+                    false => format!(
+                        "the limit of {scope} leaves too little until some of its tasks exit"
+                    ),
+                }
+            }
             HeldBackBy::Limit(role) if self.roles.await_tasks => format!(
                 "role {} has a limit, and agents that may run its tasks have not returned since the allocator's restart",
                 self.roles.get(role).name

@@ -1,13 +1,14 @@
-//! Who is next: weighted dominant-resource fairness down the tree of roles, then over frameworks
-//! (Ghodsi et al., NSDI'11; weights and tree as in Mesos).
+//! Who is next: weighted dominant-resource fairness down the tree of roles, then over persons, then over their
+//! frameworks (Ghodsi et al., NSDI'11; weights and roles as in Mesos). Only roles that an operator has configured are in
+//! the tree. Among persons with equal shares, the one with less past use comes first.
 //!
 //! What stands in order is a framework in one of its roles (`seat`).
-//! The order is kept, not sorted: each role has the set of its demanding seats and the set of the
+//! The order is kept, not sorted: each role has the set of its demanding accounts and the set of the
 //! roles under it with somebody demanding, both by share. What changes marks its own place as stale;
 //! the places are brought up to date when somebody next asks who comes first. Promised and lent
 //! resources have an order each, as not everybody may have both.
 
-mod queues;
+mod seats;
 
 use crate::{
     amounts::{
@@ -16,14 +17,17 @@ use crate::{
         slots::SlotSet,
     },
     model::{
+        quota::UNLIMITED,
         roles::{MAX_DEPTH, RoleSlot, Roles, WEIGHT_ONE},
-        seat::{MAX_SEATS, Seat, SeatSlot, Seats},
+        seat::{Seat, SeatSlot, Seats},
+        slot::AccountSlot,
         state::State,
     },
 };
-use queues::{Queues, Rank};
+use seats::{ByShare, Entry, Position, SeatOrder};
 use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
     ops::ControlFlow,
 };
 
@@ -51,45 +55,23 @@ impl Stale {
     }
 }
 
-/// A seat's share and slot as one number: sets of those are half as large, and compare at once.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct ByShare(u64);
-
-/// Bits of the slot; a share takes less than those above, as nobody holds more than all there is
-/// promised and once more as lent.
-const SLOT_BITS: u32 = 16;
-
-const _: () = assert!(MAX_SEATS <= 1 << SLOT_BITS, "a seat's slot has 16 bits");
-
-impl ByShare {
-    fn new(share: Share, slot: u32) -> Self {
-        Self(share.min(u64::MAX >> SLOT_BITS) << SLOT_BITS | u64::from(slot))
-    }
-
-    fn enter(self, queue: &mut VecDeque<Self>) {
-        match queue.back().is_none_or(|last| *last < self) {
-            true => queue.push_back(self),
-            false => queue.insert(queue.partition_point(|other| *other < self), self),
-        }
-    }
-
-    fn leave(self, queue: &mut VecDeque<Self>) {
-        if queue.pop_front_if(|first| *first == self).is_none() {
-            queue.remove(queue.partition_point(|other| *other < self));
-        }
-    }
-
-    const fn share(self) -> Share {
-        self.0 >> SLOT_BITS
-    }
-
-    const fn slot(self) -> SeatSlot {
-        SeatSlot((self.0 & ((1 << SLOT_BITS) - 1)) as u32)
-    }
-}
-
 /// In place of the slot of a seat in a queue: at equal shares, it comes after those in none.
 const IN_QUEUE: u32 = u32::MAX;
+
+/// An account's place in its role: by share, then by past use.
+type AccountKey = (Share, u64, AccountSlot);
+
+/// Which seats a walk may leave out.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Skip<'a> {
+    pub(crate) hidden: &'a SlotSet,
+    /// Queues in which all requests are larger than this.
+    pub(crate) larger_than: Amounts,
+}
+
+impl Skip<'_> {
+    const NOTHING: Self = Self { hidden: &SlotSet::NONE, larger_than: UNLIMITED };
+}
 
 /// A role's place among its siblings: those that come first for their guarantee (`false`), then by
 /// share.
@@ -100,21 +82,24 @@ type RoleKey = (bool, Share);
 pub(crate) struct Order {
     revocable: bool,
     scale: Scale,
-    /// By role: its demanding seats, by share and slot.
-    /// Mostly the first one gets an offer and becomes the last, which a queue does at once.
-    seats: Vec<VecDeque<ByShare>>,
-    /// The seats that are in a queue, and not in `seats`.
-    queues: Queues,
+    /// By role: its demanding accounts.
+    accounts: Vec<BTreeSet<AccountKey>>,
+    /// By account: its seats.
+    seats: Vec<SeatOrder>,
+    /// By account: where it is entered.
+    account_keys: Vec<Option<(RoleSlot, AccountKey)>>,
+    demanding_accounts: usize,
     /// By role, the root before them: the roles under it with somebody demanding. A role with roles
     /// under it stands among them itself, for its own seats.
     children: Vec<BTreeSet<(RoleKey, u32)>>,
     /// By seat: where it is entered.
-    seat_keys: Vec<Option<(RoleSlot, Share)>>,
+    seat_keys: Vec<Option<(AccountSlot, Entry)>>,
     /// By role: as what it is entered with the one above, and its own seats with itself.
     role_keys: Vec<[Option<RoleKey>; 2]>,
     stale_seats: Stale,
+    stale_accounts: Stale,
     stale_roles: Stale,
-    /// Hungry seats that accept any resources, and those that said what they want.
+    /// Demanding seats that accept any resources, and those that said what they want.
     open: SlotSet,
     wanting: SlotSet,
 }
@@ -124,12 +109,15 @@ impl Order {
         Self {
             revocable,
             scale: Scale::default(),
+            accounts: Vec::new(),
             seats: Vec::new(),
-            queues: Queues::default(),
+            account_keys: Vec::new(),
+            demanding_accounts: 0,
             children: vec![BTreeSet::new()],
             seat_keys: Vec::new(),
             role_keys: Vec::new(),
             stale_seats: Stale::default(),
+            stale_accounts: Stale::default(),
             stale_roles: Stale::default(),
             open: SlotSet::default(),
             wanting: SlotSet::default(),
@@ -149,45 +137,48 @@ impl Order {
         &self.wanting
     }
 
-    /// Whether a role, or one under it, has demanding seats. Places must be up to date.
+    /// Whether a role with a share, or one under it, has demanding seats. Places must be up to date.
     pub(crate) fn has_demanding(&self, role: RoleSlot) -> bool {
-        self.has_waiting_seats(role) || !self.children[role.at() + 1].is_empty()
+        !self.accounts[role.at()].is_empty() || !self.children[role.at() + 1].is_empty()
     }
 
-    fn has_waiting_seats(&self, role: RoleSlot) -> bool {
-        !self.seats[role.at()].is_empty() || self.queues.has_waiting(role)
+    /// Whether each placement may change who is next. Places must be up to date.
+    pub(crate) const fn is_contended(&self) -> bool {
+        self.demanding_accounts > 1
     }
 
     /// Enters a seat among those that accept any resources or that said what they want, or removes
-    /// it. Its place and that of its `role` are brought up to date later.
-    pub(crate) fn set_demand(
-        &mut self,
-        slot: SeatSlot,
-        role: Option<RoleSlot>,
-        open: bool,
-        wanting: bool,
-    ) {
+    /// it. Its place is brought up to date later.
+    pub(crate) fn set_demand(&mut self, slot: SeatSlot, open: bool, wanting: bool) {
         self.open.set(slot.at(), open);
         self.wanting.set(slot.at(), wanting);
         self.stale_seats.mark(slot.0);
-        role.into_iter().for_each(|role| self.stale_roles.mark(role.0));
     }
 
     /// Brings every place up to date.
     pub(crate) fn refresh(&mut self, state: &State) {
-        let State { seats, roles, agents, .. } = state;
+        let State { seats, roles, agents, accounts, .. } = state;
         if self.scale.has_drifted(agents.total()) {
             self.scale = Scale::of(agents.total());
             seats.slots().for_each(|slot| self.stale_seats.mark(slot.0));
+            accounts.active().for_each(|(slot, _)| self.stale_accounts.mark(slot.0));
             roles.iter().for_each(|(slot, _)| self.stale_roles.mark(slot.0));
+            self.stale_roles.mark(RoleSlot::DEFAULT.0);
         }
-        if self.seats.len() < roles.slots() {
-            self.seats.resize_with(roles.slots(), VecDeque::new);
+        if self.accounts.len() < roles.slots() {
+            self.accounts.resize_with(roles.slots(), BTreeSet::new);
             self.children.resize_with(roles.slots() + 1, BTreeSet::new);
             self.role_keys.resize(roles.slots(), [None; 2]);
         }
+        if self.seats.len() < accounts.slots() {
+            self.seats.resize_with(accounts.slots(), SeatOrder::default);
+            self.account_keys.resize(accounts.slots(), None);
+        }
         while let Some(at) = self.stale_seats.take() {
             self.enter_seat(SeatSlot(at), seats);
+        }
+        while let Some(at) = self.stale_accounts.take() {
+            self.enter_account(AccountSlot(at), state);
         }
         while let Some(at) = self.stale_roles.take() {
             self.enter_role(RoleSlot(at), roles);
@@ -196,34 +187,73 @@ impl Order {
 
     fn enter_seat(&mut self, slot: SeatSlot, seats: &Seats) {
         let is_in = self.open.contains(slot.at()) || self.wanting.contains(slot.at());
-        let changed = self.queues.update(slot, seats.at(slot), is_in, &self.scale);
-        changed.into_iter().flatten().for_each(|role| self.stale_roles.mark(role.0));
-        let seat = seats.at(slot).filter(|seat| is_in && seat.queue.is_none());
-        let place = seat.map(|of| (of.role, self.scale.share(of.held, WEIGHT_ONE)));
+        let new = seats.at(slot).and_then(|seat| {
+            let entry = match position(slot, seat) {
+                Some(position) => Entry::Queued {
+                    held: seat.held,
+                    waiting: is_in.then(|| (position, seats.least(slot))),
+                },
+                None if is_in => Entry::Alone(self.scale.share(seat.held, WEIGHT_ONE)),
+                None => return None,
+            };
+            Some((seat.account, entry))
+        });
         if self.seat_keys.len() <= slot.at() {
             self.seat_keys.resize(slot.at() + 1, None);
         }
-        let old = std::mem::replace(&mut self.seat_keys[slot.at()], place);
-        if old == place {
+        let old = std::mem::replace(&mut self.seat_keys[slot.at()], new);
+        if old == new {
             return;
         }
-        if let Some((role, share)) = old {
-            ByShare::new(share, slot.0).leave(&mut self.seats[role.at()]);
-            if self.seats[role.at()].is_empty() {
-                self.stale_roles.mark(role.0);
+        let entry_in = |account, key: Option<(AccountSlot, Entry)>| {
+            key.filter(|(of, _)| *of == account).map(|(_, entry)| entry)
+        };
+        let left =
+            old.map(|(account, _)| account).filter(|old| new.is_none_or(|new| new.0 != *old));
+        for account in left.into_iter().chain(new.map(|(account, _)| account)) {
+            self.seats[account.at()].replace(slot, entry_in(account, old), entry_in(account, new));
+            self.stale_accounts.mark(account.0);
+        }
+    }
+
+    fn account_key(&self, slot: AccountSlot, state: &State) -> AccountKey {
+        let account = state.accounts.get(slot);
+        // The bits of numbers that are not negative are in their order.
+        (self.scale.share(account.held, WEIGHT_ONE), account.past_use.to_bits(), slot)
+    }
+
+    fn enter_account(&mut self, slot: AccountSlot, state: &State) {
+        let seats = &mut self.seats[slot.at()];
+        seats.queue_share = self.scale.share(seats.queue_held, WEIGHT_ONE);
+        let role = state.accounts.get(slot).role;
+        let new = (!seats.is_empty()).then(|| (role, self.account_key(slot, state)));
+        let old = self.account_keys[slot.at()];
+        let stays = old.is_some() && new.is_some();
+        // As with roles, one that stands alone keeps its key.
+        if old == new || stays && self.accounts[role.at()].len() == 1 {
+            return;
+        }
+        self.account_keys[slot.at()] = new;
+        if let Some((role, key)) = old {
+            self.accounts[role.at()].remove(&key);
+            self.demanding_accounts -= 1;
+        }
+        if let Some((role, key)) = new {
+            let set = &mut self.accounts[role.at()];
+            set.insert(key);
+            self.demanding_accounts += 1;
+            if !stays && set.len() == 2 {
+                set.iter().for_each(|(.., other)| self.stale_accounts.mark(other.0));
             }
         }
-        if let Some((role, share)) = place {
-            if self.seats[role.at()].is_empty() {
-                self.stale_roles.mark(role.0);
-            }
-            ByShare::new(share, slot.0).enter(&mut self.seats[role.at()]);
+        if !stays {
+            self.stale_roles.mark(role.0);
         }
     }
 
     fn enter_role(&mut self, slot: RoleSlot, roles: &Roles) {
         let role = roles.get(slot);
-        let demanding = self.has_waiting_seats(slot);
+        let demanding = !self.accounts[slot.at()].is_empty();
         let own = (role.has_children && demanding)
             .then(|| (true, self.scale.share(role.own, WEIGHT_ONE)));
         self.stand(slot.at() + 1, slot.0, 1, own);
@@ -231,7 +261,8 @@ impl Order {
         let present = !full && (demanding || !self.children[slot.at() + 1].is_empty());
         let in_turn = self.revocable || roles.with_quota == 0 || !role.comes_first();
         let siblings = role.parent.map_or(0, |parent| parent.at() + 1);
-        let key = present.then(|| (in_turn, self.scale.share(role.held, role.weight_milli)));
+        let key = present
+            .then(|| (in_turn, self.scale.share(roles.held_in_share(slot), role.weight_milli)));
         let came_or_went = self.stand(siblings, slot.0, 0, key);
         // Whether the one above has somebody demanding may have changed.
         if let Some(parent) = role.parent.filter(|_| came_or_went) {
@@ -261,106 +292,104 @@ impl Order {
     }
 
     /// Shows all who are demanding, the most entitled first, until `try_seat` has seen enough.
-    pub(crate) fn walk(&self, mut try_seat: impl FnMut(SeatSlot) -> ControlFlow<()>) {
-        let _ = self.walk_under(0, &SlotSet::NONE, &mut try_seat);
+    pub(crate) fn walk(&self, try_seat: impl FnMut(SeatSlot) -> ControlFlow<()>) {
+        self.walk_some(|_| true, Skip::NOTHING, try_seat);
     }
 
-    /// As [`Self::walk`], except for the seats in `without`.
-    pub(crate) fn walk_without(
-        &self,
-        without: &SlotSet,
-        mut try_seat: impl FnMut(SeatSlot) -> ControlFlow<()>,
-    ) {
-        let _ = self.walk_under(0, without, &mut try_seat);
-    }
-
-    /// As [`Self::walk_without`], for `some` of the roles without one above.
+    /// As [`Self::walk`], for `some` of the roles without one above.
     pub(crate) fn walk_some(
         &self,
         some: impl Fn(RoleSlot) -> bool,
-        without: &SlotSet,
+        skip: Skip<'_>,
         mut try_seat: impl FnMut(SeatSlot) -> ControlFlow<()>,
     ) {
-        let roles = self.children[0].iter().map(|(_, role)| RoleSlot(*role));
-        let _ = roles.filter(|role| some(*role)).try_for_each(|role| {
-            let under = role.at() + 1;
-            if self.children[under].is_empty() {
-                self.walk_role(role, without, &mut try_seat)
-            } else {
-                self.walk_under(under, without, &mut try_seat)
-            }
-        });
+        let mut try_account = |account| self.walk_account(account, skip, &mut try_seat);
+        let mut roles =
+            self.children[0].iter().map(|(_, role)| RoleSlot(*role)).filter(|it| some(*it));
+        let _ = roles.try_for_each(|role| self.walk_role(0, role, &mut try_account));
     }
 
-    fn walk_under(
+    /// The demanding accounts, the most entitled first.
+    pub(crate) fn accounts(&self) -> Vec<AccountSlot> {
+        let mut all = Vec::with_capacity(self.demanding_accounts);
+        for (_, role) in &self.children[0] {
+            let _ = self.walk_role(0, RoleSlot(*role), &mut |account| {
+                all.push(account);
+                ControlFlow::Continue(())
+            });
+        }
+        all
+    }
+
+    /// The demanding seats of an account, in their order.
+    pub(crate) fn seats_of(&self, account: AccountSlot) -> impl Iterator<Item = SeatSlot> {
+        self.seats.get(account.at()).into_iter().flat_map(SeatOrder::iter)
+    }
+
+    /// Those of them that are batch jobs.
+    pub(crate) fn queue_of(&self, account: AccountSlot) -> impl Iterator<Item = SeatSlot> {
+        self.seats.get(account.at()).into_iter().flat_map(SeatOrder::queue)
+    }
+
+    /// The others.
+    pub(crate) fn unqueued_of(&self, account: AccountSlot) -> impl Iterator<Item = SeatSlot> {
+        self.seats.get(account.at()).into_iter().flat_map(|it| &it.alone).map(|it| it.slot())
+    }
+
+    /// Walks a role that stands in `children[among]`.
+    fn walk_role(
         &self,
-        at: usize,
-        without: &SlotSet,
-        try_seat: &mut impl FnMut(SeatSlot) -> ControlFlow<()>,
+        among: usize,
+        role: RoleSlot,
+        try_account: &mut impl FnMut(AccountSlot) -> ControlFlow<()>,
     ) -> ControlFlow<()> {
-        for (_, role) in &self.children[at] {
-            let under = *role as usize + 1;
-            if under == at || self.children[under].is_empty() {
-                self.walk_role(RoleSlot(*role), without, try_seat)?;
-            } else {
-                self.walk_under(under, without, try_seat)?;
-            }
+        let under = role.at() + 1;
+        if under == among || self.children[under].is_empty() {
+            return self.accounts[role.at()].iter().try_for_each(|(.., slot)| try_account(*slot));
+        }
+        for (_, child) in &self.children[under] {
+            self.walk_role(under, RoleSlot(*child), try_account)?;
         }
         ControlFlow::Continue(())
     }
 
-    fn walk_role(
+    fn walk_account(
         &self,
-        role: RoleSlot,
-        without: &SlotSet,
+        account: AccountSlot,
+        skip: Skip<'_>,
         try_seat: &mut impl FnMut(SeatSlot) -> ControlFlow<()>,
     ) -> ControlFlow<()> {
-        if self.queues.has_waiting(role) {
-            return self.walk_with_queues(role, without, try_seat);
+        let seats = &self.seats[account.at()];
+        if seats.queue_may_fit(skip.larger_than) {
+            return seats.iter().filter(|it| !skip.hidden.contains(it.at())).try_for_each(try_seat);
         }
         let mut left_out = 0;
-        for seat in &self.seats[role.at()] {
-            if !without.contains(seat.slot().at()) {
+        for seat in &seats.alone {
+            if !skip.hidden.contains(seat.slot().at()) {
                 try_seat(seat.slot())?;
                 continue;
             }
             left_out += 1;
-            let most = self.seats[role.at()].len() * 2 > self.open.len() + self.wanting.len();
+            let most = seats.alone.len() * 2 > self.open.len() + self.wanting.len();
             if left_out == MAX_EXCLUDED_IN_A_ROW && most {
-                return self.walk_few(role, *seat, without, try_seat);
+                return self.walk_few(account, *seat, skip.hidden, try_seat);
             }
         }
         ControlFlow::Continue(())
-    }
-
-    fn walk_with_queues(
-        &self,
-        role: RoleSlot,
-        without: &SlotSet,
-        try_seat: &mut impl FnMut(SeatSlot) -> ControlFlow<()>,
-    ) -> ControlFlow<()> {
-        let mut queued = self.queues.of_role(role).peekable();
-        let mut others = self.seats[role.at()].iter().peekable();
-        let merged = std::iter::from_fn(|| {
-            let first = queued.peek().map(|(share, _)| *share);
-            let other = others.next_if(|seat| first.is_none_or(|share| seat.share() <= share));
-            other.map(|seat| seat.slot()).or_else(|| Some(queued.next()?.1))
-        });
-        merged.filter(|slot| !without.contains(slot.at())).try_for_each(try_seat)
     }
 
     /// Continues after `last`, without the excluded seats.
     fn walk_few(
         &self,
-        role: RoleSlot,
+        account: AccountSlot,
         last: ByShare,
         without: &SlotSet,
         try_seat: &mut impl FnMut(SeatSlot) -> ControlFlow<()>,
     ) -> ControlFlow<()> {
         let after = |last: ByShare| {
             let some = self.open.either_without(&self.wanting, without).filter_map(move |at| {
-                let (of, share) = (*self.seat_keys.get(at)?)?;
-                (of == role).then(|| ByShare::new(share, at as u32))
+                let Some((of, Entry::Alone(share))) = self.seat_keys.get(at)? else { return None };
+                (*of == account).then(|| ByShare::new(*share, SeatSlot(at as u32)))
             });
             some.filter(move |seat| *seat > last)
         };
@@ -375,28 +404,37 @@ impl Order {
     /// A seat's place: where two differ first, there the lesser comes first. `None`: it has none,
     /// because it may have nothing or its role is full.
     pub(crate) fn place(&self, slot: SeatSlot, roles: &Roles) -> Option<Place> {
-        let (role, share, tie, rank) = match self.queues.place(slot) {
-            Some((role, share, rank)) => (role, share, IN_QUEUE, Some(rank)),
-            None => (*self.seat_keys.get(slot.at())?).map(|it| (it.0, it.1, slot.0, None))?,
+        let (account, entry) = (*self.seat_keys.get(slot.at())?)?;
+        let in_account = match entry {
+            Entry::Alone(share) => (share, slot.0, None),
+            Entry::Queued { waiting, .. } => {
+                (self.seats[account.at()].queue_share, IN_QUEUE, Some(waiting?.0))
+            }
         };
-        let mut place = [((false, 0), 0); MAX_DEPTH + 2];
+        let (role, key) = self.account_keys[account.at()]?;
+        let mut path = [((false, 0), 0); MAX_DEPTH + 1];
         let mut depth = 0;
-        place[depth] = ((false, share), tie);
         if let Some(own) = self.role_keys[role.at()][1] {
-            depth += 1;
-            place[depth] = (own, role.0);
+            path[0] = (own, role.0);
+            depth = 1;
         }
         for (at, _) in roles.upwards(role) {
+            path[depth] = (self.role_keys[at.at()][0]?, at.0);
             depth += 1;
-            place[depth] = (self.role_keys[at.at()][0]?, at.0);
         }
-        place[..=depth].reverse();
-        Some((place, rank))
+        path[..depth].reverse();
+        Some((path, key, in_account))
     }
 }
 
-/// From the root down: a role's key and slot at each step, the seat's last.
-pub(crate) type Place = ([(RoleKey, u32); MAX_DEPTH + 2], Option<Rank>);
+/// Where a seat stands in its account's queue. `None`: it has a share of its own.
+fn position(slot: SeatSlot, seat: &Seat) -> Option<Position> {
+    Some((Reverse(seat.queue_priority?), seat.framework, slot))
+}
+
+/// The keys and slots of its roles from the root down, its account, and its place in that.
+pub(crate) type Place =
+    ([(RoleKey, u32); MAX_DEPTH + 1], AccountKey, (Share, u32, Option<Position>));
 
 /// The orders for promised and for lent resources.
 #[derive(Clone, Debug)]
@@ -417,19 +455,21 @@ impl Orders {
         &mut self.0[usize::from(revocable)]
     }
 
-    /// What a role, and perhaps one of its seats, holds or is guaranteed has changed.
-    pub(crate) fn holdings_changed(
-        &mut self,
-        seat: Option<SeatSlot>,
-        role: RoleSlot,
-        roles: &Roles,
-    ) {
-        for order in &mut self.0 {
-            if let Some(seat) = seat {
-                order.stale_seats.mark(seat.0);
-            }
-            roles.upwards(role).for_each(|(slot, _)| order.stale_roles.mark(slot.0));
-        }
+    pub(crate) fn refresh(&mut self, state: &State) {
+        self.0.iter_mut().for_each(|order| order.refresh(state));
+    }
+
+    /// What a role with a share holds or is guaranteed has changed.
+    pub(crate) fn holdings_changed(&mut self, role: RoleSlot, roles: &Roles) {
+        roles.upwards(role).for_each(|(slot, _)| self.role_changed(slot));
+    }
+
+    pub(crate) fn account_changed(&mut self, account: AccountSlot) {
+        self.0.iter_mut().for_each(|order| order.stale_accounts.mark(account.0));
+    }
+
+    pub(crate) fn seat_changed(&mut self, seat: SeatSlot) {
+        self.0.iter_mut().for_each(|order| order.stale_seats.mark(seat.0));
     }
 
     /// A role's weight has changed, or it has a role under it now.
@@ -447,30 +487,33 @@ impl State {
             seat.is_some_and(|seat| seat.has_demand() && self.takes(seat, order.revocable))
         });
         let mut queues = BTreeMap::<_, Amounts>::new();
-        for seat in self.seats.slots().filter_map(|slot| self.seats.at(slot)) {
-            let held =
-                seat.queue.as_ref().map(|it| queues.entry((seat.role, &it.name)).or_default());
-            held.into_iter().for_each(|held| *held = held.plus(seat.held));
+        let seats = self.seats.slots().filter_map(|slot| self.seats.at(slot));
+        for seat in seats.filter(|seat| seat.queue_priority.is_some()) {
+            let held = queues.entry(seat.account).or_default();
+            *held = held.plus(seat.held);
         }
+        let share = |held| order.scale.share(held, WEIGHT_ONE);
         let place = |slot: SeatSlot| {
             let seat = self.seats.at(slot)?;
-            let (roles, role) = (&self.roles, self.roles.get(seat.role));
-            let queue = seat.queue.as_ref().and_then(|it| queues.get(&(seat.role, &it.name)));
-            let (held, tie) = queue.map_or((seat.held, slot.0), |held| (*held, IN_QUEUE));
-            let mut place = vec![((false, order.scale.share(held, WEIGHT_ONE)), tie)];
-            if role.has_children {
-                let own = order.scale.share(role.own, WEIGHT_ONE);
-                place.push(((true, own), seat.role.0));
+            let in_account = match position(slot, seat) {
+                Some(position) => (share(*queues.get(&seat.account)?), IN_QUEUE, Some(position)),
+                None => (share(seat.held), slot.0, None),
+            };
+            let role = self.roles.share_of(seat.role);
+            let mut path = Vec::new();
+            if self.roles.get(role).has_children {
+                path.push(((true, share(self.roles.get(role).own)), role.0));
             }
-            for (at, role) in roles.upwards(seat.role) {
-                if !order.revocable && roles.is_full(at) {
+            for (at, role) in self.roles.upwards(role) {
+                if !order.revocable && self.roles.is_full(at) {
                     return None;
                 }
                 let in_turn = order.revocable || !role.comes_first();
-                place.push(((in_turn, order.scale.share(role.held, role.weight_milli)), at.0));
+                let held = self.roles.held_in_share(at);
+                path.push(((in_turn, order.scale.share(held, role.weight_milli)), at.0));
             }
-            place.reverse();
-            Some(((place, order.queues.place(slot).map(|(.., rank)| rank)), slot))
+            path.reverse();
+            Some(((path, order.account_key(seat.account, self), in_account), slot))
         };
         let mut places: Vec<_> = members.filter_map(place).collect();
         places.sort_unstable();
@@ -502,13 +545,14 @@ mod tests {
     /// An order of seats in one large and two small roles, their shares as given.
     fn order(shares: &[u64]) -> Order {
         let mut order = Order::new(false);
-        order.seats.resize_with(3, VecDeque::new);
+        order.seats.resize_with(3, SeatOrder::default);
+        order.accounts = (0..3).map(|at| [(0, 0, AccountSlot(at))].into()).collect();
         order.children.resize_with(4, BTreeSet::new);
         order.children[0] = [((true, 1), 1), ((true, 2), 0), ((true, 2), 2)].into();
         for (at, share) in shares.iter().enumerate() {
             let role = if at % 8 == 7 { 1 + at / 8 % 2 } else { 0 };
-            ByShare::new(*share, at as u32).enter(&mut order.seats[role]);
-            order.seat_keys.push(Some((RoleSlot(role as u32), *share)));
+            order.seats[role].replace(SeatSlot(at as u32), None, Some(Entry::Alone(*share)));
+            order.seat_keys.push(Some((AccountSlot(role as u32), Entry::Alone(*share))));
             (if at % 3 == 0 { &mut order.wanting } else { &mut order.open }).insert(at);
         }
         order
@@ -530,7 +574,7 @@ mod tests {
                 ControlFlow::Continue(())
             });
             prop_assert_eq!(all.len(), shares.len());
-            order.walk_without(&without, |seat| {
+            order.walk_some(|_| true, Skip { hidden: &without, ..Skip::NOTHING }, |seat| {
                 some.push(seat);
                 if some.len() < enough { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
             });

@@ -41,7 +41,7 @@ impl State {
         revocable: bool,
     ) -> Option<Result<Places, Shortage>> {
         let wants = self.seats.at(seat)?.wanted.as_ref()?;
-        let terms = &wants.gang.as_ref()?.terms;
+        let terms = wants.gang.as_ref()?;
         let tasks: Vec<_> = wants.waiting().collect();
         let least = terms.at_least.clamp(1, tasks.len().max(1));
         let mut members = Members { seat, revocable, terms, tasks };
@@ -61,8 +61,7 @@ impl State {
             None => self.pack_gang(members, |_| true),
             Some(attribute) => self.pack_within(members, attribute, least),
         };
-        let by =
-            if members.revocable { None } else { self.gang_held_back_by(members.seat, &places) };
+        let by = self.gang_held_back_by(members, &places);
         if placed >= least && by.is_none() {
             return Ok(places);
         }
@@ -72,13 +71,21 @@ impl State {
     }
 
     /// The limit or guarantee that these places would break together.
-    fn gang_held_back_by(&self, seat: SeatSlot, places: &Places) -> Option<(HeldBackBy, Amounts)> {
-        let role = self.seats.at(seat).filter(|_| self.roles.with_quota > 0)?.role;
+    fn gang_held_back_by(
+        &self,
+        members: &Members<'_>,
+        places: &Places,
+    ) -> Option<(HeldBackBy, Amounts)> {
         // Reservations count for their role already.
         let unreserved = places
             .iter()
             .map(|(_, offered)| offered.resources.amounts.minus(offered.reserved.sum().amounts));
         let sum = unreserved.fold(Amounts::ZERO, Amounts::plus);
+        if let (room, Some(limited)) = self.limit_leaves(members.seat, sum) {
+            return Some((HeldBackBy::Total(limited), room));
+        }
+        let has_quotas = self.roles.with_quota > 0 && !members.revocable;
+        let role = self.seats.at(members.seat).filter(|_| has_quotas)?.role;
         let (room, by) = self.roles.room(role, sum, self.spare());
         by.map(|by| (by, room))
     }
@@ -157,7 +164,9 @@ impl State {
 
     fn may_host(&self, members: &Members<'_>, agent: usize, request: Amounts) -> bool {
         let candidate = members.candidate(agent);
-        self.may_have(candidate) && !self.is_gathered(candidate) && !self.hides(candidate, request)
+        self.may_have(candidate)
+            && self.beside_reservations(candidate, request) == request
+            && !self.hides(candidate, request)
     }
 
     /// Whether the agent has idle resources that are reserved for the gang's role.
@@ -183,6 +192,10 @@ impl State {
         let role = &self.roles.get(seat.role).name;
         let mut free = OfferedResources::free(self.agents.at(agent)?, role, members.revocable)
             .without_volumes();
+        let reserved = free.reserved.sum().amounts;
+        let unreserved = free.resources.amounts.minus(reserved);
+        free.resources.amounts =
+            self.beside_reservations(members.candidate(agent), unreserved).plus(reserved);
         let (mut taken, mut count) = (OfferedResources::default(), 0);
         for (_, want) in members.tasks[first..].iter().take(members.most()) {
             // A gang on lent resources does without ports.

@@ -9,23 +9,27 @@ use crate::{
         quota::{Quota, UNLIMITED},
         roles::{RoleSlot, Roles},
     },
+    policy::limits::Limited,
 };
 
 /// Who kept an offer small or away.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum HeldBackBy {
-    /// The limit of this role.
+    /// The limit in this role's quota.
     Limit(RoleSlot),
+    /// A limit that counts lent resources too.
+    Total(Limited),
     /// The guarantees of others.
     Guarantees,
 }
 
 impl Roles {
     /// Whether a role's limit leaves no room for an offer of use, and nothing is reserved for it or
-    /// those under it: that counts already and can always be offered.
+    /// those under it: that counts already and can always be offered. `*` never is: the roles that
+    /// count for it may have reservations.
     pub(crate) fn is_full(&self, slot: RoleSlot) -> bool {
         let role = self.get(slot);
-        role.leaves_nothing() && role.reserved_and_idle().is_zero()
+        slot != RoleSlot::DEFAULT && role.leaves_nothing() && role.reserved_and_idle().is_zero()
     }
 
     /// How much more a role may be offered, `spare` being what no guarantee keeps back; and who
@@ -36,6 +40,7 @@ impl Roles {
         free: Amounts,
         spare: Amounts,
     ) -> (Amounts, Option<HeldBackBy>) {
+        let slot = if self.share_of(slot) == RoleSlot::DEFAULT { RoleSlot::DEFAULT } else { slot };
         let (mut room, mut by) = (free, None);
         let (mut top, mut kept_for_others) = (slot, Amounts::ZERO);
         for (at, role) in self.upwards(slot) {
@@ -61,7 +66,7 @@ impl Roles {
     /// Marks all limits above a seat that was offered less than the free resources. All of them are
     /// checked again when one leaves room.
     pub(crate) fn note_held_back(&mut self, slot: RoleSlot) {
-        let mut next = Some(slot);
+        let mut next = Some(self.share_of(slot));
         while let Some(at) = next {
             let role = self.get_mut(at);
             role.held_back |= role.quota.limit != UNLIMITED;

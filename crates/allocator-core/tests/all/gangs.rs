@@ -1,11 +1,12 @@
 //! Gangs are placed all or none, and none of them starves.
 
 use headroom_allocator_core::{
+    MIN_WAIT,
     command::{AgentHello, Caller, Command, FrameworkInfo, RequestedTask, Want},
     effect::{AgentOrder, Effect, FrameworkEvent, OfferMade},
     gang::Gang,
     ids::{AgentId, FrameworkId, TaskHandle},
-    machine::{Machine, Reply, Settings, held_nodes::GATHER_AFTER},
+    machine::{Machine, Reply, Settings},
     ports::Ports,
     quota::{Quota, UNLIMITED},
     reservation::{Operation, Reservation, Tag},
@@ -305,7 +306,7 @@ impl Crowd {
         for (framework, count) in offered {
             let (_, size, since, older) = self.waiting.remove(&framework).unwrap();
             assert_eq!(count, size, "a gang has all its places or none");
-            let most = GATHER_AFTER + SECOND * (LONGEST as u32 + 2) * (older + 1);
+            let most = MIN_WAIT + SECOND * (LONGEST as u32 + 2) * (older + 1);
             let waited = self.cluster.now.since(since);
             assert!(waited <= most, "a gang of {size} behind {older} waited {waited:?}");
         }
@@ -358,7 +359,7 @@ proptest! {
             let effects = crowd.cluster.apply(Command::WantGang { caller, wants, gang });
             crowd.handle(effects);
         }
-        for _ in 0..(GATHER_AFTER.as_secs() + 10 * LONGEST) {
+        for _ in 0..(MIN_WAIT.as_secs() + 10 * LONGEST) {
             if crowd.waiting.is_empty() {
                 break;
             }

@@ -1,10 +1,11 @@
 //! Frameworks in queues: first come, first served within one, fair between them, and no large task starves.
 
 use headroom_allocator_core::{
-    command::{AgentHello, Caller, Command, FrameworkInfo, Queue, RequestedTask, Want},
+    MIN_WAIT,
+    command::{AgentHello, Caller, Command, FrameworkInfo, RequestedTask, Want},
     effect::{AgentOrder, Effect, FrameworkEvent},
     ids::{AgentId, FrameworkId, TaskHandle},
-    machine::{Machine, Reply, Settings, held_nodes::GATHER_AFTER},
+    machine::{Machine, Reply, Settings},
     resources::Amounts,
     tasks::{Reason, TaskState, TaskStatus},
     time::Time,
@@ -58,7 +59,8 @@ impl Cluster {
             name: job.name.to_owned(),
             roles: vec!["*".to_owned()],
             says_wants: true,
-            queue: Some(Queue { name: user.into(), priority }),
+            person: user.to_owned(),
+            queue_priority: Some(priority),
             ..FrameworkInfo::default()
         };
         let subscribe =
@@ -164,9 +166,9 @@ fn with_large_task(user: &str, service: bool) -> Cluster {
         cluster.submit("ann", 0, Job { seconds, ..job("-", 1) });
     }
     cluster.submit("ann", 0, Job { seconds: 4, ..job("s", 200) });
-    cluster.run_for(1);
+    cluster.run_for(if service { 150 } else { 1 });
     cluster.submit(user, 0, Job { cpus: 4, ..job("L", 1) });
-    cluster.run_for(GATHER_AFTER.as_secs() + 6);
+    cluster.run_for(MIN_WAIT.as_secs() + 6);
     cluster
 }
 

@@ -9,7 +9,7 @@ use headroom_allocator_core::{
     capability::Capabilities,
     command::{
         AgentHello, AgentReport, Caller, Command, ExpectedAgent, FrameworkInfo, HeldTask,
-        Promotion, Queue, RequestedTask, TaskUsage, Usage, Want,
+        Promotion, RequestedTask, TaskTerms, TaskUsage, Usage, Want,
     },
     constraint::{Constraint, Constraints, Predicate, Selector},
     domain::Domain,
@@ -20,6 +20,7 @@ use headroom_allocator_core::{
     ids::{AgentId, FrameworkId, InverseOfferId, OfferId, TaskHandle},
     inverse::Answer,
     lending::{LendingMode, LendingScope},
+    limits::{Limit, LimitScope},
     machine::{Machine, Settings},
     maintenance::{MachineId, Unavailability, Window},
     minimum::Minimum,
@@ -66,6 +67,8 @@ enum Step {
     Reserve(u8, u8, u8, u64),
     Operate(u8, u8, u8, u64),
     Quota(u8, u64, u64),
+    Limit(u8, u64),
+    ResetRole(u8),
     Deactivate(u8),
     Drain(u8, u8),
     Reactivate(u8),
@@ -118,6 +121,8 @@ fn any_step() -> impl Strategy<Value = Step> {
         4 => (any::<u8>(), 0u8..4, 0u8..16, 0u64..4_000)
             .prop_map(|(a, k, t, n)| Step::Operate(a, k, t, n)),
         1 => (0u8..8, 0u64..6, 0u64..12).prop_map(|(a, g, l)| Step::Quota(a, g, l)),
+        1 => (0u8..12, 0u64..12).prop_map(|(a, l)| Step::Limit(a, l)),
+        1 => (0u8..8).prop_map(Step::ResetRole),
         2 => any::<u8>().prop_map(Step::Deactivate),
         2 => any::<(u8, u8)>().prop_map(|(a, b)| Step::Drain(a, b)),
         3 => any::<u8>().prop_map(Step::Reactivate),
@@ -134,7 +139,7 @@ fn any_step() -> impl Strategy<Value = Step> {
         1 => any::<u8>().prop_map(Step::ReconcileOperations),
         4 => any_access_step().prop_map(Step::Access),
         3 => (1u64..40).prop_map(Step::Sleep),
-        2 => Just(Step::Tick),
+        6 => Just(Step::Tick),
     ]
 }
 
@@ -160,11 +165,27 @@ struct World {
     batch: u64,
 }
 
+const PERSONS: [&str; 4] = ["", "ann", "bob", "cy"];
+
 /// One of eight roles, including children of others.
 fn role(at: u8) -> String {
     ["role0", "role1", "role0/a", "role0/b", "role1/a/x", "role2", "role0/a/y", "*"]
         [usize::from(at) % 8]
         .to_owned()
+}
+
+fn limit(at: u8, size: u64) -> Command {
+    let scope = match at {
+        ..8 => LimitScope::Role(role(at)),
+        8 => LimitScope::EachUser,
+        _ => LimitScope::User(PERSONS[usize::from(at - 8)].to_owned()),
+    };
+    let limit = Limit {
+        resources: Amounts::of(size * 700, u64::MAX).with_gpus(u64::MAX),
+        max_time: size.is_multiple_of(3).then(|| Duration::from_secs(size * 10)),
+        max_jobs: (size == 5).then_some(3),
+    };
+    Command::SetLimit(scope, (size > 0).then_some(limit))
 }
 
 fn machine(which: u8) -> Vec<MachineId> {
@@ -381,6 +402,8 @@ impl World {
                 let quota = Quota { guarantee: of(guarantee), limit };
                 Some(Command::SetQuota(role(at), (guarantee < 5).then_some(quota)))
             }
+            Step::Limit(at, size) => Some(limit(at, size)),
+            Step::ResetRole(at) => Some(Command::ResetRole(role(at))),
             Step::Reserve(at, kind, tag, amount) => pick(&self.agents, at)
                 .map(|id| Command::Reserve(id, operation(kind, tag, amount, None))),
             Step::Operate(at, kind, tag, amount) => self.operate(at, kind, tag, amount),
@@ -582,8 +605,13 @@ impl World {
             },
             constraints: constrained.into_iter().collect(),
             minimums: with_least.into_iter().collect(),
-            queue: (at % 9 < 4)
-                .then(|| Queue { name: role(at % 9).into(), priority: (at / 99).into() }),
+            person: PERSONS[usize::from(at / 3) % PERSONS.len()].to_owned(),
+            queue_priority: (at % 9 < 4).then(|| (at / 99).into()),
+            terms: TaskTerms {
+                time_limit: (at % 5 < 3).then(|| Duration::from_secs(u64::from(at % 7) * 20 + 1)),
+                runs_once: at.is_multiple_of(11),
+                is_gang: at.is_multiple_of(13),
+            },
             ..Default::default()
         };
         let old = old.map(|caller| caller.framework);

@@ -122,8 +122,9 @@ fn launched(effects: &[Effect]) -> (TaskHandle, String) {
 }
 
 #[test]
-fn a_framework_gets_the_share_of_each_of_its_roles() {
+fn a_framework_gets_the_share_of_each_of_its_configured_roles() {
     let mut cluster = Cluster::new();
+    cluster.apply(Command::SetWeights(["a", "b", "c"].map(|role| (role.to_owned(), 1_000)).into()));
     let (both, _) = cluster.subscribe(info(&["a", "b"]), &[]);
     cluster.agent("n0", 4);
     let (_, effects) = cluster.agent("n1", 4);

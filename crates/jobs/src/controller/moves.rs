@@ -47,7 +47,15 @@ pub(super) fn follow(job: &mut Job, cx: &mut Context<'_>) {
     for task in tasks.into_iter().filter(|task| task.revocable) {
         let launch = &job.launches[&task.handle];
         let Some(&position) = launch.positions.first() else { continue };
-        let unsaved = || unsaved_before(job, (task.handle, launch), cx.now.unix_ms);
+        let now_ms = cx.now.unix_ms;
+        let unsaved = || unsaved_before(job, (task.handle, launch), now_ms);
+        if launch.progress.is_none() && launch.since.is_none() {
+            // The core has counted from this leader's start, and chooses victims by their unsaved work.
+            let ran =
+                Duration::from_millis(launch.started_ms.map_or(0, |ms| now_ms.saturating_sub(ms)));
+            let command = Command::RestoreProgress { task: task.handle, ran, unsaved: unsaved() };
+            cx.command(command);
+        }
         let mut progress = launch.progress.unwrap_or_else(|| Progress::new(now, unsaved()));
         progress.observe(now, speed(state, task), &task.usage, task.request.amounts);
         let is_due = progress.should_move(job.spec().task(position)) && now >= progress.next_search;

@@ -47,7 +47,9 @@ pub(super) fn framework_in(
     let all = constraints.into_iter().flat_map(|constraints| &constraints.role_constraints);
     let constraints = all.map(|(role, of)| Ok((role.clone(), constraints_in(of)?)));
     Ok(FrameworkInfo {
-        queue: None,
+        person: String::new(),
+        queue_priority: None,
+        terms: Default::default(),
         name: shortened(&info.name),
         given_id: given_id(info)?,
         user: plain("framework_info.user", &info.user)?,

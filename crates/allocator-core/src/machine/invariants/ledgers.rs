@@ -17,6 +17,7 @@ use crate::{
         roles::RoleSlot,
         seat::SeatSlot,
         shared_gpus::SharedGpus,
+        slot::AccountSlot,
         tasks::{Task, TaskState},
     },
     policy::overcommit::rescind_threshold,
@@ -36,6 +37,8 @@ pub(super) struct Sums {
     pub(super) shared_gpus: BTreeMap<AgentId, SharedGpus>,
     pub(super) gpu_work: Amounts,
     pub(super) seats: BTreeMap<SeatSlot, Amounts>,
+    /// What each holds, and the lent part of that.
+    pub(super) accounts: BTreeMap<AccountSlot, [Amounts; 2]>,
     pub(super) roles: BTreeMap<RoleSlot, RoleSums>,
 }
 
@@ -101,16 +104,26 @@ impl Machine {
         if let Some(seat) = self.seat_of(task) {
             add(&mut sums.seats, seat, amounts);
         }
-        self.add_to_roles(sums, task.role, amounts, task.revocable);
+        self.add_to_roles(sums, (task.role, task.account), amounts, task.revocable);
         self.add_reserved(sums, &task.reserved, |role| &mut role.drawn);
     }
 
-    fn add_to_roles(&self, sums: &mut Sums, role: RoleSlot, amounts: Amounts, revocable: bool) {
+    fn add_to_roles(
+        &self,
+        sums: &mut Sums,
+        (role, account): (RoleSlot, AccountSlot),
+        amounts: Amounts,
+        revocable: bool,
+    ) {
+        let [held, lent] = sums.accounts.entry(account).or_default();
+        *held = held.plus(amounts);
+        *lent = if revocable { lent.plus(amounts) } else { *lent };
+        let share = sums.roles.entry(self.state.roles.share_of(role)).or_default();
+        share.own = share.own.plus(amounts);
         for (slot, _) in self.state.roles.upwards(role) {
             let of = sums.roles.entry(slot).or_default();
             of.held = of.held.plus(amounts);
             of.promised = if revocable { of.promised } else { of.promised.plus(amounts) };
-            of.own = if slot == role { of.own.plus(amounts) } else { of.own };
         }
     }
 
@@ -169,14 +182,14 @@ impl Machine {
         if barrier.is_some() || !seat.is_enough(made.resources.amounts) {
             return Err("its framework is not to be offered that agent, or so little");
         }
-        self.add_offer(sums, offer, seat.role)
+        self.add_offer(sums, offer, (seat.role, seat.account))
     }
 
     fn add_offer(
         &self,
         sums: &mut Sums,
         offer: &Offer,
-        role: RoleSlot,
+        holder: (RoleSlot, AccountSlot),
     ) -> Result<(), &'static str> {
         let (made, amounts) = (&offer.made, offer.made.resources.amounts);
         if let Some(gpu) = offer.shared_gpu {
@@ -191,7 +204,7 @@ impl Machine {
             add_parts(&mut sums.kept_offered, made.agent, &made.reserved);
         }
         add(&mut sums.seats, offer.seat, amounts);
-        self.add_to_roles(sums, role, amounts, offer.revocable);
+        self.add_to_roles(sums, holder, amounts, offer.revocable);
         self.add_reserved(sums, &made.reserved, |role| &mut role.drawn);
         Ok(())
     }

@@ -32,8 +32,8 @@ pub enum AgentOrder {
     Kill {
         /// The task.
         task: TaskHandle,
-        /// From SIGTERM to SIGKILL; none: as the task says. With [`Reason::AgentDraining`] this is
-        /// the longest that it may be.
+        /// From SIGTERM to SIGKILL; none: as the task says. With [`Reason::AgentDraining`], and with
+        /// [`Reason::Preempted`] unless it is zero, this is the longest that it may be.
         grace: Option<Duration>,
         /// Why.
         reason: Reason,

@@ -10,6 +10,7 @@ use crate::{
         capability::Capabilities,
         framework_info::FrameworkInfo,
         lending::{LendingMode, LendingScope},
+        limits::{Limit, LimitScope},
         maintenance::{MachineId, Maintenance, Unavailability, Window},
         quota::{Quota, limit, limit_units},
     },
@@ -17,7 +18,7 @@ use crate::{
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use std::{str::FromStr, time::Duration};
 
-/// Constraints, minimums, the queue and capabilities are not stored: a framework repeats them when it
+/// Constraints, minimums, the person, priority, terms and capabilities are not stored: a framework repeats them when it
 /// subscribes, and gets no offers before.
 #[derive(PartialEq, Serialize, Deserialize)]
 pub(super) struct StoredFramework {
@@ -163,6 +164,34 @@ impl TryFrom<StoredQuota> for Quota {
 }
 
 #[derive(Serialize, Deserialize)]
+struct StoredLimit {
+    /// A kind without a limit is absent.
+    resources: Units,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    max_time_ms: Option<u64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    max_jobs: Option<usize>,
+}
+
+fn write_limit(Limit { resources, max_time, max_jobs }: Limit) -> Option<Vec<u8>> {
+    let resources = Units(limit_units(resources));
+    json(&StoredLimit { resources, max_time_ms: max_time.map(millis), max_jobs })
+}
+
+fn read_limit(name: &str, value: &[u8]) -> Result<Record, String> {
+    let scope = match name.split_once('/') {
+        None if name == "each_user" => LimitScope::EachUser,
+        Some(("role", role)) => LimitScope::Role(role.to_owned()),
+        Some(("user", user)) => LimitScope::User(user.to_owned()),
+        _ => return Err(format!("there is no limit for {name:?}")),
+    };
+    let StoredLimit { resources: Units(units), max_time_ms, max_jobs } = of(value)?;
+    let resources = limit(units).map_err(|error| error.to_string())?;
+    let max_time = max_time_ms.map(Duration::from_millis);
+    Ok(Record::Limit(scope, Some(Limit { resources, max_time, max_jobs })))
+}
+
+#[derive(Serialize, Deserialize)]
 #[serde(tag = "standing", rename_all = "snake_case")]
 enum StoredStanding {
     Active,
@@ -294,6 +323,7 @@ pub(super) fn write(record: &Record) -> Option<Vec<u8>> {
             gpu_shares: *gpu_shares,
         }),
         Record::Quota(_, quota) => json(&StoredQuota::from(*quota)),
+        Record::Limit(_, limit) => limit.and_then(write_limit),
         Record::Reservations(_, parts) if !parts.is_empty() => json(parts),
         Record::Removing(_, volumes) if !volumes.is_empty() => json(volumes),
         Record::Standing(_, standing) if !standing.is_active() => {
@@ -384,6 +414,7 @@ pub(super) fn read(key: &str, value: &[u8]) -> Result<Option<Record>, String> {
             Record::Role { name: name.to_owned(), weight_milli, opportunistic, gpu_shares }
         }
         "quota" => Record::Quota(name.to_owned(), of::<StoredQuota>(value)?.try_into()?),
+        "limit" => read_limit(name, value)?,
         _ => return read_job(kind, key, value),
     }))
 }
@@ -454,6 +485,13 @@ mod tests {
         comes_back(Record::Maintenance(0, maintenance.clone()));
         comes_back(Record::Maintenance(7, maintenance));
         comes_back(Record::Removed([7, 9].into()));
+        let resources = Amounts::of(4_000, u64::MAX).with_gpus(u64::MAX);
+        let limit = Limit { resources, max_time: Some(Duration::from_secs(9)), max_jobs: Some(3) };
+        for scope in
+            [LimitScope::Role("a/b".into()), LimitScope::User("ann".into()), LimitScope::EachUser]
+        {
+            comes_back(Record::Limit(scope, Some(limit)));
+        }
         comes_back(Record::Closing(Closing::Closed, "print".to_owned()));
         let holder = Holder::Node { hostname: "n".to_owned(), agent: Some(id) };
         let credential = Credential {

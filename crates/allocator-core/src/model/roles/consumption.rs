@@ -31,7 +31,7 @@ impl Role {
     /// reservations.
     #[must_use]
     pub fn consumed(&self) -> Amounts {
-        self.promised.plus(self.reserved_and_idle())
+        self.promised.plus(self.reserved_and_idle()).plus(self.adopted)
     }
 
     pub(crate) fn reserved_and_idle(&self) -> Amounts {
@@ -84,8 +84,6 @@ impl Roles {
         reserved: &Parts,
         revocable: bool,
     ) {
-        let own = &mut self.get_mut(slot).own;
-        *own = own.plus(amounts);
         self.change(slot, |role| {
             role.held = role.held.plus(amounts);
             role.promised = if revocable { role.promised } else { role.promised.plus(amounts) };
@@ -93,6 +91,32 @@ impl Roles {
         for (slot, part) in self.kept_for(reserved) {
             self.change(slot, |role| role.drawn = role.drawn.plus(part));
         }
+        if !revocable && self.is_adopted(slot) {
+            let unreserved = amounts.minus(reserved.sum().amounts);
+            self.change(RoleSlot::DEFAULT, |role| role.adopted = role.adopted.plus(unreserved));
+        }
+    }
+
+    /// Whether a role counts for a quota of `*`, although it is another one.
+    fn is_adopted(&self, slot: RoleSlot) -> bool {
+        self.with_quota > 0
+            && slot != RoleSlot::DEFAULT
+            && self.get(RoleSlot::DEFAULT).quota != Quota::default()
+            && self.share_of(slot) == RoleSlot::DEFAULT
+    }
+
+    pub(crate) fn adopted_anew(&self) -> Amounts {
+        if self.get(RoleSlot::DEFAULT).quota == Quota::default() {
+            return Amounts::ZERO;
+        }
+        let adopted =
+            self.iter().filter(|(slot, role)| role.parent.is_none() && self.is_adopted(*slot));
+        adopted.fold(Amounts::ZERO, |sum, (_, role)| sum.plus(role.promised.minus(role.drawn)))
+    }
+
+    pub(super) fn recount_adopted(&mut self) {
+        let adopted = self.adopted_anew();
+        self.change(RoleSlot::DEFAULT, |role| role.adopted = adopted);
     }
 
     /// Takes from it; says what may be offered again because of that.
@@ -103,16 +127,20 @@ impl Roles {
         reserved: &Parts,
         revocable: bool,
     ) -> LetGo {
-        let own = &mut self.get_mut(slot).own;
-        *own = own.minus(amounts);
         // Idle reservations first: they count before and after.
         for (slot, part) in self.kept_for(reserved) {
             self.change(slot, |role| role.drawn = role.drawn.minus(part));
         }
-        self.change(slot, |role| {
+        let mut let_go = self.change(slot, |role| {
             role.held = role.held.minus(amounts);
             role.promised = if revocable { role.promised } else { role.promised.minus(amounts) };
-        })
+        });
+        if !revocable && self.is_adopted(slot) {
+            let unreserved = amounts.minus(reserved.sum().amounts);
+            let_go |= self
+                .change(RoleSlot::DEFAULT, |role| role.adopted = role.adopted.minus(unreserved));
+        }
+        let_go
     }
 
     /// Counts what an agent keeps for roles from now on.

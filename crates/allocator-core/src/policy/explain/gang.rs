@@ -9,7 +9,6 @@ use crate::{
         seat::SeatSlot,
         wants::{Wanted, Wants},
     },
-    policy::gang_hosts::times_in,
 };
 
 impl State {
@@ -40,12 +39,15 @@ impl State {
         if why.impossible {
             return Some(why);
         }
-        let (size, least) = (wants.waiting().len(), wants.gang.as_ref()?.terms.at_least);
+        let (size, least) = (wants.waiting().len(), wants.gang.as_ref()?.at_least);
         let gang = match least < size {
             true => format!("a gang of {size}, at least {least}"),
             false => format!("a gang of {size}"),
         };
-        let could_start = takes(&false) && self.hosts_for_gang(slot, 1).is_some()
+        if self.exceeds_limit(&mut why, seat, name, wants.least().times(least)) {
+            return Some(why);
+        }
+        let could_start = takes(&false) && self.could_hold_gang(slot)
             || takes(&true) && self.could_lend_to_gang(wants);
         if !could_start {
             why.impossible = true;
@@ -60,24 +62,18 @@ impl State {
         }
         for (id, _, reason) in why.agents.iter_mut().filter(|(.., why)| why == BEING_OFFERED) {
             let free = agents.slot(*id).map(|at| agents.columns(!takes(&false)).free(at));
-            let count = times_in(missing.request.amounts, free.unwrap_or_default());
+            let count = missing.request.amounts.times_in(free.unwrap_or_default());
             *reason = format!("it has capacity for {count} of them");
         }
         why.summary = match shortage.by {
             Some((by, room)) => {
-                format!("{name} waits with {gang}: {}", self.why_held_back(by, room))
+                format!("{name} waits with {gang}: {}", self.why_held_back(seat, by, room))
             }
             None => format!(
                 "{name} waits with {gang}: {} would fit now, {} does not",
                 shortage.placed, shortage.missing
             ),
         };
-        if let Some(gathering) = self.gathering.as_ref().filter(|of| of.seat == slot) {
-            why.hints.push(format!(
-                "nothing is needed: what becomes free on {} nodes is kept for it",
-                gathering.agents.len()
-            ));
-        }
         Some(why)
     }
 
@@ -87,15 +83,14 @@ impl State {
         if !self.lost.is_empty() || self.agents.iter().any(|agent| agent.reported.is_none()) {
             return true;
         }
-        let needed = gang.terms.at_least.min(wants.len());
+        let needed = gang.at_least.min(wants.len());
         let requests = || wants.waiting().map(|(_, want)| want.request.amounts);
         let least = |of: fn(Amounts) -> u64| requests().map(of).min().unwrap_or(0);
         let smallest =
             Amounts::of(least(Amounts::cpus_milli).max(1), least(Amounts::memory_milli_mib))
                 .with_gpus(least(Amounts::gpus_milli));
-        let places = |agent| {
-            times_in(smallest, self.max_lent(agent)).min(gang.terms.per_agent.unwrap_or(needed))
-        };
+        let places =
+            |agent| smallest.times_in(self.max_lent(agent)).min(gang.per_agent.unwrap_or(needed));
         self.agents.iter().map(places).sum::<usize>() >= needed
     }
 }

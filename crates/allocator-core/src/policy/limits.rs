@@ -1,0 +1,184 @@
+//! What the [limits](crate::model::limits) of a user and of their roles leave, and a person's part of shared bounds.
+
+use crate::{
+    amounts::resources::Amounts,
+    model::{
+        accounts::Account,
+        frameworks::MAX_FRAMEWORKS,
+        limits::{Limit, LimitScope},
+        quota::UNLIMITED,
+        reply::Refusal,
+        roles::{MAX_ROLES, Role},
+        seat::{MAX_SEATS, Seat},
+        slot::RoleSlot,
+        state::State,
+    },
+};
+use std::time::Duration;
+
+/// One person may have so many entries of a shared table for each that is left. So the first gets three quarters.
+const OWN_FOR_EACH_LEFT: usize = 3;
+/// Frameworks cannot add the last roles, which stay for operators.
+pub(crate) const OPERATORS_ROLES: usize = MAX_ROLES / 10;
+
+/// Whose limit applies to a seat.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Limited {
+    User,
+    Role(RoleSlot),
+}
+
+impl State {
+    /// The limits on a person in a role that has a share.
+    fn limits_on(&self, person: &str, role: RoleSlot) -> impl Iterator<Item = (Limited, Limit)> {
+        let of_role = |(slot, role): (RoleSlot, &Role)| {
+            Some((Limited::Role(slot), self.limits.of_role(&role.name)?))
+        };
+        let own = self.limits.of_user(person).map(|limit| (Limited::User, limit));
+        own.into_iter().chain(self.roles.upwards(role).filter_map(of_role))
+    }
+
+    pub(crate) fn scope_of(&self, limited: Limited, person: &str) -> LimitScope {
+        match limited {
+            Limited::User => LimitScope::User(person.to_owned()),
+            Limited::Role(slot) => LimitScope::Role(self.roles.get(slot).name.to_string()),
+        }
+    }
+
+    fn held_under(&self, limited: Limited, person: &str) -> Amounts {
+        match limited {
+            Limited::Role(slot) => self.roles.held_in_share(slot),
+            Limited::User => {
+                self.accounts.of_person(person).fold(Amounts::ZERO, |sum, it| sum.plus(it.1.held))
+            }
+        }
+    }
+
+    fn jobs_under(&self, limited: Limited, person: &str) -> usize {
+        let Limited::Role(top) = limited else {
+            return self.accounts.of_person(person).map(|(_, account)| account.seats).sum();
+        };
+        let is_under = |account: &Account| self.roles.upwards(account.role).any(|up| up.0 == top);
+        self.accounts.active().filter(|it| is_under(it.1)).map(|it| it.1.seats).sum()
+    }
+
+    /// How much of `free` the limits let an account take, and whose limit keeps it from more.
+    pub(crate) fn within_limits(
+        &self,
+        account: &Account,
+        free: Amounts,
+    ) -> (Amounts, Option<Limited>) {
+        let mut room = free;
+        let mut by = None;
+        for (limited, limit) in self.limits_on(&account.person, account.role) {
+            let mut left = limit.resources.minus(self.held_under(limited, &account.person));
+            if self.roles.await_tasks && limit.resources != UNLIMITED {
+                left = Amounts::ZERO;
+            }
+            if !room.fits_in(left) {
+                room = room.min(left);
+                by = Some(limited);
+            }
+        }
+        (room, by)
+    }
+
+    /// Whether a limit on resources applies to an account.
+    pub(crate) fn is_limited(&self, account: &Account) -> bool {
+        self.limits_on(&account.person, account.role).any(|(_, it)| it.resources != UNLIMITED)
+    }
+
+    /// A limit that `request` exceeds even if nothing else runs.
+    pub(crate) fn limit_below(
+        &self,
+        seat: &Seat,
+        request: Amounts,
+    ) -> Option<(LimitScope, Amounts)> {
+        let account = self.accounts.get(seat.account);
+        let mut limits = self.limits_on(&account.person, account.role);
+        let (limited, limit) = limits.find(|(_, limit)| !request.fits_in(limit.resources))?;
+        Some((self.scope_of(limited, &account.person), limit.resources))
+    }
+
+    /// What counts for a limit now: resources, and live jobs and frameworks. Of [`LimitScope::EachUser`], the most that
+    /// one user has.
+    #[must_use]
+    pub fn limit_usage(&self, scope: &LimitScope) -> (Amounts, usize) {
+        let usage = |of, person| (self.held_under(of, person), self.jobs_under(of, person));
+        match scope {
+            LimitScope::User(name) => usage(Limited::User, name),
+            LimitScope::Role(name) => {
+                self.roles.find(name).map(|slot| usage(Limited::Role(slot), "")).unwrap_or_default()
+            }
+            LimitScope::EachUser => {
+                let all = self.accounts.active().map(|(_, it)| usage(Limited::User, &it.person));
+                all.fold((Amounts::ZERO, 0), |most, one| (most.0.max(one.0), most.1.max(one.1)))
+            }
+        }
+    }
+
+    /// For how long a person's task may run in a role, and by whose limit.
+    #[must_use]
+    pub fn max_time(&self, person: &str, role: &str) -> Option<(Duration, LimitScope)> {
+        self.max_time_in(person, self.roles.share_of_name(role))
+    }
+
+    pub(crate) fn max_time_in(
+        &self,
+        person: &str,
+        role: RoleSlot,
+    ) -> Option<(Duration, LimitScope)> {
+        if !self.limits.has_max_time() {
+            return None;
+        }
+        let times = self.limits_on(person, role).filter_map(|(of, it)| Some((it.max_time?, of)));
+        let (time, limited) = times.min_by_key(|(time, _)| *time)?;
+        let scope = self.scope_of(limited, person);
+        let is_own = self.limits.get(&scope).is_some_and(|own| own.max_time.is_some());
+        Some((time, if is_own { scope } else { LimitScope::EachUser }))
+    }
+
+    /// The longest that a task of a seat runs, by its own limit or an operator's.
+    pub(crate) fn time_limit(&self, seat: &Seat) -> Option<Duration> {
+        let account = self.accounts.get(seat.account);
+        let most = self.max_time_in(&account.person, account.role).map(|(time, _)| time);
+        seat.terms.time_limit.into_iter().chain(most).min()
+    }
+
+    /// Refuses a person's seats in these further roles if they exceed a limit, or the person's part of a shared bound.
+    pub(crate) fn check_new_seats(&self, person: &str, roles: &[&String]) -> Result<(), Refusal> {
+        let share_of = |name: &str| self.roles.share_of_name(name);
+        for name in roles.iter().filter(|_| !self.limits.is_empty()) {
+            for (limited, limit) in self.limits_on(person, share_of(name)) {
+                let Some(most) = limit.max_jobs else { continue };
+                let is_under = |name: &&&String| match limited {
+                    Limited::User => true,
+                    Limited::Role(top) => self.roles.upwards(share_of(name)).any(|up| up.0 == top),
+                };
+                let live = self.jobs_under(limited, person);
+                if live + roles.iter().filter(is_under).count() > most {
+                    let scope = self.scope_of(limited, person);
+                    return Err(Refusal::TooManyJobs { scope, live, limit: Some(most) });
+                }
+            }
+        }
+        // Nobody can be told from anybody else.
+        if person.is_empty() || roles.is_empty() {
+            return Ok(());
+        }
+        let live = self.jobs_under(Limited::User, person);
+        let frameworks_left = MAX_FRAMEWORKS.saturating_sub(self.frameworks.len());
+        let left = frameworks_left.min(MAX_SEATS.saturating_sub(self.seats.len()));
+        if live > 0 && live + roles.len() > OWN_FOR_EACH_LEFT * left {
+            let scope = LimitScope::User(person.to_owned());
+            return Err(Refusal::TooManyJobs { scope, live, limit: None });
+        }
+        let is_new = |name: &&&String| **name != "*" && self.roles.find(name).is_none();
+        let new: usize = roles.iter().filter(is_new).map(|name| name.split('/').count()).sum();
+        let bound = MAX_ROLES - OPERATORS_ROLES;
+        if new > 0 && self.roles.len() + new > bound {
+            return Err(Refusal::Bound { what: "roles", bound, hint: "use one that exists" });
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,291 @@
+//! The queue as people see it: what each user holds, the order of what waits, and when that is likely to start.
+
+use crate::{
+    amounts::{ids::FrameworkId, resources::Amounts, scale::Scale, time::Time},
+    model::{
+        seat::{Seat, SeatSlot},
+        slot::AccountSlot,
+        state::State,
+    },
+    policy::{
+        fair_shares::FairShares,
+        schedule::{
+            self, MIN_WAIT,
+            demand::Demand,
+            nodes::{End, Node, Occupant},
+            planner::{Planner, planned},
+            wait::{self, Guesses, Wait},
+        },
+    },
+};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
+
+/// Only so many of the first waiting frameworks get an estimate.
+const MAX_ESTIMATED: usize = 200;
+/// An estimate looks at no fewer agents than this, and at the others only if they have reservations.
+const ESTIMATED_AGENTS: usize = 256;
+
+/// One user in one role that has a share.
+#[derive(Clone, Debug, PartialEq)]
+pub struct UserShare {
+    pub user: Arc<str>,
+    pub role: Arc<str>,
+    /// In tasks and offers.
+    pub held: Amounts,
+    /// The lent part of that.
+    pub lent: Amounts,
+    /// The largest part of any resource that the user holds, from 0 to 1. It is of all that can be lent if the user holds or
+    /// waits for lent resources, and otherwise of all guaranteed ones.
+    pub share: f64,
+    /// The part of the same whole that is the user's when all want more.
+    pub fair_share: f64,
+    /// Live jobs and frameworks.
+    pub frameworks: usize,
+}
+
+/// What is being done for a framework that waits.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Plan {
+    #[default]
+    Waits,
+    /// What becomes free on some nodes is kept for it.
+    Reserved,
+    /// Tasks are being stopped for it.
+    Preempts,
+}
+
+/// The tasks of one user that have to exit first.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Blocker {
+    pub user: Arc<str>,
+    pub tasks: usize,
+    pub held: Amounts,
+}
+
+/// When and where the next task of a framework is likely to start.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Outlook {
+    /// If running tasks use their whole time limits, and no other job arrives. `None`: some have no limit.
+    pub start_in: Option<Duration>,
+    pub plan: Plan,
+    pub nodes: Vec<String>,
+    /// The user who holds most comes first.
+    pub in_the_way: Vec<Blocker>,
+}
+
+impl State {
+    fn waiting_seats(&self) -> impl Iterator<Item = (SeatSlot, &Seat)> {
+        let seats = self.seats.slots().filter_map(|slot| Some((slot, self.seats.at(slot)?)));
+        seats.filter(|(_, seat)| {
+            seat.has_demand() && (self.takes(seat, false) || self.takes(seat, true))
+        })
+    }
+
+    /// Those of guaranteed resources, and of lent ones.
+    fn fair_shares(&self) -> [FairShares; 2] {
+        [false, true].map(|revocable| {
+            let waiting = self.waiting_seats().filter(|(_, seat)| self.takes(seat, revocable));
+            FairShares::of(self, revocable, waiting.map(|(_, seat)| seat.account))
+        })
+    }
+
+    /// All who hold something or have a live job, by role and name.
+    #[must_use]
+    pub fn user_shares(&self) -> Vec<UserShare> {
+        let [guaranteed, lent] = self.fair_shares();
+        let lends = self.agents.iter().any(|agent| !agent.lendable.is_zero());
+        let users = self.accounts.active().map(|(slot, account)| {
+            let borrows = !account.lent.is_zero() || lends && lent.fair(slot) > 0.0;
+            let shares = if borrows { &lent } else { &guaranteed };
+            UserShare {
+                user: Arc::clone(&account.person),
+                role: self.roles.name_of_share(account.role),
+                held: account.held,
+                lent: account.lent,
+                share: shares.share(shares.of_kind(slot)),
+                fair_share: shares.fair(slot),
+                frameworks: account.seats,
+            }
+        });
+        let mut users: Vec<_> = users.collect();
+        users.sort_by(|one, other| (&one.role, &one.user).cmp(&(&other.role, &other.user)));
+        users
+    }
+
+    /// The frameworks that wait for tasks which they have named, in the order in which they are served if no task exits.
+    /// A job that does not fit may be passed by later ones.
+    #[must_use]
+    pub fn queue(&self) -> Vec<FrameworkId> {
+        let mut listed = BTreeSet::new();
+        let frameworks = self.seats_in_order().into_iter().filter_map(|it| self.seats.at(it));
+        frameworks.map(|seat| seat.framework).filter(|id| listed.insert(*id)).collect()
+    }
+
+    fn seats_in_order(&self) -> Vec<SeatSlot> {
+        let mut seats: Vec<_> =
+            self.waiting_seats().filter(|(_, seat)| seat.wanted.is_some()).collect();
+        seats.sort_by_key(|(_, seat)| (seat.queue_priority.map(Reverse), seat.framework));
+        let shares = self.fair_shares();
+        let scale = Scale::of(self.agents.total());
+        let mut held = BTreeMap::<AccountSlot, Amounts>::new();
+        let places = seats.into_iter().enumerate().map(|(in_account, (slot, seat))| {
+            let account = self.accounts.get(seat.account);
+            let held = held.entry(seat.account).or_insert(account.held);
+            let fair = shares[usize::from(self.takes(seat, true))].fair(seat.account);
+            let has_reservation = self.backfill.of_seat(slot).next().is_some();
+            // The bits of numbers that are not negative are in their order.
+            let place = (
+                !has_reservation,
+                (scale.part(*held) / fair).to_bits(),
+                account.past_use.to_bits(),
+            );
+            if let Some(wants) = &seat.wanted {
+                *held = held.plus(wants.least().times(wants.waiting().len()));
+            }
+            (place, in_account, slot)
+        });
+        let mut places: Vec<_> = places.collect();
+        places.sort_unstable();
+        places.into_iter().map(|(.., slot)| slot).collect()
+    }
+
+    /// One for each framework. `None`: it does not wait, a limit holds it back, or no node could run it now.
+    #[must_use]
+    pub fn outlooks(&self, now: Time, frameworks: &[FrameworkId]) -> Vec<Option<Outlook>> {
+        let mut shares = self.fair_shares().into_iter();
+        let mut forecasts = [false, true].map(|revocable| {
+            let nodes = schedule::nodes_from(self, revocable, &mut 0, ESTIMATED_AGENTS);
+            let planner = Planner::new(self, nodes.clone(), shares.next()?, revocable);
+            Some(Forecast { planner, not_before: vec![Some(Time::ZERO); nodes.len()], nodes })
+        });
+        let mut found: BTreeMap<_, _> = frameworks.iter().map(|id| (*id, None)).collect();
+        let mut left = found.len();
+        let mut has_array = BTreeSet::new();
+        for (position, slot) in self.seats_in_order().into_iter().enumerate() {
+            let Some(seat) = self.seats.at(slot).filter(|_| left > 0) else { break };
+            let asked = found.get_mut(&seat.framework).filter(|it| it.is_none());
+            if asked.is_none() && position >= MAX_ESTIMATED {
+                continue;
+            }
+            // Nobody here knows how many more tasks an array has.
+            let is_known = position < MAX_ESTIMATED && !has_array.contains(&seat.account);
+            let outlooks = [false, true].into_iter().zip(&mut forecasts).filter_map(
+                |(revocable, forecast)| {
+                    let demand = Demand::of(self, slot, revocable)?;
+                    if demand.repeats > 1 {
+                        has_array.insert(seat.account);
+                    }
+                    forecast.as_mut()?.next(now, &demand, is_known)
+                },
+            );
+            let best = outlooks
+                .min_by_key(|it| (it.plan == Plan::Waits, it.start_in.unwrap_or(Duration::MAX)));
+            if let Some(asked) = asked {
+                *asked = best;
+                left -= 1;
+            }
+        }
+        frameworks.iter().map(|id| found.get(id).cloned().flatten()).collect()
+    }
+}
+
+/// The nodes of one kind of resource, as the queue fills them one job after the other.
+struct Forecast<'a> {
+    planner: Planner<'a>,
+    nodes: Vec<Node>,
+    /// By node: when the last of those jobs starts there. `None`: that is not known.
+    not_before: Vec<Option<Time>>,
+}
+
+impl Forecast<'_> {
+    fn next(&mut self, now: Time, demand: &Demand<'_>, is_known: bool) -> Option<Outlook> {
+        let state = self.planner.state;
+        let reserved: BTreeMap<_, _> = state
+            .backfill
+            .of_seat(demand.slot)
+            .filter(|it| it.1.revocable == demand.revocable)
+            .collect();
+        if reserved.values().any(|it| it.is_imminent) {
+            let nodes = self.nodes.iter().filter(|node| reserved.contains_key(&node.agent));
+            let killed = nodes.flat_map(|node| &node.occupants).filter(|it| it.end == End::Now);
+            return Some(Outlook {
+                start_in: Some(Duration::ZERO),
+                plan: Plan::Preempts,
+                nodes: hostnames(state, reserved.keys().copied()),
+                in_the_way: blockers(state, killed),
+            });
+        }
+        let may = |at: usize| reserved.is_empty() || reserved.contains_key(&self.nodes[at].agent);
+        let wait = wait::earliest(state, &self.nodes, demand, Guesses::All, may)?;
+        let awaited = wait.slots.iter().flat_map(|it| &self.nodes[it.node].occupants[..it.awaited]);
+        let mut outlook = Outlook {
+            start_in: None,
+            plan: if reserved.is_empty() { Plan::Waits } else { Plan::Reserved },
+            nodes: hostnames(state, wait.slots.iter().map(|it| self.nodes[it.node].agent)),
+            in_the_way: blockers(state, awaited),
+        };
+        if is_known && let Some(left) = self.until_preemption(now, demand) {
+            outlook.start_in = Some(left);
+        } else if is_known {
+            outlook.start_in = self.start(demand, &wait).map(|start| start.since(now));
+        }
+        Some(outlook)
+    }
+
+    /// For how much longer a demand has to wait before tasks are preempted for it, if they will be.
+    fn until_preemption(&mut self, now: Time, demand: &Demand<'_>) -> Option<Duration> {
+        let left = (demand.seat.waiting_since? + MIN_WAIT).since(now);
+        let may =
+            demand.revocable && self.planner.state.settings.fair_preemption && !left.is_zero();
+        let claim = self
+            .planner
+            .fair_claim(demand)
+            .filter(|_| may && self.planner.effort < schedule::MAX_EFFORT)?;
+        self.planner.preempt(demand, claim, f64::INFINITY).then_some(left)
+    }
+
+    /// Puts a demand in the place of the tasks that it waits for. Returns its start, if that is known.
+    fn start(&mut self, demand: &Demand<'_>, wait: &Wait) -> Option<Time> {
+        let earlier = wait
+            .slots
+            .iter()
+            .try_fold(wait.start, |most, it| Some(most.max(self.not_before[it.node]?)));
+        let start = earlier.filter(|_| wait.is_certain);
+        let limit = demand.end.map(|end| end.since(self.planner.state.now));
+        let end = match (start, limit) {
+            (Some(start), Some(limit)) => End::By(start + limit),
+            _ => End::Guessed(wait.start + limit.unwrap_or(schedule::OVERDUE)),
+        };
+        for slot in &wait.slots {
+            let node = &mut self.nodes[slot.node];
+            let gone = node.occupants.drain(..slot.awaited).filter(|it| it.end != End::Now);
+            node.held = gone.fold(node.held, |held, it| held.minus(it.amounts));
+            node.add(planned(demand, slot.tasks, wait.start, end));
+            self.not_before[slot.node] = start;
+        }
+        start
+    }
+}
+
+fn hostnames(state: &State, agents: impl Iterator<Item = usize>) -> Vec<String> {
+    agents.filter_map(|slot| Some(state.agents.at(slot)?.node.hostname.clone())).collect()
+}
+
+fn blockers<'a>(state: &State, occupants: impl Iterator<Item = &'a Occupant>) -> Vec<Blocker> {
+    let mut by_user = BTreeMap::new();
+    for occupant in occupants {
+        let user = &state.accounts.get(occupant.account).person;
+        let none = || Blocker { user: Arc::clone(user), tasks: 0, held: Amounts::ZERO };
+        let blocker = by_user.entry(user).or_insert_with(none);
+        blocker.tasks += 1;
+        blocker.held = blocker.held.plus(occupant.amounts);
+    }
+    let mut all: Vec<_> = by_user.into_values().collect();
+    all.sort_by_key(|it| Reverse(it.held));
+    all
+}
