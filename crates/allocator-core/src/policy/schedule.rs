@@ -30,7 +30,7 @@ use nodes::Node;
 use planner::Planner;
 use std::{collections::BTreeMap, time::Duration};
 use victims::Claim;
-use wait::Guesses;
+use wait::{Guesses, Wait};
 
 /// Nothing is preempted or reserved for a request before it has waited so long: short tasks make room by themselves.
 pub const MIN_WAIT: Duration = Duration::from_secs(20);
@@ -220,20 +220,31 @@ fn reserve(planner: &mut Planner<'_>, order: &Order, accounts: &[AccountSlot], r
         {
             continue;
         }
-        let is_overdue = waited >= OVERDUE && !has_overdue;
-        let certain = is_overdue.then(|| planner.earliest(&demand, Guesses::None)).flatten();
-        has_overdue |= certain.is_some();
-        let young_since = state.now.earlier_by(YOUNG);
-        let guesses = Guesses::StartedSince(
-            demand.seat.waiting_since.unwrap_or(young_since).min(young_since),
-        );
-        let cheap =
-            planner.earliest(&demand, guesses).filter(|it| it.is_worth_it(state.now, waited));
-        if let Some(wait) = certain.into_iter().chain(cheap).min_by_key(|it| it.start) {
+        let certain = planner.earliest(&demand, Guesses::None, false);
+        let is_overdue = certain.is_some() && waited >= OVERDUE && !has_overdue;
+        has_overdue |= is_overdue;
+        let certain = certain.filter(|it| is_overdue || it.is_worth_it(state.now, waited));
+        let guessed = guessed_start(planner, &demand, waited, had_one);
+        if let Some(wait) = certain.into_iter().chain(guessed).min_by_key(|it| it.start) {
             planner.reserve(&demand, &wait);
             reserved += 1;
         }
     }
+}
+
+/// A start that counts on tasks without time limits, if a reservation for it is worth its cost.
+fn guessed_start(
+    planner: &mut Planner<'_>,
+    demand: &Demand<'_>,
+    waited: Duration,
+    had_one: bool,
+) -> Option<Wait> {
+    let now = planner.state.now;
+    let guesses = Guesses::StartedSince(demand.seat.waiting_since?.min(now.earlier_by(YOUNG)));
+    let mut on =
+        |stays| planner.earliest(demand, guesses, stays).filter(|it| it.is_worth_it(now, waited));
+    // The tasks that have just started elsewhere always seem to be the next to exit.
+    had_one.then(|| on(true)).flatten().or_else(|| on(false))
 }
 
 /// Preempts what has overtaken a starved demand, if that loses little enough.

@@ -199,8 +199,13 @@ impl<'a> Planner<'a> {
         self.imminent.entry((node, demand.slot)).or_insert(none).tasks += 1;
     }
 
-    /// The earliest start of a demand on the nodes that no other one waits for.
-    pub(crate) fn earliest(&mut self, demand: &Demand<'_>, guesses: Guesses) -> Option<Wait> {
+    /// The earliest start of a demand on the nodes that no other one waits for. `stays`: only on those that it has.
+    pub(crate) fn earliest(
+        &mut self,
+        demand: &Demand<'_>,
+        guesses: Guesses,
+        stays: bool,
+    ) -> Option<Wait> {
         self.effort += self.nodes.len() * 4;
         // Where a demand has not started although that holds, it lacks something else, such as a port.
         let is_free = |node: &Node, tasks: usize| {
@@ -209,7 +214,13 @@ impl<'a> Planner<'a> {
                 && self.state.backfill.on(node.agent).iter().all(|it| it.seat == demand.slot)
         };
         let is_blocked = |node: &Node| demand.gang.is_none() && is_free(node, 1);
-        let may = |at: usize| !self.awaited.contains_key(&at) && !is_blocked(&self.nodes[at]);
+        let may_use =
+            |node: &Node| !stays || node.reserved.is_some_and(|it| it.seat == demand.slot);
+        let may = |at: usize| {
+            may_use(&self.nodes[at])
+                && !self.awaited.contains_key(&at)
+                && !is_blocked(&self.nodes[at])
+        };
         let wait = wait::earliest(self.state, &self.nodes, demand, guesses, may)?;
         let is_gang_blocked = wait.slots.iter().all(|it| is_free(&self.nodes[it.node], it.tasks));
         (!is_gang_blocked).then_some(wait)

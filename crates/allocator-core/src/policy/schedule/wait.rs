@@ -34,7 +34,6 @@ pub(crate) struct Wait {
     /// All the tasks in the way have time limits.
     pub(crate) is_certain: bool,
     pub(crate) slots: Vec<Slot>,
-    guesses: Guesses,
 }
 
 /// Which tasks without a time limit are expected to exit.
@@ -114,7 +113,6 @@ pub(crate) fn earliest(
         start: openings.iter().map(|it| it.time).max()?,
         is_certain: openings.iter().all(|it| it.is_certain),
         slots: slots.into_values().collect(),
-        guesses,
     })
 }
 
@@ -161,7 +159,7 @@ fn add_openings(
     }
 }
 
-/// What is left on a node beside a demand's tasks when they start.
+/// What is certain to be left on a node beside a demand's tasks when they start.
 pub(crate) fn spare(
     state: &State,
     node: &Node,
@@ -172,7 +170,7 @@ pub(crate) fn spare(
     let staying = node
         .occupants
         .iter()
-        .filter(|it| it.end.time() > wait.start || !wait.guesses.expects_exit(it));
+        .filter(|it| it.end.time() > wait.start || !Guesses::None.expects_exit(it));
     let held = staying.fold(demand.each.times(tasks), |sum, it| sum.plus(it.amounts));
     capacity_for(state, node, demand).minus(held)
 }
