@@ -5,6 +5,7 @@ pub(crate) mod events;
 pub mod frameworks;
 pub mod http;
 pub mod jobs;
+pub(crate) mod limits;
 pub(crate) mod members;
 pub(crate) mod mesos;
 pub mod metrics;

@@ -12,6 +12,7 @@ pub mod records;
 pub mod results_of;
 pub mod spec;
 pub mod submission;
+mod time_limit;
 pub(crate) mod usage;
 
 use crate::convert::{task::container_status, task_metadata};
@@ -397,12 +398,17 @@ impl Jobs {
     ///
     /// # Errors
     /// The engine or the core refuses it.
-    pub fn submit(&mut self, core: &mut Core<'_>, submission: Submission) -> Result<u64, Refusal> {
+    pub fn submit(
+        &mut self,
+        core: &mut Core<'_>,
+        mut submission: Submission,
+    ) -> Result<u64, Refusal> {
         if let Some(job) =
             self.engine.repeated(&submission.summary).filter(|_| submission.framework.is_none())
         {
             return Ok(job.number());
         }
+        time_limit::apply(core.machine.state(), &submission.summary, &mut submission.spec.tasks)?;
         let (moment, session) = (core.moment(), self.engine.session());
         Ok(self.engine.submit(moment, submission, core.subscriber(session, None))?)
     }
@@ -418,6 +424,14 @@ impl Jobs {
         if let Some(job) = repeated.filter(|_| submission.framework.is_none()) {
             submission.framework = job.framework;
             submission.spec.tasks.clear();
+        }
+        time_limit::apply(core.machine.state(), &submission.summary, &mut submission.spec.tasks)?;
+        let known = submission.framework.and_then(|id| self.engine.of_framework(id));
+        if is_retry
+            && !submission.options.again.is_empty()
+            && let Some(number) = known.map(Job::number)
+        {
+            self.apply_time_limit(core, number)?;
         }
         let moment = core.moment();
         let subscriber = core.subscriber(client.session, Some(client));
@@ -450,8 +464,28 @@ impl Jobs {
         which: (u64, &Retry),
         changed: Option<&Submission>,
     ) -> Result<Vec<String>, Refusal> {
+        let mut changed = changed.cloned();
+        match (&mut changed, self.engine.job(which.0)) {
+            (Some(changed), Some(job)) => {
+                // A job stays its owner's when an operator changes it.
+                let summary =
+                    Summary { role: changed.summary.role.clone(), ..job.summary().clone() };
+                time_limit::apply(core.machine.state(), &summary, &mut changed.spec.tasks)?;
+            }
+            _ => self.apply_time_limit(core, which.0)?,
+        }
         let (moment, session) = (core.moment(), self.engine.session());
-        Ok(self.engine.retry(moment, which, changed, core.subscriber(session, None))?)
+        Ok(self.engine.retry(moment, which, changed.as_ref(), core.subscriber(session, None))?)
+    }
+
+    /// For a job that starts again as it is. The limit may be newer than the job.
+    fn apply_time_limit(&mut self, core: &Core<'_>, number: u64) -> Result<(), Refusal> {
+        let job = self.engine.restartable(number)?;
+        let mut tasks = job.spec().tasks.clone();
+        if time_limit::apply(core.machine.state(), job.summary(), &mut tasks)? {
+            self.engine.amend(core.now, number, tasks)?;
+        }
+        Ok(())
     }
 
     /// As [`Engine::update`].
@@ -523,7 +557,7 @@ impl Jobs {
             && !one.hostnames.contains(&hostname)
             && let Ok(wider) = spec::with_node(one, hostname, (&wanted.directories, answers))
         {
-            self.engine.widen(now, number, wider)?;
+            self.engine.amend(now, number, vec![wider])?;
         }
         Ok(true)
     }

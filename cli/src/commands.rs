@@ -4,8 +4,8 @@ use clap::Subcommand;
 
 use crate::{
     agent, agents, allocator, completions, cp, doctor, down, events, exec, frameworks, gang,
-    inspect, invite, job, join, kill, lending, logs, maintenance, members, owners, proxy, ps,
-    quota, registry, reserve, roles, run, secure, simulate, slurm, top, up, wait, why, yarn,
+    inspect, invite, job, join, kill, lending, limit, logs, maintenance, members, owners, proxy,
+    ps, quota, registry, reserve, roles, run, secure, simulate, slurm, top, up, wait, why, yarn,
 };
 
 #[derive(Debug, Subcommand)]
@@ -56,6 +56,8 @@ pub(crate) enum Command {
     Roles,
     Role(roles::RoleArgs),
     Quota(quota::QuotaArgs),
+    #[command(alias = "limits")]
+    Limit(limit::LimitArgs),
     /// List the resources that are reserved for roles
     Reservations,
     Reserve(reserve::ReserveArgs),

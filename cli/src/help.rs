@@ -67,6 +67,7 @@ const GROUPS: &[(&str, &[(&str, &str)])] = &[
             ("roles", "List roles and their shares"),
             ("role", "Change a role"),
             ("quota", "Guarantee resources to a role, or limit it"),
+            ("limit", "Limit the resources, run time and jobs of users"),
             ("reservations", "List the resources that are reserved for roles"),
             ("reserve", "Reserve resources of a node for a role"),
             ("unreserve", "Release a reservation"),

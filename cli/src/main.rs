@@ -34,6 +34,7 @@ mod join;
 mod json;
 mod kill;
 mod lending;
+mod limit;
 mod log_reader;
 mod logs;
 mod maintenance;
@@ -277,6 +278,7 @@ async fn ask(mut command: Command, address: &Allocators, output: Output) -> Resu
         Command::Roles => roles::roles(&client, output).await?,
         Command::Role(args) => roles::role(args, &client, output).await?,
         Command::Quota(args) => quota::quota(args, &client, output).await?,
+        Command::Limit(args) => limit::limit(args, &client, output).await?,
         Command::Reservations => reserve::reservations(&client, output).await?,
         Command::Reserve(args) => reserve::reserve(args, &client, output).await?,
         Command::Unreserve(args) => reserve::unreserve(args, &client, output).await?,

@@ -8,10 +8,12 @@ use tonic::Code;
 use crate::client::{Client, Subject, Translate as _};
 use crate::failure::Failure;
 use crate::json::{Amounts, ByKind, amounts};
-use crate::output::{Output, Tone, cell};
+use crate::output::{Output, Tone, cell, note};
 use crate::quantities::{self, Quantities};
 
-/// Show and set the guarantees and limits of roles
+const WITHOUT_LENT: &str = "a quota leaves lent resources out; `headroom limit` counts guaranteed and lent resources together";
+
+/// Show and set the guarantees and limits of roles, which leave lent resources out
 #[derive(Debug, Args)]
 pub(crate) struct QuotaArgs {
     #[command(subcommand)]
@@ -39,7 +41,7 @@ struct SetArgs {
     /// Resources that are kept free for the role
     #[arg(long, value_name = "KIND=AMOUNT,...", required_unless_present = "limit")]
     guarantee: Option<Quantities>,
-    /// Maximum for the role and its subroles together
+    /// Maximum for the role and its subroles together, without lent resources; `headroom limit` counts those too
     #[arg(long, value_name = "KIND=AMOUNT,...")]
     limit: Option<Quantities>,
     /// Set the guarantee even if all guarantees together exceed the cluster's capacity
@@ -110,7 +112,9 @@ async fn list(client: &Client, output: Output) -> Result<(), Failure> {
             cell(quantities::resources(role.consumed.as_ref()), Tone::Plain),
         ]);
     }
-    output.line(table)
+    output.line(table)?;
+    note(WITHOUT_LENT);
+    Ok(())
 }
 
 /// Sets what the flags name, and keeps the rest.
@@ -130,7 +134,11 @@ async fn set(args: &SetArgs, client: &Client, output: Output) -> Result<(), Fail
             quantities::resources(role.guarantee.as_ref()),
             quantities::limit(role.limit.as_ref())
         )
-    })
+    })?;
+    if args.limit.is_some() && !output.json {
+        note(WITHOUT_LENT);
+    }
+    Ok(())
 }
 
 async fn find(role: &str, client: &Client) -> Result<Option<Role>, Failure> {

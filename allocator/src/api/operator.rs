@@ -7,6 +7,7 @@ pub(crate) mod lending_report;
 pub(crate) mod logs;
 mod maintenance;
 mod missing_docker;
+mod shared_bounds;
 mod signal;
 mod task_lookup;
 mod trial;
@@ -234,6 +235,7 @@ impl Operator for OperatorService {
         let mut cluster = completed.await?;
         let hidden = tokio::task::spawn_blocking(move || {
             seer.hide_others(&view.state, &mut cluster);
+            cluster.warnings.extend(shared_bounds::warnings(&view.state, &seer));
             cluster
         });
         let mut cluster = hidden.await.map_err(|_| CallError::Stopped)?;

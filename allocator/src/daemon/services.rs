@@ -11,6 +11,7 @@ use crate::{
         frameworks::{self, MAX_CALL_BYTES},
         http,
         jobs::{self as job_api, JobService, MAX_SUBMISSION_BYTES},
+        limits::LimitService,
         members,
         operator::{self, MAX_MESSAGE_BYTES},
         reflection, web_ui,
@@ -26,8 +27,8 @@ use headroom_proto::{
     v1::{
         access_server::AccessServer, agent_link_server::AgentLinkServer,
         events_server::EventsServer, inputs_server::InputsServer, jobs_server::JobsServer,
-        node_docker_server::NodeDockerServer, operator_server::OperatorServer,
-        scheduler_server::SchedulerServer,
+        limits_server::LimitsServer, node_docker_server::NodeDockerServer,
+        operator_server::OperatorServer, scheduler_server::SchedulerServer,
     },
 };
 use std::sync::Arc;
@@ -61,6 +62,7 @@ pub(crate) async fn routes(
         .await
         .add_service(server)
         .add_service(inputs)
+        .add_service(LimitsServer::new(LimitService { driver: driver.clone() }))
         .add_service(EventsServer::new(events.clone()))
         .into_axum_router()
         .merge(reflection::routes())

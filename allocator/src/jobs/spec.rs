@@ -551,7 +551,7 @@ pub(super) fn after_out(after: &After) -> v1::After {
     }
 }
 
-fn task_out(spec: &TaskSpec) -> v1::JobTask {
+pub(super) fn task_out(spec: &TaskSpec) -> v1::JobTask {
     let ranges = spec.indices.as_ref().map_or(&[][..], Indices::ranges);
     let (name, role, resources) =
         (spec.name.clone(), spec.role.clone(), Some(amounts_out(spec.request)));

@@ -28,7 +28,7 @@ pub(crate) struct JobUsage {
 pub(crate) struct JobsUsage {
     pub(crate) by_state: BTreeMap<JobState, usize>,
     pub(crate) failing: usize,
-    /// Failing jobs first, then the oldest.
+    /// Failing jobs first, then the oldest. At the bound, that holds for each owner.
     pub(crate) jobs: Vec<JobUsage>,
     /// Left out of `jobs` for its bound.
     pub(crate) omitted: usize,
@@ -52,6 +52,17 @@ pub(crate) fn usage(
         measured.extend((lasts || is_old).then_some((is_failing, lasts, job)));
     }
     measured.sort_by_key(|(is_failing, lasts, job)| (Reverse((*is_failing, *lasts)), job.number()));
+    if measured.len() > most {
+        // The owners take turns, so that the jobs of one do not hide those of all others.
+        let mut counts = BTreeMap::<&str, usize>::new();
+        let mut turns = BTreeMap::new();
+        for (_, _, job) in &measured {
+            let count = counts.entry(&job.summary().owner).or_default();
+            turns.insert(job.number(), *count);
+            *count += 1;
+        }
+        measured.sort_by_key(|(_, _, job)| turns[&job.number()]);
+    }
     usage.omitted = measured.len().saturating_sub(most);
     let of = |(is_failing, _, job): (bool, bool, &Job)| {
         let tasks = job.launches.keys().filter_map(|handle| state.tasks.by_handle.get(handle));

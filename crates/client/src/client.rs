@@ -7,6 +7,7 @@ use headroom_proto::v1::access_client::AccessClient;
 use headroom_proto::v1::events_client::EventsClient;
 use headroom_proto::v1::inputs_client::InputsClient;
 use headroom_proto::v1::jobs_client::JobsClient;
+use headroom_proto::v1::limits_client::LimitsClient;
 use headroom_proto::v1::node_docker_client::NodeDockerClient;
 use headroom_proto::v1::operator_client::OperatorClient;
 use headroom_proto::v1::scheduler_client::SchedulerClient;
@@ -48,6 +49,11 @@ impl Client {
     #[must_use]
     pub fn operator(&self) -> OperatorClient<Channel> {
         OperatorClient::new(self.channel.clone()).max_decoding_message_size(MAX_ANSWER_BYTES)
+    }
+
+    #[must_use]
+    pub fn limits(&self) -> LimitsClient<Channel> {
+        LimitsClient::new(self.channel.clone()).max_decoding_message_size(MAX_ANSWER_BYTES)
     }
 
     #[must_use]

@@ -21,7 +21,7 @@ const MARGIN: Duration = Duration::from_secs(5);
 /// A node is tried again after this time, which doubles whenever it still fails.
 const FIRST_PAUSE: Duration = Duration::from_secs(60);
 const MAX_PAUSE: Duration = Duration::from_secs(3_600);
-/// For all jobs and users. Further nodes are not set aside.
+/// For all jobs and users. One user gets three quarters of what the others leave. Further nodes are not set aside.
 const MAX_SET_ASIDE: usize = 1_000;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,6 +39,8 @@ pub struct SetAside {
     /// The job that has shown it, and its last failure there.
     pub job: u64,
     pub failure: Attempt,
+    /// Whom that job runs as.
+    pub user: String,
 }
 
 #[derive(Debug, Default)]
@@ -65,7 +67,8 @@ impl SetAsideNodes {
         self.0.retain(|old| {
             old.until > now && (&old.scope, &old.hostname) != (&node.scope, &node.hostname)
         });
-        if self.0.len() < MAX_SET_ASIDE {
+        let own = self.0.iter().filter(|old| old.user == node.user).count();
+        if own < 3 * (MAX_SET_ASIDE - self.0.len()) {
             self.0.push(node);
         }
     }
@@ -175,7 +178,14 @@ impl NodeRecords {
                 Some(Cause::UnknownUser) => Scope::User(user.to_owned()),
                 _ => Scope::Job(job),
             };
-            Some(SetAside { scope, hostname, until: node.set_aside_until, job, failure })
+            Some(SetAside {
+                scope,
+                hostname,
+                until: node.set_aside_until,
+                job,
+                failure,
+                user: user.to_owned(),
+            })
         };
         let found = bad.into_iter().filter_map(set_aside).collect();
         self.has_suspects = self.by_hostname.values().any(|node| node.suspicion.is_some());
@@ -210,6 +220,24 @@ mod tests {
             .into_iter()
             .map(|node| (node.hostname, node.until.since(Time::ZERO).as_secs()))
             .collect()
+    }
+
+    #[test]
+    fn one_user_does_not_fill_the_table() {
+        let mut nodes = SetAsideNodes::default();
+        let failure = Attempt::new("t".into(), FrameworkId::from_number(1), TaskState::Failed, 0);
+        for job in 0..2_000 {
+            let node = SetAside {
+                scope: Scope::Job(job),
+                hostname: "a".into(),
+                until: Time::from_millis(1),
+                job,
+                failure: failure.clone(),
+                user: if job < 1_999 { "ann" } else { "bob" }.into(),
+            };
+            nodes.add(Time::ZERO, node);
+        }
+        assert_eq!(nodes.all(Time::ZERO).count(), 751);
     }
 
     #[test]

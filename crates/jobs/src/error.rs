@@ -102,6 +102,10 @@ pub(crate) const fn at_most(
 impl From<JobError> for Refusal {
     fn from(error: JobError) -> Self {
         match error {
+            // Clients take a bound of the core for an overload, and would repeat the submission without a word.
+            JobError::Core(refusal @ (Refusal::Bound { .. } | Refusal::TooManyJobs { .. })) => {
+                Self::Invalid(refusal.to_string())
+            }
             JobError::Core(refusal) => refusal,
             other => Self::Invalid(other.to_string()),
         }

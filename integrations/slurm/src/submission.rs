@@ -161,6 +161,10 @@ pub(crate) async fn submit(
     }
     spec.summary.task_numbers.take_if(|_| !nodes.reserves_numbers);
     spec.summary.is_lent = placement.is_lent;
+    if let (0, Some(limit_ms)) = (spec.summary.time_limit_min, nodes.max_time_ms) {
+        // The allocator would have the job killed at its limit. The runner gives it SIGTERM and the state TIMEOUT.
+        spec.summary.time_limit_min = u32::try_from(limit_ms / 60_000).unwrap_or(u32::MAX);
+    }
     let mut framework = framework(request, &spec, placement)?;
     (framework.user, framework.role) = (nodes.user, nodes.role);
     if let Some(job) = &mut framework.job {

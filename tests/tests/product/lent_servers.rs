@@ -20,6 +20,7 @@ mod several_nodes;
 mod store;
 mod sweeps;
 mod uploads;
+mod user_limits;
 
 use headroom_tests::ReferenceCluster;
 

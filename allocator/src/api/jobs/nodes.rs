@@ -5,7 +5,7 @@ use crate::{
     access::rights::{Rights, RightsError},
     api::agents::Directory,
     config::Partition,
-    convert::{Wrong, amounts::amounts_out, at_most, wrong},
+    convert::{Wrong, amounts::amounts_out, at_most, millis, wrong},
 };
 use headroom_allocator_core::{agent_status::Standing, ids::AgentId, machine::State};
 use headroom_proto::{
@@ -81,12 +81,16 @@ impl JobService {
         rights: &Rights,
         v1::ListJobNodesRequest { login, directory, other_directories, skips_slow_nodes }: v1::ListJobNodesRequest,
     ) -> Result<v1::ListJobNodesResponse, Status> {
+        let owner = rights.viewer(&login).name;
+        let role = rights.some_role().pop().unwrap_or_default();
         let user = rights.default_user(login).await;
+        let limited_role = role.clone();
         let without_nodes = self.first_node_only_lends;
         let found = self.driver.peek(move |machine, _| {
-            (nodes(machine.state()), only_lends(machine.state(), without_nodes))
+            let state = machine.state();
+            (nodes(state), only_lends(state, without_nodes), state.max_time(&owner, &limited_role))
         });
-        let (mut nodes, only_lends) = found.await?;
+        let (mut nodes, only_lends, max_time) = found.await?;
         if let Some(directory) = directory {
             at_most("other_directories", other_directories.len(), MAX_OTHER_DIRECTORIES)?;
             let directories = [vec![directory], other_directories].concat();
@@ -107,7 +111,6 @@ impl JobService {
             Some(partition) => partition == Partition::Lent,
             None => nodes.iter().any(|node| node.lends_only),
         };
-        let role = rights.some_role().pop().unwrap_or_default();
         Ok(v1::ListJobNodesResponse {
             nodes,
             user,
@@ -115,7 +118,7 @@ impl JobService {
             is_lent_default,
             reserves_numbers: true,
             only_lends,
-            max_time_ms: None,
+            max_time_ms: max_time.map(|(time, _)| millis(time)),
         })
     }
 

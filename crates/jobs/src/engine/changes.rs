@@ -385,14 +385,14 @@ impl Engine {
         Ok(task_ids)
     }
 
-    /// Replaces the one description of a job's tasks by one that allows more nodes. Those that run go on.
+    /// Replaces the descriptions of a job's tasks by others with the same IDs. Those that run go on.
     ///
     /// # Errors
     /// The registry cannot be written.
-    pub fn widen(&mut self, now: Now, number: u64, wider: TaskSpec) -> Result<(), JobError> {
+    pub fn amend(&mut self, now: Now, number: u64, tasks: Vec<TaskSpec>) -> Result<(), JobError> {
         self.check_writable()?;
         let job = self.jobs.get_mut(&number).ok_or(JobError::Unknown(number))?;
-        job.set_spec(JobSpec { tasks: vec![wider], ..JobSpec::clone(job.spec()) });
+        job.set_spec(JobSpec { tasks, ..JobSpec::clone(job.spec()) });
         self.touch(now, number);
         Ok(())
     }

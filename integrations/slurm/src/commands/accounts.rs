@@ -7,7 +7,7 @@ pub(crate) fn run(command: &str, arguments: &[OsString]) -> Result<u8, Error> {
     match command == "sshare" || arguments.iter().any(|word| word == "list" || word == "show") {
         true => Ok(0),
         false => Err(Error::Usage(
-            "Headroom has no accounts; `headroom role` and `headroom quota` divide the cluster"
+            "Headroom has no accounts; `headroom role`, `quota` and `limit` divide the cluster"
                 .into(),
         )),
     }

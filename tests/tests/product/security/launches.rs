@@ -13,7 +13,8 @@ fn launches() -> Vec<(&'static str, Json, &'static str)> {
     let executor = json!({"executor_id": {"value": "e"}, "command": command("root")});
     let check = json!({"type": "COMMAND", "command": {"command": command("root")}});
     let health = json!({"type": "COMMAND", "command": command("root")});
-    let (root, docker_right) = ("spark may not run tasks as root", "spark may not use Docker");
+    let root = "spark may not run tasks as root";
+    let docker_right = "spark may not use Docker";
     let privileged = json!({"image": "busybox", "privileged": true});
     let socket = json!({"type": "DOCKER", "docker": {"image": "busybox"}, "volumes": mount("/run/docker.sock")});
     vec![
